@@ -5,6 +5,8 @@ use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use crate::attributes::from_hex;
+use crate::commands::files::small;
 use crate::error::Error;
 use crate::key_file;
 
@@ -18,4 +20,24 @@ pub(super) fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), Error> {
             file.write_all(bytes)
         })
         .map_err(Error::file(path))
+}
+
+/// The RSA modulus in a file: in hexadecimal digits, as `getAttribute -a 288` and `openssl rsa -modulus` write it, or
+/// as it is.
+pub(super) fn modulus(path: &Path) -> Result<Vec<u8>, Error> {
+    let bytes = small(path)?;
+    let text: String = std::str::from_utf8(&bytes).unwrap_or_default().split_whitespace().collect();
+    let digits = ["OBJ_ATTR_MODULUS", "Modulus=", "0x"]
+        .iter()
+        .fold(text.as_str(), |text, before| text.strip_prefix(before).unwrap_or(text));
+    let value = match digits {
+        "" => bytes.to_vec(),
+        digits => from_hex(&format!("0x{digits}")).unwrap_or_else(|| bytes.to_vec()),
+    };
+    // A number's sign stands in front of it where it comes from DER.
+    let zeros = value.iter().take_while(|byte| **byte == 0).count();
+    match &value[zeros..] {
+        [] => Err(Error::usage(format!("{} holds no modulus", path.display()))),
+        modulus => Ok(modulus.to_vec()),
+    }
 }

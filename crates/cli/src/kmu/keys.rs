@@ -37,15 +37,19 @@ pub(super) fn find(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
         }
         Some(_) => return Err(Error::usage("-sess is 0 or 1")),
     }
+    if let Some(path) = options.value("-m") {
+        let modulus = files::modulus(Path::new(path))?;
+        criteria.push(Criterion::Attribute(attributes::find("modulus")?, modulus));
+    }
     let sharers = kmu.users(&options)?;
-    let (all, found) = (|| {
-        let found = kmu.session.find(&criteria)?;
-        Ok((kmu.session.find(&[])?, kmu.session.shared_with(found, &sharers)?))
-    })()
-    .or_else(|error| kmu.step("Cfm3FindKey", |_| Err(error)))?;
-    writeln!(kmu.out, "\nTotal number of keys present: {}", all.len())?;
+    let found = kmu.session.find(&criteria);
+    let found = found
+        .and_then(|found| kmu.session.shared_with(found, &sharers))
+        .or_else(|error| kmu.step("Cfm3FindKey", |_| Err(error)))?;
+    // Scripts take the first line's number for that of the keys found, and the handle from behind the tab.
+    writeln!(kmu.out, "\nTotal number of keys present: {}", found.len())?;
     writeln!(kmu.out, "\nNumber of matching keys from start index 0::{}", found.len())?;
-    writeln!(kmu.out, "\nHandles of matching keys:\n{}", join(&found))?;
+    writeln!(kmu.out, "\nHandles of matching keys:\n\t{}", join(&found))?;
     kmu.cluster_status()?;
     kmu.step("Cfm3FindKey", |_| Ok(()))?;
     writeln!(kmu.out)?;
@@ -90,13 +94,13 @@ pub(super) fn check_file(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
 
 pub(super) fn find_single(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
     let handle = options("findSingleKey", words)?.handle("-k")?;
-    kmu.step("Cfm3FindSingleKey", |session| session.owned(handle))?;
+    kmu.step("Cfm3FindKey", |session| session.owned(handle))?;
     kmu.cluster_status()
 }
 
 pub(super) fn info(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
     let handle = options("getKeyInfo", words)?.handle("-k")?;
-    let owned = kmu.step("Cfm3GetKeyInfo", |session| session.owned(handle))?;
+    let owned = kmu.step("Cfm3GetKey", |session| session.owned(handle))?;
     writeln!(kmu.out, "\n{}", owned.text())?;
     Ok(())
 }

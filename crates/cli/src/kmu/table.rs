@@ -70,10 +70,11 @@ commands! {
         "Writes a symmetric key into a file, in the clear."
         HOST, transfer::export_symmetric;
     "findKey" "[-c <class>] [-t <type>] [-l <label>] [-id <id>] [-sess <0|1>] [-u <users>] \
-               [-kcv <check-value>]"
+               [-m <modulus-file>] [-kcv <check-value>]"
         "Finds keys."
         "    -c        2 public, 3 private, 4 secret\n    -t        0 RSA, 3 EC, 16 generic secret, 21 \
-         triple-DES, 31 AES\n    -u        numbers of users who all share the key: 4,5", keys::find;
+         triple-DES, 31 AES\n    -u        numbers of users who all share the key: 4,5\n    -m        the \
+         file has an RSA key's modulus, as getAttribute -a 288 or openssl rsa -modulus writes it", keys::find;
     "findSingleKey" "-k <key-handle>"
         "Says whether a key is on all servers."
         "", keys::find_single;

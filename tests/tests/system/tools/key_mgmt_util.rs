@@ -99,9 +99,9 @@ fn made_and_found(kmu: &Kmu) -> u64 {
         has(
             &text,
             &[
-                "Total number of keys present: ",
+                "\nTotal number of keys present: 1\n",
                 "\nNumber of matching keys from start index 0::1\n",
-                &format!("\nHandles of matching keys:\n{key}\n"),
+                &format!("\nHandles of matching keys:\n\t{key}\n"),
                 STATUS,
                 &returned("Cfm3FindKey"),
             ],
@@ -113,8 +113,8 @@ fn made_and_found(kmu: &Kmu) -> u64 {
     has(
         &text,
         &[
-            &returned("Cfm3FindSingleKey"),
-            &returned("Cfm3GetKeyInfo"),
+            &returned("Cfm3FindKey"),
+            &returned("Cfm3GetKey"),
             "\tToken/Flash Key,\n\n\tOwned by user ",
         ],
     );
@@ -146,7 +146,7 @@ fn shared(kmu: &Kmu) {
         &[
             &format!("\talso, shared to following 1 user(s):\n\n\t\t{id}\n"),
             "\t 1 Users need to approve to use this key\n",
-            &format!("\nHandles of matching keys:\n{key}\n"),
+            &format!("\nHandles of matching keys:\n\t{key}\n"),
         ],
     );
     kmu.bad("genSymKey -t 31 -s 16 -l x -u 99", "there is no user 99");
@@ -303,7 +303,7 @@ fn symmetric(kmu: &Kmu, wrapper: u64) {
     assert!(!kmu.file("none.key").exists());
     let text = kmu.good("genSymKey -t 31 -s 16 -l kmu-becomes -sess\nfindKey -l kmu-becomes");
     let session = after(&text, "Key Handle:");
-    assert!(text.contains(&format!("Handles of matching keys:\n{session}\n")));
+    assert!(text.contains(&format!("Handles of matching keys:\n\t{session}\n")));
 }
 
 fn mode(path: &std::path::Path) -> u32 {
@@ -454,8 +454,35 @@ fn signatures(kmu: &Kmu) {
         .arg(kmu.file("signature"))
         .arg(kmu.file("message"));
     assert!(verified.text().contains("Verified OK"));
+    by_modulus(kmu, rsa);
     kmu.bad("sign -f {F}/message -k 1 -m 11 -out {F}/x", "-m 11: 0 to 9, or 15 to 19");
     kmu.bad("genECCKeyPair -i 3 -l x", "-i 3: 2, 13, 14, 15 or 16");
+}
+
+/// An RSA pair is found by a file with its modulus, whoever wrote it.
+fn by_modulus(kmu: &Kmu, (public, private): (u64, u64)) {
+    kmu.good(&format!("getAttribute -o {public} -a 288 -out {{F}}/modulus.attribute"));
+    let key = kmu.file("s.pub");
+    let line =
+        program("openssl").args(["rsa", "-pubin", "-noout", "-modulus", "-in"]).arg(key).text();
+    std::fs::write(kmu.file("modulus.openssl"), &line).expect("a file");
+    let digits = line.trim().strip_prefix("Modulus=").expect("openssl's form");
+    let bytes: Vec<u8> = (0..digits.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(&digits[at..at + 2], 16).expect("hexadecimal"))
+        .collect();
+    std::fs::write(kmu.file("modulus.bytes"), bytes).expect("a file");
+    for form in ["attribute", "openssl", "bytes"] {
+        let text = kmu.good(&format!("findKey -t 0 -m {{F}}/modulus.{form}"));
+        let (first, second) = (public.min(private), public.max(private));
+        has(
+            &text,
+            &["keys present: 2\n", &format!("\nHandles of matching keys:\n\t{first}, {second}\n")],
+        );
+    }
+    std::fs::write(kmu.file("modulus.none"), "\n").expect("a file");
+    kmu.bad("findKey -m {F}/modulus.none", "modulus.none holds no modulus");
+    kmu.bad("findKey -m {F}/not-there", "not-there");
 }
 
 fn files_wrapped(kmu: &Kmu, wrapper: u64) {
@@ -515,6 +542,10 @@ fn single_commands(kmu: &Kmu, name: &str, password: &str) {
         &text,
         &[&returned("Cfm3LoginHSM"), STATUS, "start index 0::1\n", &returned("Cfm3FindKey")],
     );
+    // As scripts for AWS's tool take the answer apart.
+    let script = "tr -d '\\n' | grep -o 'Handles of matching keys:\\s*[0-9]*' | cut -f 2";
+    let found = program("sh").args(["-c", script]).input(text.as_str()).text();
+    assert_eq!(found.trim(), after(&text, "Handles of matching keys:").to_string());
     // Not on the command line, where others can read it.
     let text = run("findKey -l kmu-wrapper").input(format!("{password}\n")).text();
     assert!(text.contains("start index 0::1\n"), "{text}");
