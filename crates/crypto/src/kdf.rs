@@ -10,7 +10,7 @@ use crate::{Error, Hash, Kind, Mechanism, Params, SecretBytes, SecretKey, self_t
 /// The pseudorandom function of [`CounterKdf`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Prf {
-    /// HMAC, of a generic secret.
+    /// HMAC, of a generic secret or an AES key.
     Hmac(Hash),
     /// AES-CMAC, of an AES key.
     Cmac,
@@ -114,7 +114,8 @@ pub(crate) fn derive(
 
 fn counter(key: &SecretKey, kdf: &CounterKdf<'_>, length: usize) -> Result<SecretBytes, Error> {
     let (key, segment) = match kdf.prf {
-        Prf::Hmac(hash) => (key.generic()?, hash.len()),
+        // Of an AES key too, as other HSMs have it: HMAC takes any bytes.
+        Prf::Hmac(hash) => (key.bytes().as_bytes(), hash.len()),
         Prf::Cmac => (key.aes()?, cipher::BLOCK),
     };
     let keying_bytes =

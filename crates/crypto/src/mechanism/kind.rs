@@ -378,9 +378,9 @@ impl Kind {
                 "CKM_RSA_AES_KEY_WRAP: OAEP of an AES key that is made for it (128, 192 or 256 bits), then RFC 5649 \
                  under that key: private keys and secrets of any length."),
             Self::CounterKdf => facts(Family::Derivation, SECRET, Form::CounterKdf, Whole,
-                "CKM_SP800_108_COUNTER_KDF and CloudHSM's number for it: HMAC of a generic secret, or CKM_AES_CMAC \
-                 of an AES key; byte arrays, one counter of 8 to 32 bits and at most one length of 8 to 64, in any \
-                 order. Additional derived keys are refused. A derived key has 14 bytes at least."),
+                "CKM_SP800_108_COUNTER_KDF and CloudHSM's number for it: HMAC of a generic secret or an AES \
+                 key, or CKM_AES_CMAC of an AES key; byte arrays, one counter of 8 to 32 bits and at most one \
+                 length of 8 to 64, in any order. Additional derived keys are refused. A derived key has 14 bytes at least."),
             Self::Hkdf => facts(Family::Derivation, SECRET, Form::Hkdf, Whole,
                 "CKM_HKDF_DERIVE: extract, expand or both, with any hash here; the salt null or bytes, not a key. \
                  CKM_HKDF_DATA gives the same as a CKO_DATA object, of any length, which can be read: only of a base key \

@@ -63,7 +63,9 @@ const BY_CMAC: &str =
 #[test]
 fn counter_mode_gives_what_openssl_gives() {
     let (generic, aes) = (counting(CKK_GENERIC_SECRET, 32), counting(CKK_AES, 32));
-    assert_eq!(usual(CKM_SHA256_HMAC, generic, |_| ()), Ok(hex(BY_HMAC)));
+    for key in [generic, aes] {
+        assert_eq!(usual(CKM_SHA256_HMAC, key, |_| ()), Ok(hex(BY_HMAC)));
+    }
     assert_eq!(usual(CKM_AES_CMAC, aes, |_| ()), Ok(hex(BY_CMAC)));
 }
 
