@@ -18,6 +18,8 @@ use strongroom_wire::message::{
     self, ClusterPhase, HelloReply, Logout, Operation, Outcome, Personality, Role,
 };
 
+use zeroize::Zeroizing;
+
 use crate::{
     Config, Error,
     config::personality_name,
@@ -291,12 +293,30 @@ impl Client {
         let Some(Outcome::Login(reply)) = outcome? else {
             return Err(Error::Protocol("a login without a ticket".into()).into());
         };
-        inner.logins.begin(Login::new(role, reply.ticket, key));
-        let generation = inner.logins.generation();
-        inner
-            .persist(inner.config.patience, true, |_, _| Ok(()))
-            .inspect_err(|_| inner.logins.end(generation))?;
-        Ok(())
+        Ok(inner.go_on_with(Login::new(role, reply.ticket, key))?)
+    }
+
+    /// The login for another process of the same program, which may [`Client::resume`] it: as secret as the
+    /// password. `None` where nobody is logged in.
+    #[must_use]
+    pub fn login_to_share(&self) -> Option<Zeroizing<Vec<u8>>> {
+        self.0.logins.current().1.and_then(|login| login.to_bytes())
+    }
+
+    /// Goes on with another process's login, without a password. It ends for both where one logs out.
+    ///
+    /// # Errors
+    /// CKR_USER_NOT_LOGGED_IN where the login has ended, else as [`Client::login`].
+    pub fn resume(&self, login: &[u8]) -> Result<(), Error> {
+        let inner = &*self.0;
+        let _turn = inner.login_turn();
+        if inner.logins.role().is_some() {
+            return Err(Error::caller(CKR_USER_ALREADY_LOGGED_IN, "already logged in"));
+        }
+        let login = Login::from_bytes(login).ok_or_else(|| {
+            Error::caller(CKR_USER_NOT_LOGGED_IN, "this is no login of another process")
+        })?;
+        inner.go_on_with(login)
     }
 
     /// Ends the login, here in any case, and at the HSM.
@@ -316,6 +336,16 @@ impl Client {
             // It had ended at the HSM already.
             Err(Error::Hsm { status: CKR_USER_NOT_LOGGED_IN, .. }) => Ok(()),
             other => other.map(drop),
+        }
+    }
+
+    /// Ends the login at the HSM where this thread has a connection, without a second try: for a program that
+    /// is about to end, and must not wait for an HSM that is gone. What stays open there ends after a day.
+    pub fn log_out_at_once(&self) {
+        let inner = &*self.0;
+        if let (generation, Some(_)) = inner.logins.current() {
+            inner.log_out_by_own_connection(generation);
+            inner.logins.end(generation);
         }
     }
 
@@ -339,6 +369,14 @@ impl Client {
 }
 
 impl Inner {
+    /// Puts all connections under a login, this thread's at once.
+    fn go_on_with(&self, login: Login) -> Result<(), Error> {
+        self.logins.begin(login);
+        let generation = self.logins.generation();
+        self.persist(self.config.patience, true, |_, _| Ok(()))
+            .inspect_err(|_| self.logins.end(generation))
+    }
+
     pub(crate) fn fleet(&self) -> MutexGuard<'_, Fleet> {
         self.fleet.lock().unwrap_or_else(PoisonError::into_inner)
     }

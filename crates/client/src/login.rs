@@ -9,6 +9,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
+use aws_lc_rs::encoding::AsBigEndian as _;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use strongroom_wire::{
     attach_statement,
@@ -17,6 +18,9 @@ use strongroom_wire::{
 use zeroize::Zeroizing;
 
 use crate::Error;
+
+/// Of an Ed25519 key (RFC 8032, 5.1.5).
+const SEED_BYTES: usize = 32;
 
 /// A key that proves a ticket: one for each login.
 pub(crate) struct ProofKey(Ed25519KeyPair);
@@ -44,6 +48,25 @@ pub(crate) struct Login {
 impl Login {
     pub(crate) fn new(role: Role, ticket: Vec<u8>, key: ProofKey) -> Self {
         Self { role, ticket: Zeroizing::new(ticket), key }
+    }
+
+    /// For another process of the same program: the role, the key's seed, the ticket.
+    pub(crate) fn to_bytes(&self) -> Option<Zeroizing<Vec<u8>>> {
+        let seed = self.key.0.seed().ok()?.as_be_bytes().ok()?;
+        let role = u8::try_from(i32::from(self.role)).ok()?;
+        // At its full size from the start: a buffer that grows would leave a copy behind.
+        let mut bytes = Zeroizing::new(Vec::with_capacity(1 + SEED_BYTES + self.ticket.len()));
+        bytes.push(role);
+        bytes.extend_from_slice(seed.as_ref());
+        bytes.extend_from_slice(&self.ticket);
+        Some(bytes)
+    }
+
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let (role, rest) = bytes.split_first()?;
+        let (seed, ticket) = rest.split_at_checked(SEED_BYTES)?;
+        let key = Ed25519KeyPair::from_seed_unchecked(seed).ok()?;
+        Some(Self::new(Role::try_from(i32::from(*role)).ok()?, ticket.to_vec(), ProofKey(key)))
     }
 }
 
@@ -139,6 +162,15 @@ mod tests {
         key.verify(&attach_statement(&[2; 32], &[1; 16]), &attach.proof).unwrap();
         key.verify(&attach_statement(&[3; 32], &[1; 16]), &attach.proof).unwrap_err();
         key.verify(&attach_statement(&[2; 32], &[4; 16]), &attach.proof).unwrap_err();
+    }
+
+    #[test]
+    fn another_process_proves_the_same_ticket() {
+        let login = login();
+        let shared = Login::from_bytes(&login.to_bytes().unwrap()).unwrap();
+        assert_eq!(shared.key.public_key(), login.key.public_key());
+        assert_eq!((shared.role, &shared.ticket), (login.role, &login.ticket));
+        assert!(Login::from_bytes(&[0; SEED_BYTES]).is_none());
     }
 
     #[test]

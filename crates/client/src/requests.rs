@@ -5,17 +5,17 @@ use std::{
     collections::BTreeMap,
     sync::{Arc, TryLockError},
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use strongroom_wire::message::{
-    CloseSession, DestroyObject, Operation, Outcome, Reply, Request, Topology,
+    CloseSession, DestroyObject, Logout, Operation, Outcome, Reply, Request, Topology,
 };
 
 use crate::{
     Error,
     client::{Beside, Inner},
-    connection::{Connection, Failure, Pong, SLICE, Wait, check_retry, check_status},
+    connection::{Connection, Deadline, Failure, Pong, SLICE, Wait, check_retry, check_status},
     connection::{not_the_callers, unsent},
     endpoint::Haste,
     fleet::{Event, HsmKey, Journey, Load, Look, Moment, Reason, Setback, Standing, Step, Watch},
@@ -26,6 +26,9 @@ use crate::{
     site::{PING_REST, Site},
     socket::{Direction, Socket},
 };
+
+/// How long a program that ends waits for an HSM's answer.
+const LAST_PATIENCE: Duration = Duration::from_millis(500);
 
 impl Inner {
     /// Carries out one operation.
@@ -273,6 +276,23 @@ impl Inner {
         let reply = lease.exchange(request, &mut Waiting { client: self, answers, watch: None })?;
         self.seen.answered(asked, &reply);
         Ok(reply)
+    }
+
+    /// Logs out where this thread has a connection under the login, and does not wait for long.
+    pub(crate) fn log_out_by_own_connection(&self, generation: Generation) {
+        let Ok(mut lease) = self.pool.own() else { return };
+        if lease.attached != Some(generation) {
+            return;
+        }
+        let sequence = self.numbers.begin(true);
+        let request = Request {
+            api_level: lease.api_level,
+            sequence: sequence.number(),
+            lowest_unanswered: self.numbers.lowest_unanswered(),
+            operation: Some(Operation::Logout(Logout {})),
+            ..Request::default()
+        };
+        let _ = lease.exchange(&request, &mut Deadline(Instant::now() + LAST_PATIENCE));
     }
 
     /// A request of the client's own, before or after the application's.

@@ -77,21 +77,6 @@ impl<T: Sync + 'static> PerProcess<T> {
     }
 }
 
-/// A flag, lowered, that this process and all children that it will have raise for one another. Where
-/// memory can't be shared, each process has its own. It is never freed.
-pub fn shared_flag() -> &'static AtomicBool {
-    let length = size_of::<AtomicBool>();
-    let (access, kind) =
-        (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_SHARED | libc::MAP_ANONYMOUS);
-    // SAFETY: a new mapping at an address of the kernel's choice touches no other memory.
-    let place = unsafe { libc::mmap(std::ptr::null_mut(), length, access, kind, -1, 0) };
-    if place == libc::MAP_FAILED {
-        return Box::leak(Box::new(AtomicBool::new(false)));
-    }
-    // SAFETY: the mapping is page-aligned, zeroed, which is `false`, of this size at least, and stays.
-    unsafe { &*place.cast::<AtomicBool>() }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -118,20 +103,5 @@ mod tests {
         assert_eq!(status, 0);
         drop(guard);
         assert!(CELL.get().try_lock().is_ok());
-    }
-
-    #[test]
-    fn a_childs_flag_is_seen_by_its_parent() {
-        let flag = shared_flag();
-        // SAFETY: the child only touches an atomic and leaves by `_exit`.
-        let child = unsafe { libc::fork() };
-        if child == 0 {
-            flag.store(true, Ordering::Relaxed);
-            // SAFETY: ends the child without running the test harness's exit handlers.
-            unsafe { libc::_exit(0) };
-        }
-        // SAFETY: the child is ours; its status is not asked for.
-        unsafe { libc::waitpid(child, std::ptr::null_mut(), 0) };
-        assert!(flag.load(Ordering::Relaxed));
     }
 }

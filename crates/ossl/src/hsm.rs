@@ -1,51 +1,54 @@
-//! This process's connection to the HSM, with its login.
+//! This process's connection to the HSM.
 //!
-//! Configuration and PIN are read when OpenSSL loads the provider: a server's workers, which fork later,
-//! may have lost the variables. The connection is made when a key is first used, by each process for
-//! itself. The PIN stays in memory, as it does in the environment that it came from: the next worker needs
-//! it, and so does a login that has ended.
+//! Configuration and PIN are read when OpenSSL loads the provider, with all files that a connection needs: a
+//! server's workers, which fork later, may have lost the variables, the files and the rights to read them.
+//! When the name of a key is read the program logs in, and lets go of the connection: a server may close
+//! descriptors that it does not know. Each process makes its own when it first uses a key.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, OnceLock, RwLock};
 
 use cryptoki_sys::*;
 use strongroom_client::{Client, Config, Error, Options};
-use strongroom_guest::fork::{PerProcess, shared_flag, watch};
+use strongroom_guest::fork::{PerProcess, watch};
 use strongroom_guest::lock::{lock, read, write};
+use strongroom_guest::shared::Held;
 use strongroom_guest::{library, log};
 use strongroom_wire::message::{
     Attribute, AttributeReply, DestroyObject, FindObjects, GetAttributes, Mechanism, Operation,
     Outcome, Sign, Template,
 };
-use zeroize::Zeroizing;
 
 use crate::error::{Fault, Reason, Result, nobody, unexpected_reply};
+use crate::login::Logins;
 
 /// How the provider names itself to the HSM, for its audit log.
 const PROGRAM: &str = concat!("strongroom-openssl ", env!("CARGO_PKG_VERSION"));
-/// The PIN's variable, and the one that CloudHSM's first clients had.
-const PIN_VARIABLES: [&str; 2] = ["CLOUDHSM_PIN", "n3fips_password"];
 
 /// What the process was started with.
 struct Settings {
     config: std::result::Result<Config, Error>,
-    /// Of the environment; else the first one that a URI had or somebody typed, and that was right.
-    pin: OnceLock<Zeroizing<Vec<u8>>>,
-    /// Raised when the PIN was refused, for this process and its children: each further attempt would
-    /// count towards the user's lock-out.
-    refused: &'static AtomicBool,
+    logins: Logins,
 }
 
 static SETTINGS: OnceLock<Settings> = OnceLock::new();
+/// How often OpenSSL has loaded the provider: once for each of its library contexts.
+static LOADED: AtomicUsize = AtomicUsize::new(0);
 
 struct Connection {
     client: RwLock<Option<Client>>,
-    /// One thread at a time connects and logs in.
-    turn: Mutex<()>,
+    /// One thread at a time connects and logs in. What it holds is the login that is shared.
+    turn: Mutex<Option<Held>>,
+    /// Whether the name of a key was read.
+    prepared: AtomicBool,
 }
 
 static CONNECTION: PerProcess<Connection> = PerProcess::new(
-    || Connection { client: RwLock::new(None), turn: Mutex::new(()) },
+    || Connection {
+        client: RwLock::new(None),
+        turn: Mutex::new(None),
+        prepared: AtomicBool::new(false),
+    },
     |parents| {
         if let Ok(client) = parents.client.try_read()
             && let Some(client) = client.as_ref()
@@ -57,23 +60,56 @@ static CONNECTION: PerProcess<Connection> = PerProcess::new(
 
 /// Reads the configuration and the PIN, the first time; nothing is sent.
 pub(crate) fn start() {
+    LOADED.fetch_add(1, Ordering::Relaxed);
     SETTINGS.get_or_init(|| {
         watch();
         log::start("strongroom-openssl");
         let config = Config::load();
         if let Ok(config) = &config {
             log::configure(&config.logging);
+            config.read_ahead();
         }
-        let pin = PIN_VARIABLES.iter().find_map(|name| std::env::var(name).ok());
-        let pin = pin.filter(|pin| !pin.is_empty()).map(|pin| Zeroizing::new(pin.into_bytes()));
-        let pin = pin.map_or_else(OnceLock::new, OnceLock::from);
-        Settings { config, pin, refused: shared_flag() }
+        Settings { config, logins: Logins::new() }
     });
+}
+
+/// OpenSSL lets go of the provider, mostly because the program ends.
+pub(crate) fn end() {
+    if LOADED.fetch_sub(1, Ordering::Relaxed) != 1 {
+        return;
+    }
+    let Some(settings) = SETTINGS.get() else { return };
+    let connection = CONNECTION.get();
+    // A thread that still signs keeps the program from logging out, and not from ending.
+    let Ok(mut held) = connection.turn.try_lock() else { return };
+    let Ok(mut client) = connection.client.try_write() else { return };
+    settings.logins.leave(client.take().as_ref(), held.take());
+}
+
+fn settings() -> Result<&'static Settings> {
+    let words = "the provider was not loaded";
+    SETTINGS.get().ok_or_else(|| Fault::new(Reason::Internal, words))
 }
 
 /// Whether a PIN was given, so that nobody has to be asked.
 pub(crate) fn has_pin() -> bool {
-    SETTINGS.get().is_some_and(|settings| settings.pin.get().is_some())
+    SETTINGS.get().is_some_and(|settings| settings.logins.has_pin())
+}
+
+/// The name of a key was read. A server still has its rights now, and no children: the login that is made here
+/// is theirs too. Where that fails they try for themselves, and say why; the server starts.
+pub(crate) fn prepare() {
+    let connection = CONNECTION.get();
+    if !has_pin() || connection.prepared.swap(true, Ordering::Relaxed) {
+        return;
+    }
+    if read(&connection.client).is_some() {
+        return;
+    }
+    if let Err(fault) = connected() {
+        tracing::warn!("not logged in yet: {}", fault.words);
+    }
+    *write(&connection.client) = None;
 }
 
 /// Carries out the operation that `make` makes, logged in.
@@ -82,7 +118,7 @@ pub(crate) fn call(make: impl Fn() -> Operation) -> Result<Option<Outcome>> {
     match client.call(0, make()) {
         // The login had ended: the password was changed, or an operator ended it.
         Err(Error::Hsm { status: CKR_USER_NOT_LOGGED_IN, .. }) if client.logged_in().is_none() => {
-            log_in(&client, None)?;
+            log_in(|logins| logins.log_in(&client))?;
             Ok(client.call(0, make())?)
         }
         // To whoever is nobody, an HSM does not say that there is such a key.
@@ -98,18 +134,27 @@ pub(crate) fn call(make: impl Fn() -> Operation) -> Result<Option<Outcome>> {
 /// Logs in with a PIN that somebody typed, where none was given.
 pub(crate) fn log_in_with(pin: &[u8]) -> Result<()> {
     let client = open()?;
-    let _turn = lock(&CONNECTION.get().turn);
-    log_in(&client, Some(pin))
+    log_in(|logins| logins.log_in_with(&client, pin))
 }
 
 /// This process's client, logged in where there is a PIN.
 fn connected() -> Result<Client> {
     let client = open()?;
     if client.logged_in().is_none() && has_pin() {
-        let _turn = lock(&CONNECTION.get().turn);
-        log_in(&client, None)?;
+        log_in(|logins| logins.log_in(&client))?;
     }
     Ok(client)
+}
+
+fn log_in(how: impl FnOnce(&Logins) -> Result<Option<Held>>) -> Result<()> {
+    let mut held = lock(&CONNECTION.get().turn);
+    let logins = &settings()?.logins;
+    if let Some(new) = how(logins)?
+        && let Some(old) = held.replace(new)
+    {
+        logins.leave(None, Some(old));
+    }
+    Ok(())
 }
 
 fn open() -> Result<Client> {
@@ -121,38 +166,10 @@ fn open() -> Result<Client> {
     if let Some(client) = read(&connection.client).as_ref() {
         return Ok(client.clone());
     }
-    let settings = SETTINGS.get().ok_or("the provider was not loaded")?;
     let options = Options { program: PROGRAM.to_owned(), library_dir: library::folder() };
-    let client = Client::open_with(settings.config.clone()?, options)?;
+    let client = Client::open_with(settings()?.config.clone()?, options)?;
     *write(&connection.client) = Some(client.clone());
     Ok(client)
-}
-
-/// Logs in unless another thread has. Nobody is logged in without a PIN: the HSM then says what it wants.
-fn log_in(client: &Client, typed: Option<&[u8]>) -> Result<()> {
-    let Some(settings) = SETTINGS.get() else { return Ok(()) };
-    let Some(pin) = typed.or(settings.pin.get().map(|pin| pin.as_slice())) else {
-        return Err(nobody());
-    };
-    if typed.is_none() && settings.refused.load(Ordering::Relaxed) {
-        let words = "CLOUDHSM_PIN was refused, and is not tried again so that the user is not \
-                     locked out: restart the program with the right one";
-        return Err(Fault::new(Reason::Login, words));
-    }
-    match client.login_with_pin(pin) {
-        Err(Error::Caller { status: CKR_USER_ALREADY_LOGGED_IN, .. }) => Ok(()),
-        Err(error) => {
-            if [CKR_PIN_INCORRECT, CKR_PIN_LOCKED].contains(&error.ckr()) && typed.is_none() {
-                settings.refused.store(true, Ordering::Relaxed);
-            }
-            let words = format!("the login failed: {error}");
-            Err(Fault::new(Fault::from(error).reason, words))
-        }
-        Ok(()) => {
-            settings.pin.get_or_init(|| Zeroizing::new(pin.to_vec()));
-            Ok(())
-        }
-    }
 }
 
 /// The signature of `data`, or of the digest that it is where `prehashed`.

@@ -6,12 +6,12 @@
 //! verifying and encrypting happen here; whatever needs a private key is the HSM's.
 //!
 //! What it must never do: give a private key to another provider, keep a copy of a key file that it only
-//! looked at, connect before a key is used (a server forks after it has read its files), try a refused
-//! PIN again, panic into its caller, or start a thread. It is not linked with libcrypto: OpenSSL gives
+//! looked at, keep a connection that no key was used on (a server forks after it has read its files), try a
+//! refused PIN again, panic into its caller, or start a thread. It is not linked with libcrypto: OpenSSL gives
 //! it the few functions that it needs.
 //!
 //! - `abi`: the dispatch tables and everything that touches OpenSSL's memory; all `unsafe` code is there.
-//! - `hsm`: this process's connection and login.
+//! - `hsm`: this process's connection; `login`: the login that a program's processes share.
 //! - `key`: a key as OpenSSL holds one.
 //! - `sign` with `algorithm`, the names of signatures in certificates.
 //! - `decrypt`, `agree`, `gcm`: RSA encryption, ECDH, AES-GCM.
@@ -27,6 +27,7 @@ mod error;
 mod gcm;
 mod hsm;
 mod key;
+mod login;
 mod objects;
 mod sign;
 mod uri;

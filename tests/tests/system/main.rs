@@ -41,6 +41,7 @@ mod newcomer;
 mod nss;
 mod opensc;
 mod openssh;
+mod openssl_daemons;
 mod openssl_engine;
 mod openssl_provider;
 mod openssl_servers;

@@ -340,6 +340,20 @@ fn the_first_releases_configuration_works() {
     assert!(TlsServer::openssl(openssl(), &key, &certificate).shakes_hands());
 }
 
+#[test]
+fn a_server_starts_without_an_hsm_and_serves_when_there_is_one() {
+    let region = Region::up("ossl-early");
+    let key = region.key_file("tls", P256);
+    let certificate = region.scratch.file("tls.crt");
+    let make = ["req", "-x509", "-new", "-subj", "/CN=localhost", "-days", "30", "-out"];
+    region.openssl().args(make).arg(&certificate).arg("-key").arg(&key).ok();
+    region.strongroom("down").ok();
+    let server = TlsServer::openssl(region.openssl(), &key, &certificate);
+    assert!(!server.shakes_hands());
+    region.start();
+    assert!(server.shakes_hands());
+}
+
 /// Many programs print the reason of an error and nothing else.
 #[test]
 fn an_errors_reason_says_what_to_look_for() {

@@ -2,107 +2,52 @@
 //! which one after another is killed while clients come.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use strongroom_tests::{
-    P256, Program, RSA_2048, Region, Scratch, StopAtEnd, TlsServer, free_port, full, kill_hard,
-    program, provider_configuration,
+    P256, RSA_2048, Site, StopAtEnd, TlsServer, free_port, full, kill_hard, program,
 };
 
-/// A folder that the servers' workers may read: they are nobody.
-struct Site {
-    region: Region,
-    folder: Scratch,
-}
-
-impl Site {
-    fn new() -> Self {
-        let region = Region::cluster("ossl-servers", 3);
-        let folder = Scratch::new("ossl-site");
-        let open = |path: PathBuf, mode| {
-            fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("ours");
-        };
-        open(folder.path().to_owned(), 0o755);
-        // The configuration names the certificate where the region has it.
-        let text = fs::read_to_string(region.dir().join("client.json")).expect("a region's file");
-        let [from, to] = [&region.dir(), folder.path()].map(|path| path.display().to_string());
-        folder.write("client.json", text.replace(&from, &to));
-        fs::copy(region.dir().join("customerCA.crt"), folder.file("customerCA.crt"))
-            .expect("a region's file");
-        for file in ["client.json", "customerCA.crt"] {
-            open(folder.file(file), 0o644);
-        }
-        let _ = provider_configuration(folder.path());
-        Self { region, folder }
-    }
-
-    /// A key in the HSM with a certificate that it has signed itself: their files.
-    fn certified(&self, label: &str, kind: &str) -> (PathBuf, PathBuf) {
-        let key = self.region.key_file(label, kind);
-        let certificate = self.folder.file(&format!("{label}.crt"));
-        self.region
-            .openssl()
-            .args(["req", "-x509", "-new", "-subj", &format!("/CN={label}"), "-days", "30"])
-            .args(["-addext", "subjectAltName=DNS:localhost", "-key"])
-            .arg(&key)
-            .arg("-out")
-            .arg(&certificate)
-            .ok();
-        (key, certificate)
-    }
-
-    /// A server's program, with what it needs of the environment when it starts.
-    fn server(&self, name: &str) -> Program {
-        self.region
-            .program(name)
-            .env("STRONGROOM_CONFIG", self.folder.file("client.json"))
-            .env("OPENSSL_CONF", self.folder.file("cloudhsm.cnf"))
-            .without("STRONGROOM_DIR")
-    }
-
-    /// Handshakes with a server, without one that fails, while it is told to load its files again and
-    /// one HSM after another is killed.
-    fn disturbed(&self, server: &TlsServer, reload: &str) -> u64 {
-        let seconds = if full() { 30 } else { 6 };
-        // Its workers are there, so it has learned what signals mean.
-        assert!(server.shakes_hands());
-        let done = AtomicBool::new(false);
-        std::thread::scope(|scope| {
-            let trouble = scope.spawn(|| {
-                let mut kills = 0;
-                while !done.load(Ordering::Relaxed) {
-                    kill_hard(self.region.process_of(kills % 3));
-                    kills += 1;
-                    server.signal(reload);
-                    self.region.start();
-                    self.region.wait_until_equal();
-                }
-                kills
-            });
-            let stop = StopAtEnd(&done);
-            let clients: Vec<_> =
-                (0..2).map(|_| scope.spawn(|| server.handshakes(seconds))).collect();
-            let count = clients.into_iter().map(|client| client.join().expect("handshakes")).sum();
-            drop(stop);
-            let kills = trouble.join().expect("a count");
-            println!("{count} handshakes, {kills} HSMs killed");
-            count
-        })
-    }
+/// Handshakes with a server, without one that fails, while it is told to load its files again and
+/// one HSM after another is killed.
+fn disturbed(site: &Site, server: &TlsServer, reload: &str) -> u64 {
+    let seconds = if full() { 30 } else { 6 };
+    // Its workers are there, so it has learned what signals mean.
+    assert!(server.shakes_hands());
+    let done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let trouble = scope.spawn(|| {
+            let mut kills = 0;
+            while !done.load(Ordering::Relaxed) {
+                kill_hard(site.region.process_of(kills % 3));
+                kills += 1;
+                server.signal(reload);
+                site.region.start();
+                site.region.wait_until_equal();
+            }
+            kills
+        });
+        let stop = StopAtEnd(&done);
+        let clients: Vec<_> = (0..2).map(|_| scope.spawn(|| server.handshakes(seconds))).collect();
+        let count = clients.into_iter().map(|client| client.join().expect("handshakes")).sum();
+        drop(stop);
+        let kills = trouble.join().expect("a count");
+        println!("{count} handshakes, {kills} HSMs killed");
+        count
+    })
 }
 
 #[test]
 fn servers_and_clients_of_debian_keep_their_keys_in_hsms_that_die() {
-    let site = Site::new();
+    let site = Site::new("ossl-servers", 3);
     let (key, certificate) = site.certified("web", P256);
     let (client_key, client_certificate) = site.certified("client", RSA_2048);
 
     let (port, mutual) = (free_port(), free_port());
     let (nginx, log) = nginx(&site, [port, mutual], &key, &certificate, &client_certificate);
-    assert!(site.disturbed(&nginx, "-HUP") > 20);
+    assert!(disturbed(&site, &nginx, "-HUP") > 20);
     let failed = fs::read_to_string(&log).expect("a log");
     let failed: Vec<&str> = failed.lines().filter(|line| line.contains("SSL_do_")).collect();
     assert!(failed.is_empty(), "{failed:#?}");
@@ -124,7 +69,7 @@ fn servers_and_clients_of_debian_keep_their_keys_in_hsms_that_die() {
     drop(nginx);
 
     let apache = apache(&site, &key, &certificate);
-    assert!(site.disturbed(&apache, "-USR1") > 20);
+    assert!(disturbed(&site, &apache, "-USR1") > 20);
 }
 
 /// nginx with two workers: one port for everybody, and one for whoever shows a certificate.

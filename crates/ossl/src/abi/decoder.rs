@@ -9,6 +9,7 @@ use strongroom_pki::Reference;
 
 use super::provider::core;
 use super::{Callback, Dispatch, Slot, keymgmt, told};
+use crate::hsm;
 use crate::key::Key;
 
 type New = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
@@ -62,6 +63,7 @@ unsafe extern "C" fn decode(
         let Some(reference) = Reference::from_der(&der) else { return Ok(()) };
         let key =
             Key::referred(&reference).ok_or("the key file refers to a key of an unknown kind")?;
+        hsm::prepare();
         // SAFETY: OpenSSL's own function, with what it gave for it. What it makes of the key it knows.
         unsafe { keymgmt::pass(key, callback, argument) };
         Ok(())

@@ -171,6 +171,7 @@ pub(super) unsafe fn core(context: *mut c_void) -> Core {
 }
 
 unsafe extern "C" fn teardown(context: *mut c_void) {
+    guarded((), hsm::end);
     // SAFETY: it came from Box::into_raw in OSSL_provider_init, and nothing uses it any more.
     drop(unsafe { Box::from_raw(context.cast::<Core>()) });
 }

@@ -1,0 +1,113 @@
+//! The login of a program, which all its processes share.
+//!
+//! A server reads the names of its keys, gives up its rights and forks, some for each connection
+//! (PostgreSQL). A password costs an HSM some 60 ms of its processor, and each login is one of the cluster's
+//! until it has rested for a day. So the first process that logs in leaves the login where its children find
+//! it; they prove it on connections of their own. The last process that uses it logs out.
+//!
+//! The PIN stays in memory, as it does in the environment that it came from: a login may have ended.
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use cryptoki_sys::*;
+use strongroom_client::{Client, Error};
+use strongroom_guest::shared::{self, Held, Note};
+use zeroize::Zeroizing;
+
+use crate::error::{Fault, Reason, Result, nobody};
+
+/// The PIN's variable, and the one that CloudHSM's first clients had.
+const PIN_VARIABLES: [&str; 2] = ["CLOUDHSM_PIN", "n3fips_password"];
+
+/// What the processes of a program log in with.
+pub(crate) struct Logins {
+    /// Of the environment; else the first one that a URI had or somebody typed, and that was right.
+    pin: OnceLock<Zeroizing<Vec<u8>>>,
+    /// Raised when the PIN was refused: each further attempt would count towards the user's lock-out.
+    refused: &'static AtomicBool,
+    /// The login with this PIN.
+    shared: &'static Note,
+}
+
+impl Logins {
+    /// With the PIN of the environment, where there is one.
+    pub(crate) fn new() -> Self {
+        let pin = PIN_VARIABLES.iter().find_map(|name| std::env::var(name).ok());
+        let pin = pin.filter(|pin| !pin.is_empty()).map(|pin| Zeroizing::new(pin.into_bytes()));
+        let pin = pin.map_or_else(OnceLock::new, OnceLock::from);
+        Self { pin, refused: shared::flag(), shared: shared::note() }
+    }
+
+    /// Whether there is a PIN, so that nobody has to be asked.
+    pub(crate) fn has_pin(&self) -> bool {
+        self.pin.get().is_some()
+    }
+
+    /// Logs in unless another thread has: as another process did, else by the PIN. Gives what is to be
+    /// [left](Self::leave) when the process ends.
+    pub(crate) fn log_in(&self, client: &Client) -> Result<Option<Held>> {
+        if client.logged_in().is_some() {
+            return Ok(None);
+        }
+        let Some(pin) = self.pin.get() else {
+            return Err(nobody());
+        };
+        if let Some((login, held)) = self.shared.take() {
+            match client.resume(&login) {
+                Ok(()) => return Ok(Some(held)),
+                Err(error) => {
+                    self.shared.leave(held, false);
+                    if error.ckr() != CKR_USER_NOT_LOGGED_IN {
+                        return Err(error.into());
+                    }
+                }
+            }
+        }
+        if self.refused.load(Ordering::Relaxed) {
+            let words = "CLOUDHSM_PIN was refused, and is not tried again so that the user is not \
+                         locked out: restart the program with the right one";
+            return Err(Fault::new(Reason::Login, words));
+        }
+        prove(client, pin).inspect_err(|fault| {
+            if fault.reason == Reason::Login {
+                self.refused.store(true, Ordering::Relaxed);
+            }
+        })?;
+        Ok(self.share(client))
+    }
+
+    /// Logs in with a PIN that somebody typed, which is the program's where it had none.
+    pub(crate) fn log_in_with(&self, client: &Client, pin: &[u8]) -> Result<Option<Held>> {
+        if client.logged_in().is_some() {
+            return Ok(None);
+        }
+        prove(client, pin)?;
+        let first = self.pin.set(Zeroizing::new(pin.to_vec())).is_ok();
+        Ok(first.then(|| self.share(client)).flatten())
+    }
+
+    fn share(&self, client: &Client) -> Option<Held> {
+        self.shared.write(&client.login_to_share()?)
+    }
+
+    /// The process uses the login no more, which ends with the last one.
+    pub(crate) fn leave(&self, client: Option<&Client>, held: Option<Held>) {
+        // Without a client there is no connection to log out on, and a new one might take its time. A child
+        // may still want the login.
+        let last = held.is_none_or(|held| self.shared.leave(held, client.is_some()));
+        if let Some(client) = client.filter(|_| last) {
+            client.log_out_at_once();
+        }
+    }
+}
+
+fn prove(client: &Client, pin: &[u8]) -> Result<()> {
+    match client.login_with_pin(pin) {
+        Ok(()) | Err(Error::Caller { status: CKR_USER_ALREADY_LOGGED_IN, .. }) => Ok(()),
+        Err(error) => {
+            let words = format!("the login failed: {error}");
+            Err(Fault::new(Fault::from(error).reason, words))
+        }
+    }
+}
