@@ -16,9 +16,9 @@ const CRYPTO_USER: &str = "crypto_user";
 const PROGRAM: &str = concat!("strongroom ", env!("CARGO_PKG_VERSION"));
 /// Everybody's, where a region for tests is asked for.
 const TEST_PASSWORD: &str = "test-password";
-/// Of 62 signs: some 119 bits. With the user's name and a colon it is a PIN of 32 characters, more than which libp11 and
-/// others don't take.
-const PASSWORD_CHARS: usize = 20;
+/// Of 62 signs: some 113 bits. With the user's name and a colon it is a PIN of 31 characters: libp11 cuts off what is
+/// longer where it reads a PIN from a file, and others at 32.
+const PASSWORD_CHARS: usize = 19;
 
 /// Gives a new region's users the password that all tests know.
 ///

@@ -1,4 +1,5 @@
-//! osslsigncode with its key in the HSM, by the OpenSSL provider and by libp11's engine, as the manual has it.
+//! osslsigncode and fsverity with their keys in the HSM, by the OpenSSL provider and by libp11's engine, as the manual
+//! has it.
 
 use strongroom_tests::{RSA_2048, Region, Token as _, program, provider_configuration};
 
@@ -30,8 +31,38 @@ fn osslsigncode_signs_by_the_provider_and_by_the_engine() {
     }
 }
 
+#[test]
+fn fsverity_signs_with_a_key_that_a_region_begins_with() {
+    let region = Region::up("fsverity");
+    let scratch = &region.scratch;
+    scratch.write("file", "measured by the kernel");
+    region
+        .openssl()
+        .args(["req", "-x509", "-new", "-subj", "/CN=files", "-days", "30", "-out", "files.pem"])
+        .args(["-key", "pkcs11:object=example-rsa-2048;type=private"])
+        .ok();
+    // The engine's question for the PIN is answered by a file, which it reads 31 characters of.
+    let pin = scratch.write("pin", region.pin());
+    let key = format!("\"pkcs11:id=%02;type=private;pin-source={}\"", pin.display());
+    let sign = region.manual("sh", "fsverity sign");
+    region.shell(&sign.replace("keyid=02", &format!("keyid={key}"))).ok();
+
+    // What the kernel checks the signature of: a name, the hash's number and length, the hash.
+    let digest =
+        program("fsverity").args(["digest", "--compact", "file"]).dir(scratch.path()).text();
+    let hash =
+        (0..64).step_by(2).map(|at| u8::from_str_radix(&digest[at..at + 2], 16).expect("hex"));
+    let content = [b"FSVerity\x01\0\x20\0".to_vec(), hash.collect()].concat();
+    scratch.write("content", content);
+    program("openssl")
+        .args(["cms", "-verify", "-binary", "-inform", "DER", "-in", "file.sig", "-noverify"])
+        .args(["-content", "content", "-certfile", "files.pem", "-out", "/dev/null"])
+        .dir(scratch.path())
+        .ok();
+}
+
 /// A program for 64-bit Windows without any section: the headers alone.
-fn smallest_program() -> Vec<u8> {
+pub(crate) fn smallest_program() -> Vec<u8> {
     let mut program = vec![0; 512];
     let mut put = |at: usize, bytes: &[u8]| program[at..at + bytes.len()].copy_from_slice(bytes);
     put(0, b"MZ");

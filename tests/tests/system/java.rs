@@ -1,26 +1,39 @@
-//! Java's own tools with keys in the token: keytool and jarsigner over the JDK's SunPKCS11.
+//! Java's own tools with keys in the HSM: keytool and jarsigner over the JDK's SunPKCS11, and jsign of Maven Central.
 
 use std::path::{Path, PathBuf};
 
-use strongroom_tests::{LocalToken, Program, USER_PIN, program, release};
+use strongroom_tests::{LocalToken, Program, Region, Token, jars, program};
+
+use crate::code_signing::smallest_program;
 
 /// A token, and the file that tells the JDK of it.
-struct Java {
-    token: LocalToken,
+struct Java<T> {
+    token: T,
     configuration: PathBuf,
 }
 
-impl Java {
+impl Java<LocalToken> {
     fn new(name: &str) -> Self {
         let token = LocalToken::initialised(name);
-        let module = release().join("libstrongroom_pkcs11.so");
-        let text = format!("name = Strongroom\nlibrary = {}\nslot = 0\n", module.display());
+        let text = token.manual("ini", "name = Strongroom");
         let configuration = token.scratch.write("strongroom.cfg", text);
         Self { token, configuration }
     }
+}
 
+impl Java<Region> {
+    fn on_a_cluster(name: &str) -> Self {
+        let token = Region::cluster(name, 3);
+        let parts = ["name = Strongroom", "attributes(generate"];
+        let text = parts.map(|words| token.manual("ini", words)).concat();
+        let configuration = token.scratch.write("strongroom.cfg", text);
+        Self { token, configuration }
+    }
+}
+
+impl<T: Token> Java<T> {
     fn file(&self, name: &str) -> PathBuf {
-        self.token.scratch.file(name)
+        self.token.scratch().file(name)
     }
 
     /// `keytool COMMAND …` or `jarsigner …` on the token. The provider is named, as the JDK would
@@ -28,7 +41,9 @@ impl Java {
     fn tool(&self, name: &str, command: &[&str]) -> Program {
         self.token
             .program(on_path(name))
-            .env("PIN", USER_PIN)
+            .env("PIN", self.token.pin())
+            // Short-lived: compiled quickly rather than well.
+            .args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC"])
             .args(["-addprovider", "SunPKCS11", "-providerArg"])
             .arg(&self.configuration)
             .args(["-providerName", "SunPKCS11-Strongroom"])
@@ -70,10 +85,10 @@ impl Java {
             .arg("-CAkey")
             .arg(self.file("ca.key"))
             .arg("-extfile")
-            .arg(self.token.scratch.write("extensions", extensions))
+            .arg(self.token.scratch().write("extensions", extensions))
             .ok();
         chain.extend(std::fs::read(self.file("ca.crt")).expect("the CA's certificate"));
-        self.token.scratch.write("chain.pem", chain)
+        self.token.scratch().write("chain.pem", chain)
     }
 }
 
@@ -87,51 +102,83 @@ fn on_path(tool: &str) -> &str {
     tool
 }
 
+const KEYS: [(&str, [&str; 4]); 2] =
+    [("rsa", ["-keyalg", "RSA", "-keysize", "2048"]), ("ec", P256)];
+
 #[test]
-fn keytool_makes_keys_in_the_token_and_jarsigner_signs_with_them() {
+fn keytool_makes_keys_in_the_token_and_jarsigner_and_jsign_sign_with_them() {
     let java = Java::new("java");
-    java.make_ca();
-    let keys = [("rsa", ["-keyalg", "RSA", "-keysize", "2048"]), ("ec", P256)];
-    for (alias, kind) in keys {
-        let subject = format!("CN={alias}");
-        let made = ["-genkeypair", "-alias", alias, "-dname", &subject, "-validity", "3652"];
-        java.keytool(&made).args(kind).ok();
-    }
+    java.make_pairs();
     // Made inside, and copied from session to token object without ever having been outside.
     let objects = java.token.logged_in().args(["-O", "--type", "privkey"]).text();
     let inside = "sensitive, always sensitive, never extractable, local";
     assert_eq!(objects.matches(inside).count(), 2, "{objects}");
-
     // Another HSM process finds them on its disk.
     java.token.stop();
-    let listed = java.keytool(&["-list"]).text();
-    assert!(listed.contains("2 entries"), "{listed}");
-    for (alias, _) in keys {
-        assert!(listed.contains(&format!("{alias}, PrivateKeyEntry")), "{listed}");
+    java.signs();
+}
+
+#[test]
+fn keytool_makes_keys_in_the_cluster_and_jarsigner_and_jsign_sign_with_them() {
+    let java = Java::on_a_cluster("java-cluster");
+    java.make_pairs();
+    let keys = java.token.program("cloudhsm-cli").args(["key", "list", "--verbose"]).text();
+    assert!(!keys.contains("\"local\": false"), "{keys}");
+    java.signs();
+}
+
+impl<T: Token> Java<T> {
+    fn make_pairs(&self) {
+        for (alias, kind) in KEYS {
+            let subject = format!("CN={alias}");
+            let made = ["-genkeypair", "-alias", alias, "-dname", &subject, "-validity", "3652"];
+            self.keytool(&made).args(kind).ok();
+        }
     }
 
-    java.token.scratch.write("content.txt", "content");
-    let jar = java.file("content.jar");
-    program(on_path("jar"))
-        .dir(jar.parent().expect("a folder"))
-        .args(["cf", "content.jar", "content.txt"])
-        .ok();
-    for (alias, _) in keys {
-        let request = java.file(&format!("{alias}.csr"));
-        java.keytool(&["-certreq", "-alias", alias, "-file"]).arg(&request).ok();
-        program("openssl").args(["req", "-verify", "-noout", "-in"]).arg(&request).ok();
-        let chain = java.certify(&request);
-        let import = ["-importcert", "-noprompt", "-trustcacerts", "-alias", alias, "-file"];
-        java.keytool(&import).arg(chain).ok();
+    /// Each key gets a certificate, and signs a jar and a program for Windows.
+    fn signs(&self) {
+        self.make_ca();
+        let listed = self.keytool(&["-list"]).text();
+        self.token.scratch().write("content.txt", "content");
+        let jar = self.file("content.jar");
+        program(on_path("jar"))
+            .dir(jar.parent().expect("a folder"))
+            .args(["cf", "content.jar", "content.txt"])
+            .ok();
+        for (alias, _) in KEYS {
+            assert!(listed.contains(&format!("{alias}, PrivateKeyEntry")), "{listed}");
+            let request = self.file(&format!("{alias}.csr"));
+            self.keytool(&["-certreq", "-alias", alias, "-file"]).arg(&request).ok();
+            program("openssl").args(["req", "-verify", "-noout", "-in"]).arg(&request).ok();
+            let chain = self.certify(&request);
+            let import = ["-importcert", "-noprompt", "-trustcacerts", "-alias", alias, "-file"];
+            self.keytool(&import).arg(chain).ok();
 
-        let signed = java.file(&format!("{alias}.jar"));
-        java.tool("jarsigner", &["-signedjar"]).arg(&signed).arg(&jar).arg(alias).ok();
-        let verified = program(on_path("jarsigner"))
-            .args(["-verify", "-strict", "-storepass", "changeit", "-keystore"])
-            .arg(java.file("trust.p12"))
-            .arg(&signed)
-            .text();
-        assert!(verified.contains("jar verified."), "{verified}");
+            let signed = self.file(&format!("{alias}.jar"));
+            self.tool("jarsigner", &["-signedjar"]).arg(&signed).arg(&jar).arg(alias).ok();
+            let verified = program(on_path("jarsigner"))
+                .args(["-verify", "-strict", "-storepass", "changeit", "-keystore"])
+                .arg(self.file("trust.p12"))
+                .arg(&signed)
+                .text();
+            assert!(verified.contains("jar verified."), "{verified}");
+            self.jsign(alias);
+        }
+    }
+
+    /// By the manual's line.
+    fn jsign(&self, alias: &str) {
+        let pom = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/jsign/pom.xml");
+        let jar = jars("jsign-7.1", &pom).join("jsign-7.1.jar");
+        let sign = self.token.manual("sh", "jsign.jar");
+        let sign = sign.replace("jsign.jar", &jar.display().to_string());
+        let signed = self.token.scratch().write("program.exe", smallest_program());
+        let sign = sign.replace("--alias signer", &format!("--alias {alias}"));
+        self.token.shell(&sign).env("PIN", self.token.pin()).ok();
+        let verified = program("osslsigncode").args(["verify", "-CAfile"]).arg(self.file("ca.crt"));
+        let verified = verified.arg("-in").arg(&signed).text();
+        assert!(verified.contains("Signature verification: ok"), "{verified}");
     }
 }
 
