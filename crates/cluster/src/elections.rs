@@ -6,7 +6,8 @@
 //!
 //! A node that has started neither stands nor grants before a majority has told what it saw of it, and
 //! the leader where they hear one: where that is more than its disk knows, the disk is an old copy, and
-//! the node can't go on.
+//! the node can't go on. Nor does it where somebody outside remembers more: it waits for a leader, whom a majority
+//! without it has.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -223,7 +224,8 @@ impl Elections {
         let pause = if cleared { NEWS } else { self.shared.timing.answer };
         self.next_question = now + self.shared.chance.between(pause / 2, pause);
         let own = Own::of(self.shared.boot.number, self.log.last(), metrics);
-        if is_quorum(metrics, &BTreeSet::from([self.shared.node])) {
+        let older = self.shared.older_than.is_some();
+        if !older && is_quorum(metrics, &BTreeSet::from([self.shared.node])) {
             // Nobody else has a say.
             return self.shared.cleared.store(true, Ordering::Release);
         }
@@ -244,6 +246,13 @@ impl Elections {
         }
         // The leader above all knows what this node has acknowledged.
         leaders.remove(&0);
+        if older {
+            // Others may have forgotten what they saw of it. Where one leads, a majority does without this disk.
+            if !leaders.is_empty() && leaders.is_subset(&answered) {
+                self.shared.end(Ended::RolledBack);
+            }
+            return;
+        }
         let enough = is_quorum(metrics, &answered) || self.most_are_strangers(&answered);
         if !cleared && enough && leaders.is_subset(&answered) {
             self.quiet_since = Instant::now();

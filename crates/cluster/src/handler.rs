@@ -130,6 +130,14 @@ impl Handler {
             // An old copy of a disk must not acknowledge what follows on what it has lost.
             return Ok(refused("not compared with the others yet"));
         }
+        let theirs = request.prev_log_id.into_iter();
+        let theirs = theirs.chain(request.entries.iter().map(|entry| entry.log_id));
+        if let Some(first) = self.log.contradicted_by(theirs)? {
+            let last = self.log.committed().map_or(first, |id| id.index);
+            let _ = self.shared.ahead.set((first, last));
+            self.shared.end(Ended::Ahead);
+            return Ok(refused("this node has other entries, which were agreed on"));
+        }
         let vote = request.vote;
         if vote >= self.raft.metrics().borrow().vote {
             self.shared.contacts.heard_leader(silence);

@@ -55,7 +55,7 @@ pub use custody::{Custodian, take_rotation};
 pub use error::Error;
 pub use node::{Counters, Node};
 pub use options::{
-    Clock, Ended, Latency, MemberRole, MemberStatus, NodeStatus, Observer, Options,
+    Clock, Ended, Latency, MemberRole, MemberStatus, NodeStatus, Observer, Options, Remembered,
     StorageExecutor, Timing,
 };
 pub use peer::{DeviceKeyHash, Peer};

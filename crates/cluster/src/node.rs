@@ -101,6 +101,8 @@ impl Node {
         let storage =
             Arc::new(Storage::start(disk, options.storage, overlay.clone(), fatal.clone())?);
         let log = log(storage.clone());
+        let found = log.on_disk(boot.number);
+        let older_than = options.remembered.filter(|known| known.is_ahead_of(&found));
         let shared = Arc::new(Shared {
             node,
             boot,
@@ -120,7 +122,9 @@ impl Node {
             observer: options.observer,
             fatal,
             applied: tokio::sync::watch::Sender::new(applied.map_or(0, |id| id.index + 1)),
-            cleared: newcomer.into(),
+            older_than,
+            ahead: std::sync::OnceLock::new(),
+            cleared: (newcomer && older_than.is_none()).into(),
             ended: false.into(),
             strangers: false.into(),
             yielding: false.into(),
@@ -288,6 +292,9 @@ impl Node {
             applied: metrics.last_applied.map_or(0, |id| id.index),
             fence: self.shared.fence.get(),
             changing: manager::is_changing(&self.shared, &metrics),
+            disk: self.log.on_disk(self.shared.boot.number),
+            older_than: self.shared.older_than,
+            ahead: self.shared.ahead.get().copied(),
             members: metrics.membership_config.membership().nodes().map(member).collect(),
             contact: self.contact(),
         }

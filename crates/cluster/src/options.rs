@@ -62,6 +62,34 @@ pub enum Ended {
     Fenced,
     /// It was removed.
     Removed,
+    /// It has entries that were agreed on and that the others have not: they went on from older disks. Its own
+    /// stays as it is, for a person to decide which of the two counts.
+    Ahead,
+}
+
+/// How far a disk had come when somebody outside of it last asked. One that is older is a copy that was put back:
+/// its HSM has forgotten what it voted for and acknowledged, and nobody may count on it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Remembered {
+    /// The start of the HSM, from 1.
+    pub boot: u64,
+    /// Raft's term.
+    pub term: u64,
+    /// The term of the last entry in the log.
+    pub last_term: u64,
+    /// That entry.
+    pub last: u64,
+}
+
+impl Remembered {
+    /// Whether a disk that opens like this is older. After a term that nobody remembers, a later leader may have had the
+    /// log's end taken back.
+    #[must_use]
+    pub fn is_ahead_of(&self, disk: &Self) -> bool {
+        disk.boot <= self.boot
+            || disk.term < self.term
+            || (disk.term == self.term && (disk.last_term, disk.last) < (self.last_term, self.last))
+    }
 }
 
 /// Told what happens, while it happens. Where nothing else is said, from the thread that applies entries,
@@ -108,6 +136,8 @@ pub struct Options {
     pub manage_membership: bool,
     /// The newest level of the log that this HSM's software knows; [`LEVEL`] but in tests of an upgrade.
     pub level: u32,
+    /// How far the disk had come, where somebody remembers it.
+    pub remembered: Option<Remembered>,
 }
 
 impl Default for Options {
@@ -123,6 +153,7 @@ impl Default for Options {
             log_entries_kept: LOG_ENTRIES_KEPT,
             manage_membership: true,
             level: LEVEL,
+            remembered: None,
         }
     }
 }
@@ -189,6 +220,12 @@ pub struct NodeStatus {
     /// Who votes is changing, or will as soon as those who answer have caught up. The leader knows; the
     /// others know of a change that is under way.
     pub changing: bool,
+    /// How far the disk has come, for somebody to remember.
+    pub disk: Remembered,
+    /// How far it is remembered to have come, where that is further.
+    pub older_than: Option<Remembered>,
+    /// The entries that were agreed on, and that the others have not: see [`Ended::Ahead`].
+    pub ahead: Option<(u64, u64)>,
     /// All members by number.
     pub members: Vec<MemberStatus>,
     /// Whether it is in touch with the majority.

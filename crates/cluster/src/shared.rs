@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use strongroom_store::{Boot, Secrets};
 use strongroom_vault::{ReplicationError, SharedState, State};
@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use crate::chance::Chance;
 use crate::contacts::Contacts;
 use crate::disk::DiskReader;
-use crate::options::{Clock, Ended, Observer, Timing};
+use crate::options::{Clock, Ended, Observer, Remembered, Timing};
 use crate::overlay::Overlay;
 use crate::proposals::Proposals;
 use crate::raft::{LogId, Metrics};
@@ -74,6 +74,10 @@ pub(crate) struct Shared {
     pub(crate) fatal: Arc<dyn Fn(&Error) + Send + Sync>,
     /// The last Raft entry that is applied in memory, its index plus 1.
     pub(crate) applied: watch::Sender<u64>,
+    /// How far the disk had come, where it is an older copy of itself: see [`Remembered`].
+    pub(crate) older_than: Option<Remembered>,
+    /// The first and the last entry that were agreed on and that the others have not.
+    pub(crate) ahead: OnceLock<(u64, u64)>,
     /// It was compared with its peers, and may vote.
     pub(crate) cleared: AtomicBool,
     /// It may not go on as the member that it was.

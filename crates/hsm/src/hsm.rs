@@ -8,10 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Instant;
 
-use strongroom_cluster::{Custodian, DeviceKeyHash, Node, Options as NodeOptions, Peer, Transport};
+use strongroom_cluster::{
+    Custodian, DeviceKeyHash, Node, Options as NodeOptions, Peer, Remembered, Transport,
+};
 use strongroom_engine::{Engine, Identity, Options};
 use strongroom_store::{Folder, Secrets};
-use strongroom_vault::Replicator;
+use strongroom_vault::{NodeId, Replicator};
 use tokio::runtime::Handle;
 
 use crate::Error;
@@ -44,6 +46,8 @@ pub(crate) struct Parts {
     pub(crate) audit_bytes_max: u64,
     /// The mode of a cluster that it may begin; `None`: any.
     pub(crate) fips_mode: Option<bool>,
+    /// How far the disk had come, and as which member.
+    pub(crate) remembered: Option<(NodeId, Remembered)>,
     pub(crate) backups: backup::Keys,
 }
 
@@ -61,6 +65,7 @@ pub(crate) struct Hsm {
     /// What opens backups.
     pub(crate) backups: backup::Keys,
     audit_bytes_max: u64,
+    remembered: Option<(NodeId, Remembered)>,
     /// To the other HSMs; `None` for a local one.
     pub(crate) transport: Option<Arc<PeerTransport>>,
     path: PathBuf,
@@ -126,7 +131,7 @@ impl Hsm {
     /// An HSM that takes no part yet.
     pub(crate) fn new(parts: Parts) -> Arc<Self> {
         let Parts { folder, secrets, device, seal, stop, started, runtime, .. } = parts;
-        let Parts { audit_bytes_max, fips_mode, backups, .. } = parts;
+        let Parts { audit_bytes_max, fips_mode, remembered, backups, .. } = parts;
         let versions = Arc::new(Versions::default());
         let transport = device.as_ref().map(|device| {
             let identity = device.identity.clone();
@@ -148,6 +153,7 @@ impl Hsm {
             fips_mode,
             backups,
             audit_bytes_max,
+            remembered,
             transport,
             path: folder.path().to_owned(),
             folder: Mutex::new(Some(folder)),
@@ -311,6 +317,11 @@ impl Hsm {
         let options = NodeOptions {
             node: membership.node(),
             observer: Some(Arc::new(Watch::new(self, membership.taking_part()))),
+            // One that has begun again is another member, on another disk.
+            remembered: self
+                .remembered
+                .filter(|(node, _)| *node == membership.node())
+                .map(|(_, disk)| disk),
             ..NodeOptions::default()
         };
         let transport: Arc<dyn Transport> = match &self.transport {

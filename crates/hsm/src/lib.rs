@@ -70,4 +70,5 @@ pub use folder::{DEVICE_CERTIFICATE_FILE, LOG_FILE, SOCKET_FILE, SOCKET_POINTER_
 pub use local::start_local;
 pub use passphrase::passphrase_credential;
 pub use process::run;
+pub use strongroom_cluster::Remembered;
 pub use tamper::{EXIT_ZEROISED, ZEROISED_FILE, is_zeroised_record};

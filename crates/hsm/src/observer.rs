@@ -110,6 +110,10 @@ fn mend(hsm: &Arc<Hsm>, membership: Membership) {
 fn ended(hsm: &Arc<Hsm>, why: Ended, membership: Membership) {
     match why {
         Ended::Removed => hsm.was_removed(),
+        // Nothing is done without a person: its status says what the others lack.
+        Ended::Ahead => tracing::error!(
+            "the cluster went on from older disks: this HSM has changes that it lacks, and keeps them"
+        ),
         Ended::RolledBack => {
             rejoin::begin(hsm, membership, "its disk is older than what the others saw of it");
         }

@@ -168,6 +168,7 @@ fn start(config: &Config) -> Result<Option<Running>, Error> {
         runtime: runtime.handle().clone(),
         audit_bytes_max: config.audit_bytes_max,
         fips_mode: config.fips_mode,
+        remembered: config.remembered,
         backups,
     });
     if let (Some(device), None) = (&hsm.device, &membership) {

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use strongroom_cluster::NodeStatus;
+use strongroom_cluster::{NodeStatus, Remembered};
 use strongroom_vault::{Contact, JoinPolicy, LEVEL, Phase, Replicator, State};
-use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
+use strongroom_wire::admin::{DiskStanding, HsmState, MemberStatus, StatusReply};
 use strongroom_wire::message::{
     ClusterPhase, JoinPolicy as WireJoinPolicy, JoinRequestInfo, MemberRole as WireRole,
     SetJoinPolicy,
@@ -61,6 +61,10 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     reply.last = node.last_log;
     reply.committed = node.committed;
     reply.applied = node.applied;
+    let Remembered { boot, term, last_term, last } = node.disk;
+    reply.disk = Some(DiskStanding { boot, term, last_term, last });
+    reply.older_by = node.older_than.map(|known| known.last.saturating_sub(node.last_log));
+    reply.ahead_by = node.ahead.map_or(0, |(first, last)| last - first + 1);
     reply.transactions = member.node.counters().fsyncs;
     reply.changing = node.changing;
     reply.cut_off_ms = match node.contact {
@@ -175,6 +179,20 @@ fn members(hsm: &Hsm, node: &NodeStatus, state: &State) -> Vec<MemberStatus> {
 
 fn warnings(node: &NodeStatus, state: &State) -> Vec<String> {
     let mut warnings = Vec::new();
+    if let Some(known) = node.older_than {
+        warnings.push(format!(
+            "its disk is an older copy: the log ends at entry {}, and had come to {}. It votes for nobody before \
+             HSMs with newer disks lead",
+            node.last_log, known.last
+        ));
+    }
+    if let Some((first, last)) = node.ahead {
+        warnings.push(format!(
+            "it has {} entries of the log that were agreed on and that the cluster lacks ({first} to {last}): the \
+             others went on from older disks. It takes no part and keeps them",
+            last - first + 1
+        ));
+    }
     if node.leader.is_none() {
         warnings.push("no leader is known: keys work, changes do not".to_owned());
     }

@@ -7,6 +7,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use serde::{Deserialize, Serialize};
 
 use crate::region::Region;
+use crate::remembered::OfNode;
 
 /// Strongroom, an open CloudHSM.
 #[derive(Parser)]
@@ -145,6 +146,9 @@ pub(crate) struct UpOptions {
     /// is lost; it leaves when the region gets another number of HSMs
     #[arg(long)]
     pub(crate) witness: bool,
+    /// Go on with HSMs whose disks are older copies of themselves, and without the changes that they lack
+    #[arg(long)]
+    pub(crate) accept_loss: bool,
     /// Stay until the region is told to stop (SIGTERM, Ctrl-C, strongroom down)
     #[arg(long)]
     pub(crate) foreground: bool,
@@ -266,6 +270,9 @@ pub(crate) struct HsmOptions {
     #[arg(long, value_name = "N", default_value_t = 16 * 1024 * 1024 * 1024,
           env = "STRONGROOM_AUDIT_BYTES_MAX")]
     pub(crate) audit_bytes_max: u64,
+    /// How far this HSM's disk had come, as its provisioner knows it
+    #[arg(long, value_name = "N:N:N:N:N", hide = true)]
+    pub(crate) remembered: Option<OfNode>,
     /// With --local: do not return, and log here
     #[arg(long)]
     pub(crate) foreground: bool,

@@ -16,6 +16,7 @@ use crate::host::errands;
 use crate::private_folder;
 use crate::process::Process;
 use crate::region::{Description, HsmDescription, Region};
+use crate::remembered;
 
 /// For an HSM that does not answer, and may be about to start or to end; and for one that stops: for
 /// requests in progress and the store.
@@ -152,6 +153,9 @@ pub(crate) fn arguments(
     if let Some(folder) = description.fleet.as_ref().filter(|_| !hsm.witness) {
         arguments.extend(["--fleet".into(), folder.into()]);
     }
+    if let Some(known) = remembered::for_start(region, &description.cluster_id, hsm) {
+        arguments.extend(["--remembered".into(), known.to_string().into()]);
+    }
     if hsm.joins {
         arguments.push("--join".into());
         if hsm.witness {
@@ -198,14 +202,18 @@ fn runs(region: &Region, hsm: &HsmDescription) -> Result<bool, Error> {
 
 fn stop_one(region: &Region, hsm: &HsmDescription) -> Result<Stopped, Error> {
     if let Some(host) = &hsm.host {
+        if let Ok(status) = Administration::connect(region, hsm).and_then(|mut hsm| hsm.status()) {
+            remembered::note(region, hsm, &status);
+        }
         let ran = errands::stop(region, hsm, host)?;
         return Ok(if ran { Stopped::Now } else { Stopped::Before });
     }
     let process = match Administration::connect(region, hsm) {
         Ok(mut administration) => {
             // Held before it is asked to stop, so that its number cannot become another's.
-            let id = administration.status()?.process_id;
-            let process = i32::try_from(id).ok().and_then(Process::numbered);
+            let status = administration.status()?;
+            remembered::note(region, hsm, &status);
+            let process = i32::try_from(status.process_id).ok().and_then(Process::numbered);
             administration.shut_down()?;
             process
         }
@@ -234,6 +242,7 @@ pub(crate) fn erase(region: &Region, hsm: &HsmDescription) -> Result<(), Error> 
     if let Some(host) = &hsm.host {
         errands::erase(region, hsm, host)?;
     }
+    remembered::forget(region, hsm)?;
     let folder = region.hsm_folder(hsm);
     match std::fs::remove_dir_all(&folder) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(Error::file(&folder)(e)),

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use strongroom_hsm::{Config, Endpoint, FirstJoinPolicy, PassphraseSource, SealKind};
-use strongroom_vault::Personality;
+use strongroom_vault::{NodeId, Personality};
 
 use crate::arguments::{
     HsmOptions, JoinPolicyArgument, ModeArgument, PersonalityArgument, SealArgument,
@@ -61,6 +61,7 @@ fn config(options: &HsmOptions) -> Result<Config, Error> {
         fleet: options.fleet.clone(),
         tamper_input: options.tamper_input.clone(),
         audit_bytes_max: options.audit_bytes_max,
+        remembered: options.remembered.map(|known| (NodeId(known.node), known.disk)),
         detached: options.detached,
     })
 }

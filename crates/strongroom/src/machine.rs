@@ -31,7 +31,7 @@ use crate::host::{HostWatch, errands, place_on};
 use crate::region::{Description, HsmDescription, Leaving, Region};
 use crate::steps::Steps;
 use crate::up::Running;
-use crate::{fleet, members, owner, private_folder};
+use crate::{fleet, members, owner, private_folder, remembered};
 
 /// Ten times what a member that runs may be silent for.
 const HEARD_LATELY_MS: u64 = 10_000;
@@ -398,6 +398,7 @@ impl Provisioner for Machine {
                     }
                 }
                 Ok(status) => {
+                    remembered::note(&region, hsm, &status);
                     look.active |= status.phase() == ClusterPhase::Active;
                     match status.state() {
                         HsmState::Retired | HsmState::Waiting => Health::Lost(format!(

@@ -38,6 +38,7 @@ mod private_folder;
 mod process;
 mod recover;
 mod region;
+mod remembered;
 mod replace;
 mod signature;
 mod status;

@@ -163,6 +163,12 @@ pub(crate) fn settle(
             true => CATCHING_UP,
             false => PATIENCE,
         };
+        let ahead: Vec<_> = statuses.iter().flatten().filter(|s| s.ahead_by > 0).collect();
+        if !ahead.is_empty() {
+            return Err(Error::Broken(
+                ahead.into_iter().map(|hsm| is_ahead(region, hsm)).collect(),
+            ));
+        }
         for hsm in forgotten(hsms, &statuses) {
             if !introduced.contains(&hsm.hsm_id) && introduce(region, cluster_id, hsm, hsms)? {
                 introduced.insert(hsm.hsm_id.clone());
@@ -189,6 +195,17 @@ pub(crate) fn settle(
         }
         thread::sleep(ASK_AGAIN);
     }
+}
+
+/// What there is to do about an HSM that has more than its cluster, which went on from older disks.
+fn is_ahead(region: &Region, hsm: &StatusReply) -> String {
+    let (id, option) = (&hsm.hsm_id, region.option());
+    format!(
+        "{id} has {} entries of the log that were agreed on and that the cluster lacks: the others went on from older \
+         disks. `strongroom recover --survivors {id}{option}` goes back to them, and gives up what the others did since; \
+         `strongroom replace {id}{option}` gives them up",
+        hsm.ahead_by
+    )
 }
 
 /// Members that know none of those that vote now: they were away while all others were replaced, and

@@ -3,6 +3,7 @@
 //! ```text
 //! DIR/region.json           which HSMs there are and where
 //! DIR/hsms/hsm-…/           each HSM's data
+//! DIR/remembered/hsm-….json how far the HSM's disk has come: one that is put back from a copy is older
 //! DIR/provisioner.crt, .key what administers them (port 2224)
 //! DIR/customerCA.crt, .key  the owner's CA
 //! DIR/host.crt, .key        where the owner keeps customerCA.key elsewhere: its word for HSMs of this host
@@ -241,6 +242,11 @@ impl Region {
 
     pub(crate) fn recovery_statement(&self) -> PathBuf {
         self.dir.join("recovery.statement")
+    }
+
+    /// How far each HSM's disk has come.
+    pub(crate) fn remembered(&self) -> PathBuf {
+        self.dir.join("remembered")
     }
 
     fn credentials_file(&self) -> PathBuf {

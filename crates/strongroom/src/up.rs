@@ -21,7 +21,7 @@ use crate::region::{Description, HsmDescription, Leaving, Region};
 use crate::steps::{Steps, say};
 use crate::{
     client_config, control, first_use, first_users, fleet, foreground, libraries, members, owner,
-    private_folder,
+    private_folder, remembered,
 };
 
 /// Where the first HSM listens, where nobody says.
@@ -44,6 +44,7 @@ pub(crate) fn run(options: &UpOptions) -> Result<(), Error> {
     }
     let mut running = Running::default();
     running.start(&region, &description, options.foreground, &mut steps)?;
+    running.go_on_with_older(&region, &description, options, &mut steps)?;
     running.complete(&region, &mut description, options.foreground, &mut steps)?;
     // Before the region is ready, which the first signature says: whoever ends it from then on ends it in order.
     let signals = options.foreground.then(foreground::Signals::listen).transpose()?;
@@ -119,6 +120,34 @@ impl Running {
             Some(e) if !any => Err(e),
             _ => Ok(()),
         }
+    }
+
+    /// Where HSMs have older copies of their disks, and none with a newer one leads: goes on with them, where that is
+    /// accepted.
+    ///
+    /// # Errors
+    /// Where it is not.
+    fn go_on_with_older(
+        &mut self,
+        region: &Region,
+        description: &Description,
+        options: &UpOptions,
+        steps: &mut Steps,
+    ) -> Result<(), Error> {
+        let older = remembered::waiting(region, &description.hsms);
+        if older.is_empty() {
+            return Ok(());
+        }
+        if !options.accept_loss {
+            return Err(remembered::refusal(region, &older));
+        }
+        for (hsm, by) in &older {
+            steps.done(format_args!("accepted: {}", remembered::lacks(hsm, *by)));
+            remembered::forget(region, hsm)?;
+            fleet::stop(region, std::slice::from_ref(hsm)).pop().transpose()?;
+            self.children.retain(|(other, _)| other.hsm_id != hsm.hsm_id);
+        }
+        self.start(region, description, options.foreground, steps)
     }
 
     /// Brings what runs to what the description says: the cluster has its owner, its members and

@@ -581,6 +581,32 @@ pub struct StatusReply {
     /// The newest that this HSM's software knows.
     #[prost(uint32, tag = "34")]
     pub level_known: u32,
+    /// How far its disk has come, for its provisioner to remember.
+    #[prost(message, optional, tag = "35")]
+    pub disk: Option<DiskStanding>,
+    /// Its disk is an older copy of itself, and lacks so many entries at least: it votes for nobody before others lead.
+    #[prost(uint64, optional, tag = "36")]
+    pub older_by: Option<u64>,
+    /// So many entries were agreed on, are on its disk, and the cluster lacks them: the others went on from older disks.
+    #[prost(uint64, tag = "37")]
+    pub ahead_by: u64,
+}
+
+/// How far an HSM's disk has come.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct DiskStanding {
+    /// The start of the HSM on its folder, from 1.
+    #[prost(uint64, tag = "1")]
+    pub boot: u64,
+    /// Raft's term.
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// The term of the leader that made the last entry.
+    #[prost(uint64, tag = "3")]
+    pub last_term: u64,
+    /// That entry.
+    #[prost(uint64, tag = "4")]
+    pub last: u64,
 }
 
 /// What an HSM does now.

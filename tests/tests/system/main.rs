@@ -7,6 +7,7 @@ mod asymmetric;
 mod audit;
 mod bad_input;
 mod cli;
+mod cluster_copies;
 mod cluster_disk;
 mod cluster_joining;
 mod cluster_kills;

@@ -28,7 +28,7 @@ use crate::error::Error;
 use crate::process::Process;
 use crate::region::{Description, HsmDescription, KeyFiles, Region, read_json, write_json};
 use crate::steps::say;
-use crate::{fleet, owner, pinned, private_folder};
+use crate::{fleet, owner, pinned, private_folder, remembered};
 
 pub(super) const LISTEN: &str = "listen.json";
 const CONTROL: &str = "control.json";
@@ -143,8 +143,12 @@ impl Agent {
         drop(children);
         match request {
             Request::Enrol(_) | Request::Offer => Ok(Reply::Offer(self.offer.clone())),
-            Request::Start { cluster, hsm, provisioner } => {
+            Request::Start { cluster, hsm, provisioner, remembered } => {
                 check(&hsm)?;
+                match remembered {
+                    Some(standing) => remembered::put(&self.region, &hsm, &standing)?,
+                    None => remembered::forget(&self.region, &hsm)?,
+                }
                 let ran = self.start(cluster, &hsm, &provisioner)?;
                 self.papers(&hsm, ran)
             }

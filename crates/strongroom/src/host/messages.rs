@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
 use crate::region::{Description, HsmDescription};
+use crate::remembered::Standing;
 
 /// Bytes of a line: the longest has two certificates.
 pub(super) const LINE_BYTES_MAX: u64 = 64 * 1024;
@@ -25,6 +26,9 @@ pub(crate) enum Request {
         hsm: HsmDescription,
         /// The certificate of whom it takes orders from, PEM.
         provisioner: String,
+        /// How far its disk had come.
+        #[serde(default)]
+        remembered: Option<Standing>,
     },
     /// How does an HSM's process do?
     Look(HsmDescription),

@@ -1,9 +1,10 @@
 //! Several nodes: what a majority has is never lost, and everybody comes to see it.
 
+mod copies;
 mod members;
 mod support;
 
-use strongroom_cluster::{Ended, MemberRole};
+use strongroom_cluster::MemberRole;
 use strongroom_vault::{ClientId, Contact, Entry, NodeId, ReplicationError, Replicator};
 
 use crate::common::{blob_of, entry, new_key, new_object};
@@ -160,48 +161,6 @@ fn a_leader_hands_over_when_it_is_told_to() {
     cluster.runtime.block_on(cluster.node(leader).transfer_leadership()).unwrap();
     cluster.create(leader, owner, "after");
     assert_ne!(cluster.leader(), leader);
-}
-
-#[test]
-fn a_disk_that_was_put_back_from_a_copy_is_found_out() {
-    let mut cluster = Cluster::of(3);
-    let owner = cluster.set_up(1);
-    cluster.create(1, owner, "old");
-    cluster.same_everywhere();
-    cluster.stop(3);
-    let path = cluster.hsms[&3].path.clone();
-    let copy = path.with_extension("copy");
-    copy_files(&path, &copy);
-    cluster.start(3);
-    cluster.create(3, owner, "new");
-    cluster.same_everywhere();
-    cluster.stop(3);
-    copy_files(&copy, &path);
-    cluster.start(3);
-    cluster.eventually("it is found out", |cluster| {
-        *cluster.hsms[&3].watch.ended.lock().unwrap() == Some(Ended::RolledBack)
-    });
-    let refused = cluster.node(3).propose(entry(owner.actor(), new_key(owner, "no")));
-    assert_eq!(refused, Err(ReplicationError::CutOff));
-    // It rejoins under a new number, with nothing.
-    cluster.stop(3);
-    cluster.prepare(4);
-    cluster.start(4);
-    let leader = cluster.leader();
-    let added = cluster.node(leader).add_learner(NodeId(4), peer(4));
-    cluster.runtime.block_on(added).unwrap();
-    cluster.same_everywhere();
-}
-
-fn copy_files(from: &std::path::Path, to: &std::path::Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for file in std::fs::read_dir(to).unwrap() {
-        std::fs::remove_file(file.unwrap().path()).unwrap();
-    }
-    for file in std::fs::read_dir(from).unwrap() {
-        let file = file.unwrap();
-        std::fs::copy(file.path(), to.join(file.file_name())).unwrap();
-    }
 }
 
 #[test]

@@ -1,14 +1,14 @@
 //! Several nodes in one process, on real stores, over a network that can be cut.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use strongroom_cluster::disk::StoreDisk;
 use strongroom_cluster::{
-    Call, Ended, Error, Node, Observer, Options, Peer, Transport, TransportError,
+    Call, Ended, Error, Node, Observer, Options, Peer, Remembered, Transport, TransportError,
 };
 use strongroom_seal::FileSeal;
 use strongroom_store::{ClusterSecrets, Folder, Rotation, Secrets, Store};
@@ -142,6 +142,8 @@ pub(crate) struct Hsm {
 pub(crate) struct Cluster {
     pub(crate) hsms: BTreeMap<u64, Hsm>,
     pub(crate) net: Arc<Net>,
+    /// What the provisioner remembers of disks.
+    pub(crate) remembered: BTreeMap<u64, Remembered>,
     root: TempDir,
     secrets: ClusterSecrets,
     options: fn() -> Options,
@@ -161,6 +163,7 @@ impl Cluster {
         let mut cluster = Self {
             hsms: BTreeMap::new(),
             net: Arc::default(),
+            remembered: BTreeMap::new(),
             root: tempfile::tempdir().unwrap(),
             secrets: ClusterSecrets::generate().unwrap(),
             options,
@@ -240,6 +243,7 @@ impl Cluster {
                 1_700_000_000_000_u64.saturating_add_signed(apart.load(Ordering::Relaxed))
             }),
             observer: Some(hsm.watch.clone()),
+            remembered: self.remembered.get(&number).copied(),
             ..(self.options)()
         };
         let link = Arc::new(Link { net: self.net.clone(), from: number });
@@ -249,6 +253,24 @@ impl Cluster {
         let node = node.unwrap();
         self.net.nodes.lock().unwrap().insert(number, Arc::downgrade(&node));
         hsm.node = Some(node);
+    }
+
+    /// Why a node may not go on as the member that it was.
+    pub(crate) fn ended(&self, number: u64) -> Option<Ended> {
+        *self.hsms[&number].watch.ended.lock().unwrap()
+    }
+
+    /// Copies the folder of a node that is down.
+    pub(crate) fn copy(&self, number: u64) -> PathBuf {
+        let path = &self.hsms[&number].path;
+        let copy = path.with_extension("copy");
+        copy_files(path, &copy);
+        copy
+    }
+
+    /// Puts a copy of it back.
+    pub(crate) fn put_back(&self, number: u64, copy: &Path) {
+        copy_files(copy, &self.hsms[&number].path);
     }
 
     /// The node ends; nobody is told.
@@ -371,5 +393,16 @@ impl Drop for Cluster {
         for number in numbers {
             self.stop(number);
         }
+    }
+}
+
+fn copy_files(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).unwrap();
+    for file in std::fs::read_dir(to).unwrap() {
+        std::fs::remove_file(file.unwrap().path()).unwrap();
+    }
+    for file in std::fs::read_dir(from).unwrap() {
+        let file = file.unwrap();
+        std::fs::copy(file.path(), to.join(file.file_name())).unwrap();
     }
 }
