@@ -1,6 +1,7 @@
 //! What a caller is told when a request fails: AWS's names, status codes and words.
 
 use crate::document::{Document, Members};
+use crate::front::operation::Protocol;
 use crate::state::DatabaseError;
 
 /// A refusal, as it is sent.
@@ -75,9 +76,13 @@ impl ApiError {
         Self::new(Code::ResourceNotFound, message)
     }
 
-    pub(crate) fn document(&self) -> Document {
+    pub(crate) fn document(&self, protocol: Protocol) -> Document {
         let (name, _) = self.code.name_and_status();
-        Members::default().text("__type", name).text("Message", self.message.as_str()).done()
+        // JSON readers take both spellings. Go's CBOR reader takes only the model's, and `message` for an error that
+        // the model lacks.
+        let is_capital = name.starts_with("CloudHsm") || name == "InternalServiceFault";
+        let member = if is_capital || protocol != Protocol::Cbor { "Message" } else { "message" };
+        Members::default().text("__type", name).text(member, self.message.as_str()).done()
     }
 }
 

@@ -49,8 +49,10 @@ mod stop_points;
 mod testing;
 mod trail;
 mod work;
+mod xml;
 
 pub use backups::{BackupFacts, Backups};
+pub use bucket::ENV_CALLER;
 pub use error::Error;
 pub use observer::{Heard, Latency, LogPage, Observer, Readings};
 pub use provisioner::{

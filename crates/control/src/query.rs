@@ -1,12 +1,13 @@
-//! AWS's query protocol, which CloudWatch's older SDKs and CLIs speak (those of Debian, say): a form comes
+//! AWS's query protocol, for STS and for CloudWatch's older clients (Debian's CLI, say): a form comes
 //! in, XML goes out.
 
 use std::fmt::Write as _;
 
 use crate::document::{DEPTH_MAX, Document};
+use crate::front::Service;
 use crate::front::sigv4::seconds;
+use crate::xml;
 
-const NAMESPACE: &str = "http://monitoring.amazonaws.com/doc/2010-08-01/";
 /// A form says a member's type nowhere: those of CloudWatch's operations that are no texts.
 const TIMES: [&str; 2] = ["StartTime", "EndTime"];
 const NUMBERS: [&str; 2] = ["Period", "MaxDatapoints"];
@@ -123,7 +124,8 @@ fn unescaped(text: &str) -> Result<String, String> {
 
 /// An operation's output.
 pub(crate) fn encode(action: &str, output: &Document, request_id: &str) -> Vec<u8> {
-    let mut text = format!("<{action}Response xmlns=\"{NAMESPACE}\"><{action}Result>");
+    let namespace = namespace(action);
+    let mut text = format!("<{action}Response xmlns=\"{namespace}\"><{action}Result>");
     write("", output, &mut text);
     // Writing to a String has no error.
     let _ = write!(
@@ -135,15 +137,28 @@ pub(crate) fn encode(action: &str, output: &Document, request_id: &str) -> Vec<u
 }
 
 /// A refusal.
-pub(crate) fn encode_error(code: &str, status: u16, message: &str, request_id: &str) -> Vec<u8> {
+pub(crate) fn encode_error(
+    action: &str,
+    code: &str,
+    status: u16,
+    message: &str,
+    request_id: &str,
+) -> Vec<u8> {
     let fault = if status < 500 { "Sender" } else { "Receiver" };
-    let mut words = String::new();
-    escape(message, &mut words);
+    let (namespace, words) = (namespace(action), xml::escaped(message));
     format!(
-        "<ErrorResponse xmlns=\"{NAMESPACE}\"><Error><Type>{fault}</Type><Code>{code}</Code>\
+        "<ErrorResponse xmlns=\"{namespace}\"><Error><Type>{fault}</Type><Code>{code}</Code>\
          <Message>{words}</Message></Error><RequestId>{request_id}</RequestId></ErrorResponse>"
     )
     .into_bytes()
+}
+
+fn namespace(action: &str) -> &'static str {
+    if Service::of_action(action) == Service::Sts {
+        "https://sts.amazonaws.com/doc/2011-06-15/"
+    } else {
+        "http://monitoring.amazonaws.com/doc/2010-08-01/"
+    }
 }
 
 fn write(name: &str, document: &Document, out: &mut String) {
@@ -152,10 +167,7 @@ fn write(name: &str, document: &Document, out: &mut String) {
         Document::Bool(is) => write!(out, "{is}"),
         Document::Integer(number) => write!(out, "{number}"),
         Document::Float(number) => write!(out, "{number}"),
-        Document::Text(text) => {
-            escape(text, out);
-            Ok(())
-        }
+        Document::Text(text) => write!(out, "{}", xml::escaped(text)),
         Document::Time(ms) => write!(out, "{}", strongroom_audit::show::time(*ms)),
         Document::List(items) => {
             for item in items {
@@ -183,19 +195,6 @@ fn element(name: &str, document: &Document, out: &mut String) {
     let _ = write!(out, "<{name}>");
     write(name, document, out);
     let _ = write!(out, "</{name}>");
-}
-
-fn escape(text: &str, out: &mut String) {
-    for c in text.chars() {
-        match c {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            // XML has no way to write them.
-            c if c.is_control() && !matches!(c, '\n' | '\t') => out.push('\u{fffd}'),
-            c => out.push(c),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use crate::api::Api;
 use crate::api::records::Records;
 use crate::backups::Shelf;
-use crate::bucket::Bucket;
+use crate::bucket::{Bucket, environment};
 use crate::error::Error;
 use crate::front::{Front, Scrapes, serve};
 use crate::gather::Gatherer;
@@ -94,7 +94,7 @@ impl Control {
         let shelf = backups.map(|backups| {
             let folder = backups.folder.clone().unwrap_or_else(|| config.folder.join(BACKUPS));
             let opened = Shelf::open(&folder);
-            let reaching = opened.and_then(|shelf| shelf.reaching(backups));
+            let reaching = opened.and_then(|shelf| shelf.reaching(backups, &environment(&file)));
             reaching.map(Arc::new).map_err(Error::io(folder.display().to_string()))
         });
         let shelf = shelf.transpose()?;
@@ -112,7 +112,8 @@ impl Control {
         work.watch();
         let history = Arc::new(History::open(&config.folder.join(HISTORY))?);
         let trail = Trail::new(Arc::clone(&history), &file.region)?;
-        let bucket = file.trail_bucket.as_ref().map(Bucket::open).transpose();
+        let bucket =
+            file.trail_bucket.as_ref().map(|it| Bucket::open(it, &environment(&file))).transpose();
         let delivery = Arc::new(Delivery::new(
             Arc::clone(&history),
             &file.region,

@@ -21,6 +21,7 @@ for hsm in told.resource_metrics:
         value = point.count if metric.HasField("histogram") else point.as_double
         print(ids["hsm_id"], metric.name, metric.WhichOneof("data"), value)
 """
+ANSWER = b'{"partialSuccess": {"rejectedDataPoints": "3", "errorMessage": "too old"}}'
 arrived = []
 
 
@@ -29,9 +30,9 @@ class Collector(http.server.BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers["content-length"])).decode()
         arrived.append((self.path, self.headers["content-type"], self.headers["x-tenant"], body))
         self.send_response(200)
-        self.send_header("content-length", "2")
+        self.send_header("content-length", str(len(ANSWER)))
         self.end_headers()
-        self.wfile.write(b"{}")
+        self.wfile.write(ANSWER)
 
     def log_message(self, *_):
         pass
@@ -57,6 +58,7 @@ try:
     assert f"{hsm['HsmId']} strongroom.hsm.up gauge 1.0" in lines, lines
     assert any(line.split()[1:3] == ["strongroom.hsm.cpu_seconds", "sum"] for line in lines), lines
     assert any(line.split()[1:3] == ["strongroom.hsm.request.duration", "histogram"] for line in lines), lines
+    until("the collector's complaint", lambda: 'rejected 3 data points (partialSuccess): "too old"' in logged())
     control.stop()
 finally:
     control.kill()

@@ -7,7 +7,9 @@ import glob
 import shutil
 import sys
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 
+from proxy import Proxy
 from region import *
 
 ADDRESS = f"{LISTEN.split(':')[0].rsplit('.', 1)[0]}.{int(LISTEN.split(':')[0].rsplit('.', 1)[1]) + 1}"
@@ -107,6 +109,26 @@ try:
     control = Control(site="second")
     does_not_start("another control plane uses this database")
     control.stop()
+
+    # A proxy falls silent and keeps its connections open. Every caller gets an answer, the server frees the lost
+    # session's lock, and the control plane goes on with the URL's next host. `hostaddr` alone names the hosts.
+    proxy = Proxy(ADDRESS, 5432)
+    name = f"region-{os.path.basename(DIR)}"
+    login = f"user=strongroom password={PASSWORD} dbname={name}"
+    write_region_file(database={"url": f"{login} hostaddr={ADDRESS},{ADDRESS} port={proxy.port},5432", "ca": CA})
+    control = Control()
+    assert answers()
+    proxy.is_silent = True
+    with ThreadPoolExecutor(8) as callers:
+        assert None in list(callers.map(lambda _: answers(), range(8)))
+    assert "did not answer within" in logged()
+    until("the state, from the next host", answers)
+    control.stop()
+
+    # A server that only reads, as a standby does, is not used.
+    reading = f"{login} host={ADDRESS} options='-c default_transaction_read_only=on'"
+    write_region_file(database={"url": reading, "ca": CA})
+    does_not_start("does not allow writes")
 
     # Without its server, the region does not begin anew.
     del os.environ["POSTGRES"]

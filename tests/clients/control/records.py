@@ -91,6 +91,10 @@ def trail():
     pages = list(api.get_paginator("lookup_events").paginate(EndTime=end, PaginationConfig={"PageSize": 1}))
     paged = [event["EventId"] for page in pages for event in page["Events"]]
     assert paged == [event["EventId"] for event in api.lookup_events(EndTime=end)["Events"]] and paged
+    # Both bounds include the event's own time.
+    newest = events()[0]
+    at = newest["Record"]["eventTime"]
+    assert newest["EventId"] in [event["EventId"] for event in api.lookup_events(StartTime=at, EndTime=at)["Events"]]
     both = [{"AttributeKey": "EventName", "AttributeValue": "x"}] * 2
     for code, wrong in {
         "InvalidLookupAttributesException": {"LookupAttributes": both},
@@ -170,6 +174,13 @@ def logs(cluster, hsm):
     assert page["events"] == [], page
     make_key("two")
     until("what comes", lambda: api.get_log_events(**names, nextToken=end)["events"])
+
+    # The end is inclusive for filter-log-events, and exclusive for get-log-events.
+    at = whole["events"][0]["timestamp"]
+    assert api.filter_log_events(logGroupName=group, startTime=at, endTime=at)["events"]
+    assert not api.filter_log_events(logGroupName=group, endTime=at - 1)["events"]
+    assert not api.get_log_events(**names, startTime=at, endTime=at)["events"]
+    assert api.get_log_events(**names, startTime=at, endTime=at + 1)["events"]
 
     # Filtered, in pages.
     def generated():

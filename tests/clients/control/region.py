@@ -157,6 +157,12 @@ def describe(api, cluster):
     return found[0] if found else None
 
 
+def logged():
+    """What the control planes have logged."""
+    with open(os.path.join(DIR, "log")) as log:
+        return log.read()
+
+
 def until(what, holds):
     """Waits until `holds` gives something."""
     deadline = time.monotonic() + PATIENCE
@@ -168,7 +174,7 @@ def until(what, holds):
         if found:
             return found
         if time.monotonic() > deadline:
-            raise AssertionError(f"{what} does not come: {open(os.path.join(DIR, 'log')).read()[-3000:]}")
+            raise AssertionError(f"{what} does not come: {logged()[-3000:]}")
         time.sleep(0.05)
 
 

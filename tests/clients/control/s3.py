@@ -90,6 +90,20 @@ try:
     assert status == 1 and re.search(r"\b1/\d+ log files INVALID", said), said
     control.stop()
 
+    # Another prefix, then another bucket: each gets a chain of its own, which is whole. The bucket has Object Lock.
+    s3.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
+    s3.put_object_lock_configuration(Bucket="locked", ObjectLockConfiguration={
+        "ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}})
+    for place in [{**bucket("trail"), "prefix": "moved"}, bucket("locked")]:
+        write_region_file("east", EAST, {"fleet": FLEET, "bucket": bucket("east")}, trail_bucket=place)
+        control = Control(site="east")
+        east.describe_clusters()
+        digests = f"{place['prefix']}/AWSLogs/111122223333/CloudTrail-Digest/"
+        until("a digest", lambda: s3.list_objects_v2(Bucket=place["name"], Prefix=digests).get("Contents"))
+        status, said, words = check()
+        assert status == 0 and "INVALID" not in said + words and "1/1 digest files valid" in said, (said, words)
+        control.stop()
+
     # While the bucket is away nothing is called ready.
     server.kill()
     server.wait()

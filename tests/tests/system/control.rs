@@ -234,6 +234,12 @@ fn the_sdks_for_javascript_and_java_make_find_and_delete_clusters() {
     let node = without_aws(region.program("node")).env("NODE_PATH", packages);
     ended(node.arg(clients().join("js/life.js")));
 
+    let packages = node_with(&kept("aws-sdk-js-2.1692.0"), &["aws-sdk@2.1692.0"]);
+    let node = without_aws(region.program("node")).env("NODE_PATH", packages);
+    let expected =
+        format!("{} arn:aws:iam::111122223333:user/admin\n", region.variable("CLUSTER_ID"));
+    assert_eq!(node.arg(clients().join("js/version2.js")).text(), expected);
+
     let packages = jars("aws-sdk-java-cloudhsmv2-2.40.2", &clients().join("java/pom.xml"));
     let java = without_aws(region.program("java"));
     ended(

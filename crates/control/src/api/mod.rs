@@ -54,6 +54,17 @@ pub(crate) struct Caller {
     pub(crate) policy: Policy,
 }
 
+impl Caller {
+    pub(crate) fn arn(&self) -> String {
+        format!("arn:aws:iam::{}:user/{}", self.account, self.user)
+    }
+
+    /// The user's unique id.
+    pub(crate) fn principal(&self) -> String {
+        format!("{}:{}", self.account, self.user)
+    }
+}
+
 /// One call.
 pub(crate) struct Call<'a> {
     pub(crate) caller: &'a Caller,
@@ -162,9 +173,9 @@ impl Api {
         ApiError::new(
             Code::AccessDenied,
             format!(
-                "User: arn:aws:iam::{}:user/{} is not authorized to perform: cloudhsm:{operation} \
+                "User: {} is not authorized to perform: cloudhsm:{operation} \
                  because no identity-based policy allows the cloudhsm:{operation} action",
-                caller.account, caller.user
+                caller.arn()
             ),
         )
     }

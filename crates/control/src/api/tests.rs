@@ -50,7 +50,7 @@ impl World {
         let provisioner: Arc<dyn Provisioner> = Arc::clone(&fake) as _;
         let shelf = file.backups.as_ref().map(|settings| {
             let shelf = Shelf::open(&folder.path().join("shelf")).unwrap();
-            Arc::new(shelf.reaching(settings).unwrap())
+            Arc::new(shelf.reaching(settings, &|_| None).unwrap())
         });
         let wake = Wake::default();
         let api = Api { state, file, identity, provisioner, shelf, wake };

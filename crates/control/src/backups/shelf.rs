@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use super::BackupSettings;
-use crate::bucket::Bucket;
+use crate::bucket::{Bucket, Environment};
 
 /// Each question to a bucket costs its owner money.
 const ARRIVALS_EVERY: Duration = Duration::from_secs(10);
@@ -77,12 +77,16 @@ impl Shelf {
     ///
     /// # Errors
     /// Where a bucket's settings don't make sense.
-    pub(crate) fn reaching(mut self, settings: &BackupSettings) -> io::Result<Self> {
-        self.bucket = settings.bucket.as_ref().map(Bucket::open).transpose()?;
+    pub(crate) fn reaching(
+        mut self,
+        settings: &BackupSettings,
+        variable: Environment<'_>,
+    ) -> io::Result<Self> {
+        self.bucket = settings.bucket.as_ref().map(|it| Bucket::open(it, variable)).transpose()?;
         for region in &settings.regions {
             let place = match (&region.folder, &region.bucket) {
                 (Some(folder), _) => Place::Folder(folder.clone()),
-                (None, Some(bucket)) => Place::Bucket(Bucket::open(bucket)?.into()),
+                (None, Some(bucket)) => Place::Bucket(Bucket::open(bucket, variable)?.into()),
                 (None, None) => continue,
             };
             self.others.insert(region.name.clone(), place);

@@ -12,10 +12,10 @@ use serde::Deserialize;
 use ureq::Agent;
 use ureq::http::Request;
 
-use super::xml;
 use crate::front::sigv4::seconds;
 use crate::http;
 use crate::region_file::Secret;
+use crate::xml;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 /// So long before their end they are not used any more.
@@ -40,6 +40,7 @@ enum Source {
     WebIdentity { endpoint: String, role: String, session: String, token_file: String },
     Container { url: String, token_file: Option<String> },
     Machine { endpoint: String },
+    Nobody,
 }
 
 /// Credentials that last, or whoever gives them.
@@ -54,24 +55,24 @@ pub(super) struct Provider {
 impl Provider {
     /// Asks nobody yet.
     pub(super) fn find(
-        given: Option<(&String, &Secret)>,
+        given: Option<Credentials>,
         region: &str,
         variable: &dyn Fn(&str) -> Option<String>,
     ) -> Self {
-        let lasting = match given {
-            Some((id, secret)) => Some((id.clone(), secret.clone(), None)),
-            None => variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY")).map(
-                |(id, secret)| (id, secret.into(), variable("AWS_SESSION_TOKEN").map(Secret::from)),
-            ),
-        };
+        let lasting = given.or_else(|| {
+            Some(Credentials {
+                id: variable("AWS_ACCESS_KEY_ID")?,
+                secret: variable("AWS_SECRET_ACCESS_KEY")?.into(),
+                token: variable("AWS_SESSION_TOKEN").map(Secret::from),
+            })
+        });
         let source = lasting.is_none().then(|| Source::find(region, variable));
         // What answers on this machine's own network knows no proxy; AWS's token service may need one.
         let agent = match source {
             Some(Source::WebIdentity { .. }) => http::agent(PATIENCE),
             _ => http::local_agent(PATIENCE),
         };
-        let lasting = lasting
-            .map(|(id, secret, token)| (Arc::new(Credentials { id, secret, token }), u64::MAX));
+        let lasting = lasting.map(|credentials| (Arc::new(credentials), u64::MAX));
         Self { source, kept: Mutex::new(lasting), agent }
     }
 
@@ -119,6 +120,9 @@ impl Source {
             let token_file = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
             return Self::Container { url, token_file };
         }
+        if variable("AWS_EC2_METADATA_DISABLED").is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+            return Self::Nobody;
+        }
         let endpoint = variable("AWS_EC2_METADATA_SERVICE_ENDPOINT")
             .or_else(|| variable("AWS_METADATA_ENDPOINT"))
             .unwrap_or_else(|| MACHINE.to_owned());
@@ -147,6 +151,7 @@ impl Source {
                 let headers = token.iter().map(|token| ("authorization", token.text()));
                 json(&send(agent, "GET", url, headers)?)
             }
+            Self::Nobody => Err(io::Error::other("AWS_EC2_METADATA_DISABLED is set")),
             Self::Machine { endpoint } => {
                 let lasts = [("x-aws-ec2-metadata-token-ttl-seconds", "600")];
                 let token = send(agent, "PUT", &format!("{endpoint}/latest/api/token"), lasts)?;

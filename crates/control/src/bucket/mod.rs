@@ -2,11 +2,11 @@
 //!
 //! - `request`: one request, signed, sent again where that may help.
 //! - `credentials`: whose they are, where the settings don't say.
-//! - `xml`: the little of S3's answers that is read.
+//! - `environment`: the variables that apply to it.
 
 mod credentials;
+mod environment;
 mod request;
-mod xml;
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -15,7 +15,10 @@ use std::path::Path;
 use serde::Deserialize;
 
 use crate::region_file::Secret;
-use credentials::Provider;
+use crate::xml;
+use credentials::{Credentials, Provider};
+pub use environment::ENV_CALLER;
+pub(crate) use environment::{Environment, environment};
 use request::{Asked, Service};
 
 /// A larger backup goes up and down in pieces of this size: S3 wants 5 MiB at least.
@@ -40,6 +43,28 @@ pub(crate) struct BucketSettings {
     access_key_id: Option<String>,
     #[serde(default)]
     secret_access_key: Option<Secret>,
+    /// For a temporary access key.
+    #[serde(default)]
+    session_token: Option<Secret>,
+}
+
+impl BucketSettings {
+    fn credentials(&self) -> io::Result<Option<Credentials>> {
+        match (
+            self.access_key_id.clone(),
+            self.secret_access_key.clone(),
+            self.session_token.clone(),
+        ) {
+            (Some(id), Some(secret), token) => Ok(Some(Credentials { id, secret, token })),
+            (None, None, None) => Ok(None),
+            _ => Err(io::Error::new(
+                io::ErrorKind::InvalidInput,
+                format!(
+                    "{self:?}: give both `access_key_id` and `secret_access_key`, or no key at all"
+                ),
+            )),
+        }
+    }
 }
 
 impl std::fmt::Debug for BucketSettings {
@@ -56,19 +81,11 @@ pub(crate) struct Bucket {
 }
 
 impl Bucket {
-    /// Asks nothing yet.
+    /// Sends no request yet. The settings win over the environment.
     ///
     /// # Errors
-    /// Where the settings don't make sense.
-    pub(crate) fn open(settings: &BucketSettings) -> io::Result<Self> {
-        Self::open_in(settings, &|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
-    }
-
-    /// With another environment than the process's.
-    fn open_in(
-        settings: &BucketSettings,
-        variable: &dyn Fn(&str) -> Option<String>,
-    ) -> io::Result<Self> {
+    /// The settings are invalid.
+    pub(crate) fn open(settings: &BucketSettings, variable: Environment<'_>) -> io::Result<Self> {
         let region = settings
             .region
             .clone()
@@ -81,8 +98,7 @@ impl Bucket {
             .or_else(|| variable("AWS_ENDPOINT_URL_S3"))
             .or_else(|| variable("AWS_ENDPOINT_URL"))
             .unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
-        let given = settings.access_key_id.as_ref().zip(settings.secret_access_key.as_ref());
-        let provider = Provider::find(given, &region, variable);
+        let provider = Provider::find(settings.credentials()?, &region, variable);
         let prefix = settings.prefix.trim_matches('/').to_owned();
         if prefix.split('/').any(|part| [".", ".."].contains(&part)) || prefix.contains("//") {
             let problem = format!("the prefix `{prefix}` has an empty part, `.` or `..`");

@@ -6,15 +6,18 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use md5::{Digest as _, Md5};
 use strongroom_pki::calendar::basic_time;
 use ureq::Agent;
 use ureq::http::{Request, header};
 
+use super::PIECE_BYTES;
 use super::credentials::{Credentials, Provider};
-use super::{PIECE_BYTES, xml};
 use crate::encoding::{hex, percent};
 use crate::front::sigv4::{ALGORITHM, TERMINATOR, signing_key};
-use crate::http;
+use crate::{http, xml};
 
 /// For one request.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -29,7 +32,6 @@ pub(super) struct Asked<'a> {
     method: &'a str,
     /// An object's name; empty for the bucket itself.
     key: &'a str,
-    /// In the order of its names.
     query: &'a [(&'a str, &'a str)],
     headers: &'a [(String, String)],
     body: Option<&'a [u8]>,
@@ -147,13 +149,20 @@ impl Service {
             "" => self.path.clone(),
             key => format!("{}/{}", self.path, percent(key, b"/")),
         };
-        let query = asked.query.iter();
-        let query =
-            query.map(|(name, value)| format!("{}={}", percent(name, b""), percent(value, b"")));
+        // The signature covers the parameters in the order of their names.
+        let mut query = asked.query.to_vec();
+        query.sort_unstable();
+        let query = query
+            .iter()
+            .map(|(name, value)| format!("{}={}", percent(name, b""), percent(value, b"")));
         let query = query.collect::<Vec<_>>().join("&");
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let mut headers = asked.headers.to_vec();
         headers.push(("host".to_owned(), self.host.clone()));
+        if let ("PUT", Some(body)) = (asked.method, asked.body) {
+            // Object Lock demands a checksum, and every S3 server knows this one. The signed SHA-256 protects the body.
+            headers.push(("content-md5".to_owned(), STANDARD.encode(Md5::digest(body))));
+        }
         let request = Unsigned {
             method: asked.method,
             path: &path,

@@ -70,11 +70,12 @@ fn settings(endpoint: &str) -> BucketSettings {
         endpoint: Some(endpoint.to_owned()),
         access_key_id: Some("AKIA".to_owned()),
         secret_access_key: Some(Secret::of("secret")),
+        session_token: None,
     }
 }
 
 fn bucket(server: &Server) -> Bucket {
-    Bucket::open_in(&settings(&server.url()), &|_| None).unwrap()
+    Bucket::open(&settings(&server.url()), &|_| None).unwrap()
 }
 
 #[test]
@@ -92,7 +93,7 @@ fn a_list_has_all_its_pages_and_a_busy_server_is_asked_again() {
     assert!(
         asked[1].starts_with("GET /backups?delimiter=%2F&list-type=2&prefix=of%2Fhsms%2Fnew%2F ")
     );
-    assert!(asked[2].contains("continuation-token=to%2Bb"), "{asked:?}");
+    assert!(asked[2].contains("?continuation-token=to%2Bb&delimiter"), "{asked:?}");
 }
 
 #[test]
@@ -116,6 +117,9 @@ fn a_large_file_goes_up_in_pieces_and_one_that_fails_leaves_none() {
         asked[3]
     );
 
+    // printf x | openssl md5 -binary | base64
+    assert!(asked[2].contains("content-md5: ndTkYSaMgDT1yFZOFVxnpg=="), "{}", asked[2]);
+
     let failed = ok("<Error><Code>InternalError</Code></Error>");
     let server = Server::answering(vec![begun, ok(""), ok(""), failed, (204, String::new())]);
     let said = bucket(&server).put("one", &file).unwrap_err().to_string();
@@ -137,13 +141,35 @@ fn what_is_not_there_is_removed_and_a_refusal_names_its_reason() {
 
 #[test]
 fn settings_that_make_no_sense_are_refused_at_once() {
-    let open =
-        |settings: &BucketSettings| Bucket::open_in(settings, &|_| None).map(drop).unwrap_err();
+    let open = |settings: &BucketSettings| Bucket::open(settings, &|_| None).map(drop).unwrap_err();
     assert!(open(&settings("s3.example")).to_string().contains("https://"));
+    let half = BucketSettings { secret_access_key: None, ..settings("http://s3.example") };
+    assert!(open(&half).to_string().contains("give both"));
     let prefix = "a//b".to_owned();
     assert!(
         open(&BucketSettings { prefix, ..settings("http://s3.example") })
             .to_string()
             .contains("a//b")
     );
+}
+
+#[test]
+fn the_region_files_endpoint_key_and_token_win_over_the_environments() {
+    let other = Server::answering(vec![ok("")]);
+    let variable = |name: &str| match name {
+        "AWS_ENDPOINT_URL_S3" | "AWS_ENDPOINT_URL" => Some(other.url()),
+        "AWS_ACCESS_KEY_ID" | "AWS_SECRET_ACCESS_KEY" | "AWS_SESSION_TOKEN" => {
+            Some("of-the-shell".to_owned())
+        }
+        _ => None,
+    };
+    for token in [None, Some("of-the-file")] {
+        let server = Server::answering(vec![ok("")]);
+        let settings =
+            BucketSettings { session_token: token.map(Secret::of), ..settings(&server.url()) };
+        Bucket::open(&settings, &variable).unwrap().write("one", Vec::new()).unwrap();
+        let asked = &server.asked()[0];
+        assert!(asked.contains("Credential=AKIA/") && !asked.contains("of-the-shell"), "{asked}");
+        assert_eq!(asked.contains("x-amz-security-token: of-the-file"), token.is_some());
+    }
 }

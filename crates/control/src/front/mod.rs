@@ -80,9 +80,15 @@ impl Answer {
             Err(error) => {
                 let (name, status) = error.code.name_and_status();
                 let body = if protocol == Protocol::Query {
-                    query::encode_error(query_name(name), status, &error.message, &request_id)
+                    query::encode_error(
+                        operation,
+                        query_name(name),
+                        status,
+                        &error.message,
+                        &request_id,
+                    )
                 } else {
-                    protocol.encode(operation, &error.document(), &request_id)
+                    protocol.encode(operation, &error.document(protocol), &request_id)
                 };
                 (status, body)
             }
@@ -187,12 +193,15 @@ impl Front {
                 operation,
                 input: input.as_ref().map_err(Clone::clone)?,
                 body: &arrived.body,
-                invocation: arrived.text("amz-sdk-invocation-id"),
+                // The second name is the PHP SDK's.
+                invocation: arrived
+                    .text("amz-sdk-invocation-id")
+                    .or_else(|| arrived.text("aws-sdk-invocation-id")),
                 now_ms,
             };
             match service {
                 Service::CloudHsm => self.api.call(&call),
-                Service::CloudTrail | Service::Logs | Service::CloudWatch => {
+                Service::CloudTrail | Service::Logs | Service::CloudWatch | Service::Sts => {
                     self.records.call(service, &call)
                 }
             }

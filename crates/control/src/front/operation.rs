@@ -17,7 +17,7 @@ pub(crate) enum Protocol {
     Json10,
     /// Smithy RPC v2 with CBOR.
     Cbor,
-    /// A form, answered in XML: CloudWatch's first protocol.
+    /// A form, answered in XML: for STS, and CloudWatch's older clients.
     Query,
 }
 
@@ -111,9 +111,8 @@ impl<'a> Head<'a> {
             Protocol::Query => None,
         };
         let named = named.and_then(|(service, name)| Some((Service::named(service)?, name)));
-        // Of the services here one alone takes forms.
         let by_form = self.action.filter(|_| protocol == Protocol::Query && self.path == "/");
-        let named = named.or(by_form.map(|action| (Service::CloudWatch, action)));
+        let named = named.or(by_form.map(|action| (Service::of_action(action), action)));
         let (service, name) = named.ok_or_else(unknown)?;
         let type_fits = match protocol {
             Protocol::Query => true,

@@ -10,33 +10,37 @@ pub(crate) enum Service {
     /// CloudWatch Logs.
     Logs,
     CloudWatch,
+    /// The Security Token Service.
+    Sts,
 }
 
 impl Service {
-    const ALL: [Self; 4] = [Self::CloudHsm, Self::CloudTrail, Self::Logs, Self::CloudWatch];
-
     /// The one that a request names: before the operation's name in X-Amz-Target, and in the path of
     /// RPC v2.
     pub(super) fn named(target: &str) -> Option<Self> {
         // Some SDKs write CloudTrail's with its package.
         let target = target.strip_prefix("com.amazonaws.cloudtrail.v20131101.").unwrap_or(target);
-        Self::ALL.into_iter().find(|service| service.target() == target)
+        match target {
+            "BaldrApiService" => Some(Self::CloudHsm),
+            "CloudTrail_20131101" => Some(Self::CloudTrail),
+            "Logs_20140328" => Some(Self::Logs),
+            "GraniteServiceVersion20100801" => Some(Self::CloudWatch),
+            _ => None,
+        }
     }
 
-    fn target(self) -> &'static str {
-        match self {
-            Self::CloudHsm => "BaldrApiService",
-            Self::CloudTrail => "CloudTrail_20131101",
-            Self::Logs => "Logs_20140328",
-            Self::CloudWatch => "GraniteServiceVersion20100801",
-        }
+    /// The service of a form, which names only its action.
+    pub(crate) fn of_action(action: &str) -> Self {
+        let is_sts =
+            ["GetCallerIdentity", "GetSessionToken", "GetFederationToken"].contains(&action);
+        if is_sts || action.starts_with("AssumeRole") { Self::Sts } else { Self::CloudWatch }
     }
 
     /// Which version of AWS JSON it speaks.
     pub(super) fn json(self) -> Protocol {
         match self {
             Self::CloudWatch => Protocol::Json10,
-            Self::CloudHsm | Self::CloudTrail | Self::Logs => Protocol::Json,
+            Self::CloudHsm | Self::CloudTrail | Self::Logs | Self::Sts => Protocol::Json,
         }
     }
 
@@ -47,6 +51,7 @@ impl Service {
             Self::CloudTrail => "cloudtrail",
             Self::Logs => "logs",
             Self::CloudWatch => "monitoring",
+            Self::Sts => "sts",
         }
     }
 

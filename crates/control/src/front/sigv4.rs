@@ -178,8 +178,10 @@ impl<'a> Authorization<'a> {
     }
 }
 
-/// Whether what decides about the request is signed: its host, its operation, its time and all else
-/// that is Amazon's, and what its body is.
+/// Checks that the host and the `X-Amz-*` headers, which hold the operation and the time, are signed.
+///
+/// The SDKs for JavaScript v2 and PHP don't sign `Content-Type`. Changing it can't turn a call into another change:
+/// the signature covers service, path, target and body, and the services that take forms only read.
 fn check_signed_headers(request: &Request<'_>, signed: &[&str]) -> Result<(), ApiError> {
     let sorted = signed.is_sorted_by(|a, b| a < b);
     let lower = signed.iter().all(|name| name.bytes().all(|byte| !byte.is_ascii_uppercase()));
@@ -194,7 +196,7 @@ fn check_signed_headers(request: &Request<'_>, signed: &[&str]) -> Result<(), Ap
     if let Some(absent) = signed.iter().find(|name| request.header(name).is_none()) {
         return Err(invalid(&format!("The signed header '{absent}' is not in the request.")));
     }
-    let decides = |name: &str| name.starts_with("x-amz-") || name == "content-type";
+    let decides = |name: &str| name.starts_with("x-amz-") && name != "x-amz-user-agent";
     for (name, _) in request.headers {
         if decides(name) && !signed.contains(&name.as_str()) {
             return Err(invalid(&format!(
@@ -204,7 +206,7 @@ fn check_signed_headers(request: &Request<'_>, signed: &[&str]) -> Result<(), Ap
     }
     // One that stands twice could be read once here and once elsewhere.
     let twice = signed.iter().find(|name| {
-        (decides(name) || **name == "host")
+        (decides(name) || ["host", "content-type"].contains(name))
             && request.headers.iter().filter(|(known, _)| known == *name).count() > 1
     });
     twice.map_or(Ok(()), |name| Err(invalid(&format!("The header '{name}' stands twice."))))

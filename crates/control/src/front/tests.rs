@@ -105,6 +105,17 @@ fn both_protocols_say_the_same() {
 }
 
 #[test]
+fn an_errors_text_in_cbor_is_spelled_as_its_model_spells_it() {
+    let path = "/service/GraniteServiceVersion20100801/operation/GetMetricStatistics";
+    let headers = [("host", "127.0.0.1:8550"), ("smithy-protocol", "rpc-v2-cbor")];
+    let metrics = arrived(Signer { service: "monitoring", ..signer() }.sign(path, &headers, b""));
+    for (asked, member) in [(metrics, "message"), (by_cbor("DeleteCluster", b""), "Message")] {
+        let error = cbor::decode(&front(REGION_FILE).answer(&asked).body).unwrap();
+        assert!(error.member(member).is_some(), "{error:?}");
+    }
+}
+
+#[test]
 fn bad_bodies_are_refused_in_the_protocol_of_the_request() {
     let front = front(REGION_FILE);
     let deep = "[".repeat(50_000);

@@ -19,6 +19,8 @@ use crate::region_file::Secret;
 
 /// A collector that does not answer misses no more than some readings.
 const PATIENCE: Duration = Duration::from_secs(10);
+const ANSWER_BYTES_MAX: u64 = 64 * 1024;
+const MESSAGE_CHARS_MAX: usize = 500;
 const EVERY_SECONDS: u64 = 60;
 /// AGGREGATION_TEMPORALITY_CUMULATIVE: since the HSM has started.
 const CUMULATIVE: u32 = 2;
@@ -89,12 +91,31 @@ impl Otlp {
         self.runtime.spawn_blocking(move || {
             let answered = asked.map_err(Into::into).and_then(|asked| agent.run(asked));
             match answered {
-                Ok(answer) if answer.status().is_success() => {}
+                Ok(mut answer) if answer.status().is_success() => {
+                    let body =
+                        answer.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
+                    if let Some((count, why)) = partial_success(&body.unwrap_or_default()) {
+                        tracing::warn!(
+                            "{url} rejected {count} data points (partialSuccess): {why:?}"
+                        );
+                    }
+                }
                 Ok(answer) => tracing::warn!("{url} takes no metrics: {}", answer.status()),
                 Err(e) => tracing::warn!("{url} takes no metrics: {e}"),
             }
         });
     }
+}
+
+/// How many data points the collector rejected, and its message. An empty `partialSuccess` means full success.
+fn partial_success(answer: &[u8]) -> Option<(u64, String)> {
+    let answer: Value = serde_json::from_slice(answer).ok()?;
+    let partial = &answer["partialSuccess"];
+    let count = &partial["rejectedDataPoints"];
+    let count = count.as_u64().or_else(|| count.as_str()?.parse().ok()).unwrap_or(0);
+    let message = partial["errorMessage"].as_str().unwrap_or_default();
+    (count > 0 || !message.is_empty())
+        .then(|| (count, message.chars().take(MESSAGE_CHARS_MAX).collect()))
 }
 
 /// An ExportMetricsServiceRequest; none where there is nothing to tell.

@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use flate2::Compression;
+use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use serde_json::{Value, json};
 use strongroom_pki::calendar::{basic_time, date};
@@ -130,12 +131,17 @@ impl Delivery {
             let files = LogFile::of_account(db, account)?;
             Ok::<_, Error>((DigestRow::of_account(db, account)?, files))
         })?;
+        let is_new = before.as_ref().is_none_or(|before| now_s > before.end_s);
+        // A new bucket or prefix gets a new chain: `validate-logs` would report the previous digest as deleted.
+        let before = before.filter(|before| !self.is_for_another_place(&before.path));
         let since = before.as_ref().map(|before| before.end_s);
         let is_due = since.is_none_or(|since| now_s >= since + HOUR_S);
-        let is_new = since.is_none_or(|since| now_s > since);
         // The chain begins with the first events.
         if !is_new || !(is_due || now) || (files.is_empty() && (now || since.is_none())) {
             return Ok(());
+        }
+        if before.is_none() {
+            self.send_again(&files)?;
         }
         let oldest = files.iter().map(|file| file.oldest_ms).min();
         let newest = files.iter().map(|file| file.newest_ms).max();
@@ -191,6 +197,26 @@ impl Delivery {
         self.write()
     }
 
+    /// Whether a digest in the folder names another bucket or prefix than the current one.
+    fn is_for_another_place(&self, path: &str) -> bool {
+        let Ok(packed) = std::fs::read(self.folder.join(path)) else { return false };
+        serde_json::from_reader(GzDecoder::new(&*packed)).is_ok_and(|digest: Value| {
+            digest["digestS3Bucket"] != self.bucket().0
+                || digest["digestS3Object"] != self.object(path)
+        })
+    }
+
+    /// Sends the files that a chain's first digest names: they may have gone to the previous bucket.
+    fn send_again(&self, files: &[LogFile]) -> Result<(), Error> {
+        let Some(bucket) = &self.bucket else { return Ok(()) };
+        for file in files {
+            // A file that the folder has lost must not hold up the chain.
+            let Ok(body) = std::fs::read(self.folder.join(&file.path)) else { continue };
+            bucket.write(&file.path, body).map_err(Error::io(format!("s3://{}", bucket.name())))?;
+        }
+        Ok(())
+    }
+
     /// Writes what is to be written.
     ///
     /// # Errors
@@ -216,6 +242,9 @@ impl Delivery {
             let waits = file.path.contains("/CloudTrail-Digest/");
             return if waits { Ok(()) } else { bucket.write(&file.path, file.body.clone()) };
         };
+        if self.is_for_another_place(digest) {
+            return Ok(());
+        }
         let body = std::fs::read(self.folder.join(digest))?;
         let signature = String::from_utf8_lossy(&file.body).into_owned();
         let metadata =

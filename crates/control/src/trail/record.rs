@@ -24,8 +24,8 @@ pub(super) fn begun(called: &Called<'_>, id: String, region: &str, read_only: bo
     let identity = if called.is_proved {
         json!({
             "type": "IAMUser",
-            "principalId": format!("{}:{}", caller.account, caller.user),
-            "arn": format!("arn:aws:iam::{}:user/{}", caller.account, caller.user),
+            "principalId": caller.principal(),
+            "arn": caller.arn(),
             "accountId": caller.account,
             "accessKeyId": caller.access_key,
             "userName": caller.user,

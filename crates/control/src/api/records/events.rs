@@ -57,8 +57,9 @@ pub(super) fn look_up(records: &Records, call: &Call<'_>, input: Input<'_>) -> R
     };
     let lookup = Lookup {
         account,
-        from_ms: from_ms.unwrap_or(0),
-        to_ms: to_ms.unwrap_or(u64::MAX),
+        // An event's time is a whole second, and both bounds are inclusive.
+        from_ms: from_ms.map_or(0, whole_second),
+        to_ms: to_ms.map_or(u64::MAX, |ms| whole_second(ms).saturating_add(999)),
         attribute,
         after,
         // One more, to know whether there is more.
@@ -71,6 +72,10 @@ pub(super) fn look_up(records: &Records, call: &Call<'_>, input: Input<'_>) -> R
     let next = next.map(|last| tokens.seal(&format!("{}.{}", last.event.time_ms, last.number)));
     let events = found.iter().map(|found| shape(&found.event)).collect();
     Ok(Members::default().with("Events", Document::List(events)).text_if("NextToken", next).done())
+}
+
+fn whole_second(ms: u64) -> u64 {
+    ms - ms % 1000
 }
 
 /// The one attribute that a lookup may have.
@@ -112,7 +117,7 @@ fn shape(event: &Event) -> Document {
         // A text in the model.
         .text("ReadOnly", if event.read_only { "true" } else { "false" })
         .text_if("AccessKeyId", event.access_key.as_deref())
-        .with("EventTime", Document::Time(event.time_ms))
+        .with("EventTime", Document::Time(whole_second(event.time_ms)))
         .text("EventSource", event.source.as_str())
         .text_if("Username", event.user.as_deref())
         .with("Resources", Document::List(event.resources.iter().map(resource).collect()))

@@ -190,6 +190,8 @@ pub(super) fn filter_events(
     let pattern = Pattern::parse(text)
         .map_err(|problem| ApiError::invalid(format!("Invalid filter pattern: {problem}.")))?;
     let seek = seek(&group, input)?;
+    // `endTime` is inclusive here, and exclusive in GetLogEvents.
+    let seek = Seek { to_ms: seek.to_ms.saturating_add(1), ..seek };
     let asked = (call.operation, &group.cluster_id, &names, prefix, text, seek.from_ms, seek.to_ms);
     let tokens = tokens(records, call, &format!("{asked:?}"));
     let invalid = || ApiError::invalid("The specified nextToken is invalid.");

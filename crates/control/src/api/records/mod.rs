@@ -13,7 +13,7 @@ use std::sync::Arc;
 use super::input::Input;
 use super::{Call, OPERATIONS, Operation, Result, shown};
 use crate::api_error::{ApiError, Code};
-use crate::document::Document;
+use crate::document::{Document, Members};
 use crate::front::Service;
 use crate::history::History;
 use crate::region_file::RegionFile;
@@ -32,7 +32,7 @@ type Answering = fn(&Records, &Call<'_>, Input<'_>) -> Result<Document>;
 
 /// The operations that there are, and whether CloudTrail counts a call as a look at data, which has no
 /// event: programs that watch make them all the time.
-const LOOKS: [(Service, &str, Answering, bool); 10] = [
+const LOOKS: [(Service, &str, Answering, bool); 11] = [
     (Service::CloudTrail, "DescribeTrails", events::describe_trails, false),
     (Service::CloudTrail, "ListPublicKeys", events::list_public_keys, false),
     (Service::CloudTrail, "LookupEvents", events::look_up, false),
@@ -43,6 +43,7 @@ const LOOKS: [(Service, &str, Answering, bool); 10] = [
     (Service::CloudWatch, "GetMetricData", metrics::data, true),
     (Service::CloudWatch, "GetMetricStatistics", metrics::statistics, true),
     (Service::CloudWatch, "ListMetrics", metrics::list, true),
+    (Service::Sts, "GetCallerIdentity", caller_identity, false),
 ];
 
 /// What a call does, for the trail.
@@ -85,6 +86,13 @@ impl Records {
         };
         answer(self, call, Input::of(call.input)).map_err(|error| in_words_of(service, error))
     }
+}
+
+/// STS's GetCallerIdentity. Terraform asks it before anything else.
+fn caller_identity(_: &Records, call: &Call<'_>, _: Input<'_>) -> Result<Document> {
+    let caller = call.caller;
+    let identity = Members::default().text("UserId", caller.principal()).text("Arn", caller.arn());
+    Ok(identity.text("Account", caller.account.as_str()).done())
 }
 
 /// A refusal that all services have, by the name that this one has for it.

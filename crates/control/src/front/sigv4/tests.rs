@@ -174,7 +174,7 @@ fn another_secret_region_service_or_day_is_refused() {
 
 #[test]
 fn what_decides_about_a_request_must_be_signed() {
-    for unsigned in ["x-amz-target", "host", "x-amz-date", "content-type"] {
+    for unsigned in ["x-amz-target", "host", "x-amz-date"] {
         let signer = Signer { unsigned: &[unsigned], ..Signer::usual(NOW) };
         let sent = signer.sign("/", &HEADERS, b"{}");
         assert_eq!(sent.refused(NOW), Code::InvalidSignature, "{unsigned}");

@@ -4,9 +4,8 @@
 //! bits and truth is 0 or 1 in both.
 
 mod postgres;
+mod postgres_session;
 mod postgres_tls;
-
-use std::cell::RefCell;
 
 use rusqlite::TransactionBehavior;
 use rusqlite::types::{ToSqlOutput, ValueRef};
@@ -23,7 +22,12 @@ pub enum DatabaseError {
     Sqlite(#[from] rusqlite::Error),
     /// The server's, or of the way to it.
     #[error("PostgreSQL: {}", words(.0))]
-    Postgres(#[from] ::postgres::Error),
+    Postgres(#[from] tokio_postgres::Error),
+    /// Another session holds the lock.
+    #[error(
+        "another control plane uses this database; if it is gone, the server frees its lock within 30 s"
+    )]
+    Taken,
     /// Anything else, in words.
     #[error("{0}")]
     Other(String),
@@ -67,7 +71,7 @@ impl Database {
             Self::Sqlite(connection) => Transaction::Sqlite(
                 connection.transaction_with_behavior(TransactionBehavior::Immediate)?,
             ),
-            Self::Postgres(server) => Transaction::Postgres(RefCell::new(server.begin()?)),
+            Self::Postgres(server) => Transaction::Postgres(server.begin()?),
         })
     }
 }
@@ -75,14 +79,14 @@ impl Database {
 /// All or nothing of some statements: nothing, where it is dropped.
 pub(crate) enum Transaction<'a> {
     Sqlite(rusqlite::Transaction<'a>),
-    Postgres(RefCell<::postgres::Transaction<'a>>),
+    Postgres(postgres::Transaction<'a>),
 }
 
 impl Transaction<'_> {
     pub(super) fn commit(self) -> Result<()> {
         match self {
             Self::Sqlite(transaction) => transaction.commit()?,
-            Self::Postgres(transaction) => transaction.into_inner().commit()?,
+            Self::Postgres(transaction) => transaction.commit()?,
         }
         Ok(())
     }
@@ -95,8 +99,7 @@ impl Transaction<'_> {
                 statement.execute(rusqlite::params_from_iter(values))?;
             }
             Self::Postgres(transaction) => {
-                let (statement, values) = (postgres::worded(statement), postgres::given(values));
-                transaction.borrow_mut().execute(&statement, &values)?;
+                transaction.session.query(statement, values)?;
             }
         }
         Ok(())
@@ -121,8 +124,7 @@ impl Transaction<'_> {
                 }
             }
             Self::Postgres(transaction) => {
-                let (query, values) = (postgres::worded(query), postgres::given(values));
-                for row in transaction.borrow_mut().query(&query, &values)? {
+                for row in transaction.session.query(query, values)? {
                     let value = |at| Ok(row.try_get(at)?);
                     found.push(of(&Row((0..row.len()).map(value).collect::<Result<_>>()?))?);
                 }
@@ -152,7 +154,7 @@ impl Transaction<'_> {
             Self::Sqlite(transaction) => {
                 Ok(transaction.pragma_query_value(None, "user_version", |row| row.get(0))?)
             }
-            Self::Postgres(transaction) => postgres::version(&mut transaction.borrow_mut()),
+            Self::Postgres(transaction) => transaction.version(),
         }
     }
 
@@ -161,9 +163,7 @@ impl Transaction<'_> {
         match self {
             // It has seen them.
             Self::Sqlite(_) => Ok(()),
-            Self::Postgres(transaction) => {
-                postgres::renumber(&mut transaction.borrow_mut(), table, column)
-            }
+            Self::Postgres(transaction) => transaction.renumber(table, column),
         }
     }
 
@@ -175,7 +175,7 @@ impl Transaction<'_> {
                 transaction.pragma_update(None, "user_version", version)?;
             }
             Self::Postgres(transaction) => {
-                postgres::step(&mut transaction.borrow_mut(), step, version)?;
+                transaction.step(step, version)?;
             }
         }
         Ok(())
