@@ -20,6 +20,7 @@
 
 #![forbid(unsafe_code)]
 
+mod access;
 mod api;
 mod api_error;
 mod backups;
@@ -51,6 +52,7 @@ mod trail;
 mod work;
 mod xml;
 
+pub use access::Access;
 pub use backups::{BackupFacts, Backups};
 pub use bucket::ENV_CALLER;
 pub use error::Error;

@@ -47,6 +47,12 @@ pub trait Provisioner: Backups + Observer {
     /// Why it could not be.
     fn remove_hsm(&self, cluster_id: &str, hsm_id: &str) -> Result<Removed, Failure>;
 
+    /// Notes in the cluster's folder that its last HSM is stopped on purpose, for `strongroom status`.
+    ///
+    /// # Errors
+    /// The note can't be written.
+    fn mark_parked(&self, cluster_id: &str) -> Result<(), Failure>;
+
     /// The certificate signing request of the cluster's key, PEM.
     ///
     /// # Errors

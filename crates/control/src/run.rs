@@ -108,6 +108,9 @@ impl Control {
         let wake = Wake::default();
         let api = Api { state, file: Arc::clone(&file), identity, provisioner, shelf, wake };
         let work = Arc::new(Work::new(&api, now_ms));
+        if let Err(e) = work.mark_parked() {
+            tracing::warn!("`status` may report a deleted HSM as failed: {}", e.words());
+        }
         // So that the first answer knows the clusters of `up`.
         work.watch();
         let history = Arc::new(History::open(&config.folder.join(HISTORY))?);

@@ -144,6 +144,10 @@ impl Provisioner for Fake {
         search.addresses.iter().find(is_free).copied().ok_or(NoPlace::Taken)
     }
 
+    fn mark_parked(&self, _: &str) -> Result<(), Failure> {
+        Ok(())
+    }
+
     fn found(&self) -> Vec<Found> {
         self.found.lock().unwrap().clone()
     }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! DIR/control/region.json   what the region is made of; `up` writes one where there is none
+//! DIR/control/api.json      its address and region file, for other commands
 //! DIR/control/control.db    clusters, HSMs, tags, and what is under way
 //! DIR/control/identity/     the hardware certificates; the two roots are for everybody
 //! DIR/control/clusters/     the clusters that it has made
@@ -14,14 +15,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use signal_hook::consts::{SIGINT, SIGTERM};
-use strongroom_control::{Config, Control};
+use strongroom_control::{Access, Config, Control};
 use strongroom_hsm::{Log, Starter, start_detached};
 use strongroom_seal::write_atomically;
 use zeroize::Zeroizing;
 
+use crate::api::Api;
 use crate::arguments::ControlOptions;
+use crate::clusters;
 use crate::error::Error;
 use crate::fleet;
 use crate::machine::Machine;
@@ -39,6 +42,7 @@ const SECRET_CHARS: usize = 40;
 const ACCOUNT: &str = "111122223333";
 /// For answers under way.
 const PATIENCE: Duration = Duration::from_secs(15);
+const START_AGAIN: Duration = Duration::from_secs(5);
 
 /// Runs a control plane until it is told to stop.
 ///
@@ -81,6 +85,9 @@ fn start(options: &ControlOptions) -> Result<(Control, UnixStream), Error> {
     let machine = |settings| Arc::new(Machine::new(&region, settings, options.seal)) as _;
     let control = Control::start(&config, machine)?;
     write_atomically(&pid_file(&region), std::process::id().to_string().as_bytes())?;
+    let region_file =
+        std::path::absolute(&config.region_file).map_err(Error::file(&config.region_file))?;
+    Api { listen: config.listen, region_file }.note(&region)?;
     Ok((control, told))
 }
 
@@ -89,7 +96,8 @@ fn wait(mut told: UnixStream) {
     let _ = told.read_exact(&mut [0]);
 }
 
-fn file(region: &Region) -> PathBuf {
+/// The default region file.
+pub(crate) fn file(region: &Region) -> PathBuf {
     region.control().join("region.json")
 }
 
@@ -130,9 +138,11 @@ pub(crate) fn start_beside(
         steps.done(format_args!("the region's API runs already on http://{listen}"));
         return;
     }
-    let start = || {
+    let (owned, description) = (region.clone(), description.clone());
+    let start = move || {
+        let region = &owned;
         private_folder::make(&region.control())?;
-        write_file(region, description)?;
+        write_file(region, &description)?;
         let arguments: [std::ffi::OsString; 7] = [
             "control".into(),
             "--dir".into(),
@@ -148,7 +158,18 @@ pub(crate) fn start_beside(
     };
     match start() {
         Ok(_) => steps.done(format_args!("the region's API listens on http://{listen}")),
-        Err(e) => steps.done(format_args!("! the region's API does not start: {e}")),
+        Err(e) => {
+            steps.done(format_args!("! the region's API does not start: {e}"));
+            // A service outlasts a database that is late at boot. The HSMs run, so systemd restarts nothing.
+            if foreground && Access::read(&file(region)).is_ok_and(|it| it.has_database()) {
+                let region = region.clone();
+                std::thread::spawn(move || {
+                    while !runs(&region) && start().is_err() {
+                        std::thread::sleep(START_AGAIN);
+                    }
+                });
+            }
+        }
     }
 }
 
@@ -214,32 +235,33 @@ fn write_file(region: &Region, description: &Description) -> Result<(), Error> {
     Ok(write_atomically(&path, Zeroizing::new(text).as_bytes())?)
 }
 
-/// What `env` says of the API: nothing where there is none.
+pub(crate) fn runs(region: &Region) -> bool {
+    process(region).is_some()
+}
+
+/// The API of a region, or of one of its clusters.
 ///
 /// # Errors
-/// Where the region file does not read.
-pub(crate) fn variables(
-    region: &Region,
-    description: &Description,
-) -> Result<Vec<(&'static str, String)>, Error> {
-    let path = file(region);
-    let (Some(listen), true) = (description.control, path.exists()) else { return Ok(Vec::new()) };
-    let text = Zeroizing::new(std::fs::read(&path).map_err(Error::file(&path))?);
-    let file: Value = serde_json::from_slice(&text).map_err(Error::file(&path))?;
-    let key = &file["accounts"][0]["access_keys"][0];
-    let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let endpoint = format!("http://{listen}");
-    Ok(vec![
-        ("AWS_ENDPOINT_URL_CLOUDHSM_V2", endpoint.clone()),
-        ("AWS_ENDPOINT_URL_CLOUDTRAIL", endpoint.clone()),
-        ("AWS_ENDPOINT_URL_CLOUDWATCH", endpoint.clone()),
-        ("AWS_ENDPOINT_URL_CLOUDWATCH_LOGS", endpoint),
-        ("AWS_ACCESS_KEY_ID", word(&key["id"])),
-        ("AWS_SECRET_ACCESS_KEY", word(&key["secret"])),
-        ("AWS_REGION", word(&file["region"])),
-        // The CLI's version 1 and boto3 read only this one.
-        ("AWS_DEFAULT_REGION", word(&file["region"])),
-    ])
+/// The control plane does not run.
+pub(crate) fn running_api(folder: &Region) -> Result<Api, Error> {
+    Api::of(folder)?.filter(|_| runs(&clusters::region_of(folder))).ok_or_else(|| {
+        Error::Usage(format!(
+            "this needs the control plane, which does not run; {}",
+            how_to_start(folder)
+        ))
+    })
+}
+
+/// Tells the user how to start what is stopped in this folder.
+pub(crate) fn how_to_start(folder: &Region) -> String {
+    let region = clusters::region_of(folder);
+    if clusters::is_made_by_api(folder) && runs(&region) {
+        "the control plane restarts it".to_owned()
+    } else if region.find().is_ok_and(|own| own.is_some()) {
+        format!("`strongroom up{}` starts it", region.option())
+    } else {
+        "`strongroom control`, or its service, starts it".to_owned()
+    }
 }
 
 fn hex_id(prefix: &str) -> Result<String, Error> {

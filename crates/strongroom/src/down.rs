@@ -1,10 +1,10 @@
-//! `strongroom down`: stop a region's HSMs, in order, and return when they are gone.
+//! `strongroom down`: stops a region's control plane and the HSMs of all its clusters, and returns when they are gone.
 
-use crate::control;
 use crate::error::Error;
 use crate::fleet::{self, Stopped};
 use crate::region::Region;
 use crate::steps::Steps;
+use crate::{clusters, control};
 
 /// Stops the region.
 ///
@@ -16,16 +16,25 @@ pub(crate) fn run(region: &Region) -> Result<(), Error> {
     if control::stop(region)? {
         steps.done("the region's API stopped");
     }
-    let hsms = region.description()?.hsms;
     let mut failed = None;
-    for (hsm, result) in hsms.iter().zip(fleet::stop(region, &hsms)) {
-        match result {
-            Ok(Stopped::Before) => steps.done(format_args!("{} does not run", hsm.hsm_id)),
-            Ok(Stopped::Now) => {
-                steps.done(format_args!("{} stopped; its keys are kept", hsm.hsm_id));
+    for (cluster, description) in clusters::all(region)? {
+        let hsms = description.hsms;
+        for (hsm, result) in hsms.iter().zip(fleet::stop(&cluster, &hsms)) {
+            match result {
+                Ok(Stopped::Before) => steps.done(format_args!("{} does not run", hsm.hsm_id)),
+                Ok(Stopped::Now) => {
+                    steps.done(format_args!("{} stopped; its keys are kept", hsm.hsm_id));
+                }
+                Err(e) => failed = failed.or(Some(e)),
             }
-            Err(e) => failed = failed.or(Some(e)),
         }
+    }
+    let above = clusters::region_of(region);
+    if control::runs(&above) {
+        steps.done(format_args!(
+            "! the control plane will restart them; `strongroom down{}` stops it too",
+            above.option()
+        ));
     }
     failed.map_or(Ok(()), Err)
 }

@@ -1,6 +1,7 @@
 //! `strongroom env`: what a shell needs to use a region.
 
-use crate::control;
+use crate::api::Api;
+use crate::clusters;
 use crate::error::Error;
 use crate::libraries;
 use crate::region::Region;
@@ -17,6 +18,10 @@ pub(crate) fn run(region: &Region, json: bool) -> Result<(), Error> {
             variables.into_iter().map(|(name, value)| (name.to_owned(), value.into())).collect();
         say(format_args!("{:#}", serde_json::Value::Object(object)));
     } else {
+        if variables.iter().any(|(name, _)| *name == "AWS_ACCESS_KEY_ID") {
+            // AWS's tools would send another key's token with ours, and the API would refuse it.
+            say("unset AWS_SESSION_TOKEN AWS_SECURITY_TOKEN");
+        }
         for (name, value) in variables {
             say(format_args!("export {name}={}", quoted(&value)));
         }
@@ -25,19 +30,32 @@ pub(crate) fn run(region: &Region, json: bool) -> Result<(), Error> {
 }
 
 fn variables(region: &Region) -> Result<Vec<(&'static str, String)>, Error> {
-    let description = region.description()?;
-    let credentials = region.credentials()?.ok_or_else(|| Error::NoRegion(region.dir().into()))?;
+    let has_cluster = clusters::all(region)?.iter().any(|(folder, _)| folder.dir() == region.dir());
     let text = |path: &std::path::Path| path.display().to_string();
     let mut variables = vec![
         ("STRONGROOM_DIR", text(region.dir())),
         ("STRONGROOM_CONFIG", text(&region.client_config())),
         ("STRONGROOM_PKCS11", text(&libraries::module(region)?)),
-        ("CLOUDHSM_ROLE", "crypto-user".to_owned()),
-        ("CLOUDHSM_PIN", credentials.pin.clone()),
-        ("HSM_CA_FILE", text(&region.customer_ca().certificate)),
-        ("CLUSTER_ID", description.cluster_id.clone()),
     ];
-    variables.extend(control::variables(region, &description)?);
+    // Only `up` knows a user's password.
+    if has_cluster && !clusters::is_made_by_api(region) {
+        let credentials =
+            region.credentials()?.ok_or_else(|| Error::NoRegion(region.dir().into()))?;
+        variables.push(("CLOUDHSM_ROLE", "crypto-user".to_owned()));
+        variables.push(("CLOUDHSM_PIN", credentials.pin.clone()));
+    }
+    if let Ok(cluster) = clusters::default(region) {
+        variables.push(("HSM_CA_FILE", text(&cluster.customer_ca().certificate)));
+        variables.push(("CLUSTER_ID", clusters::id(&cluster)?));
+    }
+    if let Some(api) = Api::of(region)? {
+        // The keys stay usable while the region file is broken.
+        match api.variables() {
+            Ok(more) => variables.extend(more),
+            Err(e) if has_cluster => eprintln!("strongroom: no variables for AWS's tools: {e}"),
+            Err(e) => return Err(e),
+        }
+    }
     Ok(variables)
 }
 

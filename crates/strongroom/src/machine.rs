@@ -31,7 +31,7 @@ use crate::host::{HostWatch, errands, place_on};
 use crate::region::{Description, HsmDescription, Leaving, Region};
 use crate::steps::Steps;
 use crate::up::Running;
-use crate::{fleet, members, owner, private_folder, remembered};
+use crate::{clusters, fleet, members, owner, private_folder, remembered};
 
 /// Ten times what a member that runs may be silent for.
 const HEARD_LATELY_MS: u64 = 10_000;
@@ -107,6 +107,10 @@ impl Machine {
         policy: JoinPolicy,
         joins: bool,
     ) -> Result<()> {
+        let mark = clusters::parked_mark(region);
+        if mark.exists() {
+            fs::remove_file(&mark).map_err(|e| later(Error::file(&mark)(e)))?;
+        }
         let before = description.clone();
         description.owner_admits = policy == JoinPolicy::Owner;
         description.fleet.clone_from(&self.fleet);
@@ -295,6 +299,7 @@ impl Provisioner for Machine {
             let mut stopped = fleet::stop(&region, &[hsm]);
             stopped.pop().transpose().map_err(later)?;
             self.reap();
+            self.mark_parked(cluster_id)?;
             return Ok(Removed::Parked);
         }
         let force = match Administration::connect(&region, hsm).and_then(|mut hsm| hsm.status()) {
@@ -302,7 +307,11 @@ impl Provisioner for Machine {
                 HsmState::Serving => false,
                 HsmState::Waiting | HsmState::Retired => true,
                 // Its vote may be needed for its own removal, so it has to be in touch again first.
-                state => return Err(Failure::Later(members::word(state).to_owned())),
+                state => {
+                    // After `down`, the tasks that restart the others wait behind this one.
+                    let _ = self.restart_all(&region, cluster_id);
+                    return Err(Failure::Later(members::word(state).to_owned()));
+                }
             },
             // Without its word only where it does not start again.
             Err(_) => match self.restart_hsm(cluster_id, hsm_id) {
@@ -321,6 +330,11 @@ impl Provisioner for Machine {
         self.settle(&region, &mut description)?;
         self.reap();
         Ok(Removed::Gone)
+    }
+
+    fn mark_parked(&self, cluster_id: &str) -> Result<()> {
+        let mark = clusters::parked_mark(&self.folder(cluster_id));
+        write_atomically(&mark, b"").map_err(|e| later(e.into()))
     }
 
     fn cluster_request(&self, cluster_id: &str) -> Result<String> {
@@ -398,7 +412,10 @@ impl Provisioner for Machine {
                     }
                 }
                 Ok(status) => {
-                    remembered::note(&region, hsm, &status);
+                    // `up` and `down` keep this note for their own cluster.
+                    if clusters::is_made_by_api(&region) {
+                        remembered::note(&region, hsm, &status);
+                    }
                     look.active |= status.phase() == ClusterPhase::Active;
                     match status.state() {
                         HsmState::Retired | HsmState::Waiting => Health::Lost(format!(

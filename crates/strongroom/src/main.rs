@@ -10,10 +10,12 @@
 #![forbid(unsafe_code)]
 
 mod administration;
+mod api;
 mod arguments;
 mod audit;
 mod backup;
 mod client_config;
+mod clusters;
 mod control;
 mod doctor;
 mod down;
@@ -31,6 +33,7 @@ mod log;
 mod machine;
 mod members;
 mod observing;
+mod overview;
 mod owner;
 mod pinned;
 mod places;
@@ -39,6 +42,7 @@ mod process;
 mod recover;
 mod region;
 mod remembered;
+mod removal;
 mod replace;
 mod signature;
 mod status;
@@ -54,6 +58,7 @@ use std::process::ExitCode;
 use clap::Parser;
 
 use crate::arguments::{Arguments, Command};
+use crate::removal::Removal;
 
 fn main() -> ExitCode {
     let mut argv: Vec<OsString> = std::env::args_os().collect();
@@ -74,14 +79,20 @@ fn main() -> ExitCode {
         Command::Up(options) => up::run(&options),
         Command::Down(options) => down::run(&options.region()),
         Command::Status { region, json, digest, ready } => {
-            return status::run(&region.region(), json, digest, ready);
+            match overview::run(&region.region(), json, digest, ready) {
+                Ok(code) => return code,
+                Err(e) => Err(e),
+            }
         }
         Command::Upgrade { region, raise } => upgrade::run(&region.region(), raise),
-        Command::Replace { hsm_id, region } => replace::run(&region.region(), &hsm_id),
-        Command::Leave { hsm_id, region } => leave::run(&region.region(), &hsm_id),
-        Command::Zeroise { hsm_id, region, force } => {
-            zeroise::run(&region.region(), &hsm_id, force)
+        Command::Replace { hsm_id, region } => {
+            removal::run(&region.region(), &hsm_id, Removal::Replace)
         }
+        Command::Leave { hsm_id, region } => {
+            removal::run(&region.region(), &hsm_id, Removal::Leave)
+        }
+        Command::Zeroise { hsm_id, region, force } => clusters::of_hsm(&region.region(), &hsm_id)
+            .and_then(|cluster| zeroise::run(&cluster, &hsm_id, force)),
         Command::Recover(options) => recover::run(&options),
         Command::Doctor(options) => doctor::run(&options),
         Command::Env { region, json } => env::run(&region.region(), json),

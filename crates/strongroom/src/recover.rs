@@ -22,7 +22,7 @@ use crate::steps::say;
 /// # Errors
 /// Where no HSM is left, or the one with the newest state refuses.
 pub(crate) fn run(options: &RecoverOptions) -> Result<(), Error> {
-    let region = options.region.region();
+    let region = crate::clusters::default(&options.region.region())?;
     let description = region.description()?;
     let survivors = survivors(&region, &description.hsms, &options.survivors)?;
     let (mut administration, reply) = prepare(&region, &survivors)?;

@@ -1,7 +1,6 @@
 //! `strongroom status`: how a region does, for people or programs.
 
 use std::collections::BTreeSet;
-use std::process::ExitCode;
 
 use serde_json::{Value, json};
 use strongroom_audit::file::hex;
@@ -10,7 +9,6 @@ use strongroom_wire::message::{ClusterPhase, JoinPolicy, MemberRole, SetJoinPoli
 
 use crate::administration::Administration;
 use crate::error::Error;
-use crate::first_use;
 use crate::fleet::side_by_side;
 use crate::members::word;
 use crate::region::{Description, HsmDescription, Region};
@@ -36,29 +34,19 @@ struct Cluster<'a> {
     best: Option<&'a StatusReply>,
 }
 
-/// Prints the region's state. Success where every HSM answers.
-pub(crate) fn run(region: &Region, as_json: bool, digest: bool, ready: bool) -> ExitCode {
-    let description = match region.description() {
-        Ok(description) => description,
-        Err(e) => {
-            eprintln!("strongroom: {e}");
-            return ExitCode::FAILURE;
-        }
-    };
+/// One cluster's state as JSON, and whether every HSM answers. With `print`, prints it for people too.
+pub(crate) fn report(
+    region: &Region,
+    description: &Description,
+    print: bool,
+    digest: bool,
+) -> (Value, bool) {
     let found = look(region, &description.hsms, digest);
     let cluster = Cluster::of(&found);
-    if as_json {
-        say(format_args!("{:#}", cluster.to_json(region, &description)));
-    } else {
-        cluster.print(region, &description);
+    if print {
+        cluster.print(region, description);
     }
-    // The signature is the last that `up` makes.
-    let finished = !ready || region.first_signature().join(first_use::SIGNATURE).exists();
-    if finished && found.iter().all(|found| found.status.is_ok()) {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    }
+    (cluster.to_json(region, description), found.iter().all(|found| found.status.is_ok()))
 }
 
 fn look(region: &Region, hsms: &[HsmDescription], digest: bool) -> Vec<Found> {
@@ -240,9 +228,9 @@ impl<'a> Cluster<'a> {
         let place = format!("{} on {} {}", hsm.hsm_id, hsm.clients(), hsm.zone);
         match status {
             Err(Error::NotRunning(_)) => say(format_args!(
-                "  {}: does not run; `strongroom up{}` starts it",
+                "  {}: does not run; {}",
                 place.trim_end(),
-                region.option()
+                crate::control::how_to_start(region)
             )),
             Err(e) => say(format_args!("  {}: {e}", place.trim_end())),
             Ok(status) => {

@@ -100,6 +100,11 @@ fn a_cluster_outlives_its_control_plane_its_hsms_and_a_time_without_any() {
 }
 
 #[test]
+fn the_operators_commands_work_on_a_control_plane_as_on_up_and_agree_with_the_api() {
+    assert!(run("commands").contains("commands: done"));
+}
+
+#[test]
 fn a_control_plane_that_ends_at_any_step_is_taken_over_by_the_next_one() {
     assert!(run("kills").contains("kills: done"));
 }

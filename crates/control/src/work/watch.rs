@@ -7,7 +7,7 @@ use super::Work;
 use super::tasks::message;
 use crate::ids;
 use crate::placing;
-use crate::provisioner::Health;
+use crate::provisioner::{Failure, Health};
 use crate::state::{self, Cluster, ClusterState, Hsm, HsmState, Task, TaskKind};
 
 /// So often an HSM is started again before another one takes its place.
@@ -34,14 +34,14 @@ impl Work {
             }
             let is_busy =
                 self.busy.lock().unwrap_or_else(PoisonError::into_inner).contains(&cluster.id);
-            let is_watched = match cluster.state {
-                ClusterState::Uninitialized | ClusterState::Initialized => true,
-                // Nobody here would start its HSMs, so it need not be asked all the time.
-                ClusterState::Active
-                | ClusterState::ModifyInProgress
-                | ClusterState::RollbackInProgress => cluster.keeps,
-                _ => false,
-            };
+            let is_watched = matches!(
+                cluster.state,
+                ClusterState::Uninitialized
+                    | ClusterState::Initialized
+                    | ClusterState::Active
+                    | ClusterState::ModifyInProgress
+                    | ClusterState::RollbackInProgress
+            );
             if is_watched
                 && !is_busy
                 && let Err(e) = self.look(&cluster)
@@ -49,6 +49,18 @@ impl Work {
                 tracing::error!(cluster = cluster.id, "the watch: {e}");
             }
         }
+    }
+
+    /// Marks the clusters whose last HSM is parked: version 0.1.0 left no mark. Call it before any task runs.
+    pub(crate) fn mark_parked(&self) -> Result<(), Failure> {
+        self.state.read(|state| {
+            for cluster in Cluster::all(state, None)? {
+                if cluster.parked_hsm.is_some() && Hsm::of_cluster(state, &cluster.id)?.is_empty() {
+                    self.provisioner.mark_parked(&cluster.id)?;
+                }
+            }
+            Ok(())
+        })
     }
 
     /// After its time, the HSM type before a change can't be had back.
@@ -78,9 +90,6 @@ impl Work {
                 }
                 _ => Ok(()),
             })?;
-        }
-        if !cluster.keeps {
-            return Ok(());
         }
         for (hsm_id, health) in &look.hsms {
             let row = has_hsms.iter().find(|hsm| &hsm.id == hsm_id);
@@ -137,6 +146,10 @@ impl Work {
             if failed != hsm {
                 tracing::warn!(cluster = cluster.id, hsm = hsm_id, "has failed: {words}");
                 failed.update(state)?;
+            }
+            if !cluster.keeps {
+                // `strongroom up` restarts and replaces its own HSMs.
+                return Ok(());
             }
             let replaced = || {
                 let kind = TaskKind::ReplaceHsm;

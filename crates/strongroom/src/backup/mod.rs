@@ -1,6 +1,6 @@
 //! `strongroom backup …`: backups on demand, looked at, opened by their key holders, and tried out.
 //!
-//! Each works on a region's folder: `up`'s, or that of a cluster of the control plane
+//! Each works on the folder of `up` or of `strongroom control`, or on one cluster's
 //! (`DIR/control/clusters/cluster-…`).
 
 mod drill;
@@ -12,18 +12,18 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use strongroom_cli::ControlPlane;
 use strongroom_hsm::{BackupDescription, describe_backup};
 use strongroom_pki::to_pem;
 use strongroom_seal::write_atomically;
 use strongroom_wire::admin::HsmState;
 
 use crate::administration::Administration;
+use crate::api::Api;
 use crate::arguments::RegionOptions;
 use crate::error::Error;
-use crate::region::{HsmDescription, Region};
+use crate::region::Region;
 use crate::steps::say;
-use crate::{control, members};
+use crate::{clusters, control, members};
 
 /// For a backup that the control plane makes.
 const PATIENCE: Duration = Duration::from_secs(10 * 60);
@@ -33,7 +33,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(200);
 pub(crate) enum BackupCommand {
     /// Have the control plane back a cluster up now
     Create {
-        /// Which cluster [default: the one of `up`]
+        /// Which cluster [default: the one of `up`, or the only one]
         #[arg(value_name = "cluster-…")]
         cluster_id: Option<String>,
         #[command(flatten)]
@@ -79,8 +79,8 @@ pub(crate) fn run(command: &BackupCommand) -> Result<(), Error> {
             create(&region.region(), cluster_id.as_deref())
         }
         BackupCommand::Show { backup, shares } => show(&backup.find()?, shares.as_deref()),
-        BackupCommand::Compare(backup) => compare(&backup.region.region(), &backup.find()?),
-        BackupCommand::Drill(backup) => drill::run(&backup.region.region(), &backup.find()?),
+        BackupCommand::Compare(backup) => compare(&backup.cluster()?, &backup.find()?),
+        BackupCommand::Drill(backup) => drill::run(&backup.cluster()?, &backup.find()?),
         BackupCommand::Share { shares, region } => share(&region.region(), shares),
     }
 }
@@ -90,6 +90,15 @@ fn hsm_error(e: strongroom_hsm::BackupError) -> Error {
 }
 
 impl BackupOptions {
+    /// The cluster that the backup is of, or else the default one.
+    fn cluster(&self) -> Result<Region, Error> {
+        let region = self.region.region();
+        let source = describe_backup(&self.find()?).map_err(hsm_error)?.cluster_id;
+        let mut folders = clusters::all(&region)?.into_iter().map(|(folder, _)| folder);
+        let found = folders.find(|folder| clusters::id(folder).is_ok_and(|id| id == source));
+        found.map_or_else(|| clusters::default(&region), Ok)
+    }
+
     /// The file that is meant.
     fn find(&self) -> Result<PathBuf, Error> {
         let region = self.region.region();
@@ -97,16 +106,16 @@ impl BackupOptions {
         match &self.backup {
             Some(id) if id.starts_with("backup-") && !id.contains('/') => Ok(folder.join(id)),
             Some(file) => Ok(file.into()),
-            None => newest(&folder, &region.description()?.cluster_id),
+            None => newest(&folder, &clusters::default(&region)?.description()?.cluster_id),
         }
     }
 }
 
-/// Where the backups of a region lie: beside the state of the control plane that makes them.
+/// The folder in which the region's control plane keeps backups.
 fn shelf(region: &Region) -> PathBuf {
-    let own = region.control().join("backups");
-    let above = region.dir().parent().and_then(Path::parent).map(|above| above.join("backups"));
-    above.filter(|above| !own.exists() && above.exists()).unwrap_or(own)
+    let access = Api::of(region).ok().flatten().and_then(|api| api.access().ok());
+    let named = access.and_then(|access| access.backups_folder());
+    named.unwrap_or_else(|| clusters::region_of(region).control().join("backups"))
 }
 
 /// The newest backup of a cluster.
@@ -138,20 +147,17 @@ fn age(description: &BackupDescription) -> String {
 }
 
 fn create(region: &Region, cluster_id: Option<&str>) -> Result<(), Error> {
-    let description = region.description()?;
-    let variables = control::variables(region, &description)?;
-    let variable = |name: &str| {
-        let found = variables.iter().find(|(known, _)| *known == name);
-        found.map(|(_, value)| value.as_str()).unwrap_or_default()
+    let cluster_id = match cluster_id {
+        Some(id) => id.to_owned(),
+        None => clusters::id(&clusters::default(region)?)?,
     };
-    let control = ControlPlane {
-        endpoint: variable("AWS_ENDPOINT_URL_CLOUDHSM_V2"),
-        region: variable("AWS_REGION"),
-        access_key_id: variable("AWS_ACCESS_KEY_ID"),
-        secret_access_key: variable("AWS_SECRET_ACCESS_KEY"),
-    };
-    let cluster_id = cluster_id.unwrap_or(&description.cluster_id);
-    let ask = |operation, input: Value| control.call(operation, &input).map_err(Error::Usage);
+    control::running_api(region)?.as_owner_of(&cluster_id, |ask| back_up(&cluster_id, ask))
+}
+
+fn back_up(
+    cluster_id: &str,
+    ask: &dyn Fn(&str, Value) -> Result<Value, Error>,
+) -> Result<(), Error> {
     let made = ask("CreateBackup", json!({ "ClusterId": cluster_id }))?;
     let id = made["Backup"]["BackupId"].as_str().unwrap_or_default().to_owned();
     let deadline = Instant::now() + PATIENCE;
@@ -164,9 +170,8 @@ fn create(region: &Region, cluster_id: Option<&str>) -> Result<(), Error> {
             }
             Some(_) if Instant::now() < deadline => std::thread::sleep(ASK_AGAIN),
             _ => {
-                let log = region.control().join("control.log");
-                let words = format!("there is no backup; {} says why", log.display());
-                return Err(Error::Usage(words));
+                let words = "the backup failed. The control plane's log says why: DIR/control/control.log, or the service's journal";
+                return Err(Error::Usage(words.to_owned()));
             }
         }
     }
@@ -215,16 +220,22 @@ fn compare(region: &Region, file: &Path) -> Result<(), Error> {
 }
 
 fn share(region: &Region, shares: &[PathBuf]) -> Result<(), Error> {
-    let description = region.description()?;
-    let waits = |hsm: &&HsmDescription| {
-        let status = Administration::connect(region, hsm).and_then(|mut hsm| hsm.status());
-        status.is_ok_and(|status| status.state() == HsmState::Waiting)
-    };
-    let Some(hsm) = description.hsms.iter().find(waits) else {
-        let words = "no HSM of this cluster waits for a backup: create one first";
+    let mut waiting = Vec::new();
+    for (cluster, description) in clusters::all(region)? {
+        let connected =
+            description.hsms.iter().filter_map(|hsm| Administration::connect(&cluster, hsm).ok());
+        let waits = |mut hsm: Administration| {
+            hsm.status().is_ok_and(|status| status.state() == HsmState::Waiting).then_some(hsm)
+        };
+        waiting.extend(connected.filter_map(waits).take(1));
+    }
+    let mut hsm = waiting.pop().ok_or_else(|| {
+        Error::Usage("no HSM of this cluster waits for a backup: create one first".to_owned())
+    })?;
+    if !waiting.is_empty() {
+        let words = "HSMs of several clusters are waiting; choose one with --dir DIR/control/clusters/cluster-…";
         return Err(Error::Usage(words.to_owned()));
-    };
-    let mut hsm = Administration::connect(region, hsm)?;
+    }
     let mut standing = hsm.domain_key()?;
     if shares.is_empty() {
         say(standing.key.trim_end());

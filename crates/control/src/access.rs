@@ -1,0 +1,43 @@
+//! What commands on the control plane's machine need from its region file.
+
+use std::path::{Path, PathBuf};
+
+use crate::error::Error;
+use crate::region_file::{Policy, RegionFile};
+
+/// A region file, read as the control plane reads it.
+pub struct Access(RegionFile);
+
+impl Access {
+    /// # Errors
+    /// The control plane would refuse the file.
+    pub fn read(path: &Path) -> Result<Self, Error> {
+        RegionFile::read(path).map(Self)
+    }
+
+    /// The region's name.
+    #[must_use]
+    pub fn region(&self) -> &str {
+        &self.0.region
+    }
+
+    /// One access key for each account, as id and secret: the first with full access, or else the first.
+    pub fn keys(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.accounts.iter().filter_map(|account| {
+            let key = account.access_keys.iter().min_by_key(|key| key.policy != Policy::Full)?;
+            Some((key.id.as_str(), key.secret.text()))
+        })
+    }
+
+    /// The folder for backups, if the file names one.
+    #[must_use]
+    pub fn backups_folder(&self) -> Option<PathBuf> {
+        self.0.backups.as_ref()?.folder.clone()
+    }
+
+    /// Whether the state is in PostgreSQL.
+    #[must_use]
+    pub fn has_database(&self) -> bool {
+        self.0.database.is_some()
+    }
+}

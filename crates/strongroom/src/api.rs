@@ -1,0 +1,109 @@
+//! A region's API as commands on its machine reach it, whether `up` or `strongroom control` started it.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use strongroom_cli::ControlPlane;
+use strongroom_control::{Access, ENV_CALLER};
+
+use crate::error::Error;
+use crate::region::{Region, read_json, write_json};
+use crate::{clusters, control};
+
+/// The variables that send AWS's tools to the API.
+const ENDPOINTS: [&str; 5] = [
+    "AWS_ENDPOINT_URL_CLOUDHSM_V2",
+    "AWS_ENDPOINT_URL_CLOUDTRAIL",
+    "AWS_ENDPOINT_URL_CLOUDWATCH",
+    "AWS_ENDPOINT_URL_CLOUDWATCH_LOGS",
+    "AWS_ENDPOINT_URL_STS",
+];
+
+/// `DIR/control/api.json`: how the control plane was last started.
+#[derive(Serialize, Deserialize, PartialEq, Eq)]
+pub(crate) struct Api {
+    pub(crate) listen: SocketAddr,
+    /// An absolute path.
+    pub(crate) region_file: PathBuf,
+}
+
+impl Api {
+    /// The API of a region's folder, or of the folder of one of its clusters.
+    pub(crate) fn of(folder: &Region) -> Result<Option<Self>, Error> {
+        let region = clusters::region_of(folder);
+        let noted = read_json(&note(&region))?;
+        let of_up = region.find()?.and_then(|description| description.control);
+        let of_up = of_up.map(|listen| Self { listen, region_file: control::file(&region) });
+        Ok(noted.or(of_up.filter(|api| api.region_file.exists())))
+    }
+
+    /// Leaves the note that [`Api::of`] reads.
+    pub(crate) fn note(&self, region: &Region) -> Result<(), Error> {
+        match read_json::<Self>(&note(region)) {
+            Ok(Some(noted)) if noted == *self => Ok(()),
+            _ => write_json(&note(region), self),
+        }
+    }
+
+    pub(crate) fn endpoint(&self) -> String {
+        let address = match self.listen.ip() {
+            IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
+            IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+            address => address,
+        };
+        format!("http://{}", SocketAddr::new(address, self.listen.port()))
+    }
+
+    pub(crate) fn access(&self) -> Result<Access, Error> {
+        Ok(Access::read(&self.region_file)?)
+    }
+
+    /// What AWS's tools need, for the first account.
+    pub(crate) fn variables(&self) -> Result<Vec<(&'static str, String)>, Error> {
+        let access = self.access()?;
+        let region = access.region();
+        let mut variables = ENDPOINTS.map(|name| (name, self.endpoint())).to_vec();
+        // The CLI's version 1 and boto3 read only the second.
+        variables
+            .extend(["AWS_REGION", "AWS_DEFAULT_REGION"].map(|name| (name, region.to_owned())));
+        if let Some((id, secret)) = access.keys().next() {
+            variables.push(("AWS_ACCESS_KEY_ID", id.to_owned()));
+            variables.push(("AWS_SECRET_ACCESS_KEY", secret.to_owned()));
+            variables.push((ENV_CALLER, format!("{id}@{region}")));
+        }
+        Ok(variables)
+    }
+
+    /// Runs `work` with a caller of the account that has this cluster.
+    pub(crate) fn as_owner_of<T>(
+        &self,
+        cluster_id: &str,
+        work: impl FnOnce(&dyn Fn(&str, Value) -> Result<Value, Error>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let (access, endpoint) = (self.access()?, &self.endpoint());
+        for (access_key_id, secret_access_key) in access.keys() {
+            let control = ControlPlane {
+                endpoint,
+                region: access.region(),
+                access_key_id,
+                secret_access_key,
+            };
+            let call = |operation: &str, input: Value| {
+                control.call(operation, &input).map_err(Error::Usage)
+            };
+            let filter = serde_json::json!({ "Filters": { "clusterIds": [cluster_id] } });
+            if call("DescribeClusters", filter)?["Clusters"][0].is_object() {
+                return work(&call);
+            }
+        }
+        Err(Error::Usage(format!(
+            "the region has no cluster {cluster_id}; `strongroom status` lists its clusters"
+        )))
+    }
+}
+
+fn note(region: &Region) -> PathBuf {
+    region.control().join("api.json")
+}

@@ -1,0 +1,73 @@
+//! The clusters in a folder: the one of `up`, and those that the API made. Commands find theirs here, so that they
+//! work the same on both.
+
+use std::path::{Path, PathBuf};
+
+use crate::error::Error;
+use crate::region::{Description, Region};
+
+/// Every cluster with its folder; the one of `up` comes first.
+///
+/// # Errors
+/// The folder has neither a cluster nor a control plane.
+pub(crate) fn all(region: &Region) -> Result<Vec<(Region, Description)>, Error> {
+    let own = region.find()?.map(|description| (region.clone(), description));
+    if own.is_none() && !region.control().is_dir() {
+        return Err(Error::NoRegion(region.dir().to_owned()));
+    }
+    Ok(own.into_iter().chain(region.made_clusters()?).collect())
+}
+
+/// The cluster of a command that names none: the one of `up`, or the only one.
+pub(crate) fn default(region: &Region) -> Result<Region, Error> {
+    match all(region)?.as_slice() {
+        [] => Err(Error::Usage(
+            "the region has no cluster yet; `aws cloudhsmv2 create-cluster` makes one".to_owned(),
+        )),
+        [(first, _), rest @ ..] if rest.is_empty() || first.dir() == region.dir() => {
+            Ok(first.clone())
+        }
+        several => {
+            let options: Vec<_> = several.iter().map(|(folder, _)| folder.option()).collect();
+            Err(Error::Usage(format!(
+                "the region has several clusters; choose one:\n{}",
+                options.join("\n")
+            )))
+        }
+    }
+}
+
+/// The cluster that has this HSM.
+pub(crate) fn of_hsm(region: &Region, hsm_id: &str) -> Result<Region, Error> {
+    let found =
+        all(region)?.into_iter().find(|(_, it)| it.hsms.iter().any(|hsm| hsm.hsm_id == hsm_id));
+    found
+        .map(|(folder, _)| folder)
+        .ok_or_else(|| Error::Usage(format!("the region has no HSM {hsm_id}")))
+}
+
+/// The cluster's id in the API. A restored cluster's description has the id of the cluster that was backed up.
+pub(crate) fn id(folder: &Region) -> Result<String, Error> {
+    match folder.dir().file_name().filter(|_| is_made_by_api(folder)) {
+        Some(name) => Ok(name.to_string_lossy().into_owned()),
+        None => Ok(folder.description()?.cluster_id),
+    }
+}
+
+pub(crate) fn is_made_by_api(folder: &Region) -> bool {
+    above(folder).is_some()
+}
+
+/// The region whose API made this cluster, or else the folder itself.
+pub(crate) fn region_of(folder: &Region) -> Region {
+    above(folder).map_or_else(|| folder.clone(), Region::at)
+}
+
+/// This file exists while `delete-hsm` has stopped the cluster's last HSM: that HSM is not meant to run.
+pub(crate) fn parked_mark(folder: &Region) -> PathBuf {
+    folder.dir().join("parked")
+}
+
+fn above(folder: &Region) -> Option<&Path> {
+    folder.dir().parent().filter(|above| above.ends_with("control/clusters"))?.parent()?.parent()
+}

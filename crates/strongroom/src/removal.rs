@@ -1,0 +1,83 @@
+//! `strongroom leave` and `replace` for any HSM of a region. If the API made the HSM, they go through the API, so that
+//! it keeps telling the truth.
+
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use crate::error::Error;
+use crate::region::Region;
+use crate::steps::Steps;
+use crate::{clusters, control, leave, replace};
+
+const PATIENCE: Duration = Duration::from_secs(120);
+const ASK_AGAIN: Duration = Duration::from_millis(250);
+
+/// What happens to the HSM's place.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Removal {
+    Leave,
+    Replace,
+}
+
+pub(crate) fn run(region: &Region, hsm_id: &str, removal: Removal) -> Result<(), Error> {
+    let folder = clusters::of_hsm(region, hsm_id)?;
+    match removal {
+        _ if clusters::is_made_by_api(&folder) => through_api(&folder, hsm_id, removal),
+        Removal::Leave => leave::run(&folder, hsm_id),
+        Removal::Replace => replace::run(&folder, hsm_id),
+    }
+}
+
+fn through_api(folder: &Region, hsm_id: &str, removal: Removal) -> Result<(), Error> {
+    if folder.description()?.serving().len() < 2 {
+        return Err(Error::Usage(format!(
+            "{hsm_id} is the only HSM with the keys; add another with `aws cloudhsmv2 create-hsm` first"
+        )));
+    }
+    let (mut steps, cluster_id) = (Steps::begin(), clusters::id(folder)?);
+    control::running_api(folder)?.as_owner_of(&cluster_id, |call| {
+        let describe = |id: &str| {
+            let found =
+                call("DescribeClusters", json!({ "Filters": { "clusterIds": [cluster_id] } }))?;
+            let mut hsms = found["Clusters"][0]["Hsms"].as_array().into_iter().flatten();
+            Ok(hsms.find(|hsm| hsm["HsmId"] == id).cloned().unwrap_or_default())
+        };
+        let old: Value = describe(hsm_id)?;
+        call("DeleteHsm", json!({ "ClusterId": cluster_id, "HsmId": hsm_id }))?;
+        wait(|| describe(hsm_id), Value::is_null)?;
+        steps.done(format_args!("{hsm_id} has left"));
+        if removal == Removal::Replace {
+            let (zone, address) = (&old["AvailabilityZone"], &old["EniIp"]);
+            let place =
+                json!({ "ClusterId": cluster_id, "AvailabilityZone": zone, "IpAddress": address });
+            let new = call("CreateHsm", place)?;
+            let new = new["Hsm"]["HsmId"].as_str().unwrap_or_default();
+            wait(|| describe(new), |hsm| hsm["State"] == "ACTIVE")?;
+            steps.done(format_args!("{new} has taken its place"));
+        }
+        Ok(())
+    })
+}
+
+fn wait(
+    describe: impl Fn() -> Result<Value, Error>,
+    is_done: impl Fn(&Value) -> bool,
+) -> Result<(), Error> {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let hsm = describe()?;
+        if is_done(&hsm) {
+            return Ok(());
+        }
+        if Instant::now() > deadline {
+            let [id, state, why] = ["HsmId", "State", "StateMessage"]
+                .map(|name| hsm[name].as_str().unwrap_or_default());
+            return Err(Error::Usage(format!(
+                "{id} is still {state}: {why}\nThe control plane keeps trying this step; follow it with \
+                 `aws cloudhsmv2 describe-clusters`"
+            )));
+        }
+        std::thread::sleep(ASK_AGAIN);
+    }
+}
