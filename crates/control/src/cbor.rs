@@ -83,7 +83,7 @@ impl<'a> Reader<'a> {
             (TAG, Some(TAG_TIME)) => match self.document(depth + 1)? {
                 Document::Integer(seconds) => Ok(Document::Time(milliseconds(seconds as f64))),
                 Document::Float(seconds) => Ok(Document::Time(milliseconds(seconds))),
-                _ => Err("a time is no number".to_owned()),
+                _ => Err("a time is not a number".to_owned()),
             },
             (SIMPLE, Some(bits)) => match head.info {
                 20 => Ok(Document::Bool(false)),
@@ -114,7 +114,7 @@ impl<'a> Reader<'a> {
                         Head { major: TEXT, argument: Some(length), .. } => {
                             add(self.take(size(length)?)?)?;
                         }
-                        _ => return Err("a text's part is no text".to_owned()),
+                        _ => return Err("a text's part is not text".to_owned()),
                     }
                 }
             }
@@ -134,10 +134,10 @@ impl<'a> Reader<'a> {
         let mut members: Vec<(String, Document)> = Vec::new();
         while self.goes_on(length, members.len()) {
             let Document::Text(name) = self.document(depth + 1)? else {
-                return Err("a member's name is no text".to_owned());
+                return Err("a member's name is not text".to_owned());
             };
             if members.iter().any(|(known, _)| *known == name) {
-                return Err("a member stands twice".to_owned());
+                return Err("a member appears twice".to_owned());
             }
             members.push((name, self.document(depth + 1)?));
         }

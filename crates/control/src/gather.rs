@@ -24,7 +24,7 @@ use crate::trail::{Delivery, Origin, of_change};
 
 /// How often HSMs are asked.
 const TICK: Duration = Duration::from_secs(5);
-/// CloudTrail delivers about so often.
+/// About CloudTrail's delivery interval.
 const DELIVERY_S: u64 = 300;
 /// How long events, their files and records of HSMs' logs are kept. CloudTrail shows events for as long.
 pub(crate) const DAYS: u64 = 90;
@@ -139,8 +139,7 @@ impl Gatherer {
         delivered
     }
 
-    /// Asks each HSM that nobody asks already, in a thread of its own: one that is frozen holds up no
-    /// other.
+    /// Polls each HSM that has no poll pending. Each gets a thread, so that a frozen one delays no other.
     fn ask_all(self: &Arc<Self>) {
         let clusters = self.state.read(|state| {
             let clusters = Cluster::all(state, None)?.into_iter();

@@ -25,7 +25,7 @@ pub(crate) fn local_agent(patience: Duration) -> Agent {
 /// # Errors
 /// Why none can go there.
 pub(crate) fn url(text: &str) -> Result<Uri, &'static str> {
-    let url: Uri = text.parse().map_err(|_| "it is no URL")?;
+    let url: Uri = text.parse().map_err(|_| "it is not a URL")?;
     if url.scheme_str().is_some_and(|scheme| ["http", "https"].contains(&scheme)) {
         Ok(url)
     } else {

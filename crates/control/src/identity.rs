@@ -37,7 +37,7 @@ impl Identity {
     /// Reads them from a folder, or makes them there.
     ///
     /// # Errors
-    /// Where a file does not read, or cannot be made.
+    /// If a file does not read, or cannot be made.
     pub(crate) fn open(folder: &Path) -> Result<Self, Error> {
         std::fs::create_dir_all(folder).map_err(Error::io(folder.display().to_string()))?;
         let region_root = root(folder, "region-root", ROOT_NAME)?;
@@ -58,7 +58,7 @@ impl Identity {
     /// The certificate of an HSM over the key that its cluster asks to have signed, PEM.
     ///
     /// # Errors
-    /// Where the request does not parse.
+    /// If the request does not parse.
     pub(crate) fn attest(&self, hsm_id: &str, request: &str) -> Result<String, Error> {
         let request = ClusterRequest::from_pem(request).map_err(Error::Identity)?;
         let mut params = named(hsm_id);
@@ -83,7 +83,7 @@ fn key(path: &Path) -> Result<KeyPair, Error> {
     KeyPair::from_pem(&Zeroizing::new(pem)).map_err(making)
 }
 
-/// A file's text; made first where there is none.
+/// Reads a file, or creates it if it is missing.
 fn kept(path: &Path, make: impl FnOnce() -> Result<String, Error>) -> Result<String, Error> {
     match std::fs::read_to_string(path) {
         Ok(text) => Ok(text),

@@ -87,7 +87,7 @@ pub(crate) fn backup_id(text: &str) -> Option<&str> {
 /// A new `cluster-…`, `hsm-…`.
 ///
 /// # Errors
-/// Where the system gives no random bytes.
+/// If the system gives no random bytes.
 pub(crate) fn new_base32(prefix: &str) -> Result<String, Error> {
     const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
     let random: [u8; BASE32_CHARS] = random()?;
@@ -122,7 +122,7 @@ pub(crate) fn new_uuid() -> Result<String, Error> {
 /// Random bytes.
 ///
 /// # Errors
-/// Where the system gives none.
+/// If the system gives none.
 pub(crate) fn random<const N: usize>() -> Result<[u8; N], Error> {
     let mut bytes = [0; N];
     aws_lc_rs::rand::fill(&mut bytes).map_err(|_| Error::Random)?;

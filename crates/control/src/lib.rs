@@ -10,7 +10,7 @@
 //! - `front`: HTTP, signatures, the two protocols, rates.
 //! - `api`: the operations; in `api::records` those of the services that tell what has happened.
 //! - `state`: rows and journal, in SQLite.
-//! - `backups`: where backups lie, and what makes them.
+//! - `backups`: where backups are stored, and what makes them.
 //! - `bucket`: a bucket of S3, for them and for events.
 //! - `work`: the journal's tasks, and the watch over what runs.
 //! - `history`: what has happened, in a database of its own, for as long as it is kept.

@@ -56,7 +56,7 @@ pub trait Provisioner: Backups + Observer {
     /// The certificate signing request of the cluster's key, PEM.
     ///
     /// # Errors
-    /// Where no HSM of it answers.
+    /// If no HSM of it answers.
     fn cluster_request(&self, cluster_id: &str) -> Result<String, Failure>;
 
     /// Whether an owner's certificates are good for a cluster: what is wrong with them, in words.
@@ -68,13 +68,13 @@ pub trait Provisioner: Backups + Observer {
     /// Gives the cluster its owner.
     ///
     /// # Errors
-    /// Where the HSMs refuse, or none answers.
+    /// If the HSMs refuse, or none answers.
     fn initialise(&self, cluster_id: &str, owner: &Owner<'_>) -> Result<(), Failure>;
 
     /// Says how much a cluster holds from now on; what is there stays.
     ///
     /// # Errors
-    /// Where its HSMs have no majority, or none answers.
+    /// If its HSMs have no majority, or none answers.
     fn set_quota(&self, cluster_id: &str, quota: Quota) -> Result<(), Failure>;
 
     /// Destroys what is left of a cluster without HSMs, keys that are kept stopped included.
@@ -105,7 +105,7 @@ pub struct HsmSettings {
     pub fleet: Option<PathBuf>,
     /// How many may run on the control plane's own machine.
     pub here_max: usize,
-    /// After so long without a word of a host, its HSMs are replaced elsewhere.
+    /// How long a host may be silent before its HSMs are replaced.
     pub host_lost: Duration,
 }
 
@@ -164,7 +164,7 @@ pub struct Quota {
     pub users: u32,
 }
 
-/// An owner's word on a cluster.
+/// The certificates by which an owner claims a cluster.
 #[derive(Clone, Copy)]
 pub struct Owner<'a> {
     /// What the cluster asked to have signed, PEM.

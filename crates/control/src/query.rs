@@ -28,7 +28,7 @@ pub(crate) fn action(body: &[u8]) -> Option<&str> {
 /// # Errors
 /// What is wrong with it, in words.
 pub(crate) fn decode(body: &[u8]) -> Result<Document, String> {
-    let text = std::str::from_utf8(body).map_err(|_| "it is no text".to_owned())?;
+    let text = std::str::from_utf8(body).map_err(|_| "it is not text".to_owned())?;
     let mut document = Document::Map(Vec::new());
     for pair in text.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').ok_or("a part is not name=value")?;

@@ -45,7 +45,7 @@ pub(crate) struct RegionFile {
     /// The control plane's own machine, or none: others are enrolled while it runs.
     #[serde(default = "one_host")]
     pub(crate) hosts: Vec<Host>,
-    /// After so long without a word of a host, its HSMs are replaced elsewhere.
+    /// How long a host may be silent before its HSMs are replaced.
     #[serde(default = "host_lost_seconds")]
     pub(crate) host_lost_seconds: u64,
     #[serde(default)]
@@ -92,7 +92,7 @@ pub(crate) struct Account {
 pub(crate) struct AccessKey {
     pub(crate) id: String,
     pub(crate) secret: Secret,
-    /// Whose it is, for messages.
+    /// The user's name, for messages.
     pub(crate) user: String,
     pub(crate) policy: Policy,
 }
@@ -179,7 +179,7 @@ impl TryFrom<String> for Prefix {
         address
             .filter(|address| address.to_bits() << 64 == 0)
             .map(Self)
-            .ok_or_else(|| format!("`{text}` is no range such as fd00:0:0:1::/64, of 64 bits"))
+            .ok_or_else(|| format!("`{text}` is not a range such as fd00:0:0:1::/64, of 64 bits"))
     }
 }
 
@@ -209,7 +209,7 @@ impl FromStr for Range {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let bad = || format!("`{text}` is no range such as 10.0.1.0/24, of 16 to 28 bits");
+        let bad = || format!("`{text}` is not a range such as 10.0.1.0/24, of 16 to 28 bits");
         let (address, prefix) = text.split_once('/').ok_or_else(bad)?;
         let address: Ipv4Addr = address.parse().map_err(|_| bad())?;
         let prefix: u32 = prefix.parse().map_err(|_| bad())?;
@@ -319,7 +319,7 @@ impl RegionFile {
     /// Reads and checks the file.
     ///
     /// # Errors
-    /// Where it does not read, others have access to it, or it says what cannot be.
+    /// If it does not read, others have access to it, or it says what cannot be.
     pub(crate) fn read(path: &Path) -> Result<Self, Error> {
         let failed = |problem: String| Error::RegionFile { path: path.to_owned(), problem };
         let metadata = path.metadata().map_err(|e| failed(e.to_string()))?;
@@ -345,55 +345,61 @@ impl RegionFile {
         let must = |holds: bool, problem: String| if holds { Ok(()) } else { Err(problem) };
         must(
             ids::is_region(&self.region),
-            format!("`{}` is no region's name such as sr-central-1", self.region),
+            format!("`{}` is not a region name such as sr-central-1", self.region),
         )?;
         let mut seen = BTreeSet::new();
         let mut once = |id: &str| match seen.insert(id.to_owned()) {
             true => Ok(()),
-            false => Err(format!("{id} stands twice")),
+            false => Err(format!("{id} appears twice")),
         };
         for account in &self.accounts {
             let is_account =
                 account.id.len() == 12 && account.id.bytes().all(|b| b.is_ascii_digit());
-            must(is_account, format!("account `{}` is not of 12 digits", account.id))?;
+            must(is_account, format!("account `{}` must have 12 digits", account.id))?;
             once(&account.id)?;
             for key in &account.access_keys {
                 let sound = (16..=128).contains(&key.id.len())
                     && key.id.bytes().all(|byte| byte.is_ascii_alphanumeric());
-                must(sound, format!("`{}` is no access key's id", key.id))?;
+                must(sound, format!("`{}` is not an access key id", key.id))?;
                 let long = key.secret.bytes().len() >= SECRET_CHARS_MIN;
                 must(long, format!("the secret of {} is too short", key.id))?;
                 once(&key.id)?;
             }
             for vpc in &account.vpcs {
                 let hex = |id: &str, kind| ids::is_hex_id(id, kind);
-                must(hex(&vpc.id, "vpc-"), format!("`{}` is no VPC's id", vpc.id))?;
+                must(hex(&vpc.id, "vpc-"), format!("`{}` is not a VPC id", vpc.id))?;
                 once(&vpc.id)?;
                 for subnet in &vpc.subnets {
-                    must(hex(&subnet.id, "subnet-"), format!("`{}` is no subnet's id", subnet.id))?;
+                    must(
+                        hex(&subnet.id, "subnet-"),
+                        format!("`{}` is not a subnet id", subnet.id),
+                    )?;
                     once(&subnet.id)?;
                     let is_ours = ids::is_zone(&subnet.zone)
                         && subnet.zone[..subnet.zone.len() - 1] == self.region;
-                    must(is_ours, format!("`{}` is no zone of {}", subnet.zone, self.region))?;
+                    must(is_ours, format!("`{}` is not a zone of {}", subnet.zone, self.region))?;
                 }
             }
         }
         for hsm_type in &self.hsm_types {
-            must(ids::is_hsm_type(&hsm_type.name), format!("`{}` is no type", hsm_type.name))?;
+            must(
+                ids::is_hsm_type(&hsm_type.name),
+                format!("`{}` is not an HSM type", hsm_type.name),
+            )?;
             must(!hsm_type.modes.is_empty(), format!("{} has no mode", hsm_type.name))?;
             once(&hsm_type.name)?;
         }
         must(
             self.hosts.len() < 2 && self.hosts.iter().all(|host| host.name == THIS_HOST),
             format!(
-                "`hosts` has this machine, `{THIS_HOST}`, or none; `strongroom host add` enrols others"
+                "`hosts` may list only this machine, `{THIS_HOST}`; `strongroom host add` enrols others"
             ),
         )?;
-        must(self.host_lost_seconds > 0, "a host is not lost after 0 seconds".to_owned())?;
+        must(self.host_lost_seconds > 0, "`host_lost_seconds` must be at least 1".to_owned())?;
         self.backups.as_ref().map_or(Ok(()), |backups| backups.check(&self.region))?;
         must(
             self.rate.per_second > 0 && self.rate.burst > 0,
-            "a rate of 0 serves nobody".to_owned(),
+            "`rate` must be at least 1".to_owned(),
         )
     }
 

@@ -7,7 +7,7 @@ use strongroom_pki::{NamePart, Request, Tag, name_parts, p256_point};
 
 /// What the owner signs.
 pub struct ClusterRequest {
-    /// Who the cluster says it is.
+    /// The cluster's subject name.
     pub name: DistinguishedName,
     /// Its key.
     pub key: P256PublicKey,
@@ -32,7 +32,7 @@ impl P256PublicKey {
     /// Out of a SubjectPublicKeyInfo, DER.
     ///
     /// # Errors
-    /// Where it is another kind of key.
+    /// If it is another kind of key.
     pub fn from_info(info: &[u8]) -> Result<Self, String> {
         p256_point(info).map(Self).ok_or_else(|| "its key is not one of P-256".to_owned())
     }
@@ -51,7 +51,7 @@ impl PublicKeyData for P256PublicKey {
 /// A certificate's subject or issuer, DER, that comes out of rcgen as it went in.
 ///
 /// # Errors
-/// Where it has a part that rcgen can't write.
+/// If it has a part that rcgen can't write.
 pub fn distinguished_name(name: &[u8]) -> Result<DistinguishedName, String> {
     distinguished(name_parts(name).map_err(|e| e.to_string())?)
 }
@@ -74,7 +74,7 @@ fn distinguished(parts: Vec<NamePart>) -> Result<DistinguishedName, String> {
             other if other.number().value() == UNIVERSAL_STRING => {
                 DnValue::UniversalString(UniversalString::from_utf32be(text).map_err(bad)?)
             }
-            other => return Err(format!("the name's {kind} is a {other}, which is no text")),
+            other => return Err(format!("the name's {kind} is a {other}, which is not text")),
         };
         name.push(DnType::CustomDnType(kind.arcs().map(u64::from).collect()), value);
     }

@@ -68,7 +68,7 @@ impl Control {
     /// for HSMs as the region file has them.
     ///
     /// # Errors
-    /// Where a file does not read, or the port is taken.
+    /// If a file does not read, or the port is taken.
     pub fn start(
         config: &Config,
         provisioner: impl FnOnce(HsmSettings) -> Arc<dyn Provisioner>,

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 
 const VARIABLE: &str = "STRONGROOM_CONTROL_END_AT";
 
-/// Ends the process here where that is asked for, without a word to anybody.
+/// Aborts the process if the environment names this point.
 pub fn stop_point(name: &str) {
     static END_AT: OnceLock<Option<String>> = OnceLock::new();
     let end_at = END_AT.get_or_init(|| std::env::var(VARIABLE).ok());

@@ -16,7 +16,7 @@ const ARN_PATTERN: &str =
 const STATES: [&str; 4] = ["CREATE_IN_PROGRESS", "READY", "DELETED", "PENDING_DELETION"];
 const POLICY_CHARS_MAX: usize = 20_000;
 const PAGE_MAX: i64 = 50;
-/// A backup can be taken back for so long after its deletion.
+/// How long a deletion can be undone.
 pub(crate) const DELETION_MS: u64 = 7 * 24 * 3600 * 1000;
 
 pub(super) fn not_found(id: &str) -> ApiError {
@@ -257,7 +257,7 @@ pub(super) fn delete(
     ready(&backup)?;
     if Restore::needs(state, &backup.id)? {
         return Err(ApiError::invalid(format!(
-            "A cluster is to begin from the backup {}. Create its first HSM before you delete the \
+            "A cluster is waiting to restore the backup {}. Create its first HSM before you delete the \
              backup, or delete the cluster.",
             backup.id
         )));
@@ -346,7 +346,7 @@ pub(super) fn put_policy(
         && crate::json::decode(policy.as_bytes())
             .is_ok_and(|read| matches!(read, Document::Map(_)));
     if !is_object {
-        return Err(ApiError::invalid("The policy is no JSON object of 1 to 20000 characters."));
+        return Err(ApiError::invalid("The policy is not a JSON object of 1 to 20000 characters."));
     }
     let mut backup = named_by_arn(api, state, call, input)?;
     ready(&backup)?;

@@ -238,7 +238,7 @@ fn change_type(
 ) -> Result<()> {
     if !cluster.keeps || cluster.state != ClusterState::Active {
         return Err(ApiError::invalid(format!(
-            "The HSM type can be changed of a cluster that is ACTIVE, and not kept by `strongroom up`; {} \
+            "You can change the HSM type only of an ACTIVE cluster that is not managed by `strongroom up`; {} \
              is {}.",
             cluster.id,
             cluster.state.name()
@@ -277,7 +277,7 @@ pub(super) fn delete(
     not_going(&cluster)?;
     if !cluster.keeps {
         return Err(ApiError::invalid(
-            "`strongroom up` has made this cluster and keeps it; its folder is deleted by hand.",
+            "`strongroom up` manages this cluster. To delete it, run `strongroom down` and remove its folder.",
         ));
     }
     if !Hsm::of_cluster(state, &cluster.id)?.is_empty() {

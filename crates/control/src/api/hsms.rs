@@ -65,7 +65,7 @@ pub(super) fn create(
 fn may_grow(api: &Api, cluster: &Cluster, hsms: &[Hsm]) -> Result<()> {
     if !cluster.keeps {
         return Err(ApiError::invalid(
-            "`strongroom up` keeps this cluster's HSMs; `strongroom up --hsms N` adds one.",
+            "`strongroom up` manages this cluster's HSMs; `strongroom up --hsms N` adds one.",
         ));
     }
     match cluster.state {
@@ -76,7 +76,7 @@ fn may_grow(api: &Api, cluster: &Cluster, hsms: &[Hsm]) -> Result<()> {
             Ok(())
         }
         ClusterState::Uninitialized => Err(ApiError::invalid(
-            "Another HSM needs the owner's word. Initialize the cluster first.",
+            "Another HSM needs the owner's approval. Initialize the cluster first.",
         )),
         state => Err(ApiError::invalid(format!(
             "The cluster {} is {}; an HSM can be created in one that is UNINITIALIZED, INITIALIZED or \
@@ -169,7 +169,7 @@ pub(super) fn delete(
     };
     if !cluster.keeps {
         return Err(ApiError::invalid(format!(
-            "`strongroom up` keeps this cluster's HSMs; `strongroom leave {}` removes this one.",
+            "`strongroom up` manages this cluster's HSMs; `strongroom leave {}` removes this one.",
             hsm.id
         )));
     }

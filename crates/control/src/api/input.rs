@@ -206,7 +206,7 @@ impl<'a> Input<'a> {
                 return Err(tag_error("Tag keys that begin with aws: are reserved."));
             }
             if tags.iter().any(|(known, _)| *known == key) {
-                return Err(tag_error("A tag key stands twice."));
+                return Err(tag_error("A tag key appears twice."));
             }
             tags.push((key, value));
         }

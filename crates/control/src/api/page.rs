@@ -20,7 +20,7 @@ impl<'a> Page<'a> {
     /// Of a call's input.
     ///
     /// # Errors
-    /// Where the token is none of this question's.
+    /// The token belongs to another request.
     pub(super) fn of(
         state: &'a State,
         call: &Call<'_>,

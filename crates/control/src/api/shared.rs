@@ -17,8 +17,8 @@ const MEMBERS: [&str; 5] = ["Sid", "Effect", "Principal", "Action", "Resource"];
 /// # Errors
 /// What is wrong with it.
 pub(super) fn check(policy: &str) -> Result<(), &'static str> {
-    let policy: Value = serde_json::from_str(policy).map_err(|_| "it is no JSON")?;
-    let policy = policy.as_object().ok_or("it is no JSON object")?;
+    let policy: Value = serde_json::from_str(policy).map_err(|_| "it is not JSON")?;
+    let policy = policy.as_object().ok_or("it is not a JSON object")?;
     if policy.keys().any(|key| !["Version", "Id", "Statement"].contains(&key.as_str())) {
         return Err("it has other members than Version, Id and Statement");
     }
@@ -30,7 +30,7 @@ pub(super) fn check(policy: &str) -> Result<(), &'static str> {
 }
 
 fn check_statement(statement: &Value) -> Result<(), &'static str> {
-    let statement = statement.as_object().ok_or("a Statement is no object")?;
+    let statement = statement.as_object().ok_or("a Statement is not an object")?;
     if statement.keys().any(|key| !MEMBERS.contains(&key.as_str())) {
         return Err(
             "a Statement has other members than Sid, Effect, Principal, Action and Resource",

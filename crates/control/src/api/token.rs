@@ -13,7 +13,7 @@ const MAC_BYTES: usize = 16;
 /// Makes and reads the tokens of one question.
 pub(super) struct Tokens<'a> {
     pub(super) key: &'a [u8; 32],
-    /// Who asks what.
+    /// The caller and the request that a token is bound to.
     pub(super) question: Vec<u8>,
 }
 
@@ -23,7 +23,7 @@ impl Tokens<'_> {
         URL_SAFE_NO_PAD.encode([self.mac(place).as_slice(), place.as_bytes()].concat())
     }
 
-    /// What a token says; `None` where it is none of this question's.
+    /// The token's content; `None` if it belongs to another request.
     pub(super) fn open(&self, token: &str) -> Option<String> {
         if token.len() > TOKEN_CHARS_MAX {
             return None;

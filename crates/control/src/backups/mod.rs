@@ -2,7 +2,7 @@
 //!
 //! - [`Backups`]: what a provisioner does: have an HSM make one, have another begin from it.
 //! - [`BackupSettings`]: what the region file says of them.
-//! - [`Shelf`]: where the files lie, and how they come from other regions.
+//! - [`Shelf`]: where the files are, and how they come from other regions.
 
 mod settings;
 mod shelf;
@@ -17,16 +17,16 @@ use crate::region_file::JoinPolicy;
 
 /// What runs HSMs, where it is about backups. Each step can be repeated.
 pub trait Backups: Send + Sync {
-    /// Has an HSM of the cluster make a backup into a file, which is written anew.
+    /// Has an HSM of the cluster write a backup, replacing the file.
     ///
     /// # Errors
-    /// Why there is none.
+    /// The backup failed.
     fn back_up(&self, cluster_id: &str, file: &Path) -> Result<(), Failure>;
 
     /// What a backup says of itself.
     ///
     /// # Errors
-    /// Where it is none.
+    /// The file is not a backup.
     fn describe(&self, file: &Path) -> Result<BackupFacts, String>;
 
     /// Has the first HSM of a cluster begin with what is in a backup, and serve.

@@ -18,10 +18,10 @@ pub(crate) struct BackupSettings {
     /// clusters with a security domain are backed up.
     #[serde(default)]
     pub(crate) fleet: Option<PathBuf>,
-    /// Where backups lie; else beside the region's state.
+    /// The folder for backups; by default beside the region's state.
     #[serde(default)]
     pub(crate) folder: Option<PathBuf>,
-    /// Where they lie, too: what the folder has not, comes from there.
+    /// A second place for backups, which supplies any that the folder lacks.
     #[serde(default)]
     pub(crate) bucket: Option<BucketSettings>,
     /// A cluster is backed up when its newest backup is so old.
@@ -42,7 +42,7 @@ fn hours() -> u64 {
 pub(crate) struct OtherRegion {
     /// As in `sr-west-1`.
     pub(crate) name: String,
-    /// Where its backups lie, as this region's control plane reaches it: a folder, or a bucket.
+    /// That region's backup folder as this machine sees it; or else its bucket.
     #[serde(default)]
     pub(crate) folder: Option<PathBuf>,
     #[serde(default)]
@@ -53,21 +53,21 @@ impl BackupSettings {
     /// What is wrong, in words.
     pub(crate) fn check(&self, region: &str) -> Result<(), String> {
         if !(1..=HOURS_MAX).contains(&self.every_hours) {
-            return Err("backups are made every hour at most, and every year at least".to_owned());
+            return Err("`every_hours` must be between 1 and 8760".to_owned());
         }
         let folders = self.fleet.iter().chain(&self.folder);
         let folders = folders.chain(self.regions.iter().filter_map(|other| other.folder.as_ref()));
         for folder in folders {
             if !folder.is_absolute() {
-                return Err(format!("`{}` is no absolute path", folder.display()));
+                return Err(format!("`{}` is not an absolute path", folder.display()));
             }
         }
         for other in &self.regions {
             if !ids::is_region(&other.name) || other.name == region {
-                return Err(format!("`{}` is no other region's name", other.name));
+                return Err(format!("`{}` is not the name of another region", other.name));
             }
             if other.folder.is_some() == other.bucket.is_some() {
-                return Err(format!("{} has either a `folder` or a `bucket`", other.name));
+                return Err(format!("{} needs either a `folder` or a `bucket`", other.name));
             }
         }
         Ok(())

@@ -1,5 +1,5 @@
-//! Where backups lie: a folder of files, each under its id, and those that come from other regions. With a
-//! bucket, everything that is whole lies there under the same name, and the folder is what is at hand.
+//! The store of backups: a folder with one file for each id, and the copies that arrive from other regions. With a
+//! bucket, every finished file is there too under the same name, and the folder is a cache.
 //!
 //! ```text
 //! FOLDER/backup-…            a backup
@@ -76,7 +76,7 @@ impl Shelf {
     /// With the bucket, and the other regions, of these settings.
     ///
     /// # Errors
-    /// Where a bucket's settings don't make sense.
+    /// If a bucket's settings are invalid.
     pub(crate) fn reaching(
         mut self,
         settings: &BackupSettings,
@@ -174,7 +174,7 @@ impl Shelf {
                 continue;
             };
             if path.metadata()?.len() > LETTER_BYTES_MAX {
-                tracing::warn!("{}: too long for a copied backup's letter", path.display());
+                tracing::warn!("{}: too long for a copied backup's metadata", path.display());
                 continue;
             }
             match serde_json::from_slice(&fs::read(&path)?) {

@@ -1,4 +1,4 @@
-//! Whose requests they are: the settings' access key, or what AWS's own programs would find on this machine.
+//! A bucket's credentials: the settings' access key, or those that AWS's own tools would find here.
 //!
 //! Without an access key in the settings: `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`; a role by web identity, as
 //! Kubernetes gives it; a container's role; the machine's role (IMDSv2). What of them ends is asked for again
@@ -18,7 +18,7 @@ use crate::region_file::Secret;
 use crate::xml;
 
 const PATIENCE: Duration = Duration::from_secs(10);
-/// So long before their end they are not used any more.
+/// Credentials are renewed this long before they expire.
 const MARGIN_SECONDS: u64 = 300;
 /// Where a machine of AWS's has its role.
 const MACHINE: &str = "http://169.254.169.254";
@@ -34,7 +34,7 @@ pub(super) struct Credentials {
     pub(super) token: Option<Secret>,
 }
 
-/// Who is asked for credentials.
+/// A source of temporary credentials.
 #[derive(Debug, PartialEq, Eq)]
 enum Source {
     WebIdentity { endpoint: String, role: String, session: String, token_file: String },
@@ -43,7 +43,7 @@ enum Source {
     Nobody,
 }
 
-/// Credentials that last, or whoever gives them.
+/// Fixed credentials, or a source of temporary ones.
 pub(super) struct Provider {
     /// None where those that are kept last.
     source: Option<Source>,
@@ -53,7 +53,7 @@ pub(super) struct Provider {
 }
 
 impl Provider {
-    /// Asks nobody yet.
+    /// Sends no request yet.
     pub(super) fn find(
         given: Option<Credentials>,
         region: &str,
@@ -79,7 +79,7 @@ impl Provider {
     /// Those of now.
     ///
     /// # Errors
-    /// Where nobody gives any.
+    /// No source gives credentials.
     pub(super) fn credentials(&self) -> io::Result<Arc<Credentials>> {
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
@@ -89,7 +89,7 @@ impl Provider {
             return Ok(Arc::clone(credentials));
         }
         let Some(source) = &self.source else {
-            return Err(io::Error::other("the access key has ended"));
+            return Err(io::Error::other("the access key has expired"));
         };
         let (credentials, until) = source.ask(&self.agent).map_err(|e| {
             io::Error::other(format!(

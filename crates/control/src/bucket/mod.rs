@@ -125,7 +125,7 @@ impl Bucket {
         }
         let begun = self.service.ask(&Asked::post(&key, &[("uploads", "")], b""))?;
         let upload = xml::element(&begun.text(), "UploadId")
-            .ok_or_else(|| io::Error::other("the bucket gives an upload no name"))?;
+            .ok_or_else(|| io::Error::other("the bucket returned no UploadId"))?;
         let sent = self.put_pieces(&key, &upload, &mut file);
         if sent.is_err() {
             // Pieces without an end cost their owner money.
@@ -150,7 +150,7 @@ impl Bucket {
         let ended = self.service.ask(&Asked::post(key, &[("uploadId", upload)], end.as_bytes()))?;
         // It may fail after it has begun to answer that all is well.
         match xml::element(&ended.text(), "Code") {
-            Some(code) => Err(io::Error::other(format!("the upload does not end: {code}"))),
+            Some(code) => Err(io::Error::other(format!("the upload failed to complete: {code}"))),
             None => Ok(()),
         }
     }
@@ -190,7 +190,7 @@ impl Bucket {
             let piece = self.service.ask(&Asked::get(&key, &[]).with(&range))?.body;
             if piece.len() as u64 != end - begin {
                 return Err(io::Error::other(format!(
-                    "{name}: the bucket gives other bytes than asked"
+                    "{name}: the bucket returned the wrong range"
                 )));
             }
             file.write_all(&piece)?;
@@ -207,7 +207,7 @@ impl Bucket {
         }
     }
 
-    /// What lies in a folder: names without it, and how many bytes each has.
+    /// The objects in a folder: their relative names and sizes.
     pub(crate) fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
         let folder = format!("{}/", self.key(folder));
         let mut found = Vec::new();
@@ -235,7 +235,7 @@ impl Bucket {
     }
 }
 
-/// So much of a file as goes up at once; nothing at its end.
+/// The next part to upload; empty at the end of the file.
 fn next_piece(file: &mut File) -> io::Result<Vec<u8>> {
     let mut piece = Vec::new();
     file.take(PIECE_BYTES).read_to_end(&mut piece)?;

@@ -94,7 +94,7 @@ pub(super) struct Service {
 
 impl Service {
     /// # Errors
-    /// Where the endpoint is no URL of a server.
+    /// If the endpoint is no URL of a server.
     pub(super) fn new(
         endpoint: &str,
         bucket: &str,

@@ -97,7 +97,7 @@ impl Answer {
     }
 }
 
-/// Whose access key a request names.
+/// The caller that a request's access key belongs to.
 struct Known {
     caller: Caller,
     /// Whether its secret has signed the request.
@@ -213,7 +213,7 @@ impl Front {
         }
     }
 
-    /// Whose request it is, and why it is refused, where it is.
+    /// Identifies the caller, and checks signature and rate.
     ///
     /// # Errors
     /// The refusal of a request that names no access key of the region.

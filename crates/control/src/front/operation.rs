@@ -32,7 +32,7 @@ impl Protocol {
     }
 
     /// # Errors
-    /// Where the body is not of this protocol.
+    /// If the body is not of this protocol.
     pub(crate) fn decode(self, body: &[u8]) -> Result<Document, ApiError> {
         let decoded = match self {
             Self::Json | Self::Json10 => json::decode(body),
@@ -41,9 +41,9 @@ impl Protocol {
         };
         match decoded {
             Ok(document @ Document::Map(_)) => Ok(document),
-            Ok(_) => Err(serialization("The request's body is no structure.")),
+            Ok(_) => Err(serialization("The request's body is not a structure.")),
             Err(problem) => {
-                Err(serialization(&format!("The request's body does not read: {problem}.")))
+                Err(serialization(&format!("The request's body is malformed: {problem}.")))
             }
         }
     }
@@ -92,7 +92,7 @@ impl<'a> Head<'a> {
     /// The service, and the name of its operation.
     ///
     /// # Errors
-    /// Where it names none.
+    /// If it names none.
     pub(crate) fn operation(self) -> Result<(Service, &'a str), ApiError> {
         let unknown = || ApiError::new(Code::UnknownOperation, "The request names no operation.");
         if self.method != "POST" {

@@ -23,10 +23,10 @@ pub(crate) struct Scrapes {
 }
 
 impl Scrapes {
-    /// With the token of a file, made where there is none.
+    /// Reads the token file, or creates it.
     ///
     /// # Errors
-    /// Where it does not read, or cannot be made.
+    /// If it does not read, or cannot be made.
     pub(crate) fn open(file: &Path, latest: Arc<Latest>) -> Result<Self, Error> {
         let token = match std::fs::read_to_string(file).map(Zeroizing::new) {
             Ok(text) => Zeroizing::new(text.trim().to_owned()),
@@ -50,7 +50,7 @@ impl Scrapes {
         &self.token
     }
 
-    /// The status and the text for a scrape; `None` where the request is none.
+    /// The status and text for a scrape; `None` for any other request.
     pub(super) fn answer(&self, arrived: &Arrived, now_ms: u64) -> Option<(u16, String)> {
         if arrived.path != PATH || arrived.method != "GET" {
             return None;

@@ -49,7 +49,7 @@ pub(crate) async fn serve(
                 });
             }
             Err(e) => {
-                tracing::warn!("a connection is not taken: {e}");
+                tracing::warn!("accepting a connection failed: {e}");
                 // Out of descriptors, say: others have to close first.
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
@@ -61,7 +61,7 @@ pub(crate) async fn serve(
 
 /// Waits until it is time to stop.
 async fn told(stop: &mut watch::Receiver<bool>) {
-    // Nobody left to say it says it too.
+    // A dropped sender also means stop.
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
@@ -149,7 +149,7 @@ async fn read(body: Incoming) -> Result<Vec<u8>, ApiError> {
         Ok(Err(_)) => {
             Err(ApiError::new(Code::MalformedHttpRequest, "The request's body ends too early."))
         }
-        Err(_) => Err(ApiError::new(Code::RequestTimeout, "The request's body does not come.")),
+        Err(_) => Err(ApiError::new(Code::RequestTimeout, "The request's body timed out.")),
     }
 }
 

@@ -45,7 +45,7 @@ impl Request<'_> {
     }
 }
 
-/// Whose request it is: the id of the access key whose secret signed it.
+/// Returns the id of the access key that signed the request.
 ///
 /// # Errors
 /// AWS's refusal.
@@ -204,12 +204,12 @@ fn check_signed_headers(request: &Request<'_>, signed: &[&str]) -> Result<(), Ap
             )));
         }
     }
-    // One that stands twice could be read once here and once elsewhere.
+    // One that appears twice could be read once here and once elsewhere.
     let twice = signed.iter().find(|name| {
         (decides(name) || ["host", "content-type"].contains(name))
             && request.headers.iter().filter(|(known, _)| known == *name).count() > 1
     });
-    twice.map_or(Ok(()), |name| Err(invalid(&format!("The header '{name}' stands twice."))))
+    twice.map_or(Ok(()), |name| Err(invalid(&format!("The header '{name}' appears twice."))))
 }
 
 fn check_window(date: &str, time: u64, now: u64) -> Result<(), ApiError> {

@@ -209,7 +209,7 @@ impl Event {
         Ok(())
     }
 
-    /// Those of which nobody will say any more what came of them: the process that would have has ended.
+    /// The events whose process ended before it recorded their result.
     pub(crate) fn left_open(db: &Connection) -> rusqlite::Result<Vec<Self>> {
         let mut query =
             db.prepare(&format!("SELECT {COLUMNS} FROM events WHERE open = 1 ORDER BY number"))?;
@@ -236,7 +236,7 @@ impl Event {
     }
 
     /// Forgets what is older than `before_ms`; and of an account's, what is beyond `max` of those that
-    /// read, and of those that don't: whoever looks all the time does not push changes out.
+    /// read, and of those that don't: frequent readers must not push changes out.
     pub(crate) fn forget(
         db: &Connection,
         account: &str,

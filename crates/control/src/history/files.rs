@@ -24,8 +24,7 @@ CREATE TABLE digests (
 ) STRICT;
 ";
 
-/// A file that is to be written. Its row is there until it is: whoever finds one writes the file, again
-/// perhaps, with the same content.
+/// A file still to be written. The row stays until then, so a crash at worst writes the same content twice.
 pub(crate) struct Outgoing {
     /// Below the trail's folder.
     pub(crate) path: String,

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::observer::Readings;
 
-/// An HSM that was not asked for so long is none any more.
+/// An HSM that has not been asked for this long counts as gone.
 const FORGOTTEN_MS: u64 = 60_000;
 
 /// What each HSM has said last.

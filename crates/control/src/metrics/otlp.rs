@@ -44,7 +44,7 @@ fn every_seconds() -> u64 {
 
 /// What tells a collector.
 pub(crate) struct Otlp {
-    /// From one word to the next.
+    /// The time between two exports.
     pub(crate) every_seconds: u64,
     agent: Agent,
     url: Uri,
@@ -54,10 +54,10 @@ pub(crate) struct Otlp {
 }
 
 impl Otlp {
-    /// Tells nobody anything yet.
+    /// Sends nothing yet.
     ///
     /// # Errors
-    /// Where the settings don't make sense, in words.
+    /// If the settings are invalid, in words.
     pub(crate) fn open(
         settings: &OtlpSettings,
         latest: Arc<Latest>,
@@ -100,8 +100,10 @@ impl Otlp {
                         );
                     }
                 }
-                Ok(answer) => tracing::warn!("{url} takes no metrics: {}", answer.status()),
-                Err(e) => tracing::warn!("{url} takes no metrics: {e}"),
+                Ok(answer) => {
+                    tracing::warn!("{url} did not accept the metrics: {}", answer.status())
+                }
+                Err(e) => tracing::warn!("{url} did not accept the metrics: {e}"),
             }
         });
     }

@@ -137,7 +137,7 @@ impl Backup {
         })
     }
 
-    /// One backup, whoever's it is.
+    /// One backup, of any account.
     pub(crate) fn find(db: &Transaction<'_>, id: &str) -> Result<Option<Self>> {
         let query = format!("SELECT {COLUMNS} FROM backups WHERE backup_id = ?1");
         db.first(&query, values![id], Self::of)

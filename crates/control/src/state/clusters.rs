@@ -142,7 +142,7 @@ impl Cluster {
         subnet.addresses_v6.filter(|_| self.dual_stack).map(|prefix| prefix.beside(address))
     }
 
-    /// One cluster, whoever's it is.
+    /// One cluster, of any account.
     pub(crate) fn find(db: &Transaction<'_>, id: &str) -> Result<Option<Self>> {
         let query = format!("SELECT {COLUMNS} FROM clusters WHERE cluster_id = ?1");
         let found = db.first(&query, values![id], Self::of)?;

@@ -1,4 +1,4 @@
-//! The journal: what is under way. A task stays in it until it is done, whoever has to do it again.
+//! The journal of pending tasks. A task stays until it is done, even across restarts.
 
 use super::database::{Result, Row, Transaction, values};
 
@@ -10,7 +10,7 @@ pub(crate) struct Task {
     pub(crate) kind: TaskKind,
     /// Which HSM it is about, where it is about one.
     pub(crate) hsm_id: Option<String>,
-    /// Who takes its place.
+    /// The HSM that replaces it.
     pub(crate) successor: Option<String>,
     /// How often it has failed.
     pub(crate) attempts: u32,

@@ -1,9 +1,8 @@
 //! What the region has: clusters, HSMs, tags, and the journal of what is under way, in SQLite or
 //! PostgreSQL.
 //!
-//! A request changes rows and puts a task into the journal in one transaction; whoever does the task
-//! changes rows and takes it out in another. So what a killed control plane had begun is done by the
-//! next one, and nothing is done for a request that was not accepted.
+//! A request changes rows and adds a task to the journal in one transaction. A worker changes rows and removes the task
+//! in another. So the next control plane finishes the work of a killed one, and a refused request causes none.
 
 mod backups;
 pub(crate) mod clusters;
@@ -42,7 +41,7 @@ impl State {
     /// What the file has goes to the server once.
     ///
     /// # Errors
-    /// Where it does not open, is of a newer program, or of another region.
+    /// If it does not open, is of a newer program, or of another region.
     pub(crate) fn open(
         file: &Path,
         server: Option<&PostgresSettings>,
@@ -78,10 +77,11 @@ impl State {
             }
         };
         if name != region {
-            return Err(Error::OtherState(format!("it is of region {name}, not {region}")));
+            return Err(Error::OtherState(format!("it belongs to region {name}, not {region}")));
         }
         let token_key = token_key.try_into();
-        let token_key = token_key.map_err(|_| Error::OtherState("its key is cut".to_owned()))?;
+        let token_key =
+            token_key.map_err(|_| Error::OtherState("its token key is truncated".to_owned()))?;
         change.commit()?;
         Ok(Self { database: Mutex::new(database), token_key })
     }
@@ -106,7 +106,7 @@ impl State {
         Ok(result)
     }
 
-    /// What is there, as of one moment: nobody else uses the database.
+    /// Reads a consistent view, with the database locked.
     ///
     /// # Errors
     /// The database's.
@@ -123,7 +123,7 @@ impl State {
     }
 }
 
-/// Whose the state is, and its key.
+/// The region's name and token key.
 const REGION: &str = "SELECT name, token_key FROM region";
 
 fn in_file(path: &Path) -> Result<Database> {

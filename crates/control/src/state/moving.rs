@@ -21,7 +21,7 @@ fn moved(file: &Path) -> PathBuf {
 /// So that a region whose file has lost its `database` does not begin without its clusters.
 ///
 /// # Errors
-/// Where the state is in PostgreSQL.
+/// If the state is in PostgreSQL.
 pub(super) fn check_is_here(file: &Path) -> Result<(), Error> {
     let moved = moved(file);
     if !moved.exists() {
@@ -37,7 +37,7 @@ pub(super) fn check_is_here(file: &Path) -> Result<(), Error> {
 /// Takes over what the file has, and notes that the state is not there any more.
 ///
 /// # Errors
-/// Where both have a state, or the databases' own: then nothing has moved.
+/// If both have a state, or the databases' own: then nothing has moved.
 pub(super) fn move_in(to: &mut Database, file: &Path) -> Result<(), Error> {
     let moved = moved(file);
     let noted = Error::io(moved.display().to_string());

@@ -75,7 +75,7 @@ impl Delivery {
     /// What signs the digests.
     ///
     /// # Errors
-    /// Where it does not read, and cannot be made.
+    /// If it does not read, and cannot be made.
     pub(crate) fn key(&self) -> Result<Arc<TrailKey>, Error> {
         let mut key = self.key.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(key) = &*key {

@@ -73,7 +73,7 @@ pub(crate) fn of_change(origin: &Origin<'_>, change: &ChangeRecord) -> Option<Ev
         source: SOURCE.to_owned(),
         name: (*name).to_owned(),
         read_only: false,
-        // A user of an HSM is none of the account's.
+        // An HSM's users are not the account's users.
         user: None,
         access_key: None,
         resources: vec![

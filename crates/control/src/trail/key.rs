@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 use crate::encoding::hex;
 use crate::error::Error;
 
-/// CloudTrail's fingerprints have so many digits.
+/// The length of CloudTrail's fingerprints.
 const FINGERPRINT_CHARS: usize = 32;
 
 /// The key.
@@ -25,7 +25,7 @@ impl TrailKey {
     /// Reads it, or makes it.
     ///
     /// # Errors
-    /// Where the file does not read, or cannot be written.
+    /// If the file does not read, or cannot be written.
     pub(super) fn open(path: &Path) -> Result<Self, Error> {
         let unusable = |e: &dyn std::fmt::Display| {
             Error::Identity(format!("the trail's key, {}: {e}", path.display()))

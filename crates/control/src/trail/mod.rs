@@ -29,7 +29,7 @@ pub(crate) const TRAIL: &str = "strongroom";
 const BUCKET: &str = "strongroom-trail";
 
 /// Calls that are refused before anything is looked at are recorded up to this rate for each access key:
-/// whoever sends them without end must not push other events out.
+/// a flood of them must not push other events out.
 const REFUSALS: Rate = Rate { per_second: 1, burst: 100 };
 
 type Result<T> = std::result::Result<T, ApiError>;
@@ -94,7 +94,7 @@ impl Trail {
         let answer = answer();
         record::ended(&mut event, &answer);
         if let Err(e) = self.history.change(|db| event.write(db, false)) {
-            // It has happened, and its event says that nobody knows how it ended.
+            // The change is done, but its event shows no result.
             tracing::error!("the end of {} is not recorded: {e}", called.operation);
         }
         answer
@@ -114,7 +114,7 @@ impl Trail {
         }
     }
 
-    /// Of calls during which a process has ended, nobody will say what came of them.
+    /// Closes the events of calls that a crash interrupted.
     fn close_left_open(&self) -> rusqlite::Result<()> {
         self.history.change(|db| {
             for mut event in Event::left_open(db)? {

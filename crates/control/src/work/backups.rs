@@ -15,9 +15,9 @@ use crate::state::{
 };
 use crate::stop_points::stop_point;
 
-/// So often a backup is tried, with a pause that grows, before the cluster's other tasks go on.
+/// Attempts at a backup, with growing pauses, before the cluster's other tasks go on.
 const ATTEMPTS_MAX: u32 = 4;
-/// After that it is tried anew.
+/// The pause before the next round of attempts.
 const ANEW_MS: u64 = 10 * 60 * 1000;
 const HOUR_MS: u64 = 3600 * 1000;
 
@@ -219,7 +219,7 @@ impl Work {
         Ok(())
     }
 
-    /// A new row for what has come; none for what is no backup, or nobody's.
+    /// The row for an arrived copy; `None` if it is not a backup or its account is unknown.
     fn arrived(
         &self,
         shelf: &Shelf,

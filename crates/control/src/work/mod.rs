@@ -24,7 +24,7 @@ use crate::state::{State, Task};
 
 /// How often the journal is looked into without being told to, and what runs is looked at.
 const TICK: Duration = Duration::from_secs(1);
-/// Between attempts at a task that fails: so much more after each.
+/// The pause after a failed task grows by this much with each attempt.
 const AGAIN_MS: u64 = 500;
 const AGAIN_MS_MAX: u64 = 30_000;
 
@@ -38,7 +38,7 @@ impl Wake {
         self.0.1.notify_all();
     }
 
-    /// Waits for a word, or a tick.
+    /// Waits for a wake-up or a tick.
     fn wait(&self) {
         let woken = self.0.0.lock().unwrap_or_else(PoisonError::into_inner);
         let waited = self.0.1.wait_timeout_while(woken, TICK, |woken| !*woken);
@@ -111,7 +111,7 @@ impl Work {
         self.stopped.load(std::sync::atomic::Ordering::Relaxed)
     }
 
-    /// Gives each cluster that has a task due, and that nobody works on, a thread.
+    /// Starts a thread for each idle cluster that has a task due.
     fn hand_out(self: &Arc<Self>) {
         for task in self.due() {
             if !self.begin(&task.cluster_id) {
@@ -139,7 +139,7 @@ impl Work {
         }
     }
 
-    /// Whether nobody works on the cluster yet; the caller does from now on.
+    /// Claims the cluster for the caller; false if it is busy.
     fn begin(&self, cluster_id: &str) -> bool {
         self.busy.lock().unwrap_or_else(PoisonError::into_inner).insert(cluster_id.to_owned())
     }

@@ -13,7 +13,7 @@ use crate::stop_points::stop_point;
 /// What the model allows for a StateMessage.
 const MESSAGE_CHARS_MAX: usize = 300;
 
-/// For so long the HSM type before a change can be had back.
+/// How long a change of HSM type can be rolled back.
 const ROLLBACK_MS: u64 = 24 * 3600 * 1000;
 
 type Result<T> = std::result::Result<T, Failure>;
@@ -79,7 +79,7 @@ impl Work {
         }
     }
 
-    /// The HSM that a task is about; the task is over where there is none any more.
+    /// The task's HSM. Ends the task if the HSM is gone.
     fn hsm(&self, task: &Task) -> Result<Option<Hsm>> {
         let hsms = self.state.read(|state| Hsm::of_cluster(state, &task.cluster_id))?;
         let found = hsms.into_iter().find(|hsm| Some(&hsm.id) == task.hsm_id.as_ref());

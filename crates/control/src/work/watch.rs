@@ -10,7 +10,7 @@ use crate::placing;
 use crate::provisioner::{Failure, Health};
 use crate::state::{self, Cluster, ClusterState, Hsm, HsmState, Task, TaskKind};
 
-/// So often an HSM is started again before another one takes its place.
+/// Failed restarts before an HSM is replaced.
 const RESTARTS_MAX: u32 = 3;
 
 impl Work {

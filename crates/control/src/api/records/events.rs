@@ -91,8 +91,7 @@ fn attribute(input: Input<'_>) -> Result<Option<(Attribute, &str)>> {
     let attribute = Input::of(attribute);
     let (key, value) = (attribute.text("AttributeKey")?, attribute.text("AttributeValue")?);
     let key = Attribute::ALL.into_iter().find(|(name, _)| Some(*name) == key);
-    let (_, key) =
-        key.ok_or_else(|| wrong("The lookup attribute's key is none of CloudTrail's."))?;
+    let (_, key) = key.ok_or_else(|| wrong("The lookup attribute's key is not valid."))?;
     let value = value.filter(|value| (1..=2000).contains(&value.chars().count()));
     let value = value.ok_or_else(|| wrong("The lookup attribute needs a value."))?;
     Ok(Some((key, value)))
