@@ -38,6 +38,7 @@ const PACKAGES: &[(&str, &str)] = &[
     ("maven", "JUnit and Tomcat, from Maven Central"),
     ("libp11-kit-dev", "a pkcs11.h to compile C programs with"),
     ("postgresql", "a region's state in it, and its TLS with a key in the HSM"),
+    ("jq", "the commands of the manual"),
     ("iproute2", "network namespaces of the tests"),
     ("nftables", "partitions between HSMs"),
     ("gdb", "a dump of a client's memory, searched for secrets"),

@@ -11,7 +11,7 @@ use strongroom_tests::{
 static COUNT: AtomicU32 = AtomicU32::new(0);
 
 /// A Python with AWS's CLI and SDK.
-fn python() -> &'static Path {
+pub(crate) fn python() -> &'static Path {
     static PYTHON: OnceLock<PathBuf> = OnceLock::new();
     PYTHON.get_or_init(|| {
         python_with(&kept("awscli-1.45.11"), &["awscli==1.45.11", "boto3==1.43.11"])

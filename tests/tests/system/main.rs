@@ -36,6 +36,7 @@ mod jce_tools;
 mod jce_vectors;
 mod key_storage;
 mod local;
+mod manual;
 mod model;
 mod module;
 mod newcomer;

@@ -59,6 +59,11 @@ fn what_is_unpacked_runs_a_region_wherever_it_lies() {
     }
 }
 
+#[test]
+fn the_commands_of_the_page_on_installing_work() {
+    crate::manual::pages(&Scratch::new("pages")).arg("install").ok();
+}
+
 /// One file is the product: copied alone, or made by `cargo install`, it has no libraries beside it.
 #[test]
 fn the_program_alone_runs_a_region_and_gives_programs_their_module() {

@@ -1,0 +1,101 @@
+"""Runs every command that pages of docs/ print, in the page's order, in one shell where `strongroom env` was evaluated.
+
+Usage: pages.py FOLDER PAGE…, or pages.py FOLDER --but PAGE… for all other pages. Needs root. Each page gets a region of
+one HSM, and namespaces of its own: no network, and a read-only root file system but for its folder and /tmp.
+
+Commands are the blocks marked `sh`, `console`, `bat` or `powershell`, and unmarked ones; mark anything else, as `text` for
+example. In a block with prompts, only the lines after a prompt count.
+
+A command runs as printed and must succeed. If it needs more, pages/NAME.sh says so (shell.sh has the functions):
+
+    lines before the first @    prepare the page
+    @ WORDS                     the next lines stand in for each command that contains WORDS, and call `run` or `skip`
+    @@ WORDS                    the same for a whole block
+"""
+
+import os
+import re
+import shlex
+import subprocess
+import sys
+import textwrap
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[2]
+PROMPT = re.compile(r"^(\$ |aws-cloudhsm ?> |Command: +)((?:.*\\\n)*.*)", re.M)
+# Their blocks without prompts are synopses. tests/system/tools/coverage.rs checks that each such command is typed.
+REFERENCES = ["cloudhsm-cli-commands", "cloudhsm_mgmt_util", "key_mgmt_util"]
+
+
+def blocks(page):
+    for language, text in re.findall(r"^ *```(\w*)\n(.*?)^ *```", page.read_text(), re.S | re.M):
+        text = textwrap.dedent(text)
+        is_synopsis = not language and page.stem in REFERENCES and not PROMPT.search(text)
+        if language in ["", "sh", "bash", "shell", "console", "bat", "powershell"] and not is_synopsis:
+            yield text
+
+
+def commands(block):
+    if PROMPT.search(block):
+        for prompt, line in PROMPT.findall(block):
+            yield line if prompt == "$ " else f"enter {shlex.quote(line)}"
+        return
+    command = ""
+    for line in block.splitlines():
+        command += line + "\n"
+        is_open = line.endswith("\\") or subprocess.run(["bash", "-nc", command], capture_output=True).stderr
+        if command.strip() and not is_open:
+            yield command.strip()
+            command = ""
+    assert not command.strip(), f"not a command: {command}"
+
+
+def script(page):
+    """The shell script for a page; None if it prints no command."""
+    notes = HERE / "pages" / f"{page.stem}.sh"
+    text = notes.read_text() if notes.exists() and any(blocks(page)) else ""
+    preparation, *rest = re.split(r"^(@@?) (.*)\n", text, flags=re.M)
+    hooks = list(zip(rest[::3], rest[1::3], rest[2::3]))
+    unused = set(hooks)
+
+    def hook(kind, printed):
+        found = next((it for it in hooks if it[0] == kind and it[1] in printed), None)
+        unused.discard(found)
+        return found and found[2]
+
+    steps = []
+    for block in blocks(page):
+        whole = hook("@@", block)
+        steps += [(block, whole)] if whole else [(it, hook("@", it) or "run") for it in commands(block)]
+    assert not unused, f"{notes} names commands that {page} does not print: {[it[1] for it in unused]}"
+    lines = [f"begin {shlex.quote(printed)}\n{body}\nend" for printed, body in steps]
+    return "\n".join(['. "$ROOT/tests/clients/manual/shell.sh"', preparation, *lines]) if steps else None
+
+
+def passes(page, folder):
+    text = script(page)
+    if text is None:
+        return True
+    folder.mkdir()
+    (folder / "page.sh").write_text(text)
+    environment = {name: os.environ[name] for name in ["JAVA_HOME", "PROVIDERS"] if name in os.environ}
+    path = [ROOT / "target/release", Path(sys.executable).parent, os.environ["PATH"], "/usr/sbin"]
+    environment.update(PATH=":".join(map(str, path)), ROOT=ROOT, PAGE=page, HOME=folder, TMPDIR=folder)
+    apart = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    with open(folder / "page.log", "w") as log:
+        ran = subprocess.run(["timeout", "-sKILL", "600", *apart, "bash", "page.sh"], cwd=folder, env=environment,
+                             stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
+    if ran.returncode:
+        print(f"{page} FAILED:\n{(folder / 'page.log').read_text(errors='replace')[-2000:]}")
+        return False
+    done = (folder / "page.done").read_text().splitlines()
+    print(f"{page.name}: {done.count('ran')} ran", *(it for it in done if it != "ran"), sep="\n  ", flush=True)
+    return True
+
+
+if __name__ == "__main__":
+    base, *names = sys.argv[1:]
+    pages = [page for page in sorted(ROOT.glob("docs/**/*.md")) if (page.stem in names) != ("--but" in names)]
+    assert pages, names
+    sys.exit(not all([passes(page, Path(base) / f"{page.parent.name}-{page.stem}") for page in pages]))

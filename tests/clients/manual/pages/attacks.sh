@@ -1,0 +1,2 @@
+@ cargo test
+skip "these tests are part of the same run"

@@ -1,0 +1,8 @@
+@ --tamper-input
+echo 0 > switch
+means … '--dir guarded --listen 127.0.9.10 --provisioner region/provisioner.crt'
+means /sys/class/gpio/gpio17/value $PWD/switch
+run &
+await 'ss -Hltn | grep 127.0.9.10:2224'
+echo 1 > switch
+await 'test -e guarded/zeroised'

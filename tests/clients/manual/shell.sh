@@ -1,0 +1,87 @@
+# The reader's machine and shell, and the functions of pages/*.sh. pages.py runs it in namespaces of its own.
+set -euo pipefail
+ip link set lo up
+mount --rbind /tmp /tmp
+mount --bind "$HOME" "$HOME"
+mount --bind -o ro "$ROOT" "$ROOT"
+mount -o remount,bind,ro /
+cd "$HOME"
+export AWS_EC2_METADATA_DISABLED=true PYTHONDONTWRITEBYTECODE=1
+
+declare -A MEANINGS
+begin() { COMMAND=$1; echo "\$ $1"; rm -f ~/page.step; }
+end() { cat ~/page.step >> ~/page.done; }
+
+# means PLACEHOLDER VALUE: fills a placeholder in, from here on.
+means() { MEANINGS[$1]=$2; }
+
+run() {
+    local command=$COMMAND placeholder
+    for placeholder in "${!MEANINGS[@]}"; do command=${command//"$placeholder"/"${MEANINGS[$placeholder]}"}; done
+    echo ran > ~/page.step
+    eval "$command"
+}
+
+# skip REASON
+skip() { echo "not run: ${COMMAND%%$'\n'*}: $1" > ~/page.step; }
+
+# elsewhere FILE WORDS: that test takes the block with these words from the page, and runs it.
+elsewhere() {
+    grep -qF "manual(\"sh\", \"$2\")" "$ROOT/tests/tests/system/$1"
+    echo "run by $1: $2" > ~/page.step
+}
+
+# block LANGUAGE WORDS: prints the page's block that has these words.
+block() {
+    awk -v start="^$1\n" -v words="$2" 'BEGIN { RS = "```" }
+        sub(start, "") && index($0, words) { printf "%s", $0; found = 1; exit } END { exit !found }' "$PAGE"
+}
+
+# await CONDITION
+await() {
+    for _ in $(seq 300); do
+        if eval "$1" > ~/page.awaited 2>&1; then return; fi
+        sleep 0.2
+    done
+    echo "never true: $1"; cat ~/page.awaited; exit 1
+}
+
+# session COMMAND…: starts an interactive tool. `enter` types lines into it, and `hang_up` fails if one of them did.
+session() { exec 7> >("$@"); SESSION=$!; }
+enter() { printf '%s\n' "$@" >&7; }
+hang_up() { exec 7>&-; wait $SESSION; }
+
+# Some pages print commands of cloudhsm-cli without its name.
+key() { cloudhsm-cli key "$@"; }
+cluster() { as_admin cloudhsm-cli cluster "$@"; }
+
+as_admin() { CLOUDHSM_ROLE=admin CLOUDHSM_PIN=admin:test-password "$@"; }
+add_user() { as_admin cloudhsm-cli user create --username "$1" --role "${2:-crypto-user}" --password test-password; }
+aes_key() { key generate-symmetric aes --label "$1" --key-length-bytes 32; }
+hsm() { strongroom status --json | jq -r ".hsms[$1][\"${2:-hsm-id}\"]"; }
+writable() { for folder; do mount -t tmpfs -o mode=755 tmpfs "$folder"; done; }
+
+# key_pairs NAME…: NAME.pem and NAME.pub
+key_pairs() {
+    for name; do
+        openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out $name.pem
+        openssl pkey -in $name.pem -pubout -out $name.pub
+    done
+}
+
+# restore BACKUP: makes the cluster $CLONE and its first HSM.
+restore() {
+    CLONE=$(aws cloudhsmv2 create-cluster --hsm-type hsm2m.medium --subnet-ids $SUBNET --source-backup-id $1 |
+        jq -r .Cluster.ClusterId)
+    await "aws cloudhsmv2 create-hsm --cluster-id $CLONE --availability-zone sr-central-1a"
+}
+await_clone() { await "strongroom status --dir $STRONGROOM_DIR/control/clusters/$CLONE | grep ACTIVE"; }
+
+strongroom up --hsms 1 --test-credentials --dir region > up.log
+eval "$(strongroom env --dir region)"
+SUBNET=$(jq -r '.accounts[0].vpcs[0].subnets[0].id' region/control/region.json)
+means subnet-… $SUBNET
+means ' DIR/' " $STRONGROOM_DIR/"
+means /path/to "$ROOT/target/release"
+cp region/customerCA.{crt,key} .
+echo something > file

@@ -1,0 +1,69 @@
+//! Every command that `docs/` prints, run as a reader would. `tests/clients/manual/pages.py` says how.
+
+use std::path::{Path, PathBuf};
+
+use strongroom_tests::{Program, Scratch, alone_in, kept, manual_blocks, program};
+
+use crate::control::python;
+
+const ON_THE_API: [&str; 4] = ["backups", "control", "events", "hosts"];
+const ON_CLUSTERS: [&str; 3] = ["audit", "cluster", "recovery"];
+
+/// The runner; its further arguments name the pages.
+pub(crate) fn pages(scratch: &Scratch) -> Program {
+    let runner = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/manual/pages.py");
+    program(python().to_str().expect("a path")).arg(runner).arg(scratch.path())
+}
+
+#[test]
+fn the_commands_of_the_pages_on_the_api_work() {
+    pages(&Scratch::new("pages")).args(ON_THE_API).ok();
+}
+
+#[test]
+fn the_commands_of_the_pages_on_clusters_work() {
+    pages(&Scratch::new("pages")).args(ON_CLUSTERS).ok();
+}
+
+/// `packages` runs the page on installing.
+#[test]
+fn the_commands_of_all_other_pages_work() {
+    pages(&Scratch::new("pages"))
+        .args(["--but", "install", "terraform"])
+        .args(ON_THE_API)
+        .args(ON_CLUSTERS)
+        .ok();
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn terraform_takes_a_cluster_through_its_whole_life() {
+    if terraform().arg("version").into_command().output().is_err() {
+        eprintln!("not run: terraform is not installed");
+        return;
+    }
+    pages(&Scratch::new("pages")).arg("terraform").env("PROVIDERS", providers()).ok();
+}
+
+fn terraform() -> Program {
+    program("terraform").env("CHECKPOINT_DISABLE", "1")
+}
+
+/// A folder with the AWS provider: conda-forge's build if micromamba is installed, or else the one that Terraform fetches.
+fn providers() -> PathBuf {
+    let folder = kept("terraform-provider-aws");
+    let _alone = alone_in(&folder);
+    let (prefix, plugins) = (folder.join("prefix"), folder.join("prefix/plugins"));
+    if plugins.exists() {
+        return plugins;
+    }
+    if program("micromamba").arg("--version").into_command().output().is_ok() {
+        let create = ["create", "-qy", "-c", "conda-forge", "terraform-provider-aws=6.46.0", "-p"];
+        program("micromamba").args(create).arg(prefix).ok();
+    } else {
+        std::fs::write(folder.join("main.tf"), manual_blocks("terraform.md", "hcl").concat())
+            .expect("a file");
+        terraform().dir(&folder).args(["providers", "mirror"]).arg(&plugins).ok();
+    }
+    plugins
+}
