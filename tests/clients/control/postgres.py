@@ -141,6 +141,24 @@ try:
     until_hsms(api, cluster, 0)
     api.delete_cluster(ClusterId=cluster)
     until("no cluster", lambda: describe(api, cluster) is None)
+    control.stop()
+
+    # The service of `up` starts before its database, and gets its API once the database is there.
+    up = ["--dir", os.path.join(DIR, "up")]
+    strongroom("up", *up, "--hsms", "1", "--address", ADDRESS)
+    strongroom("down", *up)
+    add_to_region_file(up[1], database=database("up"))
+    server.terminate()
+    server.wait()
+    service = subprocess.Popen([STRONGROOM, "up", "--foreground", *up], stdout=subprocess.PIPE, text=True)
+    try:
+        assert any("API does not start" in line for line in service.stdout)
+        server = start_server()
+        until("the API", lambda: not os.path.exists(os.path.join(up[1], "control/control.db"))
+              and json.loads(strongroom("status", "--json", *up))["api"]["running"])
+    finally:
+        service.terminate()
+        service.wait()
     print("postgres: done")
 finally:
     if control:

@@ -91,6 +91,15 @@ def write_region_file(site="region", name=REGION, backups=None, split=3, v6=Fals
     return path
 
 
+def add_to_region_file(folder, **members):
+    """Changes the region file that `up` wrote in this folder."""
+    path = os.path.join(folder, "control/region.json")
+    with open(path) as file:
+        region = json.load(file)
+    with open(path, "w") as file:
+        json.dump({**region, **members}, file)
+
+
 def ended(point, change, goal, **where):
     """A control plane that ends at this point of a change, and one that goes on: it, and what it comes to."""
     control = Control(end_at=point, **where)

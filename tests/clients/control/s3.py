@@ -6,6 +6,7 @@ Environment, beside that of region.py: S3, the command that starts the server.
 
 import re
 import shutil
+from unittest import mock
 
 from aws import run
 from region import *
@@ -103,6 +104,16 @@ try:
         status, said, words = check()
         assert status == 0 and "INVALID" not in said + words and "1/1 digest files valid" in said, (said, words)
         control.stop()
+
+    # A bucket without a key does not get the one of `strongroom env`.
+    write_region_file("west", WEST, trail_bucket={"name": "west", "prefix": "events", "endpoint": ENDPOINT})
+    shell = json.loads(strongroom("env", "--json", "--dir", os.path.join(DIR, "west")))
+    with mock.patch.dict(os.environ, {**shell, "AWS_EC2_METADATA_DISABLED": "true"}, clear=True):
+        control = Control(**ON_WEST)
+    west.describe_clusters()
+    control.stop()
+    assert "no credentials for the bucket" in logged()
+    assert "Contents" not in s3.list_objects_v2(Bucket="west", Prefix="events")
 
     # While the bucket is away nothing is called ready.
     server.kill()
