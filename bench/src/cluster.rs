@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use strongroom_sim::throughput;
-use strongroom_tests::{Load, Region, Report, kill_hard, logged_in, signal};
+use strongroom_tests::{Load, Network, Region, Report, kill_hard, logged_in, program, signal};
 
 use crate::Work;
 use crate::module::LoggedIn;
@@ -40,10 +40,11 @@ const HSMS_MAX: usize = 28;
 type Part = fn() -> Result<Value, String>;
 
 /// The parts, by the names that they are asked for by.
-const PARTS: [(&str, Part); 6] = [
+const PARTS: [(&str, Part); 7] = [
     ("cluster-scale", scale),
     ("cluster-durable-keys", durable_keys),
     ("cluster-failover", failover),
+    ("cluster-firewall", firewall),
     ("cluster-logins", logins),
     ("cluster-join", join),
     ("cluster-28-hsms", many),
@@ -190,6 +191,47 @@ fn kills(rest: Duration) -> Result<Report, String> {
     });
     module.finalize().map_err(|e| e.to_string())?;
     Ok(report)
+}
+
+/// Changes while a firewall cuts the leader off, and the first refusal when it cuts all HSMs off. Needs root.
+fn firewall() -> Result<Value, String> {
+    if program("id").arg("-u").text().trim() != "0" {
+        println!("NOT MEASURED: HSMs behind a firewall, which needs root");
+        return Ok(Value::Null);
+    }
+    // The network namespace stays with its thread.
+    std::thread::spawn(behind_firewall).join().map_err(|_| "the run has failed")?
+}
+
+fn behind_firewall() -> Result<Value, String> {
+    let network = Network::of_its_own();
+    let region = Region::cluster("bench-firewall", 3);
+    let addresses = [0, 1, 2].map(|hsm| region.address_of(hsm));
+    let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
+    println!("the leader cut off by a firewall, {ROUNDS} times:");
+    let report = Load::on(&module).resting(REST).run(|load| {
+        for _ in 0..ROUNDS {
+            let leader = region.leader();
+            network.part(&addresses[leader..=leader], &addresses);
+            load.everybody_goes_on();
+            region.wait_until("it is cut off", |hsms| hsms[leader]["cut-off"] == true);
+            network.heal();
+            region.wait_until_equal();
+        }
+    });
+    let stalls = stalls(&report);
+    let longest = report.longest("make").max(report.longest("delete"));
+    budget("longest stall of a change ≤ 1,000 ms", millis(longest), |ms| ms <= 1000.0);
+
+    let session = module.session().map_err(|e| e.to_string())?;
+    network.part(&addresses, &addresses);
+    let began = Instant::now();
+    module.aes_key(session, true).err().ok_or("a key was made without a majority")?;
+    let refused_ms = millis(began.elapsed());
+    budget("all cut off: first refusal ≤ 3,000 ms", refused_ms, |ms| ms <= 3000.0);
+    network.heal();
+    module.finalize().map_err(|e| e.to_string())?;
+    Ok(json!({ "leader": stalls, "refused_ms": refused_ms }))
 }
 
 /// Prints how long calls took.

@@ -48,7 +48,7 @@ pub async fn create(world: &Arc<World>, hsms: u8, witness: bool, users: &[&str])
     let first = machine(world, 1, false);
     let secrets = ClusterSecrets::generate().expect("the backend makes keys");
     first.secrets.adopt(secrets).expect("it has none yet");
-    first.becomes(NodeId(1));
+    first.becomes(NodeId(1), Vec::new());
     {
         let (mut disk, _) = first.platter.open().expect("an empty disk opens");
         Node::bootstrap(&mut disk, NodeId(1), &first.peer()).expect("a disk takes its first entry");
@@ -155,7 +155,8 @@ pub async fn join(world: &Arc<World>, hsm: &Arc<Hsm>, replaces: Option<NodeId>) 
                 let secrets = other.secrets.cluster().expect("a member has them");
                 hsm.secrets.adopt((*secrets).clone()).expect("it has none yet");
             }
-            hsm.becomes(node);
+            let members = other.status().into_iter().flat_map(|status| status.members);
+            hsm.becomes(node, members.map(|member| (member.node, member.peer)).collect());
             hsm.start(world).await;
             return true;
         }

@@ -10,13 +10,16 @@ use std::time::Duration;
 
 use strongroom_cluster::{Ended, Node};
 use strongroom_vault::{Command, Contact, NodeId};
+use strongroom_wire::message::{Operation, Role, SetCutOffPolicy};
 use tokio::time::{Instant, sleep};
 
 use crate::bridge;
+use crate::client::Client;
 use crate::cluster;
 use crate::dice::Dice;
 use crate::hsm::Hsm;
 use crate::network::{FIRST_CLIENT, Machine};
+use crate::workload::{CUT_OFF_SECONDS, password};
 use crate::world::World;
 
 /// A witness lets HSMs stand first, and then brings one up to date.
@@ -30,7 +33,7 @@ const RAISED_MS_MAX: u64 = 10_000;
 /// Tries to have a member removed while the others elect a leader.
 const TRIES: u32 = 10;
 
-async fn pass(dice: &mut Dice, low_ms: u64, high_ms: u64) {
+pub(crate) async fn pass(dice: &mut Dice, low_ms: u64, high_ms: u64) {
     sleep(Duration::from_millis(dice.between(low_ms, high_ms))).await;
 }
 
@@ -44,7 +47,7 @@ fn clients() -> Vec<Machine> {
 }
 
 /// Has a change made at one HSM, over and over; how long that took, `None` where it was too long.
-async fn change(hsm: &Hsm, command: &Command, most_ms: u64) -> Option<u64> {
+pub(crate) async fn change(hsm: &Hsm, command: &Command, most_ms: u64) -> Option<u64> {
     let began = Instant::now();
     loop {
         let passed_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -106,6 +109,32 @@ pub async fn bring_back_the_gone(world: &Arc<World>) {
         }
         hsm.crash(world);
     }
+}
+
+/// A firewall cuts the leader off from the other HSMs, or all from all, while a client that reaches them all asks for
+/// a change. It is made within a second, or refused within three: the manual's figures.
+pub async fn raise_firewall(world: &Arc<World>, dice: &mut Dice) {
+    cluster::settle(world).await;
+    let (Some(leader), all) = (cluster::leader(world), machines(&world.hsms())) else { return };
+    let (everywhere, world_there) = (dice.chance(500), Arc::clone(world));
+    let machine = FIRST_CLIENT + u8::try_from(world.trace.now_ms() / 1_000).unwrap_or(0);
+    let ask = move || {
+        let world = world_there;
+        let mut admin = Client::new(Arc::clone(&world), machine, &all);
+        admin.log_in("admin", Role::Admin, &password(0));
+        world.network.part(if everywhere { &all } else { std::slice::from_ref(&leader) }, &all);
+        let began_ms = world.trace.now_ms();
+        let called = admin
+            .call(&|| Operation::SetCutOffPolicy(SetCutOffPolicy { seconds: CUT_OFF_SECONDS }));
+        let (made, ms) = (called.status() == Some(0), world.trace.now_ms() - began_ms);
+        world.trace.note(format_args!("behind a firewall: made {made} after {ms} ms"));
+        if made == everywhere || ms > if made { 1_000 } else { 3_000 } {
+            world.history.problem(format!("behind a firewall: made {made} after {ms} ms"));
+        }
+    };
+    bridge::run("admin", ask).await;
+    world.network.heal();
+    sleep(Duration::from_secs(1)).await;
 }
 
 /// Of two HSMs and a witness one HSM falls behind; then the leader is lost. What it and the witness

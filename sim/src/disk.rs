@@ -138,8 +138,10 @@ pub enum Health {
     Good,
     /// Each transaction takes so many milliseconds more.
     Slow(u64),
-    /// It takes nothing more.
+    /// It has no space but its reserve.
     Full,
+    /// Each write fails.
+    Broken,
     /// It says that transactions are safe which are not (a mutant).
     Lies,
     /// It does not keep votes (a mutant).
@@ -162,6 +164,8 @@ struct Inner {
     transactions: u64,
     /// An older copy was put back.
     old: bool,
+    /// A piece of the reserve is free for one transaction.
+    freed: bool,
     /// A transaction under way.
     under_way: Option<Batch>,
     /// Rises with each start of a process: one that is gone writes nothing.
@@ -179,6 +183,7 @@ impl Platter {
             synced: None,
             transactions: 0,
             old: false,
+            freed: false,
             under_way: None,
             life: 0,
         })))
@@ -191,7 +196,7 @@ impl Platter {
     /// All is well with it again; a mutant stays one.
     pub fn mend(&self) {
         let mut inner = self.lock();
-        if matches!(inner.health, Health::Slow(_) | Health::Full) {
+        if matches!(inner.health, Health::Slow(_) | Health::Full | Health::Broken) {
             inner.health = Health::Good;
         }
     }
@@ -199,7 +204,7 @@ impl Platter {
     /// Changes how the disk is; a mutant stays one.
     pub fn set_health(&self, health: Health) {
         let mut inner = self.lock();
-        if !matches!(inner.health, Health::Good | Health::Slow(_) | Health::Full) {
+        if !matches!(inner.health, Health::Good | Health::Slow(_) | Health::Full | Health::Broken) {
             return;
         }
         let lies = health == Health::Lies;
@@ -310,10 +315,15 @@ impl VirtualDisk {
     /// Writes in one go.
     fn transact(&self, write: impl FnOnce(&mut Image) -> Result<(), Error>) -> Result<(), Error> {
         let mut inner = self.inner()?;
-        if inner.health == Health::Full {
-            return Err(Error::Failed);
+        let freed = std::mem::take(&mut inner.freed);
+        match inner.health {
+            Health::Broken => return Err(Error::Failed),
+            Health::Full if !freed => {
+                inner.under_way = None;
+                return Err(Error::Full);
+            }
+            _ => inner.under_way = None,
         }
-        inner.under_way = None;
         write(&mut inner.seen)?;
         inner.transactions += 1;
         if inner.synced.is_some() && inner.dice.below(LIAR_SYNCS) == 0 {
@@ -354,6 +364,16 @@ impl Disk for VirtualDisk {
             }
             Ok(())
         })
+    }
+
+    fn spend_reserve(&mut self) -> bool {
+        let mut inner = self.platter.lock();
+        inner.freed = inner.dice.chance(500);
+        inner.freed
+    }
+
+    fn refill_reserve(&mut self) -> bool {
+        self.platter.health() != Health::Full
     }
 
     fn snapshot(&mut self) -> Result<Option<SnapshotSource>, Error> {

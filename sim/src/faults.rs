@@ -7,6 +7,7 @@ use strongroom_cluster::Ended;
 use tokio::time::sleep;
 
 use crate::cluster;
+use crate::copies;
 use crate::dice::Dice;
 use crate::disasters;
 use crate::disk::{Health, Image};
@@ -29,14 +30,26 @@ pub enum Fault {
     PauseLeader,
     /// The network falls apart in two, clients on either side.
     Part,
+    /// The leader is cut off from the other HSMs, or all are, but not from clients.
+    Firewall,
     /// One HSM hears nothing, or is heard by nobody.
     OneWay,
     /// One HSM comes and goes every few moments.
     Flap,
     /// A disk is slow for a while.
     SlowDisk,
-    /// A disk is full: its process ends, and starts again when there is room.
+    /// A disk is full for a while, or all are.
     FullDisk,
+    /// A disk fails: its process ends, and starts again when the disk is mended.
+    BrokenDisk,
+    /// A snapshot is put back while those that know better are down.
+    Snapshot,
+    /// A copy of an HSM starts beside it.
+    Copy,
+    /// An HSM rejoins with an empty disk.
+    Repair,
+    /// Two HSMs go on without what the third has.
+    AcceptLoss,
     /// A clock is set wrong, or runs wrong.
     Clock,
     /// A machine is put back to an older copy of its disk.
@@ -134,6 +147,7 @@ impl Faults {
                 self.pause(hsm).await;
             }
             Fault::Part => self.part().await,
+            Fault::Firewall => disasters::raise_firewall(&self.world, &mut self.dice).await,
             Fault::OneWay => self.one_way().await,
             Fault::Flap => self.flap().await,
             Fault::SlowDisk => {
@@ -142,9 +156,20 @@ impl Faults {
                 self.pass(200, 3000).await;
                 hsm.platter.mend();
             }
-            Fault::FullDisk => {
+            Fault::FullDisk => self.full_disk().await,
+            // A second mishap before the first is over may cost the majority, and then a person has to decide.
+            Fault::Snapshot | Fault::Copy | Fault::Repair | Fault::AcceptLoss
+                if !self.comes_to_rest().await => {}
+            Fault::Snapshot => {
+                copies::put_snapshot_back(&self.world, &mut self.dice).await;
+                self.restart_all().await;
+            }
+            Fault::Copy => copies::start_copy(&self.world, &mut self.dice).await,
+            Fault::Repair => copies::repair(&self.world, &mut self.dice).await,
+            Fault::AcceptLoss => copies::go_on_from_older_disks(&self.world, &mut self.dice).await,
+            Fault::BrokenDisk => {
                 let Some(hsm) = self.some_hsm() else { return };
-                hsm.platter.set_health(Health::Full);
+                hsm.platter.set_health(Health::Broken);
                 self.pass(100, 2000).await;
                 hsm.platter.mend();
                 self.restart_all().await;
@@ -180,6 +205,38 @@ impl Faults {
             Fault::Upgrade => {
                 disasters::upgrade(&self.world, &mut self.dice).await;
                 self.restart_all().await;
+            }
+        }
+    }
+
+    /// Waits a moment for all HSMs to run and be equal.
+    async fn comes_to_rest(&self) -> bool {
+        for _ in 0..100 {
+            let statuses: Option<Vec<_>> =
+                self.world.hsms().iter().map(|hsm| hsm.status()).collect();
+            if statuses.is_some_and(|all| all.iter().all(|status| !status.changing))
+                && cluster::is_settled(&self.world)
+            {
+                return true;
+            }
+            sleep(Duration::from_millis(10)).await;
+        }
+        false
+    }
+
+    async fn full_disk(&mut self) {
+        let hsms = if self.dice.chance(300) {
+            self.world.hsms()
+        } else {
+            self.some_hsm().into_iter().collect()
+        };
+        let hsms: Vec<_> = hsms.into_iter().filter(|hsm| hsm.running().is_some()).collect();
+        hsms.iter().for_each(|hsm| hsm.platter.set_health(Health::Full));
+        self.pass(100, 2000).await;
+        for hsm in hsms {
+            hsm.platter.mend();
+            if hsm.running().is_none() && hsm.ended().is_none() {
+                self.world.history.problem(format!("a full disk has ended {}", hsm.machine));
             }
         }
     }

@@ -20,6 +20,7 @@ use strongroom_vault::{
     Refusal, ReplicationError, Replicator, SharedState, State, UserId,
 };
 use strongroom_wire::peer::{PeerReply, PeerRequest};
+use strongroom_wire::position::DiskPosition;
 use tokio::time::sleep;
 
 use crate::bridge;
@@ -73,6 +74,8 @@ pub struct Running {
 pub struct Hsm {
     /// Its number.
     pub machine: Machine,
+    /// The machine whose identity it has: its own, unless it runs on a copy.
+    identity: Machine,
     /// Whether it votes and no more.
     pub witness: bool,
     /// Its disk.
@@ -92,22 +95,41 @@ struct Inner {
     running: Option<Running>,
     ended: Option<Ended>,
     failures: Vec<LocalFailures>,
+    /// How far its disk had come when its last process ended.
+    noted: Option<DiskPosition>,
+    welcomed_by: Vec<(NodeId, Peer)>,
 }
 
 impl Hsm {
     /// A machine with an empty disk.
     #[must_use]
     pub fn new(machine: Machine, witness: bool, platter: Platter, secrets: Secrets) -> Arc<Self> {
-        Arc::new(Self {
+        Arc::new(Self::with(machine, witness, platter, Arc::new(secrets)))
+    }
+
+    /// Another machine with this one's identity, and `platter` as a copy of its disk.
+    #[must_use]
+    pub fn copied(&self, machine: Machine, platter: Platter) -> Arc<Self> {
+        let copy = Self {
+            identity: self.identity,
+            ..Self::with(machine, self.witness, platter, Arc::clone(&self.secrets))
+        };
+        copy.becomes(self.node_id(), Vec::new());
+        Arc::new(copy)
+    }
+
+    fn with(machine: Machine, witness: bool, platter: Platter, secrets: Arc<Secrets>) -> Self {
+        Self {
             machine,
+            identity: machine,
             witness,
             platter,
             clock: MachineClock { offset_ms: AtomicI64::new(0), drift: AtomicI64::new(0) },
-            secrets: Arc::new(secrets),
+            secrets,
             inner: Mutex::default(),
             starts: AtomicU64::new(0),
             software: AtomicU32::new(LEVEL),
-        })
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -116,7 +138,7 @@ impl Hsm {
 
     /// What stands for its device key's SubjectPublicKeyInfo.
     fn device_key(&self) -> Vec<u8> {
-        format!("device key {}", self.machine).into_bytes()
+        format!("device key {}", self.identity).into_bytes()
     }
 
     fn device_key_hash(&self) -> DeviceKeyHash {
@@ -155,7 +177,7 @@ impl Hsm {
     /// `hsm-…`.
     #[must_use]
     pub fn hsm_id(&self) -> String {
-        format!("hsm-{}", self.machine)
+        format!("hsm-{}", self.identity)
     }
 
     /// Its number in the cluster.
@@ -164,9 +186,17 @@ impl Hsm {
         self.lock().node
     }
 
-    /// From its next start on it is this node.
-    pub fn becomes(&self, node: NodeId) {
-        self.lock().node = node;
+    /// From its next start on it is this node, which these members have let in.
+    pub fn becomes(&self, node: NodeId, welcomed_by: Vec<(NodeId, Peer)>) {
+        let mut inner = self.lock();
+        (inner.node, inner.welcomed_by) = (node, welcomed_by);
+    }
+
+    /// A person accepts that its disk may be older than the note says.
+    pub fn accept_loss(&self) {
+        if let Some(noted) = &mut self.lock().noted {
+            noted.loss_accepted = true;
+        }
     }
 
     /// The newest level of the log that its software knows.
@@ -261,8 +291,14 @@ impl Hsm {
         let port = Port::new(world.network.clone(), self.machine, life, self.device_key_hash());
         let platter = self.platter.clone();
         let latency: Latency = Arc::new(move |batch| platter.begin(batch));
+        let remembered = self.lock().noted.filter(|_| world.keeps_notes());
+        let welcomed_by = self.lock().welcomed_by.clone();
+        let broken = |mutant| world.mutant() == Some(mutant);
         let options = Options {
             node: self.node_id(),
+            remembered: remembered.filter(|_| !broken(Mutant::NoNotes)),
+            address: if broken(Mutant::NoAddress) { String::new() } else { self.peer().address },
+            welcomed_by: if broken(Mutant::OldMembers) { Vec::new() } else { welcomed_by },
             clock: Arc::clone(clock),
             level: self.software(),
             seed: Some(world.dice(u64::from(self.machine) << 32 | starts).draw()),
@@ -315,6 +351,10 @@ impl Hsm {
         self.platter.crash();
         if let Some(running) = running {
             world.trace.note(format_args!("{} crashes", self.machine));
+            let status = running.node.status();
+            if status.older_than.is_none() {
+                self.lock().noted = Some(status.disk);
+            }
             // The network and the disk know that it is gone: what it does while its tasks end reaches
             // nobody.
             tokio::spawn(async move { running.node.shutdown().await });
@@ -534,6 +574,12 @@ impl Observer for Watcher {
         if why == Ended::RolledBack && !self.hsm.platter.is_old() {
             let machine = self.hsm.machine;
             self.world.history.problem(format!("{machine}'s disk is taken for an old one"));
+        }
+        let is_copy = self.hsm.identity != self.hsm.machine;
+        if (why == Ended::Copy && !is_copy)
+            || (matches!(why, Ended::Ahead { .. }) && !self.world.has_lost_entries())
+        {
+            self.world.history.problem(format!("{} ends without cause: {why:?}", self.hsm.machine));
         }
         if why == Ended::Fenced && !self.world.was_recovered() {
             let machine = self.hsm.machine;

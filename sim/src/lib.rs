@@ -19,6 +19,7 @@ pub mod bridge;
 pub mod check;
 pub mod client;
 pub mod cluster;
+pub mod copies;
 pub mod dice;
 pub mod disasters;
 pub mod disk;

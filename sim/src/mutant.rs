@@ -39,6 +39,14 @@ pub enum Mutant {
     LyingWitness,
     /// Whoever was given up in a recovery is not told.
     NoFence,
+    /// Nothing outside a disk remembers how far it had come.
+    NoNotes,
+    /// An HSM does not know its address, so it never looks for its original.
+    NoAddress,
+    /// A new member judges its callers by the members at the log's beginning.
+    OldMembers,
+    /// Peers do not let a returning HSM compare its log with theirs.
+    NoComparison,
 }
 
 /// All of them, the scenario that each is run in, and the seeds within which it must be noticed.
@@ -57,6 +65,10 @@ pub const MUTANTS: &[(Mutant, &str, u64)] = &[
     (Mutant::ForgottenMasking, "theft", 10),
     (Mutant::LyingWitness, "witness", 20),
     (Mutant::NoFence, "recovery", 5),
+    (Mutant::NoNotes, "copies", 10),
+    (Mutant::NoAddress, "copies", 10),
+    (Mutant::OldMembers, "repairs", 20),
+    (Mutant::NoComparison, "loss", 40),
 ];
 
 /// A mutant by name.
@@ -94,7 +106,11 @@ impl Mutant {
                 let witnesses = hsms.iter().filter(|hsm| hsm.witness);
                 witnesses.for_each(|witness| witness.platter.set_health(Health::Lies));
             }
-            Self::ForgetfulPeers | Self::WildClock | Self::NoFence => world.network.plant(self),
+            Self::ForgetfulPeers
+            | Self::WildClock
+            | Self::NoFence
+            | Self::OldMembers
+            | Self::NoComparison => world.network.plant(self),
             // Looked for where it matters.
             Self::NoBarrier
             | Self::UnchargedGuess
@@ -102,6 +118,8 @@ impl Mutant {
             | Self::StaleTicket
             | Self::DoubleProposal
             | Self::NoRotation
+            | Self::NoNotes
+            | Self::NoAddress
             | Self::ForgottenMasking => {}
         }
     }

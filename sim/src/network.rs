@@ -284,6 +284,10 @@ impl Network {
             (Some(Mutant::ForgetfulPeers), Some(PeerResult::Seen(seen))) => {
                 (seen.boot, seen.vote, seen.acknowledged) = (0, None, None);
             }
+            (Some(Mutant::OldMembers), Some(PeerResult::Seen(seen))) => seen.membership = None,
+            (Some(Mutant::NoComparison), Some(PeerResult::Seen(seen))) => {
+                (seen.compared, seen.leads_to) = (None, None);
+            }
             (Some(Mutant::WildClock), _) => reply.clock_ms = 0,
             (Some(Mutant::NoFence), Some(PeerResult::Fenced(_))) => return Err(Lost::Silently),
             _ => {}

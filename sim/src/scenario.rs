@@ -32,6 +32,8 @@ pub struct Scenario {
     hsms: u8,
     /// Whether a witness votes with them.
     witness: bool,
+    /// Whether HSMs note outside their disks how far these have come.
+    notes: bool,
     weather: Weather,
     faults: &'static [Fault],
     /// Programs that make and use keys.
@@ -51,6 +53,7 @@ const CALM: Scenario = Scenario {
     about: "three HSMs, nothing goes wrong",
     hsms: 3,
     witness: false,
+    notes: true,
     weather: Weather::FAIR,
     faults: &[],
     key_users: 3,
@@ -80,10 +83,12 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "disks",
-        about: "slow and full disks, disks put back to an older copy, clocks set wrong",
+        about: "slow, full and broken disks, older copies that only peers notice, wrong clocks",
+        notes: false,
         faults: &[
             Fault::SlowDisk,
             Fault::FullDisk,
+            Fault::BrokenDisk,
             Fault::OldDisk,
             Fault::OldDisk,
             Fault::Crash,
@@ -126,6 +131,7 @@ pub const SCENARIOS: &[Scenario] = &[
             Fault::Flap,
             Fault::SlowDisk,
             Fault::FullDisk,
+            Fault::BrokenDisk,
             Fault::Clock,
             Fault::OldDisk,
             Fault::OldDisk,
@@ -181,6 +187,41 @@ pub const SCENARIOS: &[Scenario] = &[
         about: "HSMs get newer software one after the other, and now and then the older one again",
         faults: &[Fault::Upgrade, Fault::Upgrade, Fault::CrashLeader, Fault::Part],
         troubled_ms: 15_000,
+        ..CALM
+    },
+    Scenario {
+        name: "firewall",
+        about: "the leader is cut off, or all HSMs are: a change is made or refused in time",
+        faults: &[Fault::Firewall],
+        key_users: 0,
+        guessers: 0,
+        troubled_ms: 30_000,
+        ..CALM
+    },
+    Scenario {
+        name: "copies",
+        about: "snapshots are put back while any others are down; copies start beside originals",
+        faults: &[Fault::Snapshot, Fault::Snapshot, Fault::Copy, Fault::CrashLeader],
+        guessers: 0,
+        troubled_ms: 12_000,
+        ..CALM
+    },
+    Scenario {
+        name: "repairs",
+        about: "HSMs are repaired, added and removed in any order",
+        faults: &[Fault::Repair, Fault::Repair, Fault::Repair, Fault::Join, Fault::Remove],
+        key_users: 1,
+        guessers: 0,
+        troubled_ms: 25_000,
+        ..CALM
+    },
+    Scenario {
+        name: "loss",
+        about: "two HSMs go on from older disks, and the third returns with what they lack",
+        faults: &[Fault::AcceptLoss],
+        key_users: 0,
+        guessers: 0,
+        troubled_ms: 30_000,
         ..CALM
     },
     Scenario {
@@ -261,6 +302,7 @@ impl Scenario {
 
     async fn play(self, world: Arc<World>, mutant: Option<Mutant>) -> Vec<u64> {
         let users = ["alice", "bob", UNSETTLED];
+        world.keep_notes(self.notes);
         cluster::create(&world, self.hsms, self.witness, &users).await;
         world.trace.note("the cluster works");
         if let Some(mutant) = mutant {
@@ -368,7 +410,7 @@ async fn watch(world: Arc<World>) {
             let digest = state.digest();
             drop(state);
             let (first, other) = *digests.entry(applied).or_insert((digest, hsm.machine));
-            if first != digest {
+            if first != digest && !world.has_lost_entries() {
                 let machine = hsm.machine;
                 world.history.problem(format!("{other} and {machine} differ at entry {applied}"));
             }

@@ -31,6 +31,8 @@ pub struct World {
     /// Machines that are members no more, and may run on.
     gone: Mutex<BTreeMap<Machine, Arc<Hsm>>>,
     recovered: AtomicBool,
+    notes: AtomicBool,
+    lost_entries: AtomicBool,
 }
 
 /// A reply, and how the HSM stood that gave it.
@@ -70,6 +72,8 @@ impl World {
             hsms: Mutex::default(),
             gone: Mutex::default(),
             recovered: AtomicBool::new(false),
+            notes: AtomicBool::new(false),
+            lost_entries: AtomicBool::new(false),
         })
     }
 
@@ -135,6 +139,28 @@ impl World {
         self.recovered.load(Ordering::Relaxed)
     }
 
+    /// Says whether HSMs have notes outside their disks.
+    pub fn keep_notes(&self, notes: bool) {
+        self.notes.store(notes, Ordering::Relaxed);
+    }
+
+    /// Whether they have.
+    #[must_use]
+    pub fn keeps_notes(&self) -> bool {
+        self.notes.load(Ordering::Relaxed)
+    }
+
+    /// From now on the cluster lacks committed entries, as a person has accepted.
+    pub fn lose_entries(&self) {
+        self.lost_entries.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether it does.
+    #[must_use]
+    pub fn has_lost_entries(&self) -> bool {
+        self.lost_entries.load(Ordering::Relaxed)
+    }
+
     /// All members, by machine; a witness is among them.
     #[must_use]
     pub fn hsms(&self) -> Vec<Arc<Hsm>> {
@@ -166,7 +192,7 @@ impl World {
     /// Connects a client to an HSM; `None` where nobody listens.
     pub async fn connect(&self, from: Machine, to: Machine) -> Option<Line> {
         self.network.stream(from, 0, to).await.ok()?;
-        let running = self.hsm(to)?.running()?;
+        let running = self.hsm(to)?.running().filter(|running| running.node.may_serve())?;
         let mut binding = [0; 32];
         binding[..8].copy_from_slice(&self.trace.now_ms().to_be_bytes());
         binding[8] = from;

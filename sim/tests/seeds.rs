@@ -90,6 +90,30 @@ fn hsms_of_two_versions_are_one_cluster_until_the_newer_one_is_agreed_on() {
 }
 
 #[test]
+fn no_snapshot_and_no_copy_costs_a_key() {
+    holds("copies", 1..4);
+}
+
+#[test]
+fn repairs_in_any_order_end_with_equal_hsms() {
+    holds("repairs", 1..3);
+}
+
+#[test]
+fn an_hsm_keeps_what_the_others_went_on_without() {
+    for seed in 1..4 {
+        run("loss", seed);
+    }
+}
+
+#[test]
+fn behind_a_firewall_a_change_is_made_within_a_second_or_refused_within_three() {
+    for seed in 1..4 {
+        run("firewall", seed);
+    }
+}
+
+#[test]
 fn a_hundred_leaders_in_a_row_are_replaced_within_a_second_each() {
     let scenario = scenario::named("leader-loss").unwrap().with_leaders_killed(100);
     let report = scenario.run(1, None, false);
@@ -108,6 +132,8 @@ fn what_is_broken_on_purpose_is_noticed() {
         (Mutant::DoubleProposal, "calm"),
         (Mutant::NoRotation, "theft"),
         (Mutant::NoFence, "recovery"),
+        (Mutant::NoNotes, "copies"),
+        (Mutant::NoAddress, "copies"),
     ] {
         assert!(mutant::noticed(Some(mutant), scenario, 1, 5).is_some(), "{mutant:?}");
     }

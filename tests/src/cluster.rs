@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::{Region, Scratch, hsm_process, program, stop};
+use crate::{Program, Region, Scratch, hsm_process, program, stop};
 
 /// For what a busy machine may need minutes for: a failure, not a measurement.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -23,6 +23,26 @@ impl Region {
         serde_json::from_slice(&output.stdout).unwrap_or_else(|e| {
             panic!("strongroom status --json: {e}: {}", String::from_utf8_lossy(&output.stderr))
         })
+    }
+
+    /// The warnings of `status`, as one text.
+    #[must_use]
+    pub fn warnings(&self) -> String {
+        self.status()["warnings"].to_string()
+    }
+
+    /// `pkcs11-tool`, about to make an AES key with this label.
+    #[must_use]
+    pub fn make_key(&self, label: &str) -> Program {
+        self.pkcs11_tool().args(["--keygen", "--key-type", "AES:32", "--label", label])
+    }
+
+    /// The labels of the crypto user's objects.
+    #[must_use]
+    pub fn labels(&self) -> Vec<String> {
+        let listed = self.pkcs11_tool().arg("--list-objects").text();
+        let labels = listed.lines().filter_map(|line| line.trim().strip_prefix("label:"));
+        labels.map(|label| label.trim().to_owned()).collect()
     }
 
     /// What `status` says of each HSM.
@@ -232,7 +252,8 @@ impl SmallDisk {
     pub fn fill(&self) -> PathBuf {
         use std::io::Write as _;
         let path = self.0.join("filler");
-        let mut file = std::fs::File::create(&path).expect("a file");
+        let mut file =
+            std::fs::File::options().create(true).append(true).open(&path).expect("a file");
         for size in [1 << 20, 1 << 12, 1] {
             while file.write_all(&vec![0; size]).is_ok() {}
         }

@@ -32,7 +32,7 @@ pub use load::{Load, Report, StopAtEnd, logged_in};
 pub use module::{Called, Failed, Module, attribute, bytes, plain};
 pub use network::Network;
 pub use openssl::{P256, RSA_2048, manual_blocks, provider_configuration};
-pub use process::{command_line, hsm_process, kill_hard, signal, spawn, stop};
+pub use process::{ByHand, command_line, hsm_process, kill_hard, signal, spawn, stop};
 pub use program::{Program, program, release};
 pub use region::Region;
 pub use scratch::Scratch;

@@ -43,6 +43,21 @@ impl Network {
         self.nft(&format!("add rule inet test input ip saddr {from} ip daddr {to} drop"));
     }
 
+    /// Cuts both ways between these addresses and those, in one step.
+    ///
+    /// # Panics
+    /// If the firewall refuses.
+    pub fn part(&self, these: &[String], those: &[String]) {
+        let rule = |from: &[String], to: &[String]| {
+            format!(
+                "add rule inet test input ip saddr {{ {} }} ip daddr {{ {} }} drop",
+                from.join(","),
+                to.join(",")
+            )
+        };
+        self.nft(&format!("{}; {}", rule(these, those), rule(those, these)));
+    }
+
     /// Everything arrives again.
     ///
     /// # Panics

@@ -48,6 +48,18 @@ pub fn spawn(words: &[String]) -> Child {
         .expect("a process")
 }
 
+/// A process that a test has started by hand. It is stopped in order when this is dropped.
+pub struct ByHand(pub Child);
+
+impl Drop for ByHand {
+    fn drop(&mut self) {
+        if matches!(self.0.try_wait(), Ok(None)) {
+            signal(self.0.id(), "-TERM");
+            let _ = self.0.wait();
+        }
+    }
+}
+
 /// kill -9, and waits until the process is no more.
 ///
 /// # Panics

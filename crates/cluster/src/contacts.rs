@@ -5,10 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use strongroom_wire::limits::CUT_OFF_MS;
 use strongroom_wire::peer::{Ballot, Place};
 use tokio::time::Instant;
 
 use crate::Peer;
+
+/// A copy says every two seconds that it runs; after this long it has stopped.
+const TWIN_SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// What was seen of one other node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,6 +26,8 @@ pub(crate) struct Seen {
 #[derive(Default)]
 struct Other {
     answered: Option<Instant>,
+    /// When it last sent or took entries, or a heartbeat. Only a cleared node does so.
+    took_part: Option<Instant>,
     /// What its clock showed, in milliseconds since 1970, and when that was told.
     clock: Option<(u64, Instant)>,
     seen: Seen,
@@ -36,6 +42,8 @@ struct Inner {
     majority_heard: Option<Instant>,
     /// Members that known members told of, while this node has an old membership.
     introduced: BTreeMap<u64, Peer>,
+    /// The address of another HSM with this node's identity, and when it was met.
+    twin: Option<(String, Instant)>,
 }
 
 /// All of it.
@@ -73,6 +81,28 @@ impl Contacts {
         if its_clock_ms != 0 {
             other.clock = Some((its_clock_ms, Instant::now()));
         }
+    }
+
+    /// `node` sent or took entries, or a heartbeat.
+    pub(crate) fn took_part(&self, node: u64) {
+        self.lock().others.entry(node).or_default().took_part = Some(Instant::now());
+    }
+
+    /// Whether `node` has done so within a second.
+    pub(crate) fn takes_part(&self, node: u64) -> bool {
+        let last = self.lock().others.get(&node).and_then(|other| other.took_part);
+        last.is_some_and(|last| last.elapsed() < Duration::from_millis(CUT_OFF_MS))
+    }
+
+    /// Another HSM with this node's identity runs at `address`.
+    pub(crate) fn met_twin(&self, address: &str) {
+        self.lock().twin = Some((address.to_owned(), Instant::now()));
+    }
+
+    /// Its address, while it runs.
+    pub(crate) fn twin(&self) -> Option<String> {
+        let (address, met) = self.lock().twin.clone()?;
+        (met.elapsed() < TWIN_SILENCE_MAX).then_some(address)
     }
 
     /// How long ago `node` answered.
@@ -138,9 +168,12 @@ impl Contacts {
         self.lock().others.get(&node).map(|other| other.seen.clone()).unwrap_or_default()
     }
 
-    /// A known member says that those are members.
+    /// A known member says that those are members. Numbers only rise, so a list that lacks the newest is an older one.
     pub(crate) fn introduce(&self, members: BTreeMap<u64, Peer>) {
-        self.lock().introduced = members;
+        let mut inner = self.lock();
+        if members.keys().next_back() >= inner.introduced.keys().next_back() {
+            inner.introduced = members;
+        }
     }
 
     /// Members that known members told of.

@@ -7,7 +7,7 @@ use strongroom_crypto::SecretBytes;
 use strongroom_store::audit::{AuditReader, Checkpoint, Extent, Record};
 use strongroom_store::{
     BlobReader, Boot, Error, Inbox, Incoming, LogReader, LogRow, LogState, Position, Received,
-    Store,
+    Reserve, Store,
 };
 use strongroom_vault::{LogIndex, ObjectId, State};
 
@@ -45,8 +45,14 @@ pub trait Disk: Send {
     /// Writes a batch in one transaction. When it returns, the batch is on disk.
     ///
     /// # Errors
-    /// Any error is final: what the disk holds is not known any more.
+    /// After [`Error::Full`] nothing has changed. Any other error is final: what the disk holds is unknown.
     fn commit(&mut self, batch: &Batch) -> Result<(), Error>;
+
+    /// Frees a piece of the space that is set aside for a full disk. Returns whether there was one.
+    fn spend_reserve(&mut self) -> bool;
+
+    /// Sets that space aside again. Returns whether the disk has room beyond it.
+    fn refill_reserve(&mut self) -> bool;
 
     /// The state as it is on disk now, to be read while the disk goes on; a witness's, the snapshot that
     /// it keeps. `None` where there is none yet.
@@ -212,6 +218,7 @@ pub struct SnapshotSource {
 /// A store as a disk.
 pub struct StoreDisk {
     store: Store,
+    reserve: Reserve,
     readers: Arc<StoreReaders>,
 }
 
@@ -225,7 +232,7 @@ impl StoreDisk {
             blobs,
             inbox: store.inbox(),
         });
-        Self { store, readers }
+        Self { reserve: Reserve::of(store.folder().path()), store, readers }
     }
 }
 
@@ -253,6 +260,14 @@ impl Disk for StoreDisk {
 
     fn commit(&mut self, batch: &Batch) -> Result<(), Error> {
         self.store.commit(batch)
+    }
+
+    fn spend_reserve(&mut self) -> bool {
+        self.reserve.spend()
+    }
+
+    fn refill_reserve(&mut self) -> bool {
+        self.reserve.refill()
     }
 
     fn snapshot(&mut self) -> Result<Option<SnapshotSource>, Error> {
@@ -289,6 +304,7 @@ impl Disk for StoreDisk {
         secrets: &[u8],
         chunks: Spooled,
     ) -> Result<(), Error> {
+        self.reserve.make_room();
         match chunks {
             Spooled::File(received) => self.store.keep(position, members, secrets, received),
             Spooled::Memory(_) => Err(Error::Snapshot("its chunks are not in a file")),
@@ -304,6 +320,7 @@ impl Disk for StoreDisk {
     }
 
     fn close(self: Box<Self>) -> Result<(), Error> {
+        self.reserve.make_room();
         self.store.close()
     }
 }

@@ -4,12 +4,9 @@
 //! votes for ever. Here each attempt draws a fresh one, and before it uses up a term it asks who would
 //! vote for it: whoever hears a leader says no, so that a node that comes back disturbs nobody.
 //!
-//! A node that has started neither stands nor grants before a majority has told what it saw of it, and
-//! the leader where they hear one: where that is more than its disk knows, the disk is an old copy, and
-//! the node can't go on. Nor does it where somebody outside remembers more: it waits for a leader, whom a majority
-//! without it has.
+//! A node neither stands nor grants before [`crate::clearance`] has cleared it, or while its disk is full.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,24 +14,19 @@ use std::time::Duration;
 use openraft::ServerState;
 use openraft::error::Fatal;
 use strongroom_wire::limits::CUT_OFF_MS;
-use strongroom_wire::peer::{
-    Ballot, PeerOperation, PeerResult, Place, PreVote, PreVoteReply, Seen, SeenReply,
-};
-use tokio::task::JoinSet;
+use strongroom_wire::peer::{PeerOperation, PeerResult, PreVote, PreVoteReply};
 use tokio::time::Instant;
 
-use crate::contacts::newer;
-use crate::convert::{from_place, to_ballot, to_place};
+use crate::Error;
+use crate::clearance::Clearance;
+use crate::convert::{from_place, to_place};
 use crate::log::Log;
 use crate::options::Ended;
 use crate::raft::{LogId, Metrics, Raft};
-use crate::shared::{Shared, is_quorum, voters};
-use crate::{Error, Peer, payload};
+use crate::shared::{Shared, is_quorum, known_voters, voters};
 
 /// How finely time is told.
 const TICK: Duration = Duration::from_millis(10);
-/// A node that hears nobody asks its peers for news so often.
-const NEWS: Duration = Duration::from_secs(2);
 
 /// Drives one node's elections.
 pub(crate) struct Elections {
@@ -46,7 +38,7 @@ pub(crate) struct Elections {
     quiet_since: Instant,
     timeout: Duration,
     next_heartbeat: Instant,
-    next_question: Instant,
+    clearance: Clearance,
 }
 
 impl Elections {
@@ -54,6 +46,7 @@ impl Elections {
         let now = Instant::now();
         let timeout = shared.chance.between(shared.timing.election_min, shared.timing.election_max);
         Self {
+            clearance: Clearance::new(shared.clone(), log.clone()),
             shared,
             raft,
             log,
@@ -61,7 +54,6 @@ impl Elections {
             quiet_since: now,
             timeout,
             next_heartbeat: now,
-            next_question: now,
         }
     }
 
@@ -69,8 +61,11 @@ impl Elections {
     pub(crate) async fn run(mut self) {
         loop {
             tokio::time::sleep(TICK).await;
-            if self.shared.ended.load(Ordering::Acquire) {
+            if let Some(&why) = self.shared.ended.get() {
                 self.shared.cut_off_ms.store(ms(self.started.elapsed()).max(1), Ordering::Release);
+                if why == Ended::Copy {
+                    self.clearance.remind_original().await;
+                }
                 continue;
             }
             let metrics = self.raft.metrics().borrow().clone();
@@ -82,11 +77,17 @@ impl Elections {
                 return;
             }
             self.look_around(&metrics);
+            if self.shared.storage.is_full() {
+                self.quiet_since = Instant::now();
+                continue;
+            }
             if metrics.state == ServerState::Leader {
                 self.heartbeat().await;
                 continue;
             }
-            self.ask_what_was_seen(&metrics).await;
+            if self.clearance.advance(&metrics).await {
+                self.quiet_since = Instant::now();
+            }
             if voters(&metrics).contains(&self.shared.node)
                 && self.shared.cleared.load(Ordering::Acquire)
                 && self.is_time(&metrics)
@@ -176,7 +177,7 @@ impl Elections {
     async fn would_win(&self, metrics: &Metrics) -> bool {
         let last = self.log.last().as_ref().map(to_place);
         let question = PreVote { term: metrics.current_term + 1, last };
-        let mut answers = self.ask(known_voters(metrics), &PeerOperation::PreVote(question));
+        let mut answers = self.shared.ask(known_voters(metrics), &PeerOperation::PreVote(question));
         let mut granted = BTreeSet::from([self.shared.node]);
         while !is_quorum(metrics, &granted) {
             match answers.join_next().await {
@@ -192,141 +193,10 @@ impl Elections {
         }
         true
     }
-
-    /// Asks others, all at once.
-    fn ask(
-        &self,
-        peers: BTreeMap<u64, Peer>,
-        question: &PeerOperation,
-    ) -> JoinSet<(u64, Option<PeerResult>)> {
-        let mut answers = JoinSet::new();
-        for (node, peer) in peers {
-            if node == self.shared.node {
-                continue;
-            }
-            let (shared, question) = (self.shared.clone(), question.clone());
-            answers.spawn(async move {
-                let patience = shared.timing.answer;
-                (node, shared.call(node, &peer, question, patience).await.ok())
-            });
-        }
-        answers
-    }
-
-    /// After a start: what did you see of me? And where no leader is heard for long: who is there?
-    async fn ask_what_was_seen(&mut self, metrics: &Metrics) {
-        let now = Instant::now();
-        let cleared = self.shared.cleared.load(Ordering::Acquire);
-        let cut_off = self.shared.cut_off_ms.load(Ordering::Acquire) > 0;
-        if now < self.next_question || (cleared && !cut_off) {
-            return;
-        }
-        let pause = if cleared { NEWS } else { self.shared.timing.answer };
-        self.next_question = now + self.shared.chance.between(pause / 2, pause);
-        let own = Own::of(self.shared.boot.number, self.log.last(), metrics);
-        let older = self.shared.older_than.is_some();
-        if !older && is_quorum(metrics, &BTreeSet::from([self.shared.node])) {
-            // Nobody else has a say.
-            return self.shared.cleared.store(true, Ordering::Release);
-        }
-        // Who leads may have joined since this disk was written.
-        let mut peers = self.shared.contacts.introduced();
-        peers.extend(known_voters(metrics));
-        let mut answers = self.ask(peers, &PeerOperation::Seen(own.question()));
-        let mut answered = BTreeSet::from([self.shared.node]);
-        let mut leaders = BTreeSet::new();
-        while let Some(answer) = answers.join_next().await {
-            let Ok((voter, Some(PeerResult::Seen(reply)))) = answer else { continue };
-            if !cleared && own.is_behind(&reply) {
-                return self.shared.end(Ended::RolledBack);
-            }
-            answered.insert(voter);
-            leaders.insert(reply.leader);
-            self.learn_members(metrics, reply);
-        }
-        // The leader above all knows what this node has acknowledged.
-        leaders.remove(&0);
-        if older {
-            // Others may have forgotten what they saw of it. Where one leads, a majority does without this disk.
-            if !leaders.is_empty() && leaders.is_subset(&answered) {
-                self.shared.end(Ended::RolledBack);
-            }
-            return;
-        }
-        let enough = is_quorum(metrics, &answered) || self.most_are_strangers(&answered);
-        if !cleared && enough && leaders.is_subset(&answered) {
-            self.quiet_since = Instant::now();
-            self.shared.cleared.store(true, Ordering::Release);
-        }
-    }
-
-    /// Whether most of the members that this node was told of have answered. Of those that its log knows a
-    /// majority may be gone for ever; what these have seen of it counts then.
-    fn most_are_strangers(&self, answered: &BTreeSet<u64>) -> bool {
-        let members = self.shared.contacts.introduced();
-        let told = self.shared.strangers.load(Ordering::Acquire);
-        told && members.keys().filter(|node| answered.contains(node)).count() * 2 > members.len()
-    }
-
-    /// A known member knows newer members: they may speak to this node, which is behind.
-    fn learn_members(&self, metrics: &Metrics, reply: SeenReply) {
-        let own = metrics.membership_config.log_id().as_ref().map(to_place);
-        let newer = match (reply.membership, own) {
-            (Some(theirs), Some(own)) => newer(&theirs, &own),
-            (Some(_), None) => true,
-            (None, _) => false,
-        };
-        if newer {
-            let members: Result<BTreeMap<u64, Peer>, _> =
-                reply.members.into_iter().map(payload::from_member).collect();
-            if let Ok(members) = members {
-                self.shared.contacts.introduce(members);
-            }
-        }
-    }
-}
-
-/// The voters, as this node's log has them.
-fn known_voters(metrics: &Metrics) -> BTreeMap<u64, Peer> {
-    let membership = metrics.membership_config.membership();
-    let peer = |node: u64| Some((node, membership.get_node(&node)?.clone()));
-    voters(metrics).into_iter().filter_map(peer).collect()
 }
 
 /// No contact since the start counts as cut off from the start.
 const LONG: Duration = Duration::from_millis(CUT_OFF_MS);
-
-/// What this node's disk knows.
-struct Own {
-    boot: u64,
-    last: Option<Place>,
-    vote: Ballot,
-}
-
-impl Own {
-    fn of(boot: u64, last: Option<LogId>, metrics: &Metrics) -> Self {
-        Self { boot, last: last.as_ref().map(to_place), vote: to_ballot(&metrics.vote) }
-    }
-
-    fn question(&self) -> Seen {
-        Seen { boot: self.boot, last: self.last, vote: Some(self.vote) }
-    }
-
-    /// Whether others saw more than the disk has: it was put back from an old copy.
-    fn is_behind(&self, reply: &SeenReply) -> bool {
-        // What was acknowledged to an earlier leader than the last one that this disk knows of was on the
-        // disk then; where it is not any more, the later leader had it taken back.
-        let known_later = reply.acknowledged_term != 0 && reply.acknowledged_term < self.vote.term;
-        let log = !known_later
-            && reply
-                .acknowledged
-                .is_some_and(|seen| self.last.is_none_or(|last| newer(&seen, &last)));
-        let vote = reply
-            .vote
-            .is_some_and(|seen| (seen.term, seen.node) > (self.vote.term, self.vote.node));
-        log || vote || reply.boot > self.boot
-    }
-}
 
 /// Whether this node would vote for one that asks.
 pub(crate) fn would_grant(
@@ -354,54 +224,4 @@ pub(crate) fn would_grant(
 
 fn ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn place(term: u64, index: u64) -> Place {
-        Place { term, leader: 1, index }
-    }
-
-    #[test]
-    fn a_disk_whose_end_was_taken_back_by_a_later_leader_is_not_taken_for_an_old_one() {
-        // It led in term 2, and has heard of the leader of term 4, who had it drop entries; then its
-        // process ended before others were in their place.
-        let own = Own {
-            boot: 3,
-            last: Some(place(1, 10)),
-            vote: Ballot { term: 4, node: 2, committed: true },
-        };
-        let by = |acknowledged_term| SeenReply {
-            acknowledged: Some(place(2, 12)),
-            acknowledged_term,
-            ..SeenReply::default()
-        };
-        assert!(!own.is_behind(&by(2)));
-        assert!(own.is_behind(&by(4)), "what it acknowledged to the last leader has to be there");
-        assert!(own.is_behind(&by(5)), "and it has not heard of this one");
-        assert!(own.is_behind(&by(0)), "whoever does not say to whom is believed");
-    }
-
-    #[test]
-    fn a_disk_that_is_older_than_what_others_saw_is_found_out() {
-        let own = Own {
-            boot: 3,
-            last: Some(place(2, 10)),
-            vote: Ballot { term: 2, node: 1, committed: false },
-        };
-        assert!(!own.is_behind(&SeenReply::default()));
-        let same = SeenReply {
-            boot: 3,
-            vote: Some(Ballot { term: 2, node: 1, committed: true }),
-            acknowledged: Some(place(2, 10)),
-            ..SeenReply::default()
-        };
-        assert!(!own.is_behind(&same));
-        assert!(own.is_behind(&SeenReply { boot: 4, ..same.clone() }));
-        assert!(own.is_behind(&SeenReply { acknowledged: Some(place(2, 11)), ..same.clone() }));
-        let vote = Some(Ballot { term: 3, node: 1, committed: false });
-        assert!(own.is_behind(&SeenReply { vote, ..same }));
-    }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use openraft::raft::AppendEntriesRequest;
 use strongroom_wire::peer::{
     Append, Fenced, Forward, ForwardReply, Installed, PeerOperation, PeerRefusal, PeerReply,
     PeerRequest, PeerResult, PreVote, PreVoteReply, ReadIndexReply, Received, RequestVote, Seen,
@@ -24,7 +25,7 @@ use crate::options::Ended;
 use crate::raft::{Metrics, Raft, TypeConfig};
 use crate::shared::Shared;
 use crate::snapshot::{Inbox, SnapshotData};
-use crate::{DeviceKeyHash, Error, elections, payload, proposer};
+use crate::{DeviceKeyHash, Error, Peer, elections, payload, proposer};
 
 /// Answers peers.
 pub(crate) struct Handler {
@@ -50,7 +51,7 @@ impl Handler {
             Ok(()) => {
                 let from = request.from;
                 let result = match request.operation {
-                    Some(operation) => self.answer(from, operation).await,
+                    Some(operation) => self.answer(device, from, operation).await,
                     None => Ok(refused("nothing is asked")),
                 };
                 result.unwrap_or_else(|error| {
@@ -78,10 +79,18 @@ impl Handler {
         let metrics = self.metrics();
         let membership = metrics.membership_config.membership();
         let newcomer = membership.nodes().next().is_none();
-        let member =
-            membership.get_node(&request.from).is_some_and(|peer| peer.device_key == *device);
-        // A newcomer knows nobody yet; whom it lets in, its listener decides.
-        if !newcomer && !member && !self.shared.contacts.is_introduced(request.from, device) {
+        // Either side may have rejoined under a new number. This question is how the other one finds that out.
+        let by_device = matches!(request.operation, Some(PeerOperation::Seen(_)));
+        let is_sender = |(node, peer): (&u64, &Peer)| {
+            peer.device_key == *device && (by_device || *node == request.from)
+        };
+        // A number that this log has passed and does not list was removed.
+        let is_newer = || {
+            membership.nodes().all(|(node, _)| *node < request.from)
+                && self.shared.contacts.is_introduced(request.from, device)
+        };
+        // A newcomer knows nobody yet; its listener decides whom it lets in.
+        if !newcomer && !membership.nodes().any(is_sender) && !is_newer() {
             return Err(refuse("not a member"));
         }
         if request.fence > fence {
@@ -91,21 +100,36 @@ impl Handler {
                 self.shared.end(Ended::Fenced);
             }
         }
-        if request.to != self.shared.node {
+        if request.to != self.shared.node && !by_device {
             return Err(refuse("meant for another node"));
         }
-        if self.shared.ended.load(Ordering::Acquire) {
-            return Err(refuse("this node takes no part any more"));
+        match self.shared.abstains() {
+            // That answer writes nothing.
+            Some(_) if by_device && self.shared.ended.get().is_none() => Ok(()),
+            Some(reason) => Err(refuse(reason)),
+            None => Ok(()),
         }
-        Ok(())
     }
 
-    async fn answer(&self, from: u64, operation: PeerOperation) -> Result<PeerResult, Error> {
+    async fn answer(
+        &self,
+        device: &DeviceKeyHash,
+        from: u64,
+        operation: PeerOperation,
+    ) -> Result<PeerResult, Error> {
         match operation {
+            // An older disk must not acknowledge what follows on what it has lost, and a newer one must not be replaced.
+            PeerOperation::Append(_)
+            | PeerOperation::SnapshotBegin(_)
+            | PeerOperation::Stand(_)
+                if !self.shared.cleared.load(Ordering::Acquire) =>
+            {
+                Ok(refused("not compared with the others yet"))
+            }
             PeerOperation::Append(append) => self.append(from, append).await,
             PeerOperation::Vote(vote) => self.vote(from, &vote).await,
             PeerOperation::PreVote(question) => Ok(self.pre_vote(from, &question)),
-            PeerOperation::Seen(question) => Ok(self.seen(from, &question)),
+            PeerOperation::Seen(question) => Ok(self.seen(device, from, &question)),
             PeerOperation::Forward(forward) => self.forward(from, forward),
             PeerOperation::ReadIndex(_) => self.read_index().await,
             PeerOperation::SnapshotBegin(begin) => self.snapshot_begin(from, begin).await,
@@ -126,21 +150,13 @@ impl Handler {
         if request.vote.leader_id.node_id != from || !request.vote.committed {
             return Err(Error::Peer("entries of another leader"));
         }
-        if !self.shared.cleared.load(Ordering::Acquire) {
-            // An old copy of a disk must not acknowledge what follows on what it has lost.
-            return Ok(refused("not compared with the others yet"));
-        }
-        let theirs = request.prev_log_id.into_iter();
-        let theirs = theirs.chain(request.entries.iter().map(|entry| entry.log_id));
-        if let Some(first) = self.log.contradicted_by(theirs)? {
-            let last = self.log.committed().map_or(first, |id| id.index);
-            let _ = self.shared.ahead.set((first, last));
-            self.shared.end(Ended::Ahead);
-            return Ok(refused("this node has other entries, which were agreed on"));
-        }
+        self.shared.contacts.took_part(from);
         let vote = request.vote;
         if vote >= self.raft.metrics().borrow().vote {
+            self.check_history(&request)?;
             self.shared.contacts.heard_leader(silence);
+            let committed = request.leader_commit.map_or(0, |id| id.index);
+            self.shared.leader_committed.fetch_max(committed, Ordering::AcqRel);
         }
         // What a leader's own disk has counts as much as what others acknowledge to it.
         if let Some(kept) = kept {
@@ -148,6 +164,19 @@ impl Handler {
         }
         let response = self.raft.append_entries(request).await.map_err(Error::raft)?;
         Ok(PeerResult::Append(to_append_reply(&response)))
+    }
+
+    /// Ends this node if a leader lacks what was committed before its term. Raft would panic, or drop the entries.
+    fn check_history(&self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Error> {
+        let ids = request.entries.iter().map(|entry| entry.log_id);
+        if let Some(first) = self.log.contradicted_by(request.prev_log_id.into_iter().chain(ids))
+            && let Some(committed) = self.log.committed()
+            && request.vote.leader_id >= self.shared.storage.durable().vote.leader_id
+        {
+            self.shared.end(Ended::Ahead { first, last: committed.index });
+            return Err(Error::Peer("its entries contradict committed ones"));
+        }
+        Ok(())
     }
 
     async fn vote(&self, from: u64, vote: &RequestVote) -> Result<PeerResult, Error> {
@@ -174,12 +203,26 @@ impl Handler {
         PeerResult::PreVote(PreVoteReply { granted, term: metrics.current_term, last })
     }
 
-    fn seen(&self, from: u64, question: &Seen) -> PeerResult {
-        let seen = self.shared.contacts.seen(from);
-        self.shared.contacts.started(from, question.boot);
+    fn seen(&self, device: &DeviceKeyHash, from: u64, question: &Seen) -> PeerResult {
         let metrics = self.metrics();
         let membership = metrics.membership_config.membership();
+        let seen = self.shared.contacts.seen(from);
+        let runs_elsewhere = self.runs_elsewhere(&metrics, device, &question.address);
+        if !runs_elsewhere
+            && membership.get_node(&from).is_none_or(|peer| peer.device_key == *device)
+        {
+            self.shared.contacts.started(from, question.boot);
+        }
+        let compared = question.compare.min(self.log.committed().map(|id| id.index));
+        let leads_to = self.log.last().filter(|last| {
+            metrics.current_leader == Some(self.shared.node)
+                && last.leader_id == metrics.vote.leader_id
+        });
         PeerResult::Seen(SeenReply {
+            runs_elsewhere,
+            cut_off: self.shared.cut_off_ms.load(Ordering::Acquire) > 0,
+            compared: compared.and_then(|index| self.log.digest(index)),
+            leads_to: leads_to.as_ref().map(to_place),
             boot: seen.boot,
             vote: seen.vote,
             acknowledged: seen.acknowledged.map(|(_, place)| place),
@@ -191,6 +234,20 @@ impl Handler {
                 .map(|(node, peer)| payload::to_member(*node, peer))
                 .collect(),
         })
+    }
+
+    /// Whether an HSM with this device key runs at another address: this one, or a member that takes part.
+    fn runs_elsewhere(&self, metrics: &Metrics, device: &DeviceKeyHash, address: &str) -> bool {
+        let members = metrics.membership_config.membership().nodes();
+        match members.filter(|(_, peer)| peer.device_key == *device).last() {
+            _ if address.is_empty() || address == self.shared.address => false,
+            Some((node, _)) if *node == self.shared.node => {
+                self.shared.contacts.met_twin(address);
+                true
+            }
+            Some((node, peer)) => peer.address != address && self.shared.contacts.takes_part(*node),
+            None => false,
+        }
     }
 
     /// The leader, where there is one that speaks.

@@ -15,13 +15,15 @@
 //!   in `docs/spec/log.md`.
 //!
 //! openraft decides what Raft decides. Ours is the rest: `log`, `storage`, `machine` and `snapshot` are
-//! its disk; `network`, `handler` and `convert` its network; `elections` its clock; `proposals` and
-//! `proposer` bring entries to the leader; `reads` makes reads current; `manager` says who votes.
+//! its disk; `network`, `handler` and `convert` its network; `elections` its clock; `clearance` checks
+//! a disk before it votes; `proposals` and `proposer` bring entries to the leader;
+//! `reads` makes reads current; `manager` says who votes.
 
 #![forbid(unsafe_code)]
 
 mod beginning;
 mod chance;
+mod clearance;
 mod contacts;
 mod convert;
 mod custody;
@@ -55,7 +57,7 @@ pub use custody::{Custodian, take_rotation};
 pub use error::Error;
 pub use node::{Counters, Node};
 pub use options::{
-    Clock, Ended, Latency, MemberRole, MemberStatus, NodeStatus, Observer, Options, Remembered,
+    Clock, Ended, Latency, MemberRole, MemberStatus, NodeStatus, Observer, Options,
     StorageExecutor, Timing,
 };
 pub use peer::{DeviceKeyHash, Peer};

@@ -7,11 +7,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, EntryPayload, LogState, RaftLogReader, StorageIOError};
+use strongroom_crypto::Hash;
 use strongroom_wire::limits::BATCH_BYTES_ENOUGH;
+use strongroom_wire::peer::EntryDigest;
 
 use crate::Error;
+use crate::convert::to_place;
 use crate::disk::{Disk, DiskReader};
-use crate::options::Remembered;
 use crate::payload;
 use crate::raft::{Entry, LogId, StorageError, TypeConfig, Vote};
 use crate::shared::Fence;
@@ -37,10 +39,6 @@ struct Inner {
 
 struct State {
     vote: Option<Vote>,
-    /// The vote's term on disk: what is in memory may be about to be written.
-    kept_term: u64,
-    /// The last entry when the disk was opened.
-    found: Option<LogId>,
     purged: Option<LogId>,
     last: Option<LogId>,
     committed: Option<LogId>,
@@ -71,8 +69,6 @@ impl Log {
         let log = disk.log_state();
         let state = State {
             vote,
-            kept_term: vote.map_or(0, |vote| vote.leader_id.term),
-            found: log.last.as_ref().map(payload::log_id),
             purged: log.purged.as_ref().map(payload::log_id),
             last: log.last.as_ref().map(payload::log_id),
             committed: disk.committed().as_ref().map(payload::log_id),
@@ -89,52 +85,41 @@ impl Log {
         self.inner.lock().last
     }
 
-    /// How far the disk has come: what a crash leaves.
-    pub(crate) fn on_disk(&self, boot: u64) -> Remembered {
-        let appended = self.inner.storage.kept();
-        let state = self.inner.lock();
-        let last = appended.or(state.last.min(state.found));
-        Remembered {
-            boot,
-            term: state.kept_term,
-            last_term: last.map_or(0, |id| id.leader_id.term),
-            last: last.map_or(0, |id| id.index),
-        }
-    }
-
     /// The last entry that is known to be committed.
     pub(crate) fn committed(&self) -> Option<LogId> {
         self.inner.lock().committed
     }
 
-    /// Where another's entries contradict what this log has and knows to be agreed on; `None` where they do not, or its
-    /// log no longer has what they are to be compared with.
-    ///
-    /// # Errors
-    /// Where the disk fails.
-    pub(crate) fn contradicted_by(
-        &self,
-        entries: impl Iterator<Item = LogId>,
-    ) -> Result<Option<u64>, Error> {
-        let (Some(committed), purged) = (self.committed(), self.inner.lock().purged) else {
-            return Ok(None);
+    /// The index of the first of a current leader's entries that differs from a committed one here.
+    pub(crate) fn contradicted_by(&self, entries: impl Iterator<Item = LogId>) -> Option<u64> {
+        let committed = self.committed()?;
+        let differs = |theirs: &LogId| {
+            *theirs != committed
+                && self.committed_entry(theirs.index).is_some_and(|own| own.log_id != *theirs)
         };
-        for theirs in entries.take_while(|theirs| theirs.index <= committed.index) {
-            let own = if theirs.index == committed.index {
-                Some(committed)
-            } else if purged.is_some_and(|purged| theirs.index <= purged.index) {
-                None
-            } else {
-                let range = (theirs.index, theirs.index + 1);
-                let rows = self.read(range, usize::MAX);
-                let rows = rows.map_err(|error| Error::Log(error.to_string()))?;
-                rows.first().map(|entry| entry.log_id)
-            };
-            if own.is_some_and(|own| own != theirs) {
-                return Ok(Some(theirs.index));
-            }
+        entries
+            .take_while(|theirs| theirs.index <= committed.index)
+            .find(differs)
+            .map(|id| id.index)
+    }
+
+    /// A committed entry, for a comparison. Its id is not enough: a leader whose disk was put back uses ids again.
+    pub(crate) fn digest(&self, index: u64) -> Option<EntryDigest> {
+        let entry = self.committed_entry(index)?;
+        let sha256 = match &entry.payload {
+            EntryPayload::Normal(payload) => Hash::Sha256.digest(&payload.0).as_slice().to_vec(),
+            EntryPayload::Blank | EntryPayload::Membership(_) => Vec::new(),
+        };
+        Some(EntryDigest { place: Some(to_place(&entry.log_id)), sha256 })
+    }
+
+    /// `None` if it is not committed, is purged, or does not read; Raft reports the last when it needs the entry.
+    fn committed_entry(&self, index: u64) -> Option<Entry> {
+        let purged = self.inner.lock().purged;
+        if index > self.committed()?.index || purged.is_some_and(|purged| index <= purged.index) {
+            return None;
         }
-        Ok(None)
+        self.read((index, index + 1), usize::MAX).ok()?.pop()
     }
 
     /// A snapshot took the place of the log, or of its beginning.
@@ -257,9 +242,7 @@ impl RaftLogStorage<TypeConfig> for Log {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         self.inner.lock().vote = Some(*vote);
         let flushed = self.inner.storage.vote(payload::encode_vote(vote, self.inner.fence.get()));
-        flushed.await.map_err(|_| StorageIOError::write_vote(gone()))?;
-        self.inner.lock().kept_term = vote.leader_id.term;
-        Ok(())
+        flushed.await.map_err(|_| StorageIOError::write_vote(gone()).into())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {

@@ -17,7 +17,6 @@ use crate::raft::{
 };
 use crate::shared::{Shared, check_level};
 use crate::snapshot::{self, SnapshotData};
-use crate::storage::Incoming;
 use crate::{Error, describe, payload, sealing};
 
 type Snapshot = openraft::Snapshot<TypeConfig>;
@@ -151,7 +150,7 @@ impl Machine {
         let last = meta.last_log_id.ok_or(Error::Peer("a snapshot of nothing"))?;
         let position = inbox.position();
         let incoming = match &self.shared.keys {
-            Some(keys) => Incoming::Install(inbox.opened(keys.secrets.clone())?),
+            Some(keys) => inbox.opened(keys.secrets.clone())?,
             None => inbox.kept()?,
         };
         let installed = self.shared.storage.install(position, incoming).await;

@@ -59,7 +59,7 @@ pub(crate) async fn run(shared: Arc<Shared>, raft: Raft, log_entries_kept: u64) 
         }
         if metrics.state != ServerState::Leader
             || shared.cut_off_ms.load(Ordering::Acquire) > 0
-            || shared.ended.load(Ordering::Acquire)
+            || shared.abstains().is_some()
         {
             continue;
         }

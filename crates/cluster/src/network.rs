@@ -91,6 +91,7 @@ async fn append(
         result => result.map_err(|error| rpc(&error))?,
     };
     let PeerResult::Append(reply) = result else { return Err(other_answer()) };
+    shared.contacts.took_part(to);
     let response = convert::from_append_reply(&reply);
     if response.is_success() {
         if let Some(last) = &last {

@@ -2,16 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use strongroom_store::audit::{ChangeRecord, Checkpoint, Extent, Prune, Record};
 use strongroom_store::{Batch, LogRow, Secrets};
 use strongroom_vault::{
-    Committed, Contact, Entry, LogIndex, NodeId, ObjectId, ReplicationError, Replicator,
+    Actor, Committed, Contact, Entry, LogIndex, NodeId, ObjectId, ReplicationError, Replicator,
     SharedState, State,
 };
-use strongroom_wire::limits::{LOG_ENTRIES_CUT_MIN, PROPOSAL_MS_MAX, READ_BARRIER_MS_MAX};
+use strongroom_wire::limits::{
+    IN_DOUBT_MS, LOG_ENTRIES_CUT_MIN, PROPOSAL_MS_MAX, READ_BARRIER_MS_MAX,
+};
 use strongroom_wire::peer::{PeerMember, PeerReply, PeerRequest};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -26,16 +28,18 @@ use crate::machine::Machine;
 use crate::network::Network;
 use crate::options::{MemberRole, MemberStatus, NodeStatus, Options};
 use crate::overlay::{Found, Overlay};
-use crate::proposals::Proposals;
+use crate::proposals::{Answer, Proposals};
 use crate::raft::{self, Membership, Metrics, Raft, StoredMembership};
 use crate::reads::Reads;
 use crate::shared::{Fence, Keys, Shared, check_level, voters};
 use crate::storage::{AuditWork, Storage};
-use crate::{DeviceKeyHash, Error, Peer, Transport, manager, payload, proposer};
+use crate::{DeviceKeyHash, Error, Peer, Transport, clearance, manager, payload, proposer};
 
 /// A stop waits so long for what was proposed.
 const STOP_PATIENCE: Duration = Duration::from_millis(500);
 const STOP_POLL: Duration = Duration::from_millis(5);
+/// A caller that waits for the majority looks this often whether it is still in touch.
+const WAIT_SLICE_MS: u64 = 50;
 
 /// How much was done since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -69,7 +73,7 @@ impl Node {
     /// [`Error::Outdated`] where the cluster has gone on to newer software; where the disk's log contradicts
     /// itself, or there is no thread to be had.
     pub async fn open(
-        disk: Box<dyn Disk>,
+        mut disk: Box<dyn Disk>,
         state: State,
         secrets: Option<Arc<Secrets>>,
         transport: Arc<dyn Transport>,
@@ -79,6 +83,7 @@ impl Node {
         let node = options.node.0;
         let kept = options.log_entries_kept;
         let config = raft::config(&options.timing, kept, LOG_ENTRIES_CUT_MIN, secrets.is_none())?;
+        let older_than = clearance::older_than(&mut *disk, node, options.remembered)?;
         let fence = Arc::new(Fence::default());
         let log = Log::open(&*disk, fence.clone())?;
         let applied = disk.applied();
@@ -101,8 +106,6 @@ impl Node {
         let storage =
             Arc::new(Storage::start(disk, options.storage, overlay.clone(), fatal.clone())?);
         let log = log(storage.clone());
-        let found = log.on_disk(boot.number);
-        let older_than = options.remembered.filter(|known| known.is_ahead_of(&found));
         let shared = Arc::new(Shared {
             node,
             boot,
@@ -123,9 +126,10 @@ impl Node {
             fatal,
             applied: tokio::sync::watch::Sender::new(applied.map_or(0, |id| id.index + 1)),
             older_than,
-            ahead: std::sync::OnceLock::new(),
+            address: options.address,
+            leader_committed: 0.into(),
             cleared: (newcomer && older_than.is_none()).into(),
-            ended: false.into(),
+            ended: OnceLock::new(),
             strangers: false.into(),
             yielding: false.into(),
             cut_off_ms: 1.into(),
@@ -133,6 +137,12 @@ impl Node {
             entries: 0.into(),
             batches: 0.into(),
         });
+        if members.membership().get_node(&node).is_none() && !options.welcomed_by.is_empty() {
+            // The members at the log's beginning may all be gone.
+            shared.introduce(
+                options.welcomed_by.into_iter().map(|(node, peer)| (node.0, peer)).collect(),
+            );
+        }
         let machine = Machine { shared: shared.clone(), log: log.clone(), applied, members };
         let network = Network { shared: shared.clone() };
         let raft = Raft::new(node, config, network, log.clone(), machine);
@@ -242,8 +252,7 @@ impl Node {
     /// it knows from its log may all be gone. What is no member is left out.
     pub fn introduce(&self, members: Vec<PeerMember>) {
         let members = members.into_iter().filter_map(|member| payload::from_member(member).ok());
-        self.shared.contacts.introduce(members.collect());
-        self.shared.strangers.store(true, Ordering::Release);
+        self.shared.introduce(members.collect());
     }
 
     /// Waits until a leader is known and everything acknowledged before is applied here, at most for
@@ -292,9 +301,11 @@ impl Node {
             applied: metrics.last_applied.map_or(0, |id| id.index),
             fence: self.shared.fence.get(),
             changing: manager::is_changing(&self.shared, &metrics),
-            disk: self.log.on_disk(self.shared.boot.number),
+            disk: self.shared.storage.durable().position(self.shared.node, self.shared.boot.number),
             older_than: self.shared.older_than,
-            ahead: self.shared.ahead.get().copied(),
+            ended: self.shared.ended.get().copied(),
+            twin: self.shared.contacts.twin(),
+            leader_committed: self.shared.leader_committed.load(Ordering::Acquire),
             members: metrics.membership_config.membership().nodes().map(member).collect(),
             contact: self.contact(),
         }
@@ -350,6 +361,39 @@ impl Node {
         self.shared.storage.append_uses(block)
     }
 
+    /// Whether the disk is full. The node neither votes nor acknowledges then, and counts as cut off.
+    #[must_use]
+    pub fn disk_is_full(&self) -> bool {
+        self.shared.storage.is_full()
+    }
+
+    /// Tells the node that its disk is full, before a write fails. It finds out by itself when there is room.
+    pub fn found_disk_full(&self) {
+        self.shared.storage.found_full();
+    }
+
+    /// Whether more records of key use can be kept. On a full disk they wait in memory, up to a limit.
+    #[must_use]
+    pub fn takes_use_records(&self) -> bool {
+        self.shared.storage.takes_uses()
+    }
+
+    /// Whether its state is fit for clients. An older disk would bring deleted keys back, and so would a new
+    /// member that has only the log's beginning.
+    #[must_use]
+    pub fn may_serve(&self) -> bool {
+        self.shared.older_than.is_none()
+            && self.shared.ended.get().is_none()
+            && !self.replays_the_past()
+    }
+
+    /// Whether its state is from before it became a member.
+    #[must_use]
+    pub fn replays_the_past(&self) -> bool {
+        let newest = self.shared.state.read().members().map(|member| member.node.0).max();
+        newest.is_some_and(|newest| newest < self.shared.node)
+    }
+
     /// Uses of keys whose records are on disk, since the start.
     #[must_use]
     pub fn uses_kept(&self) -> u64 {
@@ -375,8 +419,10 @@ impl Node {
     /// # Errors
     /// As [`Node::allow_uses`].
     pub fn sign_audit(&self, time_ms: u64) -> Result<Option<Checkpoint>, ReplicationError> {
-        self.audit_work(AuditWork::Sign(time_ms))?;
-        Ok(self.shared.storage.audit_standing().checkpoint)
+        if !self.disk_is_full() {
+            self.audit_work(AuditWork::Sign(time_ms))?;
+        }
+        Ok(self.shared.storage.durable().checkpoint)
     }
 
     /// Takes the audit chain's beginning away.
@@ -390,13 +436,16 @@ impl Node {
     fn audit_work(&self, work: AuditWork) -> Result<(), ReplicationError> {
         self.shared.storage.is_open()?;
         let done = self.shared.storage.audit(work);
-        done.blocking_recv().map_err(|_| ReplicationError::Stopping)
+        done.blocking_recv().map_err(|_| match self.shared.storage.is_open() {
+            Ok(()) => ReplicationError::Storage(strongroom_store::Error::Full.to_string()),
+            Err(_) => ReplicationError::Stopping,
+        })
     }
 
     /// What there is of the audit chain.
     #[must_use]
     pub fn audit_extent(&self) -> Extent {
-        self.shared.storage.audit_standing().extent
+        self.shared.storage.durable().extent
     }
 
     /// Audit records from `from` on, until they are `bytes_max` bytes together; the first one whatever
@@ -441,17 +490,31 @@ impl Node {
         }
         self.shared.proposals.close(&ReplicationError::Stopping);
         self.reads.close(&ReplicationError::Stopping);
-        // Only a panic of openraft's is told here, and it has been logged.
-        let _ = self.raft.shutdown().await;
         for task in self.tasks.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
             task.abort();
         }
+        if self.disk_is_full() {
+            // Raft may be waiting for room.
+            self.shared.storage.close();
+        }
+        // Only a panic of openraft's is told here, and it has been logged.
+        let _ = self.raft.shutdown().await;
         self.shared.reader.close();
         self.shared.storage.close();
     }
 
     fn metrics(&self) -> Metrics {
         self.raft.metrics().borrow().clone()
+    }
+
+    /// Waits for the majority's answer to a client, but not once the others may have elected another leader.
+    fn wait_in_touch<T>(&self, answer: &Answer<T>, patience_ms: u64) -> Option<T> {
+        let slices = (0..patience_ms / WAIT_SLICE_MS).take_while(|_| !self.is_in_doubt());
+        slices.filter_map(|_| answer.wait(Duration::from_millis(WAIT_SLICE_MS))).next()
+    }
+
+    fn is_in_doubt(&self) -> bool {
+        self.shared.silence_ms.load(Ordering::Acquire) >= IN_DOUBT_MS
     }
 
     /// Whether there are no other members, and this one leads: all that anybody was told is known here.
@@ -485,8 +548,18 @@ impl Replicator for Node {
             self.shared.storage.is_open()?;
             return Err(ReplicationError::CutOff);
         }
+        // A client can ask another HSM; this HSM's own entries have nowhere else to go.
+        let of_client = entry.actor != Actor::System;
+        if of_client && self.is_in_doubt() {
+            return Err(ReplicationError::NoQuorum);
+        }
         let (counter, answer) = self.shared.proposals.add(entry)?;
-        answer.wait(Duration::from_millis(PROPOSAL_MS_MAX)).unwrap_or_else(|| {
+        let answer = if of_client {
+            self.wait_in_touch(&answer, PROPOSAL_MS_MAX)
+        } else {
+            answer.wait(Duration::from_millis(PROPOSAL_MS_MAX))
+        };
+        answer.unwrap_or_else(|| {
             self.shared.proposals.forget(counter);
             Err(ReplicationError::NoQuorum)
         })
@@ -501,8 +574,7 @@ impl Replicator for Node {
             return Err(ReplicationError::CutOff);
         }
         let answer = self.reads.add();
-        let patience = Duration::from_millis(READ_BARRIER_MS_MAX);
-        answer.wait(patience).unwrap_or(Err(ReplicationError::NoQuorum))
+        self.wait_in_touch(&answer, READ_BARRIER_MS_MAX).unwrap_or(Err(ReplicationError::NoQuorum))
     }
 
     fn state(&self) -> &SharedState {
@@ -530,7 +602,7 @@ impl Replicator for Node {
 
     fn contact(&self) -> Contact {
         match self.shared.cut_off_ms.load(Ordering::Acquire) {
-            0 => Contact::Connected,
+            0 if !self.disk_is_full() => Contact::Connected,
             ms => Contact::CutOff { for_: Duration::from_millis(ms) },
         }
     }

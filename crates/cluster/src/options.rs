@@ -6,6 +6,7 @@ use std::time::Duration;
 use strongroom_store::Batch;
 use strongroom_vault::{Contact, LEVEL, NodeId, State};
 use strongroom_wire::limits::LOG_ENTRIES_KEPT;
+use strongroom_wire::position::DiskPosition;
 
 use crate::{DeviceKeyHash, Error, Peer};
 
@@ -62,34 +63,16 @@ pub enum Ended {
     Fenced,
     /// It was removed.
     Removed,
-    /// It has entries that were agreed on and that the others have not: they went on from older disks. Its own
-    /// stays as it is, for a person to decide which of the two counts.
-    Ahead,
-}
-
-/// How far a disk had come when somebody outside of it last asked. One that is older is a copy that was put back:
-/// its HSM has forgotten what it voted for and acknowledged, and nobody may count on it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Remembered {
-    /// The start of the HSM, from 1.
-    pub boot: u64,
-    /// Raft's term.
-    pub term: u64,
-    /// The term of the last entry in the log.
-    pub last_term: u64,
-    /// That entry.
-    pub last: u64,
-}
-
-impl Remembered {
-    /// Whether a disk that opens like this is older. After a term that nobody remembers, a later leader may have had the
-    /// log's end taken back.
-    #[must_use]
-    pub fn is_ahead_of(&self, disk: &Self) -> bool {
-        disk.boot <= self.boot
-            || disk.term < self.term
-            || (disk.term == self.term && (disk.last_term, disk.last) < (self.last_term, self.last))
-    }
+    /// It has committed entries that the cluster lacks: the others went on from older disks. It keeps its disk, and a
+    /// person decides which of the two counts.
+    Ahead {
+        /// The first such entry.
+        first: u64,
+        /// The last.
+        last: u64,
+    },
+    /// It runs on a copy of the folder of an HSM that still serves.
+    Copy,
 }
 
 /// Told what happens, while it happens. Where nothing else is said, from the thread that applies entries,
@@ -136,8 +119,12 @@ pub struct Options {
     pub manage_membership: bool,
     /// The newest level of the log that this HSM's software knows; [`LEVEL`] but in tests of an upgrade.
     pub level: u32,
-    /// How far the disk had come, where somebody remembers it.
-    pub remembered: Option<Remembered>,
+    /// How far the disk had come, by a note that is kept outside it.
+    pub remembered: Option<DiskPosition>,
+    /// The IP address and port on which it listens to its peers; empty if it has none.
+    pub address: String,
+    /// The members when it was let in. They count until its own log has come that far.
+    pub welcomed_by: Vec<(NodeId, Peer)>,
 }
 
 impl Default for Options {
@@ -154,6 +141,8 @@ impl Default for Options {
             manage_membership: true,
             level: LEVEL,
             remembered: None,
+            address: String::new(),
+            welcomed_by: Vec::new(),
         }
     }
 }
@@ -220,12 +209,16 @@ pub struct NodeStatus {
     /// Who votes is changing, or will as soon as those who answer have caught up. The leader knows; the
     /// others know of a change that is under way.
     pub changing: bool,
-    /// How far the disk has come, for somebody to remember.
-    pub disk: Remembered,
-    /// How far it is remembered to have come, where that is further.
-    pub older_than: Option<Remembered>,
-    /// The entries that were agreed on, and that the others have not: see [`Ended::Ahead`].
-    pub ahead: Option<(u64, u64)>,
+    /// The last entry that the leader has said to be committed.
+    pub leader_committed: u64,
+    /// How far the disk has come.
+    pub disk: DiskPosition,
+    /// How far it had come, if it is an older copy.
+    pub older_than: Option<DiskPosition>,
+    /// Why it takes no part any more.
+    pub ended: Option<Ended>,
+    /// The address of another running HSM with its identity.
+    pub twin: Option<String>,
     /// All members by number.
     pub members: Vec<MemberStatus>,
     /// Whether it is in touch with the majority.

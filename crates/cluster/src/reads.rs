@@ -88,5 +88,6 @@ async fn confirm(shared: &Shared, raft: &Raft) -> Option<LogIndex> {
     shared.applied.subscribe().wait_for(|applied| *applied >= next).await.ok()?;
     // The majority was in touch just now.
     shared.cut_off_ms.store(0, std::sync::atomic::Ordering::Release);
+    shared.silence_ms.store(0, std::sync::atomic::Ordering::Release);
     Some(shared.state.durable())
 }

@@ -1,6 +1,6 @@
 //! What the parts of a node share.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
@@ -8,12 +8,14 @@ use strongroom_store::{Boot, Secrets};
 use strongroom_vault::{ReplicationError, SharedState, State};
 use strongroom_wire::limits::CLOCK_APART_MS_MAX;
 use strongroom_wire::peer::{PeerOperation, PeerReply, PeerRequest, PeerResult};
+use strongroom_wire::position::DiskPosition;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use crate::chance::Chance;
 use crate::contacts::Contacts;
 use crate::disk::DiskReader;
-use crate::options::{Clock, Ended, Observer, Remembered, Timing};
+use crate::options::{Clock, Ended, Observer, Timing};
 use crate::overlay::Overlay;
 use crate::proposals::Proposals;
 use crate::raft::{LogId, Metrics};
@@ -74,14 +76,16 @@ pub(crate) struct Shared {
     pub(crate) fatal: Arc<dyn Fn(&Error) + Send + Sync>,
     /// The last Raft entry that is applied in memory, its index plus 1.
     pub(crate) applied: watch::Sender<u64>,
-    /// How far the disk had come, where it is an older copy of itself: see [`Remembered`].
-    pub(crate) older_than: Option<Remembered>,
-    /// The first and the last entry that were agreed on and that the others have not.
-    pub(crate) ahead: OnceLock<(u64, u64)>,
+    /// The IP address and port on which it listens to its peers.
+    pub(crate) address: String,
+    /// How far the disk had come, if it is an older copy.
+    pub(crate) older_than: Option<DiskPosition>,
+    /// The last entry that a leader has said to be committed.
+    pub(crate) leader_committed: AtomicU64,
     /// It was compared with its peers, and may vote.
     pub(crate) cleared: AtomicBool,
     /// It may not go on as the member that it was.
-    pub(crate) ended: AtomicBool,
+    pub(crate) ended: OnceLock<Ended>,
     /// The members now were told to it from outside, and may be none that its log knows.
     pub(crate) strangers: AtomicBool,
     /// A leader that hands over proposes nothing.
@@ -104,25 +108,57 @@ impl Shared {
         operation: PeerOperation,
         timeout: std::time::Duration,
     ) -> Result<PeerResult, TransportError> {
-        if self.ended.load(Ordering::Acquire) {
-            return Err(TransportError::Unreachable("this node takes no part any more".to_owned()));
+        if let Some(reason) = self.abstains() {
+            return Err(TransportError::Unreachable(reason.to_owned()));
         }
-        let request = PeerRequest {
-            fence: self.fence.get(),
-            from: self.node,
-            to,
-            operation: Some(operation),
-        };
+        let request = self.request(to, operation);
         let call = self.transport.call(strongroom_vault::NodeId(to), peer, request, timeout);
         let reply =
             tokio::time::timeout(timeout, call).await.unwrap_or(Err(TransportError::TimedOut))?;
         self.take(to, reply)
     }
 
+    /// Asks several members at once.
+    pub(crate) fn ask(
+        self: &Arc<Self>,
+        peers: BTreeMap<u64, Peer>,
+        question: &PeerOperation,
+    ) -> JoinSet<(u64, Option<PeerResult>)> {
+        let mut answers = JoinSet::new();
+        for (node, peer) in peers.into_iter().filter(|(node, _)| *node != self.node) {
+            let (shared, question) = (self.clone(), question.clone());
+            answers.spawn(async move {
+                (node, shared.call(node, &peer, question, shared.timing.answer).await.ok())
+            });
+        }
+        answers
+    }
+
+    pub(crate) fn request(&self, to: u64, operation: PeerOperation) -> PeerRequest {
+        PeerRequest { fence: self.fence.get(), from: self.node, to, operation: Some(operation) }
+    }
+
+    /// Takes a list of members from outside the log, which may know none of them.
+    pub(crate) fn introduce(&self, members: BTreeMap<u64, Peer>) {
+        self.contacts.introduce(members);
+        self.strangers.store(true, Ordering::Release);
+    }
+
+    /// Why this node neither speaks nor listens to the others now.
+    pub(crate) fn abstains(&self) -> Option<&'static str> {
+        if self.ended.get().is_some() {
+            return Some("this node takes no part any more");
+        }
+        self.storage.is_full().then_some("disk full")
+    }
+
     fn take(&self, from: u64, reply: PeerReply) -> Result<PeerResult, TransportError> {
         match reply.result {
             Some(PeerResult::Fenced(fenced)) => {
-                if fenced.fence > self.fence.get() {
+                if self.storage.durable().last.is_none() {
+                    // A newcomer has no history that a recovery could have given up.
+                    self.fence.raise(fenced.fence);
+                } else if fenced.fence > self.fence.get() {
                     self.end(Ended::Fenced);
                 }
                 Err(TransportError::Unreachable("it is of another life of the cluster".to_owned()))
@@ -149,7 +185,7 @@ impl Shared {
 
     /// This node takes no part any more.
     pub(crate) fn end(&self, why: Ended) {
-        if !self.ended.swap(true, Ordering::AcqRel) {
+        if self.ended.set(why).is_ok() {
             tracing::error!(?why, "this node can't go on as the member that it was");
             self.proposals.close(&ReplicationError::CutOff);
             if let Some(observer) = &self.observer {
@@ -191,4 +227,11 @@ pub(crate) fn is_quorum(metrics: &Metrics, nodes: &BTreeSet<u64>) -> bool {
 /// The voters.
 pub(crate) fn voters(metrics: &Metrics) -> BTreeSet<u64> {
     metrics.membership_config.membership().voter_ids().collect()
+}
+
+/// The voters, as this node's log has them.
+pub(crate) fn known_voters(metrics: &Metrics) -> BTreeMap<u64, Peer> {
+    let membership = metrics.membership_config.membership();
+    let peer = |node: u64| Some((node, membership.get_node(&node)?.clone()));
+    voters(metrics).into_iter().filter_map(peer).collect()
 }

@@ -19,7 +19,7 @@ use crate::convert::{from_ballot, from_place, to_ballot, to_place};
 use crate::disk::{Chunks, SnapshotSource, Spool};
 use crate::raft::{LogId, SnapshotMeta, StoredMembership, TypeConfig, Vote};
 use crate::shared::Shared;
-use crate::storage::{Incoming, PlainChunks};
+use crate::storage::Incoming;
 use crate::{Error, Peer, payload, sealing};
 
 /// One message's answer. A chunk goes over a network that may be slow.
@@ -254,15 +254,14 @@ impl Inbox {
     ///
     /// # Errors
     /// Where the disk fails.
-    pub(crate) fn opened(self, secrets: Arc<Secrets>) -> Result<PlainChunks, Error> {
-        let id = self.id;
-        let spooled = self.spool.finish()?;
-        let sealed = spooled.chunks()?;
-        Ok(Box::new((0_u64..).zip(sealed).map(move |(number, sealed)| {
-            // The file lasts as long as what reads it.
-            let _ = &spooled;
-            unlabelled(&secrets, &id, number, &sealed?)
-                .map_err(|_| strongroom_store::Error::Snapshot("a chunk does not open"))
+    pub(crate) fn opened(self, secrets: Arc<Secrets>) -> Result<Incoming, Error> {
+        let (id, spooled) = (self.id, self.spool.finish()?);
+        Ok(Incoming::Install(Box::new(move || {
+            let (id, secrets) = (id.clone(), secrets.clone());
+            Ok(Box::new((0_u64..).zip(spooled.chunks()?).map(move |(number, sealed)| {
+                unlabelled(&secrets, &id, number, &sealed?)
+                    .map_err(|_| strongroom_store::Error::Snapshot("a chunk does not open"))
+            })))
         })))
     }
 }

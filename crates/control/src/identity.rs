@@ -42,7 +42,7 @@ impl Identity {
         std::fs::create_dir_all(folder).map_err(Error::io(folder.display().to_string()))?;
         let region_root = root(folder, "region-root", ROOT_NAME)?;
         let manufacturer_root = root(folder, "manufacturer-root", MANUFACTURER_NAME)?;
-        let key = key(&folder.join("hardware.key"))?;
+        let key = key(&folder.join("hardware.key"), &folder.join("hardware-region.crt"))?;
         let region_hardware = kept(&folder.join("hardware-region.crt"), || {
             let signed = ca(HARDWARE_NAME, Some(0)).signed_by(&key, &region_root);
             Ok(signed.map_err(making)?.pem())
@@ -71,14 +71,28 @@ impl Identity {
 
 /// A root: its certificate is for everybody, as a file beside its key.
 fn root(folder: &Path, file: &str, name: &str) -> Result<Issuer<'static, KeyPair>, Error> {
-    let key = key(&folder.join(format!("{file}.key")))?;
-    kept(&folder.join(format!("{file}.crt")), || {
-        Ok(ca(name, None).self_signed(&key).map_err(making)?.pem())
-    })?;
+    let certificate = folder.join(format!("{file}.crt"));
+    let key = key(&folder.join(format!("{file}.key")), &certificate)?;
+    kept(&certificate, || Ok(ca(name, None).self_signed(&key).map_err(making)?.pem()))?;
     Ok(Issuer::new(ca(name, None), key))
 }
 
-fn key(path: &Path) -> Result<KeyPair, Error> {
+/// Refuses to make a key anew while its public half is there: others rely on that.
+///
+/// # Errors
+/// If the key is missing and its public half is not.
+pub(crate) fn check_not_lost(key: &Path, public: &Path) -> Result<(), Error> {
+    if key.exists() || !public.exists() {
+        return Ok(());
+    }
+    let (key, public) = (key.display(), public.display());
+    Err(Error::Identity(format!(
+        "{key} is missing: put it back. To make a new key, remove {public} and what the old key signed beside it"
+    )))
+}
+
+fn key(path: &Path, certificate: &Path) -> Result<KeyPair, Error> {
+    check_not_lost(path, certificate)?;
     let pem = kept(path, || Ok(KeyPair::generate().map_err(making)?.serialize_pem()))?;
     KeyPair::from_pem(&Zeroizing::new(pem)).map_err(making)
 }

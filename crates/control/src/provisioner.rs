@@ -53,6 +53,12 @@ pub trait Provisioner: Backups + Observer {
     /// The note can't be written.
     fn mark_parked(&self, cluster_id: &str) -> Result<(), Failure>;
 
+    /// What ailed an HSM at the last look, if it was [`Health::Impaired`]. This is kept in memory: a full disk may
+    /// keep it out of the region's state.
+    fn impairment(&self, _hsm_id: &str) -> Option<String> {
+        None
+    }
+
     /// The certificate signing request of the cluster's key, PEM.
     ///
     /// # Errors
@@ -198,6 +204,8 @@ pub struct Look {
 pub enum Health {
     /// It serves, or catches up, or is cut off for now.
     Well,
+    /// It waits for a person, as on a full disk. Neither a restart nor a successor would help.
+    Impaired(String),
     /// It does not run, or does not answer.
     Down(String),
     /// Nor does its host, which may come back.

@@ -114,6 +114,15 @@ impl Connection {
         loop {
             let known = self.login_of(login);
             let left_ms = until_ms.saturating_sub((engine.clock)());
+            if known.is_err()
+                && login.began_apart()
+                && engine.apart.login(login).is_none()
+                && engine.is_cut_off()
+                && self.glance(|state| state.members().count() > 1)
+            {
+                // The HSM that gave it still knows it, so the client must keep it and go back there.
+                return Err(engine.no_change());
+            }
             if known.is_ok() || !login.began_apart() || engine.is_cut_off() || left_ms == 0 {
                 return known;
             }

@@ -42,6 +42,16 @@ pub trait UseLog: Send + Sync {
         let _ = uses_max;
     }
 
+    /// Whether the log's disk is full. The HSM counts as cut off then.
+    fn disk_is_full(&self) -> bool {
+        false
+    }
+
+    /// Whether it can keep more records. On a full disk they wait in memory, up to a limit.
+    fn takes_more(&self) -> bool {
+        true
+    }
+
     /// Takes over what this HSM did that made no entry.
     fn event(&self, event: ChangeRecord) {
         let _ = event;

@@ -30,12 +30,19 @@ impl Engine {
     /// [`Error::CutOff`].
     pub(crate) fn check_contact(&self) -> Result<(), Error> {
         let Contact::CutOff { for_ } = self.replicator.contact() else { return Ok(()) };
+        if !self.uses.log().takes_more() {
+            return Err(Error::CutOff(
+                "disk full: this HSM can't record more uses of keys. Free some space on its disk"
+                    .to_owned(),
+            ));
+        }
         let allowed = self.replicator.state().read().cut_off_seconds();
         if allowed == u64::MAX || for_.as_secs() < allowed {
             return Ok(());
         }
+        let cause = if self.uses.log().disk_is_full() { "disk full: " } else { "" };
         Err(Error::CutOff(format!(
-            "this HSM has been cut off from the majority of its cluster for {} s, and may use keys \
+            "{cause}this HSM has been cut off from the majority of its cluster for {} s, and may use keys \
              for {allowed} s (`cluster set-cut-off-policy`): ask another HSM",
             for_.as_secs()
         )))
@@ -43,6 +50,12 @@ impl Engine {
 
     /// Why a change was not tried.
     pub(crate) fn no_change(&self) -> Error {
+        if self.uses.log().disk_is_full() {
+            return Error::CutOff(
+                "disk full: this HSM uses keys but takes no change. Free some space on its disk"
+                    .to_owned(),
+            );
+        }
         let leader = match self.replicator.leader() {
             Some(leader) => format!("; {leader} was the leader"),
             None => String::new(),

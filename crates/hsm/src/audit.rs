@@ -241,6 +241,14 @@ impl UseLog for AuditOfUse {
         self.must(self.node.allow_uses(uses_max));
     }
 
+    fn disk_is_full(&self) -> bool {
+        self.node.disk_is_full()
+    }
+
+    fn takes_more(&self) -> bool {
+        self.node.takes_use_records()
+    }
+
     fn event(&self, event: ChangeRecord) {
         self.node.append_event(event);
     }

@@ -4,8 +4,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use strongroom_cluster::Remembered;
-use strongroom_vault::{NodeId, Personality};
+use strongroom_vault::Personality;
 use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS, PORT_PEERS};
 
 /// Everything that an HSM needs to know to start.
@@ -44,8 +43,8 @@ pub struct Config {
     /// The audit log is full when it takes so many bytes: the HSM then serves nobody until some of it was
     /// exported and taken away.
     pub audit_bytes_max: u64,
-    /// How far the disk had come when somebody outside of it last looked, and as which member.
-    pub remembered: Option<(NodeId, Remembered)>,
+    /// Where it notes how far its disk has come.
+    pub notes: Option<crate::Notes>,
     /// Started by [`crate::start_detached`]: own session, and one line on standard output when
     /// ready.
     pub detached: bool,

@@ -20,6 +20,7 @@ const DETACHED_OPTION: &str = "--detached";
 
 const READY: &str = "ready";
 const FAILED: &str = "failed ";
+const LOST: &str = "lost ";
 
 /// Where a detached HSM logs.
 #[derive(Clone, Copy, Debug)]
@@ -72,6 +73,9 @@ pub fn start_detached(
         READY => Ok(child),
         said => {
             let status = child.wait().map_err(Error::io("waiting for the HSM"))?;
+            if let Some(why) = said.strip_prefix(LOST) {
+                return Err(Error::Lost(why.to_owned()));
+            }
             let why = said.strip_prefix(FAILED).map_or_else(|| status.to_string(), str::to_owned);
             Err(Error::Start(why))
         }
@@ -97,10 +101,19 @@ impl Starter {
     /// Tells the starter that this process is ready, or why it is not, and lets go of all that is
     /// the starter's: its folder, and its standard streams but for the log.
     pub fn announce(self, result: Result<(), &dyn std::fmt::Display>) {
-        let line = match result {
-            Ok(()) => READY.to_owned(),
-            Err(e) => format!("{FAILED}{}", e.to_string().replace('\n', " ")),
-        };
+        match result {
+            Ok(()) => self.say(READY),
+            Err(e) => self.say(&format!("{FAILED}{e}")),
+        }
+    }
+
+    /// As [`Starter::announce`], for an HSM whose data is damaged or destroyed.
+    pub(crate) fn announce_loss(self, error: &Error) {
+        self.say(&format!("{LOST}{error}"));
+    }
+
+    fn say(self, line: &str) {
+        let line = line.replace('\n', " ");
         // The starter may be gone: that is no reason to stop.
         let mut output = std::io::stdout().lock();
         let _ = writeln!(output, "{line}").and_then(|()| output.flush());

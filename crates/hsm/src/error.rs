@@ -26,6 +26,13 @@ pub enum Error {
     /// The seal does not open: a wrong passphrase, a foreign or damaged file.
     #[error("seal: {0}")]
     Seal(#[from] strongroom_seal::Error),
+    /// The key file of sealed secrets is missing. A new one would not open them.
+    #[error(
+        "{} is missing, and only it opens the secrets beside it: put it back. If they were sealed with seal \
+         passphrase, use --seal passphrase",
+        .0.display()
+    )]
+    SealKeyMissing(PathBuf),
     /// The store does not open, or failed.
     #[error("store: {0}")]
     Store(#[from] strongroom_store::Error),
@@ -72,6 +79,9 @@ pub enum Error {
     /// A detached HSM ended before it was ready.
     #[error("the HSM did not start: {0}")]
     Start(String),
+    /// The same, because its data is damaged or destroyed: another start will not help.
+    #[error("the HSM did not start: {0}")]
+    Lost(String),
     /// A file or the system.
     #[error("{what}: {source}")]
     Io {
@@ -91,6 +101,19 @@ fn elsewhere(source: &io::Error) -> &'static str {
 }
 
 impl Error {
+    /// Whether the HSM's own data is at fault, and not its machine or its options.
+    pub(crate) fn is_loss(&self) -> bool {
+        use strongroom_seal::Error::{Damaged, WrongKey};
+        use strongroom_store::Error::{Seal, Tampered};
+        matches!(
+            self,
+            Self::Zeroised { .. }
+                | Self::SealKeyMissing(_)
+                | Self::Seal(Damaged(_))
+                | Self::Store(Tampered { .. } | Seal(Damaged(_) | WrongKey))
+        )
+    }
+
     /// For `map_err`: the system's error with what was tried.
     pub(crate) fn io<E: Into<io::Error>>(what: impl Into<String>) -> impl FnOnce(E) -> Self {
         let what = what.into();

@@ -50,6 +50,10 @@ impl Housekeeping {
 }
 
 fn keep_house(hsm: &Hsm, member: &Member) {
+    hsm.note_position(&member.node);
+    if hsm.reserve().disk_is_full() {
+        member.node.found_disk_full();
+    }
     if let Some(service) = &member.service {
         service.engine.housekeeping();
         service.engine.set_log_full(service.audit.is_full());

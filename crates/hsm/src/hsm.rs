@@ -8,20 +8,18 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Instant;
 
-use strongroom_cluster::{
-    Custodian, DeviceKeyHash, Node, Options as NodeOptions, Peer, Remembered, Transport,
-};
+use strongroom_cluster::{Custodian, DeviceKeyHash, Node, Options as NodeOptions, Peer, Transport};
 use strongroom_engine::{Engine, Identity, Options};
-use strongroom_store::{Folder, Secrets};
-use strongroom_vault::{NodeId, Replicator};
+use strongroom_store::{Folder, Reserve, Secrets};
+use strongroom_vault::Replicator;
 use tokio::runtime::Handle;
 
-use crate::Error;
 use crate::audit::{AuditLog, AuditOfUse};
 use crate::backup;
-use crate::cluster_desk::{Counters, Desk};
 use crate::custody::EngineKeys;
 use crate::device::{Device, peer_of};
+use crate::engine_host::EngineHost;
+use crate::failed_logins::Counters;
 use crate::joining::Invitation;
 use crate::membership::Membership;
 use crate::observer::Watch;
@@ -31,6 +29,7 @@ use crate::replica;
 use crate::stop::Stop;
 use crate::tamper::Zeroiser;
 use crate::trust::ClientTrust;
+use crate::{Error, Notes};
 
 /// What an HSM is made of at its start.
 pub(crate) struct Parts {
@@ -46,8 +45,7 @@ pub(crate) struct Parts {
     pub(crate) audit_bytes_max: u64,
     /// The mode of a cluster that it may begin; `None`: any.
     pub(crate) fips_mode: Option<bool>,
-    /// How far the disk had come, and as which member.
-    pub(crate) remembered: Option<(NodeId, Remembered)>,
+    pub(crate) notes: Option<Notes>,
     pub(crate) backups: backup::Keys,
 }
 
@@ -65,7 +63,8 @@ pub(crate) struct Hsm {
     /// What opens backups.
     pub(crate) backups: backup::Keys,
     audit_bytes_max: u64,
-    remembered: Option<(NodeId, Remembered)>,
+    /// Locked while a position is noted, so that an older one never follows a newer.
+    notes: Mutex<Option<Notes>>,
     /// To the other HSMs; `None` for a local one.
     pub(crate) transport: Option<Arc<PeerTransport>>,
     path: PathBuf,
@@ -131,7 +130,7 @@ impl Hsm {
     /// An HSM that takes no part yet.
     pub(crate) fn new(parts: Parts) -> Arc<Self> {
         let Parts { folder, secrets, device, seal, stop, started, runtime, .. } = parts;
-        let Parts { audit_bytes_max, fips_mode, remembered, backups, .. } = parts;
+        let Parts { audit_bytes_max, fips_mode, notes, backups, .. } = parts;
         let versions = Arc::new(Versions::default());
         let transport = device.as_ref().map(|device| {
             let identity = device.identity.clone();
@@ -153,7 +152,7 @@ impl Hsm {
             fips_mode,
             backups,
             audit_bytes_max,
-            remembered,
+            notes: Mutex::new(notes),
             transport,
             path: folder.path().to_owned(),
             folder: Mutex::new(Some(folder)),
@@ -165,6 +164,23 @@ impl Hsm {
     /// The data folder.
     pub(crate) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// The disk space that it has set aside.
+    pub(crate) fn reserve(&self) -> Reserve {
+        Reserve::of(&self.path)
+    }
+
+    /// Notes outside the data folder how far the disk has come.
+    pub(crate) fn note_position(&self, node: &Node) {
+        let notes = self.lock_notes();
+        let status = node.status();
+        if let (Some(notes), None) = (&*notes, status.older_than)
+            && !node.disk_is_full()
+            && let Err(e) = notes.keep(&status.disk)
+        {
+            tracing::warn!("the disk's position is not noted: {e}");
+        }
     }
 
     /// Which part it takes now.
@@ -314,21 +330,24 @@ impl Hsm {
         fence: Option<u64>,
     ) -> Result<Member, Error> {
         let witness = membership.witness;
+        let me = self.peer();
         let options = NodeOptions {
             node: membership.node(),
             observer: Some(Arc::new(Watch::new(self, membership.taking_part()))),
-            // One that has begun again is another member, on another disk.
+            // The signers of a recovery have accepted this disk as it is.
             remembered: self
-                .remembered
-                .filter(|(node, _)| *node == membership.node())
-                .map(|(_, disk)| disk),
+                .lock_notes()
+                .as_ref()
+                .and_then(Notes::position)
+                .filter(|_| fence.is_none()),
+            address: me.address.clone(),
+            welcomed_by: membership.peers().collect(),
             ..NodeOptions::default()
         };
         let transport: Arc<dyn Transport> = match &self.transport {
             Some(transport) => transport.clone(),
             None => Arc::new(NoTransport),
         };
-        let me = self.peer();
         let node = replica::open(
             folder,
             &self.secrets,
@@ -339,6 +358,7 @@ impl Hsm {
             &self.runtime,
             options,
         )?;
+        self.note_position(&node);
         if !membership.took_part() {
             membership.taking_part().save(&self.path)?;
         }
@@ -358,7 +378,7 @@ impl Hsm {
         let audit =
             AuditLog::new(Arc::clone(node), Arc::clone(&self.secrets), self.audit_bytes_max);
         let audit = Arc::new(audit?);
-        let desk = Desk { node: Arc::clone(node), ownership, audit: Arc::clone(&audit) };
+        let desk = EngineHost { node: Arc::clone(node), ownership, audit: Arc::clone(&audit) };
         let options = Options {
             desk: Arc::new(desk),
             local_counters: Some(Arc::new(Counters::new(&self.path, &self.secrets)?)),
@@ -381,6 +401,10 @@ impl Hsm {
         let custodian = Custodian::new(Arc::clone(&replicator), Arc::clone(&self.secrets));
         let ownership = Ownership::new(replicator, Arc::clone(&self.secrets));
         Ok(Service { engine, trust, custodian, ownership, audit })
+    }
+
+    fn lock_notes(&self) -> MutexGuard<'_, Option<Notes>> {
+        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lock_folder(&self) -> MutexGuard<'_, Option<Folder>> {

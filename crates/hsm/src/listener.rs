@@ -291,7 +291,7 @@ impl Session {
 fn client_service(
     hsm: &Hsm,
 ) -> io::Result<(Arc<Engine>, Arc<rustls::ServerConfig>, Arc<ClientAnchors>)> {
-    let member = hsm.member().ok_or_else(not_served)?;
+    let member = hsm.member().filter(|member| member.node.may_serve()).ok_or_else(not_served)?;
     let service = member.service.as_ref().ok_or_else(not_served)?;
     let trust = service.trust.as_ref().ok_or_else(not_served)?;
     trust.follow(&member.node.state().read(), SystemTime::now()).map_err(io::Error::other)?;

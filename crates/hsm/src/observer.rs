@@ -43,6 +43,9 @@ impl Watch {
 
 impl Observer for Watch {
     fn secrets_rotated(&self, epoch: u64, sealed: &[u8]) -> Result<(), Error> {
+        if let Some(hsm) = self.hsm.upgrade() {
+            hsm.reserve().make_room();
+        }
         take_rotation(&self.secrets, epoch, sealed)
     }
 
@@ -50,8 +53,8 @@ impl Observer for Watch {
         let Some(hsm) = self.hsm.upgrade() else { return };
         let mut membership = self.membership();
         let now = membership.with_peers(state);
-        // Only who must begin again on an empty disk reads it: an older one would do for that.
-        if now != *membership {
+        // A state that does not list this member yet is older than the list of its welcome.
+        if now != *membership && state.member(membership.node()).is_some() {
             match now.save(hsm.path()) {
                 Ok(()) => *membership = now,
                 Err(e) => tracing::warn!("the members that there are now are not kept: {e}"),
@@ -110,10 +113,19 @@ fn mend(hsm: &Arc<Hsm>, membership: Membership) {
 fn ended(hsm: &Arc<Hsm>, why: Ended, membership: Membership) {
     match why {
         Ended::Removed => hsm.was_removed(),
-        // Nothing is done without a person: its status says what the others lack.
-        Ended::Ahead => tracing::error!(
-            "the cluster went on from older disks: this HSM has changes that it lacks, and keeps them"
-        ),
+        // A person has to decide, and the status says what about.
+        Ended::Ahead { .. } | Ended::Copy => {
+            let Some(member) = hsm.member() else { return };
+            if let Some(service) = &member.service {
+                service.engine.drain();
+            }
+            let words = if why == Ended::Copy {
+                rejoin::COPY
+            } else {
+                "it has changes that its cluster lacks, and keeps them"
+            };
+            tracing::error!("this HSM serves nobody: {words}");
+        }
         Ended::RolledBack => {
             rejoin::begin(hsm, membership, "its disk is older than what the others saw of it");
         }

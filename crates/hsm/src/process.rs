@@ -19,7 +19,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
 use strongroom_audit::file::hex;
 use strongroom_crypto::memory;
 use strongroom_seal::{FileSeal, PassphraseSeal, Seal};
-use strongroom_store::{ClusterSecrets, Folder, Secrets};
+use strongroom_store::{ClusterSecrets, Folder, Reserve, Secrets};
 use strongroom_vault::Replicator;
 use tokio::runtime::{Builder, Runtime};
 
@@ -55,9 +55,11 @@ const DESCRIPTORS: u64 = 4096;
 pub fn run(config: &Config) -> Result<(), Error> {
     let starter = config.detached.then(Starter::leave_session);
     let started = start(config);
-    if let Some(starter) = starter {
-        let failed = started.as_ref().map(|_| ()).map_err(|e| e as &dyn std::fmt::Display);
-        starter.announce(failed);
+    match (starter, &started) {
+        (Some(starter), Err(e)) if e.is_loss() => starter.announce_loss(e),
+        (Some(starter), Err(e)) => starter.announce(Err(e)),
+        (Some(starter), Ok(_)) => starter.announce(Ok(())),
+        (None, _) => {}
     }
     match started? {
         Some(running) => running.serve(),
@@ -85,9 +87,14 @@ impl Running {
         // the next process in; other HSMs are answered until then.
         drop(tamper_input);
         drop(doors);
+        if let Some(member) = hsm.member().filter(|member| !member.node.takes_use_records()) {
+            // Housekeeping may be waiting for room on a full disk.
+            member.node.stop();
+        }
         drop(housekeeping);
         if let Some(member) = hsm.member() {
             member.node.stop();
+            hsm.note_position(&member.node);
         }
         drop(peers);
         runtime.shutdown_timeout(RUNTIME_PATIENCE);
@@ -136,6 +143,15 @@ fn start(config: &Config) -> Result<Option<Running>, Error> {
     };
     let path = folder.path().to_owned();
     refuse_zeroised(&path)?;
+    if let Some(notes) = &config.notes {
+        crate::hold_process_lock(&notes.process_lock())?;
+    }
+    let reserve = Reserve::of(&path);
+    if !reserve.refill() && reserve.disk_is_full() {
+        // For the store's write-ahead log, and for its index.
+        reserve.spend();
+        reserve.spend();
+    }
     let seal = open_seal(config, &folder)?;
     let seal_name = seal.name();
     let secrets = Arc::new(open_secrets(config, &folder, seal)?);
@@ -149,7 +165,10 @@ fn start(config: &Config) -> Result<Option<Running>, Error> {
     }
     // Its folder, so that a file put in the place of another is seen.
     let watched = config.tamper_input.as_deref().and_then(Path::parent);
-    confine::confine(&[&path, site.socket_folder().unwrap_or(&path)], watched, site.peer_port());
+    let notes = config.notes.as_ref().map(crate::Notes::folder);
+    let folders: Vec<&Path> =
+        [Some(&*path), site.socket_folder(), notes].into_iter().flatten().collect();
+    confine::confine(&folders, watched, site.peer_port());
 
     // From here on there are threads, all of them confined.
     let runtime = Builder::new_multi_thread()
@@ -168,7 +187,7 @@ fn start(config: &Config) -> Result<Option<Running>, Error> {
         runtime: runtime.handle().clone(),
         audit_bytes_max: config.audit_bytes_max,
         fips_mode: config.fips_mode,
-        remembered: config.remembered,
+        notes: config.notes.clone(),
         backups,
     });
     if let (Some(device), None) = (&hsm.device, &membership) {
@@ -288,7 +307,13 @@ fn harden() -> Result<(), Error> {
 
 fn open_seal(config: &Config, folder: &Folder) -> Result<Arc<dyn Seal>, Error> {
     Ok(match &config.seal {
-        SealKind::File => Arc::new(FileSeal::open_or_create(&folder.path().join(SEAL_KEY_FILE))?),
+        SealKind::File => {
+            let key = folder.path().join(SEAL_KEY_FILE);
+            if Secrets::exist(folder) && !key.exists() {
+                return Err(Error::SealKeyMissing(key));
+            }
+            Arc::new(FileSeal::open_or_create(&key)?)
+        }
         SealKind::Passphrase(source) => {
             let new = !Secrets::exist(folder) || folder.path().join(SEAL_KEY_FILE).exists();
             Arc::new(PassphraseSeal::new(passphrase::read(source, new)?)?)

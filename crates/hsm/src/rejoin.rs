@@ -5,15 +5,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use strongroom_cluster::{DeviceKeyHash, MemberRole, Transport as _};
+use strongroom_cluster::{DeviceKeyHash, MemberRole, MemberStatus, NodeStatus, Transport as _};
 use strongroom_store::Store;
 use strongroom_vault::{Command, Endorsement, Outcome, Replicator as _};
-use strongroom_wire::peer::{PeerOperation, PeerRequest, PeerResult, Rejoin, RejoinReply, Survey};
+use strongroom_wire::peer::{
+    PeerOperation, PeerRequest, PeerResult, Rejoin, RejoinReply, Survey, SurveyReply,
+};
 
 use crate::administration::propose;
 use crate::hsm::{Hsm, Member};
 use crate::joining::peer_member;
 use crate::membership::Membership;
+
+/// Why a copy serves nobody.
+pub(crate) const COPY: &str =
+    "it is fenced, because it runs on a copy of the folder of an HSM that still serves. Stop it";
 
 /// For a member to have it agreed on.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -55,6 +61,7 @@ pub(crate) fn begin(hsm: &Arc<Hsm>, membership: Membership, why: &'static str) {
             Err(Refusal::GivenUp) => {
                 return hsm.retire("the cluster was recovered without this HSM");
             }
+            Err(Refusal::Copy) => return hsm.retire(COPY),
             Err(Refusal::Later(e)) => {
                 tracing::warn!("no member lets this HSM begin again yet: {e}")
             }
@@ -65,7 +72,7 @@ pub(crate) fn begin(hsm: &Arc<Hsm>, membership: Membership, why: &'static str) {
 
 /// Whether the others have the keys, and a majority without this HSM.
 pub(crate) fn can_be_spared(hsm: &Hsm) -> bool {
-    let (Some(member), Some(transport)) = (hsm.member(), &hsm.transport) else { return false };
+    let Some(member) = hsm.member() else { return false };
     let status = member.node.status();
     let voters = status.members.iter().filter(|other| other.role != MemberRole::Learner);
     let (mut voting, mut in_touch, mut with_keys) = (0, 0, false);
@@ -74,15 +81,7 @@ pub(crate) fn can_be_spared(hsm: &Hsm) -> bool {
         if voter.node == status.node {
             continue;
         }
-        let request = PeerRequest {
-            fence: status.fence,
-            from: status.node.0,
-            to: voter.node.0,
-            operation: Some(PeerOperation::Survey(Survey {})),
-        };
-        let call = transport.call(voter.node, &voter.peer, request, SURVEY_PATIENCE);
-        let reply = hsm.runtime.block_on(call).map(|reply| reply.result);
-        if matches!(reply, Ok(Some(PeerResult::Survey(survey))) if survey.cut_off_ms == 0) {
+        if survey(hsm, &status, voter).is_some_and(|survey| survey.cut_off_ms == 0) {
             in_touch += 1;
             with_keys |= !voter.peer.witness;
         }
@@ -90,9 +89,21 @@ pub(crate) fn can_be_spared(hsm: &Hsm) -> bool {
     with_keys && in_touch * 2 > voting
 }
 
+/// Asks a member at its listed address how it does. One that waits to rejoin does not answer.
+fn survey(hsm: &Hsm, own: &NodeStatus, other: &MemberStatus) -> Option<SurveyReply> {
+    let operation = Some(PeerOperation::Survey(Survey {}));
+    let request = PeerRequest { fence: own.fence, from: own.node.0, to: other.node.0, operation };
+    let call = hsm.transport.as_ref()?.call(other.node, &other.peer, request, SURVEY_PATIENCE);
+    match hsm.runtime.block_on(call).ok()?.result? {
+        PeerResult::Survey(reply) => Some(reply),
+        _ => None,
+    }
+}
+
 enum Refusal {
     Removed,
     GivenUp,
+    Copy,
     Later(String),
 }
 
@@ -111,6 +122,9 @@ fn ask(hsm: &Hsm, membership: &Membership) -> Result<RejoinReply, Refusal> {
         let call = transport.call(node, &peer, request, PATIENCE);
         match hsm.runtime.block_on(call).map(|reply| reply.result) {
             Ok(Some(PeerResult::Rejoin(reply))) if reply.node > 0 => return Ok(reply),
+            Ok(Some(PeerResult::Rejoin(reply))) if reply.runs_elsewhere => {
+                return Err(Refusal::Copy);
+            }
             Ok(Some(PeerResult::Removed(_))) => return Err(Refusal::Removed),
             Ok(Some(PeerResult::Fenced(_))) => return Err(Refusal::GivenUp),
             Ok(Some(PeerResult::Refused(refused))) => last = refused.reason,
@@ -121,13 +135,23 @@ fn ask(hsm: &Hsm, membership: &Membership) -> Result<RejoinReply, Refusal> {
     Err(Refusal::Later(last))
 }
 
-/// Gives the member of this device key a new number.
+/// Gives the member of this device key a new number, unless it still serves: then a copy asks.
 ///
 /// # Errors
 /// Why not, for the one who asked.
-pub(crate) fn answer(member: &Member, from: &DeviceKeyHash) -> Result<RejoinReply, String> {
+pub(crate) fn answer(
+    hsm: &Hsm,
+    member: &Member,
+    from: &DeviceKeyHash,
+) -> Result<RejoinReply, String> {
     let known = member.node.state().read().member_by_key(from).cloned();
     let record = known.ok_or("this device key is no member's")?;
+    let status = member.node.status();
+    let seated = status.members.iter().find(|other| other.node == record.node);
+    if seated.is_some_and(|seated| survey(hsm, &status, seated).is_some()) {
+        tracing::error!("a copy of {} asks for its seat, and is refused", record.hsm_id);
+        return Ok(RejoinReply { runs_elsewhere: true, ..RejoinReply::default() });
+    }
     let replaces = Some(record.node);
     let command =
         Command::AddMember { member: record, endorsement: Endorsement::Provisioner, replaces };
@@ -136,5 +160,9 @@ pub(crate) fn answer(member: &Member, from: &DeviceKeyHash) -> Result<RejoinRepl
         other => return Err(format!("a bug: adding a member gave {other:?}")),
     };
     let state = member.node.state().read();
-    Ok(RejoinReply { node, members: state.members().filter_map(peer_member).collect() })
+    Ok(RejoinReply {
+        node,
+        members: state.members().filter_map(peer_member).collect(),
+        runs_elsewhere: false,
+    })
 }

@@ -8,10 +8,10 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 
 use crate::certificates::{Which, pem_certificate};
-use crate::desk::PeerDesk;
 use crate::hsm::Hsm;
 use crate::listener::{Door, bind};
 use crate::local::LocalSocket;
+use crate::peer_requests::PeerRequests;
 use crate::peers::PeerServer;
 use crate::{Config, Endpoint, Error, tls};
 
@@ -111,7 +111,7 @@ impl Site {
                         peers,
                         &device.identity,
                         Arc::clone(&hsm.versions),
-                        Arc::new(PeerDesk(Arc::clone(hsm))),
+                        Arc::new(PeerRequests(Arc::clone(hsm))),
                     )?);
                 }
                 Ok(Doors { doors, peers: servers })

@@ -3,21 +3,21 @@
 
 use std::time::Duration;
 
-use strongroom_cluster::{NodeStatus, Remembered};
+use strongroom_cluster::{Ended, NodeStatus};
 use strongroom_vault::{Contact, JoinPolicy, LEVEL, Phase, Replicator, State};
-use strongroom_wire::admin::{DiskStanding, HsmState, MemberStatus, StatusReply};
+use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use strongroom_wire::message::{
     ClusterPhase, JoinPolicy as WireJoinPolicy, JoinRequestInfo, MemberRole as WireRole,
     SetJoinPolicy,
 };
 
-use crate::cluster_desk::role;
+use crate::engine_host::role;
 use crate::hsm::{Hsm, Member, Part};
 use crate::ownership;
 
 /// A member that was not heard of for so long needs somebody's attention.
 const LOST: Duration = Duration::from_secs(600);
-/// A new HSM that is so far behind does not answer clients yet.
+/// An HSM that is this many entries behind its leader is catching up.
 const CATCHING_UP: u64 = 1000;
 
 /// How an HSM does now; with a digest of its state where that is asked for.
@@ -61,10 +61,14 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     reply.last = node.last_log;
     reply.committed = node.committed;
     reply.applied = node.applied;
-    let Remembered { boot, term, last_term, last } = node.disk;
-    reply.disk = Some(DiskStanding { boot, term, last_term, last });
-    reply.older_by = node.older_than.map(|known| known.last.saturating_sub(node.last_log));
-    reply.ahead_by = node.ahead.map_or(0, |(first, last)| last - first + 1);
+    reply.disk = Some(node.disk);
+    reply.disk_full = member.node.disk_is_full();
+    reply.older_by = node.older_than.map(|noted| noted.last.saturating_sub(node.last_log));
+    if let Some(Ended::Ahead { first, last }) = node.ended {
+        reply.ahead_by = last - first + 1;
+    }
+    reply.twin = node.twin.clone().unwrap_or_default();
+    reply.is_copy = node.ended == Some(Ended::Copy);
     reply.transactions = member.node.counters().fsyncs;
     reply.changing = node.changing;
     reply.cut_off_ms = match node.contact {
@@ -79,7 +83,8 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
         reply.set_role(role(this.role));
     }
     reply.connections = member.service.as_ref().map_or(0, |service| service.engine.connections());
-    let behind = node.committed.saturating_sub(node.applied);
+    let behind = node.leader_committed.max(node.committed).saturating_sub(node.applied);
+    let is_behind = behind > CATCHING_UP || member.node.replays_the_past();
     let shared = member.node.state();
     reply.log_index = shared.durable().0;
     let state = shared.read();
@@ -90,7 +95,7 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     reply.set_state(match node.contact {
         _ if !member.membership.witness && state.cluster_id().is_empty() => HsmState::CatchingUp,
         Contact::CutOff { .. } => HsmState::CutOff,
-        Contact::Connected if behind > CATCHING_UP => HsmState::CatchingUp,
+        Contact::Connected if is_behind => HsmState::CatchingUp,
         Contact::Connected => HsmState::Serving,
     });
     describe_state(&state, reply);
@@ -179,20 +184,6 @@ fn members(hsm: &Hsm, node: &NodeStatus, state: &State) -> Vec<MemberStatus> {
 
 fn warnings(node: &NodeStatus, state: &State) -> Vec<String> {
     let mut warnings = Vec::new();
-    if let Some(known) = node.older_than {
-        warnings.push(format!(
-            "its disk is an older copy: the log ends at entry {}, and had come to {}. It votes for nobody before \
-             HSMs with newer disks lead",
-            node.last_log, known.last
-        ));
-    }
-    if let Some((first, last)) = node.ahead {
-        warnings.push(format!(
-            "it has {} entries of the log that were agreed on and that the cluster lacks ({first} to {last}): the \
-             others went on from older disks. It takes no part and keeps them",
-            last - first + 1
-        ));
-    }
     if node.leader.is_none() {
         warnings.push("no leader is known: keys work, changes do not".to_owned());
     }

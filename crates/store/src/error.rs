@@ -58,6 +58,9 @@ pub enum Error {
     /// The database's fault, or the disk's under it.
     #[error("database: {0}")]
     Database(#[source] rusqlite::Error),
+    /// The machine's fault: no space is left. The store is as it was, and takes the same write later.
+    #[error("the disk is full: free some space")]
+    Full,
     /// The store failed before; what is on disk is not known any more.
     #[error("the store failed earlier and takes nothing more")]
     Failed,
@@ -105,6 +108,13 @@ impl From<rusqlite::Error> for Error {
     /// A file that SQLite finds corrupt is as suspect as a row that does not open.
     fn from(error: rusqlite::Error) -> Self {
         use rusqlite::ErrorCode::{DatabaseCorrupt, NotADatabase};
+        use rusqlite::ffi::{SQLITE_FULL, SQLITE_IOERR_SHMSIZE};
+        // The second: the index of the write-ahead log could not grow.
+        if let Some(SQLITE_FULL | SQLITE_IOERR_SHMSIZE) =
+            error.sqlite_error().map(|failure| failure.extended_code)
+        {
+            return Self::Full;
+        }
         let corrupt = match &error {
             rusqlite::Error::SqliteFailure(failure, _) => {
                 matches!(failure.code, DatabaseCorrupt | NotADatabase)

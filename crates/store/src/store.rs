@@ -75,7 +75,7 @@ impl Store {
     /// Writes a batch in one transaction. When it returns, the batch is on disk.
     ///
     /// # Errors
-    /// Any error is final, for it is not known what the disk holds (after a failed fsync the kernel
+    /// After [`Error::Full`] nothing has changed. Any other error is final, for it is not known what the disk holds (after a failed fsync the kernel
     /// may call dirty pages clean): the store takes nothing more, and the process must end.
     pub fn commit(&mut self, batch: &Batch) -> Result<(), Error> {
         self.transact(false, |writer| writer.batch(batch))?;
@@ -155,8 +155,8 @@ impl Store {
         Ok(())
     }
 
-    /// Runs `write` in one transaction. Where it finds that a snapshot is none, or can't be read, nothing
-    /// has happened; any other error is final.
+    /// Runs `write` in one transaction. Where it finds that a snapshot is none, or can't be read, or the
+    /// disk is full, nothing has happened; any other error is final.
     pub(crate) fn transact<T>(
         &mut self,
         clean: bool,
@@ -167,6 +167,19 @@ impl Store {
         }
         // Until it is known that the disk has it.
         self.failed = true;
+        let written = self.try_transact(clean, write);
+        if matches!(written, Err(Error::Full)) && self.connection.is_autocommit() {
+            // SQLite has rolled it back.
+            self.failed = false;
+        }
+        written
+    }
+
+    fn try_transact<T>(
+        &mut self,
+        clean: bool,
+        write: impl FnOnce(&mut Writer<'_>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let mut head = self.head.clone();
         head.clean = clean;
         let transaction =

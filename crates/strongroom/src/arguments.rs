@@ -7,7 +7,6 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use serde::{Deserialize, Serialize};
 
 use crate::region::Region;
-use crate::remembered::OfNode;
 
 /// Strongroom, an open CloudHSM.
 #[derive(Parser)]
@@ -27,39 +26,47 @@ pub(crate) enum Command {
     Up(UpOptions),
     /// Stop the region; its keys stay in its folder
     Down(RegionOptions),
-    /// Say how the region does
+    /// Show the state of the region and its HSMs
     Status {
         #[command(flatten)]
         region: RegionOptions,
-        /// For programs
+        /// Print JSON
         #[arg(long)]
         json: bool,
-        /// With a hash of each HSM's state: HSMs with the same log index have the same one
+        /// Add a hash of each HSM's state. HSMs at the same log index have the same hash
         #[arg(long)]
         digest: bool,
         /// Fail until `up` has finished too: for a container's health check
         #[arg(long)]
         ready: bool,
     },
-    /// Restart the HSMs with the program that is installed now, one after the other; nobody notices
+    /// Restart the HSMs one by one with the installed program. Applications keep running
     Upgrade {
         #[command(flatten)]
         region: RegionOptions,
-        /// Then use in the cluster's log what is new in this version: an older one can't come back after that
+        /// Then switch on this version's new log format. After that you can't go back to an older version
         #[arg(long)]
         raise: bool,
     },
-    /// Put a new HSM in the place of one that has failed; its keys come from the others
+    /// Replace a failed HSM. The new one gets the keys from the others
     Replace {
-        /// Which HSM goes
+        /// The HSM to remove
         #[arg(value_name = "hsm-…")]
         hsm_id: String,
         #[command(flatten)]
         region: RegionOptions,
     },
-    /// Have one HSM leave: it hands its work over, destroys its secrets and says so; the others go on
+    /// Let HSMs go on with older copies of their disks, and give up the changes that those lack
+    AcceptLoss {
+        /// The HSMs that `up` or `status` has named
+        #[arg(value_name = "hsm-…", required = true)]
+        hsm_ids: Vec<String>,
+        #[command(flatten)]
+        region: RegionOptions,
+    },
+    /// Remove one HSM: it hands over its work, destroys its secrets and signs a receipt
     Leave {
-        /// Which HSM goes
+        /// The HSM to remove
         #[arg(value_name = "hsm-…")]
         hsm_id: String,
         #[command(flatten)]
@@ -67,16 +74,16 @@ pub(crate) enum Command {
     },
     /// Destroy one HSM's secrets at once, as a tamper input does; `replace` makes a new one
     Zeroise {
-        /// Whose secrets
+        /// The HSM to zeroise
         #[arg(value_name = "hsm-…")]
         hsm_id: String,
         #[command(flatten)]
         region: RegionOptions,
-        /// Also where no other HSM has the keys: they are lost for ever then
+        /// Do it even if no other HSM has the keys. You lose them for ever
         #[arg(long)]
         force: bool,
     },
-    /// After the majority of HSMs is lost for ever: go on with those that are left
+    /// Rebuild the cluster from the surviving HSMs, after you have lost the majority for good
     Recover(RecoverOptions),
     /// Say what keeps programs on this machine from their keys, and what to do: name resolution, ports,
     /// security group, certificates, clock, version, login, key availability
@@ -85,7 +92,7 @@ pub(crate) enum Command {
     Env {
         #[command(flatten)]
         region: RegionOptions,
-        /// For programs
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
@@ -99,7 +106,7 @@ pub(crate) enum Command {
     Hsm(HsmOptions),
     /// Run a region's control plane: AWS's CloudHSM API, and the HSMs that it is asked for
     Control(ControlOptions),
-    /// Machines that run HSMs for a control plane elsewhere: be one, enrol, list and remove them
+    /// Run, enrol, list or remove hosts: machines that run HSMs for a control plane
     #[command(subcommand)]
     Host(crate::host::HostCommand),
     /// Print the version
@@ -146,9 +153,6 @@ pub(crate) struct UpOptions {
     /// is lost; it leaves when the region gets another number of HSMs
     #[arg(long)]
     pub(crate) witness: bool,
-    /// Go on with HSMs whose disks are older copies of themselves, and without the changes that they lack
-    #[arg(long)]
-    pub(crate) accept_loss: bool,
     /// Stay until the region is told to stop (SIGTERM, Ctrl-C, strongroom down)
     #[arg(long)]
     pub(crate) foreground: bool,
@@ -160,7 +164,7 @@ pub(crate) struct UpOptions {
     /// manager: $CREDENTIALS_DIRECTORY/strongroom-passphrase [default: as they do; file for a new region]
     #[arg(long, value_enum, value_name = "SEAL")]
     pub(crate) seal: Option<SealArgument>,
-    /// Which rules a new region's cluster keeps, for ever [default: NON_FIPS]
+    /// The mode of a new region's cluster. You can't change it later [default: NON_FIPS]
     #[arg(long, value_enum, value_name = "MODE", ignore_case = true)]
     pub(crate) mode: Option<ModeArgument>,
     /// Added to ports 2223 and 2224, as with --address [default: what it was, else 0]
@@ -191,14 +195,14 @@ pub(crate) struct RecoverOptions {
 pub(crate) struct ControlOptions {
     #[command(flatten)]
     pub(crate) region: RegionOptions,
-    /// What the region is made of: accounts, access keys, networks, quotas [default:
+    /// The region file: accounts, access keys, networks, quotas [default:
     /// DIR/control/region.json]
     #[arg(long, value_name = "FILE")]
     pub(crate) region_file: Option<PathBuf>,
     /// How the HSMs of this machine keep their root secrets, as with `up`
     #[arg(long, value_enum, value_name = "SEAL", default_value_t)]
     pub(crate) seal: SealArgument,
-    /// Where the API is
+    /// The address on which the API listens
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:8550")]
     pub(crate) listen: SocketAddr,
     /// Started by another Strongroom process
@@ -229,13 +233,13 @@ pub(crate) struct HsmOptions {
     /// PEM file: the certificate whose key may administer this HSM
     #[arg(long, value_name = "FILE", required_unless_present = "local")]
     pub(crate) provisioner: Option<PathBuf>,
-    /// For which programs the token is [default: cloudhsm; with --local: token]
+    /// The kind of token that programs see [default: cloudhsm; with --local: token]
     #[arg(long, value_enum)]
     pub(crate) personality: Option<PersonalityArgument>,
-    /// Which rules the cluster keeps that it makes, for ever [default: NON_FIPS]
+    /// The mode of the cluster that this HSM creates. You can't change it later [default: NON_FIPS]
     #[arg(long, value_enum, value_name = "MODE", ignore_case = true)]
     pub(crate) mode: Option<ModeArgument>,
-    /// How the root secret is kept. One that a file has sealed is sealed anew with the passphrase
+    /// The seal of the root secret. `passphrase` also converts a folder that a key file has sealed
     #[arg(long, value_enum, default_value_t)]
     pub(crate) seal: SealArgument,
     /// With --seal passphrase: read it from this open descriptor instead of asking
@@ -259,20 +263,21 @@ pub(crate) struct HsmOptions {
     /// At the first start of a cluster's first HSM: who may let others join
     #[arg(long, value_enum, value_name = "WHO", default_value_t = JoinPolicyArgument::Owner)]
     pub(crate) join_policy: JoinPolicyArgument,
-    /// The folder with the region's backup key, made where it is missing: with it this HSM restores backups
-    /// that were made with it. Whoever reads the folder and a backup reads the keys in it
+    /// The folder with the region's backup key, which this HSM needs to restore the region's backups.
+    /// A new HSM creates a missing key. Anyone who can read this folder and a backup can read the keys
     #[arg(long, value_name = "DIR")]
     pub(crate) fleet: Option<PathBuf>,
     /// Destroy this HSM's secrets when this file reads 1: a chassis switch, a GPIO's value
     #[arg(long, value_name = "FILE")]
     pub(crate) tamper_input: Option<std::path::PathBuf>,
-    /// The audit log is full from so many bytes on: then export and prune it
+    /// The size at which the audit log is full. You must then export and prune it
     #[arg(long, value_name = "N", default_value_t = 16 * 1024 * 1024 * 1024,
           env = "STRONGROOM_AUDIT_BYTES_MAX")]
     pub(crate) audit_bytes_max: u64,
-    /// How far this HSM's disk had come, as its provisioner knows it
-    #[arg(long, value_name = "N:N:N:N:N", hide = true)]
-    pub(crate) remembered: Option<OfNode>,
+    /// A folder on another disk in which the HSM notes how far its own has come, to notice an older copy of --dir
+    /// [default: the region's, for an HSM of a region]
+    #[arg(long, value_name = "DIR", conflicts_with = "local")]
+    pub(crate) notes: Option<PathBuf>,
     /// With --local: do not return, and log here
     #[arg(long)]
     pub(crate) foreground: bool,
@@ -302,7 +307,7 @@ pub(crate) enum ModeArgument {
 
 #[derive(Clone, Copy, ValueEnum)]
 pub(crate) enum JoinPolicyArgument {
-    /// The provisioner alone, who could then read keys: for `up` on one machine
+    /// The provisioner decides alone, so it could read keys. Meant for `up` on one machine
     Automatic,
     /// The owner, by a certificate under its join key
     Owner,

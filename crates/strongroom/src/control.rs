@@ -70,6 +70,7 @@ fn start(options: &ControlOptions) -> Result<(Control, UnixStream), Error> {
     let region = options.region.region();
     private_folder::make(region.dir())?;
     private_folder::make(&region.control())?;
+    crate::moving::follow(&region)?;
     let failed = "waiting for signals";
     let (told, teller) = UnixStream::pair().map_err(Error::io(failed))?;
     for signal in [SIGTERM, SIGINT] {
@@ -84,6 +85,7 @@ fn start(options: &ControlOptions) -> Result<(Control, UnixStream), Error> {
     fleet::check_seal(options.seal)?;
     let machine = |settings| Arc::new(Machine::new(&region, settings, options.seal)) as _;
     let control = Control::start(&config, machine)?;
+    strongroom_hsm::hold_process_lock(&region.control().join("process"))?;
     write_atomically(&pid_file(&region), std::process::id().to_string().as_bytes())?;
     let region_file =
         std::path::absolute(&config.region_file).map_err(Error::file(&config.region_file))?;
@@ -106,8 +108,8 @@ fn pid_file(region: &Region) -> PathBuf {
 }
 
 fn process(region: &Region) -> Option<Process> {
-    let noted = std::fs::read_to_string(pid_file(region)).ok()?;
-    Process::noted(noted.trim().parse().ok()?, region.dir())
+    let [own, older] = ["process", "lock"].map(|name| region.control().join(name));
+    Process::holding(&own).or_else(|| Process::noted(&pid_file(region), &older))
 }
 
 /// Where the control plane of `up` listens, beside HSMs of which the first has this place: other

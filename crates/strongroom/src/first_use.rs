@@ -15,6 +15,7 @@ use cryptoki::types::AuthPin;
 use strongroom_seal::write_atomically;
 
 use crate::error::Error;
+use crate::first_users;
 use crate::libraries;
 use crate::private_folder;
 use crate::region::Region;
@@ -51,13 +52,17 @@ pub(crate) fn start(region: &Region, module: &Path) -> Result<(), Error> {
     }
 }
 
-/// Makes the example keys where they are missing, signs a file, and has `openssl` verify it.
+/// Makes the example keys of a new region, signs a file, and has `openssl` verify it.
 ///
 /// # Errors
 /// The step that failed.
 pub(crate) fn run(region: &Region) -> Result<(), Error> {
     let mut steps = Steps::begin();
     let credentials = region.credentials()?.ok_or_else(|| Error::NoRegion(region.dir().into()))?;
+    if !first_users::crypto_user_exists(region, &credentials)? {
+        steps.done("no first signature: the region's crypto user was deleted");
+        return Ok(());
+    }
     let module = libraries::module(region)?;
     let pkcs11 = Pkcs11::new(&module).map_err(failed("loading the module"))?;
     pkcs11
@@ -73,9 +78,12 @@ pub(crate) fn run(region: &Region) -> Result<(), Error> {
     session.login(UserType::User, Some(&pin)).map_err(failed("C_Login"))?;
     steps.done(format_args!("{} loaded, crypto user logged in", module.display()));
 
-    make_aes(&session, &mut steps)?;
-    make_rsa(&session, &mut steps)?;
-    let (public, private) = make_ec(&session, &mut steps)?;
+    let is_new = !region.is_set_up();
+    if is_new {
+        make_aes(&session, &mut steps)?;
+        make_rsa(&session, &mut steps)?;
+    }
+    let (public, private) = make_ec(&session, is_new, &mut steps)?;
     sign(region, &session, public, private, &mut steps)?;
 
     session.logout().map_err(failed("C_Logout"))?;
@@ -121,7 +129,12 @@ fn make_rsa(session: &Session, steps: &mut Steps) -> Result<(), Error> {
     Ok(())
 }
 
-fn make_ec(session: &Session, steps: &mut Steps) -> Result<(ObjectHandle, ObjectHandle), Error> {
+/// If the owner has deleted the example pair, a session's pair signs instead.
+fn make_ec(
+    session: &Session,
+    keep: bool,
+    steps: &mut Steps,
+) -> Result<(ObjectHandle, ObjectHandle), Error> {
     let public = find(session, EC, ObjectClass::PUBLIC_KEY)?;
     let private = find(session, EC, ObjectClass::PRIVATE_KEY)?;
     if let (Some(public), Some(private)) = (public, private) {
@@ -129,18 +142,20 @@ fn make_ec(session: &Session, steps: &mut Steps) -> Result<(ObjectHandle, Object
         return Ok((public, private));
     }
     let public = [
-        Attribute::Token(true),
+        Attribute::Token(keep),
         label(EC),
         Attribute::Id(vec![3]),
         Attribute::EcParams(signature::P256_OID.to_vec()),
         Attribute::Verify(true),
     ];
     let private =
-        [Attribute::Token(true), label(EC), Attribute::Id(vec![3]), Attribute::Sign(true)];
+        [Attribute::Token(keep), label(EC), Attribute::Id(vec![3]), Attribute::Sign(true)];
     let pair = session
         .generate_key_pair(&Mechanism::EccKeyPairGen, &public, &private)
         .map_err(failed("P-256 generation"))?;
-    steps.done(format_args!("P-256 key pair `{EC}` made in the HSM"));
+    if keep {
+        steps.done(format_args!("P-256 key pair `{EC}` made in the HSM"));
+    }
     Ok(pair)
 }
 

@@ -26,6 +26,7 @@ const PASSWORD_CHARS: usize = 19;
 /// Where the region has users with others.
 pub(crate) fn expect_test_password(region: &Region) -> Result<(), Error> {
     match region.credentials()? {
+        None if region.is_set_up() => Err(missing(region)),
         None => region.keep_credentials(&credentials(|| Ok(TEST_PASSWORD.to_owned()))?),
         Some(found) if found.crypto_user.password == TEST_PASSWORD => Ok(()),
         Some(_) => Err(Error::Usage(format!(
@@ -35,21 +36,22 @@ pub(crate) fn expect_test_password(region: &Region) -> Result<(), Error> {
     }
 }
 
-/// Makes the users where they are missing. Their passwords are on disk before an HSM hears of them,
+/// Makes the users of a new region. Their passwords are on disk before an HSM hears of them,
 /// so that no interruption leaves a cluster that nobody can enter.
 ///
 /// # Errors
 /// Where a file does not read, or the cluster refuses.
 pub(crate) fn make(region: &Region, steps: &mut Steps) -> Result<(), Error> {
+    let client = Client::open(Config::read(&region.client_config())?, PROGRAM)?;
     let credentials = match region.credentials()? {
         Some(credentials) => credentials,
+        None if client.info().phase == ClusterPhase::Active => return Err(missing(region)),
         None => {
             let credentials = credentials(new_password)?;
             region.keep_credentials(&credentials)?;
             credentials
         }
     };
-    let client = Client::open(Config::read(&region.client_config())?, PROGRAM)?;
     if client.info().phase != ClusterPhase::Active {
         let password = credentials.admin.password.as_bytes().to_vec();
         client.call(0, Operation::ActivateCluster(ActivateCluster { password }))?;
@@ -57,7 +59,7 @@ pub(crate) fn make(region: &Region, steps: &mut Steps) -> Result<(), Error> {
     }
     let admin = &credentials.admin;
     client.login(&admin.user, Role::Admin, admin.password.as_bytes())?;
-    if !has_crypto_user(&client, &credentials)? {
+    if !region.is_set_up() && !has_crypto_user(&client, &credentials)? {
         client.call(
             0,
             Operation::CreateUser(CreateUser {
@@ -86,6 +88,24 @@ pub(crate) fn install_certificate(region: &Region, certificate: String) -> Resul
     client.call(0, Operation::InstallClusterCertificate(install))?;
     client.logout()?;
     Ok(())
+}
+
+/// Whether the crypto user that `up` made is still there.
+///
+/// # Errors
+/// If no HSM answers.
+pub(crate) fn crypto_user_exists(
+    region: &Region,
+    credentials: &Credentials,
+) -> Result<bool, Error> {
+    has_crypto_user(&Client::open(Config::read(&region.client_config())?, PROGRAM)?, credentials)
+}
+
+/// New passwords would be wrong ones, and would lock the users out.
+fn missing(region: &Region) -> Error {
+    Error::file(&region.credentials_file())(
+        "it is missing, and the cluster's users have passwords: put it back. The HSMs run",
+    )
 }
 
 fn has_crypto_user(client: &Client, credentials: &Credentials) -> Result<bool, Error> {

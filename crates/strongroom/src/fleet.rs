@@ -6,7 +6,7 @@ use std::process::Child;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use strongroom_hsm::{Log, mode_name, passphrase_credential, start_detached};
+use strongroom_hsm::{Log, Reserve, mode_name, passphrase_credential, start_detached};
 use strongroom_seal::write_atomically;
 
 use crate::administration::Administration;
@@ -14,7 +14,7 @@ use crate::arguments::SealArgument;
 use crate::error::Error;
 use crate::host::errands;
 use crate::private_folder;
-use crate::process::Process;
+use crate::process::{Process, is_locked};
 use crate::region::{Description, HsmDescription, Region};
 use crate::remembered;
 
@@ -109,20 +109,55 @@ fn start_one(
         return Ok(Started::Elsewhere);
     }
     check_seal(description.seal)?;
-    private_folder::make(&region.hsm_folder(hsm))?;
     let log = region.hsm_log(hsm);
     let log = if foreground { Log::Inherited } else { Log::File(&log) };
-    let child = start_detached(
-        arguments(region, description, hsm, &region.provisioner().certificate),
-        None,
-        log,
-    )?;
-    write_atomically(&region.pid_file(hsm), child.id().to_string().as_bytes())?;
-    Ok(Started::Now(child))
+    launch(region, description, hsm, &region.provisioner().certificate, log).map(Started::Now)
 }
 
-/// The command line of an HSM that takes orders of who has the key of `provisioner`.
-pub(crate) fn arguments(
+/// Starts an HSM on this machine. It takes orders from the holder of `provisioner`'s key.
+///
+/// # Errors
+/// Why it did not start.
+pub(crate) fn launch(
+    region: &Region,
+    description: &Description,
+    hsm: &HsmDescription,
+    provisioner: &Path,
+    log: Log<'_>,
+) -> Result<Child, Error> {
+    let check_backup_key = || {
+        description.fleet.iter().try_for_each(|folder| remembered::check_backup_key(region, folder))
+    };
+    check_backup_key()?;
+    private_folder::make(&region.hsm_folder(hsm))?;
+    private_folder::make(region.notes(hsm).folder())?;
+    let _ = std::fs::remove_file(region.pid_file(hsm));
+    let child = start_detached(arguments(region, description, hsm, provisioner), None, log)?;
+    // For people and scripts. On a full disk the HSM runs without it.
+    let _ = write_atomically(&region.pid_file(hsm), child.id().to_string().as_bytes());
+    // The HSM may have made the region's first one.
+    check_backup_key()?;
+    Ok(child)
+}
+
+/// What is wrong with the disk of an HSM on this machine. Neither trouble harms its data.
+pub(crate) fn disk_trouble(region: &Region, hsm: &HsmDescription) -> Option<&'static str> {
+    let folder = region.hsm_folder(hsm);
+    let disk = rustix::fs::statvfs(&folder).ok().filter(|_| hsm.host.is_none())?;
+    if disk.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY) {
+        return Some("its disk is read-only");
+    }
+    Reserve::of(&folder).disk_is_full().then_some("disk full")
+}
+
+/// Whether an HSM of this machine has no process.
+pub(crate) fn has_ended(region: &Region, hsm: &HsmDescription) -> bool {
+    hsm.host.is_none()
+        && Process::of(region, hsm).is_none()
+        && matches!(Administration::connect(region, hsm), Err(Error::NotRunning(_)))
+}
+
+fn arguments(
     region: &Region,
     description: &Description,
     hsm: &HsmDescription,
@@ -152,9 +187,6 @@ pub(crate) fn arguments(
     }
     if let Some(folder) = description.fleet.as_ref().filter(|_| !hsm.witness) {
         arguments.extend(["--fleet".into(), folder.into()]);
-    }
-    if let Some(known) = remembered::for_start(region, &description.cluster_id, hsm) {
-        arguments.extend(["--remembered".into(), known.to_string().into()]);
     }
     if hsm.joins {
         arguments.push("--join".into());
@@ -212,8 +244,9 @@ fn stop_one(region: &Region, hsm: &HsmDescription) -> Result<Stopped, Error> {
         Ok(mut administration) => {
             // Held before it is asked to stop, so that its number cannot become another's.
             let status = administration.status()?;
-            remembered::note(region, hsm, &status);
             let process = i32::try_from(status.process_id).ok().and_then(Process::numbered);
+            // Before its end: `up --foreground` takes a pid file without a process for a failure.
+            let _ = std::fs::remove_file(region.pid_file(hsm));
             administration.shut_down()?;
             process
         }
@@ -242,12 +275,27 @@ pub(crate) fn erase(region: &Region, hsm: &HsmDescription) -> Result<(), Error> 
     if let Some(host) = &hsm.host {
         errands::erase(region, hsm, host)?;
     }
-    remembered::forget(region, hsm)?;
-    let folder = region.hsm_folder(hsm);
-    match std::fs::remove_dir_all(&folder) {
-        Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(Error::file(&folder)(e)),
-        _ => Ok(()),
+    erase_here(region, hsm)
+}
+
+/// Removes what this machine has of an HSM.
+///
+/// # Errors
+/// If a process still holds its folder: it would go on serving from memory.
+pub(crate) fn erase_here(region: &Region, hsm: &HsmDescription) -> Result<(), Error> {
+    let data = region.hsm_folder(hsm);
+    if is_locked(&data.join("lock")) {
+        return Err(Error::file(&data)("a process still runs on this folder: stop it first"));
     }
+    for folder in [&data, region.notes(hsm).folder()] {
+        match std::fs::remove_dir_all(folder) {
+            Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
+                return Err(Error::file(folder)(e));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// Ends an HSM that is no member any more, whatever it takes.

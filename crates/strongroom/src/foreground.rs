@@ -74,6 +74,12 @@ pub(crate) fn stay(
         children = left;
         let hsms = region.description()?.hsms;
         if children.is_empty() && !goes_on(region, &hsms) {
+            // Of an HSM that `upgrade` started only its pid file tells that nobody stopped it. The service manager
+            // must see a failure then.
+            let failed = hsms.iter().filter(|hsm| !asked && region.pid_file(hsm).exists());
+            problems.extend(
+                failed.map(|hsm| format!("{} has ended without `strongroom down`", hsm.hsm_id)),
+            );
             break;
         }
         if signals.told.load(Ordering::Relaxed) && !asked {

@@ -4,13 +4,14 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use strongroom_hsm::{Config, Endpoint, FirstJoinPolicy, PassphraseSource, SealKind};
-use strongroom_vault::{NodeId, Personality};
+use strongroom_hsm::{Config, Endpoint, FirstJoinPolicy, Notes, PassphraseSource, SealKind};
+use strongroom_vault::Personality;
 
 use crate::arguments::{
     HsmOptions, JoinPolicyArgument, ModeArgument, PersonalityArgument, SealArgument,
 };
 use crate::error::Error;
+use crate::remembered;
 
 /// Runs an HSM until it is told to stop. With `--local`: until it listens, in the background.
 ///
@@ -61,7 +62,7 @@ fn config(options: &HsmOptions) -> Result<Config, Error> {
         fleet: options.fleet.clone(),
         tamper_input: options.tamper_input.clone(),
         audit_bytes_max: options.audit_bytes_max,
-        remembered: options.remembered.map(|known| (NodeId(known.node), known.disk)),
+        notes: options.notes.as_deref().map(Notes::at).or_else(|| remembered::beside(&options.dir)),
         detached: options.detached,
     })
 }

@@ -3,8 +3,8 @@
 use crate::administration::Administration;
 use crate::error::Error;
 use crate::region::{Leaving, Region};
+use crate::running::Running;
 use crate::steps::Steps;
-use crate::up::Running;
 
 /// Has an HSM leave the cluster and the region.
 ///
@@ -33,5 +33,5 @@ pub(crate) fn run(region: &Region, hsm_id: &str) -> Result<(), Error> {
     drop(administration);
     let mut running = Running::default();
     running.complete(region, &mut description, false, &mut steps)?;
-    if running.broken.is_empty() { Ok(()) } else { Err(Error::Broken(running.broken)) }
+    running.check()
 }

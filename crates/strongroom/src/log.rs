@@ -21,6 +21,8 @@ pub(crate) fn start(command: &Command) {
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(std::io::stderr)
         .with_ansi(false)
+        // It would panic on a full disk.
+        .log_internal_errors(false)
         .with_target(false);
     tracing_subscriber::registry().with(filter).with(lines).init();
 }

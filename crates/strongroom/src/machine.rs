@@ -5,7 +5,7 @@
 //! first and then brought about by the same steps as `up`'s; each of these looks first whether it is
 //! done. The cluster that `up` has made here is only looked at.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -29,8 +29,8 @@ use crate::arguments::SealArgument;
 use crate::error::Error;
 use crate::host::{HostWatch, errands, place_on};
 use crate::region::{Description, HsmDescription, Leaving, Region};
+use crate::running::Running;
 use crate::steps::Steps;
-use crate::up::Running;
 use crate::{clusters, fleet, members, owner, private_folder, remembered};
 
 /// Ten times what a member that runs may be silent for.
@@ -50,6 +50,8 @@ pub(crate) struct Machine {
     hosts: Arc<HostWatch>,
     /// HSMs that this process has started: their ends are to be noticed, or they stay as zombies.
     children: Mutex<Vec<Child>>,
+    /// What ailed HSMs at the last look, by their ids.
+    impaired: Mutex<BTreeMap<String, String>>,
 }
 
 pub(crate) type Result<T> = std::result::Result<T, Failure>;
@@ -89,7 +91,16 @@ impl Machine {
         if let Err(e) = seal_with(&region, seal) {
             tracing::error!("HSMs are not sealed with the passphrase at their next start: {e}");
         }
-        Self { region, port_offset, fleet, seal, here_max, hosts, children }
+        Self {
+            region,
+            port_offset,
+            fleet,
+            seal,
+            here_max,
+            hosts,
+            children,
+            impaired: Mutex::default(),
+        }
     }
 
     /// An HSM process of this one's.
@@ -412,10 +423,7 @@ impl Provisioner for Machine {
                     }
                 }
                 Ok(status) => {
-                    // `up` and `down` keep this note for their own cluster.
-                    if clusters::is_made_by_api(&region) {
-                        remembered::note(&region, hsm, &status);
-                    }
+                    remembered::note(&region, hsm, &status);
                     look.active |= status.phase() == ClusterPhase::Active;
                     match status.state() {
                         HsmState::Retired | HsmState::Waiting => Health::Lost(format!(
@@ -423,7 +431,8 @@ impl Provisioner for Machine {
                             hsm.hsm_id,
                             members::word(status.state())
                         )),
-                        _ => Health::Well,
+                        _ => crate::trouble::of(&region, &status)
+                            .map_or(Health::Well, Health::Impaired),
                     }
                 }
                 Err(_) if region.zeroised_record(hsm).exists() => {
@@ -432,11 +441,23 @@ impl Provisioner for Machine {
                 Err(_) if !region.device_certificate(hsm).exists() => {
                     Health::Lost(format!("{} has lost its data", hsm.hsm_id))
                 }
-                Err(e) => Health::Down(e.to_string()),
+                Err(e) => match fleet::disk_trouble(&region, hsm) {
+                    Some(trouble) => Health::Impaired(format!("{e}: {trouble}")),
+                    None => Health::Down(e.to_string()),
+                },
+            };
+            let mut impaired = self.impaired.lock().unwrap_or_else(PoisonError::into_inner);
+            match &health {
+                Health::Impaired(words) => impaired.insert(hsm.hsm_id.clone(), words.clone()),
+                _ => impaired.remove(&hsm.hsm_id),
             };
             look.hsms.push((hsm.hsm_id.clone(), health));
         }
         look
+    }
+
+    fn impairment(&self, hsm_id: &str) -> Option<String> {
+        self.impaired.lock().unwrap_or_else(PoisonError::into_inner).get(hsm_id).cloned()
     }
 
     fn find_place(&self, search: &Search<'_>) -> std::result::Result<IpAddr, NoPlace> {

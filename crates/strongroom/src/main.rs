@@ -32,6 +32,7 @@ mod libraries;
 mod log;
 mod machine;
 mod members;
+mod moving;
 mod observing;
 mod overview;
 mod owner;
@@ -44,9 +45,11 @@ mod region;
 mod remembered;
 mod removal;
 mod replace;
+mod running;
 mod signature;
 mod status;
 mod steps;
+mod trouble;
 mod up;
 mod upgrade;
 mod zeroise;
@@ -93,6 +96,9 @@ fn main() -> ExitCode {
         }
         Command::Zeroise { hsm_id, region, force } => clusters::of_hsm(&region.region(), &hsm_id)
             .and_then(|cluster| zeroise::run(&cluster, &hsm_id, force)),
+        Command::AcceptLoss { hsm_ids, region } => {
+            remembered::accept_loss(&region.region(), &hsm_ids)
+        }
         Command::Recover(options) => recover::run(&options),
         Command::Doctor(options) => doctor::run(&options),
         Command::Env { region, json } => env::run(&region.region(), json),

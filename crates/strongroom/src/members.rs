@@ -13,14 +13,16 @@ use strongroom_wire::message::{JoinPolicy, MemberRole};
 use crate::administration::Administration;
 use crate::error::Error;
 use crate::fleet::{self, side_by_side};
-use crate::owner;
 use crate::region::{Description, HsmDescription, Leaving, Region};
 use crate::steps::Steps;
+use crate::{owner, trouble};
 
 /// For a cluster to find a leader, or an HSM to be let in.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// For an HSM to catch up: with a million keys it has half a gigabyte to write.
 const CATCHING_UP: Duration = Duration::from_secs(10 * 60);
+/// For an election, where nothing else can come: the other HSMs don't run, or wait for a person.
+const ELECTION: Duration = Duration::from_secs(5);
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 /// For an HSM that is removed already to lose its vote.
 const GONE: Duration = Duration::from_secs(3);
@@ -44,11 +46,15 @@ pub(crate) fn speaker(
     region: &Region,
     hsms: &[HsmDescription],
 ) -> Result<(Administration, StatusReply), Error> {
-    let deadline = Instant::now() + PATIENCE;
+    let began = Instant::now();
     loop {
+        let statuses = statuses(region, hsms);
+        let ended =
+            statuses.iter().filter(|status| matches!(status, Err(Error::NotRunning(_)))).count();
+        let patience = if ended * 2 > hsms.len() { ELECTION } else { PATIENCE };
         let found: Vec<_> = hsms
             .iter()
-            .zip(statuses(region, hsms))
+            .zip(statuses)
             .filter_map(|(hsm, status)| Some((hsm, status.ok()?)))
             .filter(|(hsm, status)| !hsm.witness && is_member(status))
             .collect();
@@ -60,7 +66,7 @@ pub(crate) fn speaker(
             let status = administration.status()?;
             return Ok((administration, status));
         }
-        if found.is_empty() || Instant::now() > deadline {
+        if found.is_empty() || began.elapsed() > patience {
             let count = found.len();
             return Err(Error::NoMember(format!(
                 "no majority: of {} HSMs {count} answer as members, and none of them has a leader. \
@@ -144,10 +150,10 @@ pub(crate) fn join(
     if approvals.is_empty() { Ok(()) } else { Err(Error::Broken(approvals)) }
 }
 
-/// Waits until all HSMs that are members serve, and as many vote as will.
+/// Waits until all HSMs that are members serve, have caught up, and as many vote as will.
 ///
 /// # Errors
-/// Where one does not come to that.
+/// If one does not come to that; at once if its process has ended.
 pub(crate) fn settle(
     region: &Region,
     cluster_id: &str,
@@ -156,19 +162,29 @@ pub(crate) fn settle(
 ) -> Result<(), Error> {
     let began = Instant::now();
     let mut introduced = BTreeSet::new();
+    // What was committed when a leader was first seen. Under load the log never stands still.
+    let mut goal = None;
     loop {
         let statuses = statuses(region, hsms);
-        let catches_up = |status: &StatusReply| status.state() == HsmState::CatchingUp;
-        let patience = match statuses.iter().flatten().any(catches_up) {
-            true => CATCHING_UP,
-            false => PATIENCE,
-        };
-        let ahead: Vec<_> = statuses.iter().flatten().filter(|s| s.ahead_by > 0).collect();
-        if !ahead.is_empty() {
-            return Err(Error::Broken(
-                ahead.into_iter().map(|hsm| is_ahead(region, hsm)).collect(),
-            ));
+        let mut silent = hsms.iter().zip(&statuses).filter(|(_, status)| status.is_err());
+        if let Some((hsm, _)) = silent.find(|(hsm, _)| fleet::has_ended(region, hsm)) {
+            return Err(Error::NotRunning(hsm.hsm_id.clone()));
         }
+        let known = || statuses.iter().flatten();
+        let leader =
+            known().find(|status| status.leader == status.hsm_id && status.cut_off_ms == 0);
+        // Others bring an older disk up to date once they have a leader.
+        let stuck = known().filter(|status| {
+            status.older_by.is_none() || (leader.is_none() && began.elapsed() > ELECTION)
+        });
+        let troubles: Vec<_> = stuck.filter_map(|status| trouble::of(region, status)).collect();
+        if !troubles.is_empty() {
+            return Err(Error::Broken(troubles));
+        }
+        goal = goal.or(leader.map(|leader| leader.committed));
+        let has_all = |status: &StatusReply| goal.is_none_or(|goal| status.applied >= goal);
+        let catches_up = known().any(|status| status.state() == HsmState::CatchingUp);
+        let patience = if catches_up { CATCHING_UP } else { PATIENCE };
         for hsm in forgotten(hsms, &statuses) {
             if !introduced.contains(&hsm.hsm_id) && introduce(region, cluster_id, hsm, hsms)? {
                 introduced.insert(hsm.hsm_id.clone());
@@ -180,6 +196,9 @@ pub(crate) fn settle(
             .zip(statuses)
             .filter_map(|(hsm, status)| match status {
                 Ok(status) => match status.state() {
+                    HsmState::Serving if !has_all(&status) => {
+                        Some(format!("{} has not caught up", hsm.hsm_id))
+                    }
                     HsmState::Serving if !status.changing => None,
                     HsmState::Serving => Some("who votes is not settled yet".to_owned()),
                     state => Some(format!("{} is not ready: {}", hsm.hsm_id, word(state))),
@@ -195,17 +214,6 @@ pub(crate) fn settle(
         }
         thread::sleep(ASK_AGAIN);
     }
-}
-
-/// What there is to do about an HSM that has more than its cluster, which went on from older disks.
-fn is_ahead(region: &Region, hsm: &StatusReply) -> String {
-    let (id, option) = (&hsm.hsm_id, region.option());
-    format!(
-        "{id} has {} entries of the log that were agreed on and that the cluster lacks: the others went on from older \
-         disks. `strongroom recover --survivors {id}{option}` goes back to them, and gives up what the others did since; \
-         `strongroom replace {id}{option}` gives them up",
-        hsm.ahead_by
-    )
 }
 
 /// Members that know none of those that vote now: they were away while all others were replaced, and

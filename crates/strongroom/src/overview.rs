@@ -8,7 +8,7 @@ use crate::api::Api;
 use crate::error::Error;
 use crate::region::Region;
 use crate::steps::say;
-use crate::{clusters, control, first_use, status};
+use crate::{clusters, control, status};
 
 /// Prints the state. Succeeds if every HSM answers, and, in a folder without a cluster of `up`, the API runs. With
 /// `ready`, the clusters that the API made don't count, and `up` must have finished.
@@ -31,9 +31,7 @@ pub(crate) fn run(
             say("  no HSM; `aws cloudhsmv2 create-hsm` starts one");
         }
         if folder.dir() == region.dir() {
-            // The signature is the last thing that `up` makes.
-            is_well =
-                answers && (!ready || region.first_signature().join(first_use::SIGNATURE).exists());
+            is_well = answers && (!ready || region.is_set_up());
             whole = report;
         } else {
             is_well &= answers || ready;

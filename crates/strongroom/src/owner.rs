@@ -198,12 +198,16 @@ pub(crate) fn read_key(path: &Path) -> Result<KeyPair, Error> {
 }
 
 /// Makes a self-signed certificate and its key. The certificate is written last: where it is there,
-/// both are.
+/// both are. A key that has lost its certificate stays.
 fn make(files: &KeyFiles, what: &'static str, params: &CertificateParams) -> Result<(), Error> {
     if files.certificate.exists() {
         return Ok(());
     }
-    let key = KeyPair::generate().map_err(making(what))?;
+    let key = if files.key.exists() {
+        read_key(&files.key)?
+    } else {
+        KeyPair::generate().map_err(making(what))?
+    };
     let certificate = params.self_signed(&key).map_err(making(what))?;
     write_atomically(&files.key, Zeroizing::new(key.serialize_pem()).as_bytes())?;
     Ok(write_atomically(&files.certificate, certificate.pem().as_bytes())?)

@@ -80,7 +80,7 @@ fn prepare(
     Err(refused)
 }
 
-/// The HSMs to go on with: those that are named, else those that answer and have the keys.
+/// The HSMs to go on with: those that are named, else those that answer and have the keys on a current disk.
 fn survivors(
     region: &Region,
     hsms: &[HsmDescription],
@@ -95,7 +95,11 @@ fn survivors(
     for (hsm, status) in hsms.iter().zip(members::statuses(region, hsms)) {
         let is_named = named.contains(&hsm.hsm_id);
         match status {
-            Ok(_) if is_named || (named.is_empty() && !hsm.witness) => survivors.push(hsm.clone()),
+            Ok(status)
+                if is_named || (named.is_empty() && !hsm.witness && status.older_by.is_none()) =>
+            {
+                survivors.push(hsm.clone())
+            }
             Err(e) if is_named => return Err(e),
             _ => {}
         }

@@ -3,7 +3,7 @@
 //! ```text
 //! DIR/region.json           which HSMs there are and where
 //! DIR/hsms/hsm-…/           each HSM's data
-//! DIR/remembered/hsm-….json how far the HSM's disk has come: one that is put back from a copy is older
+//! DIR/remembered/           each HSM's notes, the region's last place, and that it has a backup key
 //! DIR/provisioner.crt, .key what administers them (port 2224)
 //! DIR/customerCA.crt, .key  the owner's CA
 //! DIR/host.crt, .key        where the owner keeps customerCA.key elsewhere: its word for HSMs of this host
@@ -21,7 +21,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use strongroom_hsm::{DEVICE_CERTIFICATE_FILE, LOG_FILE, ZEROISED_FILE};
+use strongroom_hsm::{DEVICE_CERTIFICATE_FILE, LOG_FILE, Notes, ZEROISED_FILE};
 use strongroom_seal::write_atomically;
 use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS};
 use zeroize::{Zeroize, ZeroizeOnDrop};
@@ -222,9 +222,7 @@ impl Region {
 
     /// The hosts that the control plane of this region has enrolled; of one of its clusters, too.
     pub(crate) fn hosts(&self) -> Hosts {
-        let above = self.dir.parent().filter(|above| above.ends_with("control/clusters"));
-        let control = above.and_then(Path::parent);
-        Hosts::new(&control.map_or_else(|| self.control(), Path::to_owned).join("hosts"))
+        Hosts::new(&crate::clusters::region_of(self).control().join("hosts"))
     }
 
     pub(crate) fn client_config(&self) -> PathBuf {
@@ -244,12 +242,21 @@ impl Region {
         self.dir.join("recovery.statement")
     }
 
-    /// How far each HSM's disk has come.
+    pub(crate) fn notes(&self, hsm: &HsmDescription) -> Notes {
+        Notes::at(&self.remembered().join(&hsm.hsm_id))
+    }
+
+    /// Whether `up` has once come to its end here. It makes users and example keys only until then.
+    pub(crate) fn is_set_up(&self) -> bool {
+        self.first_signature().join(crate::first_use::SIGNATURE).exists()
+    }
+
+    /// What a copy of an HSM's folder must not bring back.
     pub(crate) fn remembered(&self) -> PathBuf {
         self.dir.join("remembered")
     }
 
-    fn credentials_file(&self) -> PathBuf {
+    pub(crate) fn credentials_file(&self) -> PathBuf {
         self.dir.join("dev-credentials")
     }
 

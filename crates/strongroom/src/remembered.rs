@@ -1,175 +1,104 @@
-//! How far each HSM's disk has come, kept outside of the HSM's own folder.
+//! What the provisioner remembers outside its HSMs' folders, and `strongroom accept-loss`.
 //!
-//! A folder that is put back from a copy looks to its HSM as if nothing had been since, and where those who know better
-//! are down, it would have the cluster go on without what was acknowledged. So whoever starts an HSM tells it how far
-//! its disk had come. One that is older votes for nobody until others lead, or until a person accepts the loss.
+//! An HSM can't tell that its folder was put back from a copy, so it notes in the region's folder how far its disk has
+//! come. A snapshot of another host would bring those notes back too. The provisioner therefore keeps its own for such
+//! HSMs, and hands them to the host's agent at each start.
 
-use std::fmt;
-use std::path::PathBuf;
-use std::str::FromStr;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::path::Path;
 
-use serde::{Deserialize, Serialize};
-use strongroom_hsm::Remembered;
-use strongroom_wire::admin::{DiskStanding, StatusReply};
+use strongroom_hsm::{BACKUP_KEY_FILE, Notes};
+use strongroom_wire::admin::StatusReply;
+use strongroom_wire::position::DiskPosition;
 
+use crate::administration::Administration;
 use crate::error::Error;
-use crate::members;
-use crate::region::{HsmDescription, Region, read_json, write_json};
+use crate::region::{HsmDescription, Region};
+use crate::steps::say;
+use crate::{clusters, fleet, private_folder};
 
-/// For HSMs with newer disks to elect a leader.
-const PATIENCE: Duration = Duration::from_secs(5);
-const ASK_AGAIN: Duration = Duration::from_millis(50);
-
-/// How far a disk had come when its HSM was last asked.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Standing {
-    cluster_id: String,
-    /// An HSM that has begun again has another number, and an empty disk.
-    node: u64,
-    boot: u64,
-    term: u64,
-    last_term: u64,
-    last: u64,
+/// The notes of the HSM with this data folder, if it is a region's: also when a person starts it by hand.
+pub(crate) fn beside(hsm_folder: &Path) -> Option<Notes> {
+    let folder = std::path::absolute(hsm_folder).ok()?;
+    let region = Region::at(folder.parent().filter(|hsms| hsms.ends_with("hsms"))?.parent()?);
+    let notes = region.remembered().join(folder.file_name()?);
+    notes.is_dir().then(|| Notes::at(&notes))
 }
 
-/// A [`Standing`] on a command line: of which member, and how far.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct OfNode {
-    pub(crate) node: u64,
-    pub(crate) disk: Remembered,
-}
-
-impl fmt::Display for OfNode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Remembered { boot, term, last_term, last } = self.disk;
-        write!(f, "{}:{boot}:{term}:{last_term}:{last}", self.node)
-    }
-}
-
-impl FromStr for OfNode {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let numbers: Result<Vec<u64>, _> = text.split(':').map(str::parse).collect();
-        match numbers.as_deref() {
-            Ok(&[node, boot, term, last_term, last]) => {
-                Ok(Self { node, disk: Remembered { boot, term, last_term, last } })
-            }
-            _ => {
-                Err("five numbers with colons: node, start, term, last term, last entry".to_owned())
-            }
-        }
-    }
-}
-
-fn file(region: &Region, hsm: &HsmDescription) -> PathBuf {
-    region.remembered().join(format!("{}.json", hsm.hsm_id))
-}
-
-/// Notes how far an HSM's disk has come.
+/// Notes how far the disk of an HSM on another host has come.
 pub(crate) fn note(region: &Region, hsm: &HsmDescription, status: &StatusReply) {
-    // Of an older disk what was known before counts; who is no member has none.
-    let (Some(disk), None) = (status.disk, status.older_by) else { return };
-    let DiskStanding { boot, term, last_term, last } = disk;
-    let cluster_id = status.cluster_id.clone();
-    let standing = Standing { cluster_id, node: status.node, boot, term, last_term, last };
-    if let Err(e) = put(region, hsm, &standing) {
-        tracing::warn!("how far {} has come is not noted: {e}", hsm.hsm_id);
+    if let (Some(_), Some(disk), None) = (&hsm.host, status.disk, status.older_by)
+        && let Err(e) = keep(region, hsm, &disk)
+    {
+        tracing::warn!("the position of {} is not noted: {e}", hsm.hsm_id);
     }
 }
 
-/// The same, as another has noted it.
+/// As a host's agent: takes the provisioner's note if it knows more than the host's own.
 ///
 /// # Errors
-/// Where it can't be written.
-pub(crate) fn put(region: &Region, hsm: &HsmDescription, standing: &Standing) -> Result<(), Error> {
-    if of(region, hsm).as_ref() == Some(standing) {
-        return Ok(());
+/// If it can't be written.
+pub(crate) fn merge(
+    region: &Region,
+    hsm: &HsmDescription,
+    told: &DiskPosition,
+) -> Result<(), Error> {
+    let own = region.notes(hsm).position().unwrap_or_default();
+    let newer = std::cmp::max_by_key(own, *told, |position| (position.progress(), position.boot));
+    keep(region, hsm, &DiskPosition { loss_accepted: told.loss_accepted, ..newer })
+}
+
+/// `strongroom accept-loss`: from their next start on these HSMs take part with the disks that they have.
+///
+/// # Errors
+/// If one is unknown, or runs on a current disk.
+pub(crate) fn accept_loss(region: &Region, hsm_ids: &[String]) -> Result<(), Error> {
+    for id in hsm_ids {
+        let region = &clusters::of_hsm(region, id)?;
+        let description = region.description()?;
+        let hsm = description.hsms.iter().find(|hsm| hsm.hsm_id == *id);
+        let hsm = hsm.ok_or_else(|| Error::Usage(format!("the region has no HSM {id}")))?;
+        let current =
+            || Error::Usage(format!("{id} has a current disk: there is no loss to accept"));
+        let noted = region.notes(hsm).position().ok_or_else(current)?;
+        let lost = match Administration::connect(region, hsm).and_then(|mut hsm| hsm.status()) {
+            Ok(status) => format!("at least {} log entries", status.older_by.ok_or_else(current)?),
+            Err(Error::NotRunning(_)) => "the log entries that its disk lacks".to_owned(),
+            Err(e) => return Err(e),
+        };
+        keep(region, hsm, &DiskPosition { loss_accepted: true, ..noted })?;
+        fleet::stop(region, std::slice::from_ref(hsm)).pop().transpose()?;
+        say(format_args!("accepted: {id} goes on without {lost}, up to entry {}", noted.last));
     }
-    crate::private_folder::make(&region.remembered())?;
-    write_json(&file(region, hsm), standing)
+    say(format_args!(
+        "`strongroom up` starts what is stopped; a control plane restarts its HSMs by itself."
+    ));
+    Ok(())
 }
 
-/// How far an HSM's disk had come, where that is known.
-pub(crate) fn of(region: &Region, hsm: &HsmDescription) -> Option<Standing> {
-    // A note that does not read guards nothing, and keeps no HSM from starting.
-    read_json(&file(region, hsm)).unwrap_or_default()
-}
-
-/// The same, for the HSM's command line.
-pub(crate) fn for_start(region: &Region, cluster_id: &str, hsm: &HsmDescription) -> Option<OfNode> {
-    let standing = of(region, hsm).filter(|standing| standing.cluster_id == cluster_id)?;
-    let Standing { node, boot, term, last_term, last, .. } = standing;
-    Some(OfNode { node, disk: Remembered { boot, term, last_term, last } })
-}
-
-/// Forgets an HSM that is gone, or whose older disk counts from now on.
+/// Remembers that the region has a backup key in `folder`. An HSM that finds none there would make a new one.
 ///
 /// # Errors
-/// Where that fails.
-pub(crate) fn forget(region: &Region, hsm: &HsmDescription) -> Result<(), Error> {
-    let file = file(region, hsm);
-    match std::fs::remove_file(&file) {
-        Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(Error::file(&file)(e)),
+/// If the region had one, and it is gone.
+pub(crate) fn check_backup_key(region: &Region, folder: &Path) -> Result<(), Error> {
+    let remembered = clusters::region_of(region).remembered();
+    let mark = remembered.join("has-backup-key");
+    match (folder.join(BACKUP_KEY_FILE).exists(), mark.exists()) {
+        (false, true) => Err(Error::Usage(format!(
+            "the region's backup key is missing from {}: put that folder back. To make a new key, which opens none of \
+             the older backups, remove {}",
+            folder.display(),
+            mark.display()
+        ))),
+        (true, false) => {
+            private_folder::make(&remembered)?;
+            std::fs::write(&mark, "").map_err(Error::file(&mark))
+        }
         _ => Ok(()),
     }
 }
 
-/// HSMs with older disks that wait for others to lead, and how many entries of the log each lacks; none where
-/// others do lead, who bring them up to date.
-pub(crate) fn waiting(region: &Region, hsms: &[HsmDescription]) -> Vec<(HsmDescription, u64)> {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let statuses = members::statuses(region, hsms);
-        let known = || statuses.iter().flatten();
-        let leads = |status: &StatusReply| status.cut_off_ms == 0 && !status.leader.is_empty();
-        let older: Vec<_> = hsms
-            .iter()
-            .zip(&statuses)
-            .filter_map(|(hsm, status)| Some((hsm.clone(), status.as_ref().ok()?.older_by?)))
-            .collect();
-        if older.is_empty() || known().any(leads) {
-            return Vec::new();
-        }
-        if Instant::now() > deadline {
-            return older;
-        }
-        thread::sleep(ASK_AGAIN);
-    }
-}
-
-/// What somebody is told whose cluster waits for such HSMs.
-pub(crate) fn refusal(region: &Region, older: &[(HsmDescription, u64)]) -> Error {
-    let mut lines: Vec<String> = older.iter().map(|(hsm, by)| lacks(hsm, *by)).collect();
-    lines.push(format!(
-        "they vote for nobody, since changes that were acknowledged may be on other HSMs alone: start those. Where they \
-         are lost for ever, `strongroom up --accept-loss{}` goes on without these changes",
-        region.option()
-    ));
-    Error::Broken(lines)
-}
-
-/// How far an older disk is behind, in words.
-pub(crate) fn lacks(hsm: &HsmDescription, by: u64) -> String {
-    format!(
-        "{} has an older copy of its disk, which lacks at least {by} entries of the log",
-        hsm.hsm_id
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_standing_survives_a_command_line() {
-        let disk = Remembered { boot: 2, term: 3, last_term: 4, last: u64::MAX };
-        let standing = OfNode { node: 1, disk };
-        assert_eq!(standing.to_string().parse(), Ok(standing));
-        for wrong in ["", "1:2:3:4", "1:2:3:4:5:6", "1:2:3:4:-5"] {
-            assert!(wrong.parse::<OfNode>().is_err(), "{wrong}");
-        }
-    }
+fn keep(region: &Region, hsm: &HsmDescription, position: &DiskPosition) -> Result<(), Error> {
+    let notes = region.notes(hsm);
+    private_folder::make(notes.folder())?;
+    Ok(notes.keep(position)?)
 }

@@ -7,8 +7,8 @@ use strongroom_wire::admin::HsmState;
 use crate::error::Error;
 use crate::members;
 use crate::region::{Leaving, Region};
+use crate::running::Running;
 use crate::steps::Steps;
-use crate::up::Running;
 
 /// Replaces an HSM by a new one at the same address. The keys come from the others.
 ///
@@ -43,5 +43,5 @@ pub(crate) fn run(region: &Region, hsm_id: &str) -> Result<(), Error> {
     region.describe(&description)?;
     let mut running = Running::default();
     running.complete(region, &mut description, false, &mut steps)?;
-    if running.broken.is_empty() { Ok(()) } else { Err(Error::Broken(running.broken)) }
+    running.check()
 }

@@ -13,6 +13,7 @@ use crate::fleet::side_by_side;
 use crate::members::word;
 use crate::region::{Description, HsmDescription, Region};
 use crate::steps::say;
+use crate::trouble;
 
 /// What the keys' protection is, for whoever relies on it.
 const SOFTWARE: &str = "software, not FIPS-validated";
@@ -50,7 +51,11 @@ pub(crate) fn report(
 }
 
 fn look(region: &Region, hsms: &[HsmDescription], digest: bool) -> Vec<Found> {
-    let statuses = side_by_side(hsms, |hsm| Administration::connect(region, hsm)?.look(digest));
+    let statuses = side_by_side(hsms, |hsm| {
+        let mut status = Administration::connect(region, hsm)?.look(digest)?;
+        status.warnings.extend(trouble::warning(region, &status));
+        Ok(status)
+    });
     hsms.iter().zip(statuses).map(|(hsm, status)| Found { hsm: hsm.clone(), status }).collect()
 }
 
@@ -189,6 +194,10 @@ impl<'a> Cluster<'a> {
                 "memory-bytes": status.memory_bytes,
                 "transactions": status.transactions,
                 "changing": status.changing,
+                "disk-full": status.disk_full,
+                "older-by": status.older_by,
+                "ahead-by": status.ahead_by,
+                "twin": (!status.twin.is_empty()).then_some(&status.twin),
                 "version": status.version,
             }),
         };

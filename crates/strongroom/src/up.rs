@@ -5,25 +5,22 @@
 //! finished by the next, and one on a finished region only starts and signs.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::process::Child;
 
 use strongroom_hsm::{mode_name, new_hsm_id};
-use strongroom_wire::admin::HsmState;
-use strongroom_wire::message::ClusterPhase;
 
-use crate::administration::Administration;
 use crate::arguments::{ModeArgument, SealArgument, UpOptions};
 use crate::error::Error;
-use crate::fleet::Started;
 use crate::places::{Place, place};
 use crate::process::Process;
 use crate::region::{Description, HsmDescription, Leaving, Region};
+use crate::running::Running;
 use crate::steps::{Steps, say};
 use crate::{
-    client_config, control, first_use, first_users, fleet, foreground, libraries, members, owner,
-    private_folder, remembered,
+    control, first_use, first_users, fleet, foreground, libraries, moving, owner, private_folder,
 };
 
+/// How often `up` begins again because an HSM has ended meanwhile.
+const RESTARTS_MAX: usize = 3;
 /// Where the first HSM listens, where nobody says.
 const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 10));
 /// How many HSMs a new region has, where nobody says.
@@ -43,183 +40,51 @@ pub(crate) fn run(options: &UpOptions) -> Result<(), Error> {
         first_users::expect_test_password(&region)?;
     }
     let mut running = Running::default();
-    running.start(&region, &description, options.foreground, &mut steps)?;
-    running.go_on_with_older(&region, &description, options, &mut steps)?;
-    running.complete(&region, &mut description, options.foreground, &mut steps)?;
-    // Before the region is ready, which the first signature says: whoever ends it from then on ends it in order.
+    // From here on a signal ends the HSMs in order, once `up` has come to its end.
     let signals = options.foreground.then(foreground::Signals::listen).transpose()?;
-    first_use::start(&region, &libraries::module(&region)?)?;
+    let mut restarts = 0;
+    let done = loop {
+        running.start(&region, &description, options.foreground, &mut steps)?;
+        let done = running
+            .complete(&region, &mut description, options.foreground, &mut steps)
+            .and_then(|()| first_use::start(&region, &libraries::module(&region)?));
+        if restarts == RESTARTS_MAX || !running.has_lost_one(&region, &description) {
+            break done;
+        }
+        restarts += 1;
+        steps.done("an HSM has ended meanwhile");
+    };
+    if let (Err(cause), Err(e)) = (running.check(), &done) {
+        return Err(Error::Broken(vec![cause.to_string(), e.to_string()]));
+    }
+    done?;
     control::start_beside(&region, &description, options.foreground, &mut steps);
     say_what_next(&region, description.seal, &steps);
-    if !running.broken.is_empty() {
-        return Err(Error::Broken(running.broken));
-    }
+    running.check()?;
     let Some(signals) = signals else { return Ok(()) };
     let ended = foreground::stay(&region, running.children, signals);
     control::stop(&region)?;
     ended
 }
 
-/// What of a region runs.
-#[derive(Default)]
-pub(crate) struct Running {
-    /// Those that this process has started.
-    pub(crate) children: Vec<(HsmDescription, Child)>,
-    /// What is wrong with those that do not start.
-    pub(crate) broken: Vec<String>,
-}
-
-impl Running {
-    /// Starts the HSMs that do not run.
-    ///
-    /// # Errors
-    /// Where none runs then. Where some do, the region goes on without the others.
-    pub(crate) fn start(
-        &mut self,
-        region: &Region,
-        description: &Description,
-        foreground: bool,
-        steps: &mut Steps,
-    ) -> Result<(), Error> {
-        let hsms = &description.hsms;
-        let mut first_error = None;
-        let mut any = false;
-        self.broken.clear();
-        for (hsm, started) in hsms.iter().zip(fleet::start(region, description, hsms, foreground)) {
-            let place = hsm.clients();
-            match started {
-                Ok(Started::Before) => {
-                    steps.done(format_args!("{} runs already on {place}", hsm.hsm_id));
-                    any = true;
-                }
-                Ok(Started::Elsewhere) => {
-                    steps.done(format_args!("{} runs on {place}", hsm.hsm_id));
-                    any = true;
-                }
-                Ok(Started::Now(child)) => {
-                    steps.done(format_args!("{} listens on {place}", hsm.hsm_id));
-                    self.children.push((hsm.clone(), child));
-                    any = true;
-                }
-                // One that leaves need not come back for it.
-                Err(_) if hsm.leaving.is_some() => {}
-                Err(e @ Error::Usage(_)) => return Err(e),
-                Err(e) => {
-                    self.broken.push(format!(
-                        "{} does not start: {e}\n`strongroom replace {}{}` makes a new one in its \
-                         place",
-                        hsm.hsm_id,
-                        hsm.hsm_id,
-                        region.option()
-                    ));
-                    first_error = first_error.or(Some(e));
-                }
-            }
-        }
-        match first_error {
-            Some(e) if !any => Err(e),
-            _ => Ok(()),
-        }
-    }
-
-    /// Where HSMs have older copies of their disks, and none with a newer one leads: goes on with them, where that is
-    /// accepted.
-    ///
-    /// # Errors
-    /// Where it is not.
-    fn go_on_with_older(
-        &mut self,
-        region: &Region,
-        description: &Description,
-        options: &UpOptions,
-        steps: &mut Steps,
-    ) -> Result<(), Error> {
-        let older = remembered::waiting(region, &description.hsms);
-        if older.is_empty() {
-            return Ok(());
-        }
-        if !options.accept_loss {
-            return Err(remembered::refusal(region, &older));
-        }
-        for (hsm, by) in &older {
-            steps.done(format_args!("accepted: {}", remembered::lacks(hsm, *by)));
-            remembered::forget(region, hsm)?;
-            fleet::stop(region, std::slice::from_ref(hsm)).pop().transpose()?;
-            self.children.retain(|(other, _)| other.hsm_id != hsm.hsm_id);
-        }
-        self.start(region, description, options.foreground, steps)
-    }
-
-    /// Brings what runs to what the description says: the cluster has its owner, its members and
-    /// users, and clients know them.
-    ///
-    /// # Errors
-    /// The step that failed.
-    pub(crate) fn complete(
-        &mut self,
-        region: &Region,
-        description: &mut Description,
-        foreground: bool,
-        steps: &mut Steps,
-    ) -> Result<(), Error> {
-        initialise(region, description, steps)?;
-        self.settle(region, description, foreground, steps)?;
-        client_config::complete(region, description, steps)?;
-        // Before the users: this program's own client is pinned too.
-        client_config::renew(region, description, steps)?;
-        first_users::make(region, steps)?;
-        client_config::renew(region, description, steps)
-    }
-
-    /// Brings the members to what the description says: who is to leave has left, who is new has
-    /// joined, and all have the cluster's state. This is the control plane's way too.
-    ///
-    /// # Errors
-    /// The step that failed.
-    pub(crate) fn settle(
-        &mut self,
-        region: &Region,
-        description: &mut Description,
-        foreground: bool,
-        steps: &mut Steps,
-    ) -> Result<(), Error> {
-        if description.hsms.iter().any(|hsm| !hsm.joins) {
-            // From here on there is a cluster: an HSM that loses its folder must not make another.
-            description.hsms.iter_mut().for_each(|hsm| hsm.joins = true);
-            region.describe(description)?;
-        }
-        let ids = |description: &Description| -> Vec<String> {
-            description.hsms.iter().map(|hsm| hsm.hsm_id.clone()).collect()
-        };
-        let before = ids(description);
-        members::leave(region, description, steps)?;
-        if ids(description).iter().any(|id| !before.contains(id)) {
-            self.start(region, description, foreground, steps)?;
-        }
-        members::join(region, description, steps)?;
-        let running: Vec<_> = description
-            .staying()
-            .into_iter()
-            .filter(|hsm| !self.broken.iter().any(|broken| broken.starts_with(&hsm.hsm_id)))
-            .collect();
-        members::tell_addresses(region, &running)?;
-        if running.len() > 1 {
-            members::settle(region, &description.cluster_id, &running, steps)?;
-            let hsms = running.iter().filter(|hsm| !hsm.witness).count();
-            let and = if hsms < running.len() { ", and a witness votes" } else { "" };
-            steps.done(format_args!("all {hsms} HSMs have the cluster's state{and}"));
-        }
-        Ok(())
-    }
-}
-
 /// The region's folder and description, made where they are missing.
 fn describe(region: &Region, options: &UpOptions, steps: &mut Steps) -> Result<Description, Error> {
     private_folder::make(region.dir())?;
+    if let Some(before) = moving::follow(region)? {
+        steps.done(format_args!(
+            "the region has moved here from {}, and its paths with it",
+            before.display()
+        ));
+    }
     let mut description = match region.find()? {
         Some(description) => {
             steps.done(format_args!("region found: {}", description.cluster_id));
             moved(region, description, options, steps)?
+        }
+        None if region.dir().join("hsms").exists() => {
+            return Err(Error::file(region.dir())(
+                "it has HSMs but no region.json: put that file back, or choose another --dir for a new region",
+            ));
         }
         None => {
             owner::make_provisioner(&region.provisioner())?;
@@ -370,35 +235,6 @@ fn moved(
 fn new_cluster_id() -> Result<String, Error> {
     let id = new_hsm_id()?;
     Ok(format!("cluster-{}", id.trim_start_matches("hsm-")))
-}
-
-/// customerCA, and with it the owner's word on the cluster.
-fn initialise(region: &Region, description: &Description, steps: &mut Steps) -> Result<(), Error> {
-    for (hsm, status) in description.hsms.iter().zip(members::statuses(region, &description.hsms)) {
-        let Ok(status) = status else { continue };
-        // A witness knows of no owner, nor does an HSM that has nothing of the state yet.
-        let founded =
-            !hsm.witness && matches!(status.state(), HsmState::Serving | HsmState::CutOff);
-        if founded && status.phase() != ClusterPhase::Uninitialized {
-            return Ok(());
-        }
-        if !founded {
-            continue;
-        }
-        let mut administration = Administration::connect(region, hsm)?;
-        let files = region.customer_ca();
-        owner::make_customer_ca(&files)?;
-        steps.done("customerCA made: the region's owner");
-        let request = administration.cluster_request()?;
-        let certificate = owner::sign_cluster(&files, &request)?;
-        steps.done("the cluster's request signed with customerCA");
-        let anchor =
-            std::fs::read_to_string(&files.certificate).map_err(Error::file(&files.certificate))?;
-        administration.initialize(certificate, anchor)?;
-        steps.done("cluster initialised: it belongs to customerCA");
-        return Ok(());
-    }
-    Ok(())
 }
 
 fn say_what_next(region: &Region, seal: SealArgument, steps: &Steps) {

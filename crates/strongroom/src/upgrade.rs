@@ -91,6 +91,10 @@ fn restart(
         if fleet::check_seal(description.seal).is_ok() {
             started?;
         }
+        let deadline = Instant::now() + PATIENCE;
+        while fleet::has_ended(region, hsm) && Instant::now() < deadline {
+            thread::sleep(ASK_AGAIN);
+        }
         settle(steps)?;
         let version = Administration::connect(region, hsm)?.status()?.version;
         steps.done(format_args!("{} restarted, version {version}", hsm.hsm_id));

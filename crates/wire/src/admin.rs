@@ -12,6 +12,7 @@ use crate::backup::{
     ShareStanding,
 };
 use crate::message::{ClusterCsr, JoinRequestInfo, MemberRole, SetJoinPolicy};
+use crate::position::DiskPosition;
 
 /// One request to the administration port.
 #[derive(Clone, PartialEq, Message)]
@@ -583,30 +584,22 @@ pub struct StatusReply {
     pub level_known: u32,
     /// How far its disk has come, for its provisioner to remember.
     #[prost(message, optional, tag = "35")]
-    pub disk: Option<DiskStanding>,
-    /// Its disk is an older copy of itself, and lacks so many entries at least: it votes for nobody before others lead.
+    pub disk: Option<DiskPosition>,
+    /// Set if its disk is an older copy: it lacks at least this many log entries, and does not vote.
     #[prost(uint64, optional, tag = "36")]
     pub older_by: Option<u64>,
-    /// So many entries were agreed on, are on its disk, and the cluster lacks them: the others went on from older disks.
+    /// It has this many committed log entries that the cluster lacks.
     #[prost(uint64, tag = "37")]
     pub ahead_by: u64,
-}
-
-/// How far an HSM's disk has come.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct DiskStanding {
-    /// The start of the HSM on its folder, from 1.
-    #[prost(uint64, tag = "1")]
-    pub boot: u64,
-    /// Raft's term.
-    #[prost(uint64, tag = "2")]
-    pub term: u64,
-    /// The term of the leader that made the last entry.
-    #[prost(uint64, tag = "3")]
-    pub last_term: u64,
-    /// That entry.
-    #[prost(uint64, tag = "4")]
-    pub last: u64,
+    /// Its disk is full: it neither votes nor takes changes.
+    #[prost(bool, tag = "38")]
+    pub disk_full: bool,
+    /// The address of another running HSM with the same identity; empty if there is none.
+    #[prost(string, tag = "39")]
+    pub twin: String,
+    /// Of the two with one identity, this one is fenced.
+    #[prost(bool, tag = "40")]
+    pub is_copy: bool,
 }
 
 /// What an HSM does now.

@@ -26,6 +26,7 @@ pub mod leaving;
 pub mod limits;
 pub mod message;
 pub mod peer;
+pub mod position;
 pub mod vendor;
 pub mod wipe;
 

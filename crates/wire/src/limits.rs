@@ -118,6 +118,8 @@ pub const PROPOSAL_MS_MAX: u64 = 3_000;
 pub const READ_BARRIER_MS_MAX: u64 = 1_000;
 /// An HSM that has heard no leader for so long is cut off, in milliseconds; a leader, no majority.
 pub const CUT_OFF_MS: u64 = 1_000;
+/// After this long without the majority an HSM sends waiting clients to the others, which have elected a leader by then.
+pub const IN_DOUBT_MS: u64 = 500;
 /// A leader whose clock is further than this from the members' median stamps nothing, in milliseconds.
 pub const CLOCK_APART_MS_MAX: u64 = 10_000;
 /// Approvals of one request: two keys' at most.

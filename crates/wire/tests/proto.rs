@@ -21,6 +21,7 @@ const SOURCES: &[&str] = &[
     "message/user.rs",
     "admin.rs",
     "backup.rs",
+    "position.rs",
 ];
 
 #[test]

@@ -35,7 +35,7 @@ pub(super) fn request_seeds() -> Vec<Vec<u8>> {
     [
         PeerOperation::Append(fuzzing::appends()),
         PeerOperation::PreVote(PreVote { term: 3, last: None }),
-        PeerOperation::Seen(Seen { boot: 2, last: None, vote: None }),
+        PeerOperation::Seen(Seen { boot: 2, compare: Some(1), ..Seen::default() }),
         PeerOperation::SnapshotChunk(chunk),
     ]
     .into_iter()

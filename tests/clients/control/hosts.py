@@ -9,6 +9,9 @@ os.environ["SUBNETS"] = "10.0.1.0/24,10.0.2.0/24,10.0.3.0/24"
 from network import *
 from region import *
 
+AS_SERVICE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../as-service.sh")
+
+
 class Host:
     """A machine with room for two HSMs, on the same wire as all others."""
 
@@ -29,7 +32,8 @@ class Host:
 
     def start(self):
         self.agent = subprocess.Popen(
-            [*self.inside, STRONGROOM, "host", "run", "--dir", self.dir, "--listen", f"{self.address}:2226",
+            [*self.inside, AS_SERVICE, STRONGROOM, "host", "run", "--dir", self.dir,
+             "--listen", f"{self.address}:2226",
              "--zone", self.zone, "--addresses", ",".join(self.addresses), "--fleet", self.fleet],
             stdout=subprocess.PIPE, stderr=open(os.path.join(DIR, "log"), "ab"),
         )
@@ -144,6 +148,31 @@ try:
     api.create_hsm(ClusterId=other, AvailabilityZone=ZONES[2])
     restored, = until_hsms(api, other, 1)
     assert restored["EniIp"] in three.addresses and len(three.hsms()) == 1
+
+    # A snapshot of the whole machine is put back, the HSM's own notes too. The control plane remembers better.
+    def stop_three():
+        three.kill_agent()
+        os.kill(three.hsms()[restored["HsmId"]], signal.SIGKILL)
+        until("its end", lambda: describe(api, other)["Hsms"][0]["State"] == "DEGRADED")
+
+    def noted():
+        position = os.path.join(folder, "remembered", restored["HsmId"], "position")
+        return os.path.exists(position) and open(position, "rb").read()
+
+    folder, snapshot = os.path.join(DIR, "region/control/clusters", other), os.path.join(DIR, "snapshot")
+    stop_three()
+    shutil.copytree(three.dir, snapshot)
+    before = noted()
+    three.start()
+    until_hsms(api, other, 1)
+    until("a newer note", lambda: noted() != before)
+    stop_three()
+    shutil.rmtree(three.dir)
+    os.rename(snapshot, three.dir)
+    three.start()
+    until("its refusal", lambda: "older copy" in describe(api, other)["Hsms"][0].get("StateMessage", ""))
+    strongroom("accept-loss", restored["HsmId"], "--dir", folder)
+    until_hsms(api, other, 1)
 
     for cluster in (made, other):
         for hsm in describe(api, cluster)["Hsms"]:

@@ -1,24 +1,137 @@
-//! A full disk: the HSM whose disk it is leaves, the others go on, and it comes back when there is room.
+//! A full disk: keys go on, changes are refused by name, and all comes back when there is room.
 
-use strongroom_tests::{Load, Region, SmallDisk, logged_in};
+use std::fs;
+
+use cryptoki_sys::CKM_ECDSA;
+use strongroom_tests::{Load, Region, SmallDisk, logged_in, program, stop};
 
 #[test]
-fn an_hsm_whose_disk_is_full_leaves_and_comes_back() {
+fn nobody_notices_one_full_disk_of_three() {
     let region = Region::cluster("disk", 3);
     let disk = SmallDisk::mounted(&region.scratch, 48);
-    // The leader's folder moves onto a disk of its own, which has room for a while.
     let victim = region.leader();
     region.move_folder(victim, disk.path());
+    let process = region.process_of(victim);
     let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
     let report = Load::on(&module).run(|load| {
         let filler = disk.fill();
-        region.wait_until_gone(victim);
+        region.wait_until("its disk is full", |hsms| {
+            hsms[victim]["disk-full"] == true && hsms[victim]["cut-off"] == true
+        });
         load.everybody_goes_on();
-        std::fs::remove_file(filler).expect("room again");
-        region.start();
-        region.wait_until_equal();
+        let acknowledged = region.hsms()[victim]["last-log"].clone();
+        load.everybody_goes_on();
+        assert_eq!(region.hsms()[victim]["last-log"], acknowledged);
+        fs::remove_file(filler).expect("room again");
+        region.wait_until("it serves", |hsms| hsms[victim]["condition"] == "serving");
         load.everybody_goes_on();
     });
     report.assert_nobody_noticed();
+    region.wait_until_equal();
+    assert_eq!(region.process_of(victim), process);
     module.finalize().expect("C_Finalize");
+}
+
+#[test]
+fn three_hsms_on_one_full_disk_use_keys_and_come_back() {
+    a_region_survives_its_full_disk(3);
+}
+
+#[test]
+fn a_lone_hsm_on_a_full_disk_uses_keys_and_comes_back() {
+    a_region_survives_its_full_disk(1);
+}
+
+fn a_region_survives_its_full_disk(count: usize) {
+    let scratch = strongroom_tests::Scratch::new("full-disk");
+    let disk = SmallDisk::mounted(&scratch, 48);
+    let region = Region::cluster("full", count);
+    region.strongroom("down").ok();
+    program("mv").arg(region.dir()).arg(disk.path()).ok();
+    std::os::unix::fs::symlink(disk.path().join("region"), region.dir()).expect("a link");
+    region.start();
+    let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
+    let session = module.session().expect("a session");
+    let (_, key) = module.p256_pair(session, Some("before")).expect("a pair");
+
+    let filler = disk.fill();
+    region.wait_until("all disks are full", |hsms| hsms.iter().all(|hsm| hsm["disk-full"] == true));
+    // More than the audit log had allowed, while another program takes all space that is freed.
+    for _ in 0..5 {
+        let _ = disk.fill();
+        for _ in 0..1000 {
+            module.sign(session, CKM_ECDSA, key, &[7; 32], &mut [0; 64]).expect("keys go on");
+        }
+    }
+    let _ = disk.fill();
+    assert!(region.labels().contains(&"before".to_owned()), "a new program logs in");
+    let generate = "key generate-symmetric aes --label refused --key-length-bytes 32";
+    let refused = region.program("cloudhsm-cli").args(generate.split(' ')).fails();
+    for said in [refused, region.warnings(), region.strongroom("up").fails()] {
+        assert!(said.contains("disk full") && !said.contains("replace"), "{said}");
+    }
+    region.wait_until("the API says so", |_| describe_clusters(&region).contains("disk full"));
+
+    fs::remove_file(filler).expect("room again");
+    region.wait_until_equal();
+    region.wait_until("the API is back", |_| {
+        describe_clusters(&region).matches("ACTIVE").count() == count + 1
+    });
+    region.make_key("after").ok();
+    assert!(!region.labels().contains(&"refused".to_owned()));
+    module.finalize().expect("C_Finalize");
+    let audit = |verb| program("strongroom").args(["audit", verb, "--dir"]).arg(region.dir());
+    audit("export").ok();
+    let files =
+        (0..count).map(|hsm| region.dir().join(format!("audit/{}.audit", region.id_of(hsm))));
+    let verified = audit("verify").args(files).text();
+    let uses = verified
+        .split(", ")
+        .filter_map(|part| part.strip_suffix(" uses of keys")?.parse::<u64>().ok());
+    assert!(uses.sum::<u64>() >= 5000, "each use has its record: {verified}");
+
+    // They stop and start on a full disk too.
+    let filler = disk.fill();
+    region.wait_until("all disks are full", |hsms| hsms.iter().all(|hsm| hsm["disk-full"] == true));
+    region.strongroom("down").ok();
+    let _ = disk.fill();
+    let said = format!("{:?}", region.strongroom("up").output());
+    assert!(!said.contains("replace"), "{said}");
+    fs::remove_file(filler).expect("room again");
+    region.wait_until("no disk is full", |hsms| hsms.iter().all(|hsm| hsm["disk-full"] != true));
+    assert!(region.start().contains("Verified OK"));
+}
+
+#[test]
+fn up_does_not_give_up_an_hsm_for_its_read_only_disk() {
+    let region = Region::cluster("read-only", 3);
+    let disk = SmallDisk::mounted(&region.scratch, 48);
+    region.move_folder(1, disk.path());
+    stop(region.process_of(1));
+    program("mount").args(["-o", "remount,ro"]).arg(disk.path()).ok();
+    let said = region.strongroom("up").fails();
+    assert!(said.contains("its disk is read-only") && !said.contains("replace"), "{said}");
+    program("mount").args(["-o", "remount,rw"]).arg(disk.path()).ok();
+    region.start();
+}
+
+fn describe_clusters(region: &Region) -> String {
+    let [key, secret, name, url] = [
+        "AWS_ACCESS_KEY_ID",
+        "AWS_SECRET_ACCESS_KEY",
+        "AWS_REGION",
+        "AWS_ENDPOINT_URL_CLOUDHSM_V2",
+    ]
+    .map(|name| region.variable(name));
+    program("curl")
+        .args(["--silent", "--noproxy", "*", "--data", "{}", url])
+        .args([
+            "--aws-sigv4",
+            &format!("aws:amz:{name}:cloudhsm"),
+            "--user",
+            &format!("{key}:{secret}"),
+        ])
+        .args(["--header", "Content-Type: application/x-amz-json-1.1"])
+        .args(["--header", "X-Amz-Target: BaldrApiService.DescribeClusters"])
+        .text()
 }

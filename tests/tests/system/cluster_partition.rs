@@ -33,11 +33,8 @@ fn whoever_is_cut_off_serves_keys_and_takes_no_change() {
     // All from all: no majority anywhere.
     let session = module.session().expect("a session");
     let (public, private) = module.p256_pair(session, Some("before")).expect("a pair");
-    for one in 0..3 {
-        for other in (0..3).filter(|other| *other != one) {
-            network.cut(&region.address_of(one), &region.address_of(other));
-        }
-    }
+    let all = [0, 1, 2].map(|hsm| region.address_of(hsm));
+    network.part(&all, &all);
     region.wait_until_cut_off();
     let mut signature = [0; 64];
     module

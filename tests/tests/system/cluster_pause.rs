@@ -1,7 +1,5 @@
 //! SIGSTOP: an HSM that neither works nor closes its connections. The leader first, then each in turn.
 
-use std::time::Duration;
-
 use strongroom_tests::{Load, Region, logged_in, signal};
 
 #[test]
@@ -14,8 +12,7 @@ fn nobody_waits_for_an_hsm_that_stands_still() {
             let process = region.process_of(victim);
             signal(process, "-STOP");
             load.everybody_goes_on();
-            // Long enough that another leads, and that this one comes back to a world that went on.
-            std::thread::sleep(Duration::from_millis(1500));
+            // Changes go on, so another HSM leads: this one comes back to a log that has grown.
             load.everybody_goes_on();
             signal(process, "-CONT");
             load.everybody_goes_on();

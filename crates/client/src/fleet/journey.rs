@@ -10,8 +10,9 @@ use std::time::Duration;
 use super::{Event, Fleet, HsmKey, Moment, jittered};
 use crate::config::RetryMode;
 
-/// How long HSMs that answer but can't serve are asked again: an election takes less.
-const ELECTION_PATIENCE: Duration = Duration::from_secs(3);
+/// How long a client asks again while HSMs answer but can't serve. An election takes less. With the half second that an
+/// HSM waits for its majority, a change fails within three seconds.
+const ELECTION_PATIENCE: Duration = Duration::from_millis(2_400);
 /// The first pause; each later one is twice as long.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// No pause is longer.

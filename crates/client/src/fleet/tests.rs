@@ -387,7 +387,7 @@ fn without_a_majority_the_hsms_words_come_after_an_elections_time() {
             }
         };
         assert_eq!(reason, Reason::Refused);
-        assert!(now >= ms(3_000) && now < ms(3_100), "{now:?}");
+        assert!(now >= ms(2_400) && now < ms(2_500), "{now:?}");
         assert!(tried.len() >= 2);
     }
 }

@@ -2,12 +2,17 @@
 
 use super::{Api, Result};
 use crate::document::{Document, Members};
-use crate::state::{Cluster, ClusterState, Hsm, Restore, Transaction, tags};
+use crate::state::{Cluster, ClusterState, Hsm, HsmState, Restore, Transaction, tags};
 
 /// `Cluster`.
 pub(super) fn cluster(api: &Api, state: &Transaction<'_>, cluster: &Cluster) -> Result<Document> {
     let restore = Restore::find(state, &cluster.id)?;
-    let hsms = Hsm::of_cluster(state, &cluster.id)?;
+    let mut hsms = Hsm::of_cluster(state, &cluster.id)?;
+    for hsm in hsms.iter_mut().filter(|hsm| hsm.state == HsmState::Active) {
+        if let Some(words) = api.provisioner.impairment(&hsm.id) {
+            (hsm.state, hsm.message) = (HsmState::Degraded, Some(words));
+        }
+    }
     let hsms = hsms.iter().map(|found| hsm(found, Some(&cluster.hsm_type))).collect();
     let subnets =
         cluster.subnets.iter().map(|(zone, id)| (zone.clone(), Document::text(id.as_str())));

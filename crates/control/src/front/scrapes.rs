@@ -34,6 +34,7 @@ impl Scrapes {
                 let bytes = Zeroizing::new(ids::random::<32>()?);
                 let token = Zeroizing::new(hex(&*bytes));
                 write_atomically(file, token.as_bytes())?;
+                tracing::warn!("made a new token for metrics in {}", file.display());
                 token
             }
             Err(e) => return Err(Error::io(file.display().to_string())(e)),

@@ -30,6 +30,8 @@ impl TrailKey {
         let unusable = |e: &dyn std::fmt::Display| {
             Error::Identity(format!("the trail's key, {}: {e}", path.display()))
         };
+        let public = path.with_extension("pub");
+        crate::identity::check_not_lost(path, &public)?;
         let pair = match std::fs::read(path).map(Zeroizing::new) {
             Ok(der) => KeyPair::from_pkcs8(&der).map_err(|e| unusable(&e))?,
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
@@ -41,6 +43,9 @@ impl TrailKey {
             }
             Err(e) => return Err(Error::io(path.display().to_string())(e)),
         };
+        if !public.exists() {
+            write_atomically(&public, pair.public_key().as_ref())?;
+        }
         Ok(Self { pair })
     }
 

@@ -132,6 +132,11 @@ impl Trail {
 
 fn not_recorded(error: rusqlite::Error) -> ApiError {
     tracing::error!("the region's history: {error}");
+    if error.sqlite_error_code() == Some(rusqlite::ErrorCode::DiskFull) {
+        let words =
+            "The call cannot be recorded: disk full. Free some space on the control plane's disk.";
+        return ApiError::new(Code::InternalFailure, words);
+    }
     ApiError::new(
         Code::InternalFailure,
         "The call cannot be recorded now, so it is not answered; the control plane's log says why.",

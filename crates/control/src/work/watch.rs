@@ -99,6 +99,7 @@ impl Work {
                 }
                 Health::Well => {}
                 Health::Down(words)
+                | Health::Impaired(words)
                 | Health::Away(words)
                 | Health::Lost(words)
                 | Health::Stranded(words) => self.heal(cluster, hsm_id, words, health)?,
@@ -156,7 +157,7 @@ impl Work {
                 Task::add(state, &cluster.id, kind, Some(hsm_id), successor.as_deref())
             };
             match health {
-                Health::Well | Health::Away(_) => Ok(()),
+                Health::Well | Health::Impaired(_) | Health::Away(_) => Ok(()),
                 Health::Down(_) => {
                     Task::add(state, &cluster.id, TaskKind::RestartHsm, Some(hsm_id), None)
                 }

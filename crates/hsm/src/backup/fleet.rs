@@ -16,7 +16,8 @@ use strongroom_seal::{FileSeal, fetch, keep};
 use crate::Error;
 use crate::folder::check;
 
-const KEY: &str = "backup-key.sealed";
+/// The sealed key, in its folder.
+pub const BACKUP_KEY_FILE: &str = "backup-key.sealed";
 const SEAL: &str = "seal.key";
 const LOCK: &str = "lock";
 
@@ -33,14 +34,24 @@ pub(super) fn load(folder: &Path) -> Result<SealingKeyPair, Error> {
     let lock = options.open(folder.join(LOCK)).map_err(failed)?;
     // HSMs of a new region start side by side: one makes the key, the others find it.
     lock.lock().map_err(failed)?;
-    let seal = FileSeal::open_or_create(&folder.join(SEAL))?;
-    let path = folder.join(KEY);
-    if let Some(secret) = fetch(&seal, &path)? {
+    let path = folder.join(BACKUP_KEY_FILE);
+    // Not the HSM's own loss: a new HSM would fail in the same way.
+    let unusable = |e: &dyn std::fmt::Display| {
+        Error::Configuration(format!(
+            "the region's backup key in {} does not open: {e}. Put a copy of the folder back",
+            folder.display()
+        ))
+    };
+    if path.exists() && !folder.join(SEAL).exists() {
+        return Err(unusable(&format_args!("{SEAL} is missing")));
+    }
+    let seal = FileSeal::open_or_create(&folder.join(SEAL)).map_err(|e| unusable(&e))?;
+    if let Some(secret) = fetch(&seal, &path).map_err(|e| unusable(&e))? {
         return Ok(SealingKeyPair::from_secret_bytes(secret.as_bytes())?);
     }
     let key = SealingKeyPair::generate()?;
     keep(&seal, &path, key.to_secret_bytes().as_bytes())?;
-    tracing::info!(folder = %folder.display(), "the region has a backup key");
+    tracing::warn!(folder = %folder.display(), "made a new backup key for the region: keep a copy");
     Ok(key)
 }
 
@@ -58,7 +69,7 @@ mod tests {
             threads.into_iter().map(key).collect::<Result<_, _>>().unwrap()
         });
         assert!(keys.iter().all(|key: &SealingKeyPair| key.public_key() == keys[0].public_key()));
-        std::fs::write(folder.join(KEY), b"something else").unwrap();
+        std::fs::write(folder.join(BACKUP_KEY_FILE), b"something else").unwrap();
         assert!(load(&folder).is_err(), "a damaged key is no new one");
     }
 }

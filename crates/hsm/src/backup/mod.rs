@@ -34,6 +34,7 @@ pub use form::{BackupDescription, BackupError, DomainDescription};
 pub(crate) use making::Making;
 pub(crate) use restoring::forget_cut_short;
 
+pub use self::fleet::BACKUP_KEY_FILE;
 use crate::Error;
 use crate::hsm::{Hsm, Member, Part};
 use shares::Shares;

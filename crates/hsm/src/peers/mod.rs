@@ -4,7 +4,7 @@
 //! connections that are kept, one for each [`strongroom_wire::greeting::Lane`].
 //!
 //! All of this runs on the process's tokio runtime: nothing here may block a thread. Whoever is
-//! admitted is decided by a [`Desk`], and asked again for every request: a removed HSM's connections
+//! admitted is decided by a [`Responder`], and asked again for every request: a removed HSM's connections
 //! are of no more use to it than a stranger's.
 
 mod frames;
@@ -18,7 +18,7 @@ mod transport;
 mod versions;
 
 pub(crate) use nobody::NoTransport;
-pub(crate) use server::{Answer, Desk, PeerServer};
+pub(crate) use server::{Answer, PeerServer, Responder};
 pub(crate) use tls::DeviceIdentity;
 pub(crate) use transport::PeerTransport;
 pub(crate) use versions::Versions;

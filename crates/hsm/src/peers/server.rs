@@ -45,11 +45,11 @@ const WRITE_PATIENCE: Duration = Duration::from_secs(10);
 /// After accept failed (no descriptors left): time for connections to end.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What [`Desk::answer`] gives.
+/// What [`Responder::answer`] gives.
 pub(crate) type Answer = Pin<Box<dyn Future<Output = PeerReply> + Send>>;
 
 /// Who is admitted, and what becomes of a request.
-pub(crate) trait Desk: Send + Sync + 'static {
+pub(crate) trait Responder: Send + Sync + 'static {
     /// Whether the cluster's security group lets an address in.
     fn lets_in(&self, from: IpAddr) -> bool;
 
@@ -73,9 +73,9 @@ impl PeerServer {
         listener: TcpListener,
         identity: &DeviceIdentity,
         versions: Arc<Versions>,
-        desk: Arc<dyn Desk>,
+        responder: Arc<dyn Responder>,
     ) -> Result<Self, Error> {
-        Self::start_with(runtime, listener, identity, versions, desk, IDLE)
+        Self::start_with(runtime, listener, identity, versions, responder, IDLE)
     }
 
     /// The same with another time for which a connection may rest.
@@ -84,12 +84,12 @@ impl PeerServer {
         listener: TcpListener,
         identity: &DeviceIdentity,
         versions: Arc<Versions>,
-        desk: Arc<dyn Desk>,
+        responder: Arc<dyn Responder>,
         idle: Duration,
     ) -> Result<Self, Error> {
         let shared = Arc::new(Shared {
             acceptor: TlsAcceptor::from(identity.server()?),
-            desk,
+            responder,
             versions,
             idle,
             open: Mutex::new(Open::default()),
@@ -110,7 +110,7 @@ impl Drop for PeerServer {
 
 struct Shared {
     acceptor: TlsAcceptor,
-    desk: Arc<dyn Desk>,
+    responder: Arc<dyn Responder>,
     versions: Arc<Versions>,
     idle: Duration,
     open: Mutex<Open>,
@@ -166,7 +166,7 @@ async fn accept(listener: tokio::net::TcpListener, shared: Arc<Shared>) {
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
-                Ok((_, peer)) if !shared.desk.lets_in(peer.ip()) => {
+                Ok((_, peer)) if !shared.responder.lets_in(peer.ip()) => {
                     tracing::debug!(%peer, "port of HSMs: the security group does not let it in");
                 }
                 Ok((stream, peer)) => {
@@ -247,7 +247,7 @@ impl Connection {
         let device = certificates
             .first()
             .and_then(|certificate| device_key(certificate).ok())
-            .filter(|device| self.shared.desk.admits(device))
+            .filter(|device| self.shared.responder.admits(device))
             .ok_or(Ending::NotAdmitted)?;
         let (reader, mut writer) = tokio::io::split(stream);
         let mut reader = FrameReader::new(reader);
@@ -280,11 +280,11 @@ impl Connection {
                     Err(elapsed) => return Err(elapsed.into()),
                 }
             };
-            if !self.shared.desk.admits(&device) {
+            if !self.shared.responder.admits(&device) {
                 return Err(Ending::NotAdmitted);
             }
             under_way.fetch_add(1, Ordering::Relaxed);
-            place.send(tokio::spawn(self.shared.desk.answer(device, request)));
+            place.send(tokio::spawn(self.shared.responder.answer(device, request)));
         }
     }
 }

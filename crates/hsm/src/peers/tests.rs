@@ -47,7 +47,7 @@ impl Echo {
     }
 }
 
-impl Desk for Echo {
+impl Responder for Echo {
     fn lets_in(&self, _: std::net::IpAddr) -> bool {
         true
     }
@@ -81,10 +81,11 @@ fn listener() -> (TcpListener, SocketAddr) {
     (listener, address)
 }
 
-fn serve(identity: &DeviceIdentity, desk: Arc<Echo>) -> (PeerServer, Peer) {
+fn serve(identity: &DeviceIdentity, responder: Arc<Echo>) -> (PeerServer, Peer) {
     let (listener, address) = listener();
     let versions = Arc::default();
-    let server = PeerServer::start(&Handle::current(), listener, identity, versions, desk).unwrap();
+    let server =
+        PeerServer::start(&Handle::current(), listener, identity, versions, responder).unwrap();
     (server, peer(identity, address))
 }
 
@@ -127,11 +128,12 @@ async fn ask_until_answered(transport: &Arc<PeerTransport>, peer: &Peer, from: u
 async fn a_connection_lasts_while_a_request_is_under_way() {
     const IDLE: Duration = Duration::from_millis(20);
     let (a, b) = (identity(), identity());
-    let desk = Echo::for_member(&a);
-    let gate = Arc::clone(&desk.gate);
+    let responder = Echo::for_member(&a);
+    let gate = Arc::clone(&responder.gate);
     let (listener, address) = listener();
     let (runtime, versions) = (Handle::current(), Arc::default());
-    let _server = PeerServer::start_with(&runtime, listener, &b, versions, desk, IDLE).unwrap();
+    let _server =
+        PeerServer::start_with(&runtime, listener, &b, versions, responder, IDLE).unwrap();
     let (transport, at) = (transport(&a), peer(&b, address));
     let end = asks(7, PeerOperation::SnapshotEnd(SnapshotEnd::default()));
     let answered = async { ask(&transport, &at, end).await };
@@ -191,19 +193,19 @@ async fn nothing_is_said_to_another_hsm_at_a_members_address() {
 #[tokio::test]
 async fn a_removed_member_is_refused_on_the_connection_that_it_has() {
     let (a, b) = (identity(), identity());
-    let desk = Echo::for_member(&a);
-    let (_server, at) = serve(&b, Arc::clone(&desk));
+    let responder = Echo::for_member(&a);
+    let (_server, at) = serve(&b, Arc::clone(&responder));
     let transport = transport(&a);
     assert_eq!(ask(&transport, &at, heartbeat(1)).await, Ok(1));
-    desk.is_member.store(false, Ordering::Relaxed);
+    responder.is_member.store(false, Ordering::Relaxed);
     assert!(ask(&transport, &at, heartbeat(1)).await.is_err());
 }
 
 #[tokio::test]
 async fn a_snapshot_under_way_delays_neither_a_heartbeat_nor_entries() {
     let (a, b) = (identity(), identity());
-    let desk = Echo::for_member(&a);
-    let (_server, at) = serve(&b, Arc::clone(&desk));
+    let responder = Echo::for_member(&a);
+    let (_server, at) = serve(&b, Arc::clone(&responder));
     let transport = transport(&a);
     let end = asks(3, PeerOperation::SnapshotEnd(SnapshotEnd::default()));
     let snapshot = tokio::spawn({
@@ -214,7 +216,7 @@ async fn a_snapshot_under_way_delays_neither_a_heartbeat_nor_entries() {
     assert_eq!(ask(&transport, &at, asks(4, PeerOperation::Append(entries))).await, Ok(4));
     assert_eq!(ask(&transport, &at, heartbeat(5)).await, Ok(5));
     assert!(!snapshot.is_finished());
-    desk.gate.notify_one();
+    responder.gate.notify_one();
     assert_eq!(snapshot.await.unwrap(), Ok(3));
 }
 
@@ -235,9 +237,9 @@ async fn a_lost_connection_is_made_anew() {
         }
     };
     listener.set_nonblocking(true).unwrap();
-    let desk = Echo::for_member(&a);
+    let responder = Echo::for_member(&a);
     let _server =
-        PeerServer::start(&Handle::current(), listener, &b, Arc::default(), desk).unwrap();
+        PeerServer::start(&Handle::current(), listener, &b, Arc::default(), responder).unwrap();
     ask_until_answered(&transport, &at, 2).await;
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The certificates are self-signed and their names say nothing: what counts is the SHA-256 of the
 //! SubjectPublicKeyInfo, which the cluster's membership holds. The caller expects exactly one key; who
-//! is called takes any P-256 key here, and its [`super::Desk`] then says whether it admits that one.
+//! is called takes any P-256 key here, and its [`super::Responder`] then says whether it admits that one.
 
 use std::fmt;
 use std::sync::Arc;

@@ -16,11 +16,11 @@ pub(crate) enum AuditCommand {
     Verify(VerifyOptions),
     /// Print an HSM's last records, as JSON lines
     Tail(TailOptions),
-    /// Print records that fit, of files or of an HSM, as JSON lines
+    /// Print matching records, from files or an HSM, as JSON lines
     Query(QueryOptions),
     /// Say how uses of keys are recorded, from now on, on all HSMs
     Policy(PolicyOptions),
-    /// Have HSMs forget what these files have; each is verified first
+    /// Verify these files, then delete their records from the HSMs
     Prune(PruneOptions),
 }
 
@@ -40,20 +40,20 @@ pub(crate) struct ExportOptions {
 pub(crate) struct PolicyOptions {
     #[command(flatten)]
     pub(crate) region: RegionOptions,
-    /// How
+    /// How to record uses of keys
     #[arg(long, value_enum)]
     pub(crate) uses: UsesArgument,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
 pub(crate) enum UsesArgument {
-    /// Each by itself
+    /// One record for each use
     Each,
-    /// How often each user did the same with each key
+    /// One count for each user, key and operation
     Counted,
 }
 
-/// Whom to believe.
+/// The trust anchors.
 #[derive(Args)]
 pub(crate) struct TrustOptions {
     #[command(flatten)]
@@ -61,7 +61,7 @@ pub(crate) struct TrustOptions {
     /// The owner's certificate, customerCA [default: the region's]
     #[arg(long, value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
-    /// Believe the audit key of this SHA-256 too, as `audit status` prints it: for an HSM without an owner
+    /// Also trust the audit key with this SHA-256, as `audit status` prints it: for an HSM without an owner
     #[arg(long, value_name = "HEX")]
     pub(crate) key: Vec<String>,
 }
@@ -70,7 +70,7 @@ pub(crate) struct TrustOptions {
 pub(crate) struct VerifyOptions {
     #[command(flatten)]
     pub(crate) trust: TrustOptions,
-    /// Exported logs; held against one another, they show what is missing of a lost HSM's
+    /// Exported logs. Together they show which records of a lost HSM are missing
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
 }
@@ -79,7 +79,7 @@ pub(crate) struct VerifyOptions {
 pub(crate) struct PruneOptions {
     #[command(flatten)]
     pub(crate) trust: TrustOptions,
-    /// Exported logs, which must be kept: their records exist nowhere else then
+    /// Exported logs. Keep them: after pruning, their records exist nowhere else
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
 }
@@ -88,7 +88,7 @@ pub(crate) struct PruneOptions {
 pub(crate) struct TailOptions {
     #[command(flatten)]
     pub(crate) region: RegionOptions,
-    /// Whose log [default: the one of the HSM that answers]
+    /// The HSM to read [default: the first that answers]
     #[arg(long, value_name = "hsm-…", default_value = "", hide_default_value = true)]
     pub(crate) hsm: String,
     /// How many records
@@ -97,7 +97,7 @@ pub(crate) struct TailOptions {
     /// Management records in CloudHSM's text form
     #[arg(long)]
     pub(crate) text: bool,
-    /// Go on printing what comes
+    /// Keep printing new records
     #[arg(long)]
     pub(crate) follow: bool,
 }
@@ -109,7 +109,7 @@ pub(crate) struct QueryOptions {
     /// Exported logs [default: an HSM's, over the network]
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// Whose log, without a file [default: the one of the HSM that answers]
+    /// The HSM to read if you give no file [default: the first that answers]
     #[arg(long, value_name = "hsm-…", default_value = "", hide_default_value = true)]
     pub(crate) hsm: String,
     #[command(flatten)]
@@ -119,7 +119,7 @@ pub(crate) struct QueryOptions {
     pub(crate) text: bool,
 }
 
-/// What is printed: what fits all that is given.
+/// A record must match all filters.
 #[derive(Args, Default)]
 pub(crate) struct FilterOptions {
     /// Records about this key: a handle, 0x… or decimal
@@ -140,7 +140,7 @@ pub(crate) struct FilterOptions {
     /// Before: as with --since
     #[arg(long, value_name = "TIME")]
     pub(crate) until: Option<String>,
-    /// Only what was refused
+    /// Only refusals
     #[arg(long)]
     pub(crate) refused: bool,
 }

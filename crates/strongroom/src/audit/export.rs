@@ -18,6 +18,9 @@ use crate::error::Error;
 use crate::private_folder;
 use crate::steps::say;
 
+/// How often an export asks an HSM again. Each publishes the end of its log only every ten seconds.
+const ROUNDS_MAX: usize = 64;
+
 /// Says how the logs stand, one JSON object for each HSM.
 ///
 /// # Errors
@@ -61,9 +64,10 @@ pub(crate) fn run(options: &ExportOptions) -> Result<(), Error> {
     };
     private_folder::make(&out)?;
     let mut failed = Vec::new();
-    for hsm_id in hsms(&client, &options.hsms)? {
+    let hsms = hsms(&client, &options.hsms)?;
+    for (hsm_id, status) in hsms.iter().zip(signed_together(&client, &hsms)) {
         // One that is gone must not keep the others' logs from being saved.
-        match export(&client, &hsm_id, &out) {
+        match status.and_then(|status| export(&client, hsm_id, status, &out)) {
             Ok((file, status)) => say(format_args!(
                 "{}: records {} to {} of {}",
                 file.display(),
@@ -77,19 +81,51 @@ pub(crate) fn run(options: &ExportOptions) -> Result<(), Error> {
     if failed.is_empty() { Ok(()) } else { Err(Error::Broken(failed)) }
 }
 
-fn export(client: &Client, hsm_id: &str, out: &Path) -> Result<(PathBuf, AuditStatusReply), Error> {
-    let status = client.audit_status(hsm_id, true)?;
+/// Has all HSMs sign their logs. Asks again if one knows of a later end of another's log than that one has named:
+/// `verify` would take the difference for missing records.
+fn signed_together(client: &Client, hsms: &[String]) -> Vec<Result<AuditStatusReply, Error>> {
+    let sign = |hsm_id: &String| Ok(client.audit_status(hsm_id, true)?);
+    let mut statuses: Vec<_> = hsms.iter().map(sign).collect();
+    for _ in 0..ROUNDS_MAX {
+        let is_overtaken = |status: &AuditStatusReply| {
+            let mut heads =
+                statuses.iter().flatten().flat_map(|other: &AuditStatusReply| &other.heads);
+            heads.any(|head| head.hsm_id == status.hsm_id && head.sequence >= status.last)
+        };
+        let Some(at) = statuses.iter().position(|status| status.as_ref().is_ok_and(is_overtaken))
+        else {
+            break;
+        };
+        statuses[at] = sign(&hsms[at]);
+    }
+    statuses
+}
+
+fn export(
+    client: &Client,
+    hsm_id: &str,
+    mut status: AuditStatusReply,
+    out: &Path,
+) -> Result<(PathBuf, AuditStatusReply), Error> {
     let path = out.join(format!("{}.audit", status.hsm_id));
     let half = path.with_extension("audit.new");
     let mut file = create(&half)?;
-    let mut line = |line: String| writeln!(file, "{line}").map_err(Error::file(&half));
-    line(source::header(&status)?.to_line())?;
-    // The checkpoint that was asked for is the last; what came since is the next export's.
+    let mut bytes = 0;
+    let mut line = |line: String| {
+        bytes += line.len() as u64 + 1;
+        writeln!(file, "{line}").map(|()| bytes).map_err(Error::file(&half))
+    };
+    let mut signed_bytes = line(source::header(&status)?.to_line())?;
     source::each_record(client, hsm_id, status.first, status.last, |record| {
-        line(record.to_line())
+        let bytes = line(record.to_line())?;
+        if record.kind == Kind::Checkpoint {
+            (signed_bytes, status.last) = (bytes, record.sequence);
+        }
+        Ok(())
     })?;
     let file = file.into_inner().map_err(|e| Error::file(&half)(e.error()))?;
-    file.sync_all().map_err(Error::file(&half))?;
+    // Nothing signs the records after the last checkpoint yet. They are the next export's.
+    file.set_len(signed_bytes).and_then(|()| file.sync_all()).map_err(Error::file(&half))?;
     std::fs::rename(&half, &path).map_err(Error::file(&path))?;
     Ok((path, status))
 }

@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
-use strongroom_hsm::{Log, start_detached};
+use strongroom_hsm::Log;
 use strongroom_seal::write_atomically;
 
 use super::HostOptions;
@@ -32,6 +32,8 @@ use crate::{fleet, owner, pinned, private_folder, remembered};
 
 pub(super) const LISTEN: &str = "listen.json";
 const CONTROL: &str = "control.json";
+/// A process that was killed a moment ago holds its lock for this long at most.
+const DYING: Duration = Duration::from_millis(200);
 /// A control plane needs one for each HSM at most; strangers could take them all, for [`PATIENCE`].
 const CONNECTIONS_MAX: usize = 64;
 /// For a caller to show its certificate and say what it wants, and then to take the answer.
@@ -145,11 +147,7 @@ impl Agent {
             Request::Enrol(_) | Request::Offer => Ok(Reply::Offer(self.offer.clone())),
             Request::Start { cluster, hsm, provisioner, remembered } => {
                 check(&hsm)?;
-                match remembered {
-                    Some(standing) => remembered::put(&self.region, &hsm, &standing)?,
-                    None => remembered::forget(&self.region, &hsm)?,
-                }
-                let ran = self.start(cluster, &hsm, &provisioner)?;
+                let ran = self.start(cluster, &hsm, &provisioner, &remembered)?;
                 self.papers(&hsm, ran)
             }
             Request::Look(hsm) => {
@@ -164,11 +162,8 @@ impl Agent {
             Request::Erase(hsm) => {
                 check(&hsm)?;
                 let ran = self.end(&hsm, Process::kill)?;
-                let folder = self.region.hsm_folder(&hsm);
-                if folder.exists() {
-                    std::fs::remove_dir_all(&folder).map_err(Error::file(&folder))?;
-                    tracing::info!("{} erased", hsm.hsm_id);
-                }
+                fleet::erase_here(&self.region, &hsm)?;
+                tracing::info!("{} erased", hsm.hsm_id);
                 self.papers(&hsm, ran)
             }
         }
@@ -180,6 +175,7 @@ impl Agent {
         cluster: Description,
         hsm: &HsmDescription,
         provisioner: &str,
+        remembered: &[u8],
     ) -> Result<bool, Error> {
         if !self.offer.addresses.contains(&hsm.address) {
             let words = format!("HSMs can't have {}: --addresses has others", hsm.address);
@@ -192,11 +188,15 @@ impl Agent {
                     .to_owned(),
             ));
         }
-        if let Some(process) = Process::of(&self.region, hsm) {
-            if !process.is_ending() {
-                return Ok(true);
-            }
-            process.ends_within(STOPPING)?;
+        if let Some(process) = Process::of(&self.region, hsm)
+            && !process.ends_within(DYING)?
+        {
+            return Ok(true);
+        }
+        if !remembered.is_empty() {
+            let told =
+                prost::Message::decode(remembered).map_err(Error::io("the HSM's position"))?;
+            remembered::merge(&self.region, hsm, &told)?;
         }
         let fleet = cluster.fleet.and(self.fleet.clone());
         let cluster = Description { fleet, seal: self.seal, ..cluster };
@@ -205,9 +205,7 @@ impl Agent {
         let certificate = folder.join("provisioner.crt");
         write_atomically(&certificate, provisioner.as_bytes())?;
         let log = self.region.hsm_log(hsm);
-        let arguments = fleet::arguments(&self.region, &cluster, hsm, &certificate);
-        let child = start_detached(arguments, None, Log::File(&log))?;
-        write_atomically(&self.region.pid_file(hsm), child.id().to_string().as_bytes())?;
+        let child = fleet::launch(&self.region, &cluster, hsm, &certificate, Log::File(&log))?;
         self.children.lock().unwrap_or_else(PoisonError::into_inner).push(child);
         tracing::info!("{} of {} started", hsm.hsm_id, cluster.cluster_id);
         Ok(false)

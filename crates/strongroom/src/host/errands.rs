@@ -12,7 +12,6 @@ use crate::administration::Administration;
 use crate::error::Error;
 use crate::private_folder;
 use crate::region::{Description, HsmDescription, Region};
-use crate::remembered;
 
 /// For an HSM that runs already, and may be about to listen.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -31,7 +30,12 @@ pub(crate) fn start(
     let file = region.provisioner().certificate;
     let provisioner = std::fs::read_to_string(&file).map_err(Error::file(&file))?;
     let cluster = Description { hsms: Vec::new(), ..description.clone() };
-    let remembered = remembered::of(region, hsm);
+    let remembered = region
+        .notes(hsm)
+        .position()
+        .as_ref()
+        .map(prost::Message::encode_to_vec)
+        .unwrap_or_default();
     let request = Request::Start { cluster, hsm: hsm.clone(), provisioner, remembered };
     if !ask(region, hsm, host, &request)?.ran {
         return Ok(());

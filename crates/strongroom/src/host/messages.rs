@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
 use crate::region::{Description, HsmDescription};
-use crate::remembered::Standing;
 
 /// Bytes of a line: the longest has two certificates.
 pub(super) const LINE_BYTES_MAX: u64 = 64 * 1024;
@@ -26,9 +25,9 @@ pub(crate) enum Request {
         hsm: HsmDescription,
         /// The certificate of whom it takes orders from, PEM.
         provisioner: String,
-        /// How far its disk had come.
+        /// How far its disk had come: an encoded `DiskPosition`, or nothing.
         #[serde(default)]
-        remembered: Option<Standing>,
+        remembered: Vec<u8>,
     },
     /// How does an HSM's process do?
     Look(HsmDescription),

@@ -97,6 +97,9 @@ pub struct RejoinReply {
     /// All members.
     #[prost(message, repeated, tag = "2")]
     pub members: Vec<PeerMember>,
+    /// Refused for good: an HSM with the sender's device key still serves, so the sender is a copy.
+    #[prost(bool, tag = "3")]
+    pub runs_elsewhere: bool,
 }
 
 /// The sender's device key is a removed member's.

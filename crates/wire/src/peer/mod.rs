@@ -317,6 +317,23 @@ pub struct Seen {
     /// The sender's vote.
     #[prost(message, optional, tag = "3")]
     pub vote: Option<Ballot>,
+    /// The IP address and port on which the sender listens; empty from 0.1.0.
+    #[prost(string, tag = "4")]
+    pub address: String,
+    /// The sender wants to compare the committed entry with this index.
+    #[prost(uint64, optional, tag = "5")]
+    pub compare: Option<u64>,
+}
+
+/// A committed entry, for a comparison of two logs.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct EntryDigest {
+    /// Its place.
+    #[prost(message, optional, tag = "1")]
+    pub place: Option<Place>,
+    /// SHA-256 of its sealed changes; empty if it carries none.
+    #[prost(bytes = "vec", tag = "2")]
+    pub sha256: Vec<u8>,
 }
 
 /// Answer to [`Seen`]: what the receiver remembers of the sender.
@@ -344,6 +361,18 @@ pub struct SeenReply {
     /// the entry back. 0: not known.
     #[prost(uint64, tag = "7")]
     pub acknowledged_term: u64,
+    /// The receiver is out of touch with the majority.
+    #[prost(bool, tag = "8")]
+    pub cut_off: bool,
+    /// An HSM with the sender's device key runs at another address than the sender.
+    #[prost(bool, tag = "9")]
+    pub runs_elsewhere: bool,
+    /// The entry to compare, or the receiver's last committed one if that is earlier.
+    #[prost(message, optional, tag = "10")]
+    pub compared: Option<EntryDigest>,
+    /// From a leader: the last entry of its log.
+    #[prost(message, optional, tag = "11")]
+    pub leads_to: Option<Place>,
 }
 
 /// A node of the Raft membership.
@@ -497,10 +526,10 @@ impl PeerRequest {
                 within(chunk.sealed.len(), SNAPSHOT_CHUNK_BYTES_MAX)
             }
             Some(PeerOperation::SnapshotEnd(end)) => within(end.id.len(), PEER_TEXT_BYTES_MAX),
+            Some(PeerOperation::Seen(seen)) => within(seen.address.len(), PEER_TEXT_BYTES_MAX),
             Some(
                 PeerOperation::Vote(_)
                 | PeerOperation::PreVote(_)
-                | PeerOperation::Seen(_)
                 | PeerOperation::ReadIndex(_)
                 | PeerOperation::Stand(_)
                 | PeerOperation::Welcome(_)

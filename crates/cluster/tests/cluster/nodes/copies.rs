@@ -89,16 +89,18 @@ fn two_current_disks_lead_without_the_third() {
 }
 
 #[test]
-fn who_has_more_than_the_others_agreed_on_without_it_keeps_it_and_says_so() {
+fn a_node_with_changes_that_the_cluster_lacks_keeps_them_and_says_so() {
     let (mut cluster, owner) = forgotten_by_two();
-    // A person has accepted the loss.
+    // The note was put back too.
     cluster.remembered.clear();
     cluster.start(2);
     cluster.start(3);
     cluster.create(3, owner, "another");
     cluster.start(1);
-    cluster.eventually("it is found out", |cluster| cluster.ended(1) == Some(Ended::Ahead));
-    let (first, last) = cluster.node(1).status().ahead.unwrap();
+    cluster.eventually("it is found out", |cluster| {
+        matches!(cluster.ended(1), Some(Ended::Ahead { .. }))
+    });
+    let Some(Ended::Ahead { first, last }) = cluster.node(1).status().ended else { panic!() };
     assert!(last - first >= 2, "three keys, and perhaps a leader's first entry");
     assert_eq!(cluster.node(1).state().read().object_count(), 4, "its own are there");
     cluster.create(3, owner, "the others go on");
@@ -107,6 +109,8 @@ fn who_has_more_than_the_others_agreed_on_without_it_keeps_it_and_says_so() {
     cluster.stop(1);
     *cluster.hsms[&1].watch.ended.lock().unwrap() = None;
     cluster.start(1);
-    cluster.eventually("it is found out again", |cluster| cluster.ended(1) == Some(Ended::Ahead));
+    cluster.eventually("it is found out again", |cluster| {
+        matches!(cluster.ended(1), Some(Ended::Ahead { .. }))
+    });
     assert_eq!(cluster.node(1).state().read().object_count(), 4);
 }

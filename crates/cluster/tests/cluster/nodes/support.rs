@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use strongroom_cluster::disk::StoreDisk;
 use strongroom_cluster::{
-    Call, Ended, Error, Node, Observer, Options, Peer, Remembered, Transport, TransportError,
+    Call, Ended, Error, Node, Observer, Options, Peer, Transport, TransportError,
 };
 use strongroom_seal::FileSeal;
 use strongroom_store::{ClusterSecrets, Folder, Rotation, Secrets, Store};
@@ -17,6 +17,7 @@ use strongroom_vault::{
     ReplicationError, Replicator, State,
 };
 use strongroom_wire::peer::PeerRequest;
+use strongroom_wire::position::DiskPosition;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
@@ -143,7 +144,7 @@ pub(crate) struct Cluster {
     pub(crate) hsms: BTreeMap<u64, Hsm>,
     pub(crate) net: Arc<Net>,
     /// What the provisioner remembers of disks.
-    pub(crate) remembered: BTreeMap<u64, Remembered>,
+    pub(crate) remembered: BTreeMap<u64, DiskPosition>,
     root: TempDir,
     secrets: ClusterSecrets,
     options: fn() -> Options,

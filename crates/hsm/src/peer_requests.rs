@@ -1,4 +1,4 @@
-//! What other HSMs get from this one on port 2225.
+//! Answers the requests of other HSMs on port 2225.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use strongroom_wire::peer::{
 
 use crate::hsm::{Hsm, Member, Part};
 use crate::joining::accept_welcome;
-use crate::peers::{Answer, Desk};
+use crate::peers::{Answer, Responder};
 use crate::{recovery, rejoin, removal};
 
 /// An HSM as the others see it.
-pub(crate) struct PeerDesk(pub(crate) Arc<Hsm>);
+pub(crate) struct PeerRequests(pub(crate) Arc<Hsm>);
 
-impl Desk for PeerDesk {
+impl Responder for PeerRequests {
     fn lets_in(&self, from: IpAddr) -> bool {
         self.0.lets_manage(from)
     }
@@ -68,7 +68,7 @@ async fn asked(
 ) -> PeerReply {
     let fence = member.node.status().fence;
     if member.node.state().read().is_revoked(&from) {
-        // One of a life of the cluster that was given up may have what nobody else has: it keeps it.
+        // An HSM that `recover` gave up may hold changes that no other has, so it must not zeroise.
         let given_up = member.node.state().read().fence() > 0 && request.fence < fence;
         let result = if given_up {
             PeerResult::Fenced(Fenced { fence })
@@ -78,7 +78,7 @@ async fn asked(
             // Of two HSMs, the removed one may lead, with entries that the other one needs to win the election.
             return member.node.handle(&from, request).await;
         } else {
-            // Who hears that it was removed ends.
+            // An HSM ends when it hears that it was removed.
             return refused("removed from the cluster, but for its vote");
         };
         return PeerReply { fence, result: Some(result), ..PeerReply::default() };
@@ -89,10 +89,12 @@ async fn asked(
         Some(PeerOperation::Survey(_)) => {
             Box::new(move || PeerResult::Survey(recovery::survey(&member)))
         }
-        Some(PeerOperation::Rejoin(_)) => Box::new(move || match rejoin::answer(&member, &from) {
-            Ok(reply) => PeerResult::Rejoin(reply),
-            Err(reason) => PeerResult::Refused(PeerRefusal { reason, leader: 0 }),
-        }),
+        Some(PeerOperation::Rejoin(_)) => {
+            Box::new(move || match rejoin::answer(&hsm, &member, &from) {
+                Ok(reply) => PeerResult::Rejoin(reply),
+                Err(reason) => PeerResult::Refused(PeerRefusal { reason, leader: 0 }),
+            })
+        }
         _ => return member.node.handle(&from, request).await,
     };
     match tokio::task::spawn_blocking(work).await {

@@ -1,85 +1,21 @@
-//! What the engine is told of the cluster, and what it keeps while it is cut off.
+//! The failed logins that an HSM counts on its own disk while it is cut off.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use strongroom_cluster::{MemberRole, Node};
 use strongroom_crypto::symmetric::{AeadKey, NONCE_BYTES, derive};
-use strongroom_engine::{AuditStanding, ClusterDesk, LocalCounters, LocalFailures, Standing};
-use strongroom_store::Secrets;
-use strongroom_store::audit::{Chain, Record};
+use strongroom_engine::{LocalCounters, LocalFailures};
+use strongroom_store::{Reserve, Secrets};
 use strongroom_vault::UserId;
-use strongroom_wire::message::MemberRole as WireRole;
-
-use crate::audit::AuditLog;
-use crate::client_certificates::check_trust_anchor;
-use crate::ownership::Ownership;
 
 const COUNTERS_FILE: &str = "failures.sealed";
 /// What the counters' key is derived for, and what they are bound to.
 const COUNTERS: &[u8] = b"strongroom cut-off failures 1";
 
-/// The HSM as its engine asks it.
-pub(crate) struct Desk {
-    pub(crate) node: Arc<Node>,
-    pub(crate) ownership: Ownership,
-    pub(crate) audit: Arc<AuditLog>,
-}
-
-impl ClusterDesk for Desk {
-    fn csr(&self) -> Result<(String, u64), String> {
-        let request = self.ownership.request().map_err(|e| e.to_string())?;
-        Ok((request.pem, request.generation))
-    }
-
-    fn check_certificate(&self, pem: &str) -> Result<(Vec<u8>, u64), String> {
-        self.ownership.check_certificate(pem).map_err(|e| e.to_string())
-    }
-
-    fn check_recovery_key(&self, spki: &[u8]) -> Result<(), String> {
-        strongroom_pki::check_key(spki).map_err(|e| e.to_string())
-    }
-
-    fn check_trust_anchor(&self, pem: &str) -> Result<(), String> {
-        check_trust_anchor(pem, std::time::SystemTime::now())
-    }
-
-    fn standings(&self) -> Vec<Standing> {
-        let members = self.node.status().members;
-        let standing = |member: &strongroom_cluster::MemberStatus| Standing {
-            node: member.node,
-            role: role(member.role),
-            lag: member.lag.unwrap_or(0),
-        };
-        members.iter().map(standing).collect()
-    }
-
-    fn audit_standing(&self, sign: bool) -> Result<AuditStanding, String> {
-        self.audit.standing(sign).map_err(|e| e.to_string())
-    }
-
-    fn audit_records(&self, from: u64, bytes_max: usize) -> Result<Vec<Record>, String> {
-        self.node.audit_records(from, bytes_max).map_err(|e| e.to_string())
-    }
-
-    fn prune_audit(&self, up_to: Chain, user_name: String) -> Result<(), String> {
-        self.audit.prune(up_to, &user_name).map_err(|e| e.to_string())
-    }
-}
-
-/// Raft's word as port 2223 and 2224 have it.
-pub(crate) fn role(role: MemberRole) -> WireRole {
-    match role {
-        MemberRole::Leader => WireRole::Leader,
-        MemberRole::Voter => WireRole::Voter,
-        MemberRole::Learner => WireRole::Learner,
-    }
-}
-
-/// Failed logins of users, counted while the HSM is cut off, in a sealed file of the data folder.
+/// The counts, in a sealed file of the data folder.
 pub(crate) struct Counters {
     path: PathBuf,
+    reserve: Reserve,
     key: AeadKey,
 }
 
@@ -101,7 +37,11 @@ impl Counters {
     ) -> Result<Self, strongroom_crypto::Error> {
         // The HSM's own keys are not rotated.
         let key = derive(secrets.state.current().bytes(), COUNTERS);
-        Ok(Self { path: folder.join(COUNTERS_FILE), key: AeadKey::from_secret(&key)? })
+        Ok(Self {
+            path: folder.join(COUNTERS_FILE),
+            reserve: Reserve::of(folder),
+            key: AeadKey::from_secret(&key)?,
+        })
     }
 
     fn open(&self, sealed: &[u8]) -> Option<Vec<LocalFailures>> {
@@ -135,7 +75,12 @@ impl LocalCounters for Counters {
         let mut nonce = [0; NONCE_BYTES];
         strongroom_crypto::random(&mut nonce).map_err(|e| e.to_string())?;
         let sealed = [&nonce[..], &self.key.seal(nonce, COUNTERS, &plaintext)].concat();
-        strongroom_seal::write_atomically(&self.path, &sealed).map_err(|e| e.to_string())
+        loop {
+            match strongroom_seal::write_atomically(&self.path, &sealed) {
+                Err(_) if self.reserve.disk_is_full() && self.reserve.spend() => {}
+                written => return written.map_err(|e| e.to_string()),
+            }
+        }
     }
 }
 

@@ -1,0 +1,384 @@
+//! What a node makes sure of after its start, before it votes or acknowledges.
+//!
+//! Raft trusts that a disk forgets nothing and that each member runs once. People break both: they put a snapshot
+//! back, or start a copy. So a node first asks its peers what they have seen of it.
+//!
+//! | it finds | it does |
+//! |---|---|
+//! | its identity answers at another address | ends as [`Ended::Copy`] |
+//! | it has committed entries that a led cluster lacks | ends as [`Ended::Ahead`], and keeps its disk |
+//! | a peer saw more of it than its disk has | ends as [`Ended::RolledBack`], and rejoins |
+//! | the note outside its disk says more | the same, but only once the others have a majority without it |
+//! | none of these, by a majority and the leader | takes part |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use strongroom_vault::NodeId;
+use strongroom_wire::peer::{
+    Ballot, EntryDigest, PeerOperation, PeerResult, Place, Seen, SeenReply,
+};
+use strongroom_wire::position::DiskPosition;
+use tokio::time::Instant;
+
+use crate::contacts::newer;
+use crate::convert::{from_place, to_ballot, to_place};
+use crate::disk::{Batch, Disk};
+use crate::log::Log;
+use crate::options::Ended;
+use crate::raft::{LogId, Metrics, Vote};
+use crate::shared::{Shared, is_quorum, known_voters};
+use crate::storage::Durable;
+use crate::{Error, Peer, payload};
+
+/// A node that hears nobody asks its peers for news this often. A copy tells its original this often that it runs.
+const NEWS: Duration = Duration::from_secs(2);
+/// For an answer that decides whether a node ends.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// Peers may take this node's previous process for a running one, but not for this long.
+const ELSEWHERE_MAX: Duration = Duration::from_secs(3);
+
+/// Compares a disk with the note of how far it had come. Returns the note if the disk is older and must not vote.
+///
+/// # Errors
+/// If the disk fails.
+pub(crate) fn older_than(
+    disk: &mut dyn Disk,
+    node: u64,
+    noted: Option<DiskPosition>,
+) -> Result<Option<DiskPosition>, Error> {
+    let found = Durable::of(disk).position(node, disk.boot().number);
+    let older = noted.filter(|noted| found.is_older_than(noted));
+    let Some(accepted) = older.filter(|noted| noted.loss_accepted) else { return Ok(older) };
+    tracing::error!(
+        from = found.last + 1,
+        to = accepted.last,
+        "the loss of log entries was accepted"
+    );
+    // Beyond the terms that it has forgotten, so that no new entry has the id of a lost one.
+    let vote = Vote::new(found.term.max(accepted.term).saturating_add(1), node);
+    let stored = disk.vote().map(|bytes| payload::decode_vote(&bytes)).transpose()?;
+    let vote = Some(payload::encode_vote(&vote, stored.map_or(0, |(_, fence)| fence)));
+    disk.commit(&Batch { vote, ..Batch::default() })?;
+    Ok(None)
+}
+
+/// One node's questions to its peers.
+pub(crate) struct Clearance {
+    shared: Arc<Shared>,
+    log: Log,
+    next_question: Instant,
+    /// This node as the members list it, if that is at another address.
+    listed_elsewhere: Option<Peer>,
+    /// Since when peers say that this node takes part from there.
+    elsewhere_since: Option<Instant>,
+}
+
+impl Clearance {
+    pub(crate) fn new(shared: Arc<Shared>, log: Log) -> Self {
+        Self {
+            shared,
+            log,
+            next_question: Instant::now(),
+            listed_elsewhere: None,
+            elsewhere_since: None,
+        }
+    }
+
+    /// Asks the peers, if it is time. Returns whether that has cleared this node.
+    pub(crate) async fn advance(&mut self, metrics: &Metrics) -> bool {
+        let cleared = self.shared.cleared.load(Ordering::Acquire);
+        let cut_off = self.shared.cut_off_ms.load(Ordering::Acquire) > 0;
+        if (cleared && !cut_off)
+            || !self.is_due(if cleared { NEWS } else { self.shared.timing.answer })
+        {
+            return false;
+        }
+        if cleared {
+            // The leader may be a member that this node has not heard of.
+            self.ask_peers(metrics).await;
+            if let Some((node, listed)) = self.listed(metrics)
+                && node > self.shared.node
+            {
+                // A copy got this node's seat while nobody could reach this one.
+                self.listed_elsewhere = Some(listed);
+                self.shared.end(Ended::Copy);
+            }
+            return false;
+        }
+        let cleared = self.judge(metrics).await.unwrap_or_else(|why| {
+            self.shared.end(why);
+            false
+        });
+        self.shared.cleared.store(cleared, Ordering::Release);
+        cleared
+    }
+
+    /// As a copy: tells the original that there are two, for its status.
+    pub(crate) async fn remind_original(&mut self) {
+        if self.is_due(NEWS)
+            && let Some(original) = &self.listed_elsewhere
+        {
+            self.shared.contacts.met_twin(&original.address);
+            self.answers_as_this_node(original).await;
+        }
+    }
+
+    fn is_due(&mut self, pause: Duration) -> bool {
+        let now = Instant::now();
+        let due = now >= self.next_question;
+        if due {
+            self.next_question = now + self.shared.chance.between(pause / 2, pause);
+        }
+        due
+    }
+
+    /// Whether this node may take part now.
+    async fn judge(&mut self, metrics: &Metrics) -> Result<bool, Ended> {
+        // First: a copy's connections to the peers would displace the original's.
+        self.look_for_original(metrics).await?;
+        let older = self.shared.older_than.is_some();
+        let mut answered = BTreeSet::from([self.shared.node]);
+        if !older && is_quorum(metrics, &answered) && !self.shared.strangers.load(Ordering::Acquire)
+        {
+            return Ok(true);
+        }
+        let replies = self.ask_peers(metrics).await;
+        self.look_for_original(metrics).await?;
+        if replies.values().any(|reply| reply.runs_elsewhere) {
+            let since = self.elsewhere_since.get_or_insert_with(Instant::now);
+            return if since.elapsed() > ELSEWHERE_MAX { Err(Ended::Copy) } else { Ok(false) };
+        }
+        let replies = self.of_the_same_history(metrics, replies).await?;
+        if older {
+            // Peers that restarted have forgotten what they saw, so their silence proves nothing.
+            let led = replies.values().any(|reply| reply.leader != 0 && !reply.cut_off);
+            return if led { Err(Ended::RolledBack) } else { Ok(false) };
+        }
+        let own = Own::of(self.shared.boot.number, self.log.last(), metrics);
+        let has_rejoined = self.listed(metrics).is_some_and(|(node, _)| node > self.shared.node);
+        if has_rejoined || replies.values().any(|reply| own.is_behind(reply)) {
+            return Err(Ended::RolledBack);
+        }
+        answered.extend(replies.keys());
+        // The leader above all knows what this node has acknowledged.
+        let mut leaders = replies.values().map(|reply| reply.leader).filter(|leader| *leader != 0);
+        let enough = is_quorum(metrics, &answered) || self.most_are_strangers(&answered);
+        Ok(enough && leaders.all(|leader| answered.contains(&leader)))
+    }
+
+    async fn ask_peers(&self, metrics: &Metrics) -> BTreeMap<u64, SeenReply> {
+        let question = self.question(self.log.committed().map(|id| id.index));
+        let mut answers = self.shared.ask(self.peers(metrics), &question);
+        let mut replies = BTreeMap::new();
+        while let Some(answer) = answers.join_next().await {
+            if let Ok((peer, Some(PeerResult::Seen(reply)))) = answer {
+                self.learn_members(metrics, &reply);
+                replies.insert(peer, reply);
+            }
+        }
+        replies
+    }
+
+    fn question(&self, compare: Option<u64>) -> PeerOperation {
+        PeerOperation::Seen(Seen {
+            boot: self.shared.boot.number,
+            last: self.log.last().as_ref().map(to_place),
+            vote: Some(to_ballot(&self.shared.storage.durable().vote)),
+            address: self.shared.address.clone(),
+            compare,
+        })
+    }
+
+    /// The voters of this node's log, and newer members: one of those may lead. Not this HSM under another number.
+    fn peers(&self, metrics: &Metrics) -> BTreeMap<u64, Peer> {
+        let own = self.listed(metrics).map(|(_, own)| own.device_key);
+        let mut peers = self.shared.contacts.introduced();
+        peers.extend(known_voters(metrics));
+        peers.retain(|_, peer| Some(peer.device_key) != own);
+        peers
+    }
+
+    /// This HSM's number and address in the newest list of members.
+    fn listed(&self, metrics: &Metrics) -> Option<(u64, Peer)> {
+        let (node, newest) = (self.shared.node, self.shared.contacts.introduced());
+        let own =
+            metrics.membership_config.membership().get_node(&node).or(newest.get(&node))?.clone();
+        let same = newest.into_iter().rfind(|(_, peer)| peer.device_key == own.device_key);
+        Some(same.unwrap_or((node, own)))
+    }
+
+    /// An HSM that starts at another address has moved, or is a copy. It asks once at the listed address.
+    async fn look_for_original(&mut self, metrics: &Metrics) -> Result<(), Ended> {
+        let here = &self.shared.address;
+        let Some((_, listed)) = self.listed(metrics) else { return Ok(()) };
+        if here.is_empty()
+            || listed.address == *here
+            || self.listed_elsewhere.as_ref() == Some(&listed)
+        {
+            return Ok(());
+        }
+        let answers = self.answers_as_this_node(&listed).await;
+        self.listed_elsewhere = Some(listed);
+        if answers { Err(Ended::Copy) } else { Ok(()) }
+    }
+
+    async fn answers_as_this_node(&self, listed: &Peer) -> bool {
+        let node = self.shared.node;
+        let request = self.shared.request(node, self.question(None));
+        let reply = self.shared.transport.call(NodeId(node), listed, request, PATIENCE).await;
+        matches!(reply.map(|reply| reply.result), Ok(Some(PeerResult::Seen(seen))) if seen.runs_elsewhere)
+    }
+
+    /// Leaves out the peers whose logs contradict this node's. If such a peer has a leader, its side goes on.
+    async fn of_the_same_history(
+        &self,
+        metrics: &Metrics,
+        mut replies: BTreeMap<u64, SeenReply>,
+    ) -> Result<BTreeMap<u64, SeenReply>, Ended> {
+        let Some(committed) = self.log.committed() else { return Ok(replies) };
+        for (node, peer) in self.peers(metrics) {
+            let Some(reply) = replies.get(&node) else { continue };
+            // A leader has all that was committed up to its own term.
+            let end = reply.leads_to.as_ref().map(from_place);
+            let short = end
+                .filter(|end| end.leader_id >= committed.leader_id && end.index < committed.index);
+            let differs = self.differs(reply.compared.as_ref()).or(short.map(|end| end.index + 1));
+            match differs {
+                Some(index) if reply.leader != 0 => {
+                    let first = self.first_difference(node, &peer, index).await;
+                    return Err(Ended::Ahead { first, last: committed.index });
+                }
+                Some(_) => drop(replies.remove(&node)),
+                None => {}
+            }
+        }
+        Ok(replies)
+    }
+
+    /// The index of a peer's committed entry, if this node has committed another one there.
+    fn differs(&self, theirs: Option<&EntryDigest>) -> Option<u64> {
+        let index = theirs?.place?.index;
+        (self.log.digest(index)? != *theirs?).then_some(index)
+    }
+
+    /// Finds by bisection where two logs part, which differ at `differs`.
+    async fn first_difference(&self, node: u64, peer: &Peer, mut differs: u64) -> u64 {
+        let mut same = 0;
+        while same + 1 < differs {
+            let middle = same.midpoint(differs);
+            let answer = self.shared.call(node, peer, self.question(Some(middle)), PATIENCE).await;
+            let Ok(PeerResult::Seen(reply)) = answer else { break };
+            match self.differs(reply.compared.as_ref()) {
+                Some(_) => differs = middle,
+                None => same = middle,
+            }
+        }
+        differs
+    }
+
+    /// Whether most of the members that this node was told of have answered. Of those that its log knows a
+    /// majority may be gone for ever; what these have seen of it counts then.
+    fn most_are_strangers(&self, answered: &BTreeSet<u64>) -> bool {
+        let members = self.shared.contacts.introduced();
+        let told = self.shared.strangers.load(Ordering::Acquire);
+        told && members.keys().filter(|node| answered.contains(node)).count() * 2 > members.len()
+    }
+
+    /// A known member knows newer members: they may speak to this node, which is behind.
+    fn learn_members(&self, metrics: &Metrics, reply: &SeenReply) {
+        let own = metrics.membership_config.log_id().as_ref().map(to_place);
+        let newer = match (reply.membership, own) {
+            (Some(theirs), Some(own)) => newer(&theirs, &own),
+            (Some(_), None) => true,
+            (None, _) => false,
+        };
+        if newer {
+            let members: Result<BTreeMap<u64, Peer>, _> =
+                reply.members.iter().cloned().map(payload::from_member).collect();
+            if let Ok(members) = members {
+                self.shared.contacts.introduce(members);
+            }
+        }
+    }
+}
+
+/// What this node's disk knows.
+struct Own {
+    boot: u64,
+    last: Option<Place>,
+    vote: Ballot,
+}
+
+impl Own {
+    fn of(boot: u64, last: Option<LogId>, metrics: &Metrics) -> Self {
+        Self { boot, last: last.as_ref().map(to_place), vote: to_ballot(&metrics.vote) }
+    }
+
+    /// Whether others saw more than the disk has: it was put back from an old copy.
+    fn is_behind(&self, reply: &SeenReply) -> bool {
+        // What was acknowledged to an earlier leader than the last one that this disk knows of was on the
+        // disk then; where it is not any more, the later leader had it taken back.
+        let known_later = reply.acknowledged_term != 0 && reply.acknowledged_term < self.vote.term;
+        let log = !known_later
+            && reply
+                .acknowledged
+                .is_some_and(|seen| self.last.is_none_or(|last| newer(&seen, &last)));
+        let vote = reply
+            .vote
+            .is_some_and(|seen| (seen.term, seen.node) > (self.vote.term, self.vote.node));
+        log || vote || reply.boot > self.boot
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn place(term: u64, index: u64) -> Place {
+        Place { term, leader: 1, index }
+    }
+
+    #[test]
+    fn a_disk_whose_end_was_taken_back_by_a_later_leader_is_not_taken_for_an_old_one() {
+        // It led in term 2, and has heard of the leader of term 4, who had it drop entries; then its
+        // process ended before others were in their place.
+        let own = Own {
+            boot: 3,
+            last: Some(place(1, 10)),
+            vote: Ballot { term: 4, node: 2, committed: true },
+        };
+        let by = |acknowledged_term| SeenReply {
+            acknowledged: Some(place(2, 12)),
+            acknowledged_term,
+            ..SeenReply::default()
+        };
+        assert!(!own.is_behind(&by(2)));
+        assert!(own.is_behind(&by(4)), "what it acknowledged to the last leader has to be there");
+        assert!(own.is_behind(&by(5)), "and it has not heard of this one");
+        assert!(own.is_behind(&by(0)), "whoever does not say to whom is believed");
+    }
+
+    #[test]
+    fn a_disk_that_is_older_than_what_others_saw_is_found_out() {
+        let own = Own {
+            boot: 3,
+            last: Some(place(2, 10)),
+            vote: Ballot { term: 2, node: 1, committed: false },
+        };
+        assert!(!own.is_behind(&SeenReply::default()));
+        let same = SeenReply {
+            boot: 3,
+            vote: Some(Ballot { term: 2, node: 1, committed: true }),
+            acknowledged: Some(place(2, 10)),
+            ..SeenReply::default()
+        };
+        assert!(!own.is_behind(&same));
+        assert!(own.is_behind(&SeenReply { boot: 4, ..same.clone() }));
+        assert!(own.is_behind(&SeenReply { acknowledged: Some(place(2, 11)), ..same.clone() }));
+        let vote = Some(Ballot { term: 3, node: 1, committed: false });
+        assert!(own.is_behind(&SeenReply { vote, ..same }));
+    }
+}

@@ -1,0 +1,294 @@
+//! The one owner of the disk. All that waits goes into one transaction, so that one fsync serves many.
+//!
+//! [`Storage`] is the handle by which the node adds work. `queue` has the rules of what is written when, `transaction`
+//! puts work together, and `owner` writes it.
+
+mod owner;
+mod queue;
+mod transaction;
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use openraft::storage::LogFlushed;
+use strongroom_crypto::SecretBytes;
+use strongroom_store::audit::{ChangeRecord, Checkpoint, Extent, Prune};
+use strongroom_store::{Applied, LogRow, LogState, Position};
+use strongroom_vault::{ReplicationError, State};
+use strongroom_wire::position::DiskPosition;
+use tokio::sync::oneshot;
+
+use self::owner::Owner;
+use self::transaction::Work;
+use crate::disk::{Disk, SnapshotSource, Spooled};
+use crate::options::StorageExecutor;
+use crate::overlay::Overlay;
+use crate::raft::{LogId, TypeConfig, Vote};
+use crate::{Error, payload};
+
+/// A caller that a slow disk holds up looks again after this long.
+const HELD_UP: Duration = Duration::from_secs(3600);
+
+/// A snapshot's chunks in the clear, as they are installed.
+pub(crate) type PlainChunks =
+    Box<dyn Iterator<Item = Result<SecretBytes, strongroom_store::Error>> + Send>;
+
+/// What installing a snapshot gave: the state, where there is one, and where the log stands.
+pub(crate) type Installed = Result<(Option<State>, LogState), strongroom_store::Error>;
+
+/// A snapshot that is put in the state's place.
+pub(crate) enum Incoming {
+    /// By an HSM. It reads the chunks again if the disk was full.
+    Install(Box<dyn Fn() -> Result<PlainChunks, strongroom_store::Error> + Send>),
+    /// By a witness, with the members in it and what each HSM opens it with.
+    Keep { members: Vec<u8>, secrets: Vec<u8>, chunks: Spooled },
+}
+
+/// What the audit log does when it is told to.
+pub(crate) enum AuditWork {
+    /// So many uses of keys may be without a record.
+    Allow(u64),
+    /// The chain is signed, at this time.
+    Sign(u64),
+    /// The chain loses its beginning.
+    Prune(Prune),
+}
+
+/// What the disk has: a crash leaves this.
+#[derive(Clone, Debug)]
+pub(crate) struct Durable {
+    /// What there is of the audit chain.
+    pub(crate) extent: Extent,
+    /// The chain's newest checkpoint since the start.
+    pub(crate) checkpoint: Option<Checkpoint>,
+    pub(crate) vote: Vote,
+    /// The log's last entry.
+    pub(crate) last: Option<LogId>,
+}
+
+impl Durable {
+    pub(crate) fn of(disk: &dyn Disk) -> Self {
+        let (extent, checkpoint) = disk.audit();
+        // A vote that does not decode keeps the log from opening.
+        let vote = disk.vote().and_then(|bytes| payload::decode_vote(&bytes).ok());
+        let last = disk.log_state().last.as_ref().map(payload::log_id);
+        Self { extent, checkpoint, vote: vote.unwrap_or_default().0, last }
+    }
+
+    /// How far the disk of this member has come, in this start.
+    pub(crate) fn position(&self, node: u64, boot: u64) -> DiskPosition {
+        let leader = self.vote.leader_id;
+        DiskPosition {
+            node,
+            boot,
+            term: leader.term,
+            voted_for: leader.node_id,
+            last: self.last.map_or(0, |last| last.index),
+            last_is_current: self.last.is_some_and(|last| last.leader_id == leader),
+            loss_accepted: false,
+        }
+    }
+}
+
+/// The handle of the disk's owner.
+pub(crate) struct Storage {
+    owner: Arc<Owner>,
+    thread: Mutex<Option<JoinHandle<()>>>,
+}
+
+impl Storage {
+    /// Starts the owner of `disk`. In a task, it must be called in the runtime.
+    ///
+    /// # Errors
+    /// Where there is no thread to be had.
+    pub(crate) fn start(
+        disk: Box<dyn Disk>,
+        executor: StorageExecutor,
+        overlay: Arc<Overlay>,
+        fatal: Arc<dyn Fn(&Error) + Send + Sync>,
+    ) -> Result<Self, Error> {
+        let owner = Arc::new(Owner::new(&*disk, overlay, fatal));
+        let running = owner.clone();
+        let thread = match executor {
+            StorageExecutor::Thread => {
+                let thread = std::thread::Builder::new()
+                    .name("storage".to_owned())
+                    .spawn(move || running.run_thread(disk))
+                    .map_err(Error::Thread)?;
+                Some(thread)
+            }
+            StorageExecutor::Task(latency) => {
+                tokio::spawn(async move { running.run_task(disk, latency).await });
+                None
+            }
+        };
+        Ok(Self { owner, thread: Mutex::new(thread) })
+    }
+
+    /// Takes the log's end back. On disk when it resolves.
+    pub(crate) fn truncate(&self, from: u64) -> oneshot::Receiver<()> {
+        let (done, flushed) = oneshot::channel();
+        self.owner.add(Work::Truncate(from, done));
+        flushed
+    }
+
+    /// Appends to the log; openraft is told when it is on disk.
+    pub(crate) fn append(&self, rows: Vec<LogRow>, flushed: LogFlushed<TypeConfig>) {
+        self.owner.add(Work::Append(rows, flushed));
+    }
+
+    /// Keeps the vote. On disk when it resolves.
+    pub(crate) fn vote(&self, vote: Vec<u8>) -> oneshot::Receiver<()> {
+        let (done, flushed) = oneshot::channel();
+        self.owner.add(Work::Vote(vote, done));
+        flushed
+    }
+
+    /// Notes what is committed, soon.
+    pub(crate) fn committed(&self, position: Position) {
+        self.owner.add(Work::Committed(position));
+    }
+
+    /// Writes the rows of what was applied, soon.
+    pub(crate) fn applied(
+        &self,
+        entries: Vec<Applied>,
+        to: Position,
+        members: Option<Vec<u8>>,
+        bytes: usize,
+    ) {
+        self.owner.add(Work::Applied { entries, to, members, bytes });
+    }
+
+    /// Forgets the log's beginning, soon.
+    pub(crate) fn purge(&self, to: Position) {
+        self.owner.add(Work::Purge(to));
+    }
+
+    /// Resolves when everything before is on disk.
+    pub(crate) fn flush(&self) -> oneshot::Receiver<()> {
+        let (done, flushed) = oneshot::channel();
+        self.owner.add(Work::Flush(done));
+        flushed
+    }
+
+    /// The state as it is on disk.
+    pub(crate) fn snapshot(&self) -> oneshot::Receiver<Option<SnapshotSource>> {
+        let (done, taken) = oneshot::channel();
+        self.owner.add(Work::Snapshot(done));
+        taken
+    }
+
+    /// Puts a snapshot in the state's place.
+    pub(crate) fn install(
+        &self,
+        position: Position,
+        incoming: Incoming,
+    ) -> oneshot::Receiver<Installed> {
+        let (done, installed) = oneshot::channel();
+        self.owner.add(Work::Install(position, incoming, done));
+        installed
+    }
+
+    /// Adds a block of key-use records. Where a slow disk has left no room, waits until it has caught
+    /// up: keys are then used as fast as their use can be recorded.
+    pub(crate) fn append_uses(&self, block: Vec<u8>) -> Result<(), ReplicationError> {
+        let bytes = block.len();
+        loop {
+            {
+                let mut waiting = self.owner.lock();
+                if let Some(reason) = &waiting.closed {
+                    return Err(reason.clone());
+                }
+                if waiting.has_room_for(bytes) {
+                    waiting.push(Work::Uses(block));
+                    self.owner.wake();
+                    return Ok(());
+                }
+            }
+            self.owner.emptied.wait(HELD_UP, || {
+                let waiting = self.owner.lock();
+                waiting.closed.is_some() || waiting.has_room_for(bytes)
+            });
+        }
+    }
+
+    /// Adds an event of the audit log, with the records of key use.
+    pub(crate) fn append_event(&self, event: ChangeRecord) {
+        self.owner.add(Work::Event(Box::new(event)));
+    }
+
+    /// Has the audit log do something. On disk when it resolves.
+    pub(crate) fn audit(&self, work: AuditWork) -> oneshot::Receiver<()> {
+        let (done, flushed) = oneshot::channel();
+        self.owner.add(Work::Audit(work, done));
+        flushed
+    }
+
+    /// What the disk has.
+    pub(crate) fn durable(&self) -> Durable {
+        self.owner.durable.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Whether the disk is full.
+    pub(crate) fn is_full(&self) -> bool {
+        self.owner.full.load(Ordering::Acquire)
+    }
+
+    /// Takes the disk for full before a write has failed.
+    pub(crate) fn found_full(&self) {
+        self.owner.lock().found_full();
+        self.owner.wake();
+    }
+
+    /// Whether more records of key use can be kept.
+    pub(crate) fn takes_uses(&self) -> bool {
+        !self.is_full() || self.owner.lock().takes_uses()
+    }
+
+    /// Uses of keys whose records are on disk, since the start.
+    pub(crate) fn uses_kept(&self) -> u64 {
+        self.owner.uses_kept.load(Ordering::Acquire)
+    }
+
+    /// Whether the disk takes more.
+    pub(crate) fn is_open(&self) -> Result<(), ReplicationError> {
+        self.owner.lock().closed.clone().map_or(Ok(()), Err)
+    }
+
+    /// The last entry that was appended and is on disk; `None` where nothing was since the start, or
+    /// was taken back.
+    pub(crate) fn kept(&self) -> Option<LogId> {
+        *self.owner.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Transactions since the start.
+    pub(crate) fn transactions(&self) -> u64 {
+        self.owner.transactions.load(Ordering::Relaxed)
+    }
+
+    /// Takes nothing more; what waits is written, and then the disk closed.
+    pub(crate) fn close(&self) {
+        let mut waiting = self.owner.lock();
+        waiting.closed.get_or_insert(ReplicationError::Stopping);
+        self.owner.wake();
+        drop(waiting);
+        self.owner.emptied.notify();
+    }
+
+    /// Waits until the disk is closed, where it has a thread.
+    pub(crate) fn join(&self) {
+        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(thread) = thread {
+            // The thread catches its panics, and has told of them.
+            let _ = thread.join();
+        }
+    }
+
+    /// Whether the disk is closed.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.owner.ended.load(Ordering::Acquire)
+    }
+}

@@ -1,0 +1,243 @@
+//! The thread, or the simulation's task, that writes what the queue gives it.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+
+use strongroom_audit::uses;
+use strongroom_store::Error as DiskError;
+use strongroom_vault::{Gate, ReplicationError};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::queue::{Next, Queue};
+use super::transaction::{Transaction, Work};
+use super::{Durable, Incoming};
+use crate::disk::Disk;
+use crate::options::Latency;
+use crate::overlay::Overlay;
+use crate::raft::LogId;
+use crate::{Error, payload};
+
+/// What the owner shares with its handle.
+pub(super) struct Owner {
+    queue: Mutex<Queue>,
+    arrived: Condvar,
+    arrived_in_task: Notify,
+    /// Work was taken, or the queue closed.
+    pub(super) emptied: Gate,
+    pub(super) ended: AtomicBool,
+    pub(super) full: AtomicBool,
+    pub(super) transactions: AtomicU64,
+    /// Uses of keys whose records are on disk, since the start.
+    pub(super) uses_kept: AtomicU64,
+    pub(super) durable: Mutex<Durable>,
+    /// The last entry that was appended since the start, once it is on disk.
+    pub(super) kept: Mutex<Option<LogId>>,
+    overlay: Arc<Overlay>,
+    fatal: Arc<dyn Fn(&Error) + Send + Sync>,
+}
+
+impl Owner {
+    pub(super) fn new(
+        disk: &dyn Disk,
+        overlay: Arc<Overlay>,
+        fatal: Arc<dyn Fn(&Error) + Send + Sync>,
+    ) -> Self {
+        Self {
+            queue: Mutex::default(),
+            arrived: Condvar::new(),
+            arrived_in_task: Notify::new(),
+            emptied: Gate::new(),
+            ended: false.into(),
+            full: false.into(),
+            transactions: 0.into(),
+            uses_kept: 0.into(),
+            durable: Mutex::new(Durable::of(disk)),
+            kept: Mutex::default(),
+            overlay,
+            fatal,
+        }
+    }
+
+    pub(super) fn add(&self, work: Work) {
+        let mut queue = self.lock();
+        // After the end the caller sees its sender dropped.
+        if !self.ended.load(Ordering::Acquire) {
+            queue.push(work);
+            self.wake();
+        }
+    }
+
+    pub(super) fn wake(&self) {
+        self.arrived.notify_one();
+        self.arrived_in_task.notify_one();
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn run_thread(&self, mut disk: Box<dyn Disk>) {
+        let ended = catch_unwind(AssertUnwindSafe(|| {
+            loop {
+                let mut queue = self.lock();
+                match self.next(&mut queue) {
+                    Next::Write(transaction) => {
+                        drop(queue);
+                        self.write(&mut *disk, transaction)?;
+                    }
+                    Next::LookForRoom => {
+                        drop(queue);
+                        self.look_for_room(&mut *disk);
+                    }
+                    Next::Wait(Some(due)) => {
+                        drop(self.arrived.wait_timeout(queue, due - Instant::now()))
+                    }
+                    Next::Wait(None) => drop(self.arrived.wait(queue)),
+                    Next::End => return Ok(()),
+                }
+            }
+        }));
+        self.end(disk, ended.unwrap_or(Err(Error::Panicked)));
+    }
+
+    pub(super) async fn run_task(&self, mut disk: Box<dyn Disk>, latency: Latency) {
+        let ended = loop {
+            let next = self.next(&mut self.lock());
+            match next {
+                Next::Write(transaction) => {
+                    tokio::time::sleep(latency(&transaction.batch)).await;
+                    if let Err(error) = self.write(&mut *disk, transaction) {
+                        break Err(error);
+                    }
+                }
+                Next::LookForRoom => self.look_for_room(&mut *disk),
+                Next::Wait(Some(due)) => {
+                    drop(tokio::time::timeout_at(due, self.arrived_in_task.notified()).await)
+                }
+                Next::Wait(None) => self.arrived_in_task.notified().await,
+                Next::End => break Ok(()),
+            }
+        };
+        self.end(disk, ended);
+    }
+
+    fn next(&self, queue: &mut Queue) -> Next {
+        match (self.full.swap(queue.is_full(), Ordering::AcqRel), queue.is_full()) {
+            (false, true) => {
+                tracing::error!("disk full: this HSM takes no change until there is room")
+            }
+            // The line above may not have found room.
+            (true, false) => tracing::warn!("the disk was full, and has room again"),
+            _ => {}
+        }
+        queue.next(Instant::now())
+    }
+
+    fn look_for_room(&self, disk: &mut dyn Disk) {
+        if disk.refill_reserve() {
+            self.lock().found_room();
+        }
+    }
+
+    fn write(&self, disk: &mut dyn Disk, mut transaction: Box<Transaction>) -> Result<(), Error> {
+        self.emptied.notify();
+        loop {
+            match self.try_write(disk, &mut transaction) {
+                Ok(()) => break transaction.answer(),
+                Err(DiskError::Full) if transaction.essential && disk.spend_reserve() => {}
+                Err(DiskError::Full) if self.lock().closed.is_none() => {
+                    break self.lock().hold(transaction);
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// After [`DiskError::Full`] the transaction can be tried again.
+    fn try_write(
+        &self,
+        disk: &mut dyn Disk,
+        transaction: &mut Transaction,
+    ) -> Result<(), DiskError> {
+        let batch = &mut transaction.batch;
+        if let Some(to) = transaction.purge_to.take() {
+            let applied = batch.applied_to.as_ref().map(|(position, _)| *position);
+            if applied.or(disk.applied().position).is_some_and(|applied| applied.index >= to.index)
+            {
+                batch.purge_to = Some(to);
+            } else {
+                // A snapshot that is not installed yet: this one comes after it.
+                self.lock().purge_to.get_or_insert(to);
+            }
+        }
+        if transaction.written {
+            disk.commit(batch)?;
+            self.transactions.fetch_add(1, Ordering::Relaxed);
+            let uses: u64 = batch.uses.iter().map(|block| uses::count(block)).sum();
+            self.uses_kept.fetch_add(uses, Ordering::AcqRel);
+            let appended = batch.append.last().map(|last| payload::log_id(&last.position()));
+            if appended.is_some() || batch.truncate_from.is_some() {
+                *self.kept.lock().unwrap_or_else(PoisonError::into_inner) = appended;
+            }
+            if let Some(last) = batch.applied.last() {
+                self.overlay.written(last.index);
+            }
+        }
+        work_alone(disk, &mut transaction.alone)?;
+        *self.durable.lock().unwrap_or_else(PoisonError::into_inner) = Durable::of(disk);
+        Ok(())
+    }
+
+    fn end(&self, disk: Box<dyn Disk>, ended: Result<(), Error>) {
+        match ended {
+            Ok(()) => {
+                if let Err(error) = disk.close() {
+                    // All that was answered is on disk; the next start reads the write-ahead log.
+                    tracing::error!(%error, "the store was not closed in order");
+                }
+            }
+            Err(Error::Store(DiskError::Full)) => {
+                // As after a crash: the next start says in the audit log how many uses may lack a record.
+                tracing::error!("disk full: this HSM stops without its last records of key use");
+            }
+            Err(error) => {
+                // What the disk has is not known. Nobody may be told anything any more: the handler
+                // ends the process.
+                (self.fatal)(&error);
+                self.lock().closed = Some(ReplicationError::Storage(error.to_string()));
+            }
+        }
+        self.ended.store(true, Ordering::Release);
+        // Senders that are dropped tell whoever waits.
+        self.lock().clear();
+        self.emptied.notify();
+    }
+}
+
+/// Reads or installs a snapshot. The work stays in place if the disk is full.
+fn work_alone(disk: &mut dyn Disk, work: &mut Option<Work>) -> Result<(), DiskError> {
+    let (installed, done) = match work.take() {
+        Some(Work::Snapshot(done)) => {
+            let _ = done.send(disk.snapshot()?);
+            return Ok(());
+        }
+        Some(Work::Install(position, Incoming::Install(read), done)) => {
+            match read().and_then(|mut chunks| disk.install(position, &mut chunks)) {
+                Err(DiskError::Full) => {
+                    *work = Some(Work::Install(position, Incoming::Install(read), done));
+                    return Err(DiskError::Full);
+                }
+                installed => (installed.map(Some), done),
+            }
+        }
+        Some(Work::Install(position, Incoming::Keep { members, secrets, chunks }, done)) => {
+            (disk.keep(position, &members, &secrets, chunks).map(|()| None), done)
+        }
+        _ => return Ok(()),
+    };
+    let _ = done.send(installed.map(|state| (state, disk.log_state())));
+    Ok(())
+}

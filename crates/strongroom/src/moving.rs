@@ -1,0 +1,86 @@
+//! A region's folder that was moved or copied: the paths in its files move along.
+//!
+//! The paths stay absolute, because clients and the previous release read these files from any working folder.
+
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use crate::error::Error;
+use crate::private_folder;
+use crate::region::{Region, read_json, write_json};
+
+/// Rewrites the paths that lead into the region's former folder. Returns that folder if the region has moved.
+///
+/// # Errors
+/// If a file can't be written. The next call goes on.
+pub(crate) fn follow(region: &Region) -> Result<Option<PathBuf>, Error> {
+    let (here, note) = (region.dir(), region.remembered().join("place.json"));
+    let before = match read_json::<PathBuf>(&note)? {
+        Some(before) => before,
+        None => {
+            let before = place_of_older_region(region)?.unwrap_or_else(|| here.to_owned());
+            private_folder::make(&region.remembered())?;
+            write_json(&note, &before)?;
+            before
+        }
+    };
+    if before.canonicalize().ok() == here.canonicalize().ok() {
+        return Ok(None);
+    }
+    let made = region.made_clusters()?.into_iter().map(|(cluster, _)| cluster.dir().to_owned());
+    for folder in made.chain([here.to_owned(), region.control()]) {
+        for file in ["region.json", "client.json"].map(|name| folder.join(name)) {
+            // A file that does not parse is left to its own reader, which mends it or names the fault.
+            if let Ok(Some(mut value)) = read_json::<Value>(&file)
+                && rewrite(&mut value, &before, here)
+            {
+                write_json(&file, &value)?;
+            }
+        }
+    }
+    write_json(&note, &here)?;
+    Ok(Some(before))
+}
+
+/// 0.1.0 noted no place, but kept the backup key and customerCA side by side in it.
+fn place_of_older_region(region: &Region) -> Result<Option<PathBuf>, Error> {
+    let fleet = region.find()?.and_then(|description| description.fleet);
+    let client = std::fs::read_to_string(region.client_config()).unwrap_or_default();
+    let has_owner = |place: &&Path| {
+        client.contains(&*Region::at(place).customer_ca().certificate.to_string_lossy())
+    };
+    Ok(fleet.as_deref().and_then(Path::parent).filter(has_owner).map(Path::to_owned))
+}
+
+/// Returns whether anything has changed.
+fn rewrite(value: &mut Value, from: &Path, to: &Path) -> bool {
+    let each = |changed: bool, value: &mut Value| changed | rewrite(value, from, to);
+    match value {
+        Value::Array(values) => values.iter_mut().fold(false, each),
+        Value::Object(members) => members.values_mut().fold(false, each),
+        Value::String(text) => {
+            let Ok(rest) = Path::new(text).strip_prefix(from) else { return false };
+            *text = to.join(rest).display().to_string();
+            true
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_paths_inside_the_region_move() {
+        let mut value = json!({ "a": ["/srv/old/fleet", "/srv/older/fleet"], "b": { "c": "/srv/old/x", "d": 1 } });
+        assert!(rewrite(&mut value, Path::new("/srv/old"), Path::new("/new")));
+        assert_eq!(
+            value,
+            json!({ "a": ["/new/fleet", "/srv/older/fleet"], "b": { "c": "/new/x", "d": 1 } })
+        );
+    }
+}

@@ -1,0 +1,42 @@
+//! Trouble of a running HSM that only a person can end, and what to do about it.
+
+use strongroom_wire::admin::StatusReply;
+
+use crate::region::Region;
+
+/// Why a running HSM takes no part, with the cure. Such an HSM may hold what no other has, so nothing replaces it
+/// automatically.
+pub(crate) fn of(region: &Region, hsm: &StatusReply) -> Option<String> {
+    let (id, option) = (&hsm.hsm_id, region.option());
+    if let Some(entries) = hsm.older_by {
+        return Some(format!(
+            "{id} runs on an older copy of its disk, which lacks at least {entries} log entries. It neither votes nor \
+             serves until the others have a leader: start them. If too few have current disks, `strongroom \
+             recover{option}` goes on with those. If the newer disks are lost for good, `strongroom accept-loss \
+             {id}{option}` gives the entries up"
+        ));
+    }
+    if hsm.ahead_by > 0 {
+        let (entries, last) = (hsm.ahead_by, hsm.committed);
+        return Some(format!(
+            "{id} has acknowledged changes that the cluster lacks: {entries} log entries up to entry {last}, and {} \
+             objects in all. The others went on from older disks. `strongroom recover --survivors {id}{option}` keeps \
+             these changes and gives up the others' newer ones; `strongroom replace {id}{option}` does the opposite",
+            hsm.objects
+        ));
+    }
+    if hsm.is_copy {
+        return Some(format!(
+            "{id} is fenced: an HSM with the same identity has its seat, on {}. Stop one of the two, then restart the other",
+            hsm.twin
+        ));
+    }
+    hsm.disk_full.then(|| format!("{id}: disk full. It uses keys, but neither votes nor takes changes. Free some space: it goes on by itself"))
+}
+
+/// The same for `status`, which also names a copy that does no harm.
+pub(crate) fn warning(region: &Region, hsm: &StatusReply) -> Option<String> {
+    let has_copy =
+        || format!("two HSMs run as {}: the copy on {} is fenced. Stop it", hsm.hsm_id, hsm.twin);
+    of(region, hsm).or_else(|| (!hsm.twin.is_empty()).then(has_copy))
+}

@@ -1,0 +1,79 @@
+//! A region's folder over time: it is moved, loses files, and is started again.
+
+use std::fs;
+
+use strongroom_tests::{Region, program};
+
+#[test]
+fn a_region_that_has_moved_opens_its_older_backups() {
+    let region = Region::up("moved");
+    let (old, new) = (region.dir(), region.scratch.file("new"));
+    let run = |words: &str, dir| program("strongroom").args(words.split(' ')).arg("--dir").arg(dir);
+    run("backup create", &old).ok();
+    for (from, to) in [(&old, &new), (&new, &old)] {
+        run("down", from).ok();
+        fs::rename(from, to).expect("moved");
+        let (up, drill) = (run("up", to).output(), run("backup drill", to).output());
+        run("down", to).ok();
+        assert!(up.status.success() && drill.status.success(), "{up:?} {drill:?}");
+        assert!(!from.exists(), "something was made at the old place");
+        // The way back is that of a region of 0.1.0.
+        fs::remove_dir_all(to.join("remembered")).expect("its notes");
+    }
+}
+
+#[test]
+fn a_secret_that_is_missing_is_named_and_not_made_anew() {
+    let region = Region::up("missing");
+    let seal = format!("hsms/{}/seal.key", region.id_of(0));
+    let aside = region.scratch.file("aside");
+    for name in [
+        "fleet",
+        "fleet/seal.key",
+        "fleet/backup-key.sealed",
+        &seal,
+        "dev-credentials",
+        "provisioner.key",
+        "region.json",
+        "control/identity/hardware.key",
+    ] {
+        region.strongroom("down").ok();
+        let path = region.dir().join(name);
+        fs::rename(&path, &aside).expect("put aside");
+        let said = format!("{:?}", region.strongroom("up").output());
+        let made_anew = path.exists();
+        fs::rename(&aside, &path).expect("put back");
+        assert!(!made_anew, "{name} was made anew");
+        assert!(said.contains("missing") || said.contains(name), "{name}: {said}");
+    }
+    assert!(region.start().contains("Verified OK"));
+}
+
+#[test]
+fn what_the_owner_has_deleted_does_not_come_back() {
+    let region = Region::up("deleted");
+    for (kind, id) in [("secrkey", "01"), ("privkey", "02"), ("pubkey", "02"), ("privkey", "03")] {
+        region.pkcs11_tool().args(["--delete-object", "--type", kind, "--id", id]).ok();
+    }
+    assert!(region.start().contains("Verified OK"));
+    assert_eq!(region.labels(), ["example-p-256"], "the public key alone");
+    region.pkcs11_tool().args(["--delete-object", "--type", "pubkey", "--id", "03"]).ok();
+    region.admin("user delete --username crypto_user --role crypto-user").ok();
+    region.start();
+    assert!(!region.admin("user list").text().contains("crypto_user"));
+}
+
+#[test]
+fn an_export_verifies_whenever_it_was_made() {
+    let region = Region::cluster("early-export", 3);
+    let audit = |verb| program("strongroom").args(["audit", verb, "--dir"]).arg(region.dir());
+    let files =
+        [0, 1, 2].map(|hsm| region.dir().join(format!("audit/{}.audit", region.id_of(hsm))));
+    // In their first seconds the HSMs publish the ends of their logs.
+    region.strongroom("down").ok();
+    region.start();
+    for _ in 0..12 {
+        audit("export").ok();
+        audit("verify").args(&files).ok();
+    }
+}
