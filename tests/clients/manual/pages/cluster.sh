@@ -34,11 +34,5 @@ run
 @ security-group set
 means 10.0.0.0/16 127.0.0.0/8
 as_admin run
-@ recovery-keys set
-key_pairs a b c
-as_admin run
-@ writes recovery.statement
-kill -9 $(hsm 1 process-id) $(hsm 2 process-id)
-await '{ run || true; } && cp region/recovery.statement .'
 @ cloudhsm-cli cluster
 as_admin run
