@@ -279,7 +279,7 @@ impl Disk for StoreDisk {
                 chunks: Chunks::Sealed(Box::new(kept.chunks()?)),
             }));
         }
-        // A store of the first format knows no members until the first of this one are applied.
+        // A snapshot without members is of no use to its receiver.
         let reader = self.store.snapshot()?.filter(|reader| !reader.header().membership.is_empty());
         Ok(reader.map(|reader| SnapshotSource {
             position: reader.header().position,

@@ -189,7 +189,6 @@ impl Node {
     /// Where the disk fails.
     pub fn bootstrap(disk: &mut dyn Disk, node: NodeId, me: &Peer) -> Result<(), Error> {
         let (last, applied) = (disk.log_state().last, disk.applied());
-        // A store of the first format has a state, and knew no members.
         if applied.members.is_some() || (last.is_some() && last != applied.position) {
             return Ok(());
         }

@@ -5,8 +5,8 @@
 //! another masking domain, or as an object of another type.
 //!
 //! A blob is a format byte ([`FORMAT`]), the epoch of the masking key (8 bytes, big-endian), a nonce of
-//! 12 bytes, and AES-256-GCM's ciphertext and tag of an encoded [`Body`]. Format 1 has no epoch: it is
-//! of the first. The key is HKDF-SHA256 of the cluster's masking key over the masking domain
+//! 12 bytes, and AES-256-GCM's ciphertext and tag of an encoded [`Body`].
+//! The key is HKDF-SHA256 of the cluster's masking key over the masking domain
 //! and the object id. One object is sealed a few times in its life at most, so a random nonce under
 //! its own key never repeats.
 
@@ -25,8 +25,6 @@ use crate::secrets::EpochSecrets;
 
 /// The format that is written.
 const FORMAT: u8 = 2;
-/// Of the first epoch, which it does not name.
-const FORMAT_WITHOUT_EPOCH: u8 = 1;
 const EPOCH_BYTES: usize = 8;
 const NONCE_BYTES: usize = 12;
 const CONTEXT: &[u8] = b"strongroom masked object 1\0";
@@ -192,15 +190,8 @@ impl Masking {
 
 /// The epoch that a blob was sealed in, and what follows it.
 fn epoch_of(blob: &[u8]) -> Option<(u64, &[u8])> {
-    let (format, rest) = blob.split_first()?;
-    match *format {
-        FORMAT_WITHOUT_EPOCH => Some((1, rest)),
-        FORMAT => {
-            let (epoch, rest) = rest.split_first_chunk::<EPOCH_BYTES>()?;
-            Some((u64::from_be_bytes(*epoch), rest))
-        }
-        _ => None,
-    }
+    let (epoch, rest) = blob.strip_prefix(&[FORMAT])?.split_first_chunk::<EPOCH_BYTES>()?;
+    Some((u64::from_be_bytes(*epoch), rest))
 }
 
 fn associated(domain: &[u8; 16], id: ObjectId, class: u64, key_type: Option<u64>) -> Vec<u8> {
@@ -351,14 +342,6 @@ mod tests {
         assert_eq!(epoch_of(&newer).map(|(epoch, _)| epoch), Some(3));
         assert!(at(3, 9).unmask(&DOMAIN, ID, &meta, &newer).is_ok());
         assert!(at(2, 9).unmask(&DOMAIN, ID, &meta, &newer).is_err());
-    }
-
-    #[test]
-    fn a_blob_without_an_epoch_is_of_the_first() {
-        let (meta, content) = object();
-        let blob = masking().mask(&DOMAIN, ID, &content).unwrap();
-        let old = [&[FORMAT_WITHOUT_EPOCH], &blob[1 + EPOCH_BYTES..]].concat();
-        assert!(at(3, 9).unmask(&DOMAIN, ID, &meta, &old).is_ok());
     }
 
     #[test]

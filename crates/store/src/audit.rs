@@ -146,12 +146,6 @@ pub(crate) fn records(
     Ok(records)
 }
 
-/// How many bytes the rows take.
-pub(crate) fn bytes(connection: &Connection) -> Result<u64, Error> {
-    let query = "SELECT coalesce(sum(length(sealed)), 0) FROM audit";
-    Ok(unsigned(connection.query_row(query, [], |row| row.get(0))?))
-}
-
 fn record(opener: &Opener, row: &Row<'_>) -> Result<Record, Error> {
     let (sequence, sealed): (i64, Vec<u8>) = (row.get(0)?, row.get(1)?);
     let sequence = unsigned(sequence);

@@ -289,26 +289,6 @@ impl Drop for KeyMessage {
     }
 }
 
-impl ClusterSecretsMessage {
-    /// Those of secrets in format 1, in which an HSM's own and the cluster's lay together.
-    pub(crate) fn of_format_1(
-        masking_domain: Vec<u8>,
-        [masking, log, ticket]: [Vec<KeyMessage>; 3],
-        cluster_key: Vec<u8>,
-    ) -> Self {
-        let cluster_keys = vec![KeyMessage { number: FIRST_GENERATION, key: cluster_key }];
-        Self {
-            format: FORMAT,
-            masking_domain,
-            masking,
-            log,
-            ticket,
-            cluster_keys,
-            fips_mode: false,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

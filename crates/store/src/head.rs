@@ -12,7 +12,6 @@ use crate::tally::Tally;
 use crate::{Error, LogState, Position};
 
 const FORMAT: u32 = 2;
-const FIRST_FORMAT: u32 = 1;
 const NAME: &str = "head";
 
 /// Bytes of a record's key in the database.
@@ -134,7 +133,6 @@ impl Head {
         HeadMessage {
             format: FORMAT,
             index: self.index.0,
-            log_first: 0,
             records: self.records.as_bytes().to_vec(),
             blobs: self.blobs.as_bytes().to_vec(),
             audit_sequence: self.audit.sequence,
@@ -163,9 +161,15 @@ impl Head {
     }
 
     pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
-        let message = HeadMessage::read(bytes, FORMAT)?;
-        let log_rows = Tally::from_parts(&message.log, message.log_rows).ok_or_else(wrong)?;
+        let wrong = || Error::tampered("meta", NAME, "it does not decode");
+        let message = HeadMessage::decode(bytes).map_err(|_| wrong())?;
+        if message.format != FORMAT {
+            return Err(Error::tampered("meta", NAME, "its format differs from the database's"));
+        }
+        let tally = |sum: &[u8], rows| Tally::from_parts(sum, rows).ok_or_else(wrong);
+        let hash = |bytes: &[u8]| bytes.try_into().map_err(|_| wrong());
         Ok(Self {
+            index: LogIndex(message.index),
             applied: message.applied.map(Position::from),
             log: LogState {
                 purged: message.purged.map(Position::from),
@@ -175,21 +179,24 @@ impl Head {
             vote: message.vote.clone(),
             memberships: message.memberships,
             kept: message.kept,
-            log_rows,
-            ..message.common()?
+            records: tally(&message.records, message.record_rows)?,
+            blobs: tally(&message.blobs, message.blob_rows)?,
+            log_rows: tally(&message.log, message.log_rows)?,
+            audit: Chain { sequence: message.audit_sequence, hash: hash(&message.audit_hash)? },
+            audit_chain_id: message.audit_chain_id.as_slice().try_into().map_err(|_| wrong())?,
+            audit_pruned: match message.audit_pruned_sequence {
+                0 => Chain::default(),
+                sequence => Chain { sequence, hash: hash(&message.audit_pruned_hash)? },
+            },
+            audit_bytes: message.audit_bytes,
+            audit_management: message.audit_management,
+            audit_allowance: message.audit_allowance,
+            audit_news: 0,
+            checkpoint: None,
+            clean: message.clean,
+            keys: HeadKeys { names: hash(&message.names_key)?, tally: hash(&message.tally_key)? },
         })
     }
-
-    /// A head of format 1 as one of this format, and the first index of its log, which ended where the
-    /// state did. It did not say how many rows there are.
-    pub(crate) fn from_first_format(bytes: &[u8]) -> Result<(Self, u64), Error> {
-        let message = HeadMessage::read(bytes, FIRST_FORMAT)?;
-        Ok((message.common()?, message.log_first))
-    }
-}
-
-fn wrong() -> Error {
-    Error::tampered("meta", NAME, "it does not decode")
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -199,9 +206,6 @@ pub(crate) struct HeadMessage {
     format: u32,
     #[prost(uint64, tag = "2")]
     index: u64,
-    /// Format 1 only.
-    #[prost(uint64, tag = "3")]
-    log_first: u64,
     #[prost(bytes = "vec", tag = "4")]
     records: Vec<u8>,
     #[prost(bytes = "vec", tag = "5")]
@@ -249,57 +253,8 @@ pub(crate) struct HeadMessage {
     /// Empty where nothing was taken away.
     #[prost(bytes = "vec", tag = "26")]
     audit_pruned_hash: Vec<u8>,
-    /// Empty where a version without it wrote this: zeros.
     #[prost(bytes = "vec", tag = "27")]
     audit_chain_id: Vec<u8>,
-}
-
-impl HeadMessage {
-    fn read(bytes: &[u8], format: u32) -> Result<Self, Error> {
-        let message = Self::decode(bytes).map_err(|_| wrong())?;
-        if message.format != format {
-            return Err(Error::tampered(
-                "meta",
-                NAME,
-                "the database says that it is of another format",
-            ));
-        }
-        Ok(message)
-    }
-
-    /// What both formats have.
-    fn common(&self) -> Result<Head, Error> {
-        let tally = |sum: &[u8], rows| Tally::from_parts(sum, rows).ok_or_else(wrong);
-        let hash = |bytes: &[u8]| bytes.try_into().map_err(|_| wrong());
-        Ok(Head {
-            index: LogIndex(self.index),
-            applied: None,
-            log: LogState::default(),
-            committed: None,
-            vote: None,
-            memberships: 0,
-            kept: 0,
-            records: tally(&self.records, self.record_rows)?,
-            blobs: tally(&self.blobs, self.blob_rows)?,
-            log_rows: Tally::default(),
-            audit: Chain { sequence: self.audit_sequence, hash: hash(&self.audit_hash)? },
-            audit_chain_id: match self.audit_chain_id.as_slice() {
-                [] => [0; 16],
-                id => id.try_into().map_err(|_| wrong())?,
-            },
-            audit_pruned: match self.audit_pruned_sequence {
-                0 => Chain::default(),
-                sequence => Chain { sequence, hash: hash(&self.audit_pruned_hash)? },
-            },
-            audit_bytes: self.audit_bytes,
-            audit_management: self.audit_management,
-            audit_allowance: self.audit_allowance,
-            audit_news: 0,
-            checkpoint: None,
-            clean: self.clean,
-            keys: HeadKeys { names: hash(&self.names_key)?, tally: hash(&self.tally_key)? },
-        })
-    }
 }
 
 impl Drop for HeadMessage {

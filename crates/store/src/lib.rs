@@ -30,7 +30,6 @@ mod kept;
 mod keys;
 mod log;
 mod membership;
-mod migrate;
 mod open;
 mod quarantine;
 mod readers;

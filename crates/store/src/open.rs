@@ -1,5 +1,4 @@
-//! Opening a store: every row is checked, and the vault's state is built from them. A store of the first
-//! format becomes one of this format in the same transaction ([`crate::migrate`]).
+//! Opening a store: every row is checked, and the vault's state is built from them.
 //!
 //! Of the audit chain, which grows for years, only the last rows are checked here;
 //! [`Store::verify_audit`] checks all.
@@ -19,7 +18,7 @@ use crate::signer::AuditSigner;
 use crate::tally::{Counting, Share, Tally};
 use crate::write::Writer;
 use crate::{BlobReader, Error, Folder, Inbox, LogRow, Readers, Secrets, Store};
-use crate::{incoming, kept, log, membership, migrate, quarantine};
+use crate::{incoming, kept, log, membership, quarantine};
 
 /// Audit rows that are checked at each start.
 const AUDIT_ROWS_CHECKED: u64 = 10_000;
@@ -37,13 +36,9 @@ impl Store {
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         let existing = database::prepare(&transaction)?;
         let mut opener = Opener::new(secrets.clone(), boots(&transaction)?);
-        let (mut head, state, changes) = match existing {
-            Existing::No => (Head::new()?, State::new(), Vec::new()),
-            Existing::FirstFormat => migrate::from_first_format(&transaction, &opener)?,
-            Existing::Yes => {
-                let (head, state) = check(&transaction, &opener, &path)?;
-                (head, state, Vec::new())
-            }
+        let (mut head, state) = match existing {
+            Existing::No => (Head::new()?, State::new()),
+            Existing::Yes => check(&transaction, &opener, &path)?,
         };
         let membership = membership::read(&transaction, &opener, &head)?;
         let kept = kept::read(&transaction, &opener, &head, folder.path())?;
@@ -62,13 +57,8 @@ impl Store {
         };
         head.clean = false;
         head.audit_allowance = 0;
-        if head.audit_bytes == 0 {
-            // Written by a version that did not count them, or there are none.
-            head.audit_bytes = audit::bytes(&transaction)?;
-        }
         let signer = AuditSigner::new(&secrets, row.boot)?;
         let mut writer = Writer::new(&transaction, &opener, &mut sealer, &mut head, &signer);
-        writer.changes(&changes)?;
         writer.audit(audit::Kind::Start, &prost::Message::encode_to_vec(&start))?;
         writer.finish()?;
         transaction.commit()?;
@@ -140,7 +130,9 @@ fn check(connection: &Connection, opener: &Opener, path: &Path) -> Result<(Head,
         let beside = beside.spawn_scoped(scope, check_blobs);
         check_log(connection, opener, &head)?;
         check_records(connection, opener, &head, |key, value| state.load(key, value))?;
-        state.finish_load().map_err(|_| contradiction())?;
+        state
+            .finish_load()
+            .map_err(|_| Error::tampered("records", "all", "the records contradict one another"))?;
         match beside.map(std::thread::ScopedJoinHandle::join) {
             Ok(Ok(checked)) => checked,
             Ok(Err(panic)) => std::panic::resume_unwind(panic),
@@ -161,17 +153,6 @@ pub(crate) fn head_row(connection: &Connection, opener: &Opener) -> Result<Secre
     opener.open(&Head::place(), &sealed)
 }
 
-/// Checks blobs, the end of the audit chain, and that the state is the head's.
-pub(crate) fn check_rest(
-    connection: &Connection,
-    opener: &Opener,
-    head: &Head,
-    state: &State,
-) -> Result<(), Error> {
-    blobs(connection, opener, head)?;
-    check_audit_and_index(connection, opener, head, state)
-}
-
 fn check_audit_and_index(
     connection: &Connection,
     opener: &Opener,
@@ -186,13 +167,8 @@ fn check_audit_and_index(
     Ok(())
 }
 
-/// What to say where the vault does not accept its records as a whole.
-pub(crate) fn contradiction() -> Error {
-    Error::tampered("records", "all", "the records contradict one another")
-}
-
 /// Checks the vault's records, and hands each to `load`.
-pub(crate) fn check_records(
+fn check_records(
     connection: &Connection,
     opener: &Opener,
     head: &Head,

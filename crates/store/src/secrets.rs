@@ -20,8 +20,6 @@ use crate::{ClusterSecrets, Error, Folder, KeyRing, database};
 
 const FILE: &str = "secrets.sealed";
 const FORMAT: u32 = 2;
-/// The format of before there were clusters of several HSMs; read, and kept as [`FORMAT`].
-const FORMAT_1: u32 = 1;
 
 /// What AWS's identifiers are made of: `[2-7a-z]`, 5 bits each.
 const ID_ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
@@ -114,12 +112,8 @@ impl Secrets {
             }
             return Ok(None);
         };
-        let (secrets, is_newest) = Self::read(bytes.as_bytes())?;
-        if is_newest {
-            *secrets.lock_kept() = Some(Kept { path, seal });
-        } else {
-            secrets.save(folder, seal)?;
-        }
+        let secrets = Self::from_bytes(bytes.as_bytes())?;
+        *secrets.lock_kept() = Some(Kept { path, seal });
         Ok(Some(secrets))
     }
 
@@ -270,43 +264,29 @@ impl Secrets {
         SecretBytes::new(message.encode_to_vec())
     }
 
-    /// From what [`Secrets::to_bytes`] made, or an older version's.
+    /// From what [`Secrets::to_bytes`] made.
     ///
     /// # Errors
     /// Where they are not.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
-        Self::read(bytes).map(|(secrets, _)| secrets)
-    }
-
-    /// The same, and whether the bytes are of the newest form: else what was not there is new, and to be
-    /// kept.
-    fn read(bytes: &[u8]) -> Result<(Self, bool), Error> {
         let wrong = |_| Error::tampered(FILE, "secrets", "it does not decode");
         let FormatMessage { format } = FormatMessage::decode(bytes).map_err(wrong)?;
         let message = match format {
             FORMAT => SecretsMessage::decode(bytes).map_err(wrong)?,
-            FORMAT_1 => SecretsMessage1::decode(bytes).map_err(wrong)?.into_newest()?,
             found => return Err(Error::Format { found: found.into(), known: FORMAT.into() }),
         };
         let cluster = message.cluster.as_ref().map(ClusterSecrets::from_message).transpose()?;
-        let is_newest = format == FORMAT && !message.audit_key.is_empty();
-        let audit_key = if message.audit_key.is_empty() {
-            locked(generate_ec(Curve::P256)?.to_pkcs8()?.as_bytes())?
-        } else {
-            locked(&message.audit_key)?
-        };
-        let secrets = Self {
+        Ok(Self {
             hsm_id: message.hsm_id.clone(),
             device_key: locked(&message.device_key)?,
-            audit_key,
+            audit_key: locked(&message.audit_key)?,
             sealing_key: SealingKeyPair::from_secret_bytes(&message.sealing_key)
                 .map_err(|_| Error::tampered(FILE, "secrets", "the sealing key is malformed"))?,
             audit: ring(FILE, &message.audit)?,
             state: ring(FILE, &message.state)?,
             cluster: RwLock::new(cluster.map(Arc::new)),
             kept: Mutex::default(),
-        };
-        Ok((secrets, is_newest))
+        })
     }
 }
 
@@ -349,7 +329,6 @@ struct SecretsMessage {
     sealing_key: Vec<u8>,
     #[prost(message, optional, tag = "12")]
     cluster: Option<ClusterSecretsMessage>,
-    /// Empty where a version without it wrote this.
     #[prost(bytes = "vec", tag = "13")]
     audit_key: Vec<u8>,
 }
@@ -359,64 +338,6 @@ impl Drop for SecretsMessage {
         self.device_key.zeroize();
         self.audit_key.zeroize();
         self.sealing_key.zeroize();
-    }
-}
-
-/// Format 1: the HSM's own and the cluster's together, one key of the cluster, no sealing key.
-#[derive(Clone, PartialEq, Message)]
-#[prost(skip_debug)]
-struct SecretsMessage1 {
-    #[prost(uint32, tag = "1")]
-    format: u32,
-    #[prost(string, tag = "2")]
-    hsm_id: String,
-    #[prost(bytes = "vec", tag = "3")]
-    masking_domain: Vec<u8>,
-    #[prost(message, repeated, tag = "4")]
-    masking: Vec<KeyMessage>,
-    #[prost(message, repeated, tag = "5")]
-    log: Vec<KeyMessage>,
-    #[prost(message, repeated, tag = "6")]
-    ticket: Vec<KeyMessage>,
-    #[prost(message, repeated, tag = "7")]
-    audit: Vec<KeyMessage>,
-    #[prost(message, repeated, tag = "8")]
-    state: Vec<KeyMessage>,
-    #[prost(bytes = "vec", tag = "9")]
-    cluster_key: Vec<u8>,
-    #[prost(bytes = "vec", tag = "10")]
-    device_key: Vec<u8>,
-}
-
-impl SecretsMessage1 {
-    /// The same in the newest format, with a new sealing key.
-    fn into_newest(mut self) -> Result<SecretsMessage, Error> {
-        let cluster = ClusterSecretsMessage::of_format_1(
-            std::mem::take(&mut self.masking_domain),
-            [
-                std::mem::take(&mut self.masking),
-                std::mem::take(&mut self.log),
-                std::mem::take(&mut self.ticket),
-            ],
-            std::mem::take(&mut self.cluster_key),
-        );
-        Ok(SecretsMessage {
-            format: FORMAT,
-            hsm_id: std::mem::take(&mut self.hsm_id),
-            audit: std::mem::take(&mut self.audit),
-            state: std::mem::take(&mut self.state),
-            device_key: std::mem::take(&mut self.device_key),
-            sealing_key: SealingKeyPair::generate()?.to_secret_bytes().into_plain(),
-            cluster: Some(cluster),
-            audit_key: Vec::new(),
-        })
-    }
-}
-
-impl Drop for SecretsMessage1 {
-    fn drop(&mut self) {
-        self.cluster_key.zeroize();
-        self.device_key.zeroize();
     }
 }
 
@@ -558,33 +479,5 @@ mod tests {
         ));
         message.format = 3;
         assert!(matches!(Secrets::from_bytes(&message.encode_to_vec()), Err(Error::Format { .. })));
-    }
-
-    #[test]
-    fn secrets_of_the_first_format_are_read_and_kept_in_the_newest() {
-        let (root, folder, seal) = folder();
-        let made = Secrets::generate().unwrap();
-        let cluster = made.cluster().unwrap();
-        let old = SecretsMessage1 {
-            format: FORMAT_1,
-            hsm_id: made.hsm_id.clone(),
-            masking_domain: cluster.masking_domain.to_vec(),
-            masking: ring_message(&cluster.masking),
-            log: ring_message(&cluster.log),
-            ticket: ring_message(&cluster.ticket),
-            audit: ring_message(&made.audit),
-            state: ring_message(&made.state),
-            cluster_key: cluster.cluster_key(1).unwrap().to_vec(),
-            device_key: made.device_key.as_bytes().to_vec(),
-        };
-        keep(&*seal, &root.path().join(FILE), &old.encode_to_vec()).unwrap();
-        let loaded = Secrets::load(&folder, seal.clone()).unwrap().unwrap();
-        assert!(loaded.cluster().unwrap().to_bytes().ct_eq(cluster.to_bytes().as_bytes()));
-        assert_eq!(loaded.device_key.as_bytes(), made.device_key.as_bytes());
-        assert_eq!(loaded.state.current().bytes(), made.state.current().bytes());
-        // The sealing key and the audit key are made once, not at each start.
-        let again = Secrets::load(&folder, seal).unwrap().unwrap();
-        assert_eq!(again.sealing_key.public_key(), loaded.sealing_key.public_key());
-        assert_eq!(again.audit_key.as_bytes(), loaded.audit_key.as_bytes());
     }
 }

@@ -180,13 +180,6 @@ impl<'a> Writer<'a> {
         self.net(Net::of(entries))
     }
 
-    /// Changes that come of no entry.
-    pub(crate) fn changes(&mut self, changes: &[Change]) -> Result<(), Error> {
-        let mut net = Net::default();
-        changes.iter().for_each(|change| net.fold(self.head.index, change));
-        self.net(net)
-    }
-
     fn net(&mut self, net: Net<'_>) -> Result<(), Error> {
         if net.clear {
             self.clear()?;

@@ -56,5 +56,5 @@ pub use refusal::Refusal;
 pub use replicator::{Committed, Contact, ReplicationError, Replicator, SharedState};
 pub use restore::Difference;
 pub use security_domain::{Holder, SecurityDomain};
-pub use state::{FirstVersion, Personality, Phase, State};
+pub use state::{Personality, Phase, State};
 pub use user::{Login, PasswordVerifier, Role, Signer, User};

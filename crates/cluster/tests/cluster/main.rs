@@ -4,7 +4,6 @@ mod alone;
 #[path = "../../../store/tests/store/common/mod.rs"]
 mod common;
 mod crash;
-mod first_version;
 mod nodes;
 mod one_voter;
 mod throughput;

@@ -3,6 +3,5 @@
 mod any_order;
 mod audit;
 mod common;
-mod first_format;
 mod snapshot;
 mod store;

@@ -47,11 +47,6 @@ pub(crate) enum Key {
 }
 
 impl Key {
-    /// Whether a record of this key is a login.
-    pub(crate) fn is_login(key: &[u8]) -> bool {
-        matches!(parse_key(key), Ok(Self::Login(_)))
-    }
-
     /// Whether a record of this key outlives its cluster, as it is.
     pub(crate) fn is_lasting(key: &[u8]) -> bool {
         matches!(

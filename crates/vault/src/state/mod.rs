@@ -4,7 +4,6 @@
 //! and [`State::load`] builds it again from them.
 
 mod audit;
-mod first_version;
 mod members;
 mod objects;
 mod quorum;
@@ -15,7 +14,6 @@ mod runs;
 mod users;
 
 pub(crate) use audit::Audit;
-pub use first_version::FirstVersion;
 pub(crate) use members::Members;
 pub(crate) use objects::{Look, Objects};
 pub(crate) use quorum::{Accesses, MtlsRecord, Quorum, QuorumRecord};
