@@ -159,20 +159,22 @@ impl Connection {
                 state.authorise(who, &Action::Own(&object))?;
             }
             let name = |id: UserId| state.user(id).map(|user| user.name.clone());
-            let access = state.access(object.handle).cloned().unwrap_or_default();
-            let access = message::KeyAccess {
-                shared_users: access.shared.into_iter().filter_map(name).collect(),
-                manage_quorum: access.manage_quorum,
-                use_quorum: access.use_quorum,
-            };
-            let rules = state.rules(object.handle).cloned().unwrap_or_default();
-            let rules = Rules { policy: rules.policy, tags: rules.tags, ..Rules::default() };
+            // All fields are named, so that a new one can't be left behind unnoticed.
+            let Access { shared, manage_quorum, use_quorum } =
+                state.access(object.handle).cloned().unwrap_or_default();
+            let shared_users = shared.into_iter().filter_map(name).collect();
+            let access = message::KeyAccess { shared_users, manage_quorum, use_quorum };
+            // The copy is a first version that does not rotate by itself.
+            let Rules { policy, tags, version: _, rotate_every_s: _, rotate_at_ms: _ } =
+                state.rules(object.handle).cloned().unwrap_or_default();
+            let rules = Rules { policy, tags, version: None, rotate_every_s: 0, rotate_at_ms: 0 };
             Ok((name(object.owner).unwrap_or_default(), access, codec::encode_rules(&rules)))
         })?;
         let content = Seen::Token(object.clone()).content(self)?;
+        let Object { id, meta, handle: _, owner: _, version: _ } = &*object;
         Ok(KeyBody {
-            id: object.id.0.to_vec(),
-            meta: codec::encode_meta(&object.meta),
+            id: id.0.to_vec(),
+            meta: codec::encode_meta(meta),
             content: Some(mask::encode(&content)),
             owner,
             access: Some(access),
@@ -186,19 +188,21 @@ impl Connection {
             state.authorise(who, &Action::ManageUsers)?;
             let user = state.user_by_name(&request.user).filter(|user| user.role == role);
             let unknown = || Error::arguments("there is no user of this name and role");
-            let User { name, verifier, signer, .. } = user.cloned().ok_or_else(unknown)?;
+            // The destination gives its own number, and counts failures and epochs itself.
+            let User { name, role, verifier, signer, id: _, failures: _, epoch: _ } =
+                user.cloned().ok_or_else(unknown)?;
             let verifier = verifier.ok_or_else(|| {
                 Error::arguments("this user has no password: every cluster has its own")
             })?;
-            let signer =
+            let Signer { public_key, mfa, quorum } =
                 signer.unwrap_or(Signer { public_key: Vec::new(), mfa: false, quorum: false });
             Ok(UserBody {
                 name,
                 role: wire_role(role).into(),
                 verifier: verifier.0.clone(),
-                signer: signer.public_key,
-                mfa: signer.mfa,
-                quorum: signer.quorum,
+                signer: public_key,
+                mfa,
+                quorum,
             })
         })
     }

@@ -5,17 +5,17 @@ use std::path::Path;
 use serde_json::{Value, json};
 use strongroom_crypto::Hash;
 use strongroom_wire::message::{
-    ActivateCluster, ApproveJoin, ClusterCsr, ClusterInfo, ClusterInfoReply, HsmInfo,
-    InstallClusterCertificate, JoinPolicy as WirePolicy, Operation, Outcome, SetCutOffPolicy,
-    SetJoinPolicy, SetRecoveryKeys, SetSecurityGroup,
+    ActivateCluster, ApproveJoin, AuditUses, ClusterCsr, ClusterInfo, ClusterInfoReply, HsmInfo,
+    InstallClusterCertificate, JoinPolicy as WirePolicy, Operation, Outcome, SetAuditPolicy,
+    SetCutOffPolicy, SetJoinPolicy, SetRecoveryKeys, SetSecurityGroup,
 };
 
 use super::{Prompt, Session, confirmed, files};
 use crate::attributes::hex;
 use crate::error::Error;
 use crate::grammar::{
-    CertificateCommand, ClusterCommand, CutOffPolicyCommand, JoinCommand, JoinPolicy,
-    JoinPolicyArgs, JoinPolicyCommand, RecoveryKeysCommand, SecurityGroupCommand,
+    AuditPolicyCommand, CertificateCommand, ClusterCommand, CutOffPolicyCommand, JoinCommand,
+    JoinPolicy, JoinPolicyArgs, JoinPolicyCommand, RecoveryKeysCommand, SecurityGroupCommand,
 };
 
 pub(super) fn run(
@@ -44,6 +44,11 @@ pub(super) fn run(
             let fingerprint = fingerprint.to_vec();
             session.call(Operation::ApproveJoin(ApproveJoin { fingerprint }))?;
             Ok(message("HSM approved"))
+        }
+        ClusterCommand::AuditPolicy(AuditPolicyCommand::Set { uses, .. }) => {
+            let policy = if uses == "counted" { AuditUses::Counted } else { AuditUses::Each };
+            session.call(Operation::SetAuditPolicy(SetAuditPolicy { uses: policy.into() }))?;
+            Ok(json!({ "uses": uses }))
         }
         ClusterCommand::CutOffPolicy(CutOffPolicyCommand::Show) => {
             Ok(cut_off(info(session)?.cut_off_policy.unwrap_or_default().seconds))

@@ -23,6 +23,9 @@ pub(crate) enum ClusterCommand {
     /// HSMs that wait for the admins' approval.
     #[command(subcommand)]
     Join(JoinCommand),
+    /// How the audit log records uses of keys.
+    #[command(subcommand)]
+    AuditPolicy(AuditPolicyCommand),
     /// How long an HSM that is cut off from the majority goes on using keys.
     #[command(subcommand)]
     CutOffPolicy(CutOffPolicyCommand),
@@ -50,6 +53,7 @@ impl ClusterCommand {
             self,
             Self::JoinPolicy(JoinPolicyCommand::Set(_))
                 | Self::Join(JoinCommand::Approve { .. })
+                | Self::AuditPolicy(_)
                 | Self::CutOffPolicy(CutOffPolicyCommand::Set { .. })
                 | Self::SecurityGroup(SecurityGroupCommand::Set { .. })
                 | Self::RecoveryKeys(RecoveryKeysCommand::Set { .. })
@@ -71,6 +75,7 @@ impl ClusterCommand {
                 | MtlsCommand::SetEnforcement { approval, .. },
             )
             | Self::JoinPolicy(JoinPolicyCommand::Set(JoinPolicyArgs { approval, .. }))
+            | Self::AuditPolicy(AuditPolicyCommand::Set { approval, .. })
             | Self::CutOffPolicy(CutOffPolicyCommand::Set { approval, .. })
             | Self::SecurityGroup(SecurityGroupCommand::Set { approval, .. })
             | Self::RecoveryKeys(RecoveryKeysCommand::Set { approval, .. })
@@ -131,6 +136,19 @@ pub(crate) enum JoinCommand {
         /// The SHA-256 of its device key, in hexadecimal.
         #[arg(long, value_name = "HEX", value_parser = fingerprint)]
         fingerprint: [u8; 32],
+    },
+}
+
+/// `cluster audit-policy …`
+#[derive(Subcommand)]
+pub(crate) enum AuditPolicyCommand {
+    /// Set how all HSMs record uses of keys. `strongroom audit status` shows the policy.
+    Set {
+        /// Record each use, or only count them.
+        #[arg(long, value_parser = ["each", "counted"])]
+        uses: String,
+        #[command(flatten)]
+        approval: ApprovalArg,
     },
 }
 

@@ -20,8 +20,8 @@ use clap::{Args, Parser, Subcommand};
 use strongroom_wire::message::KeyAccess;
 
 pub(crate) use cluster::{
-    CertificateCommand, ClusterCommand, CutOffPolicyCommand, JoinCommand, JoinPolicy,
-    JoinPolicyArgs, JoinPolicyCommand, MtlsCommand, MtlsLevel, RecoveryKeysCommand,
+    AuditPolicyCommand, CertificateCommand, ClusterCommand, CutOffPolicyCommand, JoinCommand,
+    JoinPolicy, JoinPolicyArgs, JoinPolicyCommand, MtlsCommand, MtlsLevel, RecoveryKeysCommand,
     SecurityGroupCommand,
 };
 pub(crate) use crypto::{

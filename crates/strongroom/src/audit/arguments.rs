@@ -18,7 +18,7 @@ pub(crate) enum AuditCommand {
     Tail(TailOptions),
     /// Print matching records, from files or an HSM, as JSON lines
     Query(QueryOptions),
-    /// Say how uses of keys are recorded, from now on, on all HSMs
+    /// Set how all HSMs record uses of keys. Under a cluster quorum, use `cloudhsm-cli cluster audit-policy set`
     Policy(PolicyOptions),
     /// Verify these files, then delete their records from the HSMs
     Prune(PruneOptions),

@@ -7,6 +7,7 @@ use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_FUNCTION_FAILED};
 use super::users::check_verifier;
 use super::{Changes, bad};
 use crate::codec::{self, Key};
+use crate::level::AUDIT_POLICY_HAS_QUORUM;
 use crate::limits::{QUORUM_MAX, QUORUM_TOKENS_MAX};
 use crate::quorum::{
     self, Approval, Service, SignerChange, SignerKey, TOKEN_SECONDS_MAX, Token, is_signed,
@@ -66,7 +67,10 @@ impl State {
             | Command::SetSecurityGroup { .. }
             | Command::SetRecoveryKeys { .. }
             | Command::SetSecurityDomain { .. } => Service::Cluster,
-            // An admin's mark of trust is no change by those whose key it is.
+            Command::SetAuditPolicy { .. } if self.level() >= AUDIT_POLICY_HAS_QUORUM => {
+                Service::Cluster
+            }
+            // An admin marks a key as trusted without the approval of the key's users.
             Command::ShareObject { handle, .. }
             | Command::SetMeta { handle, .. }
             | Command::SetRules { handle, .. }
@@ -78,7 +82,47 @@ impl State {
                 return self.management_of(who, keys.first()?.0);
             }
             Command::UseKey { handle, service } => return Some((*service, *handle)),
-            _ => return None,
+            // The cases that the guards above leave over.
+            Command::ChangePassword { .. }
+            | Command::ChangeSigner { .. }
+            | Command::SetAuditPolicy { .. }
+            | Command::ShareObject { .. }
+            | Command::SetMeta { .. }
+            | Command::SetRules { .. }
+            | Command::RotateKeys { .. } => return None,
+            // No wildcard: a new command must not pass without a decision on its quorum.
+            Command::CreateCluster { .. }
+            | Command::InitialiseCluster { .. }
+            | Command::ActivateCluster { .. }
+            | Command::InitToken { .. }
+            | Command::InitPin { .. }
+            | Command::ChargeLogin { .. }
+            | Command::OpenLogin { .. }
+            | Command::AdoptLogin { .. }
+            | Command::SeeLogins { .. }
+            | Command::RefundLogin { .. }
+            | Command::CloseLogins { .. }
+            | Command::CreateObjects { .. }
+            | Command::DestroyObject { .. }
+            | Command::AddMember { .. }
+            | Command::RequestJoin { .. }
+            | Command::ApproveJoin { .. }
+            | Command::RemoveMember { .. }
+            | Command::UpdateMember { .. }
+            | Command::RaiseLevel { .. }
+            | Command::SetQuota { .. }
+            | Command::RotateSecrets { .. }
+            | Command::Remask { .. }
+            | Command::InstallClusterCertificate { .. }
+            | Command::MergeFailures { .. }
+            | Command::Recovered { .. }
+            | Command::CommitAuditHead { .. }
+            | Command::Approved { .. }
+            | Command::GenerateToken { .. }
+            | Command::DeleteTokens { .. }
+            | Command::CreateShared { .. }
+            | Command::InsertObject { .. }
+            | Command::LeaseUses { .. } => return None,
         };
         admin.then_some((service, Handle(0)))
     }

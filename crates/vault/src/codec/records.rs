@@ -49,18 +49,29 @@ pub(crate) enum Key {
 impl Key {
     /// Whether a record of this key outlives its cluster, as it is.
     pub(crate) fn is_lasting(key: &[u8]) -> bool {
-        matches!(
-            parse_key(key),
-            Ok(Self::Cluster
-                | Self::User(_)
-                | Self::Object(_)
-                | Self::Quorum
-                | Self::Mtls
-                | Self::Access(_)
-                | Self::Rules(_)
-                | Self::Ledger(_)
-                | Self::SecurityDomain)
-        )
+        parse_key(key).is_ok_and(|key| match key {
+            Self::Cluster
+            | Self::User(_)
+            | Self::Object(_)
+            | Self::Quorum
+            | Self::Mtls
+            | Self::Access(_)
+            | Self::Rules(_)
+            | Self::Ledger(_)
+            | Self::SecurityDomain => true,
+            Self::Progress
+            | Self::Login(_)
+            | Self::Client(_)
+            | Self::Reply(..)
+            | Self::Topology
+            | Self::Member(_)
+            | Self::Revoked(_)
+            | Self::Waiting(_)
+            | Self::Sealed(..)
+            | Self::AuditHead(_)
+            | Self::AuditPolicy
+            | Self::Token(_) => false,
+        })
     }
 
     /// As the store keeps it.

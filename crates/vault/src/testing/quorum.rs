@@ -228,3 +228,17 @@ fn only_the_first_admin_enforces_mtls_and_nobody_locks_all_out() {
     world.apply(alice, register("hers")).expect_err("a crypto user");
     world.check();
 }
+
+#[test]
+fn the_audit_policy_needs_the_clusters_quorum_from_level_one_on() {
+    use crate::AuditPolicy::{Counted, Each};
+    let set = |policy| Command::SetAuditPolicy { policy };
+    let mut people = People::new();
+    people.apply("admin", set(Counted)).expect("as version 0.1.0 applies it");
+    people.world.must(crate::Actor::System, Command::RaiseLevel { level: 1 });
+    assert_eq!(people.apply("admin", set(Each)), Err(Service::Cluster.lacking()));
+    assert_eq!(people.world.state.audit_policy(), Counted);
+    let approval = people.approval("admin", (Service::Cluster, Handle(0)), &["admin", "ada"]);
+    people.approved("admin", approval, set(Each)).expect("approved");
+    assert_eq!(people.world.state.audit_policy(), Each);
+}

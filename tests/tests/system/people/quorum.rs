@@ -64,6 +64,24 @@ fn admins_change_users_together_from_the_day_that_they_set_a_quorum() {
     // It was good for one user.
     assert_eq!(session.refused(&format!("{other} --approval {path}")), REQUIRED);
 
+    // One admin can't thin out the audit log, by either tool.
+    session.run("quorum token-sign set-quorum-value --service cluster --value 2");
+    let audit = |words: &[&str]| {
+        strongroom_tests::program("strongroom")
+            .arg("audit")
+            .args(words)
+            .arg("--dir")
+            .arg(region.dir())
+    };
+    assert!(audit(&["policy", "--uses", "counted"]).fails().contains(REQUIRED));
+    let count = "cluster audit-policy set --uses counted";
+    assert_eq!(session.refused(count), REQUIRED);
+    session.run(&format!("quorum token-sign generate --service cluster --token {path}"));
+    first.approve(&region, &token);
+    second.approve(&region, &token);
+    session.run(&format!("{count} --approval {path}"));
+    assert!(audit(&["status"]).text().contains("counted"));
+
     // The HSM that made the token dies: the token is the cluster's.
     session.run(&format!("quorum token-sign generate --service user --token {path}"));
     second.approve(&region, &token);

@@ -137,6 +137,7 @@ pub(crate) fn cluster(admin: &Cli) {
         ("join-policy show", r#"{"join-policy": "automatic"}"#.into()),
         ("join-policy set --policy owner", r#"{"join-policy": "owner"}"#.into()),
         ("join list", r#"{"waiting": []}"#.into()),
+        ("audit-policy set --uses each", r#"{"uses": "each"}"#.into()),
         ("cut-off-policy show", r#"{"cut-off-seconds": 3600}"#.into()),
         ("cut-off-policy set --seconds none", r#"{"cut-off-seconds": "none"}"#.into()),
         ("security-group show", r#"{"networks": "any"}"#.into()),
