@@ -42,8 +42,12 @@ fn tls_below_1_3_and_a_stranger_on_the_administration_port_are_refused() {
             .input(*b"hello")
             .output()
     };
-    assert!(!connect(2223, &["-tls1_2"]).status.success());
-    assert!(!connect(2224, &["-tls1_2"]).status.success());
+    for port in [2223, 2224] {
+        // The exit status proves nothing: the HSM also hangs up on "hello" after a good handshake.
+        let output = connect(port, &["-tls1_2"]);
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(said.contains("alert protocol version"), "{port}: {said}");
+    }
 
     // TLS 1.3 with no certificate, and with somebody else's, on the administration port.
     let key = region.scratch.file("stranger.key");

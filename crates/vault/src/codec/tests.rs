@@ -20,7 +20,6 @@ proptest! {
         key in vec(any::<u8>(), 0..40),
         bytes in vec(any::<u8>(), 0..300),
         format in prop_oneof![Just(FORMAT), any::<u8>()],
-        table in prop_oneof![0..13_u8, 20..25_u8, 40..43_u8, 110..113_u8],
     ) {
         let bytes = [&[format], &bytes[..]].concat();
         let _ = decode_entry(&bytes);
@@ -30,7 +29,9 @@ proptest! {
         for length in [0, 4, 8, 16, 24, 32] {
             let mut id = key.clone();
             id.resize(length, 1);
-            let _ = state.load(&[&[table], &id[..]].concat(), &bytes);
+            for table in 0..=u8::MAX {
+                let _ = state.load(&[&[table], &id[..]].concat(), &bytes);
+            }
         }
         let _ = state.load(&key, &bytes);
         let _ = state.finish_load();
