@@ -1,42 +1,58 @@
-//! Logins whose clients are gone for long are closed.
+//! Ends the logins of clients that are gone, such as programs killed before C_Finalize.
 //!
-//! No HSM alone knows that a client is gone: it may be connected to another one. So each HSM says in the
-//! log which logins it has seen, a login once in [`SEEN_AGAIN_MS`] at most, and the leader closes what no
-//! HSM has seen for [`ABSENCE_MS_MAX`]. With all 65,536 logins in use that is one entry of a thousand
-//! logins every five minutes. The other way, that the leader asks all HSMs, needs a message of its
-//! own, and leaves open what to do about one that does not answer; what is in the log survives
-//! restarts and new leaders, too.
+//! One HSM can't know that a client is gone: it may be connected to another. So each HSM reports in the log
+//! which logins it has seen, and the leader closes the rest after a day. The log, unlike a question to all
+//! HSMs, survives restarts and new leaders, and needs no rule for an HSM that does not answer.
+//!
+//! When the table of logins is crowded, HSMs report every few minutes, and the leader closes idle logins
+//! early to keep a quarter of the table free.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
-use strongroom_vault::{Command, LoginId, limits};
+use strongroom_vault::{Command, Login, LoginId, State, limits};
 
-use crate::engine::Engine;
+use crate::engine::{ABSENCE_CHECK_MS, Engine};
 use crate::error::Error;
 
-/// A login is said to be in use when that was said so long ago, in milliseconds.
+/// An HSM reports a login in use again after this time, in milliseconds.
 const SEEN_AGAIN_MS: u64 = 6 * 60 * 60 * 1000;
 /// Logins that no HSM has seen for so long are closed, in milliseconds: those whose clients have had no
 /// connection for a day, and have been seen in the quarter before it.
 const ABSENCE_MS_MAX: u64 = 24 * 60 * 60 * 1000 + SEEN_AGAIN_MS;
 /// Logins closed by one entry of the log.
 const CLOSED_LOGINS_MAX: usize = 256;
+/// From this many open logins on, the table is crowded.
+const CROWDED: usize = limits::LOGINS_MAX / 2;
+/// Idle logins are closed early while there are more logins than this.
+const KEPT_MAX: usize = limits::LOGINS_MAX / 4 * 3;
+/// [`SEEN_AGAIN_MS`] in a crowded table.
+const CROWDED_SEEN_AGAIN_MS: u64 = 2 * 60 * 1000;
+/// In a crowded table, a login that no HSM has reported for this long is idle, in milliseconds.
+const IDLE_MS: u64 = 5 * 60 * 1000;
+/// Software below this level reports no faster in a crowded table, so its clients would look idle.
+const REPORTS_WHEN_CROWDED: u32 = 1;
 
 impl Engine {
-    /// Says which logins are in use here, and closes those that nobody uses. Called once a minute; what
-    /// is left over comes the next time.
+    /// Reports the logins in use here, and closes unused ones. Called once a minute.
     pub(crate) fn see_and_close_logins(&self, now_ms: u64) {
         let done = self.see_logins(now_ms).and_then(|()| self.close_logins(now_ms));
         if let Err(error) = done {
-            tracing::warn!(%error, "could not say which logins are in use");
+            self.crowded_checks.store(0, Ordering::Relaxed);
+            tracing::warn!(%error, "could not report which logins are in use");
         }
     }
 
     fn see_logins(&self, now_ms: u64) -> Result<(), Error> {
-        let mut logins = self.clients.seen_again(&self.open_logins(), now_ms, SEEN_AGAIN_MS);
-        logins.truncate(limits::SEEN_LOGINS_MAX);
-        if !logins.is_empty() {
-            self.propose_own(Command::SeeLogins { logins })?;
+        let open = self.open_logins();
+        let again_ms = if open.len() >= CROWDED { CROWDED_SEEN_AGAIN_MS } else { SEEN_AGAIN_MS };
+        // The leader judges by its own clock, which may be ahead of this one.
+        let now_ms = now_ms.max(self.replicator.state().read().time_ms());
+        for logins in
+            self.clients.seen_again(&open, now_ms, again_ms).chunks(limits::SEEN_LOGINS_MAX)
+        {
+            self.propose_own(Command::SeeLogins { logins: logins.to_vec() })?;
         }
         Ok(())
     }
@@ -45,17 +61,29 @@ impl Engine {
         let open = self.open_logins();
         // Their clients logged out here when the change could not be made.
         let mut logins = self.clients.ended_logins(&open);
+        let all_have_reported = self.crowded_for_ms(open.len()) >= IDLE_MS;
         if self.replicator.leads() {
             let absent = |seen_ms: u64| now_ms.saturating_sub(seen_ms) > ABSENCE_MS_MAX;
             logins.extend(open.iter().filter(|(_, seen_ms)| absent(**seen_ms)).map(|(id, _)| *id));
+            if all_have_reported {
+                logins.extend(surplus(&self.replicator.state().read(), now_ms));
+            }
         }
         logins.sort_unstable();
         logins.dedup();
-        logins.truncate(CLOSED_LOGINS_MAX);
-        if !logins.is_empty() {
-            self.propose_own(Command::CloseLogins { logins })?;
+        for logins in logins.chunks(CLOSED_LOGINS_MAX) {
+            self.propose_own(Command::CloseLogins { logins: logins.to_vec() })?;
         }
         Ok(())
+    }
+
+    /// Counts this check, and returns how long the table has been crowded at least.
+    fn crowded_for_ms(&self, open: usize) -> u64 {
+        if open < CROWDED {
+            self.crowded_checks.store(0, Ordering::Relaxed);
+            return 0;
+        }
+        self.crowded_checks.fetch_add(1, Ordering::Relaxed).saturating_mul(ABSENCE_CHECK_MS)
     }
 
     /// The cluster's open logins, and when each was last seen.
@@ -63,4 +91,21 @@ impl Engine {
         let state = self.replicator.state().read();
         state.logins().map(|login| (login.id, login.seen_ms)).collect()
     }
+}
+
+/// The idle logins to close early. The user with the most idle logins loses them first, oldest first: one user's
+/// killed programs must not cost another user's resting program its login.
+fn surplus(state: &State, now_ms: u64) -> Vec<LoginId> {
+    if state.members().any(|member| !member.witness && member.level < REPORTS_WHEN_CROWDED) {
+        return Vec::new();
+    }
+    let is_idle = |login: &&Login| now_ms.saturating_sub(login.seen_ms) > IDLE_MS;
+    let mut idle: Vec<&Login> = state.logins().filter(is_idle).collect();
+    idle.sort_unstable_by_key(|login| (login.user, Reverse((login.seen_ms, login.id))));
+    // Each login with the number of its user's idle logins that are younger.
+    let of_users = idle.chunk_by(|one, other| one.user == other.user);
+    let mut ranked: Vec<_> = of_users.flat_map(|logins| logins.iter().enumerate()).collect();
+    ranked.sort_by_key(|(younger, login)| (Reverse(*younger), login.seen_ms));
+    let count = state.logins().count().saturating_sub(KEPT_MAX);
+    ranked.iter().take(count).map(|(_, login)| login.id).collect()
 }

@@ -27,7 +27,7 @@ use crate::secrets::EpochSecrets;
 use crate::ticket::Tickets;
 
 /// How often absent clients and logins are looked for, in milliseconds.
-const ABSENCE_CHECK_MS: u64 = 60_000;
+pub(crate) const ABSENCE_CHECK_MS: u64 = 60_000;
 
 /// What this HSM says of itself.
 #[derive(Clone, Debug)]
@@ -67,6 +67,8 @@ pub struct Engine {
     /// The index at the last sweep of the cache.
     swept: AtomicU64,
     absence_checked_ms: AtomicU64,
+    /// How many checks in a row found the table of logins crowded, and this HSM in touch.
+    pub(crate) crowded_checks: AtomicU64,
 }
 
 impl Engine {
@@ -105,6 +107,7 @@ impl Engine {
             connections: AtomicU64::new(0),
             swept: AtomicU64::new(0),
             absence_checked_ms: AtomicU64::new(0),
+            crowded_checks: AtomicU64::new(0),
         })
     }
 
@@ -215,6 +218,8 @@ impl Engine {
             self.clients.forget_absent(now_ms);
             if connected {
                 self.see_and_close_logins(now_ms);
+            } else {
+                self.crowded_checks.store(0, Ordering::Relaxed);
             }
         }
     }

@@ -2,6 +2,8 @@
 
 use cryptoki_sys::*;
 use strongroom_engine::Channel;
+use strongroom_vault::limits::LOGINS_MAX;
+use strongroom_vault::{Command, LoginId};
 use strongroom_wire::message::{Operation, Outcome, Random, Request, Role};
 
 use crate::follower::follower;
@@ -195,6 +197,37 @@ fn a_login_that_is_used_on_another_hsm_is_not_closed() {
     assert_eq!(hsm.memory.shared_logins(), open);
     pass_hours(1, &[&hsm]);
     assert!(hsm.memory.shared_logins() < open);
+}
+
+#[test]
+fn idle_logins_of_killed_programs_make_room_and_cost_no_other_login() {
+    let hsm = Hsm::active();
+    let (other, link) = follower(&hsm, None);
+    // The two oldest logins: Alice's is connected to another HSM, Bob's has no connection.
+    let mut connected = other.alice();
+    let mut resting = hsm.bob();
+    resting.connection = hsm.client().connection;
+    pass_hours(1, &[&hsm]);
+    let alice = hsm.memory.user("alice");
+    let killed = |number: usize| LoginId(LoginId::APART_BIT | number as u64);
+    let first = hsm.memory.shared_logins();
+    for login in (first..LOGINS_MAX).map(killed) {
+        let (user, epoch) = (alice.id, alice.epoch);
+        hsm.memory.system(Command::AdoptLogin { login, user, epoch, client_key: [7; 32] });
+    }
+    assert!(hsm.client().log_in("bob", Role::CryptoUser, PASSWORD).is_err());
+    for _ in 0..7 {
+        pass_ms(60_000);
+        hsm.engine.housekeeping();
+        link.catch_up();
+        other.engine.housekeeping();
+    }
+    assert_eq!(hsm.memory.shared_logins(), LOGINS_MAX / 4 * 3);
+    let is_open = |number| hsm.memory.shared.read().login(killed(number)).is_some();
+    assert!(!is_open(first) && is_open(LOGINS_MAX - 1), "the oldest end first");
+    connected.object(aes(&[]));
+    resting.another(&hsm).object(aes(&[]));
+    hsm.alice().object(aes(&[]));
 }
 
 #[test]
