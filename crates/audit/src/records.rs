@@ -120,6 +120,9 @@ pub struct StartRecord {
     /// Which chain of the HSM's this is: random, the same as long as the store lives.
     #[prost(bytes = "vec", tag = "6")]
     pub chain: Vec<u8>,
+    /// In the first record of a salvaged store: what the store lacks, in words.
+    #[prost(string, repeated, tag = "7")]
+    pub missing: Vec<String>,
 }
 
 /// The state was replaced by a snapshot. What was changed in between is in other HSMs' chains.

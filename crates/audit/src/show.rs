@@ -22,13 +22,17 @@ pub fn of_record(record: &Record) -> Vec<Value> {
             return uses.iter().map(|one| with_number(record, of_use(one))).collect();
         }
         Kind::Start => StartRecord::decode(body).ok().map(|start| {
-            json!({
+            let mut fields = json!({
                 "boot": start.boot,
                 "after_clean_stop": start.after_clean_stop,
                 "applied": start.applied,
                 "version": start.version,
                 "uses_lost_max": start.uses_lost_max,
-            })
+            });
+            if !start.missing.is_empty() {
+                fields["missing"] = json!(start.missing);
+            }
+            fields
         }),
         Kind::Change | Kind::Event => ChangeRecord::decode(body).ok().map(|c| of_change(&c)),
         Kind::Install => InstallRecord::decode(body).ok().map(|install| {

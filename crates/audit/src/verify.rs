@@ -96,6 +96,11 @@ pub enum Finding {
         /// At most.
         uses_max: u64,
     },
+    /// The chain begins with the salvage of a damaged store.
+    Salvaged {
+        /// One thing that the new store lacks.
+        missing: String,
+    },
     /// Entries of the cluster's log came by a snapshot: they are in other HSMs' logs.
     ByOthers {
         /// The record that says so.
@@ -129,6 +134,9 @@ impl std::fmt::Display for Finding {
         match self {
             Self::UsesLost { boot, position, uses_max } => {
                 write!(f, "record {position}: up to {uses_max} uses lost at reboot {boot}")
+            }
+            Self::Salvaged { missing } => {
+                write!(f, "salvaged without {}", missing.replace(char::is_control, " "))
             }
             Self::ByOthers { position } => write!(
                 f,
@@ -345,6 +353,8 @@ impl Verifier {
     }
 
     fn start(&mut self, start: &StartRecord, position: u64) -> Result<(), Fault> {
+        let missing = start.missing.iter().cloned();
+        self.report.findings.extend(missing.map(|missing| Finding::Salvaged { missing }));
         let said = start.uses_lost_max;
         if !start.after_clean_stop {
             match self.allowance {

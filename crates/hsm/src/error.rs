@@ -36,6 +36,16 @@ pub enum Error {
     /// The store does not open, or failed.
     #[error("store: {0}")]
     Store(#[from] strongroom_store::Error),
+    /// The store is damaged, and there is no other HSM to fetch the data from.
+    #[error(
+        "store: {source}. No other HSM has this data: `strongroom salvage --dir {folder:?}` saves what is intact"
+    )]
+    Damaged {
+        /// The data folder.
+        folder: PathBuf,
+        /// The first row that does not check.
+        source: strongroom_store::Error,
+    },
     /// Replication does not start.
     #[error("cluster: {0}")]
     Cluster(#[from] strongroom_cluster::Error),

@@ -237,6 +237,9 @@ fn take_part(hsm: &Arc<Hsm>, membership: Membership) -> Result<Option<Arc<Member
             begin_again(hsm, membership, "a record of its store does not check")?;
             Ok(None)
         }
+        Err(Error::Store(source @ strongroom_store::Error::Tampered { .. })) => {
+            Err(Error::Damaged { folder: hsm.path().to_owned(), source })
+        }
         Err(e) => Err(e),
     }
 }
@@ -287,7 +290,7 @@ fn device(
     Ok(Some(Device::load(folder, secrets, place, witness)?))
 }
 
-fn harden() -> Result<(), Error> {
+pub(crate) fn harden() -> Result<(), Error> {
     umask(Mode::from_raw_mode(0o077));
     memory::harden_process().map_err(Error::io("hardening the process"))?;
     let limit = getrlimit(Resource::Nofile);

@@ -38,6 +38,9 @@ pub enum Error {
         /// Which check failed.
         reason: &'static str,
     },
+    /// The damage leaves nothing that is safe to keep. The store is unchanged.
+    #[error("nothing can be salvaged safely: {0}. Restore a backup or a copy of the folder")]
+    Unsalvageable(&'static str),
     /// The caller's fault: this HSM has not joined a cluster, or has left it.
     #[error("this HSM has no secrets of a cluster")]
     NoCluster,

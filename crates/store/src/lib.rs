@@ -10,6 +10,7 @@
 //!   `secrets.sealed`.
 //! - [`Store`]: the SQLite file `store.db` and its one writer. [`BlobReader`] and [`LogReader`]: its
 //!   readers, from any thread.
+//! - [`Salvage`]: a new store from the intact rows of a damaged one.
 //! - [`sealing`]: how one row is sealed, `docs/spec/log.md`; [`audit`]: the rows of the audit chain,
 //!   `docs/spec/audit.md`.
 
@@ -34,6 +35,7 @@ mod open;
 mod quarantine;
 mod readers;
 mod reserve;
+mod salvage;
 pub mod sealing;
 mod secrets;
 mod signer;
@@ -54,6 +56,7 @@ pub use kept::KeptSnapshot;
 pub use keys::{EpochKey, KeyRing};
 pub use log::{LogReader, LogRow, LogState, Position};
 pub use reserve::Reserve;
+pub use salvage::Salvage;
 pub use sealing::Boot;
 pub use secrets::{Secrets, random_id};
 pub use snapshot::{Beginning, CHUNK_BYTES_MAX, SnapshotHeader, SnapshotReader, read_state};

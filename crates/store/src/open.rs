@@ -54,6 +54,7 @@ impl Store {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             uses_lost_max: if head.clean { 0 } else { head.audit_allowance },
             chain: head.audit_chain_id.to_vec(),
+            missing: Vec::new(),
         };
         head.clean = false;
         head.audit_allowance = 0;
@@ -85,7 +86,7 @@ impl Store {
     }
 }
 
-fn boots(connection: &Connection) -> Result<Vec<BootRow>, Error> {
+pub(crate) fn boots(connection: &Connection) -> Result<Vec<BootRow>, Error> {
     let mut statement =
         connection.prepare("SELECT boot, salt, state_epoch, audit_epoch FROM boots")?;
     let mut rows = statement.query([])?;
@@ -105,7 +106,7 @@ fn boots(connection: &Connection) -> Result<Vec<BootRow>, Error> {
     Ok(boots)
 }
 
-fn insert_boot(connection: &Connection, row: &BootRow) -> Result<(), Error> {
+pub(crate) fn insert_boot(connection: &Connection, row: &BootRow) -> Result<(), Error> {
     connection.execute(
         "INSERT INTO boots(boot, salt, state_epoch, audit_epoch) VALUES (?1, ?2, ?3, ?4)",
         (
@@ -121,7 +122,11 @@ fn insert_boot(connection: &Connection, row: &BootRow) -> Result<(), Error> {
 /// Checks all rows, and gives the head and the state. The blobs, which are as many as the records, on a
 /// thread and a connection of their own: what the caller's transaction keeps others from changing is
 /// what that connection reads.
-fn check(connection: &Connection, opener: &Opener, path: &Path) -> Result<(Head, State), Error> {
+pub(crate) fn check(
+    connection: &Connection,
+    opener: &Opener,
+    path: &Path,
+) -> Result<(Head, State), Error> {
     let head = Head::from_bytes(head_row(connection, opener)?.as_bytes())?;
     let mut state = State::new();
     std::thread::scope(|scope| {

@@ -43,6 +43,28 @@ impl Store {
     }
 }
 
+/// Puts `new` in the place of the folder's store, and returns where the old one is kept. Both must be closed.
+/// The folder has a store at every moment, so a crash leaves the old one or the new one.
+pub(crate) fn replace(folder: &Folder, new: &Path) -> Result<PathBuf, Error> {
+    let path = folder.path().join(database::FILE);
+    // The last connection removes it when it closes.
+    if beside(&path, WAL).metadata().is_ok_and(|wal| wal.len() > 0) {
+        return Err(Error::InUse(path));
+    }
+    let number = numbers(folder.path())?.last().map_or(1, |last| last + 1);
+    let aside = numbered(folder.path(), number);
+    std::fs::hard_link(&path, &aside).map_err(Error::io(&aside))?;
+    folder.sync_file(new)?;
+    rename(new, &path)?;
+    folder.sync()?;
+    Ok(aside)
+}
+
+/// Removes a database with SQLite's files beside it.
+pub(crate) fn discard(database: &Path) -> Result<(), Error> {
+    [WAL, SHARED_MEMORY, ""].iter().try_for_each(|suffix| remove(&beside(database, suffix)))
+}
+
 /// Finishes what a power loss may have interrupted: the database moves first, then its write-ahead log,
 /// which must never be taken for that of a new database.
 pub(crate) fn finish(folder: &Folder) -> Result<(), Error> {

@@ -85,6 +85,8 @@ pub(crate) enum Command {
     },
     /// Rebuild the cluster from the surviving HSMs, after you have lost the majority for good
     Recover(RecoverOptions),
+    /// Save the intact keys and users of a lone HSM or local token whose store is damaged
+    Salvage(crate::salvage::SalvageOptions),
     /// Say what keeps programs on this machine from their keys, and what to do: name resolution, ports,
     /// security group, certificates, clock, version, login, key availability
     Doctor(crate::doctor::DoctorOptions),

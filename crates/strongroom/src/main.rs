@@ -46,6 +46,7 @@ mod remembered;
 mod removal;
 mod replace;
 mod running;
+mod salvage;
 mod signature;
 mod status;
 mod steps;
@@ -100,6 +101,7 @@ fn main() -> ExitCode {
             remembered::accept_loss(&region.region(), &hsm_ids)
         }
         Command::Recover(options) => recover::run(&options),
+        Command::Salvage(options) => salvage::run(&options),
         Command::Doctor(options) => doctor::run(&options),
         Command::Env { region, json } => env::run(&region.region(), json),
         Command::Audit(command) => audit::run(&command),

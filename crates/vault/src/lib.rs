@@ -36,6 +36,7 @@ mod refusal;
 mod replicator;
 mod restore;
 pub mod rules;
+mod salvage;
 mod security_domain;
 mod state;
 #[cfg(test)]
@@ -55,6 +56,7 @@ pub use quota::Quota;
 pub use refusal::Refusal;
 pub use replicator::{Committed, Contact, ReplicationError, Replicator, SharedState};
 pub use restore::Difference;
+pub use salvage::{Loss, Unsalvageable};
 pub use security_domain::{Holder, SecurityDomain};
 pub use state::{Personality, Phase, State};
 pub use user::{Login, PasswordVerifier, Role, Signer, User};

@@ -12,7 +12,7 @@ use crate::{Handle, Member, NodeId, Object, Role, State};
 
 /// A restored cluster gives no handle that a later key of its source may have had: a program that
 /// remembers one finds nothing rather than another key. A cluster has at most so many keys.
-const HANDLES_LEFT_OUT: u64 = 1 << 20;
+pub(crate) const HANDLES_LEFT_OUT: u64 = 1 << 20;
 
 /// What a restore would bring back, and what it would lose.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

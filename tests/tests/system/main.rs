@@ -55,6 +55,7 @@ mod region_folder;
 mod released;
 mod restart;
 mod rotation;
+mod salvage;
 mod secrets;
 mod self_tests;
 mod services;

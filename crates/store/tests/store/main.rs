@@ -3,5 +3,6 @@
 mod any_order;
 mod audit;
 mod common;
+mod salvage;
 mod snapshot;
 mod store;

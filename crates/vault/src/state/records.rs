@@ -59,6 +59,10 @@ impl State {
     /// Where some are missing or contradict others: the store has lost or mixed up records.
     pub fn finish_load(&mut self) -> Result<(), codec::Error> {
         self.objects.loaded();
+        self.check_consistency()
+    }
+
+    pub(crate) fn check_consistency(&self) -> Result<(), codec::Error> {
         let check = |holds: bool, what| holds.then_some(()).ok_or(codec::Error::Inconsistent(what));
         check(self.users.is_consistent(), "users")?;
         let next_user = self.progress.next_user;

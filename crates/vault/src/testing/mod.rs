@@ -9,6 +9,7 @@ mod people;
 mod quorum;
 mod replay;
 mod rules;
+mod salvage;
 mod shares;
 
 use std::collections::{BTreeMap, BTreeSet};

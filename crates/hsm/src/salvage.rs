@@ -1,0 +1,56 @@
+//! Opens the data folder of a stopped HSM for `strongroom salvage`. It never makes a secret.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use strongroom_seal::{FileSeal, PassphraseSeal, Seal};
+use strongroom_store::{Salvage, Secrets};
+
+use crate::folder::{self, SEAL_KEY_FILE};
+use crate::membership::Membership;
+use crate::tamper::refuse_zeroised;
+use crate::{Error, PassphraseSource, passphrase, process};
+
+/// Finds what can be saved of a lone HSM's store. Returns `None` if the store is intact.
+///
+/// # Errors
+/// If the HSM runs or has peers, its seal does not open, or nothing is safe to keep.
+pub fn examine_store(path: &Path, source: &PassphraseSource) -> Result<Option<Salvage>, Error> {
+    process::harden()?;
+    refuse_zeroised(path)?;
+    let no_store =
+        || Error::folder(path, "it has no store: give --dir the folder of a region, HSM or token");
+    if !Salvage::has_store(path) {
+        return Err(no_store());
+    }
+    let has_peers = || {
+        Error::folder(
+            path,
+            "this HSM has peers, and fetches all their data if its store is damaged: run `strongroom up`",
+        )
+    };
+    if Membership::load(path)?.is_some_and(|membership| membership.peers().next().is_some()) {
+        return Err(has_peers());
+    }
+    let folder = folder::open(path).map_err(|error| match error {
+        Error::Running(_) => Error::folder(
+            path,
+            "its HSM is running. Stop a region with `strongroom down`; a local token stops by itself \
+             after its last program has ended",
+        ),
+        other => other,
+    })?;
+    let key_file = folder.path().join(SEAL_KEY_FILE);
+    let seal: Arc<dyn Seal> = if key_file.exists() {
+        Arc::new(FileSeal::open_or_create(&key_file)?)
+    } else {
+        Arc::new(PassphraseSeal::new(passphrase::read(source, false)?)?)
+    };
+    let secrets = Secrets::load(&folder, seal)?.ok_or_else(no_store)?;
+    let salvage = Salvage::examine(folder, Arc::new(secrets))?;
+    // The membership file is not sealed. A member with a smaller state would diverge from its peers.
+    if salvage.as_ref().is_some_and(|salvage| salvage.state().members().count() > 1) {
+        return Err(has_peers());
+    }
+    Ok(salvage)
+}

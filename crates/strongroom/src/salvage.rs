@@ -1,0 +1,72 @@
+//! `strongroom salvage`: a new store from the intact part of a damaged one.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use strongroom_hsm::PassphraseSource;
+
+use crate::error::Error;
+use crate::region::Region;
+use crate::steps::say;
+
+#[derive(Args)]
+pub(crate) struct SalvageOptions {
+    /// The folder of a local token, of an HSM, or of a region with one HSM [default: as for `up`]
+    #[arg(long, value_name = "DIR")]
+    dir: Option<PathBuf>,
+    /// Only list what would be kept and lost
+    #[arg(long)]
+    dry_run: bool,
+    /// Read the seal's passphrase from this open descriptor instead of asking
+    #[arg(long, value_name = "N")]
+    passphrase_fd: Option<u32>,
+}
+
+/// Lists the losses, then replaces the store.
+///
+/// # Errors
+/// If the folder is not that of a stopped, lone HSM, or nothing is safe to keep.
+pub(crate) fn run(options: &SalvageOptions) -> Result<(), Error> {
+    let folder = data_folder(&options.dir.as_deref().map_or_else(Region::default, Region::at))?;
+    let passphrase = options
+        .passphrase_fd
+        .map_or(PassphraseSource::CredentialOrPrompt, PassphraseSource::Descriptor);
+    let Some(salvage) = strongroom_hsm::examine_store(&folder, &passphrase)? else {
+        say("The store is intact. Nothing was changed.");
+        return Ok(());
+    };
+    let state = salvage.state();
+    say(format_args!("kept: {} objects, {} users", state.object_count(), state.users().count()));
+    for loss in salvage.losses() {
+        match &*String::from_utf8_lossy(&loss.label) {
+            "" => say(format_args!("lost: {}", loss.what)),
+            label => say(format_args!("lost: {} (label {label:?})", loss.what)),
+        }
+    }
+    if options.dry_run {
+        say("Nothing was changed. Run the command without --dry-run to make the new store.");
+    } else {
+        let aside = salvage.finish().map_err(strongroom_hsm::Error::from)?;
+        say(format_args!("The HSM can start again. The damaged store is now {}", aside.display()));
+    }
+    Ok(())
+}
+
+fn data_folder(region: &Region) -> Result<PathBuf, Error> {
+    let Some(description) = region.find()? else { return Ok(region.dir().to_owned()) };
+    match description.hsms.as_slice() {
+        [hsm] => match &hsm.host {
+            None => Ok(region.hsm_folder(hsm)),
+            Some(host) => Err(Error::Usage(format!(
+                "{} runs on {host}: run this command there, with the HSM's folder as --dir",
+                hsm.hsm_id
+            ))),
+        },
+        hsms => Err(Error::Usage(format!(
+            "salvage is for a lone HSM, and this region has {}. A damaged HSM fetches all data from its \
+             peers: run `strongroom up{}`",
+            hsms.len(),
+            region.option()
+        ))),
+    }
+}

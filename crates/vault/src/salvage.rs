@@ -1,0 +1,198 @@
+//! Decides what is safe to keep of a state that has lost records.
+//!
+//! Many records restrict something, so their loss must never read as "no restriction". A key goes with its
+//! owner, rules, use counter and quorum. A user goes with the record that holds password and lock-out.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::codec::Key;
+use crate::restore::HANDLES_LEFT_OUT;
+use crate::{Handle, LogIndex, LoginId, NodeId, ObjectId, Role, State, UserId};
+
+/// If the counters are lost, this many user and node numbers are skipped: deleted ones may have had them.
+const NUMBERS_LEFT_OUT: u32 = 1 << 16;
+/// A client's damaged reply is looked for among this many sequence numbers.
+const SEQUENCES_TRIED: u64 = 1024;
+
+/// Something that a salvaged store lacks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Loss {
+    /// What is missing and why, in words.
+    pub what: String,
+    /// A lost object's label, if known. Kept apart because audit logs hold no labels.
+    pub label: Vec<u8>,
+}
+
+impl Loss {
+    /// A loss without a label.
+    pub fn of(what: impl Into<String>) -> Self {
+        Self { what: what.into(), label: Vec::new() }
+    }
+}
+
+/// The reason why no part of a state is safe to keep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unsalvageable(pub &'static str);
+
+/// What has to go.
+#[derive(Default)]
+struct Casualties {
+    /// With the reason.
+    users: BTreeMap<UserId, &'static str>,
+    objects: BTreeMap<Handle, &'static str>,
+    others: BTreeSet<&'static str>,
+}
+
+impl State {
+    /// Takes the place of [`State::finish_load`] if `damaged` records could not be loaded. Removes all that
+    /// depends on them, and objects without an intact body.
+    ///
+    /// The store knows only hashes of the damaged records' keys, so `is_damaged` is asked about each key that
+    /// this state could have had. `applied` is the index that the store's head names.
+    ///
+    /// # Errors
+    /// If a damaged record protects all keys, or can't be identified.
+    pub fn salvage(
+        &mut self,
+        applied: LogIndex,
+        damaged: usize,
+        is_damaged: impl Fn(&[u8]) -> bool,
+        mut has_body: impl FnMut(ObjectId) -> bool,
+    ) -> Result<Vec<Loss>, Unsalvageable> {
+        self.objects.loaded();
+        if is_damaged(&Key::Progress.to_bytes()) {
+            self.restart_counters(applied);
+        }
+        let keys = self.possible_keys().filter(|key| is_damaged(&key.to_bytes()));
+        let keys: Vec<Key> = keys.take(damaged).collect();
+        if keys.len() < damaged {
+            return Err(Unsalvageable(
+                "a damaged record can't be identified, and may have restricted any key",
+            ));
+        }
+        let mut lost = Casualties::default();
+        for key in keys {
+            self.account_for(key, &mut lost)?;
+        }
+        for object in self.objects.iter() {
+            if lost.users.contains_key(&object.owner) {
+                lost.objects.insert(object.handle, "its owner is lost");
+            } else if !has_body(object.id) {
+                lost.objects.insert(object.handle, "its content is damaged");
+            }
+        }
+        let losses = self.remove(lost);
+        if self.applied() != applied || self.check_consistency().is_err() {
+            return Err(Unsalvageable("the intact records contradict one another"));
+        }
+        Ok(losses)
+    }
+
+    fn restart_counters(&mut self, applied: LogIndex) {
+        let handle = self.objects.iter().next_back().map_or(Handle::FIRST, |last| last.handle);
+        let user = self.users().map(|user| user.id.0).max().unwrap_or(0);
+        let node = self.members().map(|member| member.node.0).max().unwrap_or(0);
+        self.progress.applied = applied;
+        self.progress.next_handle = Handle(handle.0.saturating_add(HANDLES_LEFT_OUT));
+        self.progress.next_user = UserId(user.saturating_add(NUMBERS_LEFT_OUT));
+        self.progress.next_node = NodeId(node.saturating_add(NUMBERS_LEFT_OUT.into()));
+    }
+
+    /// The record keys that follow from the counters and the intact records, each once.
+    fn possible_keys(&self) -> impl Iterator<Item = Key> {
+        let single = [
+            Key::Progress,
+            Key::Cluster,
+            Key::Topology,
+            Key::AuditPolicy,
+            Key::Quorum,
+            Key::Mtls,
+            Key::SecurityDomain,
+        ];
+        let of_node = |node| {
+            let sealed = (0..=self.secrets_epoch()).map(move |epoch| Key::Sealed(epoch, node));
+            sealed.chain([Key::Member(node), Key::AuditHead(node)])
+        };
+        let of_object =
+            |handle| [Key::Object, Key::Access, Key::Rules, Key::Ledger].map(|key| key(handle));
+        let of_clients = self.replies.iter().flat_map(|(client, record, _)| {
+            let sequences = record.floor..record.floor.saturating_add(SEQUENCES_TRIED);
+            sequences.map(move |at| Key::Reply(client, at)).chain([Key::Client(client)])
+        });
+        single
+            .into_iter()
+            .chain((0..self.progress.next_user.0).map(UserId).map(Key::User))
+            .chain((0..self.progress.next_node.0).map(NodeId).flat_map(of_node))
+            .chain((0..self.quorum.record.unwrap_or_default().next_token).map(Key::Token))
+            .chain((Handle::FIRST.0..self.progress.next_handle.0).map(Handle).flat_map(of_object))
+            .chain(of_clients)
+            .chain((0..=self.applied().0).rev().map(LoginId).map(Key::Login))
+    }
+
+    /// Notes what the loss of one record costs.
+    fn account_for(&mut self, key: Key, lost: &mut Casualties) -> Result<(), Unsalvageable> {
+        match key {
+            Key::Cluster | Key::Topology | Key::Mtls | Key::Member(_) | Key::Revoked(_) => {
+                return Err(Unsalvageable(
+                    "a record of the cluster's identity, members or access rules is damaged",
+                ));
+            }
+            Key::User(id) => _ = lost.users.insert(id, "the user's record is damaged"),
+            Key::Quorum => {
+                let admins = self.users().filter(|user| user.role == Role::Admin);
+                lost.users.extend(admins.map(|user| (user.id, "the admins' quorum is damaged")));
+                self.quorum.tokens.clear();
+            }
+            Key::Object(key) => _ = lost.objects.insert(key, "its record is damaged"),
+            Key::Access(key) => _ = lost.objects.insert(key, "its sharing and quorum are damaged"),
+            Key::Rules(key) => _ = lost.objects.insert(key, "its rules are damaged"),
+            Key::Ledger(key) => _ = lost.objects.insert(key, "its use counter is damaged"),
+            Key::Client(_) | Key::Reply(..) => {
+                self.replies.clear();
+                lost.others.insert("the replies kept for retries");
+            }
+            Key::Progress => _ = lost.others.insert("the counters: new handles skip ahead"),
+            Key::Login(_) => _ = lost.others.insert("an open login"),
+            Key::Token(_) => _ = lost.others.insert("an unused quorum token"),
+            Key::Waiting(_) => _ = lost.others.insert("a request to join"),
+            Key::Sealed(..) => _ = lost.others.insert("a spare copy of the cluster's secrets"),
+            Key::AuditHead(_) => _ = lost.others.insert("the agreed end of an audit log"),
+            Key::AuditPolicy => _ = lost.others.insert("the audit policy: each use is recorded"),
+            Key::SecurityDomain => _ = lost.others.insert("the security domain: set it again"),
+        }
+        Ok(())
+    }
+
+    fn remove(&mut self, lost: Casualties) -> Vec<Loss> {
+        let mut losses: Vec<Loss> = lost.others.into_iter().map(Loss::of).collect();
+        for (id, why) in lost.users {
+            let name = self.user(id).map_or_else(|| id.0.to_string(), |user| user.name.clone());
+            losses.push(Loss::of(format!("user {name}: {why}")));
+            self.users.remove(id);
+            self.logins.retain(|_, login| login.user != id);
+            // They may carry the user's approval.
+            self.members.waiting.clear();
+            // Quorum values stay, even if the remaining users can't reach them.
+            for handle in self.shared_with(id).collect::<Vec<_>>() {
+                let mut access = self.access(handle).cloned().unwrap_or_default();
+                access.shared.remove(&id);
+                self.accesses.remove(handle);
+                if !access.is_plain() {
+                    self.accesses.put(handle, access);
+                }
+            }
+        }
+        self.quorum.tokens.retain(|_, token| {
+            self.logins.contains_key(&token.login) && !lost.objects.contains_key(&token.key)
+        });
+        for (handle, why) in lost.objects {
+            let label = self.objects.remove(handle).map(|object| object.meta.label);
+            let what = format!("object {:#018x}: {why}", handle.0);
+            losses.push(Loss { what, label: label.unwrap_or_default() });
+            self.accesses.remove(handle);
+            self.rulebook.remove(handle);
+            self.rulebook.remove_ledger(handle);
+        }
+        losses
+    }
+}
