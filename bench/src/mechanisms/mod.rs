@@ -122,7 +122,7 @@ impl Subject {
 
 /// How many bytes a mechanism is given.
 fn input_bytes(mechanism: &Mechanism) -> usize {
-    match (mechanism.operation, mechanism.hash) {
+    match (mechanism.kind, mechanism.hash) {
         (Kind::MlDsaMu, _) => 64,
         (
             Kind::RsaPkcs
@@ -140,7 +140,7 @@ fn input_bytes(mechanism: &Mechanism) -> usize {
 
 /// How many bytes are derived by a mechanism.
 fn derived_bytes(mechanism: &Mechanism) -> usize {
-    match (mechanism.operation, mechanism.hash) {
+    match (mechanism.kind, mechanism.hash) {
         (Kind::HashDerive, Some(hash)) => hash.len().min(SECRET_BYTES),
         _ => SECRET_BYTES,
     }

@@ -22,15 +22,13 @@ pub(super) fn params<'a>(mechanism: &Mechanism, peer: &'a [u8]) -> Params<'a> {
     let hash = hash_of(mechanism);
     let aead = |tag_bits| Params::Gcm { iv: &NONCE, aad: &[], tag_bits };
     match mechanism.parameter() {
-        Form::None | Form::KeyWrapIv | Form::Eddsa | Form::SigningContext => {
-            match mechanism.operation {
-                Kind::AesGcmWithIv => Params::Gcm { iv: &[], aad: &[], tag_bits: 128 },
-                _ => Params::None,
-            }
-        }
+        Form::None | Form::KeyWrapIv | Form::Eddsa | Form::SigningContext => match mechanism.kind {
+            Kind::AesGcmWithIv => Params::Gcm { iv: &[], aad: &[], tag_bits: 128 },
+            _ => Params::None,
+        },
         Form::Iv(length) => Params::Iv(&IV[..length.min(IV.len())]),
         Form::Counter | Form::ChaCha20 => Params::Iv(&IV),
-        Form::Gcm if mechanism.operation == Kind::AesGcmWithIv => {
+        Form::Gcm if mechanism.kind == Kind::AesGcmWithIv => {
             Params::Gcm { iv: &[], aad: &[], tag_bits: 128 }
         }
         Form::Gcm | Form::Ccm | Form::ChaCha20Poly1305 => aead(128),
@@ -81,7 +79,7 @@ pub(super) fn with<T>(
     peer: &[u8],
     body: impl FnOnce(CK_MECHANISM) -> T,
 ) -> T {
-    let kind = mechanism.kind;
+    let kind = mechanism.number;
     let hash = hash_of(mechanism);
     let mut nonce = NONCE;
     let (mut iv, mut fixed) = (IV, FIXED);
@@ -105,7 +103,7 @@ pub(super) fn with<T>(
                 ulAADLen: 0,
                 ulTagBits: 128,
             };
-            if mechanism.operation == Kind::AesGcmWithIv {
+            if mechanism.kind == Kind::AesGcmWithIv {
                 (parameter.pIv, parameter.ulIvLen, parameter.ulIvBits) = (ptr::null_mut(), 0, 0);
             }
             body(with_parameter(kind, &mut parameter))

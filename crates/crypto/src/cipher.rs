@@ -63,7 +63,7 @@ pub(crate) fn encrypt_any(
     params: &Params<'_>,
     data: &[u8],
 ) -> Result<Vec<u8>, Error> {
-    match (mechanism.operation, key) {
+    match (mechanism.kind, key) {
         (Kind::AesGcm, Key::Secret(key)) => {
             let gcm = Gcm::new(mechanism, params)?;
             gcm.seal(key, &[], gcm.iv, data)
@@ -130,7 +130,7 @@ pub(crate) fn decrypt_any(
     data: &[u8],
     tags: Tags,
 ) -> Result<SecretBytes, Error> {
-    match (mechanism.operation, key) {
+    match (mechanism.kind, key) {
         (Kind::AesGcm, Key::Secret(key)) => {
             let gcm = Gcm::new(mechanism, params)?;
             gcm.open(key, gcm.iv, data)
@@ -218,7 +218,7 @@ impl Mechanism {
     pub fn takes_aead(&self, nonce_bytes: usize, tag_bits: u32, tags: Tags) -> bool {
         // What SP 800-38D names for general use.
         let strong = matches!(tag_bits, 96 | 104 | 112 | 120 | 128);
-        match self.operation {
+        match self.kind {
             Kind::AesGcm | Kind::Gmac => nonce_bytes > 0 && strong,
             Kind::AesGcmWithIv => nonce_bytes == 0 && strong,
             Kind::AesCcm => {

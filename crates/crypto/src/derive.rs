@@ -28,10 +28,10 @@ pub fn derive(
     if length.is_some_and(|length| length < least) {
         return Err(Error::KeySize);
     }
-    match mechanism.operation {
+    match mechanism.kind {
         Kind::Ecdh => agreement::derive(key, params, length),
         Kind::AesEcbData | Kind::AesCbcData => match key {
-            Key::Secret(key) => encrypted(key, mechanism.operation, params, length),
+            Key::Secret(key) => encrypted(key, mechanism.kind, params, length),
             _ => Err(Error::KeyType),
         },
         Kind::CounterKdf

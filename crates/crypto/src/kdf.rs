@@ -86,7 +86,7 @@ pub(crate) fn derive(
     params: &Params<'_>,
     length: Option<usize>,
 ) -> Result<SecretBytes, Error> {
-    match (mechanism.operation, *params, mechanism.hash) {
+    match (mechanism.kind, *params, mechanism.hash) {
         (Kind::CounterKdf, Params::CounterKdf(kdf), _) => {
             counter(key, &kdf, length.ok_or(Error::KeySize)?)
         }

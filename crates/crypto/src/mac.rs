@@ -25,7 +25,7 @@ const CONTEXT: &[u8] = b"strongroom MAC state 1\0";
 impl Mechanism {
     /// Whether its data may come in more than one request: see [`mac_update`].
     pub fn has_mac_state(&self) -> bool {
-        self.operation.is_mac()
+        self.kind.is_mac()
     }
 
     /// Whether it is of triple-DES.
@@ -58,9 +58,7 @@ pub fn mac_update(
     let before = before.as_ref().map(SecretBytes::as_bytes);
     let after = match mechanism.hash {
         Some(hash) => hmac_part(hash, key.generic()?, before, data, false)?,
-        None if mechanism.operation == Kind::Gmac => {
-            resumed::gmac_update(key.aes()?, before, data)?
-        }
+        None if mechanism.kind == Kind::Gmac => resumed::gmac_update(key.aes()?, before, data)?,
         None => {
             // CMAC is CBC but for its last block (SP 800-38B, 6.2).
             let key_type = mechanism.key_type.ok_or(Error::MechanismInvalid)?;
@@ -117,7 +115,7 @@ fn sealing(key: &SecretKey) -> Result<AeadKey, Error> {
 fn bound(mechanism: &Mechanism) -> Vec<u8> {
     let function = match mechanism.hash {
         Some(hash) => hash.mechanism(),
-        None if mechanism.operation == Kind::Gmac => ck::CKM_AES_GMAC,
+        None if mechanism.kind == Kind::Gmac => ck::CKM_AES_GMAC,
         None if mechanism.is_des3() => ck::CKM_DES3_CMAC,
         None => ck::CKM_AES_CMAC,
     };
@@ -134,7 +132,7 @@ pub(crate) fn mac(
     data: &[u8],
 ) -> Result<Vec<u8>, Error> {
     let state = open(key, mechanism, state)?;
-    if mechanism.operation == Kind::Gmac {
+    if mechanism.kind == Kind::Gmac {
         return gmac(key, mechanism, params, state.as_ref(), data);
     }
     let mut tag = match (state, mechanism.hash) {
@@ -166,7 +164,7 @@ pub(crate) fn mac(
                 .into_plain()
         }
     };
-    match (mechanism.operation, *params) {
+    match (mechanism.kind, *params) {
         (Kind::Hmac | Kind::Cmac, Params::None) => Ok(tag),
         (Kind::HmacGeneral | Kind::CmacGeneral, Params::MacLength(length))
             if (MAC_BYTES_MIN..=tag.len()).contains(&length) =>

@@ -142,7 +142,7 @@ impl<'a> Input<'a> {
         data: &'a [u8],
         prehashed: bool,
     ) -> Result<Self, Error> {
-        match mechanism.operation {
+        match mechanism.kind {
             Kind::Eddsa if scheme == Scheme::Ed25519 => eddsa(params, data, prehashed),
             Kind::MlDsa if scheme.is_ml_dsa() => pure(params, prehashed).map(Self::Message),
             Kind::SlhDsa if scheme.is_slh_dsa() => pure(params, prehashed).map(Self::SlhDsa),

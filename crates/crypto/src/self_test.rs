@@ -53,7 +53,7 @@ pub fn broken() -> Option<&'static str> {
 /// # Errors
 /// [`Error::SelfTest`], where any test has failed.
 pub(crate) fn before(mechanism: &Mechanism) -> Result<(), Error> {
-    before_kind(mechanism.operation, mechanism.hash)
+    before_kind(mechanism.kind, mechanism.hash)
 }
 
 /// As [`before`], of a mechanism's kind and hash.
@@ -168,7 +168,7 @@ impl Answer {
                 Kind::Digest,
             ]);
         }
-        match mechanism::find(self.mechanism).map(|mechanism| mechanism.operation) {
+        match mechanism::find(self.mechanism).map(|mechanism| mechanism.kind) {
             Some(Kind::AesEcb) => alone(&[Kind::AesEcb, Kind::AesEcbData]),
             Some(Kind::Cmac) => alone(&[Kind::Cmac, Kind::CmacGeneral, Kind::CounterKdf]),
             Some(Kind::AesKeyWrap) => alone(&[Kind::AesKeyWrap, Kind::AesKeyWrapPkcs5]),
@@ -442,7 +442,7 @@ mod tests {
         assert_eq!(broken(), None);
         let used = |kind: Kind, hash: Option<Hash>| {
             mechanism::MECHANISMS.iter().any(|mechanism| {
-                mechanism.operation == kind && hash.is_none_or(|hash| mechanism.hash == Some(hash))
+                mechanism.kind == kind && hash.is_none_or(|hash| mechanism.hash == Some(hash))
             })
         };
         for answer in ANSWERS {

@@ -26,10 +26,10 @@ pub fn sign(
         return Err(Error::MechanismInvalid);
     }
     self_test::before(mechanism)?;
-    if schemes::signs(mechanism.operation) {
+    if schemes::signs(mechanism.kind) {
         return schemes::sign(key, mechanism, params, data, prehashed);
     }
-    match (mechanism.operation, key) {
+    match (mechanism.kind, key) {
         (Kind::RsaPkcs, Key::RsaPrivate(key)) => {
             params.expect_none()?;
             let key = key.backend();
@@ -82,7 +82,7 @@ pub fn recover(
     let Key::RsaPublic(key) = key else { return Err(Error::KeyType) };
     let key = key.backend();
     expect_length(signature, key.size())?;
-    match mechanism.operation {
+    match mechanism.kind {
         Kind::RsaPkcs => key.recover_pkcs1(signature),
         _ => key.encrypt_raw(signature),
     }
@@ -104,10 +104,10 @@ pub fn verify(
         return Err(Error::MechanismInvalid);
     }
     self_test::before(mechanism)?;
-    if schemes::signs(mechanism.operation) {
+    if schemes::signs(mechanism.kind) {
         return schemes::verify(key, mechanism, params, data, prehashed, signature);
     }
-    match (mechanism.operation, key) {
+    match (mechanism.kind, key) {
         (Kind::RsaPkcs, Key::RsaPublic(key)) => {
             params.expect_none()?;
             let key = key.backend();

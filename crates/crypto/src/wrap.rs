@@ -29,10 +29,10 @@ pub fn wrap(
         return Err(Error::MechanismInvalid);
     }
     self_test::before(mechanism)?;
-    if mechanism.operation == Kind::RsaAesKeyWrap {
+    if mechanism.kind == Kind::RsaAesKeyWrap {
         return rsa_aes_wrap(key, params, material);
     }
-    let Some(padding) = Padding::of(mechanism.operation) else {
+    let Some(padding) = Padding::of(mechanism.kind) else {
         return encrypt_any(key, mechanism, params, material).map_err(|error| match error {
             Error::DataLength => Error::KeySize,
             other => other,
@@ -73,10 +73,10 @@ pub fn unwrap(
         return Err(Error::MechanismInvalid);
     }
     self_test::before(mechanism)?;
-    if mechanism.operation == Kind::RsaAesKeyWrap {
+    if mechanism.kind == Kind::RsaAesKeyWrap {
         return rsa_aes_unwrap(key, params, wrapped);
     }
-    let Some(padding) = Padding::of(mechanism.operation) else {
+    let Some(padding) = Padding::of(mechanism.kind) else {
         return decrypt_any(key, mechanism, params, wrapped, Tags::Strong).map_err(|error| {
             match error {
                 Error::EncryptedDataInvalid => Error::WrappedKeyInvalid,

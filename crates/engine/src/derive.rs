@@ -149,7 +149,7 @@ fn has_a_length(mechanism: &Mechanism, params: &Params<'_>) -> bool {
         Params::Agreement { kdf, .. } => *kdf == AgreementKdf::None,
         Params::Hkdf(hkdf) => !hkdf.expand,
         Params::EncryptData { .. } => true,
-        _ => mechanism.operation == Kind::HashDerive,
+        _ => mechanism.kind == Kind::HashDerive,
     }
 }
 

@@ -33,7 +33,7 @@ impl Connection {
     /// C_GenerateKey.
     pub(crate) fn generate_key(&mut self, request: GenerateKey) -> Result<message::Outcome, Error> {
         let mechanism = self.generator(request.mechanism.as_ref(), CKF_GENERATE)?;
-        if mechanism.operation == Kind::Pbkdf2 {
+        if mechanism.kind == Kind::Pbkdf2 {
             return self.key_of_password(mechanism, request);
         }
         let mut draft = attributes::draft(
@@ -41,7 +41,7 @@ impl Connection {
             self.personality(),
             Some(CKO_SECRET_KEY),
             mechanism.key_type,
-            Some(mechanism.kind),
+            Some(mechanism.number),
             &template::attributes(request.template)?,
         )?;
         if let Some(made) = self.made_before(&[&draft.meta])? {
@@ -94,7 +94,7 @@ impl Connection {
             return Err(Error::Bug("PBKDF2's parameter"));
         };
         draft.meta.flags.set(Flags::LOCAL, true);
-        draft.meta.generated_by = Some(mechanism.kind);
+        draft.meta.generated_by = Some(mechanism.number);
         let secret = strongroom_crypto::pbkdf2(hash, password, salt, iterations, length)?;
         let key = Key::from_secret(material::stored_type(key_type), secret.into_plain())?;
         let made = self.make(vec![generated(draft, key)])?;
@@ -113,7 +113,7 @@ impl Connection {
                 self.personality(),
                 Some(class),
                 mechanism.key_type,
-                Some(mechanism.kind),
+                Some(mechanism.number),
                 &template::attributes(template)?,
             )?)
         };
@@ -143,7 +143,7 @@ impl Connection {
         private: &mut Vec<Attribute>,
     ) -> Result<Key, Error> {
         let mut params = || template::require(public, CKA_EC_PARAMS, "CKA_EC_PARAMS");
-        Ok(match mechanism.operation {
+        Ok(match mechanism.kind {
             Kind::GenerateRsa => generate_rsa(public, self.takes_weak())?,
             Kind::GenerateEc => {
                 let params = params()?;

@@ -91,7 +91,7 @@ impl Connection {
     /// FIPS mode "refuses ECDSA with a digest weaker than the key": of less than half as many bits of
     /// security as the curve has in its field.
     fn refuse_weak_hash(&self, mechanism: &Mechanism, key: &Key) -> Result<(), Error> {
-        let (Some(hash), Kind::Ecdsa) = (mechanism.hash, mechanism.operation) else {
+        let (Some(hash), Kind::Ecdsa) = (mechanism.hash, mechanism.kind) else {
             return Ok(());
         };
         // P-521's 260 bits count as 256.
@@ -253,7 +253,7 @@ impl Connection {
         {
             check_key(purpose, mechanism, &hot.meta)?;
             if let Some(terms) = &hot.terms {
-                terms.check(&self.engine, mechanism.kind, purpose.permission)?;
+                terms.check(&self.engine, mechanism.number, purpose.permission)?;
                 terms.count(&self.engine)?;
             }
             return Ok((mechanism, content));
@@ -290,7 +290,7 @@ impl Connection {
         let token = object.record().handle;
         let terms = policy.map(|policy| Arc::new(self.terms(token, policy)));
         if let Some(terms) = &terms {
-            terms.check(&self.engine, mechanism.kind, flag)?;
+            terms.check(&self.engine, mechanism.number, flag)?;
         }
         let content = object.content(self)?;
         if quorum {
@@ -329,7 +329,7 @@ fn check_key(purpose: Purpose, mechanism: &Mechanism, meta: &Meta) -> Result<(),
             format!("{} takes another type of key", mechanism.name),
         ));
     }
-    if !attributes::allows_mechanism(meta, mechanism.kind) {
+    if !attributes::allows_mechanism(meta, mechanism.number) {
         return Err(Error::caller(
             CKR_MECHANISM_INVALID,
             "the key's CKA_ALLOWED_MECHANISMS does not name this mechanism",

@@ -167,7 +167,7 @@ fn read_counter_kdf(kdf: &CounterKdfParameter) -> Result<Params<'_>, Error> {
     let prf = match kdf.prf {
         CKM_AES_CMAC => Prf::Cmac,
         other => mechanism::find(other)
-            .filter(|mechanism| mechanism.operation == Kind::Hmac)
+            .filter(|mechanism| mechanism.kind == Kind::Hmac)
             .and_then(|mechanism| mechanism.hash)
             .map(Prf::Hmac)
             .ok_or_else(|| Error::parameter("unknown pseudorandom function"))?,
@@ -251,7 +251,7 @@ pub(crate) fn fresh_gcm_iv(
     params: &Params<'_>,
 ) -> Result<Option<FreshIv>, Error> {
     let Params::Gcm { iv, .. } = params else { return Ok(None) };
-    if mechanism.operation != Kind::AesGcm {
+    if mechanism.kind != Kind::AesGcm {
         // CKM_CLOUDHSM_AES_GCM makes its own and puts it in front of the ciphertext. For the others the
         // nonce is the caller's.
         return Ok(None);
@@ -278,7 +278,7 @@ pub(crate) fn fresh_wrap_iv(
     mechanism: &Mechanism,
     params: &Params<'_>,
 ) -> Result<Option<FreshIv>, Error> {
-    match (mechanism.operation, params) {
+    match (mechanism.kind, params) {
         (Kind::AesCcm, Params::Gcm { iv: [], .. }) => fresh_iv().map(Some),
         _ => fresh_gcm_iv(personality, mechanism, params),
     }

@@ -91,7 +91,7 @@ fn is_of_another_key(mechanism: u64, error: strongroom_crypto::Error) -> bool {
     let authenticated = || {
         mechanism::find(mechanism).is_some_and(|mechanism| {
             matches!(
-                mechanism.operation,
+                mechanism.kind,
                 Kind::AesGcm
                     | Kind::AesGcmWithIv
                     | Kind::AesCcm
@@ -228,7 +228,7 @@ fn generator(old: &Object) -> Result<u64, Error> {
     let makes = |row: &&strongroom_crypto::Mechanism| {
         row.offers(function) && row.key_type.is_some() && row.key_type == old.meta.key_type
     };
-    MECHANISMS.iter().find(makes).map(|row| row.kind).ok_or_else(|| {
+    MECHANISMS.iter().find(makes).map(|row| row.number).ok_or_else(|| {
         Refusal::new(CKR_KEY_TYPE_INCONSISTENT, "no key of this type is made in the HSM").into()
     })
 }

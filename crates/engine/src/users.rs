@@ -160,7 +160,7 @@ impl Connection {
         let mechanisms = strongroom_crypto::mechanism::MECHANISMS
             .iter()
             .map(|mechanism| MechanismReply {
-                kind: mechanism.kind,
+                kind: mechanism.number,
                 min_key_size: match mechanism.key_type {
                     Some(CKK_RSA) => self.rsa_bits_min().into(),
                     _ => mechanism.min_size,

@@ -84,7 +84,7 @@ impl Connection {
         let fresh = parameters::fresh_wrap_iv(self.personality(), mechanism, &params)?;
         // Under an IV of one's own choice, a key that one knows and the one that one doesn't are
         // enciphered by the same key stream.
-        if matches!(mechanism.operation, Kind::AesGcm | Kind::AesCcm) && fresh.is_none() {
+        if matches!(mechanism.kind, Kind::AesGcm | Kind::AesCcm) && fresh.is_none() {
             self.must_decrypt(&wrapping)?;
         }
         let params = parameters::with_iv(params, fresh.as_ref());
@@ -116,7 +116,7 @@ impl Connection {
         let params = parameters::read(mechanism, parameter(request.mechanism.as_ref()))?;
         operations::check_length(&request.wrapped, CKR_WRAPPED_KEY_LEN_RANGE)?;
         let key = self.object(Handle(request.wrapping_handle))?;
-        if tells_of_altered(mechanism.operation) {
+        if tells_of_altered(mechanism.kind) {
             self.must_decrypt(&key)?;
         }
         let given = template::attributes(request.template.take())?;
@@ -135,7 +135,7 @@ impl Connection {
         let bytes;
         (*used, bytes) = self.or_by_another_version(
             *wrapping_handle,
-            mechanism.kind,
+            mechanism.number,
             first,
             |connection, handle| {
                 let (mechanism, other) =
@@ -144,7 +144,7 @@ impl Connection {
             },
         );
         let mut bytes = bytes?;
-        if mechanism.operation == Kind::AesCbc {
+        if mechanism.kind == Kind::AesCbc {
             material::cut_to_length(&meta, &attributes, &mut bytes)?;
         }
         let key = material::unwrapped(&meta, &mut attributes, bytes)?;

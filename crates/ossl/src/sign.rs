@@ -239,7 +239,7 @@ impl Signing {
     pub(crate) fn sign(&self, data: &[u8]) -> Result<Vec<u8>> {
         let key = self.key()?;
         let row = self.mechanism(key, data)?;
-        let parameter = match (row.operation, self.hash) {
+        let parameter = match (row.kind, self.hash) {
             (Kind::RsaPss, Some(hash)) => Some(Parameter::Pss(PssParameter {
                 hash: hash.mechanism(),
                 mgf: self.mgf.unwrap_or(hash).mgf().ok_or(UNKNOWN)?,
@@ -247,7 +247,7 @@ impl Signing {
             })),
             _ => None,
         };
-        let mechanism = message::Mechanism { kind: row.kind, parameter };
+        let mechanism = message::Mechanism { kind: row.number, parameter };
         let signature = hsm::sign(key.private()?, &mechanism, data, row.hash.is_some())?;
         if key.family() == Family::Ec {
             return ecdsa_to_der(&signature).map_err(|error| error.to_string().into());
@@ -271,7 +271,7 @@ impl Signing {
             let prehashed = row.hash.is_some();
             strongroom_crypto::verify(key.public(), row, params, data, prehashed, signature).is_ok()
         };
-        let (Kind::RsaPss, Some(hash)) = (row.operation, self.hash) else {
+        let (Kind::RsaPss, Some(hash)) = (row.kind, self.hash) else {
             return Ok(check(&Params::None));
         };
         let mgf = self.mgf.unwrap_or(hash);

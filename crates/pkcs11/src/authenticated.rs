@@ -31,8 +31,8 @@ fn parse<'a>(
 ) -> Result<(Parsed, Option<MessageParams<'a>>)> {
     let kind = wide(given.kind());
     let entry = mechanism::find(kind).ok_or(Ckr(CKR_MECHANISM_INVALID))?;
-    let message = given.message(entry.operation)?;
-    let aead = match (&message, entry.operation) {
+    let message = given.message(entry.kind)?;
+    let aead = match (&message, entry.kind) {
         (Some(message), _) => of_message(message),
         (None, Kind::AesGcm) => given.gcm_wrap()?,
         (None, Kind::AesCcm) => given.ccm_wrap()?,
@@ -46,7 +46,7 @@ fn parse<'a>(
         CKF_WRAP => nonce(module, &aead, iv)?,
         _ => (iv, None),
     };
-    let cloudhsm = module.is_cloudhsm() && entry.operation == Kind::AesGcm;
+    let cloudhsm = module.is_cloudhsm() && entry.kind == Kind::AesGcm;
     let iv_is_made = usage == CKF_WRAP && is_made(&iv, cloudhsm);
     let parameter = Parameter::Gcm(GcmParameter {
         iv,

@@ -84,7 +84,7 @@ impl Cipher {
     }
 
     fn new(direction: Direction, parsed: Parsed, key: u64, info: Arc<KeyInfo>) -> Result<Self> {
-        let cut = parsed.entry.operation.facts().cut;
+        let cut = parsed.entry.kind.facts().cut;
         let more = match (&parsed.wire.parameter, cut) {
             (Some(Parameter::Gcm(gcm)), Cut::Sealed(front)) => front + gcm.tag_bits as usize / 8,
             _ => 0,
@@ -223,7 +223,7 @@ impl Cipher {
                     last.to_vec()
                 };
                 let parameter = Some(Parameter::Iv(chain.iv().to_vec()));
-                let last = self.shot(target, self.entry.kind, parameter, last)?;
+                let last = self.shot(target, self.entry.number, parameter, last)?;
                 output.extend_from_slice(&last);
                 Ok(output)
             }
@@ -236,7 +236,7 @@ impl Cipher {
                     return Err(self.length_error());
                 }
                 let data = [&self.held, input].concat();
-                self.shot(target, self.entry.kind, self.parameter.clone(), data)
+                self.shot(target, self.entry.number, self.parameter.clone(), data)
             }
         }
     }
@@ -269,7 +269,7 @@ impl Cipher {
     ) -> Result<()> {
         let kind = match self.cut {
             Cut::Padded(_, plain) => plain,
-            _ => self.entry.kind,
+            _ => self.entry.number,
         };
         let iv = chain.iv().to_vec();
         let parameter = (!iv.is_empty()).then_some(Parameter::Iv(iv));

@@ -50,7 +50,7 @@ pub(crate) fn init(module: &Module, session: &Session, given: Option<Mechanism<'
     operation::begin(place, || {
         let parsed = mechanism::parse(&given, module.is_cloudhsm())?;
         module.mechanism(given.kind())?;
-        match (parsed.entry.operation, parsed.entry.hash) {
+        match (parsed.entry.kind, parsed.entry.hash) {
             (Kind::Digest, Some(hash)) => Ok(Digest { hash, hasher: None }),
             _ => Err(Ckr(CKR_MECHANISM_INVALID)),
         }

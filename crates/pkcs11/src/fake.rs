@@ -233,7 +233,7 @@ impl Fake {
                 let mechanisms = MECHANISMS
                     .iter()
                     .map(|entry| MechanismReply {
-                        kind: entry.kind,
+                        kind: entry.number,
                         min_key_size: entry.min_size,
                         max_key_size: entry.max_size,
                         flags: entry.flags,

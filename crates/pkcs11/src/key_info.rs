@@ -112,7 +112,7 @@ impl KeyInfo {
         }
         // CloudHSM's Ed25519 keys are of the type CKK_EC, too.
         let is_ed25519 = self.scheme == Some(Scheme::Ed25519);
-        let of_other_curve = match mechanism.operation {
+        let of_other_curve = match mechanism.kind {
             Kind::Eddsa => !is_ed25519,
             Kind::Ecdsa | Kind::Ecdh => is_ed25519,
             _ => false,
@@ -177,7 +177,7 @@ pub(crate) fn usable(
     mechanism: &Mechanism,
     usage: CK_FLAGS,
 ) -> Result<Arc<KeyInfo>> {
-    let offered = module.mechanism(crate::module::narrow(mechanism.kind))?;
+    let offered = module.mechanism(crate::module::narrow(mechanism.number))?;
     if offered.flags & wide(usage) == 0 {
         return Err(Ckr(CKR_MECHANISM_INVALID));
     }

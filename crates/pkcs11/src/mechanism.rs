@@ -104,11 +104,11 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<Parsed> {
         Form::Gcm => {
             let gcm = given.gcm()?;
             let mut iv = gcm.iv.at_most(IV_BYTES_MAX, CKR_MECHANISM_PARAM_INVALID)?.to_vec();
-            iv_is_made = entry.operation == Kind::AesGcm && is_made(&iv, cloudhsm);
+            iv_is_made = entry.kind == Kind::AesGcm && is_made(&iv, cloudhsm);
             if iv_is_made {
                 iv_place = gcm.iv_place;
             }
-            if entry.operation == Kind::AesGcmWithIv {
+            if entry.kind == Kind::AesGcmWithIv {
                 // Zeros are as good as none: the IV stands in front of the ciphertext.
                 if !iv.iter().all(|&byte| byte == 0) {
                     return Err(Ckr(CKR_MECHANISM_PARAM_INVALID));

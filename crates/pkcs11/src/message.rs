@@ -66,7 +66,7 @@ fn place(operations: &mut Operations, direction: Direction) -> &mut Option<Messa
 pub(crate) fn operation(session: &Session, direction: Direction) -> Result<Kind> {
     let mut operations = session.operations();
     let messages = place(&mut operations, direction).as_ref();
-    Ok(messages.ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))?.entry.operation)
+    Ok(messages.ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))?.entry.kind)
 }
 
 /// C_MessageEncryptInit and C_MessageDecryptInit. What the mechanism's own parameter says is not needed:
@@ -254,7 +254,7 @@ impl Messages {
     }
 
     fn hsm_makes(&self, module: &Module) -> bool {
-        module.is_cloudhsm() && self.entry.operation == Kind::AesGcm
+        module.is_cloudhsm() && self.entry.kind == Kind::AesGcm
     }
 
     /// The next count under this key, which never comes again in this process.
@@ -287,7 +287,7 @@ impl Messages {
             return Err(INVALID);
         }
         let parameter = Some(Parameter::Gcm(GcmParameter { iv: nonce, aad, tag_bits }));
-        let mechanism = Some(message::Mechanism { kind: self.entry.kind, parameter });
+        let mechanism = Some(message::Mechanism { kind: self.entry.number, parameter });
         match direction {
             Direction::Encrypt => {
                 let request = Encrypt { handle: self.key, mechanism, data: data.to_vec() };

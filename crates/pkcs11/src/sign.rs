@@ -74,7 +74,7 @@ impl Signing {
         parsed.check_aead(Direction::Encrypt)?;
         let key = wide(key);
         let info = key_info::usable(module, session, key, parsed.entry, usage)?;
-        let kind = parsed.entry.operation;
+        let kind = parsed.entry.kind;
         let hash = match &parsed.wire.parameter {
             // Ed25519ph (RFC 8032, 5.1).
             Some(Parameter::Eddsa(eddsa)) if eddsa.prehash => Some(Hash::Sha512),

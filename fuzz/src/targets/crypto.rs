@@ -298,7 +298,7 @@ fn uses_of(number: usize, mechanism: &Mechanism, place: usize, key: &Key) -> Vec
     let (form, iv) = match mechanism.parameter() {
         Form::Iv(length) => (1, vec![9; length]),
         Form::Counter | Form::ChaCha20 => (1, vec![9; 16]),
-        Form::Gcm if mechanism.operation == Kind::AesGcmWithIv => (2, Vec::new()),
+        Form::Gcm if mechanism.kind == Kind::AesGcmWithIv => (2, Vec::new()),
         Form::Gcm | Form::Ccm | Form::ChaCha20Poly1305 => (2, vec![9; 12]),
         Form::Pss => (3, Vec::new()),
         Form::Oaep => (4, Vec::new()),

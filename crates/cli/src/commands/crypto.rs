@@ -164,7 +164,7 @@ impl Scheme<'_> {
             Self::RsaPss(_) => Kind::RsaPss,
         };
         let named = strongroom_crypto::mechanism::hashing(operation, hash, CKF_SIGN);
-        let kind = named.ok_or_else(|| Error::usage("No such hash function here"))?.kind;
+        let kind = named.ok_or_else(|| Error::usage("No such hash function here"))?.number;
         let parameter = match self {
             Self::RsaPss(pss) if pss.mgf != hash => {
                 return Err(Error::usage("The hash of --mgf must be the one of --hash-function"));

@@ -35,7 +35,7 @@ fn of(number: &str) -> Result<(Mechanism, Hash), Error> {
         })),
         _ => None,
     };
-    let kind = mechanism::hashing(kind, hash, CKF_SIGN).ok_or_else(unknown)?.kind;
+    let kind = mechanism::hashing(kind, hash, CKF_SIGN).ok_or_else(unknown)?.number;
     Ok((Mechanism { kind, parameter }, hash))
 }
 

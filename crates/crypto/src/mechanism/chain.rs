@@ -31,7 +31,7 @@ impl Chain {
     ///
     /// `None` where the IV has no room for the mechanism's counter.
     pub fn new(mechanism: &Mechanism, iv: Vec<u8>, counter_bits: u32) -> Option<Self> {
-        let cut = mechanism.operation.facts().cut;
+        let cut = mechanism.kind.facts().cut;
         let counter = match cut {
             Cut::Counted(_) if mechanism.parameter() == Form::ChaCha20 => {
                 let left = u128::from(u32::MAX - chacha20_counter(&iv)?) + 1;

@@ -45,7 +45,7 @@ pub const CKM_CLOUDHSM_SP800_108_COUNTER_KDF: u64 = ck::CKM_VENDOR_DEFINED | 1;
 #[derive(Clone, Copy, Debug)]
 pub struct Mechanism {
     /// `CKM_…`.
-    pub kind: u64,
+    pub number: u64,
     /// Its name in PKCS#11 or AWS's header.
     pub name: &'static str,
     /// `CKK_…` of the keys that it makes or takes; `None` for digests.
@@ -66,7 +66,7 @@ pub struct Mechanism {
     /// The hash that the mechanism's name fixes.
     pub hash: Option<Hash>,
     /// What it does.
-    pub operation: Kind,
+    pub kind: Kind,
 }
 
 impl Mechanism {
@@ -79,7 +79,7 @@ impl Mechanism {
     /// no other.
     pub fn takes(&self, key_type: u64) -> bool {
         self.key_type == Some(key_type)
-            || match self.operation {
+            || match self.kind {
                 // CloudHSM's Ed25519 keys are of this type.
                 Kind::Eddsa => key_type == ck::CKK_EC,
                 Kind::Ecdh => key_type == ck::CKK_EC_MONTGOMERY,
@@ -89,30 +89,29 @@ impl Mechanism {
                 | Kind::Shake256Derive => key_type == ck::CKK_AES,
                 Kind::Hkdf => key_type == ck::CKK_HKDF,
                 Kind::Des3Ecb | Kind::Des3Cbc | Kind::Des3CbcPad => key_type == ck::CKK_DES2,
-                operation => {
-                    operation.is_mac()
-                        && self.hash.is_some_and(|hash| hash.hmac_key_type() == key_type)
+                kind => {
+                    kind.is_mac() && self.hash.is_some_and(|hash| hash.hmac_key_type() == key_type)
                 }
             }
     }
 
     /// The form of its parameter. CKM_HASH_ML_DSA's and CKM_HASH_SLH_DSA's name the hash that others of its kind fix.
     pub fn parameter(&self) -> Form {
-        match self.operation {
+        match self.kind {
             Kind::HashMlDsa | Kind::HashSlhDsa if self.hash.is_none() => Form::HashSigningContext,
-            operation => operation.facts().parameter,
+            kind => kind.facts().parameter,
         }
     }
 
     /// Whether what it derives is no key, but data that may be read.
     pub fn derives_data(&self) -> bool {
-        self.kind == ck::CKM_HKDF_DATA
+        self.number == ck::CKM_HKDF_DATA
     }
 
     /// Whether the message is hashed before a key is needed, so that its digest can be signed in its
     /// place.
     pub fn takes_digest(&self) -> bool {
-        self.hash.is_some() && !self.operation.is_mac()
+        self.hash.is_some() && !self.kind.is_mac()
     }
 
     /// Makes or takes keys of this type instead of its kind's.
@@ -137,22 +136,20 @@ impl Mechanism {
 }
 
 /// The line of a mechanism number.
-pub fn find(kind: u64) -> Option<&'static Mechanism> {
-    let at = BY_NUMBER.binary_search_by_key(&kind, |mechanism| mechanism.kind).ok()?;
+pub fn find(number: u64) -> Option<&'static Mechanism> {
+    let at = BY_NUMBER.binary_search_by_key(&number, |mechanism| mechanism.number).ok()?;
     BY_NUMBER.get(at).copied()
 }
 
 /// The mechanism of a kind that hashes with `hash` and offers `flags`, where there is one.
-pub fn hashing(operation: Kind, hash: Hash, flags: u64) -> Option<&'static Mechanism> {
-    MECHANISMS
-        .iter()
-        .find(|row| row.operation == operation && row.hash == Some(hash) && row.offers(flags))
+pub fn hashing(kind: Kind, hash: Hash, flags: u64) -> Option<&'static Mechanism> {
+    MECHANISMS.iter().find(|row| row.kind == kind && row.hash == Some(hash) && row.offers(flags))
 }
 
 /// The table by rising number.
 static BY_NUMBER: LazyLock<Vec<&'static Mechanism>> = LazyLock::new(|| {
     let mut rows: Vec<_> = MECHANISMS.iter().collect();
-    rows.sort_unstable_by_key(|mechanism| mechanism.kind);
+    rows.sort_unstable_by_key(|mechanism| mechanism.number);
     rows
 });
 
@@ -185,10 +182,10 @@ const DERIVE: u64 = ck::CKF_DERIVE;
 const ENCAPSULATE: u64 = ck::CKF_ENCAPSULATE | ck::CKF_DECAPSULATE;
 const EC: u64 = ck::CKF_EC_F_P | ck::CKF_EC_NAMEDCURVE | ck::CKF_EC_UNCOMPRESS;
 
-const fn line(kind: u64, name: &'static str, operation: Kind, flags: u64) -> Mechanism {
-    let Keys { key_type, min, max } = operation.facts().keys;
+const fn line(number: u64, name: &'static str, kind: Kind, flags: u64) -> Mechanism {
+    let Keys { key_type, min, max } = kind.facts().keys;
     Mechanism {
-        kind,
+        number,
         name,
         key_type,
         flags,
@@ -197,18 +194,12 @@ const fn line(kind: u64, name: &'static str, operation: Kind, flags: u64) -> Mec
         min_size: min,
         max_size: max,
         hash: None,
-        operation,
+        kind,
     }
 }
 
-const fn hashed(
-    kind: u64,
-    name: &'static str,
-    operation: Kind,
-    flags: u64,
-    hash: Hash,
-) -> Mechanism {
-    Mechanism { hash: Some(hash), ..line(kind, name, operation, flags) }
+const fn hashed(number: u64, name: &'static str, kind: Kind, flags: u64, hash: Hash) -> Mechanism {
+    Mechanism { hash: Some(hash), ..line(number, name, kind, flags) }
 }
 
 /// The table.
@@ -420,10 +411,10 @@ mod tests {
     fn each_number_and_name_stands_once() {
         for (place, mechanism) in MECHANISMS.iter().enumerate() {
             for other in &MECHANISMS[place + 1..] {
-                assert_ne!(mechanism.kind, other.kind, "{}", mechanism.name);
+                assert_ne!(mechanism.number, other.number, "{}", mechanism.name);
                 assert_ne!(mechanism.name, other.name);
             }
-            assert_eq!(find(mechanism.kind).map(|found| found.name), Some(mechanism.name));
+            assert_eq!(find(mechanism.number).map(|found| found.name), Some(mechanism.name));
             assert!(mechanism.flags != 0);
             assert!(mechanism.min_size <= mechanism.max_size);
         }

@@ -138,7 +138,7 @@ fn each_wrapping_mechanism_wraps_unwraps_and_detects_alteration() {
         if !mechanism.offers(ck::CKF_WRAP | ck::CKF_UNWRAP) {
             continue;
         }
-        let (params, wrapping, unwrapping) = match mechanism.operation {
+        let (params, wrapping, unwrapping) = match mechanism.kind {
             Kind::RsaPkcs => (Params::None, &public, &private),
             Kind::RsaOaep => (
                 Params::Oaep { hash: Hash::Sha256, mgf: Hash::Sha256, label: b"" },
@@ -166,7 +166,7 @@ fn each_wrapping_mechanism_wraps_unwraps_and_detects_alteration() {
         let mut altered = wrapped.clone();
         *altered.last_mut().expect("not empty") ^= 1;
         let unwrapped = plain(unwrap(unwrapping, mechanism, &params, &altered));
-        match mechanism.operation {
+        match mechanism.kind {
             // Says nothing, and gives something else.
             Kind::RsaPkcs => assert_ne!(unwrapped, Ok(material.to_vec())),
             _ => assert_eq!(unwrapped, Err(Error::WrappedKeyInvalid), "{}", mechanism.name),

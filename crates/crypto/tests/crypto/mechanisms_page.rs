@@ -68,13 +68,13 @@ fn the_mechanisms_page_equals_the_table() {
     for (family, title) in Family::ALL {
         write!(text, "\n## {title}\n\n").expect("a string");
         text.push_str("| mechanism | number | key | size | functions |\n|---|---|---|---|---|\n");
-        let rows = MECHANISMS.iter().filter(|row| row.operation.facts().family == *family);
+        let rows = MECHANISMS.iter().filter(|row| row.kind.facts().family == *family);
         for row in rows.clone() {
             writeln!(
                 text,
                 "| {} | {:#010x} | {} | {} | {} |",
                 row.name,
-                row.kind,
+                row.number,
                 key_type(row),
                 size(row),
                 functions(row)
@@ -84,7 +84,7 @@ fn the_mechanisms_page_equals_the_table() {
         text.push('\n');
         let mut told: Vec<&str> = Vec::new();
         for row in rows {
-            let note = row.operation.facts().note;
+            let note = row.kind.facts().note;
             if !note.is_empty() && !told.contains(&note) {
                 told.push(note);
                 writeln!(text, "- {note}").expect("a string");
@@ -106,7 +106,7 @@ fn the_mechanisms_page_equals_the_table() {
 #[test]
 fn every_family_has_its_section() {
     for mechanism in MECHANISMS {
-        let family = mechanism.operation.facts().family;
+        let family = mechanism.kind.facts().family;
         let sections = Family::ALL.iter().filter(|(other, _)| *other == family).count();
         assert_eq!(sections, 1, "{}", mechanism.name);
     }

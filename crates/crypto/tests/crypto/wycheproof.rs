@@ -33,7 +33,7 @@ fn hash(function: HashFunction) -> Option<Hash> {
 fn hashed(operation: strongroom_crypto::Kind, hash: Hash, function: u64) -> &'static Mechanism {
     mechanism::MECHANISMS
         .iter()
-        .find(|m| m.operation == operation && m.hash == Some(hash) && m.offers(function))
+        .find(|m| m.kind == operation && m.hash == Some(hash) && m.offers(function))
         .expect("in the table")
 }
 
