@@ -15,12 +15,12 @@ use strongroom_wire::message::{
     KeyAccess, Operation, Outcome, Reply, Request, Retry, SessionObject,
 };
 
-use crate::audit::{Function, Use, UseBuffer};
-use crate::cache::HotObjects;
-use crate::clients::{ClientContext, LoginContext};
-use crate::cluster::UNKNOWN_TOPOLOGY;
+use crate::audit::uses::{Function, Use, UseBuffer};
+use crate::cluster::governance::UNKNOWN_TOPOLOGY;
 use crate::engine::Engine;
 use crate::error::Error;
+use crate::masking::cache::HotObjects;
+use crate::sessions::clients::{ClientContext, LoginContext};
 
 /// What carries a connection.
 #[derive(Clone, Debug)]

@@ -8,23 +8,23 @@ use strongroom_vault::{
     ReplicationError, Replicator,
 };
 
-use crate::apart::Apart;
-use crate::audit::{UseBuffers, UseLog};
-use crate::barrier::Barriers;
-use crate::cache::Contents;
-use crate::clients::Clients;
+use crate::audit::uses::{UseBuffers, UseLog};
+use crate::cluster::barrier::Barriers;
+use crate::cluster::desk::ClusterDesk;
 use crate::connection::{Channel, Connection};
-use crate::content::Content;
-use crate::desk::ClusterDesk;
 use crate::error::Error;
-use crate::kept::Keeping;
-use crate::leases::Leases;
-use crate::mask::Masking;
+use crate::keys::leases::Leases;
+use crate::masking::cache::Contents;
+use crate::masking::content::Content;
+use crate::masking::mask::Masking;
+use crate::masking::remask::{LOOKS_MAX, Remasking};
+use crate::masking::secrets::EpochSecrets;
 use crate::options::{Clock, Options};
-use crate::password::Passwords;
-use crate::remask::{LOOKS_MAX, Remasking};
-use crate::secrets::EpochSecrets;
-use crate::ticket::Tickets;
+use crate::people::cut_off_logins::Apart;
+use crate::people::password::Passwords;
+use crate::people::ticket::Tickets;
+use crate::sessions::clients::Clients;
+use crate::sessions::masked_objects::Keeping;
 
 /// How often absent clients and logins are looked for, in milliseconds.
 pub(crate) const ABSENCE_CHECK_MS: u64 = 60_000;

@@ -11,13 +11,13 @@ use strongroom_vault::{
 };
 use strongroom_wire::message;
 
-use crate::content::Content;
-use crate::kept::{self, Holder, Keeping};
-use crate::mask::{self, Body, Masking};
-use crate::password::Stored;
-use crate::secrets::{EngineSecrets, EpochSecrets};
-use crate::session::{Kept, SessionObject};
-use crate::ticket::{Claim, Tickets};
+use crate::masking::content::Content;
+use crate::masking::mask::{self, Body, Masking};
+use crate::masking::secrets::{EngineSecrets, EpochSecrets};
+use crate::people::password::Stored;
+use crate::people::ticket::{Claim, Tickets};
+use crate::sessions::masked_objects::{self, Holder, Keeping};
+use crate::sessions::objects::{Kept, SessionObject};
 
 const DOMAIN: [u8; 16] = [1; 16];
 const SESSION_HANDLE: u64 = Handle::SESSION_BIT | 5;
@@ -80,17 +80,17 @@ pub fn session_object(meta: Meta, key: Option<Key>, attributes: Vec<Attribute>) 
     let (handle, owner) = (Handle(SESSION_HANDLE), UserId(3));
     let object = Object { handle, id: ObjectId::default(), owner, version: 1, meta };
     let kept = SessionObject { object, session: 2, login: Some(LoginId(7)), content };
-    kept::encode(&Kept::Object(Arc::new(kept))).to_vec()
+    masked_objects::encode(&Kept::Object(Arc::new(kept))).to_vec()
 }
 
 /// Reads a session object's body and gives it as this build would write it; `None` where it is none.
 #[must_use]
 pub fn read_session_object(bytes: &[u8]) -> Option<Vec<u8>> {
     let given = |session| given(session, Vec::new());
-    let kept = kept::decode(Some(LoginId(7)), &given(2), bytes)
-        .or_else(|| kept::decode(None, &given(2), bytes))
-        .or_else(|| kept::decode(None, &given(0), bytes))?;
-    Some(kept::encode(&kept).to_vec())
+    let kept = masked_objects::decode(Some(LoginId(7)), &given(2), bytes)
+        .or_else(|| masked_objects::decode(None, &given(2), bytes))
+        .or_else(|| masked_objects::decode(None, &given(0), bytes))?;
+    Some(masked_objects::encode(&kept).to_vec())
 }
 
 /// Whether a session object's blob opens, for a client that none was sealed for.
@@ -108,13 +108,13 @@ fn given(session: u64, blob: Vec<u8>) -> message::SessionObject {
 /// The point inside CKA_EC_POINT.
 #[must_use]
 pub fn ec_point(value: &[u8], field_bytes: usize) -> Option<&[u8]> {
-    crate::der::ec_point(value, field_bytes)
+    crate::keys::der::ec_point(value, field_bytes)
 }
 
 /// A DER OCTET STRING.
 #[must_use]
 pub fn octet_string(content: &[u8]) -> Vec<u8> {
-    crate::der::octet_string(content)
+    crate::keys::der::octet_string(content)
 }
 
 /// What a stored password verifier would cost to check, in KiB of memory times passes; `None` where

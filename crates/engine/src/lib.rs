@@ -12,82 +12,38 @@
 //!
 //! | module | what it is about |
 //! |---|---|
-//! | `engine`, `connection`, `attach` | the HSM; one connection and its dispatch; Hello and Attach |
-//! | `login`, `password`, `ticket`, `clients`, `absence` | proving who one is, and for how long |
-//! | `cluster`, `desk` | which HSMs there are, and what admins decide for all of them |
-//! | `contact`, `barrier`, `apart` | in touch with the majority, or cut off from it |
-//! | `quorum` | shared keys, tokens, registered keys, second factors, trust anchors |
-//! | `users`, `token` | users; C_InitToken, C_InitPIN, C_GetTokenInfo |
-//! | `keys`, `material`, `copy` | new objects: generated, given, unwrapped, copied |
-//! | `objects`, `search` | attributes, destruction, C_FindObjects |
-//! | `operations`, `wrapping`, `parameters` | mechanisms at work |
-//! | `content`, `mask`, `remask`, `cache` | what objects hold, and how it is sealed |
-//! | `rules`, `leases`, `rotation` | policies of keys, their counted uses, their versions |
-//! | `replicate` | keys and users for a clone of the cluster, and from one |
-//! | `session`, `kept`, `restore` | session objects, and how they outlive their HSM |
-//! | `audit` | records of key use |
-//! | `audit_log` | the HSM's audit log, as admins read it |
-//! | `security_domain`, `opened` | who can open backups, and whether their objects open |
-//! | `secrets`, `options` | what the HSM gives its engine |
+//! | `engine`, `options` | What all connections share, and what the HSM gives its engine. |
+//! | `connection` | One connection, and the dispatch of its requests. Start here. |
+//! | `sessions` | Clients, their connections, and session objects that outlive an HSM. |
+//! | `people` | Users, passwords, logins and quorums. |
+//! | `keys` | Objects: how they are made, found, restricted, rotated and replicated. |
+//! | `mechanisms` | Cryptographic operations with keys. |
+//! | `masking` | The contents of objects, sealed for storage and cached in the clear. |
+//! | `cluster` | This HSM among the others: topology, policies, and contact with the majority. |
+//! | `audit` | The audit log: recording uses of keys, and reading and pruning it. |
 
 #![forbid(unsafe_code)]
 
-mod absence;
-mod apart;
-mod attach;
 pub mod audit;
-mod audit_log;
-mod barrier;
-mod cache;
-mod clients;
 mod cluster;
 mod connection;
-mod contact;
-mod content;
-mod copy;
-mod der;
-mod derive;
-mod desk;
-mod encapsulation;
 mod engine;
 mod error;
 #[doc(hidden)]
 pub mod fuzzing;
-mod kept;
 mod keys;
-mod leases;
-mod login;
-mod mask;
-mod material;
-mod objects;
-mod opened;
-mod operations;
+mod masking;
+mod mechanisms;
 mod options;
-mod parameters;
-mod password;
-mod quorum;
-mod recover;
-mod remask;
-mod replicate;
-mod restore;
-mod rotation;
-mod rules;
-mod search;
-mod secrets;
-mod security_domain;
-mod session;
-mod template;
-mod ticket;
-mod token;
-mod users;
-mod wrapping;
+mod people;
+mod sessions;
 
-pub use audit::UseLog;
-pub use audit_log::AuditStanding;
+pub use audit::reading::AuditStanding;
+pub use audit::uses::UseLog;
+pub use cluster::desk::{ClusterDesk, LocalCounters, LocalFailures, Standing};
+pub use cluster::security_domain::DomainShare;
 pub use connection::{Channel, Connection};
-pub use desk::{ClusterDesk, LocalCounters, LocalFailures, Standing};
 pub use engine::{Engine, Identity};
-pub use opened::Opener;
+pub use masking::backup_check::Opener;
+pub use masking::secrets::{EngineSecrets, EpochSecrets};
 pub use options::{Clock, Options, PasswordCost};
-pub use secrets::{EngineSecrets, EpochSecrets};
-pub use security_domain::DomainShare;

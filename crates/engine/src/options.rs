@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::desk::{ClusterDesk, LocalCounters, no_desk};
+use crate::cluster::desk::{ClusterDesk, LocalCounters, no_desk};
 
 /// Milliseconds since 1970.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;

@@ -1,0 +1,6 @@
+//! The audit log: recording uses of keys, and reading and pruning it.
+
+pub(crate) mod reading;
+pub(crate) mod uses;
+
+pub use uses::{BLOCK_VERSION, Function, RECORD_BYTES, UseLog};

@@ -1,0 +1,7 @@
+//! This HSM among the others: topology, policies, and contact with the majority.
+
+pub(crate) mod barrier;
+pub(crate) mod contact;
+pub(crate) mod desk;
+pub(crate) mod governance;
+pub(crate) mod security_domain;

@@ -1,0 +1,13 @@
+//! Objects: how they are made, found, restricted, rotated and replicated.
+
+pub(crate) mod copy;
+pub(crate) mod create;
+pub(crate) mod der;
+pub(crate) mod leases;
+pub(crate) mod material;
+pub(crate) mod objects;
+pub(crate) mod replicate;
+pub(crate) mod rotation;
+pub(crate) mod rules;
+pub(crate) mod search;
+pub(crate) mod template;

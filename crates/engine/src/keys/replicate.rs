@@ -1,0 +1,364 @@
+//! Keys and users for a clone of this cluster, and from one.
+//!
+//! In: a key or a user, and which masking keys the other cluster has. Out: a *parcel* that HSMs with one of
+//! these keys open, for that cluster alone and ten minutes; and on the other side the key or the user, with
+//! all that its cluster said of it. Never: a parcel that tells its carrier anything, or one that makes more of
+//! a key than it was.
+//!
+//! A parcel is a head ([`FORMAT`]; the masking key's fingerprint, 16 bytes; a random salt, 16 bytes), a nonce
+//! of 12 bytes, and AES-256-GCM's ciphertext and tag of an encoded [`Body`] with the head as associated
+//! data. The key is HKDF-SHA256 of the masking key over the masking domain and the salt.
+
+use std::collections::BTreeMap;
+
+use cryptoki_sys::*;
+use prost::Message;
+use strongroom_audit::records::ChangeRecord;
+use strongroom_crypto::symmetric::{self, AeadKey};
+use strongroom_vault::rules::Rules;
+use strongroom_vault::{
+    Access, Action, Command, Handle, Meta, NewObject, Object, ObjectId, Outcome, PasswordVerifier,
+    Personality, Role, Signer, State, User, UserId, codec,
+};
+use strongroom_wire::limits;
+use strongroom_wire::message::{
+    self, ExtractMasked, InsertMasked, MaskedReply, MaskingKeysReply, ObjectReply,
+};
+use zeroize::{Zeroize, Zeroizing};
+
+use crate::connection::Connection;
+use crate::engine::Engine;
+use crate::error::Error;
+use crate::keys::objects::Seen;
+use crate::masking::content::Content;
+use crate::masking::mask::{self, opaque};
+use crate::people::login::{requested_role, wire_role};
+
+const FORMAT: u8 = 1;
+const FINGERPRINT_BYTES: usize = 16;
+const SALT_BYTES: usize = 16;
+const HEAD_BYTES: usize = 1 + FINGERPRINT_BYTES + SALT_BYTES;
+const NONCE_BYTES: usize = 12;
+const CONTEXT: &[u8] = b"strongroom parcel for a clone 1\0";
+const FINGERPRINT_CONTEXT: &[u8] = b"strongroom masking key fingerprint 1\0";
+/// For so long a parcel is taken in, in milliseconds, and so far may two clusters' clocks be apart.
+const AGE_MS_MAX: u64 = 600_000;
+/// Objects looked at before the state may change again.
+const LOOKS_MAX: usize = 4096;
+
+/// What is sealed.
+#[derive(PartialEq, Message)]
+#[prost(skip_debug)]
+struct Body {
+    /// For which cluster.
+    #[prost(string, tag = "1")]
+    cluster_id: String,
+    #[prost(uint64, tag = "2")]
+    time_ms: u64,
+    #[prost(message, optional, tag = "3")]
+    key: Option<KeyBody>,
+    #[prost(message, optional, tag = "4")]
+    user: Option<UserBody>,
+}
+
+#[derive(PartialEq, Message)]
+#[prost(skip_debug)]
+struct KeyBody {
+    #[prost(bytes = "vec", tag = "1")]
+    id: Vec<u8>,
+    /// As the vault encodes it.
+    #[prost(bytes = "vec", tag = "2")]
+    meta: Vec<u8>,
+    #[prost(message, optional, tag = "3")]
+    content: Option<mask::Body>,
+    /// The owner's name.
+    #[prost(string, tag = "4")]
+    owner: String,
+    #[prost(message, optional, tag = "5")]
+    access: Option<message::KeyAccess>,
+    /// Its policy and tags, as the vault encodes them.
+    #[prost(bytes = "vec", tag = "6")]
+    rules: Vec<u8>,
+}
+
+#[derive(PartialEq, Message)]
+#[prost(skip_debug)]
+struct UserBody {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(int32, tag = "2")]
+    role: i32,
+    #[prost(bytes = "vec", tag = "3")]
+    verifier: Vec<u8>,
+    #[prost(bytes = "vec", tag = "4")]
+    signer: Vec<u8>,
+    #[prost(bool, tag = "5")]
+    mfa: bool,
+    #[prost(bool, tag = "6")]
+    quorum: bool,
+}
+
+impl Drop for UserBody {
+    fn drop(&mut self) {
+        self.verifier.zeroize();
+    }
+}
+
+opaque!(Body, KeyBody, UserBody);
+
+impl Connection {
+    pub(crate) fn masking_keys(&mut self) -> Result<message::Outcome, Error> {
+        self.only(Personality::CloudHsm, "a token has no clones")?;
+        self.view(|_, who| who.user().map(drop).ok_or_else(Error::not_logged_in))?;
+        let (domain, cluster_id) =
+            self.glance(|state| (state.masking_domain(), state.cluster_id().to_owned()));
+        let keys = self.engine.masking.fingerprints(&domain);
+        let fingerprints = keys.into_values().map(Vec::from).collect();
+        Ok(message::Outcome::MaskingKeys(MaskingKeysReply { fingerprints, cluster_id }))
+    }
+
+    pub(crate) fn extract_masked(
+        &mut self,
+        request: &ExtractMasked,
+    ) -> Result<message::Outcome, Error> {
+        self.only(Personality::CloudHsm, "a token has no clones")?;
+        let result = self.extracted(request);
+        if self.login().is_some() {
+            self.event(ChangeRecord {
+                command: "extract-masked".to_owned(),
+                handles: if request.handle == 0 { Vec::new() } else { vec![request.handle] },
+                result: result.as_ref().err().map_or(CKR_OK, Error::ckr),
+                ..ChangeRecord::default()
+            });
+        }
+        result
+    }
+
+    fn extracted(&mut self, request: &ExtractMasked) -> Result<message::Outcome, Error> {
+        let (key, user) = match request.handle {
+            0 => (None, Some(self.user_body(request)?)),
+            handle => (Some(self.key_body(Handle(handle))?), None),
+        };
+        let time_ms = (self.engine.clock)();
+        let body = Body { cluster_id: request.cluster_id.clone(), time_ms, key, user };
+        let domain = self.glance(State::masking_domain);
+        let masked = self.engine.masking.pack(&domain, &request.fingerprints, &body)?;
+        if masked.len() > limits::DATA_BYTES_MAX {
+            return Err(Error::caller(CKR_DATA_LEN_RANGE, "the key is too long to be replicated"));
+        }
+        Ok(message::Outcome::Masked(MaskedReply { masked }))
+    }
+
+    fn key_body(&mut self, handle: Handle) -> Result<KeyBody, Error> {
+        let Seen::Token(object) = self.object(handle)? else {
+            return Err(Error::arguments("a session key is of one login: it is not replicated"));
+        };
+        // An admin sees every key, and may have any replicated, as CloudHSM's do.
+        let (owner, access, rules) = self.view(|state, who| {
+            if who.role() != Some(Role::Admin) {
+                state.authorise(who, &Action::Own(&object))?;
+            }
+            let name = |id: UserId| state.user(id).map(|user| user.name.clone());
+            // All fields are named, so that a new one can't be left behind unnoticed.
+            let Access { shared, manage_quorum, use_quorum } =
+                state.access(object.handle).cloned().unwrap_or_default();
+            let shared_users = shared.into_iter().filter_map(name).collect();
+            let access = message::KeyAccess { shared_users, manage_quorum, use_quorum };
+            // The copy is a first version that does not rotate by itself.
+            let Rules { policy, tags, version: _, rotate_every_s: _, rotate_at_ms: _ } =
+                state.rules(object.handle).cloned().unwrap_or_default();
+            let rules = Rules { policy, tags, version: None, rotate_every_s: 0, rotate_at_ms: 0 };
+            Ok((name(object.owner).unwrap_or_default(), access, codec::encode_rules(&rules)))
+        })?;
+        let content = Seen::Token(object.clone()).content(self)?;
+        let Object { id, meta, handle: _, owner: _, version: _ } = &*object;
+        Ok(KeyBody {
+            id: id.0.to_vec(),
+            meta: codec::encode_meta(meta),
+            content: Some(mask::encode(&content)),
+            owner,
+            access: Some(access),
+            rules,
+        })
+    }
+
+    fn user_body(&mut self, request: &ExtractMasked) -> Result<UserBody, Error> {
+        let role = requested_role(request.role)?;
+        self.view(|state, who| {
+            state.authorise(who, &Action::ManageUsers)?;
+            let user = state.user_by_name(&request.user).filter(|user| user.role == role);
+            let unknown = || Error::arguments("there is no user of this name and role");
+            // The destination gives its own number, and counts failures and epochs itself.
+            let User { name, role, verifier, signer, id: _, failures: _, epoch: _ } =
+                user.cloned().ok_or_else(unknown)?;
+            let verifier = verifier.ok_or_else(|| {
+                Error::arguments("this user has no password: every cluster has its own")
+            })?;
+            let Signer { public_key, mfa, quorum } =
+                signer.unwrap_or(Signer { public_key: Vec::new(), mfa: false, quorum: false });
+            Ok(UserBody {
+                name,
+                role: wire_role(role).into(),
+                verifier: verifier.0.clone(),
+                signer: public_key,
+                mfa,
+                quorum,
+            })
+        })
+    }
+
+    /// Takes a parcel in. The answer is the key's new handle, or nothing for a user.
+    pub(crate) fn insert_masked(
+        &mut self,
+        request: &InsertMasked,
+    ) -> Result<Option<message::Outcome>, Error> {
+        self.only(Personality::CloudHsm, "a token has no clones")?;
+        match self.remembered()? {
+            Some(Outcome::Created(made)) => {
+                return crate::keys::create::object_reply(&made).map(Some);
+            }
+            Some(_) => return Ok(None),
+            None => {}
+        }
+        let (domain, cluster_id) =
+            self.glance(|state| (state.masking_domain(), state.cluster_id().to_owned()));
+        let body = self.engine.masking.unpack(&domain, &request.masked)?;
+        let age_ms = (self.engine.clock)().abs_diff(body.time_ms);
+        if body.cluster_id != cluster_id || age_ms > AGE_MS_MAX {
+            return Err(Error::arguments("this was for another cluster, or too long ago"));
+        }
+        match (body.key, body.user) {
+            (Some(key), None) => self.insert_key(&domain, key).map(Some),
+            (None, Some(user)) => self.insert_user(&user).map(|()| None),
+            _ => Err(Error::Damaged("a parcel holds a key or a user")),
+        }
+    }
+
+    fn insert_key(&mut self, domain: &[u8; 16], body: KeyBody) -> Result<message::Outcome, Error> {
+        const DAMAGED: Error = Error::Damaged("a parcel's key is none");
+        let id = ObjectId::from_slice(&body.id).ok_or(DAMAGED)?;
+        let meta: Meta = codec::decode_meta(&body.meta).map_err(|_| DAMAGED)?;
+        let content: Content = mask::decode(body.content.ok_or(DAMAGED)?)?;
+        if !content.origin.allows(&meta) {
+            return Err(DAMAGED);
+        }
+        let rules = codec::decode_rules(&body.rules).map_err(|_| DAMAGED)?;
+        if let Some(handle) = self.engine.holder_of(id) {
+            return Err(Error::caller(
+                CKR_FUNCTION_FAILED,
+                format!("the destination cluster has this key already: 0x{:016x}", handle.0),
+            ));
+        }
+        let given = body.access.unwrap_or_default();
+        let (owner, access) = self.view(|state, _| {
+            let user = |name: &String| {
+                let user = state.user_by_name(name).filter(|user| user.role == Role::CryptoUser);
+                user.map(|user| user.id).ok_or_else(|| {
+                    Error::arguments(format!(
+                        "The key is {name}'s to use, who is no crypto user of the destination cluster: \
+                         replicate the user first"
+                    ))
+                })
+            };
+            let shared = given.shared_users.iter().map(user).collect::<Result<_, _>>()?;
+            let (manage_quorum, use_quorum) = (given.manage_quorum, given.use_quorum);
+            Ok((user(&body.owner)?, Access { shared, manage_quorum, use_quorum }))
+        })?;
+        let blob = self.engine.masking.mask(domain, id, &content)?;
+        let object = NewObject { id, owner, meta, blob };
+        let rules = Box::new(rules);
+        match self.change(Command::InsertObject { object, access, rules })? {
+            Outcome::Created(made) if made.len() == 1 => {
+                Ok(message::Outcome::Object(ObjectReply { handle: made[0].0 }))
+            }
+            _ => Err(Error::Bug("a replicated key")),
+        }
+    }
+
+    fn insert_user(&mut self, body: &UserBody) -> Result<(), Error> {
+        let role = requested_role(body.role)?;
+        let signer = (!body.signer.is_empty()).then(|| Signer {
+            public_key: body.signer.clone(),
+            mfa: body.mfa,
+            quorum: body.quorum,
+        });
+        let verifier = PasswordVerifier(body.verifier.clone());
+        self.change(Command::InsertUser { name: body.name.clone(), role, verifier, signer })?;
+        Ok(())
+    }
+}
+
+impl Engine {
+    /// The object with an identity, which a clone's objects keep.
+    fn holder_of(&self, id: ObjectId) -> Option<Handle> {
+        let mut after = Handle(0);
+        loop {
+            let state = self.replicator.state().read();
+            let objects: Vec<&Object> = state.objects_after(after).take(LOOKS_MAX).collect();
+            after = objects.last()?.handle;
+            if let Some(object) = objects.iter().find(|object| object.id == id) {
+                return Some(object.handle);
+            }
+        }
+    }
+}
+
+impl mask::Masking {
+    /// The masking keys that are here, by epoch, each told from others by a hash of it.
+    fn fingerprints(&self, domain: &[u8; 16]) -> BTreeMap<u64, [u8; FINGERPRINT_BYTES]> {
+        let fingerprint = |epoch| {
+            let key = self.secret(epoch)?;
+            let info = [FINGERPRINT_CONTEXT, domain].concat();
+            let hash = symmetric::derive(key.as_bytes(), &info);
+            Some((epoch, *hash.as_bytes().first_chunk()?))
+        };
+        (1..=self.newest_epoch()).filter_map(fingerprint).collect()
+    }
+
+    /// Seals a parcel under the newest key that both clusters have.
+    fn pack(&self, domain: &[u8; 16], theirs: &[Vec<u8>], body: &Body) -> Result<Vec<u8>, Error> {
+        let ours = self.fingerprints(domain);
+        let common =
+            ours.iter().rev().find(|(_, ours)| theirs.iter().any(|key| key[..] == ours[..]));
+        let (&epoch, fingerprint) = common.ok_or_else(|| {
+            Error::caller(
+                CKR_KEY_NOT_WRAPPABLE,
+                "The clusters have no masking key in common: neither was made from a backup of the other, \
+                 or one has new keys since an HSM left it. Wrap the key instead",
+            )
+        })?;
+        let mut salt = [0; SALT_BYTES];
+        strongroom_crypto::random(&mut salt)?;
+        let mut nonce = [0; NONCE_BYTES];
+        strongroom_crypto::random(&mut nonce)?;
+        let mut parcel = vec![FORMAT];
+        parcel.extend_from_slice(fingerprint);
+        parcel.extend_from_slice(&salt);
+        let key = self.parcel_key(epoch, domain, &salt)?;
+        let sealed = key.seal(nonce, &parcel, &Zeroizing::new(body.encode_to_vec()));
+        parcel.extend_from_slice(&nonce);
+        parcel.extend_from_slice(&sealed);
+        Ok(parcel)
+    }
+
+    fn unpack(&self, domain: &[u8; 16], parcel: &[u8]) -> Result<Body, Error> {
+        let unclear = || {
+            Error::arguments("this is nothing that a clone of this cluster has given out for it")
+        };
+        let (head, rest) = parcel.split_first_chunk::<HEAD_BYTES>().ok_or_else(unclear)?;
+        let [FORMAT, names @ ..] = head else { return Err(unclear()) };
+        let (fingerprint, salt) = names.split_at(FINGERPRINT_BYTES);
+        let (nonce, sealed) = rest.split_first_chunk::<NONCE_BYTES>().ok_or_else(unclear)?;
+        let ours = self.fingerprints(domain);
+        let epoch = ours.iter().find(|(_, ours)| ours[..] == *fingerprint).map(|(epoch, _)| *epoch);
+        let key = self.parcel_key(epoch.ok_or_else(unclear)?, domain, salt)?;
+        let body = key.open(*nonce, head, sealed).map_err(|_| unclear())?;
+        Body::decode(body.as_bytes()).map_err(|_| unclear())
+    }
+
+    fn parcel_key(&self, epoch: u64, domain: &[u8; 16], salt: &[u8]) -> Result<AeadKey, Error> {
+        let masking = self.secret(epoch).ok_or(Error::Bug("no such masking key"))?;
+        let info = [CONTEXT, domain, salt].concat();
+        Ok(AeadKey::from_secret(&symmetric::derive(masking.as_bytes(), &info))?)
+    }
+}

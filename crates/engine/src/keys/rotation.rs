@@ -1,0 +1,234 @@
+//! New versions of keys, and uses that go to the version that a message was made by.
+//!
+//! In: a key to rotate, on its owner's word or because it is due. Out: a new key object under the old
+//! one's name, with all that is said of it; the old one stays for what it has made. A program that has the
+//! old handle goes on with it, and whoever looks for the name finds the new one. So programs of both
+//! kinds get each other's messages: where an algorithm tells that another key made one, all versions are
+//! tried. Never: two versions for one rotation, or a name without a key.
+
+use cryptoki_sys::*;
+use strongroom_crypto::mechanism::MECHANISMS;
+use strongroom_crypto::{Key, KeyKind, Kind, mechanism};
+use strongroom_vault::attributes;
+use strongroom_vault::{Action, Command, Flags, Handle, NewObject, Object, Outcome, Refusal};
+use strongroom_wire::message::{self, RotateKey};
+
+use crate::connection::Connection;
+use crate::engine::Engine;
+use crate::error::Error;
+use crate::keys::create;
+use crate::keys::objects::Seen;
+use crate::masking::content::Content;
+
+/// Objects looked at for a private key's public half before the state may change again.
+const LOOKS_MAX: usize = 4096;
+
+impl Connection {
+    /// A new version on the owner's word.
+    pub(crate) fn rotate_key(&mut self, request: RotateKey) -> Result<message::Outcome, Error> {
+        let made = match self.remembered()? {
+            Some(Outcome::Created(made)) => made,
+            Some(_) => return Err(Error::arguments("this sequence was another request's")),
+            None => {
+                let Seen::Token(object) = self.object(Handle(request.handle))? else {
+                    return Err(Error::arguments("a session key has no versions"));
+                };
+                // The vault asks again, and for more.
+                self.may(&Action::Own(&object))?;
+                self.engine.wait(self.saw)?;
+                let keys = self.engine.successors(&object)?;
+                match self.change(Command::RotateKeys { keys })? {
+                    Outcome::Created(made) => made,
+                    _ => return Err(Error::Bug("rotation")),
+                }
+            }
+        };
+        match made[..] {
+            [private, public] => Ok(message::Outcome::Pair(message::PairReply {
+                public_handle: public.0,
+                private_handle: private.0,
+            })),
+            _ => create::object_reply(&made),
+        }
+    }
+
+    /// What came of a use of a key; where that says that another key has made the message, what comes of it
+    /// by another version of the key, if one has. With the handle of the version that it is of.
+    pub(crate) fn or_by_another_version<T>(
+        &mut self,
+        handle: u64,
+        mechanism: u64,
+        first: Result<T, Error>,
+        mut attempt: impl FnMut(&mut Self, u64) -> Result<T, Error>,
+    ) -> (u64, Result<T, Error>) {
+        let Err(Error::Crypto(error)) = &first else { return (handle, first) };
+        if !is_of_another_key(mechanism, *error) {
+            return (handle, first);
+        }
+        for other in self.other_versions(Handle(handle)) {
+            if let Ok(done) = attempt(self, other.0) {
+                return (other.0, Ok(done));
+            }
+        }
+        (handle, first)
+    }
+
+    fn other_versions(&mut self, handle: Handle) -> Vec<Handle> {
+        let Ok(client) = self.client() else { return Vec::new() };
+        let handle = client.objects.resolve(handle);
+        // One that was made a moment ago by way of another HSM is one, too.
+        if handle.is_session() || self.engine.read_barrier(self.call.seen).is_err() {
+            return Vec::new();
+        }
+        self.glance(|state| state.other_versions(handle).collect())
+    }
+}
+
+/// Whether a mechanism says by this error that another key has made what it was given. Where nothing
+/// authenticates a ciphertext, another key gives other data, or says something about the padding.
+fn is_of_another_key(mechanism: u64, error: strongroom_crypto::Error) -> bool {
+    use strongroom_crypto::Error as Crypto;
+    let authenticated = || {
+        mechanism::find(mechanism).is_some_and(|mechanism| {
+            matches!(
+                mechanism.kind,
+                Kind::AesGcm
+                    | Kind::AesGcmWithIv
+                    | Kind::AesCcm
+                    | Kind::ChaCha20Poly1305
+                    | Kind::AesKeyWrap
+                    | Kind::AesKeyWrapPad
+                    | Kind::AesKeyWrapPkcs5
+                    | Kind::RsaOaep
+                    | Kind::RsaAesKeyWrap
+            )
+        })
+    };
+    match error {
+        Crypto::SignatureInvalid => true,
+        Crypto::EncryptedDataInvalid | Crypto::WrappedKeyInvalid => authenticated(),
+        _ => false,
+    }
+}
+
+impl Engine {
+    /// Makes the next version of a key that is due, where this HSM leads. One at a time: a long key must not
+    /// keep housekeeping from the rest.
+    pub(crate) fn rotate_due(&self) -> Result<(), Error> {
+        if !self.replicator.leads() {
+            return Ok(());
+        }
+        let due = {
+            let state = self.replicator.state().read();
+            let due = state.due_rotation((self.clock)());
+            due.and_then(|handle| state.object(handle)).cloned()
+        };
+        let Some(object) = due else { return Ok(()) };
+        let keys = self.successors(&object)?;
+        self.propose_own(Command::RotateKeys { keys })?;
+        tracing::info!(handle = %object.handle, "a key has a new version");
+        Ok(())
+    }
+
+    /// New keys in the place of a key and, where it is a private one, of its public half.
+    fn successors(&self, object: &Object) -> Result<Vec<(Handle, NewObject)>, Error> {
+        let domain = self.replicator.state().read().masking_domain();
+        let content = self.content(&domain, object)?;
+        let old = content.key()?;
+        if !matches!(object.meta.class, CKO_SECRET_KEY | CKO_PRIVATE_KEY) {
+            return Err(Error::arguments("rotate the private key: the public one goes with it"));
+        }
+        self.self_tested()?;
+        let key = another(old)?;
+        let public = match old.public_key() {
+            Some(old) => self.public_half(&domain, object, &old)?.zip(key.public_key()),
+            None => None,
+        };
+        let mut keys = vec![self.successor(&domain, object, key)?];
+        if let Some((half, key)) = public {
+            keys.push(self.successor(&domain, &half, key)?);
+        }
+        Ok(keys)
+    }
+
+    fn successor(
+        &self,
+        domain: &[u8; 16],
+        old: &Object,
+        key: Key,
+    ) -> Result<(Handle, NewObject), Error> {
+        let mut meta = attributes::successor(&old.meta, Some(generator(old)?));
+        create::describe(&mut meta, &key);
+        let id = create::object_id()?;
+        let content = Content::new(&meta, Some(key), Vec::new());
+        let blob = self.masking.mask(domain, id, &content)?;
+        Ok((old.handle, NewObject { id, owner: old.owner, meta, blob }))
+    }
+
+    /// The newest public key object of its owner that has the same key.
+    fn public_half(
+        &self,
+        domain: &[u8; 16],
+        private: &Object,
+        public: &Key,
+    ) -> Result<Option<Object>, Error> {
+        // The check value of both halves is the public key's.
+        let alike = |object: &&Object| {
+            object.owner == private.owner && object.meta.check_value == private.meta.check_value
+        };
+        let mut after = Handle(0);
+        loop {
+            let (last, found) = {
+                let state = self.replicator.state().read();
+                let looked = state.objects_of_class_after(CKO_PUBLIC_KEY, after).take(LOOKS_MAX);
+                let looked: Vec<&Object> = looked.collect();
+                let newest = |object: &&Object| state.is_newest_version(object.handle);
+                let found = looked.iter().copied().filter(alike).filter(newest).cloned();
+                (looked.last().map(|object| object.handle), found.collect::<Vec<_>>())
+            };
+            for object in found {
+                let content = self.content(domain, &object)?;
+                if content.key()?.to_spki() == public.to_spki() {
+                    return Ok(Some(object));
+                }
+            }
+            match last {
+                Some(last) => after = last,
+                None => return Ok(None),
+            }
+        }
+    }
+}
+
+/// A new key of the same kind and size.
+fn another(old: &Key) -> Result<Key, Error> {
+    Ok(match old.kind() {
+        KeyKind::Secret(key_type) => {
+            strongroom_crypto::generate_secret(key_type, old.to_stored().len())?
+        }
+        KeyKind::RsaPrivate => {
+            let exponent = old.rsa_public_exponent().ok_or(Error::Bug("no public exponent"))?;
+            strongroom_crypto::generate_rsa(old.size_bits(), &exponent)?
+        }
+        KeyKind::EcPrivate(curve) => strongroom_crypto::generate_ec(curve)?,
+        KeyKind::SchemePrivate(scheme) => strongroom_crypto::generate_scheme(scheme)?,
+        KeyKind::RsaPublic | KeyKind::EcPublic(_) | KeyKind::SchemePublic(_) => {
+            return Err(Error::Bug("a public key is made with its private one"));
+        }
+    })
+}
+
+/// The mechanism that makes such a key: the one that did, or the one for its type.
+fn generator(old: &Object) -> Result<u64, Error> {
+    if let Some(kind) = old.meta.generated_by.filter(|_| old.meta.flags.contains(Flags::LOCAL)) {
+        return Ok(kind);
+    }
+    let function =
+        if old.meta.class == CKO_SECRET_KEY { CKF_GENERATE } else { CKF_GENERATE_KEY_PAIR };
+    let makes = |row: &&strongroom_crypto::Mechanism| {
+        row.offers(function) && row.key_type.is_some() && row.key_type == old.meta.key_type
+    };
+    MECHANISMS.iter().find(makes).map(|row| row.number).ok_or_else(|| {
+        Refusal::new(CKR_KEY_TYPE_INCONSISTENT, "no key of this type is made in the HSM").into()
+    })
+}

@@ -1,0 +1,171 @@
+//! What owners say of their keys beside attributes: as requests, and as it holds for each use.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use strongroom_vault::rules::{Asked, Network, Policy, Rate, Rules, RulesChange, Version};
+use strongroom_vault::{Command, Flags, Handle, LogIndex, State};
+use strongroom_wire::message::{KeyRules, SetKeyRules, UseRate};
+
+use crate::connection::{Channel, Connection};
+use crate::engine::Engine;
+use crate::error::Error;
+use crate::keys::leases::Lease;
+
+/// What a key's policy asks of each use by one connection.
+pub(crate) struct Terms {
+    policy: Policy,
+    /// Where the connection's client is.
+    client: Option<IpAddr>,
+    /// Where uses are limited: this HSM's block of them.
+    lease: Option<Arc<Lease>>,
+}
+
+impl Terms {
+    /// Whether the key may be used so now, but for how often.
+    pub(crate) fn check(&self, engine: &Engine, mechanism: u64, flag: Flags) -> Result<(), Error> {
+        let (now_ms, client) = ((engine.clock)(), self.client);
+        Ok(self.policy.check(&Asked { mechanism, flag, now_ms, client })?)
+    }
+
+    /// Counts one use.
+    pub(crate) fn count(&self, engine: &Engine) -> Result<(), Error> {
+        match &self.lease {
+            Some(lease) => lease.take(engine, &self.policy),
+            None => Ok(()),
+        }
+    }
+}
+
+/// A key's policy with the entry that set its limits, where it has one.
+pub(crate) fn policy_of(state: &State, handle: Handle) -> Option<(Policy, Option<LogIndex>)> {
+    let rules = state.rules(handle)?;
+    let set = rules.policy != Policy::default();
+    set.then(|| (rules.policy.clone(), state.ledger(handle).map(|ledger| ledger.since)))
+}
+
+/// Where a client is, as its connection shows it. One on a UNIX socket is on this machine.
+pub(crate) fn address_of(channel: &Channel) -> Option<IpAddr> {
+    if channel.local {
+        return Some(Ipv4Addr::LOCALHOST.into());
+    }
+    let with_port = channel.peer.parse().map(|address: SocketAddr| address.ip());
+    with_port.or_else(|_| channel.peer.parse()).ok()
+}
+
+impl Connection {
+    /// What a policy asks of uses by this connection.
+    pub(crate) fn terms(
+        &self,
+        handle: Handle,
+        (policy, since): (Policy, Option<LogIndex>),
+    ) -> Terms {
+        let lease = since.map(|since| self.engine.leases.of(handle, since));
+        Terms { policy, client: address_of(&self.channel), lease }
+    }
+
+    /// Changes a key's policy, tags and rotation.
+    pub(crate) fn set_key_rules(&mut self, request: SetKeyRules) -> Result<(), Error> {
+        if self.already_done()? {
+            return Ok(());
+        }
+        let handle = self.token_key(request.handle)?;
+        let change = Box::new(change_of(request)?);
+        self.change(Command::SetRules { handle, change })?;
+        Ok(())
+    }
+}
+
+fn change_of(request: SetKeyRules) -> Result<RulesChange, Error> {
+    let networks = request.networks.map(|list| list.networks.iter().map(|n| network(n)).collect());
+    Ok(RulesChange {
+        mechanisms: request.mechanisms.map(|list| list.kinds.into_iter().collect()),
+        not_before_ms: request.not_before_ms,
+        not_after_ms: request.not_after_ms,
+        expires_ms: request.expires_ms,
+        networks: networks.transpose()?,
+        uses_max: request.uses_max,
+        rate: request.rate.map(|UseRate { uses, seconds }| Rate { uses, seconds }),
+        rotate_every_s: request.rotate_every_s,
+        tags: request.tags,
+        untag: request.untag.into_iter().collect(),
+    })
+}
+
+/// `10.0.0.0/8`, or an address alone.
+pub(crate) fn network(text: &str) -> Result<Network, Error> {
+    let unclear = || {
+        Error::arguments("a network is an address and how many of its bits count, as 10.0.0.0/8")
+    };
+    let (address, prefix) = match text.split_once('/') {
+        Some((address, prefix)) => (address, Some(prefix)),
+        None => (text, None),
+    };
+    let address: IpAddr = address.parse().map_err(|_| unclear())?;
+    let prefix = match prefix {
+        Some(prefix) => prefix.parse().map_err(|_| unclear())?,
+        None if address.is_ipv4() => 32,
+        None => 128,
+    };
+    Ok(Network::new(address, prefix)?)
+}
+
+/// As [`network`] takes it.
+pub(crate) fn shown_network(network: &Network) -> String {
+    let (address, prefix) = network.parts();
+    format!("{address}/{prefix}")
+}
+
+/// What is said of a key, for those who see it.
+pub(crate) fn shown(state: &State, handle: Handle) -> Option<KeyRules> {
+    let Rules { policy, tags, version, rotate_every_s, rotate_at_ms } = state.rules(handle)?;
+    let Rate { uses, seconds } = policy.rate;
+    let version = version.as_ref();
+    Some(KeyRules {
+        mechanisms: policy.mechanisms.iter().copied().collect(),
+        not_before_ms: policy.not_before_ms,
+        not_after_ms: policy.not_after_ms,
+        expires_ms: policy.expires_ms,
+        networks: policy.networks.iter().map(shown_network).collect(),
+        uses_max: policy.uses_max,
+        uses_taken: state.ledger(handle).map_or(0, |ledger| ledger.leased),
+        rate: (uses != 0).then_some(UseRate { uses, seconds }),
+        tags: tags.clone(),
+        version: version.map_or(0, |version: &Version| version.number),
+        replaced: version.is_some_and(|version| version.replaced),
+        rotate_every_s: *rotate_every_s,
+        rotate_at_ms: *rotate_at_ms,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_network_is_written_as_it_is_shown() {
+        for (text, shown) in [
+            ("10.1.2.3/8", "10.0.0.0/8"),
+            ("192.0.2.7", "192.0.2.7/32"),
+            ("2001:db8::1/32", "2001:db8::/32"),
+            ("::1", "::1/128"),
+        ] {
+            let (address, prefix) = network(text).unwrap().parts();
+            assert_eq!(format!("{address}/{prefix}"), shown);
+        }
+        for bad in ["", "10.0.0.0/33", "10.0.0/8", "10.0.0.0/", "10.0.0.0/8/8", "host"] {
+            assert!(network(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_client_is_where_its_connection_comes_from() {
+        let at = |peer: &str, local| {
+            address_of(&Channel { binding: [0; 32], local, peer: peer.to_owned(), anchor: None })
+        };
+        assert_eq!(at("10.0.0.1:4711", false), "10.0.0.1".parse().ok());
+        assert_eq!(at("[2001:db8::1]:4711", false), "2001:db8::1".parse().ok());
+        assert_eq!(at("uid 0", true), "127.0.0.1".parse().ok());
+        assert_eq!(at("somebody", false), None);
+    }
+}

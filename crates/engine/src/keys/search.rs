@@ -1,0 +1,235 @@
+//! C_FindObjects: token objects and the client's session objects, in pages.
+//!
+//! Handles of session objects are above all others, so a page is token objects first. What the vault
+//! can't decide from metadata is compared with the unsealed content; an attribute that may not be
+//! read matches nothing. A page brings, where it is asked to, what metadata says of each object: a
+//! program that lists ten thousand keys needs no request for each.
+
+use std::sync::Arc;
+
+use strongroom_vault::attributes::{self, Attribute, Reading};
+use strongroom_vault::{Action, Handle, Meta, Object, Principal, State};
+use strongroom_wire::limits;
+use strongroom_wire::message::{FindObjects, FoundAttributes, FoundReply, Known, Outcome};
+use strongroom_wire::vendor::CKA_STRONGROOM_OWNER;
+use subtle::ConstantTimeEq;
+
+use crate::connection::Connection;
+use crate::error::Error;
+use crate::keys::objects::Seen;
+use crate::keys::template;
+use crate::masking::content::Content;
+
+/// Objects unsealed for one request before it answers with what it has.
+const UNSEALED_MAX: usize = 1024;
+
+/// Objects looked at before the state may change again: under a millisecond's worth.
+const LOOKS_MAX: usize = 4096;
+
+/// Objects whose attributes are read for a page before the state may change again.
+const BROUGHT_STEP: usize = 256;
+
+/// A page that is being filled.
+struct Page {
+    handles: Vec<u64>,
+    max: usize,
+    /// What to bring of each object, and what was brought.
+    kinds: Vec<u64>,
+    objects: Vec<FoundAttributes>,
+    bytes: usize,
+    /// Where to go on.
+    after: Handle,
+    unsealed: usize,
+}
+
+impl Page {
+    /// One more than asked for, to know whether there is more; or as much as a reply should hold.
+    fn is_full(&self) -> bool {
+        self.handles.len() > self.max || self.bytes >= limits::FOUND_BYTES_ENOUGH
+    }
+
+    fn push(&mut self, handle: Handle, attributes: FoundAttributes) {
+        self.handles.push(handle.0);
+        if !self.kinds.is_empty() {
+            self.bytes += attributes.size_bytes();
+            self.objects.push(attributes);
+        }
+    }
+}
+
+impl Connection {
+    /// C_FindObjects.
+    pub(crate) fn find_objects(&mut self, request: FindObjects) -> Result<Outcome, Error> {
+        let template = template::attributes(request.template)?;
+        let max = (request.max as usize).clamp(1, limits::FIND_HANDLES_MAX);
+        let after = Handle(request.after);
+        if request.kinds.len() > limits::FOUND_KINDS_MAX {
+            let most = limits::FOUND_KINDS_MAX;
+            return Err(Error::arguments(format!("a search brings at most {most} attributes")));
+        }
+        if after == Handle(0) || !request.kinds.is_empty() {
+            // What a search does not find is missing: so it begins with everything committed so far. And
+            // the client may believe for a while what a page brings.
+            self.engine.read_barrier(self.call.seen)?;
+        }
+        let mut page = self.page(&template, after, max, request.kinds)?;
+        let more = page.is_full() || page.unsealed >= UNSEALED_MAX;
+        page.handles.truncate(max);
+        page.objects.truncate(max);
+        Ok(Outcome::Found(FoundReply { handles: page.handles, more, objects: page.objects }))
+    }
+
+    fn page(
+        &mut self,
+        template: &[Attribute],
+        after: Handle,
+        max: usize,
+        kinds: Vec<u64>,
+    ) -> Result<Page, Error> {
+        let (handles, objects) = (Vec::new(), Vec::new());
+        let mut page = Page { handles, max, kinds, objects, bytes: 0, after, unsealed: 0 };
+        if !after.is_session() {
+            self.find_token_objects(template, &mut page)?;
+        }
+        // Where the budget ran out among the token objects the page ends there.
+        if !page.is_full() && page.unsealed < UNSEALED_MAX {
+            self.find_session_objects(template, after, &mut page)?;
+        }
+        Ok(page)
+    }
+
+    fn find_token_objects(&mut self, template: &[Attribute], page: &mut Page) -> Result<(), Error> {
+        loop {
+            // Steps, so that no seal is opened under the state's lock, and no change waits for long.
+            let after = page.after;
+            let wanted = page.max + 1 - page.handles.len();
+            let kinds = &page.kinds;
+            let wanted = if kinds.is_empty() { wanted } else { wanted.min(BROUGHT_STEP) };
+            let (found, next) = self.view(|state, who| {
+                let (found, next) = state.find_step(who, template, after, wanted, LOOKS_MAX);
+                let found: Vec<(Handle, FoundAttributes, Option<Box<Object>>)> = found
+                    .into_iter()
+                    .map(|(object, body)| {
+                        let attributes = brought(state, who, object, kinds);
+                        (object.handle, attributes, body.then(|| Box::new(object.clone())))
+                    })
+                    .collect();
+                Ok((found, next))
+            })?;
+            for (handle, attributes, undecided) in found {
+                if page.is_full() {
+                    return Ok(());
+                }
+                if let Some(object) = undecided {
+                    page.unsealed += 1;
+                    if !self.content_matches(&Seen::Token(object), template)? {
+                        continue;
+                    }
+                }
+                page.push(handle, attributes);
+            }
+            // A page that ends for its cost must hold a handle to go on from.
+            let spent = page.unsealed >= UNSEALED_MAX && !page.handles.is_empty();
+            let Some(next) = next else {
+                // Nothing follows among the token objects: the cost no longer matters.
+                page.unsealed = 0;
+                return Ok(());
+            };
+            page.after = next;
+            if page.is_full() || spent {
+                return Ok(());
+            }
+        }
+    }
+
+    fn find_session_objects(
+        &mut self,
+        template: &[Attribute],
+        after: Handle,
+        page: &mut Page,
+    ) -> Result<(), Error> {
+        let login = self.login_id();
+        let mut objects = self.client()?.objects.after(after);
+        objects.retain(|object| object.is_for(login));
+        let kinds = &page.kinds;
+        let candidates: Vec<(Option<bool>, FoundAttributes)> = self.view(|state, who| {
+            // What is not brought is asked for by itself.
+            let mut room = BROUGHT_STEP;
+            let mut candidate = |object: &Object| {
+                let mut decided = decide(state, who, object, template);
+                if decided != Some(false) && state.authorise(who, &Action::See(object)).is_err() {
+                    decided = Some(false);
+                }
+                if decided == Some(false) || room == 0 {
+                    return (decided, FoundAttributes::default());
+                }
+                room -= 1;
+                (decided, brought(state, who, object, kinds))
+            };
+            Ok(objects.iter().map(|session| candidate(&session.object)).collect())
+        })?;
+        for (session, (decided, attributes)) in objects.iter().zip(candidates) {
+            if page.is_full() {
+                break;
+            }
+            let Object { handle, meta, .. } = &session.object;
+            if decided.unwrap_or_else(|| content_equals(meta, &session.content, template)) {
+                page.push(*handle, attributes);
+            }
+        }
+        Ok(())
+    }
+
+    fn content_matches(&mut self, object: &Seen, template: &[Attribute]) -> Result<bool, Error> {
+        let content: Arc<Content> = match object.content(self) {
+            Ok(content) => content,
+            // Destroyed since it was found.
+            Err(error) if error.ckr() == cryptoki_sys::CKR_OBJECT_HANDLE_INVALID => {
+                return Ok(false);
+            }
+            Err(error) => return Err(error),
+        };
+        Ok(content_equals(object.meta(), &content, template))
+    }
+}
+
+/// What metadata says of an object to `who`, who sees it.
+fn brought(state: &State, who: &Principal, object: &Object, kinds: &[u64]) -> FoundAttributes {
+    let mut found = FoundAttributes::default();
+    for &kind in kinds {
+        match state.read(who, object, kind) {
+            Reading::Value(value) if value.len() <= limits::FOUND_VALUE_BYTES_MAX => {
+                found.push(Known::Value(&value));
+            }
+            Reading::Invalid if kind != CKA_STRONGROOM_OWNER => found.push(Known::Invalid),
+            Reading::Sensitive => found.push(Known::Sensitive),
+            Reading::Value(_) | Reading::Body | Reading::Invalid => found.push(Known::Unsaid),
+        }
+    }
+    found
+}
+
+/// Whether an object matches a template, as far as `who` may know; `None` where the content decides.
+fn decide(state: &State, who: &Principal, object: &Object, template: &[Attribute]) -> Option<bool> {
+    let mut undecided = false;
+    for attribute in template {
+        match state.matches(who, object, attribute) {
+            Some(true) => {}
+            Some(false) => return Some(false),
+            None => undecided = true,
+        }
+    }
+    if undecided { None } else { Some(true) }
+}
+
+/// Whether the content has what the vault could not decide. All else it has found to match.
+fn content_equals(meta: &Meta, content: &Content, template: &[Attribute]) -> bool {
+    template.iter().all(|attribute| match attributes::read(meta, attribute.kind) {
+        Reading::Body => {
+            let value = content.attribute(attribute.kind);
+            let value = value.as_ref().map_or(&[][..], |value| value.as_slice());
+            value.ct_eq(&attribute.value).into()
+        }
+        Reading::Value(_) | Reading::Sensitive | Reading::Invalid => true,
+    })
+}

@@ -1,0 +1,8 @@
+//! Cryptographic operations with keys.
+
+pub(crate) mod derive;
+pub(crate) mod encapsulation;
+pub(crate) mod operations;
+pub(crate) mod parameters;
+pub(crate) mod sign_recover;
+pub(crate) mod wrapping;

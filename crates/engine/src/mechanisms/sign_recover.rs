@@ -1,0 +1,54 @@
+//! Signatures that their data is read out of: C_SignRecover and C_VerifyRecover, of RSA.
+//!
+//! In: data, or a signature. Out: the signature, or what it was made over. The private key's operation is
+//! C_Sign's; it has a permission of its own, CKA_SIGN_RECOVER, and so has reading, CKA_VERIFY_RECOVER.
+
+use cryptoki_sys::*;
+use strongroom_vault::Flags;
+use strongroom_wire::message::{Data, Outcome, SignRecover, VerifyRecover};
+
+use crate::audit::uses::Function;
+use crate::connection::Connection;
+use crate::error::Error;
+use crate::mechanisms::operations::{self, Purpose, kind, parameter};
+use crate::mechanisms::parameters;
+
+const SIGN: Purpose = operations::purpose(CKF_SIGN_RECOVER, Flags::SIGN_RECOVER);
+const VERIFY: Purpose = operations::purpose(CKF_VERIFY_RECOVER, Flags::VERIFY_RECOVER);
+
+impl Connection {
+    /// C_SignRecover.
+    pub(crate) fn sign_recover(&mut self, request: &SignRecover) -> Result<Outcome, Error> {
+        let result = self.sign_recover_unrecorded(request);
+        let used = result.as_ref().map(drop);
+        self.record(Function::Sign, request.handle, kind(request.mechanism.as_ref()), used);
+        result
+    }
+
+    fn sign_recover_unrecorded(&mut self, request: &SignRecover) -> Result<Outcome, Error> {
+        let (mechanism, content) =
+            self.key_for(SIGN, request.handle, request.mechanism.as_ref())?;
+        let params = parameters::read(mechanism, parameter(request.mechanism.as_ref()))?;
+        operations::check_length(&request.data, CKR_DATA_LEN_RANGE)?;
+        let data =
+            strongroom_crypto::sign(content.key()?, mechanism, &params, &request.data, false)?;
+        Ok(Outcome::Signature(Data { data }))
+    }
+
+    /// C_VerifyRecover.
+    pub(crate) fn verify_recover(&mut self, request: &VerifyRecover) -> Result<Outcome, Error> {
+        let result = self.verify_recover_unrecorded(request);
+        let used = result.as_ref().map(drop);
+        self.record(Function::Verify, request.handle, kind(request.mechanism.as_ref()), used);
+        result
+    }
+
+    fn verify_recover_unrecorded(&mut self, request: &VerifyRecover) -> Result<Outcome, Error> {
+        let (mechanism, content) =
+            self.key_for(VERIFY, request.handle, request.mechanism.as_ref())?;
+        let params = parameters::read(mechanism, parameter(request.mechanism.as_ref()))?;
+        let (key, signature) = (content.key()?, &request.signature);
+        let data = strongroom_crypto::recover(key, mechanism, &params, signature)?;
+        Ok(Outcome::Data(Data { data }))
+    }
+}

@@ -1,0 +1,215 @@
+//! Keys that leave and enter the HSM under another key: C_WrapKey and C_UnwrapKey.
+//!
+//! Whether a key may leave is the vault's to say: CKA_EXTRACTABLE (CKR_KEY_UNEXTRACTABLE), a trusted
+//! wrapping key where the key wants one (CKR_KEY_NOT_WRAPPABLE), CKA_WRAP and CKA_WRAP_TEMPLATE of
+//! the wrapping key. What enters has never been here for sure: CKA_LOCAL,
+//! CKA_ALWAYS_SENSITIVE and CKA_NEVER_EXTRACTABLE are false.
+
+use cryptoki_sys::*;
+use strongroom_audit::records::ChangeRecord;
+use strongroom_crypto::{Key, KeyKind, Kind, SecretBytes};
+use strongroom_vault::attributes::{self, Origin};
+use strongroom_vault::guard::{self, Guard};
+use strongroom_vault::quorum::Service;
+use strongroom_vault::{Action, Flags, Handle, Meta};
+use strongroom_wire::message::{Data, EncryptedReply, Outcome, UnwrapKey, WrapKey};
+
+use crate::audit::uses::Function;
+use crate::connection::Connection;
+use crate::error::Error;
+use crate::keys::create::{self, New};
+use crate::keys::objects::{Seen, see_for_use};
+use crate::keys::{material, template};
+use crate::mechanisms::operations::{self, Purpose, kind, parameter};
+use crate::mechanisms::parameters;
+
+const WRAP: Purpose = Purpose {
+    function: CKF_WRAP,
+    permission: Flags::WRAP,
+    handle_invalid: CKR_WRAPPING_KEY_HANDLE_INVALID,
+    type_inconsistent: CKR_WRAPPING_KEY_TYPE_INCONSISTENT,
+};
+const UNWRAP: Purpose = Purpose {
+    function: CKF_UNWRAP,
+    permission: Flags::UNWRAP,
+    handle_invalid: CKR_UNWRAPPING_KEY_HANDLE_INVALID,
+    type_inconsistent: CKR_UNWRAPPING_KEY_TYPE_INCONSISTENT,
+};
+
+impl Connection {
+    /// C_WrapKey. The answer is `Data`, or `Encrypted` where the HSM made an IV that the caller has
+    /// to keep.
+    pub(crate) fn wrap_key(&mut self, request: &WrapKey) -> Result<Outcome, Error> {
+        let result = self.wrap_unrecorded(request);
+        let mechanism = kind(request.mechanism.as_ref());
+        let used = result.as_ref().map(drop);
+        self.record(Function::Wrap, request.wrapping_handle, mechanism, used);
+        let left = result.as_ref().map(drop);
+        self.record(Function::Export, request.handle, mechanism, left);
+        if self.login().is_some() {
+            self.event(ChangeRecord {
+                command: "wrap-key".to_owned(),
+                handles: vec![request.handle],
+                result: result.as_ref().err().map_or(CKR_OK, Error::ckr),
+                ..ChangeRecord::default()
+            });
+        }
+        result
+    }
+
+    fn wrap_unrecorded(&mut self, request: &WrapKey) -> Result<Outcome, Error> {
+        let (mechanism, wrapping_content) =
+            self.key_for(WRAP, request.wrapping_handle, request.mechanism.as_ref())?;
+        let params = parameters::read(mechanism, parameter(request.mechanism.as_ref()))?;
+        let wrapping = self.object(Handle(request.wrapping_handle))?;
+        let invalid =
+            |error: Error| error.renamed(CKR_OBJECT_HANDLE_INVALID, CKR_KEY_HANDLE_INVALID);
+        let (target, ()) = self
+            .look_up(Handle(request.handle), |state, who, object| {
+                see_for_use(state, who, object, Flags::WRAP)
+            })
+            .map_err(invalid)?;
+        if !matches!(target.meta().class, CKO_SECRET_KEY | CKO_PRIVATE_KEY) {
+            return Err(Error::caller(
+                CKR_KEY_NOT_WRAPPABLE,
+                "secret and private keys can be wrapped",
+            ));
+        }
+        self.may(&Action::Wrap { wrapping: wrapping.record(), target: target.record() })?;
+        let leaves = target.record().handle;
+        if self.glance(|state| state.needs_quorum(Service::KeyManagement, leaves)) {
+            self.use_approval(Service::KeyManagement, leaves)?;
+        }
+        let content = target.content(self).map_err(invalid)?;
+        let bytes = exported(content.key()?)?;
+        let fresh = parameters::fresh_wrap_iv(self.personality(), mechanism, &params)?;
+        // Under an IV of one's own choice, a key that one knows and the one that one doesn't are
+        // enciphered by the same key stream.
+        if matches!(mechanism.kind, Kind::AesGcm | Kind::AesCcm) && fresh.is_none() {
+            self.must_decrypt(&wrapping)?;
+        }
+        let params = parameters::with_iv(params, fresh.as_ref());
+        let data =
+            strongroom_crypto::wrap(wrapping_content.key()?, mechanism, &params, bytes.as_bytes())
+                .map_err(wrap_error)?;
+        Ok(match fresh {
+            Some(iv) => Outcome::Encrypted(EncryptedReply { data, iv: iv.to_vec() }),
+            None => Outcome::Data(Data { data }),
+        })
+    }
+
+    /// C_UnwrapKey.
+    pub(crate) fn unwrap_key(&mut self, request: UnwrapKey) -> Result<Outcome, Error> {
+        let (mut handle, mechanism) = (request.wrapping_handle, kind(request.mechanism.as_ref()));
+        let result = self.unwrap_unrecorded(request, &mut handle);
+        self.record(Function::Unwrap, handle, mechanism, result.as_ref().map(drop));
+        result
+    }
+
+    /// `used` becomes the version of the key that unwraps.
+    fn unwrap_unrecorded(
+        &mut self,
+        mut request: UnwrapKey,
+        used: &mut u64,
+    ) -> Result<Outcome, Error> {
+        let (mechanism, unwrapping) =
+            self.key_for(UNWRAP, request.wrapping_handle, request.mechanism.as_ref())?;
+        let params = parameters::read(mechanism, parameter(request.mechanism.as_ref()))?;
+        operations::check_length(&request.wrapped, CKR_WRAPPED_KEY_LEN_RANGE)?;
+        let key = self.object(Handle(request.wrapping_handle))?;
+        if tells_of_altered(mechanism.kind) {
+            self.must_decrypt(&key)?;
+        }
+        let given = template::attributes(request.template.take())?;
+        let given = with_unwrap_template(key.meta(), given)?;
+        let draft =
+            attributes::draft(Origin::Unwrap, self.personality(), None, None, None, &given)?;
+        drop(given);
+        if let Some(made) = self.made_before(&[&draft.meta])? {
+            return create::object_reply(&made);
+        }
+        self.may_create(&draft.meta)?;
+        let attributes::Draft { mut meta, given: mut attributes } = draft;
+        let UnwrapKey { mechanism: given_mechanism, wrapped, wrapping_handle, .. } = &request;
+        let first = strongroom_crypto::unwrap(unwrapping.key()?, mechanism, &params, wrapped);
+        let first = first.map_err(Error::from);
+        let bytes;
+        (*used, bytes) = self.or_by_another_version(
+            *wrapping_handle,
+            mechanism.number,
+            first,
+            |connection, handle| {
+                let (mechanism, other) =
+                    connection.key_for(UNWRAP, handle, given_mechanism.as_ref())?;
+                Ok(strongroom_crypto::unwrap(other.key()?, mechanism, &params, wrapped)?)
+            },
+        );
+        let mut bytes = bytes?;
+        if mechanism.kind == Kind::AesCbc {
+            material::cut_to_length(&meta, &attributes, &mut bytes)?;
+        }
+        let key = material::unwrapped(&meta, &mut attributes, bytes)?;
+        material::check_public_key_info(&mut attributes, &key)?;
+        create::describe(&mut meta, &key);
+        let made = self.make(vec![New { meta, key: Some(key), attributes }])?;
+        create::object_reply(&made)
+    }
+
+    /// Refuses a way of wrapping that decrypts for whoever may only wrap and unwrap, where the key may not
+    /// decrypt anyway.
+    fn must_decrypt(&mut self, key: &Seen) -> Result<(), Error> {
+        if !guard::stands(Guard::Oracles) {
+            return Ok(());
+        }
+        self.may(&Action::Use { object: key.record(), flag: Flags::DECRYPT })
+    }
+}
+
+/// Whether unwrapping a ciphertext that was altered tells what it holds: where nothing authenticates it,
+/// the padding, the length or the key that comes of it does (Vaudenay, EUROCRYPT 2002; against tokens:
+/// Bardou and others, CRYPTO 2012). RSA PKCS #1 v1.5 does not: its wrong padding gives another key.
+fn tells_of_altered(operation: Kind) -> bool {
+    !matches!(
+        operation,
+        Kind::AesGcm
+            | Kind::AesGcmWithIv
+            | Kind::AesCcm
+            | Kind::AesKeyWrap
+            | Kind::AesKeyWrapPad
+            | Kind::AesKeyWrapPkcs5
+            | Kind::RsaOaep
+            | Kind::RsaAesKeyWrap
+            | Kind::RsaPkcs
+    )
+}
+
+/// The template with what the unwrapping key adds.
+fn with_unwrap_template(
+    unwrapping: &Meta,
+    given: Vec<attributes::Attribute>,
+) -> Result<Vec<attributes::Attribute>, Error> {
+    let inherited = attributes::inherited(Origin::Unwrap, unwrapping);
+    let given = attributes::merge(&given, &inherited)?;
+    match unwrapping.more.get(&CKA_UNWRAP_TEMPLATE) {
+        Some(template) => Ok(attributes::merge(&given, &attributes::decode_template(template)?)?),
+        None => Ok(given),
+    }
+}
+
+/// A key as it leaves: a secret key's value, a private key's PKCS#8.
+fn exported(key: &Key) -> Result<SecretBytes, Error> {
+    match key.kind() {
+        KeyKind::Secret(_) => Ok(key.to_stored()),
+        KeyKind::RsaPrivate | KeyKind::EcPrivate(_) | KeyKind::SchemePrivate(_) => {
+            Ok(key.to_pkcs8()?)
+        }
+        KeyKind::RsaPublic | KeyKind::EcPublic(_) | KeyKind::SchemePublic(_) => {
+            Err(Error::caller(CKR_KEY_NOT_WRAPPABLE, "public keys need no wrapping"))
+        }
+    }
+}
+
+/// What is wrapped is a key, not data: its length is the key's.
+fn wrap_error(error: strongroom_crypto::Error) -> Error {
+    Error::from(error).renamed(CKR_DATA_LEN_RANGE, CKR_KEY_SIZE_RANGE)
+}

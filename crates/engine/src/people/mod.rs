@@ -1,0 +1,10 @@
+//! Users, passwords, logins and quorums.
+
+pub(crate) mod cut_off_logins;
+pub(crate) mod idle_logins;
+pub(crate) mod login;
+pub(crate) mod password;
+pub(crate) mod quorum;
+pub(crate) mod ticket;
+pub(crate) mod token;
+pub(crate) mod users;

@@ -1,0 +1,448 @@
+//! Several people for one change, as requests: shared keys, quorum tokens, registered keys, second
+//! factors, trust anchors. Who must agree to what is the vault's to say; here requests become its
+//! commands, with the approvals that came beside them.
+
+use cryptoki_sys::*;
+use strongroom_vault::quorum::{self, Approval, Service, SignerChange, SignerKey};
+use strongroom_vault::{Access, Action, Command, Handle, Personality, Role, User, UserId};
+use strongroom_wire::limits;
+use strongroom_wire::message::{
+    self, ChangeMfa, DeleteQuorumTokens, DeregisterTrustAnchor, GenerateQuorumToken, KeyAccess,
+    KeyInfo, KeyInfoReply, MfaChallenge, MfaProof, Outcome, QuorumTokenInfo, QuorumTokenReply,
+    QuorumTokensReply, QuorumValuesReply, RegisterQuorumKey, RegisterTrustAnchor,
+    SetMtlsEnforcement, SetQuorumValue, SetTokenTimeouts, ShareKey, TrustAnchor, TrustAnchorsReply,
+};
+
+use crate::connection::Connection;
+use crate::error::Error;
+use crate::keys::rules;
+use crate::keys::rules::address_of;
+use crate::people::login::requested_role;
+
+impl Connection {
+    /// Takes over what came beside a request.
+    pub(crate) fn take_approvals(
+        &mut self,
+        approvals: Vec<message::Approval>,
+        access: Option<KeyAccess>,
+    ) -> Result<(), Error> {
+        self.approvals.clear();
+        self.access = access;
+        let too_many = approvals.len() > limits::APPROVALS_MAX
+            || (approvals.iter())
+                .any(|approval| approval.signatures.len() > limits::APPROVAL_SIGNATURES_MAX);
+        if too_many {
+            return Err(Error::arguments("more approvals than one request can need"));
+        }
+        self.approvals.extend(approvals.into_iter().map(|approval| {
+            Approval {
+                approval_data: approval.approval_data,
+                signatures: (approval.signatures.into_iter())
+                    .map(|signed| (signed.user, signed.signature))
+                    .collect(),
+            }
+        }));
+        Ok(())
+    }
+
+    /// The approval that came for a key; for 0, the first one.
+    pub(crate) fn approval_for(&mut self, key: Handle) -> Option<Approval> {
+        let of_key = |approval: &Approval| {
+            key == Handle(0)
+                || quorum::named_by(&approval.approval_data).is_some_and(|(_, named)| named == key)
+        };
+        let at = self.approvals.iter().position(of_key)?;
+        Some(self.approvals.remove(at))
+    }
+
+    /// Uses up the approval that came for a use of a key, before it is used.
+    pub(crate) fn use_approval(&mut self, service: Service, handle: Handle) -> Result<(), Error> {
+        // A change that ran already used it up then.
+        if self.remembered()?.is_some() {
+            return Ok(());
+        }
+        let approval = self.approval_for(handle).ok_or_else(|| service.lacking())?;
+        let command = Box::new(Command::UseKey { handle, service });
+        self.step(self.actor(), Command::Approved { approval, command })?;
+        Ok(())
+    }
+
+    /// A command under the approval that came with the request, where one did.
+    pub(crate) fn under_approval(&mut self, command: Command) -> Command {
+        let key = match &command {
+            Command::SetMeta { handle, .. }
+            | Command::ShareObject { handle, .. }
+            | Command::SetRules { handle, .. } => *handle,
+            Command::RotateKeys { keys } => keys.first().map_or(Handle(0), |(handle, _)| *handle),
+            _ => Handle(0),
+        };
+        match self.approval_for(key).or_else(|| self.approval_for(Handle(0))) {
+            Some(approval) => Command::Approved { approval, command: Box::new(command) },
+            None => command,
+        }
+    }
+
+    /// What the request said of the keys that it makes.
+    pub(crate) fn new_access(&mut self) -> Result<Option<Access>, Error> {
+        let Some(KeyAccess { shared_users, manage_quorum, use_quorum }) = self.access.take() else {
+            return Ok(None);
+        };
+        self.only(Personality::CloudHsm, "a token's keys are of its one user")?;
+        if shared_users.len() > strongroom_vault::limits::SHARED_USERS_MAX {
+            return Err(Error::arguments("a key is shared with at most 1,024 users"));
+        }
+        let shared = self.glance(|state| {
+            let id = |name: &String| {
+                let user = state.user_by_name(name)?;
+                (user.role == Role::CryptoUser).then_some(user.id)
+            };
+            let ids = shared_users.iter().map(id);
+            ids.collect::<Option<std::collections::BTreeSet<UserId>>>()
+        });
+        let shared =
+            shared.ok_or_else(|| Error::arguments("a key is shared with other crypto users"))?;
+        Ok(Some(Access { shared, manage_quorum, use_quorum }))
+    }
+
+    pub(crate) fn share_key(&mut self, request: &ShareKey) -> Result<(), Error> {
+        self.only(Personality::CloudHsm, "a token's keys are of its one user")?;
+        if self.already_done()? {
+            return Ok(());
+        }
+        let role = requested_role(request.role)?;
+        let handle = self.token_key(request.handle)?;
+        let name = checked_name(&request.user)?;
+        self.change(Command::ShareObject { handle, name, role, share: request.share })?;
+        Ok(())
+    }
+
+    /// The handle of a token key that the caller sees.
+    pub(crate) fn token_key(&mut self, handle: u64) -> Result<Handle, Error> {
+        let object = self.object(Handle(handle))?;
+        let handle = object.record().handle;
+        if handle.is_session() {
+            return Err(Error::arguments(
+                "a session key is of one login: it has no sharers and no policy",
+            ));
+        }
+        Ok(handle)
+    }
+
+    pub(crate) fn key_info(&mut self, request: &KeyInfo) -> Result<Outcome, Error> {
+        let object = self.object(Handle(request.handle))?;
+        let (owner, handle) = (object.record().owner, object.record().handle);
+        let reply = self.glance(|state| {
+            let name = |id: UserId| state.user(id).map(|user| user.name.clone());
+            let access = state.access(handle).cloned().unwrap_or_default();
+            KeyInfoReply {
+                owner: name(owner).unwrap_or_default(),
+                access: Some(KeyAccess {
+                    shared_users: access.shared.into_iter().filter_map(name).collect(),
+                    manage_quorum: access.manage_quorum,
+                    use_quorum: access.use_quorum,
+                }),
+                rules: rules::shown(state, handle),
+            }
+        });
+        Ok(Outcome::KeyInfo(reply))
+    }
+
+    pub(crate) fn generate_token(
+        &mut self,
+        request: &GenerateQuorumToken,
+    ) -> Result<Outcome, Error> {
+        self.only(Personality::CloudHsm, "a token has no quorum")?;
+        let approval_data = match self.remembered()? {
+            Some(strongroom_vault::Outcome::TokenGenerated(data)) => data,
+            Some(_) => return Err(Error::Bug("token")),
+            None => {
+                let service = requested_service(request.service)?;
+                let key = match service.is_of_key() {
+                    true => self.token_key(request.handle)?,
+                    false => Handle(request.handle),
+                };
+                let mut nonce = [0; 16];
+                strongroom_crypto::random(&mut nonce)?;
+                let generate = Command::GenerateToken { service, key, nonce };
+                match self.change(generate)? {
+                    strongroom_vault::Outcome::TokenGenerated(data) => data,
+                    _ => return Err(Error::Bug("token")),
+                }
+            }
+        };
+        Ok(Outcome::QuorumToken(QuorumTokenReply { approval_data }))
+    }
+
+    pub(crate) fn list_tokens(&mut self) -> Result<Outcome, Error> {
+        self.engine.read_barrier(self.call.seen)?;
+        // The state's clock stands still while nothing changes.
+        let now = (self.engine.clock)();
+        let tokens = self.glance(|state| {
+            let holds_ms = u64::from(state.token_timeouts().generated) * 1000;
+            let shown = |token: &quorum::Token| {
+                let end = token.created_ms + holds_ms;
+                let left = end.checked_sub(now.max(state.time_ms()))?;
+                Some(QuorumTokenInfo {
+                    user: state.user(token.user)?.name.clone(),
+                    service: token.service as i32,
+                    handle: token.key.0,
+                    approvals_required: state.approvals_required(token.service, token.key),
+                    seconds_left: u32::try_from(left / 1000).unwrap_or(u32::MAX),
+                    id: token.id,
+                })
+            };
+            state.quorum_tokens().filter_map(shown).collect()
+        });
+        Ok(Outcome::QuorumTokens(QuorumTokensReply { tokens }))
+    }
+
+    pub(crate) fn delete_tokens(&mut self, request: &DeleteQuorumTokens) -> Result<(), Error> {
+        if !self.already_done()? {
+            self.change(Command::DeleteTokens { all: request.all })?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn quorum_values(&mut self) -> Result<Outcome, Error> {
+        self.engine.read_barrier(self.call.seen)?;
+        let (values, timeouts) =
+            self.glance(|state| (state.quorum_values(), state.token_timeouts()));
+        let quorum::QuorumValues { user, quorum, cluster } = values;
+        let quorum::TokenTimeouts { generated, approved } = timeouts;
+        let timeouts = Some(SetTokenTimeouts { generated, approved });
+        Ok(Outcome::QuorumValues(QuorumValuesReply { user, quorum, cluster, timeouts }))
+    }
+
+    pub(crate) fn set_quorum_value(&mut self, request: SetQuorumValue) -> Result<(), Error> {
+        if self.already_done()? {
+            return Ok(());
+        }
+        let service = requested_service(request.service)?;
+        self.change(Command::SetQuorumValue { service, value: request.value })?;
+        Ok(())
+    }
+
+    pub(crate) fn set_token_timeouts(&mut self, request: SetTokenTimeouts) -> Result<(), Error> {
+        if self.already_done()? {
+            return Ok(());
+        }
+        let [generated, approved] =
+            [request.generated, request.approved].map(|seconds| (seconds > 0).then_some(seconds));
+        self.change(Command::SetTokenTimeouts { generated, approved })?;
+        Ok(())
+    }
+
+    pub(crate) fn register_quorum_key(&mut self, request: RegisterQuorumKey) -> Result<(), Error> {
+        if self.already_done()? {
+            return Ok(());
+        }
+        let key = request.key.ok_or_else(|| Error::arguments("give a key"))?;
+        let own = self.view(|state, who| {
+            let user = who.user().and_then(|user| state.user(user));
+            Ok(user.map(|user| (user.name.clone(), user.role)))
+        })?;
+        let (name, role) = own.ok_or_else(Error::not_logged_in)?;
+        let change = SignerChange::Register { key: signer_key(key), mfa: false };
+        self.change(Command::ChangeSigner { name, role, verifier: None, change })?;
+        Ok(())
+    }
+
+    pub(crate) fn change_mfa(&mut self, request: &mut ChangeMfa) -> Result<(), Error> {
+        if self.already_done()? {
+            return Ok(());
+        }
+        let role = requested_role(request.role)?;
+        let name = checked_name(&request.user)?;
+        self.may_change_credentials(&name, role)?;
+        let change = match request.key.take() {
+            Some(key) => SignerChange::Register { key: signer_key(key), mfa: true },
+            None => SignerChange::Drop { mfa: true },
+        };
+        let verifier = match request.password.is_empty() {
+            true => None,
+            false => Some(self.new_verifier(&request.password)?),
+        };
+        self.change(Command::ChangeSigner { name, role, verifier, change })?;
+        Ok(())
+    }
+
+    /// Whether the caller may change what this user logs in with. Whether there is such a user is for
+    /// the change to say.
+    pub(crate) fn may_change_credentials(&mut self, name: &str, role: Role) -> Result<(), Error> {
+        self.view(|state, who| match state.user_by_name(name).filter(|user| user.role == role) {
+            Some(user) => Ok(state.authorise(who, &Action::ChangePassword(user))?),
+            None => Ok(state.authorise(who, &Action::ManageUsers)?),
+        })
+    }
+
+    /// What a login with a second factor signs: made of the time, the name, and the client's key, under
+    /// a MAC of the cluster. No state is kept for it, so strangers may ask; and it is the same for
+    /// every name, so that it tells of none.
+    pub(crate) fn mfa_challenge(&mut self, request: &MfaChallenge) -> Result<Outcome, Error> {
+        let name = checked_name(&request.user)?;
+        let seconds = (self.engine.clock)() / 1000;
+        let approval_data = self.challenge(&name, &request.client_public_key, seconds)?;
+        Ok(Outcome::QuorumToken(QuorumTokenReply { approval_data }))
+    }
+
+    fn challenge(
+        &mut self,
+        name: &str,
+        client_public_key: &[u8],
+        seconds: u64,
+    ) -> Result<Vec<u8>, Error> {
+        let domain = self.glance(strongroom_vault::State::masking_domain);
+        let about = (Service::Login, 0, Handle(0));
+        let bare = quorum::approval_data(about, &[0; 16], name, seconds);
+        let mac =
+            self.engine.tickets.challenge(&[&bare[..], &domain, client_public_key].concat())?;
+        Ok(quorum::approval_data(about, &mac, name, seconds).to_vec())
+    }
+
+    /// Whether a login has its second factor, where its user has one.
+    pub(crate) fn has_factor(
+        &mut self,
+        user: &User,
+        proof: Option<(&MfaProof, &[u8; 32])>,
+    ) -> Result<bool, Error> {
+        let Some(signer) = user.signer.as_ref().filter(|signer| signer.mfa) else {
+            return Ok(true);
+        };
+        let Some((proof, client_public_key)) = proof else { return Ok(false) };
+        let Some(seconds) = quorum::seconds_of(&proof.approval_data) else { return Ok(false) };
+        let now = (self.engine.clock)() / 1000;
+        let fresh = now.abs_diff(seconds) <= quorum::TOKEN_MS_MAX / 1000;
+        let expected = self.challenge(&user.name, client_public_key, seconds)?;
+        // What is compared is a MAC: in constant time.
+        let ours = strongroom_crypto::SecretBytes::new(expected).ct_eq(&proof.approval_data);
+        Ok(fresh
+            && ours
+            && quorum::is_signed(&signer.public_key, &proof.approval_data, &proof.signature))
+    }
+
+    pub(crate) fn trust_anchors(&mut self) -> Result<Outcome, Error> {
+        self.engine.read_barrier(self.call.seen)?;
+        Ok(self.trust_anchors_of(|_| true))
+    }
+
+    fn trust_anchors_of(&mut self, wanted: impl Fn(u32) -> bool) -> Outcome {
+        let reply = self.glance(|state| TrustAnchorsReply {
+            anchors: (state.trust_anchors().filter(|(reference, _)| wanted(*reference)))
+                .map(|(reference, pem)| TrustAnchor { reference, certificate: pem.to_owned() })
+                .collect(),
+            enforced: state.mtls_enforced(),
+        });
+        Outcome::TrustAnchors(reply)
+    }
+
+    pub(crate) fn register_trust_anchor(
+        &mut self,
+        request: RegisterTrustAnchor,
+    ) -> Result<Outcome, Error> {
+        let registered = match self.remembered()? {
+            Some(outcome) => outcome,
+            None => {
+                self.may(&Action::Govern)?;
+                let certificate = request.certificate;
+                if certificate.len() > limits::TRUST_ANCHOR_BYTES_MAX {
+                    return Err(Error::arguments("a trust anchor has at most 6,980 bytes"));
+                }
+                let check = self.engine.desk.check_trust_anchor(&certificate);
+                check.map_err(|why| Error::caller(CKR_FUNCTION_FAILED, why))?;
+                self.change(Command::RegisterTrustAnchor { certificate })?
+            }
+        };
+        match registered {
+            strongroom_vault::Outcome::TrustAnchorRegistered(new) => {
+                Ok(self.trust_anchors_of(|reference| reference == new))
+            }
+            _ => Err(Error::Bug("trust anchor")),
+        }
+    }
+
+    pub(crate) fn deregister_trust_anchor(
+        &mut self,
+        request: DeregisterTrustAnchor,
+    ) -> Result<(), Error> {
+        if !self.already_done()? {
+            let reference = request.reference;
+            self.change(Command::DeregisterTrustAnchor { reference })?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn set_mtls_enforcement(
+        &mut self,
+        request: SetMtlsEnforcement,
+    ) -> Result<(), Error> {
+        if self.already_done()? {
+            return Ok(());
+        }
+        // Whoever has no certificate would lock themselves out.
+        if self.channel.anchor.is_none() {
+            return Err(Error::caller(
+                CKR_ACTION_PROHIBITED,
+                "set the enforcement level over a connection that has a client certificate",
+            ));
+        }
+        self.change(Command::SetMtlsEnforcement { enforced: request.enforced })?;
+        Ok(())
+    }
+
+    /// Whether the connection may go on: the security group still lets its client in, and its client
+    /// certificate is under an anchor that is registered still; or it has none, and none is asked. Asked
+    /// anew when the state has changed.
+    pub(crate) fn check_admission(&mut self) -> Result<(), Error> {
+        let durable = self.durable();
+        if self.channel.local || self.admission_checked == Some(durable) {
+            return Ok(());
+        }
+        let anchor = self.channel.anchor;
+        let from = address_of(&self.channel);
+        let why = self.glance(|state| {
+            let certified = match anchor {
+                Some(anchor) => state.trust_anchors().any(|(reference, _)| reference == anchor),
+                None => !state.mtls_enforced(),
+            };
+            if !certified {
+                Some("this cluster wants a client certificate under a registered trust anchor")
+            } else if from.is_some_and(|from| !state.lets_in(from)) {
+                Some("the cluster's security group does not let this address in any more")
+            } else {
+                None
+            }
+        });
+        if let Some(why) = why {
+            self.turned_away = true;
+            return Err(Error::caller(CKR_DEVICE_REMOVED, why));
+        }
+        self.admission_checked = Some(durable);
+        Ok(())
+    }
+
+    /// Whether the connection is to be closed after its answer.
+    #[must_use]
+    pub fn is_turned_away(&self) -> bool {
+        self.turned_away
+    }
+}
+
+fn requested_service(service: i32) -> Result<Service, Error> {
+    u32::try_from(service)
+        .ok()
+        .and_then(Service::of)
+        .filter(|service| *service != Service::Login)
+        .ok_or_else(|| Error::arguments("there is no such service"))
+}
+
+pub(crate) fn signer_key(key: message::SignerKey) -> SignerKey {
+    let message::SignerKey { public_key, approval_data, signature } = key;
+    SignerKey { public_key, approval_data, signature }
+}
+
+fn checked_name(name: &str) -> Result<String, Error> {
+    if name.len() > limits::USER_NAME_CHARS_MAX {
+        return Err(Error::arguments("there is no user of this name and role"));
+    }
+    Ok(name.to_ascii_lowercase())
+}

@@ -1,0 +1,109 @@
+//! Session objects that outlive their HSM: given to the client with each reply that made or changed
+//! one, taken back on another HSM.
+
+use strongroom_vault::{Handle, LoginId, State};
+use strongroom_wire::limits;
+use strongroom_wire::message::{Outcome, RestoreObjects};
+
+use crate::connection::Connection;
+use crate::error::Error;
+use crate::sessions::masked_objects::{Holder, epoch_of};
+use crate::sessions::objects::Kept;
+
+/// Objects that one reply gives anew.
+const GIVEN_ANEW_MAX: usize = 64;
+
+impl Connection {
+    /// Puts a session object into the reply, for the client to keep.
+    ///
+    /// # Errors
+    /// CKR_DEVICE_MEMORY where the reply would be larger than a frame.
+    pub(crate) fn hand_out(&mut self, kept: &Kept) -> Result<(), Error> {
+        let domain = self.glance(State::masking_domain);
+        let client = self.client()?.id;
+        let object = self.engine.keeping.seal(client, domain, kept)?;
+        let bytes: usize = self.handed_out.iter().map(|other| other.blob.len()).sum();
+        if bytes + object.blob.len() > limits::SESSION_OBJECT_BLOBS_BYTES_MAX {
+            return Err(Error::caller(
+                cryptoki_sys::CKR_DEVICE_MEMORY,
+                "the session object is too large: make it a token object",
+            ));
+        }
+        self.handed_out.push(object);
+        // Whoever opens it must know as much as this HSM: the key may be new.
+        self.saw = self.saw.max(self.durable());
+        Ok(())
+    }
+
+    /// Gives the client anew, some with each reply, what it keeps from before the cluster's secrets were
+    /// rotated: no other HSM opens that any more where a member was lost.
+    pub(crate) fn hand_out_anew(&mut self, outcome: Option<&Outcome>) {
+        let durable = self.durable();
+        if self.given_anew == Some(durable) {
+            return;
+        }
+        let Some(client) = self.client.clone() else { return };
+        let epoch = self.engine.keeping.epoch();
+        let room = limits::SESSION_OBJECT_BLOBS_BYTES_MAX;
+        let room = room.saturating_sub(outcome.map_or(0, Outcome::encoded_len));
+        for _ in 0..GIVEN_ANEW_MAX {
+            let Some(kept) = client.objects.to_give(epoch) else {
+                self.given_anew = Some(durable);
+                return;
+            };
+            let before = self.handed_out.len();
+            let given = self.hand_out(&kept);
+            let bytes: usize = self.handed_out.iter().map(|object| object.blob.len()).sum();
+            if given.is_err() || bytes > room {
+                // With the next reply that has room.
+                self.handed_out.truncate(before);
+                return;
+            }
+            client.objects.given(kept.handle());
+        }
+    }
+
+    /// The same, of the session objects among those that a request made, now or when it was sent before.
+    /// What is gone since is left out.
+    pub(crate) fn hand_out_made(&mut self, handles: &[Handle]) -> Result<(), Error> {
+        for handle in handles.iter().filter(|handle| handle.is_session()) {
+            if let Some(kept) = self.client()?.objects.kept(*handle) {
+                self.hand_out(&kept)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes session objects that this client got from an HSM of the cluster: all of them or, where one
+    /// is not this client's and login's, none. One that is here in the same or a newer version stays, and
+    /// one whose key was rotated away is left out.
+    ///
+    /// # Errors
+    /// CKR_OBJECT_HANDLE_INVALID, and CKR_DEVICE_MEMORY over the limits.
+    pub(crate) fn restore_objects(&mut self, request: &RestoreObjects) -> Result<(), Error> {
+        if request.objects.len() > limits::SESSION_OBJECTS_MAX {
+            return Err(Error::arguments("more objects than a client may have"));
+        }
+        self.engine.self_tested()?;
+        let newest = request.objects.iter().filter_map(epoch_of).max();
+        if newest > Some(self.engine.keeping.epoch()) {
+            // Another HSM had the new secrets first.
+            self.engine.catch_up(self.call.seen)?;
+        }
+        let login = self.login_id();
+        // Refused where the login has ended.
+        let domain = self.view(|state, _| Ok(state.masking_domain()))?;
+        let holder = Holder { client: self.client()?.id, login, domain };
+        let mut restored = Vec::with_capacity(request.objects.len());
+        let keeping = &self.engine.keeping;
+        for object in request.objects.iter().filter(|object| !keeping.is_lost(object)) {
+            restored.push(self.engine.keeping.open(holder, object)?);
+        }
+        self.client()?.objects.restore(restored)
+    }
+
+    /// The login of the connection, for what was made under it.
+    pub(crate) fn login_id(&self) -> Option<LoginId> {
+        self.login().map(|login| login.id)
+    }
+}
