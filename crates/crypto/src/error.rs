@@ -33,7 +33,7 @@ pub enum Error {
     #[error("the signature's length is not possible for the mechanism and key")]
     SignatureLength,
     /// The key is of a type or class that the mechanism doesn't take.
-    #[error("the key is not of the type that the mechanism takes")]
+    #[error("the key has the wrong type for this mechanism")]
     KeyType,
     /// The key's size is outside of what is supported.
     #[error("the key size is not supported")]

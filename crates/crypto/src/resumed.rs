@@ -119,7 +119,7 @@ pub(crate) fn gmac_finish(
 ) -> Result<SecretBytes, Error> {
     let mut gmac = Gmac::of(Some(state))?;
     gmac.take(aes, data)?;
-    // The lengths in bits of what is only authenticated, and of the ciphertext, which is none.
+    // The lengths in bits of the associated data and of the empty ciphertext.
     let bits = (8 * u128::from(gmac.bytes)) << 64;
     gmac.take(aes, &bits.to_be_bytes())?;
     // The tag of nothing at all is what masks every tag under this IV: its own hash is zero.

@@ -167,8 +167,8 @@ impl<'a> Input<'a> {
 
 fn eddsa<'a>(params: &Params<'a>, data: &'a [u8], prehashed: bool) -> Result<Input<'a>, Error> {
     let input = match *params {
-        // A context that is none: RFC 8032 advises against Ed25519ctx without one (8.3), the backend refuses it, and
-        // programs that fill in the structure and have no context mean Ed25519.
+        // An empty context means plain Ed25519. RFC 8032 (8.3) advises against Ed25519ctx without a context, and
+        // the backend refuses it.
         Params::None | Params::Eddsa { prehash: false, context: [] } if !prehashed => {
             EddsaInput::Pure(data)
         }

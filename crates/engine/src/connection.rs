@@ -29,7 +29,7 @@ pub struct Channel {
     pub binding: [u8; 32],
     /// A UNIX socket whose peer is the HSM's own user: a server nonce stands for the binding.
     pub local: bool,
-    /// Who is at the other end, for the log.
+    /// The peer, for the log.
     pub peer: String,
     /// The trust anchor that the client's certificate stands under; `None` without a certificate.
     pub anchor: Option<u32>,
@@ -429,8 +429,8 @@ impl Connection {
         Ok(self.remembered()?.is_some())
     }
 
-    /// Writes one use of a key into the connection's part of the audit log. What is refused to who is
-    /// not logged in was no use of a key, and strangers could fill the disk with it.
+    /// Records one use of a key in the connection's audit buffer. Refusals to anonymous callers are not recorded:
+    /// they could fill the disk.
     pub(crate) fn record(
         &self,
         function: Function,

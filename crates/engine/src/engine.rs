@@ -146,7 +146,7 @@ impl Engine {
         self.draining.load(Ordering::Acquire)
     }
 
-    /// Whether the audit log is full. Then nothing is done that would be recorded; who makes room is served.
+    /// While the audit log is full, the HSM serves only the requests that an admin needs to prune it.
     pub fn set_log_full(&self, full: bool) {
         if self.log_full.swap(full, Ordering::AcqRel) != full {
             tracing::warn!(full, "the audit log has no room, or has room again");
@@ -199,11 +199,13 @@ impl Engine {
         self.uses.drain();
         let connected = !self.is_cut_off();
         if connected && let Err(error) = self.settle() {
-            tracing::warn!("what happened while this HSM was cut off is not settled yet: {error}");
+            tracing::warn!(
+                "the cluster has not yet received the logins from while this HSM was cut off: {error}"
+            );
         }
         self.sweep();
         if connected && let Err(error) = self.remask_step(LOOKS_MAX) {
-            tracing::warn!("objects are not masked anew yet: {error}");
+            tracing::warn!("objects are not yet under the new masking key: {error}");
         }
         if connected {
             self.settle_leases();
@@ -287,7 +289,7 @@ impl Engine {
     ) -> Result<Arc<Content>, Error> {
         if let Some(content) = self.contents.get(object.id) {
             if !content.origin.allows(&object.meta) {
-                return Err(Error::Damaged("an object's record is not what was sealed"));
+                return Err(Error::Damaged("an object's record does not match its sealed content"));
             }
             return Ok(content);
         }
@@ -315,7 +317,7 @@ impl Engine {
     /// state is about to follow; or the store has lost it.
     fn blob_after_all(&self, object: &Object) -> Result<Vec<u8>, Error> {
         match self.replicator.read_barrier() {
-            // Who is cut off gets no snapshot.
+            // An HSM that is cut off gets no snapshot.
             Ok(_) | Err(ReplicationError::CutOff) => {}
             Err(error) => return Err(error.into()),
         }

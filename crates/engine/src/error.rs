@@ -26,7 +26,7 @@ pub(crate) enum Error {
     #[error(transparent)]
     Replication(#[from] ReplicationError),
     /// The cluster's fault: this HSM is behind what the client has seen already.
-    #[error("this HSM has not caught up with what you have seen; ask another one, or again")]
+    #[error("this HSM has not caught up with your last change: try again, or ask another HSM")]
     Behind,
     /// The cluster's fault: this HSM is cut off from the majority. Nothing was done.
     #[error("{0}")]

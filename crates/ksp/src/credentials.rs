@@ -1,4 +1,4 @@
-//! Who logs in to the HSM: a crypto user, from the account's credentials or from its environment.
+//! Finds the crypto user in the account's stored credentials or in its environment.
 //!
 //! Windows keeps credentials for each account, encrypted (DPAPI): a service's are only its own account's.
 //! The environment is the other way that CloudHSM has, and the only one elsewhere.

@@ -325,8 +325,7 @@ fn make(hsm: &Hsm, draft: &Draft) -> Result<Pair> {
     let private = generate(hsm, draft)?;
     let (algorithm, public) = PublicKey::of(hsm, private)?.ok_or_else(not_understood)?;
     if let Some(name) = &draft.name {
-        // Of programs that make keys of one name at once, the first to be in the HSM has it: handles
-        // rise, and who comes later sees the earlier ones.
+        // If programs make keys of one name at once, the lowest handle wins: later programs see the earlier keys.
         let first = private_keys(hsm, name)?.into_iter().find(|key| !before.contains(key));
         if first.is_some_and(|first| first != private) {
             remove(hsm, private, &public)?;

@@ -44,7 +44,7 @@ pub(crate) fn of_provider(provider: &Provider, property: &str) -> Result<Vec<u8>
 /// NCryptSetProperty on a provider.
 ///
 /// # Errors
-/// NTE_BAD_DATA for a value that is none, NTE_NOT_SUPPORTED for a property that can't be set.
+/// NTE_BAD_DATA for an invalid value, NTE_NOT_SUPPORTED for a property that can't be set.
 pub(crate) fn set_of_provider(provider: &Provider, property: &str, value: &[u8]) -> Result {
     match property {
         "Use Context" => {

@@ -56,7 +56,7 @@ impl PublicKey {
     /// Out of a BCRYPT_RSAPUBLIC_BLOB or BCRYPT_ECCPUBLIC_BLOB, as [`PublicKey::blob`] makes them.
     ///
     /// # Errors
-    /// NTE_BAD_DATA where it is none, NTE_NOT_SUPPORTED for another algorithm's.
+    /// NTE_BAD_DATA if it is malformed, NTE_NOT_SUPPORTED for another algorithm.
     pub(crate) fn read(blob: &[u8]) -> Result<(&'static Algorithm, Self)> {
         let number = |at: usize| {
             let bytes = blob.get(4 * at..4 * at + 4).and_then(|four| four.try_into().ok());

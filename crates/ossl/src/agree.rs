@@ -62,7 +62,7 @@ impl Agreement {
             self.derives = match kdf {
                 "" => false,
                 "X963KDF" => true,
-                _ => return Err("the HSM derives keys by X963KDF alone".into()),
+                _ => return Err("the HSM derives keys only with X963KDF".into()),
             };
         }
         if let Some(name) = given.text(c"kdf-digest") {

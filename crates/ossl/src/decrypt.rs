@@ -161,8 +161,8 @@ impl Cipher {
         Ok(plaintext)
     }
 
-    /// The premaster secret, or a random one where the message is none (RFC 5246, 7.4.7.1), without a
-    /// branch on which it is.
+    /// The premaster secret, or a random one if the message is malformed (RFC 5246, 7.4.7.1). It never branches on
+    /// which.
     fn premaster(&self, message: &[u8]) -> Result<Vec<u8>> {
         let mut secret = vec![0; PREMASTER_BYTES];
         random(&mut secret)?;

@@ -8,7 +8,7 @@ use strongroom_client::Error;
 /// What kind of trouble it is: OpenSSL's reason, of which many programs print the words alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
-    /// Whoever calls asks for what is not to be had here.
+    /// The caller asks for something that this provider does not support.
     Call = 1,
     Configuration,
     NoHsm,
@@ -30,7 +30,7 @@ impl Reason {
             c"the configuration of the HSM's client can't be used, see STRONGROOM_CONFIG",
         ),
         (Self::NoHsm, c"no HSM answers"),
-        (Self::NotTrusted, c"what answers is not an HSM of the configured cluster"),
+        (Self::NotTrusted, c"the server is not an HSM of the configured cluster"),
         (Self::NoPin, c"nobody is logged in to the HSM, set CLOUDHSM_PIN"),
         (Self::Login, c"the HSM refuses the login, check CLOUDHSM_PIN"),
         (Self::NoKey, c"the HSM has no such key, or it is another user's"),

@@ -112,7 +112,7 @@ impl Signing {
         if self.key()?.family() == Family::Ed25519 {
             return match digest {
                 None => self.set(given),
-                Some(_) => Err("Ed25519 takes the data itself: name no digest".into()),
+                Some(_) => Err("Ed25519 signs the data itself: do not name a digest".into()),
             };
         }
         match digest {

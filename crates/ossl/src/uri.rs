@@ -27,7 +27,7 @@ pub(crate) struct Uri {
 impl Uri {
     /// Reads a URI.
     pub(crate) fn parse(text: &str) -> Result<Self> {
-        let rest = text.strip_prefix("pkcs11:").ok_or("this is no pkcs11: URI")?;
+        let rest = text.strip_prefix("pkcs11:").ok_or("this is not a pkcs11: URI")?;
         let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
         let mut uri = Self::default();
         for (name, value) in pairs(path, ';') {

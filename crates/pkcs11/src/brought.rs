@@ -23,10 +23,9 @@ use strongroom_wire::message::{AttributeReply, FoundAttributes, Known};
 use crate::lock::{read, write};
 use crate::module::wide;
 
-/// So many objects are remembered, and up to twice as many: less than half a kilobyte each. Of more, what
-/// came first goes.
+/// The cache holds between this many objects and twice as many, at under half a kilobyte each. The oldest go first.
 pub(crate) const OBJECTS_MAX: usize = 16_384;
-/// For so long what was brought is believed.
+/// How long cached attributes stay valid.
 const BELIEVED: Duration = Duration::from_millis(FOUND_MS_MAX);
 
 /// What programs ask of objects that they have found, and metadata can answer: of CKA_VALUE, that it may
@@ -185,7 +184,7 @@ impl Brought {
         }
     }
 
-    /// How often something was answered: who lists objects and reads none of them does not need more.
+    /// The number of cache hits. A program that lists objects and reads none needs no attributes.
     pub(crate) fn answered(&self) -> u64 {
         self.answered.load(Ordering::Relaxed)
     }

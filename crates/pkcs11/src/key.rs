@@ -45,8 +45,8 @@ pub(crate) fn generate(
     module.hsm.object(session.handle, Operation::GenerateKey(request)).map(narrow)
 }
 
-/// What is said of a mechanism that is not here. Programs that know several HSMs try a vendor's own generator of
-/// HMAC keys first, and the standard's only where the key type is refused, as CloudHSM does (crypto11).
+/// The error for an unknown mechanism. Programs such as crypto11 try a vendor's HMAC key generator first, and fall
+/// back to the standard's only if the key type is refused, as CloudHSM does.
 fn of_another_vendor(given: &Mechanism<'_>, template: &message::Template, error: Ckr) -> Ckr {
     let of_a_vendor = given.kind() & CKM_VENDOR_DEFINED != 0;
     let names_type = template.attributes.iter().any(|given| given.kind == wide(CKA_KEY_TYPE));

@@ -9,7 +9,7 @@ use crate::error::{Ckr, Result};
 use crate::module::Module;
 use crate::session::Session;
 
-/// Who logs in, from C_Login's user type and PIN.
+/// Reads the user from C_Login's user type and PIN.
 pub(crate) struct Credentials {
     /// The user's name.
     pub(crate) user: String,

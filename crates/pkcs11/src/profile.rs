@@ -46,7 +46,7 @@ pub(crate) fn find(template: &[Attribute]) -> Option<Vec<u64>> {
     })
 }
 
-/// The attributes of a profile; `None` where the handle is none's.
+/// A profile's attributes; `None` if the handle is not a profile's.
 pub(crate) fn attributes(handle: u64, kinds: &[u64]) -> Option<Vec<AttributeReply>> {
     let profile = of(handle)?;
     let answer = |&kind: &u64| match attribute(profile, kind) {

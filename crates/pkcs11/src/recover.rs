@@ -89,8 +89,7 @@ pub(crate) fn sign(
     })
 }
 
-/// C_VerifyRecover. Who asks for the length is told the most that there can be: how long the data is,
-/// the signature's padding says.
+/// C_VerifyRecover. A length query gets the maximum, because only the signature's padding tells the real length.
 pub(crate) fn verify(
     module: &Module,
     session: &Session,

@@ -18,7 +18,7 @@ use crate::error::{Ckr, Result};
 use crate::module::{Library, Module, narrow};
 use crate::session::Session;
 
-/// Who made slot, token and library.
+/// The manufacturer of slot, token and library.
 pub(crate) const MANUFACTURER: &str = "Strongroom";
 const MODEL: &str = "Strongroom HSM";
 

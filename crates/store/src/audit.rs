@@ -17,14 +17,14 @@ use crate::open::each;
 use crate::sealing::{Opener, Place, Table};
 use crate::{Error, Readers};
 
-/// A chain's beginning that is to go: who has the records up to there, exported, may say so.
+/// A request to drop the exported beginning of a chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Prune {
     /// The last record that goes, which a checkpoint signs, and its hash.
     pub up_to: Chain,
     /// Milliseconds since 1970.
     pub time_ms: u64,
-    /// Who has it done.
+    /// The user who asked.
     pub user_name: String,
 }
 
@@ -124,7 +124,11 @@ pub(crate) fn check(
         Ok(())
     })?;
     if chain != head.audit {
-        return Err(Error::tampered("audit", head.audit.sequence, "the chain has another end"));
+        return Err(Error::tampered(
+            "audit",
+            head.audit.sequence,
+            "the chain does not end where the head says",
+        ));
     }
     Ok(())
 }

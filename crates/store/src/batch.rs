@@ -36,7 +36,7 @@ pub struct Batch {
     pub uses: Vec<Vec<u8>>,
     /// What this HSM did that made no entry, one audit row each.
     pub events: Vec<ChangeRecord>,
-    /// So many uses of keys may be without a record from now on.
+    /// From now on, this many uses of keys may lack a record.
     pub allowance: Option<u64>,
     /// The audit chain loses its beginning.
     pub prune: Option<Prune>,

@@ -13,7 +13,10 @@ pub enum Error {
     #[error("{} belongs to another user", .0.display())]
     Foreign(PathBuf),
     /// The operator's fault: written by a newer version.
-    #[error("the store is of format {found}; this version knows {known}")]
+    #[error(
+        "the store has format {found}, but this version reads format {known}: install the \
+     version that wrote it"
+    )]
     Format {
         /// What the store says.
         found: i64,
@@ -45,7 +48,7 @@ pub enum Error {
     #[error("this HSM has no secrets of a cluster")]
     NoCluster,
     /// The giver's fault: secrets of another cluster than this HSM's.
-    #[error("the secrets are another cluster's")]
+    #[error("the secrets belong to another cluster")]
     OtherCluster,
     /// A peer's fault, or the way's: what it sent is no snapshot. The store is as it was.
     #[error("snapshot: {0}")]
@@ -65,12 +68,12 @@ pub enum Error {
     #[error("the disk is full: free some space")]
     Full,
     /// The store failed before; what is on disk is not known any more.
-    #[error("the store failed earlier and takes nothing more")]
+    #[error("the store failed earlier and accepts no more changes: restart the HSM")]
     Failed,
     /// The store has been closed.
     #[error("the store is closed")]
     Closed,
-    /// The seal's, or that of who holds it.
+    /// The seal's fault, or its holder's.
     #[error("secrets: {0}")]
     Seal(#[from] strongroom_seal::Error),
     /// The crypto backend's fault.

@@ -72,7 +72,7 @@ fn create_private(path: &Path) -> Result<File, Error> {
     Ok(file)
 }
 
-/// Takes other users' permissions away, where the owner is who runs this.
+/// Removes other users' permissions, if the current user is the owner.
 fn close_to_others(path: &Path, mode: u32) -> Result<(), Error> {
     let metadata = std::fs::symlink_metadata(path).map_err(Error::io(path))?;
     if metadata.uid() != rustix::process::geteuid().as_raw() {

@@ -141,7 +141,7 @@ pub(crate) fn check(
         match beside.map(std::thread::ScopedJoinHandle::join) {
             Ok(Ok(checked)) => checked,
             Ok(Err(panic)) => std::panic::resume_unwind(panic),
-            // No thread is to be had.
+            // No thread could be started.
             Err(_) => blobs(connection, opener, &head),
         }
     })?;
@@ -167,7 +167,11 @@ fn check_audit_and_index(
     let checked_from = head.audit.sequence.saturating_sub(AUDIT_ROWS_CHECKED) + 1;
     audit::check(connection, opener, head, checked_from)?;
     if state.applied() != head.index {
-        return Err(Error::tampered("meta", Head::name(), "the records are of another index"));
+        return Err(Error::tampered(
+            "meta",
+            Head::name(),
+            "the records belong to another log index",
+        ));
     }
     Ok(())
 }
@@ -228,14 +232,18 @@ fn check_log(connection: &Connection, opener: &Opener, head: &Head) -> Result<()
         Ok(())
     })?;
     if last != head.log.last {
-        return Err(Error::tampered("log", expected, "the log has another end"));
+        return Err(Error::tampered("log", expected, "the log does not end where the head says"));
     }
     same(tally, head.log_rows, "log")?;
     let applied = head.applied.map(|position| position.index);
     let within = applied.is_none_or(|applied| applied < head.log.next_index())
         && head.log.purged.is_none_or(|purged| applied >= Some(purged.index));
     if !within {
-        return Err(Error::tampered("meta", Head::name(), "what is applied is not in the log"));
+        return Err(Error::tampered(
+            "meta",
+            Head::name(),
+            "the applied position is outside the log",
+        ));
     }
     Ok(())
 }

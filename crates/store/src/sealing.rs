@@ -219,7 +219,7 @@ impl Opener {
         }
         let (boot, counter) = split_numbers(numbers);
         let (row, derived) =
-            self.boots.get(&boot).ok_or_else(|| tampered("it is of a start that never was"))?;
+            self.boots.get(&boot).ok_or_else(|| tampered("it names an unknown boot"))?;
         let derived = match derived.get() {
             Some(derived) => derived,
             None => {

@@ -107,7 +107,8 @@ impl Secrets {
         let path = folder.path().join(FILE);
         let Some(bytes) = fetch(&*seal, &path)? else {
             if folder.path().join(database::FILE).exists() {
-                let reason = "the file is missing, and a store is there";
+                let reason =
+                    "the folder has a store, but this file is missing: restore it from a copy";
                 return Err(Error::tampered(FILE, "secrets", reason));
             }
             return Ok(None);

@@ -155,8 +155,8 @@ impl Store {
         Ok(())
     }
 
-    /// Runs `write` in one transaction. Where it finds that a snapshot is none, or can't be read, or the
-    /// disk is full, nothing has happened; any other error is final.
+    /// Runs `write` in one transaction. A full disk, or a malformed or unreadable snapshot, changes nothing;
+    /// any other error is final.
     pub(crate) fn transact<T>(
         &mut self,
         clean: bool,

@@ -15,7 +15,7 @@ use crate::sealing::Place;
 
 /// Rows are handed to the thread that counts them in pieces of so many bytes.
 const PIECE_BYTES: usize = 256 * 1024;
-/// So many pieces may wait for it.
+/// The most pieces that may wait for that thread.
 const PIECES_MAX: usize = 4;
 
 /// The sum over the rows of one table, and how many they are.
@@ -71,7 +71,7 @@ impl Piece {
 pub(crate) struct Counting<'scope> {
     key: &'scope [u8; 32],
     piece: Piece,
-    /// What was counted here, because no thread was to be had.
+    /// Rows counted here, because no thread could be started.
     tally: Tally,
     beside: Option<(SyncSender<Piece>, ScopedJoinHandle<'scope, Tally>)>,
 }

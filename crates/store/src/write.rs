@@ -249,7 +249,7 @@ impl<'a> Writer<'a> {
         let news = self.head.audit_news;
         self.audit(kind, &record.encode_to_vec())?;
         if record.head.is_some() {
-            // Who agrees on the heads of chains would else have new heads to agree on for ever.
+            // Otherwise each agreed head would cause the next one, for ever.
             self.head.audit_news = news;
         }
         Ok(())
@@ -269,8 +269,8 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Takes the chain's beginning away, and says so in it. Who asks has seen that the records are there;
-    /// where another was quicker, nothing is done.
+    /// Drops the chain's beginning and records that. The caller has checked that the records exist. Does nothing if
+    /// they were pruned meanwhile.
     fn prune(&mut self, prune: &Prune) -> Result<(), Error> {
         let Prune { up_to, time_ms, user_name } = prune;
         if up_to.sequence <= self.head.audit_pruned.sequence

@@ -237,7 +237,7 @@ pub enum Command {
         /// The type's.
         quota: Quota,
     },
-    /// From where the cluster's HSMs can be reached (an admin).
+    /// An admin sets the networks that may reach the HSMs.
     SetSecurityGroup {
         /// Without any, from everywhere.
         networks: BTreeSet<Network>,
@@ -277,7 +277,7 @@ pub enum Command {
     Recovered {
         /// Higher than any before: the old majority is behind it.
         fence: u64,
-        /// Who is left.
+        /// The surviving members.
         members: Vec<NodeId>,
     },
     /// An HSM's audit chain has come so far (`System`).
@@ -431,7 +431,7 @@ pub enum Command {
 pub struct NewObject {
     /// Random.
     pub id: ObjectId,
-    /// Who will own it.
+    /// The owner.
     pub owner: UserId,
     /// Metadata.
     pub meta: Meta,

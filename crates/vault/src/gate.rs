@@ -13,7 +13,7 @@ thread_local! {
     static SCHEDULER: RefCell<Option<Rc<dyn Scheduler>>> = const { RefCell::new(None) };
 }
 
-/// Who lets a simulated thread wait.
+/// Makes a simulated thread wait.
 pub trait Scheduler {
     /// Lets others run until `ready` gives true, for `patience` of virtual time at most; whether it
     /// came to that.

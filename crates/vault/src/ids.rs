@@ -52,7 +52,7 @@ number! {
     LoginId(u64)
 }
 number! {
-    /// A member's number in the cluster, given by the vault and never again; 0 is none.
+    /// A member's number. The vault never reuses one; 0 means no member.
     NodeId(u64)
 }
 random_id! {

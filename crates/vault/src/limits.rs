@@ -43,8 +43,8 @@ pub const REMEMBERED_CLIENTS_MAX: usize = 4096;
 pub const REMEMBERED_REPLIES_MAX: usize = 64;
 /// Runs of sequences of one client that are known to have run though their replies are forgotten.
 pub const FORGOTTEN_RANGES_MAX: usize = 256;
-/// For so long after its last change a client is not forgotten, in milliseconds of applied time.
-/// Longer than any client retries a request.
+/// How long a client is remembered after its last change, in milliseconds of applied time. No client retries
+/// longer.
 pub const CLIENT_MEMORY_MS_MIN: u64 = 60_000;
 /// A certificate of the owner's, in bytes of DER.
 pub const CERTIFICATE_BYTES_MAX: usize = 20_000;
@@ -89,8 +89,7 @@ pub const ROTATIONS_MAX: u64 = 64;
 pub const REMASK_OBJECTS_MAX: usize = 1024;
 /// Their new blobs together, in bytes.
 pub const REMASK_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// For so long an HSM that is cut off from the majority uses keys, in seconds, unless an admin says
-/// otherwise.
+/// How long an HSM that is cut off from the majority uses keys by default, in seconds.
 pub const CUT_OFF_SECONDS_DEFAULT: u64 = 3600;
 
 /// A signed checkpoint of an audit chain, in bytes.

@@ -88,14 +88,14 @@ fn is_address(text: &str) -> bool {
         && text.parse::<IpAddr>().is_ok_and(|address| address.to_string() == text)
 }
 
-/// Who says that an HSM may join.
+/// Whose approval an HSM needs to join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum JoinPolicy {
     /// The provisioner alone: whoever runs the control plane can add an HSM and so read keys.
     Automatic,
     /// The owner: the HSM's host bears a certificate under the owner's join key.
     Owner,
-    /// So many admins, by the HSM's fingerprint.
+    /// This many admins must approve the HSM's fingerprint.
     Quorum {
         /// How many, 1 at least.
         approvals: u32,

@@ -24,8 +24,7 @@ use crate::{Handle, LoginId, Refusal, UserId};
 
 /// A token's approval data, in bytes.
 pub const APPROVAL_DATA_BYTES: usize = 80;
-/// For so long a challenge of a second factor holds, and a token where nothing else was set, in
-/// milliseconds of applied time.
+/// The lifetime of an MFA challenge, and a token's default lifetime, in milliseconds of applied time.
 pub const TOKEN_MS_MAX: u64 = 600_000;
 /// The longest that can be set.
 pub const TOKEN_SECONDS_MAX: u32 = 86_400;
@@ -147,7 +146,7 @@ pub fn approval_data(
     data
 }
 
-/// The number and the key that approval data names; `None` where it is none of a token.
+/// The token number and key in approval data; `None` if it is not a token's data.
 #[must_use]
 pub fn named_by(approval_data: &[u8]) -> Option<(u32, Handle)> {
     let data: &[u8; APPROVAL_DATA_BYTES] = approval_data.try_into().ok()?;
@@ -155,7 +154,7 @@ pub fn named_by(approval_data: &[u8]) -> Option<(u32, Handle)> {
     Some((id, Handle(u64::from_be_bytes(*data[8..].first_chunk()?))))
 }
 
-/// When approval data says that it was made, in seconds since 1970; `None` where it is none.
+/// The time in approval data, in seconds since 1970; `None` if the data is malformed.
 #[must_use]
 pub fn seconds_of(approval_data: &[u8]) -> Option<u64> {
     let data: &[u8; APPROVAL_DATA_BYTES] = approval_data.try_into().ok()?;

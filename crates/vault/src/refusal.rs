@@ -1,4 +1,7 @@
 //! Why the vault refuses, each with the PKCS#11 code that an application sees.
+//!
+//! The state keeps the refusals of `apply` for retries, with their words. Rewording one changes the state's digest,
+//! so it needs a new level like any other change to `apply`.
 
 use cryptoki_sys::*;
 

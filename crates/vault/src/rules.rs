@@ -43,7 +43,7 @@ const PROTECTS: Flags = Flags(
         | Flags::ENCAPSULATE.0,
 );
 
-/// What is said of one key.
+/// A key's policy, tags and version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
     /// How it may be used.
@@ -88,7 +88,7 @@ pub struct Policy {
     pub rate: Rate,
 }
 
-/// So many uses in so many seconds, counted from the first use of each period.
+/// A limit on uses per period. Each period begins with its first use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rate {
     /// Uses; 0 for no limit.

@@ -18,7 +18,7 @@ pub struct SecurityDomain {
     pub public_key: Vec<u8>,
     /// How many holders it takes.
     pub threshold: u32,
-    /// Who has a share.
+    /// The holders of shares.
     pub holders: Vec<Holder>,
 }
 

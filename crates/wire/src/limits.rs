@@ -48,8 +48,8 @@ pub const FOUND_KINDS_MAX: usize = 64;
 pub const FOUND_VALUE_BYTES_MAX: usize = 1024;
 /// A page of a search that brings so many bytes of attributes ends.
 pub const FOUND_BYTES_ENOUGH: usize = 512 * 1024;
-/// For so long what a search brought answers for the HSM, in milliseconds since the search was asked: no
-/// longer than an HSM in touch may lag behind the others.
+/// How long attributes from a search may be cached, in milliseconds from the request. It is the most that a
+/// connected HSM may lag.
 pub const FOUND_MS_MAX: u64 = CUT_OFF_MS;
 /// Attributes read by one request.
 pub const ATTRIBUTE_TYPES_MAX: usize = 256;

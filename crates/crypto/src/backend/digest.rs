@@ -96,7 +96,7 @@ impl Context {
         unsafe { save(self.hash, (*self.context.as_ptr()).md_data).ok() }
     }
 
-    /// A hash that goes on from the state of another; `None` where it is none of this hash.
+    /// Resumes a hash from a saved state; `None` if the state does not fit this hash.
     pub(crate) fn restored(hash: Hash, state: &[u8]) -> Option<Self> {
         let new = Self::new(hash);
         // SAFETY: the context is initialised for `hash`, and exclusively ours.

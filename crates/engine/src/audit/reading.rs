@@ -73,15 +73,17 @@ impl Connection {
         Ok(Outcome::AuditPage(AuditPage { records: records.collect() }))
     }
 
-    /// Takes the log's beginning away, up to a checkpoint, for who has it: who knows its hash.
+    /// Prunes the log up to a checkpoint. The caller proves that it has exported the records by giving their hash.
     pub(crate) fn prune_audit(&mut self, request: &PruneAudit) -> Result<(), Error> {
         if request.hsm_id.is_empty() {
-            return Err(Error::arguments("say whose log is to lose its beginning"));
+            return Err(Error::arguments("name the HSM whose audit log you want to prune"));
         }
         self.may_audit(&request.hsm_id)?;
         let standing = self.engine.desk.audit_standing(false).map_err(refused)?;
         if standing.chain_id[..] != request.chain_id {
-            return Err(Error::arguments("that is another log of this HSM"));
+            return Err(Error::arguments(
+                "the file is from another audit chain of this HSM: export the log again",
+            ));
         }
         if request.sequence <= standing.before.sequence {
             return Ok(());
@@ -117,7 +119,7 @@ impl Connection {
         if hsm_id.is_empty() || hsm_id == own {
             return Ok(());
         }
-        Err(Error::OtherHsm(format!("this is {own}, and the audit log is that of {hsm_id}")))
+        Err(Error::OtherHsm(format!("the audit log belongs to {hsm_id}, but this HSM is {own}")))
     }
 }
 

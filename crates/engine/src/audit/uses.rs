@@ -287,7 +287,7 @@ impl UseBuffers {
         if present == 0 || enough > present / 2 {
             return;
         }
-        // Who has passed the old limit is counted by now; who comes later waits for the new one.
+        // Threads that passed the old limit are counted by now; later ones wait for the new limit.
         self.limit.store(kept.saturating_add(enough), Ordering::SeqCst);
         if self.taken.load(Ordering::SeqCst) <= kept.saturating_add(enough) {
             self.log.allow(enough);

@@ -11,7 +11,7 @@ use strongroom_vault::{Gate, LogIndex, ReplicationError};
 /// Longer than two barriers take.
 const PATIENCE: Duration = Duration::from_secs(4);
 
-/// Who waits for which barrier.
+/// The threads that wait, and for which barrier.
 #[derive(Default)]
 pub(crate) struct Barriers {
     progress: Mutex<Progress>,

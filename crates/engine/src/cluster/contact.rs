@@ -42,8 +42,8 @@ impl Engine {
         }
         let cause = if self.uses.log().disk_is_full() { "disk full: " } else { "" };
         Err(Error::CutOff(format!(
-            "{cause}this HSM has been cut off from the majority of its cluster for {} s, and may use keys \
-             for {allowed} s (`cluster set-cut-off-policy`): ask another HSM",
+            "{cause}this HSM has been cut off from the majority of its cluster for {} s, and may use \
+             keys for {allowed} s (`cloudhsm-cli cluster cut-off-policy set`): ask another HSM",
             for_.as_secs()
         )))
     }

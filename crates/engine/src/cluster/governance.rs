@@ -116,14 +116,14 @@ impl Connection {
         let networks = request.networks.iter().map(|network| rules::network(network));
         let networks: BTreeSet<_> = networks.collect::<Result<_, _>>()?;
         let from = rules::address_of(&self.channel);
-        // Who shuts themselves out could not take it back.
+        // An admin who is locked out could not undo it.
         if !networks.is_empty()
             && !self.channel.local
             && !from.is_some_and(|from| networks.iter().any(|network| network.contains(from)))
         {
             let from = from.map_or_else(|| "unknown".to_owned(), |from| from.to_string());
             return Err(Error::arguments(format!(
-                "this program's own address, {from}, is in none of the networks: name one that has it"
+                "you would lock yourself out: add a network that contains your own address, {from}"
             )));
         }
         self.govern(Command::SetSecurityGroup { networks })
@@ -224,7 +224,7 @@ fn warnings(state: &State, contact: Contact, standings: &[Standing], lost: bool)
     let mut warnings = Vec::new();
     if lost {
         warnings.push(
-            "clients have seen a newer state than there is: the cluster was recovered from fewer \
+            "clients have seen a newer state than the cluster has: it was recovered from fewer \
              HSMs, or put back to an older state"
                 .to_owned(),
         );
@@ -248,7 +248,7 @@ fn warnings(state: &State, contact: Contact, standings: &[Standing], lost: bool)
     let of_owner = state.phase() == Phase::Active && state.personality() == Personality::CloudHsm;
     if of_owner && state.join_policy() == JoinPolicy::Automatic {
         warnings.push(
-            "the join policy is `automatic`: whoever runs the control plane can add an HSM and \
+            "the join policy is `automatic`: the operator of the control plane can add an HSM and \
              read keys"
                 .to_owned(),
         );

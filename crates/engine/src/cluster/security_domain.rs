@@ -104,7 +104,7 @@ fn new_domain(holders: &[Vec<u8>], threshold: u32) -> Result<SecurityDomain, Err
     let count = holders.len();
     if !(2..=DOMAIN_HOLDERS_MAX).contains(&count) || !(2..=count).contains(&(threshold as usize)) {
         return Err(Error::arguments(
-            "a security domain has 2 to 20 key holders, at least two of whom are needed",
+            "a security domain needs 2 to 20 key holders and a threshold of at least 2",
         ));
     }
     let keys = holders.iter().map(|holder| holder_key(holder)).collect::<Result<Vec<_>, _>>()?;

@@ -1,7 +1,7 @@
 //! Copies of objects (C_CopyObject).
 //!
-//! A copy is a new object: its material is sealed again under an id of its own, and it belongs to who
-//! copies. What it may be is the vault's to say ([`attributes::copy`]): never more than the object.
+//! A copy is a new object, sealed under its own id and owned by the caller. The vault decides its attributes
+//! ([`attributes::copy`]): it may never do more than the original.
 
 use strongroom_vault::{Action, Handle, Outcome, attributes};
 use strongroom_wire::message::{self, CopyObject};
@@ -58,7 +58,7 @@ impl Connection {
         };
         match made[..] {
             [copy] => Ok(Some(copy)),
-            _ => Err(Error::arguments("this sequence was another request's")),
+            _ => Err(Error::arguments("another request already used this sequence number")),
         }
     }
 }

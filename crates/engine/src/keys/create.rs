@@ -245,7 +245,7 @@ impl Connection {
         let is_token: Vec<bool> =
             metas.iter().map(|meta| meta.flags.contains(Flags::TOKEN)).collect();
         let tokens = is_token.iter().filter(|token| **token).count();
-        let other = || Error::arguments("this sequence was another request's");
+        let other = || Error::arguments("another request already used this sequence number");
         let token = match tokens {
             0 => Vec::new(),
             _ => match self.remembered()? {

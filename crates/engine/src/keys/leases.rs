@@ -19,7 +19,7 @@ use crate::error::Error;
 /// How many uses are asked for at first; twice as many each time that they did not last.
 const WANTED_MIN: u64 = 64;
 const WANTED_MAX: u64 = 65_536;
-/// For so long a thread waits for another one that asks for a block.
+/// How long a thread waits while another one leases a block.
 const PATIENCE: Duration = Duration::from_secs(4);
 
 /// The blocks that this HSM has.

@@ -67,9 +67,12 @@ pub(crate) fn imported(meta: &Meta, given: &mut Vec<Attribute>) -> Result<Option
 /// That one.
 pub(crate) fn check_public_key_info(given: &mut Vec<Attribute>, key: &Key) -> Result<(), Error> {
     match take(given, CKA_PUBLIC_KEY_INFO) {
-        Some(info) if !info.is_empty() && key.to_spki().as_ref() != Some(&info) => Err(
-            Error::caller(CKR_ATTRIBUTE_VALUE_INVALID, "CKA_PUBLIC_KEY_INFO is not of this key"),
-        ),
+        Some(info) if !info.is_empty() && key.to_spki().as_ref() != Some(&info) => {
+            Err(Error::caller(
+                CKR_ATTRIBUTE_VALUE_INVALID,
+                "CKA_PUBLIC_KEY_INFO does not match this key",
+            ))
+        }
         _ => Ok(()),
     }
 }
@@ -195,8 +198,9 @@ pub(crate) fn unwrapped(
     given: &mut Vec<Attribute>,
     bytes: SecretBytes,
 ) -> Result<Key, Error> {
-    let invalid =
-        || Error::caller(CKR_WRAPPED_KEY_INVALID, "the wrapped key is not of the template's type");
+    let invalid = || {
+        Error::caller(CKR_WRAPPED_KEY_INVALID, "the wrapped key's type differs from the template's")
+    };
     match (meta.class, meta.key_type) {
         (CKO_SECRET_KEY, Some(key_type)) => {
             if let Some(length) = take(given, CKA_VALUE_LEN)
@@ -311,7 +315,7 @@ fn bare_point(value: &[u8], curve: Curve) -> Result<&[u8], Error> {
 }
 
 fn point_invalid() -> Error {
-    Error::caller(CKR_ATTRIBUTE_VALUE_INVALID, "CKA_EC_POINT is no point of this curve")
+    Error::caller(CKR_ATTRIBUTE_VALUE_INVALID, "CKA_EC_POINT is not a point on this curve")
 }
 
 fn inconsistent(message: &str) -> Error {

@@ -41,7 +41,7 @@ const HEAD_BYTES: usize = 1 + FINGERPRINT_BYTES + SALT_BYTES;
 const NONCE_BYTES: usize = 12;
 const CONTEXT: &[u8] = b"strongroom parcel for a clone 1\0";
 const FINGERPRINT_CONTEXT: &[u8] = b"strongroom masking key fingerprint 1\0";
-/// For so long a parcel is taken in, in milliseconds, and so far may two clusters' clocks be apart.
+/// A parcel's lifetime, and the largest difference between two clusters' clocks, in milliseconds.
 const AGE_MS_MAX: u64 = 600_000;
 /// Objects looked at before the state may change again.
 const LOOKS_MAX: usize = 4096;
@@ -151,7 +151,7 @@ impl Connection {
 
     fn key_body(&mut self, handle: Handle) -> Result<KeyBody, Error> {
         let Seen::Token(object) = self.object(handle)? else {
-            return Err(Error::arguments("a session key is of one login: it is not replicated"));
+            return Err(Error::arguments("a session key can't be replicated: use a token key"));
         };
         // An admin sees every key, and may have any replicated, as CloudHSM's do.
         let (owner, access, rules) = self.view(|state, who| {
@@ -192,7 +192,9 @@ impl Connection {
             let User { name, role, verifier, signer, id: _, failures: _, epoch: _ } =
                 user.cloned().ok_or_else(unknown)?;
             let verifier = verifier.ok_or_else(|| {
-                Error::arguments("this user has no password: every cluster has its own")
+                Error::arguments(
+                    "this user has no password and can't be replicated: every cluster has its own",
+                )
             })?;
             let Signer { public_key, mfa, quorum } =
                 signer.unwrap_or(Signer { public_key: Vec::new(), mfa: false, quorum: false });
@@ -225,7 +227,10 @@ impl Connection {
         let body = self.engine.masking.unpack(&domain, &request.masked)?;
         let age_ms = (self.engine.clock)().abs_diff(body.time_ms);
         if body.cluster_id != cluster_id || age_ms > AGE_MS_MAX {
-            return Err(Error::arguments("this was for another cluster, or too long ago"));
+            return Err(Error::arguments(
+                "the replicated data is for another cluster, or older than ten minutes: check the \
+             clocks and replicate again",
+            ));
         }
         match (body.key, body.user) {
             (Some(key), None) => self.insert_key(&domain, key).map(Some),
@@ -235,7 +240,7 @@ impl Connection {
     }
 
     fn insert_key(&mut self, domain: &[u8; 16], body: KeyBody) -> Result<message::Outcome, Error> {
-        const DAMAGED: Error = Error::Damaged("a parcel's key is none");
+        const DAMAGED: Error = Error::Damaged("a parcel's key is malformed");
         let id = ObjectId::from_slice(&body.id).ok_or(DAMAGED)?;
         let meta: Meta = codec::decode_meta(&body.meta).map_err(|_| DAMAGED)?;
         let content: Content = mask::decode(body.content.ok_or(DAMAGED)?)?;
@@ -255,7 +260,7 @@ impl Connection {
                 let user = state.user_by_name(name).filter(|user| user.role == Role::CryptoUser);
                 user.map(|user| user.id).ok_or_else(|| {
                     Error::arguments(format!(
-                        "The key is {name}'s to use, who is no crypto user of the destination cluster: \
+                        "{name} owns or shares the key, but is not a crypto user of the destination cluster: \
                          replicate the user first"
                     ))
                 })
@@ -342,9 +347,8 @@ impl mask::Masking {
     }
 
     fn unpack(&self, domain: &[u8; 16], parcel: &[u8]) -> Result<Body, Error> {
-        let unclear = || {
-            Error::arguments("this is nothing that a clone of this cluster has given out for it")
-        };
+        let unclear =
+            || Error::arguments("the replicated data does not come from a clone of this cluster");
         let (head, rest) = parcel.split_first_chunk::<HEAD_BYTES>().ok_or_else(unclear)?;
         let [FORMAT, names @ ..] = head else { return Err(unclear()) };
         let (fingerprint, salt) = names.split_at(FINGERPRINT_BYTES);

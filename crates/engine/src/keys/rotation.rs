@@ -28,7 +28,9 @@ impl Connection {
     pub(crate) fn rotate_key(&mut self, request: RotateKey) -> Result<message::Outcome, Error> {
         let made = match self.remembered()? {
             Some(Outcome::Created(made)) => made,
-            Some(_) => return Err(Error::arguments("this sequence was another request's")),
+            Some(_) => {
+                return Err(Error::arguments("another request already used this sequence number"));
+            }
             None => {
                 let Seen::Token(object) = self.object(Handle(request.handle))? else {
                     return Err(Error::arguments("a session key has no versions"));

@@ -116,7 +116,7 @@ pub(crate) fn shown_network(network: &Network) -> String {
     format!("{address}/{prefix}")
 }
 
-/// What is said of a key, for those who see it.
+/// A key's rules, for users who may see the key.
 pub(crate) fn shown(state: &State, handle: Handle) -> Option<KeyRules> {
     let Rules { policy, tags, version, rotate_every_s, rotate_at_ms } = state.rules(handle)?;
     let Rate { uses, seconds } = policy.rate;

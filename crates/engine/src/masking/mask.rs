@@ -165,12 +165,13 @@ impl Masking {
         let (epoch, rest) = epoch_of(blob).ok_or_else(damaged)?;
         let (nonce, sealed) = rest.split_first_chunk::<NONCE_BYTES>().ok_or_else(damaged)?;
         let key = self.key(epoch, domain, id)?;
-        let key = key.ok_or(Error::Damaged("a masked object is of an epoch without a key"))?;
+        let key =
+            key.ok_or(Error::Damaged("this HSM lacks the masking key of an object's epoch"))?;
         let associated = associated(domain, id, meta.class, meta.key_type);
         let body = key.open(*nonce, &associated, sealed).map_err(|_| damaged())?;
         let content = decode(Body::decode(body.as_bytes()).map_err(|_| damaged())?)?;
         if !content.origin.allows(meta) {
-            return Err(Error::Damaged("an object's record is not what was sealed"));
+            return Err(Error::Damaged("an object's record does not match its sealed content"));
         }
         Ok(Arc::new(content))
     }
@@ -251,7 +252,7 @@ pub(crate) fn decode(mut body: Body) -> Result<Content, Error> {
 }
 
 fn decode_key(key: &BodyKey) -> Result<Key, Error> {
-    let damaged = || Error::Damaged("a masked key is of no known form");
+    let damaged = || Error::Damaged("a masked key has an unknown form");
     let curve = || Curve::from_params(&key.curve).ok_or_else(damaged);
     let scheme = || Scheme::from_name(&key.scheme).ok_or_else(damaged);
     let kind = match key.form {

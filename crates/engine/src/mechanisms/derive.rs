@@ -95,8 +95,8 @@ impl Connection {
         if secret {
             return Err(Error::caller(
                 CKR_KEY_FUNCTION_NOT_PERMITTED,
-                "nothing that can be read is derived of a key that may not leave, or leaves under trusted keys \
-                 only: derive a key by CKM_HKDF_DERIVE",
+                "you can't derive readable data from a key that is unextractable or needs a trusted \
+                 wrapping key: derive a key with CKM_HKDF_DERIVE",
             ));
         }
         if !given.iter().any(|attribute| attribute.kind == CKA_PRIVATE) {
@@ -118,7 +118,10 @@ impl Connection {
             &given,
         )?;
         if draft.given(CKA_VALUE).is_some() {
-            return Err(Error::caller(CKR_TEMPLATE_INCONSISTENT, "CKA_VALUE is what is derived"));
+            return Err(Error::caller(
+                CKR_TEMPLATE_INCONSISTENT,
+                "the mechanism derives CKA_VALUE: remove it from the template",
+            ));
         }
         if let Some(made) = self.made_before(&[&draft.meta])? {
             return create::object_reply(&made);
@@ -161,12 +164,12 @@ fn with_bare_point<'a>(params: Params<'a>, key: &Key) -> Result<Params<'a>, Erro
     match (params, key.kind()) {
         (Params::Agreement { kdf, shared_info, peer }, KeyKind::SchemePrivate(scheme)) => {
             let peer = der::bare(peer, &[scheme.public_bytes()])
-                .ok_or_else(|| Error::parameter("the public data is no key of this curve"))?;
+                .ok_or_else(|| Error::parameter("the public data is not a key on this curve"))?;
             Ok(Params::Agreement { kdf, shared_info, peer })
         }
         (Params::Agreement { kdf, shared_info, peer }, KeyKind::EcPrivate(curve)) => {
             let peer = der::ec_point(peer, curve.field_bytes())
-                .ok_or_else(|| Error::parameter("the public data is no point of this curve"))?;
+                .ok_or_else(|| Error::parameter("the public data is not a point on this curve"))?;
             Ok(Params::Agreement { kdf, shared_info, peer })
         }
         (params, _) => Ok(params),

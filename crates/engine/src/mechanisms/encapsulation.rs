@@ -56,7 +56,7 @@ impl Connection {
         let content = self.object(*handle)?.content(self)?;
         let ciphertext = content
             .given(ENCAPSULATED)
-            .ok_or_else(|| Error::arguments("this sequence was another request's"))?;
+            .ok_or_else(|| Error::arguments("another request already used this sequence number"))?;
         let ciphertext = ciphertext.to_vec();
         Ok(Outcome::Encapsulated(EncapsulatedReply { handle: handle.0, ciphertext }))
     }

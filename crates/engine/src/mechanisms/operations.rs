@@ -326,7 +326,7 @@ fn check_key(purpose: Purpose, mechanism: &Mechanism, meta: &Meta) -> Result<(),
     if !meta.key_type.is_some_and(|key_type| mechanism.takes(key_type)) {
         return Err(Error::caller(
             purpose.type_inconsistent,
-            format!("{} takes another type of key", mechanism.name),
+            format!("{} needs another type of key", mechanism.name),
         ));
     }
     if !attributes::allows_mechanism(meta, mechanism.number) {
@@ -352,9 +352,9 @@ fn check_input(
     match mechanism.hash {
         Some(hash) if mechanism.takes_digest() && hash.len() == data.len() => Ok(()),
         Some(_) if mechanism.takes_digest() => {
-            Err(Error::caller(CKR_DATA_LEN_RANGE, "the digest is not as long as the hash's"))
+            Err(Error::caller(CKR_DATA_LEN_RANGE, "the digest has the wrong length for this hash"))
         }
-        _ => Err(Error::arguments("this mechanism takes no digest in the data's place")),
+        _ => Err(Error::arguments("this mechanism needs the data, not its digest")),
     }
 }
 

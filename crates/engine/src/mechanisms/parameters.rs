@@ -105,7 +105,7 @@ fn read_pss<'a>(mechanism: &Mechanism, pss: &PssParameter) -> Result<Params<'a>,
     let hash = Hash::from_mechanism(pss.hash).ok_or_else(|| Error::parameter("unknown hash"))?;
     let mgf = Hash::from_mgf(pss.mgf).ok_or_else(|| Error::parameter("unknown mask function"))?;
     if mechanism.hash.is_some_and(|fixed| fixed != hash) {
-        return Err(Error::parameter("the hash is not the mechanism's"));
+        return Err(Error::parameter("the hash in the parameter does not match the mechanism"));
     }
     if pss.salt_length > SALT_BYTES_MAX {
         return Err(Error::parameter("the salt is too long"));
@@ -232,7 +232,7 @@ fn read_pbkdf2(pbkdf2: &Pbkdf2Parameter) -> Result<Params<'_>, Error> {
 pub(crate) fn check_fips(params: &Params<'_>) -> Result<(), Error> {
     match params {
         Params::Pbkdf2 { salt, iterations, .. } if salt.len() < 16 || *iterations < 1000 => {
-            Err(Error::parameter("FIPS mode wants 1,000 iterations and a salt of 16 bytes"))
+            Err(Error::parameter("FIPS mode needs at least 1,000 iterations and 16 bytes of salt"))
         }
         _ => Ok(()),
     }

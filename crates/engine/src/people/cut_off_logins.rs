@@ -60,8 +60,8 @@ impl Apart {
             }
             Err(error) => {
                 tracing::error!(
-                    "failed logins from while this HSM was cut off can't be read, so nobody logs in \
-                     here when it is cut off: {error}"
+                    "can't read the count of failed logins, so this HSM refuses logins while it is cut \
+                     off: {error}"
                 );
                 false
             }

@@ -60,8 +60,8 @@ impl Connection {
         Ok(message::Outcome::Login(LoginReply { ticket, user_id: user.id.0, role }))
     }
 
-    /// Who has a second factor and gives none is told so before the password is looked at: nothing is
-    /// counted, and whether the password is right stays untold. Everybody sees in `user list` who has one.
+    /// A missing second factor is refused before the password is checked, so the attempt is not counted and reveals
+    /// nothing about the password. `user list` shows anyone which users have MFA.
     fn check_factor_is_given(&mut self, name: &str, role: Role, given: bool) -> Result<(), Error> {
         let wants = self.glance(|state| {
             state.user_by_name(name).is_some_and(|user| user.role == role && user.has_mfa())
@@ -69,7 +69,7 @@ impl Connection {
         if wants && !given {
             return Err(Error::caller(
                 CKR_PIN_INCORRECT,
-                "the user logs in with a signed token beside the password: login … mfa-token-sign",
+                "this user needs a signed token as well as the password: use login … mfa-token-sign",
             ));
         }
         Ok(())

@@ -63,7 +63,7 @@ pub(crate) fn check_rules(personality: Personality, password: &[u8]) -> Result<(
             if text.chars().any(char::is_control) {
                 return Err(Error::caller(
                     CKR_PIN_INVALID,
-                    "a password holds no control characters",
+                    "a password must not contain control characters",
                 ));
             }
         }

@@ -122,7 +122,7 @@ impl Connection {
         let handle = object.record().handle;
         if handle.is_session() {
             return Err(Error::arguments(
-                "a session key is of one login: it has no sharers and no policy",
+                "a session key can't be shared or have a policy: use a token key",
             ));
         }
         Ok(handle)
@@ -405,7 +405,7 @@ impl Connection {
                 None => !state.mtls_enforced(),
             };
             if !certified {
-                Some("this cluster wants a client certificate under a registered trust anchor")
+                Some("this cluster requires a client certificate under a registered trust anchor")
             } else if from.is_some_and(|from| !state.lets_in(from)) {
                 Some("the cluster's security group does not let this address in any more")
             } else {

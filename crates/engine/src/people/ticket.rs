@@ -53,7 +53,7 @@ pub(crate) struct Claim {
 /// Why a ticket or its proof is not accepted. The caller sees one code for all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TicketError {
-    #[error("the ticket is not one of this cluster's")]
+    #[error("this cluster did not issue the ticket")]
     Forged,
     #[error("the ticket's key did not sign this connection")]
     WrongProof,

@@ -90,7 +90,10 @@ impl Connection {
                 || who.role() != Some(claim.role)
                 || client_key != Some(claim.client_key)
             {
-                return Err(Error::caller(CKR_USER_NOT_LOGGED_IN, "the ticket is not the login's"));
+                return Err(Error::caller(
+                    CKR_USER_NOT_LOGGED_IN,
+                    "the ticket belongs to another login",
+                ));
             }
             Some(claim)
         };
@@ -133,7 +136,7 @@ impl Connection {
         }
     }
 
-    /// Who stands behind a login, and the client key that it was opened with.
+    /// A login's user, and the client key that opened it.
     fn login_of(&mut self, login: LoginId) -> Result<(Principal, Option<[u8; 32]>), Error> {
         let engine = Arc::clone(&self.engine);
         self.glance(|state| {

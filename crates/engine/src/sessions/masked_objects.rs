@@ -127,7 +127,7 @@ impl Keeping {
         self.opened(holder, given)?.ok_or_else(|| {
             Error::caller(
                 CKR_OBJECT_HANDLE_INVALID,
-                format!("session object {:#x} is not of this client and login", given.handle),
+                format!("session object {:#x} belongs to another client or login", given.handle),
             )
         })
     }

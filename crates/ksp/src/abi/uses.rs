@@ -68,7 +68,7 @@ pub(super) unsafe extern "system" fn sign_hash(
         let output = unsafe { Output::new(signature, size, count) }?;
         let pair = key.made()?;
         let halves = if pair.algorithm.is_rsa() { 1 } else { 2 };
-        // Before the HSM is asked: who wants the length gets no signature made.
+        // A length query makes no signature, so answer it without the HSM.
         if !output.announce(halves * pair.public.size())? {
             return Ok(());
         }

@@ -85,7 +85,7 @@ impl Core {
     /// # Safety
     /// `source` is an OSSL_CORE_BIO of OpenSSL's.
     pub(super) unsafe fn read_all(self, source: *mut c_void) -> Result<Zeroizing<Vec<u8>>> {
-        let read = self.read.ok_or("this OpenSSL lets providers read nothing")?;
+        let read = self.read.ok_or("this OpenSSL does not let providers read files")?;
         // At its full size from the start: a buffer that grows would leave copies behind.
         let mut all = Zeroizing::new(vec![0; FILE_BYTES_MAX]);
         let mut length = 0;

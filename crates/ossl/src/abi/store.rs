@@ -105,7 +105,7 @@ unsafe extern "C" fn load(
                 with_values(&values, |params| unsafe { callback(params, argument) })
             }
         };
-        if taken == 1 { Ok(()) } else { Err("OpenSSL does not take the object".into()) }
+        if taken == 1 { Ok(()) } else { Err("OpenSSL rejected the object".into()) }
     })
 }
 

@@ -231,7 +231,7 @@ pub(crate) unsafe extern "C" fn C_EncapsulateKey(
         let template = unsafe { Template::new(template, count)? };
         // SAFETY: PKCS#11's contract.
         let mut output = unsafe { Output::new(ciphertext, ciphertext_length)? };
-        // Who asks for the length gets no key, and may pass no place for it.
+        // A length query makes no key, so the handle's pointer may be null.
         if ciphertext.is_null() {
             return key::encapsulate(
                 module,

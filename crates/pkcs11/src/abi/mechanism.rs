@@ -12,7 +12,7 @@ use crate::error::{Ckr, Result};
 #[derive(Clone, Copy)]
 pub(crate) struct Mechanism<'a> {
     kind: CK_MECHANISM_TYPE,
-    /// Refused only by who reads it: programs leave it uninitialised where a mechanism has none.
+    /// An error only if it is read: programs leave it uninitialised for mechanisms without a parameter.
     parameter: Result<Input<'a>>,
 }
 

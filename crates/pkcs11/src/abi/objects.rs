@@ -147,7 +147,7 @@ pub(crate) unsafe extern "C" fn C_FindObjects(
     count: CK_ULONG_PTR,
 ) -> CK_RV {
     with_session("C_FindObjects", session, |module, session| {
-        // As CloudHSM's module: who has no place for handles gets none.
+        // As in CloudHSM's module, a null array gets no handles.
         let max = if handles.is_null() { 0 } else { max };
         // SAFETY: PKCS#11's contract.
         let mut handles = unsafe { Array::new(handles, max)? };

@@ -186,8 +186,8 @@ impl<T: Copy> Output<'_, T> {
         if fits || self.is_query() { Ok(fits) } else { Err(Ckr(CKR_BUFFER_TOO_SMALL)) }
     }
 
-    /// The same of a part of an operation, with `input` items in it. Who only asks is told no less than these: programs
-    /// that are told 0 pass no buffer next, which is another question, and their data would be left out.
+    /// The same for one part of an operation, with `input` items. A length query answers at least `input`: a
+    /// program that is told 0 passes no buffer next, which is another query, and its data would be lost.
     pub(crate) fn announce_part(&mut self, items: usize, input: usize) -> Result<bool> {
         self.announce(if self.is_query() { items.max(input) } else { items })
     }

@@ -106,7 +106,7 @@ impl Install<'_, '_> {
             .finish_load()
             .map_err(|_| Error::Snapshot("the records contradict one another"))?;
         if self.state.applied() != header.index {
-            return Err(Error::Snapshot("the records are of another index"));
+            return Err(Error::Snapshot("the records belong to another log index"));
         }
         let head = &self.writer.head;
         let record =

@@ -41,9 +41,7 @@ impl Store {
                 writer.insert(Table::Blobs, &id.0, blob, header.index)
             })?;
             if blobs != state.object_count() {
-                return Err(Error::Snapshot(
-                    "there are more objects than records of them, or fewer",
-                ));
+                return Err(Error::Snapshot("the numbers of objects and of their records differ"));
             }
             let Beginning { state, position, membership } = begin(state)?;
             for (key, value) in state.records() {
@@ -118,7 +116,7 @@ fn read(
     };
     state.finish_load().map_err(|_| Error::Snapshot("the records contradict one another"))?;
     if state.applied() != header.index {
-        return Err(Error::Snapshot("the records are of another index"));
+        return Err(Error::Snapshot("the records belong to another log index"));
     }
     Ok((header, digest))
 }

@@ -202,7 +202,7 @@ impl Decoder {
             return Ok(None);
         };
         let [kind, length @ ..] = *header;
-        let kind = Kind::from_byte(kind).ok_or(Error::Snapshot("a frame is of no known kind"))?;
+        let kind = Kind::from_byte(kind).ok_or(Error::Snapshot("a frame has an unknown kind"))?;
         let length = u32::from_be_bytes(length) as usize;
         if length > kind.bytes_max() {
             return Err(Error::Snapshot("a row is too long"));

@@ -78,7 +78,8 @@ impl State {
         }
         Err(Refusal::new(
             CKR_FUNCTION_FAILED,
-            "the cluster has 65,536 open logins; log out where they are not needed",
+            "the cluster has 65,536 open logins: log out of some, or wait a few minutes until \
+             idle ones end",
         ))
     }
 

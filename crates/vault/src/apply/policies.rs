@@ -1,5 +1,4 @@
-//! What admins decide for the cluster: who joins, how long a cut-off HSM goes on, who recovers it, and
-//! the certificate of its key.
+//! Cluster policies that admins set: joining, key use when cut off, recovery keys, and the cluster's certificate.
 
 use std::collections::BTreeSet;
 

@@ -239,7 +239,7 @@ impl State {
         }
     }
 
-    /// What is said of a new key.
+    /// The rules of a new key.
     pub(super) fn begin_rules(&mut self, handle: Handle, rules: Rules, changes: &mut Changes) {
         let limited = rules.policy.is_limited();
         self.put_rules(handle, rules, changes);

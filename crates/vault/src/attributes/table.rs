@@ -89,16 +89,16 @@ pub struct Row {
     pub place: Place,
     /// How it changes.
     pub changing: Changing,
-    /// Who gives it in personality `cloudhsm`.
+    /// Its source in personality `cloudhsm`.
     pub cloudhsm: Uses,
-    /// Who gives it in personality `token`.
+    /// Its source in personality `token`.
     pub token: Uses,
     /// The sorts that have it, as bits.
     sorts: u16,
 }
 
 impl Row {
-    /// Who gives it.
+    /// Its source.
     #[must_use]
     pub fn uses(&self, personality: Personality) -> &Uses {
         match personality {

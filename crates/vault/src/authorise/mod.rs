@@ -122,7 +122,7 @@ pub enum Action<'a> {
 }
 
 impl State {
-    /// Who stands behind an actor now.
+    /// Resolves an actor to its current principal.
     ///
     /// # Errors
     /// CKR_USER_NOT_LOGGED_IN where the login has ended: it was closed, the user was deleted, or the

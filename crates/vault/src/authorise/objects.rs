@@ -119,8 +119,8 @@ impl State {
                 "admins manage users; keys are used by crypto users",
             ));
         }
-        // CloudHSM: who only shares a key may not "delete, export, share, unshare, derive, wrap, or change
-        // attributes".
+        // CloudHSM: a user with whom a key is shared may not "delete, export, share, unshare, derive, wrap, or
+        // change attributes".
         let owners_alone = Flags::WRAP | Flags::DERIVE | Flags::DECAPSULATE;
         if owners_alone.contains(flag)
             && self.shares(who, object)
@@ -172,7 +172,7 @@ impl State {
         if !self.sees(who, target) {
             return Err(self.hidden_key(who));
         }
-        // CloudHSM: who only shares a key may not wrap it.
+        // CloudHSM: a user with whom a key is shared may not wrap it.
         self.owns(who, target)?;
         let flags = target.meta.flags;
         if !flags.contains(Flags::EXTRACTABLE) && stands(Guard::Extractable) {

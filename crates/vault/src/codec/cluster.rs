@@ -31,7 +31,7 @@ pub(crate) struct TopologyRecord {
     /// Of the key that the certificate is of; 0 without one.
     pub(crate) certified_generation: u64,
     pub(crate) fence: u64,
-    /// From where HSMs can be reached; without any, from everywhere.
+    /// The networks that may reach the HSMs. Empty means all.
     pub(crate) security_group: BTreeSet<Network>,
     pub(crate) quota: Quota,
     /// Never lowered.

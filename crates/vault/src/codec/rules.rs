@@ -1,4 +1,4 @@
-//! What is said of keys beside their attributes: commands that name it, and its records.
+//! Encodes keys' rules: their commands and their records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -288,13 +288,13 @@ pub(super) fn insert_from(message: InsertObject) -> Result<Command, Error> {
     })
 }
 
-/// What is said of a key as bytes, deterministic.
+/// Encodes a key's rules deterministically.
 #[must_use]
 pub fn encode_rules(rules: &Rules) -> Vec<u8> {
     seal_format(&rules_to(rules))
 }
 
-/// What is said of a key from bytes.
+/// Decodes a key's rules.
 ///
 /// # Errors
 /// Where the bytes are none that [`encode_rules`] writes.

@@ -1,4 +1,4 @@
-//! The tables of members: who is one, who was, who wants to be, and what was sealed to whom.
+//! The tables of current, revoked and waiting members, and the secrets sealed to each.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

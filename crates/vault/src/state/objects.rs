@@ -148,7 +148,7 @@ impl Objects {
     }
 }
 
-/// Of what there is none any more, there is no count.
+/// A count that reaches zero is removed.
 fn one_less<K: Ord>(counts: &mut BTreeMap<K, usize>, of: K) {
     if let btree_map::Entry::Occupied(mut count) = counts.entry(of) {
         *count.get_mut() -= 1;
@@ -178,8 +178,7 @@ struct List<'a> {
 
 impl<'a> List<'a> {
     fn above(index: &'a Index, key: u64, after: Handle) -> Self {
-        // All handles are below the greatest number, so that it bounds the list and the range is none
-        // that the tree refuses.
+        // Every handle is below the maximum, so the range is never inverted, which the tree would refuse.
         let after = after.min(Handle(u64::MAX - 1));
         let range = (Excluded((key, after)), Included((key, Handle(u64::MAX))));
         Self { index, key, rest: index.range(range).peekable() }

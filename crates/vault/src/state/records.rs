@@ -11,7 +11,7 @@ impl State {
     /// [`State::finish_load`] is called.
     ///
     /// # Errors
-    /// Where the key or the value is none that this build writes.
+    /// If this build does not know the key or the value.
     pub fn load(&mut self, key: &[u8], value: &[u8]) -> Result<(), codec::Error> {
         match codec::decode_record(key, value)? {
             Record::Progress(progress) => self.progress = progress,

@@ -73,8 +73,8 @@ impl Replies {
     pub(crate) fn forgotten() -> Refusal {
         Refusal::new(
             CKR_FUNCTION_FAILED,
-            "this request has been answered before and its reply is no longer kept; it was not run \
-             again: look at what it was to change",
+            "this request already ran and was not run again, but its reply is no longer kept: \
+             check whether the change was made",
         )
     }
 

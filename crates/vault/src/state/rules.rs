@@ -1,5 +1,4 @@
-//! What is said of keys beside their attributes, with the ways to find it: versions by key, and what is
-//! due by time.
+//! Keys' rules, indexed by version and by the time of the next rotation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,7 +79,7 @@ impl Rulebook {
 }
 
 impl State {
-    /// What is said of a key beside its attributes; `None` where nothing is.
+    /// A key's policy, tags and version, if it has any.
     #[must_use]
     pub fn rules(&self, handle: Handle) -> Option<&Rules> {
         self.rulebook.get(handle)

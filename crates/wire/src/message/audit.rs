@@ -125,7 +125,7 @@ pub struct AuditRecord {
     pub body: Vec<u8>,
 }
 
-/// Takes the beginning of an HSM's audit log away, once it was exported: who has it knows the hash.
+/// Prunes the exported beginning of an HSM's audit log. The hash proves the export.
 #[derive(Clone, PartialEq, Message)]
 pub struct PruneAudit {
     /// As in [`AuditStatus`]; not empty.

@@ -92,7 +92,7 @@ pub struct ClusterInfoReply {
     /// Whose signatures recover the cluster.
     #[prost(message, optional, tag = "7")]
     pub recovery_keys: Option<SetRecoveryKeys>,
-    /// From where the cluster's HSMs can be reached.
+    /// The networks that may reach the HSMs.
     #[prost(message, optional, tag = "8")]
     pub security_group: Option<SetSecurityGroup>,
     /// For how long this HSM has been cut off from the majority, in milliseconds; 0 while it is not.
@@ -172,7 +172,7 @@ pub struct SetJoinPolicy {
     pub approvals: u32,
 }
 
-/// Who says that an HSM may join.
+/// Whose approval an HSM needs to join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum JoinPolicy {
@@ -180,7 +180,7 @@ pub enum JoinPolicy {
     Automatic = 0,
     /// The owner: the HSM's host bears a certificate under the owner's join key.
     Owner = 1,
-    /// So many admins, by the HSM's fingerprint.
+    /// This many admins must approve the HSM's fingerprint.
     Quorum = 2,
 }
 
@@ -200,8 +200,8 @@ pub struct SetCutOffPolicy {
     pub seconds: u64,
 }
 
-/// From where the cluster's HSMs can be reached, on all their ports. By an admin who is in one of the
-/// networks. The HSMs reach each other in any case.
+/// Sets the networks that may reach the HSMs on any port. The admin must be in one of them. HSMs can always reach
+/// each other.
 #[derive(Clone, PartialEq, Message)]
 pub struct SetSecurityGroup {
     /// Networks, as `10.0.0.0/8`; without any, from everywhere.

@@ -217,7 +217,7 @@ pub enum Operation {
     /// The owner's certificate for the cluster's newest key.
     #[prost(message, tag = "56")]
     InstallClusterCertificate(InstallClusterCertificate),
-    /// From where the cluster's HSMs can be reached.
+    /// The networks that may reach the HSMs.
     #[prost(message, tag = "57")]
     SetSecurityGroup(SetSecurityGroup),
     /// C_EncapsulateKey.
@@ -286,7 +286,7 @@ pub enum Operation {
     /// Whether clients must have a certificate.
     #[prost(message, tag = "92")]
     SetMtlsEnforcement(SetMtlsEnforcement),
-    /// Whose is a key, and who else may use it.
+    /// A key's owner and the users it is shared with.
     #[prost(message, tag = "93")]
     KeyInfo(KeyInfo),
     /// Sets for how long quorum tokens hold.

@@ -80,7 +80,7 @@ pub struct ShareKey {
     pub share: bool,
 }
 
-/// Whose is a key, and who else may use it?
+/// Asks for a key's owner and the users it is shared with.
 #[derive(Clone, PartialEq, Message)]
 pub struct KeyInfo {
     /// The key.
@@ -94,7 +94,7 @@ pub struct KeyInfoReply {
     /// The owner's name.
     #[prost(string, tag = "1")]
     pub owner: String,
-    /// Who shares it, and the quorum values.
+    /// The users it is shared with, and the quorum values.
     #[prost(message, optional, tag = "2")]
     pub access: Option<KeyAccess>,
     /// What else its owner says of it; absent where that is nothing.
@@ -250,7 +250,7 @@ pub struct ChangeMfa {
 /// What a login has to sign. Needs no login, and tells nothing of the user.
 #[derive(Clone, PartialEq, Message)]
 pub struct MfaChallenge {
-    /// Who is to log in.
+    /// The user who wants to log in.
     #[prost(string, tag = "1")]
     pub user: String,
     /// As in [`super::Login`]: the challenge is for this client's login alone.

@@ -58,7 +58,7 @@ pub struct NetworkList {
     pub networks: Vec<String>,
 }
 
-/// So many uses in so many seconds; 0 uses are no limit.
+/// A limit on uses per period; 0 uses means no limit.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct UseRate {
     /// How many.
@@ -69,7 +69,7 @@ pub struct UseRate {
     pub seconds: u64,
 }
 
-/// What is said of a key, as [`super::KeyInfoReply`] has it. What is 0 or empty says nothing.
+/// A key's rules in [`super::KeyInfoReply`]. Zero or empty means not set.
 #[derive(Clone, PartialEq, Message)]
 pub struct KeyRules {
     /// CKM_…

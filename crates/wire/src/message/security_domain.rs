@@ -1,4 +1,4 @@
-//! Who together can open the cluster's backups.
+//! The key holders who together can open the cluster's backups.
 
 use prost::Message;
 
@@ -28,7 +28,7 @@ pub struct SecurityDomainReply {
     /// How many holders it takes.
     #[prost(uint32, tag = "2")]
     pub threshold: u32,
-    /// Who has a share.
+    /// The holders of shares.
     #[prost(message, repeated, tag = "3")]
     pub holders: Vec<DomainHolder>,
 }

@@ -11,7 +11,7 @@ pub struct HsmInfo {}
 /// Answer to [`HsmInfo`].
 #[derive(PartialEq, Message)]
 pub struct HsmInfoReply {
-    /// Who made it.
+    /// The manufacturer.
     #[prost(string, tag = "1")]
     pub vendor: String,
     /// Model.
