@@ -107,7 +107,7 @@ fn counter_mode_refuses_what_does_not_fit() {
     let segments = CounterKdf { length_of_segments: true, ..hmac };
     let of_all = by(hmac, &key, 64).expect("derived");
     assert_eq!(by(segments, &key, 33).as_deref(), Ok(&of_all[..33]));
-    assert_eq!(by(hmac, &counting(ck::CKK_AES), 32), Err(Error::KeyType));
+    assert_eq!(by(hmac, &counting(ck::CKK_AES), 32), by(hmac, &key, 32), "HMAC takes any bytes");
     assert_eq!(by(usual(Prf::Cmac), &key, 32), Err(Error::KeyType));
     assert_eq!(by(hmac, &key, 13), Err(Error::KeySize), "of so few bytes all can be tried");
 }
