@@ -37,7 +37,9 @@ pub use program::{Program, program, release};
 pub use region::Region;
 pub use scratch::Scratch;
 pub use site::Site;
-pub use suites::{GoSuite, PythonSuite, alone_in, kept, node_with, python_with, skipped};
+pub use suites::{
+    GoSuite, PythonSuite, alone_in, kept, newer_python_with, node_with, python_with, skipped,
+};
 pub use tls::{TlsServer, free_port};
 pub use token::{LocalToken, SO_PIN, USER_PIN};
 pub use told::Told;

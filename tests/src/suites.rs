@@ -47,11 +47,36 @@ pub fn skipped(list: &str) -> Vec<String> {
 /// Where PyPI does not give them.
 #[must_use]
 pub fn python_with(folder: &Path, packages: &[&str]) -> PathBuf {
+    environment_with(folder, packages, || program("python3"))
+}
+
+/// The same with Python 3.12 or newer: the system's, or else conda-forge's.
+///
+/// # Panics
+/// If the system has neither such a Python nor `micromamba`.
+#[must_use]
+pub fn newer_python_with(folder: &Path, packages: &[&str]) -> PathBuf {
+    environment_with(folder, packages, || {
+        let asked =
+            program("python3").args(["-c", "import sys; assert sys.version_info >= (3, 12)"]);
+        if asked.output().status.success() {
+            return program("python3");
+        }
+        let prefix = folder.join("python");
+        program("micromamba")
+            .args(["create", "-qy", "-c", "conda-forge", "python=3.12", "-p"])
+            .arg(&prefix)
+            .ok();
+        program(prefix.join("bin/python3").to_str().expect("a path"))
+    })
+}
+
+fn environment_with(folder: &Path, packages: &[&str], base: impl FnOnce() -> Program) -> PathBuf {
     let _alone = alone_in(folder);
     let python = folder.join("venv/bin/python");
     let ready = folder.join("venv/ready");
     if !ready.exists() {
-        program("python3").args(["-m", "venv"]).arg(folder.join("venv")).ok();
+        base().args(["-m", "venv"]).arg(folder.join("venv")).ok();
     }
     // Tests that share a folder may want more of it than the one that came first.
     let mut there = std::fs::read_to_string(&ready).unwrap_or_default();
