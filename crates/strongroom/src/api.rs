@@ -25,7 +25,7 @@ const ENDPOINTS: [&str; 5] = [
 #[derive(Serialize, Deserialize, PartialEq, Eq)]
 pub(crate) struct Api {
     pub(crate) listen: SocketAddr,
-    /// An absolute path.
+    /// Absolute. The note has it relative to the region's folder if it is inside, so that the folder can move.
     pub(crate) region_file: PathBuf,
 }
 
@@ -33,17 +33,21 @@ impl Api {
     /// The API of a region's folder, or of the folder of one of its clusters.
     pub(crate) fn of(folder: &Region) -> Result<Option<Self>, Error> {
         let region = clusters::region_of(folder);
-        let noted = read_json(&note(&region))?;
+        let noted = read_json(&note(&region))?
+            .map(|api: Self| Self { region_file: region.dir().join(api.region_file), ..api });
         let of_up = region.find()?.and_then(|description| description.control);
         let of_up = of_up.map(|listen| Self { listen, region_file: control::file(&region) });
         Ok(noted.or(of_up.filter(|api| api.region_file.exists())))
     }
 
     /// Leaves the note that [`Api::of`] reads.
-    pub(crate) fn note(&self, region: &Region) -> Result<(), Error> {
+    pub(crate) fn note(mut self, region: &Region) -> Result<(), Error> {
+        if let Ok(inside) = self.region_file.strip_prefix(region.dir()) {
+            self.region_file = inside.to_owned();
+        }
         match read_json::<Self>(&note(region)) {
-            Ok(Some(noted)) if noted == *self => Ok(()),
-            _ => write_json(&note(region), self),
+            Ok(Some(noted)) if noted == self => Ok(()),
+            _ => write_json(&note(region), &self),
         }
     }
 

@@ -85,11 +85,11 @@ fn start(options: &ControlOptions) -> Result<(Control, UnixStream), Error> {
     fleet::check_seal(options.seal)?;
     let machine = |settings| Arc::new(Machine::new(&region, settings, options.seal)) as _;
     let control = Control::start(&config, machine)?;
-    strongroom_hsm::hold_process_lock(&region.control().join("process"))?;
-    write_atomically(&pid_file(&region), std::process::id().to_string().as_bytes())?;
     let region_file =
         std::path::absolute(&config.region_file).map_err(Error::file(&config.region_file))?;
     Api { listen: config.listen, region_file }.note(&region)?;
+    strongroom_hsm::hold_process_lock(&region.control().join("process"))?;
+    write_atomically(&pid_file(&region), std::process::id().to_string().as_bytes())?;
     Ok((control, told))
 }
 

@@ -38,3 +38,14 @@ pub(crate) fn run(region: &Region) -> Result<(), Error> {
     }
     failed.map_or(Ok(()), Err)
 }
+
+/// Stops the control plane and the HSMs that it runs on this machine. Those of other hosts outlive a service's restart.
+pub(crate) fn stop_api_here(region: &Region) -> Result<(), Error> {
+    control::stop(region)?;
+    let mut stopped = Vec::new();
+    for (cluster, mut description) in region.made_clusters()? {
+        description.hsms.retain(|hsm| hsm.host.is_none());
+        stopped.extend(fleet::stop(&cluster, &description.hsms));
+    }
+    stopped.into_iter().try_for_each(|result| result.map(drop))
+}

@@ -84,9 +84,11 @@ pub(crate) fn stay(
         }
         if signals.told.load(Ordering::Relaxed) && !asked {
             asked = true;
+            let others = crate::down::stop_api_here(region);
             for result in fleet::stop(region, &hsms) {
                 result?;
             }
+            others?;
             continue;
         }
         // The end of a process that another one has started is not signalled.

@@ -96,6 +96,16 @@ def up():
     api.create_hsm(ClusterId=made, AvailabilityZone=ZONES[0])
     until_hsms(api, made, 1)
     assert made in strongroom("status", "--dir", UP) and len(hsm_processes()) == 4
+    strongroom("down", "--dir", UP)
+    assert not hsm_processes()
+
+    # The next start brings all four back, and its end takes them along.
+    foreground = subprocess.Popen([STRONGROOM, "up", "--foreground", "--dir", UP], stdout=subprocess.PIPE, text=True)
+    assert any("Ready after" in line for line in foreground.stdout)
+    until_hsms(api, made, 1)
+    assert len(hsm_processes()) == 4
+    foreground.terminate()
+    assert foreground.wait() == 0 and not hsm_processes()
 
 
 try:
@@ -105,6 +115,8 @@ try:
         finally:
             stopped = attempt(folder, "down")
         assert stopped.returncode == 0 and not hsm_processes(), stopped
+    os.rename(UP, UP + "-moved")
+    assert "AWS_ACCESS_KEY_ID" in strongroom("env", "--dir", UP + "-moved")
 finally:
     end_all()
 print("commands: done")
