@@ -17,7 +17,10 @@ as_admin run
 backup=$(strongroom backup create)
 means backup-… $backup
 # Without the region's backup key, the new HSM needs the holders.
-mv region/fleet kept-fleet
+strongroom down
+jq 'del(.backups.fleet)' region/control/region.json > without-fleet
+cat without-fleet > region/control/region.json
+strongroom up
 restore $backup
 means cluster-… $CLONE
 @ > hsm.pem
@@ -29,5 +32,3 @@ openssl pkeyutl -decrypt -inkey c.key -in share-3.sealed $O | openssl pkeyutl -e
 @ share-3.hsm
 run
 await_clone
-rm -r region/fleet
-mv kept-fleet region/fleet
