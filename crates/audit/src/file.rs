@@ -14,6 +14,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message as _;
 use serde_json::{Value, json};
+use strongroom_files::{from_hex, hex};
 
 use crate::{Chain, Checkpoint, Kind, Record};
 
@@ -166,32 +167,6 @@ impl Record {
             },
         })
     }
-}
-
-/// Bytes in hexadecimal digits.
-#[must_use]
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(digit).collect()
-}
-
-fn digit(four_bits: u8) -> char {
-    char::from_digit(u32::from(four_bits), 16).unwrap_or('?')
-}
-
-/// So many bytes from hexadecimal digits; `None` where they are none, or not so many.
-#[must_use]
-pub fn from_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let mut hash = [0; N];
-    let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
-    if pairs.len() != hash.len() {
-        return None;
-    }
-    for (byte, pair) in hash.iter_mut().zip(pairs) {
-        // Both digits are ASCII where they have a value.
-        let value = |digit: u8| char::from(digit).to_digit(16);
-        *byte = u8::try_from(value(pair[0])? << 4 | value(pair[1])?).ok()?;
-    }
-    Some(hash)
 }
 
 #[cfg(test)]

@@ -2,9 +2,9 @@
 
 use prost::Message as _;
 use serde_json::{Value, json};
+use strongroom_files::hex;
 use strongroom_pki::calendar;
 
-use crate::file::hex;
 use crate::records::{
     ActorKind, AllowanceRecord, ChangeRecord, InstallRecord, PrunedRecord, StartRecord,
 };

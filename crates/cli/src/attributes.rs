@@ -7,6 +7,7 @@
 use cryptoki_sys::*;
 use prost::Message as _;
 use strongroom_crypto::{Curve, Scheme};
+use strongroom_files::hex;
 use strongroom_wire::message::{Attribute, Template};
 
 use crate::error::Error;
@@ -282,24 +283,13 @@ pub(crate) fn template(
 /// `0x…`, an even number of digits or not, as bytes; `None` where the text is something else.
 pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
     let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"))?;
-    if !digits.bytes().all(|b| b.is_ascii_hexdigit()) {
-        return None;
-    }
     let padded = if digits.len() % 2 == 1 { format!("0{digits}") } else { digits.to_owned() };
-    (0..padded.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&padded[at..at + 2], 16).ok())
-        .collect()
+    strongroom_files::from_hex(&padded)
 }
 
 /// `0x` and the bytes in lower case.
 pub(crate) fn to_hex(bytes: &[u8]) -> String {
     format!("0x{}", hex(bytes))
-}
-
-/// The bytes in hexadecimal digits, in lower case.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -8,6 +8,12 @@ use strongroom_wire::message::{ClusterPhase, Operation, Outcome, Role};
 
 use crate::error::Error;
 
+/// Connects. The tools have no log, so the configuration's warnings go to standard error.
+pub(crate) fn connect(config: strongroom_client::Config, program: &str) -> Result<Client, Error> {
+    config.warnings().iter().for_each(|warning| eprintln!("warning: {warning}"));
+    Ok(Client::open(config, program)?)
+}
+
 /// The session that the CLI's session keys belong to: they live as long as the process.
 const SESSION: u64 = 1;
 

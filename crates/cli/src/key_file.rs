@@ -84,7 +84,7 @@ impl PublicPart {
     }
 }
 
-pub(crate) fn rsa_algorithm() -> Vec<u8> {
+fn rsa_algorithm() -> Vec<u8> {
     der::sequence(&[OID_RSA, der::NULL])
 }
 
@@ -110,12 +110,6 @@ fn ec_private_key(scalar: &[u8], point: &[u8]) -> Vec<u8> {
         &der::octet_string(scalar),
         &der::tagged(1, &der::bit_string(point)),
     ])
-}
-
-/// PEM (RFC 7468).
-pub(crate) fn pem(label: &'static str, der: &[u8]) -> Result<String, Error> {
-    pem_rfc7468::encode_string(label, pem_rfc7468::LineEnding::LF, der)
-        .map_err(|error| Error::usage(format!("Cannot write PEM: {error}")))
 }
 
 /// Writes a key file. `mode` holds where the file is new.

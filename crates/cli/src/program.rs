@@ -6,8 +6,8 @@ use std::process::ExitCode;
 
 use clap::{Parser as _, ValueEnum as _};
 use serde_json::Value;
+use strongroom_client::Config;
 use strongroom_client::config::Environment;
-use strongroom_client::{Client, Config};
 use zeroize::Zeroizing;
 
 use crate::clusters::Clusters;
@@ -99,7 +99,7 @@ fn connect(cluster: Option<&str>) -> Result<Session, Error> {
     if let Some(cluster) = cluster {
         environment.cluster = Some(cluster.to_owned());
     }
-    let client = Client::open(Config::load_from(&environment)?, crate::CLIENT_NAME)?;
+    let client = crate::backend::connect(Config::load_from(&environment)?, crate::CLIENT_NAME)?;
     let session = Session::new(Box::new(client));
     session.check_cluster(cluster)?;
     Ok(session)

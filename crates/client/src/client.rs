@@ -132,6 +132,9 @@ impl Client {
         let mut client_id = [0; 16];
         aws_lc_rs::rand::fill(&mut client_id)
             .map_err(|_| Error::Connection("no random numbers for a client id".into()))?;
+        if tracing::event_enabled!(tracing::Level::WARN) {
+            config.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+        }
         let (endpoint, fleet) = Endpoint::new(&config, options.library_dir)?;
         let inner = Inner {
             endpoint,

@@ -30,20 +30,24 @@
 
 mod document;
 mod environment;
+mod members;
 mod parse;
 #[cfg(test)]
 mod tests;
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use strongroom_wire::message::Personality;
 
+pub(crate) use document::personality_name;
 pub use document::{Document, Switch};
-pub(crate) use document::{hex, personality_name};
 pub use environment::Environment;
-pub(crate) use environment::read_trusted;
+pub(crate) use environment::read_trusted_bytes;
 
-use crate::{Error, fleet::PONG};
+use crate::{Error, fleet::PONG, trust::Anchor};
 
 /// How long a request goes on after its connection failed, where the file doesn't say.
 pub const PATIENCE_DEFAULT: Duration = Duration::from_secs(10);
@@ -79,6 +83,8 @@ pub struct Config {
     /// How long an HSM of several may leave a ping without an answer before it counts as dead. More
     /// than the way there and back.
     pub ping_timeout: Duration,
+    /// A warning for each member of the file that has no effect.
+    pub ignored: Vec<String>,
 }
 
 /// What to connect to.
@@ -238,6 +244,18 @@ impl Config {
         }))
     }
 
+    /// Problems that do not stop a client: ignored members, and a customerCA that has expired.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let expired = match &self.target {
+            Target::Cluster(cluster) => {
+                Anchor::open(cluster).ok().and_then(|anchor| anchor.expired())
+            }
+            Target::Local { .. } => None,
+        };
+        self.ignored.iter().cloned().chain(expired).collect()
+    }
+
     fn with_target(target: Target) -> Self {
         Self {
             source: None,
@@ -250,8 +268,15 @@ impl Config {
             patience: PATIENCE_DEFAULT,
             answer_timeout: ANSWER_TIMEOUT_DEFAULT,
             ping_timeout: PONG,
+            ignored: Vec::new(),
         }
     }
+}
+
+/// Whether a local HSM has been created in this folder.
+#[must_use]
+pub fn has_local_hsm(dir: &Path) -> bool {
+    dir.join("secrets.sealed").exists()
 }
 
 impl Default for HsmOptions {

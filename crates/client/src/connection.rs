@@ -38,7 +38,7 @@ use crate::{
     pkcs11::CKR_DATA_LEN_RANGE,
     site::Site,
     socket::{Direction, Socket},
-    trust::{self, Anchor, Distrust, Identity, Verifier},
+    trust::{self, Anchor, Distrust, Identity},
 };
 
 /// Room for two full TLS records, so that a 16 KiB answer with its header is one read.
@@ -176,7 +176,7 @@ impl Tls {
             .with_protocol_versions(&[&TLS13])
             .map_err(|e| Error::Config(format!("TLS: {e}")))?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Verifier(Arc::clone(&anchor))));
+            .with_custom_certificate_verifier(Arc::new(trust::verifier(Arc::clone(&anchor))));
         let mut config = match own {
             Some(own) => config.with_client_cert_resolver(own),
             None => config.with_no_client_auth(),

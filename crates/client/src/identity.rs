@@ -1,6 +1,6 @@
 //! A client's own certificate, for clusters that ask for one (mTLS).
 //!
-//! In: two PEM files. Out: what TLS shows and signs with. The certificate may be X.509 v1, as
+//! In: two files. Out: what TLS shows and signs with. The certificate may be X.509 v1, as
 //! `openssl x509 -req` makes it, so it is not parsed here: whether it is good is the HSM's to say. Never:
 //! a word of the private key in an error.
 
@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use rustls::client::ResolvesClientCert;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use strongroom_pki::certificates_in_pem;
+use strongroom_files::{key, pem};
 use zeroize::Zeroizing;
 
 use crate::{Error, config::ClientCertificate, kept};
@@ -34,13 +34,12 @@ pub(crate) fn load(
     };
     let of_certificate = |what: &str| fault("client_cert_hsm_tls_file", certificate_file, what);
     let of_key = |what: &str| fault("client_key_hsm_tls_file", key_file, what);
-    let pem = read(certificate_file).map_err(|e| of_certificate(&e.to_string()))?;
-    let pem = std::str::from_utf8(&pem).map_err(|_| of_certificate("is not in PEM form"))?;
-    let chain = certificates_in_pem(pem, CHAIN_MAX).map_err(|e| of_certificate(&e.to_string()))?;
+    let file = read(certificate_file).map_err(|e| of_certificate(&e.to_string()))?;
+    let chain = pem::certificates(&file, CHAIN_MAX).map_err(|e| of_certificate(&e.to_string()))?;
     let chain = chain.into_iter().map(CertificateDer::from).collect();
-    let pem = read(key_file).map_err(|e| of_key(&e.to_string()))?;
-    let key = PrivateKeyDer::from_pem_slice(&pem)
-        .map_err(|_| of_key("is no private key in PEM form without a passphrase"))?;
+    let file = read(key_file).map_err(|e| of_key(&e.to_string()))?;
+    let key = key::private(&file).map_err(|e| of_key(&e.to_string()))?;
+    let key = PrivateKeyDer::Pkcs8(key.to_vec().into());
     let key = provider
         .key_provider
         .load_private_key(key)
@@ -50,5 +49,5 @@ pub(crate) fn load(
 
 /// A file of the client's own.
 pub(crate) fn read(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
-    kept::content(path, |path| std::fs::read(path))
+    kept::content(path, |path| strongroom_files::read(path, |file| Ok(file.to_vec())))
 }

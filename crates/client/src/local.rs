@@ -10,7 +10,7 @@ use std::{
     env,
     ffi::OsStr,
     fs,
-    io::{ErrorKind, Read},
+    io::{ErrorKind, Read, Write},
     os::unix::{ffi::OsStrExt, fs::PermissionsExt},
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
@@ -23,7 +23,7 @@ use strongroom_wire::message::Personality;
 
 use crate::{
     Error,
-    config::personality_name,
+    config::{has_local_hsm, personality_name},
     connection::{Failure, unsent},
     socket::Socket,
     system::has_more_rights_than_its_caller,
@@ -79,13 +79,31 @@ impl Local {
         if let Some(socket) = self.try_connect()? {
             return Ok(socket);
         }
+        let existed = has_local_hsm(&self.dir);
         let failed = self.start()?;
+        if !existed && has_local_hsm(&self.dir) {
+            self.announce();
+        }
         match (self.try_connect()?, failed) {
             (Some(socket), _) => Ok(socket),
             (None, Some(why)) => Err(Error::Start(format!("{}: {why}", self.dir.display())).into()),
             // It ended just now because it was idle; the caller tries again.
             (None, None) => Err(unsent("the local HSM ended again at once")),
         }
+    }
+
+    /// A mistyped folder looks like an HSM that has lost its keys, so this goes to standard error even
+    /// without a log.
+    fn announce(&self) {
+        if env::var("STRONGROOM_LOG").is_ok_and(|level| level.eq_ignore_ascii_case("off")) {
+            return;
+        }
+        let line = format!(
+            "strongroom: created a new, empty HSM in {}. If you expected your keys, check STRONGROOM_DIR and \
+             STRONGROOM_CONFIG\n",
+            self.dir.display()
+        );
+        let _ = std::io::stderr().write_all(line.as_bytes());
     }
 
     /// `None` where no HSM listens.

@@ -37,7 +37,7 @@ pub fn content(handle: u64) -> String {
 /// The handle of the key that has a name here; `None` where no file says so.
 #[must_use]
 pub fn find(folder: &Path, name: &str) -> Option<u64> {
-    let text = std::fs::read_to_string(file(folder, name)).ok()?;
+    let text = strongroom_files::read(&file(folder, name), strongroom_files::text::decode).ok()?;
     u64::from_str_radix(text.trim().strip_prefix(LINE)?, 16).ok()
 }
 

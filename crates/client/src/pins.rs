@@ -16,8 +16,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use strongroom_files::hex;
+
 use crate::{
-    config::{Cluster, Config, Target, hex},
+    config::{Cluster, Config, Target},
     system::Stamp,
 };
 

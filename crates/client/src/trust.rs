@@ -14,7 +14,8 @@
 //! 4. the leaf is v3, issued and signed by the cluster, for TLS servers, and no CA;
 //! 5. the leaf names a cluster and an HSM in a URI, and the cluster's certificate and, where they
 //!    are configured, the id and the pinned key, agree;
-//! 6. all three are valid now.
+//! 6. the cluster's certificate and the leaf are valid now. The anchor's dates do not count: a trust
+//!    anchor is a name and a key (RFC 5280, section 6.1.1).
 //!
 //! The TLS handshake then proves that the peer has the leaf's key.
 
@@ -24,18 +25,14 @@ use std::{
     sync::Arc,
 };
 
-use rustls::{
-    CertificateError, DigitallySignedStruct, OtherError, SignatureScheme,
-    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::{WebPkiSupportedAlgorithms, aws_lc_rs},
-    pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime},
-};
+use rustls::{CertificateError, OtherError, pki_types::CertificateDer};
+use strongroom_files::{hex, pem};
 use strongroom_pki::{
-    CA_EXTENSIONS, Certificate, HsmName, LEAF_EXTENSIONS, ObjectIdentifier, OutOfTime,
-    certificate_in_pem,
+    CA_EXTENSIONS, Certificate, HsmName, LEAF_EXTENSIONS, ObjectIdentifier, OutOfTime, calendar,
+    tls::Verifier,
 };
 
-use crate::{Error, config::Cluster, config::hex, pins::Pins};
+use crate::{Error, config::Cluster, pins::Pins};
 
 /// The check that failed, and what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,7 +73,6 @@ pub struct Anchor {
     file: String,
     pins: Pins,
     cluster_id: Option<String>,
-    algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Anchor {
@@ -87,9 +83,9 @@ impl Anchor {
     /// it is one that nothing can be trusted by.
     pub fn open(cluster: &Cluster) -> Result<Self, Error> {
         let path = &cluster.hsm_ca_file;
-        let pem = crate::config::read_trusted(path)
+        let content = crate::config::read_trusted_bytes(path)
             .map_err(|reason| Error::Config(format!("hsm_ca_file {}: {reason}", path.display())))?;
-        Self::from_pem(&pem, path, cluster)
+        Self::parse(&content, path, cluster)
     }
 
     /// With pins that follow the configuration's file: see [`crate::config::Cluster::cluster_keys`].
@@ -99,12 +95,22 @@ impl Anchor {
         self
     }
 
-    fn from_pem(pem: &str, path: &Path, cluster: &Cluster) -> Result<Self, Error> {
+    /// A warning if customerCA's own certificate has expired.
+    pub(crate) fn expired(&self) -> Option<String> {
+        let Err(OutOfTime::Expired(at)) = self.certificate.check_time(calendar::now()) else {
+            return None;
+        };
+        Some(format!(
+            "customerCA ({}) expired at {at}. It still works; `strongroom renew` renews it",
+            self.file
+        ))
+    }
+
+    fn parse(content: &[u8], path: &Path, cluster: &Cluster) -> Result<Self, Error> {
         let file = path.display().to_string();
         let config = |problem: String| Error::Config(format!("hsm_ca_file {file}: {problem}"));
-        let der = certificate_in_pem(pem).map_err(|not_pem| {
-            config(format!("must hold the customerCA's certificate in PEM form: {not_pem}"))
-        })?;
+        let der = pem::certificate(content)
+            .map_err(|why| config(format!("must hold customerCA's certificate: {why}")))?;
         let certificate = Certificate::from_der(&der)
             .map_err(|malformed| config(format!("is not an X.509 certificate: {malformed}")))?;
         let anchor = Self {
@@ -112,7 +118,6 @@ impl Anchor {
             file,
             pins: Pins::new(cluster),
             cluster_id: cluster.certified_id.as_ref().or(cluster.cluster_id.as_ref()).cloned(),
-            algorithms: aws_lc_rs::default_provider().signature_verification_algorithms,
         };
         anchor.check_anchor().map_err(|Distrust(why)| Error::Trust(why))?;
         Ok(anchor)
@@ -138,13 +143,8 @@ impl Anchor {
         self.check_cluster(&cluster)?;
         check_leaf(&leaf, &cluster)?;
         let identity = self.check_names(&leaf, &cluster)?;
-        for (certificate, what, remedy) in [
-            (&self.certificate, self.file.as_str(), "make a new customerCA and cluster"),
-            (&cluster, "the cluster's certificate", "sign the cluster's CSR again"),
-            (&leaf, "the HSM's certificate", "restart the HSM, which renews it"),
-        ] {
-            check_validity(certificate, what, remedy, now)?;
-        }
+        check_validity(&cluster, "the cluster's certificate", "run `strongroom renew`", now)?;
+        check_validity(&leaf, "the HSM's certificate", "the HSM's", now)?;
         Ok(identity)
     }
 
@@ -273,7 +273,7 @@ fn check_validity(
     certificate.check_time(now).map_err(|out_of_time| {
         Distrust(match out_of_time {
             OutOfTime::NotYet(from) => {
-                format!("validity: {what} is not valid before {from}: check this machine's clock")
+                format!("validity: {what} is not valid before {from}: check this machine's clock, and the HSM's")
             }
             OutOfTime::Expired(at) => {
                 format!("validity: {what} expired at {at}: check this machine's clock, or {remedy}")
@@ -292,54 +292,13 @@ fn refuse<T>(why: String) -> Result<T, Distrust> {
 }
 
 /// [`Anchor`] as rustls wants it.
-pub(crate) struct Verifier(pub(crate) Arc<Anchor>);
-
-impl fmt::Debug for Verifier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Verifier").field(&self.0.file).finish()
-    }
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let rest: Vec<&[u8]> = intermediates.iter().map(AsRef::as_ref).collect();
-        match self.0.check(end_entity, &rest, now.as_secs()) {
-            Ok(_) => Ok(ServerCertVerified::assertion()),
-            Err(distrust) => Err(CertificateError::Other(OtherError(Arc::new(distrust))).into()),
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _cert: &CertificateDer<'_>,
-        _dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(rustls::PeerIncompatible::Tls12NotOffered.into())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let leaf = Certificate::from_der(cert)
-            .map_err(|_| rustls::Error::from(CertificateError::BadEncoding))?;
-        let key = SubjectPublicKeyInfoDer::from(leaf.public_key.as_slice());
-        rustls::crypto::verify_tls13_signature_with_raw_key(message, &key, dss, &self.0.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.algorithms.supported_schemes()
-    }
+pub(crate) fn verifier(anchor: Arc<Anchor>) -> Verifier {
+    Verifier::new(move |leaf, rest, now| {
+        let rest: Vec<&[u8]> = rest.iter().map(AsRef::as_ref).collect();
+        let refusal =
+            |distrust: Distrust| CertificateError::Other(OtherError(Arc::new(distrust))).into();
+        anchor.check(leaf, &rest, now).map(drop).map_err(refusal)
+    })
 }
 
 /// The identity in a chain that has been checked: what the leaf's URI says.

@@ -1,10 +1,5 @@
 //! Bytes as text, as requests, their signatures and names want it.
 
-/// Two digits for each byte, in lower case.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Each byte but letters, digits, `-._~` (RFC 3986) and those of `also` as %XX.
 pub(crate) fn percent(text: &str, also: &[u8]) -> String {
     let mut encoded = String::with_capacity(text.len());

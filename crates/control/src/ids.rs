@@ -1,6 +1,7 @@
 //! Identifiers: their patterns in the model, and new ones.
 
-use crate::encoding::hex;
+use strongroom_files::hex;
+
 use crate::error::Error;
 
 /// Of a new cluster's id after its prefix, as AWS's.

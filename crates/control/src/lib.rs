@@ -61,7 +61,7 @@ pub use provisioner::{
     Failure, Found, Health, HsmPlace, HsmSettings, Look, NoPlace, Owner, Provisioner, Quota,
     Removed, Search,
 };
-pub use region_file::JoinPolicy;
+pub use region_file::{JoinPolicy, check_region_file};
 pub use run::{Config, Control};
 pub use state::DatabaseError;
 pub use stop_points::stop_point;

@@ -33,6 +33,9 @@ const SECRET_CHARS_MIN: usize = 20;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RegionFile {
+    /// A warning for each member that has no effect.
+    #[serde(skip)]
+    pub(crate) ignored: Vec<String>,
     /// As in `us-east-1`.
     pub(crate) region: String,
     /// Who may let HSMs join a new cluster.
@@ -315,6 +318,14 @@ impl Default for Rate {
     }
 }
 
+/// Reads a region file as the control plane does. Returns a warning for each member that has no effect.
+///
+/// # Errors
+/// The control plane would refuse the file.
+pub fn check_region_file(path: &Path) -> Result<Vec<String>, Error> {
+    RegionFile::read(path).map(|file| file.ignored)
+}
+
 impl RegionFile {
     /// Reads and checks the file.
     ///
@@ -336,7 +347,9 @@ impl RegionFile {
     /// # Errors
     /// What is wrong with it, in words.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let file: Self = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
+        let (file, ignored) =
+            strongroom_files::json::parse::<Self>(bytes).map_err(|e| e.to_string())?;
+        let file = Self { ignored, ..file };
         file.check()?;
         Ok(file)
     }

@@ -75,6 +75,9 @@ impl Control {
     ) -> Result<Self, Error> {
         let lock = lock(&config.folder.join(LOCK))?;
         let file = Arc::new(RegionFile::read(&config.region_file)?);
+        for member in &file.ignored {
+            tracing::warn!("{}: {member}", config.region_file.display());
+        }
         let backups = file.backups.as_ref();
         let provisioner = provisioner(HsmSettings {
             port_offset: file.port_offset,

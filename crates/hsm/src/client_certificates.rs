@@ -5,19 +5,14 @@
 //! as `openssl x509 -req` makes it, and the anchor may be an intermediate. Never: a chain that ends
 //! elsewhere than at a registered anchor, whoever else signed it.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::verify_tls13_signature_with_raw_key;
-use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, SignatureScheme};
-use strongroom_pki::{CA_EXTENSIONS, Certificate, LEAF_EXTENSIONS, certificates_in_pem};
+use rustls::CertificateError;
+use rustls::pki_types::CertificateDer;
+use strongroom_files::pem;
+use strongroom_pki::{CA_EXTENSIONS, Certificate, LEAF_EXTENSIONS, tls::Verifier};
 use strongroom_vault::{State, limits};
-
-use crate::tls;
 
 /// Certificates that a client's chain may have beside its own.
 const CHAIN_MAX: usize = 8;
@@ -32,7 +27,7 @@ impl ClientAnchors {
     /// Those of the state. They were checked before they were registered.
     pub(crate) fn of(state: &State) -> Self {
         let anchors = state.trust_anchors().filter_map(|(reference, pem)| {
-            let chain = certificates_in_pem(pem, limits::TRUST_ANCHOR_CHAIN_MAX).ok()?;
+            let chain = pem::certificates(pem.as_bytes(), limits::TRUST_ANCHOR_CHAIN_MAX).ok()?;
             Some((reference, pem.to_owned(), Certificate::from_der(chain.first()?).ok()?))
         });
         Self { anchors: anchors.collect(), enforced: state.mtls_enforced() }
@@ -108,8 +103,14 @@ fn checked(
 /// # Errors
 /// What is wrong with it, for the admin.
 pub(crate) fn check_trust_anchor(pem: &str, now: SystemTime) -> Result<(), String> {
-    let chain = certificates_in_pem(pem, limits::TRUST_ANCHOR_CHAIN_MAX)
+    let chain = pem::certificates(pem.as_bytes(), limits::TRUST_ANCHOR_CHAIN_MAX)
         .map_err(|e| format!("the trust anchor is no chain of certificates in PEM form: {e}"))?;
+    // The text is replicated and listed as it is, and HSMs of 0.1.0 read only strict PEM.
+    let text = pem.replace('\r', "");
+    let is_strict = |der: &Vec<u8>| text.contains(pem::encode("CERTIFICATE", der).trim_end());
+    if text.matches("-----BEGIN ").count() != chain.len() || !chain.iter().all(is_strict) {
+        return Err("send only certificates, in PEM form as `openssl x509` writes it".to_owned());
+    }
     let now = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     let chain = chain.iter().map(|der| checked(der, CA_EXTENSIONS, now));
     let chain = chain.collect::<Result<Vec<_>, _>>()?;
@@ -129,64 +130,14 @@ pub(crate) fn check_trust_anchor(pem: &str, now: SystemTime) -> Result<(), Strin
 }
 
 /// [`ClientAnchors`] as rustls wants it.
-pub(crate) struct ClientVerifier(pub(crate) Arc<ClientAnchors>);
-
-impl fmt::Debug for ClientVerifier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ClientVerifier")
-    }
-}
-
-impl ClientCertVerifier for ClientVerifier {
-    fn offer_client_auth(&self) -> bool {
-        !self.0.anchors.is_empty()
-    }
-
-    fn client_auth_mandatory(&self) -> bool {
-        self.0.enforced
-    }
-
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &[]
-    }
-
-    fn verify_client_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, rustls::Error> {
-        let chain = [std::slice::from_ref(end_entity), intermediates].concat();
-        self.0.anchor_of(&chain, now.as_secs()).map_err(|why| {
+pub(crate) fn verifier(anchors: Arc<ClientAnchors>) -> Verifier {
+    let (asked, required) = (!anchors.anchors.is_empty(), anchors.enforced);
+    let verifier = Verifier::new(move |leaf, rest, now| {
+        let chain = [&[leaf.into()], rest].concat();
+        anchors.anchor_of(&chain, now).map(drop).map_err(|why| {
             tracing::info!("a client's certificate is refused: {why}");
-            rustls::Error::from(CertificateError::UnknownIssuer)
-        })?;
-        Ok(ClientCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _cert: &CertificateDer<'_>,
-        _dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(tls::no_tls12())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        // rustls's own way would refuse a certificate of version 1 for its form.
-        let certificate = Certificate::from_der(cert).map_err(|_| CertificateError::BadEncoding)?;
-        let key = SubjectPublicKeyInfoDer::from(certificate.public_key);
-        let algorithms = tls::provider().signature_verification_algorithms;
-        verify_tls13_signature_with_raw_key(message, &key, dss, &algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        tls::provider().signature_verification_algorithms.supported_schemes()
-    }
+            CertificateError::UnknownIssuer.into()
+        })
+    });
+    verifier.client_certificate(asked, required)
 }

@@ -268,7 +268,7 @@ fn set_patience(socket: &Socket, deadline: Option<Instant>, timed: &mut bool) ->
 
 #[cfg(test)]
 mod tests {
-    use crate::client_certificates::ClientVerifier;
+    use crate::client_certificates::verifier;
     use std::net::TcpListener;
     use std::time::SystemTime;
 
@@ -299,7 +299,7 @@ mod tests {
             .with_root_certificates(roots)
             .with_no_client_auth();
         let anyone = ClientAnchors::of(&strongroom_vault::State::new());
-        let anyone = Arc::new(ClientVerifier(Arc::new(anyone)));
+        let anyone = Arc::new(verifier(Arc::new(anyone)));
         (tls::for_clients(leaf, anyone).unwrap(), Arc::new(client))
     }
 

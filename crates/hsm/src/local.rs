@@ -99,7 +99,7 @@ impl LocalSocket {
             return Ok(direct);
         }
         let digest = Hash::Sha256.digest(folder.as_os_str().as_bytes());
-        let name: String = digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let name = strongroom_files::hex(&digest[..8]);
         let short = short_folder()?.join(format!("{name}.sock"));
         if fits(&short) {
             return Ok(short);

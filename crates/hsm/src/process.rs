@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
-use strongroom_audit::file::hex;
 use strongroom_crypto::memory;
+use strongroom_files::hex;
 use strongroom_seal::{FileSeal, PassphraseSeal, Seal};
 use strongroom_store::{ClusterSecrets, Folder, Reserve, Secrets};
 use strongroom_vault::Replicator;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
+use strongroom_files::pem::strict_certificates;
 
 use crate::certificates::{Which, pem_certificate};
 use crate::hsm::Hsm;
@@ -57,10 +58,9 @@ impl Site {
                 else {
                     return Err(Error::Configuration("the ports are beyond 65535".to_owned()));
                 };
-                let pem = std::fs::read_to_string(provisioner).map_err(Error::io(format!(
-                    "provisioner's certificate {}",
-                    provisioner.display()
-                )))?;
+                let pem = strongroom_files::read(provisioner, strict_certificates).map_err(
+                    Error::io(format!("provisioner's certificate {}", provisioner.display())),
+                )?;
                 let bind_all = |[clients, administration, peers]: [_; 3]| {
                     Ok([bind(clients)?, bind(administration)?, bind(peers)?])
                 };

@@ -30,6 +30,7 @@ pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         memory_bytes: memory_bytes().unwrap_or(0),
         level_known: LEVEL,
+        time_seconds: Some(strongroom_pki::calendar::now()),
         ..StatusReply::default()
     };
     if let Some(device) = &hsm.device {
@@ -118,6 +119,7 @@ fn describe_state(state: &State, reply: &mut StatusReply) {
     reply.generation = state.generation();
     reply.secrets_epoch = state.secrets_epoch();
     reply.level = state.level();
+    reply.cluster_certificate = state.cluster_certificate().unwrap_or_default().to_vec();
     let (policy, approvals) = match state.join_policy() {
         JoinPolicy::Automatic => (WireJoinPolicy::Automatic, 0),
         JoinPolicy::Owner => (WireJoinPolicy::Owner, 0),

@@ -14,7 +14,7 @@ use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use rcgen::SigningKey as _;
-use strongroom_audit::file::hex;
+use strongroom_files::{from_hex, hex};
 use strongroom_pki::verify_message;
 use strongroom_store::Secrets;
 
@@ -99,7 +99,7 @@ fn record(secrets: &Secrets, reason: &str, now_ms: u64) -> Result<String, Error>
 #[must_use]
 pub fn is_zeroised_record(record: &str, device_key: &[u8]) -> bool {
     let Some((text, signature)) = record.rsplit_once("signature: ") else { return false };
-    let signature = unhex(signature.trim_end_matches('\n'));
+    let signature = from_hex::<Vec<u8>>(signature.trim_end_matches('\n'));
     text.starts_with(CONTEXT)
         && signature.is_some_and(|signature| {
             verify_message(device_key, text.as_bytes(), &signature).is_ok()
@@ -186,12 +186,6 @@ fn read_input(path: &Path) -> std::io::Result<bool> {
     let mut start = [0; 16];
     let length = File::open(path)?.read(&mut start)?;
     Ok(start[..length].trim_ascii() == b"1")
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    let (pairs, rest) = text.as_bytes().as_chunks::<2>();
-    let byte = |pair: &[u8; 2]| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok();
-    rest.is_empty().then(|| pairs.iter().map(byte).collect()).flatten()
 }
 
 #[cfg(test)]

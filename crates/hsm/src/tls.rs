@@ -1,20 +1,16 @@
 //! How TLS is spoken: version 1.3 only, AES-256-GCM first, the hybrid key exchange first, no
 //! session tickets, on port 2224 only with the provisioner's key, and on port 2225 with both sides' device keys.
 
-use std::fmt;
 use std::sync::Arc;
 
-use rustls::client::danger::HandshakeSignatureValid;
+use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{self, cipher_suite, kx_group};
-use rustls::crypto::{CryptoProvider, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::pki_types::CertificateDer;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WantsServerCert};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{
-    CertificateError, ConfigBuilder, DigitallySignedStruct, DistinguishedName, ServerConfig,
-    SignatureScheme,
-};
+use rustls::{ConfigBuilder, ServerConfig};
+use strongroom_pki::tls::Verifier;
 
 use crate::Error;
 use crate::certificates::public_key_of;
@@ -40,8 +36,9 @@ pub(crate) fn for_administration(
     device: CertifiedKey,
     provisioner: &CertificateDer<'_>,
 ) -> Result<Arc<ServerConfig>, Error> {
-    let verifier =
-        ProvisionerVerifier { public_key: public_key_of(provisioner)?, provider: provider() };
+    // The pin is on the key. To replace it, the operator restarts the HSM with another file.
+    let key = public_key_of(provisioner)?;
+    let verifier = Verifier::accepting(move |shown| shown.public_key == key);
     Ok(finish(builder()?.with_client_cert_verifier(Arc::new(verifier)), Arc::new(device)))
 }
 
@@ -84,66 +81,4 @@ fn finish(builder: Builder<WantsServerCert>, identity: Arc<CertifiedKey>) -> Arc
     config.send_tls13_tickets = 0;
     config.max_early_data_size = 0;
     Arc::new(config)
-}
-
-/// Accepts exactly one public key, in whatever certificate it comes.
-struct ProvisionerVerifier {
-    /// SubjectPublicKeyInfo, DER.
-    public_key: Vec<u8>,
-    provider: Arc<CryptoProvider>,
-}
-
-impl fmt::Debug for ProvisionerVerifier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ProvisionerVerifier")
-    }
-}
-
-impl ClientCertVerifier for ProvisionerVerifier {
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &[]
-    }
-
-    fn verify_client_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _now: UnixTime,
-    ) -> Result<ClientCertVerified, rustls::Error> {
-        // The pin is on the key, which the operator replaces by restarting with another file; the
-        // certificate's names and times say nothing that the pin does not.
-        let presented = public_key_of(end_entity).map_err(|_| CertificateError::BadEncoding)?;
-        if presented == self.public_key {
-            Ok(ClientCertVerified::assertion())
-        } else {
-            Err(CertificateError::ApplicationVerificationFailure.into())
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _cert: &CertificateDer<'_>,
-        _dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(no_tls12())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, cert, dss, &self.provider.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
-    }
-}
-
-/// What a verifier says to a signature of TLS 1.2, which no configuration here lets come up.
-pub(crate) fn no_tls12() -> rustls::Error {
-    rustls::Error::General("TLS 1.2 is not spoken here".to_owned())
 }

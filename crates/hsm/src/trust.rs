@@ -3,15 +3,18 @@
 
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use rustls::ServerConfig;
 use strongroom_store::Secrets;
 use strongroom_vault::State;
 
 use crate::certificates::{Leaf, P256Key};
-use crate::client_certificates::{ClientAnchors, ClientVerifier};
+use crate::client_certificates::{self, ClientAnchors};
 use crate::{Error, tls};
+
+/// If the clock is set back further, the leaf comes from the future and is issued again.
+const CLOCK_STEP_MAX: Duration = Duration::from_secs(60);
 
 /// The TLS identity towards clients.
 pub(crate) struct ClientTrust {
@@ -52,6 +55,7 @@ impl ClientTrust {
             current.as_ref().is_some_and(|current| {
                 current.cluster_certificate == certificate
                     && current.renewal > now
+                    && current.renewal <= Leaf::renewal(now + CLOCK_STEP_MAX)
                     && current.anchors.is_of(state)
             })
         };
@@ -65,7 +69,7 @@ impl ClientTrust {
             addresses: self.addresses.clone(),
         };
         let anchors = Arc::new(ClientAnchors::of(state));
-        let verifier = Arc::new(ClientVerifier(Arc::clone(&anchors)));
+        let verifier = Arc::new(client_certificates::verifier(Arc::clone(&anchors)));
         let config = tls::for_clients(leaf.issue(&key, certificate, now)?, verifier)?;
         let cluster_certificate = certificate.to_vec();
         let next = Current { config, anchors, cluster_certificate, renewal: Leaf::renewal(now) };
@@ -87,8 +91,6 @@ pub(crate) fn cluster_key(secrets: &Secrets, generation: u64) -> Result<P256Key,
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use strongroom_store::Rotation;
     use strongroom_vault::{Command, JoinPolicy, Personality, State};
 
@@ -136,7 +138,10 @@ mod tests {
         trust.follow(&state, now + Duration::from_secs(3600)).unwrap();
         assert!(Arc::ptr_eq(&first, &trust.config().unwrap().0));
         trust.follow(&state, Leaf::renewal(now)).unwrap();
-        assert!(!Arc::ptr_eq(&first, &trust.config().unwrap().0));
+        let (second, _) = trust.config().unwrap();
+        assert!(!Arc::ptr_eq(&first, &second));
+        trust.follow(&state, now).unwrap();
+        assert!(!Arc::ptr_eq(&second, &trust.config().unwrap().0), "the clock was set back");
     }
 
     #[test]

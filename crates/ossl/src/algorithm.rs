@@ -104,13 +104,10 @@ fn pss_parameters(hash: Hash, mgf: Hash, salt_bytes: usize) -> der::Result<Vec<u
 
 #[cfg(test)]
 mod tests {
+    use strongroom_files::hex;
+
     use super::*;
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
-    /// As `openssl x509` writes them.
     #[test]
     fn identifiers_are_the_ones_of_certificates() {
         let of = |scheme: Scheme| hex(&scheme.identifier().unwrap());

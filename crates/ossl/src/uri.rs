@@ -121,7 +121,10 @@ fn pin_in(source: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
     let path = source.strip_prefix("file:").unwrap_or(source);
     let path = path.strip_prefix("//").unwrap_or(path);
     let text = fs::read(path).map_err(|error| format!("pin-source {path}: {error}"))?;
-    let mut text = Zeroizing::new(text);
+    let file = Zeroizing::new(text);
+    // A token's PIN may be any bytes.
+    let mut text =
+        strongroom_files::text::decode(&file).map_or(file, |text| text.as_bytes().to_vec().into());
     let length = text.trim_ascii_end().len();
     text.truncate(length);
     if text.len() > PIN_BYTES_MAX { Err("pin-source holds no PIN".into()) } else { Ok(text) }

@@ -1,6 +1,13 @@
 //! Dates of UTC from counts of seconds and days since 1970, as texts that are signed and shown need them.
 
-const DAY_SECONDS: u64 = 86_400;
+/// Seconds in a day.
+pub const DAY_SECONDS: u64 = 86_400;
+
+/// This machine's time, in seconds since 1970.
+#[must_use]
+pub fn now() -> u64 {
+    std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
+}
 
 /// Year, month and day of a day since 1970 (Howard Hinnant, "chrono-Compatible Low-Level Date
 /// Algorithms", `civil_from_days`).

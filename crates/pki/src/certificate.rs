@@ -11,7 +11,11 @@ use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, Subject
 use x509_cert::spki::AlgorithmIdentifierOwned;
 use x509_cert::time::Time;
 
+use crate::calendar::DAY_SECONDS;
 use crate::signature::{self, Fault};
+
+/// Time enough to fetch a CA's key from a safe.
+const WARNING_DAYS: u64 = 90;
 
 /// id-ce-… (RFC 5280, section 4.2.1).
 const KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.15");
@@ -219,6 +223,24 @@ impl Certificate {
         Ok(())
     }
 
+    /// The last second of its validity, since 1970.
+    #[must_use]
+    pub fn expires(&self) -> u64 {
+        self.not_after.to_unix_duration().as_secs()
+    }
+
+    /// "expires at …" during its last 90 days, and "expired at …" afterwards.
+    #[must_use]
+    pub fn expiry_warning(&self, now: u64) -> Option<String> {
+        match self.expires().checked_sub(now).map(|left| left / DAY_SECONDS) {
+            None => Some(format!("expired at {}", self.not_after)),
+            Some(days @ ..WARNING_DAYS) => {
+                Some(format!("expires at {} (days left: {days})", self.not_after))
+            }
+            Some(_) => None,
+        }
+    }
+
     /// Whether its own key is of an allowed kind and strength.
     ///
     /// # Errors
@@ -279,7 +301,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::certificate_in_pem;
 
     /// What `openssl req -x509` makes with these options.
     fn openssl(options: &[&str]) -> Certificate {
@@ -292,7 +313,7 @@ mod tests {
             .unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let pem = String::from_utf8(output.stdout).unwrap();
-        Certificate::from_der(&certificate_in_pem(&pem).unwrap()).unwrap()
+        Certificate::from_der(&strongroom_files::pem::certificate(pem.as_bytes()).unwrap()).unwrap()
     }
 
     const EC: [&str; 4] = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"];
@@ -334,6 +355,10 @@ mod tests {
         assert_eq!(certificate.check_time(until), Ok(()));
         assert!(matches!(certificate.check_time(from - 1), Err(OutOfTime::NotYet(_))));
         assert!(matches!(certificate.check_time(until + 1), Err(OutOfTime::Expired(_))));
+        let warning = |now| certificate.expiry_warning(now).unwrap_or_default();
+        assert_eq!(warning(until - 90 * DAY_SECONDS), "");
+        assert!(warning(until - 89 * DAY_SECONDS).ends_with("(days left: 89)"));
+        assert!(warning(until + 1).starts_with("expired at"));
     }
 
     #[test]

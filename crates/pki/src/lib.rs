@@ -1,10 +1,10 @@
 //! Certificates as both sides of a connection read and check them, and the forms of keys and signatures
 //! that several programs share.
 //!
-//! In: a certificate, PEM or DER, as its owner or a peer gives it. Out: a [`Certificate`] with what the
+//! In: a certificate in DER, as its owner or a peer gives it. Out: a [`Certificate`] with what the
 //! checks need, whether an issuer's key signed it with an allowed algorithm, and the name of an HSM
-//! in it. It decides nothing about chains: which certificate may stand where is said by whoever
-//! trusts one, the client (`trust`) and the HSM (`certificates`). Beside them: [`Reference`], a private
+//! in it. It decides nothing about chains: the client (`trust`) and the HSM (`certificates`)
+//! do that, and hand their checks to [`tls::Verifier`]. Also here: [`Reference`], a private
 //! key file that names a key in the HSM, and the two forms of an ECDSA signature.
 //!
 //! It must never panic on any input, and never check a signature over anything but the bytes that
@@ -16,17 +16,16 @@ pub mod calendar;
 mod certificate;
 mod ecdsa;
 mod hsm_name;
-mod pem;
 pub mod reference;
 mod request;
 mod signature;
+pub mod tls;
 
 pub use certificate::{CA_EXTENSIONS, Certificate, LEAF_EXTENSIONS, Malformed, OutOfTime};
 pub use der::Tag;
 pub use der::asn1::ObjectIdentifier;
 pub use ecdsa::{ecdsa_from_der, ecdsa_to_der};
 pub use hsm_name::HsmName;
-pub use pem::{NotPem, certificate_in_pem, certificates_in_pem, to_pem};
 pub use reference::Reference;
 pub use request::{NamePart, Request, name_parts};
 pub use signature::{ALLOWED, Fault, check_key, p256_point, verify_message};

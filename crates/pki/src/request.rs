@@ -3,6 +3,7 @@
 
 use der::asn1::{AnyRef, ObjectIdentifier};
 use der::{Decode, Encode, Tag, Tagged};
+use strongroom_files::pem;
 use x509_cert::name::Name;
 use x509_cert::request::CertReq;
 
@@ -36,12 +37,9 @@ impl Request {
     /// [`Malformed`], also where its own key has not signed it.
     pub fn from_pem(pem: &str) -> Result<Self, Malformed> {
         let bad = |problem: String| Malformed::new(format!("no certification request: {problem}"));
-        let (label, der) =
-            pem_rfc7468::decode_vec(pem.trim().as_bytes()).map_err(|e| bad(e.to_string()))?;
         // The second label is Microsoft's and old OpenSSL's.
-        if !["CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST"].contains(&label) {
-            return Err(bad(format!("it is a {label}")));
-        }
+        let labels = ["CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST"];
+        let der = pem::one(pem.as_bytes(), &labels).map_err(|e| bad(e.to_string()))?;
         let request = CertReq::from_der(&der).map_err(|e| bad(e.to_string()))?;
         let public_key = request.info.public_key.to_der()?;
         let signature = request.signature.as_bytes().unwrap_or_default();
@@ -111,12 +109,12 @@ mod tests {
     #[test]
     fn a_changed_request_and_other_files_are_refused_by_name() {
         let pem = openssl(&["-subj", "/CN=cluster-1"]);
-        let (_, mut der) = pem_rfc7468::decode_vec(pem.trim().as_bytes()).unwrap();
+        let mut der = pem::binary(pem.as_bytes()).unwrap();
         let at = der.windows(9).position(|found| found == b"cluster-1").unwrap();
         der[at + 8] = b'2';
         let refused = |pem: &str| Request::from_pem(pem).unwrap_err().to_string();
-        assert!(refused(&crate::to_pem("CERTIFICATE REQUEST", &der)).contains("signature"));
-        assert!(refused(&crate::to_pem("PRIVATE KEY", &der)).contains("PRIVATE KEY"));
+        assert!(refused(&pem::encode("CERTIFICATE REQUEST", &der)).contains("signature"));
+        assert!(refused(&pem::encode("PRIVATE KEY", &der)).contains("PRIVATE KEY"));
         assert!(refused("no PEM").contains("no certification request"));
     }
 }

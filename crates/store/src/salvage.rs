@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use prost::Message;
 use rusqlite::{Connection, OpenFlags, Row, ToSql};
-use strongroom_audit::file::hex;
 use strongroom_crypto::SecretBytes;
+use strongroom_files::hex;
 use strongroom_vault::{Handle, Loss, ObjectId, State};
 
 use crate::audit::{self, StartRecord};

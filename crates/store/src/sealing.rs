@@ -71,7 +71,7 @@ impl Place<'_> {
         match (self.table, self.key.try_into()) {
             (Table::Meta, _) => String::from_utf8_lossy(self.key).into_owned(),
             (_, Ok(number)) => u64::from_be_bytes(number).to_string(),
-            (_, Err(_)) => self.key.iter().map(|byte| format!("{byte:02x}")).collect(),
+            (_, Err(_)) => strongroom_files::hex(self.key),
         }
     }
 

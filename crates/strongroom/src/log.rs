@@ -1,5 +1,8 @@
 //! What is logged and where: standard error, which is the log file of a detached HSM.
 
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -25,4 +28,12 @@ pub(crate) fn start(command: &Command) {
         .log_internal_errors(false)
         .with_target(false);
     tracing_subscriber::registry().with(filter).with(lines).init();
+}
+
+/// Logs a warning the first time only: a control plane reads the same files every second.
+pub(crate) fn warn_once(warning: String) {
+    static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    if LOGGED.lock().is_ok_and(|mut logged| logged.insert(warning.clone())) {
+        tracing::warn!("{warning}");
+    }
 }

@@ -263,7 +263,7 @@ fn introduce(
 /// customerCA's certificate, PEM; empty where the cluster has no owner yet.
 fn anchor(region: &Region) -> Result<String, Error> {
     let path = region.customer_ca().certificate;
-    match std::fs::read_to_string(&path) {
+    match strongroom_files::read(&path, strongroom_files::pem::strict_certificates) {
         Ok(pem) => Ok(pem),
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
         Err(e) => Err(Error::file(&path)(e)),

@@ -11,7 +11,8 @@ use rcgen::{
 };
 use rustls::pki_types::CertificateDer;
 use strongroom_control::request::{ClusterRequest, P256PublicKey, distinguished_name};
-use strongroom_pki::{Certificate, certificate_in_pem};
+use strongroom_files::{key, pem, read};
+use strongroom_pki::Certificate;
 use strongroom_seal::write_atomically;
 use zeroize::Zeroizing;
 
@@ -74,7 +75,7 @@ pub(crate) fn sign_cluster(files: &KeyFiles, request: &str) -> Result<String, Er
 /// Where it is no certificate.
 pub(crate) fn key_of(certificate: &str) -> Result<[u8; 32], Error> {
     let bad = |problem: String| Error::Certificate { what: "cluster certificate", problem };
-    let der = certificate_in_pem(certificate).map_err(|e| bad(e.to_string()))?;
+    let der = pem::certificate(certificate.as_bytes()).map_err(|e| bad(e.to_string()))?;
     let certificate = Certificate::from_der(&der).map_err(|e| bad(e.to_string()))?;
     Ok(certificate.public_key_sha256())
 }
@@ -128,12 +129,9 @@ pub(crate) fn endorse(region: &Region, device: &[u8]) -> Result<Vec<Vec<u8>>, Er
 
 /// The certificates by which the owner has enrolled this host, and what signs under the last of them.
 fn enrolled(host: &KeyFiles) -> Result<(Vec<Vec<u8>>, Issuer<'static, KeyPair>), Error> {
-    const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     let bad = |problem: String| Error::file(&host.certificate)(problem);
-    let pem = std::fs::read_to_string(&host.certificate).map_err(Error::file(&host.certificate))?;
-    let certificates = pem.split(BEGIN).skip(1).map(|rest| format!("{BEGIN}{rest}"));
-    let chain = certificates.map(|pem| certificate_in_pem(&pem).map_err(|e| bad(e.to_string())));
-    let chain: Vec<Vec<u8>> = chain.collect::<Result<_, _>>()?;
+    let chain = read(&host.certificate, |file| pem::certificates(file, usize::MAX))
+        .map_err(Error::file(&host.certificate))?;
     let last = chain.last().ok_or_else(|| bad("it holds no certificate".to_owned()))?;
     let key = read_key(&host.key)?;
     let certified = Certificate::from_der(last).map_err(|e| bad(e.to_string()))?;
@@ -155,7 +153,7 @@ fn endorsed(device: &P256PublicKey, issuer: &Issuer<'_, KeyPair>) -> Result<Vec<
     Ok(hsm.signed_by(device, issuer).map_err(making(ENDORSEMENT))?.der().to_vec())
 }
 
-/// Signs with a private key in a PEM file: ECDSA in DER, or RSA in PKCS#1 v1.5. Gives the public key,
+/// Signs with a private key in a file: ECDSA in DER, or RSA in PKCS#1 v1.5. Gives the public key,
 /// SubjectPublicKeyInfo in DER, and the signature.
 ///
 /// # Errors
@@ -166,35 +164,29 @@ pub(crate) fn sign(key: &Path, message: &[u8]) -> Result<(Vec<u8>, Vec<u8>), Err
     Ok((pair.subject_public_key_info(), signature))
 }
 
-/// A public key in a PEM file: SubjectPublicKeyInfo in DER.
+/// A public key in a file: SubjectPublicKeyInfo in DER.
 ///
 /// # Errors
-/// Where it is none.
+/// The file has none.
 pub(crate) fn read_public_key(path: &Path) -> Result<Vec<u8>, Error> {
-    let pem = std::fs::read_to_string(path).map_err(Error::file(path))?;
-    match pem_rfc7468::decode_vec(pem.as_bytes()) {
-        Ok(("PUBLIC KEY", der)) => Ok(der),
-        Ok((label, _)) => Err(Error::file(path)(format!("it holds a {label}, no PUBLIC KEY"))),
-        Err(e) => Err(Error::file(path)(e)),
-    }
+    read(path, key::public).map_err(Error::file(path))
 }
 
-/// A certificate in a PEM file.
+/// A certificate in a file.
 ///
 /// # Errors
-/// Where it is none.
+/// The file has none.
 pub(crate) fn read_certificate(path: &Path) -> Result<CertificateDer<'static>, Error> {
-    let pem = std::fs::read_to_string(path).map_err(Error::file(path))?;
-    Ok(certificate_in_pem(&pem).map_err(Error::file(path))?.into())
+    Ok(read(path, pem::certificate).map_err(Error::file(path))?.into())
 }
 
-/// A private key in a PEM file.
+/// A private key in a file.
 ///
 /// # Errors
-/// Where it is none.
+/// The file has none.
 pub(crate) fn read_key(path: &Path) -> Result<KeyPair, Error> {
-    let pem = Zeroizing::new(std::fs::read_to_string(path).map_err(Error::file(path))?);
-    KeyPair::from_pem(&pem).map_err(Error::file(path))
+    let pkcs8 = read(path, key::private).map_err(Error::file(path))?;
+    KeyPair::try_from(pkcs8.as_slice()).map_err(Error::file(path))
 }
 
 /// Makes a self-signed certificate and its key. The certificate is written last: where it is there,

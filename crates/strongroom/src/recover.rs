@@ -113,7 +113,9 @@ fn signature_from(pair: &str) -> Result<RecoverySignature, Error> {
         Error::Usage("--signature takes PUBLIC-KEY.pem:SIGNATURE, two files".to_owned())
     })?;
     let (key, signature) = (PathBuf::from(key), PathBuf::from(signature));
-    let signature = std::fs::read(&signature).map_err(Error::file(&signature))?;
+    let signature = strongroom_files::read(&signature, strongroom_files::pem::binary)
+        .map_err(Error::file(&signature))?
+        .to_vec();
     Ok(RecoverySignature { key: owner::read_public_key(&key)?, signature })
 }
 

@@ -347,11 +347,12 @@ fn non_empty(variable: &str) -> Option<PathBuf> {
 /// # Errors
 /// Where it does not read.
 pub(crate) fn read_json<T: for<'a> Deserialize<'a>>(path: &Path) -> Result<Option<T>, Error> {
-    match std::fs::read(path) {
-        Ok(mut bytes) => {
-            let parsed = serde_json::from_slice(&bytes).map_err(Error::file(path));
-            bytes.zeroize();
-            Ok(Some(parsed?))
+    match strongroom_files::read(path, strongroom_files::json::parse) {
+        Ok((parsed, ignored)) => {
+            for member in ignored {
+                crate::log::warn_once(format!("{}: {member}", path.display()));
+            }
+            Ok(Some(parsed))
         }
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(e) => Err(Error::file(path)(e)),

@@ -23,8 +23,7 @@ pub(crate) fn p256_to_pem(ec_point: &[u8]) -> Result<String, der::Error> {
         return Err(der::ErrorKind::Failed.into());
     }
     let info = [&P256_SPKI_PREFIX, point].concat();
-    pem_rfc7468::encode_string("PUBLIC KEY", pem_rfc7468::LineEnding::LF, &info)
-        .map_err(|_| der::ErrorKind::Failed.into())
+    Ok(strongroom_files::pem::encode("PUBLIC KEY", &info))
 }
 
 #[cfg(test)]

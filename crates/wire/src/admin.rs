@@ -582,6 +582,12 @@ pub struct StatusReply {
     /// The newest that this HSM's software knows.
     #[prost(uint32, tag = "34")]
     pub level_known: u32,
+    /// The cluster's certificate, DER; empty before initialisation.
+    #[prost(bytes = "vec", tag = "45")]
+    pub cluster_certificate: Vec<u8>,
+    /// The HSM's clock, in seconds since 1970.
+    #[prost(uint64, optional, tag = "46")]
+    pub time_seconds: Option<u64>,
     /// How far its disk has come, for its provisioner to remember.
     #[prost(message, optional, tag = "35")]
     pub disk: Option<DiskPosition>,

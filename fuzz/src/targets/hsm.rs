@@ -35,8 +35,7 @@ pub(super) fn owner(data: &[u8]) -> bool {
     };
     let taken = fuzzing::owner(cluster_key(), fixed::CLUSTER_ID, &cluster, &anchor, now()).is_ok();
     if taken {
-        let begin = cluster.find("-----BEGIN").unwrap_or_default();
-        let (_, der) = pem_rfc7468::decode_vec(cluster[begin..].trim_end().as_bytes())
+        let der = strongroom_files::pem::certificate(cluster.as_bytes())
             .expect("a certificate that an HSM took");
         let chain = issuer().leaf(&der, now()).expect("a leaf under a certificate that was taken");
         let checked = open_anchor(&anchor).expect("an anchor that a client takes, too").check(

@@ -90,6 +90,11 @@ fn boto3_finds_every_operation_and_each_error_that_it_declares_as_the_model_has_
 }
 
 #[test]
+fn every_reader_takes_a_file_in_each_form_that_people_save() {
+    assert!(run("files").contains("files: done"));
+}
+
+#[test]
 fn awss_cli_does_every_operation_and_tells_each_error_that_is_declared() {
     assert!(run("cli").contains("cli: all 18"));
 }

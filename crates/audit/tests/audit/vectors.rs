@@ -3,16 +3,15 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
-use strongroom_audit::file::from_hex;
 use strongroom_audit::{Checkpoint, Fault, Record, Report, Trust, Verifier};
+use strongroom_files::from_hex;
 
 fn vectors() -> Value {
     serde_json::from_str(include_str!("../../../../docs/spec/vectors/audit.json")).unwrap()
 }
 
 fn bytes(hex: &Value) -> Vec<u8> {
-    let (pairs, []) = hex.as_str().unwrap().as_bytes().as_chunks::<2>() else { panic!("pairs") };
-    pairs.iter().map(|pair| from_hex::<1>(std::str::from_utf8(pair).unwrap()).unwrap()[0]).collect()
+    from_hex(hex.as_str().unwrap()).unwrap()
 }
 
 /// The vectors as an exported file.

@@ -12,7 +12,7 @@ use strongroom_crypto::Hash;
 use strongroom_wire::message::{GenerateQuorumToken, Operation, Outcome, QuorumService, SignerKey};
 
 use super::Cmu;
-use crate::commands::files::small;
+use crate::commands::files;
 use crate::error::Error;
 use crate::legacy::Asks;
 
@@ -50,14 +50,14 @@ pub(super) fn sign(
     let answer = answer.as_deref().map(|answer| answer.trim()).filter(|name| !name.is_empty());
     let path = answer.map_or_else(|| path.to_owned(), PathBuf::from);
     let wrong = |why: &str| Error::usage(format!("{}: {why}", path.display()));
-    let file: Value =
-        serde_json::from_slice(&small(&path)?).map_err(|_| wrong("it is not JSON"))?;
+    let file =
+        files::object(&path, &["Version", "PublicKey", "Data"], &["HsmId", "Digest", "Signature"])?;
     let signed = &file["Data"][0];
     if signed["Digest"] != digest {
         return Err(wrong("it is of another digest"));
     }
     let signature = signed["Signature"].as_str().filter(|text| !text.is_empty());
-    let signature = signature.and_then(|text| BASE64_STANDARD.decode(text).ok());
+    let signature = signature.and_then(strongroom_files::pem::base64).map(|bytes| bytes.to_vec());
     Ok((signature.ok_or_else(|| wrong("it has no signature"))?, file))
 }
 
@@ -73,9 +73,8 @@ impl Cmu {
         let (signature, file) =
             sign(&mut *self.asks, &mut *self.out, (path, hsm_id), &token.approval_data)?;
         let pem = file["PublicKey"].as_str().unwrap_or_default();
-        let Ok(("PUBLIC KEY", public_key)) = pem_rfc7468::decode_vec(pem.as_bytes()) else {
-            return Err(Error::usage("PublicKey is no public key in PEM form"));
-        };
+        let public_key = strongroom_files::key::public(pem.as_bytes())
+            .map_err(|why| Error::usage(format!("PublicKey: {why}")))?;
         Ok(SignerKey { public_key, approval_data: token.approval_data, signature })
     }
 }

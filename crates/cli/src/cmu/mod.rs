@@ -19,8 +19,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use serde_json::Value;
+use strongroom_client::Config;
 use strongroom_client::config::{Document, Server, Target};
-use strongroom_client::{Client, Config};
 
 use crate::commands::Session;
 use crate::error::Error;
@@ -89,9 +89,7 @@ fn talk(path: Option<&Path>) -> Result<bool, Error> {
 /// names servers only: they are asked first, and whom to trust the client configuration says.
 fn configuration(path: Option<&Path>) -> Result<Config, Error> {
     let Some(path) = path else { return Ok(Config::load()?) };
-    let text = std::fs::read_to_string(path).map_err(Error::file(path))?;
-    let json: Value = serde_json::from_str(&text)
-        .map_err(|error| Error::usage(format!("{}: not JSON: {error}", path.display())))?;
+    let json = crate::commands::files::read(path, strongroom_files::json::value)?;
     let Some(servers) = json.get("servers").and_then(Value::as_array) else {
         return Ok(Config::read(path)?);
     };
@@ -118,7 +116,7 @@ impl Cmu {
             "\nConnecting to the server(s), it may take time\ndepending on the server(s) load, please \
              wait...\n"
         )?;
-        let client = Client::open(config.clone(), CLIENT_NAME)?;
+        let client = crate::backend::connect(config.clone(), CLIENT_NAME)?;
         let mut session = Session::new(Box::new(client));
         let nodes = nodes::of(&mut session, &|node| nodes::answers(&config, node))?;
         Self::new(session, Some(config), nodes, asks, out)

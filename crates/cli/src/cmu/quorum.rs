@@ -14,7 +14,7 @@ use strongroom_wire::message::{
 
 use super::table::COMMANDS;
 use super::{Cmu, Login};
-use crate::commands::files::{public_key, small};
+use crate::commands::files::{binary, public_key, read, small};
 use crate::error::Error;
 use crate::legacy::keys::handle;
 use crate::legacy::{table, users};
@@ -161,7 +161,7 @@ pub(super) fn delete_tokens(cmu: &mut Cmu, _: &[&str]) -> Result<(), Error> {
 
 pub(super) fn approve(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
     let [file] = *arguments else { return Err(wrong("approveToken")) };
-    let approval = approval(&String::from_utf8_lossy(&small(Path::new(file))?))?;
+    let approval = approval(&read(Path::new(file), strongroom_files::text::decode)?)?;
     let count = approval.signatures.len();
     cmu.session.approve_next(approval);
     writeln!(cmu.out, "{count} approvals go with the next change, which checks them")?;
@@ -187,7 +187,7 @@ fn approval(text: &str) -> Result<Approval, Error> {
             "Approver Name" => name = value.to_lowercase(),
             "Approval File" => approval.signatures.push(ApprovalSignature {
                 user: std::mem::take(&mut name),
-                signature: small(Path::new(value))?.to_vec(),
+                signature: binary(Path::new(value))?,
             }),
             _ => return Err(odd()),
         }
@@ -212,7 +212,7 @@ pub(super) fn register(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
     let key = SignerKey {
         public_key: public_key(Path::new(key))?,
         approval_data: small(Path::new(token))?.to_vec(),
-        signature: small(Path::new(signature))?.to_vec(),
+        signature: binary(Path::new(signature))?,
     };
     if !cmu.agreed()? {
         return Ok(());
@@ -231,7 +231,7 @@ mod tests {
         let folder = std::env::temp_dir().join(format!("cmu-approval-{}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();
         let path = |name: &str| folder.join(name);
-        for (name, content) in [("token", "data"), ("one.sig", "sig1"), ("two.sig", "sig2")] {
+        for (name, content) in [("token", "data"), ("one.sig", "sig#1"), ("two.sig", "sig#2")] {
             key_file::write(&path(name), content, 0o600).ok().unwrap();
         }
         let text = format!(
@@ -246,7 +246,7 @@ mod tests {
         assert_eq!(read.approval_data, b"data");
         let signed: Vec<_> =
             read.signatures.iter().map(|s| (s.user.as_str(), s.signature.as_slice())).collect();
-        assert_eq!(signed, [("officer1", &b"sig1"[..]), ("officer2", b"sig2")]);
+        assert_eq!(signed, [("officer1", &b"sig#1"[..]), ("officer2", b"sig#2")]);
         for bad in ["", "Number of Approvals = 2;", "nonsense", "Colour = red;"] {
             assert!(approval(bad).is_err(), "{bad}");
         }

@@ -1,9 +1,8 @@
 //! `cluster …`
 
-use std::path::Path;
-
 use serde_json::{Value, json};
 use strongroom_crypto::Hash;
+use strongroom_files::hex;
 use strongroom_wire::message::{
     ActivateCluster, ApproveJoin, AuditUses, ClusterCsr, ClusterInfo, ClusterInfoReply, HsmInfo,
     InstallClusterCertificate, JoinPolicy as WirePolicy, Operation, Outcome, SetAuditPolicy,
@@ -11,7 +10,6 @@ use strongroom_wire::message::{
 };
 
 use super::{Prompt, Session, confirmed, files};
-use crate::attributes::hex;
 use crate::error::Error;
 use crate::grammar::{
     AuditPolicyCommand, CertificateCommand, ClusterCommand, CutOffPolicyCommand, JoinCommand,
@@ -204,15 +202,12 @@ fn certificate(session: &mut Session, command: &CertificateCommand) -> Result<Va
             Ok(json!({ "path": path, "generation": reply.generation }))
         }
         CertificateCommand::Install { path } => {
-            let install = InstallClusterCertificate { signed_certificate: read(path)? };
+            let install =
+                InstallClusterCertificate { signed_certificate: files::certificates(path)? };
             session.call(Operation::InstallClusterCertificate(install))?;
             Ok(message("Cluster certificate installed"))
         }
     }
-}
-
-fn read(path: &Path) -> Result<String, Error> {
-    std::fs::read_to_string(path).map_err(Error::file(path))
 }
 
 fn message(text: &str) -> Value {

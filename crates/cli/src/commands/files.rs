@@ -1,21 +1,41 @@
-//! Small files that commands read: signatures, wrapped keys, PEM.
+//! Small files that commands read: signatures, wrapped keys, certificates, keys, tokens.
 
-use std::fs::File;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
+use serde_json::Value;
+use strongroom_files::{Unreadable, json, key, pem};
 use zeroize::Zeroizing;
 
 use crate::error::Error;
 use crate::grammar::Base64;
 
 /// Anything bigger is the wrong file.
-const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
+const SMALL_FILE_BYTES_MAX: usize = 64 * 1024;
 
-/// What an option gives in Base64, or else what is in a file: bytes, or their Base64 (as the program
-/// prints them).
+/// Reads a small file with one of the readers of `strongroom_files`.
+pub(crate) fn read<T>(
+    path: &Path,
+    reader: impl FnOnce(&[u8]) -> Result<T, Unreadable>,
+) -> Result<T, Error> {
+    reader(&small(path)?).map_err(|why| Error::file(path)(why.into()))
+}
+
+/// A small file, byte for byte.
+pub(crate) fn small(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
+    let bytes = strongroom_files::read(path, |file| Ok(Zeroizing::new(file.to_vec())));
+    let bytes = bytes.map_err(Error::file(path))?;
+    if bytes.len() > SMALL_FILE_BYTES_MAX {
+        return Err(Error::usage(format!("{} is too big: the limit is 64 KiB", path.display())));
+    }
+    Ok(bytes)
+}
+
+/// A signature or a wrapped key, as bytes or in Base64.
+pub(crate) fn binary(path: &Path) -> Result<Vec<u8>, Error> {
+    Ok(read(path, pem::binary)?.to_vec())
+}
+
+/// The value of `option`, or else the content of the file that `option-path` names.
 pub(super) fn bytes_or_base64(
     given: &Option<Base64>,
     path: &Option<PathBuf>,
@@ -23,34 +43,33 @@ pub(super) fn bytes_or_base64(
 ) -> Result<Vec<u8>, Error> {
     match (given, path) {
         (Some(given), _) => Ok(given.0.clone()),
-        (None, Some(path)) => {
-            let mut bytes = small(path)?;
-            let decoded = std::str::from_utf8(&bytes)
-                .ok()
-                .and_then(|text| BASE64_STANDARD.decode(text.trim()).ok());
-            Ok(decoded.unwrap_or_else(|| std::mem::take(&mut *bytes)))
-        }
+        (None, Some(path)) => binary(path),
         (None, None) => Err(Error::usage(format!("Give {option} or {option}-path"))),
     }
 }
 
-/// A small file. What it holds is wiped: it may be a key.
-pub(crate) fn small(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
-    let mut bytes = Zeroizing::new(Vec::with_capacity(SMALL_FILE_BYTES_MAX as usize + 1));
-    File::open(path)
-        .and_then(|file| file.take(SMALL_FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-        .map_err(Error::file(path))?;
-    if bytes.len() as u64 > SMALL_FILE_BYTES_MAX {
-        return Err(Error::usage(format!("{} is too big", path.display())));
-    }
-    Ok(bytes)
+/// A public key, as SubjectPublicKeyInfo.
+pub(crate) fn public_key(path: &Path) -> Result<Vec<u8>, Error> {
+    read(path, key::public)
 }
 
-/// The public key in a PEM file, as DER. The error never shows what the file holds: it may be a
-/// private key.
-pub(crate) fn public_key(path: &Path) -> Result<Vec<u8>, Error> {
-    match pem_rfc7468::decode_vec(&small(path)?) {
-        Ok(("PUBLIC KEY", der)) => Ok(der),
-        _ => Err(Error::usage(format!("{} is no public key in PEM form", path.display()))),
-    }
+/// Certificates, in the form that an HSM takes.
+pub(crate) fn certificates(path: &Path) -> Result<String, Error> {
+    read(path, pem::strict_certificates)
+}
+
+/// A JSON object with the members `outer`, whose lists hold objects with the members `inner`. Warns of others.
+pub(crate) fn object(path: &Path, outer: &[&str], inner: &[&str]) -> Result<Value, Error> {
+    let (object, ignored) = read(path, |file| {
+        let (object, _) = json::parse::<Value>(file)?;
+        let mut ignored = json::unknown(&object, "", outer)?;
+        for list in outer {
+            for (at, item) in object[list].as_array().into_iter().flatten().enumerate() {
+                ignored.extend(json::unknown(item, &format!("{list}[{at}]"), inner)?);
+            }
+        }
+        Ok((object, ignored))
+    })?;
+    ignored.iter().for_each(|member| eprintln!("warning: {}: {member}", path.display()));
+    Ok(object)
 }

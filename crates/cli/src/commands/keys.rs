@@ -6,6 +6,7 @@ use std::path::Path;
 use cryptoki_sys::*;
 use serde_json::{Value, json};
 use strongroom_client::named_keys;
+use strongroom_files::pem;
 use strongroom_wire::limits::FIND_HANDLES_MAX;
 use strongroom_wire::message::{
     DestroyObject, FindObjects, KeyInfo, KeyInfoReply, Operation, Outcome, SetAttributes, ShareKey,
@@ -180,7 +181,7 @@ impl Session {
     /// The file of a key's public half.
     fn public_pem(&mut self, handle: u64) -> Result<String, Error> {
         let key = Key::read(&mut *self.backend, handle)?;
-        key_file::pem("PUBLIC KEY", &self.public_part(&key)?.spki())
+        Ok(pem::encode("PUBLIC KEY", &self.public_part(&key)?.spki()))
     }
 
     /// A private key's file that names it instead of holding it.
@@ -194,7 +195,7 @@ impl Session {
                 "reference-pem is for RSA, EC and Ed25519 keys: keys of this type have none",
             )
         })?;
-        key_file::pem("PRIVATE KEY", &reference)
+        Ok(pem::encode("PRIVATE KEY", &reference))
     }
 
     /// All keys that the filter names, by rising handle.

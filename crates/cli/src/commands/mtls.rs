@@ -13,7 +13,7 @@ use crate::grammar::{MtlsCommand, MtlsLevel};
 pub(super) fn run(session: &mut Session, command: &MtlsCommand) -> Result<Value, Error> {
     match command {
         MtlsCommand::RegisterTrustAnchor { path, .. } => {
-            let certificate = std::fs::read_to_string(path).map_err(Error::file(path))?;
+            let certificate = super::files::certificates(path)?;
             let register = Operation::RegisterTrustAnchor(RegisterTrustAnchor { certificate });
             match anchors(session.call(register)?)?.anchors.as_slice() {
                 [anchor] => Ok(json!({ "trust_anchor": shown(anchor) })),

@@ -4,12 +4,12 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use strongroom_crypto::Hash;
+use strongroom_files::hex;
 use strongroom_wire::message::{
     Operation, Outcome, SecurityDomain, SecurityDomainReply, SetSecurityDomain,
 };
 
 use super::{Session, files};
-use crate::attributes::hex;
 use crate::error::Error;
 use crate::grammar::SecurityDomainCommand;
 

@@ -16,8 +16,6 @@ use crate::error::Error;
 use crate::key::Key;
 
 const VERSION: &str = "2.0";
-/// A token file is never larger.
-const FILE_BYTES_MAX: u64 = 64 * 1024;
 
 /// A service's name in files and output.
 pub(super) fn service_name(service: QuorumService) -> &'static str {
@@ -83,12 +81,15 @@ pub(super) fn read_approval(path: &Path) -> Result<Approval, Error> {
     if file["token"].as_str() != Some(&token_of(&approval_data)) {
         return Err(wrong(path, "its token is not the SHA-256 of its approval_data"));
     }
-    let signatures = file["signatures"].as_array().ok_or_else(|| wrong(path, "signatures"))?;
+    let signatures =
+        file["signatures"].as_array().ok_or_else(|| wrong(path, "it has no list of signatures"))?;
     if signatures.len() > APPROVAL_SIGNATURES_MAX {
         return Err(wrong(path, "it has more than 8 signatures"));
     }
     let signatures = signatures.iter().map(|signed| {
-        let user = signed["username"].as_str().ok_or_else(|| wrong(path, "username"))?;
+        let user = signed["username"]
+            .as_str()
+            .ok_or_else(|| wrong(path, "a signature has no username"))?;
         let signature = bytes(path, signed, "signature")?;
         Ok(ApprovalSignature { user: user.to_owned(), signature })
     });
@@ -111,7 +112,7 @@ pub(super) fn read_factor(path: &Path, approval_data: &[u8]) -> Result<Vec<u8>, 
     let file = read(path)?;
     let token = only_token(path, &file)?;
     if token["unsigned"].as_str() != Some(&token_of(approval_data)) {
-        return Err(wrong(path, "it is of another token"));
+        return Err(wrong(path, "it belongs to another token"));
     }
     bytes(path, token, "signed")
 }
@@ -119,16 +120,15 @@ pub(super) fn read_factor(path: &Path, approval_data: &[u8]) -> Result<Vec<u8>, 
 fn only_token<'a>(path: &Path, file: &'a Value) -> Result<&'a Value, Error> {
     match file["tokens"].as_array().map(Vec::as_slice) {
         Some([token]) => Ok(token),
-        _ => Err(wrong(path, "it has not one token")),
+        _ => Err(wrong(path, "it must have exactly one token")),
     }
 }
 
 fn read(path: &Path) -> Result<Value, Error> {
-    use std::io::Read as _;
-    let file = std::fs::File::open(path).map_err(Error::file(path))?;
-    let mut text = String::new();
-    file.take(FILE_BYTES_MAX).read_to_string(&mut text).map_err(Error::file(path))?;
-    let file: Value = serde_json::from_str(&text).map_err(|_| wrong(path, "it is not JSON"))?;
+    let outer =
+        ["version", "service", "key_reference", "approval_data", "token", "signatures", "tokens"];
+    let inner = ["username", "role", "signature", "approval_data", "unsigned", "signed"];
+    let file = super::files::object(path, &outer, &inner)?;
     if file["version"] != VERSION {
         return Err(wrong(path, "its version is not 2.0"));
     }
@@ -137,12 +137,13 @@ fn read(path: &Path) -> Result<Value, Error> {
 
 fn bytes(path: &Path, object: &Value, name: &str) -> Result<Vec<u8>, Error> {
     let text = object[name].as_str().filter(|text| !text.is_empty());
-    text.and_then(|text| BASE64_STANDARD.decode(text).ok())
-        .ok_or_else(|| wrong(path, &format!("{name} is not Base64")))
+    text.and_then(strongroom_files::pem::base64)
+        .map(|bytes| bytes.to_vec())
+        .ok_or_else(|| wrong(path, &format!("{name} is empty or not Base64")))
 }
 
 fn wrong(path: &Path, what: &str) -> Error {
-    Error::usage(format!("{} is no token file: {what}", path.display()))
+    Error::usage(format!("{} is not a valid token file: {what}", path.display()))
 }
 
 #[cfg(test)]

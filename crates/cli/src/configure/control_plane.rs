@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 use strongroom_client::config::Server;
-use strongroom_pki::{Certificate, calendar, certificate_in_pem};
+use strongroom_pki::{Certificate, calendar};
 use zeroize::Zeroizing;
 
 use super::sigv4::{self, Credentials, Unsigned};
@@ -197,7 +197,7 @@ fn found(body: &Value, cluster_id: &str) -> Result<Found, Error> {
 
 fn other_id(cluster: &Value, cluster_id: &str) -> Option<String> {
     let certificate = cluster["Certificates"]["ClusterCertificate"].as_str();
-    let der = certificate.and_then(|pem| certificate_in_pem(pem).ok());
+    let der = certificate.and_then(|pem| strongroom_files::pem::certificate(pem.as_bytes()).ok());
     let certificate = der.and_then(|der| Certificate::from_der(&der).ok());
     let certificate = certificate.filter(|found| !found.has_common_name(cluster_id))?;
     certificate.common_name().map(str::to_owned)
@@ -226,7 +226,7 @@ fn region() -> String {
         let file = variable("AWS_CONFIG_FILE")
             .map(PathBuf::from)
             .or_else(|| Some(PathBuf::from(variable("HOME")?).join(".aws/config")))?;
-        let text = std::fs::read_to_string(file).ok()?;
+        let text = strongroom_files::read(&file, strongroom_files::text::decode).ok()?;
         let profile = variable("AWS_PROFILE").unwrap_or_else(|| "default".to_owned());
         let found = setting(&text, &profile, "region")
             .or_else(|| setting(&text, &format!("profile {profile}"), "region"));

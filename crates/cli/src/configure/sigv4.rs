@@ -7,9 +7,8 @@ use std::path::PathBuf;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
+use strongroom_files::hex;
 use zeroize::Zeroizing;
-
-use crate::attributes::hex;
 
 /// The name under which the service's requests are signed.
 const SERVICE: &str = "cloudhsm";
@@ -37,7 +36,7 @@ impl Credentials {
         let file = variable("AWS_SHARED_CREDENTIALS_FILE")
             .map(PathBuf::from)
             .or_else(|| Some(PathBuf::from(variable("HOME")?).join(".aws/credentials")))?;
-        let text = Zeroizing::new(std::fs::read_to_string(file).ok()?);
+        let text = strongroom_files::read(&file, strongroom_files::text::decode).ok()?;
         let profile = variable("AWS_PROFILE").unwrap_or_else(|| "default".to_owned());
         Self::in_profile(&text, &profile)
     }

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use clap::ValueEnum;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use strongroom_crypto::Hash;
@@ -129,7 +127,9 @@ impl std::str::FromStr for Base64 {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        BASE64_STANDARD.decode(text).map(Self).map_err(|error| format!("not Base64: {error}"))
+        strongroom_files::pem::base64(text)
+            .map(|bytes| Self(bytes.to_vec()))
+            .ok_or_else(|| "not Base64".to_owned())
     }
 }
 

@@ -26,7 +26,8 @@ pub(super) fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), Error> {
 /// as it is.
 pub(super) fn modulus(path: &Path) -> Result<Vec<u8>, Error> {
     let bytes = small(path)?;
-    let text: String = std::str::from_utf8(&bytes).unwrap_or_default().split_whitespace().collect();
+    let text: String =
+        strongroom_files::text::decode(&bytes).unwrap_or_default().split_whitespace().collect();
     let digits = ["OBJ_ATTR_MODULUS", "Modulus=", "0x"]
         .iter()
         .fold(text.as_str(), |text, before| text.strip_prefix(before).unwrap_or(text));

@@ -5,11 +5,10 @@ use std::path::Path;
 use cryptoki_sys::*;
 use strongroom_pki::Reference;
 use strongroom_wire::message::{DestroyObject, Operation, Outcome, SetAttributes, Template};
-use zeroize::Zeroizing;
 
 use super::{Kmu, files, options};
 use crate::attributes::{self, attribute, ulong};
-use crate::commands::files::small;
+use crate::commands::files::read;
 use crate::error::Error;
 use crate::filter::Criterion;
 use crate::legacy::constants;
@@ -75,15 +74,7 @@ pub(super) fn write_reference(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error
 pub(super) fn check_file(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
     let options = options("IsValidKeyHandlefile", words)?;
     let path = Path::new(options.required("-f")?);
-    let reference = match pem_rfc7468::decode_vec(&small(path)?) {
-        Ok(("PRIVATE KEY", der)) => Reference::from_der(&Zeroizing::new(der)),
-        Ok(("RSA PRIVATE KEY" | "EC PRIVATE KEY", der)) => {
-            drop(Zeroizing::new(der));
-            None
-        }
-        _ => return Err(Error::usage(format!("{} has no private key in PEM", path.display()))),
-    };
-    match reference {
+    match Reference::from_der(&read(path, strongroom_files::key::private)?) {
         Some(Reference { handle, .. }) => {
             writeln!(kmu.out, "\n\tInput file has key handle: {handle}\n")?;
         }

@@ -19,7 +19,7 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
-use strongroom_client::{Client, Config};
+use strongroom_client::Config;
 use zeroize::Zeroizing;
 
 use crate::commands::Session;
@@ -82,7 +82,7 @@ fn talk() -> Result<bool, Error> {
 
 fn connect(terminal: Terminal<std::io::Stdin>) -> Result<Kmu, Error> {
     let config = Config::load()?;
-    let client = Client::open(config.clone(), CLIENT_NAME)?;
+    let client = crate::backend::connect(config.clone(), CLIENT_NAME)?;
     let mut session = Session::new(Box::new(client));
     let nodes = nodes::of(&mut session, &|node| nodes::answers(&config, node))?;
     let (asks, out) = (Box::new(terminal), Box::new(std::io::stdout()));

@@ -9,7 +9,7 @@ use strongroom_crypto::{Hash, Hasher, Kind, mechanism};
 use strongroom_wire::message::{Mechanism, Operation, Parameter, PssParameter, Verify};
 
 use super::{Kmu, files, options};
-use crate::commands::files::small;
+use crate::commands::files::binary;
 use crate::error::Error;
 
 const HASHES: [Hash; 5] = [Hash::Sha1, Hash::Sha256, Hash::Sha384, Hash::Sha512, Hash::Sha224];
@@ -67,7 +67,7 @@ pub(super) fn verify(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
     let (mechanism, hash) = of(options.required("-m")?)?;
     let handle = options.handle("-k")?;
     let data = digest(Path::new(options.required("-f")?), hash)?;
-    let signature = small(Path::new(options.required("-s")?))?.to_vec();
+    let signature = binary(Path::new(options.required("-s")?))?;
     let mechanism = Some(mechanism);
     let verify = Operation::Verify(Verify { handle, mechanism, data, prehashed: true, signature });
     match kmu.session.call(verify) {

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use cryptoki_sys::*;
 use strongroom_crypto::{Hash, Key, Params, SecretBytes, generate_rsa, mechanism};
+use strongroom_files::{key, pem};
 use strongroom_wire::message::{
     Attribute, DestroyObject, GenerateKeyPair, Operation, Outcome, Template,
 };
@@ -18,11 +19,10 @@ use zeroize::Zeroizing;
 use super::{Kmu, files, generate, options};
 use crate::attributes::{Kind, attribute, ulong};
 use crate::commands::Session;
-use crate::commands::files::{public_key, small};
+use crate::commands::files::{public_key, read, small};
 use crate::commands::import::public_attributes;
 use crate::commands::wrapping::{plain, rsa_aes_mechanism};
 use crate::error::Error;
-use crate::{der, key_file};
 
 /// Of the keys that are made for one transfer.
 const ONE_TIME_RSA_BITS: u32 = 3072;
@@ -157,7 +157,7 @@ pub(super) fn export_private(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error>
         return Err(Error::usage(format!("Key {key} is not a private key")));
     }
     let bytes = kmu.export(key, wrapping)?;
-    let pem = Zeroizing::new(key_file::pem("PRIVATE KEY", bytes.as_bytes())?);
+    let pem = Zeroizing::new(pem::encode("PRIVATE KEY", bytes.as_bytes()));
     files::write(path, pem.as_bytes(), 0o600)?;
     writeln!(kmu.out, "\nPEM formatted private key is written to {}\n", path.display())?;
     Ok(())
@@ -171,7 +171,7 @@ pub(super) fn export_public(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> 
     let key = key.or_else(|error| kmu.step("Cfm3ExportPubKey", |_| Err(error)))?;
     let spki = key.value(CKA_PUBLIC_KEY_INFO).filter(|spki| !spki.is_empty());
     let spki = spki.ok_or_else(|| Error::usage(format!("Key {handle} has no public half")))?;
-    files::write(path, key_file::pem("PUBLIC KEY", spki)?.as_bytes(), 0o644)?;
+    files::write(path, pem::encode("PUBLIC KEY", spki).as_bytes(), 0o644)?;
     writeln!(kmu.out, "\nPEM formatted public key is written to {}", path.display())?;
     kmu.step("Cfm3ExportPubKey", |_| Ok(()))?;
     writeln!(kmu.out)?;
@@ -198,7 +198,7 @@ pub(super) fn import_symmetric(kmu: &mut Kmu, words: &[&str]) -> Result<(), Erro
 pub(super) fn import_private(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
     let options = options("importPrivateKey", words)?;
     let path = Path::new(options.required("-f")?);
-    let pkcs8 = pkcs8(path)?;
+    let pkcs8 = read(path, key::private)?;
     let key = Key::from_pkcs8(&pkcs8)
         .map_err(|_| Error::usage(format!("{} has no key known here", path.display())))?;
     let mut attributes = generate::new_key(Kind::Private, &options)?;
@@ -212,24 +212,6 @@ pub(super) fn import_private(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error>
     let handle = kmu.import(&pkcs8, options.handle("-w")?, attributes)?;
     writeln!(kmu.out, "\n\tPrivate Key Unwrapped.  Key Handle: {handle}")?;
     kmu.cluster_status()
-}
-
-/// A private key file as PKCS#8. The error never shows what the file holds.
-fn pkcs8(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
-    let file = small(path)?;
-    let decoded = pem_rfc7468::decode_vec(&file).map(|(label, der)| (label, Zeroizing::new(der)));
-    match decoded {
-        Ok(("PRIVATE KEY", der)) => Ok(der),
-        Ok(("RSA PRIVATE KEY", rsa)) => {
-            let key = Zeroizing::new(der::octet_string(&rsa));
-            let version = der::integer(&[]);
-            Ok(Zeroizing::new(der::sequence(&[&version, &key_file::rsa_algorithm(), &key])))
-        }
-        _ => Err(Error::usage(format!(
-            "{} is no private key in PEM form (PKCS#8; `openssl pkcs8 -topk8 -nocrypt` makes one)",
-            path.display()
-        ))),
-    }
 }
 
 pub(super) fn import_public(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
@@ -266,7 +248,7 @@ pub(super) fn aes_wrap_unwrap(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error
         "0" => false,
         other => return Err(Error::usage(format!("-m {other}: 1 wraps, 0 unwraps"))),
     };
-    let given = small(Path::new(path))?;
+    let given = if wraps { small(Path::new(path))? } else { read(Path::new(path), pem::binary)? };
     let secret = || {
         vec![
             attribute(CKA_CLASS, ulong(CKO_SECRET_KEY)),

@@ -16,7 +16,7 @@ use strongroom_wire::vendor::{
 use super::options::Options;
 use super::{Kmu, files, generate, options};
 use crate::attributes::{Kind, attribute, ulong};
-use crate::commands::files::small;
+use crate::commands::files::binary;
 use crate::commands::wrapping::{plain, rsa_aes_mechanism};
 use crate::error::Error;
 
@@ -84,7 +84,7 @@ pub(super) fn unwrap(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
     let wrapping = options.handle("-w")?;
     let mechanism = mechanism(&options)?;
     let path = Path::new(options.required("-f")?);
-    let file = small(path)?;
+    let file = binary(path)?;
     let (class, key_type, wrapped) = match (options.has("-noheader"), header(&file)) {
         (false, Some(read)) => read,
         (false, None) => {

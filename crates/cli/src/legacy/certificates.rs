@@ -4,8 +4,8 @@ use strongroom_client::Config;
 use strongroom_client::config::{Server, Target};
 
 use super::nodes::Node;
+use crate::commands::files;
 use crate::error::Error;
-use crate::key_file;
 
 /// A certificate as PEM.
 pub(crate) fn pem(config: Option<&Config>, node: &Node, kind: &str) -> Result<String, Error> {
@@ -13,14 +13,12 @@ pub(crate) fn pem(config: Option<&Config>, node: &Node, kind: &str) -> Result<St
         return Err(Error::usage("A local HSM has no certificates"));
     };
     match kind {
-        "4" => {
-            std::fs::read_to_string(&cluster.hsm_ca_file).map_err(Error::file(&cluster.hsm_ca_file))
-        }
+        "4" => files::certificates(&cluster.hsm_ca_file),
         // As this HSM shows it.
         "8" => {
             let server = Server::new(&node.address, node.port);
             let identity = strongroom_client::identify(cluster, &server)?;
-            key_file::pem("CERTIFICATE", &identity.cluster_certificate)
+            Ok(strongroom_files::pem::encode("CERTIFICATE", &identity.cluster_certificate))
         }
         "1" | "2" | "16" => {
             Err(Error::usage("An HSM of software has no manufacturer's certificate"))

@@ -92,22 +92,24 @@ fn recovery_keys_are_public_keys_and_nothing_else() {
     let fake = Fake::new();
     let shown = data(&print(&mut fake.session(), "cluster recovery-keys show"));
     assert_eq!(shown["signer"], "customerCA");
-    let public = file("public", "-----BEGIN PUBLIC KEY-----\nAQID\n-----END PUBLIC KEY-----\n");
+    let public =
+        file("public", "-----BEGIN PUBLIC KEY-----\nMAUwAAMBAA==\n-----END PUBLIC KEY-----\n");
     let line = format!("cluster recovery-keys set --public-key {}", public.display());
     let shown = data(&print(&mut admin(&fake), &line));
     assert_eq!(shown["threshold"], 1);
-    let set = SetRecoveryKeys { keys: vec![vec![1, 2, 3]], threshold: 1 };
+    let set = SetRecoveryKeys { keys: vec![super::PUBLIC_KEY.to_vec()], threshold: 1 };
     assert_eq!(fake.0.borrow().governed, Some(Operation::SetRecoveryKeys(set)));
     let private = file("private", "-----BEGIN PRIVATE KEY-----\nAQID\n-----END PRIVATE KEY-----\n");
     let line = format!("cluster recovery-keys set --public-key {}", private.display());
     let shown = print(&mut admin(&fake), &line);
-    assert!(shown.contains("is no public key") && !shown.contains("AQID"), "{shown}");
+    assert!(shown.contains("no public key") && !shown.contains("AQID"), "{shown}");
 }
 
 #[test]
 fn a_security_domain_has_holders_and_each_gets_a_share() {
     let fake = Fake::new();
-    let public = file("holder", "-----BEGIN PUBLIC KEY-----\nAQID\n-----END PUBLIC KEY-----\n");
+    let public =
+        file("holder", "-----BEGIN PUBLIC KEY-----\nMAUwAAMBAA==\n-----END PUBLIC KEY-----\n");
     let public = public.display();
     let line = format!(
         "cluster security-domain create --key-holder {public} {public} {public} --threshold 2"
@@ -118,7 +120,7 @@ fn a_security_domain_has_holders_and_each_gets_a_share() {
         (shown["threshold"].as_u64(), shown["key-holders"][2].as_str().map(str::len)),
         (Some(2), Some(64))
     );
-    let set = SetSecurityDomain { holders: vec![vec![1, 2, 3]; 3], threshold: 2 };
+    let set = SetSecurityDomain { holders: vec![super::PUBLIC_KEY.to_vec(); 3], threshold: 2 };
     assert_eq!(fake.0.borrow().people, Some(Operation::SetSecurityDomain(set)));
     let folder = file("shares", "").with_extension("d");
     let line = format!("cluster security-domain show --shares {}", folder.display());
@@ -137,8 +139,9 @@ fn the_request_of_the_newest_key_is_written_and_its_certificate_installed() {
     let line = format!("cluster certificate csr --path {}", path.display());
     assert_eq!(data(&print(&mut admin(&fake), &line))["generation"], 2);
     assert_eq!(std::fs::read_to_string(&path).unwrap(), "a request");
+    let path = file("signed", super::CERTIFICATE);
     let line = format!("cluster certificate install --path {}", path.display());
     data(&print(&mut admin(&fake), &line));
-    let install = InstallClusterCertificate { signed_certificate: "a request".into() };
+    let install = InstallClusterCertificate { signed_certificate: super::CERTIFICATE.into() };
     assert_eq!(fake.0.borrow().governed, Some(Operation::InstallClusterCertificate(install)));
 }

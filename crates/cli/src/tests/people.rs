@@ -38,7 +38,7 @@ impl Drop for Folder {
     }
 }
 
-const SPKI: &str = "-----BEGIN PUBLIC KEY-----\nAQID\n-----END PUBLIC KEY-----\n";
+const SPKI: &str = "-----BEGIN PUBLIC KEY-----\nMAUwAAMBAA==\n-----END PUBLIC KEY-----\n";
 
 fn admin(fake: &Fake) -> Session {
     let mut session = fake.session();
@@ -143,7 +143,10 @@ fn a_key_is_registered_by_its_signed_token() {
     match fake.0.borrow().people.as_ref() {
         Some(Operation::RegisterQuorumKey(register)) => {
             let key = register.key.as_ref().unwrap();
-            assert_eq!((&key.public_key[..], &key.signature[..]), (&[1, 2, 3][..], &[1, 2, 3][..]));
+            assert_eq!(
+                (&key.public_key[..], &key.signature[..]),
+                (&super::PUBLIC_KEY[..], &[1, 2, 3][..])
+            );
         }
         other => panic!("{other:?}"),
     };
@@ -232,7 +235,7 @@ fn keys_are_shared_and_shown_with_their_users_and_quorum_values() {
 fn trust_anchors_print_as_the_guide_shows() {
     let (fake, folder) = (Fake::new(), Folder::new("mtls"));
     let mut session = admin(&fake);
-    std::fs::write(folder.0.join("ca"), "PEM").unwrap();
+    std::fs::write(folder.0.join("ca"), super::CERTIFICATE).unwrap();
     let anchor = json!({ "certificate-reference": "0x01", "certificate": "PEM", "cluster-coverage": "full" });
     let register = format!("cluster mtls register-trust-anchor --path {}", folder.path("ca"));
     assert_eq!(good(&mut session, &register), json!({ "trust_anchor": anchor }));

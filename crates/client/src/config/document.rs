@@ -7,6 +7,7 @@ use std::{
 };
 
 use serde_json::{Map, Value, json};
+use strongroom_files::hex;
 use strongroom_wire::message::Personality;
 
 use super::{Config, LogLevel, LogRotation, RetryMode, Server, environment::read_trusted};
@@ -46,8 +47,9 @@ impl Document {
             Err(e) => return Err(fault(e.to_string())),
             Ok(_) => {
                 let text = read_trusted(&path).map_err(fault)?;
-                let value: Value =
-                    serde_json::from_str(&text).map_err(|e| fault(format!("not JSON: {e}")))?;
+                let value = strongroom_files::json::value(text.as_bytes())
+                    .map_err(|e| fault(e.to_string()))?;
+                super::members::ignored(&text, &value).map_err(fault)?;
                 if !value.is_object() {
                     return Err(fault("must be an object {…}".into()));
                 }
@@ -378,22 +380,6 @@ pub(crate) fn personality_name(personality: Personality) -> &'static str {
         Personality::CloudHsm => "cloudhsm",
         Personality::Token => "token",
     }
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// 64 hexadecimal digits, with or without colons between bytes.
-pub(crate) fn parse_hex(text: &str) -> Option<[u8; 32]> {
-    let digits: Vec<u8> = text
-        .chars()
-        .filter(|c| *c != ':')
-        .map(|c| c.to_digit(16).and_then(|digit| u8::try_from(digit).ok()))
-        .collect::<Option<_>>()?;
-    let bytes: Vec<u8> =
-        digits.chunks(2).map(|pair| pair.iter().fold(0, |n, d| n << 4 | d)).collect();
-    (digits.len() == 64).then_some(bytes)?.try_into().ok()
 }
 
 fn root(value: &mut Value) -> &mut Map<String, Value> {

@@ -8,6 +8,7 @@ use std::{
 };
 
 use strongroom_wire::message::Personality;
+use zeroize::Zeroizing;
 
 use super::{Config, SLOTS_MAX, Target, parse};
 use crate::{Error, identity, kept, system};
@@ -131,7 +132,7 @@ impl Config {
     /// another root folder and another user by then. What can't be read shows when it connects.
     pub fn read_ahead(&self) {
         let Target::Cluster(cluster) = &self.target else { return };
-        let _ = read_trusted(&cluster.hsm_ca_file);
+        let _ = read_trusted_bytes(&cluster.hsm_ca_file);
         if let Some(own) = &cluster.client_certificate {
             let _ = identity::read(&own.certificate_file);
             let _ = identity::read(&own.key_file);
@@ -178,7 +179,18 @@ fn place(environment: &Environment) -> Result<Place, Error> {
     }
     if let Some(dir) = &environment.dir {
         let region = dir.join("client.json");
-        return Ok(if exists(&region)? { Place::File(region) } else { Place::Folder(dir.clone()) });
+        if exists(&region)? {
+            return Ok(Place::File(region));
+        }
+        let is_region =
+            ["region.json", "control/clusters"].iter().any(|name| dir.join(name).exists());
+        if is_region && !super::has_local_hsm(dir) {
+            return Err(Error::Config(format!(
+                "STRONGROOM_DIR names a region, and {} is missing: `strongroom up` or `configure-cli` writes it",
+                region.display()
+            )));
+        }
+        return Ok(Place::Folder(dir.clone()));
     }
     let user = environment.config_home.as_ref().map(|home| home.join("strongroom/client.json"));
     for path in user.iter().chain([&environment.system]) {
@@ -201,10 +213,14 @@ fn exists(path: &Path) -> Result<bool, Error> {
     kept::exists(path).map_err(|e| Error::Config(format!("{}: {e}", path.display())))
 }
 
-/// A file that decides whom to trust: refused where others may write to it.
-pub(crate) fn read_trusted(path: &Path) -> Result<String, String> {
-    let content = kept::content(path, read_checked).map_err(|e| e.to_string())?;
-    String::from_utf8(content.to_vec()).map_err(|_| "is not UTF-8 text".into())
+/// Reads a file that decides whom to trust. Refuses one that anyone may write to.
+pub(crate) fn read_trusted_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
+    kept::content(path, read_checked).map_err(|e| e.to_string())
+}
+
+/// The same as text.
+pub(super) fn read_trusted(path: &Path) -> Result<Zeroizing<String>, String> {
+    strongroom_files::text::decode(&read_trusted_bytes(path)?).map_err(|e| e.to_string())
 }
 
 fn read_checked(path: &Path) -> io::Result<Vec<u8>> {

@@ -39,6 +39,9 @@ impl Config {
         let value = json(text, path)?;
         let root = Node { file: path, key: String::new(), value: &value };
         root.object()?;
+        let in_file = |what: String| format!("{}: {what}", path.display());
+        let ignored =
+            super::members::ignored(text, &value).map_err(|e| Error::Config(in_file(e)))?;
         let personality = match root.get("personality") {
             None => None,
             Some(node) => Some(
@@ -61,13 +64,14 @@ impl Config {
             patience: milliseconds(&root, "patience_ms", PATIENCE_DEFAULT)?,
             answer_timeout: milliseconds(&root, "answer_timeout_ms", ANSWER_TIMEOUT_DEFAULT)?,
             ping_timeout: milliseconds(&root, "ping_timeout_ms", PONG)?,
+            ignored: ignored.into_iter().map(in_file).collect(),
         })
     }
 }
 
 fn json(text: &str, path: &Path) -> Result<Value, Error> {
-    serde_json::from_str(text)
-        .map_err(|e| Error::Config(format!("{}: not JSON: {e}", path.display())))
+    strongroom_files::json::value(text.as_bytes())
+        .map_err(|e| Error::Config(format!("{}: {e}", path.display())))
 }
 
 /// The ids of the clusters in `text`, where it names more than one; else nothing.
@@ -110,11 +114,6 @@ fn target(root: &Node, wanted: Option<&str>) -> Result<(Target, HsmOptions), Err
             Ok((Target::Cluster(one_cluster(root, &cluster)?), options))
         }
         (None, Some(local)) => {
-            for key in local.object()?.keys() {
-                if key != "dir" && key != "slots" {
-                    return Err(local.child(key, &Value::Null).error("is not a known key"));
-                }
-            }
             Ok((Target::Local { dir: local.required("dir")?.path()? }, HsmOptions::default()))
         }
         (None, None) => Err(Error::Config(format!(
@@ -362,6 +361,6 @@ impl<'a> Node<'a> {
 
     fn sha256(&self) -> Result<[u8; 32], Error> {
         let wrong = || self.error("must be a SHA-256 in hexadecimal, 64 digits");
-        super::document::parse_hex(self.string()?).ok_or_else(wrong)
+        strongroom_files::from_hex(&self.string()?.trim().replace(':', "")).ok_or_else(wrong)
     }
 }

@@ -145,7 +145,7 @@ fn a_fault_names_the_file_and_the_key() {
         ),
         (r#"{"local": {}}"#, "local.dir: is missing"),
         (r#"{"local": {"dir": ""}}"#, "local.dir: must not be empty"),
-        (r#"{"local": {"dir": "/d", "dri": "/e"}}"#, "local.dri: is not a known key"),
+        (r#"{"local": {"dir": "/d", "slot": 2}}"#, "local.slot: is not known"),
         (r#"{"local": {"dir": "/d", "slots": 0}}"#, "local.slots: must be a number from 1 to 16"),
         (r#"{"local": {"dir": "/d"}, "clusters": []}"#, "local: cannot stand beside"),
         (r#"{"local": {"dir": "/d"}, "personality": "hsm"}"#, "personality: must be"),
@@ -319,6 +319,33 @@ fn each_local_hsm_and_each_cluster_that_is_configured_is_a_slot() {
 }
 
 #[test]
+fn no_member_is_ignored_in_silence() {
+    let with = |member: &str, before: &str| {
+        let text =
+            CLOUDHSM.replacen(&format!("\"{before}\""), &format!("{member}, \"{before}\""), 1);
+        Config::parse(&text, std::path::Path::new("client.json"))
+    };
+    for (member, before, cause) in [
+        (
+            r#""clusterKey": "00""#,
+            "clusters",
+            "clusterKey: is not known: did you mean \"cluster_key\"",
+        ),
+        (r#""cluster-key": "00""#, "servers", "clusters[0].cluster.cluster-key: is not known"),
+        (r#""cluster_key": "00""#, "type", "clusters[0].cluster_key: pins nothing"),
+        (r#""enabled": false"#, "hostname", "servers[0].enabled: is not known"),
+    ] {
+        let error = with(member, before).unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+    for (member, warning) in
+        [(r#""rack": 7"#, "rack: is not known"), (r#""hostname": "a""#, "hostname: appears twice")]
+    {
+        assert!(with(member, "hostname").unwrap().ignored.concat().contains(warning));
+    }
+}
+
+#[test]
 fn a_number_that_is_not_touched_does_not_drift() {
     let folder = Folder::new();
     let text = r#"{"unknown": 100888888888888880000}"#;
@@ -419,7 +446,7 @@ proptest! {
 
     #[test]
     fn a_pin_survives_its_text(pin: [u8; 32]) {
-        prop_assert_eq!(document::parse_hex(&hex(&pin)), Some(pin));
+        prop_assert_eq!(strongroom_files::from_hex(&strongroom_files::hex(&pin)), Some(pin));
     }
 }
 

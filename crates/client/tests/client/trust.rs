@@ -329,7 +329,10 @@ fn each_certificate_counts_only_in_its_time() {
     at(364).unwrap();
     assert!(at(366).unwrap_err().contains("the HSM's certificate expired"));
     assert!(at(1001).unwrap_err().contains("the cluster's certificate expired"));
-    assert!(at(4000).unwrap_err().contains("ca.crt expired"));
+    assert!(
+        at(4000).unwrap_err().contains("the cluster's certificate expired"),
+        "not the anchor's"
+    );
     assert!(at(-1).unwrap_err().contains("is not valid before"));
 }
 

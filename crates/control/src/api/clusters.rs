@@ -300,10 +300,9 @@ pub(super) fn initialise(
     call: &Call<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
-    const PATTERN: &str = r"[a-zA-Z0-9+-/=\s]*";
     let mut cluster = named(state, call, input)?;
-    let signed = input.must_match("SignedCert", PATTERN, is_certificate_text)?;
-    let anchor = input.must_match("TrustAnchor", PATTERN, is_certificate_text)?;
+    let signed = &certificate(input, "SignedCert")?;
+    let anchor = &certificate(input, "TrustAnchor")?;
     if cluster.state != ClusterState::Uninitialized {
         return Err(ApiError::invalid(format!(
             "The cluster {} is {}; only an UNINITIALIZED cluster can be initialized.",
@@ -326,6 +325,18 @@ pub(super) fn initialise(
     cluster.update(state)?;
     Task::add(state, &cluster.id, TaskKind::Initialise, None, None)?;
     Ok(Members::default().text("State", cluster.state.name()).text("StateMessage", message).done())
+}
+
+/// A certificate as strict PEM, however it was saved. Any other text must match AWS's pattern, and the
+/// provisioner says what is wrong with it. That includes text with a private key.
+fn certificate(input: Input<'_>, name: &str) -> Result<String> {
+    let strict = |text: &str| {
+        let strict = strongroom_files::pem::strict_certificates(text.as_bytes()).ok();
+        strict.filter(|_| !text.contains("PRIVATE KEY-----")).unwrap_or_else(|| text.to_owned())
+    };
+    input
+        .must_match(name, r"[a-zA-Z0-9+-/=\s]*", |text| is_certificate_text(&strict(text)))
+        .map(strict)
 }
 
 /// `[a-zA-Z0-9+-/=\s]*`, in which `+-/` is a range.

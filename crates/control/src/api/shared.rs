@@ -17,7 +17,7 @@ const MEMBERS: [&str; 5] = ["Sid", "Effect", "Principal", "Action", "Resource"];
 /// # Errors
 /// What is wrong with it.
 pub(super) fn check(policy: &str) -> Result<(), &'static str> {
-    let policy: Value = serde_json::from_str(policy).map_err(|_| "it is not JSON")?;
+    let policy = strongroom_files::json::value(policy.as_bytes()).map_err(|_| "it is not JSON")?;
     let policy = policy.as_object().ok_or("it is not a JSON object")?;
     if policy.keys().any(|key| !["Version", "Id", "Statement"].contains(&key.as_str())) {
         return Err("it has other members than Version, Id and Statement");
@@ -88,7 +88,9 @@ fn principals(value: &Value) -> Vec<&str> {
 /// Whether a backup's policy lets somebody of another account do something with it.
 pub(super) fn allows(backup: &Backup, caller: &Caller, action: &str) -> bool {
     let policy = backup.policy.as_deref().filter(|policy| check(policy).is_ok());
-    let Some(policy) = policy.and_then(|policy| serde_json::from_str::<Value>(policy).ok()) else {
+    let Some(policy) =
+        policy.and_then(|policy| strongroom_files::json::value(policy.as_bytes()).ok())
+    else {
         return false;
     };
     let is_caller = |principal: &&str| {

@@ -208,8 +208,8 @@ fn json(text: &Secret) -> io::Result<(Credentials, u64)> {
 }
 
 fn read(file: &str) -> io::Result<Secret> {
-    let text =
-        std::fs::read_to_string(file).map_err(|e| io::Error::other(format!("{file}: {e}")))?;
+    let text = strongroom_files::read(file.as_ref(), strongroom_files::text::decode)
+        .map_err(|e| io::Error::other(format!("{file}: {e}")))?;
     Ok(Secret::from(text.trim().to_owned()))
 }
 

@@ -9,13 +9,14 @@ use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest as _, Md5};
+use strongroom_files::hex;
 use strongroom_pki::calendar::basic_time;
 use ureq::Agent;
 use ureq::http::{Request, header};
 
 use super::PIECE_BYTES;
 use super::credentials::{Credentials, Provider};
-use crate::encoding::{hex, percent};
+use crate::encoding::percent;
 use crate::front::sigv4::{ALGORITHM, TERMINATOR, signing_key};
 use crate::{http, xml};
 

@@ -4,12 +4,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use strongroom_files::hex;
 use strongroom_seal::write_atomically;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use super::Arrived;
-use crate::encoding::hex;
 use crate::error::Error;
 use crate::ids;
 use crate::metrics::Latest;
@@ -28,7 +28,7 @@ impl Scrapes {
     /// # Errors
     /// If it does not read, or cannot be made.
     pub(crate) fn open(file: &Path, latest: Arc<Latest>) -> Result<Self, Error> {
-        let token = match std::fs::read_to_string(file).map(Zeroizing::new) {
+        let token = match strongroom_files::read(file, strongroom_files::text::decode) {
             Ok(text) => Zeroizing::new(text.trim().to_owned()),
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
                 let bytes = Zeroizing::new(ids::random::<32>()?);

@@ -9,10 +9,11 @@ use std::fmt::Write;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac;
+use strongroom_files::hex;
 use strongroom_pki::calendar::basic_time;
 
 use crate::api_error::{ApiError, Code};
-use crate::encoding::{hex, percent};
+use crate::encoding::percent;
 use crate::region_file::Secret;
 
 /// How far a request's time may be from ours, before and after.

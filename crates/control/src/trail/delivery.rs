@@ -18,6 +18,7 @@ use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use serde_json::{Value, json};
+use strongroom_files::hex;
 use strongroom_pki::calendar::{basic_time, date};
 use strongroom_seal::write_atomically;
 
@@ -25,7 +26,6 @@ use super::key::TrailKey;
 use super::record::time;
 use super::{BUCKET, TRAIL};
 use crate::bucket::Bucket;
-use crate::encoding::hex;
 use crate::error::Error;
 use crate::history::{DigestRow, Event, History, LogFile, Outgoing};
 use crate::ids;

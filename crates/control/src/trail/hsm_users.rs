@@ -5,9 +5,9 @@ use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::json;
 use strongroom_audit::records::ChangeRecord;
 use strongroom_audit::text;
+use strongroom_files::hex;
 
 use super::record::{VERSION, failed, time};
-use crate::encoding::hex;
 use crate::history::Event;
 
 const SOURCE: &str = "cloudhsm.amazonaws.com";

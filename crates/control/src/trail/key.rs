@@ -7,10 +7,10 @@ use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der};
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::{KeyPair, KeySize};
 use aws_lc_rs::signature::{KeyPair as _, RSA_PKCS1_SHA256};
+use strongroom_files::hex;
 use strongroom_seal::write_atomically;
 use zeroize::Zeroizing;
 
-use crate::encoding::hex;
 use crate::error::Error;
 
 /// The length of CloudTrail's fingerprints.

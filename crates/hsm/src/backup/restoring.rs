@@ -195,7 +195,8 @@ fn check_owner(secrets: &ClusterSecrets, state: &State) -> Result<(), BackupErro
 
 /// What is in a backup, for the provisioner.
 pub(super) fn contents(header: &Header, state: &State) -> BackupContents {
-    let pem = |der: Option<&[u8]>| strongroom_pki::to_pem("CERTIFICATE", der.unwrap_or_default());
+    let pem =
+        |der: Option<&[u8]>| strongroom_files::pem::encode("CERTIFICATE", der.unwrap_or_default());
     BackupContents {
         cluster_id: state.cluster_id().to_owned(),
         made_ms: header.description.made_ms,

@@ -36,7 +36,7 @@ impl Shares {
         let der = self.own_key()?.public_key().and_then(|key| key.to_spki()).unwrap_or_default();
         let (given, needed) = self.standing();
         Ok(ShareStanding {
-            key: strongroom_pki::to_pem("PUBLIC KEY", &der),
+            key: strongroom_files::pem::encode("PUBLIC KEY", &der),
             given: given as u32,
             needed: needed as u32,
         })

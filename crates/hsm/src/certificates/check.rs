@@ -52,7 +52,10 @@ pub(crate) fn check_cluster_certificate(
 
     anchor.check_key()?;
     cluster.check_key()?;
-    anchor.check_time(now)?;
+    // A trust anchor is a name and a key (RFC 5280, section 6.1.1): its dates refuse nothing.
+    if let Err(problem) = anchor.check_time(now) {
+        tracing::warn!("{problem}; it is trusted all the same");
+    }
     cluster.check_time(now)?;
     anchor.check_anchor_form()?;
     cluster.check_cluster_form()?;

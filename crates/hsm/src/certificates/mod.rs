@@ -15,7 +15,8 @@ mod leaf;
 #[cfg(test)]
 mod tests;
 
-use strongroom_pki::{Certificate, certificate_in_pem};
+use strongroom_files::pem;
+use strongroom_pki::Certificate;
 use strongroom_wire::limits::CERTIFICATE_BYTES_MAX;
 
 #[cfg(test)]
@@ -162,7 +163,11 @@ pub(crate) fn pem_certificate(which: Which, pem: &str) -> Result<Vec<u8>, Certif
         let problem = format!("it has over {CERTIFICATE_BYTES_MAX} bytes");
         return Err(CertificateError::NotPem { which, problem });
     }
-    certificate_in_pem(pem)
+    if pem.contains("PRIVATE KEY-----") {
+        let problem = "it has a PRIVATE KEY block, which you should never send".to_owned();
+        return Err(CertificateError::NotPem { which, problem });
+    }
+    pem::certificate(pem.as_bytes())
         .map_err(|not_pem| CertificateError::NotPem { which, problem: not_pem.to_string() })
 }
 

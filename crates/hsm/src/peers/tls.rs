@@ -1,26 +1,17 @@
 //! TLS 1.3 between HSMs: each side shows its device certificate, and is known by the key in it.
 //!
 //! The certificates are self-signed and their names say nothing: what counts is the SHA-256 of the
-//! SubjectPublicKeyInfo, which the cluster's membership holds. The caller expects exactly one key; who
-//! is called takes any P-256 key here, and its [`super::Responder`] then says whether it admits that one.
+//! SubjectPublicKeyInfo, which the cluster's membership holds. The caller expects exactly one key. The
+//! receiver takes any P-256 key here, and its [`super::Responder`] then says whether it admits that one.
 
-use std::fmt;
 use std::sync::Arc;
 
 use rustls::client::Resumption;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, ServerConfig,
-    SignatureScheme,
-};
+use rustls::{CertificateError, ClientConfig, ServerConfig, SignatureScheme};
 use strongroom_cluster::DeviceKeyHash;
-use strongroom_crypto::Hash;
+use strongroom_pki::{Certificate, tls::Verifier};
 
-use crate::certificates::public_key_of;
 use crate::{Error, tls};
 
 /// SHA-256 of the public key in a device's certificate.
@@ -28,12 +19,9 @@ use crate::{Error, tls};
 /// # Errors
 /// Where it is no certificate.
 pub(super) fn device_key(certificate: &[u8]) -> Result<DeviceKeyHash, rustls::Error> {
-    let public_key = public_key_of(certificate).map_err(|_| CertificateError::BadEncoding)?;
-    hash(&public_key).ok_or_else(|| CertificateError::BadEncoding.into())
-}
-
-fn hash(public_key: &[u8]) -> Option<DeviceKeyHash> {
-    Hash::Sha256.digest(public_key).as_slice().try_into().ok()
+    let certificate =
+        Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    Ok(certificate.public_key_sha256())
 }
 
 /// This HSM towards others: its device certificate and key.
@@ -64,7 +52,7 @@ impl DeviceIdentity {
     /// # Errors
     /// Where rustls does not take the configuration.
     pub(super) fn server(&self) -> Result<Arc<ServerConfig>, Error> {
-        tls::for_peers(Arc::new(AnyDevice(tls::provider())), Arc::clone(&self.certified))
+        tls::for_peers(devices(|_| true), Arc::clone(&self.certified))
     }
 
     /// For a connection to the HSM of this key, and no other.
@@ -72,12 +60,12 @@ impl DeviceIdentity {
     /// # Errors
     /// Where rustls does not take the configuration.
     pub(super) fn client(&self, expected: DeviceKeyHash) -> Result<Arc<ClientConfig>, Error> {
-        let provider = tls::provider();
-        let verifier = OneDevice { expected, provider: Arc::clone(&provider) };
-        let mut config = ClientConfig::builder_with_provider(provider)
+        let mut config = ClientConfig::builder_with_provider(tls::provider())
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier))
+            .with_custom_certificate_verifier(devices(move |shown| {
+                shown.public_key_sha256() == expected
+            }))
             .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(
                 &self.certified,
             ))));
@@ -87,100 +75,7 @@ impl DeviceIdentity {
     }
 }
 
-/// Accepts whoever proves the key of the certificate that it shows.
-struct AnyDevice(Arc<CryptoProvider>);
-
-impl fmt::Debug for AnyDevice {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("AnyDevice")
-    }
-}
-
-impl ClientCertVerifier for AnyDevice {
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &[]
-    }
-
-    fn verify_client_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _now: UnixTime,
-    ) -> Result<ClientCertVerified, rustls::Error> {
-        device_key(end_entity).map(|_| ClientCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _cert: &CertificateDer<'_>,
-        _dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(tls::no_tls12())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, cert, dss, &self.0.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        // What device keys are: nothing else needs to be parsed.
-        vec![SignatureScheme::ECDSA_NISTP256_SHA256]
-    }
-}
-
-/// Accepts exactly one key.
-struct OneDevice {
-    expected: DeviceKeyHash,
-    provider: Arc<CryptoProvider>,
-}
-
-impl fmt::Debug for OneDevice {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("OneDevice")
-    }
-}
-
-impl ServerCertVerifier for OneDevice {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        if device_key(end_entity)? == self.expected {
-            Ok(ServerCertVerified::assertion())
-        } else {
-            Err(CertificateError::ApplicationVerificationFailure.into())
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _cert: &CertificateDer<'_>,
-        _dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(tls::no_tls12())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, cert, dss, &self.provider.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        vec![SignatureScheme::ECDSA_NISTP256_SHA256]
-    }
+/// Device keys are P-256, so no other scheme is offered.
+fn devices(accepts: impl Fn(&Certificate) -> bool + Send + Sync + 'static) -> Arc<Verifier> {
+    Arc::new(Verifier::accepting(accepts).offering(SignatureScheme::ECDSA_NISTP256_SHA256))
 }

@@ -4,7 +4,6 @@ use std::path::Path;
 
 use strongroom_audit::file::Header;
 use strongroom_audit::{Finding, Record, Report, Trust, Verifier, compare};
-use strongroom_pki::certificate_in_pem;
 
 use super::arguments::{TrustOptions, VerifyOptions};
 use super::source;
@@ -89,14 +88,13 @@ fn trust(options: &TrustOptions) -> Result<Trust, Error> {
         (options.key.is_empty() && certificate.exists()).then_some(certificate)
     });
     if let Some(ca) = &ca {
-        let pem = std::fs::read_to_string(ca).map_err(Error::file(ca))?;
-        let der = certificate_in_pem(&pem).map_err(Error::file(ca))?;
+        let der = crate::owner::read_certificate(ca)?;
         trust = Trust::under(&der).map_err(Error::file(ca))?;
     } else if options.key.is_empty() {
         return Err(Error::Usage("whom to believe? Give --ca customerCA.crt, or --key".to_owned()));
     }
     for key in &options.key {
-        let sha256 = strongroom_audit::file::from_hex(key)
+        let sha256 = strongroom_files::from_hex(key)
             .ok_or_else(|| Error::Usage("--key takes 64 hexadecimal digits".to_owned()))?;
         trust = trust.and_key(sha256);
     }
@@ -105,5 +103,5 @@ fn trust(options: &TrustOptions) -> Result<Trust, Error> {
 
 /// What `--key` takes for this audit key.
 pub(crate) fn sha256_hex(key: &[u8]) -> String {
-    strongroom_audit::file::hex(&strongroom_audit::key_sha256(key))
+    strongroom_files::hex(&strongroom_audit::key_sha256(key))
 }

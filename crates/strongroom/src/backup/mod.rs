@@ -12,8 +12,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use strongroom_files::pem;
 use strongroom_hsm::{BackupDescription, describe_backup};
-use strongroom_pki::to_pem;
 use strongroom_seal::write_atomically;
 use strongroom_wire::admin::HsmState;
 
@@ -200,7 +200,7 @@ fn show(file: &Path, shares: Option<&Path>) -> Result<(), Error> {
         let path = folder.join(format!("share-{number}.sealed"));
         write_atomically(&path, share)?;
         let key = folder.join(format!("share-{number}.holder.pem"));
-        write_atomically(&key, to_pem("PUBLIC KEY", holder).as_bytes())?;
+        write_atomically(&key, pem::encode("PUBLIC KEY", holder).as_bytes())?;
         say(format_args!("  {}: for the holder of {}", path.display(), key.display()));
     }
     Ok(())
@@ -242,7 +242,9 @@ fn share(region: &Region, shares: &[PathBuf]) -> Result<(), Error> {
         return Ok(());
     }
     for path in shares {
-        standing = hsm.give_share(std::fs::read(path).map_err(Error::file(path))?)?;
+        standing = hsm.give_share(
+            strongroom_files::read(path, pem::binary).map_err(Error::file(path))?.to_vec(),
+        )?;
     }
     say(format_args!("{} of {} shares are there", standing.given, standing.needed));
     Ok(())

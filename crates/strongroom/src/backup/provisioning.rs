@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use strongroom_control::{BackupFacts, Backups, Failure, HsmPlace, JoinPolicy, stop_point};
+use strongroom_files::pem;
 use strongroom_hsm::{describe_backup, mode_name};
-use strongroom_pki::to_pem;
 use strongroom_seal::write_atomically;
 use strongroom_wire::admin::HsmState;
 
@@ -25,8 +25,8 @@ impl Backups for Machine {
         let told = describe_backup(file).map_err(|e| e.to_string())?;
         Ok(BackupFacts {
             mode: mode_name(told.fips).to_owned(),
-            cluster_certificate: to_pem("CERTIFICATE", &told.cluster_certificate),
-            trust_anchor: to_pem("CERTIFICATE", &told.trust_anchor),
+            cluster_certificate: pem::encode("CERTIFICATE", &told.cluster_certificate),
+            trust_anchor: pem::encode("CERTIFICATE", &told.trust_anchor),
         })
     }
 
@@ -41,7 +41,7 @@ impl Backups for Machine {
         let mut description = region.description().map_err(later)?;
         let told = describe_backup(file).map_err(|e| Failure::Refused(e.to_string()))?;
         // HSMs that join check the cluster by it.
-        let anchor = to_pem("CERTIFICATE", &told.trust_anchor);
+        let anchor = pem::encode("CERTIFICATE", &told.trust_anchor);
         let path = region.customer_ca().certificate;
         write_atomically(&path, anchor.as_bytes()).map_err(|e| later(e.into()))?;
         self.describe_place(&region, &mut description, place, policy, true)?;

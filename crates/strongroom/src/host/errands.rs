@@ -28,7 +28,8 @@ pub(crate) fn start(
     host: &str,
 ) -> Result<(), Error> {
     let file = region.provisioner().certificate;
-    let provisioner = std::fs::read_to_string(&file).map_err(Error::file(&file))?;
+    let provisioner = strongroom_files::read(&file, strongroom_files::pem::strict_certificates)
+        .map_err(Error::file(&file))?;
     let cluster = Description { hsms: Vec::new(), ..description.clone() };
     let remembered = region
         .notes(hsm)

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
-use strongroom_audit::file::hex;
+use strongroom_files::hex;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 use super::agent::{LISTEN, identity};

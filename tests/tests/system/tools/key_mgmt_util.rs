@@ -380,10 +380,7 @@ fn pairs(kmu: &Kmu, wrapper: u64) {
         }
     }
     references(kmu);
-    kmu.bad(
-        &format!("importPrivateKey -l x -f {{F}}/in.pub -w {wrapper}"),
-        "no private key in PEM",
-    );
+    kmu.bad(&format!("importPrivateKey -l x -f {{F}}/in.pub -w {wrapper}"), "no private key");
     kmu.bad("importPubKey -l x -f {F}/in.pem", "no public key in PEM");
 }
 
@@ -408,7 +405,7 @@ fn references(kmu: &Kmu) {
     );
     let verify = program("openssl").args(["verify", "-CAfile"]).arg(kmu.file("ca.crt"));
     verify.arg(kmu.file("c.crt")).ok();
-    kmu.bad("IsValidKeyHandlefile -f {F}/ca.crt", "no private key in PEM");
+    kmu.bad("IsValidKeyHandlefile -f {F}/ca.crt", "no private key");
 }
 
 fn signatures(kmu: &Kmu) {

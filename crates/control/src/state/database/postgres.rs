@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 use serde::Deserialize;
+use strongroom_files::pem;
 use tokio::runtime::{Builder, Runtime};
 use tokio_postgres::Config;
 use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
@@ -55,9 +54,9 @@ impl Postgres {
         let mut roots = RootCertStore::empty();
         if let Some(ca) = &settings.ca {
             let failed = |e: &dyn std::fmt::Display| refused(format!("{}: {e}", ca.display()));
-            for root in CertificateDer::pem_file_iter(ca).map_err(|e| failed(&e))? {
-                let added = root.map(|root| roots.add(root)).map_err(|e| failed(&e))?;
-                added.map_err(|e| failed(&e))?;
+            let bundle = strongroom_files::read(ca, |file| pem::certificates(file, usize::MAX));
+            for root in bundle.map_err(|e| failed(&e))? {
+                roots.add(root.into()).map_err(|e| failed(&e))?;
             }
         }
         let tls = Tls(client_config(roots)?.into());

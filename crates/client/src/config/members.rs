@@ -1,0 +1,80 @@
+//! The members that `client.json` may have, so that none is ignored in silence.
+
+use serde_json::Value;
+use strongroom_files::json;
+
+/// The known members of each object, by the name that the object or its list stands under.
+const KNOWN: &[(&str, &[&str])] = &[
+    (
+        "",
+        &[
+            "clusters",
+            "local",
+            "logging",
+            "personality",
+            "zone",
+            "cluster_key",
+            "cluster_id",
+            "certified_id",
+            "patience_ms",
+            "answer_timeout_ms",
+            "ping_timeout_ms",
+        ],
+    ),
+    ("clusters", &["type", "cluster"]),
+    (
+        "cluster",
+        &[
+            "hsm_ca_file",
+            "servers",
+            "options",
+            "cluster_key",
+            "cluster_id",
+            "certified_id",
+            "client_cert_hsm_tls_file",
+            "client_key_hsm_tls_file",
+        ],
+    ),
+    ("servers", &["hostname", "port", "enable"]),
+    (
+        "options",
+        &[
+            "disable_key_availability_check",
+            "validate_key_at_init",
+            "enable_clear_key_extraction_in_software",
+            "default_retry_mode",
+        ],
+    ),
+    ("logging", &["log_type", "log_file", "log_level", "log_interval"]),
+    ("local", &["dir", "slots"]),
+];
+
+/// A warning for each member that has no effect.
+///
+/// # Errors
+/// A member is misspelled, or a pin stands where it would not count.
+pub(super) fn ignored(text: &str, root: &Value) -> Result<Vec<String>, String> {
+    let twice = |member| format!("{member}: appears twice, and only the last one counts");
+    let mut warnings = json::repeated(text.as_bytes()).into_iter().map(twice).collect();
+    walk(root, "", "", &mut warnings)?;
+    Ok(warnings)
+}
+
+fn walk(value: &Value, name: &str, path: &str, warnings: &mut Vec<String>) -> Result<(), String> {
+    let Some((_, known)) = KNOWN.iter().find(|(object, _)| *object == name) else { return Ok(()) };
+    for (at, item) in value.as_array().into_iter().flatten().enumerate() {
+        walk(item, name, &format!("{path}[{at}]"), warnings)?;
+    }
+    warnings.extend(json::unknown(value, path, known).map_err(|e| e.to_string())?);
+    for (name, member) in value.as_object().into_iter().flatten() {
+        let path = json::child(path, name);
+        if known.contains(&name.as_str()) {
+            walk(member, name, &path, warnings)?;
+        } else if json::resembled(name, &["cluster_key"]).is_some() {
+            return Err(format!(
+                "{path}: pins nothing here: put \"cluster_key\" beside \"servers\""
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,203 @@
+//! Binary content in a file: PEM, bare Base64, or DER.
+//!
+//! As in `openssl`, lines may have any length, and text or blocks of other kinds may stand around a block.
+
+use base64::Engine as _;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use der::{Reader as _, SliceReader};
+use zeroize::Zeroizing;
+
+use crate::{Unreadable, text};
+
+/// Content that may be a key.
+pub type Bytes = Zeroizing<Vec<u8>>;
+
+const CERTIFICATE: &[&str] = &["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"];
+const DASHES: &str = "-----";
+
+/// DER as strict PEM (RFC 7468), under a label such as `CERTIFICATE`. No DER gives no text.
+#[must_use]
+pub fn encode(label: &str, der: &[u8]) -> String {
+    let text = (!der.is_empty())
+        .then(|| pem_rfc7468::encode_string(label, pem_rfc7468::LineEnding::LF, der).ok());
+    text.flatten().unwrap_or_default()
+}
+
+/// The file's only certificate, as DER.
+///
+/// # Errors
+/// The file has none, or several.
+pub fn certificate(file: &[u8]) -> Result<Vec<u8>, Unreadable> {
+    one(file, CERTIFICATE).map(|der| without_trust_settings(&der))
+}
+
+/// The file's certificates in order, as DER.
+///
+/// # Errors
+/// The file has none, or more than `max`.
+pub fn certificates(file: &[u8], max: usize) -> Result<Vec<Vec<u8>>, Unreadable> {
+    let found = all(file, CERTIFICATE)?;
+    if found.len() > max {
+        return Err(Unreadable(format!("it has more than {max} certificates")));
+    }
+    Ok(found.iter().map(|der| without_trust_settings(der)).collect())
+}
+
+/// The file's certificates and nothing else, as strict PEM: the form to store, or to send to an HSM.
+///
+/// # Errors
+/// The file has no certificate.
+pub fn strict_certificates(file: &[u8]) -> Result<String, Unreadable> {
+    Ok(certificates(file, usize::MAX)?.iter().map(|der| encode("CERTIFICATE", der)).collect())
+}
+
+/// The DER of the file's only block with one of these labels. A file without PEM has no label to check.
+///
+/// # Errors
+/// The file has none, or several.
+pub fn one(file: &[u8], labels: &[&str]) -> Result<Bytes, Unreadable> {
+    let [only] = <[Bytes; 1]>::try_from(all(file, labels)?).map_err(|found| {
+        Unreadable(format!("it has {} {}s, and must have exactly one", found.len(), kind(labels)))
+    })?;
+    Ok(only)
+}
+
+/// A signature, a wrapped key or a share: decoded if the file is Base64 or one PEM block, else as it is.
+/// Such values look random, so they do not pass for Base64 by chance. Do not use this for data.
+///
+/// # Errors
+/// The file has a damaged PEM block.
+pub fn binary(file: &[u8]) -> Result<Bytes, Unreadable> {
+    let text = text::decode_lossy(file);
+    match blocks(&text)?.as_slice() {
+        [block] => block.content(),
+        _ => Ok(base64(&text).unwrap_or_else(|| file.to_vec().into())),
+    }
+}
+
+/// Decodes Base64 with any white space in it, with or without padding.
+#[must_use]
+pub fn base64(text: &str) -> Option<Bytes> {
+    const ENGINE: GeneralPurpose = GeneralPurpose::new(
+        &base64::alphabet::STANDARD,
+        GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+    );
+    let mut digits = Zeroizing::new(String::with_capacity(text.len()));
+    digits.extend(text.split_whitespace());
+    let mut bytes = Bytes::default();
+    ENGINE.decode_vec(&*digits, &mut bytes).ok().map(|()| bytes)
+}
+
+fn all(file: &[u8], labels: &[&str]) -> Result<Vec<Bytes>, Unreadable> {
+    // DER first: a certificate may quote PEM in a name or an extension.
+    if let Some(found) = sequences(file) {
+        return Ok(found);
+    }
+    let text = text::decode_lossy(file);
+    let blocks = blocks(&text)?;
+    let Some(first) = blocks.first() else {
+        let none = || Unreadable(format!("it has no {} in PEM, Base64 or DER form", kind(labels)));
+        return base64(&text).and_then(|der| sequences(&der)).ok_or_else(none);
+    };
+    let wanted = blocks.iter().filter(|block| labels.contains(&block.label));
+    let found = wanted.map(Block::content).collect::<Result<Vec<_>, _>>()?;
+    if found.is_empty() {
+        return Err(Unreadable(format!("it has a {} block, and no {}", first.label, kind(labels))));
+    }
+    Ok(found)
+}
+
+fn kind(labels: &[&str]) -> String {
+    labels.first().unwrap_or(&"block").to_lowercase()
+}
+
+struct Block<'a> {
+    label: &'a str,
+    body: &'a str,
+}
+
+impl Block<'_> {
+    fn content(&self) -> Result<Bytes, Unreadable> {
+        if self.label.starts_with("ENCRYPTED") || self.body.contains("Proc-Type:") {
+            let cure = "it is encrypted with a passphrase: decrypt it with `openssl pkey -in FILE`";
+            return Err(Unreadable(cure.into()));
+        }
+        let damaged =
+            || Unreadable(format!("its {} block is not Base64: copy it again", self.label));
+        base64(self.body).filter(|bytes| !bytes.is_empty()).ok_or_else(damaged)
+    }
+}
+
+fn blocks(mut text: &str) -> Result<Vec<Block<'_>>, Unreadable> {
+    // Errors show the label, so a damaged line must not pass the key behind it for one.
+    let is_label = |label: &str| {
+        label.len() <= 40 && label.bytes().all(|b| matches!(b, b'A'..=b'Z' | b'0'..=b'9' | b' '))
+    };
+    let mut blocks = Vec::new();
+    while let Some((before, rest)) = text.split_once("-----BEGIN ") {
+        text = rest;
+        let is_comment = before.rsplit('\n').next().is_some_and(|line| line.starts_with('#'));
+        let Some((label, rest)) = rest.split_once(DASHES) else { break };
+        if is_comment || !is_label(label) {
+            continue;
+        }
+        let (body, rest) =
+            rest.split_once(&format!("-----END {label}{DASHES}")).ok_or_else(|| {
+                Unreadable(format!("its {label} block has no END line: copy the whole file again"))
+            })?;
+        blocks.push(Block { label, body });
+        text = rest;
+    }
+    Ok(blocks)
+}
+
+/// The DER sequences that make up `bytes`. A line end may follow them.
+fn sequences(mut bytes: &[u8]) -> Option<Vec<Bytes>> {
+    let mut found = Vec::new();
+    while let Some(sequence) = first_sequence(bytes) {
+        found.push(sequence.to_vec().into());
+        bytes = &bytes[sequence.len()..];
+    }
+    (!found.is_empty() && bytes.trim_ascii().is_empty()).then_some(found)
+}
+
+fn first_sequence(bytes: &[u8]) -> Option<&[u8]> {
+    SliceReader::new(bytes).ok()?.tlv_bytes().ok().filter(|element| element.starts_with(&[0x30]))
+}
+
+/// `openssl x509 -trustout` appends its settings to the certificate.
+fn without_trust_settings(der: &[u8]) -> Vec<u8> {
+    first_sequence(der).unwrap_or(der).to_vec()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BLOCK: &str = "-----BEGIN CERTIFICATE-----\nAQID\n-----END CERTIFICATE-----\n";
+
+    #[test]
+    fn a_chain_has_its_certificates_and_nothing_around_them() {
+        let key = BLOCK.replace("CERTIFICATE", "PRIVATE KEY");
+        let old: String = BLOCK.lines().map(|line| format!("# {line}\n")).collect();
+        let file = format!("words\n{old}{BLOCK}{key}\u{feff}{BLOCK}more");
+        assert_eq!(strict_certificates(file.as_bytes()), Ok(BLOCK.repeat(2)));
+        assert!(certificates(file.as_bytes(), 1).is_err());
+    }
+
+    #[test]
+    fn a_refusal_names_the_cause_and_not_the_content() {
+        for (file, cause) in [
+            (String::new(), "no certificate in PEM"),
+            ("AQID".to_owned(), "no certificate in PEM"),
+            (BLOCK.repeat(2), "2 certificates"),
+            (BLOCK.replace("CERTIFICATE", "PRIVATE KEY"), "PRIVATE KEY block"),
+            (BLOCK.replace("-----END CERTIFICATE-----", ""), "no END line"),
+            (BLOCK.replacen("-----\n", "\n", 1), "no certificate in PEM"),
+            (BLOCK.replace("AQID", "AQID?"), "not Base64"),
+        ] {
+            let error = certificate(file.as_bytes()).unwrap_err().0;
+            assert!(error.contains(cause) && !error.contains("AQID"), "{file}: {error}");
+        }
+    }
+}

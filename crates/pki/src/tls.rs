@@ -1,0 +1,136 @@
+//! The one certificate verifier for rustls. Each port supplies its own check of the peer's chain; the proof
+//! that the peer holds the certificate's key is the same everywhere.
+
+use std::fmt;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerIncompatible,
+    SignatureScheme,
+};
+
+use crate::Certificate;
+
+type Check = dyn Fn(&[u8], &[CertificateDer<'_>], u64) -> Result<(), Error> + Send + Sync;
+
+/// Verifies a TLS 1.3 server or client.
+pub struct Verifier {
+    check: Box<Check>,
+    algorithms: WebPkiSupportedAlgorithms,
+    schemes: Vec<SignatureScheme>,
+    asked: bool,
+    required: bool,
+}
+
+impl Verifier {
+    /// `check` gets the peer's certificate, the rest of its chain, and the time in seconds since 1970.
+    pub fn new(
+        check: impl Fn(&[u8], &[CertificateDer<'_>], u64) -> Result<(), Error> + Send + Sync + 'static,
+    ) -> Self {
+        let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
+        let schemes = algorithms.supported_schemes();
+        Self { check: Box::new(check), algorithms, schemes, asked: true, required: true }
+    }
+
+    /// Judges the peer's own certificate alone, as a pin does: issuers and dates do not count.
+    pub fn accepting(accepts: impl Fn(&Certificate) -> bool + Send + Sync + 'static) -> Self {
+        Self::new(move |certificate, _, _| {
+            let refusal = CertificateError::ApplicationVerificationFailure;
+            if accepts(&parse(certificate)?) { Ok(()) } else { Err(refusal.into()) }
+        })
+    }
+
+    /// Offers the peer only this signature scheme.
+    #[must_use]
+    pub fn offering(self, scheme: SignatureScheme) -> Self {
+        Self { schemes: vec![scheme], ..self }
+    }
+
+    /// Whether a server asks for a client certificate, and whether it requires one. By default it does both.
+    #[must_use]
+    pub fn client_certificate(self, asked: bool, required: bool) -> Self {
+        Self { asked, required, ..self }
+    }
+}
+
+impl fmt::Debug for Verifier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Verifier")
+    }
+}
+
+/// The methods that rustls's two traits have in common.
+macro_rules! handshake_signatures {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            _: &[u8],
+            _: &CertificateDer<'_>,
+            _: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            Err(PeerIncompatible::Tls12NotOffered.into())
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            // By the raw key, because rustls's own parser refuses X.509 v1.
+            let key = parse(certificate)?.public_key.into();
+            verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            self.schemes.clone()
+        }
+    };
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        rest: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        (self.check)(certificate, rest, now.as_secs()).map(|()| ServerCertVerified::assertion())
+    }
+
+    handshake_signatures!();
+}
+
+impl ClientCertVerifier for Verifier {
+    fn offer_client_auth(&self) -> bool {
+        self.asked
+    }
+
+    fn client_auth_mandatory(&self) -> bool {
+        self.required
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        rest: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        (self.check)(certificate, rest, now.as_secs()).map(|()| ClientCertVerified::assertion())
+    }
+
+    handshake_signatures!();
+}
+
+fn parse(certificate: &[u8]) -> Result<Certificate, Error> {
+    Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding.into())
+}
