@@ -45,6 +45,7 @@ mod times;
 mod words;
 
 pub use configure::ControlPlane;
+pub use program::{EnvironmentLogin, environment_login};
 
 use std::ffi::OsString;
 use std::path::Path;

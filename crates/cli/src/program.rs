@@ -85,7 +85,19 @@ fn log_in(
     }
 }
 
-/// The login of two variables of the environment, whose names begin so.
+/// User, role and password, as `CLOUDHSM_ROLE` and `CLOUDHSM_PIN` give them.
+pub type EnvironmentLogin = (String, strongroom_wire::message::Role, Zeroizing<Vec<u8>>);
+
+/// The login that `cloudhsm-cli` would use; `None` if neither variable is set.
+///
+/// # Errors
+/// The message with which `cloudhsm-cli` refuses the variables.
+pub fn environment_login() -> Result<Option<EnvironmentLogin>, String> {
+    let login = of_environment("CLOUDHSM").map_err(|error| error.to_string())?;
+    Ok(login.map(|(user, role, password)| (user, role.wire(), password.as_bytes().to_vec().into())))
+}
+
+/// The login in `PREFIX_ROLE` and `PREFIX_PIN`.
 fn of_environment(prefix: &str) -> Result<Option<Login>, Error> {
     credentials(
         prefix,

@@ -32,6 +32,7 @@ mod document;
 mod environment;
 mod members;
 mod parse;
+mod replace;
 #[cfg(test)]
 mod tests;
 
@@ -46,6 +47,7 @@ pub(crate) use document::personality_name;
 pub use document::{Document, Switch};
 pub use environment::Environment;
 pub(crate) use environment::read_trusted_bytes;
+pub use replace::copy_aside;
 
 use crate::{Error, fleet::PONG, trust::Anchor};
 

@@ -67,6 +67,8 @@ pub struct Readings {
     pub latencies: Vec<Latency>,
     /// Uses of keys.
     pub key_uses: u64,
+    /// Until customerCA's or the cluster's certificate expires; `None` before initialisation.
+    pub certificate_seconds_left: Option<u64>,
 }
 
 /// Requests that took less than a bound, and not less than the bound before.

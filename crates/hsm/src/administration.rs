@@ -13,7 +13,7 @@ use strongroom_wire::limits::FRAME_BYTES_MAX;
 use strongroom_wire::{API_LEVEL_MAX, API_LEVEL_MIN, PORT_PEERS};
 
 use crate::backup::{self, Making, Taking};
-use crate::certificates::{CertificateError, check_owner};
+use crate::certificates::check_owner;
 use crate::connection::Service;
 use crate::hsm::{Hsm, Member, Part};
 use crate::joining::{Invitation, admit};
@@ -246,7 +246,8 @@ fn initialise(member: &Member, given: &Initialize) -> Result<(), Error> {
             return ownership.install(&given.signed_certificate);
         }
         if state.cluster_certificate().is_some() {
-            return Err(CertificateError::AlreadyInitialised.into());
+            drop(state);
+            return ownership.extend(&given.signed_certificate);
         }
         state.cluster_id().to_owned()
     };

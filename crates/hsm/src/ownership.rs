@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use strongroom_pki::Certificate;
 use strongroom_store::Secrets;
 use strongroom_vault::{Command, Replicator, State};
 
@@ -64,6 +65,22 @@ impl Ownership {
         let public_key = cluster_key(&self.secrets, generation)?.public_key();
         let certificate = check_renewal(&public_key, &cluster_id, pem, &anchor, SystemTime::now())?;
         Ok((certificate, generation))
+    }
+
+    /// Installs a certificate that expires later than the present one. The provisioner may do this because admins
+    /// can't connect after the expiry; it can't bring an older certificate back.
+    ///
+    /// # Errors
+    /// As [`Ownership::install`], or the certificate expires no later.
+    pub(crate) fn extend(&self, pem: &str) -> Result<(), Error> {
+        let expires = |der: &[u8]| Some(Certificate::from_der(der).ok()?.expires());
+        let given =
+            strongroom_files::pem::certificate(pem.as_bytes()).ok().and_then(|der| expires(&der));
+        let present = self.replicator.state().read().cluster_certificate().and_then(expires);
+        if given <= present {
+            return Err(CertificateError::AlreadyInitialised.into());
+        }
+        self.install(pem)
     }
 
     /// Takes what the owner has signed for the newest key: all HSMs show it from then on.

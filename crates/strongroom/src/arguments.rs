@@ -90,6 +90,9 @@ pub(crate) enum Command {
     /// Say what keeps programs on this machine from their keys, and what to do: name resolution, ports,
     /// security group, certificates, clock, version, login, key availability
     Doctor(crate::doctor::DoctorOptions),
+    /// Renew customerCA's certificate with the same key, and clusters' certificates that expire within 90 days.
+    /// Nothing restarts
+    Renew(crate::renew::RenewOptions),
     /// Print what a shell needs to use the region: eval "$(strongroom env)"
     Env {
         #[command(flatten)]

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use strongroom_client::config::{Cluster, Document, Server, Switch, Target};
+use strongroom_client::config::{Cluster, Config, Document, Server, Switch, Target, copy_aside};
 use strongroom_seal::write_atomically;
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::message::{ClusterPhase, Personality};
@@ -19,22 +19,27 @@ use crate::{first_users, members, owner};
 const PATIENCE: Duration = Duration::from_secs(30);
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Makes the file, or completes it. The HSMs run, and have their owner.
+/// The region's own cluster, even if `add-cluster` has put others into the file.
+pub(crate) fn read(region: &Region) -> Result<Config, strongroom_client::Error> {
+    let own = region.find().ok().flatten().map(|description| description.cluster_id);
+    Config::read_for(&region.client_config(), own.as_deref())
+}
+
+/// Creates, completes or repairs the file. The HSMs must be running and initialised.
 ///
-/// A pin that is there is kept: where the cluster has another key by now, clients are to refuse it
-/// until the owner says otherwise with `configure-… -a`, or signs the new key in [`renew`].
+/// A pin under this cluster's id stays: clients must refuse any other key until the owner runs
+/// `configure-… -a`, or signs it in [`renew`].
 ///
 /// # Errors
-/// Where the file does not read, an HSM does not answer or is not to be trusted, or the file cannot
-/// be written.
+/// An HSM does not answer or is not trusted, or the file can't be written.
 pub(crate) fn complete(
     region: &Region,
     description: &Description,
     steps: &mut Steps,
 ) -> Result<(), Error> {
     let path = region.client_config();
-    let found = Document::open(&path)?;
-    let mut document = found.clone();
+    let (mut document, problem) = open_own(region, description);
+    let found = document.clone();
     let hsms = description.serving();
     if found == Document::new(&path) {
         document.set_personality(Some(Personality::CloudHsm));
@@ -47,15 +52,45 @@ pub(crate) fn complete(
     document.set_servers(&hsms.iter().map(server).collect::<Vec<_>>());
     document.set_cluster_id(Some(&description.cluster_id));
     pin(&mut document, steps)?;
-    if document != found {
+    if let Some(problem) = &problem {
+        let copy = copy_aside(&path)?;
+        steps.done(format_args!(
+            "client.json repaired ({problem}); the old file is {}",
+            copy.display()
+        ));
+    }
+    if document != found || problem.is_some() {
         write_atomically(&path, document.to_json().as_bytes())?;
     }
     Ok(())
 }
 
-/// Where the cluster has made a new key because the old one may have got out: signs it, and has
-/// clients pin it, at first beside the old one, so that those that run notice nothing. Whoever runs this
-/// has customerCA, and so is the owner.
+/// The file, ready to edit the region's own cluster.
+fn open(region: &Region, description: &Description) -> Result<Document, Error> {
+    let mut document = Document::open(region.client_config())?;
+    if document.clusters().len() > 1 {
+        document.add_cluster(&description.cluster_id)?;
+    }
+    Ok(document)
+}
+
+/// The same without anything that belongs to another cluster, and what was wrong with the file.
+fn open_own(region: &Region, description: &Description) -> (Document, Option<String>) {
+    let mut document = match open(region, description) {
+        Ok(document) => document,
+        Err(error) => return (Document::new(region.client_config()), Some(error.to_string())),
+    };
+    let named = document.clusters();
+    if named.is_empty() || named.contains(&description.cluster_id) {
+        return (document, None);
+    }
+    document.set_cluster_keys(&[]);
+    document.set_certified_id(None);
+    (document, Some(format!("it named {}", named.concat())))
+}
+
+/// Signs the key that the cluster made after a possible leak, and pins it. Both keys are pinned at first, so running
+/// clients notice nothing. The caller has customerCA's key, and so is the owner.
 ///
 /// # Errors
 /// Where the cluster refuses, or a file does not read.
@@ -83,7 +118,7 @@ pub(crate) fn renew(
     let key = owner::key_of(&certificate)?;
 
     let path = region.client_config();
-    let mut document = Document::open(&path)?;
+    let mut document = open(region, description)?;
     let Target::Cluster(cluster) = document.config()?.target else { return Ok(()) };
     let mut unpinned = cluster.clone();
     unpinned.cluster_keys.clear();
@@ -124,7 +159,8 @@ fn wait_until_shown(key: &[u8; 32], cluster: &Cluster) {
     }
 }
 
-fn server(hsm: &HsmDescription) -> Server {
+/// Where a client on this machine reaches the HSM.
+pub(crate) fn server(hsm: &HsmDescription) -> Server {
     // One that listens on all addresses, as in a container, is here too, and where its port is published.
     let address = match hsm.address {
         IpAddr::V4(all) if all.is_unspecified() => Ipv4Addr::LOCALHOST.into(),

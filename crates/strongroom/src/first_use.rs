@@ -40,6 +40,7 @@ pub(crate) fn start(region: &Region, module: &Path) -> Result<(), Error> {
         .args(["first-use", "--dir"])
         .arg(region.dir())
         .env("STRONGROOM_CONFIG", region.client_config())
+        .env("STRONGROOM_CLUSTER", region.description()?.cluster_id)
         .env("STRONGROOM_PKCS11", module)
         .env_remove("STRONGROOM_PERSONALITY")
         .stdin(Stdio::null())

@@ -1,6 +1,6 @@
 //! The first admin and the crypto user of a region that `up` makes.
 
-use strongroom_client::{Client, Config};
+use strongroom_client::Client;
 use strongroom_wire::message::{
     ActivateCluster, ClusterPhase, CreateUser, InstallClusterCertificate, ListUsers, Operation,
     Outcome, Role,
@@ -42,7 +42,7 @@ pub(crate) fn expect_test_password(region: &Region) -> Result<(), Error> {
 /// # Errors
 /// Where a file does not read, or the cluster refuses.
 pub(crate) fn make(region: &Region, steps: &mut Steps) -> Result<(), Error> {
-    let client = Client::open(Config::read(&region.client_config())?, PROGRAM)?;
+    let client = Client::open(crate::client_config::read(region)?, PROGRAM)?;
     let credentials = match region.credentials()? {
         Some(credentials) => credentials,
         None if client.info().phase == ClusterPhase::Active => return Err(missing(region)),
@@ -81,7 +81,7 @@ pub(crate) fn make(region: &Region, steps: &mut Steps) -> Result<(), Error> {
 /// Where there is no admin, or the cluster refuses.
 pub(crate) fn install_certificate(region: &Region, certificate: String) -> Result<(), Error> {
     let credentials = region.credentials()?.ok_or_else(|| Error::NoRegion(region.dir().into()))?;
-    let client = Client::open(Config::read(&region.client_config())?, PROGRAM)?;
+    let client = Client::open(crate::client_config::read(region)?, PROGRAM)?;
     let admin = &credentials.admin;
     client.login(&admin.user, Role::Admin, admin.password.as_bytes())?;
     let install = InstallClusterCertificate { signed_certificate: certificate };
@@ -98,7 +98,7 @@ pub(crate) fn crypto_user_exists(
     region: &Region,
     credentials: &Credentials,
 ) -> Result<bool, Error> {
-    has_crypto_user(&Client::open(Config::read(&region.client_config())?, PROGRAM)?, credentials)
+    has_crypto_user(&Client::open(crate::client_config::read(region)?, PROGRAM)?, credentials)
 }
 
 /// New passwords would be wrong ones, and would lock the users out.

@@ -17,6 +17,8 @@ pub(crate) fn start(command: &Command) {
         // cluster crate says.
         Command::Hsm(_) | Command::Control(_) => "info,openraft=off",
         Command::Host(crate::host::HostCommand::Run(_)) => "info",
+        // Its report has the warnings of its client.
+        Command::Doctor(_) => "warn,strongroom_client=error",
         _ => "warn",
     };
     let wanted = std::env::var("STRONGROOM_LOG").ok().and_then(|words| words.parse().ok());

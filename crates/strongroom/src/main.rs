@@ -25,6 +25,7 @@ mod first_use;
 mod first_users;
 mod fleet;
 mod foreground;
+mod health;
 mod host;
 mod hsm;
 mod leave;
@@ -44,6 +45,7 @@ mod recover;
 mod region;
 mod remembered;
 mod removal;
+mod renew;
 mod replace;
 mod running;
 mod salvage;
@@ -102,6 +104,7 @@ fn main() -> ExitCode {
         }
         Command::Recover(options) => recover::run(&options),
         Command::Salvage(options) => salvage::run(&options),
+        Command::Renew(options) => renew::run(&options),
         Command::Doctor(options) => doctor::run(&options),
         Command::Env { region, json } => env::run(&region.region(), json),
         Command::Audit(command) => audit::run(&command),

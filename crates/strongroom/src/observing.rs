@@ -8,6 +8,7 @@ use strongroom_wire::admin::{LoadReply, ManagementLogReply, StatusReply};
 use crate::administration::Administration;
 use crate::error::Error;
 use crate::machine::Machine;
+use crate::region::Region;
 
 impl Machine {
     fn ask(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<Heard, Error> {
@@ -17,7 +18,10 @@ impl Machine {
         let hsm = hsm.ok_or_else(|| Error::NotRunning(hsm_id.to_owned()))?;
         let mut hsm = Administration::connect(&region, hsm)?;
         let (status, load) = hsm.load()?;
-        Ok(Heard { log: page(hsm.management_log(from)?)?, readings: readings(&status, &load) })
+        Ok(Heard {
+            log: page(hsm.management_log(from)?)?,
+            readings: readings(&region, &status, &load),
+        })
     }
 }
 
@@ -34,7 +38,7 @@ fn page(log: ManagementLogReply) -> Result<LogPage, Error> {
     Ok(LogPage { chain_id: log.chain_id, changes, next: log.next, last: log.last })
 }
 
-fn readings(status: &StatusReply, load: &LoadReply) -> Readings {
+fn readings(region: &Region, status: &StatusReply, load: &LoadReply) -> Readings {
     let latencies = load
         .latencies
         .iter()
@@ -54,5 +58,6 @@ fn readings(status: &StatusReply, load: &LoadReply) -> Readings {
         microseconds: load.microseconds,
         latencies: latencies.collect(),
         key_uses: load.key_uses,
+        certificate_seconds_left: crate::health::certificate_seconds_left(region, status),
     }
 }

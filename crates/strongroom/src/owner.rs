@@ -180,6 +180,11 @@ pub(crate) fn read_certificate(path: &Path) -> Result<CertificateDer<'static>, E
     Ok(read(path, pem::certificate).map_err(Error::file(path))?.into())
 }
 
+/// The same, parsed.
+pub(crate) fn parse_certificate(path: &Path) -> Result<Certificate, Error> {
+    Certificate::from_der(&read_certificate(path)?).map_err(Error::file(path))
+}
+
 /// A private key in a file.
 ///
 /// # Errors

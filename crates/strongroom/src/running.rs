@@ -218,7 +218,8 @@ fn initialise(region: &Region, description: &Description, steps: &mut Steps) -> 
         let certificate = owner::sign_cluster(&files, &request)?;
         steps.done("the cluster's request signed with customerCA");
         let anchor =
-            strongroom_files::read(&files.certificate, strongroom_files::pem::strict_certificates).map_err(Error::file(&files.certificate))?;
+            strongroom_files::read(&files.certificate, strongroom_files::pem::strict_certificates)
+                .map_err(Error::file(&files.certificate))?;
         administration.initialize(certificate, anchor)?;
         steps.done("cluster initialised: it belongs to customerCA");
         return Ok(());

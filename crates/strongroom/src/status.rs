@@ -10,6 +10,7 @@ use strongroom_wire::message::{ClusterPhase, JoinPolicy, MemberRole, SetJoinPoli
 use crate::administration::Administration;
 use crate::error::Error;
 use crate::fleet::side_by_side;
+use crate::health::ClientView;
 use crate::members::word;
 use crate::region::{Description, HsmDescription, Region};
 use crate::steps::say;
@@ -26,6 +27,7 @@ const OTHER_SEAL: &str = "the folder alone gives no keys; whoever controls a run
 struct Found {
     hsm: HsmDescription,
     status: Result<StatusReply, Error>,
+    client: ClientView,
 }
 
 /// What was found out about all.
@@ -47,16 +49,23 @@ pub(crate) fn report(
     if print {
         cluster.print(region, description);
     }
-    (cluster.to_json(region, description), found.iter().all(|found| found.status.is_ok()))
+    (
+        cluster.to_json(region, description),
+        found.iter().all(|found| found.status.is_ok() && !found.client.refused),
+    )
 }
 
 fn look(region: &Region, hsms: &[HsmDescription], digest: bool) -> Vec<Found> {
     let statuses = side_by_side(hsms, |hsm| {
         let mut status = Administration::connect(region, hsm)?.look(digest)?;
         status.warnings.extend(trouble::warning(region, &status));
-        Ok(status)
+        Ok((ClientView::of(region, hsm, &status), status))
     });
-    hsms.iter().zip(statuses).map(|(hsm, status)| Found { hsm: hsm.clone(), status }).collect()
+    let found = |(hsm, answer): (&HsmDescription, _)| match answer {
+        Ok((client, status)) => Found { hsm: hsm.clone(), status: Ok(status), client },
+        Err(error) => Found { hsm: hsm.clone(), status: Err(error), client: ClientView::default() },
+    };
+    hsms.iter().zip(statuses).map(found).collect()
 }
 
 impl<'a> Cluster<'a> {
@@ -97,6 +106,7 @@ impl<'a> Cluster<'a> {
     fn warnings(&self) -> Vec<String> {
         let mut warnings = BTreeSet::new();
         for found in self.found {
+            warnings.extend(found.client.warnings.iter().cloned());
             match &found.status {
                 Ok(status) => {
                     warnings.extend(status.warnings.iter().cloned());
@@ -165,6 +175,7 @@ impl<'a> Cluster<'a> {
             "address": found.hsm.clients().to_string(),
             "zone": found.hsm.zone,
             "running": found.status.is_ok(),
+            "refused-by-clients": found.client.refused,
             "role": self.role(id),
             "lag": self.lag(id),
         });
@@ -233,7 +244,7 @@ impl<'a> Cluster<'a> {
     }
 
     fn print_hsm(&self, region: &Region, found: &Found) {
-        let Found { hsm, status } = found;
+        let Found { hsm, status, .. } = found;
         let place = format!("{} on {} {}", hsm.hsm_id, hsm.clients(), hsm.zone);
         match status {
             Err(Error::NotRunning(_)) => say(format_args!(
@@ -320,7 +331,11 @@ mod tests {
             leaving: None,
         };
         let status = status.map(|status| StatusReply { hsm_id: hsm_id.clone(), ..status });
-        Found { hsm, status: status.ok_or(Error::NotRunning(hsm_id)) }
+        Found {
+            hsm,
+            status: status.ok_or(Error::NotRunning(hsm_id)),
+            client: ClientView::default(),
+        }
     }
 
     fn member(number: u8, role: MemberRole, lag: Option<u64>) -> MemberStatus {

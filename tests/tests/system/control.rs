@@ -95,6 +95,11 @@ fn every_reader_takes_a_file_in_each_form_that_people_save() {
 }
 
 #[test]
+fn certificates_warn_before_they_expire_and_are_renewed_on_a_running_cluster() {
+    assert!(run("certificates").contains("certificates: done"));
+}
+
+#[test]
 fn awss_cli_does_every_operation_and_tells_each_error_that_is_declared() {
     assert!(run("cli").contains("cli: all 18"));
 }

@@ -26,6 +26,7 @@ mod code_signing;
 mod control;
 mod crash;
 mod dns;
+mod doctor;
 mod fork;
 mod garbage;
 mod gnupg;

@@ -101,7 +101,10 @@ fn run(options: &Options, environment: &Environment, probe: Probe<'_>) -> Result
             report += &format!("Removed:     {cluster_id}\n");
         }
     }
-    // Clients take a file that is there for the whole truth, so none comes to be that says nothing.
+    if let Some(replaced) = document.keep_replaced(&before)? {
+        report += &format!("Replaced:    {replaced}\n");
+    }
+    // Clients stop at the first file that they find, so do not create an empty one.
     if document != before || path.exists() {
         document.save()?;
         report += &format!("Written:     {}\n", path.display());

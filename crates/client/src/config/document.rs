@@ -71,7 +71,11 @@ impl Document {
         &self.path
     }
 
-    /// The ids of the clusters that say theirs.
+    pub(super) fn is_local(&self) -> bool {
+        self.root.get("local").is_some()
+    }
+
+    /// The ids of the clusters that have one.
     #[must_use]
     pub fn clusters(&self) -> Vec<String> {
         let entries = self.root.get("clusters").and_then(Value::as_array);

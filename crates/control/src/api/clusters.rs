@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use strongroom_pki::{Certificate, calendar};
+
 use super::input::{Input, missing, tag_error};
 use super::page::Page;
 use super::{Api, Call, Result, shapes, shown};
@@ -317,7 +319,11 @@ pub(super) fn initialise(
     };
     let owner = Owner { request, signed_certificate: signed, trust_anchor: anchor };
     api.provisioner.check_owner(&cluster.id, &owner).map_err(ApiError::invalid)?;
-    let message = "Cluster is initializing. State will change to INITIALIZED upon completion.";
+    let message = &*format!(
+        "Cluster is initializing. State will change to INITIALIZED upon completion.{}{}",
+        expiry_warning("TrustAnchor", anchor).unwrap_or_default(),
+        expiry_warning("SignedCert", signed).unwrap_or_default(),
+    );
     cluster.state = ClusterState::InitializeInProgress;
     cluster.message = Some(message.to_owned());
     cluster.cluster_certificate = Some(signed.to_owned());
@@ -325,6 +331,13 @@ pub(super) fn initialise(
     cluster.update(state)?;
     Task::add(state, &cluster.id, TaskKind::Initialise, None, None)?;
     Ok(Members::default().text("State", cluster.state.name()).text("StateMessage", message).done())
+}
+
+/// Without `-days`, `openssl` makes certificates that last 30 days.
+fn expiry_warning(name: &str, pem: &str) -> Option<String> {
+    let der = strongroom_files::pem::certificate(pem.as_bytes()).ok()?;
+    let when = Certificate::from_der(&der).ok()?.expiry_warning(calendar::now())?;
+    Some(format!(" Warning: {name} {when}; run `strongroom renew`."))
 }
 
 /// A certificate as strict PEM, however it was saved. Any other text must match AWS's pattern, and the

@@ -26,10 +26,10 @@ pub(crate) struct Seen {
     pub(crate) answers: bool,
 }
 
-/// A family of Prometheus's: its name, type and help, and its value.
+/// A family of Prometheus's: its name, type and help, and its value, which is NaN if the HSM has none.
 type Family = (&'static str, &'static str, &'static str, fn(&Readings) -> f64);
 
-pub(super) const FAMILIES: [Family; 12] = [
+pub(super) const FAMILIES: [Family; 13] = [
     ("connections", "gauge", "Open connections of clients.", |now| now.connections as f64),
     ("session_objects", "gauge", "Session objects.", |now| now.session_objects as f64),
     ("token_objects", "gauge", "Token objects of the cluster.", |now| now.token_objects as f64),
@@ -44,6 +44,9 @@ pub(super) const FAMILIES: [Family; 12] = [
     ("requests_total", "counter", "Requests that were answered.", |now| now.requests as f64),
     ("request_errors_total", "counter", "Requests that failed.", |now| now.refused as f64),
     ("key_uses_total", "counter", "Uses of keys.", |now| now.key_uses as f64),
+    ("certificate_seconds_left", "gauge", "Until the first certificate expires.", |now| {
+        now.certificate_seconds_left.map_or(f64::NAN, |left| left as f64)
+    }),
 ];
 
 /// Bounds of the latencies' histogram: powers of two, in microseconds, as the HSM's own buckets have them.
@@ -93,7 +96,7 @@ fn text(all: &BTreeMap<Name, Seen>) -> String {
         let _ = writeln!(text, "# HELP strongroom_hsm_{name} {help}");
         let _ = writeln!(text, "# TYPE strongroom_hsm_{name} {kind}");
         for (hsm, seen) in all.iter() {
-            if let Some(value) = value(seen) {
+            if let Some(value) = value(seen).filter(|value| !value.is_nan()) {
                 let _ = writeln!(text, "strongroom_hsm_{name}{{{}}} {value}", labels(hsm));
             }
         }

@@ -26,6 +26,8 @@ enum Kind {
     Unhealthy,
     /// A value that is so at the time of the reading.
     Level(fn(&Readings) -> u64),
+    /// The same for a value that not every HSM has.
+    Optional(fn(&Readings) -> Option<u64>),
     /// How much a counter has risen in a minute.
     PerMinute(fn(&Readings) -> u64),
     /// Of the time between two readings, what the processor worked, in percent of one core.
@@ -37,7 +39,7 @@ enum Kind {
 /// All of them. The order is that of the rows in the history: a new one comes last.
 ///
 /// HsmTemperature and InterfaceEth2Octets… have no meaning here; AWS gives none for hsm2m.medium either.
-pub(crate) const METRICS: [Metric; 13] = [
+pub(crate) const METRICS: [Metric; 14] = [
     metric("HsmUnhealthy", "Count", Kind::Unhealthy),
     metric("HsmSessionCount", "Count", Kind::Level(|now| now.connections)),
     metric("HsmSslCtxsOccupied", "Count", Kind::Level(|now| now.connections)),
@@ -55,6 +57,7 @@ pub(crate) const METRICS: [Metric; 13] = [
     metric("HsmOperationErrors", "Count", Kind::PerMinute(|now| now.refused)),
     metric("HsmOperationLatency", "Microseconds", Kind::Latency),
     metric("HsmAuditLogUsed", "Bytes", Kind::Level(|now| now.audit_bytes)),
+    metric("HsmCertificateTimeLeft", "Seconds", Kind::Optional(|now| now.certificate_seconds_left)),
 ];
 
 const fn metric(name: &'static str, unit: &'static str, kind: Kind) -> Metric {
@@ -126,6 +129,10 @@ impl Minute {
             match metric.kind {
                 Kind::Unhealthy => {}
                 Kind::Level(level) => statistics.add(&Statistics::of(level(now) as f64)),
+                Kind::Optional(level) => {
+                    let Some(level) = level(now) else { continue };
+                    statistics.add(&Statistics::of(level as f64));
+                }
                 Kind::PerMinute(counter) => {
                     let Some(before) = before else { continue };
                     let more = counter(now).checked_sub(counter(before)).unwrap_or(counter(now));

@@ -137,6 +137,9 @@ fn resource((cluster_id, hsm_id): &Name, seen: &Seen) -> Value {
     })];
     if let Some(readings) = &seen.readings {
         for (name, kind, help, value) in FAMILIES {
+            if value(readings).is_nan() {
+                continue;
+            }
             let points = number(value(readings));
             let name = format!("strongroom.hsm.{}", name.trim_end_matches("_total"));
             let mut metric = json!({ "name": name, "description": help });

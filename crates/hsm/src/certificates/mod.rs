@@ -114,7 +114,7 @@ pub enum CertificateError {
         from: String,
     },
     /// Not valid any more.
-    #[error("the {which} has expired: {until}")]
+    #[error("the {which} has expired: {until}; sign it again, or run `strongroom renew`")]
     Expired {
         /// Which.
         which: Which,

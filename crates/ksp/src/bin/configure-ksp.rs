@@ -38,16 +38,27 @@ fn run() -> Result<(), String> {
         }
     }
     let authority = authority.filter(|_| !servers.is_empty()).ok_or(USAGE)?;
+    let authority = std::path::absolute(authority).map_err(|e| e.to_string())?;
     let environment = Environment::current();
     let file = environment.config.unwrap_or(environment.system);
     let folder = file.parent().unwrap_or(Path::new("."));
     let at = |path: &Path, e: std::io::Error| format!("{}: {e}", path.display());
     std::fs::create_dir_all(folder).map_err(|e| at(folder, e))?;
     restrict(folder).map_err(|e| at(folder, e))?;
-    // A service can read it there, whoever's the given file is.
+    let before = Document::open(&file).map_err(|e| e.to_string())?;
+    let mut document = pinned(before.clone(), &servers, &authority).map_err(|e| e.to_string())?;
+    // Services can read a copy here, whoever owns the given file.
     let own = folder.join("customerCA.crt");
-    std::fs::copy(&authority, &own).map_err(|e| at(&authority, e))?;
-    write(&file, &servers, &own).map_err(|e| e.to_string())?;
+    if let Some(replaced) = document.keep_replaced(&before).map_err(|e| e.to_string())? {
+        println!("Replaced:    {replaced}");
+        if own.exists() {
+            strongroom_client::config::copy_aside(&own).map_err(|e| e.to_string())?;
+        }
+    }
+    let certificate = std::fs::read(&authority).map_err(|e| at(&authority, e))?;
+    std::fs::write(&own, certificate).map_err(|e| at(&own, e))?;
+    document.set_hsm_ca_file(&own);
+    document.save().map_err(|e| e.to_string())?;
     println!("Written:     {}", file.display());
     Ok(())
 }
@@ -77,8 +88,7 @@ fn server(address: &str) -> Result<Server, String> {
 }
 
 /// Asks each HSM who it is, and pins the cluster that all of them must belong to.
-fn write(file: &Path, servers: &[Server], authority: &Path) -> Result<(), Error> {
-    let mut document = Document::open(file)?;
+fn pinned(mut document: Document, servers: &[Server], authority: &Path) -> Result<Document, Error> {
     document.set_hsm_ca_file(authority);
     document.set_servers(servers);
     document.set_cluster_keys(&[]);
@@ -91,5 +101,5 @@ fn write(file: &Path, servers: &[Server], authority: &Path) -> Result<(), Error>
         document.set_cluster_keys(&[identity.cluster_key]);
         document.set_cluster_id(Some(&identity.cluster_id));
     }
-    document.save()
+    Ok(document)
 }

@@ -47,7 +47,7 @@ pub(crate) fn run(command: &AuditCommand) -> Result<(), Error> {
 /// Where there is no login, or the cluster refuses it.
 fn connect(region: &Region) -> Result<Client, Error> {
     let config = match region.client_config() {
-        file if file.exists() => Config::read(&file)?,
+        file if file.exists() => crate::client_config::read(region)?,
         _ => Config::load()?,
     };
     let client = Client::open(config, PROGRAM)?;

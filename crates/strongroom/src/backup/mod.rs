@@ -161,7 +161,19 @@ fn back_up(
     let made = ask("CreateBackup", json!({ "ClusterId": cluster_id }))?;
     let id = made["Backup"]["BackupId"].as_str().unwrap_or_default().to_owned();
     let deadline = Instant::now() + PATIENCE;
+    let mut told = std::collections::BTreeSet::new();
     loop {
+        // A cluster's tasks run in order, so a backup waits for an HSM that is stuck.
+        let clusters =
+            ask("DescribeClusters", json!({ "Filters": { "clusterIds": [cluster_id] } }))?;
+        for hsm in clusters["Clusters"][0]["Hsms"].as_array().into_iter().flatten() {
+            if let (Some(id), Some(why)) = (hsm["HsmId"].as_str(), hsm["StateMessage"].as_str())
+                && hsm["State"] != "ACTIVE"
+                && told.insert(why.to_owned())
+            {
+                eprintln!("the backup waits for {id}: {why}");
+            }
+        }
         let found = ask("DescribeBackups", json!({ "Filters": { "backupIds": [id] } }))?;
         match found["Backups"][0]["BackupState"].as_str() {
             Some("READY") => {

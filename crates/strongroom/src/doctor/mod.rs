@@ -10,36 +10,40 @@
 //!
 //! It changes nothing; a login that fails counts like any other. It never shows a password.
 
-mod cluster;
+mod hsms;
+mod keys;
 mod ports;
+mod region;
 mod report;
 
 use std::net::ToSocketAddrs;
 
 use clap::Args;
-use strongroom_client::config::{Cluster, Config, Server, Target};
+use strongroom_client::config::{Cluster, Config, Environment, Server, Target, has_local_hsm};
 
 use crate::arguments::RegionOptions;
 use crate::error::Error;
 use report::{Finding, Report};
 
-/// What it looks at.
+const PROGRAM: &str = concat!("strongroom doctor ", env!("CARGO_PKG_VERSION"));
+const IGNORED: &str = "correct or remove the member, unless it is meant for a newer version";
+
 #[derive(Args)]
 pub(crate) struct DoctorOptions {
     #[command(flatten)]
     region: RegionOptions,
-    /// Also whether a key of this label can be used
+    /// Also check that the user has a key with this label
     #[arg(long, value_name = "LABEL")]
     key: Option<String>,
-    /// For programs
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
 
-/// Looks, and says what it has found.
+/// Runs the checks and prints the report.
 ///
 /// # Errors
-/// Where a part fails.
+/// A part fails.
 pub(crate) fn run(options: &DoctorOptions) -> Result<(), Error> {
     let mut report = Report::default();
     look(options, &mut report);
@@ -47,39 +51,66 @@ pub(crate) fn run(options: &DoctorOptions) -> Result<(), Error> {
     report.result()
 }
 
-/// Goes on for as long as the next part makes sense without the one before.
+/// Stops at the first part without which the next can't be checked.
 fn look(options: &DoctorOptions, report: &mut Report) {
-    let config = match configuration(options) {
+    region::check_file(options, report);
+    let mut environment = Environment::current();
+    let dir = options.region.region().dir().to_owned();
+    // A control plane's folder has no client.json: its clients have their own.
+    let has_only_a_control_plane =
+        dir.join("control").exists() && !dir.join("region.json").exists();
+    if options.region.is_given() && !has_only_a_control_plane {
+        (environment.config, environment.dir) = (None, Some(dir));
+    }
+    let config = match Config::load_from(&environment) {
         Ok(config) => config,
         Err(e) => {
-            let remedy = "mend the file that it names, or write another with `configure-cli -a IP`";
+            let remedy = "correct the file, or write a new one with `configure-cli -a IP`";
             return report.add(Finding::failed("configuration", e.to_string(), remedy));
         }
     };
-    let source = config.source.as_ref().map_or_else(
-        || "none: a local HSM is started on demand".to_owned(),
-        |file| file.display().to_string(),
-    );
-    report.add(Finding::good("configuration", source));
-    let Target::Cluster(cluster) = &config.target else {
-        // No network, no certificates: the socket's owner is checked instead.
-        return cluster::use_keys(&config, options.key.as_deref(), report);
-    };
-    let servers = names(cluster, report);
-    if servers.is_empty() {
-        return;
+    if let Some(file) = &config.source {
+        report.add(Finding::good("configuration", file.display().to_string()));
     }
-    let Some(server) = ports::look(&servers, report) else { return };
-    if !cluster::greet(cluster, &server, report) {
-        return;
+    for member in &config.ignored {
+        report.add(Finding::warning("configuration", member, IGNORED));
     }
-    cluster::use_keys(&config, options.key.as_deref(), report);
+    let label = options.key.as_deref();
+    match &config.target {
+        Target::Cluster(cluster) => {
+            look_at_cluster(&config, cluster, label, report);
+            region::check_hsms(options, &config, cluster, report);
+        }
+        Target::Local { dir } if has_local_hsm(dir) => {
+            report.add(Finding::good("configuration", format!("a local HSM in {}", dir.display())));
+            keys::check(&config, label, report);
+        }
+        Target::Local { dir } => {
+            let finding = Finding::failed(
+                "configuration",
+                format!("there is no client.json and no HSM in {}", dir.display()),
+                "check STRONGROOM_DIR and STRONGROOM_CONFIG. A program would create a new, empty HSM there",
+            );
+            let is_named = environment.dir.is_some() || config.source.is_some();
+            report.add(if is_named { finding } else { finding.at_most_a_warning() });
+        }
+        _ => {}
+    }
 }
 
-/// That of the region, where there is one; else the one that programs find.
-fn configuration(options: &DoctorOptions) -> Result<Config, strongroom_client::Error> {
-    let file = options.region.region().client_config();
-    if options.region.is_given() { Config::read(&file) } else { Config::load() }
+fn look_at_cluster(config: &Config, cluster: &Cluster, label: Option<&str>, report: &mut Report) {
+    let places = names(cluster, report);
+    if places.is_empty() || !hsms::try_each(cluster, &ports::look(&places, report), false, report) {
+        return;
+    }
+    // Clients also use the HSMs that they learn from the cluster. A lone HSM may be behind a forwarded port.
+    let mut others = keys::check(config, label, report);
+    if others.len() > 1 {
+        others.retain(|other| {
+            places.iter().all(|place| place.address.to_string() != other.to_string())
+        });
+        hsms::try_each(cluster, &others, true, report);
+    }
 }
 
 /// An HSM's name in the configuration, with an address.

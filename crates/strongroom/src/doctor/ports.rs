@@ -14,7 +14,7 @@ use super::report::{Finding, Report};
 
 /// A first packet that is lost is sent again after a second.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Whoever turns a connection away does so at once.
+/// An HSM that turns a connection away does so at once.
 const FIRST_WORD_PATIENCE: Duration = Duration::from_millis(200);
 
 /// How a port answers.
@@ -31,8 +31,8 @@ enum Answer {
     NoWay(String),
 }
 
-/// Tries ports 2223 to 2225 of each HSM; gives the first one whose port for clients is open.
-pub(super) fn look(places: &[Place], report: &mut Report) -> Option<Server> {
+/// Tries ports 2223 to 2225 of each HSM; returns those whose client port is open.
+pub(super) fn look(places: &[Place], report: &mut Report) -> Vec<Server> {
     let answers: Vec<[(u16, Answer); 3]> = thread::scope(|scope| {
         let ports = |place: &Place| {
             // All are moved by the same offset.
@@ -73,7 +73,7 @@ pub(super) fn look(places: &[Place], report: &mut Report) -> Option<Server> {
     };
     let (silent, turned_away) = (that(Answer::Silent), that(Answer::TurnedAway));
 
-    let remedy = "start the HSM (`strongroom status` on its machine says how it does), or correct the \
+    let remedy = "start the HSM (`strongroom status` on its machine shows its state), or correct the \
                   address in the configuration";
     report.add(if closed.is_empty() {
         let reached = all().filter(|(.., answer)| **answer == Answer::Open).count();
@@ -89,7 +89,7 @@ pub(super) fn look(places: &[Place], report: &mut Report) -> Option<Server> {
     let (what, remedy) = if turned_away.is_empty() {
         (
             format!("no answer at all{from}: {}", silent.join(", ")),
-            "let TCP 2223 to 2225 in from this machine, in firewalls on the way. Where none of an HSM's \
+            "allow TCP 2223 to 2225 from this machine in every firewall on the way. If none of an HSM's \
              ports answers, its machine may be down",
         )
     } else {
@@ -100,11 +100,12 @@ pub(super) fn look(places: &[Place], report: &mut Report) -> Option<Server> {
         )
     };
     report.add(match (silent.is_empty() && turned_away.is_empty(), open) {
-        (true, _) => Finding::good("security group", "nobody turns this machine away"),
+        (true, _) => Finding::good("security group", "this machine is allowed"),
         (false, Some(_)) => Finding::warning("security group", what, remedy),
         (false, None) => Finding::failed("security group", what, remedy),
     });
-    open.and_then(|at| places.get(at)).map(|place| place.server.clone())
+    let reached = places.iter().zip(&answers).filter(|(_, answers)| answers[0].1 == Answer::Open);
+    reached.map(|(place, _)| place.server.clone()).collect()
 }
 
 fn attempt(address: SocketAddr) -> Answer {

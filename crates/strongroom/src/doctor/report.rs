@@ -18,10 +18,10 @@ const PARTS: [&str; 9] = [
     "key availability",
 ];
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Verdict {
     Good,
-    /// Programs work, and less well than they could.
+    /// Programs work, but something needs attention.
     Warning,
     Failed,
 }
@@ -32,12 +32,20 @@ pub(super) struct Finding {
     part: &'static str,
     verdict: Verdict,
     what: String,
-    remedy: &'static str,
+    remedy: String,
 }
 
 impl Finding {
+    pub(super) fn has_failed(&self) -> bool {
+        self.verdict == Verdict::Failed
+    }
+
+    pub(super) fn at_most_a_warning(self) -> Self {
+        Self { verdict: self.verdict.min(Verdict::Warning), ..self }
+    }
+
     pub(super) fn good(part: &'static str, what: impl Into<String>) -> Self {
-        Self { part, verdict: Verdict::Good, what: what.into(), remedy: "" }
+        Self { part, verdict: Verdict::Good, what: what.into(), remedy: String::new() }
     }
 
     pub(super) fn warning(
@@ -45,7 +53,7 @@ impl Finding {
         what: impl Into<String>,
         remedy: &'static str,
     ) -> Self {
-        Self { part, verdict: Verdict::Warning, what: what.into(), remedy }
+        Self { part, verdict: Verdict::Warning, what: what.into(), remedy: remedy.to_owned() }
     }
 
     pub(super) fn failed(
@@ -53,7 +61,7 @@ impl Finding {
         what: impl Into<String>,
         remedy: &'static str,
     ) -> Self {
-        Self { part, verdict: Verdict::Failed, what: what.into(), remedy }
+        Self { part, verdict: Verdict::Failed, what: what.into(), remedy: remedy.to_owned() }
     }
 }
 
@@ -62,12 +70,27 @@ impl Finding {
 pub(super) struct Report(Vec<Finding>);
 
 impl Report {
+    /// A part gets its worst verdict and shows each problem once. Problems hide good findings.
     pub(super) fn add(&mut self, finding: Finding) {
         debug_assert!(PARTS.contains(&finding.part));
-        self.0.push(finding);
+        let Some(known) = self.0.iter_mut().find(|known| known.part == finding.part) else {
+            return self.0.push(finding);
+        };
+        if known.verdict == Verdict::Good && finding.verdict != Verdict::Good {
+            *known = finding;
+        } else if known.verdict == Verdict::Good || finding.verdict != Verdict::Good {
+            known.verdict = known.verdict.max(finding.verdict);
+            for (text, more) in
+                [(&mut known.what, finding.what), (&mut known.remedy, finding.remedy)]
+            {
+                if !text.contains(&more) {
+                    *text += &format!("; {more}");
+                }
+            }
+        }
     }
 
-    /// Prints it. What was not looked at, because a part before it fails, is said to be so.
+    /// Prints it. A part that was not checked gets a dash.
     pub(super) fn say(&self, json: bool) {
         let parts =
             PARTS.iter().map(|part| (*part, self.0.iter().find(|found| found.part == *part)));

@@ -1,0 +1,105 @@
+//! Each HSM as a client meets it: its certificates, its clock and its version.
+
+use strongroom_client::config::{Cluster, Server};
+use strongroom_client::{Error, greet, identify};
+use strongroom_pki::{Certificate, calendar};
+use strongroom_wire::message::{ClusterPhase, HelloReply};
+
+use super::PROGRAM;
+use super::report::{Finding, Report};
+use crate::{health, owner};
+
+/// Beyond this, the region's API refuses requests.
+const CLOCK_SECONDS_MAX: u64 = 300;
+const SET_CLOCK: &str =
+    "set the clock that is wrong, on this machine or the HSM's: `timedatectl set-ntp true`";
+const RENEW: &str = "run `strongroom renew --key customerCA.key` on the region's machine, and copy \
+                     customerCA.crt to the clients";
+
+/// Tries each HSM, and returns whether a login makes sense. Programs work as long as one HSM does, so the
+/// failures of the others are warnings then. `one_works` says that an earlier call found one.
+pub(super) fn try_each(
+    cluster: &Cluster,
+    servers: &[Server],
+    one_works: bool,
+    report: &mut Report,
+) -> bool {
+    let found: Vec<Vec<Finding>> = std::thread::scope(|scope| {
+        let tries: Vec<_> =
+            servers.iter().map(|server| scope.spawn(move || try_one(cluster, server))).collect();
+        tries.into_iter().filter_map(|one| one.join().ok()).collect()
+    });
+    let works = one_works || found.iter().any(|findings| !findings.iter().any(Finding::has_failed));
+    for finding in found.into_iter().flatten() {
+        report.add(if works { finding.at_most_a_warning() } else { finding });
+    }
+    works
+}
+
+fn try_one(cluster: &Cluster, server: &Server) -> Vec<Finding> {
+    let hello = match greet(cluster, server, PROGRAM) {
+        Ok(hello) => hello,
+        Err(error) => return refusal(error),
+    };
+    let mut findings = vec![
+        Finding::good("certificate chain", format!("{} of {}", hello.hsm_id, hello.cluster_id)),
+        clock(&hello),
+        Finding::good(
+            "version",
+            format!("HSM {}, this program {}", hello.version, env!("CARGO_PKG_VERSION")),
+        ),
+    ];
+    let ca = owner::parse_certificate(&cluster.hsm_ca_file).ok();
+    let shown = identify(cluster, server)
+        .ok()
+        .and_then(|hsm| Certificate::from_der(&hsm.cluster_certificate).ok());
+    for (name, certificate) in [(health::CUSTOMER_CA, ca), (health::CLUSTER, shown)] {
+        let expiry = certificate.and_then(|certificate| health::expiry(name, &certificate));
+        findings.extend(expiry.map(|what| Finding::warning("certificate chain", what, RENEW)));
+    }
+    if hello.phase() != ClusterPhase::Active {
+        let what = "the cluster is not active: it has no admin yet";
+        findings.push(Finding::failed("login", what, "run `cloudhsm-cli cluster activate`"));
+    }
+    findings
+}
+
+fn clock(hello: &HelloReply) -> Finding {
+    let time = hello.time_ms / 1000;
+    let offset = health::clock_offset(&hello.hsm_id, time);
+    match calendar::now().abs_diff(time) {
+        _ if time == 0 => Finding::good("clock", "the certificates are valid now"),
+        ..=health::CLOCK_SECONDS_FINE => Finding::good("clock", "agrees with the HSMs"),
+        CLOCK_SECONDS_MAX.. => Finding::failed("clock", offset, SET_CLOCK),
+        _ => Finding::warning("clock", offset, SET_CLOCK),
+    }
+}
+
+/// The part at which a connection failed.
+fn refusal(error: Error) -> Vec<Finding> {
+    let chain = |why: String, remedy| vec![Finding::failed("certificate chain", why, remedy)];
+    let signed = Finding::good("certificate chain", "signed by customerCA");
+    match error {
+        Error::Trust(why) if why.contains("validity: the cluster's certificate expired") => {
+            chain(why, RENEW)
+        }
+        Error::Trust(why) if why.contains("validity: ") => {
+            vec![signed, Finding::failed("clock", why, SET_CLOCK)]
+        }
+        Error::Trust(why) | Error::Config(why) => chain(
+            why,
+            "check the HSM's address, and use the customerCA.crt that signed this cluster's request: \
+             `configure-cli --hsm-ca-cert FILE`",
+        ),
+        Error::Connection(why) => chain(
+            format!("no TLS 1.3 connection: {why}"),
+            "check that the HSM runs and its cluster is initialised. If the cluster enforces mTLS, set \
+             `client_cert_hsm_tls_file`",
+        ),
+        other => {
+            let remedy =
+                "install the HSMs' version of Strongroom on this machine, or upgrade the HSMs";
+            vec![signed, Finding::failed("version", other.to_string(), remedy)]
+        }
+    }
+}

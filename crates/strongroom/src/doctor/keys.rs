@@ -1,0 +1,157 @@
+//! Whether this machine's user can log in and find keys.
+
+use std::time::Duration;
+
+use strongroom_client::config::{Config, Server};
+use strongroom_client::pin::user_and_password;
+use strongroom_client::{Client, Error};
+use strongroom_wire::message::{
+    Attribute, ClusterInfo, ClusterInfoReply, FindObjects, Operation, Outcome, Role, Template,
+};
+use zeroize::Zeroizing;
+
+use super::PROGRAM;
+use super::report::{Finding, Report};
+
+/// A person is waiting.
+const PATIENCE: Duration = Duration::from_secs(5);
+const CKA_CLASS: u64 = 0;
+const CKA_LABEL: u64 = 3;
+const KEY_CLASSES: [u64; 2] = [3, 4];
+const CKR_PIN_INCORRECT: u64 = 0xa0;
+const CKR_PIN_LOCKED: u64 = 0xa4;
+
+/// Logs in as `cloudhsm-cli` does and looks for keys. Returns the HSMs that the cluster names to its clients.
+pub(super) fn check(config: &Config, label: Option<&str>, report: &mut Report) -> Vec<Server> {
+    let mut config = config.clone();
+    config.patience = PATIENCE;
+    let opened = Client::open(config, PROGRAM).and_then(|client| {
+        match client.call(0, Operation::ClusterInfo(ClusterInfo {}))? {
+            Some(Outcome::ClusterInfo(info)) => Ok((client, info)),
+            _ => Err(Error::Protocol("the HSM did not describe its cluster".to_owned())),
+        }
+    });
+    let (client, info) = match opened {
+        Ok(opened) => opened,
+        Err(error) => {
+            let part = if matches!(error, Error::Start(_) | Error::Config(_)) {
+                "configuration"
+            } else {
+                "login"
+            };
+            report.add(Finding::failed(
+                part,
+                error.to_string(),
+                "fix this first: every program gets the same error",
+            ));
+            return Vec::new();
+        }
+    };
+    log_in(&client, &info, label, report);
+    let serving = info.members.iter().filter(|member| !member.witness);
+    serving
+        .filter_map(|member| Some(Server::new(&member.address, member.port.try_into().ok()?)))
+        .collect()
+}
+
+fn log_in(client: &Client, info: &ClusterInfoReply, label: Option<&str>, report: &mut Report) {
+    let remedy = "set CLOUDHSM_PIN to user:password, and CLOUDHSM_ROLE to crypto-user or admin";
+    let (user, role, password) = match strongroom_cli::environment_login() {
+        Ok(Some(login)) => login,
+        Ok(None) => {
+            report.add(Finding::warning("login", "not tried: CLOUDHSM_PIN is not set", remedy));
+            return available(client, info, None, label, report);
+        }
+        // The libraries need no role, so their programs still work.
+        Err(why) if std::env::var_os("CLOUDHSM_ROLE").is_none() => {
+            report.add(Finding::warning("login", format!("cloudhsm-cli refuses: {why}"), remedy));
+            let pin = Zeroizing::new(std::env::var("CLOUDHSM_PIN").unwrap_or_default());
+            let Some((user, password)) = user_and_password(pin.as_bytes()) else {
+                return available(client, info, None, label, report);
+            };
+            (user.to_owned(), Role::CryptoUser, password.to_vec().into())
+        }
+        Err(why) => return report.add(Finding::failed("login", why, remedy)),
+    };
+    if let Err(error) = client.login(&user, role, &password) {
+        let remedy = match error.ckr() {
+            CKR_PIN_INCORRECT => {
+                "check user, password and CLOUDHSM_ROLE; after 5 failures an admin has to set another password"
+            }
+            CKR_PIN_LOCKED => "an admin sets another password: `cloudhsm-cli user change-password`",
+            _ => "see the HSM's message",
+        };
+        return report.add(Finding::failed("login", format!("{user}: {error}"), remedy));
+    }
+    report.add(Finding::good("login", &user));
+    available(client, info, Some((&user, role)), label, report);
+    let _ = client.logout();
+}
+
+/// Whether there are keys, and enough HSMs to keep them.
+fn available(
+    client: &Client,
+    info: &ClusterInfoReply,
+    who: Option<(&str, Role)>,
+    label: Option<&str>,
+    report: &mut Report,
+) {
+    const PART: &str = "key availability";
+    let hsms = info.members.iter().filter(|member| !member.witness).count();
+    if info.cut_off_ms > 0 {
+        return report.add(Finding::failed(
+            PART,
+            format!(
+                "the HSM is cut off from most of the cluster's {hsms}: keys can be used for a time, and none \
+                 made"
+            ),
+            "start the others, or let HSMs reach one another on port 2225; `strongroom recover` where they are lost \
+             for good",
+        ));
+    }
+    let keys = match who {
+        Some((_, Role::CryptoUser)) => match count(client, label) {
+            Ok(keys) => Some(keys),
+            Err(e) => {
+                return report.add(Finding::failed(PART, e.to_string(), "see the parts above"));
+            }
+        },
+        _ => None,
+    };
+    let user = who.map_or("nobody", |(user, _)| user);
+    report.add(match (keys, label) {
+        (Some(0), Some(label)) => Finding::failed(
+            PART,
+            format!("{user} has no key of the label {label}"),
+            "`cloudhsm-cli key list` shows your keys. To use another user's key, ask for: \
+             `cloudhsm-cli key share`",
+        ),
+        _ if hsms == 1 => Finding::warning(
+            PART,
+            "there is one HSM only: its keys are lost with it",
+            "add another HSM: `aws cloudhsmv2 create-hsm`, or `strongroom up --hsms 3`",
+        ),
+        (Some(keys), _) => Finding::good(PART, format!("{keys} keys of {user}, on {hsms} HSMs")),
+        (None, _) => Finding::good(PART, format!("{hsms} HSMs")),
+    });
+}
+
+/// The keys that the user can use, of a label where one is given; not more than a page has.
+fn count(client: &Client, label: Option<&str>) -> Result<usize, Error> {
+    let mut keys = 0;
+    for class in KEY_CLASSES {
+        let class = (CKA_CLASS, class.to_le_bytes().to_vec());
+        let label = label.map(|label| (CKA_LABEL, label.as_bytes().to_vec()));
+        let attributes = std::iter::once(class).chain(label);
+        let attributes = attributes.map(|(kind, value)| Attribute { kind, value });
+        let find = FindObjects {
+            template: Some(Template { attributes: attributes.collect() }),
+            max: 4096,
+            ..FindObjects::default()
+        };
+        if let Some(Outcome::Found(found)) = client.call(0, Operation::FindObjects(find))? {
+            keys += found.handles.len();
+        }
+    }
+    Ok(keys)
+}

@@ -1,0 +1,1 @@
+cluster certificate csr --path cluster.csr
