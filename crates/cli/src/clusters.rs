@@ -71,7 +71,7 @@ impl Clusters {
         }
     }
 
-    /// What stands before a line: who one is and where, as soon as there are several clusters.
+    /// The prompt. With several clusters it names the user and the cluster.
     pub(crate) fn prompt(&self) -> String {
         match self.first.user() {
             Some((name, _)) if !self.others.is_empty() => {

@@ -170,7 +170,7 @@ impl<I: AsFd> Prompt for Terminal<I> {
             return Ok(Password::new(std::mem::take(&mut *line)));
         }
         let result = {
-            // Before the prompt: who answers at once, as a script does, is not shown either.
+            // Before the prompt: a script's instant answer must not be echoed.
             let quiet = Quiet::new(self.input.as_fd().try_clone_to_owned()?)?;
             // Not to standard output, which carries the command's JSON.
             let result = show(&mut io::stderr(), prompt)

@@ -25,7 +25,7 @@ impl Client {
     }
 
     /// How an HSM's log stands; where `sign`, signed to its end. Needs an admin's login, or the appliance
-    /// user's, as what follows. An empty `hsm_id` is whoever answers.
+    /// user's, as what follows. An empty `hsm_id` means any HSM.
     ///
     /// # Errors
     /// The HSM's refusal, or where that HSM does not answer.

@@ -343,7 +343,7 @@ impl Client {
     }
 
     /// Ends the login at the HSM where this thread has a connection, without a second try: for a program that
-    /// is about to end, and must not wait for an HSM that is gone. What stays open there ends after a day.
+    /// is about to end, and must not wait for an HSM that is gone. Anything left open there ends after a day.
     pub fn log_out_at_once(&self) {
         let inner = &*self.0;
         if let (generation, Some(_)) = inner.logins.current() {

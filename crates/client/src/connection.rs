@@ -97,7 +97,7 @@ pub(crate) trait Wait {
     /// Returns when to try again.
     ///
     /// # Errors
-    /// Where the connection is to be given up.
+    /// The caller must drop the connection.
     fn wait(&mut self, site: &Site, socket: &Socket, direction: Direction) -> Result<(), Failure>;
 }
 
@@ -205,7 +205,7 @@ pub fn identify(cluster: &Cluster, server: &Server) -> Result<Identity, Error> {
     }
 }
 
-/// Connects and checks who is there, each before its deadline; what goes wrong names the address.
+/// Connects and verifies the peer, each before its deadline. Errors name the address.
 fn handshake(
     server: &Server,
     tls: &Tls,
@@ -539,7 +539,7 @@ impl TlsStream {
                 Err(e) => return Err(unsent(e)),
             }
             if let Err(error) = stream.tls.process_new_packets() {
-                // The alert tells the peer why; what becomes of it doesn't matter.
+                // The alert tells the peer why. It need not arrive.
                 let _ = stream.send();
                 return Err(handshake_failure(error));
             }

@@ -82,7 +82,7 @@ impl Endpoint {
         matches!(self, Self::Cluster(_))
     }
 
-    /// One connection to the HSM at `address`. What answers there and is no HSM of the cluster is
+    /// One connection to the HSM at `address`. A peer that is not an HSM of the cluster gives
     /// [`Failure::Distrusted`].
     pub(crate) fn connect(
         &self,

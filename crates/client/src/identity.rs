@@ -43,7 +43,7 @@ pub(crate) fn load(
     let key = provider
         .key_provider
         .load_private_key(key)
-        .map_err(|_| of_key("is no private key that TLS can use"))?;
+        .map_err(|_| of_key("has a type of key that TLS can't use"))?;
     Ok(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key))))
 }
 

@@ -14,7 +14,7 @@ pub fn folder(config: &Path) -> PathBuf {
     config.with_file_name(FOLDER)
 }
 
-/// The file for a name. What some system has no files of is written as `%` and two digits.
+/// The file for a name. A byte that some file system forbids becomes `%` and two digits.
 #[must_use]
 pub fn file(folder: &Path, name: &str) -> PathBuf {
     let mut file = String::new();

@@ -24,7 +24,7 @@ use strongroom_wire::{
     wipe::Wiped,
 };
 
-/// Bytes of all kept objects. What does not fit is not kept, and is lost with its HSM.
+/// Bytes of all kept objects. An object that does not fit is lost with its HSM.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
 /// What was destroyed is remembered for HSMs that still have it, so many at most: beyond that it stays
 /// there until its session ends.
@@ -57,7 +57,7 @@ struct Object {
     change: u64,
 }
 
-/// What is to be destroyed on an HSM that has it.
+/// An object to destroy on each HSM that has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gone {
     /// Of which session.

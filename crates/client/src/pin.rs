@@ -30,7 +30,7 @@ pub(crate) fn check_possible(personality: Personality, password: &[u8]) -> Resul
     };
     Err(Error::caller(
         CKR_PIN_INCORRECT,
-        format!("the password {what}. No password is so, and it was not tried"),
+        format!("the password {what}. No password can have that, so it was not tried"),
     ))
 }
 

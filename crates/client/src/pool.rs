@@ -283,7 +283,7 @@ impl<'a> Lease<'a> {
         pool.tell_waiting();
     }
 
-    /// Keeps the connection for whoever goes to its HSM.
+    /// Keeps the connection for the next thread that needs its HSM.
     pub(crate) fn put_aside(self) {
         let (pool, connection) = self.into_parts();
         lock(&pool.shards[own_shard()]).insert(0, connection);

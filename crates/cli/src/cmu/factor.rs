@@ -54,7 +54,7 @@ pub(super) fn sign(
         files::object(&path, &["Version", "PublicKey", "Data"], &["HsmId", "Digest", "Signature"])?;
     let signed = &file["Data"][0];
     if signed["Digest"] != digest {
-        return Err(wrong("it is of another digest"));
+        return Err(wrong("it belongs to another digest"));
     }
     let signature = signed["Signature"].as_str().filter(|text| !text.is_empty());
     let signature = signature.and_then(strongroom_files::pem::base64).map(|bytes| bytes.to_vec());

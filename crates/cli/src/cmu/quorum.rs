@@ -34,7 +34,7 @@ fn service(number: &str) -> Result<(&'static str, QuorumService), Error> {
     let found = SERVICES.iter().find(|(known, ..)| *known == number);
     found
         .map(|(_, name, service)| (*name, *service))
-        .ok_or_else(|| Error::usage(format!("{number} is no service: 3 (users), 4 (quorum)")))
+        .ok_or_else(|| Error::usage(format!("{number} is not a service: 3 (users), 4 (quorum)")))
 }
 
 fn number(service: QuorumService) -> &'static str {
@@ -173,7 +173,7 @@ fn approval(text: &str) -> Result<Approval, Error> {
     let mut approval = Approval::default();
     let mut name = String::new();
     for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
-        let odd = || Error::usage(format!("The approval file has a line that is none: {line}"));
+        let odd = || Error::usage(format!("The approval file has an invalid line: {line}"));
         let (key, value) = line.trim_end_matches(';').split_once('=').ok_or_else(odd)?;
         let (key, value) = (key.trim(), value.trim());
         match key {
@@ -196,7 +196,7 @@ fn approval(text: &str) -> Result<Approval, Error> {
         return Err(Error::usage("The approval file names no token, or no approval"));
     }
     if approval.signatures.len() > APPROVAL_SIGNATURES_MAX {
-        return Err(Error::usage("The approval file has more approvals than there can be"));
+        return Err(Error::usage("The approval file has too many approvals"));
     }
     Ok(approval)
 }

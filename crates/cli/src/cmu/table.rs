@@ -14,7 +14,7 @@ that names servers; without it, the configuration is the one that all clients fi
 macro_rules! named {
     () => {
         "    user-type   CO (officer), CU (crypto user); PRECO for the first officer before activation\n    \
-         user-name   the name; upper and lower case are the same"
+         user-name   the name; case does not matter"
     };
 }
 
@@ -22,8 +22,7 @@ const NAMED: &str = named!();
 
 const USER: &str = concat!(
     named!(),
-    "\n    password    the password, or -hpswd to type it without showing it\n    file        where the \
-     digest is written that the user's second factor, an RSA key, has to sign"
+    "\n    password    the password, or -hpswd to type it without showing it\n    file        receives the digest that you sign with the second factor, an RSA key"
 );
 
 const HANDLE: &str = "    key-handle  the key, by its handle: decimal, or hexadecimal with 0x";
@@ -45,51 +44,49 @@ const SERVICE: &str = "    service     3 users (USER_MGMT), 4 quorum (MISC_CO)";
 
 commands! {
     "approveToken" "<approval-file>"
-        "Takes what other officers have signed; the next change has their approval. For officers."
+        "Attaches other officers' signatures to your next change. For officers."
         "    approval-file  lines of NAME = VALUE; as the guide has them: Multi Token File Path, Number of \
          Approvals,\n                   and for each approver Approver Type, Approver Name, Approval File",
         quorum::approve;
     "changePswd" "<user-type> <user-name> <password|-hpswd> [-2fa <file>]"
-        "Changes a password: one's own, or for an officer anybody's; for PRECO, activates the cluster. With \
-         -2fa the user gets a new second factor, without it what there is stays."
+        "Changes your password; an officer can change any. For PRECO it activates the cluster. -2fa also sets a new second factor."
         USER, users::change_password;
     "createUser" "<user-type> <user-name> <password|-hpswd> [-2fa <file>]"
         "Creates a user. For officers."
         USER, users::create;
     "deleteToken" ""
-        "Deletes one's own tokens."
+        "Deletes your tokens."
         "", quorum::delete_tokens;
     "deleteUser" "<user-type> <user-name>"
-        "Deletes a user, who has no keys. For officers."
+        "Deletes a user. The user must own no keys. For officers."
         NAMED, users::delete;
     "exit" ""
         "Leaves server mode."
         "", info::leave_server;
     "findAllKeys" "<user-id> <hash 0/1> [file]"
         "Lists the keys that a user owns (o) or shares (s), by handle. For officers."
-        "    user-id     the user's number: see listUsers\n    hash        1 for a hash of what is \
-         known of the keys, the same on all servers\n    file        where the list is written, too",
+        "    user-id     the user's number: see listUsers\n    hash        1 for a hash of the keys' metadata, the same on all servers\n    file        also receives the list",
         keys::find_all;
     "getAttribute" "<key-handle> <attribute>"
         "Shows an attribute of a key."
         ATTRIBUTE, keys::get_attribute;
     "getAuditLogs" "<folder>"
-        "Writes what each HSM has logged of logins, users and keys into a file, as CloudWatch shows it. For \
+        "Writes each HSM's log of logins, users and keys into a file, as CloudWatch shows it. For \
          officers."
         "    folder      for a file hsm-….log of each server", audit::get_logs;
     "getCert" "<file> <type>"
         "Writes a certificate of the HSM into a file. In server mode."
         "    type        4 customerCA, 8 the cluster's certificate, signed by customerCA (1, 2 and 16 \
-         are a manufacturer's, which an HSM of software does not have)",
+         are a manufacturer's, which a software HSM does not have)",
         certificates::get;
     "getHSMInfo" ""
-        "Shows what the HSMs are."
+        "Describes the HSMs."
         "", info::hsm_info;
     "getKeyInfo" "<key-handle>"
-        "Shows whose a key is."
+        "Shows a key's owner and users."
         HANDLE, keys::info;
     "getMValue" "<service>"
-        "Shows how many officers must approve; 1 is none but who does it."
+        "Shows how many officers must approve; 1 means that an officer acts alone."
         SERVICE, quorum::get_value;
     "getToken" "<service> <user-name> <file>"
         "Writes a new token, for the officers to sign: openssl dgst -sha256 -sign KEY -out SIGNATURE FILE."
@@ -119,11 +116,10 @@ commands! {
         "Ends the program."
         "", quit;
     "registerQuorumPubKey" "<user-type> <user-name> <token> <signature> <public-key>"
-        "Registers one's own key for approvals. The token comes from getToken 8, and is signed by the key."
+        "Registers your key for approvals. The token comes from getToken 8, and is signed by the key."
         NAMED, quorum::register;
     "server" "<number>"
-        "Enters server mode: answers are printed for this server alone. A change is the cluster's all \
-         the same."
+        "Enters server mode: answers are printed for this server alone. Changes still apply to the whole cluster."
         "", info::enter_server;
     "setAttribute" "<key-handle> <attribute> <value>"
         "Changes an attribute of a key; 134 (trusted) as an officer, others as the key's owner."
@@ -132,12 +128,12 @@ commands! {
         "Sets how many officers must approve. For officers."
         SERVICE, quorum::set_value;
     "shareKey" "<key-handle> <user-id> <1|0>"
-        "Lets a crypto user use a key (1), or no longer (0). For the key's owner."
+        "Shares a key with a crypto user (1), or stops sharing it (0). For the key's owner."
         HANDLE, quorum::share;
     "syncKey" "<key-handle> <server>"
-        "Says on which servers a key is. There is nothing to synchronise: a key is on all of them."
+        "Lists the servers that have a key. There is nothing to synchronise: a key is on all of them."
         HANDLE, keys::sync;
     "syncUser" "<user-id> <server>"
-        "Says on which servers a user is. There is nothing to synchronise: a user is on all of them."
+        "Lists the servers that have a user. There is nothing to synchronise: a user is on all of them."
         "", users::sync;
 }

@@ -90,7 +90,7 @@ pub(super) fn login(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
     }
 }
 
-/// Before activation the first officer has no password: whoever comes first sets it. The guide's
+/// Before activation the first officer has no password: the first caller sets it. The guide's
 /// default is what is asked for, so that its steps are the same here.
 fn login_unactivated(cmu: &mut Cmu, user: &Named) -> Result<(), Error> {
     let fresh = cmu.session.phase()? == ClusterPhase::Initialized;

@@ -23,12 +23,13 @@ pub(super) fn run(session: &mut Session, command: &ImportCommand) -> Result<Valu
 
 /// What is in the file, as attributes.
 fn material(path: &Path, wanted: PublicKeyTypeClass) -> Result<Vec<Attribute>, Error> {
-    let unknown = || Error::usage(format!("{} has no public key known here", path.display()));
+    let unknown =
+        || Error::usage(format!("{} has a public key of an unsupported type", path.display()));
     let key = Key::from_spki(&files::public_key(path)?).map_err(|_| unknown())?;
     let (found, attributes) = public_attributes(&key).ok_or_else(unknown)?;
     if found != wanted {
         return Err(Error::usage(format!(
-            "The key in {} is not of --key-type-class",
+            "The key in {} does not match --key-type-class",
             path.display()
         )));
     }

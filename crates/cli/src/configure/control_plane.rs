@@ -1,7 +1,7 @@
 //! Asking the control plane where a cluster's HSMs are (DescribeClusters), for `--cluster-id`.
 //!
 //! In: a cluster's id, region and endpoint. Out: the addresses of its HSMs. The answer decides nothing
-//! about trust: who answers at an address is checked against the customer's CA, as always. Plain HTTP
+//! about trust: the HSM at each address is checked against the customer's CA, as always. Plain HTTP
 //! only: the endpoint is `strongroom control` on this machine or network.
 
 use std::io::{Read as _, Write as _};

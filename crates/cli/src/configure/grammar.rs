@@ -21,8 +21,7 @@ pub(super) struct Options {
     pub(super) command: Option<ClusterCommand>,
     #[command(flatten)]
     pub(super) cluster: ClusterOptions,
-    /// Keys may be used before they are on two HSMs. (A key of Strongroom is on a majority of them
-    /// before it is there at all.)
+    /// Keys may be used before they are on two HSMs. (Strongroom stores every new key on a majority first.)
     #[arg(long, conflicts_with = "enable_key_availability_check")]
     pub(super) disable_key_availability_check: bool,
     /// Keys may be used only when they are on two HSMs.
@@ -78,8 +77,8 @@ pub(super) enum ClusterCommand {
 /// Which cluster, where it is, and whom to trust.
 #[derive(Args)]
 pub(super) struct ClusterOptions {
-    /// Addresses of the cluster's HSMs, with or without a port (10.0.1.10, 10.0.1.10:2223). Each is
-    /// asked for its cluster key, which the clients pin.
+    /// Addresses of the cluster's HSMs, with or without a port (10.0.1.10, 10.0.1.10:2223). The tool pins the cluster
+    /// key that they show.
     #[arg(short, value_name = "HSM IP", num_args = 1.., value_parser = server)]
     pub(super) address: Vec<Server>,
     /// The customer's CA certificate, which signed the cluster's.
@@ -91,8 +90,8 @@ pub(super) struct ClusterOptions {
     /// The private key of that certificate, PEM, without a passphrase.
     #[arg(long, value_name = "FILE", requires = "client_cert_hsm_tls_file")]
     pub(super) client_key_hsm_tls_file: Option<PathBuf>,
-    /// The same as --client-cert-hsm-tls-file. (AWS's clients have one TLS connection within another, with a
-    /// certificate for each; here there is one, and where both are given, it takes the HSM's.)
+    /// The same as --client-cert-hsm-tls-file. (AWS nests two TLS connections; Strongroom has one. If you give both
+    /// options, this one is ignored.)
     #[arg(long, value_name = "FILE", requires = "server_client_key_file")]
     pub(super) server_client_cert_file: Option<PathBuf>,
     /// The same as --client-key-hsm-tls-file.
@@ -102,7 +101,7 @@ pub(super) struct ClusterOptions {
     /// while the cluster gets a new one, the newest last.
     #[arg(long, value_name = "HEX", num_args = 1..=8, value_parser = pin)]
     pub(super) cluster_key: Vec<[u8; 32]>,
-    /// The cluster, whose HSMs the control plane is asked for (DescribeClusters).
+    /// Ask the control plane for this cluster's HSMs (DescribeClusters).
     #[arg(long, value_name = "CLUSTER ID")]
     pub(super) cluster_id: Option<String>,
     /// The region that the request is signed for, instead of the one that AWS's tools would take.

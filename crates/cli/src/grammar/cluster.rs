@@ -17,7 +17,7 @@ pub(crate) enum ClusterCommand {
     },
     /// List the HSMs of the cluster.
     HsmInfo,
-    /// Who may let an HSM into the cluster.
+    /// The policy that admits new HSMs.
     #[command(subcommand)]
     JoinPolicy(JoinPolicyCommand),
     /// HSMs that wait for the admins' approval.
@@ -29,13 +29,13 @@ pub(crate) enum ClusterCommand {
     /// How long an HSM that is cut off from the majority goes on using keys.
     #[command(subcommand)]
     CutOffPolicy(CutOffPolicyCommand),
-    /// From where the cluster's HSMs can be reached.
+    /// The networks that may reach the HSMs.
     #[command(subcommand)]
     SecurityGroup(SecurityGroupCommand),
-    /// Whose signatures recover a cluster that has lost its majority.
+    /// The keys that can recover a cluster that has lost its majority.
     #[command(subcommand)]
     RecoveryKeys(RecoveryKeysCommand),
-    /// Who together can open the cluster's backups.
+    /// The key holders who together can open the cluster's backups.
     #[command(subcommand)]
     SecurityDomain(SecurityDomainCommand),
     /// The owner's certificate of the cluster's newest key.
@@ -100,7 +100,7 @@ pub(crate) enum JoinPolicyCommand {
 /// A join policy.
 #[derive(Args)]
 pub(crate) struct JoinPolicyArgs {
-    /// Who says that an HSM may join.
+    /// The party that admits new HSMs.
     #[arg(long)]
     pub(crate) policy: JoinPolicy,
     /// With `quorum`: how many admins must approve.
@@ -115,14 +115,14 @@ pub(crate) struct JoinPolicyArgs {
     pub(crate) approval: ApprovalArg,
 }
 
-/// Who says that an HSM may join.
+/// The party that admits new HSMs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum JoinPolicy {
-    /// Whoever administers the HSMs, who could then read keys.
+    /// The operator alone, who could then read keys.
     Automatic,
     /// The owner, by a certificate of the HSM under customerCA.
     Owner,
-    /// So many admins, by the HSM's fingerprint.
+    /// A quorum of admins, who approve the HSM's fingerprint.
     Quorum,
 }
 
@@ -131,7 +131,7 @@ pub(crate) enum JoinPolicy {
 pub(crate) enum JoinCommand {
     /// List the HSMs that wait.
     List,
-    /// Approve one. Compare the fingerprint with what the HSM itself shows at its start.
+    /// Approve an HSM. Compare the fingerprint with the one that it logs at its start.
     Approve {
         /// The SHA-256 of its device key, in hexadecimal.
         #[arg(long, value_name = "HEX", value_parser = fingerprint)]
@@ -159,7 +159,7 @@ pub(crate) enum CutOffPolicyCommand {
     Show,
     /// Set the policy.
     Set {
-        /// For so many seconds; `none` for not at all, `forever` without an end.
+        /// A number of seconds, `none` or `forever`.
         #[arg(long, value_name = "S", value_parser = seconds)]
         seconds: u64,
         #[command(flatten)]
@@ -172,10 +172,9 @@ pub(crate) enum CutOffPolicyCommand {
 pub(crate) enum SecurityGroupCommand {
     /// Show the networks.
     Show,
-    /// Set the networks. The HSMs reach each other in any case.
+    /// Set the networks. The HSMs can always reach each other.
     Set {
-        /// Networks as 10.0.0.0/8, or addresses, several; `any` for everywhere. This program's own
-        /// address must be among them.
+        /// Networks (10.0.0.0/8) or addresses, or `any`. They must include this machine's address.
         #[arg(long, value_name = "NETWORK", num_args = 1.., required = true)]
         networks: Vec<String>,
         #[command(flatten)]
@@ -204,7 +203,7 @@ pub(crate) enum RecoveryKeysCommand {
 /// `cluster mtls …`
 #[derive(Subcommand)]
 pub(crate) enum MtlsCommand {
-    /// Register a certificate under which clients' certificates stand.
+    /// Register a CA that issues client certificates.
     RegisterTrustAnchor {
         /// PEM file: a root, or an intermediate with its chain up to the root.
         #[arg(long, value_name = "FILE")]
@@ -212,7 +211,7 @@ pub(crate) enum MtlsCommand {
         #[command(flatten)]
         approval: ApprovalArg,
     },
-    /// Deregister a trust anchor. Connections under it end.
+    /// Deregister a trust anchor. This ends the connections of its clients.
     DeregisterTrustAnchor {
         /// Which: 0x01, or 1.
         #[arg(long, value_name = "REFERENCE", value_parser = reference)]
@@ -224,9 +223,9 @@ pub(crate) enum MtlsCommand {
     ListTrustAnchors,
     /// Show whether clients must have a certificate.
     GetEnforcement,
-    /// Set whether clients must have a certificate. By the user admin, with one.
+    /// Set whether clients must have a certificate. You must be the user admin, and connect with a certificate.
     SetEnforcement {
-        /// cluster: they must. none: they may.
+        /// cluster: a certificate is required. none: it is optional.
         #[arg(long)]
         level: MtlsLevel,
         #[command(flatten)]

@@ -17,15 +17,14 @@ use crate::filter::Criterion;
 pub(crate) enum KeyCommand {
     /// List the keys that the user owns, and all public keys.
     List {
-        /// Which keys: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE, several
-        /// of which must all hold; tag.NAME=VALUE and tag.NAME; version=N and version=all, without
-        /// which only the newest version of a key is found.
+        /// Which keys: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE, tag.NAME=VALUE, tag.NAME,
+        /// version=N or version=all. All filters must match. Without a version you get only the newest.
         #[arg(long, num_args = 0..)]
         filter: Vec<Criterion>,
-        /// How many keys to print at most; next_token in the output then tells how to go on.
+        /// The most keys to print. If there are more, the output has a next_token.
         #[arg(long, default_value_t = 10)]
         max_items: usize,
-        /// Where to go on: next_token of the output before.
+        /// The next_token of the previous output.
         #[arg(long)]
         starting_token: Option<usize>,
         /// Print all attributes of each key.
@@ -61,9 +60,9 @@ pub(crate) enum KeyCommand {
     },
     /// Let another crypto user use one key.
     Share(ShareArgs),
-    /// Let a crypto user no longer use one key.
+    /// Stop sharing a key with a crypto user.
     Unshare(ShareArgs),
-    /// Set how one key may be used: by which mechanisms, when, from where, how often.
+    /// Limit a key's mechanisms, dates, networks and number of uses.
     SetPolicy(PolicyArgs),
     /// Tag one key.
     Tag(TagArgs),
@@ -71,7 +70,7 @@ pub(crate) enum KeyCommand {
     Untag(UntagArgs),
     /// Make a new version of one key, or of a pair by its private key.
     Rotate(RotateArgs),
-    /// Set how often one key gets a new version by itself.
+    /// Set how often a key rotates automatically.
     SetRotation(RotationArgs),
     /// Replicate a key from a source to a destination cluster.
     Replicate {
@@ -85,10 +84,10 @@ pub(crate) enum KeyCommand {
     /// Import a public key.
     #[command(subcommand)]
     Import(ImportCommand),
-    /// Wrap a key: give it out, enciphered by another key.
+    /// Export a key, encrypted under another key.
     #[command(subcommand)]
     Wrap(WrapCommand),
-    /// Unwrap a key: take it in, enciphered by a key that is here.
+    /// Import a key that is encrypted under a key in the HSM.
     #[command(subcommand)]
     Unwrap(UnwrapCommand),
     /// Write a file for one key: its public half, or a reference to it. Never private material.
@@ -168,10 +167,10 @@ pub(crate) struct ShareArgs {
 /// Who may use a new key, and how many of them must agree.
 #[derive(Args)]
 pub(crate) struct AccessArgs {
-    /// Crypto users that may use the key, several.
+    /// Crypto users that may use the key.
     #[arg(long, num_args = 1.., value_name = "USERNAME")]
     pub(crate) share_crypto_users: Vec<String>,
-    /// How many of its users must approve that it is wrapped, unwraps, is shared or changed: 0 to 8.
+    /// How many of its users must approve wrapping, sharing or changing it, or unwrapping with it: 0 to 8.
     #[arg(long)]
     pub(crate) manage_key_quorum_value: Option<u32>,
     /// How many of its users must approve each use: 0 to 8.
@@ -200,13 +199,13 @@ pub(crate) struct SymmetricArgs {
     /// Label of the key.
     #[arg(long)]
     pub(crate) label: String,
-    /// The key goes when this session ends.
+    /// The key is deleted when this session ends.
     #[arg(long)]
     pub(crate) session: bool,
     /// Length of the key in bytes.
     #[arg(long)]
     pub(crate) key_length_bytes: u64,
-    /// Attributes of the key: KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE, several.
+    /// Attributes of the key, each as KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 0.., value_name = "KEY_ATTRIBUTES")]
     pub(crate) attributes: Vec<Assignment>,
     #[command(flatten)]
@@ -259,7 +258,7 @@ pub(crate) enum ImportCommand {
         /// Type and class of the key.
         #[arg(long)]
         key_type_class: PublicKeyTypeClass,
-        /// Attributes of the key: KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE, several.
+        /// Attributes of the key, each as KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
         #[arg(long, num_args = 0.., value_name = "PUBLIC_KEY_ATTRIBUTES")]
         attributes: Vec<Assignment>,
     },
@@ -274,20 +273,19 @@ pub(crate) struct PairArgs {
     /// Label of the private key.
     #[arg(long)]
     pub(crate) private_label: String,
-    /// The keys go when this session ends.
+    /// The keys are deleted when this session ends.
     #[arg(long)]
     pub(crate) session: bool,
-    /// Attributes of the public key: KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE, several.
+    /// Attributes of the public key, each as KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 0.., value_name = "PUBLIC_KEY_ATTRIBUTES")]
     pub(crate) public_attributes: Vec<Assignment>,
-    /// Attributes of the private key: KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE, several.
+    /// Attributes of the private key, each as KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 0.., value_name = "PRIVATE_KEY_ATTRIBUTES")]
     pub(crate) private_attributes: Vec<Assignment>,
-    /// Crypto users that may use the private key, several.
+    /// Crypto users that may use the private key.
     #[arg(long, num_args = 1.., value_name = "USERNAME")]
     pub(crate) share_crypto_users: Vec<String>,
-    /// How many users of the private key must approve that it is wrapped, unwraps, is shared or
-    /// changed: 0 to 8.
+    /// How many users of the private key must approve wrapping, sharing or changing it, or unwrapping with it: 0 to 8.
     #[arg(long)]
     pub(crate) manage_private_key_quorum_value: Option<u32>,
     /// How many users of the private key must approve each use: 0 to 8.

@@ -82,7 +82,7 @@ pub(crate) enum LineCommand {
 /// The cluster that a command is for.
 #[derive(Args, Clone)]
 pub(crate) struct ClusterArg {
-    /// The cluster to run against; an error where it is not the configured one.
+    /// The cluster to run against. It must be in the configuration.
     #[arg(long, global = true, value_name = "CLUSTER_ID")]
     pub(crate) cluster_id: Option<String>,
 }
@@ -159,7 +159,7 @@ impl Command {
 /// A second factor.
 #[derive(Subcommand)]
 pub(crate) enum Factor {
-    /// Log in with a signed token beside the password.
+    /// Log in with a password and a signed token.
     MfaTokenSign {
         /// The file to write the unsigned token to.
         #[arg(long, value_name = "FILE")]
@@ -170,7 +170,7 @@ pub(crate) enum Factor {
 /// `--approval`
 #[derive(Args)]
 pub(crate) struct ApprovalArg {
-    /// File with a signed quorum token, where this operation needs approval.
+    /// File with a signed quorum token, if this operation needs approval.
     #[arg(long, value_name = "FILE")]
     pub(crate) approval: Option<PathBuf>,
 }
@@ -196,7 +196,7 @@ pub(crate) enum UserCommand {
         /// Log in with the password alone from now on.
         #[arg(long)]
         deregister_mfa: bool,
-        /// Approve nothing from now on.
+        /// Remove your key for approvals.
         #[arg(long)]
         deregister_quorum: bool,
     },
@@ -250,7 +250,7 @@ pub(crate) struct BetweenArgs {
 /// `--username`, `--role`
 #[derive(Args)]
 pub(crate) struct UserArg {
-    /// User name. Upper and lower case are the same.
+    /// User name. Case does not matter.
     #[arg(long, value_parser = |name: &str| Ok::<_, String>(name.to_lowercase()))]
     pub(crate) username: String,
     /// Role of the user.
@@ -270,7 +270,7 @@ pub(crate) struct Credentials {
 /// `--password`
 #[derive(Args)]
 pub(crate) struct PasswordArg {
-    /// The password. Without this option it is asked for, which is safer: other programs can read a
+    /// The password. Without this option you get a prompt, which is safer: other programs can read a
     /// command line, and shells keep it.
     #[arg(long, value_parser = |text: &str| Ok::<_, String>(Password::new(text.as_bytes().to_vec())))]
     pub(crate) password: Option<Password>,

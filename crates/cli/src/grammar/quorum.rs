@@ -33,30 +33,30 @@ pub(crate) enum TokenCommand {
         #[arg(long, num_args = 1..)]
         filter: Vec<Criterion>,
     },
-    /// List the tokens that hold.
+    /// List the valid tokens.
     List,
     /// Delete tokens.
     Delete {
-        /// One's own, or everybody's.
+        /// Your own tokens, or everybody's.
         #[arg(long)]
         scope: Scope,
     },
-    /// List how many admins must approve what.
+    /// List how many admins must approve each service.
     ListQuorumValues,
-    /// Set how many admins must approve what.
+    /// Set how many admins must approve each service.
     SetQuorumValue {
         /// What.
         #[arg(long)]
         service: QuorumStrategy,
-        /// How many: 1 is none beside the one who does it.
+        /// The number of admins; 1 means that an admin acts alone.
         #[arg(long)]
         value: u32,
         #[command(flatten)]
         approval: ApprovalArg,
     },
-    /// List for how long tokens hold.
+    /// List how long tokens stay valid.
     ListTimeouts,
-    /// Set for how long tokens hold, in seconds: up to a day.
+    /// Set how long tokens stay valid, in seconds: up to a day.
     SetTimeout {
         #[command(flatten)]
         timeout: TimeoutArgs,
@@ -69,11 +69,10 @@ pub(crate) enum TokenCommand {
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct TimeoutArgs {
-    /// From a token's making until it is approved.
+    /// The time from a token's creation to its approval.
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     pub(crate) generated: Option<u32>,
-    /// From its approval until it is used: kept in any case, since approvals come with the operation that
-    /// uses the token.
+    /// The time from approval to use. It is always met, because approvals arrive with the operation.
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     pub(crate) approved: Option<u32>,
 }
@@ -167,12 +166,12 @@ pub(crate) enum ChangeQuorumCommand {
 /// `user change-quorum token-sign …`
 #[derive(Subcommand)]
 pub(crate) enum RegisterCommand {
-    /// Register one's own public key: RSA, 2048 bits.
+    /// Register your public key: RSA, 2048 bits.
     Register {
         /// PEM file of the public key.
         #[arg(long, value_name = "FILE")]
         public_key: PathBuf,
-        /// The file of a token of service registration, signed by the key.
+        /// A registration token, signed with the key.
         #[arg(long, value_name = "FILE")]
         signed_token: PathBuf,
     },
@@ -181,7 +180,7 @@ pub(crate) enum RegisterCommand {
 /// `user change-mfa …`
 #[derive(Subcommand)]
 pub(crate) enum ChangeMfaCommand {
-    /// Logins want a signed token beside the password.
+    /// Require a signed token as well as the password.
     TokenSign(ChangeMfaArgs),
 }
 
@@ -199,7 +198,7 @@ pub(crate) struct ChangeMfaArgs {
     /// A new password.
     #[arg(long, value_name = "PASSWORD", value_parser = |text: &str| Ok::<_, String>(Password::new(text.as_bytes().to_vec())))]
     pub(crate) change_password: Option<Password>,
-    /// The same key approves, too, as it does in any case: one key serves both.
+    /// Use the key for approvals too. This is always so.
     #[arg(long)]
     pub(crate) change_quorum: bool,
     #[command(flatten)]

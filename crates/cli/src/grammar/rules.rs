@@ -13,7 +13,7 @@ pub(crate) struct PolicyArgs {
     /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 1.., required = true)]
     pub(crate) filter: Vec<Criterion>,
-    /// Mechanisms that it may be used with, by PKCS#11's names (CKM_AES_GCM), several; `any` for all.
+    /// The allowed mechanisms, by PKCS#11's names (CKM_AES_GCM), or `any`.
     #[arg(long, num_args = 1.., value_name = "MECHANISM", group = "policy")]
     pub(crate) mechanisms: Vec<String>,
     /// No use before this time of UTC: 2027-01-31, 2027-01-31T12:00:00Z, or `none`.
@@ -25,8 +25,7 @@ pub(crate) struct PolicyArgs {
     /// From this time on the key decrypts, verifies and unwraps, and protects nothing new.
     #[arg(long, value_name = "TIME", value_parser = times::time, group = "policy")]
     pub(crate) expires: Option<u64>,
-    /// Where its users' machines are: networks as 10.0.0.0/8, or addresses, several; `any` for
-    /// everywhere.
+    /// The networks (10.0.0.0/8) or addresses that may use the key, or `any`.
     #[arg(long, num_args = 1.., value_name = "NETWORK", group = "policy")]
     pub(crate) client_networks: Vec<String>,
     /// How many uses it has from now on, or `none` for no limit.
@@ -81,7 +80,7 @@ pub(crate) struct RotationArgs {
     /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 1.., required = true)]
     pub(crate) filter: Vec<Criterion>,
-    /// How long each version is the newest, as 90d, 12h, 30m or 45s; `none` for no rotation by itself.
+    /// The time between rotations (90d, 12h, 30m, 45s), or `none`.
     #[arg(long, value_name = "PERIOD", value_parser = times::period)]
     pub(crate) every: u64,
     #[command(flatten)]

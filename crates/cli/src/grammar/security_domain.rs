@@ -9,12 +9,12 @@ use super::ApprovalArg;
 /// `cluster security-domain …`
 #[derive(Subcommand)]
 pub(crate) enum SecurityDomainCommand {
-    /// Make a security domain: from now on backups open with so many of its key holders.
+    /// Create a security domain: a threshold of its key holders can open later backups.
     Create {
         /// PEM files of the holders' public keys: RSA of 2048 to 4096 bits.
         #[arg(long, value_name = "FILE", num_args = 2.., required = true)]
         key_holder: Vec<PathBuf>,
-        /// How many of them it takes, at least 2.
+        /// The number of holders needed, at least 2.
         #[arg(long, value_name = "M", value_parser = clap::value_parser!(u32).range(2..=20))]
         threshold: u32,
         #[command(flatten)]
@@ -26,7 +26,7 @@ pub(crate) enum SecurityDomainCommand {
         #[arg(long, value_name = "DIR")]
         shares: Option<PathBuf>,
     },
-    /// Have no security domain any more. Older backups stay as they are.
+    /// Delete the security domain. Older backups stay as they are.
     Delete {
         #[command(flatten)]
         approval: ApprovalArg,

@@ -23,11 +23,11 @@ pub(crate) enum WrapCommand {
     },
     /// Wrap with AES key wrap without padding (RFC 3394).
     AesNoPad(WrapArgs),
-    /// Wrap with AES key wrap after PKCS#5 padding, as CloudHSM has it.
+    /// Wrap with AES key wrap after PKCS#5 padding, as CloudHSM does.
     AesPkcs5Pad(WrapArgs),
     /// Wrap with AES key wrap with zero padding (RFC 5649).
     AesZeroPad(WrapArgs),
-    /// Wrap with AES-GCM; the IV stands in front of the wrapped key.
+    /// Wrap with AES-GCM; the IV precedes the wrapped key.
     CloudhsmAesGcm {
         #[command(flatten)]
         wrap: WrapArgs,
@@ -67,11 +67,11 @@ pub(crate) enum UnwrapCommand {
     },
     /// Unwrap with AES key wrap without padding (RFC 3394).
     AesNoPad(UnwrapArgs),
-    /// Unwrap with AES key wrap after PKCS#5 padding, as CloudHSM has it.
+    /// Unwrap with AES key wrap after PKCS#5 padding, as CloudHSM does.
     AesPkcs5Pad(UnwrapArgs),
     /// Unwrap with AES key wrap with zero padding (RFC 5649).
     AesZeroPad(UnwrapArgs),
-    /// Unwrap with AES-GCM; the IV stands in front of the wrapped key.
+    /// Unwrap with AES-GCM; the IV precedes the wrapped key.
     CloudhsmAesGcm {
         #[command(flatten)]
         unwrap: UnwrapArgs,
@@ -108,10 +108,10 @@ pub(crate) struct WrapArgs {
     /// File for the wrapped key's bytes; then the output does not have them.
     #[arg(long)]
     pub(crate) path: Option<PathBuf>,
-    /// File with a signed quorum token for the key that wraps, where it needs approval.
+    /// File with a signed quorum token for the key that wraps, if it needs approval.
     #[arg(long, value_name = "FILE")]
     pub(crate) wrapping_approval: Option<PathBuf>,
-    /// File with a signed quorum token for the key to wrap, where it needs approval.
+    /// File with a signed quorum token for the key to wrap, if it needs approval.
     #[arg(long, value_name = "FILE")]
     pub(crate) payload_approval: Option<PathBuf>,
 }
@@ -166,10 +166,10 @@ pub(crate) struct UnwrapArgs {
     /// Label of the new key.
     #[arg(long)]
     pub(crate) label: String,
-    /// The key goes when this session ends.
+    /// The key is deleted when this session ends.
     #[arg(long)]
     pub(crate) session: bool,
-    /// Attributes of the new key: KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE, several.
+    /// Attributes of the new key, each as KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 0.., value_name = "UNWRAPPED_KEY_ATTRIBUTES")]
     pub(crate) attributes: Vec<Assignment>,
     #[command(flatten)]

@@ -15,12 +15,12 @@ clients find.
 const NEW_KEY: &str = "\
     -l        label
     -id       identifier
-    -nex      the key never leaves the HSM, wrapped neither
-    -sess     the key goes when the program ends
+    -nex      the key never leaves the HSM, not even wrapped
+    -sess     the key is deleted when the program ends
     -u        numbers of users who may use the key, too: 4,5
     -m_value  how many of its users must approve each use: 0 to 8
-    -min_srv  an error where fewer servers than this are there; a key is on all of them anyhow
-    -timeout  how long to wait for them: a key is there when the command returns";
+    -min_srv  fail if the cluster has fewer servers; every server gets the key
+    -timeout  no effect: the key is stored when the command returns";
 
 const MECHANISM: &str = "\
     -m        4 AES key wrap with PKCS#5 padding, 5 AES key wrap without padding, 6 AES key wrap with
@@ -35,8 +35,8 @@ const SIGNING: &str = "\
     An ECDSA signature is r and s, concatenated.";
 
 const HOST: &str = "\
-    -w        a key that may wrap (out) or unwrap (in): what the guide asks for. The key itself travels
-              under a key that is made for this one time.";
+    -w        a key that may wrap (out) or unwrap (in), as AWS's guide requires. The key itself travels
+              under a one-time key.";
 
 macro_rules! commands {
     ($($name:literal $usage:literal $about:literal $details:expr, $run:path;)+) => {
@@ -82,7 +82,7 @@ commands! {
                       <number>] [-min_srv <number>] [-timeout <seconds>]"
         "Makes a key pair on an elliptic curve."
         "    -i        2 prime256v1, 13 secp224r1, 14 secp384r1, 15 secp521r1, 16 secp256k1\n    -l, \
-         -id, -nex, -sess, -u, -m_value, -min_srv, -timeout as of genSymKey", generate::ec;
+         -id, -nex, -sess, -u, -m_value, -min_srv, -timeout as for genSymKey", generate::ec;
     "genRSAKeyPair" "-m <modulus-bits> -e <public-exponent> -l <label> [-id <id>] [-nex] [-sess] \
                      [-u <users>] [-m_value <number>] [-min_srv <number>] [-timeout <seconds>]"
         "Makes an RSA key pair."
@@ -101,22 +101,22 @@ commands! {
         "Writes a certificate of the cluster into a file."
         "    -t        4 customerCA, 8 the cluster's certificate, signed by customerCA", users::certificate;
     "getHSMInfo" ""
-        "Shows what the HSMs are."
+        "Describes the HSMs."
         "", users::hsm_info;
     "getKeyInfo" "-k <key-handle>"
-        "Shows whose a key is."
+        "Shows a key's owner and users."
         "", keys::info;
     "help" "[command]"
         "Lists the commands, or explains one."
         "", help;
     "importPrivateKey" "-l <label> -f <file> -w <wrapping-key-handle> [-id <id>] [-nex] [-sess]"
-        "Takes a private key out of a file (PEM: PKCS#8, or RSA's own form)."
+        "Imports a private key (PKCS#8, PKCS#1 or SEC 1; PEM or DER)."
         HOST, transfer::import_private;
     "importPubKey" "-l <label> -f <file> [-id <id>] [-sess]"
-        "Takes a public key out of a file (PEM)."
+        "Imports a public key (PEM or DER)."
         "", transfer::import_public;
     "imSymKey" "-l <label> -t <type> -f <file> -w <wrapping-key-handle> [-id <id>] [-nex] [-sess]"
-        "Takes a symmetric key out of a file, where it stands in the clear."
+        "Imports a symmetric key from a file with its raw bytes."
         HOST, transfer::import_symmetric;
     "IsValidKeyHandlefile" "-f <file>"
         "Says whether a private key's file names a key of the HSM, or holds one."
@@ -141,7 +141,7 @@ commands! {
         SIGNING, sign::sign;
     "unWrapKey" "-f <file> -w <wrapping-key-handle> -l <label> [-m <mechanism>] [-t <hash>] \
                  [-noheader] [-kc <class>] [-kt <type>] [-id <id>] [-nex] [-sess]"
-        "Takes a wrapped key out of a file."
+        "Imports a wrapped key."
         MECHANISM, wrap::unwrap;
     "verify" "-f <file> -s <signature-file> -k <key-handle> -m <mechanism>"
         "Verifies a signature with a public key."

@@ -87,7 +87,7 @@ impl Session {
 }
 
 impl Kmu {
-    /// An error where the wrapping key of the command line is none.
+    /// Fails if the command line's wrapping key is invalid.
     fn wraps(&mut self, function: &str, handle: u64, flag: u64) -> Result<(), Error> {
         let key = match self.session.read(handle, vec![flag]) {
             Ok(key) => key,
@@ -199,8 +199,9 @@ pub(super) fn import_private(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error>
     let options = options("importPrivateKey", words)?;
     let path = Path::new(options.required("-f")?);
     let pkcs8 = read(path, key::private)?;
-    let key = Key::from_pkcs8(&pkcs8)
-        .map_err(|_| Error::usage(format!("{} has no key known here", path.display())))?;
+    let key = Key::from_pkcs8(&pkcs8).map_err(|_| {
+        Error::usage(format!("{} has a key of an unsupported type", path.display()))
+    })?;
     let mut attributes = generate::new_key(Kind::Private, &options)?;
     let key_type = key.kind().key_type();
     if key_type != CKK_RSA {
@@ -217,7 +218,8 @@ pub(super) fn import_private(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error>
 pub(super) fn import_public(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
     let options = options("importPubKey", words)?;
     let path = Path::new(options.required("-f")?);
-    let unknown = || Error::usage(format!("{} has no public key known here", path.display()));
+    let unknown =
+        || Error::usage(format!("{} has a public key of an unsupported type", path.display()));
     let key = Key::from_spki(&public_key(path)?).map_err(|_| unknown())?;
     let (_, material) = public_attributes(&key).ok_or_else(unknown)?;
     let mut attributes = generate::new_key(Kind::Public, &options)?;

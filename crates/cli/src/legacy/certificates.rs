@@ -20,9 +20,7 @@ pub(crate) fn pem(config: Option<&Config>, node: &Node, kind: &str) -> Result<St
             let identity = strongroom_client::identify(cluster, &server)?;
             Ok(strongroom_files::pem::encode("CERTIFICATE", &identity.cluster_certificate))
         }
-        "1" | "2" | "16" => {
-            Err(Error::usage("An HSM of software has no manufacturer's certificate"))
-        }
-        _ => Err(Error::usage(format!("{kind} is no type of certificate: 4 or 8"))),
+        "1" | "2" | "16" => Err(Error::usage("A software HSM has no manufacturer's certificate")),
+        _ => Err(Error::usage(format!("{kind} is not a certificate type: 4 or 8"))),
     }
 }

@@ -84,7 +84,7 @@ impl Constant {
 
     /// A value as it is typed, as PKCS#11 has it.
     pub(crate) fn parse(&self, text: &str) -> Result<Vec<u8>, Error> {
-        let wrong = || Error::usage(format!("{}: '{text}' is no value of it", self.name));
+        let wrong = || Error::usage(format!("{}: '{text}' is not a valid value", self.name));
         match self.form {
             Form::Flag => match text {
                 "0" => Ok(vec![0]),

@@ -1,6 +1,6 @@
 //! The HSM's refusals under the numbers and words of the older tools.
 //!
-//! AWS publishes few of them. What has no number there keeps PKCS#11's, and the HSM's own words.
+//! AWS publishes few of them. The others keep PKCS#11's number and the HSM's message.
 
 use cryptoki_sys::*;
 

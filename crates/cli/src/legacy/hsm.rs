@@ -1,4 +1,4 @@
-//! What an HSM is, as both tools print it. What only hardware has (a temperature, a bus) is left out.
+//! An HSM's description in both tools, without hardware values such as a temperature.
 
 use strongroom_wire::message::HsmInfoReply;
 

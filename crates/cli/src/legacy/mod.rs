@@ -29,7 +29,7 @@ pub(crate) trait Asks: Prompt {
     /// The next line, after `prompt` where a person reads it; `None` at the end.
     fn next_line(&mut self, prompt: &str) -> Result<Option<Zeroizing<String>>, Error>;
 
-    /// The answer to a question, which is shown whoever reads it.
+    /// Reads an answer. The question is printed even without a terminal.
     fn answer(
         &mut self,
         question: &str,

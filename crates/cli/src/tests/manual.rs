@@ -17,9 +17,8 @@ const CLI_HEAD: &str = "\
 <!-- Written by crates/cli/src/tests/manual.rs out of the grammar. -->
 
 Each command of `cloudhsm-cli`, in both modes: `cloudhsm-cli COMMAND …`, or `COMMAND …` in an interactive
-session. What all have in common (output, logins, filters, attributes) is in
-[cloudhsm-cli.md](cloudhsm-cli.md). An option in square brackets may be left out; `…` takes several values.
-`--cluster-id CLUSTER_ID` and `--help` stand after every command.
+session. [cloudhsm-cli.md](cloudhsm-cli.md) describes output, logins, filters and attributes. Options in square brackets
+are optional; `…` takes several values. Every command takes `--cluster-id CLUSTER_ID` and `--help`.
 
 ";
 
@@ -40,22 +39,20 @@ loginHSM success on server 1(10.0.2.10)
 aws-cloudhsm> createUser CU example_user -hpswd
 ```
 
-- The configuration is the one that all clients find; an argument names another, or a file of CloudHSM's form
-  (`cloudhsm_mgmt_util.cfg`), whose servers are asked first.
-- A name of a command may be cut short where only one begins so (`listU`). Upper and lower case are the same.
+- The tool finds its configuration as all clients do. You can name another, or a `cloudhsm_mgmt_util.cfg`, whose servers
+  it tries first.
+- You can shorten a command to any unique prefix (`listU`). Case does not matter.
 - Lines come from a terminal or a pipe; from a pipe, the answer to a question is the next line. The exit code of a
-  piped session is 1 where a command failed.
-- **Every change is the whole cluster's.** AWS's tool goes to each HSM, cautions that AWS does not synchronise
-  what it does, and offers to retry or to roll back what one HSM lacks. Here a change is on all HSMs or on none:
-  the caution says so, `syncKey` and `syncUser` have nothing to do, and nothing is rolled back. What is printed
-  for each server is the cluster's one answer; a server that does not answer when the tool starts is left out.
-- Before a cluster is activated its first officer has no password. `loginHSM PRECO admin password` is taken as
-  the guide has it, and proves nothing: whoever runs `changePswd PRECO admin …` first is the officer.
-- Quorum: `getToken 8` gives the token by which an officer's key is registered (AWS's guide has any random file
-  for it); `approveToken` takes what others have signed, and the next change has it, which is when it is checked.
-- A password on a line can be read in the terminal's scroll-back, and in a script by whoever reads that:
-  `-hpswd` asks for it.
-- Ports: a server is shown with the port that the tool uses, 2223; AWS's is 2225, which is the HSMs' own here.
+  piped session is 1 if a command failed.
+- **Every change applies to the whole cluster.** AWS's tool changes each HSM in turn, and offers a retry or a rollback.
+  Here a change reaches all HSMs or none, so `syncKey` and `syncUser` have nothing to do. The tool prints the cluster's
+  answer once for each server that answered when it started.
+- Before a cluster is activated its first officer has no password. `loginHSM PRECO admin password` works as in AWS's
+  guide and proves nothing: the first person to run `changePswd PRECO admin …` becomes the officer.
+- Quorum: `getToken 8` gives the token that registers an officer's key (AWS's guide uses any random file).
+  `approveToken` attaches signatures to your next change, and the HSM checks them then.
+- A password on a command's line stays in the scroll-back or the script. Use `-hpswd` to get a prompt.
+- The tool uses and shows port 2223. AWS's uses 2225, which here connects the HSMs to each other.
 
 ## Commands
 
@@ -79,19 +76,17 @@ Command:  genSymKey -t 31 -s 32 -l aes256
 ```
 
 `key_mgmt_util singlecmd loginHSM -u CU -s example_user -p PASSWORD COMMAND …` runs one command. Leave `-p` out:
-other programs can read a command line, and the password is then typed, or the first line of standard input.
+other programs can read a command line. You then type the password, or give it as the first line of standard input.
 
-- After a change, the state of each node is printed. The change is on all of them, or the command failed.
-- New keys may do all that their kind can (encrypt, decrypt, wrap, unwrap, sign, verify), as AWS's tool has it;
-  `cloudhsm-cli` gives only what is asked for.
-- What a command returns other than 0x00 has CloudHSM's number and words where AWS has published them
-  (0x9d, 0xa3, 0xa8, 0xbb), else PKCS#11's number and the HSM's own words.
-- A key that is written into a file in the clear leaves the HSM under an RSA key that the tool makes for this one
-  time, and only if it may leave: CKA_EXTRACTABLE, and no CKA_WRAP_WITH_TRUSTED. A key that is taken out of a file
-  enters under such a key of the HSM's. Files with a key in the clear have mode 0600.
-- Not there: `genDSAKeyPair`, for DSA is not offered; `genPBEKey`, which AWS's tool refuses, too;
-  `extractMaskedObject` and `insertMaskedObject`, in whose place `cloudhsm-cli key replicate` and backups take keys to
-  another cluster.
+- After a change, the tool prints each node's state. The change is on all of them, or the command failed.
+- As with AWS's tool, a new key allows every operation of its type (encrypt, decrypt, wrap, unwrap, sign, verify).
+  `cloudhsm-cli` allows only what you ask for.
+- Errors have CloudHSM's number and text if AWS has published them (0x9d, 0xa3, 0xa8, 0xbb). Others have PKCS#11's
+  number and the HSM's message.
+- You can export a key in the clear only if it has CKA_EXTRACTABLE and not CKA_WRAP_WITH_TRUSTED. Its file gets mode
+  0600. Imported and exported keys travel under a one-time RSA key.
+- Missing: `genDSAKeyPair` (there is no DSA), `genPBEKey` (AWS's tool refuses it too), `extractMaskedObject` and
+  `insertMaskedObject` (use `cloudhsm-cli key replicate` or a backup).
 - A wrapped key's file begins with `STRONGROOM-WRAP1`, its class and its type (4 bytes each, big-endian), unless
   `-noheader` was given.
 

@@ -104,7 +104,7 @@ impl Document {
         }
         if list.iter().any(|entry| cluster_id(entry).is_none()) {
             return Err(Error::Config(format!(
-                "{}: the cluster that is there does not say its cluster_id: run configure -a for it again",
+                "{}: the configured cluster has no cluster_id: run configure -a for it again",
                 self.path.display()
             )));
         }
@@ -330,7 +330,7 @@ impl Document {
         write().map_err(|e| Error::Config(format!("{}: {e}", self.path.display())))
     }
 
-    /// The first cluster, made where there is none; a local HSM is no longer the target then.
+    /// The cluster being edited. Creates it if needed, in place of a local HSM.
     fn cluster(&mut self) -> &mut Map<String, Value> {
         let root = root(&mut self.root);
         root.remove("local");

@@ -129,7 +129,7 @@ impl Config {
     }
 
     /// Reads the files that the configuration names, for a program that connects later: a server may have
-    /// another root folder and another user by then. What can't be read shows when it connects.
+    /// another root folder and another user by then. Errors show when it connects.
     pub fn read_ahead(&self) {
         let Target::Cluster(cluster) = &self.target else { return };
         let _ = read_trusted_bytes(&cluster.hsm_ca_file);

@@ -199,7 +199,7 @@ fn client_certificate(cluster: &Node) -> Result<Option<ClientCertificate>, Error
             key_file: key.path()?,
         })),
         (Some(node), None) | (None, Some(node)) => {
-            Err(node.error("goes with its other half: a certificate and its key"))
+            Err(node.error("needs both a certificate and its key"))
         }
     }
 }

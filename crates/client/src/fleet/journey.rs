@@ -57,7 +57,7 @@ pub enum Reason {
     Refused,
     /// No HSM can be reached.
     Unreachable,
-    /// No HSM can be reached that is to be trusted.
+    /// No trusted HSM is reachable.
     Untrusted,
 }
 

@@ -15,7 +15,7 @@ pub(crate) fn homes() -> (Option<PathBuf>, Option<PathBuf>) {
     (folder("APPDATA"), folder("LOCALAPPDATA"))
 }
 
-/// Windows has no set-user-ID: who starts a process with more rights gives it its environment.
+/// Windows has no set-user-ID: a privileged process gets its environment from its privileged parent.
 pub(crate) fn has_more_rights_than_its_caller() -> bool {
     false
 }

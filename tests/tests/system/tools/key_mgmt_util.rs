@@ -381,7 +381,7 @@ fn pairs(kmu: &Kmu, wrapper: u64) {
     }
     references(kmu);
     kmu.bad(&format!("importPrivateKey -l x -f {{F}}/in.pub -w {wrapper}"), "no private key");
-    kmu.bad("importPubKey -l x -f {F}/in.pem", "no public key in PEM");
+    kmu.bad("importPubKey -l x -f {F}/in.pem", "no public key");
 }
 
 /// Files for TLS servers, which name a key instead of holding it.

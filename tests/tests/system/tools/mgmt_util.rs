@@ -217,7 +217,7 @@ fn refusals(region: &Region, officer: &str) {
             "createUser CU\n",
             "Usage: createUser <user-type> <user-name> <password|-hpswd> [-2fa <file>]\n",
         ),
-        ("loginHSM XX a b\n", "no type of user"),
+        ("loginHSM XX a b\n", "not a user type"),
     ] {
         let (text, done) = session(region, &format!("{lines}quit\n"));
         assert!(!done, "{lines}: {text}");
