@@ -8,7 +8,9 @@
 mod build;
 mod debian;
 mod dist;
+mod docs;
 mod java;
+mod map;
 mod run;
 mod sim;
 mod suites;

@@ -1,10 +1,12 @@
 //! Rules about the repository itself, that no compiler checks.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::run::{Result, root};
+use crate::{docs, map};
 
 /// Source files longer than this are split by idea.
 const LINES_MAX: usize = 700;
@@ -36,6 +38,7 @@ const SECRET_TYPES: &[&str] = &["SecretBytes", "LockedBytes", "AeadKey"];
 /// Checks every tracked file and tells all findings at once.
 pub(crate) fn check() -> Result {
     let mut findings = Vec::new();
+    let (mut pages, mut manifests) = (BTreeMap::new(), BTreeMap::new());
     for file in tracked()? {
         let path = root().join(&file);
         let name = file.display().to_string();
@@ -44,24 +47,21 @@ pub(crate) fn check() -> Result {
             check_text(&name, &text, &mut findings);
         }
         if name.ends_with(".md") {
-            check_links(&name, &text, &path, &mut findings);
+            pages.insert(name.clone(), text.clone());
+        }
+        if let Some(package) =
+            name.strip_prefix("crates/").and_then(|rest| rest.strip_suffix("/Cargo.toml"))
+        {
+            manifests.insert(package.to_owned(), text.clone());
         }
         if name.ends_with(".rs") {
             check_rust(&name, &text, &mut findings);
         }
     }
+    findings.extend(docs::check(&pages, |path| root().join(path).exists()));
+    findings
+        .extend(map::check(pages.get("ARCHITECTURE.md").map_or("", String::as_str), &manifests));
     if findings.is_empty() { Ok(()) } else { Err(format!("tidy:\n  {}", findings.join("\n  "))) }
-}
-
-/// A link of a document to another file of the repository leads to one.
-fn check_links(name: &str, text: &str, path: &Path, findings: &mut Vec<String>) {
-    for (_, rest) in text.match_indices("](").map(|(at, found)| text.split_at(at + found.len())) {
-        let target = rest.split([')', '#']).next().unwrap_or_default();
-        let local = !target.is_empty() && !target.contains("://");
-        if local && !path.with_file_name(target).exists() {
-            findings.push(format!("{name}: a link to {target}, which is not there"));
-        }
-    }
 }
 
 fn check_text(name: &str, text: &str, findings: &mut Vec<String>) {

@@ -5,11 +5,13 @@ use std::process::Command;
 use crate::run::{Result, answers, cargo, root, run};
 use crate::tidy;
 
+const RUFF_VERSION: &str = "0.17.8";
 const CLIPPY: &[&str] = &["clippy", "--release", "--workspace", "--all-targets"];
 
 /// Format, lints, dependencies, docs, tidiness.
 pub(crate) fn verify() -> Result {
     tidy::check()?;
+    run(&mut ruff()?)?;
     run(&mut cargo(&["fmt", "--all", "--check"]))?;
     run(cargo(CLIPPY).args(["--", "-D", "warnings"]))?;
     run(cargo(&["doc", "--release", "--workspace", "--no-deps"])
@@ -19,8 +21,22 @@ pub(crate) fn verify() -> Result {
 
 /// What of that can be mended by a machine.
 pub(crate) fn fix() -> Result {
+    run(ruff()?.arg("--fix-only"))?;
     run(&mut cargo(&["fmt", "--all"]))?;
     run(cargo(CLIPPY).args(["--fix", "--allow-dirty", "--allow-staged"]))
+}
+
+/// `ruff check` on all Python files. The first call installs it from PyPI into `target`.
+fn ruff() -> Result<Command> {
+    let folder = root().join(format!("target/suites/ruff-{RUFF_VERSION}"));
+    if !folder.join("bin/ruff").exists() {
+        run(Command::new("python3").args(["-m", "venv"]).arg(&folder))?;
+        let install = ["-m", "pip", "-q", "install", &format!("ruff=={RUFF_VERSION}")];
+        run(Command::new(folder.join("bin/python")).args(install))?;
+    }
+    let mut ruff = Command::new(folder.join("bin/ruff"));
+    ruff.args(["check", "--no-cache"]).current_dir(root());
+    Ok(ruff)
 }
 
 /// Licences, bans and sources of every dependency. Advisories need a database from the network, so

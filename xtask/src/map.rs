@@ -1,0 +1,54 @@
+//! ARCHITECTURE.md's table of crates must list the dependencies that each `Cargo.toml` has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Compares the table with the manifests, given by crate. A row lists exactly the direct dependencies, or says `all`.
+pub(crate) fn check(architecture: &str, manifests: &BTreeMap<String, String>) -> Vec<String> {
+    let table = architecture.lines().skip_while(|line| !line.starts_with("| crate |")).skip(2);
+    let rows: BTreeMap<&str, BTreeSet<&str>> = table.map_while(row).collect();
+    let gone = rows.keys().filter(|name| !manifests.contains_key(**name));
+    let mut findings: Vec<_> =
+        gone.map(|name| format!("ARCHITECTURE.md: there is no crate `{name}`")).collect();
+    for (name, manifest) in manifests {
+        let used = dependencies(manifest);
+        if !rows.get(name.as_str()).is_some_and(|listed| *listed == used || listed.contains("all"))
+        {
+            let used = Vec::from_iter(used).join(", ");
+            findings.push(format!("ARCHITECTURE.md: the row of `{name}` must list: {used}"));
+        }
+    }
+    findings
+}
+
+/// The first cell, and the names in the last one without the remarks in brackets.
+fn row(line: &str) -> Option<(&str, BTreeSet<&str>)> {
+    let mut cells = line.strip_prefix('|')?.strip_suffix('|')?.split('|');
+    let name = cells.next()?.trim().trim_matches('`');
+    let listed = cells.next_back()?.split(['(', ')']).step_by(2).flat_map(|names| names.split(','));
+    Some((name, listed.map(str::trim).filter(|name| !["", "–"].contains(name)).collect()))
+}
+
+/// The workspace's crates that a manifest uses outside of tests.
+fn dependencies(manifest: &str) -> BTreeSet<&str> {
+    let sections = manifest.split("\n[").filter_map(|section| section.split_once("]\n"));
+    let wanted = sections.filter(|(title, _)| title.rsplit('.').next() == Some("dependencies"));
+    let lines = wanted.flat_map(|(_, lines)| lines.lines());
+    lines.filter_map(|line| line.strip_prefix("strongroom-")?.split(['.', ' ']).next()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_map_must_list_exactly_the_dependencies() {
+        let manifest = "[package]\n[dependencies]\nstrongroom-pki.workspace = true\n[dev-dependencies]\nstrongroom-x = {}";
+        let manifests = BTreeMap::from([("cli".to_owned(), manifest.to_owned())]);
+        let faults =
+            |row: &str| check(&format!("| crate | is | uses |\n|---|\n{row}\n"), &manifests).len();
+        assert_eq!(faults("| `cli` | tools | pki (dates, names) |"), 0);
+        assert_eq!(faults("| `cli` | tools | – |"), 1);
+        assert_eq!(faults("| `cli` | tools | pki, wire |"), 1);
+        assert_eq!(faults("| `old` | tools | pki |"), 2);
+    }
+}
