@@ -26,13 +26,13 @@ pub(super) fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), Error> {
 /// as it is.
 pub(super) fn modulus(path: &Path) -> Result<Vec<u8>, Error> {
     let bytes = small(path)?;
-    let text: String =
-        strongroom_files::text::decode(&bytes).unwrap_or_default().split_whitespace().collect();
+    let decoded = strongroom_files::text::decode(&bytes);
+    let text: String = decoded.iter().flat_map(|text| text.split_whitespace()).collect();
     let digits = ["OBJ_ATTR_MODULUS", "Modulus=", "0x"]
         .iter()
         .fold(text.as_str(), |text, before| text.strip_prefix(before).unwrap_or(text));
     let value = match digits {
-        "" => bytes.to_vec(),
+        "" if decoded.is_err() => bytes.to_vec(),
         digits => from_hex(&format!("0x{digits}")).unwrap_or_else(|| bytes.to_vec()),
     };
     // A number's sign stands in front of it where it comes from DER.
