@@ -291,13 +291,17 @@ impl Scenario {
             }
         };
         let problems = world.history.check();
-        Report {
+        let report = Report {
             trace: world.trace.hash(),
             totals: world.history.totals(),
             stalls_ms,
             problems,
             tail: world.trace.tail(),
-        }
+        };
+        // A running HSM and its world own each other, and would keep their locked pages through all later seeds.
+        let _inside = runtime.enter();
+        world.hsms().iter().chain(&world.gone()).for_each(|hsm| hsm.crash(&world));
+        report
     }
 
     async fn play(self, world: Arc<World>, mutant: Option<Mutant>) -> Vec<u64> {

@@ -126,9 +126,24 @@ fn map_secret(length: usize) -> io::Result<NonNull<u8>> {
     })();
     // SAFETY: the descriptor is ours; a mapping outlives it.
     unsafe { libc::close(descriptor) };
-    let start = mapping?;
+    let start = populate_or_unmap(mapping?, length)?;
     // The mapping is shared by nature, so a child would see it: it gets none instead.
     advise_or_unmap(start, length, &[libc::MADV_DONTFORK])
+}
+
+/// Newer kernels charge a secret page at its first touch, against one limit for all of a user's processes. Beyond it, our
+/// touch would be a SIGBUS. The kernel's own touch is only an error, so we let it write first.
+fn populate_or_unmap(start: NonNull<u8>, length: usize) -> io::Result<NonNull<u8>> {
+    // SAFETY: the range is a writable mapping of ours. Not libc's getrandom, which may write from user space.
+    let written = unsafe { libc::syscall(libc::SYS_getrandom, start.as_ptr(), length, 0) };
+    if usize::try_from(written) != Ok(length) {
+        // SAFETY: the mapping is ours and isn't used afterwards.
+        unsafe { libc::munmap(start.as_ptr().cast(), length) };
+        return Err(out_of_memory());
+    }
+    // SAFETY: the kernel has just written the same range.
+    unsafe { start.write_bytes(0, length) };
+    Ok(start)
 }
 
 /// Ordinary pages, locked, left out of dumps, and empty in a forked child.
@@ -210,6 +225,14 @@ mod tests {
             let locked = LockedBytes { start, length: 8192, mapped: 8192 };
             assert!(locked.as_bytes().iter().all(|byte| *byte == 0));
         }
+    }
+
+    #[test]
+    fn a_page_that_the_kernel_does_not_back_is_an_error_and_no_signal() {
+        // SAFETY: the name is a C string.
+        let empty = unsafe { libc::memfd_create(c"empty".as_ptr(), libc::MFD_CLOEXEC) };
+        let start = map(8192, libc::MAP_SHARED, empty).expect("a mapping beyond the file's end");
+        assert!(populate_or_unmap(start, 8192).is_err());
     }
 
     #[test]
