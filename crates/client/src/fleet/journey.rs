@@ -12,7 +12,7 @@ use crate::config::RetryMode;
 
 /// How long a client asks again while HSMs answer but can't serve. An election takes less. With the half second that an
 /// HSM waits for its majority, a change fails within three seconds.
-const ELECTION_PATIENCE: Duration = Duration::from_millis(2_400);
+const ELECTION_PATIENCE: Duration = Duration::from_millis(2_200);
 /// The first pause; each later one is twice as long.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// No pause is longer.

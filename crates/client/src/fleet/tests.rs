@@ -387,7 +387,7 @@ fn without_a_majority_the_hsms_words_come_after_an_elections_time() {
             }
         };
         assert_eq!(reason, Reason::Refused);
-        assert!(now >= ms(2_400) && now < ms(2_500), "{now:?}");
+        assert!(now >= ms(2_200) && now < ms(2_300), "{now:?}");
         assert!(tried.len() >= 2);
     }
 }
