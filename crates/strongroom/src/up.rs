@@ -39,6 +39,7 @@ pub(crate) fn run(options: &UpOptions) -> Result<(), Error> {
     if options.test_credentials {
         first_users::expect_test_password(&region)?;
     }
+    let was_set_up = region.is_set_up();
     let mut running = Running::default();
     // From here on a signal ends the HSMs in order, once `up` has come to its end.
     let signals = options.foreground.then(foreground::Signals::listen).transpose()?;
@@ -54,13 +55,22 @@ pub(crate) fn run(options: &UpOptions) -> Result<(), Error> {
         restarts += 1;
         steps.done("an HSM has ended meanwhile");
     };
-    if let (Err(cause), Err(e)) = (running.check(), &done) {
-        return Err(Error::Broken(vec![cause.to_string(), e.to_string()]));
+    // If a service ended over one HSM, its manager would end the healthy ones too.
+    let stays = options.foreground && was_set_up;
+    if done.is_ok() || stays {
+        control::start_beside(&region, &description, options.foreground, &mut steps);
     }
-    done?;
-    control::start_beside(&region, &description, options.foreground, &mut steps);
-    say_what_next(&region, description.seal, &steps);
-    running.check()?;
+    if done.is_ok() {
+        say_what_next(&region, description.seal, &steps);
+    }
+    let outcome = match (running.check(), done) {
+        (Err(cause), Err(e)) => Err(Error::Broken(vec![cause.to_string(), e.to_string()])),
+        (started, done) => started.and(done),
+    };
+    match outcome {
+        Err(e) if stays => say(format_args!("! {e}\nThe HSMs that have started keep running.")),
+        outcome => outcome?,
+    }
     let Some(signals) = signals else { return Ok(()) };
     let ended = foreground::stay(&region, running.children, signals);
     control::stop(&region)?;
