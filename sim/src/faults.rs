@@ -160,6 +160,7 @@ impl Faults {
             // A second mishap before the first is over may cost the majority, and then a person has to decide.
             Fault::Snapshot | Fault::Copy | Fault::Repair | Fault::AcceptLoss
                 if !self.comes_to_rest().await => {}
+            Fault::OldDisk if self.old.is_some() && !self.comes_to_rest().await => {}
             Fault::Snapshot => {
                 copies::put_snapshot_back(&self.world, &mut self.dice).await;
                 self.restart_all().await;
@@ -362,7 +363,7 @@ impl Faults {
         }
     }
 
-    /// All is well again, and whoever was down comes up.
+    /// All is well again, and stopped HSMs start.
     async fn mend(&mut self) {
         self.world.network.heal();
         for hsm in self.world.hsms() {
@@ -373,7 +374,7 @@ impl Faults {
         self.restart_all().await;
         for _ in 0..40 {
             self.attend_ended().await;
-            // Whoever was given up after a loss has a successor.
+            // An HSM that was given up after a loss has a successor.
             if self.world.was_recovered() && self.world.hsms().len() < self.size {
                 self.join().await;
             }

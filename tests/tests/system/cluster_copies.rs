@@ -40,6 +40,8 @@ fn after_an_accepted_loss_the_newer_hsm_keeps_its_changes_and_the_owner_can_go_b
         "{ahead}"
     );
     assert!(region.hsms()[0]["ahead-by"].as_u64() >= Some(3));
+    let doctor = format!("{:?}", region.program("strongroom").arg("doctor").output());
+    assert!(doctor.contains("changes that the cluster lacks"), "{doctor}");
     let owner = region.dir().join("customerCA.key");
     region.strongroom("recover").args(["--survivors", &ids[0], "--sign-with"]).arg(owner).ok();
     region.wait_until("the others are fenced", |hsms| {

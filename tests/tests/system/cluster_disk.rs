@@ -67,7 +67,8 @@ fn a_region_survives_its_full_disk(count: usize) {
     assert!(region.labels().contains(&"before".to_owned()), "a new program logs in");
     let generate = "key generate-symmetric aes --label refused --key-length-bytes 32";
     let refused = region.program("cloudhsm-cli").args(generate.split(' ')).fails();
-    for said in [refused, region.warnings(), region.strongroom("up").fails()] {
+    let doctor = format!("{:?}", region.program("strongroom").arg("doctor").output());
+    for said in [refused, doctor, region.warnings(), region.strongroom("up").fails()] {
         assert!(said.contains("disk full") && !said.contains("replace"), "{said}");
     }
     region.wait_until("the API says so", |_| describe_clusters(&region).contains("disk full"));
