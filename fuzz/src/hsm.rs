@@ -185,7 +185,7 @@ fn client_key() -> &'static Ed25519KeyPair {
     KEY.get_or_init(|| Ed25519KeyPair::from_seed_unchecked(&[9; 32]).expect("a key"))
 }
 
-/// Where a case begins: a disk, and the ticket of whoever is logged in.
+/// Where a case begins: a disk, and the ticket of the logged-in user.
 pub(crate) struct Scene {
     disk: Disk,
     ticket: Vec<u8>,

@@ -26,7 +26,7 @@ use crate::world::World;
 const BROUGHT_UP_MS_MAX: u64 = 3_000;
 /// A recovered HSM leads and says so in its log within this time.
 const RECOVERED_MS_MAX: u64 = 20_000;
-/// Whoever was given up or removed finds that out, or is found out, in this time.
+/// An HSM that was given up or removed finds that out, or is found out, in this time.
 const FOUND_OUT: Duration = Duration::from_secs(3);
 /// A level is agreed on in this time, once all HSMs have said what they know.
 const RAISED_MS_MAX: u64 = 10_000;
@@ -86,7 +86,7 @@ pub async fn steal(world: &Arc<World>, dice: &mut Dice) {
     world.network.heal();
 }
 
-/// Whoever was removed comes back with the disk and the secrets that it had, and gets nowhere.
+/// A removed HSM comes back with the disk and the secrets that it had, and gets nowhere.
 pub async fn bring_back_the_gone(world: &Arc<World>) {
     let gone = world.gone();
     for hsm in &gone {
@@ -251,8 +251,8 @@ async fn recover(world: &Arc<World>) {
     }
 }
 
-/// The HSMs get newer software, one after the other; some get the older one again. Then somebody says that the
-/// log may have what is new. Whoever gets the older one after that does not go on with it.
+/// The HSMs get newer software, one after the other; some get the older one again. Then somebody says that the log may
+/// have what is new. An HSM that gets the older one after that does not go on with it.
 pub async fn upgrade(world: &Arc<World>, dice: &mut Dice) {
     let hsms = world.hsms();
     let older = hsms.iter().map(|hsm| hsm.software()).max().unwrap_or_default();

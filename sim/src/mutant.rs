@@ -37,7 +37,7 @@ pub enum Mutant {
     ForgottenMasking,
     /// A witness's disk says that a transaction is safe before it is.
     LyingWitness,
-    /// Whoever was given up in a recovery is not told.
+    /// An HSM that was given up in a recovery is not told.
     NoFence,
     /// Nothing outside a disk remembers how far it had come.
     NoNotes,

@@ -53,7 +53,7 @@ impl Weather {
     pub const FOUL: Self = Self { delay_ms: (0, 12), lost: 20, late: 30, twice: 20 };
 }
 
-/// Who answers on a machine.
+/// The server on a machine.
 pub trait Host: Send + Sync {
     /// Answers a request of the HSM with this device key.
     fn handle(
@@ -367,7 +367,7 @@ impl Transport for Port {
                     let again = network.clone().exchange(way, key, request.clone(), delay * 3);
                     tokio::spawn(again);
                 }
-                // On its own: who stops waiting does not take back what is under way.
+                // On its own: a caller that stops waiting does not take back what is under way.
                 tokio::spawn(async move {
                     let _ = answer.send(network.exchange(way, key, request, delay).await);
                 });

@@ -1,9 +1,9 @@
 //! Applications on a cluster while something happens to it: threads that sign, make and delete keys,
 //! search, keep session keys, and a program that logs in again and again.
 //!
-//! Every call must succeed: the client's own retries are all the help that there is. What applications
-//! were told (made, deleted) is kept, and compared with the cluster at the end. How long each call took
-//! is kept too, for whoever reports stalls; nothing here is decided by it.
+//! Every call must succeed: the client's own retries are all the help that there is. What applications were told (made,
+//! deleted) is kept, and compared with the cluster at the end. How long each call took is kept too, for reports of
+//! stalls; nothing here is decided by it.
 
 use std::collections::BTreeMap;
 use std::path::Path;

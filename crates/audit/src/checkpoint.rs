@@ -163,7 +163,7 @@ impl SigningKey {
     }
 }
 
-/// Whom a verifier believes, and by which certificates.
+/// The certificates that a verifier trusts.
 #[derive(Clone, Default)]
 pub struct Trust {
     anchor: Option<Certificate>,

@@ -1,9 +1,8 @@
 //! The audit log's form, as HSMs write it and anybody may check it. Specified in `docs/spec/audit.md`.
 //!
-//! In: records, or an exported file and the certificate of the cluster's owner. Out: the chain's next
-//! hash, a checkpoint's signature, the file's lines, and what a file proves: which records it has, up
-//! to where they are signed, what may be missing. No disk, no network, no clock: whoever verifies needs
-//! nothing of an HSM.
+//! In: records, or an exported file and the certificate of the cluster's owner. Out: the chain's next hash, a
+//! checkpoint's signature, the file's lines, and what a file proves: which records it has, up to where they are signed,
+//! what may be missing. No disk, no network, no clock: a verifier needs no HSM.
 //!
 //! It must never panic on what a file holds, never take a record for good that the chain does not hold
 //! or no checkpoint signs, and never show a key or a password: records have none.

@@ -74,7 +74,7 @@ pub struct Info {
 pub struct Beside {
     /// What others approved of it.
     pub approvals: Vec<message::Approval>,
-    /// Who may use the keys that it makes.
+    /// The users who share the keys that it makes.
     pub access: Option<message::KeyAccess>,
 }
 

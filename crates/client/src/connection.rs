@@ -70,7 +70,7 @@ pub(crate) enum Failure {
         /// Its words.
         message: String,
     },
-    /// Who answered is not to be talked to; another HSM may be.
+    /// The HSM that answered is not trusted; another may be.
     Distrusted(Error),
     /// Nothing else would help.
     Final(Error),
@@ -188,7 +188,7 @@ impl Tls {
     }
 }
 
-/// Who answers at an address, as its certificate says after all checks: a TLS handshake and no more.
+/// The identity of the HSM at an address, as its certificate says after all checks: a TLS handshake and no more.
 /// `configure-…` tools record [`Identity::cluster_key`] as the pin.
 ///
 /// # Errors

@@ -1,4 +1,4 @@
-//! Who is logged in: the ticket and the key that proves it.
+//! A login: the ticket and the key that proves it.
 //!
 //! The password is gone once the HSM has answered. What stays is a ticket, which every HSM of the
 //! cluster takes, but only with a signature over the connection that it is used on, by a key that was

@@ -1,4 +1,4 @@
-//! Whom the client talks to: exactly leaf ← cluster ← customerCA.
+//! The chain that the client accepts: exactly leaf ← cluster ← customerCA.
 //!
 //! In: the certificates that an HSM presents in the TLS handshake, and the customer's CA from the
 //! configuration. Out: the cluster's and the HSM's id, or the name of the check that failed and what
@@ -46,7 +46,7 @@ impl fmt::Display for Distrust {
 
 impl std::error::Error for Distrust {}
 
-/// Who an HSM is, as its certificate says.
+/// An HSM's identity, from its certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// `cluster-…`.

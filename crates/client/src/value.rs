@@ -1,8 +1,8 @@
 //! The value of an extractable key.
 //!
-//! A CloudHSM shows no private or secret key, but wraps an extractable one for its owner, by any key that he has
-//! brought in. Interfaces that promise the value, as ECDH of OpenSSL and of Windows and Java's `getEncoded` do,
-//! get it in this way: under a key that is made up here.
+//! A CloudHSM shows no private or secret key, but wraps an extractable one for its owner, by any key that the owner has
+//! imported. Interfaces that promise the value, as ECDH of OpenSSL and of Windows and Java's `getEncoded` do, get it in
+//! this way: under a key that is made up here.
 
 use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrapPadded as _};
@@ -22,7 +22,7 @@ impl Client {
     /// A secret key's bytes, or a private key's PKCS#8, where its owner may take the key out of the HSM.
     ///
     /// # Errors
-    /// Those of a request: CKR_KEY_UNEXTRACTABLE or CKR_KEY_NOT_WRAPPABLE where he may not.
+    /// Those of a request: CKR_KEY_UNEXTRACTABLE or CKR_KEY_NOT_WRAPPABLE if the user may not.
     pub fn key_value(&self, session: u64, handle: u64) -> Result<Wiped, Error> {
         let mut known = Wiped::from(vec![0; AES_KEY_BYTES]);
         rand::fill(&mut known).map_err(failed)?;

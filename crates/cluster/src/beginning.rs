@@ -9,8 +9,7 @@ use crate::node::alone;
 use crate::raft::StoredMembership;
 use crate::{Node, Peer, payload};
 
-/// The entry behind which the log of a restored cluster begins. Who joins has none of it, and so gets a
-/// snapshot, as if it had been away for long.
+/// The entry behind which the log of a restored cluster begins. A joining HSM has none of it, so it gets a snapshot.
 const BEGINNING: Position = Position { index: 1, term: 0, leader: 0 };
 
 impl Node {

@@ -3,10 +3,9 @@
 //! In: a node that leads, and the secrets of its HSM. Out: an entry of the log with new ones, and on every
 //! HSM those opened and kept. It must never put secrets anywhere but sealed to a member that holds them.
 //!
-//! When a member has gone, the leader makes new ones, seals a copy to each HSM that is left, and puts
-//! them into the log ([`Command::RotateSecrets`]). Every HSM opens its own copy while it applies that
-//! entry, and keeps it before it opens a later one. Whoever reads the log or a snapshot without being a
-//! member finds nothing that it can open.
+//! When a member has gone, the leader makes new ones, seals a copy to each HSM that is left, and puts them into the log
+//! ([`Command::RotateSecrets`]). Every HSM opens its own copy while it applies that entry, and keeps it before it opens
+//! a later one. Only members can open anything in the log or a snapshot.
 
 use std::sync::Arc;
 

@@ -156,8 +156,8 @@ fn name(command: &Command) -> &'static str {
     }
 }
 
-/// A name as the audit log keeps it. Who is not logged in may give any name, and must not fill the
-/// disk with it; one that is too long shows that it is.
+/// A name as the audit log keeps it. A stranger may give any name, and must not fill the disk with it. A name that was
+/// cut is marked.
 fn cut(name: &str) -> String {
     name.chars().take(USER_NAME_CHARS_MAX + 1).collect()
 }

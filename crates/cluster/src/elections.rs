@@ -1,8 +1,8 @@
 //! When to stand for election, when to send heartbeats, and whether this HSM is in touch.
 //!
-//! openraft draws a time-out once for each node, so that two survivors that drew the same may split
-//! votes for ever. Here each attempt draws a fresh one, and before it uses up a term it asks who would
-//! vote for it: whoever hears a leader says no, so that a node that comes back disturbs nobody.
+//! openraft draws a time-out once for each node, so that two survivors that drew the same may split votes for ever.
+//! Here each attempt draws a fresh one, and asks for pre-votes before it uses up a term. A node that hears a leader
+//! refuses, so a returning node disturbs nobody.
 //!
 //! A node neither stands nor grants before [`crate::clearance`] has cleared it, or while its disk is full.
 

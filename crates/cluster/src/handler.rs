@@ -1,7 +1,7 @@
 //! What a node answers its peers.
 //!
-//! Who asks has proved a device key; what it asks has been decoded within its limits. Everything else is
-//! checked here, and nothing that a peer sends makes this node panic.
+//! The caller has proved a device key, and its request was decoded within the limits. Everything else is checked here,
+//! and nothing that a peer sends makes this node panic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

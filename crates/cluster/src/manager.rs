@@ -1,8 +1,8 @@
-//! Who votes: the leader's care for the members.
+//! The leader's choice of voters.
 //!
-//! The vault's state says which members there are; this makes Raft's membership follow, one change at a
-//! time: takes in as learner, gives votes to those who are caught up, takes them from whoever is gone for
-//! long, spreads them over zones, and takes out whoever was removed.
+//! The vault's state lists the members. This makes Raft's membership follow, one change at a time: it adds learners,
+//! promotes them when they have caught up, demotes long-absent voters, spreads the votes over zones, and drops removed
+//! members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -29,7 +29,7 @@ const LAG_MAX: u64 = 50;
 const ALIVE: Duration = Duration::from_secs(1);
 /// A change of members that a majority does not agree on in this time is looked at again.
 const CHANGE_PATIENCE: Duration = Duration::from_secs(5);
-/// Who is asked to take over must have done so in this time.
+/// A successor must take over within this time.
 const TRANSFER_PATIENCE: Duration = Duration::from_millis(500);
 /// How often it is looked whether it has.
 const TRANSFER_LOOK: Duration = Duration::from_millis(5);

@@ -91,8 +91,7 @@ pub trait Observer: Send + Sync {
     /// This node may not go on as the member that it was. It takes no part any more.
     fn ended(&self, why: Ended);
 
-    /// A record of the disk fails its check. Called by whoever reads it, and again by who reads it
-    /// again: it must be short.
+    /// A record of the disk fails its check. Every read of the record calls this, so it must be quick.
     fn damaged(&self, what: &str);
 }
 
@@ -206,8 +205,8 @@ pub struct NodeStatus {
     pub applied: u64,
     /// How often the cluster was recovered.
     pub fence: u64,
-    /// Who votes is changing, or will as soon as those who answer have caught up. The leader knows; the
-    /// others know of a change that is under way.
+    /// The voters are changing, or will once the learners have caught up. The leader knows; the others know of a change
+    /// that is under way.
     pub changing: bool,
     /// The last entry that the leader has said to be committed.
     pub leader_committed: u64,

@@ -35,7 +35,7 @@ pub(crate) struct LogBatch {
 #[derive(Clone, PartialEq, Message)]
 #[prost(skip_debug)]
 pub(crate) struct BatchEntry {
-    /// Who proposed it: the node, its start, and its count. Where it waits for the answer.
+    /// The proposer: the node, its start, and its count. Where it waits for the answer.
     #[prost(uint64, tag = "1")]
     pub(crate) node: u64,
     #[prost(uint64, tag = "2")]
@@ -128,7 +128,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<EntryPayload<TypeConfig>, Error> {
     let payload =
         LogPayload::decode(bytes).map_err(|_| Error::Entry("its payload is malformed"))?;
     match (payload.batch, payload.members) {
-        // As it came, so that whoever gets it from here gets the same bytes.
+        // The original bytes, so that every follower gets the same.
         (Some(_), None) => Ok(EntryPayload::Normal(Payload(bytes.into()))),
         (None, Some(members)) => Ok(EntryPayload::Membership(membership(members)?)),
         _ => Err(Error::Entry("its payload is neither a batch nor members")),

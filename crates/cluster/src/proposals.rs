@@ -43,7 +43,7 @@ impl<T> Answer<T> {
 
 pub(crate) type Proposed = Result<Committed, ReplicationError>;
 
-/// Whom a proposal was given to: a leader of a term.
+/// The leader and term that got a proposal.
 pub(crate) type Leadership = (u64, u64);
 
 struct Own {
@@ -156,7 +156,7 @@ impl Proposals {
         self.lock().handed.pop_front()
     }
 
-    /// This node does not lead: what others handed over, they send again to who does.
+    /// This node does not lead: the proposers send their commands again to the leader.
     pub(crate) fn drop_handed(&self) {
         let mut waiting = self.lock();
         waiting.handed.clear();

@@ -1,5 +1,5 @@
-//! Reads that must not be stale: the leader makes sure that it still leads, says how far the log is
-//! committed, and this node applies up to there (Raft's ReadIndex). Who asks together shares one round.
+//! Reads that must not be stale: the leader makes sure that it still leads, says how far the log is committed, and this
+//! node applies up to there (Raft's ReadIndex). Concurrent readers share one round.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -19,7 +19,7 @@ const ROUND: Duration = Duration::from_millis(400);
 
 pub(crate) type Confirmed = Result<LogIndex, ReplicationError>;
 
-/// Who waits for a round.
+/// A reader that waits for a round.
 #[derive(Default)]
 pub(crate) struct Reads {
     waiting: Mutex<Vec<Arc<Answer<Confirmed>>>>,
@@ -58,7 +58,7 @@ impl Reads {
                     }
                 } else {
                     tokio::time::sleep(RETRY).await;
-                    // Who is gone needs no answer; who came meanwhile shares the next round.
+                    // Readers that left need no answer. New ones share the next round.
                     waiting.retain(|answer| Arc::strong_count(answer) > 1);
                     waiting.extend(self.take());
                 }

@@ -22,7 +22,7 @@ const CONTEXT: &[u8] = b"strongroom log entry 1\0";
 /// Bytes of the header before the HSM's id.
 const FIXED_BYTES: usize = 1 + 8 + 8 + 16 + 8 + 1;
 
-/// Who sealed an entry, and when: what its key is derived from.
+/// The node and time of an entry's sealing, from which its key is derived.
 #[derive(Clone, Copy)]
 struct Origin<'a> {
     epoch: u64,
@@ -227,7 +227,7 @@ mod tests {
         let second = sealer.seal(b"second").unwrap();
         assert_eq!(open(&log(&secrets), &first).unwrap().as_bytes(), b"first");
         assert_eq!(open(&log(&secrets), &second).unwrap().as_bytes(), b"second");
-        // Who knows the older keys alone learns nothing of what follows.
+        // The older keys open nothing that follows.
         assert!(matches!(open(&old, &second), Err(Error::Entry("its key's epoch is not known"))));
     }
 

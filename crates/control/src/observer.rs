@@ -1,5 +1,4 @@
-//! What the control plane hears of what happens in HSMs: who manages what, and how much there is to do.
-//! Never a key, and no use of one by itself.
+//! The control plane's view into HSMs: management records and load. Never a key, and no use of one by itself.
 
 use strongroom_audit::records::ChangeRecord;
 

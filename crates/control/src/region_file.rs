@@ -38,7 +38,7 @@ pub(crate) struct RegionFile {
     pub(crate) ignored: Vec<String>,
     /// As in `us-east-1`.
     pub(crate) region: String,
-    /// Who may let HSMs join a new cluster.
+    /// The join policy of a new cluster.
     #[serde(default)]
     pub(crate) join_policy: JoinPolicy,
     /// Added to the ports of each HSM.
@@ -70,7 +70,7 @@ pub(crate) struct RegionFile {
     pub(crate) otlp: Option<OtlpSettings>,
 }
 
-/// Who may let HSMs join a new cluster.
+/// The join policy of a new cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum JoinPolicy {

@@ -1,7 +1,6 @@
 //! Places where a test ends the process, as a power cut would: `STRONGROOM_CONTROL_END_AT` names one.
 //!
-//! It can end the process there and nothing else. Whoever sets a process's environment can end it
-//! anyway.
+//! It can end the process there and nothing else. Anyone who sets a process's environment can end it anyway.
 
 use std::sync::OnceLock;
 

@@ -1,10 +1,9 @@
 //! Taking RSAES-PKCS1-v1_5 padding off without telling whether it was right.
 //!
-//! Whoever learns that bit about ciphertexts of their choice decrypts with the key
-//! (Bleichenbacher, CRYPTO '98; against PKCS#11 tokens: Bardou and others, CRYPTO 2012). So a wrong
-//! padding is no error here: it gives a message made from the ciphertext and a secret of the key,
-//! the same one each time, of a plausible length. This is "implicit rejection" as
-//! draft-irtf-cfrg-rsa-guidance has it and OpenSSL 3.2 does it; the two agree on every byte.
+//! Anyone who learns that bit about ciphertexts of their choice decrypts with the key (Bleichenbacher, CRYPTO '98;
+//! against PKCS#11 tokens: Bardou and others, CRYPTO 2012). So a wrong padding is no error here: it gives a message
+//! made from the ciphertext and a secret of the key, the same one each time, of a plausible length. This is "implicit
+//! rejection" as draft-irtf-cfrg-rsa-guidance has it and OpenSSL 3.2 does it; the two agree on every byte.
 //!
 //! The arithmetic is the backend's; here are only comparisons, in constant time but for the length
 //! of the message that is returned, right or made up.

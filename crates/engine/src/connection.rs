@@ -333,7 +333,7 @@ impl Connection {
         self.client.as_ref().ok_or(Error::Bug("no client"))
     }
 
-    /// Looks at the state, whoever asks.
+    /// Reads the state without a login.
     pub(crate) fn glance<T>(&mut self, look: impl FnOnce(&State) -> T) -> T {
         let (seen, applied) = {
             let state = self.engine.replicator.state().read();

@@ -84,12 +84,12 @@ impl Service for Administration {
     type Reply = AdminReply;
 
     fn frame_bytes_max(&self) -> usize {
-        // Whoever is connected has proved the provisioner's key, and may bring backups.
+        // The caller has proved the provisioner's key, and may bring backups.
         FRAME_BYTES_MAX
     }
 
     fn patience(&self) -> Option<Duration> {
-        // Whoever is connected has proved the provisioner's key.
+        // The caller has proved the provisioner's key.
         None
     }
 

@@ -21,8 +21,8 @@ pub struct Config {
     pub fips_mode: Option<bool>,
     /// How the root secret is kept.
     pub seal: SealKind,
-    /// `hsm-…`, given by whoever provisions; random where `None`. Counts at the first start; later
-    /// it must be the same or `None`.
+    /// `hsm-…`, given by the provisioner; random where `None`. Counts at the first start; later it must be the same or
+    /// `None`.
     pub hsm_id: Option<String>,
     /// `cluster-…`, as with `hsm_id`.
     pub cluster_id: Option<String>,
@@ -32,7 +32,7 @@ pub struct Config {
     pub join: bool,
     /// Only vote, without the cluster's secrets. Counts at the first start.
     pub witness: bool,
-    /// Who may join the cluster that it makes. Counts at the first start; later admins change it.
+    /// The join policy of the cluster that it makes. Counts at the first start; later admins change it.
     pub join_policy: FirstJoinPolicy,
     /// The folder with the region's backup key, where this HSM is to restore backups of other clusters and
     /// let others restore its own.
@@ -50,8 +50,7 @@ pub struct Config {
     pub detached: bool,
 }
 
-/// Who says that an HSM may join a new cluster. Approval by admins comes later: a new cluster has
-/// none.
+/// The join policy of a new cluster. Approval by admins comes later: a new cluster has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FirstJoinPolicy {
     /// The provisioner alone, who can then read keys: for one machine, where it can anyway.
@@ -128,7 +127,7 @@ impl Endpoint {
 /// How the root secret is kept.
 #[derive(Clone, Debug)]
 pub enum SealKind {
-    /// A file beside the data, mode 0600: whoever reads the folder can open it. For development.
+    /// A file beside the data, mode 0600: anyone who reads the folder can open it. For development.
     File,
     /// Under a passphrase that is given at each start.
     Passphrase(PassphraseSource),

@@ -77,7 +77,7 @@ fn keep_house(hsm: &Hsm, member: &Member) {
         match propose(&*member.node, changed) {
             Ok(_) => tracing::info!("the members know how one of them has changed"),
             Err(e) => {
-                tracing::warn!("the members do not know yet how one of them has changed: {e}")
+                tracing::warn!("a member's change is not committed yet: {e}")
             }
         }
     }

@@ -201,7 +201,7 @@ impl Hsm {
         self.member().is_none_or(|member| member.node.state().read().lets_in(from))
     }
 
-    /// The same on the ports of other HSMs and of who runs them, which are always open to this machine.
+    /// The same on the ports of other HSMs and of the provisioner, which are always open to this machine.
     pub(crate) fn lets_manage(&self, from: IpAddr) -> bool {
         let own = self.device.as_ref().map(|device| device.place.address);
         from.is_loopback() || own == Some(from) || self.lets_in(from)

@@ -133,7 +133,7 @@ impl LocalSocket {
         Ok(())
     }
 
-    /// Takes the socket away: nobody can connect any more; who has may still be accepted.
+    /// Removes the socket. Clients that have connected already may still be accepted.
     pub(crate) fn remove(&self) {
         let _ = std::fs::remove_file(&self.path);
     }

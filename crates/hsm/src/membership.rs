@@ -1,8 +1,8 @@
 //! As which member this HSM takes part, in a file of the data folder: its number has to be known
 //! before the log is read, and its first peers before the log has any.
 //!
-//! Nothing in it is secret. Whoever could change it could as well take the folder away; what peers
-//! say is believed by their device keys only.
+//! Nothing in it is secret. Anyone who could change it could as well take the folder away; what peers say is believed
+//! by their device keys only.
 
 use std::path::Path;
 

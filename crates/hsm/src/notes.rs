@@ -65,14 +65,6 @@ impl Notes {
         Ok(())
     }
 
-    /// Forgets the position, for an HSM that gets a new store.
-    ///
-    /// # Errors
-    /// If the file can't be removed.
-    pub fn forget(&self) -> Result<(), Error> {
-        Ok(strongroom_seal::destroy(&self.position_file())?)
-    }
-
     fn position_file(&self) -> PathBuf {
         self.0.join("position")
     }

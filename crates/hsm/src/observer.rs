@@ -81,7 +81,7 @@ impl Observer for Watch {
             return;
         }
         let (membership, mending) = (self.membership().clone(), Arc::clone(&self.mending));
-        // Who reads has a client waiting.
+        // The calling thread has a client waiting.
         let spawned = std::thread::Builder::new().name("damaged".to_owned()).spawn(move || {
             mend(&hsm, membership);
             mending.store(false, Ordering::Release);

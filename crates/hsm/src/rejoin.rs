@@ -113,7 +113,7 @@ fn ask(hsm: &Hsm, membership: &Membership) -> Result<RejoinReply, Refusal> {
     let mut last = "it knows no other member".to_owned();
     for (node, peer) in membership.peers().filter(|(node, _)| *node != membership.node()) {
         let request = PeerRequest {
-            // It belongs to no life of the cluster now: whoever answers says which one goes on.
+            // It belongs to no fence now: the member that answers names the current one.
             fence: 0,
             from: membership.node().0,
             to: node.0,

@@ -1,5 +1,4 @@
-//! What the provisioner hears of what the HSM does: who manages what, and how much there is to do. It sees
-//! no use of a key.
+//! The HSM's reports to its provisioner: management records and load. It sees no use of a key.
 
 use prost::Message as _;
 use strongroom_store::audit::{ChangeRecord, Kind};

@@ -21,7 +21,7 @@ pub(crate) enum Site {
     Network {
         /// For clients, the provisioner and other HSMs, on each address.
         listeners: Vec<[TcpListener; 3]>,
-        /// Who may administer it, DER.
+        /// The provisioner's certificate, DER.
         provisioner: Vec<u8>,
         /// Where other HSMs are called.
         peer_port: u16,

@@ -208,7 +208,7 @@ fn warnings(node: &NodeStatus, state: &State) -> Vec<String> {
     }
     if state.join_policy() == JoinPolicy::Automatic && state.members().next().is_some() {
         warnings.push(
-            "join policy automatic: whoever operates this cluster can add an HSM of its own, and \
+            "join policy automatic: this cluster's operator can add an HSM, and \
              so read keys"
                 .to_owned(),
         );

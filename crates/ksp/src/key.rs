@@ -19,7 +19,7 @@ use crate::property::{ALLOW_AGREEMENT, ALLOW_DECRYPT, ALLOW_SIGNING};
 use crate::public_key::PublicKey;
 use crate::status::{Result, Status};
 
-/// Characters of a name. With three bytes each it is a label still.
+/// Characters of a name. With three bytes each it is still a label.
 pub(crate) const NAME_CHARS_MAX: usize = 255;
 /// 65,537, as everybody has it.
 const PUBLIC_EXPONENT: [u8; 3] = [1, 0, 1];
@@ -177,7 +177,7 @@ impl Key {
     /// NCryptDeleteKey.
     ///
     /// # Errors
-    /// Those of the HSM; the key is there still.
+    /// Those of the HSM; the key still exists.
     pub(crate) fn delete(&self) -> Result {
         // Of a draft there is nothing in the HSM.
         let Ok(pair) = self.made() else { return Ok(()) };

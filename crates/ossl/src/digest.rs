@@ -35,7 +35,7 @@ pub(crate) fn find(wanted: &str) -> Option<Hash> {
     row.map(|row| row.0)
 }
 
-/// As [`find`], with words for whoever named another.
+/// As [`find`], with a message for an unknown name.
 pub(crate) fn known(name: &str) -> Result<Hash> {
     find(name).ok_or_else(|| format!("the HSM has no digest {name}").into())
 }

@@ -60,7 +60,7 @@ impl Reason {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fault {
     pub(crate) reason: Reason,
-    /// A sentence for whoever runs the program.
+    /// A message for the program's operator.
     pub(crate) words: String,
 }
 

@@ -121,7 +121,7 @@ pub(crate) fn call(make: impl Fn() -> Operation) -> Result<Option<Outcome>> {
             log_in(|logins| logins.log_in(&client))?;
             Ok(client.call(0, make())?)
         }
-        // To whoever is nobody, an HSM does not say that there is such a key.
+        // An HSM does not reveal a key's existence before a login.
         Err(Error::Hsm { status: CKR_KEY_HANDLE_INVALID | CKR_OBJECT_HANDLE_INVALID, .. })
             if client.logged_in().is_none() =>
         {

@@ -43,7 +43,7 @@ pub(crate) const PASSWORD: &[u8] = b"password";
 pub(crate) struct State {
     /// The names of the operations that were asked for.
     pub(crate) asked: Vec<&'static str>,
-    /// Who is logged in.
+    /// The logged-in user.
     pub(crate) role: Option<Role>,
     /// Uses that keys are refused, as CKA_.
     pub(crate) forbidden: Vec<u64>,

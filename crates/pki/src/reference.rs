@@ -89,8 +89,8 @@ impl Reference {
                 };
                 (key.to_der().ok()?, None)
             }
-            // Whoever reads an Ed25519 key makes its public part of the private one, so the true one
-            // has to stand beside it (RFC 8410, section 7).
+            // Readers derive an Ed25519 key's public part from the private one, so the true one has to stand beside it
+            // (RFC 8410, section 7).
             ED25519 => {
                 let seed = padded(ED25519_BYTES);
                 let seed = OctetStringRef::new(&seed).and_then(|seed| seed.to_der()).ok()?;

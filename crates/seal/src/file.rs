@@ -13,8 +13,8 @@ use crate::{Error, Seal};
 
 const KEY_BYTES: usize = 32;
 
-/// Seals under a key that lies in a file. **It protects nothing from whoever reads the folder**: it
-/// is for development and tests, and says so whenever it is opened.
+/// Seals under a key that lies in a file. **It protects nothing from anyone who reads the folder**: it is for
+/// development and tests, and says so whenever it is opened.
 pub struct FileSeal {
     path: PathBuf,
     key: SecretBytes,
@@ -29,7 +29,7 @@ impl FileSeal {
     pub fn open_or_create(path: &Path) -> Result<Self, Error> {
         tracing::warn!(
             key_file = %path.display(),
-            "SEAL `file` IS FOR DEVELOPMENT: whoever reads this folder reads all keys of this HSM. \
+            "SEAL `file` IS FOR DEVELOPMENT: anyone who reads this folder has all keys of this HSM. \
              Use `--seal passphrase` for keys that matter."
         );
         let key = match std::fs::metadata(path) {

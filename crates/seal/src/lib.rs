@@ -1,8 +1,8 @@
 //! Keeping an HSM's root secret while it does not run.
 //!
-//! In: the secrets of one HSM as bytes. Out: a sealed blob that may lie on a disk, and the secrets
-//! again for whoever can open that seal. A seal must never write or log what it seals, and one that
-//! does not open leaves everything as it is: the HSM stays locked, nothing is destroyed.
+//! In: the secrets of one HSM as bytes. Out: a sealed blob that may lie on a disk, and the secrets again for anyone who
+//! can open that seal. A seal must never write or log what it seals, and one that does not open leaves everything as it
+//! is: the HSM stays locked, nothing is destroyed.
 //!
 //! - [`Seal`]: what every way of sealing offers.
 //! - [`FileSeal`]: a key in a file. For development: whoever reads the folder reads the keys.

@@ -35,7 +35,7 @@ pub(crate) fn open_writer(path: &Path) -> Result<Connection, Error> {
         path,
         OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX,
     )?;
-    // The folder is locked: whoever else holds the database is an error, not to be waited for.
+    // The folder is locked, so a busy database is an error and not worth a wait.
     connection.busy_timeout(Duration::ZERO)?;
     // journal_mode answers with a row, and says what it became.
     let mode: String = connection.query_row("PRAGMA journal_mode = WAL", [], |row| row.get(0))?;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::{Error, Folder, Store, database};
 
-/// Stores that are kept for whoever looks into what happened.
+/// Stores that are kept for an investigation.
 const KEPT_MAX: usize = 2;
 const INFIX: &str = ".quarantine-";
 /// SQLite's files beside the database.

@@ -110,7 +110,7 @@ impl Administration {
         Ok(())
     }
 
-    /// Who the HSM is, under its device key.
+    /// The HSM's identity, signed by its device key.
     ///
     /// # Errors
     /// Where it does not answer.

@@ -83,7 +83,7 @@ pub(crate) fn check_seal(seal: SealArgument) -> Result<(), Error> {
     }
     Err(Error::Usage(
         "the HSMs are sealed with a passphrase, which the service manager gives them: it has to be in \
-         $CREDENTIALS_DIRECTORY/strongroom-passphrase. Of a service, `systemctl restart` starts them"
+         $CREDENTIALS_DIRECTORY/strongroom-passphrase. For a service, use `systemctl restart`"
             .to_owned(),
     ))
 }
@@ -194,7 +194,7 @@ fn arguments(
             arguments.push("--witness".into());
         }
     } else {
-        // Whoever runs `up` has the owner's CA in the region's folder and could read keys anyway.
+        // The user of `up` has the owner's CA in the region's folder and could read keys anyway.
         let policy = if description.owner_admits { "owner" } else { "automatic" };
         arguments.extend(["--join-policy", policy, "--cluster-id"].map(OsString::from));
         arguments.push(description.cluster_id.clone().into());

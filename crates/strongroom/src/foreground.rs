@@ -34,7 +34,7 @@ impl Signals {
     /// Where the system does not allow it.
     pub(crate) fn listen() -> Result<Self, Error> {
         let told = Arc::new(AtomicBool::new(false));
-        // Before what wakes: who is woken looks here.
+        // Before the wake-up, because the woken thread reads this.
         for signal in [SIGTERM, SIGINT] {
             signal_hook::flag::register(signal, Arc::clone(&told)).map_err(Error::io(FAILED))?;
         }

@@ -70,7 +70,7 @@ pub(crate) fn speaker(
             let count = found.len();
             return Err(Error::NoMember(format!(
                 "no majority: of {} HSMs {count} answer as members, and none of them has a leader. \
-                 `strongroom up{option}` starts those that are down; where they are lost for ever, \
+                 `strongroom up{option}` starts stopped HSMs. If they are lost for ever, \
                  `strongroom recover{option}` goes on without them",
                 hsms.len(),
                 option = region.option(),

@@ -53,7 +53,7 @@ pub(crate) fn run(options: &RecoverOptions) -> Result<(), Error> {
     administration.recover(statement, signatures)?;
     say(format_args!(
         "The cluster goes on with {} of {} HSMs. `strongroom replace HSM-ID{option}` makes new ones \
-         for those that are lost; `strongroom status{option}` says what else there is to do.",
+         for those that are lost; `strongroom status{option}` lists the remaining steps.",
         survivors.len(),
         description.hsms.len(),
         option = region.option(),

@@ -47,7 +47,7 @@ pub(crate) struct Description {
     /// Where the control plane listens that `up` starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) control: Option<SocketAddr>,
-    /// The owner says who joins, and not whoever runs the cluster; of clusters of the control plane.
+    /// For clusters of the control plane: the owner decides on joins, not the operator.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) owner_admits: bool,
     /// Its HSMs keep FIPS mode's rules.
@@ -131,7 +131,7 @@ impl HsmDescription {
 pub(crate) struct Credentials {
     /// The first admin.
     pub(crate) admin: Login,
-    /// Who owns the keys.
+    /// The owner of the keys.
     pub(crate) crypto_user: Login,
     /// The crypto user's, as PKCS#11 wants it: `user:password`.
     pub(crate) pin: String,

@@ -138,8 +138,8 @@ impl Running {
         client_config::renew(region, description, steps)
     }
 
-    /// Brings the members to what the description says: who is to leave has left, who is new has
-    /// joined, and all have the cluster's state. This is the control plane's way too.
+    /// Makes the members match the description, and waits until all have the cluster's state. This is the control
+    /// plane's way too.
     ///
     /// # Errors
     /// The step that failed.

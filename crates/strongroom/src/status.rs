@@ -16,11 +16,11 @@ use crate::region::{Description, HsmDescription, Region};
 use crate::steps::say;
 use crate::trouble;
 
-/// What the keys' protection is, for whoever relies on it.
+/// How well the keys are protected.
 const SOFTWARE: &str = "software, not FIPS-validated";
-const FILE_SEAL: &str = "the seal is a file: whoever reads the region's folder, the operator for \
-                         one, can read the keys";
-const OTHER_SEAL: &str = "the folder alone gives no keys; whoever controls a running HSM's host can \
+const FILE_SEAL: &str = "the seal is a file: anyone who can read the region's folder \
+                         can read the keys";
+const OTHER_SEAL: &str = "the folder alone gives no keys; root on a running HSM's host can \
                           read them";
 
 /// What was found out about one HSM.

@@ -186,7 +186,7 @@ fn resize(description: &mut Description, count: usize, options: &UpOptions) -> R
     Ok(())
 }
 
-/// The first place that no HSM has. Those that leave still have theirs; who has left has made room.
+/// The first place that no HSM has. Leaving HSMs still hold theirs. Those that have left have made room.
 fn free_place(description: &Description, first: IpAddr) -> Result<Place, Error> {
     let mut number = 0;
     loop {
@@ -252,8 +252,8 @@ fn say_what_next(region: &Region, seal: SealArgument, steps: &Steps) {
     let option = region.option();
     let (dir, ms) = (region.dir().display(), steps.total_ms());
     let reads = match seal {
-        SealArgument::File => format!("its seal is a file: whoever reads {dir} reads the keys"),
-        SealArgument::Passphrase => format!("whoever reads {dir} has its users' passwords"),
+        SealArgument::File => format!("its seal is a file: anyone who reads {dir} has the keys"),
+        SealArgument::Passphrase => format!("anyone who reads {dir} has its users' passwords"),
     };
     say(format_args!(
         "Ready after {ms} ms.\n\

@@ -39,7 +39,7 @@ pub(crate) fn run(region: &Region, raise: bool) -> Result<(), Error> {
         say(format_args!("{}", description.cluster_id));
         let hsms = description.staying();
         if members::statuses(cluster, &hsms).iter().all(Result::is_err) {
-            steps.done("none of its HSMs runs: the next start is with this program");
+            steps.done("none of its HSMs runs: the next start will use this program");
             continue;
         }
         restart(cluster, description, &hsms, &mut steps)?;

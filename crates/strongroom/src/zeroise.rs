@@ -19,12 +19,12 @@ pub(crate) fn run(region: &Region, hsm_id: &str, force: bool) -> Result<(), Erro
     let last = description.serving().iter().all(|other| other.hsm_id == hsm_id);
     if last && !hsm.witness && !force {
         return Err(Error::Usage(format!(
-            "{hsm_id} is the only HSM with the keys: --force, and they are lost for ever"
+            "{hsm_id} is the only HSM with the keys: with --force they are lost for ever"
         )));
     }
     Administration::connect(region, hsm)?.zeroise(&region.zeroised_record(hsm))?;
     say(format_args!(
-        "{hsm_id} has destroyed its secrets; its signed word for it is in {}\n\
+        "{hsm_id} has destroyed its secrets; its signed receipt is in {}\n\
          `strongroom replace {hsm_id}{}` makes a new one in its place",
         region.zeroised_record(hsm).display(),
         region.option(),

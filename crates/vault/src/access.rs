@@ -1,4 +1,4 @@
-//! Who may use a key beside its owner, and how many of them must agree.
+//! The users who share a key, and its quorum values.
 
 use std::collections::BTreeSet;
 

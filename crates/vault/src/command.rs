@@ -222,7 +222,7 @@ pub enum Command {
         /// The present one or a higher one; see [`crate::LEVEL`].
         level: u32,
     },
-    /// Who may join, from now on (an admin). Whoever waits has to ask again.
+    /// An admin sets the join policy. Waiting HSMs must ask again.
     SetJoinPolicy {
         /// The policy.
         policy: JoinPolicy,
@@ -292,7 +292,7 @@ pub enum Command {
         /// How.
         policy: AuditPolicy,
     },
-    /// Who can open the cluster's backups, from now on (an admin).
+    /// An admin sets the key holders who can open the cluster's backups.
     SetSecurityDomain {
         /// `None`: nobody but where the region's HSMs can.
         domain: Option<SecurityDomain>,
@@ -399,7 +399,7 @@ pub enum Command {
     InsertObject {
         /// The key.
         object: NewObject,
-        /// Who may use it beside its owner.
+        /// The users who share it.
         access: Access,
         /// Its policy and tags.
         rules: Box<Rules>,

@@ -31,7 +31,7 @@ pub enum Guard {
     Inheritance,
     /// Keys are their owner's.
     Ownership,
-    /// What would decrypt for whoever may only wrap and unwrap needs a key that may decrypt.
+    /// A wrapping mechanism that could serve to decrypt needs a key that may decrypt.
     Oracles,
 }
 

@@ -91,7 +91,7 @@ fn is_address(text: &str) -> bool {
 /// Whose approval an HSM needs to join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum JoinPolicy {
-    /// The provisioner alone: whoever runs the control plane can add an HSM and so read keys.
+    /// The provisioner alone: anyone who runs the control plane can add an HSM and so read keys.
     Automatic,
     /// The owner: the HSM's host bears a certificate under the owner's join key.
     Owner,

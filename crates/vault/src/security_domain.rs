@@ -11,7 +11,7 @@ use crate::limits::{
     DOMAIN_HOLDERS_MAX, DOMAIN_SHARE_BYTES_MAX, HOLDER_KEY_BYTES_MAX, SEALING_KEY_BYTES_MAX,
 };
 
-/// Who can open the cluster's backups.
+/// The key holders who can open the cluster's backups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecurityDomain {
     /// What backups are sealed to.

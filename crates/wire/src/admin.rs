@@ -157,7 +157,7 @@ pub struct SignedDevice {
 /// What the device key signs: this, then the statement.
 pub const DEVICE_CONTEXT: &[u8] = b"strongroom device 1\0";
 
-/// Who an HSM is, where it listens and how it can be given secrets.
+/// An HSM's identity, address and sealing key.
 #[derive(Clone, PartialEq, Message)]
 pub struct DeviceStatement {
     /// `hsm-…`.
@@ -571,9 +571,8 @@ pub struct StatusReply {
     /// Transactions of its store since the process started, each with one fsync.
     #[prost(uint64, tag = "31")]
     pub transactions: u64,
-    /// Who votes is changing, or will as soon as those who answer have caught up: the loss of one HSM may
-    /// be the loss of the majority meanwhile. The leader knows; the others know of a change that is under
-    /// way.
+    /// The voters are changing, or will once the learners have caught up. Meanwhile the loss of one HSM may cost the
+    /// majority. The leader knows; the others know of a change that is under way.
     #[prost(bool, tag = "32")]
     pub changing: bool,
     /// The level of the cluster's log: what is in it, every HSM's software knows.

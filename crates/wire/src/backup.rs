@@ -1,4 +1,4 @@
-//! Messages of port 2224 about backups. What they carry is sealed; whoever carries it can read none of it.
+//! Messages of port 2224 about backups. Their content is sealed, so the carrier can't read it.
 //!
 //! A backup leaves and comes in parts, in order, on one connection. How the parts read together is in
 //! `docs/spec/backup.md`.

@@ -1,4 +1,4 @@
-//! The first message each way on a connection of port 2225: who speaks, and about what.
+//! The first message each way on a connection of port 2225: the sender and the lane.
 //!
 //! One connection carries one [`Lane`], so that a snapshot under way delays no heartbeat. The caller
 //! greets, the other answers with a greeting of its own, and then requests and replies follow, as
@@ -10,7 +10,7 @@ use crate::frame::FrameError;
 use crate::limits::{PEER_FRAME_BYTES_MAX, PEER_SMALL_FRAME_BYTES_MAX, PEER_TEXT_BYTES_MAX};
 use crate::peer::{PeerOperation, PeerRequest, Purpose};
 
-/// Who speaks, and about what.
+/// The sender and the lane.
 #[derive(Clone, PartialEq, Message)]
 pub struct Greeting {
     /// The oldest message set that the speaker knows; see [`crate::negotiate`].

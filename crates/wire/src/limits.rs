@@ -83,8 +83,8 @@ pub const BATCH_ENTRIES_MAX: usize = 1024;
 /// Key-use records wait for a transaction of their own at most so long, in milliseconds. They are
 /// durable within a second.
 pub const AUDIT_DELAY_MS_MAX: u64 = 500;
-/// Key-use records that wait, in bytes. At a sixteenth of it they no longer wait for company; beyond
-/// it, whoever uses a key waits for the disk.
+/// Key-use records that wait, in bytes. At a sixteenth of it they no longer wait for company; beyond it, a key's use
+/// waits for the disk.
 pub const AUDIT_QUEUE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// HSMs and witnesses of a cluster.
 pub const MEMBERS_MAX: usize = 32;

@@ -1,4 +1,4 @@
-//! An exported audit log, as anybody may hand it to who verifies.
+//! An exported audit log from an untrusted source.
 
 use strongroom_audit::file::Header;
 use strongroom_audit::{

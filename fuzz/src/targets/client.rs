@@ -17,7 +17,7 @@ use crate::input::{Fields, framed, frames};
 /// leaf first; 1, a leaf's signed part, which the cluster signs; 2, a cluster certificate's, which
 /// customerCA signs.
 ///
-/// Whoever has none of the keys passes with nothing but the certificates that were issued.
+/// Without the keys, only the issued certificates pass.
 pub(super) fn chain(data: &[u8]) -> bool {
     let mut fields = Fields(data);
     let kind = fields.byte();

@@ -14,8 +14,8 @@ use crate::input::{Fields, long};
 
 const BINDING: [u8; 32] = [8; 32];
 
-/// A ticket behind two bytes of length, then its proof: as they are, and with a right MAC. Whoever has
-/// neither key passes with nothing but what was issued.
+/// A ticket behind two bytes of length, then its proof: as they are, and with a right MAC. Without either key, only
+/// issued values pass.
 pub(super) fn ticket(data: &[u8]) -> bool {
     let mut fields = Fields(data);
     let (ticket, proof) = (fields.long(), fields.rest());

@@ -1,4 +1,4 @@
-//! Who may let an HSM in: the owner by its join key, or so many admins by the HSM's own fingerprint.
+//! The join policies: the owner by its join key, or so many admins by the HSM's own fingerprint.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -153,7 +153,7 @@ fn an_hsm_that_finds_a_damaged_record_leaves_service_and_fetches_everything_anew
     let random = ["--generate-random".into(), "8".into(), "--output-file".into(), random];
     region.pkcs11_tool().env("STRONGROOM_CONFIG", &there).args(random).ok();
     region.wait_until_equal();
-    // Whoever is at this HSM is served by another one. A program on a busy machine may be so from the beginning.
+    // Another HSM serves this one's clients. A program on a busy machine may be so from the beginning.
     region.wait_until("it has begun again", |hsms| {
         sign(&region, "80").env("STRONGROOM_CONFIG", &there).ok();
         hsms[victim]["node"] != node

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use strongroom_tests::{P256, Program, Region, Site, TlsServer, free_port, manual_blocks, program};
 
-/// Who PostgreSQL runs as: never root.
+/// PostgreSQL's user: never root.
 const DATABASE_USER: &str = "postgres";
 const CONNECTIONS: usize = 12;
 

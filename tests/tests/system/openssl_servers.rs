@@ -72,7 +72,7 @@ fn servers_and_clients_of_debian_keep_their_keys_in_hsms_that_die() {
     assert!(disturbed(&site, &apache, "-USR1") > 20);
 }
 
-/// nginx with two workers: one port for everybody, and one for whoever shows a certificate.
+/// nginx with two workers: one port for everybody, and one for anyone who shows a certificate.
 fn nginx(
     site: &Site,
     ports: [u16; 2],

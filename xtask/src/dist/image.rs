@@ -13,7 +13,7 @@ use super::{DOCUMENTS, VERSION, at, make, write};
 use crate::build::LINKS;
 use crate::run::{Result, release, run, said};
 
-/// Who runs the region, and owns its folder.
+/// The user who runs the region and owns its folder.
 const USER: u32 = 65532;
 /// The region's folder in the image: a volume.
 const REGION: &str = "region";

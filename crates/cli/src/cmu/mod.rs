@@ -47,7 +47,7 @@ pub(crate) struct Cmu {
     ended: bool,
 }
 
-/// Who is logged in.
+/// The logged-in user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Login {
     Nobody,

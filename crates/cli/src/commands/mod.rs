@@ -90,8 +90,7 @@ impl Session {
         Ok(())
     }
 
-    /// The same with a signed token beside the password: it is written to a file, and whoever has the
-    /// key signs it there.
+    /// The same with a signed token beside the password: it is written to a file, and the key's holder signs it there.
     fn login_signed(
         &mut self,
         user: &UserArg,
@@ -124,7 +123,7 @@ impl Session {
         Ok(())
     }
 
-    /// Who is logged in.
+    /// The logged-in user.
     pub(crate) fn user(&self) -> Option<(&str, Role)> {
         Some((&self.name, self.role?))
     }
@@ -149,7 +148,7 @@ impl Session {
         self.beside.approvals = vec![approval];
     }
 
-    /// Who may use the keys that are made from now on, beside their owner.
+    /// The users with whom new keys are shared.
     pub(crate) fn share_next(&mut self, access: Option<wire::KeyAccess>) {
         self.beside.access = access;
     }

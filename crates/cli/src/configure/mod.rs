@@ -112,7 +112,7 @@ fn run(options: &Options, environment: &Environment, probe: Probe<'_>) -> Result
     Ok(report)
 }
 
-/// Whom to trust, where the HSMs are, and who they are.
+/// The trust anchors, and the addresses and identities of the HSMs.
 fn place_cluster(
     options: &ClusterOptions,
     document: &mut Document,

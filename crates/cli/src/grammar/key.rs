@@ -164,7 +164,7 @@ pub(crate) struct ShareArgs {
     pub(crate) approval: ApprovalArg,
 }
 
-/// Who may use a new key, and how many of them must agree.
+/// The users who share a new key, and its quorum values.
 #[derive(Args)]
 pub(crate) struct AccessArgs {
     /// Crypto users that may use the key.

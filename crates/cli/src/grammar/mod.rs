@@ -149,7 +149,7 @@ impl Command {
         given.into_iter().filter_map(Option::as_deref).collect()
     }
 
-    /// Who may use the keys that it makes, and how many must agree.
+    /// The users who share the keys that it makes, and their quorum values.
     pub(crate) fn access(&self) -> Option<KeyAccess> {
         let Self::Key(command) = self else { return None };
         command.access()

@@ -64,7 +64,7 @@ impl Kmu {
         numbers.split(',').map(name).collect()
     }
 
-    /// Who may use a new key, and how many must agree.
+    /// The users who share a new key, and its quorum values.
     fn share(&mut self, options: &Options<'_>) -> Result<(), Error> {
         let shared_users = self.users(options)?;
         let approvals = options.number("-m_value")?.unwrap_or(0);

@@ -195,7 +195,7 @@ fn a_frozen_hsm_is_left_and_the_request_is_answered_by_another_one() {
     let home = cluster.home(&client);
     cluster.hsms[home].freeze();
     client.call(0, generate()).unwrap();
-    // It is frozen still: the answer was another one's.
+    // It is still frozen: another HSM answered.
     let requests = cluster.requests("GenerateKey");
     assert_eq!(requests.len(), 1);
     assert_ne!(requests[0].0, home);

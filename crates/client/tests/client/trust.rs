@@ -1,5 +1,5 @@
-//! Whom the client talks to: each check, with certificates that fail only it; what is refused has
-//! received nothing but a handshake.
+//! Each check of the client's trust, with certificates that fail only that check. A refused server gets nothing but a
+//! handshake.
 
 use std::{
     fs,

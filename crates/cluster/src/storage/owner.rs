@@ -211,7 +211,7 @@ impl Owner {
             }
         }
         self.ended.store(true, Ordering::Release);
-        // Senders that are dropped tell whoever waits.
+        // Dropping the senders wakes the waiters.
         self.lock().clear();
         self.emptied.notify();
     }

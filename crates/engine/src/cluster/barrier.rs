@@ -1,7 +1,7 @@
 //! Read barriers: one serves all who wait at the same time.
 //!
-//! A barrier asks the leader, which asks a majority. Whoever comes while one is under way needs the next
-//! one, since what was committed in between may be what they miss; all of them share it.
+//! A barrier asks the leader, which asks a majority. A reader that arrives during a barrier needs the next one, because
+//! it may miss a change committed in between. All such readers share it.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -1,10 +1,10 @@
 //! New versions of keys, and uses that go to the version that a message was made by.
 //!
-//! In: a key to rotate, on its owner's word or because it is due. Out: a new key object under the old
-//! one's name, with all that is said of it; the old one stays for what it has made. A program that has the
-//! old handle goes on with it, and whoever looks for the name finds the new one. So programs of both
-//! kinds get each other's messages: where an algorithm tells that another key made one, all versions are
-//! tried. Never: two versions for one rotation, or a name without a key.
+//! In: a key to rotate, on its owner's word or because it is due. Out: a new key object under the old one's name, with
+//! all that is said of it; the old one stays for what it has made. A program that has the old handle goes on with it,
+//! and a search by name finds the new one. So programs of both kinds get each other's messages: where an algorithm
+//! tells that another key made one, all versions are tried. Never: two versions for one rotation, or a name without a
+//! key.
 
 use cryptoki_sys::*;
 use strongroom_crypto::mechanism::MECHANISMS;

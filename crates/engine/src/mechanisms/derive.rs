@@ -79,8 +79,8 @@ impl Connection {
         create::object_reply(&made)
     }
 
-    /// CKM_HKDF_DATA. Whoever reads what comes of a key knows as much as of a key that is derived to be read, or that
-    /// leaves wrapped under a known one: where neither could be, this can't either.
+    /// CKM_HKDF_DATA. Derived bytes reveal as much as a derived key that can be read or wrapped. If the template could
+    /// allow neither, this is refused too.
     fn derive_data(
         &mut self,
         mechanism: &Mechanism,

@@ -155,8 +155,7 @@ impl Connection {
         create::object_reply(&made)
     }
 
-    /// Refuses a way of wrapping that decrypts for whoever may only wrap and unwrap, where the key may not
-    /// decrypt anyway.
+    /// Refuses a wrapping mechanism that could serve to decrypt, unless the key may decrypt anyway.
     fn must_decrypt(&mut self, key: &Seen) -> Result<(), Error> {
         if !guard::stands(Guard::Oracles) {
             return Ok(());

@@ -1,6 +1,5 @@
-//! Several people for one change, as requests: shared keys, quorum tokens, registered keys, second
-//! factors, trust anchors. Who must agree to what is the vault's to say; here requests become its
-//! commands, with the approvals that came beside them.
+//! Several people for one change, as requests: shared keys, quorum tokens, registered keys, second factors, trust
+//! anchors. The vault decides which approvals are needed. This turns requests and their approvals into its commands.
 
 use cryptoki_sys::*;
 use strongroom_vault::quorum::{self, Approval, Service, SignerChange, SignerKey};
@@ -378,7 +377,7 @@ impl Connection {
         if self.already_done()? {
             return Ok(());
         }
-        // Whoever has no certificate would lock themselves out.
+        // An admin without a certificate would lock themselves out.
         if self.channel.anchor.is_none() {
             return Err(Error::caller(
                 CKR_ACTION_PROHIBITED,

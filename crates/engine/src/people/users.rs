@@ -61,7 +61,7 @@ impl Connection {
         Ok(())
     }
 
-    /// A new password: by an admin, by the user, or (C_SetPIN) by whoever knows the old one.
+    /// A new password: by an admin, by the user, or (C_SetPIN) by anyone who knows the old one.
     pub(crate) fn change_password(&mut self, request: &ChangePassword) -> Result<(), Error> {
         if self.already_done()? {
             return Ok(());

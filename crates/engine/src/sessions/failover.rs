@@ -30,7 +30,7 @@ impl Connection {
             ));
         }
         self.handed_out.push(object);
-        // Whoever opens it must know as much as this HSM: the key may be new.
+        // The HSM that opens it must be as current as this one, because the key may be new.
         self.saw = self.saw.max(self.durable());
         Ok(())
     }

@@ -229,7 +229,7 @@ fn with_a_second_factor_a_password_alone_opens_nothing() {
     assert_eq!(log_in(b"wrong password", &signer, public), Err(CKR_PIN_INCORRECT));
     assert_eq!(log_in(PASSWORD, &signer, &[7; 32]), Err(CKR_PIN_INCORRECT), "another client's");
     assert_eq!(log_in(PASSWORD, &signer, public), Ok(()));
-    // Whoever only knows the password doesn't change it either.
+    // Anyone who only knows the password doesn't change it either.
     let set_pin = change_password("alice", Role::CryptoUser, Some(PASSWORD), b"another one");
     assert_eq!(hsm.client().refused(set_pin), CKR_PIN_INCORRECT);
     // Failures with a factor count: five, and the account is locked.

@@ -46,7 +46,7 @@ pub enum BackupError {
         own: &'static str,
     },
     /// The giver's, the way's or an attacker's: it is not as it was made.
-    #[error("this backup is damaged: {0}. Take it from where it is kept once more")]
+    #[error("this backup is damaged: {0}. Fetch it again from your storage")]
     Damaged(&'static str),
     /// The operator's: nothing that opens it is here.
     #[error("{0}")]
@@ -120,7 +120,7 @@ pub struct BackupDescription {
     /// The owner's customerCA, DER.
     #[prost(bytes = "vec", tag = "9")]
     pub trust_anchor: Vec<u8>,
-    /// Who can open it by their shares.
+    /// The holders who can open it with their shares.
     #[prost(message, optional, tag = "10")]
     pub domain: Option<DomainDescription>,
     /// Whether the region's HSMs can.
@@ -131,7 +131,7 @@ pub struct BackupDescription {
     pub salt: Vec<u8>,
 }
 
-/// A security domain, with each holder's share: who has the backup and enough holders has all.
+/// A security domain, with each holder's share: the backup and enough holders suffice to restore it.
 #[derive(Clone, PartialEq, Message)]
 pub struct DomainDescription {
     /// The domain's public key.

@@ -1,4 +1,4 @@
-//! Who may open a backup: to whom its key is sealed, and with what this HSM opens it.
+//! The recipients of a backup's key, and the keys with which this HSM opens it.
 
 use strongroom_crypto::sealing::{SealingKeyPair, seal_to};
 use strongroom_crypto::symmetric::{AeadKey, NONCE_BYTES, derive};

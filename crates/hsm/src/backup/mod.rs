@@ -1,8 +1,7 @@
 //! Backups: made by a member, restored by an HSM that has no cluster yet.
 //!
-//! In and out: sealed parts, by way of the provisioner on port 2224, who can read none of them. A backup
-//! has the state as a snapshot has it, and the cluster's secrets, under a key of its own; that key is
-//! sealed to whoever may open the backup:
+//! In and out: sealed parts, by way of the provisioner on port 2224, who can read none of them. A backup has the state
+//! as a snapshot has it, and the cluster's secrets, under a key of its own; that key is sealed to each recipient:
 //!
 //! - the cluster itself, which compares it with what it has now;
 //! - the region's HSMs ([`fleet`]), where the region asks for that;

@@ -182,8 +182,8 @@ pub(crate) fn forget_cut_short(folder: &Folder) -> Result<(), Error> {
     Ok(())
 }
 
-/// The owner's certificate must be over a key among the secrets: whoever does not have that key can't
-/// make a backup that passes for the cluster's.
+/// The owner's certificate must be over a key among the secrets: without that key nobody can make a backup that passes
+/// for the cluster's.
 fn check_owner(secrets: &ClusterSecrets, state: &State) -> Result<(), BackupError> {
     let wrong = || BackupError::Damaged("its secrets are not those of its owner's certificate");
     let certificate = state.cluster_certificate().and_then(|der| Certificate::from_der(der).ok());

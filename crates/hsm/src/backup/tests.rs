@@ -55,7 +55,7 @@ fn no_byte_of_a_backup_can_be_changed_lost_or_added() {
         let mut changed = backup.clone();
         changed[at] ^= 1;
         let opened = open(&changed);
-        // Whom it is sealed to is not under the key: there it opens for nobody, which is another test.
+        // The key does not cover the list of recipients. Another test changes that list.
         let header = Header::read(&mut &changed[..]);
         let is_recipient = header.is_ok_and(|header| {
             header.hash[..] == bytes(&vectors()["description_sha256"])[..] && opened.is_ok()

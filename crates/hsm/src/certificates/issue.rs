@@ -11,7 +11,7 @@ use super::key::P256Key;
 const FIRST_YEAR: i32 = 2020;
 const LAST_YEAR: i32 = 2099;
 
-/// The device's certificate, PEM: self-signed, and pinned by whoever provisioned the HSM.
+/// The device's certificate, PEM: self-signed, and pinned by the provisioner.
 ///
 /// # Errors
 /// Where it cannot be made.

@@ -21,7 +21,7 @@ use crate::hsm::{Hsm, Member};
 /// patience, who can ask again.
 const WELCOME_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Lets an HSM in as far as it goes now: whoever asks again gets on from there.
+/// Lets an HSM in as far as it goes now: the next request continues from there.
 ///
 /// # Errors
 /// Why it may not join.

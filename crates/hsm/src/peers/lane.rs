@@ -63,7 +63,7 @@ impl Job {
     }
 }
 
-/// Whom a lane leads to.
+/// A lane's destination.
 pub(super) struct Destination {
     pub(super) device: DeviceKeyHash,
     /// From where.
@@ -81,7 +81,7 @@ struct Dialled {
     writer: WriteHalf<Stream>,
 }
 
-/// Who waits for a reply, in the order of the requests.
+/// The callers that wait for a reply, in the order of the requests.
 type Waiting = Mutex<VecDeque<(Instant, oneshot::Sender<Outcome>)>>;
 
 /// Carries requests until nobody can put any in, or for long nobody has.
@@ -104,7 +104,7 @@ pub(super) async fn run(destination: Destination, mut queue: mpsc::Receiver<Job>
                 first.fail(error.clone());
                 let end = Instant::now() + pause;
                 pause = (pause * 2).min(PAUSE_MAX);
-                // Whoever asks before the next try knows at once.
+                // A call before the next try fails at once.
                 while let Ok(job) = tokio::time::timeout_at(end, queue.recv()).await {
                     let Some(job) = job else { return };
                     job.fail(error.clone());

@@ -3,9 +3,8 @@
 //! In: requests of other HSMs, each side known by its device key. Out: requests to them, over
 //! connections that are kept, one for each [`strongroom_wire::greeting::Lane`].
 //!
-//! All of this runs on the process's tokio runtime: nothing here may block a thread. Whoever is
-//! admitted is decided by a [`Responder`], and asked again for every request: a removed HSM's connections
-//! are of no more use to it than a stranger's.
+//! All of this runs on the process's tokio runtime: nothing here may block a thread. A [`Responder`] checks on every
+//! request that the caller is still admitted, so a removed HSM gains nothing from its open connections.
 
 mod frames;
 mod lane;

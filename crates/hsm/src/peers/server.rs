@@ -1,4 +1,4 @@
-//! Who calls on port 2225.
+//! The server of port 2225.
 //!
 //! Strangers can hold no place for long: a handshake has a deadline, and when too many are under way
 //! the oldest is dropped; one between members takes milliseconds. Of an admitted HSM there is one
@@ -48,7 +48,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// What [`Responder::answer`] gives.
 pub(crate) type Answer = Pin<Box<dyn Future<Output = PeerReply> + Send>>;
 
-/// Who is admitted, and what becomes of a request.
+/// Admits callers and answers their requests.
 pub(crate) trait Responder: Send + Sync + 'static {
     /// Whether the cluster's security group lets an address in.
     fn lets_in(&self, from: IpAddr) -> bool;

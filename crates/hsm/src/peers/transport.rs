@@ -18,8 +18,7 @@ use tokio::time::Instant;
 use super::lane::{Destination, Job, run};
 use super::{DeviceIdentity, Versions};
 
-/// Requests that wait for a lane's connection. More than a voter ever has: whoever has so many does
-/// not look at their answers.
+/// Requests that wait for a lane's connection. More than a voter ever has: a caller with so many ignores its answers.
 const WAITING_MAX: usize = 256;
 
 /// The kept connections to other HSMs.
@@ -41,8 +40,8 @@ struct Lanes {
 }
 
 impl PeerTransport {
-    /// Calls as this HSM, from tasks of `runtime` and from the address that it listens on: whoever
-    /// looks at the network sees which HSM talks.
+    /// Calls as this HSM, from tasks of `runtime` and from the address that it listens on, so a firewall sees which HSM
+    /// talks.
     pub(crate) fn new(
         runtime: Handle,
         identity: DeviceIdentity,

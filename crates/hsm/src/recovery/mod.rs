@@ -77,7 +77,7 @@ pub(crate) fn prepare(
     let named = |member: &&MemberRecord| asked.survivors.contains(&member.hsm_id);
     let survivors: Vec<_> = members.iter().filter(named).collect();
     if survivors.len() != asked.survivors.len() {
-        return Err("a survivor that is named is no member, or is named twice".to_owned());
+        return Err("a named survivor is no member, or is named twice".to_owned());
     }
     if !survivors.iter().any(|survivor| survivor.node == member.membership.node()) {
         return Err("this HSM is not among the survivors that are named".to_owned());
@@ -218,7 +218,7 @@ pub(crate) fn recover(hsm: &Arc<Hsm>, member: Arc<Member>, asked: &Recover) -> R
         }
         std::thread::sleep(POLL);
     }
-    Err("it leads nobody yet; look at its status in a moment".to_owned())
+    Err("it is not the leader yet; check `strongroom status` in a moment".to_owned())
 }
 
 /// Says in the log what was decided, where that is still to be done: also after a crash.

@@ -71,7 +71,7 @@ pub(crate) fn remove(
         }
         Err(problem) => {
             return Err(format!(
-                "{} gives no receipt that its secrets are destroyed ({problem}). Where it is lost, \
+                "{} gives no receipt that its secrets are destroyed ({problem}). If it is lost, \
                  remove it by force: the owner then has to sign a new cluster key",
                 leaver.hsm_id
             ));
@@ -125,7 +125,7 @@ pub(crate) fn leave_by_itself(hsm: &Arc<Hsm>, member: &Member) -> Result<Removal
     let hsm_id = hsm.secrets.hsm_id.clone();
     let receipt = leave(hsm, member, &LeaveMessage { cluster_id, hsm_id })?;
     if !member.membership.witness {
-        // Where it is not agreed on, the receipt still is there for whoever removes it.
+        // If the cluster does not commit it, the operator still has the receipt.
         if let Err(e) = expel(member, member.membership.node(), true) {
             tracing::error!("the cluster does not know yet that this HSM has left: {e}");
         }
@@ -181,9 +181,9 @@ pub(crate) fn leave(
     Ok(receipt)
 }
 
-/// Whether an HSM still counts for the majority. That ends a moment after its membership: of two HSMs, the
-/// one that stays cannot take the other's vote away without that very vote. Who has none is called no more;
-/// it asks when it hears nothing, and is told that it was removed.
+/// Whether an HSM still counts for the majority. That ends a moment after its membership: of two HSMs, the one that
+/// stays cannot take the other's vote away without that very vote. Nobody calls an HSM without a vote. It asks when it
+/// hears nothing, and learns that it was removed.
 pub(crate) fn has_vote(member: &Member, node: NodeId) -> bool {
     let members = member.node.status().members;
     members.iter().any(|other| other.node == node && other.role != MemberRole::Learner)

@@ -64,7 +64,7 @@ impl Param {
 }
 
 impl Param {
-    /// A reference: the address that `place` has, which whoever gets it may take out.
+    /// A reference: the address that `place` has, which the receiver may take out.
     pub(super) fn reference(place: *mut *mut c_void) -> Self {
         let data_size = size_of::<*mut c_void>();
         Self { data: place.cast(), data_size, ..Self::octets(c"reference") }

@@ -102,7 +102,7 @@ static RANDOM: [Algorithm; 2] = [Algorithm::new(c"CLOUDHSM", &random::HSM), Algo
 
 static ASYMMETRIC_CIPHERS: [Algorithm; 2] = [Algorithm::new(RSA, &cipher::RSA), Algorithm::END];
 
-/// Under a name of its own: whoever has bytes for a key, as TLS has, must never get this one.
+/// Under a name of its own: a caller with raw key bytes, such as TLS, must never get this one.
 static CIPHERS: [Algorithm; 2] = [Algorithm::new(c"CLOUDHSM-AES-GCM", &aead::GCM), Algorithm::END];
 
 static DECODERS: [Algorithm; 5] = [

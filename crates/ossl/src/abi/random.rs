@@ -1,4 +1,4 @@
-//! Random numbers of the HSM's (provider-rand(7)), for whoever chooses them in openssl.cnf.
+//! Random numbers of the HSM's (provider-rand(7)), if openssl.cnf selects them.
 //!
 //! There is no state here, so any number of threads may ask at once, and a child process is no special
 //! case.

@@ -287,7 +287,7 @@ fn a_witness_keeps_the_newest_snapshot_as_it_came() {
     let reading = witness.store.kept().unwrap().chunks().unwrap();
     let incoming = received(&witness.store, &new);
     witness.store.keep(at(7), b"others", b"copies", incoming).unwrap();
-    // Who has begun to read the old one can read it to its end.
+    // A reader that has begun to read the old one can read it to its end.
     assert_eq!(reading.map(Result::unwrap).collect::<Vec<_>>(), old);
     let stale = received(&witness.store, &old);
     assert!(matches!(witness.store.keep(at(6), b"old", b"", stale), Err(Error::Snapshot(_))));

@@ -180,7 +180,7 @@ pub(crate) fn prune(options: &PruneOptions) -> Result<(), Error> {
     Ok(())
 }
 
-/// Those that are named, else all of the cluster; of a local HSM, whoever answers.
+/// The named HSMs, else all of the cluster, or the local one.
 fn hsms(client: &Client, named: &[String]) -> Result<Vec<String>, Error> {
     if !named.is_empty() {
         return Ok(named.to_vec());

@@ -72,7 +72,7 @@ fn print(record: &Record, filter: &Filter, as_text: bool) -> Result<(), Error> {
         fitting.iter().try_for_each(|value| writeln!(out, "{value}"))
     };
     match written {
-        // Whoever reads has seen enough.
+        // The reader has closed the pipe.
         Err(e) if e.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
         written => written.map_err(Error::io("writing")),
     }

@@ -91,7 +91,7 @@ fn trust(options: &TrustOptions) -> Result<Trust, Error> {
         let der = crate::owner::read_certificate(ca)?;
         trust = Trust::under(&der).map_err(Error::file(ca))?;
     } else if options.key.is_empty() {
-        return Err(Error::Usage("whom to believe? Give --ca customerCA.crt, or --key".to_owned()));
+        return Err(Error::Usage("no trust anchor: give --ca customerCA.crt, or --key".to_owned()));
     }
     for key in &options.key {
         let sha256 = strongroom_files::from_hex(key)

@@ -39,7 +39,7 @@ pub(super) fn run(region: &Region, file: &Path) -> Result<(), Error> {
     let again = scene.compare(file)?;
     if again.digest != *digest || !again.differences.is_empty() {
         let problem = again.differences.join("; ");
-        let problem = format!("what was restored is not what is in the backup: {problem}");
+        let problem = format!("the restored state differs from the backup: {problem}");
         return Err(Error::Program { program: "the drill", problem });
     }
     steps.done("compared: the restored cluster has what the backup has");
@@ -118,7 +118,7 @@ impl Drop for Scene {
         let ended = fleet::end(&self.region, &self.hsm);
         let removed = std::fs::remove_dir_all(self.region.dir());
         if let Err(e) = ended.and_then(|()| removed.map_err(Error::file(self.region.dir()))) {
-            eprintln!("strongroom: the throw-away cluster of the drill is not gone: {e}");
+            eprintln!("strongroom: the throw-away cluster of the drill could not be deleted: {e}");
         }
     }
 }

@@ -183,8 +183,8 @@ impl Agent {
         }
         if cluster.fleet.is_some() && self.fleet.is_none() {
             return Err(Error::Usage(
-                "the region's HSMs restore one another's backups: the folder with their key has to be \
-                 copied here, and named by --fleet"
+                "the region's HSMs restore one another's backups: copy the folder with their key here, and \
+                 pass it as --fleet"
                     .to_owned(),
             ));
         }

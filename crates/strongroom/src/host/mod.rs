@@ -159,8 +159,8 @@ fn remove(region: &Region, name: &str, force: bool) -> Result<(), Error> {
     let mut here = placed.iter().filter(|hsm| hsm.host.as_deref() == Some(name));
     if let (Some(hsm), false) = (here.next(), force) {
         return Err(Error::Usage(format!(
-            "{name} has {}: delete it first. Where the host is lost for ever, --force has others take the \
-             places of its HSMs",
+            "{name} has {}: delete it first. If the host is lost for ever, --force replaces its \
+             HSMs",
             hsm.hsm_id
         )));
     }

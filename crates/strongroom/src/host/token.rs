@@ -1,5 +1,5 @@
-//! How a host is enrolled: its agent's folder gives a token, which says where the agent is, how to know it,
-//! and a secret that counts once and for some minutes. Whoever brings that secret is its control plane.
+//! How a host is enrolled: its agent's folder gives a token, which says where the agent is, how to know it, and a
+//! secret that counts once and for some minutes. The first caller with that secret becomes its control plane.
 
 use std::net::SocketAddr;
 use std::path::Path;

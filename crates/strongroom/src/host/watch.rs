@@ -1,5 +1,5 @@
-//! Which hosts answer, and which of them an HSM goes to. Who asks for an HSM waits for no host: each is
-//! asked every second, beside.
+//! Which hosts answer, and which of them an HSM goes to. A request for an HSM waits for no host: a background thread
+//! polls each every second.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -87,8 +87,8 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// The oldest request without an approval goes when there are too many: whoever still waits
-    /// asks again, and nobody keeps others out by asking often.
+    /// The oldest request without an approval goes when there are too many: an HSM that still waits asks again, and
+    /// nobody keeps others out by asking often.
     fn make_room_to_wait(&mut self, changes: &mut Changes) -> Result<(), Refusal> {
         if self.members.waiting.len() < JOIN_REQUESTS_MAX {
             return Ok(());

@@ -22,7 +22,7 @@ impl State {
     /// The token that a command uses up, where it came with an approval or needs one.
     ///
     /// # Errors
-    /// Where the approval lacks or is not good. Who may not do it anyway is left to the command itself.
+    /// Where the approval lacks or is not good. The command itself refuses an actor without permission.
     pub(super) fn check_quorum(
         &self,
         who: &Principal,

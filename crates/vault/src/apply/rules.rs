@@ -188,7 +188,7 @@ impl State {
         self.authorise(who, &crate::Action::Maintain)?;
         let policy = self.rules(handle).map(|rules| rules.policy.clone());
         let (Some(policy), Some(mut ledger)) = (policy, self.ledger(handle).cloned()) else {
-            // Not limited any more, or gone: whoever asks looks again.
+            // Not limited any more, or gone: the caller looks again.
             return Ok(Outcome::Leased { uses: 0, until_ms: 0 });
         };
         if let Some(Lease { uses, period_ms }) = ledger.leases.remove(&returned) {

@@ -1,4 +1,4 @@
-//! Who can open the cluster's backups.
+//! The key holders who can open the cluster's backups.
 
 use super::{Changes, bad};
 use crate::codec::{self, Key};

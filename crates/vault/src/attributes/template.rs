@@ -74,10 +74,10 @@ pub fn decode_template(value: &[u8]) -> Result<Vec<Attribute>, Refusal> {
 
 /// What a key takes over from the one that unwraps it or that it is derived of, for [`merge`].
 ///
-/// A wrapped key does not say what it was: whoever may unwrap gives the attributes, so what left under a
-/// trusted key would come back as one whose value is read, or that any key wraps (Bortolozzo and others,
-/// CCS 2010). And what is derived of a key is derived again with other attributes. So both are protected
-/// as what they come of: sensitive, and wrapped by trusted keys only.
+/// A wrapped key does not say what it was: the user who unwraps it gives the attributes, so what left under a trusted
+/// key would come back as one whose value is read, or that any key wraps (Bortolozzo and others, CCS 2010). And what is
+/// derived of a key is derived again with other attributes. So both are protected as what they come of: sensitive, and
+/// wrapped by trusted keys only.
 #[must_use]
 pub fn inherited(origin: Origin, from: &Meta) -> Vec<Attribute> {
     let guarded = match origin {

@@ -4,7 +4,7 @@
 use super::draft::Origin;
 use super::sort::Sort;
 
-/// Who may give an attribute: one letter for each sort of object.
+/// The source of an attribute: one letter for each sort of object.
 #[derive(Clone, Copy, Debug)]
 pub struct Uses {
     /// C_GenerateKeyPair: EC private, EC public, RSA private, RSA public, post-quantum private and

@@ -131,7 +131,7 @@ impl State {
         self.topology.as_ref().map_or(LogIndex(0), |topology| topology.version)
     }
 
-    /// Who may join; the strictest before the cluster is created.
+    /// The join policy; the strictest before the cluster is created.
     #[must_use]
     pub fn join_policy(&self) -> JoinPolicy {
         self.topology.as_ref().map_or(JoinPolicy::Owner, |topology| topology.join_policy)

@@ -156,7 +156,7 @@ impl State {
         self.cluster.as_ref()?.trust_anchor.as_deref()
     }
 
-    /// Who can open the cluster's backups.
+    /// The key holders who can open the cluster's backups.
     #[must_use]
     pub fn security_domain(&self) -> Option<&SecurityDomain> {
         self.security_domain.as_ref()

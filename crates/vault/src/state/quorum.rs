@@ -147,8 +147,7 @@ impl State {
         age_ms > u64::from(self.token_timeouts().generated) * 1000
     }
 
-    /// Who may use a key beside its owner, and how many must agree; `None` for a key that is its
-    /// owner's alone.
+    /// The users who share a key, and its quorum values; `None` for a key that is its owner's alone.
     #[must_use]
     pub fn access(&self, handle: Handle) -> Option<&Access> {
         self.accesses.get(handle)

@@ -186,7 +186,7 @@ fn with_mfa_one_key_serves_both_and_goes_with_it() {
     assert!(user(&people).has_mfa() && user(&people).approver().is_none());
     people.logins.insert("mallory", people.world.login("mallory", Role::CryptoUser));
     people.register("mallory", 3).expect("again");
-    // Who alone resets it is an admin, with the others' approval where that is asked.
+    // Only an admin resets it, with the others' approval if the quorum asks for that.
     let drop = Command::ChangeSigner {
         name: "mallory".to_owned(),
         role: Role::CryptoUser,

@@ -123,7 +123,7 @@ fn quorum_values_are_of_those_who_can_approve() {
     let plain = people.key_with(&[], 1, 1).expect("one is none");
     assert!(!people.world.state.needs_quorum(crate::quorum::Service::KeyUsage, plain));
     people.key_with(&["bob", "carol", "mallory"], 4, 4).expect("all four");
-    // Whoever is needed is not unshared, and not deleted.
+    // You can't remove a user whose approval a key's quorum still needs.
     let handle = people.key_with(&["mallory"], 0, 2).expect("two");
     let refused = people.apply("alice", share(handle, "mallory", false)).expect_err("needed");
     assert!(refused.message.contains("fewer users"), "{refused}");

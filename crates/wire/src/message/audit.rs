@@ -6,7 +6,7 @@ use prost::{Enumeration, Message};
 /// How does an HSM's audit log stand?
 #[derive(Clone, PartialEq, Message)]
 pub struct AuditStatus {
-    /// Whose log: another HSM sends the request on its way. Empty for that of whoever answers.
+    /// Whose log: another HSM sends the request on its way. Empty for the HSM that answers.
     #[prost(string, tag = "1")]
     pub hsm_id: String,
     /// Sign what is new first: the log then ends with a checkpoint.

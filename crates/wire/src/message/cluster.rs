@@ -176,7 +176,7 @@ pub struct SetJoinPolicy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum JoinPolicy {
-    /// The provisioner alone: whoever runs the control plane can add an HSM and so read keys.
+    /// The provisioner alone: anyone who runs the control plane can add an HSM and so read keys.
     Automatic = 0,
     /// The owner: the HSM's host bears a certificate under the owner's join key.
     Owner = 1,

@@ -49,7 +49,7 @@ pub struct ApprovalSignature {
     pub signature: Vec<u8>,
 }
 
-/// Who may use a new key beside its owner, and how many of them must agree.
+/// The users who share a new key, and its quorum values.
 #[derive(Clone, PartialEq, Message)]
 pub struct KeyAccess {
     /// Crypto users.
@@ -136,7 +136,7 @@ pub struct QuorumTokensReply {
 /// One token.
 #[derive(Clone, PartialEq, Message)]
 pub struct QuorumTokenInfo {
-    /// Who asked for it.
+    /// The user who asked for it.
     #[prost(string, tag = "1")]
     pub user: String,
     /// What for.

@@ -1,5 +1,5 @@
-//! Keys and users from one cluster to another that has the same masking keys: a clone of it. Whoever
-//! carries them sees masked bytes only.
+//! Keys and users from one cluster to another that has the same masking keys: a clone of it. The carrier sees masked
+//! bytes only.
 
 use prost::Message;
 

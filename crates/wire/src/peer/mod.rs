@@ -190,7 +190,7 @@ pub struct Ballot {
     /// Term.
     #[prost(uint64, tag = "1")]
     pub term: u64,
-    /// Who is voted for.
+    /// The candidate.
     #[prost(uint64, tag = "2")]
     pub node: u64,
     /// Whether a majority granted it: it is a leader's.
@@ -238,8 +238,8 @@ pub struct Append {
     /// does, so the others remember it as one.
     #[prost(message, optional, tag = "5")]
     pub kept: Option<Place>,
-    /// How long ago the leader was last in touch with a majority, in milliseconds. Whoever hears no
-    /// other leader has been cut off for as long as this one has.
+    /// How long ago the leader was last in touch with a majority, in milliseconds. A node that hears no other leader
+    /// has been cut off for as long as this one has.
     #[prost(uint64, tag = "6")]
     pub silence_ms: u64,
 }

@@ -34,7 +34,7 @@ pub struct SnapshotBegin {
     pub copies: Option<SecretsCopies>,
 }
 
-/// The cluster's newest secrets as they were sealed to each HSM. Who passes them on opens none of them.
+/// The cluster's newest secrets as they were sealed to each HSM. The carrier can't open them.
 #[derive(Clone, PartialEq, Message)]
 pub struct SecretsCopies {
     /// One for each HSM.

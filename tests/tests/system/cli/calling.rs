@@ -5,7 +5,7 @@ use std::process::Output;
 use serde_json::Value;
 use strongroom_tests::{Program, Region};
 
-/// Who runs a command.
+/// The user who runs a command.
 #[derive(Clone, Debug)]
 pub(crate) struct User {
     pub(crate) name: String,

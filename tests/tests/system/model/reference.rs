@@ -7,7 +7,7 @@ use cryptoki_sys::*;
 /// The value of every key.
 pub(crate) const KEY: &[u8] = b"a key of thirty-two bytes here..";
 
-/// Who is logged in.
+/// The logged-in user.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Login {
     User,

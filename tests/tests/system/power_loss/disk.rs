@@ -18,7 +18,7 @@ enum Unsynced {
 /// One file.
 #[derive(Default)]
 struct File {
-    /// What whoever reads it sees; `None` where it was deleted.
+    /// What a reader sees; `None` where it was deleted.
     seen: Option<Vec<u8>>,
     /// What is there after a power loss, at least; `None` where its name is not durable.
     durable: Option<Vec<u8>>,

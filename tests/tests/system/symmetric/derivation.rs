@@ -215,7 +215,7 @@ fn a_password_makes_a_key() {
              49ca9cccf179b645991664b39d77ef317c71b845b1e30bd509112041d3a19783"))
     );
     assert_eq!(module.value(session, key, CKA_LOCAL), Ok(vec![CK_TRUE]));
-    // Whoever knows the password knows the key.
+    // Anyone who knows the password knows the key.
     assert_eq!(module.value(session, key, CKA_ALWAYS_SENSITIVE), Ok(vec![CK_FALSE]));
     for (iterations, prf) in [(0, 4), (2_000_001, 4), (CK_ULONG::MAX, 4), (1, 0), (1, 99)] {
         let mut wrong = params(iterations, prf);

@@ -110,7 +110,7 @@ fn rsa_aes_key_wrap_carries_secrets_and_private_keys() {
     assert_eq!(code(&refused), CKR_MECHANISM_PARAM_INVALID);
 }
 
-/// Whoever may only unwrap would learn a wrapped key by its padding, block by block.
+/// Anyone who may only unwrap would learn a wrapped key by its padding, block by block.
 #[test]
 fn unwrapping_by_cbc_is_for_keys_that_decrypt() {
     let (module, session) = session();

@@ -29,7 +29,7 @@ fn of(count: u64) -> (Cluster, Owner) {
     (cluster, owner)
 }
 
-/// Who votes, once all members know it and nothing changes.
+/// The voters, once all members know it and nothing changes.
 fn voters(cluster: &Cluster) -> Vec<u64> {
     let Some((_, leader)) = cluster.running().find(|(_, node)| node.leads()) else {
         return Vec::new();

@@ -181,7 +181,7 @@ impl Cluster {
         cluster
     }
 
-    /// `count` nodes, all voters; who votes is the test's to say.
+    /// `count` nodes, all voters; only the test changes the voters.
     pub(crate) fn of(count: u64) -> Self {
         let mut cluster = Self::one(|| Options { manage_membership: false, ..Options::default() });
         for number in 2..=count {

@@ -115,7 +115,7 @@ fn a_trusted_key_is_not_given_another_use_by_its_owner() {
     });
 }
 
-/// Who has the trusted key's value has what it wrapped.
+/// The trusted key's value reveals everything that it wrapped.
 #[test]
 fn a_trusted_key_leaves_under_a_trusted_one_only() {
     is_refused_only_by(Guard::WrapWithTrusted, CKR_KEY_NOT_WRAPPABLE, || {

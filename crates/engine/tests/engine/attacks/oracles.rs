@@ -104,7 +104,7 @@ fn ccm(nonce: &[u8], tag_bits: u32) -> Option<Mechanism> {
     with(CKM_AES_CCM, Parameter::Gcm(ccm))
 }
 
-/// Two keys under one IV have one key stream: who knows one knows the other.
+/// Two keys under one IV have one key stream: one reveals the other.
 #[test]
 fn gcm_and_ccm_wrap_no_two_keys_under_one_iv() {
     let attack = |nonce: fn() -> Option<Mechanism>| {

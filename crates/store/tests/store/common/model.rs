@@ -186,7 +186,7 @@ impl std::fmt::Debug for Model {
     }
 }
 
-/// Who makes batches, and what they must leave.
+/// A generator of batches, and the state that they must leave.
 pub(crate) struct Maker {
     pub(crate) rng: Rng,
     pub(crate) state: State,
