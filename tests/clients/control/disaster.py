@@ -4,6 +4,7 @@ have their keys: that is enough."""
 import shutil
 import threading
 
+import forms
 from region import *
 
 COUNT = int(os.environ["KEYS"])
@@ -105,8 +106,12 @@ try:
         out.write(strongroom("backup", "share", "--dir", cluster))
     for n in (1, 3):
         openssl(f"pkeyutl -decrypt -inkey holder-{n}.key -in shares/share-{n}.sealed -out plain {OAEP}")
-        openssl(f"pkeyutl -encrypt -pubin -inkey hsm.pem -in plain -out share-{n}.hsm {OAEP}")
-        told = strongroom("backup", "share", os.path.join(DIR, f"share-{n}.hsm"), "--dir", cluster)
+        share = openssl(f"pkeyutl -encrypt -pubin -inkey hsm.pem -in plain {OAEP}")
+        # The same share counts once, in whatever form it was saved.
+        for saved in forms.binary(share).values() if n == 1 else [share]:
+            with open(os.path.join(DIR, "share"), "wb") as out:
+                out.write(saved)
+            told = strongroom("backup", "share", out.name, "--dir", cluster)
     assert "2 of 2 shares" in told, told
     hsms = until_hsms(west, new, 1)
     tool("configure-cli", "-a", hsms[0]["EniIp"])

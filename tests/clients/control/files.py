@@ -5,7 +5,10 @@ import ipaddress
 import json
 import os
 import re
+import shutil
+import signal
 import subprocess
+import urllib.request
 from pathlib import Path
 
 import forms
@@ -89,6 +92,8 @@ def commands():
         (as_user, "key unwrap aes-no-pad --filter attr.label=wrapper --key-type-class aes --label back "
                   "--data-path {}", bare, '"label": "back"'),
         (as_admin, "cluster certificate install --path {}", forms.pem(read("own.crt")), "certificate installed"),
+        (lambda lines: run("cloudhsm_mgmt_util", f"loginHSM CO admin test-password\n{lines}\nquit\n"), "approveToken {}",
+         forms.text("Token File Path = wrapped;\nApprover Name = admin;\nApproval File = bare;\n"), "1 approvals"),
         (kmu, "importPubKey -l in -f {}", forms.pem(read("rsa.pub")), "Public Key Handle"),
         *[(kmu, f"importPrivateKey -l in -w {aes} -f {{}}", forms.pem(read(key)), "Private Key Unwrapped")
           for key in ("rsa.key", "ec.key", "pkcs8.key")],
@@ -123,10 +128,37 @@ def signed_tokens():
             ask("user change-quorum token-sign register --public-key rsa.pub --signed-token token")
 
 
+def second_factors():
+    with subprocess.Popen([STRONGROOM, "cloudhsm_mgmt_util"], env={**os.environ, **variables}, text=True,
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE) as session:
+        print("loginHSM CO admin test-password", file=session.stdin)
+        for at, form in enumerate(forms.text("")):
+            print(f"createUser CO officer{at} test-password -2fa factor\ny", file=session.stdin, flush=True)
+            assert any("Leave this empty" in line for line in session.stdout)
+            file = {**json.loads(read("factor")), "PublicKey": read("rsa.pub")}
+            Path("digest").write_bytes(base64.b64decode(file["Data"][0]["Digest"]))
+            signature = openssl("pkeyutl -sign -pkeyopt digest:sha256 -inkey rsa.key -in digest")
+            file["Data"][0]["Signature"] = forms.lines(signature, 64)
+            Path("factor").write_bytes(forms.document(file)[form])
+            print(file=session.stdin, flush=True)
+            assert "success" in next(line for line in session.stdout if re.search("createUser (success|failed)", line))
+        session.communicate("quit\n")
+
+
 def configurations():
     def users():
         return run("cloudhsm-cli user list")
 
+    def signed_by_uri():
+        uri = "pkcs11:object=by-uri;type=private?pin-source=pin"
+        providers = ["-provider-path", Path(STRONGROOM).parent, "-provider", "default", "-provider", "cloudhsm"]
+        return subprocess.check_output(["openssl", "req", *providers, "-new", "-subj", "/CN=x", "-key", uri], text=True,
+                                       env={**os.environ, "STRONGROOM_CONFIG": "up/client.json"})
+
+    cli("key generate-asymmetric-pair ec --curve secp256r1 --public-label by-uri --private-label by-uri "
+        "--private-attributes sign=true")
+    run("audit export")
+    log = next(Path("up/audit").glob("*.audit"))
     ca, config = forms.pem(read("up/customerCA.crt")), json.loads(read("up/client.json"))
     profile = "[default]\naws_access_key_id = {AWS_ACCESS_KEY_ID}\naws_secret_access_key = {AWS_SECRET_ACCESS_KEY}\n"
     by_id = "configure-cli --cluster-id {CLUSTER_ID} --hsm-ca-cert {HSM_CA_FILE} --config by-id.json"
@@ -134,6 +166,8 @@ def configurations():
         ("up/client.json", forms.document(config), users, "crypto_user"),
         ("up/client.json", forms.document(config), lambda: run("configure-cli --log-level info"), "Written"),
         ("up/customerCA.crt", ca, users, "crypto_user"),
+        ("audit.crt", ca, lambda: run(f"audit verify --ca audit.crt {log}"), ": good: "),
+        ("pin", forms.text("crypto_user:test-password\n"), signed_by_uri, "BEGIN CERTIFICATE REQUEST"),
         ("cmu.cfg", forms.document(config["clusters"][0]["cluster"]),
          lambda: run("cloudhsm_mgmt_util cmu.cfg", "listUsers\nquit\n"), "crypto_user"),
         ("profile", forms.text(profile.format(**variables)),
@@ -162,10 +196,38 @@ def configurations():
         each_form(file, forms.pem(read(file)), users, "crypto_user")
 
 
+def joining_and_recovery():
+    """Each form of a host's files lets one HSM in. Then all those are lost, and every form of a signature is needed."""
+    signers = list(enumerate(forms.binary(b"")))
+    for at, _ in signers:
+        openssl(f"ecparam -genkey -name prime256v1 -noout -out {at}.key")
+        Path(f"{at}.pub").write_bytes([*forms.pem(openssl(f"pkey -in {at}.key -pubout").decode()).values()][-at])
+    cli(f"cluster recovery-keys set --threshold {len(signers)} --public-key {' '.join(f'{at}.pub' for at, _ in signers)}",
+        **ADMIN)
+    cli("cluster join-policy set --policy owner", **ADMIN)
+    shutil.move("up/customerCA.key", "owner.key")
+    shutil.copy("up/customerCA.crt", "owner.crt")
+    host = region.enrolled_host("owner")
+    for count, form in enumerate(forms.text(""), 2):
+        for name, content in host.items():
+            Path("up", name).write_bytes(forms.text(content)[form])
+        assert f"all {count} HSMs" in (said := run(f"up --hsms {count}")), (form, said)
+    for hsm in json.loads(run("status --json"))["hsms"][1:]:
+        os.kill(hsm["process-id"], signal.SIGKILL)
+    region.until("a statement", lambda: "Nothing is changed yet" in run("recover"))
+    for at, form in signers:
+        Path(f"{at}.sig").write_bytes(forms.binary(openssl(f"dgst -sha256 -sign {at}.key up/recovery.statement"))[form])
+    said = run("recover" + "".join(f" --signature {at}.pub:{at}.sig" for at, _ in signers))
+    assert "The cluster goes on" in said, said
+
+
 def control_plane():
-    def accounts():
+    def accounts(token=None):
         control = region.Control()
         try:
+            if token:
+                scrape = urllib.request.Request(f"http://{region.LISTEN}/metrics", None, {"Authorization": f"Bearer {token}"})
+                return str(urllib.request.urlopen(scrape).status)
             return str(region.client().describe_clusters())
         finally:
             control.stop()
@@ -173,6 +235,7 @@ def control_plane():
     file = region.write_region_file(comment="for a newer version")
     each_form(file, forms.document(json.loads(read(file))), accounts, "'Clusters': []")
     assert "comment: is not known" in read("log")
+    each_form("region/control/metrics-token", forms.text("t" * 32 + "\n"), lambda: accounts("t" * 32), "200")
     control, api = region.Control(), region.client()
     try:
         cluster = api.create_cluster(HsmType="hsm2m.medium", SubnetIds=region.SUBNET_IDS)["Cluster"]["ClusterId"]
@@ -201,14 +264,23 @@ def control_plane():
         control.kill()
 
 
-try:
+def up():
     address = ipaddress.ip_network(region.SUBNETS[0])[13]
     region.strongroom("up", "--dir", "up", "--hsms", "1", "--address", str(address), "--test-credentials")
-    variables = json.loads(region.strongroom("env", "--dir", "up", "--json"))
+    return json.loads(region.strongroom("env", "--dir", "up", "--json"))
+
+
+try:
+    variables = up()
     commands()
     signed_tokens()
+    second_factors()
     configurations()
     control_plane()
+    run("down")
+    shutil.rmtree("up")
+    variables = up()
+    joining_and_recovery()
 finally:
     run("down --dir up")
     region.end_all()

@@ -32,16 +32,7 @@ try:
     # The owner enrols the host, as the manual says; its CA's key is not on the host.
     folder = os.path.join(DIR, "region/control/clusters", made)
     assert not os.path.exists(os.path.join(folder, "customerCA.key"))
-    with open(os.path.join(DIR, "ca.ext"), "w") as out:
-        out.write("basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign\n")
-    for name, subject, issuer in [("join", "Strongroom join key", "customerCA"), ("host", "host-1", "join")]:
-        openssl("genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out {name}.key", name=name)
-        subprocess.run(["openssl", "req", "-new", "-key", f"{name}.key", "-out", f"{name}.csr", "-subj",
-                        f"/CN={subject}"], cwd=DIR, check=True, capture_output=True)
-        openssl("x509 -req -days 30 -in {name}.csr -CA {issuer}.crt -CAkey {issuer}.key -CAcreateserial "
-                "-extfile ca.ext -out {name}.crt", name=name, issuer=issuer)
-    read = lambda name: open(os.path.join(DIR, name)).read()
-    for name, text in [("host.key", read("host.key")), ("host.crt", read("join.crt") + read("host.crt"))]:
+    for name, text in enrolled_host("customerCA").items():
         with open(os.open(os.path.join(folder, name), os.O_CREAT | os.O_WRONLY, 0o600), "w") as out:
             out.write(text)
     until_hsms(api, made, 2)

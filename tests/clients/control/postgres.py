@@ -9,6 +9,7 @@ import sys
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
+import forms
 from proxy import Proxy
 from region import *
 
@@ -127,8 +128,12 @@ try:
 
     # A server that only reads, as a standby does, is not used.
     reading = f"{login} host={ADDRESS} options='-c default_transaction_read_only=on'"
-    write_region_file(database={"url": reading, "ca": CA})
-    does_not_start("does not allow writes")
+    # That answer comes over TLS, so it also shows that each form of the CA's file was read.
+    for saved in forms.pem(open(CA).read()).values():
+        with open(os.path.join(DIR, "saved-ca"), "wb") as out:
+            out.write(saved)
+        write_region_file(database={"url": reading, "ca": out.name})
+        does_not_start("does not allow writes")
 
     # Without its server, the region does not begin anew.
     del os.environ["POSTGRES"]

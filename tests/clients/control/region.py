@@ -115,6 +115,20 @@ def ended(point, change, goal, **where):
     return control, found
 
 
+def enrolled_host(ca):
+    """The two files of a host that the owner of `ca`.key has enrolled."""
+    with open(os.path.join(DIR, "ca.ext"), "w") as out:
+        out.write("basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign\n")
+    for name, subject, issuer in [("join", "Strongroom join key", ca), ("host", "host-1", "join")]:
+        openssl("genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out {name}.key", name=name)
+        subprocess.run(["openssl", "req", "-new", "-key", f"{name}.key", "-out", f"{name}.csr", "-subj",
+                        f"/CN={subject}"], cwd=DIR, check=True, capture_output=True)
+        openssl("x509 -req -days 30 -in {name}.csr -CA {issuer}.crt -CAkey {issuer}.key -CAcreateserial "
+                "-extfile ca.ext -out {name}.crt", name=name, issuer=issuer)
+    key, join, host = (open(os.path.join(DIR, name)).read() for name in ("host.key", "join.crt", "host.crt"))
+    return {"host.key": key, "host.crt": join + host}
+
+
 class Control:
     """The control plane's process."""
 

@@ -4,10 +4,13 @@ control plane has lost on its disk comes from there, and AWS's CLI checks the ev
 Environment, beside that of region.py: S3, the command that starts the server.
 """
 
+import http.server
 import re
 import shutil
+import threading
 from unittest import mock
 
+import forms
 from aws import run
 from region import *
 
@@ -18,6 +21,19 @@ ON_WEST = {"site": "west", "listen": f"{HOST}.{int(END) + 1}:8550"}
 S3_HOST = f"{HOST}.{int(END) + 2}"
 OWNER = {"access_key_id": "AKIABACKUPS000000000", "secret_access_key": "b" * 40}
 ENDPOINT = f"http://{S3_HOST}:9000"
+
+
+class Role(http.server.BaseHTTPRequestHandler):
+    """A container's source of credentials."""
+
+    tokens = []
+
+    def do_GET(self):
+        self.tokens.append(self.headers["Authorization"])
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(json.dumps({"AccessKeyId": "ASIAROLE", "SecretAccessKey": "s", "Token": "t",
+                                     "Expiration": "2999-01-01T00:00:00Z"}).encode())
 
 
 def bucket(name):
@@ -114,6 +130,21 @@ try:
     control.stop()
     assert "no credentials for the bucket" in logged()
     assert "Contents" not in s3.list_objects_v2(Bucket="west", Prefix="events")
+
+    # It gets a container's role, with the token's file in any form.
+    role = http.server.HTTPServer(("127.0.0.1", 0), Role)
+    threading.Thread(target=role.serve_forever, daemon=True).start()
+    for form, saved in forms.text("a-token\n").items():
+        with open(os.path.join(DIR, "role-token"), "wb") as out:
+            out.write(saved)
+        with mock.patch.dict(os.environ, clear=True, AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=out.name,
+                             AWS_CONTAINER_CREDENTIALS_FULL_URI=f"http://127.0.0.1:{role.server_port}/",
+                             AWS_EC2_METADATA_DISABLED="true"):
+            control = Control(**ON_WEST)
+        west.describe_clusters()
+        control.stop()
+        assert set(Role.tokens) == {"a-token"}, form
+        Role.tokens.clear()
 
     # While the bucket is away nothing is called ready.
     server.kill()
