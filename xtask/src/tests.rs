@@ -196,7 +196,9 @@ impl Group {
     /// Runs it to its end, and prints a line; where something fails, all that it said.
     fn run(&self, full: bool) -> Outcome {
         let begin = Instant::now();
-        let log = root().join("target/test-logs").join(self.name.replace("::", "."));
+        // Two programs may have one name; their files differ by cargo's hash.
+        let program = self.program.path.file_name().unwrap_or_default();
+        let log = root().join("target/test-logs").join(program).join(self.name.replace("::", "."));
         let ended = self.run_into(&log, full);
         let seconds = begin.elapsed().as_secs_f64();
         let said = std::fs::read(&log).unwrap_or_default();
