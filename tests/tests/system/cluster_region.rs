@@ -156,7 +156,7 @@ fn the_security_group_keeps_strangers_from_every_port_of_every_hsm() {
     };
     assert_eq!(reached(stranger), 9);
     let shut_out = set("192.0.2.0/24").fails();
-    assert!(shut_out.contains("127.0.0.1, is in none of the networks"), "{shut_out}");
+    assert!(shut_out.contains("your own address, 127.0.0.1"), "{shut_out}");
     set("127.0.0.0/24 192.0.2.0/24").ok();
     region.wait_until_equal();
     assert_eq!((reached(stranger), reached("127.0.0.5")), (0, 9));
