@@ -43,7 +43,6 @@ pub fn spawn(words: &[String]) -> Child {
     Command::new(&words[0])
         .args(&words[1..])
         .stdout(Stdio::null())
-        .stderr(Stdio::null())
         .spawn()
         .expect("a process")
 }
