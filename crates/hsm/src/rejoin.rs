@@ -144,9 +144,16 @@ pub(crate) fn answer(
     member: &Member,
     from: &DeviceKeyHash,
 ) -> Result<RejoinReply, String> {
-    let known = member.node.state().read().member_by_key(from).cloned();
-    let record = known.ok_or("this device key is no member's")?;
     let status = member.node.status();
+    let record = {
+        let state = member.node.state().read();
+        // The state still lists the HSMs that were given up. One that rejoined now would be removed a moment later,
+        // and would destroy the secrets of its store.
+        if state.fence() < status.fence {
+            return Err("the recovery is not in the log yet".to_owned());
+        }
+        state.member_by_key(from).cloned().ok_or("this device key is no member's")?
+    };
     let seated = status.members.iter().find(|other| other.node == record.node);
     if seated.is_some_and(|seated| survey(hsm, &status, seated).is_some()) {
         tracing::error!("a copy of {} asks for its seat, and is refused", record.hsm_id);

@@ -235,7 +235,6 @@ pub(crate) fn finish(hsm: &Hsm, member: &Member) -> Result<(), Error> {
         if !member.node.leads() {
             return Ok(());
         }
-        // By device key: a survivor that has been quick to rejoin has another number than it signed under.
         let members = {
             let state = member.node.state().read();
             let present = |key: &[u8]| state.member_by_key(&key.try_into().ok()?);
