@@ -104,7 +104,7 @@ fn a_node_with_changes_that_the_cluster_lacks_keeps_them_and_says_so() {
     assert!(last - first >= 2, "three keys, and perhaps a leader's first entry");
     assert_eq!(cluster.node(1).state().read().object_count(), 4, "its own are there");
     cluster.create(3, owner, "the others go on");
-    assert_eq!(cluster.node(2).state().read().object_count(), 3);
+    assert_eq!(cluster.node(3).state().read().object_count(), 3);
     // Also after it has started again.
     cluster.stop(1);
     *cluster.hsms[&1].watch.ended.lock().unwrap() = None;
