@@ -40,11 +40,7 @@ pub fn command_line(process: u32) -> Vec<String> {
 /// Where it does not start.
 #[must_use]
 pub fn spawn(words: &[String]) -> Child {
-    Command::new(&words[0])
-        .args(&words[1..])
-        .stdout(Stdio::null())
-        .spawn()
-        .expect("a process")
+    Command::new(&words[0]).args(&words[1..]).stdout(Stdio::null()).spawn().expect("a process")
 }
 
 /// A process that a test has started by hand. It is stopped in order when this is dropped.

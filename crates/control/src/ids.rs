@@ -112,12 +112,7 @@ pub(crate) fn new_hex(prefix: &str) -> Result<String, Error> {
 /// # Errors
 /// As [`new_base32`].
 pub(crate) fn new_uuid() -> Result<String, Error> {
-    let mut random: [u8; 16] = random()?;
-    random[6] = random[6] & 0x0f | 0x40;
-    random[8] = random[8] & 0x3f | 0x80;
-    let digits = hex(&random);
-    let parts = [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]];
-    Ok(parts.join("-"))
+    random().map(strongroom_aws::encoding::uuid)
 }
 
 /// Random bytes.

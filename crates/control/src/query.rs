@@ -3,9 +3,10 @@
 
 use std::fmt::Write as _;
 
-use crate::document::{DEPTH_MAX, Document};
+use strongroom_aws::document::{DEPTH_MAX, Document};
+use strongroom_aws::sigv4::seconds;
+
 use crate::front::Service;
-use crate::front::sigv4::seconds;
 use crate::xml;
 
 /// A form says a member's type nowhere: those of CloudWatch's operations that are no texts.
@@ -200,7 +201,7 @@ fn element(name: &str, document: &Document, out: &mut String) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::document::Members;
+    use strongroom_aws::document::Members;
 
     #[test]
     fn a_form_is_read_as_the_structure_that_it_stands_for() {

@@ -10,7 +10,9 @@ use std::path::Path;
 use std::str::FromStr;
 
 use serde::Deserialize;
-use zeroize::{Zeroize, Zeroizing};
+pub(crate) use strongroom_aws::sigv4::Secret;
+pub(crate) use strongroom_aws::throttle::Rate;
+use zeroize::Zeroize;
 
 use crate::backups::BackupSettings;
 use crate::bucket::BucketSettings;
@@ -98,38 +100,6 @@ pub(crate) struct AccessKey {
     /// The user's name, for messages.
     pub(crate) user: String,
     pub(crate) policy: Policy,
-}
-
-/// The secret of an access key.
-#[derive(Clone, Deserialize)]
-#[serde(from = "String")]
-pub(crate) struct Secret(Zeroizing<String>);
-
-impl From<String> for Secret {
-    fn from(text: String) -> Self {
-        Self(Zeroizing::new(text))
-    }
-}
-
-impl Secret {
-    pub(crate) fn bytes(&self) -> &[u8] {
-        self.0.as_bytes()
-    }
-
-    pub(crate) fn text(&self) -> &str {
-        &self.0
-    }
-
-    #[cfg(test)]
-    pub(crate) fn of(text: &str) -> Self {
-        text.to_owned().into()
-    }
-}
-
-impl std::fmt::Debug for Secret {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Secret(…)")
-    }
 }
 
 /// What an access key may do, as AWS's managed policies for CloudHSM.
@@ -301,20 +271,6 @@ impl Mode {
             Self::Fips => "FIPS",
             Self::NonFips => "NON_FIPS",
         }
-    }
-}
-
-/// How many requests an access key may make.
-#[derive(Clone, Copy, Debug, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub(crate) struct Rate {
-    pub(crate) per_second: u32,
-    pub(crate) burst: u32,
-}
-
-impl Default for Rate {
-    fn default() -> Self {
-        Self { per_second: 20, burst: 100 }
     }
 }
 

@@ -1,10 +1,11 @@
 //! Backups: described, made on demand, changed, deleted and taken back, copied to other regions, shared.
 
-use super::input::{Input, TAGS_MAX, missing};
+use strongroom_aws::document::{Document, Members};
+use strongroom_aws::input::{Input, TAGS_MAX, missing};
+
 use super::page::Page;
 use super::{Api, Call, Result, clusters, shapes, shared, shown};
 use crate::api_error::ApiError;
-use crate::document::{Document, Members};
 use crate::ids;
 use crate::state::{
     self, Backup, BackupState, Cluster, ClusterState, Copy, Hsm, Restore, Transaction, tags,
@@ -343,7 +344,7 @@ pub(super) fn put_policy(
 ) -> Result<Document> {
     let policy = input.must_text("Policy")?;
     let is_object = (1..=POLICY_CHARS_MAX).contains(&policy.chars().count())
-        && crate::json::decode(policy.as_bytes())
+        && strongroom_aws::json::decode(policy.as_bytes())
             .is_ok_and(|read| matches!(read, Document::Map(_)));
     if !is_object {
         return Err(ApiError::invalid("The policy is not a JSON object of 1 to 20000 characters."));

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use strongroom_aws::document::{Document, Members};
+use strongroom_aws::input::{Input, missing, tag_error};
 use strongroom_pki::{Certificate, calendar};
 
-use super::input::{Input, missing, tag_error};
 use super::page::Page;
 use super::{Api, Call, Result, shapes, shown};
 use crate::api_error::{ApiError, Code};
-use crate::document::{Document, Members};
 use crate::ids;
 use crate::provisioner::Owner;
 use crate::state::clusters::STATES_OF_THE_MODEL;

@@ -2,10 +2,11 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::input::Input;
+use strongroom_aws::document::{Document, Members};
+use strongroom_aws::input::Input;
+
 use super::{Api, Call, Result, backups, clusters, shapes};
 use crate::api_error::{ApiError, Code};
-use crate::document::{Document, Members};
 use crate::ids;
 use crate::placing::{self, Wanted};
 use crate::provisioner::NoPlace;

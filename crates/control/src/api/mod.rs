@@ -7,29 +7,27 @@
 pub(crate) mod backups;
 mod clusters;
 mod hsms;
-mod input;
 mod page;
 pub(crate) mod records;
 mod shapes;
 mod shared;
 mod tags;
-mod token;
 
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use strongroom_aws::document::Document;
+use strongroom_aws::error::shown;
+use strongroom_aws::input::Input;
 
 use crate::api_error::{ApiError, Code};
 use crate::backups::Shelf;
-use crate::document::Document;
 use crate::identity::Identity;
 use crate::provisioner::Provisioner;
 use crate::region_file::{Policy, RegionFile};
 use crate::state::{Invocation, State, Transaction};
 use crate::stop_points::stop_point;
 use crate::work::Wake;
-
-use input::Input;
 
 /// An invocation's id of SDKs is a UUID; longer ones are not remembered.
 const INVOCATION_CHARS_MAX: usize = 64;
@@ -179,11 +177,6 @@ impl Api {
             ),
         )
     }
-}
-
-/// What a caller sent, for a message: bounded, and without control characters.
-fn shown(text: &str) -> String {
-    text.chars().filter(|c| !c.is_control()).take(100).collect()
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! Pages: what comes next is an opaque token that only this region can make, and that is good only for
 //! the same question of the same account.
 
-use super::input::Input;
-use super::token::Tokens;
+use strongroom_aws::document::Members;
+use strongroom_aws::input::Input;
+use strongroom_aws::page::Tokens;
+
 use super::{Call, Result};
 use crate::api_error::ApiError;
-use crate::document::Members;
 use crate::state::State;
 
 /// Which part of a list is asked for.

@@ -1,7 +1,8 @@
 //! The model's structures, of the rows.
 
+use strongroom_aws::document::{Document, Members};
+
 use super::{Api, Result};
-use crate::document::{Document, Members};
 use crate::state::{Cluster, ClusterState, Hsm, HsmState, Restore, Transaction, tags};
 
 /// `Cluster`.

@@ -1,9 +1,10 @@
 //! Tags of clusters and backups.
 
-use super::input::{Input, TAGS_MAX, missing};
+use strongroom_aws::document::{Document, Members};
+use strongroom_aws::input::{Input, TAGS_MAX, missing};
+
 use super::page::Page;
 use super::{Api, Call, Result, backups, clusters, shapes};
-use crate::document::{Document, Members};
 use crate::ids;
 use crate::state::{Transaction, tags};
 

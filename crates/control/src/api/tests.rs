@@ -5,8 +5,9 @@ mod types;
 
 use std::cell::Cell;
 
+use strongroom_aws::json;
+
 use super::*;
-use crate::json;
 use crate::provisioner::{Failure, Health, HsmPlace};
 use crate::state::HsmState;
 use crate::testing::{Fake, REGION_FILE};

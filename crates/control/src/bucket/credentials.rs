@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::Deserialize;
+use strongroom_aws::sigv4::seconds;
 use ureq::Agent;
 use ureq::http::Request;
 
-use crate::front::sigv4::seconds;
 use crate::http;
 use crate::region_file::Secret;
 use crate::xml;

@@ -9,6 +9,8 @@ use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest as _, Md5};
+use strongroom_aws::encoding::percent;
+use strongroom_aws::sigv4::{ALGORITHM, TERMINATOR, signing_key};
 use strongroom_files::hex;
 use strongroom_pki::calendar::basic_time;
 use ureq::Agent;
@@ -16,8 +18,6 @@ use ureq::http::{Request, header};
 
 use super::PIECE_BYTES;
 use super::credentials::{Credentials, Provider};
-use crate::encoding::percent;
-use crate::front::sigv4::{ALGORITHM, TERMINATOR, signing_key};
 use crate::{http, xml};
 
 /// For one request.

@@ -5,8 +5,6 @@ pub(crate) mod operation;
 mod scrapes;
 mod server;
 mod service;
-pub(crate) mod sigv4;
-mod throttle;
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,15 +12,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 pub(crate) use scrapes::Scrapes;
 pub(crate) use server::serve;
 pub(crate) use service::Service;
-pub(crate) use throttle::Throttle;
+pub(crate) use strongroom_aws::throttle::Throttle;
+
+use strongroom_aws::document::Document;
+use strongroom_aws::sigv4::{self, Request};
 
 use crate::api::records::metrics::query_name;
 use crate::api::records::{Effect, Records, effect};
 use crate::api::{Api, Call, Caller};
-use crate::api_error::{ApiError, Code};
-use crate::document::Document;
+use crate::api_error::{self, ApiError, Code};
 use crate::front::operation::{FORM, Head, Protocol};
-use crate::front::sigv4::Request;
 use crate::region_file::RegionFile;
 use crate::trail::{Called, Trail};
 use crate::{ids, query};
@@ -78,7 +77,7 @@ impl Answer {
         let (status, body) = match result {
             Ok(output) => (200, protocol.encode(operation, &output, &request_id)),
             Err(error) => {
-                let (name, status) = error.code.name_and_status();
+                let (name, status) = api_error::name_and_status(error.code);
                 let body = if protocol == Protocol::Query {
                     query::encode_error(
                         operation,
@@ -88,7 +87,7 @@ impl Answer {
                         &request_id,
                     )
                 } else {
-                    protocol.encode(operation, &error.document(protocol), &request_id)
+                    protocol.encode(operation, &api_error::document(&error, protocol), &request_id)
                 };
                 (status, body)
             }
@@ -151,7 +150,7 @@ impl Front {
         let (service, operation) = head.operation().unwrap_or((Service::CloudHsm, ""));
         let is_metrics = |_: &&ApiError| service == Service::CloudWatch;
         let query_error = result.as_ref().err().filter(is_metrics).map(|error| {
-            let (name, status) = error.code.name_and_status();
+            let (name, status) = api_error::name_and_status(error.code);
             let fault = if status < 500 { "Sender" } else { "Receiver" };
             format!("{};{fault}", query_name(name))
         });

@@ -1,9 +1,11 @@
 //! Which operation of which service a request names, and in which protocol.
 
+use strongroom_aws::document::Document;
+use strongroom_aws::{cbor, json};
+
 use super::service::Service;
 use crate::api_error::{ApiError, Code};
-use crate::document::Document;
-use crate::{cbor, json, query};
+use crate::query;
 
 /// The type of a form.
 pub(super) const FORM: &str = "application/x-www-form-urlencoded";

@@ -3,9 +3,11 @@
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 
+use strongroom_aws::document::Members;
+use strongroom_aws::sigv4::{Sent, Signer};
+use strongroom_aws::{cbor, json};
+
 use super::*;
-use crate::document::Members;
-use crate::front::sigv4::tests::{Sent, Signer};
 use crate::history::History;
 use crate::identity::Identity;
 use crate::metrics::Latest;
@@ -15,7 +17,6 @@ use crate::state::State;
 use crate::testing::{Fake, REGION_FILE};
 use crate::trail::Delivery;
 use crate::work::Wake;
-use crate::{cbor, json};
 
 const NOW: u64 = 1_795_532_400;
 

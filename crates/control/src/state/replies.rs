@@ -3,9 +3,10 @@
 //!
 //! SDKs give each call an id that all its attempts carry (`amz-sdk-invocation-id`).
 
+use strongroom_aws::cbor;
+use strongroom_aws::document::Document;
+
 use super::database::{Result, Transaction, values};
-use crate::cbor;
-use crate::document::Document;
 
 /// SDKs give up long before.
 const KEPT_MS: u64 = 15 * 60 * 1000;

@@ -16,9 +16,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 pub(crate) use delivery::Delivery;
 pub(crate) use hsm_users::{Origin, of_change};
 
+use strongroom_aws::document::Document;
+
 use crate::api::Caller;
 use crate::api_error::{ApiError, Code};
-use crate::document::Document;
 use crate::front::{Service, Throttle};
 use crate::history::{Event, History};
 use crate::ids;

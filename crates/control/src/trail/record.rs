@@ -1,11 +1,11 @@
 //! A call in CloudTrail's record format, and in it nothing that is secret.
 
 use serde_json::{Map, Value, json};
+use strongroom_aws::document::Document;
 use strongroom_pki::calendar::date;
 
 use super::Called;
-use crate::api_error::ApiError;
-use crate::document::Document;
+use crate::api_error::{self, ApiError};
 use crate::history::Event;
 
 /// Of the format, whose members are those below.
@@ -81,7 +81,7 @@ pub(super) fn ended(event: &mut Event, answer: &Result<Document, ApiError>) {
             event.record["responseElements"] = shown(output);
             find_resources(output, &mut event.resources);
         }
-        Err(error) => failed(event, error.code.name_and_status().0, &error.message),
+        Err(error) => failed(event, api_error::name_and_status(error.code).0, &error.message),
     }
 }
 

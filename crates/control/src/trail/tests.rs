@@ -1,9 +1,9 @@
 //! What an event has, and when it is written.
 
 use serde_json::Value;
+use strongroom_aws::document::Members;
 
 use super::*;
-use crate::document::Members;
 use crate::history::Lookup;
 use crate::region_file::Policy;
 

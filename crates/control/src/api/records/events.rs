@@ -2,13 +2,13 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use strongroom_aws::document::{Document, Members};
+use strongroom_aws::input::Input;
+use strongroom_aws::page::Tokens;
 
 use super::Records;
-use crate::api::input::Input;
-use crate::api::token::Tokens;
 use crate::api::{Call, Result};
-use crate::api_error::{ApiError, Code};
-use crate::document::{Document, Members};
+use crate::api_error::{ApiError, Code, of_history};
 use crate::history::{Attribute, Event, Lookup};
 use crate::trail::TRAIL;
 
@@ -65,7 +65,7 @@ pub(super) fn look_up(records: &Records, call: &Call<'_>, input: Input<'_>) -> R
         // One more, to know whether there is more.
         count: count + 1,
     };
-    let mut found = records.history.read(|db| lookup.run(db))?;
+    let mut found = records.history.read(|db| lookup.run(db)).map_err(of_history)?;
     let more = found.len() > count;
     found.truncate(count);
     let next = found.last().filter(|_| more);

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use strongroom_aws::document::{Document, Members};
+use strongroom_aws::input::{Input, missing};
+use strongroom_aws::page::Tokens;
+
 use super::Records;
 use super::pattern::Pattern;
-use crate::api::input::{Input, missing};
-use crate::api::token::Tokens;
 use crate::api::{Call, Result, shown};
-use crate::api_error::ApiError;
-use crate::document::{Document, Members};
+use crate::api_error::{ApiError, of_history};
 use crate::gather::DAYS;
 use crate::history::{LogRecord, Seek, Stream};
 
@@ -39,7 +40,10 @@ pub(super) fn describe_groups(
     let named = input.texts("logGroupIdentifiers", 1..=50)?;
     let named: Option<Vec<&str>> = named.map(|names| names.into_iter().map(name_of).collect());
     let class = input.text("logGroupClass")?;
-    let streams = records.history.read(|db| Stream::of_account(db, &call.caller.account))?;
+    let streams = records
+        .history
+        .read(|db| Stream::of_account(db, &call.caller.account))
+        .map_err(of_history)?;
     let mut groups: BTreeMap<String, Vec<&Stream>> = BTreeMap::new();
     for stream in &streams {
         groups.entry(format!("{PREFIX}{}", stream.cluster_id)).or_default().push(stream);
@@ -136,7 +140,8 @@ pub(super) fn get_events(records: &Records, call: &Call<'_>, input: Input<'_>) -
         None => (true, i64::MAX),
         Some(token) => position(token).ok_or_else(invalid)?,
     };
-    let mut found = records.history.read(|db| seek.of_stream(db, hsm_id, number, back))?;
+    let mut found =
+        records.history.read(|db| seek.of_stream(db, hsm_id, number, back)).map_err(of_history)?;
     fit(&mut found, back);
     let (first, last) = match (found.first(), found.last()) {
         (Some(first), Some(last)) => (first.number, last.number),
@@ -208,8 +213,10 @@ pub(super) fn filter_events(
             && prefix.is_none_or(|prefix| record.hsm_id.starts_with(prefix))
             && pattern.fits(&record.message)
     };
-    let looked_at =
-        records.history.read(|db| Seek { count: LOOKED_AT_MAX, ..seek }.of_group(db, after))?;
+    let looked_at = records
+        .history
+        .read(|db| Seek { count: LOOKED_AT_MAX, ..seek }.of_group(db, after))
+        .map_err(of_history)?;
     let mut more = looked_at.len() == LOOKED_AT_MAX;
     let (mut events, mut bytes) = (Vec::new(), 0);
     for record in &looked_at {
@@ -282,7 +289,10 @@ fn group(records: &Records, call: &Call<'_>, input: Input<'_>) -> Result<Group> 
         }
     };
     let cluster_id = name.strip_prefix(PREFIX).unwrap_or_default().to_owned();
-    let mut streams = records.history.read(|db| Stream::of_account(db, &call.caller.account))?;
+    let mut streams = records
+        .history
+        .read(|db| Stream::of_account(db, &call.caller.account))
+        .map_err(of_history)?;
     streams.retain(|stream| stream.cluster_id == cluster_id);
     if streams.is_empty() {
         return Err(ApiError::not_found("The specified log group does not exist."));

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use strongroom_aws::document::{Document, Members};
+use strongroom_aws::input::{Input, missing};
+use strongroom_aws::page::Tokens;
+
 use super::Records;
-use crate::api::input::{Input, missing};
-use crate::api::token::Tokens;
 use crate::api::{Call, Result, shown};
-use crate::api_error::{ApiError, Code};
-use crate::document::{Document, Members};
+use crate::api_error::{ApiError, Code, of_history};
 use crate::history::Metered;
 use crate::metrics::{METRICS, Minute};
 
@@ -69,7 +70,10 @@ pub(super) fn list(records: &Records, call: &Call<'_>, input: Input<'_>) -> Resu
         None => None,
         Some(token) => Some(tokens.open(token).ok_or_else(invalid_token)?),
     };
-    let metered = records.history.read(|db| Metered::of_account(db, &call.caller.account))?;
+    let metered = records
+        .history
+        .read(|db| Metered::of_account(db, &call.caller.account))
+        .map_err(of_history)?;
     let since_ms = call.now_ms.saturating_sub(RECENT_MS);
     // By what a page's token says of the last one.
     let mut found: BTreeMap<String, Listed<'_>> = BTreeMap::new();
@@ -264,18 +268,21 @@ impl<'a> Source<'a> {
         if self.unit.is_some_and(|unit| unit != METRICS[metric].unit) {
             return Ok(found);
         }
-        records.history.read(|db| {
-            let metered = Metered::of_account(db, &call.caller.account)?;
-            if !metered.iter().any(|hsm| hsm.cluster_id == cluster_id) {
-                return Ok(());
-            }
-            let minutes = (span.from_ms / MINUTE_MS, span.to_ms.div_ceil(MINUTE_MS));
-            Minute::each(db, (cluster_id, self.hsm_id), minutes, |minute, now| {
-                let passed = minute * MINUTE_MS - span.from_ms;
-                let start = span.from_ms + passed / span.period_ms * span.period_ms;
-                found.entry(start).or_default().add(now);
+        records
+            .history
+            .read(|db| {
+                let metered = Metered::of_account(db, &call.caller.account)?;
+                if !metered.iter().any(|hsm| hsm.cluster_id == cluster_id) {
+                    return Ok(());
+                }
+                let minutes = (span.from_ms / MINUTE_MS, span.to_ms.div_ceil(MINUTE_MS));
+                Minute::each(db, (cluster_id, self.hsm_id), minutes, |minute, now| {
+                    let passed = minute * MINUTE_MS - span.from_ms;
+                    let start = span.from_ms + passed / span.period_ms * span.period_ms;
+                    found.entry(start).or_default().add(now);
+                })
             })
-        })?;
+            .map_err(of_history)?;
         found.retain(|_, minute| minute.statistics[metric].count > 0.0);
         Ok(found)
     }

@@ -10,10 +10,11 @@ mod pattern;
 
 use std::sync::Arc;
 
-use super::input::Input;
+use strongroom_aws::document::{Document, Members};
+use strongroom_aws::input::Input;
+
 use super::{Call, OPERATIONS, Operation, Result, shown};
 use crate::api_error::{ApiError, Code};
-use crate::document::{Document, Members};
 use crate::front::Service;
 use crate::history::History;
 use crate::region_file::RegionFile;

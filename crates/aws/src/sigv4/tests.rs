@@ -8,15 +8,6 @@ const REGION: &str = "sr-central-1";
 const SERVICE: &str = "cloudhsm";
 const TARGET: &str = "BaldrApiService.DescribeClusters";
 
-/// A request that can be changed after it is signed.
-#[derive(Clone)]
-pub(crate) struct Sent {
-    pub(crate) path: String,
-    pub(crate) query: String,
-    pub(crate) headers: Vec<(String, Vec<u8>)>,
-    pub(crate) body: Vec<u8>,
-}
-
 impl Sent {
     fn header(&mut self, name: &str) -> &mut Vec<u8> {
         &mut self.headers.iter_mut().find(|(known, _)| known == name).unwrap().1
@@ -39,48 +30,9 @@ impl Sent {
     }
 }
 
-/// What a signer may do otherwise.
-pub(crate) struct Signer<'a> {
-    pub(crate) key: &'a str,
-    pub(crate) secret: &'a str,
-    pub(crate) region: &'a str,
-    pub(crate) service: &'a str,
-    pub(crate) time: u64,
-    pub(crate) unsigned: &'a [&'a str],
-}
-
 impl Signer<'_> {
     fn usual(time: u64) -> Self {
         Signer { key: KEY, secret: SECRET, region: REGION, service: SERVICE, time, unsigned: &[] }
-    }
-
-    /// Signs as the SDKs do.
-    pub(crate) fn sign(&self, path: &str, extra: &[(&str, &str)], body: &[u8]) -> Sent {
-        let date = basic_time(self.time);
-        let mut headers = vec![("x-amz-date".to_owned(), date.clone().into_bytes())];
-        headers.extend(
-            extra.iter().map(|(name, value)| ((*name).to_owned(), value.as_bytes().to_vec())),
-        );
-        let mut signed: Vec<&str> = headers.iter().map(|(name, _)| name.as_str()).collect();
-        signed.retain(|name| !self.unsigned.contains(name));
-        signed.sort_unstable();
-        let request = Request { method: "POST", path, query: "", headers: &headers, body };
-        let canonical = canonical_request(&request, &signed);
-        let canonical = hex(digest(&SHA256, canonical.as_bytes()).as_ref());
-        let scope = format!("{}/{}/{}/{TERMINATOR}", &date[..8], self.region, self.service);
-        let to_sign = format!("{ALGORITHM}\n{date}\n{scope}\n{canonical}");
-        let mut key = hmac::Key::new(hmac::HMAC_SHA256, format!("AWS4{}", self.secret).as_bytes());
-        for part in [&date[..8], self.region, self.service, TERMINATOR] {
-            key = hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&key, part.as_bytes()).as_ref());
-        }
-        let signature = hex(hmac::sign(&key, to_sign.as_bytes()).as_ref());
-        let authorization = format!(
-            "{ALGORITHM} Credential={}/{scope}, SignedHeaders={}, Signature={signature}",
-            self.key,
-            signed.join(";"),
-        );
-        headers.push(("authorization".to_owned(), authorization.into_bytes()));
-        Sent { path: path.to_owned(), query: String::new(), headers, body: body.to_vec() }
     }
 }
 

@@ -1,30 +1,30 @@
-//! Tokens of pages: opaque, of this region's making alone, and good only for the question that they were
-//! given for.
+//! Page tokens: only the holder of the key can make one, and it is valid only for the request that got it.
 
 use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use subtle::ConstantTimeEq;
 
-const TOKEN_CHARS_MAX: usize = 256;
+const TOKEN_CHARS_MAX: usize = 512;
 /// Of the authenticator: enough against a guess.
 const MAC_BYTES: usize = 16;
 
 /// Makes and reads the tokens of one question.
-pub(super) struct Tokens<'a> {
-    pub(super) key: &'a [u8; 32],
+pub struct Tokens<'a> {
+    /// Authenticates the tokens.
+    pub key: &'a [u8; 32],
     /// The caller and the request that a token is bound to.
-    pub(super) question: Vec<u8>,
+    pub question: Vec<u8>,
 }
 
 impl Tokens<'_> {
     /// A token that says where the next page begins.
-    pub(super) fn seal(&self, place: &str) -> String {
+    pub fn seal(&self, place: &str) -> String {
         URL_SAFE_NO_PAD.encode([self.mac(place).as_slice(), place.as_bytes()].concat())
     }
 
     /// The token's content; `None` if it belongs to another request.
-    pub(super) fn open(&self, token: &str) -> Option<String> {
+    pub fn open(&self, token: &str) -> Option<String> {
         if token.len() > TOKEN_CHARS_MAX {
             return None;
         }

@@ -2,10 +2,26 @@
 
 use std::collections::HashMap;
 
-use crate::region_file::Rate;
+use serde::Deserialize;
 
-/// The buckets. Only keys of the region file come here, so there are not many.
-pub(crate) struct Throttle {
+/// How many requests an access key may make.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Rate {
+    /// In the long run.
+    pub per_second: u32,
+    /// At once, after a pause.
+    pub burst: u32,
+}
+
+impl Default for Rate {
+    fn default() -> Self {
+        Self { per_second: 20, burst: 100 }
+    }
+}
+
+/// The buckets. Only proved access keys come here, so there are not many.
+pub struct Throttle {
     rate: Rate,
     buckets: HashMap<String, Bucket>,
 }
@@ -17,12 +33,13 @@ struct Bucket {
 }
 
 impl Throttle {
-    pub(crate) fn new(rate: Rate) -> Self {
+    /// All buckets start full.
+    pub fn new(rate: Rate) -> Self {
         Self { rate, buckets: HashMap::new() }
     }
 
     /// Whether a request may go on now; it counts then.
-    pub(crate) fn admits(&mut self, access_key: &str, now_ms: u64) -> bool {
+    pub fn admits(&mut self, access_key: &str, now_ms: u64) -> bool {
         let full = u64::from(self.rate.burst) * 1_000;
         let bucket = self
             .buckets

@@ -19,7 +19,7 @@ const BREAK: u8 = 0xff;
 ///
 /// # Errors
 /// What is wrong with it, in words.
-pub(crate) fn decode(bytes: &[u8]) -> Result<Document, String> {
+pub fn decode(bytes: &[u8]) -> Result<Document, String> {
     if bytes.is_empty() {
         return Ok(Document::Map(Vec::new()));
     }
@@ -166,7 +166,7 @@ fn integer(number: u64) -> Result<i64, String> {
 }
 
 /// A reply's body.
-pub(crate) fn encode(document: &Document) -> Vec<u8> {
+pub fn encode(document: &Document) -> Vec<u8> {
     let mut bytes = Vec::new();
     write(document, &mut bytes);
     bytes

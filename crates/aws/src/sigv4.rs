@@ -1,8 +1,10 @@
-//! AWS Signature Version 4: is a request its access key's, unchanged and of now?
+//! AWS Signature Version 4: who signed a request, and is it unchanged and recent?
 //!
-//! In: a request as it arrived, and the time. Out: the access key's id. What AWS refuses is refused,
-//! with its codes and words; as with AWS, a request that is sent again within its five minutes counts
-//! again (what must not happen twice is held by the invocation's id, in the state).
+//! In: a request and the time. Out: the access key's id, or AWS's own refusal. As at AWS, a request can be sent again
+//! for five minutes: a service that must not act twice remembers the invocation's id.
+
+mod secret;
+mod signer;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -12,27 +14,32 @@ use aws_lc_rs::hmac;
 use strongroom_files::hex;
 use strongroom_pki::calendar::basic_time;
 
-use crate::api_error::{ApiError, Code};
 use crate::encoding::percent;
-use crate::region_file::Secret;
+use crate::error::{ApiError, Code};
+pub use secret::Secret;
+pub use signer::{Sent, Signer};
 
 /// How far a request's time may be from ours, before and after.
 const WINDOW_SECONDS: u64 = 300;
-pub(crate) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-pub(crate) const TERMINATOR: &str = "aws4_request";
+/// The first word of the Authorization header.
+pub const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+/// The last part of a scope.
+pub const TERMINATOR: &str = "aws4_request";
 const SIGNED_HEADERS_MAX: usize = 64;
 const NO_SUCH_KEY: &str = "The security token included in the request is invalid.";
 
 /// A request as it arrived.
-pub(crate) struct Request<'a> {
-    pub(crate) method: &'a str,
+pub struct Request<'a> {
+    /// `POST`.
+    pub method: &'a str,
     /// As it was sent.
-    pub(crate) path: &'a str,
+    pub path: &'a str,
     /// As it was sent, without the question mark.
-    pub(crate) query: &'a str,
+    pub query: &'a str,
     /// Names in lower case; a name may stand several times.
-    pub(crate) headers: &'a [(String, Vec<u8>)],
-    pub(crate) body: &'a [u8],
+    pub headers: &'a [(String, Vec<u8>)],
+    /// The whole body.
+    pub body: &'a [u8],
 }
 
 impl Request<'_> {
@@ -41,7 +48,8 @@ impl Request<'_> {
         found.map(|(_, value)| value.as_slice())
     }
 
-    fn text(&self, name: &str) -> Option<&str> {
+    /// The first header of this name, if it is text.
+    pub fn text(&self, name: &str) -> Option<&str> {
         self.header(name).and_then(|value| std::str::from_utf8(value).ok())
     }
 }
@@ -50,7 +58,7 @@ impl Request<'_> {
 ///
 /// # Errors
 /// AWS's refusal.
-pub(crate) fn verify<'a>(
+pub fn verify<'a>(
     request: &'a Request<'_>,
     region: &str,
     service: &str,
@@ -108,9 +116,15 @@ pub(crate) fn verify<'a>(
 }
 
 /// The access key that a request claims to be signed with, whether or not it is.
-pub(crate) fn claimed_key<'a>(request: &'a Request<'_>) -> Option<&'a str> {
+pub fn claimed_key<'a>(request: &'a Request<'_>) -> Option<&'a str> {
     let header = request.text("authorization")?;
     Authorization::parse(header).ok().map(|authorization| authorization.access_key)
+}
+
+/// The region that a request claims to be signed for.
+pub fn claimed_region<'a>(request: &'a Request<'_>) -> Option<&'a str> {
+    let header = request.text("authorization")?;
+    Authorization::parse(header).ok().map(|authorization| authorization.region)
 }
 
 /// The Authorization header.
@@ -250,7 +264,8 @@ fn trimmed(value: &[u8]) -> String {
     text.split([' ', '\t']).filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
-pub(crate) fn signing_key(secret: &Secret, date: &str, region: &str, service: &str) -> hmac::Key {
+/// The key of one day, region and service.
+pub fn signing_key(secret: &Secret, date: &str, region: &str, service: &str) -> hmac::Key {
     let first = zeroize::Zeroizing::new([b"AWS4", secret.bytes()].concat());
     let mut key = hmac::Key::new(hmac::HMAC_SHA256, &first);
     for part in [date, region, service, TERMINATOR] {
@@ -260,7 +275,7 @@ pub(crate) fn signing_key(secret: &Secret, date: &str, region: &str, service: &s
 }
 
 /// Seconds since 1970 of `20261124T150000Z`.
-pub(crate) fn seconds(date: &str) -> Option<u64> {
+pub fn seconds(date: &str) -> Option<u64> {
     let bytes = date.as_bytes();
     if bytes.len() != 16 || bytes[8] != b'T' || bytes[15] != b'Z' {
         return None;
@@ -314,4 +329,4 @@ fn unhex(text: &str) -> Option<Vec<u8>> {
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

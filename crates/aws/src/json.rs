@@ -8,7 +8,7 @@ use crate::document::{DEPTH_MAX, Document};
 ///
 /// # Errors
 /// What is wrong with it, in words.
-pub(crate) fn decode(bytes: &[u8]) -> Result<Document, String> {
+pub fn decode(bytes: &[u8]) -> Result<Document, String> {
     if bytes.is_empty() {
         return Ok(Document::Map(Vec::new()));
     }
@@ -42,11 +42,12 @@ fn document(value: Value, depth: usize) -> Result<Document, String> {
 }
 
 /// A reply's body. Times are seconds, with a fraction: strict SDKs take nothing else.
-pub(crate) fn encode(document: &Document) -> Vec<u8> {
+pub fn encode(document: &Document) -> Vec<u8> {
     value(document).to_string().into_bytes()
 }
 
-fn value(document: &Document) -> Value {
+/// A document as a JSON value.
+pub fn value(document: &Document) -> Value {
     let seconds = |ms: u64| Number::from_f64(ms as f64 / 1000.0).map_or(Value::Null, Value::Number);
     match document {
         Document::Null => Value::Null,

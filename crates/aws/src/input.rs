@@ -1,23 +1,32 @@
 //! An operation's input, member by member: of the right type, within the model's limits.
 //!
-//! What fails is told in AWS's words for it, as an invalid request, which every operation declares.
+//! Each method fails with AWS's words for an invalid request. An absent member is `None`.
 
-use super::{Result, shown};
-use crate::api_error::{ApiError, Code};
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
 use crate::document::Document;
+use crate::error::{ApiError, Code, shown};
+
+type Result<T> = std::result::Result<T, ApiError>;
 
 const FILTERS_MAX: usize = 30;
 
 /// An operation's input, or a structure in it.
 #[derive(Clone, Copy)]
-pub(super) struct Input<'a>(&'a Document);
+pub struct Input<'a>(&'a Document);
 
 impl<'a> Input<'a> {
-    pub(super) fn of(document: &'a Document) -> Self {
+    /// Reads from this map.
+    pub fn of(document: &'a Document) -> Self {
         Self(document)
     }
 
-    pub(super) fn text(self, name: &str) -> Result<Option<&'a str>> {
+    /// A string.
+    pub fn text(self, name: &str) -> Result<Option<&'a str>> {
         match self.0.member(name) {
             None => Ok(None),
             Some(Document::Text(text)) => Ok(Some(text)),
@@ -25,12 +34,13 @@ impl<'a> Input<'a> {
         }
     }
 
-    pub(super) fn must_text(self, name: &str) -> Result<&'a str> {
+    /// A required string.
+    pub fn must_text(self, name: &str) -> Result<&'a str> {
         self.text(name)?.ok_or_else(|| missing(name))
     }
 
     /// A text that a check of the model holds for; `pattern` is the model's.
-    pub(super) fn matching(
+    pub fn matching(
         self,
         name: &str,
         pattern: &str,
@@ -42,7 +52,8 @@ impl<'a> Input<'a> {
         }
     }
 
-    pub(super) fn must_match(
+    /// A required string that passes a check.
+    pub fn must_match(
         self,
         name: &str,
         pattern: &str,
@@ -52,7 +63,7 @@ impl<'a> Input<'a> {
     }
 
     /// One of an enum's names.
-    pub(super) fn one_of(self, name: &str, names: &[&str]) -> Result<Option<&'a str>> {
+    pub fn one_of(self, name: &str, names: &[&str]) -> Result<Option<&'a str>> {
         let text = self.text(name)?;
         match text {
             Some(text) if !names.contains(&text) => Err(ApiError::invalid(format!(
@@ -66,7 +77,8 @@ impl<'a> Input<'a> {
         }
     }
 
-    pub(super) fn truth(self, name: &str) -> Result<Option<bool>> {
+    /// A boolean.
+    pub fn truth(self, name: &str) -> Result<Option<bool>> {
         match self.0.member(name) {
             None => Ok(None),
             Some(Document::Bool(is)) => Ok(Some(*is)),
@@ -75,7 +87,7 @@ impl<'a> Input<'a> {
     }
 
     /// A number between 1 and `max`.
-    pub(super) fn count(self, name: &str, max: i64) -> Result<Option<usize>> {
+    pub fn count(self, name: &str, max: i64) -> Result<Option<usize>> {
         let number = match self.0.member(name) {
             None => return Ok(None),
             Some(Document::Integer(number)) => *number,
@@ -93,7 +105,7 @@ impl<'a> Input<'a> {
     }
 
     /// A whole number that is not negative.
-    pub(super) fn natural(self, name: &str) -> Result<Option<u64>> {
+    pub fn natural(self, name: &str) -> Result<Option<u64>> {
         match self.0.member(name) {
             None => Ok(None),
             Some(Document::Integer(number)) => u64::try_from(*number).map(Some).map_err(|_| {
@@ -108,7 +120,7 @@ impl<'a> Input<'a> {
     }
 
     /// A time, in milliseconds since 1970.
-    pub(super) fn time(self, name: &str) -> Result<Option<u64>> {
+    pub fn time(self, name: &str) -> Result<Option<u64>> {
         match self.0.member(name) {
             None => Ok(None),
             Some(Document::Time(ms)) => Ok(Some(*ms)),
@@ -121,7 +133,8 @@ impl<'a> Input<'a> {
         }
     }
 
-    pub(super) fn structure(self, name: &str) -> Result<Option<Self>> {
+    /// A nested structure.
+    pub fn structure(self, name: &str) -> Result<Option<Self>> {
         match self.0.member(name) {
             None => Ok(None),
             Some(found @ Document::Map(_)) => Ok(Some(Self(found))),
@@ -129,42 +142,63 @@ impl<'a> Input<'a> {
         }
     }
 
-    pub(super) fn list(
-        self,
-        name: &str,
-        sizes: std::ops::RangeInclusive<usize>,
-    ) -> Result<Option<&'a [Document]>> {
+    /// A list with this many items.
+    pub fn list(self, name: &str, sizes: RangeInclusive<usize>) -> Result<Option<&'a [Document]>> {
         let found = match self.0.member(name) {
             None => return Ok(None),
             Some(Document::List(list)) => list,
             Some(_) => return Err(wrong_type(name, "a list")),
         };
-        if sizes.contains(&found.len()) {
-            return Ok(Some(found));
-        }
-        let (bound, limit) = if found.len() < *sizes.start() {
-            ("greater", sizes.start())
-        } else {
-            ("less", sizes.end())
-        };
-        Err(ApiError::invalid(format!(
-            "1 validation error detected: Value at '{}' failed to satisfy constraint: Member must have \
-             length {bound} than or equal to {limit}",
-            camel(name)
-        )))
+        check_length(name, found.len(), sizes)?;
+        Ok(Some(found))
     }
 
-    pub(super) fn texts(
-        self,
-        name: &str,
-        sizes: std::ops::RangeInclusive<usize>,
-    ) -> Result<Option<Vec<&'a str>>> {
+    /// A string with this many characters.
+    pub fn sized(self, name: &str, sizes: RangeInclusive<usize>) -> Result<Option<&'a str>> {
+        let Some(text) = self.text(name)? else { return Ok(None) };
+        check_length(name, text.chars().count(), sizes)?;
+        Ok(Some(text))
+    }
+
+    /// This many bytes, which JSON carries in Base64.
+    pub fn blob(self, name: &str, sizes: RangeInclusive<usize>) -> Result<Option<Vec<u8>>> {
+        let Some(text) = self.text(name)? else { return Ok(None) };
+        let bytes = STANDARD.decode(text).map_err(|_| wrong_type(name, "Base64"))?;
+        check_length(name, bytes.len(), sizes)?;
+        Ok(Some(bytes))
+    }
+
+    /// A required blob.
+    pub fn must_blob(self, name: &str, sizes: RangeInclusive<usize>) -> Result<Vec<u8>> {
+        self.blob(name, sizes)?.ok_or_else(|| missing(name))
+    }
+
+    /// A map of strings, in the order of its keys.
+    pub fn map(self, name: &str) -> Result<Option<BTreeMap<&'a str, &'a str>>> {
+        let wrong = || wrong_type(name, "a map of strings");
+        let Some(member) = self.0.member(name) else { return Ok(None) };
+        let Document::Map(pairs) = member else { return Err(wrong()) };
+        let pairs = pairs.iter().map(|(key, value)| match value {
+            Document::Text(value) => Ok((key.as_str(), value.as_str())),
+            _ => Err(wrong()),
+        });
+        pairs.collect::<Result<_>>().map(Some)
+    }
+
+    /// Whether a member is present.
+    #[must_use]
+    pub fn has(self, name: &str) -> bool {
+        self.0.member(name).is_some()
+    }
+
+    /// A list with this many strings.
+    pub fn texts(self, name: &str, sizes: RangeInclusive<usize>) -> Result<Option<Vec<&'a str>>> {
         let Some(list) = self.list(name, sizes)? else { return Ok(None) };
         list.iter().map(|item| text_of(item, name)).collect::<Result<_>>().map(Some)
     }
 
     /// `Filters`: a field's name and the values that pass. Only fields that are known may be named.
-    pub(super) fn filters(self, known: &[&str]) -> Result<Vec<(&'a str, Vec<&'a str>)>> {
+    pub fn filters(self, known: &[&str]) -> Result<Vec<(&'a str, Vec<&'a str>)>> {
         let fields = match self.0.member("Filters") {
             None => return Ok(Vec::new()),
             Some(Document::Map(fields)) => fields,
@@ -191,16 +225,23 @@ impl<'a> Input<'a> {
         Ok(filters)
     }
 
-    /// `TagList`, or none: keys once each, and not Amazon's.
-    pub(super) fn tags(self, name: &str) -> Result<Option<Vec<(&'a str, &'a str)>>> {
-        let Some(list) = self.list(name, 1..=TAGS_MAX)? else { return Ok(None) };
+    /// A list of 1 to 50 tags with the members `Key` and `Value`.
+    pub fn tags(self, name: &str) -> Result<Option<Vec<(&'a str, &'a str)>>> {
+        self.list(name, 1..=TAGS_MAX)?.map(|list| Self::tags_of(list, ["Key", "Value"])).transpose()
+    }
+
+    /// Tags whose members have these names. Each key appears once, and none is Amazon's.
+    pub fn tags_of(
+        list: &'a [Document],
+        [key, value_name]: [&str; 2],
+    ) -> Result<Vec<(&'a str, &'a str)>> {
         let mut tags: Vec<(&str, &str)> = Vec::new();
         for item in list {
             let tag = Self(item);
-            let key = check_tag_key(tag.must_text("Key")?)?;
-            let value = tag.must_text("Value")?;
+            let key = check_tag_key(tag.must_text(key)?)?;
+            let value = tag.must_text(value_name)?;
             if value.chars().count() > 256 || !value.chars().all(is_tag_char) {
-                return Err(no_match(value, "Value", TAG_PATTERN));
+                return Err(no_match(value, value_name, TAG_PATTERN));
             }
             if key.to_ascii_lowercase().starts_with("aws:") {
                 return Err(tag_error("Tag keys that begin with aws: are reserved."));
@@ -210,19 +251,32 @@ impl<'a> Input<'a> {
             }
             tags.push((key, value));
         }
-        Ok(Some(tags))
+        Ok(tags)
     }
 
     /// `TagKeyList`.
-    pub(super) fn tag_keys(self, name: &str) -> Result<Vec<&'a str>> {
+    pub fn tag_keys(self, name: &str) -> Result<Vec<&'a str>> {
         let keys = self.texts(name, 1..=TAGS_MAX)?.ok_or_else(|| missing(name))?;
         keys.into_iter().map(check_tag_key).collect()
     }
 }
 
-/// Of a resource, and of a request.
-pub(super) const TAGS_MAX: usize = 50;
+/// The most tags of a resource or a request.
+pub const TAGS_MAX: usize = 50;
 const TAG_PATTERN: &str = r"^([\p{L}\p{Z}\p{N}_.:/=+\-@]*)$";
+
+fn check_length(name: &str, length: usize, sizes: RangeInclusive<usize>) -> Result<()> {
+    if sizes.contains(&length) {
+        return Ok(());
+    }
+    let (bound, limit) =
+        if length < *sizes.start() { ("greater", sizes.start()) } else { ("less", sizes.end()) };
+    Err(ApiError::invalid(format!(
+        "1 validation error detected: Value at '{}' failed to satisfy constraint: Member must have \
+         length {bound} than or equal to {limit}",
+        camel(name)
+    )))
+}
 
 fn check_tag_key(key: &str) -> Result<&str> {
     let sound = (1..=128).contains(&key.chars().count()) && key.chars().all(is_tag_char);
@@ -242,7 +296,8 @@ fn text_of<'a>(item: &'a Document, name: &str) -> Result<&'a str> {
     }
 }
 
-pub(super) fn missing(name: &str) -> ApiError {
+/// The error for a required member that is absent.
+pub fn missing(name: &str) -> ApiError {
     ApiError::invalid(format!(
         "1 validation error detected: Value null at '{}' failed to satisfy constraint: Member must not \
          be null",
@@ -263,7 +318,8 @@ fn wrong_type(name: &str, wanted: &str) -> ApiError {
     ApiError::new(Code::Serialization, format!("{} is not {wanted}.", shown(name)))
 }
 
-pub(super) fn tag_error(message: &str) -> ApiError {
+/// The error for a tag that breaks a rule.
+pub fn tag_error(message: &str) -> ApiError {
     ApiError::new(Code::Tag, message)
 }
 

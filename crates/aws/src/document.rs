@@ -1,8 +1,12 @@
 //! What a request or a reply says, whichever protocol carries it.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
 /// A value of AWS's protocols.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Document {
+#[expect(missing_docs, reason = "the types of JSON")]
+pub enum Document {
     Null,
     Bool(bool),
     Integer(i64),
@@ -16,47 +20,63 @@ pub(crate) enum Document {
 }
 
 /// The deepest value that is read: the model's deepest request nests 4 levels.
-pub(crate) const DEPTH_MAX: usize = 16;
+pub const DEPTH_MAX: usize = 16;
 
 impl Document {
     /// A member of a map; a member that is null counts as absent, as in AWS's protocols.
-    pub(crate) fn member(&self, name: &str) -> Option<&Self> {
+    pub fn member(&self, name: &str) -> Option<&Self> {
         let Self::Map(members) = self else { return None };
         let found = members.iter().find(|(known, _)| known == name).map(|(_, value)| value);
         found.filter(|value| **value != Self::Null)
     }
 
-    pub(crate) fn text(text: impl Into<String>) -> Self {
+    /// A string.
+    pub fn text(text: impl Into<String>) -> Self {
         Self::Text(text.into())
     }
 }
 
 /// A map for a reply, made member by member; what is not known is left out.
 #[derive(Default)]
-pub(crate) struct Members(Vec<(String, Document)>);
+pub struct Members(Vec<(String, Document)>);
 
 impl Members {
-    pub(crate) fn with(mut self, name: &str, value: Document) -> Self {
+    /// Adds a member.
+    pub fn with(mut self, name: &str, value: Document) -> Self {
         self.0.push((name.to_owned(), value));
         self
     }
 
-    pub(crate) fn text(self, name: &str, value: impl Into<String>) -> Self {
+    /// Adds a string.
+    pub fn text(self, name: &str, value: impl Into<String>) -> Self {
         self.with(name, Document::text(value))
     }
 
-    pub(crate) fn with_if(self, name: &str, value: Option<Document>) -> Self {
+    /// Adds a member, if there is a value.
+    pub fn with_if(self, name: &str, value: Option<Document>) -> Self {
         match value {
             Some(value) => self.with(name, value),
             None => self,
         }
     }
 
-    pub(crate) fn text_if(self, name: &str, value: Option<impl Into<String>>) -> Self {
+    /// Adds a string, if there is one.
+    pub fn text_if(self, name: &str, value: Option<impl Into<String>>) -> Self {
         self.with_if(name, value.map(Document::text))
     }
 
-    pub(crate) fn done(self) -> Document {
+    /// Adds bytes, in Base64.
+    pub fn blob(self, name: &str, value: &[u8]) -> Self {
+        self.text(name, STANDARD.encode(value))
+    }
+
+    /// Adds a list.
+    pub fn list(self, name: &str, items: impl IntoIterator<Item = Document>) -> Self {
+        self.with(name, Document::List(items.into_iter().collect()))
+    }
+
+    /// The finished map.
+    pub fn done(self) -> Document {
         Document::Map(self.0)
     }
 }

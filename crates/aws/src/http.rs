@@ -1,0 +1,153 @@
+//! An HTTP/1.1 server with a limit on connections, sizes and waits.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use hyper::body::{Body, Bytes, Incoming};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{HeaderMap, Request, Response};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
+use tokio::net::TcpListener;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+
+use crate::error::{ApiError, Code};
+
+/// The longest wait for a handshake, for a request's headers, and for its body.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// The first line and the headers.
+const HEAD_BYTES_MAX: usize = 32 * 1024;
+/// How long answers under way may take after the signal to stop.
+const STOP_PATIENCE: Duration = Duration::from_secs(5);
+/// How long a caller may go on sending a request that was refused.
+const LINGER: Duration = Duration::from_secs(2);
+
+/// One listening port.
+pub struct Server {
+    /// The bound socket.
+    pub listener: TcpListener,
+    /// `None` for plain HTTP.
+    pub tls: Option<TlsAcceptor>,
+    /// Further connections wait to be accepted.
+    pub connections_max: u32,
+}
+
+impl Server {
+    /// Answers requests by `handle`, until `stop` is true or its sender is dropped.
+    pub async fn serve<H, F, B>(self, handle: H, mut stop: watch::Receiver<bool>)
+    where
+        H: Fn(Request<Incoming>, SocketAddr) -> F + Clone + Send + Sync + 'static,
+        F: Future<Output = Response<B>> + Send + 'static,
+        B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
+    {
+        let places = Arc::new(Semaphore::new(self.connections_max as usize));
+        loop {
+            let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
+            let accepted = tokio::select! {
+                accepted = self.listener.accept() => accepted,
+                () = stopped(&mut stop) => break,
+            };
+            let (stream, from) = match accepted {
+                Ok(accepted) => accepted,
+                Err(e) => {
+                    tracing::warn!("accepting a connection failed: {e}");
+                    // If descriptors ran out, other connections have to close first.
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                    continue;
+                }
+            };
+            let _ = stream.set_nodelay(true);
+            let (handle, stop, tls) = (handle.clone(), stop.clone(), self.tls.clone());
+            tokio::spawn(async move {
+                let handle = move |request| handle(request, from);
+                match tls {
+                    None => connection(stream, handle, stop).await,
+                    Some(tls) => match timeout(PATIENCE, tls.accept(stream)).await {
+                        Ok(Ok(stream)) => connection(stream, handle, stop).await,
+                        Ok(Err(e)) => tracing::debug!(%from, "a TLS handshake failed: {e}"),
+                        Err(_) => {}
+                    },
+                }
+                drop(place);
+            });
+        }
+        let _ = timeout(STOP_PATIENCE, places.acquire_many(self.connections_max)).await;
+    }
+}
+
+/// Waits until it is time to stop.
+pub async fn stopped(stop: &mut watch::Receiver<bool>) {
+    // A dropped sender also means stop.
+    let _ = stop.wait_for(|stop| *stop).await;
+}
+
+async fn connection<F, B>(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    handle: impl Fn(Request<Incoming>) -> F,
+    mut stop: watch::Receiver<bool>,
+) where
+    F: Future<Output = Response<B>>,
+    B: Body<Data = Bytes, Error = Infallible> + 'static,
+{
+    let service = service_fn(move |request| {
+        let response = handle(request);
+        async move { Ok::<_, Infallible>(response.await) }
+    });
+    let mut builder = http1::Builder::new();
+    // A client that has said everything and closed its half still gets its answer.
+    builder.half_close(true);
+    builder.timer(TokioTimer::new()).header_read_timeout(PATIENCE).max_buf_size(HEAD_BYTES_MAX);
+    let ended = {
+        let mut connection =
+            std::pin::pin!(builder.serve_connection(TokioIo::new(&mut stream), service));
+        tokio::select! {
+            ended = connection.as_mut() => ended,
+            () = stopped(&mut stop) => {
+                connection.as_mut().graceful_shutdown();
+                let _ = connection.await;
+                return;
+            }
+        }
+    };
+    if let Err(e) = ended {
+        return tracing::debug!("a connection ends: {e}");
+    }
+    // Closing with unread data resets the connection: a caller who sends too much would never see the refusal.
+    let mut unread = vec![0; HEAD_BYTES_MAX];
+    let _ =
+        timeout(LINGER, async { while matches!(stream.read(&mut unread).await, Ok(1..)) {} }).await;
+}
+
+/// A request's headers, as signatures cover them.
+#[must_use]
+pub fn headers(headers: &HeaderMap) -> Vec<(String, Vec<u8>)> {
+    headers
+        .iter()
+        .map(|(name, value)| (name.as_str().to_owned(), value.as_bytes().to_vec()))
+        .collect()
+}
+
+/// Reads a whole body.
+///
+/// # Errors
+/// If it is too large, too slow or cut off. The answer must then close the connection.
+pub async fn read_body(body: Incoming, bytes_max: usize) -> Result<Vec<u8>, ApiError> {
+    let too_large = || ApiError::new(Code::RequestEntityTooLarge, "Request size limit exceeded.");
+    if body.size_hint().lower() > bytes_max as u64 {
+        return Err(too_large());
+    }
+    match timeout(PATIENCE, Limited::new(body, bytes_max).collect()).await {
+        Ok(Ok(collected)) => Ok(collected.to_bytes().to_vec()),
+        Ok(Err(e)) if e.is::<LengthLimitError>() => Err(too_large()),
+        Ok(Err(_)) => {
+            Err(ApiError::new(Code::MalformedHttpRequest, "The request's body ends too early."))
+        }
+        Err(_) => Err(ApiError::new(Code::RequestTimeout, "The request's body timed out.")),
+    }
+}
