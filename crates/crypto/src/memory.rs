@@ -50,9 +50,8 @@ fn raise_lock_limit() -> io::Result<bool> {
 ///
 /// Each takes a page or more of the limit of locked memory: for master keys, not for users' keys.
 pub struct LockedBytes {
-    start: NonNull<u8>,
+    mapping: Mapping,
     length: usize,
-    mapped: usize,
 }
 
 // SAFETY: it owns its mapping, which has no ties to a thread.
@@ -68,8 +67,8 @@ impl LockedBytes {
         let page = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) })
             .map_err(|_| io::Error::last_os_error())?;
         let mapped = length.max(1).checked_next_multiple_of(page).ok_or_else(out_of_memory)?;
-        let start = map_secret(mapped).or_else(|_| map_locked(mapped))?;
-        Ok(Self { start, length, mapped })
+        let mapping = map_secret(mapped).or_else(|_| map_locked(mapped))?;
+        Ok(Self { mapping, length })
     }
 
     /// A copy of `bytes`; wiping the original stays with the caller.
@@ -83,13 +82,13 @@ impl LockedBytes {
     pub fn as_bytes(&self) -> &[u8] {
         // SAFETY: `length` bytes from `start` are mapped, readable, initialised (a new mapping is
         // zero), and live as long as `self`.
-        unsafe { std::slice::from_raw_parts(self.start.as_ptr(), self.length) }
+        unsafe { std::slice::from_raw_parts(self.mapping.start.as_ptr(), self.length) }
     }
 
     /// The bytes, to be written.
     pub fn as_mut_bytes(&mut self) -> &mut [u8] {
         // SAFETY: as above, writable, and exclusively borrowed through `self`.
-        unsafe { std::slice::from_raw_parts_mut(self.start.as_ptr(), self.length) }
+        unsafe { std::slice::from_raw_parts_mut(self.mapping.start.as_ptr(), self.length) }
     }
 
     /// Length in bytes.
@@ -106,14 +105,57 @@ impl LockedBytes {
 impl Drop for LockedBytes {
     fn drop(&mut self) {
         crate::backend::cleanse(self.as_mut_bytes());
+    }
+}
+
+/// Readable and writable pages, unmapped on drop.
+struct Mapping {
+    start: NonNull<u8>,
+    length: usize,
+}
+
+impl Mapping {
+    fn new(length: usize, flags: libc::c_int, descriptor: libc::c_int) -> io::Result<Self> {
+        let access = libc::PROT_READ | libc::PROT_WRITE;
+        // SAFETY: a new mapping at an address of the kernel's choice touches no other memory.
+        let start = unsafe { libc::mmap(ptr::null_mut(), length, access, flags, descriptor, 0) };
+        if start == libc::MAP_FAILED {
+            return Err(io::Error::last_os_error());
+        }
+        Ok(Self { start: NonNull::new(start.cast()).ok_or_else(out_of_memory)?, length })
+    }
+
+    /// Newer kernels charge a secret page at its first touch, against one limit for all of a user's processes. Beyond it,
+    /// our touch would be a SIGBUS. The kernel's own touch is only an error, so we let it write first.
+    fn populate(self) -> io::Result<Self> {
+        // SAFETY: the range is a writable mapping of ours. Not libc's getrandom, which may write from user space.
+        let written =
+            unsafe { libc::syscall(libc::SYS_getrandom, self.start.as_ptr(), self.length, 0) };
+        if usize::try_from(written) != Ok(self.length) {
+            return Err(out_of_memory());
+        }
+        // SAFETY: the kernel has just written the same range.
+        unsafe { self.start.write_bytes(0, self.length) };
+        Ok(self)
+    }
+
+    fn advise(self, advice: libc::c_int) -> io::Result<Self> {
+        // SAFETY: the range is a mapping of ours, and no advice used here changes what this process reads from it.
+        check(unsafe { libc::madvise(self.start.as_ptr().cast(), self.length, advice) })?;
+        Ok(self)
+    }
+}
+
+impl Drop for Mapping {
+    fn drop(&mut self) {
         // SAFETY: the mapping is ours and isn't used afterwards. Unmapping unlocks.
-        unsafe { libc::munmap(self.start.as_ptr().cast(), self.mapped) };
+        unsafe { libc::munmap(self.start.as_ptr().cast(), self.length) };
     }
 }
 
 /// Pages that only this process can see: memfd_secret(2), Linux 5.14 and later. They are locked and
 /// left out of dumps by nature.
-fn map_secret(length: usize) -> io::Result<NonNull<u8>> {
+fn map_secret(length: usize) -> io::Result<Mapping> {
     // SAFETY: takes a flag, and returns a new descriptor or -1.
     let descriptor = unsafe { libc::syscall(libc::SYS_memfd_secret, libc::O_CLOEXEC) };
     let descriptor = libc::c_int::try_from(descriptor).map_err(|_| out_of_memory())?;
@@ -122,76 +164,20 @@ fn map_secret(length: usize) -> io::Result<NonNull<u8>> {
         let size = libc::off_t::try_from(length).map_err(|_| out_of_memory())?;
         // SAFETY: the descriptor is open and ours.
         check(unsafe { libc::ftruncate(descriptor, size) })?;
-        map(length, libc::MAP_SHARED, descriptor)
+        Mapping::new(length, libc::MAP_SHARED, descriptor)
     })();
     // SAFETY: the descriptor is ours; a mapping outlives it.
     unsafe { libc::close(descriptor) };
-    let start = populate_or_unmap(mapping?, length)?;
-    // The mapping is shared by nature, so a child would see it: it gets none instead.
-    advise_or_unmap(start, length, &[libc::MADV_DONTFORK])
-}
-
-/// Newer kernels charge a secret page at its first touch, against one limit for all of a user's processes. Beyond it, our
-/// touch would be a SIGBUS. The kernel's own touch is only an error, so we let it write first.
-fn populate_or_unmap(start: NonNull<u8>, length: usize) -> io::Result<NonNull<u8>> {
-    // SAFETY: the range is a writable mapping of ours. Not libc's getrandom, which may write from user space.
-    let written = unsafe { libc::syscall(libc::SYS_getrandom, start.as_ptr(), length, 0) };
-    if usize::try_from(written) != Ok(length) {
-        // SAFETY: the mapping is ours and isn't used afterwards.
-        unsafe { libc::munmap(start.as_ptr().cast(), length) };
-        return Err(out_of_memory());
-    }
-    // SAFETY: the kernel has just written the same range.
-    unsafe { start.write_bytes(0, length) };
-    Ok(start)
+    // The mapping must be shared, so a forked child would otherwise see it.
+    mapping?.populate()?.advise(libc::MADV_DONTFORK)
 }
 
 /// Ordinary pages, locked, left out of dumps, and empty in a forked child.
-fn map_locked(length: usize) -> io::Result<NonNull<u8>> {
-    let start = map(length, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS, -1)?;
+fn map_locked(length: usize) -> io::Result<Mapping> {
+    let mapping = Mapping::new(length, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS, -1)?;
     // SAFETY: the range is a mapping of ours.
-    if let Err(error) = check(unsafe { libc::mlock(start.as_ptr().cast(), length) }) {
-        // SAFETY: the mapping is ours and isn't used afterwards.
-        unsafe { libc::munmap(start.as_ptr().cast(), length) };
-        return Err(error);
-    }
-    advise_or_unmap(start, length, &[libc::MADV_DONTDUMP, libc::MADV_WIPEONFORK])
-}
-
-fn map(length: usize, flags: libc::c_int, descriptor: libc::c_int) -> io::Result<NonNull<u8>> {
-    // SAFETY: a new mapping at an address of the kernel's choice touches no other memory.
-    let start = unsafe {
-        libc::mmap(
-            ptr::null_mut(),
-            length,
-            libc::PROT_READ | libc::PROT_WRITE,
-            flags,
-            descriptor,
-            0,
-        )
-    };
-    if start == libc::MAP_FAILED {
-        return Err(io::Error::last_os_error());
-    }
-    NonNull::new(start.cast()).ok_or_else(out_of_memory)
-}
-
-fn advise_or_unmap(
-    start: NonNull<u8>,
-    length: usize,
-    advices: &[libc::c_int],
-) -> io::Result<NonNull<u8>> {
-    for advice in advices {
-        // SAFETY: the range is a mapping of ours, and none of the advices used here changes what
-        // this process reads from it.
-        if let Err(error) = check(unsafe { libc::madvise(start.as_ptr().cast(), length, *advice) })
-        {
-            // SAFETY: the mapping is ours and isn't used afterwards.
-            unsafe { libc::munmap(start.as_ptr().cast(), length) };
-            return Err(error);
-        }
-    }
-    Ok(start)
+    check(unsafe { libc::mlock(mapping.start.as_ptr().cast(), length) })?;
+    mapping.advise(libc::MADV_DONTDUMP)?.advise(libc::MADV_WIPEONFORK)
 }
 
 fn check(code: libc::c_int) -> io::Result<()> {
@@ -221,8 +207,8 @@ mod tests {
     #[test]
     fn both_ways_of_mapping_give_zeroed_writable_pages() {
         for map in [map_secret, map_locked] {
-            let Ok(start) = map(8192) else { continue }; // an old kernel has only one of them
-            let locked = LockedBytes { start, length: 8192, mapped: 8192 };
+            let Ok(mapping) = map(8192) else { continue }; // an old kernel has only one of them
+            let locked = LockedBytes { mapping, length: 8192 };
             assert!(locked.as_bytes().iter().all(|byte| *byte == 0));
         }
     }
@@ -231,8 +217,9 @@ mod tests {
     fn a_page_that_the_kernel_does_not_back_is_an_error_and_no_signal() {
         // SAFETY: the name is a C string.
         let empty = unsafe { libc::memfd_create(c"empty".as_ptr(), libc::MFD_CLOEXEC) };
-        let start = map(8192, libc::MAP_SHARED, empty).expect("a mapping beyond the file's end");
-        assert!(populate_or_unmap(start, 8192).is_err());
+        let mapping =
+            Mapping::new(8192, libc::MAP_SHARED, empty).expect("a mapping beyond the file's end");
+        assert!(mapping.populate().is_err());
     }
 
     #[test]
