@@ -279,9 +279,7 @@ impl Disk for StoreDisk {
                 chunks: Chunks::Sealed(Box::new(kept.chunks()?)),
             }));
         }
-        // A snapshot without members is of no use to its receiver.
-        let reader = self.store.snapshot()?.filter(|reader| !reader.header().membership.is_empty());
-        Ok(reader.map(|reader| SnapshotSource {
+        Ok(self.store.snapshot()?.map(|reader| SnapshotSource {
             position: reader.header().position,
             members: reader.header().membership.clone(),
             secrets: Vec::new(),

@@ -183,18 +183,16 @@ impl Node {
     }
 
     /// Makes the cluster's first member, on a disk whose node does not run: `me` is its only voter.
-    /// Where the disk has members already, nothing is done.
+    /// Does nothing if the log has begun.
     ///
     /// # Errors
     /// Where the disk fails.
     pub fn bootstrap(disk: &mut dyn Disk, node: NodeId, me: &Peer) -> Result<(), Error> {
-        let (last, applied) = (disk.log_state().last, disk.applied());
-        if applied.members.is_some() || (last.is_some() && last != applied.position) {
+        if disk.log_state().last.is_some() {
             return Ok(());
         }
-        let (index, term, leader) = last.map_or((0, 0, 0), |l| (l.index + 1, l.term, l.leader));
-        let membership = alone(node, me);
-        let row = LogRow { index, term, leader, payload: payload::encode_membership(&membership) };
+        let payload = payload::encode_membership(&alone(node, me));
+        let row = LogRow { index: 0, term: 0, leader: 0, payload };
         Ok(disk.commit(&Batch { append: vec![row], ..Batch::default() })?)
     }
 
