@@ -76,5 +76,6 @@ pub use notes::{Notes, hold_process_lock};
 pub use passphrase::passphrase_credential;
 pub use process::run;
 pub use salvage::examine_store;
+pub use status::SETUP_WARNINGS;
 pub use strongroom_store::Reserve;
 pub use tamper::{EXIT_ZEROISED, ZEROISED_FILE, is_zeroised_record};

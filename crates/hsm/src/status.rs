@@ -20,6 +20,11 @@ const LOST: Duration = Duration::from_secs(600);
 /// An HSM that is this many entries behind its leader is catching up.
 const CATCHING_UP: u64 = 1000;
 
+/// Warnings about how the cluster was set up. Every other warning is a fault. Released HSMs send the same texts.
+pub const SETUP_WARNINGS: [&str; 2] = [AUTOMATIC_JOIN, ONE_HSM];
+const AUTOMATIC_JOIN: &str = "join policy automatic: whoever operates this cluster can add an HSM of its own, and so read keys";
+const ONE_HSM: &str = "one HSM only: its keys are lost with it";
+
 /// How an HSM does now; with a digest of its state where that is asked for.
 pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
     let mut reply = StatusReply {
@@ -207,15 +212,11 @@ fn warnings(node: &NodeStatus, state: &State) -> Vec<String> {
         warnings.push("the cluster's secrets are being made anew after a removal".to_owned());
     }
     if state.join_policy() == JoinPolicy::Automatic && state.members().next().is_some() {
-        warnings.push(
-            "join policy automatic: this cluster's operator can add an HSM, and \
-             so read keys"
-                .to_owned(),
-        );
+        warnings.push(AUTOMATIC_JOIN.to_owned());
     }
     let members = state.members().filter(|member| !member.witness).count();
     if members == 1 && node.members.len() == 1 {
-        warnings.push("one HSM only: its keys are lost with it".to_owned());
+        warnings.push(ONE_HSM.to_owned());
     }
     warnings
 }

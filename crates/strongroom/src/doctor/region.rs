@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use strongroom_client::config::{Cluster, Config};
+use strongroom_hsm::SETUP_WARNINGS;
 use strongroom_wire::admin::{HsmState, StatusReply};
 
 use super::report::{Finding, Report};
@@ -10,9 +11,6 @@ use super::{DoctorOptions, IGNORED};
 use crate::api::Api;
 use crate::region::{Description, Region};
 use crate::{client_config, clusters, members, trouble};
-
-/// Warnings about how the cluster was set up. Every other warning is a fault.
-const BY_CHOICE: [&str; 2] = ["join policy automatic", "one HSM only"];
 
 /// Reads the region file as the control plane does.
 pub(super) fn check_file(options: &DoctorOptions, report: &mut Report) {
@@ -64,7 +62,7 @@ pub(super) fn check_hsms(
 
 fn faults(region: &Region, status: &StatusReply) -> Vec<String> {
     let mut faults = status.warnings.clone();
-    faults.retain(|warning| !BY_CHOICE.iter().any(|choice| warning.starts_with(choice)));
+    faults.retain(|warning| !SETUP_WARNINGS.contains(&warning.as_str()));
     faults.extend(trouble::warning(region, status));
     if status.state() != HsmState::Serving {
         faults.push(format!("it is {}", members::word(status.state())));
