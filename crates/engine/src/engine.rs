@@ -10,7 +10,7 @@ use strongroom_vault::{
 
 use crate::audit::uses::{UseBuffers, UseLog};
 use crate::cluster::barrier::Barriers;
-use crate::cluster::desk::ClusterDesk;
+use crate::cluster::host::Host;
 use crate::connection::{Channel, Connection};
 use crate::error::Error;
 use crate::keys::leases::Leases;
@@ -51,7 +51,7 @@ pub struct Engine {
     pub(crate) leases: Leases,
     pub(crate) clients: Clients,
     pub(crate) uses: UseBuffers,
-    pub(crate) desk: Arc<dyn ClusterDesk>,
+    pub(crate) host: Arc<dyn Host>,
     pub(crate) barriers: Barriers,
     pub(crate) apart: Apart,
     pub(crate) remasking: Remasking,
@@ -81,7 +81,7 @@ impl Engine {
         use_log: Arc<dyn UseLog>,
         options: Options,
     ) -> Arc<Self> {
-        let Options { clock, password_cost, desk, local_counters } = options;
+        let Options { clock, password_cost, host, local_counters } = options;
         let first_handle = first_session_handle(clock());
         let passwords = Passwords::new(password_cost, identity.fips_mode);
         Arc::new(Self {
@@ -96,7 +96,7 @@ impl Engine {
             leases: Leases::default(),
             clients: Clients::new(first_handle),
             uses: UseBuffers::new(use_log),
-            desk,
+            host,
             barriers: Barriers::default(),
             apart: Apart::new(local_counters),
             remasking: Remasking::default(),

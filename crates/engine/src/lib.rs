@@ -40,7 +40,7 @@ mod sessions;
 
 pub use audit::reading::AuditStanding;
 pub use audit::uses::UseLog;
-pub use cluster::desk::{ClusterDesk, LocalCounters, LocalFailures, Standing};
+pub use cluster::host::{Host, LocalCounters, LocalFailures, Standing};
 pub use cluster::security_domain::DomainShare;
 pub use connection::{Channel, Connection};
 pub use engine::{Engine, Identity};

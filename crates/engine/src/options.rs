@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::cluster::desk::{ClusterDesk, LocalCounters, no_desk};
+use crate::cluster::host::{Host, LocalCounters, standalone};
 
 /// Milliseconds since 1970.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
@@ -16,7 +16,7 @@ pub struct Options {
     /// What a new password's verifier costs.
     pub password_cost: PasswordCost,
     /// The HSM's part in the cluster; by default it is alone.
-    pub desk: Arc<dyn ClusterDesk>,
+    pub host: Arc<dyn Host>,
     /// Where failed logins are counted while the HSM is cut off. Without it nobody logs in then.
     pub local_counters: Option<Arc<dyn LocalCounters>>,
 }
@@ -26,7 +26,7 @@ impl Default for Options {
         Self {
             clock: Arc::new(system_time_ms),
             password_cost: PasswordCost::default(),
-            desk: no_desk(),
+            host: standalone(),
             local_counters: None,
         }
     }

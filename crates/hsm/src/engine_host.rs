@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use strongroom_cluster::{MemberRole, Node};
-use strongroom_engine::{AuditStanding, ClusterDesk, Standing};
+use strongroom_engine::{AuditStanding, Host, Standing};
 use strongroom_store::audit::{Chain, Record};
 use strongroom_wire::message::MemberRole as WireRole;
 
@@ -18,7 +18,7 @@ pub(crate) struct EngineHost {
     pub(crate) audit: Arc<AuditLog>,
 }
 
-impl ClusterDesk for EngineHost {
+impl Host for EngineHost {
     fn csr(&self) -> Result<(String, u64), String> {
         let request = self.ownership.request().map_err(|e| e.to_string())?;
         Ok((request.pem, request.generation))

@@ -20,7 +20,7 @@ impl Connection {
     /// How the log stands.
     pub(crate) fn audit_status(&mut self, request: &AuditStatus) -> Result<Outcome, Error> {
         self.may_audit(&request.hsm_id)?;
-        let standing = self.engine.desk.audit_standing(request.sign).map_err(refused)?;
+        let standing = self.engine.host.audit_standing(request.sign).map_err(refused)?;
         let hsm_id = self.engine.identity.hsm_id.clone();
         let reply = self.glance(|state| AuditStatusReply {
             hsm_id,
@@ -63,7 +63,7 @@ impl Connection {
     /// Records of the log.
     pub(crate) fn read_audit(&mut self, request: &ReadAudit) -> Result<Outcome, Error> {
         self.may_audit(&request.hsm_id)?;
-        let records = self.engine.desk.audit_records(request.from, PAGE_BYTES_MAX);
+        let records = self.engine.host.audit_records(request.from, PAGE_BYTES_MAX);
         let records = records.map_err(refused)?.into_iter().map(|record| AuditRecord {
             sequence: record.sequence,
             kind: record.kind as u32,
@@ -79,7 +79,7 @@ impl Connection {
             return Err(Error::arguments("name the HSM whose audit log you want to prune"));
         }
         self.may_audit(&request.hsm_id)?;
-        let standing = self.engine.desk.audit_standing(false).map_err(refused)?;
+        let standing = self.engine.host.audit_standing(false).map_err(refused)?;
         if standing.chain_id[..] != request.chain_id {
             return Err(Error::arguments(
                 "the file is from another audit chain of this HSM: export the log again",
@@ -88,7 +88,7 @@ impl Connection {
         if request.sequence <= standing.before.sequence {
             return Ok(());
         }
-        let records = self.engine.desk.audit_records(request.sequence, 0).map_err(refused)?;
+        let records = self.engine.host.audit_records(request.sequence, 0).map_err(refused)?;
         let record = records.first().filter(|record| record.sequence == request.sequence);
         let record = record.ok_or_else(|| Error::arguments("the log has no such record"))?;
         if record.kind != Kind::Checkpoint || record.hash[..] != request.hash {
@@ -98,7 +98,7 @@ impl Connection {
         let name = self
             .glance(|state| user.and_then(|user| state.user(user)).map(|user| user.name.clone()));
         let up_to = Chain { sequence: record.sequence, hash: record.hash };
-        self.engine.desk.prune_audit(up_to, name.unwrap_or_default()).map_err(refused)
+        self.engine.host.prune_audit(up_to, name.unwrap_or_default()).map_err(refused)
     }
 
     /// How uses of keys are recorded, from now on.
@@ -142,7 +142,7 @@ pub struct AuditStanding {
     pub key: Vec<u8>,
 }
 
-/// The words are the desk's.
+/// The words are the host's.
 fn refused(why: String) -> Error {
     Error::caller(cryptoki_sys::CKR_FUNCTION_FAILED, why)
 }

@@ -13,7 +13,7 @@ use strongroom_wire::message::{
     SetRecoveryKeys, SetSecurityGroup, TopologyHsm, TopologyReply,
 };
 
-use crate::cluster::desk::Standing;
+use crate::cluster::host::Standing;
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::keys::rules;
@@ -52,7 +52,7 @@ impl Connection {
 
     /// Members, policies and what the cluster lacks.
     pub(crate) fn cluster_info(&mut self) -> Outcome {
-        let standings = self.engine.desk.standings();
+        let standings = self.engine.host.standings();
         let contact = self.engine.replicator.contact();
         let lost = self.engine.lost_entries();
         let reply = self.glance(|state| ClusterInfoReply {
@@ -135,7 +135,7 @@ impl Connection {
             return Err(Error::arguments("too many recovery keys"));
         }
         for key in &keys {
-            self.engine.desk.check_recovery_key(key).map_err(Error::arguments)?;
+            self.engine.host.check_recovery_key(key).map_err(Error::arguments)?;
         }
         self.govern(Command::SetRecoveryKeys { keys, threshold })
     }
@@ -143,7 +143,7 @@ impl Connection {
     /// A request for a certificate of the cluster's newest key.
     pub(crate) fn cluster_csr(&mut self) -> Result<Outcome, Error> {
         self.may(&Action::Govern)?;
-        let (csr, generation) = self.engine.desk.csr().map_err(refused)?;
+        let (csr, generation) = self.engine.host.csr().map_err(refused)?;
         Ok(Outcome::ClusterCsr(ClusterCsrReply { csr, generation }))
     }
 
@@ -159,7 +159,7 @@ impl Connection {
             return Err(Error::arguments("the certificate is too long"));
         }
         let (cluster_certificate, generation) =
-            self.engine.desk.check_certificate(&request.signed_certificate).map_err(refused)?;
+            self.engine.host.check_certificate(&request.signed_certificate).map_err(refused)?;
         self.govern(Command::InstallClusterCertificate { generation, cluster_certificate })
     }
 
@@ -173,7 +173,7 @@ impl Connection {
     }
 }
 
-/// The words are the desk's: what was given can't be used as it stands.
+/// The words are the host's: what was given can't be used as it stands.
 fn refused(why: String) -> Error {
     Error::caller(cryptoki_sys::CKR_FUNCTION_FAILED, why)
 }

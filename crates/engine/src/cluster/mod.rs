@@ -2,6 +2,6 @@
 
 pub(crate) mod barrier;
 pub(crate) mod contact;
-pub(crate) mod desk;
 pub(crate) mod governance;
+pub(crate) mod host;
 pub(crate) mod security_domain;

@@ -20,7 +20,7 @@ use strongroom_vault::{
 use strongroom_wire::limits;
 use strongroom_wire::message::{self, Login};
 
-use crate::cluster::desk::{LocalCounters, LocalFailures};
+use crate::cluster::host::{LocalCounters, LocalFailures};
 use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::error::Error;

@@ -346,7 +346,7 @@ impl Connection {
                 if certificate.len() > limits::TRUST_ANCHOR_BYTES_MAX {
                     return Err(Error::arguments("a trust anchor has at most 6,980 bytes"));
                 }
-                let check = self.engine.desk.check_trust_anchor(&certificate);
+                let check = self.engine.host.check_trust_anchor(&certificate);
                 check.map_err(|why| Error::caller(CKR_FUNCTION_FAILED, why))?;
                 self.change(Command::RegisterTrustAnchor { certificate })?
             }

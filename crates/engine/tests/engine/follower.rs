@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use strongroom_engine::{ClusterDesk, LocalCounters, LocalFailures, Options, Standing};
+use strongroom_engine::{Host, LocalCounters, LocalFailures, Options, Standing};
 use strongroom_vault::{
     Committed, Contact, Entry, LogIndex, NodeId, ObjectId, ReplicationError, Replicator,
     SharedState, State, codec,
@@ -106,9 +106,9 @@ impl LocalCounters for Counters {
 }
 
 /// An HSM's part in the cluster that knows one certificate and one key.
-pub(crate) struct Desk;
+pub(crate) struct FakeHost;
 
-impl ClusterDesk for Desk {
+impl Host for FakeHost {
     fn csr(&self) -> Result<(String, u64), String> {
         Ok(("a request".to_owned(), 1))
     }
@@ -149,7 +149,7 @@ pub(crate) fn restarted(
     counters: Option<&Arc<Counters>>,
 ) -> Hsm {
     let options = Options {
-        desk: Arc::new(Desk),
+        host: Arc::new(FakeHost),
         local_counters: counters.cloned().map(|counters| counters as Arc<dyn LocalCounters>),
         ..Options::default()
     };

@@ -10,12 +10,12 @@ const CLUSTER: &str = "cluster-abcdefghijk";
 const HSM: &str = "hsm-abcdefghijk";
 
 /// A folder with a cluster's key and its request, and `openssl` to play the owner.
-struct Desk {
+struct Fixture {
     folder: tempfile::TempDir,
     key: P256Key,
 }
 
-impl Desk {
+impl Fixture {
     fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let key = P256Key::generate("test key").unwrap();
@@ -24,11 +24,11 @@ impl Desk {
         Self { folder, key }
     }
 
-    /// A desk with a customerCA of `kind`, an argument of `openssl req -newkey`.
+    /// A fixture with a customerCA of `kind`, an argument of `openssl req -newkey`.
     fn with_ca(kind: &str) -> Self {
-        let desk = Self::new();
-        desk.ca("ca", kind, &[]);
-        desk
+        let fixture = Self::new();
+        fixture.ca("ca", kind, &[]);
+        fixture
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -99,14 +99,14 @@ const EC: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256";
 
 #[test]
 fn the_v1_certificate_of_openssls_plain_command_is_accepted() {
-    let desk = Desk::with_ca("-newkey rsa:2048");
-    desk.sign("ca", &[]);
-    let text = desk.openssl("x509 -noout -text -in cluster.crt", &[]);
+    let fixture = Fixture::with_ca("-newkey rsa:2048");
+    fixture.sign("ca", &[]);
+    let text = fixture.openssl("x509 -noout -text -in cluster.crt", &[]);
     assert!(text.contains("Version: 1"), "this test is about v1: {text}");
-    let owner = desk.check().unwrap();
+    let owner = fixture.check().unwrap();
     assert_eq!(
         owner.cluster_certificate,
-        pem_certificate(Which::Cluster, &desk.pem("cluster.crt")).unwrap()
+        pem_certificate(Which::Cluster, &fixture.pem("cluster.crt")).unwrap()
     );
 }
 
@@ -118,64 +118,64 @@ fn each_allowed_algorithm_is_accepted() {
         ("-newkey ec -pkeyopt ec_paramgen_curve:P-384", "-sha384"),
         ("-newkey ec -pkeyopt ec_paramgen_curve:P-521", "-sha512"),
     ] {
-        let desk = Desk::with_ca(kind);
-        desk.sign("ca", &[hash]);
-        assert!(desk.check().is_ok(), "{kind} {hash}");
+        let fixture = Fixture::with_ca(kind);
+        fixture.sign("ca", &[hash]);
+        assert!(fixture.check().is_ok(), "{kind} {hash}");
     }
     let pss = ["-sigopt", "rsa_padding_mode:pss", "-sigopt", "rsa_pss_saltlen:digest"];
-    let desk = Desk::with_ca("-newkey rsa:2048");
-    desk.sign("ca", &pss);
-    desk.check().unwrap();
+    let fixture = Fixture::with_ca("-newkey rsa:2048");
+    fixture.sign("ca", &pss);
+    fixture.check().unwrap();
 }
 
 #[test]
 fn weak_algorithms_and_keys_are_refused_by_name() {
-    let desk = Desk::with_ca("-newkey rsa:1024");
-    desk.sign("ca", &[]);
-    assert!(problem(desk.check()).contains("an RSA key of 1024 bits"));
+    let fixture = Fixture::with_ca("-newkey rsa:1024");
+    fixture.sign("ca", &[]);
+    assert!(problem(fixture.check()).contains("an RSA key of 1024 bits"));
 
-    let desk = Desk::with_ca("-newkey rsa:2048");
-    desk.sign("ca", &["-sha1"]);
-    assert!(problem(desk.check()).contains("SHA-1 with RSA"));
+    let fixture = Fixture::with_ca("-newkey rsa:2048");
+    fixture.sign("ca", &["-sha1"]);
+    assert!(problem(fixture.check()).contains("SHA-1 with RSA"));
 
-    let desk = Desk::with_ca("-newkey ec -pkeyopt ec_paramgen_curve:secp256k1");
-    desk.sign("ca", &[]);
-    assert!(problem(desk.check()).contains("the curve secp256k1"));
+    let fixture = Fixture::with_ca("-newkey ec -pkeyopt ec_paramgen_curve:secp256k1");
+    fixture.sign("ca", &[]);
+    assert!(problem(fixture.check()).contains("the curve secp256k1"));
 
-    let desk = Desk::with_ca("-newkey ed25519");
-    desk.sign("ca", &[]);
-    assert!(problem(desk.check()).contains("Ed25519"));
+    let fixture = Fixture::with_ca("-newkey ed25519");
+    fixture.sign("ca", &[]);
+    assert!(problem(fixture.check()).contains("Ed25519"));
 }
 
 #[test]
 fn a_certificate_by_another_ca_of_the_same_name_is_refused() {
-    let desk = Desk::with_ca(EC);
-    desk.openssl(&format!("req -x509 -new -noenc -days 30 {EC} -subj /O=Customer/CN=ca -keyout other.key -out other.crt"), &[]);
-    desk.sign("other", &[]);
+    let fixture = Fixture::with_ca(EC);
+    fixture.openssl(&format!("req -x509 -new -noenc -days 30 {EC} -subj /O=Customer/CN=ca -keyout other.key -out other.crt"), &[]);
+    fixture.sign("other", &[]);
     assert!(matches!(
-        desk.check(),
+        fixture.check(),
         Err(CertificateError::NotSignedByAnchor { which: Which::Cluster })
     ));
-    desk.ca("third", EC, &[]);
-    desk.sign("third", &[]);
-    assert!(matches!(desk.check(), Err(CertificateError::IssuerName { which: Which::Cluster })));
+    fixture.ca("third", EC, &[]);
+    fixture.sign("third", &[]);
+    assert!(matches!(fixture.check(), Err(CertificateError::IssuerName { which: Which::Cluster })));
 }
 
 #[test]
 fn a_trust_anchor_that_is_not_self_signed_is_refused() {
-    let desk = Desk::with_ca(EC);
-    desk.openssl(
+    let fixture = Fixture::with_ca(EC);
+    fixture.openssl(
         &format!("req -new -noenc {EC} -subj /CN=middle -keyout middle.key -out middle.csr"),
         &[],
     );
-    std::fs::write(desk.path("ca.ext"), "basicConstraints=critical,CA:TRUE\n").unwrap();
-    desk.openssl("x509 -req -in middle.csr -CA ca.crt -CAkey ca.key -CAcreateserial -extfile ca.ext -out middle.crt", &[]);
-    desk.sign("middle", &[]);
+    std::fs::write(fixture.path("ca.ext"), "basicConstraints=critical,CA:TRUE\n").unwrap();
+    fixture.openssl("x509 -req -in middle.csr -CA ca.crt -CAkey ca.key -CAcreateserial -extfile ca.ext -out middle.crt", &[]);
+    fixture.sign("middle", &[]);
     let result = check_owner(
-        &desk.key.public_key(),
+        &fixture.key.public_key(),
         CLUSTER,
-        &desk.pem("cluster.crt"),
-        &desk.pem("middle.crt"),
+        &fixture.pem("cluster.crt"),
+        &fixture.pem("middle.crt"),
         SystemTime::now(),
     );
     assert!(matches!(result, Err(CertificateError::IssuerName { which: Which::TrustAnchor })));
@@ -183,26 +183,26 @@ fn a_trust_anchor_that_is_not_self_signed_is_refused() {
 
 #[test]
 fn a_certificate_over_another_key_or_name_is_refused() {
-    let desk = Desk::with_ca(EC);
+    let fixture = Fixture::with_ca(EC);
     let other = P256Key::generate("test key").unwrap();
-    std::fs::write(desk.path("cluster.csr"), cluster_request(&other, CLUSTER).unwrap()).unwrap();
-    desk.sign("ca", &[]);
-    assert!(matches!(desk.check(), Err(CertificateError::OtherKey)));
+    std::fs::write(fixture.path("cluster.csr"), cluster_request(&other, CLUSTER).unwrap()).unwrap();
+    fixture.sign("ca", &[]);
+    assert!(matches!(fixture.check(), Err(CertificateError::OtherKey)));
 
-    let request = cluster_request(&desk.key, "cluster-zzzzzzzzzzz").unwrap();
-    std::fs::write(desk.path("cluster.csr"), request).unwrap();
-    desk.sign("ca", &[]);
-    assert!(matches!(desk.check(), Err(CertificateError::OtherSubject(_))));
+    let request = cluster_request(&fixture.key, "cluster-zzzzzzzzzzz").unwrap();
+    std::fs::write(fixture.path("cluster.csr"), request).unwrap();
+    fixture.sign("ca", &[]);
+    assert!(matches!(fixture.check(), Err(CertificateError::OtherSubject(_))));
 }
 
 #[test]
 fn certificates_count_only_within_their_time() {
-    let desk = Desk::with_ca(EC);
-    desk.sign("ca", &[]);
+    let fixture = Fixture::with_ca(EC);
+    fixture.sign("ca", &[]);
     let now = SystemTime::now();
-    assert!(desk.check_at(now + days(29)).is_ok());
-    assert!(problem(desk.check_at(now + days(31))).contains("has expired"));
-    assert!(problem(desk.check_at(now - days(1))).contains("not valid yet"));
+    assert!(fixture.check_at(now + days(29)).is_ok());
+    assert!(problem(fixture.check_at(now + days(31))).contains("has expired"));
+    assert!(problem(fixture.check_at(now - days(1))).contains("not valid yet"));
 }
 
 #[test]
@@ -212,39 +212,39 @@ fn extensions_that_forbid_the_use_are_refused() {
         ("keyUsage=digitalSignature", "key usage"),
         ("1.2.3.4=critical,ASN1:NULL", "critical and not known"),
     ] {
-        let desk = Desk::with_ca(EC);
-        std::fs::write(desk.path("cluster.ext"), extensions).unwrap();
-        desk.sign("ca", &["-extfile", "cluster.ext"]);
-        let problem = problem(desk.check());
+        let fixture = Fixture::with_ca(EC);
+        std::fs::write(fixture.path("cluster.ext"), extensions).unwrap();
+        fixture.sign("ca", &["-extfile", "cluster.ext"]);
+        let problem = problem(fixture.check());
         assert!(problem.contains(part), "{problem}");
     }
-    let desk = Desk::with_ca(EC);
-    std::fs::write(desk.path("cluster.ext"), "basicConstraints=critical,CA:TRUE,pathlen:0")
+    let fixture = Fixture::with_ca(EC);
+    std::fs::write(fixture.path("cluster.ext"), "basicConstraints=critical,CA:TRUE,pathlen:0")
         .unwrap();
-    desk.sign("ca", &["-extfile", "cluster.ext"]);
-    desk.check().unwrap();
+    fixture.sign("ca", &["-extfile", "cluster.ext"]);
+    fixture.check().unwrap();
 }
 
 #[test]
 fn what_is_not_one_pem_certificate_is_refused() {
-    let desk = Desk::with_ca(EC);
-    desk.sign("ca", &[]);
-    let certificate = desk.pem("cluster.crt");
+    let fixture = Fixture::with_ca(EC);
+    fixture.sign("ca", &[]);
+    let certificate = fixture.pem("cluster.crt");
     let truncated = certificate.replacen("MII", "MIJ", 1);
     for wrong in [
         String::new(),
         "no certificate".to_owned(),
-        desk.pem("cluster.csr"),
+        fixture.pem("cluster.csr"),
         format!("{certificate}{certificate}"),
         " ".repeat(20_001),
         truncated,
     ] {
         assert!(
             check_owner(
-                &desk.key.public_key(),
+                &fixture.key.public_key(),
                 CLUSTER,
                 &wrong,
-                &desk.pem("ca.crt"),
+                &fixture.pem("ca.crt"),
                 SystemTime::now()
             )
             .is_err()
@@ -258,35 +258,36 @@ fn what_is_not_one_pem_certificate_is_refused() {
 
 #[test]
 fn openssl_verifies_the_leaf_under_the_owners_ca() {
-    let desk = Desk::with_ca("-newkey rsa:2048");
-    std::fs::write(desk.path("cluster.ext"), "basicConstraints=critical,CA:TRUE").unwrap();
+    let fixture = Fixture::with_ca("-newkey rsa:2048");
+    std::fs::write(fixture.path("cluster.ext"), "basicConstraints=critical,CA:TRUE").unwrap();
     // The CA encodes the subject in its own way: the leaf must name its issuer just so.
-    desk.sign("ca", &["-extfile", "cluster.ext"]);
-    let owner = desk.check().unwrap();
+    fixture.sign("ca", &["-extfile", "cluster.ext"]);
+    let owner = fixture.check().unwrap();
     let leaf = Leaf {
         cluster_id: CLUSTER.to_owned(),
         hsm_id: HSM.to_owned(),
         addresses: vec!["127.0.1.10".parse().unwrap(), "fd00::a".parse().unwrap()],
     };
-    let certified = leaf.issue(&desk.key, &owner.cluster_certificate, SystemTime::now()).unwrap();
+    let certified =
+        leaf.issue(&fixture.key, &owner.cluster_certificate, SystemTime::now()).unwrap();
     assert_eq!(certified.cert.len(), 2);
-    write_der(&desk.path("leaf.der"), &certified.cert[0]);
-    desk.openssl("x509 -inform DER -in leaf.der -out leaf.crt", &[]);
+    write_der(&fixture.path("leaf.der"), &certified.cert[0]);
+    fixture.openssl("x509 -inform DER -in leaf.der -out leaf.crt", &[]);
     for address in ["127.0.1.10", "fd00::a"] {
         let verify = "verify -purpose sslserver -CAfile ca.crt -untrusted cluster.crt";
-        let verified = desk.openssl(verify, &["-verify_ip", address, "leaf.crt"]);
+        let verified = fixture.openssl(verify, &["-verify_ip", address, "leaf.crt"]);
         assert!(verified.contains("leaf.crt: OK"), "{verified}");
     }
-    let text = desk.openssl("x509 -noout -text -in leaf.crt", &[]);
+    let text = fixture.openssl("x509 -noout -text -in leaf.crt", &[]);
     assert!(text.contains(&format!("URI:strongroom://{CLUSTER}/{HSM}")), "{text}");
     assert!(text.contains("TLS Web Server Authentication"), "{text}");
 }
 
 #[test]
 fn an_audit_certificate_is_taken_by_openssl_and_by_verifiers_and_by_no_client() {
-    let desk = Desk::with_ca("-newkey rsa:2048");
-    desk.sign("ca", &[]);
-    let owner = desk.check().unwrap();
+    let fixture = Fixture::with_ca("-newkey rsa:2048");
+    fixture.sign("ca", &[]);
+    let owner = fixture.check().unwrap();
     let leaf = Leaf {
         cluster_id: CLUSTER.to_owned(),
         hsm_id: HSM.to_owned(),
@@ -296,18 +297,18 @@ fn an_audit_certificate_is_taken_by_openssl_and_by_verifiers_and_by_no_client() 
     let issue = |by: &P256Key| {
         leaf.issue_for_audit(by, &owner.cluster_certificate, &key.public_key()).unwrap()
     };
-    let certificate = issue(&desk.key);
+    let certificate = issue(&fixture.key);
     let trust = || strongroom_audit::Trust::under(&owner.trust_anchor).unwrap();
     trust().admit(&certificate, &owner.cluster_certificate).unwrap();
     // Of another cluster's key, or a server's leaf in its place.
     let stranger = P256Key::generate("cluster key of a test").unwrap();
     assert!(trust().admit(&issue(&stranger), &owner.cluster_certificate).is_err());
-    let server = leaf.issue(&desk.key, &owner.cluster_certificate, SystemTime::now()).unwrap();
+    let server = leaf.issue(&fixture.key, &owner.cluster_certificate, SystemTime::now()).unwrap();
     assert!(trust().admit(&server.cert[0], &owner.cluster_certificate).is_err());
     assert!(trust().admit(&certificate, &certificate).is_err());
-    write_der(&desk.path("audit.der"), &certificate);
-    desk.openssl("x509 -inform DER -in audit.der -out audit.crt", &[]);
-    let text = desk.openssl("x509 -noout -text -in audit.crt", &[]);
+    write_der(&fixture.path("audit.der"), &certificate);
+    fixture.openssl("x509 -inform DER -in audit.der -out audit.crt", &[]);
+    let text = fixture.openssl("x509 -noout -text -in audit.crt", &[]);
     assert!(text.contains(&format!("URI:strongroom://{CLUSTER}/{HSM}/audit")), "{text}");
     assert!(!text.contains("TLS Web Server Authentication"), "{text}");
 }

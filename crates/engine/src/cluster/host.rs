@@ -9,7 +9,7 @@ use strongroom_wire::message::MemberRole;
 use crate::audit::reading::AuditStanding;
 
 /// The part of the HSM that keeps the cluster's key and takes part in agreement.
-pub trait ClusterDesk: Send + Sync {
+pub trait Host: Send + Sync {
     /// A request for a certificate of the cluster's newest key (PEM), and the key's generation.
     ///
     /// # Errors
@@ -109,11 +109,11 @@ pub trait LocalCounters: Send + Sync {
 }
 
 /// An HSM that is its cluster all by itself.
-pub(crate) struct NoDesk;
+pub(crate) struct Standalone;
 
 const ALONE: &str = "this HSM has no cluster key of an owner";
 
-impl ClusterDesk for NoDesk {
+impl Host for Standalone {
     fn csr(&self) -> Result<(String, u64), String> {
         Err(ALONE.to_owned())
     }
@@ -135,6 +135,6 @@ impl ClusterDesk for NoDesk {
     }
 }
 
-pub(crate) fn no_desk() -> Arc<dyn ClusterDesk> {
-    Arc::new(NoDesk)
+pub(crate) fn standalone() -> Arc<dyn Host> {
+    Arc::new(Standalone)
 }
