@@ -71,6 +71,8 @@ const TABLE: &[(&str, &str, u32)] = &[
     ("insert-user", "CN_INSERT_MASKED_OBJECT_USER", 0xf1),
     ("set-key-rules", "SR_SET_KEY_RULES", 0x9110),
     ("rotate-keys", "SR_ROTATE_KEYS", 0x9111),
+    ("write-records", "SR_WRITE_RECORDS", 0x9140),
+    ("run-schedule", "SR_RUN_SCHEDULE", 0x9141),
     ("set-security-domain", "SR_SET_SECURITY_DOMAIN", 0x9082),
     ("make-backup", "CN_BACKUP_BEGIN", 0x9083),
     ("restore-backup", "CN_RESTORE_BEGIN", 0x9084),

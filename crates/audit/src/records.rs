@@ -66,6 +66,9 @@ pub struct ChangeRecord {
     /// Where the client is, of an event.
     #[prost(string, tag = "19")]
     pub peer: String,
+    /// Handles of the keys that ended with a user's record, or by its schedule.
+    #[prost(uint64, repeated, tag = "30")]
+    pub destroyed: Vec<u64>,
 }
 
 /// The head of an HSM's chain: what its signed checkpoint says.

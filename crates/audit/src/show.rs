@@ -116,6 +116,8 @@ fn of_change(change: &ChangeRecord) -> Value {
     put("target_user", !change.target_user.is_empty(), json!(change.target_user));
     let handles = change.handles.iter().map(|handle| format!("{handle:#018x}"));
     put("keys", !change.handles.is_empty(), json!(handles.collect::<Vec<_>>()));
+    let destroyed = change.destroyed.iter().map(|handle| format!("{handle:#018x}"));
+    put("destroyed-keys", !change.destroyed.is_empty(), json!(destroyed.collect::<Vec<_>>()));
     put("target_hsms", !change.target_hsms.is_empty(), json!(change.target_hsms));
     put("peer", !change.peer.is_empty(), json!(change.peer));
     let opcode = json!(text::opcode(change).name);

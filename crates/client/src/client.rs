@@ -76,6 +76,8 @@ pub struct Beside {
     pub approvals: Vec<message::Approval>,
     /// The users who share the keys that it makes.
     pub access: Option<message::KeyAccess>,
+    /// The versions of the records that allowed it.
+    pub conditions: Vec<message::RecordVersion>,
 }
 
 /// One application's use of one cluster: its connections, its login, its numbers. Clones share

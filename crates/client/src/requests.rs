@@ -46,6 +46,7 @@ impl Inner {
             operation: Some(operation),
             approvals: beside.approvals,
             access: beside.access,
+            conditions: beside.conditions,
             ..Request::default()
         };
         let reply = self

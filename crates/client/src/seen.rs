@@ -166,6 +166,9 @@ fn depends(operation: &Operation) -> Depends {
         Operation::VerifyRecover(m) => Depends::Objects([m.handle; 2]),
         Operation::Encrypt(m) => Depends::Objects([m.handle; 2]),
         Operation::Decrypt(m) => Depends::Objects([m.handle; 2]),
+        Operation::SaltedEncrypt(m) => Depends::Objects([m.handle; 2]),
+        Operation::SaltedDecrypt(m) => Depends::Objects([m.handle; 2]),
+        Operation::ReadRecords(m) if !m.fresh => Depends::Floor,
         Operation::GetAttributes(m) => Depends::Objects([m.handle; 2]),
         Operation::WrapKey(m) => Depends::Objects([m.handle, m.wrapping_handle]),
         // What a connection to another HSM begins with, and session objects, which are not in the log.

@@ -3,8 +3,11 @@
 use strongroom_store::audit::{ActorKind, ChangeRecord, HeadRecord};
 use strongroom_vault::limits::{HSM_ID_CHARS_MAX, USER_NAME_CHARS_MAX};
 use strongroom_vault::{
-    Actor, Command, Entry, Flags, LogIndex, NodeId, Outcome, Refusal, Role, State,
+    Actor, Change, Command, Entry, Flags, LogIndex, NodeId, Outcome, Refusal, Role, State, codec,
 };
+
+const WRITE_RECORDS: &str = "write-records";
+const RUN_SCHEDULE: &str = "run-schedule";
 
 /// What is known of an entry before it is applied: `state` still has the login that it may end.
 pub(crate) fn before(state: &State, index: LogIndex, entry: &Entry) -> ChangeRecord {
@@ -42,8 +45,14 @@ pub(crate) fn before(state: &State, index: LogIndex, entry: &Entry) -> ChangeRec
 
 /// Classes of the objects that a command makes, and whether they are keys that were made in the HSM.
 fn made(command: &Command) -> (Vec<u64>, bool) {
-    let objects = match command {
-        Command::CreateObjects { objects } | Command::CreateShared { objects, .. } => objects,
+    let objects: Vec<_> = match command {
+        Command::CreateObjects { objects } | Command::CreateShared { objects, .. } => {
+            objects.iter().collect()
+        }
+        Command::WriteRecords { transaction } => {
+            transaction.puts.iter().flat_map(|put| &put.add).map(|key| &key.object).collect()
+        }
+        Command::RunSchedule { successor, .. } => successor.iter().collect(),
         Command::InsertObject { object, .. } => return (vec![object.meta.class], false),
         Command::Approved { command, .. } => return made(command),
         Command::RotateKeys { keys } => {
@@ -87,7 +96,15 @@ fn head(command: &Command) -> Option<HeadRecord> {
 }
 
 /// Adds what came of it.
-pub(crate) fn after(record: &mut ChangeRecord, result: &Result<Outcome, Refusal>) {
+pub(crate) fn after(
+    record: &mut ChangeRecord,
+    result: &Result<Outcome, Refusal>,
+    changes: &[Change],
+) {
+    if [WRITE_RECORDS, RUN_SCHEDULE].contains(&record.command.as_str()) {
+        record.destroyed =
+            changes.iter().filter_map(codec::destroyed_object).map(|key| key.0).collect();
+    }
     match result {
         Ok(Outcome::Created(handles)) => record.handles = handles.iter().map(|h| h.0).collect(),
         Ok(_) => {}
@@ -153,6 +170,8 @@ fn name(command: &Command) -> &'static str {
         Command::LeaseUses { .. } => "lease-uses",
         Command::InsertObject { .. } => "insert-masked",
         Command::InsertUser { .. } => "insert-user",
+        Command::WriteRecords { .. } => WRITE_RECORDS,
+        Command::RunSchedule { .. } => RUN_SCHEDULE,
     }
 }
 
@@ -194,6 +213,8 @@ fn targets(state: &State, command: &Command) -> (Vec<u64>, String) {
         | Command::CreateObjects { .. }
         | Command::CreateShared { .. }
         | Command::InsertObject { .. }
+        | Command::WriteRecords { .. }
+        | Command::RunSchedule { .. }
         | Command::GenerateToken { .. }
         | Command::DeleteTokens { .. }
         | Command::SetQuorumValue { .. }

@@ -101,7 +101,7 @@ impl Machine {
                 let mut audit = describe::before(&state, index, &entry);
                 let (result, changes) = state.apply(index, entry);
                 check_level(&state, self.shared.level)?;
-                describe::after(&mut audit, &result);
+                describe::after(&mut audit, &result, &changes);
                 left.bytes += changes.iter().map(bytes).sum::<usize>();
                 self.shared.overlay.apply(index, &changes);
                 left.applied.push(Applied { index, changes: changes.clone(), audit });

@@ -3,8 +3,10 @@
 //! For the few long-lived secrets (a cluster's master keys) there is [`LockedBytes`]; for the whole
 //! process [`harden_process`] and [`lock_all`], which are called once, before secrets are opened.
 
+use std::alloc::{GlobalAlloc, Layout, System};
 use std::io;
 use std::ptr::{self, NonNull};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Keeps this process's memory out of core dumps, and other processes of the same user from
 /// reading or tracing it: the core limit is set to 0 and the process is marked non-dumpable.
@@ -26,6 +28,65 @@ pub fn lock_all() -> io::Result<()> {
     let future = if raise_lock_limit()? { libc::MCL_FUTURE } else { 0 };
     // SAFETY: takes integers only.
     check(unsafe { libc::mlockall(libc::MCL_CURRENT | future | libc::MCL_ONFAULT) })
+}
+
+/// For a process that handles plaintext outside an HSM: never dumps its memory, has [`WipingAllocator`] wipe all that it
+/// frees, and locks all present and future pages. Returns whether the system allowed the locking.
+pub fn protect_plaintext() -> io::Result<bool> {
+    harden_process()?;
+    WIPES.store(true, Ordering::Relaxed);
+    if !raise_lock_limit()? {
+        // Under a finite limit, later allocations would fail. With 0, only a process that no limit binds can lock.
+        let none = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+        // SAFETY: the limit is a valid structure, read by the call.
+        check(unsafe { libc::setrlimit(libc::RLIMIT_MEMLOCK, &none) })?;
+    }
+    // SAFETY: takes integers only.
+    Ok(unsafe { libc::mlockall(libc::MCL_CURRENT | libc::MCL_FUTURE | libc::MCL_ONFAULT) } == 0)
+}
+
+/// The system's allocator. After [`protect_plaintext`] it wipes each block that is freed or moved, which covers the
+/// buffers of HTTP, TLS and JSON libraries too.
+pub struct WipingAllocator;
+
+static WIPES: AtomicBool = AtomicBool::new(false);
+
+// SAFETY: every block comes from `System` and goes back to it with the same layout.
+unsafe impl GlobalAlloc for WipingAllocator {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: the caller's contract is the same.
+        unsafe { System.alloc(layout) }
+    }
+
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: the caller's contract is the same.
+        unsafe { System.alloc_zeroed(layout) }
+    }
+
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        // SAFETY: the caller owns the block, which has this layout.
+        unsafe {
+            if WIPES.load(Ordering::Relaxed) {
+                libc::explicit_bzero(block.cast(), layout.size());
+            }
+            System.dealloc(block, layout);
+        }
+    }
+
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        // SAFETY: the caller owns the block, and promises that `size` makes a valid layout. The new block is another one.
+        unsafe {
+            if !WIPES.load(Ordering::Relaxed) {
+                return System.realloc(block, layout, size);
+            }
+            let moved = System.alloc(Layout::from_size_align_unchecked(size, layout.align()));
+            if !moved.is_null() {
+                ptr::copy_nonoverlapping(block, moved, size.min(layout.size()));
+                self.dealloc(block, layout);
+            }
+            moved
+        }
+    }
 }
 
 /// Raises the limit of locked memory as far as this process may; whether there is none now.

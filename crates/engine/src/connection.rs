@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use cryptoki_sys::*;
 use strongroom_audit::records::{ActorKind, ChangeRecord};
+use strongroom_vault::limits::TRANSACTION_RECORDS_MAX;
 use strongroom_vault::quorum::Approval;
 use strongroom_vault::{
     Actor, Command, Entry, LogIndex, Personality, Principal, ReplicationError, State,
 };
 use strongroom_wire::message::{
-    KeyAccess, Operation, Outcome, Reply, Request, Retry, SessionObject,
+    KeyAccess, Operation, Outcome, RecordVersion, Reply, Request, Retry, SessionObject,
 };
 
 use crate::audit::uses::{Function, Use, UseBuffer};
@@ -70,6 +71,8 @@ pub struct Connection {
     pub(crate) approvals: Vec<Approval>,
     /// Of the keys that the running request makes.
     pub(crate) access: Option<KeyAccess>,
+    /// The records that allowed the running request.
+    pub(crate) conditions: Vec<RecordVersion>,
     /// The state in which the client's certificate, or its lack, was good.
     pub(crate) admission_checked: Option<LogIndex>,
     pub(crate) turned_away: bool,
@@ -96,6 +99,7 @@ impl Connection {
             topology: UNKNOWN_TOPOLOGY,
             approvals: Vec::new(),
             access: None,
+            conditions: Vec::new(),
             admission_checked: None,
             turned_away: false,
             given_anew: None,
@@ -126,12 +130,14 @@ impl Connection {
             needs_index,
             approvals,
             access,
+            conditions,
             operation,
         } = request;
         let seen = LogIndex(seen_index);
         let needs = needs_index.map_or(seen, |needs| LogIndex(needs).min(seen));
         self.call = Call { sequence, lowest_unanswered, session, seen };
         self.saw = LogIndex(0);
+        self.conditions = conditions;
         let taken = self.take_approvals(approvals, access);
         let result = match operation {
             Some(operation) => taken.and_then(|()| self.run(api_level, needs, operation)),
@@ -225,6 +231,13 @@ impl Connection {
     }
 
     fn run_attached(&mut self, operation: Operation) -> Result<Option<Outcome>, Error> {
+        if self.conditions.len() > TRANSACTION_RECORDS_MAX {
+            return Err(Error::arguments("a request has at most 16 conditions"));
+        }
+        // The vault checks a write's conditions, when it applies the write.
+        if !self.conditions.is_empty() && !matches!(operation, Operation::WriteRecords(_)) {
+            self.check_conditions()?;
+        }
         match operation {
             Operation::Sign(m) => self.sign(&m).map(Some),
             Operation::Verify(m) => self.verify(&m).map(|()| None),
@@ -233,6 +246,10 @@ impl Connection {
             Operation::MacPart(m) => self.mac_part(&m),
             Operation::Encrypt(m) => self.encrypt(&m).map(Some),
             Operation::Decrypt(m) => self.decrypt(&m).map(Some),
+            Operation::SaltedEncrypt(m) => self.salted_encrypt(m).map(Some),
+            Operation::SaltedDecrypt(m) => self.salted_decrypt(m).map(Some),
+            Operation::ReadRecords(m) => self.read_records(&m).map(Some),
+            Operation::WriteRecords(m) => self.write_records(m).map(|()| None),
             Operation::Random(m) => self.random(&m).map(Some),
             Operation::GenerateKey(m) => self.generate_key(m).map(Some),
             Operation::GenerateKeyPair(m) => self.generate_key_pair(m).map(Some),

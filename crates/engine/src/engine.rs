@@ -209,6 +209,9 @@ impl Engine {
         }
         if connected {
             self.settle_leases();
+            if let Err(error) = self.run_schedules() {
+                tracing::warn!("a record's schedule is not carried out yet: {error}");
+            }
             if let Err(error) = self.rotate_due() {
                 tracing::warn!("a key that is due has no new version yet: {error}");
             }

@@ -62,9 +62,13 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Parser;
+use strongroom_crypto::memory::WipingAllocator;
 
 use crate::arguments::{Arguments, Command};
 use crate::removal::Removal;
+
+#[global_allocator]
+static ALLOCATOR: WipingAllocator = WipingAllocator;
 
 fn main() -> ExitCode {
     let mut argv: Vec<OsString> = std::env::args_os().collect();

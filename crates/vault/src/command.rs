@@ -5,6 +5,7 @@ use std::net::Ipv6Addr;
 
 use crate::quorum::{Approval, Service, SignerChange, SignerKey};
 use crate::rules::{Network, Rules, RulesChange};
+use crate::user_records::Transaction;
 use crate::{
     Access, AuditHead, AuditPolicy, ClientId, Endorsement, Fingerprint, Handle, JoinPolicy,
     LogIndex, LoginId, Member, Meta, NodeId, ObjectId, PasswordVerifier, Personality, Quota, Role,
@@ -423,6 +424,18 @@ pub enum Command {
         returned: (LogIndex, u64),
         /// How many uses it would like; it may get fewer. 0 only gives back.
         wanted: u64,
+    },
+    /// Changes a crypto user's records, and makes or destroys their keys (that user).
+    WriteRecords {
+        /// The conditions and the changes.
+        transaction: Transaction,
+    },
+    /// Carries out what is due for a user's record (`System`).
+    RunSchedule {
+        /// The record's id.
+        record: Handle,
+        /// The next key, if one is due.
+        successor: Option<NewObject>,
     },
 }
 

@@ -13,13 +13,15 @@ use crate::{Member, Refusal, State};
 /// | level | what it has beside |
 /// |---|---|
 /// | 0 | version 0.1.0 |
-/// | 1 | the token keeps its serial number when its first HSM is gone; the audit policy needs the cluster's quorum |
+/// | 1 | the token keeps its serial number when its first HSM is gone; the audit policy needs the cluster's quorum; users' records |
 pub const LEVEL: u32 = 1;
 
 /// From which level on the state holds the token's serial number.
 const HOLDS_SERIAL_NUMBER: u32 = 1;
 /// The first level at which a change of the audit policy needs the cluster's quorum.
 pub(crate) const AUDIT_POLICY_HAS_QUORUM: u32 = 1;
+/// The first level with [`crate::user_records`].
+pub(crate) const HAS_USER_RECORDS: u32 = 1;
 
 impl State {
     /// The level that the log keeps to. It never goes back.

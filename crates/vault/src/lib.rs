@@ -42,6 +42,7 @@ mod state;
 #[cfg(test)]
 mod testing;
 mod user;
+pub mod user_records;
 
 pub use access::Access;
 pub use audit::{AuditHead, AuditPolicy};

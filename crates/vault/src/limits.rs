@@ -55,7 +55,19 @@ pub const TOKEN_LABEL_BYTES: usize = 32;
 /// An encoded entry of the log, in bytes.
 pub const ENTRY_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// An encoded record of the state, in bytes.
-pub const RECORD_BYTES_MAX: usize = 64 * 1024;
+pub const RECORD_BYTES_MAX: usize = 128 * 1024;
+/// The name of a user's record.
+pub const USER_RECORD_NAME_BYTES_MAX: usize = 320;
+/// The value of a user's record.
+pub const USER_RECORD_VALUE_BYTES_MAX: usize = 64 * 1024;
+/// Keys that one record holds.
+pub const USER_RECORD_KEYS_MAX: usize = 1024;
+/// The memory of all users' records, beyond which the cluster takes no new one.
+pub const USER_RECORDS_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// Records that one transaction changes, and conditions of one request.
+pub const TRANSACTION_RECORDS_MAX: usize = 16;
+/// The shortest time between two keys that a record's schedule adds.
+pub const ROTATION_MS_MIN: u64 = 3_600_000;
 
 /// HSMs of a cluster (CloudHSM: 28), witnesses not counted.
 pub const HSMS_MAX: usize = 28;

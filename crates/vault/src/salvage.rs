@@ -90,6 +90,8 @@ impl State {
 
     fn restart_counters(&mut self, applied: LogIndex) {
         let handle = self.objects.iter().next_back().map_or(Handle::FIRST, |last| last.handle);
+        let handle =
+            self.user_records.iter().next_back().map_or(handle, |last| last.id.max(handle));
         let user = self.users().map(|user| user.id.0).max().unwrap_or(0);
         let node = self.members().map(|member| member.node.0).max().unwrap_or(0);
         self.progress.applied = applied;
@@ -113,8 +115,10 @@ impl State {
             let sealed = (0..=self.secrets_epoch()).map(move |epoch| Key::Sealed(epoch, node));
             sealed.chain([Key::Member(node), Key::AuditHead(node)])
         };
-        let of_object =
-            |handle| [Key::Object, Key::Access, Key::Rules, Key::Ledger].map(|key| key(handle));
+        let of_object = |handle| {
+            [Key::Object, Key::Access, Key::Rules, Key::Ledger, Key::UserRecord]
+                .map(|key| key(handle))
+        };
         let of_clients = self.replies.iter().flat_map(|(client, record, _)| {
             let sequences = record.floor..record.floor.saturating_add(SEQUENCES_TRIED);
             sequences.map(move |at| Key::Reply(client, at)).chain([Key::Client(client)])
@@ -158,6 +162,7 @@ impl State {
             Key::Sealed(..) => _ = lost.others.insert("a spare copy of the cluster's secrets"),
             Key::AuditHead(_) => _ = lost.others.insert("the agreed end of an audit log"),
             Key::AuditPolicy => _ = lost.others.insert("the audit policy: each use is recorded"),
+            Key::UserRecord(_) => _ = lost.others.insert("a KMS key, alias, grant or access key"),
             Key::SecurityDomain => _ = lost.others.insert("the security domain: set it again"),
         }
         Ok(())
@@ -181,6 +186,12 @@ impl State {
                     self.accesses.put(handle, access);
                 }
             }
+        }
+        let records = self.user_records.iter();
+        let stray =
+            records.filter(|it| self.user(it.owner).is_none() || self.user_records.is_orphan(it));
+        for id in stray.map(|record| record.id).collect::<Vec<_>>() {
+            self.user_records.remove(id);
         }
         self.quorum.tokens.retain(|_, token| {
             self.logins.contains_key(&token.login) && !lost.objects.contains_key(&token.key)

@@ -23,3 +23,6 @@ pub const CKA_STRONGROOM_OWNER: CK_ATTRIBUTE_TYPE = VENDOR | 0x5352_0001;
 pub const CKA_STRONGROOM_VERSION: CK_ATTRIBUTE_TYPE = VENDOR | 0x5352_0002;
 /// Ours, for searches alone: keys with a tag, `NAME=VALUE`, or `NAME` whatever its value.
 pub const CKA_STRONGROOM_TAG: CK_ATTRIBUTE_TYPE = VENDOR | 0x5352_0003;
+
+/// Ours: a record that a request names as its condition has changed.
+pub const CKR_STRONGROOM_RECORD_CHANGED: u64 = 0xd352_0001;

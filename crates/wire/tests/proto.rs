@@ -17,6 +17,8 @@ const SOURCES: &[&str] = &[
     "message/replicate.rs",
     "message/rules.rs",
     "message/security_domain.rs",
+    "message/records.rs",
+    "message/salted.rs",
     "message/template.rs",
     "message/user.rs",
     "admin.rs",

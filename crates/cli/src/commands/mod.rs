@@ -182,8 +182,11 @@ impl Session {
         }
         let approvals = command.approvals();
         let approvals = approvals.iter().map(|path| tokens::read_approval(path));
-        self.beside =
-            Beside { approvals: approvals.collect::<Result<_, _>>()?, access: command.access() };
+        self.beside = Beside {
+            approvals: approvals.collect::<Result<_, _>>()?,
+            access: command.access(),
+            ..Beside::default()
+        };
         let result = self.run_command(command, prompt);
         self.beside = Beside::default();
         result

@@ -136,6 +136,17 @@ impl Connection {
         pair_reply(&made)
     }
 
+    /// Generates a private key that does not become an object.
+    pub(crate) fn generate_unkept_pair(&self, request: GenerateKeyPair) -> Result<Key, Error> {
+        let mechanism = self.generator(request.mechanism.as_ref(), CKF_GENERATE_KEY_PAIR)?;
+        self.engine.self_tested()?;
+        self.generate_private(
+            mechanism,
+            &mut template::attributes(request.public_template)?,
+            &mut Vec::new(),
+        )
+    }
+
     /// The private key of a new pair, by what the templates say of it.
     fn generate_private(
         &self,

@@ -6,6 +6,7 @@ pub(crate) mod der;
 pub(crate) mod leases;
 pub(crate) mod material;
 pub(crate) mod objects;
+mod records;
 pub(crate) mod replicate;
 pub(crate) mod rotation;
 pub(crate) mod rules;

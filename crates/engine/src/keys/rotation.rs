@@ -133,7 +133,7 @@ impl Engine {
     }
 
     /// New keys in the place of a key and, where it is a private one, of its public half.
-    fn successors(&self, object: &Object) -> Result<Vec<(Handle, NewObject)>, Error> {
+    pub(crate) fn successors(&self, object: &Object) -> Result<Vec<(Handle, NewObject)>, Error> {
         let domain = self.replicator.state().read().masking_domain();
         let content = self.content(&domain, object)?;
         let old = content.key()?;

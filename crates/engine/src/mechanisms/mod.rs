@@ -4,5 +4,6 @@ pub(crate) mod derive;
 pub(crate) mod encapsulation;
 pub(crate) mod operations;
 pub(crate) mod parameters;
+mod salted;
 pub(crate) mod sign_recover;
 pub(crate) mod wrapping;

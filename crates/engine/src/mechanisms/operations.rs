@@ -47,8 +47,8 @@ pub(crate) const fn purpose(function: u64, permission: Flags) -> Purpose {
 
 const SIGN: Purpose = purpose(CKF_SIGN, Flags::SIGN);
 const VERIFY: Purpose = purpose(CKF_VERIFY, Flags::VERIFY);
-const ENCRYPT: Purpose = purpose(CKF_ENCRYPT, Flags::ENCRYPT);
-const DECRYPT: Purpose = purpose(CKF_DECRYPT, Flags::DECRYPT);
+pub(crate) const ENCRYPT: Purpose = purpose(CKF_ENCRYPT, Flags::ENCRYPT);
+pub(crate) const DECRYPT: Purpose = purpose(CKF_DECRYPT, Flags::DECRYPT);
 
 pub(crate) fn mechanism_invalid() -> Error {
     Error::caller(CKR_MECHANISM_INVALID, "the HSM does not have this mechanism for this function")

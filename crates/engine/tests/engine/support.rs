@@ -318,6 +318,7 @@ impl Client {
     /// Sends a request under a sequence of its own.
     pub(crate) fn send(&mut self, sequence: u64, operation: Operation) -> Reply {
         let reply = self.connection.handle(Request {
+            conditions: Vec::new(),
             api_level: 1,
             sequence,
             lowest_unanswered: if self.shared { 0 } else { sequence },

@@ -135,6 +135,7 @@ impl State {
         self.quorum = crate::state::Quorum::default();
         self.accesses = crate::state::Accesses::default();
         self.rulebook = crate::state::Rulebook::default();
+        self.user_records = crate::state::UserRecords::default();
         self.mtls = None;
         self.replies.clear();
         self.members.waiting.clear();

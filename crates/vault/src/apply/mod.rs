@@ -16,6 +16,7 @@ mod rules;
 mod secrets;
 mod security_domain;
 mod shares;
+mod user_records;
 mod users;
 
 use cryptoki_sys::{CKR_ARGUMENTS_BAD, CKR_GENERAL_ERROR};
@@ -137,6 +138,10 @@ impl State {
             }
             Command::LeaseUses { handle, returned, wanted } => {
                 self.lease_uses(&who, handle, returned, wanted, changes)
+            }
+            Command::WriteRecords { transaction } => self.write_records(&who, transaction, changes),
+            Command::RunSchedule { record, successor } => {
+                self.run_schedule(&who, record, successor, changes)
             }
             Command::CreateCluster { masking_domain, cluster_id, personality, join_policy } => {
                 let cluster = (masking_domain, cluster_id, personality, join_policy);
@@ -260,6 +265,9 @@ impl State {
     }
 
     fn remove_user(&mut self, id: UserId, changes: &mut Changes) {
+        for record in self.user_records.below(id, "") {
+            self.remove_user_record(record, changes);
+        }
         self.users.remove(id);
         changes.delete(Key::User(id));
     }

@@ -31,10 +31,7 @@ impl State {
         }
         self.has_room_for(objects.iter().map(|object| &object.meta))?;
         let first = self.progress.next_handle;
-        let next = first.0.checked_add(objects.len() as u64).map(Handle);
-        self.progress.next_handle = next
-            .filter(|next| !next.is_session())
-            .ok_or_else(|| Refusal::new(CKR_DEVICE_MEMORY, "all handles are used up"))?;
+        self.progress.next_handle = self.handle_after(objects.len())?;
         let mut handles = Vec::with_capacity(objects.len());
         for (handle, NewObject { id, owner, meta, blob }) in (first.0..).map(Handle).zip(objects) {
             changes.0.push(Change::PutBlob { id, blob });
@@ -44,7 +41,18 @@ impl State {
         Ok(Outcome::Created(handles))
     }
 
-    fn check_new_object(&self, who: &Principal, object: &NewObject) -> Result<(), Refusal> {
+    /// The next free handle after `count` more are taken.
+    pub(super) fn handle_after(&self, count: usize) -> Result<Handle, Refusal> {
+        let next = self.progress.next_handle.0.checked_add(count as u64).map(Handle);
+        next.filter(|next| !next.is_session())
+            .ok_or_else(|| Refusal::new(CKR_DEVICE_MEMORY, "all handles are used up"))
+    }
+
+    pub(super) fn check_new_object(
+        &self,
+        who: &Principal,
+        object: &NewObject,
+    ) -> Result<(), Refusal> {
         self.authorise(who, &Action::Create { meta: &object.meta })?;
         attributes::check_new(&object.meta, self.personality())?;
         if !object.meta.flags.contains(Flags::TOKEN) {

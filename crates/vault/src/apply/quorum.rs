@@ -92,6 +92,8 @@ impl State {
             | Command::RotateKeys { .. } => return None,
             // No wildcard: a new command must not pass without a decision on its quorum.
             Command::CreateCluster { .. }
+            | Command::WriteRecords { .. }
+            | Command::RunSchedule { .. }
             | Command::InitialiseCluster { .. }
             | Command::ActivateCluster { .. }
             | Command::InitToken { .. }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cryptoki_sys::{CKO_PUBLIC_KEY, CKR_ACTION_PROHIBITED, CKR_DEVICE_MEMORY, CKR_FUNCTION_FAILED};
+use cryptoki_sys::{CKO_PUBLIC_KEY, CKR_ACTION_PROHIBITED, CKR_FUNCTION_FAILED};
 
 use super::{Changes, bad};
 use crate::attributes;
@@ -81,10 +81,7 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         self.check_rotation(who, &keys)?;
         self.has_room_for(keys.iter().map(|(_, key)| &key.meta))?;
-        let next = self.progress.next_handle.0.checked_add(keys.len() as u64).map(Handle);
-        let next = next
-            .filter(|next| !next.is_session())
-            .ok_or_else(|| Refusal::new(CKR_DEVICE_MEMORY, "all handles are used up"))?;
+        let next = self.handle_after(keys.len())?;
         let first = std::mem::replace(&mut self.progress.next_handle, next);
         let mut made = Vec::with_capacity(keys.len());
         for (handle, (old, key)) in (first.0..).map(Handle).zip(keys) {

@@ -99,6 +99,8 @@ pub enum Action<'a> {
     },
     /// Create and delete users (`cloudhsm`).
     ManageUsers,
+    /// Read and write one's own records.
+    KeepRecords,
     /// Give this user a new password.
     ChangePassword(&'a User),
     /// Set the user's PIN as SO (`token`).
@@ -173,6 +175,11 @@ impl State {
                 }
             }
             Action::ChangeMeta { object, new } => self.may_change(who, object, new),
+            Action::KeepRecords => match who.role() {
+                Some(Role::CryptoUser) => Ok(()),
+                Some(_) => Err(prohibited("only crypto users keep records")),
+                None => Err(Refusal::not_logged_in()),
+            },
             Action::ManageUsers => {
                 self.in_personality(Personality::CloudHsm)?;
                 needs_role(who, Role::Admin)

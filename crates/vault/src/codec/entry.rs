@@ -5,7 +5,8 @@
 //! every HSM. Memory is bounded by the entry's own length.
 
 use super::{
-    Error, audit, cluster, messages, meta, open_format, quorum, rules, seal_format, security_domain,
+    Error, audit, cluster, messages, meta, open_format, quorum, rules, seal_format,
+    security_domain, user_records,
 };
 use crate::limits::ENTRY_BYTES_MAX;
 use crate::{
@@ -205,6 +206,12 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
             user: Some(named(name, *role, Some(verifier))),
             signer: signer.as_ref().map(quorum::signer_to),
         }),
+        Command::WriteRecords { transaction } => {
+            To::WriteRecords(user_records::write_to(transaction))
+        }
+        Command::RunSchedule { record, successor } => {
+            To::RunSchedule(user_records::schedule_to(*record, successor.as_ref()))
+        }
         Command::SetSecurityDomain { domain } => {
             To::SetSecurityDomain(security_domain::set_to(domain.as_ref()))
         }
@@ -339,6 +346,8 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
                 signer: insert.signer.map(quorum::signer_from),
             }
         }
+        From::WriteRecords(write) => user_records::write_from(write)?,
+        From::RunSchedule(run) => user_records::schedule_from(run)?,
         From::SetSecurityDomain(set) => security_domain::set_from(set),
     })
 }

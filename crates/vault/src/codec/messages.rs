@@ -25,7 +25,7 @@ pub(super) struct Entry {
     pub(super) login: u64,
     #[prost(
         oneof = "Command",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141"
     )]
     pub(super) command: Option<Command>,
 }
@@ -139,6 +139,10 @@ pub(super) enum Command {
     InsertUser(super::rules::InsertUser),
     #[prost(message, tag = "130")]
     SetSecurityDomain(super::security_domain::SetDomain),
+    #[prost(message, tag = "140")]
+    WriteRecords(super::user_records::WriteRecords),
+    #[prost(message, tag = "141")]
+    RunSchedule(super::user_records::RunSchedule),
 }
 
 #[derive(PartialEq, Message)]

@@ -34,6 +34,7 @@
 //! | 110 | handle, 8 bytes | a key's policy, tags and version |
 //! | 111 | handle, 8 bytes | how often a limited key was used |
 //! | 130 | – | the security domain: who can open backups |
+//! | 140 | id, 8 bytes | a crypto user's record |
 
 mod audit;
 mod cluster;
@@ -48,9 +49,11 @@ mod rules;
 mod security_domain;
 #[cfg(test)]
 mod tests;
+mod user_records;
 
 pub use entry::{decode_entry, encode_entry};
 pub use meta::{decode_meta, encode_meta};
+pub use records::destroyed_object;
 pub use reply::{decode_result, encode_result};
 pub use rules::{decode_rules, encode_rules};
 
@@ -66,6 +69,7 @@ pub(crate) use records::{
 };
 pub(crate) use rules::encode_ledger;
 pub(crate) use security_domain::encode_security_domain;
+pub(crate) use user_records::encode_user_record;
 
 use prost::Message;
 

@@ -6,6 +6,7 @@ use super::cluster::{
 };
 use super::entry::{personality_from, personality_to, sixteen, user_from, user_to};
 use super::security_domain::security_domain_from;
+use super::user_records::user_record_from;
 use super::{Error, decode_result, messages, meta, open_format, quorum, rules, seal_format};
 use crate::limits::{
     CERTIFICATE_BYTES_MAX, CLUSTER_ID_CHARS_MAX, FORGOTTEN_RANGES_MAX, RECORD_BYTES_MAX,
@@ -14,9 +15,10 @@ use crate::limits::{
 use crate::quorum::Token;
 use crate::rules::{Ledger, Rules};
 use crate::state::{MtlsRecord, QuorumRecord};
+use crate::user_records::UserRecord;
 use crate::{
-    Access, AuditHead, AuditPolicy, ClientId, Fingerprint, Handle, JoinRequest, LogIndex, Login,
-    LoginId, Member, NodeId, Object, ObjectId, Outcome, Personality, Phase, Refusal,
+    Access, AuditHead, AuditPolicy, Change, ClientId, Fingerprint, Handle, JoinRequest, LogIndex,
+    Login, LoginId, Member, NodeId, Object, ObjectId, Outcome, Personality, Phase, Refusal,
     SecurityDomain, User, UserId,
 };
 
@@ -44,6 +46,7 @@ pub(crate) enum Key {
     Rules(Handle),
     Ledger(Handle),
     SecurityDomain,
+    UserRecord(Handle),
 }
 
 impl Key {
@@ -58,6 +61,7 @@ impl Key {
             | Self::Access(_)
             | Self::Rules(_)
             | Self::Ledger(_)
+            | Self::UserRecord(_)
             | Self::SecurityDomain => true,
             Self::Progress
             | Self::Login(_)
@@ -106,8 +110,17 @@ impl Key {
             Self::Rules(handle) => with_id(110, &handle.0.to_be_bytes()),
             Self::Ledger(handle) => with_id(111, &handle.0.to_be_bytes()),
             Self::SecurityDomain => vec![130],
+            Self::UserRecord(id) => with_id(140, &id.0.to_be_bytes()),
         }
     }
+}
+
+/// The object that a change destroys, if it destroys one.
+#[must_use]
+pub fn destroyed_object(change: &Change) -> Option<Handle> {
+    let Change::Delete { key } = change else { return None };
+    let Ok(Key::Object(handle)) = parse_key(key) else { return None };
+    Some(handle)
 }
 
 fn with_id(table: u8, id: &[u8]) -> Vec<u8> {
@@ -150,6 +163,7 @@ fn parse_key(key: &[u8]) -> Result<Key, Error> {
         110 => Key::Rules(Handle(eight(id)?)),
         111 => Key::Ledger(Handle(eight(id)?)),
         130 if id.is_empty() => Key::SecurityDomain,
+        140 => Key::UserRecord(Handle(eight(id)?)),
         _ => return Err(invalid),
     })
 }
@@ -177,6 +191,7 @@ pub(crate) enum Record {
     Rules(Handle, Box<Rules>),
     Ledger(Handle, Ledger),
     SecurityDomain(Box<SecurityDomain>),
+    OfUser(Box<UserRecord>),
 }
 
 /// How far the log is applied, and the numbers that come next.
@@ -328,6 +343,7 @@ pub(crate) fn decode_record(key: &[u8], value: &[u8]) -> Result<Record, Error> {
         Key::Rules(handle) => Record::Rules(handle, Box::new(rules::decode_rules(value)?)),
         Key::Ledger(handle) => Record::Ledger(handle, rules::ledger_from(value)?),
         Key::SecurityDomain => Record::SecurityDomain(Box::new(security_domain_from(value)?)),
+        Key::UserRecord(id) => Record::OfUser(Box::new(user_record_from(id, value)?)),
     })
 }
 

@@ -11,6 +11,7 @@ mod records;
 mod replies;
 mod rules;
 mod runs;
+mod user_records;
 mod users;
 
 pub(crate) use audit::Audit;
@@ -19,6 +20,7 @@ pub(crate) use objects::{Look, Objects};
 pub(crate) use quorum::{Accesses, MtlsRecord, Quorum, QuorumRecord};
 pub(crate) use replies::{Replies, Seen};
 pub(crate) use rules::Rulebook;
+pub(crate) use user_records::UserRecords;
 pub(crate) use users::Users;
 
 use std::collections::BTreeMap;
@@ -70,6 +72,7 @@ pub struct State {
     pub(crate) quorum: Quorum,
     pub(crate) accesses: Accesses,
     pub(crate) rulebook: Rulebook,
+    pub(crate) user_records: UserRecords,
     /// `None` until a trust anchor was registered.
     pub(crate) mtls: Option<MtlsRecord>,
     pub(crate) security_domain: Option<SecurityDomain>,
@@ -103,6 +106,7 @@ impl State {
             quorum: Quorum::default(),
             accesses: Accesses::default(),
             rulebook: Rulebook::default(),
+            user_records: UserRecords::default(),
             mtls: None,
             security_domain: None,
         }

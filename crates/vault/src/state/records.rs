@@ -49,6 +49,7 @@ impl State {
             Record::Rules(handle, rules) => self.rulebook.put(handle, *rules),
             Record::Ledger(handle, ledger) => self.rulebook.put_ledger(handle, ledger),
             Record::SecurityDomain(domain) => self.security_domain = Some(*domain),
+            Record::OfUser(record) => self.user_records.put(*record),
         }
         Ok(())
     }
@@ -97,6 +98,10 @@ impl State {
         let mut rules = self.rulebook.iter();
         let of_key = rules.all(|(handle, _)| self.object(handle).is_some());
         check(of_key && self.rulebook.is_consistent(), "keys' rules")?;
+        let belong = self.user_records.iter().all(|record| {
+            known(record.owner) && record.id < next_handle && !self.user_records.is_orphan(record)
+        });
+        check(belong, "users' records")?;
         let empty = self.users.len() == 0
             && self.quorum.record.is_none()
             && self.mtls.is_none()
@@ -134,6 +139,9 @@ impl State {
         let domain = self.security_domain.iter();
         let domain =
             domain.map(|domain| (Key::SecurityDomain, codec::encode_security_domain(domain)));
+        let of_users = self.user_records.iter();
+        let of_users =
+            of_users.map(|record| (Key::UserRecord(record.id), codec::encode_user_record(record)));
         std::iter::once(progress)
             .chain(cluster)
             .chain(users)
@@ -147,6 +155,7 @@ impl State {
             .chain(self.audit_records())
             .chain(self.rules_records())
             .chain(domain)
+            .chain(of_users)
             .map(|(key, value)| (key.to_bytes(), value))
     }
 

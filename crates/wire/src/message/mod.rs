@@ -14,8 +14,10 @@ mod connection;
 mod object;
 mod operation;
 mod quorum;
+mod records;
 mod replicate;
 mod rules;
+mod salted;
 mod security_domain;
 mod template;
 mod user;
@@ -26,8 +28,10 @@ pub use connection::*;
 pub use object::*;
 pub use operation::*;
 pub use quorum::*;
+pub use records::*;
 pub use replicate::*;
 pub use rules::*;
+pub use salted::*;
 pub use security_domain::*;
 pub use template::*;
 pub use user::*;
@@ -83,10 +87,13 @@ pub struct Request {
     /// Of the keys that the operation makes: who may use them, and how many must agree.
     #[prost(message, optional, tag = "8")]
     pub access: Option<KeyAccess>,
+    /// The records that allowed this request. The HSM refuses it if one has changed.
+    #[prost(message, repeated, tag = "9")]
+    pub conditions: Vec<RecordVersion>,
     /// What to do.
     #[prost(
         oneof = "Operation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143"
     )]
     pub operation: Option<Operation>,
 }
@@ -313,6 +320,18 @@ pub enum Operation {
     /// The cluster's security domain.
     #[prost(message, tag = "131")]
     SecurityDomain(SecurityDomain),
+    /// Reads the user's records.
+    #[prost(message, tag = "140")]
+    ReadRecords(ReadRecords),
+    /// Changes them.
+    #[prost(message, tag = "141")]
+    WriteRecords(WriteRecords),
+    /// Encrypts under a key of the message's own.
+    #[prost(message, tag = "142")]
+    SaltedEncrypt(SaltedEncrypt),
+    /// Decrypts such a message.
+    #[prost(message, tag = "143")]
+    SaltedDecrypt(SaltedDecrypt),
 }
 
 impl Operation {
@@ -356,6 +375,7 @@ impl Operation {
             | Self::SetKeyRules(_)
             | Self::RotateKey(_)
             | Self::InsertMasked(_)
+            | Self::WriteRecords(_)
             | Self::SetSecurityDomain(_)
             | Self::SetTokenTimeouts(_) => true,
             Self::Ping(_)
@@ -393,6 +413,9 @@ impl Operation {
             | Self::KeyInfo(_)
             | Self::MaskingKeys(_)
             | Self::ExtractMasked(_)
+            | Self::ReadRecords(_)
+            | Self::SaltedEncrypt(_)
+            | Self::SaltedDecrypt(_)
             | Self::SecurityDomain(_) => false,
         }
     }
@@ -416,7 +439,7 @@ pub struct Reply {
     /// The answer. Empty where there is nothing to say but the status.
     #[prost(
         oneof = "Outcome",
-        tags = "17, 18, 21, 22, 23, 26, 28, 29, 31, 37, 38, 45, 46, 48, 50, 55, 60, 80, 81, 82, 84, 91, 100, 101, 112, 113, 131"
+        tags = "17, 18, 21, 22, 23, 26, 28, 29, 31, 37, 38, 45, 46, 48, 50, 55, 60, 80, 81, 82, 84, 91, 100, 101, 112, 113, 131, 140, 142"
     )]
     pub outcome: Option<Outcome>,
     /// Where `status` is not 0: whether the same request may do better.
@@ -515,6 +538,12 @@ pub enum Outcome {
     /// To [`SecurityDomain`].
     #[prost(message, tag = "131")]
     SecurityDomain(SecurityDomainReply),
+    /// To [`ReadRecords`].
+    #[prost(message, tag = "140")]
+    Records(RecordsReply),
+    /// To [`SaltedEncrypt`].
+    #[prost(message, tag = "142")]
+    Salted(SaltedReply),
 }
 
 /// Whether a request that was refused may be sent again.

@@ -1,0 +1,164 @@
+//! A crypto user's records: reading and writing them, the conditions of other requests, and schedules.
+
+use cryptoki_sys::{CKO_SECRET_KEY, CKR_ACTION_PROHIBITED};
+use strongroom_vault::limits::{OBJECTS_PER_ENTRY_MAX, TRANSACTION_RECORDS_MAX};
+use strongroom_vault::user_records::{
+    CKR_RECORD_CHANGED, Content, HeldKey, NewKey, Put, Transaction, UserRecord,
+};
+use strongroom_vault::{Action, Command, Flags, Handle, LogIndex, NewObject, State};
+use strongroom_wire::limits::{FIND_HANDLES_MAX, FOUND_BYTES_ENOUGH};
+use strongroom_wire::message::{
+    self, Outcome, PutRecord, ReadRecords, RecordContent, RecordsReply, WriteRecords,
+};
+use strongroom_wire::vendor::CKR_STRONGROOM_RECORD_CHANGED;
+
+use crate::connection::Connection;
+use crate::engine::Engine;
+use crate::error::Error;
+use crate::keys::create;
+use crate::keys::objects::Seen;
+
+const _: () = assert!(CKR_RECORD_CHANGED == CKR_STRONGROOM_RECORD_CHANGED);
+
+/// Records whose schedules one round of housekeeping carries out.
+const SCHEDULES_AT_ONCE: usize = 16;
+
+impl Connection {
+    /// Refuses the running request if a record that allowed it has changed.
+    pub(crate) fn check_conditions(&mut self) -> Result<(), Error> {
+        let conditions = std::mem::take(&mut self.conditions);
+        self.view(|state, who| {
+            let owner = state.records_owner(who)?;
+            Ok(conditions
+                .iter()
+                .try_for_each(|it| state.check_version(owner, &it.name, LogIndex(it.version)))?)
+        })
+    }
+
+    pub(crate) fn read_records(&mut self, request: &ReadRecords) -> Result<Outcome, Error> {
+        let ReadRecords { prefix, after, parent, max, fresh } = request;
+        if *fresh {
+            self.engine.read_barrier(self.call.seen)?;
+        }
+        let max = (*max as usize).clamp(1, FIND_HANDLES_MAX);
+        self.view(|state, who| {
+            let from = state.user_records(state.records_owner(who)?, parent, prefix.max(after));
+            let wanted = from
+                .skip_while(|it| it.name == *after)
+                .take_while(|it| it.name.starts_with(prefix));
+            let (mut reply, mut bytes) = (RecordsReply::default(), 0);
+            for record in wanted {
+                if reply.records.len() == max || bytes >= FOUND_BYTES_ENOUGH {
+                    reply.more = true;
+                    break;
+                }
+                let record = to_message(record);
+                bytes += prost::Message::encoded_len(&record);
+                reply.records.push(record);
+            }
+            Ok(Outcome::Records(reply))
+        })
+    }
+
+    pub(crate) fn write_records(
+        &mut self,
+        WriteRecords { puts, deletes }: WriteRecords,
+    ) -> Result<(), Error> {
+        if self.already_done()? {
+            return Ok(());
+        }
+        // Before the log has the command: an HSM of version 0.1.0 would stop at it.
+        self.view(|state, who| Ok(state.records_owner(who)?))?;
+        let keys: usize = puts.iter().map(|put| put.add.len()).sum();
+        if keys > OBJECTS_PER_ENTRY_MAX || puts.len() + deletes.len() > TRANSACTION_RECORDS_MAX {
+            return Err(Error::arguments(
+                "a transaction changes at most 16 records and makes at most 4 keys",
+            ));
+        }
+        let conditions =
+            self.conditions.drain(..).map(|it| (it.name, LogIndex(it.version))).collect();
+        let puts = puts.into_iter().map(|put| self.put_of(put)).collect::<Result<_, _>>()?;
+        self.change(Command::WriteRecords {
+            transaction: Transaction { conditions, puts, deletes },
+        })
+        .map(drop)
+    }
+
+    fn put_of(
+        &mut self,
+        PutRecord { name, content, destroy, add }: PutRecord,
+    ) -> Result<Put, Error> {
+        let RecordContent { parent, value, ends_ms, rotate_at_ms, rotate_every_ms } =
+            content.unwrap_or_default();
+        let content = Content { parent, value, ends_ms, rotate_at_ms, rotate_every_ms };
+        let add = add.iter().map(|key| self.token_key_of(key)).collect::<Result<_, _>>()?;
+        Ok(Put { name, content, destroy, add })
+    }
+
+    /// Masks a session key as a token object, if its owner could also set its CKA_TOKEN.
+    fn token_key_of(&mut self, key: &message::HeldKey) -> Result<NewKey, Error> {
+        let session = match self.object(Handle(key.handle))? {
+            Seen::Session(session) if session.object.meta.flags.contains(Flags::MODIFIABLE) => {
+                session
+            }
+            _ => {
+                return Err(Error::caller(
+                    CKR_ACTION_PROHIBITED,
+                    "a record takes only modifiable session keys",
+                ));
+            }
+        };
+        self.may(&Action::Own(&session.object))?;
+        session.content.key()?;
+        let mut meta = session.object.meta.clone();
+        meta.flags.set(Flags::TOKEN, true);
+        meta.flags.set(Flags::MODIFIABLE | Flags::DESTROYABLE | Flags::COPYABLE, false);
+        let (id, domain) = (create::object_id()?, self.glance(State::masking_domain));
+        let blob = self.engine.masking.mask(&domain, id, &session.content)?;
+        let object = NewObject { id, owner: session.object.owner, meta, blob };
+        Ok(NewKey { number: key.number, ends_ms: key.ends_ms, object })
+    }
+}
+
+impl Engine {
+    /// As the leader: rotates, expires and deletes what users' records have scheduled.
+    pub(crate) fn run_schedules(&self) -> Result<(), Error> {
+        for _ in (0..SCHEDULES_AT_ONCE).take_while(|_| self.replicator.leads()) {
+            let now_ms = (self.clock)();
+            let (record, to_rotate) = {
+                let state = self.replicator.state().read();
+                let Some(record) = state.due_record(now_ms) else { break };
+                let last = record.keys.last().filter(|_| record.rotation_is_due(now_ms));
+                let last = last.and_then(|key| state.object(key.handle));
+                (record.id, last.filter(|key| key.meta.class == CKO_SECRET_KEY).cloned())
+            };
+            // Without a successor the vault puts the rotation off.
+            let successor =
+                to_rotate.as_ref().and_then(|key| Some(self.successors(key).ok()?.pop()?.1));
+            let (_, outcome) = self.propose_own(Command::RunSchedule { record, successor })?;
+            if let (Some(key), strongroom_vault::Outcome::Done) = (to_rotate, outcome) {
+                tracing::warn!(handle = %key.handle, "a key was not rotated: is the cluster full? Trying again in an hour");
+            }
+        }
+        Ok(())
+    }
+}
+
+fn to_message(record: &UserRecord) -> message::UserRecord {
+    let UserRecord { id: _, owner: _, name, version, content, keys } = record.clone();
+    let Content { parent, value, ends_ms, rotate_at_ms, rotate_every_ms } = content;
+    let content = Some(RecordContent { parent, value, ends_ms, rotate_at_ms, rotate_every_ms });
+    let key = |HeldKey { number, handle, added_ms, ends_ms, scheduled }| message::HeldKey {
+        number,
+        handle: handle.0,
+        ends_ms,
+        added_ms,
+        scheduled,
+    };
+    message::UserRecord {
+        name,
+        version: version.0,
+        content,
+        keys: keys.into_iter().map(key).collect(),
+    }
+}

@@ -1,0 +1,228 @@
+//! Transactions on a user's records, and their schedules.
+
+use std::collections::BTreeSet;
+
+use cryptoki_sys::{CKO_SECRET_KEY, CKR_DEVICE_MEMORY};
+
+use super::{Changes, bad};
+use crate::codec::{self, Key};
+use crate::limits::{
+    OBJECTS_PER_ENTRY_MAX, ROTATION_MS_MIN, TRANSACTION_RECORDS_MAX, USER_RECORD_KEYS_MAX,
+    USER_RECORD_NAME_BYTES_MAX, USER_RECORD_VALUE_BYTES_MAX, USER_RECORDS_BYTES_MAX,
+};
+use crate::user_records::{HeldKey, NewKey, Put, Transaction, UserRecord, has_come};
+use crate::{
+    Action, Change, Flags, Handle, Meta, NewObject, Object, Outcome, Principal, Refusal, State,
+    UserId, attributes,
+};
+
+impl State {
+    pub(super) fn write_records(
+        &mut self,
+        who: &Principal,
+        transaction: Transaction,
+        changes: &mut Changes,
+    ) -> Result<Outcome, Refusal> {
+        let owner = self.records_owner(who)?;
+        for (name, version) in &transaction.conditions {
+            self.check_version(owner, name, *version)?;
+        }
+        self.check_records(owner, &transaction)?;
+        self.check_new_keys(who, &transaction.puts)?;
+        let mut made = Vec::new();
+        for Put { name, content, destroy, add } in transaction.puts {
+            let old = self.user_records.named(owner, &name).map(|old| (old.id, old.keys.clone()));
+            let (id, keys) = old.unwrap_or_else(|| (self.take_handle(), Vec::new()));
+            let mut record = UserRecord { id, owner, name, version: self.applied(), content, keys };
+            self.destroy_held(&mut record, |key| destroy.contains(&key.number), changes);
+            made.extend(add.into_iter().map(|key| self.hold(&mut record, key, false, changes)));
+            self.put_user_record(record, changes);
+        }
+        for name in transaction.deletes {
+            if let Some(id) = self.user_records.named(owner, &name).map(|record| record.id) {
+                self.remove_user_record(id, changes);
+            }
+        }
+        Ok(outcome(made))
+    }
+
+    /// Does all that is due for one record. A rotation that can't happen is put off, so that it blocks no other record.
+    pub(super) fn run_schedule(
+        &mut self,
+        who: &Principal,
+        id: Handle,
+        successor: Option<NewObject>,
+        changes: &mut Changes,
+    ) -> Result<Outcome, Refusal> {
+        self.authorise(who, &Action::Maintain)?;
+        let now_ms = self.time_ms();
+        let due = self
+            .user_records
+            .get(id)
+            .filter(|record| record.due_ms().is_some_and(|due| due <= now_ms));
+        let mut record = due.cloned().ok_or_else(|| bad("nothing is due for this record"))?;
+        if has_come(record.content.ends_ms, now_ms) {
+            self.remove_user_record(id, changes);
+            return Ok(Outcome::Done);
+        }
+        let mut made = Vec::new();
+        if record.rotation_is_due(now_ms) {
+            let key = successor.and_then(|object| self.next_key(&record, object));
+            let pause_ms =
+                if key.is_some() { record.content.rotate_every_ms } else { ROTATION_MS_MIN };
+            record.content.rotate_at_ms = now_ms.saturating_add(pause_ms);
+            made.extend(key.map(|key| self.hold(&mut record, key, true, changes)));
+        }
+        self.destroy_held(&mut record, |key| has_come(key.ends_ms, now_ms), changes);
+        record.version = self.applied();
+        self.put_user_record(record, changes);
+        Ok(outcome(made))
+    }
+
+    /// Deletes a record with its keys and children.
+    pub(super) fn remove_user_record(&mut self, id: Handle, changes: &mut Changes) {
+        let Some(mut record) = self.user_records.remove(id) else { return };
+        changes.delete(Key::UserRecord(id));
+        self.destroy_held(&mut record, |_| true, changes);
+        for child in self.user_records.below(record.owner, &record.name) {
+            self.remove_user_record(child, changes);
+        }
+    }
+
+    fn check_records(&self, owner: UserId, transaction: &Transaction) -> Result<(), Refusal> {
+        let Transaction { puts, deletes, conditions: _ } = transaction;
+        let names: BTreeSet<&String> = puts.iter().map(|put| &put.name).chain(deletes).collect();
+        if names.len() > TRANSACTION_RECORDS_MAX || names.len() < puts.len() + deletes.len() {
+            return Err(bad("a transaction changes at most 16 records, each once"));
+        }
+        let mut weight_bytes = self.user_records.weight_bytes();
+        for (place, put) in puts.iter().enumerate() {
+            let old = self.user_records.named(owner, &put.name);
+            check_put(put, old)?;
+            let name = &put.content.parent;
+            let earlier =
+                puts[..place].iter().find(|other| other.name == *name).map(|other| &other.content);
+            let parent =
+                earlier.or(self.user_records.named(owner, name).map(|parent| &parent.content));
+            if !name.is_empty()
+                && (deletes.contains(name) || parent.is_none_or(|parent| !parent.parent.is_empty()))
+            {
+                return Err(bad("a record's parent must exist, and must have no parent"));
+            }
+            weight_bytes += put.content.weight_bytes(&put.name);
+            weight_bytes -= old.map_or(0, |old| old.content.weight_bytes(&old.name));
+        }
+        // Existing records may grow further: nobody must be kept from disabling a key.
+        let adds = puts.iter().any(|put| self.user_records.named(owner, &put.name).is_none());
+        if weight_bytes > if adds { USER_RECORDS_BYTES_MAX } else { 2 * USER_RECORDS_BYTES_MAX } {
+            return Err(Refusal::new(
+                CKR_DEVICE_MEMORY,
+                "the cluster holds 256 MiB of records; delete some first",
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_new_keys(&self, who: &Principal, puts: &[Put]) -> Result<(), Refusal> {
+        let objects = || puts.iter().flat_map(|put| &put.add).map(|key| &key.object);
+        let mut ids = BTreeSet::new();
+        for object in objects() {
+            self.check_new_object(who, object)?;
+            if object.meta.flags.contains(Flags::DESTROYABLE)
+                || object.meta.flags.contains(Flags::MODIFIABLE)
+            {
+                return Err(bad("a record's key must be neither destroyable nor modifiable"));
+            }
+            if !ids.insert(object.id) || ids.len() > OBJECTS_PER_ENTRY_MAX {
+                return Err(bad("a transaction makes at most 4 keys, each with its own id"));
+            }
+        }
+        self.handle_after(puts.len() + ids.len())?;
+        self.has_room_for(objects().map(|object| &object.meta))
+    }
+
+    /// `object` as the record's next key, if it is like the last one and there is room for it.
+    fn next_key(&self, record: &UserRecord, object: NewObject) -> Option<NewKey> {
+        let last = record.keys.last().filter(|_| record.keys.len() < USER_RECORD_KEYS_MAX)?;
+        let old = self.object(last.handle).filter(|old| old.meta.class == CKO_SECRET_KEY)?;
+        let Meta { check_value, generated_by, .. } = object.meta;
+        let alike = Meta { check_value, ..attributes::successor(&old.meta, generated_by) };
+        self.has_room_for([&alike].into_iter()).and(self.handle_after(1)).ok()?;
+        let number = last.number.checked_add(1)?;
+        (object.meta == alike && object.owner == record.owner).then_some(NewKey {
+            number,
+            ends_ms: 0,
+            object,
+        })
+    }
+
+    /// The caller has checked that one is left.
+    fn take_handle(&mut self) -> Handle {
+        let next = Handle(self.progress.next_handle.0 + 1);
+        std::mem::replace(&mut self.progress.next_handle, next)
+    }
+
+    fn hold(
+        &mut self,
+        record: &mut UserRecord,
+        key: NewKey,
+        scheduled: bool,
+        changes: &mut Changes,
+    ) -> Handle {
+        let NewKey { number, ends_ms, object: NewObject { id, owner, meta, blob } } = key;
+        let handle = self.take_handle();
+        changes.0.push(Change::PutBlob { id, blob });
+        self.put_object(Object { handle, id, owner, version: 1, meta }, changes);
+        record.keys.push(HeldKey { number, handle, added_ms: self.time_ms(), ends_ms, scheduled });
+        record.keys.sort_unstable_by_key(|key| key.number);
+        handle
+    }
+
+    fn destroy_held(
+        &mut self,
+        record: &mut UserRecord,
+        ends: impl Fn(&HeldKey) -> bool,
+        changes: &mut Changes,
+    ) {
+        for key in record.keys.extract_if(.., |key| ends(key)) {
+            self.remove_object(key.handle, changes);
+        }
+    }
+
+    fn put_user_record(&mut self, record: UserRecord, changes: &mut Changes) {
+        changes.put(Key::UserRecord(record.id), codec::encode_user_record(&record));
+        self.user_records.put(record);
+    }
+}
+
+fn check_put(put: &Put, old: Option<&UserRecord>) -> Result<(), Refusal> {
+    if !(1..=USER_RECORD_NAME_BYTES_MAX).contains(&put.name.len()) {
+        return Err(bad("a record's name has 1 to 320 bytes"));
+    }
+    if put.content.value.len() > USER_RECORD_VALUE_BYTES_MAX {
+        return Err(Refusal::new(CKR_DEVICE_MEMORY, "a record holds at most 64 KiB"));
+    }
+    if (1..ROTATION_MS_MIN).contains(&put.content.rotate_every_ms) {
+        return Err(bad("a record gets at most one new key an hour"));
+    }
+    if old.is_some_and(|old| old.content.parent.is_empty() != put.content.parent.is_empty()) {
+        return Err(bad("a record can change its parent, but not gain or lose one"));
+    }
+    let held = old.into_iter().flat_map(|old| &old.keys).map(|key| key.number);
+    let mut numbers: BTreeSet<u32> = held.collect();
+    let all_held = put.destroy.iter().all(|number| numbers.remove(number));
+    if !all_held
+        || !put.add.iter().all(|key| numbers.insert(key.number))
+        || numbers.len() > USER_RECORD_KEYS_MAX
+    {
+        return Err(bad("a record holds at most 1024 keys, each under its own number"));
+    }
+    Ok(())
+}
+
+fn outcome(made: Vec<Handle>) -> Outcome {
+    if made.is_empty() { Outcome::Done } else { Outcome::Created(made) }
+}
+
+#[cfg(test)]
+mod tests;

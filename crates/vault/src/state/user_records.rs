@@ -1,0 +1,146 @@
+//! Users' records in memory, with their indexes, and how a user reads them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use cryptoki_sys::CKR_ACTION_PROHIBITED;
+
+use crate::level::HAS_USER_RECORDS;
+use crate::user_records::{CKR_RECORD_CHANGED, UserRecord};
+use crate::{Action, Handle, LogIndex, Principal, Refusal, State, UserId};
+
+type Names = BTreeMap<String, Handle>;
+
+#[derive(Default)]
+pub(crate) struct UserRecords {
+    by_id: BTreeMap<Handle, UserRecord>,
+    by_owner: BTreeMap<UserId, Names>,
+    by_parent: BTreeMap<(UserId, String), Names>,
+    by_due_ms: BTreeSet<(u64, Handle)>,
+    weight_bytes: usize,
+}
+
+impl UserRecords {
+    pub(crate) fn get(&self, id: Handle) -> Option<&UserRecord> {
+        self.by_id.get(&id)
+    }
+
+    pub(crate) fn named(&self, owner: UserId, name: &str) -> Option<&UserRecord> {
+        self.get(*self.by_owner.get(&owner)?.get(name)?)
+    }
+
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &UserRecord> {
+        self.by_id.values()
+    }
+
+    /// The ids of a record's children, or with an empty name of all the owner's records.
+    pub(crate) fn below(&self, owner: UserId, parent: &str) -> Vec<Handle> {
+        self.names(owner, parent).into_iter().flat_map(Names::values).copied().collect()
+    }
+
+    pub(crate) fn weight_bytes(&self) -> usize {
+        self.weight_bytes
+    }
+
+    pub(crate) fn put(&mut self, record: UserRecord) {
+        let UserRecord { id, owner, ref name, ref content, .. } = record;
+        self.remove(id);
+        self.by_owner.entry(owner).or_default().insert(name.clone(), id);
+        if !content.parent.is_empty() {
+            self.by_parent
+                .entry((owner, content.parent.clone()))
+                .or_default()
+                .insert(name.clone(), id);
+        }
+        self.by_due_ms.extend(record.due_ms().map(|due| (due, id)));
+        self.weight_bytes += content.weight_bytes(name);
+        self.by_id.insert(id, record);
+    }
+
+    pub(crate) fn remove(&mut self, id: Handle) -> Option<UserRecord> {
+        let record = self.by_id.remove(&id)?;
+        unlist(&mut self.by_owner, &record.owner, &record.name);
+        unlist(&mut self.by_parent, &(record.owner, record.content.parent.clone()), &record.name);
+        if let Some(due) = record.due_ms() {
+            self.by_due_ms.remove(&(due, id));
+        }
+        self.weight_bytes -= record.content.weight_bytes(&record.name);
+        Some(record)
+    }
+
+    pub(crate) fn is_orphan(&self, record: &UserRecord) -> bool {
+        !record.content.parent.is_empty()
+            && self.named(record.owner, &record.content.parent).is_none()
+    }
+
+    fn names(&self, owner: UserId, parent: &str) -> Option<&Names> {
+        match parent {
+            "" => self.by_owner.get(&owner),
+            _ => self.by_parent.get(&(owner, parent.to_owned())),
+        }
+    }
+}
+
+fn unlist<K: Ord>(index: &mut BTreeMap<K, Names>, key: &K, name: &str) {
+    let Some(names) = index.get_mut(key) else { return };
+    names.remove(name);
+    if names.is_empty() {
+        index.remove(key);
+    }
+}
+
+impl State {
+    /// The user whose records `who` reads and writes.
+    ///
+    /// # Errors
+    /// If `who` is no crypto user, or the log's level has no records yet.
+    pub fn records_owner(&self, who: &Principal) -> Result<UserId, Refusal> {
+        self.authorise(who, &Action::KeepRecords)?;
+        if self.level() < HAS_USER_RECORDS {
+            return Err(Refusal::new(
+                CKR_ACTION_PROHIBITED,
+                "the cluster's log is still that of version 0.1.0: run `strongroom upgrade --raise` first",
+            ));
+        }
+        who.user().ok_or_else(Refusal::not_logged_in)
+    }
+
+    /// A user's records from the name `first` on, in order. If `parent` is not empty, only its children.
+    pub fn user_records<'a>(
+        &'a self,
+        owner: UserId,
+        parent: &str,
+        first: &'a str,
+    ) -> impl Iterator<Item = &'a UserRecord> {
+        let names = self.user_records.names(owner, parent).into_iter();
+        let names = names.flat_map(move |names| {
+            names.range::<str, _>((Bound::Included(first), Bound::Unbounded))
+        });
+        names.filter_map(|(_, id)| self.user_records.get(*id))
+    }
+
+    /// Checks that a record has this version, or for 0 that it does not exist.
+    ///
+    /// # Errors
+    /// [`CKR_RECORD_CHANGED`].
+    pub fn check_version(
+        &self,
+        owner: UserId,
+        name: &str,
+        version: LogIndex,
+    ) -> Result<(), Refusal> {
+        if self.user_records.named(owner, name).map_or(LogIndex(0), |record| record.version)
+            == version
+        {
+            return Ok(());
+        }
+        Err(Refusal::new(CKR_RECORD_CHANGED, "a record has changed: read it again"))
+    }
+
+    /// The record that has waited longest for the cluster to carry out its schedule.
+    #[must_use]
+    pub fn due_record(&self, now_ms: u64) -> Option<&UserRecord> {
+        let (_, id) = self.user_records.by_due_ms.first().filter(|(due, _)| *due <= now_ms)?;
+        self.user_records.get(*id)
+    }
+}

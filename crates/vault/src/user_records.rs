@@ -1,0 +1,124 @@
+//! A crypto user's records: small named values that change by compare-and-set.
+//!
+//! A front keeps in them what it must remember about keys. The vault never reads a value. It knows three things that
+//! must hold while no front runs: a record's keys and children end with it, and its schedule is carried out.
+
+use crate::{Handle, LogIndex, NewObject, UserId};
+
+/// The refusal of a request whose [`Condition`]s no longer hold.
+pub const CKR_RECORD_CHANGED: u64 = cryptoki_sys::CKR_VENDOR_DEFINED | 0x5352_0001;
+
+/// One record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UserRecord {
+    /// Its key in the store. It comes from the counter of handles, so that `salvage` can identify a damaged record.
+    pub id: Handle,
+    /// The only user who can read or change it.
+    pub owner: UserId,
+    /// Unique among the owner's records.
+    pub name: String,
+    /// The entry that changed it last.
+    pub version: LogIndex,
+    /// The part that the owner writes.
+    pub content: Content,
+    /// By rising number.
+    pub keys: Vec<HeldKey>,
+}
+
+/// The part of a record that a write replaces. Times are milliseconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Content {
+    /// The record with which this one ends, or empty. A parent has no parent.
+    pub parent: String,
+    /// The front's own bytes.
+    pub value: Vec<u8>,
+    /// When the cluster deletes the record; 0 for never.
+    pub ends_ms: u64,
+    /// When the cluster adds a key like the record's last one, which must be a secret key.
+    pub rotate_at_ms: u64,
+    /// The time from one such key to the next. While it is 0, the cluster adds none.
+    pub rotate_every_ms: u64,
+}
+
+/// A token object that a record holds. It can be destroyed only through the record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HeldKey {
+    /// Unique in the record.
+    pub number: u32,
+    /// The object.
+    pub handle: Handle,
+    /// When it was added.
+    pub added_ms: u64,
+    /// When the cluster destroys it; 0 for never.
+    pub ends_ms: u64,
+    /// Whether the record's schedule added it.
+    pub scheduled: bool,
+}
+
+/// A record's name, and the version that it must have: 0 if it must not exist.
+pub type Condition = (String, LogIndex);
+
+/// Changes that happen together or not at all.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Transaction {
+    /// All must hold.
+    pub conditions: Vec<Condition>,
+    /// Records to make or replace, parents before their children.
+    pub puts: Vec<Put>,
+    /// Records to delete, with their keys and children.
+    pub deletes: Vec<String>,
+}
+
+/// Makes or replaces one record. The keys that it holds stay, unless they are named here.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Put {
+    /// The record's name.
+    pub name: String,
+    /// Replaces the old content.
+    pub content: Content,
+    /// The numbers of keys to destroy.
+    pub destroy: Vec<u32>,
+    /// Keys to make, under numbers that are free after that.
+    pub add: Vec<NewKey>,
+}
+
+/// A key for a record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewKey {
+    /// As in [`HeldKey`].
+    pub number: u32,
+    /// As in [`HeldKey`].
+    pub ends_ms: u64,
+    /// Neither destroyable nor modifiable.
+    pub object: NewObject,
+}
+
+impl UserRecord {
+    /// Whether the schedule wants a new key at this time.
+    #[must_use]
+    pub fn rotation_is_due(&self, now_ms: u64) -> bool {
+        has_come(self.rotation_ms(), now_ms)
+    }
+
+    /// The next time at which the cluster has to act on this record.
+    pub(crate) fn due_ms(&self) -> Option<u64> {
+        let times = self.keys.iter().map(|key| key.ends_ms);
+        times.chain([self.content.ends_ms, self.rotation_ms()]).filter(|time| *time != 0).min()
+    }
+
+    fn rotation_ms(&self) -> u64 {
+        if self.content.rotate_every_ms == 0 { 0 } else { self.content.rotate_at_ms }
+    }
+}
+
+impl Content {
+    /// About the memory that a record takes, with its places in the indexes.
+    pub(crate) fn weight_bytes(&self, name: &str) -> usize {
+        256 + 3 * name.len() + 2 * self.parent.len() + self.value.len()
+    }
+}
+
+/// Whether a time is set and reached.
+pub(crate) fn has_come(time_ms: u64, now_ms: u64) -> bool {
+    time_ms != 0 && time_ms <= now_ms
+}
