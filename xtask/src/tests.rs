@@ -74,7 +74,11 @@ pub(crate) struct Summary {
 pub(crate) fn build(wanted: &Wanted, full: bool) -> Result<Tests> {
     let (mut programs, mut again) = (Vec::new(), BTreeSet::new());
     let product = if wanted.product { build::packages()? } else { HashSet::new() };
-    messages(cargo(&["test", "--release", "--no-run"]).args(wanted.selection()), |message| {
+    let mut build = cargo(&["test", "--release", "--no-run"]);
+    if std::env::var_os("RUSTC_WRAPPER").is_none() {
+        build.env("RUSTC_WRAPPER", root().join("xtask/rustc-for-tests"));
+    }
+    messages(build.args(wanted.selection()), |message| {
         programs.extend(program(message));
         again.extend(library_built(message).filter(|library| product.contains(library)));
     })?;

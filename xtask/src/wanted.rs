@@ -27,7 +27,8 @@ impl Wanted {
     pub(crate) fn new(words: &[&str]) -> crate::run::Result<Self> {
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
         if words.is_empty() {
-            let selection = vec!["--workspace".to_owned()];
+            // Without the examples, which clippy checks.
+            let selection = vec!["--workspace".to_owned(), "--tests".to_owned()];
             return Ok(Self { words, selection, product: true, packages: true });
         }
         let mut this = Self { words, selection: Vec::new(), product: false, packages: false };

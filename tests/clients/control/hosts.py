@@ -50,7 +50,7 @@ class Host:
 
     def fail(self):
         """The machine is gone at once; in the long form it does not even refuse connections, which takes longer."""
-        if os.environ.get("STRONGROOM_FULL"):
+        if os.environ.get("STRONGROOM_FULL") == "1":
             ip("link set eth0 down", *self.inside)
         self.kill_agent()
         for process in self.hsms().values():

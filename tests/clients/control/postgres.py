@@ -153,7 +153,7 @@ try:
     strongroom("up", *up, "--hsms", "1", "--address", ADDRESS)
     strongroom("down", *up)
     add_to_region_file(up[1], database=database("up"))
-    server.terminate()
+    server.send_signal(signal.SIGINT)  # SIGTERM would wait for the silent proxy's connections.
     server.wait()
     service = subprocess.Popen([STRONGROOM, "up", "--foreground", *up], stdout=subprocess.PIPE, text=True)
     try:
