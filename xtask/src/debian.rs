@@ -18,7 +18,7 @@ const PACKAGES: &[(&str, &str)] = &[
     ("curl", "a TLS client with its key in the HSM"),
     ("openssh-client", "ssh and ssh-keygen with a key in the HSM"),
     ("openssh-server", "a local sshd to log in to"),
-    ("softhsm2", "the peer of the benchmarks"),
+    ("softhsm2", "the peer of the benchmarks, and a store to import"),
     ("p11-kit", "the peer with a process border, and our module behind one"),
     ("gnutls-bin", "p11tool and certtool with keys in the token"),
     ("libnss3-tools", "modutil, certutil and cmsutil with keys in the token"),

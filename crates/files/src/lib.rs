@@ -71,7 +71,7 @@ mod tests {
         ) {
             let file = [start, middle.as_bytes(), &end].concat();
             let _ = (pem::certificate(&file), pem::binary(&file), json::value(&file));
-            let _ = (key::public(&file), key::private(&file));
+            let _ = (key::public(&file), key::private(&file), pem::parts(&file));
         }
     }
 }

@@ -62,6 +62,28 @@ pub fn one(file: &[u8], labels: &[&str]) -> Result<Bytes, Unreadable> {
     Ok(only)
 }
 
+/// Everything in a file of unknown content, with each block's label. Base64 and DER have an empty label.
+///
+/// # Errors
+/// The file has a damaged block, or one with OpenSSL's traditional encryption.
+pub fn parts(file: &[u8]) -> Result<Vec<(String, Bytes)>, Unreadable> {
+    let text = text::decode_lossy(file);
+    let bare = || base64(&text).map(|bytes| sequences(&bytes).unwrap_or_else(|| vec![bytes]));
+    if let Some(found) = sequences(file).or_else(bare) {
+        return Ok(found
+            .into_iter()
+            .filter(|part| part.starts_with(&[0x30]))
+            .map(|part| (String::new(), part))
+            .collect());
+    }
+    let part = |block: &Block<'_>| {
+        // The caller can decrypt PKCS#8, so its label must not make `content` refuse it.
+        let label = block.label.trim_start_matches("ENCRYPTED ");
+        Ok((block.label.to_owned(), Block { label, body: block.body }.content()?))
+    };
+    blocks(&text)?.iter().map(part).collect()
+}
+
 /// A signature, a wrapped key or a share: decoded if the file is Base64 or one PEM block, else as it is.
 /// Such values look random, so they do not pass for Base64 by chance. Do not use this for data.
 ///

@@ -73,7 +73,7 @@ pub use error::Error;
 pub use folder::{DEVICE_CERTIFICATE_FILE, LOG_FILE, SOCKET_FILE, SOCKET_POINTER_FILE, new_hsm_id};
 pub use local::start_local;
 pub use notes::{Notes, hold_process_lock};
-pub use passphrase::passphrase_credential;
+pub use passphrase::{ask_secret, passphrase_credential};
 pub use process::run;
 pub use salvage::examine_store;
 pub use status::SETUP_WARNINGS;

@@ -81,6 +81,12 @@ fn prompt(new: bool) -> Result<SecretBytes, Error> {
     Ok(passphrase)
 }
 
+/// Asks for a secret on the terminal, without echo. `None` if there is no terminal.
+#[must_use]
+pub fn ask_secret(question: &str) -> Option<SecretBytes> {
+    ask(&mut OpenOptions::new().read(true).write(true).open("/dev/tty").ok()?, question).ok()
+}
+
 fn ask(terminal: &mut File, question: &str) -> Result<SecretBytes, Error> {
     let echo = Echo::off(terminal)?;
     let mut terminal: &File = terminal;

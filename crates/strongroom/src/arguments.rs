@@ -104,6 +104,8 @@ pub(crate) enum Command {
     /// Export, verify and search the audit logs of HSMs
     #[command(subcommand)]
     Audit(crate::audit::AuditCommand),
+    /// Import keys and certificates from SoftHSM2, from files or from AWS CloudHSM
+    Import(crate::import::ImportOptions),
     /// Make backups on demand, look at them, try them out, restore them with their key holders
     #[command(subcommand)]
     Backup(crate::backup::BackupCommand),
@@ -336,6 +338,14 @@ impl SealArgument {
             Self::Passphrase => "passphrase",
         }
     }
+}
+
+/// Parses bytes as tools print them: `0a1b`, `0x0a1b` or `0A:1B`.
+pub(crate) fn hex_bytes(text: &str) -> Result<Box<[u8]>, &'static str> {
+    let digits = text.trim_start_matches("0x").replace(':', "");
+    strongroom_files::from_hex(&digits)
+        .filter(|_| !digits.is_empty())
+        .ok_or("give pairs of hexadecimal digits, as in 0x01ab")
 }
 
 #[cfg(test)]

@@ -71,6 +71,9 @@ pub(crate) enum Error {
     /// The client: port 2223.
     #[error(transparent)]
     Client(#[from] strongroom_client::Error),
+    /// An import.
+    #[error(transparent)]
+    Import(#[from] strongroom_import::Error),
     /// The PKCS#11 module.
     #[error("PKCS#11: {what}: {problem}")]
     Pkcs11 {

@@ -28,6 +28,7 @@ mod foreground;
 mod health;
 mod host;
 mod hsm;
+mod import;
 mod leave;
 mod libraries;
 mod log;
@@ -112,6 +113,7 @@ fn main() -> ExitCode {
         Command::Doctor(options) => doctor::run(&options),
         Command::Env { region, json } => env::run(&region.region(), json),
         Command::Audit(command) => audit::run(&command),
+        Command::Import(options) => import::run(&options),
         Command::Backup(command) => backup::run(&command),
         Command::Hsm(options) => hsm::run(&options),
         Command::Control(options) => control::run(&options),

@@ -32,6 +32,7 @@ mod garbage;
 mod gnupg;
 mod gnutls;
 mod hsm_ivs;
+mod import;
 mod java;
 mod jce;
 mod jce_tools;

@@ -1,0 +1,103 @@
+//! Moves keys and certificates from elsewhere into a cluster.
+//!
+//! A reader ([`softhsm2`], [`key_files`], [`cloudhsm`]) turns a source into an [`Inventory`]. A [`Plan`] compares that
+//! with the cluster, gives a [`Line`] for each object, and imports on request.
+//!
+//! It never writes to the source, and never changes an object that the cluster already has. A reader wraps each key as
+//! soon as it has parsed it, so an inventory holds no plaintext key.
+
+#![forbid(unsafe_code)]
+
+pub mod cloudhsm;
+mod cluster;
+mod inventory;
+pub mod key_files;
+mod object;
+mod passwords;
+mod plan;
+pub mod softhsm2;
+mod template;
+
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+
+use strongroom_crypto::{Key, Mechanism, Params, SecretBytes};
+
+pub use inventory::Inventory;
+pub use passwords::Passwords;
+pub use plan::{Line, Plan, Status};
+
+/// What stops one object, or the whole import. It never quotes a secret.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The source is damaged or locked, or has something that the cluster can't hold.
+    #[error("{0}")]
+    Source(String),
+    /// A file's content does not parse.
+    #[error(transparent)]
+    Unreadable(#[from] strongroom_files::Unreadable),
+    /// The system refuses a file or locked memory.
+    #[error(transparent)]
+    System(#[from] std::io::Error),
+    /// A key's numbers or size are not acceptable.
+    #[error(transparent)]
+    Key(#[from] strongroom_crypto::Error),
+    /// The cluster refuses, or does not answer.
+    #[error(transparent)]
+    Cluster(#[from] strongroom_client::Error),
+}
+
+impl Error {
+    fn at<E: Display>(path: &Path) -> impl FnOnce(E) -> Self {
+        move |error| Self::Source(format!("{}: {error}", path.display()))
+    }
+}
+
+impl From<&str> for Error {
+    fn from(problem: &str) -> Self {
+        Self::Source(problem.to_owned())
+    }
+}
+
+impl From<String> for Error {
+    fn from(problem: String) -> Self {
+        Self::Source(problem)
+    }
+}
+
+type Result<T> = std::result::Result<T, Error>;
+
+fn read_file(path: &Path) -> Result<SecretBytes> {
+    Ok(strongroom_files::read(path, |bytes| Ok(SecretBytes::copied(bytes)))?)
+}
+
+/// A folder's entries by name, without hidden ones such as `.git` and macOS's `._` files.
+fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
+    let mut paths = Vec::new();
+    for entry in folder.read_dir().map_err(Error::at(folder))? {
+        let entry = entry.map_err(Error::at(folder))?;
+        if !entry.file_name().as_encoded_bytes().starts_with(b".") {
+            paths.push(entry.path());
+        }
+    }
+    paths.sort();
+    Ok(paths)
+}
+
+fn has_extension(path: &Path, wanted: &str) -> bool {
+    path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case(wanted))
+}
+
+fn mechanism(number: u64) -> Result<&'static Mechanism> {
+    Ok(strongroom_crypto::mechanism::find(number)
+        .ok_or(strongroom_crypto::Error::MechanismInvalid)?)
+}
+
+/// AES or triple DES in CBC mode with PKCS#7 padding. A wrong key mostly gives `None`.
+fn decrypt_cbc(key_type: u64, key: &[u8], iv: &[u8], data: &[u8]) -> Option<SecretBytes> {
+    use cryptoki_sys::{CKK_AES, CKM_AES_CBC_PAD, CKM_DES3_CBC_PAD};
+    let mode =
+        mechanism(if key_type == CKK_AES { CKM_AES_CBC_PAD } else { CKM_DES3_CBC_PAD }).ok()?;
+    let key = Key::from_secret(key_type, key.to_vec()).ok()?;
+    strongroom_crypto::decrypt(&key, mode, &Params::Iv(iv), data).ok()
+}

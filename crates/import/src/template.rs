@@ -1,0 +1,67 @@
+//! Fits an object's attributes to the cluster, by the vault's own table. So a dry run knows the HSM's answer without
+//! sending it a key.
+
+use cryptoki_sys::*;
+use strongroom_client::Info;
+use strongroom_crypto::KeyKind;
+use strongroom_crypto::mechanism::RSA_BITS_MIN;
+use strongroom_vault::Personality;
+use strongroom_vault::attributes::table::{self, Place, Rule, Sort};
+use strongroom_vault::attributes::{Attribute, Origin, draft};
+use strongroom_wire::message;
+
+use crate::Result;
+use crate::object::Object;
+
+/// The template that creates or unwraps the object. Each flag that has to change becomes a note.
+pub(crate) fn fit(object: &mut Object, cluster: &Info) -> Result<Vec<Attribute>> {
+    let personality = match cluster.personality {
+        message::Personality::Token => Personality::Token,
+        _ => Personality::CloudHsm,
+    };
+    if (personality == Personality::CloudHsm || cluster.fips_mode) && is_weak(object) {
+        return Err("a cluster takes no RSA key below 2048 bits and no two-key 3DES: make a new key instead".into());
+    }
+    let subtype = object.number(CKA_KEY_TYPE).or(object.number(CKA_CERTIFICATE_TYPE));
+    let sort = object
+        .number(CKA_CLASS)
+        .and_then(|class| Sort::of(class, subtype))
+        .ok_or("Strongroom does not store objects of this kind")?;
+    let origin = if sort.is_secret() { Origin::Unwrap } else { Origin::Create };
+    let mut template = vec![Attribute::boolean(CKA_TOKEN, true)];
+    for (&kind, value) in &object.attributes {
+        let Some(row) = table::find(kind) else {
+            object
+                .notes
+                .push(format!("its attribute {kind:#x} is left out: Strongroom does not know it"));
+            continue;
+        };
+        let is_on = matches!(row.place, Place::Flag(_)) && **value == [CK_TRUE];
+        let forced = match (kind, row.rule(personality, origin, sort)) {
+            (CKA_TOKEN | CKA_PUBLIC_KEY_INFO, _) | (_, Rule::ByHsm) => continue,
+            // Only an admin may set CKA_TRUSTED.
+            (CKA_TRUSTED, _) | (_, Rule::Absent) => false,
+            (_, Rule::Only(value)) => value,
+            (_, Rule::True) => true,
+            (_, Rule::Optional(_)) if value.is_empty() => continue,
+            (_, Rule::Optional(_) | Rule::Mandatory) => {
+                template.push(Attribute::new(kind, value.as_slice()));
+                continue;
+            }
+        };
+        if forced != is_on {
+            object.notes.push(format!("{} becomes {forced}", row.name));
+        }
+    }
+    draft(origin, personality, None, None, None, &template)
+        .map_err(|refusal| refusal.to_string())?;
+    Ok(template)
+}
+
+fn is_weak(object: &Object) -> bool {
+    let is_short = object
+        .public
+        .as_ref()
+        .is_some_and(|key| key.kind() == KeyKind::RsaPublic && key.size_bits() < RSA_BITS_MIN);
+    is_short && !object.is(CKO_CERTIFICATE) || object.number(CKA_KEY_TYPE) == Some(CKK_DES2)
+}

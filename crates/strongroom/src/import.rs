@@ -1,0 +1,166 @@
+//! `strongroom import`: the options, the login and the printed report. The crate `import` does the work.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+use strongroom_client::{Client, Config};
+use strongroom_crypto::memory;
+use strongroom_import::{Inventory, Line, Passwords, Plan, Status, cloudhsm, key_files, softhsm2};
+use zeroize::Zeroizing;
+
+use crate::error::Error;
+use crate::steps::say;
+
+const PROGRAM: &str = concat!("strongroom import ", env!("CARGO_PKG_VERSION"));
+
+#[derive(Args)]
+pub(crate) struct ImportOptions {
+    #[command(subcommand)]
+    source: Source,
+    /// Import. Without this, you only get the report
+    #[arg(long, global = true)]
+    apply: bool,
+    /// Print the report as JSON
+    #[arg(long, global = true)]
+    json: bool,
+}
+
+#[derive(Subcommand)]
+enum Source {
+    /// A SoftHSM2 token store, with the keys that are not extractable
+    Softhsm2 {
+        /// The folder that softhsm2.conf names as directories.tokendir
+        #[arg(long, value_name = "DIR")]
+        tokens: PathBuf,
+        /// Only the token with this label. You can repeat it [default: all tokens]
+        #[arg(long, value_name = "LABEL")]
+        token: Vec<String>,
+        #[command(flatten)]
+        passwords: PasswordOptions,
+    },
+    /// Keys and certificates in PKCS#12, PEM or DER files
+    #[command(visible_aliases = ["pkcs12", "pem"])]
+    Files {
+        /// Files, or folders to search
+        #[arg(required = true, value_name = "PATH")]
+        paths: Vec<PathBuf>,
+        /// The label, if there is one key [default: its name in PKCS#12, else its file's name]
+        #[arg(long)]
+        label: Option<String>,
+        /// The CKA_ID, if there is one key [default: a hash of the public key]
+        #[arg(long, value_name = "HEX", value_parser = crate::arguments::hex_bytes)]
+        id: Option<Box<[u8]>>,
+        /// Let the keys leave the cluster again, wrapped
+        #[arg(long)]
+        extractable: bool,
+        #[command(flatten)]
+        passwords: PasswordOptions,
+    },
+    /// Keys that AWS CloudHSM has wrapped for this cluster
+    Cloudhsm {
+        /// The folder with the list of keys and the files KEY-REFERENCE.wrapped
+        #[arg(value_name = "DIR")]
+        export: PathBuf,
+        /// The label of this cluster's RSA key that they are wrapped for
+        #[arg(long, value_name = "LABEL")]
+        unwrap_with: String,
+    },
+}
+
+#[derive(Args)]
+struct PasswordOptions {
+    /// A file whose first line is the source's PIN or password. Repeat it for several [default: ask]
+    #[arg(long, visible_alias = "pin-file", value_name = "FILE")]
+    password_file: Vec<PathBuf>,
+}
+
+/// Prints the report, after importing if `--apply` is given.
+///
+/// # Errors
+/// The source or the cluster can't be opened, or an object is refused.
+pub(crate) fn run(options: &ImportOptions) -> Result<(), Error> {
+    memory::harden_process().map_err(Error::io("switching core dumps off"))?;
+    // This needs a high `ulimit -l`. The secrets that last the whole run have locked pages of their own.
+    if let Err(error) = memory::lock_all() {
+        tracing::info!("not all memory is locked: {error}");
+    }
+    let pin = std::env::var("CLOUDHSM_PIN").map(Zeroizing::new).map_err(|_| {
+        Error::Usage("set CLOUDHSM_PIN to user:password of the crypto user who will own the keys, or to a local token's PIN".into())
+    })?;
+    let inventory = options.source.read()?;
+    let client = Client::open(Config::load()?, PROGRAM)?;
+    client.login_with_pin(pin.as_bytes())?;
+    let result = import(&client, inventory, options);
+    client.log_out_at_once();
+    result
+}
+
+impl Source {
+    fn read(&self) -> Result<Inventory, strongroom_import::Error> {
+        let open = |options: &PasswordOptions| {
+            Passwords::new(&options.password_file, strongroom_hsm::ask_secret)
+        };
+        match self {
+            Self::Softhsm2 { tokens, token, passwords } => {
+                softhsm2::read(tokens, token, &mut open(passwords)?)
+            }
+            Self::Files { paths, label, id, extractable, passwords } => {
+                let options = key_files::Options {
+                    label: label.clone(),
+                    id: id.clone().map(Vec::from),
+                    extractable: *extractable,
+                };
+                key_files::read(paths, &options, &mut open(passwords)?)
+            }
+            Self::Cloudhsm { export, unwrap_with } => cloudhsm::read(export, unwrap_with),
+        }
+    }
+}
+
+fn import(client: &Client, inventory: Inventory, options: &ImportOptions) -> Result<(), Error> {
+    let mut plan = Plan::new(client, inventory)?;
+    let applied = if options.apply { plan.apply() } else { Ok(()) };
+    let (lines, cluster) = (plan.report(), client.info().cluster_id);
+    let count = |status| lines.iter().filter(|line| line.status == status).count();
+    let [new, imported, present, refused] =
+        [Status::New, Status::Imported, Status::Present, Status::Refused].map(count);
+    if options.json {
+        say(format_args!(
+            "{:#}",
+            json!({ "cluster-id": cluster, "applied": options.apply, "objects": lines })
+        ));
+    } else {
+        print(&lines);
+        let rest = format!("{present} already present, {refused} refused");
+        say(if options.apply {
+            format!("{cluster}: {imported} imported, {rest}.")
+        } else {
+            format!("{cluster}: {new} new, {rest}. This was a dry run: add --apply to import.")
+        });
+    }
+    applied?;
+    match (refused, new + imported + present) {
+        (0, 0) => Err(Error::Usage("the source has nothing to import".into())),
+        (0, _) => Ok(()),
+        _ => Err(Error::Usage(format!("{refused} refused: the report says why. Keep the source"))),
+    }
+}
+
+fn print(lines: &[Line]) {
+    for lines in lines.chunk_by(|a, b| a.source == b.source) {
+        say(lines[0].source.replace(char::is_control, "?"));
+        for line in lines {
+            let mut text =
+                format!("  {:<9} {:<23}", format!("{:?}", line.status).to_lowercase(), line.kind);
+            text.extend((!line.label.is_empty()).then(|| format!(" label {:?}", line.label)));
+            text.extend((!line.id.is_empty()).then(|| format!(" id 0x{}", line.id)));
+            text.extend(line.tested_by.map(|test| format!(" (tested by {test})")));
+            say(text.trim_end());
+            line.reason
+                .iter()
+                .chain(&line.notes)
+                .for_each(|note| say(format_args!("{:12}{note}", "")));
+        }
+    }
+}

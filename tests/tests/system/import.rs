@@ -1,0 +1,31 @@
+//! `strongroom import`, on what SoftHSM2, OpenSSL, Java and NSS write. The manual's page covers AWS's exports.
+
+use std::path::Path;
+
+use strongroom_tests::{
+    LocalToken, Program, Region, Scratch, USER_PIN, kept, python_with, release,
+};
+
+fn run(script: &str, in_target: impl FnOnce(&str) -> Program) {
+    let python = python_with(&kept("pykcs11-1.5.20"), &["PyKCS11==1.5.20"]);
+    let scratch = Scratch::new(script);
+    in_target(python.to_str().expect("a path"))
+        .arg("-B")
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/import").join(script))
+        .env("PATH", format!("{}:{}", release().display(), std::env::var("PATH").expect("a path")))
+        .dir(scratch.path())
+        .ok();
+}
+
+#[test]
+fn a_softhsm2_store_and_key_files_move_into_three_hsms() {
+    let region = Region::cluster("import", 3);
+    run("files.py", |python| region.program(python));
+    run("softhsm2.py", |python| region.program(python));
+}
+
+#[test]
+fn a_softhsm2_store_moves_into_a_local_token() {
+    let token = LocalToken::initialised("import");
+    run("softhsm2.py", |python| token.program(python).env("CLOUDHSM_PIN", USER_PIN));
+}
