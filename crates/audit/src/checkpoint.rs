@@ -221,7 +221,7 @@ impl Trust {
             return refuse("the audit certificate does not name an HSM");
         };
         if !cluster.has_common_name(cluster_id) {
-            return refuse("the audit certificate is of another cluster");
+            return refuse("the audit certificate is from another cluster");
         }
         let key = (hsm_id.to_owned(), audit.public_key.clone());
         if !self.keys.contains(&key) {

@@ -101,7 +101,7 @@ impl Header {
         const NOT: Malformed = Malformed("the first line is not that of an exported audit log");
         let value: Value = serde_json::from_str(line).map_err(|_| NOT)?;
         if value["strongroom_audit"].as_u64() != Some(FORMAT) {
-            return Err(Malformed("it is no audit log of format 1"));
+            return Err(Malformed("it is not an audit log of format 1"));
         }
         let text = |name: &str| value[name].as_str().map(str::to_owned).ok_or(NOT);
         let first = value["first"].as_u64().filter(|first| *first > 0).ok_or(NOT)?;

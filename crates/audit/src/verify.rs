@@ -49,7 +49,7 @@ pub enum Fault {
     },
     /// A checkpoint that is not the HSM's, or signs another chain.
     #[error(
-        "the checkpoint at record {position} is not this HSM's word on this chain: something between \
+        "the checkpoint at record {position} is not this HSM's signature of this chain: something between \
          records {after} and {position} was changed"
     )]
     Checkpoint {
@@ -140,10 +140,10 @@ impl std::fmt::Display for Finding {
             }
             Self::ByOthers { position } => write!(
                 f,
-                "record {position}: a snapshot came; what it brought is in the other HSMs' logs"
+                "record {position}: a snapshot was installed; its changes are in the other HSMs' logs"
             ),
             Self::Begins { position } => {
-                write!(f, "the records before {position} were exported before and taken away")
+                write!(f, "the records before {position} were exported and pruned")
             }
             Self::TailMissing { hsm_id, from, to } => {
                 write!(f, "{hsm_id}: records {from} to {to} are missing: the cluster knows of them")

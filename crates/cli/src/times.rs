@@ -10,7 +10,7 @@ pub(crate) fn time(text: &str) -> Result<u64, String> {
         return Ok(0);
     }
     parse(text).map(|seconds| seconds * 1000).ok_or_else(|| {
-        "not a date or time of UTC, as 2027-01-31 or 2027-01-31T12:00:00Z, nor `none`".to_owned()
+        "expected a date or time in UTC, such as 2027-01-31 or 2027-01-31T12:00:00Z, or `none`".to_owned()
     })
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn period(text: &str) -> Result<u64, String> {
         let number: u64 = text.strip_suffix(unit)?.parse().ok()?;
         number.checked_mul(seconds).filter(|seconds| *seconds > 0)
     };
-    read().ok_or_else(|| "not a period, as 45s, 30m, 12h or 90d, nor `none`".to_owned())
+    read().ok_or_else(|| "expected a period, such as 45s, 30m, 12h or 90d, or `none`".to_owned())
 }
 
 /// How [`period`] is shown: in the largest unit that leaves no rest.

@@ -319,7 +319,7 @@ impl Client {
             return Err(Error::caller(CKR_USER_ALREADY_LOGGED_IN, "already logged in"));
         }
         let login = Login::from_bytes(login).ok_or_else(|| {
-            Error::caller(CKR_USER_NOT_LOGGED_IN, "this is no login of another process")
+            Error::caller(CKR_USER_NOT_LOGGED_IN, "the shared login is malformed")
         })?;
         inner.go_on_with(login)
     }

@@ -567,13 +567,13 @@ fn handshake_failure(error: rustls::Error) -> Failure {
             inner.to_string()
         }
         TlsError::InvalidMessage(_) => {
-            "TLS: what answers does not speak TLS: check address and port".into()
+            "TLS: the peer does not speak TLS: check address and port".into()
         }
         TlsError::PeerIncompatible(_) => {
-            format!("TLS: the HSM must speak TLS 1.3, and what answers does not: {error}")
+            format!("TLS: the HSM must speak TLS 1.3, and the peer does not: {error}")
         }
         TlsError::AlertReceived(rustls::AlertDescription::ProtocolVersion) => {
-            "TLS: the HSM must speak TLS 1.3, and what answers does not".into()
+            "TLS: the HSM must speak TLS 1.3, and the peer does not".into()
         }
         TlsError::AlertReceived(_) => return unsent(error),
         _ => format!("TLS: {error}"),

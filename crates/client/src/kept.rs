@@ -182,7 +182,7 @@ mod tests {
         assert!(!kept.exists(absent).unwrap());
         assert!(
             content(there, gone).is_err(),
-            "to who has its rights, a file that is gone is gone"
+            "a process with its rights sees that a file is gone"
         );
         move_away(&kept);
         assert_eq!(kept.content(there, gone).unwrap().as_slice(), b"text");
@@ -190,7 +190,7 @@ mod tests {
         let refused = |_: &Path| Err(io::Error::other("anyone may write to this file"));
         assert!(
             kept.content(there, refused).is_err(),
-            "what is wrong with a file that is there counts"
+            "an existing file's error is reported"
         );
     }
 }

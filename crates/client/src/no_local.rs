@@ -17,7 +17,7 @@ impl Local {
     ) -> Result<Self, Error> {
         Err(Error::Config(format!(
             "a local HSM ({}) runs on Linux only: name a cluster's client.json in \
-             STRONGROOM_CONFIG, or put it where all users' is",
+             STRONGROOM_CONFIG, or install it as the system's configuration",
             dir.display()
         )))
     }

@@ -364,7 +364,7 @@ impl Inner {
             check_retry(&reply)?;
             if reply.status != 0 {
                 // The request itself shows what that means.
-                tracing::warn!(why = %reply.message, "the HSM does not take the session objects");
+                tracing::warn!(why = %reply.message, "the HSM refuses the session objects");
             }
         }
         lease.site.objects.reached(change);

@@ -27,7 +27,7 @@ pub fn take_rotation(secrets: &Secrets, epoch: u64, sealed: &[u8]) -> Result<(),
     let opened = secrets.sealing_key.open(ROTATION, &epoch.to_be_bytes(), sealed)?;
     let newer = ClusterSecrets::from_bytes(opened.as_bytes())?;
     if newer.epoch() != epoch {
-        return Err(Error::Secrets(format!("those of epoch {epoch} are of another one")));
+        return Err(Error::Secrets(format!("the copy for epoch {epoch} holds a different epoch")));
     }
     secrets.add_epoch(newer)?;
     Ok(())

@@ -283,7 +283,7 @@ impl Handler {
         if begin.secrets_epoch > 0 {
             // The chunks are sealed under them. Those that are here already change nothing.
             let (Some(_), Some(observer)) = (&self.shared.keys, &self.shared.observer) else {
-                return Err(Error::Peer("secrets, and nobody here opens them"));
+                return Err(Error::Peer("secrets that this node can't open"));
             };
             observer.secrets_rotated(begin.secrets_epoch, &begin.secrets)?;
         }
@@ -317,7 +317,7 @@ impl Handler {
     /// A witness gets a snapshot of what it has, so that its log need not hold all of it.
     async fn keep(&self, snapshot: openraft::Snapshot<TypeConfig>) -> Result<PeerResult, Error> {
         let SnapshotData::Received(inbox) = *snapshot.snapshot else {
-            return Err(Error::Peer("a snapshot that is not one"));
+            return Err(Error::Peer("a malformed snapshot"));
         };
         let (position, keep) = (inbox.position(), inbox.kept()?);
         // What is applied must be on disk first, or the snapshot would be ahead of it.

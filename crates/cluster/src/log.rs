@@ -197,7 +197,7 @@ fn size(entry: &Entry) -> usize {
 
 /// The disk's owner is gone: its fatal handler has run.
 pub(crate) fn gone() -> AnyError {
-    AnyError::error("the store takes nothing more")
+    AnyError::error("the store is closed")
 }
 
 impl RaftLogReader<TypeConfig> for Log {

@@ -139,7 +139,7 @@ impl Machine {
     fn rotate(&self, epoch: u64, sealed: &[u8]) -> Result<(), Error> {
         let observer = self.shared.observer.as_ref();
         let observer =
-            observer.ok_or(Error::Options("secrets are rotated and nobody opens them"))?;
+            observer.ok_or(Error::Options("secrets were rotated, and no observer opens them"))?;
         observer.secrets_rotated(epoch, sealed)
     }
 

@@ -308,7 +308,7 @@ pub(crate) async fn add_learner(raft: &Raft, node: u64, peer: Peer) -> Result<()
 
 pub(crate) async fn remove(shared: &Shared, raft: &Raft, node: u64) -> Result<(), Error> {
     if node == shared.node {
-        return Err(Error::NotNow("a leader does not take itself out".to_owned()));
+        return Err(Error::NotNow("a leader can't remove itself".to_owned()));
     }
     let gone = BTreeSet::from([node]);
     let change = if voters(&raft.metrics().borrow()).contains(&node) {
@@ -358,7 +358,7 @@ async fn try_transfer(shared: &Shared, raft: &Raft) -> Result<(), Error> {
     let successor = successor(shared, &metrics)
         .ok_or_else(|| Error::NotNow("no other HSM is fit to lead".to_owned()))?;
     let peer = metrics.membership_config.membership().get_node(&successor).cloned();
-    let peer = peer.ok_or_else(|| Error::NotNow("it is no member any more".to_owned()))?;
+    let peer = peer.ok_or_else(|| Error::NotNow("it is no longer a member".to_owned()))?;
     tokio::time::sleep(shared.timing.answer + shared.timing.heartbeat).await;
     let metrics = raft.metrics().borrow().clone();
     let last =

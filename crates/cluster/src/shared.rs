@@ -161,7 +161,7 @@ impl Shared {
                 } else if fenced.fence > self.fence.get() {
                     self.end(Ended::Fenced);
                 }
-                Err(TransportError::Unreachable("it is of another life of the cluster".to_owned()))
+                Err(TransportError::Unreachable("it is on the other side of a recovery".to_owned()))
             }
             Some(PeerResult::Removed(_)) => {
                 self.end(Ended::Removed);

@@ -74,7 +74,7 @@ pub(crate) async fn send(
 ) -> Result<Vote, Error> {
     let id = snapshot.meta.snapshot_id;
     let SnapshotData::Source(chunks, secrets) = *snapshot.snapshot else {
-        return Err(Error::Options("a snapshot that is not one"));
+        return Err(Error::Options("a malformed snapshot"));
     };
     let stored = &snapshot.meta.last_membership;
     let copies = copies(shared, &secrets)?;
@@ -165,7 +165,7 @@ fn unlabelled(
 ) -> Result<SecretBytes, Error> {
     let plaintext = sealing::open(&secrets.cluster()?.log, sealed)?;
     let part = plaintext.as_bytes().strip_prefix(&labelled(id, number, &[])[..]);
-    part.map(SecretBytes::copied).ok_or(Error::Entry("a snapshot's chunk stands elsewhere"))
+    part.map(SecretBytes::copied).ok_or(Error::Entry("a snapshot's chunk is out of place"))
 }
 
 /// A snapshot that comes in.

@@ -224,7 +224,7 @@ fn meant(hsm: &Hsm, hsm_id: &str) -> Result<(), String> {
 fn member(hsm: &Hsm) -> Result<Arc<Member>, String> {
     match hsm.part() {
         Part::Member(member) => Ok(member),
-        Part::Waiting(_) => Err("this HSM is no member of a cluster yet".to_owned()),
+        Part::Waiting(_) => Err("this HSM is not a member of a cluster yet".to_owned()),
         Part::Retired(why) => Err(why.to_owned()),
     }
 }
@@ -272,7 +272,7 @@ fn initialise(member: &Member, given: &Initialize) -> Result<(), Error> {
 /// Another member stands elsewhere: this HSM calls it there from now on, so that they can agree on it.
 fn update_address(hsm: &Hsm, member: &Member, moved: &UpdateAddress) -> Result<(), String> {
     let transport = hsm.transport.as_ref().ok_or("a local HSM has no peers")?;
-    let address = moved.address.parse().map_err(|_| "the address is none".to_owned())?;
+    let address = moved.address.parse().map_err(|_| "the address is invalid".to_owned())?;
     let port = u16::try_from(moved.port_offset).ok().and_then(|n| PORT_PEERS.checked_add(n));
     let port = port.ok_or("the ports are beyond 65535")?;
     if hsm.secrets.hsm_id == moved.hsm_id {
@@ -288,7 +288,7 @@ fn update_address(hsm: &Hsm, member: &Member, moved: &UpdateAddress) -> Result<(
             let peers = status.members.iter().map(|other| &other.peer);
             peers.filter(|peer| peer.hsm_id == moved.hsm_id).map(|peer| peer.device_key).next()
         })
-        .ok_or_else(|| format!("{} is no member", moved.hsm_id))?;
+        .ok_or_else(|| format!("{} is not a member", moved.hsm_id))?;
     transport.moved(device, std::net::SocketAddr::new(address, port));
     Ok(())
 }

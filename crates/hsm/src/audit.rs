@@ -145,7 +145,7 @@ impl AuditLog {
             self.commit(node, &checkpoint, full)?;
         }
         if full && self.node.leads() && self.another_has_room(node) {
-            tracing::info!("the audit log is full: another HSM is to lead");
+            tracing::info!("the audit log is full: another HSM should lead");
             self.node.hand_over()?;
         }
         Ok(())

@@ -104,7 +104,7 @@ fn checked(
 /// What is wrong with it, for the admin.
 pub(crate) fn check_trust_anchor(pem: &str, now: SystemTime) -> Result<(), String> {
     let chain = pem::certificates(pem.as_bytes(), limits::TRUST_ANCHOR_CHAIN_MAX)
-        .map_err(|e| format!("the trust anchor is no chain of certificates in PEM form: {e}"))?;
+        .map_err(|e| format!("the trust anchor is not a chain of certificates in PEM form: {e}"))?;
     // The text is replicated and listed as it is, and HSMs of 0.1.0 read only strict PEM.
     let text = pem.replace('\r', "");
     let is_strict = |der: &Vec<u8>| text.contains(pem::encode("CERTIFICATE", der).trim_end());

@@ -60,7 +60,7 @@ pub(crate) fn check(path: &Path) -> Result<PathBuf, Error> {
         return Err(Error::folder(
             &path,
             format!(
-                "others can write to it (mode {:04o}), so what is in it cannot be trusted",
+                "others can write to it (mode {:04o}), so its content cannot be trusted",
                 metadata.mode() & 0o7777
             ),
         ));
@@ -93,7 +93,7 @@ pub(crate) fn id_or_new(given: Option<&str>, prefix: &str) -> Result<String, Err
     match given {
         Some(id) if is_id(id, prefix) => Ok(id.to_owned()),
         Some(id) => Err(Error::Configuration(format!(
-            "{id} is no id: {prefix} and then 11 to 16 of a-z, A-Z, 2-7"
+            "{id} is not a valid id: expected {prefix} and then 11 to 16 of a-z, A-Z, 2-7"
         ))),
         None => new_id(prefix),
     }

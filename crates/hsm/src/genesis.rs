@@ -76,7 +76,7 @@ pub(crate) fn create_cluster(config: &Config, hsm: &Hsm, member: &Member) -> Res
 /// Whether the options are those of the cluster that was found.
 fn check(config: &Config, (cluster_id, personality): (String, Personality)) -> Result<(), Error> {
     if config.cluster_id.as_ref().is_some_and(|asked| *asked != cluster_id) {
-        return Err(Error::folder(&config.folder, format!("the HSM there is of {cluster_id}")));
+        return Err(Error::folder(&config.folder, format!("the HSM there belongs to {cluster_id}")));
     }
     if personality != config.personality {
         let (is, asked) = (name(personality), name(config.personality));

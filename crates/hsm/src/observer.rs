@@ -57,7 +57,7 @@ impl Observer for Watch {
         if now != *membership && state.member(membership.node()).is_some() {
             match now.save(hsm.path()) {
                 Ok(()) => *membership = now,
-                Err(e) => tracing::warn!("the members that there are now are not kept: {e}"),
+                Err(e) => tracing::warn!("can't save the list of members: {e}"),
             }
         }
     }
@@ -70,7 +70,7 @@ impl Observer for Watch {
             .name("ended".to_owned())
             .spawn(move || ended(&hsm, why, membership));
         if let Err(e) = spawned {
-            tracing::error!("there is no thread to begin again with, so this HSM ends: {e}");
+            tracing::error!("can't start a thread to rejoin, so this HSM ends: {e}");
             std::process::abort();
         }
     }
@@ -87,7 +87,7 @@ impl Observer for Watch {
             mending.store(false, Ordering::Release);
         });
         if let Err(e) = spawned {
-            tracing::error!("there is no thread to begin again with: {e}");
+            tracing::error!("can't start a thread to rejoin: {e}");
             self.mending.store(false, Ordering::Release);
         }
     }
@@ -107,7 +107,7 @@ fn mend(hsm: &Arc<Hsm>, membership: Membership) {
         return;
     }
     hand_over(hsm);
-    rejoin::begin(hsm, membership, "a record of its store does not check");
+    rejoin::begin(hsm, membership, "a record of its store is damaged");
 }
 
 fn ended(hsm: &Arc<Hsm>, why: Ended, membership: Membership) {

@@ -37,7 +37,7 @@ impl Responder for PeerRequests {
                 Some(PeerOperation::Welcome(welcome)) => welcomed(hsm, from, welcome).await,
                 _ => match hsm.part() {
                     Part::Member(member) => asked(hsm, member, from, request).await,
-                    Part::Waiting(_) => refused("this HSM is no member"),
+                    Part::Waiting(_) => refused("this HSM is not a member"),
                     Part::Retired(why) => refused(why),
                 },
             }
@@ -125,7 +125,7 @@ async fn welcomed(hsm: Arc<Hsm>, from: DeviceKeyHash, welcome: Welcome) -> PeerR
     let refusal = match accepted {
         Ok(Ok(())) => String::new(),
         Ok(Err(refusal)) => {
-            tracing::warn!("a welcome is not taken: {refusal}");
+            tracing::warn!("a welcome was refused: {refusal}");
             refusal
         }
         Err(_) => return refused("a bug"),

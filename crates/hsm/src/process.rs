@@ -234,7 +234,7 @@ fn take_part(hsm: &Arc<Hsm>, membership: Membership) -> Result<Option<Arc<Member
         Ok(member) => Ok(Some(member)),
         Err(Error::Store(e @ strongroom_store::Error::Tampered { .. })) if has_peers => {
             tracing::error!("{e}: this HSM serves nothing from its store");
-            begin_again(hsm, membership, "a record of its store does not check")?;
+            begin_again(hsm, membership, "a record of its store is damaged")?;
             Ok(None)
         }
         Err(Error::Store(source @ strongroom_store::Error::Tampered { .. })) => {

@@ -152,7 +152,7 @@ pub(crate) fn answer(
         if state.fence() < status.fence {
             return Err("the recovery is not in the log yet".to_owned());
         }
-        state.member_by_key(from).cloned().ok_or("this device key is no member's")?
+        state.member_by_key(from).cloned().ok_or("no member has this device key")?
     };
     let seated = status.members.iter().find(|other| other.node == record.node);
     if seated.is_some_and(|seated| survey(hsm, &status, seated).is_some()) {

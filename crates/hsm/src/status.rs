@@ -46,7 +46,7 @@ pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
         Part::Waiting(invitation) => {
             reply.set_state(HsmState::Waiting);
             let what = match invitation {
-                None => "waits to be told whose welcome to take",
+                None => "waits for an invitation to a cluster",
                 Some(_) => "waits for a member's welcome",
             };
             reply.warnings.push(format!("{} {what}", reply.hsm_id));
@@ -209,7 +209,7 @@ fn warnings(node: &NodeStatus, state: &State) -> Vec<String> {
     }
     warnings.extend(ownership::warning(state));
     if state.rotation_due() {
-        warnings.push("the cluster's secrets are being made anew after a removal".to_owned());
+        warnings.push("the cluster's secrets are being rotated after a removal".to_owned());
     }
     if state.join_policy() == JoinPolicy::Automatic && state.members().next().is_some() {
         warnings.push(AUTOMATIC_JOIN.to_owned());

@@ -145,7 +145,7 @@ impl Cipher {
         let parameter = match self.padding {
             Padding::Oaep => Some(Parameter::Oaep(OaepParameter {
                 hash: self.hash.mechanism(),
-                mgf: self.mgf.unwrap_or(self.hash).mgf().ok_or("there is no such MGF1")?,
+                mgf: self.mgf.unwrap_or(self.hash).mgf().ok_or("the MGF1 digest is not supported")?,
                 label: self.label.clone(),
             })),
             _ => None,
@@ -179,7 +179,7 @@ impl Cipher {
 
     /// The ciphertext for the key's owner.
     pub(crate) fn encrypt(&self, data: &[u8]) -> Result<Vec<u8>> {
-        let row = mechanism::find(self.kind()).ok_or("there is no such encryption")?;
+        let row = mechanism::find(self.kind()).ok_or("this encryption is not supported")?;
         let (hash, mgf) = (self.hash, self.mgf.unwrap_or(self.hash));
         let params = match self.padding {
             Padding::Oaep => Params::Oaep { hash, mgf, label: &self.label },

@@ -55,7 +55,7 @@ pub(crate) fn aes_key(uri: &Uri) -> Result<u64> {
             Err(Fault::new(Reason::NoKey, "the HSM has no such AES key, or it is another user's"))
         }
         _ => {
-            Err("several AES keys match the URI: say more, or name one by its key-reference".into())
+            Err("several AES keys match the URI: narrow it, or name one by its key-reference".into())
         }
     }
 }

@@ -307,7 +307,7 @@ impl Signing {
             return mechanism::find(plain).ok_or(UNKNOWN.into());
         };
         if data.len() != hash.len() {
-            return Err("the digest has not the length that its name says".into());
+            return Err("the digest's length does not match its algorithm".into());
         }
         mechanism::hashing(kind, hash, CKF_SIGN).ok_or(UNKNOWN.into())
     }

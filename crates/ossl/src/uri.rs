@@ -117,7 +117,7 @@ fn decoded(text: &str) -> Result<Vec<u8>> {
 
 /// The PIN in a file: `file:/path`, or a path.
 fn pin_in(source: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
-    let source = std::str::from_utf8(source).map_err(|_| "pin-source is no path")?;
+    let source = std::str::from_utf8(source).map_err(|_| "pin-source is not a path")?;
     let path = source.strip_prefix("file:").unwrap_or(source);
     let path = path.strip_prefix("//").unwrap_or(path);
     let text = fs::read(path).map_err(|error| format!("pin-source {path}: {error}"))?;

@@ -268,7 +268,7 @@ impl Messages {
         Ok(*made - 1)
     }
 
-    #[expect(clippy::too_many_arguments, reason = "one message has so many parts")]
+    #[expect(clippy::too_many_arguments, reason = "a message has too many parts")]
     fn process(
         &self,
         module: &Module,

@@ -152,7 +152,7 @@ pub(crate) fn read(
         return Err(other("it is missing"));
     }
     if digest(&path)? != (row.length, row.digest) {
-        return Err(other("it is not what was kept"));
+        return Err(other("it differs from the stored snapshot"));
     }
     let Row { position, membership, secrets, .. } = row;
     Ok(Some(KeptSnapshot { path, position, membership, secrets }))

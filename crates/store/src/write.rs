@@ -94,7 +94,7 @@ impl<'a> Writer<'a> {
             self.head.committed = Some(committed);
         }
         if !batch.applied.is_empty() && batch.applied_to.is_none() {
-            return Err(Error::Bug("entries are applied and it is not said up to where"));
+            return Err(Error::Bug("entries are applied without a position"));
         }
         self.applied(&batch.applied)?;
         if let Some((position, membership)) = &batch.applied_to {

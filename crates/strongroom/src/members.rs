@@ -200,7 +200,7 @@ pub(crate) fn settle(
                         Some(format!("{} has not caught up", hsm.hsm_id))
                     }
                     HsmState::Serving if !status.changing => None,
-                    HsmState::Serving => Some("who votes is not settled yet".to_owned()),
+                    HsmState::Serving => Some("the voters are still changing".to_owned()),
                     state => Some(format!("{} is not ready: {}", hsm.hsm_id, word(state))),
                 },
                 Err(e) => Some(e.to_string()),
@@ -348,7 +348,7 @@ fn remove(
     loop {
         match speaker.remove(&hsm.hsm_id, force) {
             Ok(reply) if reply.receipt.is_empty() => {
-                return Ok("removed without its word that its secrets are destroyed");
+                return Ok("removed without a receipt that its secrets are destroyed");
             }
             Ok(_) => return Ok("has left the cluster and destroyed its secrets"),
             // It was removed before, or just now without an answer in time: it may only still have a

@@ -137,7 +137,7 @@ fn enrolled(host: &KeyFiles) -> Result<(Vec<Vec<u8>>, Issuer<'static, KeyPair>),
     let certified = Certificate::from_der(last).map_err(|e| bad(e.to_string()))?;
     if certified.public_key != key.subject_public_key_info() {
         return Err(bad(format!(
-            "its last certificate is of another key than {}'s",
+            "its last certificate is for a different key than {}'s",
             host.key.display()
         )));
     }

@@ -123,11 +123,11 @@ fn say_how_to_sign(region: &Region, statement: &Path, threshold: u32) {
     let option = region.option();
     say(format_args!(
         "\nNothing is changed yet. It takes the signatures of {threshold} of the recovery keys (of \
-         customerCA where none are set) over {file}:\n  \
+         customerCA if none are set) over {file}:\n  \
          openssl dgst -sha256 -sign KEY.pem -out KEY.sig {file}\n  \
          openssl pkey -in KEY.pem -pubout -out KEY.pub\n  \
          strongroom recover{option} --signature KEY.pub:KEY.sig …\n\
-         or, where the keys are here (customerCA.key of a region for trying out):\n  \
+         or, if the keys are here (customerCA.key of a region for trying out):\n  \
          strongroom recover{option} --sign-with KEY.pem …",
         file = statement.display(),
     ));

@@ -36,7 +36,7 @@ pub(crate) fn run(region: &Region, hsm_id: &str) -> Result<(), Error> {
         .any(|status| status.is_ok_and(|status| status.state() == HsmState::Serving));
     let is_member = status.members.iter().any(|member| member.hsm_id == hsm_id);
     if !is_member {
-        steps.done(format_args!("{hsm_id} is no member of the cluster any more"));
+        steps.done(format_args!("{hsm_id} is no longer a member of the cluster"));
     }
     // One that works says itself that its secrets are destroyed.
     hsm.leaving = Some(Leaving { force: !serves, successor: Some(new_hsm_id()?) });

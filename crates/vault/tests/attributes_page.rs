@@ -13,7 +13,7 @@ const HEAD: &str = "\
 
 <!-- Written by crates/vault/tests/attributes_page.rs out of the one table of attributes. -->
 
-Which attributes there are, which objects have them, who gives them and who may change them.
+This page lists the attributes, the objects that have them, and who may set and change them.
 `cloudhsm-cli` uses the names of the second column, beside some that it computes.
 
 Objects are named by letters: **ec** and **EC** are EC private and public keys, **rsa** and **RSA** RSA
@@ -28,14 +28,14 @@ EC keys.
 ";
 
 const AFTER: &str = "
-- *secret*: a key's is read only where CKA_SENSITIVE is false and CKA_EXTRACTABLE is true.
+- *secret*: you can read it only if the key's CKA_SENSITIVE is false and CKA_EXTRACTABLE is true.
 - CKA_TOKEN: C_SetAttributeValue with true makes a session object a token object; its old handle goes on
   working for the program that did it.
 - *until trusted*: by the owner until an admin has set CKA_TRUSTED, afterwards by an admin only.
-- A secret key whose CKA_TRUSTED is true wraps and unwraps, and does nothing else. What it unwraps, and what is
-  derived of a key whose CKA_WRAP_WITH_TRUSTED is true, has CKA_SENSITIVE and CKA_WRAP_WITH_TRUSTED:
+- A secret key whose CKA_TRUSTED is true wraps and unwraps, and does nothing else. A key that it unwraps, or one
+  derived from a key whose CKA_WRAP_WITH_TRUSTED is true, has CKA_SENSITIVE and CKA_WRAP_WITH_TRUSTED:
   [known attacks](attacks.md).
-- Nothing changes where CKA_MODIFIABLE is false, but an admin may still set CKA_TRUSTED.
+- Nothing changes if CKA_MODIFIABLE is false, but an admin may still set CKA_TRUSTED.
 - In personality `cloudhsm` an admin changes CKA_TRUSTED and nothing else.
 
 ## What a template may say

@@ -88,7 +88,7 @@ try:
         ran = add(host.name, token)
         assert ran.returncode == 0 and f"room for 2 in {host.zone}" in ran.stdout, ran
         ran = add("again", token)
-        assert ran.returncode == 1 and "does not count" in ran.stderr, ran
+        assert ran.returncode == 1 and "wrong, used or expired" in ran.stderr, ran
     one, two, three = hosts
     assert strongroom("host", "list", "--dir", os.path.join(DIR, "region")).count("answers") == 3
 

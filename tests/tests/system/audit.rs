@@ -159,7 +159,7 @@ fn an_hsm_whose_log_is_full_serves_nobody_until_what_was_exported_is_taken_away(
     let now = status(&region).into_iter().find(|one| one["hsm_id"] == id.as_str()).expect("it");
     assert!(now["first"].as_u64() > Some(1), "{now}");
     let said = verify(&region, &export(&region)).text();
-    assert!(said.contains("were exported before and taken away"), "{said}");
+    assert!(said.contains("were exported and pruned"), "{said}");
     verify(&region, &[kept]).ok();
     stop(process.id());
     let _ = process.wait();

@@ -42,8 +42,8 @@ pub(super) fn sign(
         out,
         "Authentication data written to: \"{}\"\n\
          Sign the SHA256 digest in it with the user's second factor, an RSA private key, and put the\n\
-         signature into the file, in Base64; for a new factor the public key, too. Then say where the\n\
-         file is. Leave this empty where it is the same.",
+         signature into the file, in Base64; for a new factor the public key, too. Then enter the\n\
+         file's path. Leave it empty if it is the same file.",
         path.display()
     )?;
     let answer = asks.answer("Enter filename:", out)?;

@@ -143,7 +143,7 @@ fn name_keys(
         }
         if named.insert(label.clone(), handle).is_some() {
             return Err(Error::usage(format!(
-                "Several keys are called {label}: say by --filter which one is meant"
+                "Several keys are called {label}: choose one with --filter"
             )));
         }
     }

@@ -262,7 +262,7 @@ fn role_of(role: wire::Role) -> Result<Role, Error> {
     match role {
         wire::Role::CryptoUser => Ok(Role::CryptoUser),
         wire::Role::Admin => Ok(Role::Admin),
-        _ => Err(Error::usage("Nobody logs in with this role")),
+        _ => Err(Error::usage("You can't log in with this role")),
     }
 }
 

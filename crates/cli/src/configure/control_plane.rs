@@ -73,7 +73,7 @@ pub(super) fn servers(question: &Question<'_>) -> Result<Found, Error> {
     let endpoint = match question.endpoint.map(str::to_owned) {
         Some(endpoint) => endpoint,
         None => variable("AWS_ENDPOINT_URL_CLOUDHSM_V2").ok_or_else(|| {
-            Error::usage("Whom to ask? Give --endpoint, or set AWS_ENDPOINT_URL_CLOUDHSM_V2")
+            Error::usage("No control plane is known. Give --endpoint, or set AWS_ENDPOINT_URL_CLOUDHSM_V2")
         })?,
     };
     // CloudHSM's tools say it so.

@@ -94,7 +94,7 @@ fn uses(text: &str) -> Result<u64, String> {
             .parse()
             .ok()
             .filter(|number| *number > 0)
-            .ok_or_else(|| "not a number from 1, nor `none`".to_owned()),
+            .ok_or_else(|| "expected a number from 1, or `none`".to_owned()),
     }
 }
 
@@ -102,7 +102,7 @@ fn rate(text: &str) -> Result<(u64, u64), String> {
     if text == "none" {
         return Ok((0, 0));
     }
-    let unclear = || "not a number and a period, as 1000/1h, nor `none`".to_owned();
+    let unclear = || "expected a number and a period, such as 1000/1h, or `none`".to_owned();
     let (number, period) = text.split_once('/').ok_or_else(unclear)?;
     match (uses(number)?, times::period(period)?) {
         (0, _) | (_, 0) => Err(unclear()),

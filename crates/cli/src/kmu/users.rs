@@ -92,8 +92,8 @@ pub(super) fn error_to_string(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error
         Some(words) => writeln!(kmu.out, "\n\tError Code {number:x} maps to {words}\n")?,
         None => writeln!(
             kmu.out,
-            "\n\tError Code {number:x} is PKCS#11's CKR_ of this number, which is explained where it is \
-             returned\n"
+            "\n\tError Code {number:x} is PKCS#11's CKR_ value of this number. The command that returns \
+             it explains it\n"
         )?,
     }
     Ok(())

@@ -93,8 +93,8 @@ impl Config {
         let local_by_default = config.source.is_none() && environment.dir.is_none();
         if local_by_default && config.personality == Some(Personality::CloudHsm) {
             return Err(Error::Config(
-                "there is no configuration, and a local HSM of personality cloudhsm is started only \
-                 where STRONGROOM_DIR is set: set STRONGROOM_CONFIG to the cluster's client.json, or \
+                "there is no configuration, and a local HSM of personality cloudhsm starts only if \
+                 STRONGROOM_DIR is set: set STRONGROOM_CONFIG to the cluster's client.json, or \
                  STRONGROOM_DIR to a folder"
                     .into(),
             ));

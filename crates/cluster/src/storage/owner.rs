@@ -196,7 +196,7 @@ impl Owner {
             Ok(()) => {
                 if let Err(error) = disk.close() {
                     // All that was answered is on disk; the next start reads the write-ahead log.
-                    tracing::error!(%error, "the store was not closed in order");
+                    tracing::error!(%error, "the store was not closed cleanly");
                 }
             }
             Err(Error::Store(DiskError::Full)) => {

@@ -118,8 +118,8 @@ fn prepare(mut connection: Connection) -> Result<Connection, Error> {
         VERSION => {}
         _ => {
             let newer = format!(
-                "the history has version {version}; this program knows {VERSION}. Without its file, \
-                 history.db, it begins anew"
+                "the history has version {version}; this program knows {VERSION}. Remove history.db \
+                 to start a new history"
             );
             return Err(Error::OtherState(newer));
         }

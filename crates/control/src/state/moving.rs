@@ -28,8 +28,8 @@ pub(super) fn check_is_here(file: &Path) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::OtherState(format!(
-        "it is in PostgreSQL, and the region file names none (`database`); without {} the region \
-         begins anew",
+        "it is in PostgreSQL, and the region file names none (`database`); remove {} to start \
+         with an empty region",
         moved.display()
     )))
 }

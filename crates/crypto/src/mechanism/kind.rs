@@ -319,12 +319,12 @@ impl Kind {
                 "CKM_EC_KEY_PAIR_GEN: CKA_EC_PARAMS is the DER object identifier of a named curve, or its name as a \
                  PrintableString; with that of Ed25519 it makes such a pair of the type CKK_EC, as CloudHSM does."),
             Self::RsaPkcs => facts(Family::Rsa, RSA, Form::None, Whole,
-                "CKM_RSA_PKCS signs what it gets, a DER DigestInfo as a rule. Its decryption and \
-                 unwrapping give no error for bad padding but other bytes (implicit rejection), so that \
-                 nobody learns from it. C_SignRecover and C_VerifyRecover want CKA_SIGN_RECOVER and CKA_VERIFY_RECOVER."),
+                "CKM_RSA_PKCS signs its input as it is, usually a DER DigestInfo. For bad \
+                 padding, decryption and unwrapping return unrelated bytes instead of an error (implicit \
+                 rejection), so an attacker learns nothing. C_SignRecover and C_VerifyRecover want CKA_SIGN_RECOVER and CKA_VERIFY_RECOVER."),
             Self::RsaRaw => facts(Family::Rsa, RSA, Form::None, Whole,
                 "CKM_RSA_X_509 is the bare function: data is filled up with zeros in front, and must be below the \
-                 modulus. Who may sign so may decrypt, too: CKA_ALLOWED_MECHANISMS keeps a key from it."),
+                 modulus. A user who can sign with it can also decrypt. Use CKA_ALLOWED_MECHANISMS to forbid it for a key."),
             Self::RsaPss => facts(Family::Rsa, RSA, Form::Pss, Whole,
                 "PSS: hashAlg is the mechanism's hash, mgf any of CKG_MGF1_SHA1 to SHA512, the salt up to \
                  what the modulus has room for. CKM_RSA_PKCS_PSS takes the digest."),
@@ -340,12 +340,12 @@ impl Kind {
                 "CKM_EC_MONTGOMERY_KEY_PAIR_GEN: CKA_EC_PARAMS names X25519, by object identifier or as \
                  `curve25519`. X448 is left out: the backend lacks it."),
             Self::GenerateMlDsa => facts(Family::Generation, ML_DSA, Form::None, Whole,
-                "CKM_ML_DSA_KEY_PAIR_GEN and CKM_ML_KEM_KEY_PAIR_GEN: CKA_PARAMETER_SET stands in the public key's \
+                "CKM_ML_DSA_KEY_PAIR_GEN and CKM_ML_KEM_KEY_PAIR_GEN: put CKA_PARAMETER_SET in the public key's \
                  template. Sizes are of the public key, in bytes. A private key is kept as its seed (CKA_SEED)."),
             Self::GenerateSlhDsa => facts(Family::Generation, SLH_DSA, Form::None, Whole,
                 "CKM_SLH_DSA_KEY_PAIR_GEN: all twelve parameter sets of FIPS 205, by CKA_PARAMETER_SET in the public \
-                 key's template. A private key has CKA_VALUE, as FIPS 205 has it. A new pair is tried by a signature, \
-                 so it takes a little longer than one of those."),
+                 key's template. A private key has CKA_VALUE, as FIPS 205 has it. The HSM tests a new pair, so \
+                 generation takes a little longer than a signature."),
             Self::SlhDsa => facts(Family::PostQuantum, SLH_DSA, Form::SigningContext, Whole,
                 "CKM_SLH_DSA signs the message itself, of 1 MiB at most, in the context of CK_SIGN_ADDITIONAL_CONTEXT or \
                  none, hedged. A signature takes from 15 ms (SHA2-128f) to 4 s (SHAKE-192s) on the machine of \
@@ -355,18 +355,18 @@ impl Kind {
                  of the hash in CK_HASH_SIGN_ADDITIONAL_CONTEXT. SHA-1 is refused; SHAKE is left out."),
             Self::GenerateMlKem => facts(Family::Generation, ML_KEM, Form::None, Whole, ""),
             Self::Eddsa => facts(Family::Eddsa, EDWARDS, Form::Eddsa, Whole,
-                "CKM_EDDSA (each signature is verified before it leaves): without a parameter or a context Ed25519, with a context in CK_EDDSA_PARAMS Ed25519ctx, and where phFlag is true \
+                "CKM_EDDSA (each signature is verified before it leaves): without a parameter or a context Ed25519, with a context in CK_EDDSA_PARAMS Ed25519ctx, and if phFlag is true \
                  Ed25519ph, whose message is hashed in the library. A context has at most 255 bytes."),
             Self::MlDsa => facts(Family::PostQuantum, ML_DSA, Form::SigningContext, Whole,
                 "CKM_ML_DSA: a parameter may give a context of at most 255 bytes. Signatures are always hedged: \
                  CKH_DETERMINISTIC_REQUIRED is CKR_MECHANISM_PARAM_INVALID, because the backend has no other."),
             Self::HashMlDsa => facts(Family::PostQuantum, ML_DSA, Form::SigningContext, Whole,
                 "HashML-DSA: the message is hashed in the library, so it may be of any size. CKM_HASH_ML_DSA takes \
-                 the digest, and in its parameter the hash; SHA-1 is not taken."),
+                 the digest, and in its parameter the hash; SHA-1 is refused."),
             Self::MlDsaMu => facts(Family::PostQuantum, ML_DSA, Form::None, Whole,
                 "CKM_CLOUDHSM_EXT_MU_ML_DSA: the data is the 64 bytes of mu."),
             Self::MlKem => facts(Family::PostQuantum, ML_KEM, Form::None, Whole,
-                "CKM_ML_KEM: the new key has 32 bytes, or the first of them where CKA_VALUE_LEN says 14 or more. A ciphertext of the right length that is not for the key \
+                "CKM_ML_KEM: the new key has 32 bytes, or the first of them if CKA_VALUE_LEN says 14 or more. A ciphertext of the right length that is not for the key \
                  gives another key and no error (implicit rejection)."),
             Self::Ecdh => facts(Family::Agreement, EC, Form::Ecdh, Whole,
                 "CKM_ECDH1_DERIVE: pPublicData is the peer's point, bare or in its OCTET STRING; one off the curve \
@@ -383,19 +383,19 @@ impl Kind {
                  length of 8 to 64, in any order. Additional derived keys are refused. A derived key has 14 bytes at least."),
             Self::Hkdf => facts(Family::Derivation, SECRET, Form::Hkdf, Whole,
                 "CKM_HKDF_DERIVE: extract, expand or both, with any hash here; the salt null or bytes, not a key. \
-                 CKM_HKDF_DATA gives the same as a CKO_DATA object, of any length, which can be read: only of a base key \
-                 whose CKA_WRAP_WITH_TRUSTED is false, and in personality `cloudhsm` whose CKA_EXTRACTABLE is true."),
+                 CKM_HKDF_DATA gives the same as a CKO_DATA object, of any length, which you can read. Its base key must \
+                 have CKA_WRAP_WITH_TRUSTED false, and in personality `cloudhsm` CKA_EXTRACTABLE true."),
             Self::AesEcbData => facts(Family::Derivation, AES, Form::EncryptData { iv: false }, Whole,
                 "CKM_AES_ECB_ENCRYPT_DATA and CKM_AES_CBC_ENCRYPT_DATA: the new key is the caller's data, whole blocks \
                  of 16 bytes, encrypted by the base key; of a shorter one, the first bytes. FIPS mode has neither."),
             Self::AesCbcData => facts(Family::Derivation, AES, Form::EncryptData { iv: true }, Whole, ""),
             Self::HashDerive => facts(Family::Derivation, SECRET, Form::None, Whole,
                 "CKM_…_KEY_DERIVATION: the hash of an AES key's or generic secret's value, of which the first \
-                 bytes are the key where CKA_VALUE_LEN says so."),
+                 bytes are the key if CKA_VALUE_LEN says so."),
             Self::Shake128Derive | Self::Shake256Derive => facts(Family::Derivation, SECRET, Form::None, Whole, ""),
             Self::Pbkdf2 => facts(Family::Generation, NO_KEY, Form::Pbkdf2, Whole,
-                "CKM_PKCS5_PBKD2: a key of a password, by C_GenerateKey; CKA_KEY_TYPE is CKK_GENERIC_SECRET where it \
-                 is not given. 1 to 2,000,000 iterations; FIPS mode wants 1,000 and a salt of 16 bytes (SP 800-132)."),
+                "CKM_PKCS5_PBKD2: C_GenerateKey makes a key from a password. CKA_KEY_TYPE defaults to \
+                 CKK_GENERIC_SECRET. 1 to 2,000,000 iterations; FIPS mode wants 1,000 and a salt of 16 bytes (SP 800-132)."),
             Self::GenerateFixed => facts(Family::Generation, NO_KEY, Form::None, Whole,
                 "Key types of one length (triple-DES of three keys and of two, ChaCha20, AES-XTS): CKA_VALUE_LEN may be left out."),
             Self::Hmac => facts(Family::Macs, SECRET, Form::None, Whole,
@@ -431,8 +431,8 @@ impl Kind {
             Self::AesOfb => facts(Family::Aes, AES, Form::Iv(16), KeyStream(16), ""),
             Self::AesXts => facts(Family::Aes, AES_XTS, Form::Iv(16), Whole,
                 "CKM_AES_XTS: CKK_AES_XTS keys of 64 bytes (two AES-256 keys), the parameter the tweak; one \
-                 operation is one data unit, of 16 bytes at least. XTS with AES-128 is not there: the \
-                 backend has none."),
+                 operation is one data unit, of 16 bytes at least. The backend has no XTS with \
+                 AES-128."),
             Self::AesCcm => facts(Family::Aes, AES, Form::Ccm, Sealed(0),
                 "CKM_AES_CCM: a nonce of 7 to 13 bytes that never comes twice under one key, a MAC of 8 to 16 \
                  bytes (decryption: 4 to 16), and ulDataLen as long as the plaintext. To wrap a key, ulDataLen is not looked \
@@ -441,15 +441,15 @@ impl Kind {
                 "CKM_CHACHA20: the nonce has 96 bits and the counter 32 (RFC 8439); other widths are refused."),
             Self::ChaCha20Poly1305 => facts(Family::ChaCha20, CHACHA20, Form::ChaCha20Poly1305, Sealed(0),
                 "CKM_CHACHA20_POLY1305: a nonce of 12 bytes that never comes twice under one key; the tag has \
-                 16 bytes and stands behind the ciphertext."),
+                 16 bytes and follows the ciphertext."),
             Self::Des3Ecb => facts(Family::Des3, DES3, Form::None, Blocks(8),
-                "Triple-DES is there for data of old: FIPS mode decrypts with it and does nothing else. The \
-                 three keys must differ from one to the next. Keys of two (CKK_DES2) serve as well, where there are any."),
+                "Triple-DES is for legacy data: FIPS mode decrypts with it and does nothing else. The \
+                 three keys must differ from one to the next. Existing two-key keys (CKK_DES2) work too."),
             Self::Des3Cbc => facts(Family::Des3, DES3, Form::Iv(8), Chained(8), ""),
             Self::Des3CbcPad => facts(Family::Des3, DES3, Form::Iv(8), Padded(8, ck::CKM_DES3_CBC), ""),
             Self::AesKeyWrap => facts(Family::AesKeyWrap, AES, Form::KeyWrapIv, Whole,
-                "CKM_AES_KEY_WRAP (RFC 3394): what is wrapped has whole blocks of 8 bytes. Key wrap works on keys only: a key \
-                 that could also C_Decrypt would lay open what it wrapped."),
+                "CKM_AES_KEY_WRAP (RFC 3394): the wrapped key must have whole blocks of 8 bytes. Key wrap works on keys only: a key \
+                 that could also C_Decrypt would reveal the keys that it wrapped."),
             Self::AesKeyWrapPad => facts(Family::AesKeyWrap, AES, Form::None, Whole,
                 "CKM_AES_KEY_WRAP_KWP (RFC 5649). CKM_AES_KEY_WRAP_PAD, whose padding PKCS#11 2.40 leaves open, is the same."),
             Self::AesKeyWrapPkcs5 => facts(Family::AesKeyWrap, AES, Form::KeyWrapIv, Whole,

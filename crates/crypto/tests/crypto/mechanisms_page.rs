@@ -15,7 +15,7 @@ const HEAD: &str = "\
 
 <!-- Written by crates/crypto/tests/crypto/mechanisms_page.rs out of the one table of mechanisms. -->
 
-What C_GetMechanismList shows, in both personalities. Sizes are of the key, in the unit of
+C_GetMechanismList shows these, in both personalities. Key sizes are in the unit of
 C_GetMechanismInfo: bits for RSA, EC, ChaCha20 and the generation of generic secrets, bytes for AES, DES3 and MACs.
 
 - Keys: RSA of 2,048 to 4,096 bits in steps of 256 (personality `token`, for tests
@@ -34,27 +34,27 @@ const FOOT: &str = "
 
 | what | why |
 |---|---|
-| CKM_CONCATENATE_…, CKM_XOR_BASE_AND_DATA, CKM_EXTRACT_KEY_FROM_KEY | whoever may derive takes a key apart, piece by piece (Clulow 2003) |
-| derived keys of less than 14 bytes | all values of such a key can be tried, and so, length by length, a secret be learnt |
+| CKM_CONCATENATE_…, CKM_XOR_BASE_AND_DATA, CKM_EXTRACT_KEY_FROM_KEY | a user who may derive could take a key apart, piece by piece (Clulow 2003) |
+| derived keys of less than 14 bytes | an attacker could brute-force such keys, and learn a secret byte by byte |
 | a key for HKDF's salt (CKF_HKDF_SALT_KEY); additional keys of SP 800-108; its feedback and double-pipeline modes | nobody has asked |
-| CKM_AES_CBC for wrapping, CKM_AES_ECB for wrapping and unwrapping | who alters such a wrapped key alters the key; CKM_AES_CBC_PAD stays, for keys of other tokens |
-| AES-XTS with AES-128, KMAC, BLAKE2, CKM_POLY1305, XChaCha20, Salsa20 | the backend has none for it |
+| CKM_AES_CBC for wrapping, CKM_AES_ECB for wrapping and unwrapping | an altered wrapped key unwraps as another key; CKM_AES_CBC_PAD stays, for keys of other tokens |
+| AES-XTS with AES-128, KMAC, BLAKE2, CKM_POLY1305, XChaCha20, Salsa20 | the backend lacks them |
 | ChaCha20 with a nonce of 64 bits or a counter of 64 | RFC 8439 has neither |
 | CKM_AES_CFB1, CKM_AES_CFB64, CKM_AES_CTS, CKM_AES_XCBC_MAC | no program that we know wants them |
-| DES with one key, RC2, RC4, MD2, MD5 and what uses them | broken; but for HMAC of MD5, which is not, and which programs of old have |
+| DES with one key, RC2, RC4, MD2, MD5 and what uses them | broken. HMAC-MD5 is not, and stays for legacy programs |
 | SHAKE as a digest | PKCS#11 has no mechanism for it; CKM_SHAKE_…_KEY_DERIVATION is there |
 | SHAKE as HashSLH-DSA's and HashML-DSA's hash | as a digest it is not there either |
-| SLH-DSA without hedging | as of ML-DSA |
+| SLH-DSA without hedging | as for ML-DSA |
 | Ed448, X448, brainpool, P-192 | aws-lc has none; RustCrypto's crates for the first three say that nobody has audited them |
-| ML-DSA without hedging (CKH_DETERMINISTIC_REQUIRED) | aws-lc has no such function, and a fault in a signature would lay its key open |
+| ML-DSA without hedging (CKH_DETERMINISTIC_REQUIRED) | aws-lc has no such function, and a fault in a signature would reveal its key |
 | ML-DSA and ML-KEM private keys without their seed | the seed is what is kept and wrapped (RFC 9881 and 9935) |
 | RSA of less than 2,048 bits in personality `cloudhsm` and in FIPS mode, and anywhere of less than 1,024 | too short |
 | public exponents below 65,537 for new RSA keys in personality `cloudhsm` and in FIPS mode | FIPS 186-5 (A.1.1); keys that come from elsewhere may have 3 |
 | CKM_RSA_9796, CKM_RSA_X9_31, CKM_RSA_PKCS_TPM_1_1 | CloudHSM has none, and nobody should begin with them |
 | DSA and Diffie-Hellman over integers, with the making of their parameters | withdrawn (FIPS 186-5) and on the way out (RFC 9325, 4.1); CloudHSM has none |
 | triple-DES of two keys (CKK_DES2) in personality `cloudhsm` and in FIPS mode | 80 bits of strength; SP 800-131A disallows it, decryption too |
-| CKM_AES_MAC, CKM_AES_MAC_GENERAL | CBC-MAC of messages of any length is forged from two others; CKM_AES_CMAC is there |
-| curves by their parameters and not their names | whoever gives the parameters may give weak ones (CVE-2020-0601) |
+| CKM_AES_MAC, CKM_AES_MAC_GENERAL | CBC-MAC can be forged if message lengths vary; use CKM_AES_CMAC |
+| curves by their parameters and not their names | a caller could give weak parameters (CVE-2020-0601) |
 | tags of AES-GCM below 96 bits | [attacks.md](attacks.md) |
 | asynchronous sessions | answer CKR_FUNCTION_NOT_SUPPORTED: nothing runs in the background |
 

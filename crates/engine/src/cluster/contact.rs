@@ -62,7 +62,7 @@ impl Engine {
         };
         Error::CutOff(format!(
             "this HSM is cut off from the majority of its cluster{leader}: keys can be used, \
-             nothing can be changed. Ask another HSM; where most HSMs are lost for good, \
+             nothing can be changed. Ask another HSM; if most HSMs are lost for good, \
              `strongroom recover` goes on with those that are left"
         ))
     }

@@ -188,7 +188,7 @@ impl Engine {
             if (idle || self.is_draining())
                 && let Err(error) = lease.give_back(self)
             {
-                tracing::warn!(handle = %lease.handle, %error, "unused uses of a key count as used");
+                tracing::warn!(handle = %lease.handle, %error, "a key's leased uses could not be returned, and count as used");
             }
         }
         let state = self.replicator.state().read();

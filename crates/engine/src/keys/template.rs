@@ -63,5 +63,5 @@ pub(crate) fn ulong(value: &[u8], name: &str) -> Result<u64, Error> {
     value
         .try_into()
         .map(u64::from_le_bytes)
-        .map_err(|_| Error::caller(CKR_ATTRIBUTE_VALUE_INVALID, format!("{name} is no CK_ULONG")))
+        .map_err(|_| Error::caller(CKR_ATTRIBUTE_VALUE_INVALID, format!("{name} is not a CK_ULONG")))
 }

@@ -128,7 +128,7 @@ impl Engine {
             let content = match self.masking.unmask(&domain, object.id, &object.meta, &blob) {
                 Ok(content) => content,
                 Err(error) => {
-                    tracing::error!(handle = object.handle.0, "can't be masked anew: {error}");
+                    tracing::error!(handle = object.handle.0, "can't be masked again: {error}");
                     progress.stuck = true;
                     continue;
                 }

@@ -26,7 +26,7 @@ pub(super) fn compare(
     let (_, old) = backup.state()?;
     let state = member.node.state().read();
     if old.masking_domain() != state.masking_domain() {
-        return Err(BackupError::NotNow("this backup is of another cluster".to_owned()));
+        return Err(BackupError::NotNow("this backup is from another cluster".to_owned()));
     }
     let differences = lines(&state.if_restored(&old));
     Ok(BackupContents { differences, ..contents(&backup.header, &old) })

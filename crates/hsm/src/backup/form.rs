@@ -30,7 +30,7 @@ const PARTS: &[u8] = b"strongroom backup 1 parts";
 #[non_exhaustive]
 pub enum BackupError {
     /// The giver's: it is something else.
-    #[error("this is no backup of Strongroom")]
+    #[error("this is not a Strongroom backup")]
     NoBackup,
     /// The giver's: a newer version made it.
     #[error(
@@ -38,7 +38,7 @@ pub enum BackupError {
     )]
     TooNew(u32),
     /// The giver's: it is of a cluster with other rules.
-    #[error("this backup is of a cluster in mode {backup}, and this HSM is in mode {own}")]
+    #[error("this backup is from a cluster in mode {backup}, and this HSM is in mode {own}")]
     OtherMode {
         /// Of the backup.
         backup: &'static str,

@@ -58,7 +58,7 @@ impl Shares {
     pub(crate) fn take(&mut self, sealed: &[u8]) -> Result<(), BackupError> {
         let share = DomainShare::open(self.own_key()?, sealed).map_err(|_| {
             BackupError::NoKey(
-                "this is no share that was sealed to this HSM since it was started".to_owned(),
+                "this is not a share that was sealed to this HSM since it was started".to_owned(),
             )
         })?;
         self.given.retain(|other| {

@@ -104,7 +104,7 @@ fn add(
 /// Tells the new member so, with the cluster's secrets sealed to it.
 fn welcome(hsm: &Hsm, member: &Member, record: &MemberRecord) -> Result<WelcomeAnswer, String> {
     let transport = hsm.transport.as_ref().ok_or("a local HSM has no port for others")?;
-    let peer = peer_of(record).ok_or("its address is none")?;
+    let peer = peer_of(record).ok_or("its address is invalid")?;
     let mut message = WelcomeMessage { node: record.node.0, ..WelcomeMessage::default() };
     {
         let state = member.node.state().read();

@@ -64,7 +64,7 @@ pub(crate) fn accept_welcome(
 ) -> Result<(), String> {
     let invitation = match hsm.part() {
         Part::Waiting(Some(invitation)) => invitation,
-        Part::Waiting(None) => return Err("nobody has said whose welcome to take".to_owned()),
+        Part::Waiting(None) => return Err("its provisioner has not invited a welcome".to_owned()),
         Part::Member(member)
             if member.membership.cluster_id == message.cluster_id
                 && member.membership.node().0 == message.node =>
@@ -76,7 +76,7 @@ pub(crate) fn accept_welcome(
     };
     let device = hsm.device.as_ref().ok_or("a local HSM joins nothing")?;
     if !invitation.welcomers.contains(from) {
-        return Err("it was not told to take this member's welcome".to_owned());
+        return Err("its invitation does not name this member".to_owned());
     }
     if message.cluster_id != invitation.cluster_id || message.node == 0 {
         return Err("it was told to join another cluster".to_owned());
@@ -114,7 +114,7 @@ fn take_news(
         return Ok(());
     };
     if member.node.state().read().is_revoked(from) {
-        return Err("who welcomes it was removed".to_owned());
+        return Err("the welcoming member was removed".to_owned());
     }
     if !member.membership.witness {
         // Only who has the cluster's secrets can say so.
@@ -125,7 +125,7 @@ fn take_news(
         }
         check_owner(&invitation, message, &secrets)?;
     }
-    tracing::info!("a member says who the others are");
+    tracing::info!("received the list of members");
     member.node.introduce(message.members.clone());
     Ok(())
 }

@@ -198,7 +198,7 @@ enum Ending {
     Frame(#[from] FrameError),
     #[error("no request, greeting or handshake in time")]
     TooSlow(#[from] tokio::time::error::Elapsed),
-    #[error("the caller is no member")]
+    #[error("the caller is not a member")]
     NotAdmitted,
     #[error("no common message set")]
     Version,

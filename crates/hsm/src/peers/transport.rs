@@ -75,7 +75,7 @@ impl PeerTransport {
         let listed: SocketAddr = peer
             .address
             .parse()
-            .map_err(|_| TransportError::Unreachable(format!("{} is no address", peer.address)))?;
+            .map_err(|_| TransportError::Unreachable(format!("{} is not an address", peer.address)))?;
         let moved = lanes.moved.get(&peer.device_key).copied();
         if moved == Some(listed) {
             lanes.moved.remove(&peer.device_key);

@@ -77,7 +77,7 @@ pub(crate) fn prepare(
     let named = |member: &&MemberRecord| asked.survivors.contains(&member.hsm_id);
     let survivors: Vec<_> = members.iter().filter(named).collect();
     if survivors.len() != asked.survivors.len() {
-        return Err("a named survivor is no member, or is named twice".to_owned());
+        return Err("a named survivor is not a member, or is named twice".to_owned());
     }
     if !survivors.iter().any(|survivor| survivor.node == member.membership.node()) {
         return Err("this HSM is not among the survivors that are named".to_owned());
@@ -89,7 +89,7 @@ pub(crate) fn prepare(
         let reply = if own { Ok(survey(member)) } else { ask(hsm, member, survivor) };
         let reply = reply.map_err(|e| format!("{}: {e}", survivor.hsm_id))?;
         if reply.cut_off_ms == 0 {
-            return Err(format!("{} has a majority: nothing is to be recovered", survivor.hsm_id));
+            return Err(format!("{} has a majority: there is nothing to recover", survivor.hsm_id));
         }
         Ok(Survivor {
             node: survivor.node.0,
@@ -124,7 +124,7 @@ pub(crate) fn prepare(
 
 fn ask(hsm: &Hsm, member: &Member, survivor: &MemberRecord) -> Result<SurveyReply, String> {
     let transport = hsm.transport.as_ref().ok_or("a local HSM has no peers")?;
-    let peer = peer_of(survivor).ok_or("its address is none")?;
+    let peer = peer_of(survivor).ok_or("its address is invalid")?;
     let request = PeerRequest {
         fence: member.node.status().fence,
         from: member.membership.node().0,
@@ -142,7 +142,7 @@ fn ask(hsm: &Hsm, member: &Member, survivor: &MemberRecord) -> Result<SurveyRepl
 /// Only where the survivors cannot agree on anything without those that are lost.
 fn check_majority_lost(status: &NodeStatus, survivors: &[NodeId]) -> Result<(), RecoveryError> {
     if status.contact == Contact::Connected {
-        let words = "this HSM has a majority: nothing is to be recovered";
+        let words = "this HSM has a majority: there is nothing to recover";
         return Err(RecoveryError::NotNow(words.to_owned()));
     }
     let voters: Vec<NodeId> = status

@@ -22,7 +22,7 @@ const CONTEXT: &[u8] = b"strongroom recovery 1\0";
 /// Why a recovery is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RecoveryError {
-    #[error("the statement is none of this version's")]
+    #[error("this version can't read the statement")]
     NoStatement,
     #[error("the statement {0}; ask for a new one")]
     Stale(&'static str),
@@ -30,7 +30,7 @@ pub(crate) enum RecoveryError {
         "the cluster has neither recovery keys nor an owner's customerCA, so nobody can decide this"
     )]
     NoAuthority,
-    #[error("{given} of the {needed} signatures that are needed are there and right")]
+    #[error("{given} of the {needed} required signatures are present and valid")]
     Signatures { given: usize, needed: usize },
     #[error("{0}")]
     NotNow(String),
@@ -126,7 +126,7 @@ impl Statement {
             return Err(RecoveryError::Stale("is of another cluster"));
         }
         if Some(self.fence) != state.fence().checked_add(1) {
-            return Err(RecoveryError::Stale("is of another life of this cluster"));
+            return Err(RecoveryError::Stale("belongs to another recovery of this cluster"));
         }
         let mut named = BTreeSet::new();
         for survivor in &self.survivors {
@@ -136,7 +136,7 @@ impl Statement {
                     && member.fingerprint().as_slice() == survivor.device_key
             };
             if !member.is_some_and(same) || !named.insert(survivor.hsm_id.clone()) {
-                return Err(RecoveryError::Stale("names a survivor that is no member"));
+                return Err(RecoveryError::Stale("names a survivor that is not a member"));
             }
         }
         named.extend(self.given_up.iter().cloned());

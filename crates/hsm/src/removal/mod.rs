@@ -97,7 +97,7 @@ fn ask_to_leave(
     cluster_id: &str,
 ) -> Result<Vec<u8>, String> {
     let transport = hsm.transport.as_ref().ok_or("a local HSM has no peers")?;
-    let peer = peer_of(leaver).ok_or("its address is none")?;
+    let peer = peer_of(leaver).ok_or("its address is invalid")?;
     let message = LeaveMessage { cluster_id: cluster_id.to_owned(), hsm_id: leaver.hsm_id.clone() };
     let request = PeerRequest {
         fence: member.node.status().fence,

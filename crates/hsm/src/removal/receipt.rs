@@ -45,7 +45,7 @@ pub(crate) fn check_receipt(
     let statement = ReceiptStatement::decode(receipt.statement.as_slice())
         .map_err(|_| NoReceipt("does not decode"))?;
     if statement.hsm_id != member.hsm_id || statement.node != member.node.0 {
-        return Err(NoReceipt("is of another HSM, or of another life of it"));
+        return Err(NoReceipt("is from another HSM, or from another of its memberships"));
     }
     if statement.cluster_id != cluster_id {
         return Err(NoReceipt("is of another cluster"));

@@ -22,7 +22,7 @@ const FUNCTION: &str = "KEY_STORAGE";
 const USAGE: &str = "\
 ksp_config -register     register strongroom_ksp.dll, which must be in the system's folder, as
                          \"CloudHSM Key Storage Provider\" and \"Cavium Key Storage Provider\"
-ksp_config -unregister   take both names back
+ksp_config -unregister   remove both names
 ksp_config -enum         print them";
 
 fn main() -> ExitCode {

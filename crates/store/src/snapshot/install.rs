@@ -88,7 +88,7 @@ impl Install<'_, '_> {
 
     fn begin(&mut self, header: SnapshotHeader) -> Result<(), Error> {
         if header.position != self.position {
-            return Err(Error::Snapshot("it is of another position"));
+            return Err(Error::Snapshot("it has another position"));
         }
         let head = &self.writer.head;
         let newer = |applied: Position| applied.index > header.position.index;

@@ -105,8 +105,8 @@ fn available(
                 "the HSM is cut off from most of the cluster's {hsms}: keys can be used for a time, and none \
                  made"
             ),
-            "start the others, or let HSMs reach one another on port 2225; `strongroom recover` where they are lost \
-             for good",
+            "start the others, or let HSMs reach one another on port 2225; `strongroom recover` if they are lost for \
+             good",
         ));
     }
     let keys = match who {

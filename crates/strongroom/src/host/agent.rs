@@ -131,7 +131,7 @@ impl Agent {
         let control = self.region.dir().join(CONTROL);
         if let Request::Enrol(secret) = &request {
             if !redeem(self.region.dir(), secret)? {
-                return Err(Error::Usage("the token does not count, or no more".to_owned()));
+                return Err(Error::Usage("the token is wrong, used or expired".to_owned()));
             }
             write_json(&control, &caller)?;
             tracing::info!("enrolled by the control plane {caller}");
@@ -248,7 +248,7 @@ fn check(hsm: &HsmDescription) -> Result<(), Error> {
     let id = hsm.hsm_id.strip_prefix("hsm-");
     match id.is_some_and(|id| !id.is_empty() && id.bytes().all(|b| b.is_ascii_alphanumeric())) {
         true => Ok(()),
-        false => Err(Error::Usage("this is no HSM's id".to_owned())),
+        false => Err(Error::Usage("this is not an HSM's id".to_owned())),
     }
 }
 

@@ -91,7 +91,7 @@ impl Token {
                 Ok(Self { address, fingerprint, secret })
             }
             _ => Err(Error::Usage(
-                "this is no token: `strongroom host token` on the host prints one".to_owned(),
+                "this is not a token: `strongroom host token` on the host prints one".to_owned(),
             )),
         }
     }

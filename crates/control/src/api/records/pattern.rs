@@ -67,7 +67,7 @@ fn term(text: &str) -> Result<(String, &str), String> {
         let plain = |c: char| c.is_alphanumeric() || c == '_';
         if term.is_empty() || !term.chars().all(plain) {
             return Err(
-                "a term with other characters than letters, digits and _ stands in \"\"".to_owned()
+                "a term with characters other than letters, digits and _ must be in \"\"".to_owned()
             );
         }
         return Ok((term.to_owned(), behind));

@@ -36,7 +36,7 @@ final class Curves {
             return curve;
         }
         if (!(params instanceof byte[] encoded)) {
-            throw new IllegalArgumentException("say EC_PARAMS, the key's curve");
+            throw new IllegalArgumentException("set EC_PARAMS, the key's curve");
         }
         try {
             AlgorithmParameters parameters = AlgorithmParameters.getInstance("EC");

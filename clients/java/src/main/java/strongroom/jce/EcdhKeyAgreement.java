@@ -83,9 +83,9 @@ final class EcdhKeyAgreement extends KeyAgreementSpi {
         // A point may lie on both curves.
         ECParameterSpec curve = Curves.of(this.key.facts().value(Ck.CKA_EC_PARAMS));
         if (!curve.getCurve().equals(given.getParams().getCurve())) {
-            throw new InvalidKeyException("the two sides' keys are of different curves");
+            throw new InvalidKeyException("the two sides' keys are on different curves");
         } else if (!Curves.holds(curve.getCurve(), given.getW())) {
-            throw new InvalidKeyException("the other side's public key is no point of the curve");
+            throw new InvalidKeyException("the other side's public key is not a point on the curve");
         }
         peer = given;
         return null;
@@ -113,8 +113,8 @@ final class EcdhKeyAgreement extends KeyAgreementSpi {
         }
         long type = Import.type(algorithm, ObjectClassType.SECRET_KEY);
         if (hash == null && !isKey(type) && derivedKey.get(KeyAttribute.SIZE) == null) {
-            throw new InvalidKeyException("the secret has " + secretLength() + " bytes, which is no " + algorithm
-                    + " key: derive one by ECDHwithX963SHA256KDF, or say its SIZE, for which the last bytes are taken");
+            throw new InvalidKeyException("the secret has " + secretLength() + " bytes, which is not a valid " + algorithm
+                    + " key: derive one by ECDHwithX963SHA256KDF, or set its SIZE to get the last bytes");
         }
         try {
             int length = hash == null ? secretLength() : Derivation.LENGTH;

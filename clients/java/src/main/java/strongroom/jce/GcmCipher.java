@@ -47,14 +47,14 @@ final class GcmCipher extends HsmCipher {
         boolean known = params == null || params instanceof GCMParameterSpec;
         if (!known || !encrypts() && (iv == null || iv.length == 0)) {
             throw new InvalidAlgorithmParameterException(
-                    "give a GCMParameterSpec with the IV that getIV told after the encryption");
+                    "give a GCMParameterSpec with the IV that getIV returned after the encryption");
         }
     }
 
     @Override
     protected void engineUpdateAAD(byte[] bytes, int from, int length) {
         if (gathered() > 0) {
-            throw new IllegalStateException("what is only authenticated comes before the data");
+            throw new IllegalStateException("call updateAAD before you pass the data");
         }
         aad.write(bytes, from, length);
     }

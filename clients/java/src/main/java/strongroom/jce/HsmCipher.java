@@ -209,7 +209,7 @@ abstract class HsmCipher extends CipherSpi {
         Mechanism how = wrapping();
         if (how == null) {
             throw new InvalidKeyException("the HSM does not " + KeyFacts.verb(encrypts() ? Ck.CKA_WRAP : Ck.CKA_UNWRAP)
-                    + " keys by this cipher: take AESWrap/ECB/ZeroPadding or AES/GCM/NoPadding");
+                    + " keys with this cipher: use AESWrap/ECB/ZeroPadding or AES/GCM/NoPadding");
         }
         return how;
     }

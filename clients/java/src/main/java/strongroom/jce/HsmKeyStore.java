@@ -71,7 +71,7 @@ public final class HsmKeyStore extends KeyStoreSpi {
             found.removeIf(key -> certificate == null || !key.isOf(certificate.getPublicKey()));
             if (found.size() != 1) {
                 throw new UnrecoverableKeyException("several keys have the label " + alias
-                        + ": say more of the one you mean, with KeyStoreWithAttributes.getKey");
+                        + ": narrow the search, with KeyStoreWithAttributes.getKey");
             }
         }
         return found.isEmpty() ? null : found.get(0);
@@ -97,7 +97,7 @@ public final class HsmKeyStore extends KeyStoreSpi {
         } else {
             List<Key> found = getKeys(said);
             if (found.size() > 1) {
-                throw new InvalidKeySpecException(found.size() + " keys match: say more of the one you mean");
+                throw new InvalidKeySpecException(found.size() + " keys match: narrow the search");
             }
             return found.isEmpty() ? null : found.get(0);
         }

@@ -107,8 +107,8 @@ class AgreementTest implements WithCluster {
         KeyPair otherLonger = outside("secp384r1");
         KeyAgreement agreement = agreed("CloudHSM", longer, otherLonger.getPublic());
         String said = assertThrows(InvalidKeyException.class, () -> agreement.generateSecret("AES")).getMessage();
-        assertEquals("the secret has 48 bytes, which is no AES key: derive one by ECDHwithX963SHA256KDF, or say its "
-                + "SIZE, for which the last bytes are taken", said);
+        assertEquals("the secret has 48 bytes, which is not a valid AES key: derive one by ECDHwithX963SHA256KDF, or set its "
+                + "SIZE to get the last bytes", said);
         agreement.init(longer.getPrivate(), new KeyAttributesMapBuilder().put(KeyAttribute.SIZE, 128).build());
         agreement.doPhase(otherLonger.getPublic(), true);
         byte[] whole = agreed("SunEC", otherLonger, longer.getPublic()).generateSecret();

@@ -170,7 +170,7 @@ class FactoryTest implements WithCluster {
         Cipher cipher = Cipher.getInstance("AES/CBC/NoPadding", "CloudHSM");
         cipher.init(Cipher.WRAP_MODE, wrapping[0], iv);
         String said = assertThrows(InvalidKeyException.class, () -> cipher.wrap(wrapping[0])).getMessage();
-        assertEquals("the HSM does not wrap keys by this cipher: take AESWrap/ECB/ZeroPadding or AES/GCM/NoPadding",
+        assertEquals("the HSM does not wrap keys with this cipher: use AESWrap/ECB/ZeroPadding or AES/GCM/NoPadding",
                 said);
     }
 
