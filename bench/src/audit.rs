@@ -1,6 +1,6 @@
-//! What the audit log costs: P-256 signatures of one engine whose uses are recorded on disk, each by
-//! itself or counted, against the same engine without a log, in turn in one process. Without a network
-//! around it a signature is as short as it can be, and the log's share as large.
+//! The audit log's cost: P-256 signatures of one engine whose uses are recorded on disk, each by itself or counted,
+//! against the same engine without a log, in turn in one process. Without a network around it a signature is as short
+//! as it can be, and the log's share as large.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,7 +23,7 @@ use strongroom_wire::peer::PeerRequest;
 
 use crate::report::{budget, median};
 
-/// Of each side in turn.
+/// Rounds of each side, in turn.
 const ROUNDS: usize = 7;
 const ROUND: Duration = Duration::from_secs(2);
 /// Connections that sign.
@@ -33,7 +33,7 @@ const READY: Duration = Duration::from_secs(30);
 /// Signatures a second on each side.
 ///
 /// # Errors
-/// Where the log's store does not open, or a signature fails.
+/// If the log's store does not open, or a signature fails.
 pub(crate) fn run() -> Result<Value, String> {
     let scratch = Scratch::new("bench-audit");
     let alone = Alone::open(&scratch)?;
@@ -107,7 +107,7 @@ fn signatures(engine: &Arc<Engine>, login: &Login, handle: u64) -> Result<f64, S
     Ok(done.load(Ordering::Relaxed) as f64 / began.elapsed().as_secs_f64())
 }
 
-/// Who signs.
+/// The signing user.
 struct Login {
     key: Ed25519KeyPair,
     ticket: Vec<u8>,

@@ -1,8 +1,8 @@
 //! A cluster's figures: signatures a second from one, two and three HSMs, durable keys, the stalls of
 //! applications while HSMs are killed, what a storm of wrong logins costs them, how long an HSM takes to join, and what 28 of them need.
 //!
-//! All HSMs and the application share this machine's cores, so more HSMs bring no more signatures than
-//! there are cores: what shows is what a further HSM costs, and how the load is spread.
+//! All HSMs and the application share this machine's cores, so more HSMs bring no more signatures than there are cores:
+//! the figures show a further HSM's cost, and how the load is spread.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ const THREADS: usize = 16;
 const SIMULATED_THREADS: usize = 168;
 /// Kills of the failover run, every second one of the leader.
 const KILLS: usize = 12;
-/// Of each thread between its rounds, where the machine is to have room.
+/// Each thread's pause between rounds, if the machine should have spare capacity.
 const REST: Duration = Duration::from_millis(2);
 /// Programs that try passwords at once, and how many guesses each has: more than the time is for.
 const GUESSERS: usize = 24;
@@ -53,7 +53,7 @@ const PARTS: [(&str, Part); 7] = [
 /// The parts that are wanted; what was measured, as JSON by part.
 ///
 /// # Errors
-/// Where a part does not run.
+/// If a part does not run.
 pub(crate) fn run(wanted: impl Fn(&str) -> bool) -> Result<Value, String> {
     let parts = PARTS.iter().filter(|(name, _)| wanted(name));
     let measured = parts.map(|(name, part)| Ok(((*name).to_owned(), part()?)));
@@ -104,8 +104,8 @@ fn scale() -> Result<Value, String> {
     Ok(json!({ "measured": rows, "simulated": simulated }))
 }
 
-/// What clusters of up to 28 HSMs would give, each on a machine of its own as fast as this one: by
-/// simulation, from what one HSM was measured to need for a signature.
+/// The throughput of clusters of up to 28 HSMs, each on a machine of its own as fast as this one: by simulation, from
+/// one HSM's measured time for a signature.
 fn simulated(scale: &Value) -> Value {
     let mut all = Vec::new();
     for row in scale.as_array().into_iter().flatten().filter(|row| row["hsms"] == 1) {
@@ -289,7 +289,7 @@ struct Guessers(Vec<(Child, PathBuf)>);
 
 impl Guessers {
     fn begin(region: &Region) -> Result<Self, String> {
-        // Of nobody: no account is locked, so that each guess is worth a hash.
+        // Guess at an unknown user, so no account is locked and each guess costs a hash.
         let guess = "login --username nobody --role crypto-user --password wrong-password\n";
         let script = region.scratch.write("guesses", guess.repeat(GUESSES));
         let begin = |number: usize| {
@@ -360,7 +360,7 @@ fn many() -> Result<Value, String> {
     Ok(json!({ "seconds": took, "memory_bytes": memory }))
 }
 
-/// Makes so many AES token keys.
+/// Makes this many AES token keys.
 fn fill(region: &Region, keys: usize) -> Result<(), String> {
     // A process of its own: the module reads its environment once.
     let output = Command::new(std::env::current_exe().map_err(|e| e.to_string())?)
@@ -380,7 +380,7 @@ fn fill(region: &Region, keys: usize) -> Result<(), String> {
 /// The child of [`fill`]. Arguments: KEYS MODULE PIN.
 ///
 /// # Errors
-/// Where a key is not made.
+/// If a key is not made.
 pub(crate) fn fill_child(arguments: &[String]) -> Result<(), String> {
     let [keys, module, pin] = arguments else {
         return Err("--fill KEYS MODULE PIN".into());
@@ -433,7 +433,7 @@ fn measured(
     Ok((rate, rate * Duration::from_millis(MILLISECONDS).as_secs_f64()))
 }
 
-/// How many calls took up to so many milliseconds; the last count is of all that took longer.
+/// How many calls took up to this many milliseconds; the last count is of all that took longer.
 fn histogram(times: &[Duration]) -> Vec<(u64, usize)> {
     const BOUNDS: [u64; 9] = [1, 5, 20, 50, 100, 200, 500, 1000, u64::MAX];
     let mut lower = 0;

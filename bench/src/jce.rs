@@ -1,5 +1,4 @@
-//! What a signature costs through the JCE provider, by JMH, and through the PKCS#11 module, which sends the
-//! same request.
+//! A signature's cost through the JCE provider, by JMH, and through the PKCS#11 module, which sends the same request.
 
 use std::process::Command;
 

@@ -1,10 +1,9 @@
 //! Ratios, not numbers: every figure is measured beside its peers in the same run.
 //!
-//! The parent starts a region, a SoftHSM2 token and a `p11-kit server` in front of it, then lets a
-//! child measure one side at a time, in turn, round after round, so that a machine that slows down
-//! slows all sides. A child loads one module (or the raw library), makes its key, and signs or
-//! encrypts from some threads for a fixed time. What is printed is the median over the rounds; the
-//! JSON beside it has every round.
+//! The parent starts a region, a SoftHSM2 token and a `p11-kit server` in front of it, then lets a child measure one
+//! side at a time, in turn, round after round, so that a machine that slows down slows all sides. A child loads one
+//! module (or the raw library), makes its key, and signs or encrypts from some threads for a fixed time. The output is
+//! the median over the rounds; the JSON beside it has every round.
 
 #![forbid(unsafe_code)]
 
@@ -23,7 +22,7 @@ mod tls;
 
 use std::process::ExitCode;
 
-/// What is measured on every side.
+/// The work that every side does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Work {
     /// CKM_SHA256_RSA_PKCS over 32 bytes, RSA-2048.

@@ -8,7 +8,7 @@ use crate::Work;
 use crate::module::LoggedIn;
 use crate::raw;
 
-/// What a thread does again and again.
+/// The step that a thread repeats.
 pub(crate) type Step<'a> = Box<dyn FnMut() -> Result<(), String> + Send + 'a>;
 
 /// Arguments: WORK THREADS MILLISECONDS `raw` | MODULE PIN.

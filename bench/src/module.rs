@@ -1,4 +1,4 @@
-//! What one thread repeats on a PKCS#11 module.
+//! The step that one thread repeats on a PKCS#11 module.
 
 use std::path::Path;
 
@@ -35,7 +35,7 @@ impl LoggedIn {
         .map_err(text)
     }
 
-    /// What one thread repeats, on a session of its own.
+    /// The step that one thread repeats, on its own session.
     pub(crate) fn step(&self, work: Work, key: CK_OBJECT_HANDLE) -> Result<Step<'_>, String> {
         let module = &self.module;
         let session = module.session().map_err(text)?;

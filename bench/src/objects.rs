@@ -1,9 +1,9 @@
 //! A million token objects in one HSM: how long searches take at the client, what the HSM's process
 //! needs of memory, how soon it serves again after a stop, and how long a second HSM takes to join.
 //!
-//! The objects are made as any application makes them, by C_GenerateKey and C_GenerateKeyPair from
-//! many threads: each is authorised, masked, agreed on, and on disk. `STRONGROOM_BENCH_OBJECTS` says
-//! how many, where a million is too many for the time at hand.
+//! The objects are made as any application makes them, by C_GenerateKey and C_GenerateKeyPair from many threads: each
+//! is authorised, masked, agreed on, and on disk. `STRONGROOM_BENCH_OBJECTS` says how many, if a million is too many
+//! for the time at hand.
 
 use std::hint::black_box;
 use std::path::Path;
@@ -20,7 +20,7 @@ use crate::report::{budget, me};
 
 /// As many as a cluster may have, less some room for what a test adds.
 const OBJECTS: u64 = 999_000;
-/// Of them, key pairs of P-256: few among many, as a search by class and key type would want them.
+/// The P-256 pairs among them: few among many, as a search by class and key type would want them.
 const PAIRS: u64 = 50;
 const THREADS: usize = 16;
 /// Searches of one kind.
@@ -37,7 +37,7 @@ const PARTS: [(&str, Part); 2] = [("objects", objects), ("listing", listing)];
 /// The parts that are wanted; what was measured, as JSON by part.
 ///
 /// # Errors
-/// Where a part does not run.
+/// If a part does not run.
 pub(crate) fn run(wanted: impl Fn(&str) -> bool) -> Result<Value, String> {
     let parts = PARTS.iter().filter(|(name, _)| wanted(name));
     let measured = parts.map(|(name, part)| Ok(((*name).to_owned(), part()?)));
@@ -158,10 +158,10 @@ fn child(region: &Region, what: &str, count: u64) -> Result<String, String> {
     }
 }
 
-/// What a child does, by the word that it is started with. Arguments: COUNT MODULE PIN.
+/// Runs the named part in a child. Arguments: COUNT MODULE PIN.
 ///
 /// # Errors
-/// Where a call of the module fails.
+/// If a call of the module fails.
 pub(crate) fn child_main(what: &str, arguments: &[String]) -> Result<(), String> {
     let [count, module, pin] = arguments else {
         return Err(format!("{what} COUNT MODULE PIN"));
@@ -312,7 +312,7 @@ fn look(logged_in: &LoggedIn, count: u64) -> Result<Value, String> {
     Ok(rows.into())
 }
 
-/// What a careful program reads of each object.
+/// The attributes that a careful program reads.
 const READ: [CK_ATTRIBUTE_TYPE; 8] = [
     CKA_CLASS,
     CKA_KEY_TYPE,

@@ -12,12 +12,12 @@ use crate::{Work, audit, cluster, jce, mechanisms, objects, tls};
 const ROUNDS: usize = 3;
 const MILLISECONDS: u64 = 1000;
 
-/// Where p11-kit's server can't take part: it refuses CKM_AES_GCM.
+/// The sides without p11-kit's server, which refuses CKM_AES_GCM.
 const IN_PROCESS: [Side; 4] = [Side::Strongroom, Side::Local, Side::Raw, Side::SoftHsm];
 
 const ENCRYPTING: [Side; 4] = [Side::Strongroom, Side::Local, Side::SoftHsm, Side::SoftHsmServer];
 
-/// The rows: what, with how many threads, against whom.
+/// The rows: work, threads and sides.
 const ROWS: &[(Work, usize, &[Side])] = &[
     (Work::Rsa2048, 1, &Side::ALL),
     (Work::Rsa2048, 8, &Side::ALL),
@@ -43,7 +43,7 @@ struct Figure {
 
 type Figures = BTreeMap<(&'static str, usize, &'static str), Figure>;
 
-/// Runs the rows whose name holds one of `names`, all where there is none.
+/// Runs the rows whose name holds one of `names`, all if there is none.
 pub(crate) fn run(names: &[String]) -> Result<(), String> {
     let wanted = |name: &str| names.is_empty() || names.iter().any(|n| name.contains(n.as_str()));
     println!("{}", machine());

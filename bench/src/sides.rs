@@ -1,4 +1,4 @@
-//! The sides of a comparison: who they are and what a child needs to be one of them.
+//! The sides of a comparison, and their set-up.
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -11,7 +11,7 @@ use crate::Work;
 /// SoftHSM2's module, as Debian installs it.
 const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
 
-/// Names Kryoptic's module, `libkryoptic_pkcs11.so`, where it is built.
+/// Names Kryoptic's module, `libkryoptic_pkcs11.so`, if it is built.
 const KRYOPTIC: &str = "STRONGROOM_BENCH_KRYOPTIC";
 
 /// One side.
@@ -19,8 +19,8 @@ const KRYOPTIC: &str = "STRONGROOM_BENCH_KRYOPTIC";
 pub(crate) enum Side {
     /// Strongroom's module over TLS, one HSM, audit on.
     Strongroom,
-    /// Strongroom's module over a UNIX socket, the on-demand local HSM, audit on: what stands in
-    /// for SoftHSM2 on one machine.
+    /// Strongroom's module over a UNIX socket, the on-demand local HSM, audit on: the replacement for SoftHSM2 on one
+    /// machine.
     Local,
     /// aws-lc in the measuring process.
     Raw,
@@ -28,7 +28,7 @@ pub(crate) enum Side {
     SoftHsm,
     /// SoftHSM2 behind `p11-kit server`: the peer with a process border.
     SoftHsmServer,
-    /// Kryoptic in the measuring process, where `STRONGROOM_BENCH_KRYOPTIC` names its module.
+    /// Kryoptic in the measuring process, if `STRONGROOM_BENCH_KRYOPTIC` names its module.
     Kryoptic,
 }
 

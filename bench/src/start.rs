@@ -10,7 +10,7 @@ pub(crate) struct Starts {
     pub(crate) up: Vec<f64>,
     /// One process that finds no HSM running: it starts one, logs in and signs.
     pub(crate) on_demand: Vec<f64>,
-    /// The same process with the HSM still running: what of it is the tool's own time.
+    /// The same process with the HSM still running, which gives the tool's own time.
     pub(crate) running: Vec<f64>,
 }
 

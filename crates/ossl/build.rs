@@ -5,6 +5,6 @@ fn main() {
     // Thread-local destructors of the standard library would run after dlclose() has unmapped
     // their code, in threads of the host that once called us. So the provider stays mapped.
     println!("cargo:rustc-cdylib-link-arg=-Wl,-z,nodelete");
-    // The host has an OpenSSL of its own: what is ours must never be taken for its, nor its for ours.
+    // The host has an OpenSSL of its own: its symbols and ours must never mix.
     println!("cargo:rustc-cdylib-link-arg=-Wl,-Bsymbolic");
 }

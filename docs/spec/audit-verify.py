@@ -126,7 +126,7 @@ class Trust:
 
 
 def verify(anchor, path):
-    """What a file proves: (hsm, chain), its last record, signed hashes, and heads of chains."""
+    """Verifies a file. Returns (hsm, chain), its last record, signed hashes, and heads of chains."""
     trust, heads, signed = Trust(anchor), [], {}
     with open(path, encoding="utf-8") as file:
         header = json.loads(file.readline())

@@ -42,7 +42,7 @@ impl Signer {
     }
 }
 
-/// The signed part of a certificate: the first element of its sequence. `None` where it is none.
+/// The signed part of a certificate: the first element of its sequence. `None` if it is malformed.
 pub(crate) fn signed_part(certificate: &[u8]) -> Option<&[u8]> {
     let (header, length) = header(certificate)?;
     let content = certificate.get(header..)?.get(..length)?;
@@ -62,7 +62,7 @@ fn header(der: &[u8]) -> Option<(usize, usize)> {
 
 fn element(tag: u8, content: &[u8]) -> Vec<u8> {
     let length = u32::try_from(content.len()).expect("a certificate").to_be_bytes();
-    // Four bytes of length where one does not do: BER, and DER where they are needed.
+    // Four bytes of length if one does not do: BER, and DER if they are needed.
     let length = match length {
         [0, 0, 0, short @ ..=0x7f] => vec![short],
         [0, 0, 0, one] => vec![0x81, one],

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use strongroom_vault::{Change, ObjectId, State};
 
-/// What a disk would hold.
+/// A disk's content.
 #[derive(Clone, Default)]
 pub(crate) struct Disk {
     pub(crate) records: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -28,7 +28,7 @@ impl Disk {
     /// The state that a restart finds.
     ///
     /// # Panics
-    /// Where the records do not load: changes must never leave such.
+    /// If the records do not load: changes must never leave such.
     pub(crate) fn load(&self) -> State {
         let mut state = State::new();
         for (key, value) in &self.records {

@@ -1,4 +1,4 @@
-//! Two HSMs without disk and network, one of each personality, from which every case begins anew.
+//! Two HSMs without disk and network, one of each personality, from which every case begins afresh.
 //!
 //! They are made once in a process, by real logins, which cost a password hash each. Key values, ids
 //! and times are fixed, so that a case does in every process what it did in the one that found it.
@@ -185,7 +185,7 @@ fn client_key() -> &'static Ed25519KeyPair {
     KEY.get_or_init(|| Ed25519KeyPair::from_seed_unchecked(&[9; 32]).expect("a key"))
 }
 
-/// Where a case begins: a disk, and the ticket of the logged-in user.
+/// A case's starting point: a disk, and the ticket of the logged-in user.
 pub(crate) struct Scene {
     disk: Disk,
     ticket: Vec<u8>,
@@ -273,7 +273,7 @@ pub(crate) fn wire(template: &[Given]) -> Template {
 /// The handle of the first of [`objects`], in every scene that has them.
 pub(crate) const FIRST: u64 = 0x68_0001;
 
-/// What the user has: secret keys, an EC pair, an RSA pair, and a certificate.
+/// The user's objects: secret keys, an EC pair, an RSA pair, and a certificate.
 fn objects() -> Vec<Vec<Given>> {
     let ec = Key::from_ec_private(Curve::P256, &[0x5e; 32]).expect("a good key");
     let rsa = Key::from_pkcs8(fixed::RSA_2048).expect("a good key");

@@ -20,11 +20,11 @@ pub use targets::{TARGETS, Target};
 
 use std::path::Path;
 
-/// What a target's cases are made of: its seeds, and the cases of `fuzz/corpus/NAME` that once
-/// failed or that libFuzzer found worth keeping, in the order of their names.
+/// A target's corpus: its seeds, and the cases of `fuzz/corpus/NAME` that once failed or that libFuzzer found worth
+/// keeping, in the order of their names.
 ///
 /// # Panics
-/// Where a kept case does not read.
+/// If a kept case does not read.
 #[must_use]
 pub fn corpus(target: &Target) -> Vec<Vec<u8>> {
     let mut cases = (target.seeds)();

@@ -19,7 +19,7 @@ impl Mutator {
     /// One case made from one or two seeds.
     ///
     /// # Panics
-    /// Where there is no seed.
+    /// If there is no seed.
     #[must_use]
     pub fn case(&mut self, seeds: &[&[u8]]) -> Vec<u8> {
         let mut case = seeds[self.below(seeds.len())].to_vec();

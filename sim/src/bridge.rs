@@ -1,10 +1,9 @@
 //! Threads in lockstep with the runtime.
 //!
-//! The engine is synchronous and blocks where it waits for the cluster. So each of its connections, and
-//! each client, runs on an operating system thread of its own, of which exactly one runs at any time,
-//! and the runtime not at all meanwhile: virtual time stands still while a thread computes. A thread
-//! that would block hands a future to the runtime instead ([`block_on`]) and sleeps until that is
-//! done. Which thread runs when is so decided by the runtime's order alone.
+//! The engine is synchronous and blocks if it waits for the cluster. So each of its connections, and each client, runs
+//! on an operating system thread of its own, of which exactly one runs at any time, and the runtime not at all
+//! meanwhile: virtual time stands still while a thread computes. A thread that would block hands a future to the
+//! runtime instead ([`block_on`]) and sleeps until that is done. So only the runtime decides which thread runs when.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -24,7 +23,7 @@ use tokio::time::{Instant, sleep};
 /// something by the operating system, which the simulation can't see.
 const HUNG: Duration = Duration::from_secs(60);
 
-/// What a thread says when it stops running.
+/// A thread's message when it stops running.
 enum Step {
     Await(Pin<Box<dyn Future<Output = ()> + Send>>),
     Ended,
@@ -43,11 +42,10 @@ thread_local! {
 /// Thrown on a thread whose run is over, and caught at its top.
 struct Abandoned;
 
-/// Runs `work` on a thread of its own, in lockstep. Where the future is dropped, the thread unwinds at
-/// its next wait.
+/// Runs `work` on a thread of its own, in lockstep. If the future is dropped, the thread unwinds at its next wait.
 ///
 /// # Panics
-/// With the thread's own panic, or where it hangs.
+/// With the thread's own panic, or if it hangs.
 pub async fn run<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,

@@ -1,8 +1,7 @@
-//! A client program: what `strongroom-client` decides, over the virtual network.
+//! A client program: the logic of `strongroom-client` over the virtual network.
 //!
-//! Where a request goes, when it is sent again and when an HSM is dead is decided by the shipped
-//! [`strongroom_client::fleet`]; here is only what the real client does with sockets. A client runs on a
-//! thread of the bridge.
+//! The shipped [`strongroom_client::fleet`] routes and retries requests. This module replaces only the sockets. A
+//! client runs on a thread of the bridge.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +23,7 @@ use crate::history::Moment;
 use crate::network::{Lost, Machine};
 use crate::world::{Answer, Line, World};
 
-/// A client gives a request up after so long without any HSM that serves it.
+/// A client gives a request up after this long without any HSM that serves it.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// A connection that can't be made in this time is not made.
 const CONNECT: Duration = Duration::from_millis(500);
@@ -41,7 +40,7 @@ pub struct Attempt {
     pub answer: Option<(Moment, u64, bool)>,
 }
 
-/// What came of a request.
+/// A request's result.
 pub struct Called {
     /// When it was sent first.
     pub from: Moment,
@@ -49,7 +48,7 @@ pub struct Called {
     pub until: Moment,
     /// All that were sent.
     pub attempts: Vec<Attempt>,
-    /// The last answer; `None` where the client gave up.
+    /// The last answer; `None` if the client gave up.
     pub reply: Option<Reply>,
     /// Whether the HSM that answered was cut off.
     pub cut_off: bool,
@@ -75,7 +74,7 @@ impl Called {
         self.attempts.len() > 1
     }
 
-    /// What the answer carries.
+    /// The answer's content.
     #[must_use]
     pub fn outcome(&self) -> Option<&Outcome> {
         self.reply.as_ref()?.outcome.as_ref()
@@ -86,7 +85,7 @@ impl Called {
 pub struct Client {
     world: Arc<World>,
     machine: Machine,
-    /// Of its process.
+    /// Its client id.
     pub id: [u8; 16],
     fleet: Fleet,
     lines: BTreeMap<HsmKey, Line>,
@@ -95,7 +94,7 @@ pub struct Client {
     ticket: Vec<u8>,
     sequence: u64,
     seen: Seen,
-    /// Of the HSM that the request under way went to, when it was sent.
+    /// The HSM's answer count when the current request was sent.
     answers: u32,
     /// The client's luck.
     pub dice: Dice,
@@ -107,7 +106,7 @@ impl Client {
     /// A program that starts on a client's machine, and knows where some HSMs are.
     ///
     /// # Panics
-    /// Where there is no key to be had.
+    /// If no key can be generated.
     #[must_use]
     pub fn new(world: Arc<World>, machine: Machine, servers: &[Machine]) -> Self {
         let servers: Vec<_> =
@@ -212,7 +211,7 @@ impl Client {
         called
     }
 
-    /// What a reply says beside its outcome.
+    /// Handles the parts of a reply other than its outcome.
     fn took(&mut self, reply: &Reply) {
         if reply.topology > self.fleet.topology()
             && let Some(key) = self.current
@@ -290,7 +289,7 @@ impl Client {
         Err((Setback::Elsewhere, false))
     }
 
-    /// Makes the connection one of this client's; the HSM's refusal where the login has ended.
+    /// Attaches the connection. Returns the HSM's refusal if the login has ended.
     fn attach(&mut self, key: HsmKey) -> Result<Option<Answer>, (Setback, bool)> {
         let Some(line) = self.lines.get(&key) else { return Err((Setback::Broken, false)) };
         let ticket = self.ticket.clone();
@@ -404,13 +403,13 @@ impl Client {
         called
     }
 
-    /// Closes its connections, and chooses an HSM anew for its next request.
+    /// Closes its connections, and chooses an HSM again for its next request.
     pub fn hang_up(&mut self) {
         self.lines.clear();
         self.current = None;
     }
 
-    /// Forgets its login, without a word to any HSM.
+    /// Forgets its login, without telling any HSM.
     pub fn forget_login(&mut self) {
         self.ticket.clear();
     }

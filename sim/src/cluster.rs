@@ -28,7 +28,7 @@ const OWNER: Machine = FIRST_CLIENT - 1;
 /// A machine with an empty disk and secrets of its own, which belongs to no cluster yet.
 ///
 /// # Panics
-/// Where the backend makes no keys.
+/// If the backend makes no keys.
 #[must_use]
 pub fn machine(world: &World, machine: Machine, witness: bool) -> Arc<Hsm> {
     let secrets = Secrets::generate_alone(format!("hsm-{machine}"));
@@ -39,11 +39,10 @@ pub fn machine(world: &World, machine: Machine, witness: bool) -> Arc<Hsm> {
     hsm
 }
 
-/// A cluster of so many HSMs with an admin and users, in working order; with a witness, where one is
-/// wanted.
+/// A cluster of this many HSMs with an admin and users, in working order; with a witness, if one is wanted.
 ///
 /// # Panics
-/// Where one does not come about, on a network without faults.
+/// If the cluster does not form on a fault-free network.
 pub async fn create(world: &Arc<World>, hsms: u8, witness: bool, users: &[&str]) {
     let first = machine(world, 1, false);
     let secrets = ClusterSecrets::generate().expect("the backend makes keys");
@@ -136,11 +135,10 @@ fn may_ask(other: &Hsm, about: &Hsm) -> bool {
     other.machine != about.machine && !other.witness
 }
 
-/// Asks whichever HSM is there to take a machine in; whether it came to that. One that is new gets the
-/// secrets that the HSM has which took it in.
+/// Asks any running HSM to admit a machine, and returns whether that worked. A new machine gets that HSM's secrets.
 ///
 /// # Panics
-/// Where secrets are not taken.
+/// If secrets are not taken.
 pub async fn join(world: &Arc<World>, hsm: &Arc<Hsm>, replaces: Option<NodeId>) -> bool {
     for other in world.hsms() {
         let Some(running) = other.running().filter(|_| may_ask(&other, hsm)) else {
@@ -164,8 +162,8 @@ pub async fn join(world: &Arc<World>, hsm: &Arc<Hsm>, replaces: Option<NodeId>) 
     false
 }
 
-/// Asks whichever HSM is there to remove another, which has destroyed its secrets where there is a
-/// receipt for that; whether it came to that.
+/// Asks any running HSM to remove another, and returns whether that worked. With a receipt, the other has destroyed its
+/// secrets.
 pub async fn remove(world: &Arc<World>, gone: &Arc<Hsm>, receipt: bool) -> bool {
     let node = gone.node_id();
     for other in world.hsms() {
@@ -182,7 +180,7 @@ pub async fn remove(world: &Arc<World>, gone: &Arc<Hsm>, receipt: bool) -> bool 
     false
 }
 
-/// Which machine leads, as most say that know a leader of the newest term.
+/// The leader, according to most of the nodes that know one in the newest term.
 #[must_use]
 pub fn leader(world: &World) -> Option<Machine> {
     let leads = |hsm: &&Arc<Hsm>| {
@@ -196,7 +194,7 @@ pub fn leader(world: &World) -> Option<Machine> {
 /// Waits until all HSMs that run have one leader and the same log applied.
 ///
 /// # Panics
-/// Where it does not come to that.
+/// If that does not happen.
 pub async fn settle(world: &World) {
     let began = tokio::time::Instant::now();
     while !is_settled(world) {

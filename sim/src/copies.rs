@@ -1,4 +1,4 @@
-//! What people do on a bad day: they put snapshots back, start copies, and repair one HSM after the other.
+//! Operators' mistakes and repairs: they put snapshots back, start copies, and repair one HSM after the other.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Chance from a seed: all of a run's luck comes from here.
+//! All of a run's randomness, from one seed.
 
 /// A stream of chance. SplitMix64: short, and good enough to choose faults by.
 #[derive(Clone, Debug)]
@@ -28,7 +28,7 @@ impl Dice {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound`; 0 where `bound` is 0.
+    /// A number below `bound`; 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         if bound == 0 { 0 } else { self.draw() % bound }
     }
@@ -38,7 +38,7 @@ impl Dice {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
-    /// True so many times of a thousand.
+    /// True this many times of a thousand.
     pub fn chance(&mut self, per_mille: u64) -> bool {
         self.below(1000) < per_mille
     }

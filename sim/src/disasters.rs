@@ -1,8 +1,8 @@
-//! What comes once in the life of a cluster: an HSM is stolen, the leader is lost while only a witness has
-//! what it acknowledged, a majority is lost for ever, all get newer software.
+//! Rare disasters: an HSM is stolen, the leader is lost while only a witness has what it acknowledged, a majority is
+//! lost for ever, all get newer software.
 //!
-//! Each causes its trouble, lets time pass, and sees that the cluster comes out of it as it should;
-//! what clients see of it is the history's to judge.
+//! Each causes its trouble, lets time pass, and sees that the cluster comes out of it as it should; the history checks
+//! the clients' view.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ fn clients() -> Vec<Machine> {
     (FIRST_CLIENT - 1..FIRST_CLIENT + 100).collect()
 }
 
-/// Has a change made at one HSM, over and over; how long that took, `None` where it was too long.
+/// Retries a change at one HSM. Returns how long that took; `None` if too long.
 pub(crate) async fn change(hsm: &Hsm, command: &Command, most_ms: u64) -> Option<u64> {
     let began = Instant::now();
     loop {
@@ -137,8 +137,8 @@ pub async fn raise_firewall(world: &Arc<World>, dice: &mut Dice) {
     sleep(Duration::from_secs(1)).await;
 }
 
-/// Of two HSMs and a witness one HSM falls behind; then the leader is lost. What it and the witness
-/// have agreed on has to come from the witness.
+/// Of two HSMs and a witness one HSM falls behind; then the leader is lost. Its last committed entries have to come
+/// from the witness.
 pub async fn leave_behind(world: &Arc<World>, dice: &mut Dice) {
     let leader = cluster::leader(world).and_then(|machine| world.hsm(machine));
     let Some(leader) = leader.filter(|leader| !leader.witness) else { return };
@@ -175,9 +175,8 @@ pub async fn leave_behind(world: &Arc<World>, dice: &mut Dice) {
 /// A majority is lost, as it seems for ever. The survivor that has come furthest goes on by decision of
 /// those who may decide that; then the old majority comes back, and is fenced.
 ///
-/// What the survivors do not have is lost with the majority, as the statement says that is signed. Here
-/// they have everything: clients are kept away until the cluster is at rest, so that the history can
-/// hold the recovered cluster to every word that was given.
+/// Entries that the survivors lack are lost, as the signed statement says. Here they have everything: clients are kept
+/// away until the cluster is at rest, so that the history can hold the recovered cluster to every acknowledgement.
 pub async fn lose_majority(world: &Arc<World>, dice: &mut Dice) {
     let mut lost = world.hsms();
     world.network.part(&machines(&lost), &clients());

@@ -21,7 +21,7 @@ use crate::dice::Dice;
 
 /// Bytes of a snapshot's chunk: small, so that small states have several.
 const CHUNK_BYTES: usize = 2048;
-/// A disk that lies syncs one transaction of so many.
+/// A disk that lies syncs one transaction of this many.
 const LIAR_SYNCS: u64 = 8;
 
 /// All that a disk holds.
@@ -51,7 +51,7 @@ struct Kept {
 }
 
 impl Image {
-    /// The log after a snapshot up to `position`: what follows that entry stays, where the log has it.
+    /// The log after a snapshot up to `position`: what follows that entry stays, if the log has it.
     fn follow(&mut self, position: Position) {
         let agrees = self.log.get(&position.index).is_some_and(|row| row.position() == position);
         let after = self.log.split_off(&(position.index + 1));
@@ -119,7 +119,7 @@ impl Image {
     /// The state that its records make.
     ///
     /// # Errors
-    /// Where they make none.
+    /// If they don't make a valid state.
     pub fn state(&self) -> Result<State, Error> {
         let mut state = State::new();
         for (key, value) in &self.rows {
@@ -136,7 +136,7 @@ pub enum Health {
     /// As it should be.
     #[default]
     Good,
-    /// Each transaction takes so many milliseconds more.
+    /// Each transaction takes this many milliseconds more.
     Slow(u64),
     /// It has no space but its reserve.
     Full,
@@ -157,9 +157,9 @@ pub struct Platter(Arc<Mutex<Inner>>);
 struct Inner {
     dice: Dice,
     health: Health,
-    /// What its processes see.
+    /// The image that its processes see.
     seen: Image,
-    /// What a crash leaves, where the disk lies.
+    /// The image that a crash leaves, if the disk lies.
     synced: Option<Image>,
     transactions: u64,
     /// An older copy was put back.
@@ -262,7 +262,7 @@ impl Platter {
     /// A process opens the disk: its side, and the state that is there.
     ///
     /// # Errors
-    /// Where the records make no state.
+    /// If the records make no state.
     pub fn open(&self) -> Result<(VirtualDisk, State), Error> {
         let mut inner = self.lock();
         inner.life += 1;

@@ -1,4 +1,4 @@
-//! What goes wrong, when, and to whom.
+//! Schedules faults.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,12 +77,12 @@ pub struct Faults {
     old: Option<(Machine, Image)>,
     next_machine: Machine,
     size: usize,
-    /// Whose clock is wrong now and then.
+    /// The machine whose clock is sometimes wrong.
     wrong_clock: Option<Machine>,
 }
 
 impl Faults {
-    /// Of these kinds, each as likely as it is often named.
+    /// Draws from these kinds, weighted by how often each is named.
     #[must_use]
     pub fn new(world: &Arc<World>, kinds: &[Fault]) -> Self {
         let hsms = world.hsms();

@@ -1,4 +1,4 @@
-//! What clients saw, in the order in which they saw it.
+//! The clients' observations, in order.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -95,7 +95,7 @@ impl History {
         self.lock().users.entry(name.to_owned()).or_default().push(call);
     }
 
-    /// A use of a key took so long.
+    /// A use of a key took this long.
     pub fn took(&self, ms: u64) {
         let mut inner = self.lock();
         inner.slowest_use_ms = inner.slowest_use_ms.max(ms);

@@ -30,7 +30,7 @@ use crate::mutant::Mutant;
 use crate::network::{self, Host, Machine, Port};
 use crate::world::World;
 
-/// What all clocks show when a run begins, in milliseconds since 1970.
+/// The time when a run begins, in milliseconds since 1970.
 pub const EPOCH_MS: u64 = 1_700_000_000_000;
 /// Raft entries that a log keeps: few, so that short runs send snapshots.
 const LOG_ENTRIES_KEPT: u64 = 40;
@@ -43,7 +43,7 @@ pub struct MachineClock {
 }
 
 impl MachineClock {
-    /// What the clock shows when so much of the run has passed.
+    /// The clock's time when this much of the run has passed.
     #[must_use]
     pub fn at(&self, now_ms: u64) -> u64 {
         let now = i64::try_from(EPOCH_MS + now_ms).unwrap_or(i64::MAX);
@@ -136,7 +136,7 @@ impl Hsm {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What stands for its device key's SubjectPublicKeyInfo.
+    /// A stand-in for its device key's SubjectPublicKeyInfo.
     fn device_key(&self) -> Vec<u8> {
         format!("device key {}", self.identity).into_bytes()
     }
@@ -210,13 +210,13 @@ impl Hsm {
         self.software.store(level, Ordering::Relaxed);
     }
 
-    /// Its process, where one runs.
+    /// Its process, if one runs.
     #[must_use]
     pub fn running(&self) -> Option<Running> {
         self.lock().running.clone()
     }
 
-    /// Its node's view, where a process runs.
+    /// Its node's view, if a process runs.
     #[must_use]
     pub fn status(&self) -> Option<NodeStatus> {
         self.running().map(|running| running.node.status())
@@ -231,7 +231,7 @@ impl Hsm {
     /// Starts its process, in the runtime.
     ///
     /// # Panics
-    /// Where what the disk of a member holds makes no node: that would be a bug.
+    /// If a member's disk does not open, which would be a bug.
     pub async fn start(self: &Arc<Self>, world: &Arc<World>) {
         let starts = self.starts.fetch_add(1, Ordering::Relaxed);
         let life = world.network.prepare(self.machine);
@@ -330,7 +330,7 @@ impl Hsm {
         )
     }
 
-    /// What a node calls when its disk failed: the process ends at once.
+    /// A node's handler for a failed disk: the process ends at once.
     fn fatal(self: &Arc<Self>, world: &Arc<World>, life: u64) -> Box<dyn Fn(&Error) + Send + Sync> {
         let (hsm, world) = (Arc::clone(self), Arc::clone(world));
         Box::new(move |error| {
@@ -362,7 +362,7 @@ impl Hsm {
     }
 }
 
-/// What an HSM does once a second.
+/// An HSM's housekeeping, once a second.
 struct House {
     hsm: Arc<Hsm>,
     engine: Arc<Engine>,
@@ -376,7 +376,7 @@ impl House {
         let secrets = &self.hsm.secrets;
         if self.mutant != Some(Mutant::NoRotation) {
             let custodian = Custodian::new(Arc::clone(&self.node) as _, Arc::clone(secrets));
-            // What was not agreed on is tried again at the next look.
+            // A failed proposal is retried next time.
             let _ = custodian.rotate_if_due();
         }
         self.say_what_it_knows();
@@ -443,7 +443,7 @@ struct Breakable {
 }
 
 impl Breakable {
-    /// Makes a change, on the strength of another login where its own has ended.
+    /// Makes a change, on the strength of another login if its own has ended.
     fn propose_anyway(&self, entry: Entry, owner: UserId) -> Result<Committed, ReplicationError> {
         let committed = self.node.propose(entry.clone())?;
         let ended = |refusal: &Refusal| refusal.ckr == cryptoki_sys::CKR_USER_NOT_LOGGED_IN;

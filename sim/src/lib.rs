@@ -1,17 +1,15 @@
 //! The whole cluster under virtual time, network and disk, from a seed.
 //!
-//! In: a scenario and a seed. Out: a trace, the same for the same seed, and what was found wrong. What
-//! runs is what ships: vault, cluster, engine and the client's choice of HSMs; virtual are time, the
-//! network between them, and their disks. It must never use real time, real randomness or the order
-//! of a hash map for anything that a trace shows.
+//! In: a scenario and a seed. Out: a trace, the same for the same seed, and what was found wrong. It runs the shipped
+//! vault, cluster, engine and the client's choice of HSMs. Time, network and disks are virtual. It must never use real
+//! time, real randomness or the order of a hash map for anything that a trace shows.
 //!
-//! - [`scenario`]: what is run; [`faults`] and [`disasters`]: what goes wrong; [`workload`]: what clients
-//!   do.
-//! - [`world`], [`hsm`], [`client`], [`cluster`]: who is in it.
-//! - [`bridge`], [`network`], [`disk`], [`dice`], [`trace`]: what is virtual.
-//! - [`history`], [`check`]: what must hold.
-//! - [`mutant`]: that it would be noticed if it did not.
-//! - [`throughput`]: another thing: a model of how the load is spread over up to 28 HSMs.
+//! - [`scenario`]: the runs; [`faults`] and [`disasters`]: the failures; [`workload`]: the clients' work.
+//! - [`world`], [`hsm`], [`client`], [`cluster`]: the participants.
+//! - [`bridge`], [`network`], [`disk`], [`dice`], [`trace`]: the virtual parts.
+//! - [`history`], [`check`]: the checks.
+//! - [`mutant`]: deliberate bugs that the checks must catch.
+//! - [`throughput`]: a separate model of how the load is spread over up to 28 HSMs.
 
 #![forbid(unsafe_code)]
 

@@ -15,7 +15,7 @@ use crate::network::Machine;
 use crate::workload::password;
 use crate::world::World;
 
-/// What is known of one user's password and logins.
+/// The record of one user's passwords and logins.
 #[derive(Clone, Default)]
 pub struct LoginBook(Arc<Mutex<Inner>>);
 
@@ -101,7 +101,7 @@ impl Changer {
             inner.changes.push((asked, None));
             inner.changes.len() - 1
         };
-        // What was open before it was asked for ends for sure; the rest may.
+        // Logins from before the request certainly end; the others may.
         let surely = self.book.lock().open.len();
         let user = self.user.clone();
         let called = self.client.call(&move || {

@@ -10,14 +10,14 @@ use strongroom_sim::mutant::{self, MUTANTS, Mutant};
 use strongroom_sim::scenario::{self, SCENARIOS, Scenario};
 use strongroom_sim::throughput;
 
-/// What the command line says.
+/// The command line.
 struct Arguments {
     scenarios: Vec<Scenario>,
     from: u64,
     /// The first that is not run any more.
     until: Option<u64>,
     seeds: u64,
-    /// Every so many-th seed is run.
+    /// The distance between the seeds that are run.
     step: u64,
     /// Print each line of the trace.
     trace: bool,
@@ -29,10 +29,10 @@ struct Arguments {
     mutants: bool,
 }
 
-/// Of more seeds than this only those that fail are shown.
+/// With more seeds than this only those that fail are shown.
 const SHOWN_SEEDS_MAX: u64 = 20;
 
-/// Within so many seeds it must be noticed that changes are acknowledged before a majority has them.
+/// Within this many seeds it must be noticed that changes are acknowledged before a majority has them.
 const EARLY_ACK_SEEDS: u64 = 20;
 
 const USAGE: &str = "strongroom-sim [--seeds N] [--from S] [--until S] [--step N] [--scenario NAME] [--trace] [--twice] \
@@ -78,7 +78,7 @@ fn arguments() -> Result<Arguments, String> {
     Ok(parsed)
 }
 
-/// `--service-us X --threads T`: a table of what is simulated.
+/// `--service-us X --threads T`: a table of simulated results.
 fn model(given: &[String]) -> Result<(), String> {
     let (mut service_us, mut threads) = (0_u64, 0_usize);
     for pair in given.chunks(2) {

@@ -1,14 +1,14 @@
 //! Mutants: ways to break the cluster on purpose, each of which the simulation must notice.
 //!
-//! They are played by what is virtual (a disk that lies, peers that forget) and by the thin layer
-//! between engine and node, so what ships has no trace of them. One is a feature of the cluster crate,
-//! for nothing outside of it can play it: `early-ack`, a build of its own that is broken as it stands.
+//! They live in the virtual parts (a disk that lies, peers that forget) and in the thin layer between engine and node,
+//! so the product has no trace of them. One is a feature of the cluster crate, for nothing outside of it can play it:
+//! `early-ack`, a build of its own that is broken as it stands.
 
 use crate::disk::Health;
 use crate::scenario;
 use crate::world::World;
 
-/// What is broken.
+/// A deliberate bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
     /// Disks say that a transaction is safe before it is.

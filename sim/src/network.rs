@@ -1,8 +1,7 @@
-//! The virtual network: what is sent arrives late, in another order, twice, or never.
+//! The virtual network: a message arrives late, in another order, twice, or never.
 //!
-//! Machines have numbers: HSMs from 1, clients from [`FIRST_CLIENT`]. A machine's address is
-//! `10.0.0.number`. What happens to a message is drawn when it is sent, so the same seed gives the same
-//! fates.
+//! Machines have numbers: HSMs from 1, clients from [`FIRST_CLIENT`]. A machine's address is `10.0.0.number`. A
+//! message's fate is drawn when it is sent, so the same seed gives the same fates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -26,9 +25,9 @@ pub type Machine = u8;
 /// Clients' machines have numbers from here on.
 pub const FIRST_CLIENT: Machine = 100;
 
-/// A connection sends what was lost again after so long.
+/// A connection sends what was lost again after this long.
 const RESENT: Duration = Duration::from_millis(200);
-/// A connection over a cut way breaks after so long.
+/// A connection over a cut way breaks after this long.
 const STREAM_PATIENCE: Duration = Duration::from_secs(15);
 /// How often what is held up looks whether it may go on.
 const HELD: Duration = Duration::from_millis(5);
@@ -87,7 +86,7 @@ struct Place {
     paused: bool,
 }
 
-/// Where a message was sent from, and to: a process that has ended since gets and sends nothing.
+/// A message's sender and receiver: a process that has ended since gets and sends nothing.
 #[derive(Clone, Copy)]
 struct Way {
     from: Machine,
@@ -202,8 +201,7 @@ impl Network {
         self.lock().cut.clear();
     }
 
-    /// What becomes of a message that is sent now; drawn in one go, so that what is drawn does not
-    /// depend on what happens.
+    /// Draws a message's fate all at once, so that the draws don't depend on events.
     fn draw(&self, way: Way) -> (Option<Duration>, bool) {
         let mut inner = self.lock();
         let weather = inner.weather;
@@ -221,7 +219,7 @@ impl Network {
     /// is lost is sent again, and a cut way is waited for, for [`STREAM_PATIENCE`].
     ///
     /// # Errors
-    /// Where the connection is gone.
+    /// If the connection is gone.
     pub async fn stream(&self, from: Machine, from_life: u64, to: Machine) -> Result<(), Lost> {
         let way = Way { from, from_life, to };
         let (delay, _) = self.draw(way);
@@ -343,7 +341,7 @@ pub struct Port {
 }
 
 impl Port {
-    /// Of a process, which shows this device key.
+    /// The transport of a process with this device key.
     #[must_use]
     pub fn new(network: Network, machine: Machine, life: u64, key: DeviceKeyHash) -> Self {
         Self { network, machine, life, key }
@@ -387,7 +385,7 @@ impl Transport for Port {
     }
 }
 
-/// What a request is, without anything that chance or keys have a part in.
+/// Describes a request, without random data or keys.
 fn describe(request: &PeerRequest) -> String {
     match &request.operation {
         Some(PeerOperation::Append(append)) => format!("append {}", append.entries.len()),

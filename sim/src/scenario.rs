@@ -22,12 +22,12 @@ use crate::world::World;
 /// A user whose password changes all the time.
 const UNSETTLED: &str = "una";
 
-/// What is run from a seed.
+/// One kind of run.
 #[derive(Clone, Copy, Debug)]
 pub struct Scenario {
     /// Its name, for `--scenario`.
     pub name: &'static str,
-    /// What it is for.
+    /// Its purpose.
     pub about: &'static str,
     hsms: u8,
     /// Whether a witness votes with them.
@@ -240,12 +240,12 @@ pub fn named(name: &str) -> Option<Scenario> {
     SCENARIOS.iter().find(|scenario| scenario.name == name).copied()
 }
 
-/// What came of a run.
+/// A run's result.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// SHA-256 of the trace, and its lines.
     pub trace: (String, u64),
-    /// What clients did.
+    /// The clients' totals.
     pub totals: Totals,
     /// For a scenario that kills leaders: the times until changes went on, sorted, in milliseconds.
     pub stalls_ms: Vec<u64>,
@@ -263,7 +263,7 @@ const STALL_MS_MAX: u64 = 1_000;
 const FINAL_MS: u64 = 60_000;
 
 impl Scenario {
-    /// The same with leaders killed so many times.
+    /// The same with leaders killed this many times.
     #[must_use]
     pub fn with_leaders_killed(self, times: u32) -> Self {
         Self { leaders_killed: times, ..self }
@@ -460,8 +460,8 @@ async fn kill_leaders(world: &Arc<World>, times: u32) -> Vec<u64> {
     stalls_ms
 }
 
-/// What must hold when all is well again: every HSM has the same state, in memory and on disk, and what
-/// clients find is what they made and did not destroy.
+/// The checks after all faults have healed: every HSM has the same state, in memory and on disk, and what clients find
+/// is what they made and did not destroy.
 async fn final_checks(world: &Arc<World>, pool: &Pool) {
     cluster::settle(world).await;
     let given_up = world.history.totals().given_up;

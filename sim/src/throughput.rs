@@ -1,5 +1,4 @@
-//! How many signatures a second so many HSMs give, and how evenly they are used: a model, not a
-//! measurement.
+//! Signatures a second by number of HSMs, and how evenly they are used: a model, not a measurement.
 //!
 //! In: how long one HSM takes for one signature, as it was measured, and how many threads sign. Out: for
 //! each size of a cluster what all HSMs together give, and what each of them. Each HSM is a queue with one
@@ -19,7 +18,7 @@ use crate::dice::Dice;
 
 /// Sizes of clusters that are modelled.
 pub const SIZES: [usize; 6] = [1, 2, 3, 6, 12, 28];
-/// HSMs and programs stand in so many zones in turn.
+/// HSMs and programs stand in this many zones in turn.
 pub const ZONES: usize = 3;
 
 /// A message's way, there or back.
@@ -33,7 +32,7 @@ const PORT: u16 = 2223;
 /// Moments at which a program's threads choose again.
 const STEPS: u32 = 64;
 
-/// What one size gave.
+/// The result for one cluster size.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Simulated {
     /// HSMs.
@@ -68,7 +67,7 @@ struct Thread {
 /// Models one cluster.
 ///
 /// # Panics
-/// Where there is no HSM or no thread, or the service time is zero.
+/// If there is no HSM or no thread, or the service time is zero.
 #[must_use]
 pub fn simulate(hsms: usize, service: Duration, threads: usize) -> Simulated {
     assert!(hsms > 0 && threads > 0 && !service.is_zero(), "nothing to simulate");

@@ -1,4 +1,4 @@
-//! What happened, line by line: the same seed must give the same lines.
+//! A run's trace, line by line: the same seed must give the same lines.
 //!
 //! A line holds virtual time, who, and what; never random bytes, sizes that depend on them, or an
 //! address of memory.

@@ -1,4 +1,4 @@
-//! What clients do, and the history of it.
+//! The clients' work, and its history.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,8 +17,7 @@ use crate::logins::LoginBook;
 use crate::network::Machine;
 use crate::world::World;
 
-/// An HSM that is in touch is at most so far behind: a second without a leader's word, and that word's
-/// way.
+/// The most that a connected HSM lags: a second without a leader's message, plus that message's delay.
 const BEHIND_MS_MAX: u64 = 1_150;
 /// How long HSMs that are cut off go on.
 pub const CUT_OFF_SECONDS: u64 = 5;
@@ -41,7 +40,7 @@ type Keys = BTreeMap<String, BTreeMap<String, Shared>>;
 
 struct Shared {
     handle: u64,
-    /// What the key makes of a block of zeros: it must stay the same key.
+    /// The key's encryption of a block of zeros: it must stay the same key.
     cipher: Option<Vec<u8>>,
 }
 
@@ -62,7 +61,7 @@ impl Pool {
         books.insert(self.user.clone(), book.clone());
     }
 
-    /// What is known of the user's passwords, where they change.
+    /// The record of the user's passwords, if they change.
     #[must_use]
     pub fn book(&self) -> Option<LoginBook> {
         let books = self.book.lock().unwrap_or_else(PoisonError::into_inner);
@@ -118,9 +117,9 @@ pub struct KeyUser {
     made: u64,
     /// When it asked for its last change of each key.
     changed: BTreeMap<String, Moment>,
-    /// Where its password changes: what is known of that.
+    /// The record of its passwords, if they change.
     book: Option<LoginBook>,
-    /// Its login's name in the history, where its end is watched.
+    /// Its login's name in the history, if its end is watched.
     login: Option<String>,
     /// Whether its login began on an HSM that was cut off: other HSMs learn of it later.
     apart: bool,
@@ -331,8 +330,8 @@ impl KeyUser {
         self.world.history.key(&label, Call { from: called.from, until, operation });
     }
 
-    /// What was read may be as old as an HSM may be, but not older than the client's own changes (a use
-    /// of a key: of that key); and what was missed, not older than the question.
+    /// A read may be as stale as an HSM may be, but never older than the client's own changes (for a key use, of that
+    /// key). A miss is never older than the request.
     fn read(&self, label: &str, called: &Called, operation: KeyOperation) {
         let missed = matches!(operation, KeyOperation::Missing | KeyOperation::Found(0));
         let behind_ms = match (called.cut_off, missed) {
@@ -377,7 +376,7 @@ impl KeyUser {
     }
 }
 
-/// What everybody knows of accounts: the newest password of each, as far as it is known.
+/// Each account's newest known password, shared by all clients.
 #[derive(Clone, Default)]
 pub struct Accounts(Arc<Mutex<BTreeMap<String, u64>>>);
 

@@ -1,4 +1,4 @@
-//! The simulated world: who is in it, and how its parts reach one another.
+//! The simulated world: its parts, and how they reach one another.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,9 +19,9 @@ use crate::trace::Trace;
 
 /// Everything.
 pub struct World {
-    /// What happened.
+    /// The run's trace.
     pub trace: Trace,
-    /// What clients saw.
+    /// The clients' history.
     pub history: History,
     /// The network.
     pub network: Network,
@@ -49,7 +49,7 @@ type Letter = (Request, oneshot::Sender<Answer>);
 pub struct Line {
     client: Machine,
     hsm: Machine,
-    /// Of the HSM's process.
+    /// The number of the HSM's process.
     life: u64,
     requests: mpsc::UnboundedSender<Letter>,
     /// The TLS channel binding.
@@ -83,13 +83,13 @@ impl World {
         self.luck.fork(part)
     }
 
-    /// What a clock that is right shows, in milliseconds since 1970.
+    /// The true time, in milliseconds since 1970.
     #[must_use]
     pub fn true_time_ms(&self) -> u64 {
         EPOCH_MS + self.trace.now_ms()
     }
 
-    /// What is broken on purpose.
+    /// The active mutant, if any.
     #[must_use]
     pub fn mutant(&self) -> Option<Mutant> {
         *self.mutant.lock().unwrap_or_else(PoisonError::into_inner)
@@ -189,7 +189,7 @@ impl World {
         there && self.network.stream(to, self.network.life(to), from).await.is_ok()
     }
 
-    /// Connects a client to an HSM; `None` where nobody listens.
+    /// Connects a client to an HSM; `None` if nobody listens.
     pub async fn connect(&self, from: Machine, to: Machine) -> Option<Line> {
         self.network.stream(from, 0, to).await.ok()?;
         let running = self.hsm(to)?.running().filter(|running| running.node.may_serve())?;

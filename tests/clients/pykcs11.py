@@ -19,7 +19,7 @@ def pair(session, mechanism, public, private, label):
 
 
 def in_parts(data, update, final):
-    """What an operation gives for data in parts that no block ends with."""
+    """An operation's output for data in unaligned parts."""
     parts = [update(data[start : start + 333]) for start in range(0, len(data), 333)]
     return b"".join(bytes(part) for part in [*parts, final()])
 
@@ -65,7 +65,7 @@ def main(module, pin):
     assert len(session.findObjects([(PyKCS11.CKA_LABEL, "py-rsa")])) == 2
     modulus = session.getAttributeValue(public, [PyKCS11.CKA_MODULUS])[0]
     assert len(modulus) == 256
-    # What may not be read is left out, and the rest is there.
+    # Unreadable attributes are left out, and the rest is there.
     label, exponent = session.getAttributeValue(
         private, [PyKCS11.CKA_LABEL, PyKCS11.CKA_PRIVATE_EXPONENT], allAsBinary=False
     )

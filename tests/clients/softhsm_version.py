@@ -6,7 +6,7 @@ get_info = PyKCS11.PyKCS11Lib.getInfo
 
 
 def as_softhsm(library):
-    """What C_GetInfo says, with the version of a SoftHSM that can do all."""
+    """C_GetInfo's answer, with the version of a SoftHSM that can do all."""
     info = get_info(library)
     info.libraryVersion = (2, 7)
     return info

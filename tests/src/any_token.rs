@@ -8,7 +8,7 @@ pub trait Token {
     fn program(&self, name: &str) -> Program;
     /// `pkcs11-tool`, logged in as the user.
     fn tool(&self) -> Program;
-    /// What a user logs in with.
+    /// The user's PIN.
     fn pin(&self) -> &str;
     /// Files of the test.
     fn scratch(&self) -> &Scratch;
@@ -17,7 +17,7 @@ pub trait Token {
     /// built and the token's PIN.
     ///
     /// # Panics
-    /// Where there is none.
+    /// If there is none.
     fn manual(&self, language: &str, words: &str) -> String {
         let blocks = manual_blocks("clients.md", language);
         let block = blocks.iter().find(|block| block.contains(words)).expect(words);

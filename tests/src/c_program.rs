@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use crate::{Scratch, program};
 
-/// Where Debian's libp11-kit-dev keeps a `pkcs11.h` that is nobody's of ours.
+/// Where Debian's libp11-kit-dev keeps a `pkcs11.h` that we did not write.
 const PKCS11_H: &str = "/usr/include/p11-kit-1/p11-kit";
 
 /// Compiles `tests/clients/NAME.c` for Windows, a program or (`.dll`) a library.
 ///
 /// # Panics
-/// Where it does not compile, with what the compiler says.
+/// If it does not compile, with what the compiler says.
 #[must_use]
 pub fn compile_for_windows(name: &str, end: &str, scratch: &Scratch) -> PathBuf {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(name);
@@ -29,7 +29,7 @@ pub fn compile_for_windows(name: &str, end: &str, scratch: &Scratch) -> PathBuf 
 /// Compiles `tests/clients/NAME.c` with all warnings as errors; gives the program's path.
 ///
 /// # Panics
-/// Where it does not compile, with what the compiler says.
+/// If it does not compile, with what the compiler says.
 #[must_use]
 pub fn compile(name: &str, scratch: &Scratch) -> PathBuf {
     compile_with(name, &[], scratch)

@@ -19,7 +19,7 @@ pub fn with_parameter<T>(kind: CK_MECHANISM_TYPE, structure: &mut T) -> CK_MECHA
     }
 }
 
-/// The code of a call, CKR_OK where it succeeded.
+/// The code of a call, CKR_OK if it succeeded.
 #[must_use]
 pub fn code<T>(called: &Called<T>) -> CK_RV {
     called.as_ref().err().map_or(CKR_OK, |failed| failed.code)
@@ -28,7 +28,7 @@ pub fn code<T>(called: &Called<T>) -> CK_RV {
 /// Longer than any output of these tests, in bytes.
 const ROOM: usize = 64 * 1024;
 
-/// What a function writes, given room and where to put the length.
+/// A function's output, given a buffer and a length pointer.
 fn output(function: impl FnOnce(*mut CK_BYTE, &mut CK_ULONG) -> Called) -> Called<Vec<u8>> {
     // Kept from call to call: the benchmarks would measure how fast it is filled with zeros.
     thread_local!(static OUT: RefCell<Vec<u8>> = RefCell::new(vec![0; ROOM]));
@@ -39,7 +39,7 @@ fn output(function: impl FnOnce(*mut CK_BYTE, &mut CK_ULONG) -> Called) -> Calle
     })
 }
 
-/// The same as programs do it: they ask for the length, and take that much room, which is none where they are told 0.
+/// The same as programs do it: they ask for the length, and take that much room, which is none if they are told 0.
 fn asked_for(mut function: impl FnMut(*mut CK_BYTE, &mut CK_ULONG) -> Called) -> Called<Vec<u8>> {
     let mut length = 0;
     function(ptr::null_mut(), &mut length)?;
@@ -293,7 +293,7 @@ impl Module {
     /// The code of C_GetInterface or C_EncapsulateKey.
     ///
     /// # Panics
-    /// Where the list lacks the function.
+    /// If the list lacks the function.
     pub fn encapsulate(
         &self,
         session: CK_SESSION_HANDLE,
@@ -330,7 +330,7 @@ impl Module {
     /// The code of C_GetInterface or C_DecapsulateKey.
     ///
     /// # Panics
-    /// Where the list lacks the function.
+    /// If the list lacks the function.
     pub fn decapsulate(
         &self,
         session: CK_SESSION_HANDLE,

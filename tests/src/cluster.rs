@@ -16,7 +16,7 @@ impl Region {
     /// `strongroom status --json`, whatever its exit code says.
     ///
     /// # Panics
-    /// Where it prints no JSON.
+    /// If it prints no JSON.
     #[must_use]
     pub fn status(&self) -> Value {
         let output = self.strongroom("status").args(["--json", "--digest"]).output();
@@ -45,10 +45,10 @@ impl Region {
         labels.map(|label| label.trim().to_owned()).collect()
     }
 
-    /// What `status` says of each HSM.
+    /// Each HSM's entry in `status`.
     ///
     /// # Panics
-    /// Where it says nothing of them.
+    /// If it says nothing of them.
     #[must_use]
     pub fn hsms(&self) -> Vec<Value> {
         self.status()["hsms"].as_array().expect("a list of HSMs").clone()
@@ -57,7 +57,7 @@ impl Region {
     /// The number of the HSM that leads, once one does.
     ///
     /// # Panics
-    /// Where none comes to lead.
+    /// If none comes to lead.
     #[must_use]
     pub fn leader(&self) -> usize {
         let mut leader = None;
@@ -71,7 +71,7 @@ impl Region {
     /// The address of an HSM, without its port.
     ///
     /// # Panics
-    /// Where there is no such HSM.
+    /// If there is no such HSM.
     #[must_use]
     pub fn address_of(&self, hsm: usize) -> String {
         let described = self.described(hsm);
@@ -81,7 +81,7 @@ impl Region {
     /// The data folder of an HSM.
     ///
     /// # Panics
-    /// Where there is no such HSM.
+    /// If there is no such HSM.
     #[must_use]
     pub fn folder_of(&self, hsm: usize) -> PathBuf {
         self.dir().join("hsms").join(self.id_of(hsm))
@@ -90,7 +90,7 @@ impl Region {
     /// The process of an HSM.
     ///
     /// # Panics
-    /// Where it does not run.
+    /// If it does not run.
     #[must_use]
     pub fn process_of(&self, hsm: usize) -> u32 {
         let folder = self.folder_of(hsm);
@@ -101,7 +101,7 @@ impl Region {
     /// machine may take many seconds for what a start writes.
     ///
     /// # Panics
-    /// Where the region has none.
+    /// If the region has none.
     #[must_use]
     pub fn patient_config(&self) -> PathBuf {
         let mut config = self.config();
@@ -117,7 +117,7 @@ impl Region {
     /// The region's configuration for a program that begins at one HSM, and learns of the others there.
     ///
     /// # Panics
-    /// Where it can't be read or written.
+    /// If it can't be read or written.
     #[must_use]
     pub fn config_beginning_at(&self, hsm: usize) -> PathBuf {
         let mut config = self.config();
@@ -134,7 +134,7 @@ impl Region {
     /// none, runs too.
     ///
     /// # Panics
-    /// Where it does not come to that.
+    /// If that does not happen.
     pub fn wait_until_equal(&self) {
         self.wait_until("all HSMs are equal", |members| {
             let (witnesses, hsms): (Vec<&Value>, Vec<&Value>) =
@@ -153,10 +153,10 @@ impl Region {
         });
     }
 
-    /// What an HSM is called: `hsm-…`.
+    /// An HSM's id: `hsm-…`.
     ///
     /// # Panics
-    /// Where there is no such HSM.
+    /// If there is no such HSM.
     #[must_use]
     pub fn id_of(&self, hsm: usize) -> String {
         self.described(hsm)["hsm_id"].as_str().expect("an id").to_owned()
@@ -165,7 +165,7 @@ impl Region {
     /// Waits until no HSM has a leader.
     ///
     /// # Panics
-    /// Where one keeps it.
+    /// If one keeps it.
     pub fn wait_until_cut_off(&self) {
         self.wait_until("all HSMs are cut off", |hsms| {
             hsms.iter().all(|hsm| hsm["cut-off"] == true)
@@ -175,7 +175,7 @@ impl Region {
     /// Waits until an HSM does not run any more.
     ///
     /// # Panics
-    /// Where it goes on.
+    /// If it goes on.
     pub fn wait_until_gone(&self, hsm: usize) {
         self.wait_until("the HSM is gone", |hsms| hsms[hsm]["running"] == false);
     }
@@ -183,7 +183,7 @@ impl Region {
     /// Waits until `status` says so.
     ///
     /// # Panics
-    /// Where it does not come to that, with what `status` says.
+    /// If that does not happen. The message includes `status`.
     pub fn wait_until(&self, what: &str, mut is_so: impl FnMut(&[Value]) -> bool) {
         let patience = Instant::now() + PATIENCE;
         loop {
@@ -200,7 +200,7 @@ impl Region {
     /// again.
     ///
     /// # Panics
-    /// Where the system refuses.
+    /// If the system refuses.
     pub fn move_folder(&self, hsm: usize, place: &Path) {
         stop(self.process_of(hsm));
         let folder = self.folder_of(hsm);
@@ -223,10 +223,10 @@ impl Region {
 pub struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Mounts one of so many MiB.
+    /// Mounts one of this many MiB.
     ///
     /// # Panics
-    /// Where that is not allowed.
+    /// If that is not allowed.
     #[must_use]
     pub fn mounted(scratch: &Scratch, mib: u32) -> Self {
         let path = scratch.file("small-disk");
@@ -247,7 +247,7 @@ impl SmallDisk {
     /// Fills it to the last byte with a file, whose path is given.
     ///
     /// # Panics
-    /// Where the disk never is full.
+    /// If the disk never is full.
     #[must_use]
     pub fn fill(&self) -> PathBuf {
         use std::io::Write as _;

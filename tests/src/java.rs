@@ -12,7 +12,7 @@ fn sources() -> PathBuf {
 /// The jars that a `pom.xml` names, fetched once, in a folder that is kept under this name.
 ///
 /// # Panics
-/// Where Maven Central does not give them.
+/// If Maven Central does not give them.
 #[must_use]
 pub fn jars(name: &str, pom: &Path) -> PathBuf {
     let folder = kept(name);
@@ -40,7 +40,7 @@ impl Java {
     /// The classes under `folder` of `clients/java`, compiled into a test's scratch folder.
     ///
     /// # Panics
-    /// Where they don't compile, or there is no provider to compile them with.
+    /// If they don't compile, or there is no provider to compile them with.
     #[must_use]
     pub fn compiled(scratch: &Scratch, folder: &str) -> Self {
         let jar = release().join("strongroom-jce.jar");
@@ -72,7 +72,7 @@ impl Java {
     /// Runs the JUnit tests of these classes, or with none named all that were compiled; how many passed.
     ///
     /// # Panics
-    /// Where one fails, or there is none.
+    /// If one fails, or there is none.
     pub fn junit(&self, start: impl FnOnce(&str) -> Program, named: &[&str]) -> usize {
         let console = "org.junit.platform.console.ConsoleLauncher";
         let compiled = self.class_path.split(':').next().unwrap_or_default();

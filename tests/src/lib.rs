@@ -1,5 +1,5 @@
-//! What whole-process tests share: regions and local tokens that clean up after themselves, and
-//! foreign programs whose output is kept for the failure message.
+//! Support for whole-process tests: regions and local tokens that clean up after themselves, and foreign programs whose
+//! output is kept for the failure message.
 //!
 //! The tests take the built files of `target/release`, as a user would; `cargo xtask test` builds
 //! them first. Nothing here links the product.

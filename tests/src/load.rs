@@ -1,8 +1,8 @@
 //! Applications on a cluster while something happens to it: threads that sign, make and delete keys,
 //! search, keep session keys, and a program that logs in again and again.
 //!
-//! Every call must succeed: the client's own retries are all the help that there is. What applications were told (made,
-//! deleted) is kept, and compared with the cluster at the end. How long each call took is kept too, for reports of
+//! Every call must succeed: the client's own retries are all the help that there is. Acknowledged creations and
+//! deletions are kept, and compared with the cluster at the end. How long each call took is kept too, for reports of
 //! stalls; nothing here is decided by it.
 
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ pub struct Report {
     pub failed_uses: Vec<String>,
     /// The same, of calls that change something.
     pub failed_changes: Vec<String>,
-    /// Of each kind of call: how long every one took.
+    /// Each call's duration, by kind.
     pub times: BTreeMap<&'static str, Vec<Duration>>,
     /// Keys made, deleted, and not known to be either.
     pub counts: (usize, usize, usize),
@@ -43,7 +43,7 @@ impl Report {
     /// Whether no call failed.
     ///
     /// # Panics
-    /// Where one did, with all that did.
+    /// If one did, with all that did.
     pub fn assert_nobody_noticed(&self) {
         assert!(self.failed_uses.is_empty(), "uses of keys failed: {:?}", self.failed_uses);
         assert!(self.failed_changes.is_empty(), "changes failed: {:?}", self.failed_changes);
@@ -62,8 +62,8 @@ impl Report {
     }
 }
 
-/// How long each thread rests between its rounds where nobody says: tests run beside one another, and a machine that
-/// all of them saturate shows less. The long forms don't rest.
+/// How long each thread rests between its rounds by default: tests run beside one another, and a machine that all of
+/// them saturate shows less. The long forms don't rest.
 const REST: Duration = Duration::from_millis(10);
 
 /// A load on one module, which this process has initialised and logged in.
@@ -72,7 +72,7 @@ pub struct Load<'a> {
     /// How long each thread rests between its rounds.
     rest: Duration,
     stop: AtomicBool,
-    /// What each thread has done so far.
+    /// Each thread's rounds so far.
     rounds: [AtomicU64; SIGNERS + MAKERS + 1],
     told: Mutex<Told>,
     report: Mutex<Report>,
@@ -92,8 +92,8 @@ impl<'a> Load<'a> {
         }
     }
 
-    /// Has each thread rest for so long between its rounds. Where the machine is not saturated, what takes long does so
-    /// for another reason than that others are at work.
+    /// Makes each thread rest this long between rounds. On a machine with spare capacity, a slow call can't be blamed
+    /// on load.
     #[must_use]
     pub fn resting(mut self, rest: Duration) -> Self {
         self.rest = rest;
@@ -104,8 +104,7 @@ impl<'a> Load<'a> {
     /// what is there.
     ///
     /// # Panics
-    /// Where a key that was acknowledged is lost, a deleted one is back, one is half there, or nobody
-    /// was told of it.
+    /// If a key that was acknowledged is lost, a deleted one is back, one is half there, or nobody was told of it.
     pub fn run(self, disturb: impl FnOnce(&Self)) -> Report {
         let keys: Vec<_> = (0..2).map(|n| self.pair(&format!("load-{n}"))).collect();
         std::thread::scope(|scope| {
@@ -118,7 +117,7 @@ impl<'a> Load<'a> {
                 scope.spawn(move || load.make(number));
             }
             scope.spawn(|| self.keep_session_keys());
-            // Also where `disturb` panics: the scope would wait for ever.
+            // Even if `disturb` panics: the scope would wait for ever.
             let stop = StopAtEnd(&self.stop);
             self.everybody_goes_on();
             disturb(&self);
@@ -135,7 +134,7 @@ impl<'a> Load<'a> {
     /// Waits until each thread has done something more: what happened is behind it.
     ///
     /// # Panics
-    /// Where one does not within two minutes.
+    /// If one does not within two minutes.
     pub fn everybody_goes_on(&self) {
         let now = || self.rounds.iter().map(|rounds| rounds.load(Ordering::Relaxed));
         let before: Vec<u64> = now().collect();
@@ -292,7 +291,7 @@ impl<'a> Load<'a> {
     }
 }
 
-/// Sets a flag when dropped: lets workers end also where a check fails, so that the failure is seen.
+/// Sets a flag when dropped: lets workers end even if a check fails, so that the failure is seen.
 pub struct StopAtEnd<'a>(pub &'a AtomicBool);
 
 impl Drop for StopAtEnd<'_> {
@@ -305,7 +304,7 @@ impl Drop for StopAtEnd<'_> {
 /// environment when it is initialised.
 ///
 /// # Panics
-/// Where it does not open or log in.
+/// If it does not open or log in.
 #[must_use]
 pub fn logged_in(config: &Path, pin: &str) -> Module {
     // SAFETY: called before the process has another thread that reads the environment; the module

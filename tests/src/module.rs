@@ -20,7 +20,7 @@ impl std::fmt::Display for Failed {
     }
 }
 
-/// What a call gives.
+/// A call's result.
 pub type Called<T = ()> = Result<T, Failed>;
 
 /// A loaded and initialised module and its first slot.
@@ -37,7 +37,7 @@ unsafe impl Sync for Module {}
 // SAFETY: as above; nothing in it belongs to one thread.
 unsafe impl Send for Module {}
 
-/// Calls a function of the list, giving its name and code where it fails.
+/// Calls a function of the list, giving its name and code if it fails.
 macro_rules! call {
     ($module:expr, $function:ident($($argument:expr),* $(,)?)) => {{
         // SAFETY: the list comes from C_GetFunctionList of a library that is still loaded; what the
@@ -62,7 +62,7 @@ impl Module {
     /// Loads and initialises a module and takes its first slot with a token.
     ///
     /// # Panics
-    /// Where the file is no PKCS#11 module.
+    /// If the file is no PKCS#11 module.
     ///
     /// # Errors
     /// The code of C_Initialize or C_GetSlotList.
@@ -106,7 +106,7 @@ impl Module {
     /// The code of C_GetInterface.
     ///
     /// # Panics
-    /// Where the module has no C_GetInterface.
+    /// If the module has no C_GetInterface.
     pub fn functions_3_2(&self) -> Called<&CK_FUNCTION_LIST_3_2> {
         type GetInterface = unsafe extern "C" fn(
             *mut CK_UTF8CHAR,
@@ -203,7 +203,7 @@ impl Module {
         Ok(self.pair(session, CKM_RSA_PKCS_KEY_PAIR_GEN, &public, &private)?.1)
     }
 
-    /// C_GenerateKeyPair of P-256 for signatures, as token objects where `label` names them.
+    /// C_GenerateKeyPair of P-256 for signatures, as token objects if `label` names them.
     ///
     /// # Errors
     /// Its code.

@@ -12,7 +12,7 @@ impl Network {
     /// on see a loopback of their own, with a firewall that is empty yet.
     ///
     /// # Panics
-    /// Where that is not allowed.
+    /// If that is not allowed.
     #[must_use]
     pub fn of_its_own() -> Self {
         // SAFETY: unshare changes the calling thread's namespace alone; no memory is involved.
@@ -24,10 +24,10 @@ impl Network {
         network
     }
 
-    /// What programs of this thread mount from now on is theirs, and gone with them.
+    /// Makes later mounts private to this thread's programs.
     ///
     /// # Panics
-    /// Where that is not allowed.
+    /// If that is not allowed.
     pub fn and_mounts(&self) {
         // SAFETY: as above; the thread also gets a root and a working folder of its own, the same as before.
         let left = unsafe { libc::unshare(libc::CLONE_NEWNS) };
@@ -35,10 +35,10 @@ impl Network {
         program("mount").args(["--make-rprivate", "/"]).ok();
     }
 
-    /// What `from` sends does not reach `to` any more, whatever connection it is on.
+    /// Drops all packets from `from` to `to`.
     ///
     /// # Panics
-    /// Where the firewall refuses.
+    /// If the firewall refuses.
     pub fn cut(&self, from: &str, to: &str) {
         self.nft(&format!("add rule inet test input ip saddr {from} ip daddr {to} drop"));
     }
@@ -61,7 +61,7 @@ impl Network {
     /// Everything arrives again.
     ///
     /// # Panics
-    /// Where the firewall refuses.
+    /// If the firewall refuses.
     pub fn heal(&self) {
         self.nft("flush ruleset");
         self.nft("add table inet test");
@@ -71,7 +71,7 @@ impl Network {
     /// Whether something listens on TCP in here.
     ///
     /// # Panics
-    /// Where `ss` does not run.
+    /// If `ss` does not run.
     #[must_use]
     pub fn has_listeners(&self) -> bool {
         let output = Command::new("ss").arg("-Hltn").output().expect("ss");

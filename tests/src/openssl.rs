@@ -7,7 +7,7 @@ use crate::{Program, Region, release};
 /// The blocks of code in a page of the manual that are marked with this language.
 ///
 /// # Panics
-/// Where there is no such page, or no such block.
+/// If there is no such page, or no such block.
 #[must_use]
 pub fn manual_blocks(page: &str, language: &str) -> Vec<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/manual").join(page);
@@ -22,7 +22,7 @@ pub fn manual_blocks(page: &str, language: &str) -> Vec<String> {
 /// openssl.cnf with the provider, as the manual has it, in this folder.
 ///
 /// # Panics
-/// Where it can't be written.
+/// If it can't be written.
 #[must_use]
 pub fn provider_configuration(folder: &Path) -> PathBuf {
     let text = &manual_blocks("openssl.md", "ini")[0];
@@ -48,7 +48,7 @@ impl Region {
     /// Makes a key pair in the HSM, and a file that refers to it.
     ///
     /// # Panics
-    /// Where that fails.
+    /// If that fails.
     #[must_use]
     pub fn key_file(&self, label: &str, kind: &str) -> PathBuf {
         let path = self.scratch.file(&format!("{label}.key"));

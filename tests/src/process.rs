@@ -22,7 +22,7 @@ pub fn hsm_process(folder: &Path) -> Option<u32> {
 /// The words that an HSM was started with, for starting it again as a child.
 ///
 /// # Panics
-/// Where the process is not there.
+/// If the process is not there.
 #[must_use]
 pub fn command_line(process: u32) -> Vec<String> {
     let line = std::fs::read(format!("/proc/{process}/cmdline")).expect("a process");
@@ -34,10 +34,10 @@ pub fn command_line(process: u32) -> Vec<String> {
     std::iter::once(path).chain(words.filter(|word| word != "--detached")).collect()
 }
 
-/// Starts a process with these words and says nothing of what it prints.
+/// Starts a process with these arguments, and ignores its output.
 ///
 /// # Panics
-/// Where it does not start.
+/// If it does not start.
 #[must_use]
 pub fn spawn(words: &[String]) -> Child {
     Command::new(&words[0]).args(&words[1..]).stdout(Stdio::null()).spawn().expect("a process")
@@ -55,10 +55,10 @@ impl Drop for ByHand {
     }
 }
 
-/// kill -9, and waits until the process is no more.
+/// kill -9, and waits until the process is gone.
 ///
 /// # Panics
-/// Where it does not die.
+/// If it does not die.
 pub fn kill_hard(process: u32) {
     end(process, "-KILL");
 }
@@ -66,7 +66,7 @@ pub fn kill_hard(process: u32) {
 /// Sends a signal: `-STOP`, `-CONT`.
 ///
 /// # Panics
-/// Where the process is not there.
+/// If the process is not there.
 pub fn signal(process: u32, signal: &str) {
     let sent = Command::new("kill").args([signal, &process.to_string()]).status();
     assert!(sent.is_ok_and(|s| s.success()), "kill {signal} {process}");
@@ -75,7 +75,7 @@ pub fn signal(process: u32, signal: &str) {
 /// Asks a process to stop in order, and waits until it has.
 ///
 /// # Panics
-/// Where it does not.
+/// If it does not.
 pub fn stop(process: u32) {
     end(process, "-TERM");
 }

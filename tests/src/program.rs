@@ -90,7 +90,7 @@ impl Program {
     /// Runs to the end, whatever that is.
     ///
     /// # Panics
-    /// Where the program can't be started.
+    /// If the program can't be started.
     pub fn output(mut self) -> Output {
         let shown = format!("{:?}", self.command);
         let mut child = self
@@ -114,7 +114,7 @@ impl Program {
     /// Runs to the end and expects success; gives standard output.
     ///
     /// # Panics
-    /// Where the program fails, with all that it said.
+    /// If the program fails, with all that it said.
     pub fn ok(self) -> Vec<u8> {
         let shown = format!("{:?}", self.command);
         let output = self.output();
@@ -133,7 +133,7 @@ impl Program {
     /// Runs to the end and expects failure; gives all that the program said.
     ///
     /// # Panics
-    /// Where the program succeeds.
+    /// If the program succeeds.
     pub fn fails(self) -> String {
         let shown = format!("{:?}", self.command);
         let output = self.output();

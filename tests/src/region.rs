@@ -13,12 +13,12 @@ static COUNT: AtomicU32 = AtomicU32::new(0);
 pub struct Region {
     /// Its folder's parent, where the test may put files.
     pub scratch: Scratch,
-    /// What `strongroom env --json` gives.
+    /// The output of `strongroom env --json`.
     pub environment: BTreeMap<String, String>,
     /// The first HSM's address.
     pub address: String,
     hsms: usize,
-    /// What `up` is told beside, each time.
+    /// Extra options for each `up`.
     options: &'static [&'static str],
 }
 
@@ -26,16 +26,16 @@ impl Region {
     /// Sets up and starts a region.
     ///
     /// # Panics
-    /// Where it does not come up.
+    /// If it does not come up.
     #[must_use]
     pub fn up(name: &str) -> Self {
         Self::cluster(name, 1)
     }
 
-    /// Sets up and starts a region of so many HSMs.
+    /// Sets up and starts a region of this many HSMs.
     ///
     /// # Panics
-    /// Where it does not come up.
+    /// If it does not come up.
     #[must_use]
     pub fn cluster(name: &str, hsms: usize) -> Self {
         Self::new(name, hsms, &[])
@@ -44,7 +44,7 @@ impl Region {
     /// Sets up and starts a region of two HSMs, 0 and 1, and a witness, 2.
     ///
     /// # Panics
-    /// Where it does not come up.
+    /// If it does not come up.
     #[must_use]
     pub fn with_witness(name: &str) -> Self {
         Self::new(name, 2, &["--witness"])
@@ -53,16 +53,16 @@ impl Region {
     /// Sets up and starts a region of one HSM in FIPS mode.
     ///
     /// # Panics
-    /// Where it does not come up.
+    /// If it does not come up.
     #[must_use]
     pub fn in_fips_mode(name: &str) -> Self {
         Self::new(name, 1, &["--mode", "FIPS"])
     }
 
-    /// Sets up and starts a region of so many HSMs with another `strongroom`, as with a release.
+    /// Sets up and starts a region of this many HSMs with another `strongroom`, as with a release.
     ///
     /// # Panics
-    /// Where it does not come up.
+    /// If it does not come up.
     #[must_use]
     pub fn made_by(strongroom: &str, name: &str, hsms: usize) -> Self {
         let mut region = Self::planned(name, hsms, &[]);
@@ -101,7 +101,7 @@ impl Region {
     /// `strongroom up` on this region, again or for the first time; gives what it printed.
     ///
     /// # Panics
-    /// Where it fails.
+    /// If it fails.
     pub fn start(&self) -> String {
         self.start_with(program("strongroom"))
     }
@@ -109,7 +109,7 @@ impl Region {
     /// The same with another `strongroom`.
     ///
     /// # Panics
-    /// Where it fails.
+    /// If it fails.
     pub fn start_with(&self, strongroom: Program) -> String {
         strongroom
             .args(["up", "--dir"])
@@ -122,7 +122,7 @@ impl Region {
     /// `strongroom up --hsms N`: more HSMs, or fewer; `start` then keeps to that number.
     ///
     /// # Panics
-    /// Where it fails.
+    /// If it fails.
     pub fn resize(&mut self, hsms: usize) -> String {
         if hsms != self.hsms {
             self.options = &[];
@@ -150,7 +150,7 @@ impl Region {
     /// One variable of `strongroom env`.
     ///
     /// # Panics
-    /// Where there is no such variable.
+    /// If there is no such variable.
     #[must_use]
     pub fn variable(&self, name: &str) -> &str {
         self.environment.get(name).unwrap_or_else(|| panic!("strongroom env gives no {name}"))
@@ -159,7 +159,7 @@ impl Region {
     /// The first admin's password, out of the region's `dev-credentials`.
     ///
     /// # Panics
-    /// Where the file is not there or has none.
+    /// If the file is not there or has none.
     #[must_use]
     pub fn admin_password(&self) -> String {
         let text = std::fs::read(self.dir().join("dev-credentials")).expect("made by up");
@@ -194,7 +194,7 @@ impl Region {
     /// The HSM's process.
     ///
     /// # Panics
-    /// Where the region is not running.
+    /// If the region is not running.
     #[must_use]
     pub fn process(&self) -> u32 {
         hsm_process(&self.dir()).expect("a running HSM")

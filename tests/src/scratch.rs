@@ -15,7 +15,7 @@ impl Scratch {
     /// A new folder; `name` shows in its path.
     ///
     /// # Panics
-    /// Where it can't be made: the test can't go on.
+    /// If it can't be made: the test can't go on.
     #[must_use]
     pub fn new(name: &str) -> Self {
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -37,10 +37,10 @@ impl Scratch {
         self.0.join(name)
     }
 
-    /// Writes a file in it and tells where.
+    /// Writes a file in it and returns its path.
     ///
     /// # Panics
-    /// Where it can't be written.
+    /// If it can't be written.
     pub fn write(&self, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
         let path = self.file(name);
         fs::write(&path, content).expect("a scratch file");

@@ -1,4 +1,4 @@
-//! What a server with its key in the HSM has on its machine.
+//! The files of a server whose key is in the HSM.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,15 +12,15 @@ use crate::{Program, Region, Scratch, provider_configuration, release};
 pub struct Site {
     /// Where the keys are.
     pub region: Region,
-    /// What everybody may look into.
+    /// A world-readable folder.
     pub folder: Scratch,
 }
 
 impl Site {
-    /// With a cluster of so many HSMs.
+    /// With a cluster of this many HSMs.
     ///
     /// # Panics
-    /// Where it does not come up.
+    /// If it does not come up.
     #[must_use]
     pub fn new(name: &str, hsms: usize) -> Self {
         let region = Region::cluster(name, hsms);
@@ -49,7 +49,7 @@ impl Site {
     /// Sets the mode of a file in the folder.
     ///
     /// # Panics
-    /// Where there is none.
+    /// If there is none.
     pub fn allow(&self, file: &str, mode: u32) {
         fs::set_permissions(self.folder.file(file), fs::Permissions::from_mode(mode)).expect(file);
     }

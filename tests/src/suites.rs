@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use crate::{Program, program, release};
 
-/// Where what the package registries give is kept between runs.
+/// The cache of registry packages between runs.
 ///
 /// # Panics
-/// Where the folder can't be made.
+/// If the folder can't be made.
 #[must_use]
 pub fn kept(name: &str) -> PathBuf {
     let path = release().parent().expect("target").join("suites").join(name);
@@ -21,7 +21,7 @@ pub fn kept(name: &str) -> PathBuf {
 /// missing; until it is dropped.
 ///
 /// # Panics
-/// Where the folder can't be written.
+/// If the folder can't be written.
 #[must_use]
 pub fn alone_in(folder: &Path) -> File {
     let lock = File::create(folder.join("lock")).expect("a lock");
@@ -32,7 +32,7 @@ pub fn alone_in(folder: &Path) -> File {
 /// The names in a list of `tests/suites`; what begins with `#` is a reason.
 ///
 /// # Panics
-/// Where there is no such list.
+/// If there is no such list.
 #[must_use]
 pub fn skipped(list: &str) -> Vec<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("suites").join(list);
@@ -44,7 +44,7 @@ pub fn skipped(list: &str) -> Vec<String> {
 /// A Python of its own with these packages of PyPI's, in `folder`; its `bin/python`.
 ///
 /// # Panics
-/// Where PyPI does not give them.
+/// If PyPI does not give them.
 #[must_use]
 pub fn python_with(folder: &Path, packages: &[&str]) -> PathBuf {
     environment_with(folder, packages, || program("python3"))
@@ -96,7 +96,7 @@ fn environment_with(folder: &Path, packages: &[&str], base: impl FnOnce() -> Pro
 /// These packages of npm's, in `folder`, without running their scripts; its `node_modules`.
 ///
 /// # Panics
-/// Where npm does not give them.
+/// If npm does not give them.
 #[must_use]
 pub fn node_with(folder: &Path, packages: &[&str]) -> PathBuf {
     let _alone = alone_in(folder);
@@ -135,16 +135,16 @@ impl PythonSuite {
     /// python-pkcs11.
     ///
     /// # Panics
-    /// Where PyPI does not give it.
+    /// If PyPI does not give it.
     #[must_use]
     pub fn python_pkcs11() -> Self {
         Self::installed("python-pkcs11", "0.10.1", "tests", &["parameterized==0.9.0"])
     }
 
-    /// PyKCS11, whose tests leave out most where the module's version is below that of today's SoftHSM2.
+    /// PyKCS11, whose tests leave out most if the module's version is below that of today's SoftHSM2.
     ///
     /// # Panics
-    /// Where PyPI does not give it.
+    /// If PyPI does not give it.
     #[must_use]
     pub fn pykcs11() -> Self {
         let suite = Self::installed("pykcs11", "1.5.20", "test", &["asn1crypto==1.5.1"]);
@@ -186,7 +186,7 @@ impl PythonSuite {
     /// has the variables of the module and its token; how many passed.
     ///
     /// # Panics
-    /// Where one fails, or leaves itself out without being on the list.
+    /// If one fails, or leaves itself out without being on the list.
     pub fn run(&self, start: impl FnOnce(&str) -> Program, skip: &str) -> usize {
         let mut suite = start(self.python.to_str().expect("a path"))
             .env("OPENSSL_PATH", "/usr/bin")
@@ -221,7 +221,7 @@ impl GoSuite {
     /// Built from the Go module proxy.
     ///
     /// # Panics
-    /// Where the proxy does not give it, or it does not build.
+    /// If the proxy does not give it, or it does not build.
     #[must_use]
     pub fn built(name: &'static str, module: &str, version: &str) -> Self {
         let folder = kept(&format!("{name}-{version}"));
@@ -250,7 +250,7 @@ impl GoSuite {
     /// Runs all tests and examples but those of the list `skip`; how many passed, which are all.
     ///
     /// # Panics
-    /// Where one does not pass.
+    /// If one does not pass.
     pub fn run(&self, start: impl Fn(&str) -> Program, skip: &str) -> usize {
         let suite = self.program.to_str().expect("a path");
         let begin = || start(suite).dir(&self.sources);

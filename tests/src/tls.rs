@@ -11,7 +11,7 @@ use crate::{Program, program, signal};
 /// A port of 127.0.0.1 that nobody listens on.
 ///
 /// # Panics
-/// Where there is none.
+/// If there is none.
 #[must_use]
 pub fn free_port() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -22,7 +22,7 @@ pub fn free_port() -> u16 {
 #[derive(Debug)]
 pub struct TlsServer {
     child: Child,
-    /// Of 127.0.0.1.
+    /// On 127.0.0.1.
     pub port: u16,
 }
 
@@ -30,7 +30,7 @@ impl TlsServer {
     /// `openssl s_server`, by a program that is `openssl`.
     ///
     /// # Panics
-    /// Where it does not come to listen.
+    /// If it does not come to listen.
     #[must_use]
     pub fn openssl(program: Program, key: &Path, certificate: &Path) -> Self {
         let port = free_port();
@@ -46,7 +46,7 @@ impl TlsServer {
     /// A command that is to listen on a port, and what it says goes to this file.
     ///
     /// # Panics
-    /// Where it does not come to listen.
+    /// If it does not come to listen.
     #[must_use]
     pub fn listening(command: &mut Command, port: u16, log: &Path) -> Self {
         let said = std::fs::File::create(log).expect("a log");
@@ -76,10 +76,10 @@ impl TlsServer {
         client.output().status.success()
     }
 
-    /// Full handshakes, one after another, for so many seconds; how many.
+    /// Full handshakes, one after another, for this many seconds. Returns their number.
     ///
     /// # Panics
-    /// Where one fails.
+    /// If one fails.
     #[must_use]
     pub fn handshakes(&self, seconds: u32) -> u64 {
         let client = program("openssl").args(["s_time", "-new", "-connect", &self.address()]);

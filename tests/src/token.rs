@@ -27,7 +27,7 @@ impl LocalToken {
     /// A token with label, SO PIN and user PIN, made by pkcs11-tool as its manual says.
     ///
     /// # Panics
-    /// Where pkcs11-tool fails.
+    /// If pkcs11-tool fails.
     #[must_use]
     pub fn initialised(name: &str) -> Self {
         Self::with_pins(name, SO_PIN, USER_PIN)
@@ -36,7 +36,7 @@ impl LocalToken {
     /// As [`LocalToken::initialised`], for a program that has PINs of its own.
     ///
     /// # Panics
-    /// Where pkcs11-tool fails.
+    /// If pkcs11-tool fails.
     #[must_use]
     pub fn with_pins(name: &str, so_pin: &str, user_pin: &str) -> Self {
         let token = Self::fresh(name);
@@ -55,8 +55,8 @@ impl LocalToken {
         self.scratch.file("token")
     }
 
-    /// Stops the token's HSM, where one runs, and those of other slots; the next program that uses the
-    /// token starts it again.
+    /// Stops the token's HSM, if one runs, and those of other slots; the next program that uses the token starts it
+    /// again.
     pub fn stop(&self) {
         while let Some(process) = hsm_process(&self.dir()) {
             stop(process);

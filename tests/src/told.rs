@@ -1,4 +1,4 @@
-//! What applications were told of their key pairs, against what the HSMs have.
+//! Compares the acknowledged key pairs with those that the HSMs have.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::Module;
 pub struct Told {
     /// Also those that were deleted later.
     pub made: BTreeSet<String>,
-    /// Of these.
+    /// Those of them that were deleted.
     pub deleted: BTreeSet<String>,
     /// Calls that ended in an error: done or not, but not half done.
     pub unknown: BTreeSet<String>,
@@ -21,7 +21,7 @@ impl Told {
     /// Compares it with all private keys whose labels are `ours`.
     ///
     /// # Panics
-    /// Where a pair is lost, back, there twice, half there or does not sign, and where nobody was told of it.
+    /// If a pair is lost, back, there twice, half there or does not sign, or if nobody was told of it.
     pub fn compare(&self, module: &Module, ours: impl Fn(&str) -> bool) {
         let session = module.session().expect("a session");
         let mut found = BTreeSet::new();

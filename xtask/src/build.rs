@@ -1,4 +1,4 @@
-//! Building what users take, into `target/release`.
+//! Builds the product into `target/release`.
 
 use std::collections::HashSet;
 use std::fs;
@@ -86,7 +86,7 @@ fn product() -> Result {
 /// The names and versions of all packages that the product is built from.
 pub(crate) fn packages() -> Result<HashSet<String>> {
     let listed = said(&mut cargo(&["tree", "--edges", "normal,build", "--prefix", "none"]))?;
-    // What follows the two is a place, or a mark of what was listed before.
+    // After those two comes a path, or a mark for a repeated package.
     let package = |line: &str| {
         let (name, rest) = line.split_once(" v")?;
         Some(format!("{name}@{}", rest.split(' ').next()?))
@@ -94,7 +94,7 @@ pub(crate) fn packages() -> Result<HashSet<String>> {
     Ok(listed.lines().filter_map(package).collect())
 }
 
-/// What Windows gets: the key storage provider and its tools.
+/// The files for Windows: the key storage provider and its tools.
 pub(crate) const FOR_WINDOWS: [&str; 4] =
     ["strongroom_ksp.dll", "ksp_config.exe", "configure-ksp.exe", "set_cloudhsm_credentials.exe"];
 

@@ -51,20 +51,20 @@ const PACKAGES: &[(&str, &str)] = &[
     ("npm", "graphene-pk11 and pkcs11js"),
 ];
 
-/// What the long forms need beside.
+/// Extra packages for the long forms.
 const LONG_FORMS: &[(&str, &str)] = &[("debootstrap", "a clean Debian to install the package in")];
 
-/// What the key storage provider is built and tested with.
+/// Packages to build and test the key storage provider.
 const FOR_WINDOWS: &[(&str, &str)] = &[
     ("gcc-mingw-w64-x86-64", "the C compiler for Windows"),
     ("rustc-web", "a compiler that has its library's source, to build that for Windows"),
     ("rust-web-src", "that source"),
 ];
 
-/// What runs it.
+/// Packages to run it.
 const WINE: &[(&str, &str)] = &[("wine", "programs for Windows"), ("wine64", "the same")];
 
-/// What stands in for a package where it works: a toolchain from elsewhere.
+/// Working programs that replace a package: a toolchain from elsewhere.
 const INSTEAD: &[(&str, &[&str])] = &[
     ("golang-go", &["go", "version"]),
     ("nodejs", &["node", "--version"]),
@@ -74,7 +74,7 @@ const INSTEAD: &[(&str, &[&str])] = &[
     ("python3-cryptography", &["python3", "-c", "import cryptography"]),
 ];
 
-/// Installs what is missing where it may, and otherwise names it and fails.
+/// Installs what is missing if it may, and otherwise names it and fails.
 pub(crate) fn ensure(full: bool) -> Result {
     if full {
         install(&[PACKAGES, LONG_FORMS, FOR_WINDOWS, WINE].concat())

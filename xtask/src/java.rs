@@ -15,7 +15,7 @@ pub(crate) const JAR: &str = "strongroom-jce.jar";
 /// The oldest Java that it runs on.
 const RELEASE: &str = "17";
 
-/// Builds the jar around `library`, where a JDK is there.
+/// Builds the jar around `library`, if a JDK is there.
 pub(crate) fn jar(library: &Path) -> Result {
     if !answers("javac", &["--release", RELEASE, "-version"]) {
         eprintln!(

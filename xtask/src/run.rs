@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-/// What went wrong, for the person at the terminal.
+/// A result whose error is a message for the user.
 pub(crate) type Result<T = ()> = std::result::Result<T, String>;
 
 /// The repository's root.
@@ -26,7 +26,7 @@ pub(crate) fn cargo(arguments: &[&str]) -> Command {
     command
 }
 
-/// Runs a command to its end and fails where it does.
+/// Runs a command to its end and fails if it does.
 pub(crate) fn run(command: &mut Command) -> Result {
     let shown = shown(command);
     eprintln!("+ {shown}");
@@ -59,7 +59,7 @@ pub(crate) fn member<'a>(message: &'a str, name: &str) -> Option<&'a str> {
     rest.split('"').next()
 }
 
-/// What a command prints, without the last line's end.
+/// A command's output, without the last line's end.
 pub(crate) fn said(command: &mut Command) -> Result<String> {
     let shown = shown(command);
     let output = command.output().map_err(|e| format!("{shown}: {e}"))?;

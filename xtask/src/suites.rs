@@ -76,7 +76,7 @@ pub(crate) fn test(arguments: &[String]) -> Result {
     }
     // By itself on the last line, for people and machines alike.
     println!("{} passed, {} failed", summary.passed, summary.failed.len());
-    // What failed stands above.
+    // The failures are listed above.
     if summary.failed.is_empty() { Ok(()) } else { Err(String::new()) }
 }
 
@@ -88,7 +88,7 @@ pub(crate) fn bench(names: &[String]) -> Result {
     run(Command::new(release().join("strongroom-bench")).args(names).current_dir(root()))
 }
 
-/// What `rustc` needs to count coverage for libFuzzer, on the stable toolchain.
+/// The flags that `rustc` needs to count coverage for libFuzzer, on the stable toolchain.
 const COVERAGE: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
     -Cllvm-args=-sanitizer-coverage-trace-compares -Ccodegen-units=1 -Cdebug-assertions";
@@ -113,8 +113,8 @@ fn model() -> Result {
 
 /// The fuzz targets, for longer than a test run can: `[--seconds N] [--blind] [TARGET…]`.
 ///
-/// Guided by coverage where a C++ compiler is there to build libFuzzer, else (or with `--blind`) by
-/// the same seeded mutations as in the tests.
+/// Guided by coverage if a C++ compiler is there to build libFuzzer, else (or with `--blind`) by the same seeded
+/// mutations as in the tests.
 pub(crate) fn fuzz(arguments: &[String]) -> Result {
     let blind = arguments.iter().any(|a| a == "--blind") || !answers("c++", &["--version"]);
     let rest: Vec<&str> =

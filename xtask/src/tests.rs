@@ -26,7 +26,7 @@ const SHARED: [&str; 4] = ["asymmetric", "bad_input", "symmetric", "tools"];
 /// Programs whose tests take long, and so have a process each too.
 const APART: [&str; 2] = [SYSTEM, "seeds"];
 
-/// What takes longest begins first, or the cores would wait for it in the end.
+/// The longest tests begin first, or the cores would wait for them in the end.
 const LONG: [&str; 1] = ["strongroom_crypto"];
 
 /// How many of the slowest are named in the end.
@@ -40,7 +40,7 @@ struct Program {
     folder: PathBuf,
 }
 
-/// What one process runs.
+/// The tests of one process.
 #[derive(Clone)]
 struct Group {
     program: Program,
@@ -48,14 +48,14 @@ struct Group {
     tests: Vec<String>,
 }
 
-/// What came of one process.
+/// One process's result.
 struct Outcome {
     passed: usize,
     failed: Vec<String>,
     seconds: f64,
 }
 
-/// What came of all.
+/// The result of all tests.
 pub(crate) struct Summary {
     pub(crate) passed: usize,
     /// Those that failed twice.
@@ -70,7 +70,7 @@ pub(crate) struct Summary {
 /// Builds the test programs, and says where the tests are that are wanted.
 ///
 /// # Errors
-/// Where something does not build.
+/// If something does not build.
 pub(crate) fn build(wanted: &Wanted, full: bool) -> Result<Tests> {
     let (mut programs, mut again) = (Vec::new(), BTreeSet::new());
     let product = if wanted.product { build::packages()? } else { HashSet::new() };
@@ -197,7 +197,7 @@ impl Program {
 }
 
 impl Group {
-    /// Runs it to its end, and prints a line; where something fails, all that it said.
+    /// Runs it to its end, and prints a line; if something fails, all that it said.
     fn run(&self, full: bool) -> Outcome {
         let begin = Instant::now();
         // Two programs may have one name; their files differ by cargo's hash.
@@ -209,7 +209,7 @@ impl Group {
         let said = String::from_utf8_lossy(&said);
         let results =
             said.lines().filter_map(|line| line.strip_prefix("test ")?.rsplit_once(" ... "));
-        // What a test prints with --nocapture may stand before its result; one without any has failed.
+        // With --nocapture a test's output may come before its result; one without any has failed.
         let ok: BTreeSet<&str> =
             results.filter(|(_, said)| *said == "ok").map(|(test, _)| test).collect();
         let all = matches!(ended, Ok(true));

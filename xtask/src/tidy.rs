@@ -11,11 +11,11 @@ use crate::{docs, map};
 /// Source files longer than this are split by idea.
 const LINES_MAX: usize = 700;
 
-/// What stands for work that was not done. Spelled in halves, so that this file passes itself.
+/// Markers of unfinished work. Spelled in halves, so that this file passes itself.
 const PROMISES: &[(&str, &str)] =
     &[("todo", "!("), ("unimplemented", "!("), ("FIX", "ME"), ("TO", "DO:"), ("dbg", "!(")];
 
-/// What takes minutes, or compiles other people's programs.
+/// Marks a test that takes minutes, or compiles other people's programs.
 const LONG_FORM: &str = concat!("#[ign", "ore = \"a long form: cargo xtask test --full\"]");
 
 /// Crates at a C border, the only ones that may hold unsafe code.

@@ -15,7 +15,7 @@ impl Times {
         Self { begun: now, last: now, parts: Vec::new() }
     }
 
-    /// What has just been done.
+    /// Records the end of a part.
     pub(crate) fn end_of(&mut self, part: &'static str) {
         self.parts.push((part, self.last.elapsed().as_secs_f64()));
         self.last = Instant::now();

@@ -19,7 +19,7 @@ pub(crate) fn verify() -> Result {
     dependencies()
 }
 
-/// What of that can be mended by a machine.
+/// Fixes the findings that a machine can.
 pub(crate) fn fix() -> Result {
     run(ruff()?.arg("--fix-only"))?;
     run(&mut cargo(&["fmt", "--all"]))?;
@@ -39,8 +39,8 @@ fn ruff() -> Result<Command> {
     Ok(ruff)
 }
 
-/// Licences, bans and sources of every dependency. Advisories need a database from the network, so
-/// they are checked where `STRONGROOM_ADVISORIES` is set, and the run says which it was.
+/// Licences, bans and sources of every dependency. Advisories need a database from the network, so they are checked if
+/// `STRONGROOM_ADVISORIES` is set, and the run says which it was.
 fn dependencies() -> Result {
     if !answers("cargo", &["deny", "--version"]) {
         eprintln!("xtask: cargo-deny is not installed, so dependencies were NOT checked;");

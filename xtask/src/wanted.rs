@@ -1,4 +1,4 @@
-//! Which tests are wanted, and what of the workspace has to be built for them.
+//! Selects the tests to run, and the parts of the workspace to build.
 //!
 //! Compiling is most of what a test costs while one works on it, so `cargo xtask test WORD` looks in the sources for
 //! the tests that the word is in, and has cargo build no others.
@@ -13,7 +13,7 @@ use crate::tidy;
 /// All tests, or those whose names contain a word; a package's name, as in `engine`, stands for its tests.
 pub(crate) struct Wanted {
     words: Vec<String>,
-    /// What cargo is told to build.
+    /// Cargo's arguments for the build.
     selection: Vec<String>,
     /// Whether the built product is needed.
     pub(crate) product: bool,
@@ -23,7 +23,7 @@ pub(crate) struct Wanted {
 
 impl Wanted {
     /// # Errors
-    /// Where no test has such a name.
+    /// If no test has such a name.
     pub(crate) fn new(words: &[&str]) -> crate::run::Result<Self> {
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
         if words.is_empty() {
@@ -81,7 +81,7 @@ struct Place {
     package: String,
     /// As in `state::objects::`, before the names of its tests.
     module: String,
-    /// By what cargo is told to build their program.
+    /// Cargo's arguments for their test program.
     target: Vec<String>,
 }
 

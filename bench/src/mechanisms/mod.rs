@@ -1,13 +1,13 @@
-//! Every mechanism of the one table: operations a second through PKCS#11, and beside it the same
-//! function of the crypto library in this process, SoftHSM2, and Kryoptic where it is built.
+//! Every mechanism of the one table: operations a second through PKCS#11, and beside it the same function of the crypto
+//! library in this process, SoftHSM2, and Kryoptic if it is built.
 //!
-//! A row is one mechanism in the first of its uses that programs time: signing before encrypting,
-//! encrypting before wrapping, and so on. Messages have 1 KiB, digests the length of their hash. What
-//! makes a key (generation, derivation, encapsulation) destroys it again on the PKCS#11 sides, which is
-//! a second call; the library's side just drops it.
+//! A row is one mechanism in the first of its uses that programs time: signing before encrypting, encrypting before
+//! wrapping, and so on. Messages have 1 KiB, digests the length of their hash. A mechanism that makes a key
+//! (generation, derivation, encapsulation) destroys it again on the PKCS#11 sides, which is a second call; the
+//! library's side just drops it.
 //!
-//! What counts is the best of some short rounds, sides in turn: a machine that does something else beside only
-//! slows a round down. `STRONGROOM_BENCH_MECHANISMS` names, by a part of the name, which ones are measured.
+//! The result is the best of some short rounds, sides in turn: a machine that does something else beside only slows a
+//! round down. `STRONGROOM_BENCH_MECHANISMS` names, by a part of the name, which ones are measured.
 
 mod library;
 mod parameters;
@@ -37,7 +37,7 @@ const MESSAGE_BYTES: usize = 1024;
 /// Length of a derived or generated secret, in bytes.
 const SECRET_BYTES: usize = 32;
 
-/// What is timed of a mechanism.
+/// The timed operation of a mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Use {
     Sign,
@@ -155,7 +155,7 @@ fn hash_of(mechanism: &Mechanism) -> Hash {
 /// a module and a PIN.
 ///
 /// # Errors
-/// Where the side does not start; a mechanism that it lacks has a reason in place of a rate.
+/// If the side does not start; a mechanism that it lacks has a reason in place of a rate.
 pub(crate) fn child(side: &[String]) -> Result<(), String> {
     let time = Duration::from_millis(MILLISECONDS);
     let rates = match side {
@@ -215,7 +215,7 @@ fn rate<'a>(
 /// Measures all sides in turn, and prints the table.
 ///
 /// # Errors
-/// Where a side does not run.
+/// If a side does not run.
 pub(crate) fn run() -> Result<Value, String> {
     let field = Field::new()?;
     let sides: Vec<Side> = SIDES.into_iter().filter(|side| side.is_there()).collect();

@@ -12,7 +12,7 @@ use super::{MESSAGE_BYTES, hash_of};
 /// Longest IV.
 const IV: [u8; 16] = [0; 16];
 const NONCE: [u8; 12] = [0; 12];
-/// What becomes a key when it is encrypted.
+/// The data that encryption turns into a key.
 const DATA: [u8; 32] = [0; 32];
 const FIXED: [u8; 13] = *b"label\0context";
 const ITERATIONS: u32 = 1000;

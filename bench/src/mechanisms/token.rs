@@ -17,11 +17,11 @@ use crate::module::{LoggedIn, text};
 /// A token with the keys that were wanted of it.
 pub(super) struct Token {
     logged_in: LoggedIn,
-    /// Whose the keys are.
+    /// The session that owns the keys.
     session: CK_SESSION_HANDLE,
     /// One for each thread: mechanism by mechanism, there would be more than a module opens.
     sessions: Vec<CK_SESSION_HANDLE>,
-    /// Public and private half, twice the same where there is one key.
+    /// Public and private half, twice the same if there is one key.
     keys: RefCell<HashMap<(Subject, CK_ATTRIBUTE_TYPE), (CK_OBJECT_HANDLE, CK_OBJECT_HANDLE)>>,
 }
 
@@ -173,7 +173,7 @@ fn make(
     }
 }
 
-/// What a derived, generated or encapsulated secret is to be.
+/// The template of a derived, generated or encapsulated secret.
 fn secret(length: &CK_ULONG) -> Vec<CK_ATTRIBUTE> {
     vec![
         attribute(CKA_CLASS, &CKO_SECRET_KEY),
@@ -184,7 +184,7 @@ fn secret(length: &CK_ULONG) -> Vec<CK_ATTRIBUTE> {
 }
 
 impl Prepared<'_> {
-    /// What one thread repeats, on a session of its own.
+    /// The step that one thread repeats, on its own session.
     pub(super) fn step(&self) -> Result<Step<'_>, String> {
         const LENGTH: CK_ULONG = SECRET_BYTES as CK_ULONG;
         let Self { module, mechanism, public, private, other, ref peer, .. } = *self;

@@ -10,7 +10,7 @@ use aws_lc_rs::digest;
 
 const CONTEXT: &[u8] = b"strongroom audit 1\0";
 
-/// What a record is about; its body is the message of that name in [`crate::records`].
+/// A record's kind; its body is the message of that name in [`crate::records`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Kind {
     /// The HSM started.
@@ -21,13 +21,13 @@ pub enum Kind {
     Uses = 3,
     /// The state was replaced by a snapshot.
     Install = 4,
-    /// The HSM's signature under the record before.
+    /// The HSM's signature over the previous record.
     Checkpoint = 5,
-    /// How many uses of keys may be without a record from here on.
+    /// How many key uses may be without a record from here on.
     Allowance = 6,
-    /// What this HSM did that made no entry: a login that failed, a key that was wrapped.
+    /// An action without a log entry: a failed login, or a wrapped key.
     Event = 7,
-    /// The chain's beginning was taken away, after it was exported.
+    /// The chain's beginning was pruned, after it was exported.
     Pruned = 8,
 }
 
@@ -71,18 +71,18 @@ impl Kind {
 pub struct Record {
     /// Its number, without gaps from 1.
     pub sequence: u64,
-    /// What it is about.
+    /// Its kind.
     pub kind: Kind,
-    /// The chain's hash up to and with it.
+    /// The chain's hash including this record.
     pub hash: [u8; 32],
-    /// By `kind`.
+    /// Its form depends on `kind`.
     pub body: Vec<u8>,
 }
 
 /// The end of a chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Chain {
-    /// The last record's number; 0 where there is none.
+    /// The last record's number; 0 if there is none.
     pub sequence: u64,
     /// The last record's hash.
     pub hash: [u8; 32],
@@ -110,7 +110,7 @@ impl Chain {
 }
 
 impl Record {
-    /// Takes a row's plaintext apart; `None` where it is malformed.
+    /// Takes a row's plaintext apart; `None` if it is malformed.
     #[must_use]
     pub fn parse(sequence: u64, plaintext: &[u8]) -> Option<Self> {
         let (&kind, rest) = plaintext.split_first()?;
@@ -125,7 +125,7 @@ impl Record {
         after.sequence == self.sequence && after.hash == self.hash
     }
 
-    /// The chain's end, where this is its last record.
+    /// The chain's end, if this is its last record.
     #[must_use]
     pub fn chain(&self) -> Chain {
         Chain { sequence: self.sequence, hash: self.hash }

@@ -1,9 +1,9 @@
-//! Checkpoints: the HSM's signature under its chain, and whose key that is.
+//! Checkpoints: an HSM's signatures over its chain, and the trust in its key.
 //!
 //! ```text
 //! customerCA ← cluster's certificate ← audit certificate (over the HSM's audit key) ← checkpoint
 //! ```
-//! The dates of certificates are not compared with a checkpoint's time, which is the HSM's own word.
+//! The dates of certificates are not compared with a checkpoint's time, which only the HSM vouches for.
 
 use aws_lc_rs::digest;
 use aws_lc_rs::rand::SystemRandom;
@@ -20,14 +20,13 @@ const P256_SPKI_PREFIX: [u8; 26] = [
     0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
 ];
 
-/// An HSM's word that its chain was so at a time. As a record it stands after the record that it
-/// signs under.
+/// An HSM's signed statement of its chain's head at one time. As a record, it follows the record that it signs.
 #[derive(Clone, PartialEq, Message)]
 pub struct Checkpoint {
     /// `hsm-…`.
     #[prost(string, tag = "1")]
     pub hsm_id: String,
-    /// The record that it signs under.
+    /// The record that it signs.
     #[prost(uint64, tag = "2")]
     pub sequence: u64,
     /// That record's hash.
@@ -45,16 +44,16 @@ pub struct Checkpoint {
     /// ECDSA with SHA-256, DER, over [`Checkpoint::signed`].
     #[prost(bytes = "vec", tag = "7")]
     pub signature: Vec<u8>,
-    /// Which chain of the HSM's: 16 bytes, random. An HSM begins a new one with a new store.
+    /// The chain's id: 16 random bytes. An HSM begins a new one with a new store.
     #[prost(bytes = "vec", tag = "8")]
     pub chain_id: Vec<u8>,
 }
 
 impl Checkpoint {
-    /// Signs.
+    /// Signs a chain's head.
     ///
     /// # Errors
-    /// Where the backend fails.
+    /// If the backend fails.
     pub fn sign(
         key: &SigningKey,
         hsm_id: &str,
@@ -77,7 +76,7 @@ impl Checkpoint {
         Ok(checkpoint)
     }
 
-    /// What is signed.
+    /// The signed bytes.
     ///
     /// ```text
     /// "strongroom audit checkpoint 1\0" | length of hsm_id u8 | hsm_id | chain_id |
@@ -99,19 +98,19 @@ impl Checkpoint {
         .concat()
     }
 
-    /// The chain that it signs under; `None` where its hash is none.
+    /// The head that it signs; `None` if its hash is malformed.
     #[must_use]
     pub fn chain(&self) -> Option<Chain> {
         Some(Chain { sequence: self.sequence, hash: self.hash.as_slice().try_into().ok()? })
     }
 
-    /// From its encoded form; `None` where it is none.
+    /// From its encoded form; `None` if it is malformed.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         Self::decode(bytes).ok()
     }
 
-    /// Whether its own key made its signature. Whose key that is, [`Trust`] says.
+    /// Whether its own key made its signature. [`Trust`] checks whose key that is.
     #[must_use]
     pub fn is_signed(&self) -> bool {
         self.hash.len() == 32
@@ -127,7 +126,7 @@ pub struct SigningKey {
     public: [u8; 91],
 }
 
-/// The audit key is none, or the backend failed.
+/// The audit key is invalid, or the backend failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the audit key can't be used")]
 pub struct KeyError;
@@ -169,34 +168,34 @@ pub struct Trust {
     anchor: Option<Certificate>,
     /// SubjectPublicKeyInfo by HSM.
     keys: Vec<(String, Vec<u8>)>,
-    /// SHA-256 of keys that are believed without a certificate.
+    /// SHA-256 of keys that are trusted without a certificate.
     pinned: Vec<[u8; 32]>,
 }
 
-/// Why a certificate is not taken.
+/// Why a certificate is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Untrusted(pub String);
 
 impl Trust {
-    /// Believes what is under this certificate (DER): customerCA.
+    /// Trusts certificates under this customerCA (DER).
     ///
     /// # Errors
-    /// [`Untrusted`] where it is no certificate.
+    /// [`Untrusted`] if it is not a certificate.
     pub fn under(anchor: &[u8]) -> Result<Self, Untrusted> {
         let anchor = Certificate::from_der(anchor)
             .map_err(|e| Untrusted(format!("the owner's certificate does not parse: {e}")))?;
         Ok(Self { anchor: Some(anchor), ..Self::default() })
     }
 
-    /// Believes a key too, by the SHA-256 of its SubjectPublicKeyInfo: of an HSM without an owner.
+    /// Also trusts the key with this SHA-256 of its SubjectPublicKeyInfo, for an HSM without an owner.
     #[must_use]
     pub fn and_key(mut self, sha256: [u8; 32]) -> Self {
         self.pinned.push(sha256);
         self
     }
 
-    /// Takes an HSM's audit certificate and its cluster's, DER, where they are good.
+    /// Takes an HSM's audit certificate and its cluster's, DER, if they are good.
     ///
     /// # Errors
     /// [`Untrusted`] with the first check that failed.
@@ -230,7 +229,7 @@ impl Trust {
         Ok(())
     }
 
-    /// Whether a checkpoint is the word of the HSM that it names.
+    /// Whether the named HSM signed this checkpoint.
     #[must_use]
     pub fn believes(&self, checkpoint: &Checkpoint) -> bool {
         let certified = self

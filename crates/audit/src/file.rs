@@ -6,9 +6,8 @@
 //! 1 1 5be0…c9 CAEQ…
 //! SEQUENCE KIND HASH BODY
 //! ```
-//! Numbers are decimal, hashes hexadecimal, bodies and certificates base64 (RFC 4648, section 4, padded);
-//! certificates are DER. An empty body is `-`. What the first line says is believed only as far as
-//! certificates and the chain prove it.
+//! Numbers are decimal, hashes hexadecimal, bodies and certificates base64 (RFC 4648, section 4, padded); certificates
+//! are DER. An empty body is `-`. A verifier trusts the first line only as far as certificates and the chain prove it.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -22,45 +21,45 @@ use crate::{Chain, Checkpoint, Kind, Record};
 const FORMAT: u64 = 1;
 /// A line of a file, in bytes: the longest body is a full buffer of uses.
 pub const LINE_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Certificates, or heads, of one file.
+/// The most certificates or heads in one file.
 const LISTED_MAX: usize = 4096;
 
 /// An audit certificate and its cluster's, DER.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Certificates {
-    /// Over the HSM's audit key.
+    /// The certificate of the HSM's audit key.
     pub audit: Vec<u8>,
-    /// What signed it.
+    /// Its issuer's certificate.
     pub cluster: Vec<u8>,
 }
 
-/// The head of an HSM's chain, as the cluster has agreed on it, with what proves it.
+/// The head of an HSM's chain, as the cluster has agreed on it, with its proof.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SignedHead {
     /// The checkpoint.
     pub checkpoint: Checkpoint,
-    /// Empty where the cluster has no owner.
+    /// Empty if the cluster has no owner.
     pub certificates: Certificates,
 }
 
 /// The first line.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Header {
-    /// Whose log it is.
+    /// The log's HSM.
     pub hsm_id: String,
-    /// Of which cluster.
+    /// Its cluster.
     pub cluster_id: String,
-    /// Which chain of the HSM's.
+    /// The chain's id.
     pub chain_id: [u8; 16],
     /// The chain before the file's first record.
     pub before: Chain,
-    /// What certifies the HSM's checkpoints; none where the cluster has no owner.
+    /// The certificates for the HSM's checkpoints; none if the cluster has no owner.
     pub certificates: Vec<Certificates>,
     /// The heads of all HSMs' chains that the cluster has agreed on.
     pub heads: Vec<SignedHead>,
 }
 
-/// A line that is none of this format.
+/// A malformed line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Malformed(pub &'static str);

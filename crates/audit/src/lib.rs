@@ -1,18 +1,18 @@
 //! The audit log's form, as HSMs write it and anybody may check it. Specified in `docs/spec/audit.md`.
 //!
 //! In: records, or an exported file and the certificate of the cluster's owner. Out: the chain's next hash, a
-//! checkpoint's signature, the file's lines, and what a file proves: which records it has, up to where they are signed,
+//! checkpoint's signature, the file's lines, and a report on a file: which records it has, up to where they are signed,
 //! what may be missing. No disk, no network, no clock: a verifier needs no HSM.
 //!
-//! It must never panic on what a file holds, never take a record for good that the chain does not hold
-//! or no checkpoint signs, and never show a key or a password: records have none.
+//! It must never panic on a file, never accept an unchained or unsigned record, and never show a key or password:
+//! records have none.
 //!
 //! - [`Chain`], [`Record`]: the hash chain.
-//! - [`records`]: what a record says.
+//! - [`records`]: the records' bodies.
 //! - [`uses`]: blocks of key-use records.
-//! - [`Checkpoint`]: the HSM's signature under its chain.
+//! - [`Checkpoint`]: the HSM's signature over its chain.
 //! - [`mod@file`]: an exported log.
-//! - [`Verifier`]: checks one, record by record; [`compare`] holds several against one another.
+//! - [`Verifier`]: checks one, record by record; [`compare`] cross-checks several.
 //! - [`text`]: management records in CloudHSM's text form.
 //! - [`show`]: any record as JSON.
 

@@ -1,7 +1,7 @@
 //! The one table of management commands: what CloudHSM's audit log calls each.
 //!
-//! Numbers below 0x8000 are AWS's. Where AWS has published a name and no number, it is one of ours from
-//! 0x8000 on; where it has no such command, name (`SR_…`) and number are ours, from 0x9000 on.
+//! Numbers below 0x8000 are AWS's. If AWS has published a name and no number, it is one of ours from 0x8000 on; if it
+//! has no such command, name (`SR_…`) and number are ours, from 0x9000 on.
 
 /// A command's name and number in the text form.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +77,7 @@ const TABLE: &[(&str, &str, u32)] = &[
     ("make-backup", "CN_BACKUP_BEGIN", 0x9083),
     ("restore-backup", "CN_RESTORE_BEGIN", 0x9084),
 ];
-/// Of a command that this table does not have: a newer HSM's.
+/// The number for an unknown command, from a newer HSM.
 const OTHER: u32 = 0x9fff;
 
 /// Whether a command is in the management log.
@@ -87,7 +87,7 @@ pub fn is_management(command: &str) -> bool {
 }
 
 impl Opcode {
-    /// Of a command by its name in the audit log.
+    /// Looks up a command by its name in the audit log.
     #[must_use]
     pub fn of(command: &str) -> Self {
         match TABLE.iter().find(|(known, ..)| *known == command) {

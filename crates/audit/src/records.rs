@@ -1,10 +1,9 @@
-//! What records say: protobuf messages. Numbers of fields are for ever.
+//! The records' bodies, as protobuf messages. Field numbers never change.
 
 use prost::Message;
 
-/// Who did what to what, when, and with which result. A change: one for each applied entry of the
-/// cluster's log, refused ones included, in the same transaction. An event: the same of what this HSM
-/// did alone, with `index` 0.
+/// A change or an event. Each applied log entry, even a refused one, gets a change record in the same transaction. An
+/// event is an action of this HSM alone, and has `index` 0.
 #[derive(Clone, PartialEq, Message)]
 pub struct ChangeRecord {
     /// The entry's number in the log.
@@ -13,13 +12,13 @@ pub struct ChangeRecord {
     /// Milliseconds since 1970, as stamped by the leader.
     #[prost(uint64, tag = "2")]
     pub time_ms: u64,
-    /// On whose authority.
+    /// The kind of actor.
     #[prost(enumeration = "ActorKind", tag = "3")]
     pub actor: i32,
-    /// The login, where the actor has one.
+    /// The login, if the actor has one.
     #[prost(uint64, tag = "4")]
     pub login: u64,
-    /// The login's user, where it was open.
+    /// The login's user, if it was open.
     #[prost(uint32, tag = "5")]
     pub user: u32,
     /// The command: `create-objects`.
@@ -34,15 +33,14 @@ pub struct ChangeRecord {
     /// CKR_…; 0 is CKR_OK.
     #[prost(uint64, tag = "9")]
     pub result: u64,
-    /// The HSMs that it was about: who joined, who left, who has new secrets, who is left after a
-    /// recovery.
+    /// The HSMs concerned: those that joined, left, got new secrets, or survived a recovery.
     #[prost(string, repeated, tag = "10")]
     pub target_hsms: Vec<String>,
     /// The name of `user`.
     #[prost(string, tag = "11")]
     pub user_name: String,
-    /// The role of the user that it was about: 1 unactivated admin, 2 admin, 3 crypto user, 4
-    /// appliance user; 0 where there is none.
+    /// The role of the user that it was about: 1 unactivated admin, 2 admin, 3 crypto user, 4 appliance user; 0 if
+    /// there is none.
     #[prost(uint32, tag = "12")]
     pub target_role: u32,
     /// The role of `user`, as `target_role`.
@@ -54,7 +52,7 @@ pub struct ChangeRecord {
     /// The objects that it made are keys that were made in the HSM (CKA_LOCAL).
     #[prost(bool, tag = "15")]
     pub generated: bool,
-    /// Its number among the management records of this HSM, from 0, where it is one.
+    /// Its number among the management records of this HSM, from 0, if it is one.
     #[prost(uint64, optional, tag = "16")]
     pub management: Option<u64>,
     /// The number of the HSM's start in which it was written.
@@ -63,7 +61,7 @@ pub struct ChangeRecord {
     /// The head of an HSM's chain that this entry committed.
     #[prost(message, optional, tag = "18")]
     pub head: Option<HeadRecord>,
-    /// Where the client is, of an event.
+    /// For an event: the client's address.
     #[prost(string, tag = "19")]
     pub peer: String,
     /// Handles of the keys that ended with a user's record, or by its schedule.
@@ -71,28 +69,28 @@ pub struct ChangeRecord {
     pub destroyed: Vec<u64>,
 }
 
-/// The head of an HSM's chain: what its signed checkpoint says.
+/// The head of an HSM's chain, from its signed checkpoint.
 #[derive(Clone, PartialEq, Message)]
 pub struct HeadRecord {
     /// `hsm-…`.
     #[prost(string, tag = "1")]
     pub hsm_id: String,
-    /// The record that it signs under.
+    /// The record that it signs.
     #[prost(uint64, tag = "2")]
     pub sequence: u64,
     /// That record's hash.
     #[prost(bytes = "vec", tag = "3")]
     pub hash: Vec<u8>,
-    /// Which chain of that HSM's.
+    /// The chain's id.
     #[prost(bytes = "vec", tag = "4")]
     pub chain: Vec<u8>,
 }
 
-/// On whose authority a change was made.
+/// The authority behind a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub enum ActorKind {
-    /// Not said.
+    /// Not set.
     Unspecified = 0,
     /// The HSM or its provisioner.
     System = 1,
@@ -108,7 +106,7 @@ pub struct StartRecord {
     /// The start's number.
     #[prost(uint64, tag = "1")]
     pub boot: u64,
-    /// Whether it had been stopped in order: if not, `uses_lost_max` uses of keys may be missing.
+    /// Whether it had been stopped cleanly: if not, `uses_lost_max` key uses may be missing.
     #[prost(bool, tag = "2")]
     pub after_clean_stop: bool,
     /// Entries applied at the start.
@@ -117,10 +115,10 @@ pub struct StartRecord {
     /// The version of Strongroom.
     #[prost(string, tag = "4")]
     pub version: String,
-    /// How many uses of keys may have been made before and have no record: the allowance in force.
+    /// How many key uses may have been made before and have no record: the allowance in force.
     #[prost(uint64, tag = "5")]
     pub uses_lost_max: u64,
-    /// Which chain of the HSM's this is: random, the same as long as the store lives.
+    /// The chain's random id. It lasts as long as the store.
     #[prost(bytes = "vec", tag = "6")]
     pub chain: Vec<u8>,
     /// In the first record of a salvaged store: what the store lacks, in words.
@@ -128,7 +126,7 @@ pub struct StartRecord {
     pub missing: Vec<String>,
 }
 
-/// The state was replaced by a snapshot. What was changed in between is in other HSMs' chains.
+/// The state was replaced by a snapshot. Other HSMs' chains have the changes in between.
 #[derive(Clone, PartialEq, Message)]
 pub struct InstallRecord {
     /// The last entry that was applied before.
@@ -142,19 +140,18 @@ pub struct InstallRecord {
     pub digest: Vec<u8>,
 }
 
-/// From here on so many uses of keys may be made and have no record yet. On disk before the first of
-/// them is answered.
+/// From here on this many key uses may be made and have no record yet. On disk before the first of them is answered.
 #[derive(Clone, PartialEq, Message)]
 pub struct AllowanceRecord {
-    /// How many.
+    /// The most unrecorded uses.
     #[prost(uint64, tag = "1")]
     pub uses_max: u64,
 }
 
-/// The chain's beginning was taken away.
+/// The chain's beginning was pruned.
 #[derive(Clone, PartialEq, Message)]
 pub struct PrunedRecord {
-    /// The last record that was.
+    /// The last pruned record.
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
     /// Its hash.
@@ -163,7 +160,7 @@ pub struct PrunedRecord {
     /// Milliseconds since 1970.
     #[prost(uint64, tag = "3")]
     pub time_ms: u64,
-    /// Who had it done.
+    /// The user who asked.
     #[prost(string, tag = "4")]
     pub user_name: String,
 }

@@ -11,8 +11,7 @@ use crate::records::{
 use crate::uses::{self, Use};
 use crate::{Checkpoint, Kind, Record, text};
 
-/// A record's objects: one, but for a block of uses, which has one for each. A body that does not
-/// decode is shown as such.
+/// A record as one JSON object, or one for each use in a block. A body that does not decode is shown as such.
 #[must_use]
 pub fn of_record(record: &Record) -> Vec<Value> {
     let body = record.body.as_slice();

@@ -1,4 +1,4 @@
-//! Management records in the text form of CloudHSM's audit log: one stream for each HSM, of its name.
+//! Management records in the text form of CloudHSM's audit log: one stream for each HSM, named after it.
 //!
 //! AWS CloudHSM User Guide, "Interpreting HSM audit logs": "The events in the HSM audit logs have
 //! standard fields. Some event types have additional fields that capture useful information about the
@@ -19,14 +19,14 @@ const SECRET_KEY: u64 = 4;
 /// CKR_PIN_INCORRECT and CKR_PIN_LOCKED.
 const LOGIN_FAILURES: [u64; 2] = [0xa0, 0xa4];
 
-/// A record in the text form, with an empty line behind it; `None` where it is no management record.
+/// A record in the text form, with an empty line behind it; `None` if it is not a management record.
 #[must_use]
 pub fn of_record(record: &Record) -> Option<String> {
     matches!(record.kind, Kind::Change | Kind::Event).then_some(())?;
     of_change(&ChangeRecord::decode(record.body.as_slice()).ok()?)
 }
 
-/// The same of a body.
+/// The same for a decoded body.
 #[must_use]
 pub fn of_change(change: &ChangeRecord) -> Option<String> {
     let number = change.management?;
@@ -78,7 +78,7 @@ pub fn of_change(change: &ChangeRecord) -> Option<String> {
     Some(text)
 }
 
-/// What CloudHSM calls the command.
+/// CloudHSM's name for the command.
 #[must_use]
 pub fn opcode(change: &ChangeRecord) -> Opcode {
     match change.command.as_str() {
@@ -101,7 +101,7 @@ fn whom(change: &ChangeRecord) -> (&str, u32) {
     }
 }
 
-/// What CloudHSM calls users of a role (as [`ChangeRecord::target_role`] has them), and its number.
+/// CloudHSM's name and number for a role, given as in [`ChangeRecord::target_role`].
 #[must_use]
 pub fn user_type(role: u32) -> (&'static str, u32) {
     match role {

@@ -1,4 +1,4 @@
-//! Blocks of key-use records: compact, for there may be a hundred thousand a second.
+//! Blocks of key-use records: compact, because there may be a hundred thousand a second.
 //!
 //! A block is one byte of form, then records of a fixed length, integers little-endian. Form 1, each
 //! use by itself, [`RECORD_BYTES`] each:
@@ -38,7 +38,7 @@ pub const RECORD_BYTES: usize = 52;
 /// Bytes of one counter.
 pub const COUNT_BYTES: usize = 56;
 
-/// What was done with a key.
+/// The operation that used a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 #[expect(missing_docs, reason = "the names say it")]
@@ -100,17 +100,17 @@ impl Function {
 /// Uses of one key by one user: a single one, or a counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Use {
-    /// Milliseconds since 1970; of a counter, the first use's.
+    /// Milliseconds since 1970; for a counter, the time of the first use.
     pub time_ms: u64,
-    /// The last use's, of a counter; else as `time_ms`.
+    /// For a counter, the time of the last use; otherwise `time_ms`.
     pub last_ms: u64,
-    /// How many: 1 but for a counter.
+    /// The number of uses: 1 unless this is a counter.
     pub count: u64,
-    /// The login, 0 for none, and of a counter.
+    /// The login; 0 for none, and in a counter.
     pub login: u64,
     /// The user, 0 for none.
     pub user: u32,
-    /// The client id's first bytes; zeros of a counter.
+    /// The client id's first bytes; zeros in a counter.
     pub client: [u8; 8],
     /// The key.
     pub handle: u64,
@@ -118,7 +118,7 @@ pub struct Use {
     pub mechanism: u64,
     /// CKR_….
     pub status: u32,
-    /// What was done.
+    /// The operation.
     pub function: Function,
 }
 
@@ -185,7 +185,7 @@ impl Use {
     }
 }
 
-/// A block's records; `None` where it is malformed.
+/// A block's records; `None` if it is malformed.
 #[must_use]
 pub fn decode(block: &[u8]) -> Option<Vec<Use>> {
     match block.split_first()? {
@@ -201,7 +201,7 @@ pub fn decode(block: &[u8]) -> Option<Vec<Use>> {
     }
 }
 
-/// How many uses a block has; 0 where it is none.
+/// How many uses a block has; 0 if it is malformed.
 #[must_use]
 pub fn count(block: &[u8]) -> u64 {
     match block.split_first() {

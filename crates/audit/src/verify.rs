@@ -1,8 +1,7 @@
-//! What an exported log proves.
+//! Verifies an exported log.
 //!
-//! A record is good where the chain holds it and a later checkpoint of the HSM signs the chain. The
-//! first thing that does not fit is the file's fault, with its position: what stands after it proves
-//! nothing any more.
+//! A record is good if the chain holds it and a later checkpoint of the HSM signs the chain. The verifier reports the
+//! first fault with its position. Nothing after it is proven.
 
 use std::collections::HashMap;
 
@@ -16,13 +15,13 @@ use crate::{Chain, Checkpoint, Kind, Record, Trust, Untrusted, uses};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Fault {
-    /// The first line.
+    /// The first line is invalid.
     #[error("{0}")]
     Header(String),
-    /// A line that is no record.
+    /// A line that is not a record.
     #[error("record {position}: {why}")]
     Malformed {
-        /// Which record is due there.
+        /// The expected record's number.
         position: u64,
         /// What is wrong.
         why: String,
@@ -30,21 +29,21 @@ pub enum Fault {
     /// A number is left out.
     #[error("record {position} is missing")]
     Missing {
-        /// The first that is.
+        /// The first missing number.
         position: u64,
     },
-    /// A number that has been, or was not due yet.
+    /// A repeated or early number.
     #[error("record {position} is out of order: {due} is due there")]
     OutOfOrder {
-        /// What stands there.
+        /// The number found.
         position: u64,
-        /// What is due.
+        /// The number expected.
         due: u64,
     },
-    /// The chain does not hold it.
+    /// A record's hash does not fit the chain.
     #[error("record {position} was changed, or one before it: the chain does not hold it")]
     Changed {
-        /// Which.
+        /// The record's number.
         position: u64,
     },
     /// A checkpoint that is not the HSM's, or signs another chain.
@@ -53,7 +52,7 @@ pub enum Fault {
          records {after} and {position} was changed"
     )]
     Checkpoint {
-        /// Which.
+        /// The record's number.
         position: u64,
         /// The first record that no good checkpoint signs.
         after: u64,
@@ -61,39 +60,39 @@ pub enum Fault {
     /// The file does not end with a checkpoint.
     #[error("the records from {position} on are not signed by a checkpoint")]
     Unsigned {
-        /// The first of them.
+        /// The first unsigned record.
         position: u64,
     },
     /// The cluster agreed on another chain.
     #[error("the cluster has agreed on another record {position} of {hsm_id}")]
     OtherHead {
-        /// Which.
+        /// The record's number.
         position: u64,
-        /// Whose.
+        /// The chain's HSM.
         hsm_id: String,
     },
-    /// A start that says another number of lost uses than the chain.
+    /// A start's count of lost uses differs from the chain's allowance.
     #[error("record {position} says that {said} uses may be lost, and the chain allowed {allowed}")]
     LostUses {
         /// The start.
         position: u64,
-        /// Its word.
+        /// The start's count.
         said: u64,
-        /// The chain's.
+        /// The chain's allowance.
         allowed: u64,
     },
 }
 
-/// What a good file shows all the same.
+/// A notable fact in a valid file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// The HSM ended without stopping in order: so many uses of keys may have no record.
+    /// The HSM ended without a clean stop: this many key uses may have no record.
     UsesLost {
         /// The start after it.
         boot: u64,
         /// The start's record.
         position: u64,
-        /// At most.
+        /// The most uses lost.
         uses_max: u64,
     },
     /// The chain begins with the salvage of a damaged store.
@@ -106,25 +105,25 @@ pub enum Finding {
         /// The record that says so.
         position: u64,
     },
-    /// The records before this one were exported and taken away.
+    /// The records before this one were exported and pruned.
     Begins {
-        /// The first that is there.
+        /// The file's first record.
         position: u64,
     },
     /// The cluster has agreed on records that the file does not have.
     TailMissing {
-        /// Whose.
+        /// The chain's HSM.
         hsm_id: String,
         /// The first that is missing.
         from: u64,
-        /// The last that is known of.
+        /// The last agreed record.
         to: u64,
     },
     /// The cluster has agreed on a log of which there is no file.
     NoFile {
-        /// Whose.
+        /// The chain's HSM.
         hsm_id: String,
-        /// The last record that is known of.
+        /// The last agreed record.
         to: u64,
     },
 }
@@ -158,9 +157,9 @@ impl std::fmt::Display for Finding {
 /// An HSM's chain as the cluster has agreed on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Head {
-    /// Whose.
+    /// The chain's HSM.
     pub hsm_id: String,
-    /// Which chain of that HSM's.
+    /// The chain's id.
     pub chain_id: Vec<u8>,
     /// Its end.
     pub chain: Chain,
@@ -172,14 +171,14 @@ impl Head {
     }
 }
 
-/// What a file proves.
+/// The result of verifying a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// Whose log it is.
+    /// The log's HSM.
     pub hsm_id: String,
-    /// Of which cluster.
+    /// Its cluster.
     pub cluster_id: String,
-    /// Which chain of the HSM's.
+    /// The chain's id.
     pub chain_id: Vec<u8>,
     /// The first record.
     pub first: u64,
@@ -193,7 +192,7 @@ pub struct Report {
     pub changes: u64,
     /// Uses of keys.
     pub uses: u64,
-    /// What it shows.
+    /// Its notable facts.
     pub findings: Vec<Finding>,
     /// Heads of all HSMs' chains that it knows of, the newest of each.
     pub heads: Vec<Head>,
@@ -208,9 +207,9 @@ pub struct Verifier {
     chain: Chain,
     /// The first record that no checkpoint signs yet.
     unsigned: u64,
-    /// What is allowed to be without a record, where it is known.
+    /// The current allowance, if known.
     allowance: Option<u64>,
-    /// A record has said that what is before the file was taken away.
+    /// A record confirms that everything before the file was pruned.
     pruned: bool,
     report: Report,
 }
@@ -219,7 +218,7 @@ impl Verifier {
     /// Begins with the first line.
     ///
     /// # Errors
-    /// [`Fault::Header`] where the line is none, or a certificate in it is not under the trusted one.
+    /// [`Fault::Header`] if the line is malformed, or a certificate in it is not under the trusted one.
     pub fn new(mut trust: Trust, line: &str) -> Result<Self, Fault> {
         let header = Header::from_line(line).map_err(|e| Fault::Header(e.to_string()))?;
         let untrusted = |e: Untrusted| Fault::Header(e.to_string());
@@ -232,7 +231,7 @@ impl Verifier {
             if !certificates.audit.is_empty() {
                 trust.admit(&certificates.audit, &certificates.cluster).map_err(untrusted)?;
             }
-            // Of an HSM without an owner's word nothing is proved, and nothing claimed.
+            // Ignore the head of an uncertified HSM: it proves nothing.
             if let (true, Some(chain)) = (trust.believes(&head.checkpoint), head.checkpoint.chain())
             {
                 let Checkpoint { hsm_id, chain_id, .. } = head.checkpoint.clone();
@@ -389,8 +388,7 @@ impl Verifier {
     /// The end of the file.
     ///
     /// # Errors
-    /// Where records are left that no checkpoint signs, or the beginning is missing and no record says
-    /// that it was taken away.
+    /// If records are left that no checkpoint signs, or the beginning is missing and no record says that it was pruned.
     pub fn finish(mut self) -> Result<Report, Fault> {
         if !self.pruned {
             return Err(Fault::Missing { position: 1 });
@@ -411,11 +409,11 @@ impl Verifier {
     }
 }
 
-/// Holds the files of several HSMs against one another: what each knows of the others' chains. Gives what
-/// is missing, and of which log there is no file.
+/// Cross-checks several HSMs' files by the heads that each knows of the others. Returns missing records and missing
+/// files.
 ///
 /// # Errors
-/// [`Fault::OtherHead`] where a file is not the chain that the others know.
+/// [`Fault::OtherHead`] if a file is not the chain that the others know.
 pub fn compare(reports: &[Report]) -> Result<Vec<Finding>, Fault> {
     let mut newest = Vec::new();
     for head in reports.iter().flat_map(|report| &report.heads) {
@@ -435,7 +433,7 @@ pub fn compare(reports: &[Report]) -> Result<Vec<Finding>, Fault> {
     Ok(findings)
 }
 
-/// Whether a file is the chain of which this is known.
+/// Checks a file against a known head.
 fn check_head(report: &Report, head: &Head) -> Result<(), Fault> {
     let known = report.signed.get(&head.chain.sequence);
     let within = (report.first..=report.last).contains(&head.chain.sequence);

@@ -1,4 +1,4 @@
-//! Smithy RPC v2: documents as CBOR (RFC 8949), of it what the protocol uses.
+//! Smithy RPC v2: documents as CBOR (RFC 8949), as much as the protocol uses.
 //!
 //! Nothing is reserved for a length that is only claimed, and nesting is bounded.
 
@@ -18,7 +18,7 @@ const BREAK: u8 = 0xff;
 /// Reads a request's body; an empty one says nothing.
 ///
 /// # Errors
-/// What is wrong with it, in words.
+/// The reason why it is malformed.
 pub fn decode(bytes: &[u8]) -> Result<Document, String> {
     if bytes.is_empty() {
         return Ok(Document::Map(Vec::new()));
@@ -32,7 +32,7 @@ struct Reader<'a> {
     bytes: &'a [u8],
 }
 
-/// The head of an item: its major type and its argument, `None` where the length is not given.
+/// The head of an item: its major type and its argument, `None` if the length is not given.
 struct Head {
     major: u8,
     info: u8,
@@ -152,7 +152,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// What is before 1970, or no number, is 1970.
+/// A time before 1970, or NaN, becomes 1970.
 fn milliseconds(seconds: f64) -> u64 {
     (seconds * 1000.0).round() as u64
 }

@@ -1,4 +1,4 @@
-//! What a request or a reply says, whichever protocol carries it.
+//! The content of a request or reply, independent of the protocol.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,7 +15,7 @@ pub enum Document {
     /// Milliseconds since 1970: only in replies.
     Time(u64),
     List(Vec<Document>),
-    /// In the order of the model; a name stands once.
+    /// In the model's order, with unique names.
     Map(Vec<(String, Document)>),
 }
 
@@ -36,7 +36,7 @@ impl Document {
     }
 }
 
-/// A map for a reply, made member by member; what is not known is left out.
+/// A map for a reply, made member by member; absent values are left out.
 #[derive(Default)]
 pub struct Members(Vec<(String, Document)>);
 

@@ -39,7 +39,7 @@ impl<'a> Input<'a> {
         self.text(name)?.ok_or_else(|| missing(name))
     }
 
-    /// A text that a check of the model holds for; `pattern` is the model's.
+    /// A string that passes a check. `pattern` is the model's.
     pub fn matching(
         self,
         name: &str,
@@ -124,7 +124,7 @@ impl<'a> Input<'a> {
         match self.0.member(name) {
             None => Ok(None),
             Some(Document::Time(ms)) => Ok(Some(*ms)),
-            // In JSON a time is a number of seconds. What is before 1970 is 1970.
+            // In JSON a time is a number of seconds. An earlier time becomes 1970.
             Some(Document::Integer(seconds)) => {
                 Ok(Some(u64::try_from(*seconds).unwrap_or(0).saturating_mul(1000)))
             }

@@ -7,12 +7,12 @@ use crate::document::{DEPTH_MAX, Document};
 /// Reads a request's body; an empty one says nothing.
 ///
 /// # Errors
-/// What is wrong with it, in words.
+/// The reason why it is malformed.
 pub fn decode(bytes: &[u8]) -> Result<Document, String> {
     if bytes.is_empty() {
         return Ok(Document::Map(Vec::new()));
     }
-    // Its own limit of 128 levels keeps the stack; ours is about what makes sense.
+    // The parser's limit of 128 levels protects the stack. Ours is stricter.
     let value: Value = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
     document(value, 0)
 }

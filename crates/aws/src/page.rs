@@ -6,7 +6,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use subtle::ConstantTimeEq;
 
 const TOKEN_CHARS_MAX: usize = 512;
-/// Of the authenticator: enough against a guess.
+/// The authenticator's length, enough against guessing.
 const MAC_BYTES: usize = 16;
 
 /// Makes and reads the tokens of one question.

@@ -171,7 +171,7 @@ impl<'a> Authorization<'a> {
         Ok(Self { access_key, date, region, service, signed_headers, signature })
     }
 
-    /// The scope, where it is of this service, region and day.
+    /// The scope, if it is of this service, region and day.
     fn scope(&self, region: &str, service: &str, date: &str) -> Result<String, ApiError> {
         if self.service != service {
             return Err(invalid(&format!(
@@ -245,7 +245,7 @@ fn check_window(date: &str, time: u64, now: u64) -> Result<(), ApiError> {
 }
 
 fn canonical_request(request: &Request<'_>, signed: &[&str]) -> String {
-    // What is encoded already is so once more.
+    // The path is encoded a second time.
     let path = percent(request.path, b"/");
     let mut text = format!("{}\n{path}\n{}\n", request.method, request.query);
     for name in signed {
@@ -292,7 +292,7 @@ pub fn seconds(date: &str) -> Option<u64> {
         && hour < 24
         && minute < 60
         && second < 61;
-    // Days before the year's March: a leap day is a year's last one so.
+    // Count from March, so that the leap day ends the year.
     let (y, m) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let days = 365 * y + y / 4 - y / 100 + y / 400 + (153 * m + 2) / 5 + day - 1;
     sound
@@ -315,7 +315,7 @@ fn mismatch() -> ApiError {
     )
 }
 
-/// Of a signature: 64 digits in lower case.
+/// Decodes a signature's 64 lower-case digits.
 fn unhex(text: &str) -> Option<Vec<u8>> {
     let digit = |byte: u8| match byte {
         b'0'..=b'9' => Some(byte - b'0'),

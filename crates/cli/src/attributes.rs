@@ -1,5 +1,5 @@
-//! The one table of key attributes: the CLI's name, PKCS#11's number, how the value is written, and
-//! what a new key gets. The key JSON, `--attributes`, filters and help follow from it.
+//! The one table of key attributes: the CLI's name, PKCS#11's number, how the value is written, and its default. The
+//! key JSON, `--attributes`, filters and help follow from it.
 //!
 //! Defaults are CloudHSM's for its CLI, which differ from PKCS#11's: they are sent with every new
 //! key, so that a key is the same whatever the token's personality.
@@ -19,7 +19,7 @@ pub(crate) enum Shape {
     Flag,
     /// Text.
     Text,
-    /// `0x…`; bytes that are no hex number may be given as text.
+    /// `0x…`; bytes that are not a hex number may be given as text.
     Identifier,
     /// `0x…`.
     Hex,
@@ -50,7 +50,6 @@ pub(crate) enum Kind {
     Private,
 }
 
-/// One row.
 pub(crate) struct Row {
     /// The CLI's name.
     pub(crate) name: &'static str,
@@ -60,7 +59,7 @@ pub(crate) struct Row {
     pub(crate) shape: Shape,
     /// Whether `--attributes` takes it.
     pub(crate) settable: bool,
-    /// What a new key gets, by [`Kind`]; `None` is left out of the template.
+    /// The default, by [`Kind`]; `None` is left out of the template.
     defaults: [Option<bool>; 4],
 }
 
@@ -161,18 +160,18 @@ pub(crate) fn find(name: &str) -> Result<&'static Row, Error> {
     })
 }
 
-/// A CK_ULONG as it travels: eight bytes, little-endian.
+/// A CK_ULONG in wire form: eight bytes, little-endian.
 pub(crate) fn ulong(value: u64) -> Vec<u8> {
     value.to_le_bytes().to_vec()
 }
 
-/// An attribute as it travels.
+/// An attribute in wire form.
 pub(crate) fn attribute(kind: u64, value: Vec<u8>) -> Attribute {
     Attribute { kind, value }
 }
 
 impl Row {
-    /// A value as a user writes it, as PKCS#11 has it.
+    /// Parses a user's text into PKCS#11's form.
     pub(crate) fn parse(&self, text: &str) -> Result<Vec<u8>, Error> {
         let wrong =
             |what: &str| Error::usage(format!("Attribute {}: '{text}' is not {what}", self.name));
@@ -230,7 +229,7 @@ impl std::str::FromStr for Assignment {
     }
 }
 
-/// What `key set-attribute` sends: any attribute by its name (the HSM says which may change), and the
+/// Parses a change for `key set-attribute`: any attribute by its name (the HSM says which may change), and the
 /// templates of wrapping keys, whose value is a list of assignments.
 pub(crate) fn change(name: &str, value: &str) -> Result<Attribute, Error> {
     let template = match name {
@@ -280,7 +279,7 @@ pub(crate) fn template(
     values.into_iter().map(|(cka, value)| attribute(cka, value)).collect()
 }
 
-/// `0x…`, an even number of digits or not, as bytes; `None` where the text is something else.
+/// `0x…`, an even number of digits or not, as bytes; `None` if the text is something else.
 pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
     let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"))?;
     let padded = if digits.len() % 2 == 1 { format!("0{digits}") } else { digits.to_owned() };

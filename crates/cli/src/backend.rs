@@ -1,4 +1,4 @@
-//! The thin line between the commands and the HSM: what they may ask for, and nothing else.
+//! The commands' narrow interface to the HSM.
 //!
 //! The program puts a [`Client`] behind it, the tests an HSM in memory.
 
@@ -17,7 +17,7 @@ pub(crate) fn connect(config: strongroom_client::Config, program: &str) -> Resul
 /// The session that the CLI's session keys belong to: they live as long as the process.
 const SESSION: u64 = 1;
 
-/// Gives the signature over what a login has to sign.
+/// Signs a login's challenge.
 pub(crate) type Sign<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Vec<u8>, Error>;
 
 /// A cluster, as far as commands see it.
@@ -30,13 +30,12 @@ pub(crate) trait Backend {
     fn call(&mut self, operation: Operation) -> Result<Option<Outcome>, Error> {
         self.call_with(operation, Beside::default())
     }
-    /// The same with what goes beside the operation.
+    /// The same with approvals or key access.
     fn call_with(&mut self, operation: Operation, beside: Beside)
     -> Result<Option<Outcome>, Error>;
     /// Proves `password`; later calls act as this user.
     fn login(&mut self, user: &str, role: Role, password: &[u8]) -> Result<(), Error>;
-    /// As `login`, for a user with a second factor: `sign` gets what is to be signed, and gives the
-    /// signature.
+    /// As `login`, for a user with a second factor: `sign` signs the challenge.
     fn login_signed(
         &mut self,
         user: &str,
@@ -50,7 +49,7 @@ pub(crate) trait Backend {
 
 impl Backend for Client {
     fn cluster_id(&self) -> String {
-        // As the configuration calls it: a clone's HSMs call themselves as those of the cluster that it is of.
+        // Prefer the configured id: a clone's HSMs report the original cluster's.
         let configured = match &self.config().target {
             Target::Cluster(cluster) => cluster.cluster_id.clone(),
             _ => None,

@@ -18,12 +18,12 @@ pub(crate) struct Clusters {
 }
 
 impl Clusters {
-    /// Begins with one cluster, which commands mean that name none.
+    /// Starts with the default cluster.
     pub(crate) fn new(first: Session, connect: Connect) -> Self {
         Self { first, others: Vec::new(), connect }
     }
 
-    /// The session with a cluster, connected where it is not yet; without an id, the first one's.
+    /// The session with a cluster, connected if it is not yet; without an id, the first one's.
     pub(crate) fn session(&mut self, wanted: Option<&str>) -> Result<&mut Session, Error> {
         let Some(id) = wanted.filter(|id| **id != self.first.cluster_id()) else {
             return Ok(&mut self.first);
@@ -53,7 +53,7 @@ impl Clusters {
         if from == to {
             return Err(Error::usage("Source and destination are the same cluster"));
         }
-        // Both are there before one is lent out.
+        // Connect both before borrowing one.
         self.session(Some(from))?;
         self.session(Some(to))?;
         let mut all = std::iter::once(&mut self.first).chain(&mut self.others);

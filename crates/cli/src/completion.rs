@@ -1,9 +1,8 @@
-//! What may stand at the cursor of a line: names of commands, options, and their values, out of the
-//! table of commands. Never what was typed before, and nothing of the cluster.
+//! Tab completion of commands, options and values, from the command table. It never uses the history or the cluster.
 
 use clap::{Arg, Command};
 
-/// Where the word at the line's end begins, and what it may become.
+/// The start of the last word, and its completions.
 pub(crate) type Candidates = (usize, Vec<String>);
 
 /// For a line of `cloudhsm-cli`, up to the cursor.
@@ -17,7 +16,7 @@ pub(crate) fn of_grammar(root: &Command, line: &str) -> Candidates {
         }
         previous = word;
     }
-    // A value, where the option before takes one of a few.
+    // A value, if the option before takes one of a few.
     let option = previous.strip_prefix("--").and_then(|name| find_option(command, name));
     if let Some(option) = option.filter(|option| option.get_action().takes_values()) {
         let values = option.get_possible_values();
@@ -34,7 +33,7 @@ pub(crate) fn of_grammar(root: &Command, line: &str) -> Candidates {
     let options = command
         .get_arguments()
         .filter_map(|option| option.get_long())
-        // Each stands once.
+        // Offer each option only once.
         .filter(|name| !line[..start].split_whitespace().any(|word| word == format!("--{name}")))
         .map(|name| format!("--{name}"));
     (start, beginning(names.chain(options).collect(), begun))

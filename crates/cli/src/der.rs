@@ -4,7 +4,7 @@
 /// One element: tag, length, content.
 fn element(tag: u8, content: &[&[u8]]) -> Vec<u8> {
     let length: usize = content.iter().map(|part| part.len()).sum();
-    // All at once: what it holds may be secret, and a buffer that grows leaves copies behind.
+    // Allocate once: the content may be secret, and a buffer that grows leaves copies behind.
     let mut out = Vec::with_capacity(length + 10);
     out.push(tag);
     if length < 0x80 {

@@ -18,7 +18,7 @@ use crate::error::Error;
 /// How many lines are remembered.
 const HISTORY_LINES_MAX: usize = 500;
 
-/// What may stand at a line's end.
+/// Completes the end of a line.
 pub(crate) type Complete = Box<dyn Fn(&str) -> Candidates>;
 /// Whether a line may be remembered.
 pub(crate) type IsOpen = fn(&str) -> bool;
@@ -84,7 +84,7 @@ impl Completer for Tab {
         _: &Context<'_>,
     ) -> rustyline::Result<(usize, Vec<String>)> {
         let (start, mut candidates) = (self.0)(line.get(..at).unwrap_or_default());
-        // What is complete is followed by a blank.
+        // A finished word gets a blank after it.
         if let [only] = candidates.as_mut_slice() {
             only.push(' ');
         }

@@ -1,4 +1,4 @@
-//! What can go wrong, named by whose fault it is. The text is what a user reads in `data`.
+//! The CLI's errors. A user reads their text in `data`.
 
 use std::path::{Path, PathBuf};
 
@@ -22,23 +22,18 @@ pub(crate) enum Error {
     Hsm {
         /// CKR_…
         ckr: u64,
-        /// The HSM's words.
+        /// The HSM's message.
         message: String,
     },
     /// Configuration, trust or network.
     #[error("{0}")]
     Connection(String),
-    /// The answer is not one to the question: a bug on one of the two sides.
+    /// The reply has the wrong type: a bug on one side.
     #[error("The HSM's answer to {0} was not understood")]
     Answer(&'static str),
     /// A file that the command reads or writes.
     #[error("{}: {source}", path.display())]
-    File {
-        /// Which.
-        path: PathBuf,
-        /// Why.
-        source: std::io::Error,
-    },
+    File { path: PathBuf, source: std::io::Error },
     /// The terminal, or whatever stands for it.
     #[error("Cannot read from the terminal: {0}")]
     Terminal(#[from] std::io::Error),

@@ -1,8 +1,8 @@
 //! Key filters: `key-reference=0x…`, `attr.NAME=VALUE`, `tag.NAME=VALUE` and `version=N`, all of which must
 //! hold.
 //!
-//! What PKCS#11 can search for, the HSM searches for; what only this program computes or completes
-//! (a length, a usage that a class of keys does not have) is compared with the key as it is shown.
+//! The HSM searches for PKCS#11 attributes. This program compares the values that it computes or fills in: a length, or
+//! a usage that the key's class lacks.
 
 use serde_json::Value;
 use strongroom_wire::message::Attribute;
@@ -68,9 +68,9 @@ fn reference(text: &str) -> Option<u64> {
 pub(crate) struct Filter {
     /// The one key that it names, if it does.
     pub(crate) reference: Option<u64>,
-    /// What the HSM searches for.
+    /// The HSM's search template.
     pub(crate) search: Vec<Attribute>,
-    /// What is compared here, with the attributes as they are shown.
+    /// The criteria that this program compares with the displayed attributes.
     pub(crate) compare: Vec<(&'static Row, Vec<u8>)>,
 }
 
@@ -104,7 +104,7 @@ impl Filter {
         Ok(filter)
     }
 
-    /// Whether the attributes of a key, as shown, satisfy what the HSM was not asked.
+    /// Whether a key's displayed attributes meet the local criteria.
     pub(crate) fn admits(&self, attributes: &serde_json::Map<String, Value>) -> bool {
         self.compare.iter().all(|(row, wanted)| {
             attributes.get(row.name).is_some_and(|shown| match (row.shape, shown) {
@@ -120,9 +120,9 @@ impl Filter {
     }
 }
 
-/// Whether the HSM's own search gives what the key's display says. A flag that a class of keys does
-/// not have is shown as `false` (CKA_EXTRACTABLE of public keys as `true`) but matches no search,
-/// and private EC keys have no CKA_EC_POINT of their own.
+/// Whether the HSM's own search agrees with the key's display. A flag that a class of keys does not have is shown as
+/// `false` (CKA_EXTRACTABLE of public keys as `true`) but matches no search, and private EC keys have no CKA_EC_POINT
+/// of their own.
 fn searchable(row: &Row, value: &[u8]) -> bool {
     match row.shape {
         Shape::Flag => value == [1] && row.name != "extractable",

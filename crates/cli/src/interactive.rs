@@ -52,7 +52,7 @@ pub(crate) fn run<I: AsFd>(
     Ok(all_good)
 }
 
-/// The words of the next line, and of those that it goes on in.
+/// Reads the words of the next line and its continuation lines.
 fn next_words<I: AsFd>(
     terminal: &mut Terminal<I>,
     prompt: &str,
@@ -71,13 +71,12 @@ fn next_words<I: AsFd>(
     Ok(Some(words))
 }
 
-/// Whether a line holds no password: what looks like such an option, rightly spelt or not, keeps it out of
-/// the history.
+/// Whether a line is safe for the history. Anything like a password option, even misspelt, keeps it out.
 pub(crate) fn is_open(line: &str) -> bool {
     !["pas", "pwd"].iter().any(|sign| line.to_lowercase().contains(sign))
 }
 
-/// What the Tab key offers.
+/// The Tab completion.
 pub(crate) fn completion() -> Complete {
     let mut grammar = Line::command();
     grammar.build();
@@ -89,7 +88,7 @@ pub(crate) fn asks_for_help(error: &clap::Error) -> bool {
     matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion)
 }
 
-/// A command line that the grammar does not have, in one line.
+/// A parse error as one line.
 pub(crate) fn misunderstood(error: &clap::Error) -> Error {
     let text = error.render().to_string();
     let head: Vec<&str> = text.lines().take_while(|line| !line.is_empty()).map(str::trim).collect();

@@ -28,8 +28,7 @@ impl Key {
         Self::read_some(backend, handle, kinds)
     }
 
-    /// Reads some attributes, in one request. What the key does not have or does not give is left
-    /// out.
+    /// Reads some attributes, in one request. Omits missing and unreadable ones.
     pub(crate) fn read_some(
         backend: &mut dyn Backend,
         handle: u64,
@@ -81,7 +80,7 @@ impl Key {
         })
     }
 
-    /// The public half of a key of a pair, where the key gives it.
+    /// The public half of a key of a pair, if the key gives it.
     pub(crate) fn public_part(&self) -> Option<PublicPart> {
         if let Some(spki) = self.value(CKA_PUBLIC_KEY_INFO).filter(|spki| !spki.is_empty()) {
             return PublicPart::from_spki(spki);
@@ -119,7 +118,7 @@ impl Key {
         json!({ "key-reference": self.reference(), "attributes": { "label": self.label() } })
     }
 
-    /// The long form, with whose it is and who else uses it.
+    /// The long form, with owner and sharers.
     pub(crate) fn full(&self, info: &KeyInfoReply) -> Value {
         let users = |names: &[String]| -> Vec<Value> {
             let users = names.iter();
@@ -141,7 +140,7 @@ impl Key {
             },
             "attributes": self.attributes()
         });
-        // Only of keys that have what CloudHSM's don't.
+        // Only for keys with rules, which CloudHSM lacks.
         for (name, value) in info.rules.iter().flat_map(rules::shown) {
             key[name] = value;
         }
@@ -165,8 +164,7 @@ impl Key {
         match row.shape {
             Shape::Flag => Some(json!(match value {
                 Some(bytes) => bytes == [1],
-                // A usage that the class does not have is one that is not allowed; a public key
-                // can always be taken out.
+                // A usage that the class lacks is false. A public key is always extractable.
                 None => row.cka == CKA_EXTRACTABLE && self.class() == Some(CKO_PUBLIC_KEY),
             })),
             Shape::Text => Some(json!(self.label())),

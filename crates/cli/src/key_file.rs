@@ -26,7 +26,7 @@ pub(crate) enum PublicPart {
     Rsa { modulus: Vec<u8>, exponent: Vec<u8> },
     /// An uncompressed point.
     Ec { curve: Curve, point: Vec<u8> },
-    /// Of another algorithm, as SubjectPublicKeyInfo: of these, only Ed25519 has references.
+    /// Another algorithm's SubjectPublicKeyInfo. Of these, only Ed25519 has references.
     Other(Vec<u8>),
 }
 
@@ -57,8 +57,7 @@ impl PublicPart {
         }
     }
 
-    /// PKCS#8 that names the private key `handle` instead of holding one; `None` where there is no such
-    /// form.
+    /// PKCS#8 that names the private key `handle` instead of holding one; `None` if there is no such form.
     pub(crate) fn reference(&self, handle: u64) -> Option<Vec<u8>> {
         Reference { handle, public_key: self.spki() }.to_der()
     }
@@ -112,14 +111,14 @@ fn ec_private_key(scalar: &[u8], point: &[u8]) -> Vec<u8> {
     ])
 }
 
-/// Writes a key file. `mode` holds where the file is new.
+/// Writes a key file. `mode` holds if the file is new.
 pub(crate) fn write(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
     create(path, mode)
         .and_then(|mut file| file.write_all(text.as_bytes()))
         .map_err(Error::file(path))
 }
 
-/// A file to be written, empty. `mode` holds where it is new.
+/// A file to be written, empty. `mode` holds if it is new.
 pub(crate) fn create(path: &Path, mode: u32) -> std::io::Result<File> {
     OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(path)
 }

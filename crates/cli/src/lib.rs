@@ -1,9 +1,8 @@
 //! `cloudhsm-cli` and the configure tools.
 //!
-//! In: a command line, or lines of an interactive session. Out: one JSON object for each command on
-//! standard output, as AWS CloudHSM's CLI prints it, and an exit code of 0 or 1. Everything that
-//! matters is decided by the HSM: this crate only asks and shows. It must never show, log or keep a
-//! password, and never see private key material.
+//! In: a command line, or lines of an interactive session. Out: one JSON object for each command on standard output, as
+//! AWS CloudHSM's CLI prints it, and an exit code of 0 or 1. The HSM decides everything: this crate only asks and
+//! shows. It must never show, log or keep a password, and never see private key material.
 //!
 //! - `grammar`: the commands, in one place: parsing and help follow.
 //! - `attributes`: the table of key attributes: JSON, `--attributes` and filters follow.
@@ -51,7 +50,7 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// What the HSM's audit log calls this program.
+/// This program's name in the audit log.
 pub(crate) const CLIENT_NAME: &str = concat!("cloudhsm-cli ", env!("CARGO_PKG_VERSION"));
 
 /// The programs of this crate: what the binary answers to by its own name or as a subcommand.
@@ -74,7 +73,7 @@ pub fn main(argv: Vec<OsString>) -> ExitCode {
         eprintln!("{}: not one of {}", name.display(), PROGRAMS.join(", "));
         return ExitCode::FAILURE;
     };
-    // Passwords pass through: no core dump may keep one. Where the system refuses, go on.
+    // Passwords pass through: no core dump may keep one. If the system refuses, go on.
     let _ = strongroom_crypto::memory::harden_process();
     match *program {
         "cloudhsm-cli" => program::main(argv),

@@ -49,7 +49,7 @@ fn talk(cluster: Option<&str>) -> Result<bool, Error> {
     Ok(run.is_ok_and(|all_good| all_good || person))
 }
 
-/// One command, with the login of the environment where it needs one.
+/// One command, with the login of the environment if it needs one.
 fn single(
     command: &Command,
     cluster: Option<&str>,
@@ -117,7 +117,7 @@ fn connect(cluster: Option<&str>) -> Result<Session, Error> {
     Ok(session)
 }
 
-/// The login of CLOUDHSM_ROLE and CLOUDHSM_PIN, or others of such names; none where both are absent.
+/// The login of CLOUDHSM_ROLE and CLOUDHSM_PIN, or others of such names; none if both are absent.
 fn credentials(
     prefix: &str,
     role: Option<&str>,

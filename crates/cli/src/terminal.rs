@@ -1,8 +1,7 @@
 //! Where lines and passwords come from: a terminal, or a pipe that stands for one.
 //!
-//! On a terminal a prompt is shown, a line can be edited, and a password is read without echo. From a
-//! pipe both are just the next line, which is what scripts and tests need. Every buffer here is wiped;
-//! what the editor of lines remembers, `editor` says.
+//! On a terminal a prompt is shown, a line can be edited, and a password is read without echo. From a pipe both are
+//! just the next line, which is what scripts and tests need. Every buffer here is wiped. See `editor` for the history.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -17,7 +16,7 @@ use crate::editor::{Complete, Editor, IsOpen};
 use crate::error::Error;
 use crate::grammar::Password;
 
-/// A line longer than this is no command, in bytes.
+/// The longest command line, in bytes.
 const LINE_BYTES_MAX: usize = 1024 * 1024;
 /// No password is longer, in bytes.
 const PASSWORD_BYTES_MAX: usize = 1024;
@@ -26,11 +25,11 @@ const READ_BYTES: usize = 4096;
 /// An input that lines and passwords are read from.
 pub(crate) struct Terminal<I> {
     input: I,
-    /// What was read and not yet given out: `buffer[start..end]`.
+    /// Unconsumed input: `buffer[start..end]`.
     buffer: Zeroizing<Vec<u8>>,
     start: usize,
     end: usize,
-    /// Where a person can edit lines.
+    /// The line editor, on a terminal.
     editor: Option<Editor>,
 }
 
@@ -40,7 +39,7 @@ impl Terminal<io::Stdin> {
         Self::new(io::stdin())
     }
 
-    /// Standard input, with an editor of lines where a person sits at a terminal.
+    /// Standard input, with an editor of lines if a person sits at a terminal.
     pub(crate) fn with_editor(complete: Complete, is_open: IsOpen) -> Result<Self, Error> {
         let mut terminal = Self::stdin();
         if terminal.is_interactive() && isatty(io::stdout()) {
@@ -66,7 +65,7 @@ impl<I: AsFd> Terminal<I> {
         self.next_line(prompt, true)
     }
 
-    /// The same for a line that is not remembered: an answer, or what a line goes on in.
+    /// The same for a line that is not remembered: an answer, or a continuation line.
     pub(crate) fn answer(&mut self, prompt: &str) -> Result<Option<Zeroizing<String>>, Error> {
         self.next_line(prompt, false)
     }
@@ -76,7 +75,7 @@ impl<I: AsFd> Terminal<I> {
         prompt: &str,
         remember: bool,
     ) -> Result<Option<Zeroizing<String>>, Error> {
-        // What was typed together with a password is here already.
+        // Input typed together with a password is already in the buffer.
         let nothing_waits = self.start == self.end;
         if let Some(editor) = self.editor.as_mut().filter(|_| nothing_waits) {
             return editor.line(prompt, remember);
@@ -123,8 +122,7 @@ impl<I: AsFd> Terminal<I> {
         Ok(Some(self.buffer[self.start - 1]))
     }
 
-    /// A line from a terminal that shows nothing and sends no signal, so that the terminal is its
-    /// old self again whatever is pressed.
+    /// Reads a line without echo or signals, so that no key press keeps the terminal from being restored.
     fn read_hidden(&mut self) -> Result<Zeroizing<Vec<u8>>, Error> {
         const INTERRUPT: u8 = 0x03;
         const END: u8 = 0x04;
@@ -209,7 +207,7 @@ impl Drop for Quiet {
     }
 }
 
-/// What was typed already is kept: it may be the password.
+/// Keep pending input: it may be the password.
 fn set(terminal: BorrowedFd<'_>, modes: &Termios) -> Result<(), Error> {
     Ok(tcsetattr(terminal, OptionalActions::Drain, modes).map_err(io::Error::from)?)
 }
@@ -230,7 +228,7 @@ fn text(mut line: Zeroizing<Vec<u8>>) -> Result<Zeroizing<String>, Error> {
     })
 }
 
-/// Appends, and wipes the old buffer where a bigger one is needed.
+/// Appends, and wipes the old buffer if a bigger one is needed.
 fn push(line: &mut Zeroizing<Vec<u8>>, byte: u8) {
     if line.len() == line.capacity() {
         let mut bigger = Zeroizing::new(Vec::with_capacity(line.capacity() * 2));

@@ -4,13 +4,14 @@ use strongroom_pki::calendar;
 
 const DAY_SECONDS: u64 = 86_400;
 
-/// Milliseconds since 1970 out of a date (its beginning) or a time, both of UTC; `none` is 0.
+/// Parses a UTC date or time into milliseconds since 1970; `none` is 0.
 pub(crate) fn time(text: &str) -> Result<u64, String> {
     if text == "none" {
         return Ok(0);
     }
     parse(text).map(|seconds| seconds * 1000).ok_or_else(|| {
-        "expected a date or time in UTC, such as 2027-01-31 or 2027-01-31T12:00:00Z, or `none`".to_owned()
+        "expected a date or time in UTC, such as 2027-01-31 or 2027-01-31T12:00:00Z, or `none`"
+            .to_owned()
     })
 }
 
@@ -64,7 +65,7 @@ pub(crate) fn period(text: &str) -> Result<u64, String> {
     read().ok_or_else(|| "expected a period, such as 45s, 30m, 12h or 90d, or `none`".to_owned())
 }
 
-/// How [`period`] is shown: in the largest unit that leaves no rest.
+/// How [`period`] is shown: in the largest unit that divides it.
 pub(crate) fn period_shown(seconds: u64) -> String {
     let units = [('d', DAY_SECONDS), ('h', 3600), ('m', 60)];
     let unit = units.into_iter().find(|(_, unit)| seconds.is_multiple_of(*unit));

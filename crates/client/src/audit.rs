@@ -1,5 +1,5 @@
-//! The audit logs of the cluster's HSMs. Each HSM has one of its own: a request names whose it is, and an
-//! HSM that is asked for another's sends the client on, as when it can't serve.
+//! Reads the HSMs' audit logs. Each HSM has its own log, so a request names the HSM. Any other HSM redirects the
+//! client.
 
 use strongroom_wire::message::{
     AuditRecord, AuditStatus, AuditStatusReply, Operation, Outcome, PruneAudit, ReadAudit, Topology,
@@ -7,14 +7,14 @@ use strongroom_wire::message::{
 
 use crate::{Client, Error};
 
-/// Requests of no application's session.
+/// The session number of requests outside any session.
 const NO_SESSION: u64 = 0;
 
 impl Client {
     /// The HSMs that have audit logs: those that serve clients. Empty for a local HSM.
     ///
     /// # Errors
-    /// Where no HSM answers.
+    /// If no HSM answers.
     pub fn audited_hsms(&self) -> Result<Vec<String>, Error> {
         match self.call(NO_SESSION, Operation::Topology(Topology {}))? {
             Some(Outcome::Topology(topology)) => {
@@ -24,11 +24,11 @@ impl Client {
         }
     }
 
-    /// How an HSM's log stands; where `sign`, signed to its end. Needs an admin's login, or the appliance
-    /// user's, as what follows. An empty `hsm_id` means any HSM.
+    /// The status of an HSM's log. With `sign`, the HSM first signs the log to its end. An empty `hsm_id` means any
+    /// HSM. This call and those below need an admin's or the appliance user's login.
     ///
     /// # Errors
-    /// The HSM's refusal, or where that HSM does not answer.
+    /// If the HSM refuses or does not answer.
     pub fn audit_status(&self, hsm_id: &str, sign: bool) -> Result<AuditStatusReply, Error> {
         let request = AuditStatus { hsm_id: hsm_id.to_owned(), sign };
         match self.call(NO_SESSION, Operation::AuditStatus(request))? {
@@ -37,7 +37,7 @@ impl Client {
         }
     }
 
-    /// Records from `from` on, as many as one reply holds; none where the log ends before.
+    /// Records from `from` on, as many as one reply holds; none if the log ends before.
     ///
     /// # Errors
     /// As [`Client::audit_status`].
@@ -49,7 +49,7 @@ impl Client {
         }
     }
 
-    /// Has an HSM's log forget its beginning up to a checkpoint, whose hash the caller knows.
+    /// Prunes an HSM's log up to a checkpoint whose hash the caller knows.
     ///
     /// # Errors
     /// As [`Client::audit_status`].

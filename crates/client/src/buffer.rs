@@ -1,4 +1,4 @@
-//! Where the answers of a connection are while they are read: a message, and wiped after it.
+//! A connection's receive buffer. It holds one message and is wiped after each.
 
 use std::io::{ErrorKind, Read};
 
@@ -7,12 +7,12 @@ use strongroom_wire::{
     wipe::{Wiped, wipe},
 };
 
-/// What the buffer has room for from the start: most frames.
+/// The initial size, enough for most frames.
 const BYTES_FIRST: usize = 4 * 1024;
-/// What a frame that is larger has taken is given back.
+/// The buffer shrinks again after a larger frame.
 pub(crate) const BYTES_KEPT: usize = 256 * 1024;
 
-/// Where answers are read into.
+/// The receive buffer.
 pub(crate) struct Incoming {
     /// Zero except for the first `used` bytes.
     bytes: Wiped,
@@ -24,8 +24,8 @@ impl Incoming {
         Self { bytes: zeros(BYTES_FIRST), used: 0 }
     }
 
-    /// Reads one frame, in one read where it comes in one piece; [`Incoming::payload`] has it then.
-    /// After a time-out it may be called again, and goes on where it was.
+    /// Reads one frame for [`Incoming::payload`], in one system call if possible. After a time-out, call it again to
+    /// resume.
     ///
     /// # Errors
     /// As [`frame::read_payload`]; bytes after the frame are an error too: the peer answers one

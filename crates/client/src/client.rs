@@ -1,9 +1,8 @@
 //! [`Client`]: one application's use of one cluster.
 //!
-//! In: operations. Out: outcomes. A request goes out on the calling thread's own connection, to one
-//! HSM. Where that fails it goes to another one, until the patience is over: reads and uses of keys
-//! give the same result again; a change keeps its client id and sequence, by which the cluster knows
-//! that it has been done and repeats its answer. How that goes is in `requests`.
+//! In: operations. Out: outcomes. A request uses the calling thread's own connection. If that fails, `requests` tries
+//! other HSMs until the patience runs out. Reads and key uses simply run again. A change keeps its client id and
+//! sequence, so the cluster repeats its first answer.
 
 use std::{
     path::PathBuf,
@@ -38,20 +37,19 @@ use crate::{
     site::Sites,
 };
 
-/// The first connection is given up sooner: a program that starts should say that it cannot.
+/// The first connection times out sooner, so that a starting program fails fast.
 const FIRST_PATIENCE: Duration = Duration::from_secs(2);
 
-/// What a program says about itself when it opens a client.
+/// Describes the program that opens a client.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     /// Name and version, for the HSM's audit log: `strongroom-pkcs11 0.1.0`.
     pub program: String,
-    /// The folder that the program's Strongroom library was loaded from: the `strongroom` binary is
-    /// looked for there.
+    /// The folder of the program's Strongroom library. The client looks for the `strongroom` binary there.
     pub library_dir: Option<PathBuf>,
 }
 
-/// What the HSM said about itself and its cluster when a connection was last opened.
+/// The HSM's description of itself and its cluster, from the newest connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Info {
@@ -61,7 +59,7 @@ pub struct Info {
     pub cluster_id: String,
     /// How far the cluster's set-up has come.
     pub phase: ClusterPhase,
-    /// Which programs the token is for.
+    /// The token's personality.
     pub personality: Personality,
     /// Whether FIPS mode's rules hold (the software is not validated).
     pub fips_mode: bool,
@@ -69,10 +67,10 @@ pub struct Info {
     pub hsms: u32,
 }
 
-/// What goes beside an operation.
+/// Extra data that accompanies an operation.
 #[derive(Clone, Debug, Default)]
 pub struct Beside {
-    /// What others approved of it.
+    /// Quorum approvals.
     pub approvals: Vec<message::Approval>,
     /// The users who share the keys that it makes.
     pub access: Option<message::KeyAccess>,
@@ -80,29 +78,29 @@ pub struct Beside {
     pub conditions: Vec<message::RecordVersion>,
 }
 
-/// One application's use of one cluster: its connections, its login, its numbers. Clones share
-/// them; all methods may be called from any thread.
+/// An application's handle to a cluster: connections, login and sequence numbers. Clones share them; all methods may be
+/// called from any thread.
 ///
 /// After fork, the child must not use its parent's client: it calls [`Client::forget`] and opens
 /// its own.
 #[derive(Clone)]
 pub struct Client(Arc<Inner>);
 
-/// What clones share.
+/// The state that clones share.
 pub(crate) struct Inner {
     pub(crate) config: Config,
     pub(crate) program: String,
     pub(crate) endpoint: Endpoint,
-    /// Asked only when something is wrong, or now and then.
+    /// Locked only after a failure, and now and then to rebalance.
     fleet: Mutex<Fleet>,
     pub(crate) sites: Sites,
-    /// Of the fleet's time.
+    /// The zero of the fleet's clock.
     origin: Instant,
     /// The version of the topology that was last asked for.
     topology: AtomicU64,
-    /// One thread asks for a topology.
+    /// Lets only one thread fetch the topology.
     pub(crate) learning: Mutex<()>,
-    /// Of this process; a child after fork has another.
+    /// Identifies this process. A forked child gets a new one.
     pub(crate) client_id: [u8; 16],
     process: u32,
     pub(crate) numbers: Numbers,
@@ -124,12 +122,12 @@ impl Client {
         Self::open_with(config, Options { program: program.into(), library_dir: None })
     }
 
-    /// Connects once, so that a wrong configuration, an HSM that is not to be trusted, or none at
-    /// all, shows at once. A local HSM that does not run is started.
+    /// Connects once, so that a wrong configuration or an untrusted or missing HSM shows at once. Starts a local HSM if
+    /// needed.
     ///
     /// # Errors
-    /// [`Error::Config`], [`Error::Trust`], [`Error::Start`], or [`Error::Connection`] after two
-    /// seconds (or the configured patience, where that is less).
+    /// [`Error::Config`], [`Error::Trust`], [`Error::Start`], or [`Error::Connection`] after two seconds (or the
+    /// configured patience, if that is less).
     pub fn open_with(config: Config, options: Options) -> Result<Self, Error> {
         let mut client_id = [0; 16];
         aws_lc_rs::rand::fill(&mut client_id)
@@ -169,7 +167,7 @@ impl Client {
         &self.0.config
     }
 
-    /// What the HSM said when a connection was last opened.
+    /// The HSM's greeting on the newest connection.
     #[must_use]
     pub fn info(&self) -> Info {
         let info = self.0.info();
@@ -177,7 +175,7 @@ impl Client {
         info.clone().expect("a client has connected once")
     }
 
-    /// What the HSM says now, asked over a new connection: for after the phase may have changed.
+    /// Fetches a fresh greeting over a new connection. Call it when the phase may have changed.
     ///
     /// # Errors
     /// As [`Client::call`].
@@ -192,17 +190,16 @@ impl Client {
         Ok(self.info())
     }
 
-    /// Carries out an operation in an application's session (0 for none) and gives its outcome,
-    /// `None` where there is nothing to say but success.
+    /// Runs an operation in a session (0 for none). Returns `None` if it succeeds without a result.
     ///
     /// # Errors
-    /// [`Error::Hsm`] where the HSM refuses; [`Error::Connection`] where the connection fails for
-    /// longer than the configured patience.
+    /// [`Error::Hsm`] if the HSM refuses; [`Error::Connection`] if the connection fails for longer than the configured
+    /// patience.
     pub fn call(&self, session: u64, operation: Operation) -> Result<Option<Outcome>, Error> {
         self.0.request(session, operation, Beside::default())
     }
 
-    /// As [`Client::call`], with what goes beside the operation.
+    /// As [`Client::call`], with approvals or key access.
     ///
     /// # Errors
     /// As [`Client::call`].
@@ -289,8 +286,7 @@ impl Client {
             };
             inner.request(0, Operation::Login(login), Beside::default())
         };
-        // A login that an HSM gives which is cut off is of use on that one alone: only where no other has
-        // taken it.
+        // A login from a cut-off HSM works only on that HSM, so accept one only as a last resort.
         let outcome = match prove(true) {
             Err(Error::Hsm { status: CKR_DEVICE_ERROR, .. }) => prove(false),
             outcome => outcome,
@@ -301,17 +297,17 @@ impl Client {
         Ok(inner.go_on_with(Login::new(role, reply.ticket, key))?)
     }
 
-    /// The login for another process of the same program, which may [`Client::resume`] it: as secret as the
-    /// password. `None` where nobody is logged in.
+    /// Exports the login for [`Client::resume`] in another process. It is as secret as the password. `None` if logged
+    /// out.
     #[must_use]
     pub fn login_to_share(&self) -> Option<Zeroizing<Vec<u8>>> {
         self.0.logins.current().1.and_then(|login| login.to_bytes())
     }
 
-    /// Goes on with another process's login, without a password. It ends for both where one logs out.
+    /// Resumes another process's login, without a password. It ends for both if one logs out.
     ///
     /// # Errors
-    /// CKR_USER_NOT_LOGGED_IN where the login has ended, else as [`Client::login`].
+    /// CKR_USER_NOT_LOGGED_IN if the login has ended, else as [`Client::login`].
     pub fn resume(&self, login: &[u8]) -> Result<(), Error> {
         let inner = &*self.0;
         let _turn = inner.login_turn();
@@ -324,7 +320,7 @@ impl Client {
         inner.go_on_with(login)
     }
 
-    /// Ends the login, here in any case, and at the HSM.
+    /// Ends the login at the HSM. The local login ends even if that fails.
     ///
     /// # Errors
     /// CKR_USER_NOT_LOGGED_IN, or as [`Client::call`].
@@ -344,8 +340,8 @@ impl Client {
         }
     }
 
-    /// Ends the login at the HSM where this thread has a connection, without a second try: for a program that
-    /// is about to end, and must not wait for an HSM that is gone. Anything left open there ends after a day.
+    /// Logs out in one attempt, if this thread has a connection: an exiting program must not wait for a dead HSM. A
+    /// login that stays open expires after a day.
     pub fn log_out_at_once(&self) {
         let inner = &*self.0;
         if let (generation, Some(_)) = inner.logins.current() {
@@ -360,11 +356,10 @@ impl Client {
         self.0.logins.role()
     }
 
-    /// In a child after fork: closes the parent's idle connections without a word to the HSM (TLS
-    /// records of two processes must not mix, and the parent goes on using them) and wipes the
-    /// login. Never waits for a lock: the thread that holds it may not exist in the child. A
-    /// connection that another of the parent's threads was using at the fork stays open, unused,
-    /// until the child ends or executes another program.
+    /// In a child after fork: closes the parent's idle connections without writing to them (TLS records of two
+    /// processes must not mix, and the parent goes on using them) and wipes the login. Never waits for a lock: the
+    /// thread that holds it may not exist in the child. A connection that another of the parent's threads was using at
+    /// the fork stays open, unused, until the child ends or executes another program.
     pub fn forget(self) {
         self.0.pool.forget();
         self.0.sites.forget();
@@ -386,7 +381,7 @@ impl Inner {
         self.fleet.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// As the fleet counts time.
+    /// The time on the fleet's clock.
     pub(crate) fn now(&self) -> Moment {
         self.origin.elapsed()
     }
@@ -399,8 +394,8 @@ impl Inner {
         self.topology.fetch_max(version, Ordering::Relaxed);
     }
 
-    /// CloudHSM's clients refuse keys that are on one HSM alone. Where a cluster has no more, that
-    /// would be all: a line in the log, once for each process.
+    /// CloudHSM's clients refuse keys that exist on only one HSM. In a cluster of one that is every key, so we only log
+    /// a warning, once per process.
     fn warn_of_one_hsm(&self) {
         static WARNED: AtomicBool = AtomicBool::new(false);
         let one = self.info().as_ref().is_some_and(|info| info.hsms == 1);
@@ -416,7 +411,7 @@ impl Inner {
         }
     }
 
-    /// Checks that a new connection leads to where the others do.
+    /// Checks that a new connection leads to the same place as the earlier ones.
     pub(crate) fn note(&self, hello: &HelloReply) -> Result<(), Error> {
         let unknown = |what: &str| Error::Protocol(format!("the HSM is in an unknown {what}"));
         let info = Info {
@@ -461,7 +456,7 @@ impl Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        // In a child after fork the connections are the parent's: they are closed without a word.
+        // In a forked child the connections belong to the parent: close them without writing.
         if std::process::id() == self.process {
             self.pool.close_all();
             self.sites.close_all();

@@ -1,4 +1,4 @@
-//! Where the HSMs are and how to behave towards them: `client.json`.
+//! The client's configuration, `client.json`: the HSMs' addresses and the client's options.
 //!
 //! In: the environment and one JSON file in the shape of CloudHSM's `.cfg` files, with keys of our
 //! own beside AWS's. Out: a checked [`Config`], or an error that names the file and the key. A
@@ -24,9 +24,8 @@
 //!   "ping_timeout_ms": 40
 //! }
 //! ```
-//! or with several `clusters`, of which each has its own `cluster_id` and `cluster_key`, and a program
-//! says which it means;
-//! or `{"local": {"dir": "/home/me/.local/share/strongroom", "slots": 1}, "personality": "token"}`.
+//! The file may list several `clusters`, each with its own `cluster_id` and `cluster_key`; the program then picks one.
+//! A local HSM is `{"local": {"dir": "/home/me/.local/share/strongroom", "slots": 1}, "personality": "token"}`.
 
 mod document;
 mod environment;
@@ -51,20 +50,19 @@ pub use replace::copy_aside;
 
 use crate::{Error, fleet::PONG, trust::Anchor};
 
-/// How long a request goes on after its connection failed, where the file doesn't say.
+/// The default for how long a request is retried after its connection failed.
 pub const PATIENCE_DEFAULT: Duration = Duration::from_secs(10);
-/// How long an answer may take, where the file doesn't say. An HSM with two cores under load may
-/// need many seconds for an RSA-4096 key.
+/// The default time-out of an answer. An HSM with two cores under load may need many seconds for an RSA-4096 key.
 pub const ANSWER_TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 
-/// Local HSMs of one program: each is a process.
+/// The most local HSMs that one program may use. Each is a process.
 pub const SLOTS_MAX: usize = 16;
 
 /// A checked configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Config {
-    /// The file that it was read from; `None` where there is none.
+    /// The file that it was read from; `None` if there is none.
     pub source: Option<PathBuf>,
     /// What to connect to.
     pub target: Target,
@@ -72,18 +70,17 @@ pub struct Config {
     pub personality: Option<Personality>,
     /// CloudHSM's options.
     pub options: HsmOptions,
-    /// Where messages for people go.
+    /// The log settings.
     pub logging: Logging,
     /// How many local HSMs a PKCS#11 program sees, each a slot: see [`Config::load_slots`].
     pub slots: usize,
     /// The availability zone that this machine is in: its HSMs are used first. Empty for none.
     pub zone: String,
-    /// How long a request goes on after its connection failed, before it fails.
+    /// How long a request is retried after its connection failed.
     pub patience: Duration,
     /// How long an answer may take before its connection counts as failed.
     pub answer_timeout: Duration,
-    /// How long an HSM of several may leave a ping without an answer before it counts as dead. More
-    /// than the way there and back.
+    /// One of several HSMs counts as dead if a ping takes longer. It must exceed the round-trip time.
     pub ping_timeout: Duration,
     /// A warning for each member of the file that has no effect.
     pub ignored: Vec<String>,
@@ -110,18 +107,15 @@ pub struct Cluster {
     pub hsm_ca_file: PathBuf,
     /// Its HSMs that are enabled; at least one.
     pub servers: Vec<Server>,
-    /// SHA-256 of the cluster key's SubjectPublicKeyInfo, where the client is pinned to it. Where the
-    /// cluster gets a new key there are several for a while, the newest last: an HSM with any of them
-    /// is taken, until one has shown a newer key; older ones are refused from then on. A client follows
-    /// [`Config::source`]: pins that are written there hold for its next connection.
+    /// Pins: the SHA-256 of the cluster key's SubjectPublicKeyInfo. During a key change there are several, the newest
+    /// last. The client accepts any of them, but refuses older ones once an HSM has shown a newer key. New pins in
+    /// [`Config::source`] apply from the next connection.
     pub cluster_keys: Vec<[u8; 32]>,
     /// The id that the cluster is known by, which its certificate must carry.
     pub cluster_id: Option<String>,
-    /// What the certificate must carry instead: of a cluster that was restored from a backup, the id of the
-    /// cluster that was backed up.
+    /// For a restored cluster: the id of the original cluster, which the certificate must carry instead.
     pub certified_id: Option<String>,
-    /// This client's certificate with its chain, and its private key, both PEM: where the cluster
-    /// asks for one (mTLS).
+    /// This client's certificate and key, for a cluster that uses mTLS.
     pub client_certificate: Option<ClientCertificate>,
 }
 
@@ -168,15 +162,15 @@ pub enum RetryMode {
     Standard,
 }
 
-/// Where messages for people go: AWS's `logging`.
+/// The log settings: AWS's `logging`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Logging {
-    /// The file; `None` is the terminal (standard error), where `terminal` says so, else nowhere.
+    /// The log file. With `None`, messages go to standard error if `terminal` is set, else nowhere.
     pub file: Option<PathBuf>,
     /// Whether messages go to standard error.
     pub terminal: bool,
-    /// The least serious that is written.
+    /// The lowest level that is logged.
     pub level: LogLevel,
     /// When a new file is begun.
     pub rotation: LogRotation,
@@ -212,14 +206,14 @@ impl Config {
     /// else `/etc/strongroom/client.json`; else a local HSM in `$XDG_DATA_HOME/strongroom`.
     ///
     /// # Errors
-    /// [`Error::Config`] where a file exists that cannot be used, or that anyone may write to.
+    /// [`Error::Config`] if a file exists that cannot be used, or that anyone may write to.
     pub fn load() -> Result<Self, Error> {
         Self::load_from(&Environment::current())
     }
 
-    /// The configurations of a program that uses all that is configured, one for each PKCS#11 slot: each
-    /// of several clusters, unless `$STRONGROOM_CLUSTER` says which; of local HSMs as many as `slots` or
-    /// `$STRONGROOM_SLOTS` says, the first in the folder itself, the others in `slot-1`, `slot-2` … there.
+    /// One configuration for each PKCS#11 slot. Each cluster is a slot, unless `$STRONGROOM_CLUSTER` picks one. `slots`
+    /// or `$STRONGROOM_SLOTS` gives the number of local HSMs: the first lives in the folder itself, the others in its
+    /// subfolders `slot-1`, `slot-2` …
     ///
     /// # Errors
     /// As [`Config::load`].
@@ -227,13 +221,13 @@ impl Config {
         Self::load_slots_from(&Environment::current())
     }
 
-    /// A local HSM in `dir`, with everything else as it is without a configuration.
+    /// A local HSM in `dir`, with default settings.
     #[must_use]
     pub fn local(dir: impl Into<PathBuf>) -> Self {
         Self::with_target(Target::Local { dir: dir.into() })
     }
 
-    /// A cluster's HSMs, with everything else as it is without a configuration.
+    /// A cluster's HSMs, with default settings.
     #[must_use]
     pub fn cluster(hsm_ca_file: impl Into<PathBuf>, servers: Vec<Server>) -> Self {
         Self::with_target(Target::Cluster(Cluster {

@@ -1,9 +1,9 @@
 //! One connection to one HSM: frames over TLS 1.3, or over a UNIX socket, the first request, and
 //! attaching to a client's login.
 //!
-//! A small request is one write, its answer one read. Buffers that held a message are wiped after
-//! it. Dropping a connection closes its file descriptor and writes nothing: so that a child after
-//! fork can let go of its parent's connections. [`Connection::close`] says goodbye.
+//! A small request is one write, its answer one read. Buffers that held a message are wiped after it. Dropping a
+//! connection closes its file descriptor and writes nothing, so a forked child can drop its parent's connections.
+//! [`Connection::close`] shuts down cleanly.
 
 use std::{
     io::{self, BufReader, ErrorKind, Read, Write},
@@ -45,34 +45,31 @@ use crate::{
 const TLS_READ_BYTES: usize = 34 * 1024;
 /// Ciphertext that waits for one write.
 const TLS_WRITE_BYTES: usize = 256 * 1024;
-/// A read or write that waits for longer asks what to do about it. As long as it takes for an HSM to
-/// be overdue, so that a request that is answered in time costs no more system calls.
+/// A blocked read or write calls [`Wait`] after this time. It equals the overdue time, so a prompt answer costs no
+/// extra system call.
 pub(crate) const SLICE: Duration = crate::fleet::OVERDUE;
 
-/// Why a request on a connection has no answer that stands.
+/// Why a request got no final answer.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// The connection is of no use any more; another one may be.
+    /// The connection is unusable; another may work.
     Lost {
-        /// How.
         setback: Setback,
         /// Whether the HSM may have got the request.
         sent: bool,
-        /// Why.
         reason: String,
     },
-    /// The HSM can't now: [`Setback::Elsewhere`] or [`Setback::Again`]. The connection is good.
+    /// The HSM can't serve now: [`Setback::Elsewhere`] or [`Setback::Again`]. The connection is good.
     Refused {
-        /// Which.
         setback: Setback,
         /// CKR_…
         status: u64,
-        /// Its words.
+        /// The HSM's message.
         message: String,
     },
     /// The HSM that answered is not trusted; another may be.
     Distrusted(Error),
-    /// Nothing else would help.
+    /// A retry would not help.
     Final(Error),
 }
 
@@ -92,9 +89,9 @@ fn broken(reason: impl ToString) -> Failure {
     Failure::Lost { setback: Setback::Broken, sent: true, reason: reason.to_string() }
 }
 
-/// What to do about a read or write that nothing came of for a [`SLICE`].
+/// Decides what to do when a read or write has made no progress for a [`SLICE`].
 pub(crate) trait Wait {
-    /// Returns when to try again.
+    /// Returns when the caller should try again.
     ///
     /// # Errors
     /// The caller must drop the connection.
@@ -124,13 +121,13 @@ pub(crate) struct Connection {
     pub(crate) site: Arc<Site>,
     /// Whether a request is under way on it, as the site counts them.
     under_way: bool,
-    /// When its thread looks whether another HSM is better.
+    /// When its thread next checks for a better HSM.
     pub(crate) choose_again: Instant,
-    /// What the HSM takes: more where it knows whom from.
+    /// The largest request that the HSM accepts. It is higher for an authenticated client.
     request_limit: usize,
     /// The message set that both sides speak.
     pub(crate) api_level: u32,
-    /// What a ticket's proof signs.
+    /// The channel binding that a ticket's proof signs.
     pub(crate) binding: [u8; 32],
     /// The login (or none) that it has attached with.
     pub(crate) attached: Option<Generation>,
@@ -181,15 +178,15 @@ impl Tls {
             Some(own) => config.with_client_cert_resolver(own),
             None => config.with_no_client_auth(),
         };
-        // Every connection proves the HSM's identity anew.
+        // Every connection proves the HSM's identity again.
         config.resumption = Resumption::disabled();
         config.enable_sni = false;
         Ok(Self { config: Arc::new(config), anchor })
     }
 }
 
-/// The identity of the HSM at an address, as its certificate says after all checks: a TLS handshake and no more.
-/// `configure-…` tools record [`Identity::cluster_key`] as the pin.
+/// Returns the verified identity of the HSM at an address, from a TLS handshake alone. `configure-…` tools record
+/// [`Identity::cluster_key`] as the pin.
 ///
 /// # Errors
 /// [`Error::Config`], [`Error::Trust`], or [`Error::Connection`] after one attempt.
@@ -281,13 +278,13 @@ impl Connection {
         }
     }
 
-    /// A request of the application's begins. Returns the HSM's answers so far.
+    /// Starts counting an application request. Returns the number of the HSM's answers so far.
     pub(crate) fn begin(&mut self) -> u32 {
         self.under_way = true;
         self.site.load.begin()
     }
 
-    /// It has its answer. Where it gets none, dropping the connection tells.
+    /// Counts the request as answered. Dropping the connection counts it as failed.
     pub(crate) fn answered(&mut self) {
         if std::mem::take(&mut self.under_way) {
             self.site.load.answered();
@@ -324,7 +321,7 @@ impl Connection {
         Ok(hello)
     }
 
-    /// Takes note of what it has attached with.
+    /// Records the login that the connection has attached with.
     pub(crate) fn set_attached(&mut self, generation: Generation, with_ticket: bool) {
         self.attached = Some(generation);
         self.with_ticket = with_ticket;
@@ -365,7 +362,7 @@ impl Connection {
         });
         sent.map_err(|error| match (given_up, error) {
             (Some(failure), _) => failure,
-            // Part of the frame may have been sent: whether all of it came through is not known.
+            // The HSM may or may not have received the whole frame.
             (None, FrameError::Io(e)) => broken(e),
             (None, too_long) => {
                 let limited = self.request_limit < FRAME_BYTES_MAX;
@@ -432,8 +429,7 @@ impl Connection {
         Ok(Pong::Answered)
     }
 
-    /// Whether the peer still holds an idle connection open, as far as is known here without
-    /// asking it.
+    /// Whether an idle connection still looks open. Sends nothing.
     pub(crate) fn is_alive(&mut self) -> bool {
         match &mut self.stream {
             Stream::Unix(socket) => !socket.has_something_to_read(),
@@ -446,7 +442,7 @@ impl Connection {
         }
     }
 
-    /// Closes in order, as far as that goes without waiting.
+    /// Closes cleanly, as far as possible without waiting.
     pub(crate) fn close(mut self) {
         if let Stream::Tls(stream) = &mut self.stream {
             stream.tls.send_close_notify();
@@ -463,17 +459,16 @@ impl Drop for Connection {
     }
 }
 
-/// What became of a ping.
+/// The result of a ping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pong {
     Answered,
     Silence,
-    /// What else was waited for came first. The answer to the ping is still to come, so the connection
-    /// is of no use any more.
+    /// The other socket became ready first. The pong is still due, so this connection is now unusable.
     OtherReady,
 }
 
-/// A reply that says that the request may do better is a failure to be acted on.
+/// Turns a reply that invites a retry into a failure.
 pub(crate) fn check_retry(reply: &Reply) -> Result<(), Failure> {
     let setback = match Retry::try_from(reply.retry) {
         _ if reply.status == 0 => return Ok(()),
@@ -493,7 +488,7 @@ pub(crate) fn check_status(reply: &Reply) -> Result<(), Failure> {
     }
 }
 
-/// A failure of a request of the client's own: the caller's has not been sent.
+/// Marks the failure of an internal request: the caller's request has not been sent.
 pub(crate) fn not_the_callers(failure: Failure) -> Failure {
     match failure {
         Failure::Lost { setback, reason, .. } => Failure::Lost { setback, sent: false, reason },
@@ -557,7 +552,7 @@ impl TlsStream {
     }
 }
 
-/// Which of rustls' errors in the handshake say that the peer is not one to be trusted.
+/// Picks out the handshake errors that mean an untrusted peer.
 fn handshake_failure(error: rustls::Error) -> Failure {
     use rustls::{CertificateError, Error as TlsError, OtherError};
     let why = match &error {
@@ -589,7 +584,7 @@ impl Stream {
         }
     }
 
-    /// Where nothing goes out for a [`SLICE`], `wait` says whether to go on.
+    /// If nothing goes out for a [`SLICE`], `wait` decides whether to go on.
     fn write_frame(
         &mut self,
         mut frame: &[u8],
@@ -601,7 +596,7 @@ impl Stream {
                 Self::Tls(stream) => stream.tls.writer().write(frame),
             };
             match written {
-                // TLS takes no more before what it has is sent.
+                // TLS accepts no more until its buffer is sent.
                 Ok(taken) => frame = &frame[taken..],
                 Err(e) if e.kind() == ErrorKind::TimedOut => wait(self.socket())?,
                 Err(e) => return Err(e),

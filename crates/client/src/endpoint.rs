@@ -1,4 +1,4 @@
-//! How a connection is made: to an HSM of a cluster, or to the local HSM.
+//! Opens connections to a cluster's HSM or to the local HSM.
 
 use std::{
     path::PathBuf,
@@ -18,22 +18,22 @@ use crate::{
     trust::Anchor,
 };
 
-/// How long a connection may take to be made.
+/// The time limit for opening a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Haste {
     /// There is nowhere else to go.
     None,
     /// Another HSM would do.
     Some,
-    /// To ask the HSM whether it is there, where no connection is kept for that. A machine under
-    /// load takes its time to shake hands; its kernel answers at once, or within this time.
+    /// For a ping, if no ping connection is open. A loaded machine is slow to shake hands, but its kernel accepts
+    /// within this time.
     Ask(Duration),
     /// An application's request waits meanwhile, and does not need this HSM.
     Great,
 }
 
 impl Haste {
-    /// For the connection, and for all of it with TLS and the first request.
+    /// Two deadlines: for the socket, and for everything including TLS and the first request.
     fn deadlines(self) -> (Instant, Instant) {
         let ms = Duration::from_millis;
         let (connect, all) = match self {
@@ -54,7 +54,7 @@ pub(crate) enum Endpoint {
 }
 
 impl Endpoint {
-    /// With the HSMs that the configuration names.
+    /// Also returns the configured HSMs.
     pub(crate) fn new(
         config: &Config,
         library_dir: Option<PathBuf>,
@@ -62,7 +62,7 @@ impl Endpoint {
         Ok(match &config.target {
             Target::Cluster(cluster) => {
                 let mut anchor = Anchor::open(cluster)?;
-                // The program may go to another folder.
+                // The program may change its working directory.
                 if let Some(Ok(file)) = config.source.as_deref().map(std::path::absolute) {
                     anchor = anchor.following(file);
                 }
@@ -77,7 +77,7 @@ impl Endpoint {
         })
     }
 
-    /// Whether it is a cluster's.
+    /// Whether this is a cluster rather than a local HSM.
     pub(crate) fn is_cluster(&self) -> bool {
         matches!(self, Self::Cluster(_))
     }

@@ -1,4 +1,4 @@
-//! What goes wrong at the client, by whose fault it is.
+//! The client's errors, grouped by who is at fault.
 
 use crate::pkcs11::{
     CKR_DEVICE_ERROR, CKR_FUNCTION_FAILED, CKR_GENERAL_ERROR, CKR_TOKEN_NOT_PRESENT,
@@ -27,8 +27,8 @@ pub enum Error {
     /// The configuration's fault. Names the file and the key.
     #[error("configuration: {0}")]
     Config(String),
-    /// What answers is not an HSM of the configured cluster. Names the check that failed. Nothing
-    /// was sent but a TLS handshake.
+    /// The peer is not an HSM of the configured cluster. Names the check that failed. Nothing was sent but a TLS
+    /// handshake.
     #[error("not trusted: {0}")]
     Trust(String),
     /// No HSM answered within the client's patience.

@@ -1,4 +1,4 @@
-//! What one HSM says of itself before anybody has logged in.
+//! Fetches one HSM's greeting, without a login.
 
 use std::{
     sync::Arc,
@@ -16,10 +16,10 @@ use crate::{
     trust::Anchor,
 };
 
-/// Connects to one HSM, checks who it is, and asks it what it speaks: one attempt, without a login.
+/// Connects to one HSM, verifies it, and returns its greeting. Makes one attempt.
 ///
 /// # Errors
-/// [`Error::Config`], [`Error::Trust`], [`Error::Connection`], or what the HSM says to the first request.
+/// [`Error::Config`], [`Error::Trust`], [`Error::Connection`], or the HSM's refusal of the first request.
 pub fn greet(cluster: &Cluster, server: &Server, program: &str) -> Result<HelloReply, Error> {
     let tls = Tls::new(Arc::new(Anchor::open(cluster)?), cluster.client_certificate.as_ref())?;
     let fleet = Fleet::new(std::slice::from_ref(server), "");

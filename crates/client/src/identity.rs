@@ -1,8 +1,7 @@
 //! A client's own certificate, for clusters that ask for one (mTLS).
 //!
-//! In: two files. Out: what TLS shows and signs with. The certificate may be X.509 v1, as
-//! `openssl x509 -req` makes it, so it is not parsed here: whether it is good is the HSM's to say. Never:
-//! a word of the private key in an error.
+//! In: two files. Out: the chain and signing key for TLS. The certificate may be X.509 v1, as `openssl x509 -req` makes
+//! it, so it is not parsed here: the HSM checks it. No error may quote the private key.
 
 use std::io;
 use std::path::Path;
@@ -17,7 +16,7 @@ use zeroize::Zeroizing;
 
 use crate::{Error, config::ClientCertificate, kept};
 
-/// Certificates of one chain.
+/// The longest chain.
 const CHAIN_MAX: usize = 8;
 
 /// The certificate and key of these files.
@@ -47,7 +46,7 @@ pub(crate) fn load(
     Ok(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key))))
 }
 
-/// A file of the client's own.
+/// Reads the client's certificate or key file.
 pub(crate) fn read(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
     kept::content(path, |path| strongroom_files::read(path, |file| Ok(file.to_vec())))
 }

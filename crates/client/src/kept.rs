@@ -1,11 +1,10 @@
-//! What the files of the configuration held, for a server that can't read them any more.
+//! Caches the configuration's files for a server that can no longer read them.
 //!
 //! Servers read their files as root, go to another root folder and become another user (HAProxy, Postfix,
 //! Dovecot, nginx), and connect to the HSM when the first client comes, often in a child process.
 //!
-//! In: what is read while the process has its rights. Out: the same again, where reading fails and the
-//! process has another root folder or another user than then. Never for a process that has its rights: to it
-//! a file that is gone is gone.
+//! The cache answers only if a read fails and the process's root folder or user has changed since. Otherwise a deleted
+//! file counts as gone.
 
 use std::{
     collections::BTreeMap,
@@ -20,16 +19,15 @@ use zeroize::Zeroizing;
 
 use crate::{config::Server, system::Standpoint};
 
-/// How often a thread looks for the lock. It is held for a moment, but for ever in a child whose parent
-/// had it at the fork.
+/// How often a thread tries the lock. A child never gets it if its parent held it at the fork.
 const LOOKS_MAX: usize = 1_000;
 
-/// What the files held; `None` of one that was not there.
+/// The files' contents; `None` for a missing file.
 static FILES: Kept<PathBuf, Option<Zeroizing<Vec<u8>>>> = Kept::new();
-/// What addresses the names had.
+/// Resolved host names.
 static ADDRESSES: Kept<String, Vec<SocketAddr>> = Kept::new();
 
-/// What was learned, with where the process stood then.
+/// Cached values, each with the process's root folder and user at the time.
 struct Kept<K, V>(Mutex<BTreeMap<K, (Standpoint, V)>>);
 
 impl<K: Ord, V: Clone> Kept<K, V> {
@@ -43,7 +41,7 @@ impl<K: Ord, V: Clone> Kept<K, V> {
         }
     }
 
-    /// What is known from another standpoint.
+    /// The cached value, if the root folder or user has changed since.
     fn known(&self, key: &K) -> Option<V> {
         let kept = self.lock()?;
         let (standpoint, value) = kept.get(key)?;
@@ -75,7 +73,7 @@ pub(crate) fn content(
 /// Whether a file is there, or was before the process gave up its rights.
 ///
 /// # Errors
-/// Where it may not even be looked at.
+/// If the file is inaccessible.
 pub(crate) fn exists(path: &Path) -> io::Result<bool> {
     FILES.exists(path)
 }
@@ -188,9 +186,6 @@ mod tests {
         assert_eq!(kept.content(there, gone).unwrap().as_slice(), b"text");
         assert!(kept.exists(there).unwrap() && !kept.exists(absent).unwrap());
         let refused = |_: &Path| Err(io::Error::other("anyone may write to this file"));
-        assert!(
-            kept.content(there, refused).is_err(),
-            "an existing file's error is reported"
-        );
+        assert!(kept.content(there, refused).is_err(), "an existing file's error is reported");
     }
 }

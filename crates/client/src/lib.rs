@@ -1,8 +1,7 @@
 //! The blocking client: configuration, trust, connections, login, retry.
 //!
-//! In: a [`Config`] and operations of `strongroom-wire`. Out: outcomes, or an [`Error`] that is named
-//! by whose fault it is and maps to a CKR_ value. The PKCS#11 module, the command line and every
-//! other front sit on it.
+//! In: a [`Config`] and operations of `strongroom-wire`. Out: outcomes, or an [`Error`] that says who is at fault and
+//! maps to a CKR_ value. The PKCS#11 module, the command line and every other front sit on it.
 //!
 //! It must never send anything before the HSM's certificate chain has passed every check of
 //! [`trust`], never run a change twice, never keep a password after it was sent, never start a
@@ -11,15 +10,15 @@
 //! - [`config`]: where the HSMs are; reading and editing `client.json`.
 //! - [`trust`]: leaf ← cluster ← customerCA, and nothing else.
 //! - [`pin`]: a user and a password in one secret.
-//! - `pins`: which keys of the cluster are taken, also after the file has changed.
+//! - `pins`: the accepted cluster keys, which follow the file.
 //! - [`named_keys`]: files that give keys a name on one machine.
-//! - [`pkcs11`]: PKCS#11's numbers, as wide as they travel.
-//! - `requests`: the way of one request, from HSM to HSM where it must be.
+//! - [`pkcs11`]: PKCS#11's numbers, as 64-bit values.
+//! - `requests`: sending one request, with failover.
 //! - `endpoint`: how a connection is made.
-//! - `site`: what is kept for each HSM.
-//! - `kept`: what the configuration's files held, for a server that has given up its rights.
+//! - `site`: the state for each HSM.
+//! - `kept`: cached configuration files, for a server that has given up its rights.
 //! - `connection`, `socket`: one connection: frames, TLS, the first request, attaching.
-//! - `buffer`: where messages stay while they are sent and read, and no longer.
+//! - `buffer`: message buffers, wiped after use.
 //! - `pool`: one connection for each calling thread.
 //! - `numbers`: sequences, so that a change that is sent again is not done again.
 //! - `login`: the ticket and the key that proves it.
@@ -27,10 +26,10 @@
 //! - `audit`: the audit logs of the HSMs.
 //! - `value`: the value of an extractable key.
 //! - `local`: the HSM that is started on demand.
-//! - `system`: what files and processes are on this system.
+//! - `system`: platform code for files and processes.
 //! - [`seen`]: how new a state a request needs.
-//! - [`fleet`]: what is known of the HSMs, and where a request goes.
-//! - [`identify`]: who answers at an address, for the configure tools; [`greet()`]: and what it speaks.
+//! - [`fleet`]: the HSMs' health, and the choice among them.
+//! - [`identify`], [`greet()`]: the identity and versions of the HSM at an address, for the configure tools.
 //! - [`client`]: [`Client`], which ties these together.
 
 #![forbid(unsafe_code)]

@@ -1,5 +1,5 @@
-//! The local HSM: a private one of this user, behind a UNIX socket in its data folder, that is
-//! started when somebody needs it and ends when nobody does.
+//! The local HSM: private to this user, behind a UNIX socket in its data folder. It starts on demand and ends when
+//! idle.
 //!
 //! In: a data folder. Out: a connected socket. The HSM's process is not this library's child for
 //! long: `strongroom hsm --local` returns as soon as the HSM listens, and is waited for here.
@@ -33,9 +33,9 @@ use crate::{
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 /// How long a start may take.
 const START_TIMEOUT: Duration = Duration::from_secs(15);
-/// Bytes of what the starter says when it fails.
+/// The size limit of the starter's error message.
 const REASON_BYTES_MAX: usize = 1024;
-/// Environment variables that the HSM gets; a PIN among the others is none of its business.
+/// The only environment variables that the HSM gets. Others may hold a PIN.
 const VARIABLES: [&str; 9] = [
     "PATH",
     "HOME",
@@ -63,14 +63,14 @@ impl Local {
         personality: Option<Personality>,
         library_dir: Option<PathBuf>,
     ) -> Result<Self, Error> {
-        // The HSM's working folder is another one.
+        // The HSM has a different working directory.
         let dir = std::path::absolute(dir)
             .map_err(|e| Error::Config(format!("{}: {e}", dir.display())))?;
         let personality = personality.unwrap_or(Personality::Token);
         Ok(Self { dir, personality, library_dir, starting: Mutex::new(()) })
     }
 
-    /// A connected socket; starts the HSM where it does not run.
+    /// A connected socket; starts the HSM if it does not run.
     pub(crate) fn connect(&self) -> Result<Socket, Failure> {
         if let Some(socket) = self.try_connect()? {
             return Ok(socket);
@@ -106,7 +106,7 @@ impl Local {
         let _ = std::io::stderr().write_all(line.as_bytes());
     }
 
-    /// `None` where no HSM listens.
+    /// `None` if no HSM listens.
     fn try_connect(&self) -> Result<Option<Socket>, Failure> {
         for path in socket_paths(&self.dir) {
             match Socket::unix(&path) {
@@ -122,7 +122,7 @@ impl Local {
         Ok(None)
     }
 
-    /// Starts the HSM and waits until it listens. Gives its reason where it does not.
+    /// Starts the HSM and waits until it listens. Gives its reason if it does not.
     fn start(&self) -> Result<Option<String>, Error> {
         let binary = find_binary(self.library_dir.as_deref())?;
         tracing::debug!(dir = %self.dir.display(), binary = %binary.display(), "starting the local HSM");
@@ -150,8 +150,7 @@ impl Local {
     }
 }
 
-/// Waits for the starter. The host program may reap its children by itself, or ignore SIGCHLD:
-/// then its status is not to be had.
+/// Waits for the starter. The host program may reap its children by itself, or ignore SIGCHLD: then its status is lost.
 fn wait(child: &mut Child) -> Result<Option<ExitStatus>, Error> {
     let deadline = Instant::now() + START_TIMEOUT;
     let mut pause = Duration::from_micros(500);
@@ -170,8 +169,7 @@ fn wait(child: &mut Child) -> Result<Option<ExitStatus>, Error> {
     }
 }
 
-/// `DIR/hsm.sock`, and where that is too long for a socket, the path that the HSM wrote to
-/// `DIR/socket`.
+/// `DIR/hsm.sock`, and, if that is too long for a socket, the path that the HSM wrote to `DIR/socket`.
 fn socket_paths(dir: &Path) -> impl Iterator<Item = PathBuf> {
     let direct = dir.join("hsm.sock");
     let named = fs::read(dir.join("socket")).ok();

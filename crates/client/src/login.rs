@@ -1,8 +1,7 @@
 //! A login: the ticket and the key that proves it.
 //!
-//! The password is gone once the HSM has answered. What stays is a ticket, which every HSM of the
-//! cluster takes, but only with a signature over the connection that it is used on, by a key that was
-//! made for this login and never leaves this process.
+//! The password is gone once the HSM has answered. A ticket remains. Every HSM accepts it, but only with a signature
+//! over the connection, by a key that the client made for this login.
 
 use std::sync::{
     Arc, Mutex, MutexGuard, PoisonError, TryLockError,
@@ -19,7 +18,7 @@ use zeroize::Zeroizing;
 
 use crate::Error;
 
-/// Of an Ed25519 key (RFC 8032, 5.1.5).
+/// The seed length of an Ed25519 key (RFC 8032, 5.1.5).
 const SEED_BYTES: usize = 32;
 
 /// A key that proves a ticket: one for each login.
@@ -38,7 +37,6 @@ impl ProofKey {
     }
 }
 
-/// One login.
 pub(crate) struct Login {
     role: Role,
     ticket: Zeroizing<Vec<u8>>,
@@ -70,7 +68,7 @@ impl Login {
     }
 }
 
-/// The number of a login, or of the time without one: it rises with each login and logout.
+/// A counter that rises with each login and logout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Generation(u64);
 
@@ -85,12 +83,12 @@ impl Logins {
         Self { generation: AtomicU64::new(0), current: Mutex::new(None) }
     }
 
-    /// What a connection must have attached with to be used now. One atomic load.
+    /// The generation that a usable connection must have attached with. One atomic load.
     pub(crate) fn generation(&self) -> Generation {
         Generation(self.generation.load(Ordering::Acquire))
     }
 
-    /// The login and its generation, of one moment.
+    /// The login and its generation, read together.
     pub(crate) fn current(&self) -> (Generation, Option<Arc<Login>>) {
         let current = self.lock();
         (self.generation(), current.clone())
@@ -112,7 +110,7 @@ impl Logins {
         }
     }
 
-    /// Wipes the login where that is possible without waiting.
+    /// Wipes the login if that is possible without waiting.
     pub(crate) fn forget(&self) {
         match self.current.try_lock() {
             Ok(mut current) => self.set(&mut current, None),
@@ -131,7 +129,7 @@ impl Logins {
     }
 }
 
-/// The request that makes a connection one of `client_id`'s, under its login where there is one.
+/// The request that makes a connection one of `client_id`'s, under its login if there is one.
 pub(crate) fn attach(client_id: &[u8; 16], binding: &[u8; 32], login: Option<&Login>) -> Attach {
     let (ticket, proof) = match login {
         None => (Vec::new(), Vec::new()),

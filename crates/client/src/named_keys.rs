@@ -1,6 +1,6 @@
-//! Files that give keys in the HSM a name on one machine: in the folder `keys` beside the configuration, each
-//! called as its key is to be called there. `cloudhsm-cli key generate-file` writes them, the CNG key storage
-//! provider reads them: a label that several keys have is no name.
+//! Files that name HSM keys on one machine, since labels need not be unique. They lie in the folder `keys` beside the
+//! configuration, and the file's name is the key's. `cloudhsm-cli key generate-file` writes them; the CNG key storage
+//! provider reads them.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 const FOLDER: &str = "keys";
 const LINE: &str = "key-reference=0x";
 
-/// Where such files lie that count for the programs of this configuration file.
+/// The folder of key names for this configuration file.
 #[must_use]
 pub fn folder(config: &Path) -> PathBuf {
     config.with_file_name(FOLDER)
@@ -28,13 +28,13 @@ pub fn file(folder: &Path, name: &str) -> PathBuf {
     folder.join(file)
 }
 
-/// What stands in the file.
+/// The file's content.
 #[must_use]
 pub fn content(handle: u64) -> String {
     format!("{LINE}{handle:016x}\n")
 }
 
-/// The handle of the key that has a name here; `None` where no file says so.
+/// The handle of a named key; `None` if no file names it.
 #[must_use]
 pub fn find(folder: &Path, name: &str) -> Option<u64> {
     let text = strongroom_files::read(&file(folder, name), strongroom_files::text::decode).ok()?;

@@ -1,4 +1,4 @@
-//! In place of `local` where HSMs don't run.
+//! Replaces `local` on platforms that can't run an HSM.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,7 @@ use strongroom_wire::message::Personality;
 
 use crate::{Error, connection::Failure, socket::Socket};
 
-/// There is none.
+/// Has no values.
 pub(crate) enum Local {}
 
 impl Local {

@@ -1,9 +1,8 @@
 //! The numbers that go with a request: its sequence, and the lowest sequence still without an answer.
 //!
-//! A change keeps its sequence when it is sent again, so the HSM gives the first answer instead of
-//! doing it twice. What must hold: `lowest` is never above the sequence of a change that is still
-//! without an answer, or the HSM might forget that answer. Reads don't take part in it: only
-//! changes are remembered by the HSM.
+//! A change keeps its sequence when it is sent again, so the HSM gives the first answer instead of doing it twice.
+//! Invariant: `lowest` is never above the sequence of a change that is still without an answer, or the HSM might forget
+//! that answer. Reads don't count, since the HSM remembers only changes.
 
 use std::{
     collections::BTreeSet,
@@ -56,9 +55,9 @@ impl Numbers {
         }
     }
 
-    /// The next sequence. The HSM remembers [`REMEMBERED_REPLIES_MAX`] answers from the lowest open
-    /// change on: a change that would push that one's answer out waits until it has come. So one that
-    /// is sent again and again, while an HSM is lost, holds up only the 64th after it.
+    /// The next sequence. The HSM remembers [`REMEMBERED_REPLIES_MAX`] answers from the lowest open change on: a change
+    /// that would push that one's answer out waits until it has come. So a change that is being retried blocks only the
+    /// 64th after it.
     pub(crate) fn begin(&self, change: bool) -> Sequence<'_> {
         if !change {
             let number = self.next.fetch_add(1, Ordering::Relaxed);

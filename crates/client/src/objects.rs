@@ -1,13 +1,11 @@
-//! Session objects as the client keeps them: so that they outlive the HSM that they were made on.
+//! The client's copies of its session objects, so that they outlive the HSM that made them.
 //!
-//! In: what replies carry, and what was destroyed. Out: what another HSM lacks before it can serve a
-//! request. The objects are masked under a key of the login: the client can't read them, and they are
-//! of no use to anybody else.
+//! In: objects from replies, and destructions. Out: the updates that another HSM needs. The objects are masked under a
+//! key of the login: the client can't read them, and they are of no use to anybody else.
 //!
-//! Changes are counted. Of each HSM it is known up to which change it has all objects
-//! ([`Progress`]); what came later it gets before it is next asked for an object. An HSM
-//! that may have lost its memory starts again from 0: putting an object onto an HSM that has it
-//! changes nothing.
+//! Changes are numbered, and [`Progress`] records how far each HSM has come. An HSM gets the later changes before its
+//! next request that needs objects. One that may have lost its memory starts again from 0; restoring an object twice is
+//! harmless.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -26,10 +24,9 @@ use strongroom_wire::{
 
 /// Bytes of all kept objects. An object that does not fit is lost with its HSM.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
-/// What was destroyed is remembered for HSMs that still have it, so many at most: beyond that it stays
-/// there until its session ends.
+/// The most destructions to remember for other HSMs. Beyond that, their copies stay until the session ends.
 const GONE_MAX: usize = 4096;
-/// Bytes of the objects in one request, with room for what stands around them.
+/// Bytes of the objects in one request, with room for the framing.
 const RESTORE_BYTES_MAX: usize = FRAME_BYTES_MAX / 2;
 
 /// The session objects of one client.
@@ -43,7 +40,7 @@ pub(crate) struct Objects {
 struct Kept {
     objects: HashMap<u64, Object>,
     bytes: usize,
-    /// What other HSMs may still have, by the change that destroyed it.
+    /// Destroyed objects that other HSMs may still have, by change number.
     gone: BTreeMap<u64, Gone>,
     full: bool,
 }
@@ -52,7 +49,7 @@ struct Object {
     session: u64,
     version: u64,
     blob: Wiped,
-    /// The first and the last that concerned it.
+    /// The numbers of its first and last change.
     made: u64,
     change: u64,
 }
@@ -60,11 +57,10 @@ struct Object {
 /// An object to destroy on each HSM that has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gone {
-    /// Of which session.
     pub(crate) session: u64,
     /// Which object; `None` for all of the session's.
     pub(crate) handle: Option<u64>,
-    /// An HSM that has not come so far never had it.
+    /// The change that made it. An HSM that is behind that never had it.
     made: u64,
 }
 
@@ -73,7 +69,7 @@ pub(crate) struct Gone {
 pub(crate) struct Progress {
     /// It has all objects as of this change, for as long as it has not lost its memory.
     known: AtomicU64,
-    /// What was made up to this change it may have.
+    /// It may have objects made up to this change.
     had: AtomicU64,
 }
 
@@ -90,13 +86,13 @@ impl Progress {
     }
 }
 
-/// What one HSM lacks.
+/// The updates that one HSM needs.
 pub(crate) struct Lack {
     /// To be destroyed first.
     pub(crate) gone: Vec<Gone>,
-    /// To be put there; each fits into one request.
+    /// Objects to restore, one request each.
     pub(crate) restore: Vec<RestoreObjects>,
-    /// The change that it is up to date with then.
+    /// The change that the HSM reaches with these.
     pub(crate) change: u64,
 }
 
@@ -134,7 +130,7 @@ impl Objects {
         }
     }
 
-    /// A session was closed, and its objects are destroyed on this HSM; on none where none answered.
+    /// Records that a session was closed on `hsm`; `None` if no HSM answered.
     pub(crate) fn closed(&self, session: u64, hsm: Option<&Progress>) {
         let mut kept = self.lock();
         let of_session = kept.objects.iter().filter(|(_, object)| object.session == session);
@@ -154,7 +150,7 @@ impl Objects {
         *self.lock() = Kept::default();
     }
 
-    /// As [`Objects::clear`], where that is possible without waiting.
+    /// As [`Objects::clear`], if that is possible without waiting.
     pub(crate) fn forget(&self) {
         match self.kept.try_lock() {
             Ok(mut kept) => *kept = Kept::default(),
@@ -163,7 +159,7 @@ impl Objects {
         }
     }
 
-    /// What an HSM lacks.
+    /// The updates that an HSM needs.
     pub(crate) fn lack(&self, hsm: &Progress) -> Lack {
         let kept = self.lock();
         let known = hsm.known.load(Ordering::Acquire);
@@ -193,7 +189,7 @@ impl Objects {
         Lack { gone, restore, change: self.changes.load(Ordering::Acquire) }
     }
 
-    /// Of the change that comes next; the caller has the lock.
+    /// The next change's number. The caller holds the lock.
     fn next_change(&self) -> u64 {
         self.changes.load(Ordering::Acquire) + 1
     }
@@ -201,7 +197,7 @@ impl Objects {
     fn changed(&self, change: u64, hsm: Option<&Progress>) {
         if let Some(hsm) = hsm {
             hsm.had.fetch_max(change, Ordering::AcqRel);
-            // One that had everything before the change that it made has everything after it.
+            // An HSM that was up to date before its own change is up to date after it.
             let before = change - 1;
             let _ = hsm.known.compare_exchange(before, change, Ordering::AcqRel, Ordering::Acquire);
         }
@@ -214,8 +210,8 @@ impl Objects {
 }
 
 impl Kept {
-    /// Whether the object is to be kept: it is no older than what was. The same one comes again where what was
-    /// kept opens nowhere any more.
+    /// Keeps the object unless it is older than our copy. The HSM resends the same version when our copy no longer
+    /// opens.
     fn insert(&mut self, object: SessionObject, change: u64) -> bool {
         let SessionObject { handle, session, version, blob } = object;
         let blob = Wiped::from(blob);

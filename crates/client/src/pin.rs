@@ -1,4 +1,4 @@
-//! PINs: how programs that know one secret name a user and a password with it.
+//! PINs: a user name and a password in one secret.
 
 use strongroom_wire::message::{Personality, Role};
 
@@ -12,7 +12,7 @@ pub fn user_and_password(pin: &[u8]) -> Option<(&str, &[u8])> {
     Some((std::str::from_utf8(&pin[..colon]).ok()?, &pin[colon + 1..]))
 }
 
-/// Refuses what no password can be before it is tried, since each guess counts.
+/// Refuses an impossible password without trying it, since each attempt counts.
 ///
 /// # Errors
 /// CKR_PIN_INCORRECT, with the likely cause.
@@ -45,7 +45,7 @@ impl Client {
     /// the one user's password.
     ///
     /// # Errors
-    /// CKR_PIN_INCORRECT, without an attempt, where the PIN has not the form; else as [`Client::login`].
+    /// CKR_PIN_INCORRECT, without an attempt, if the PIN is malformed; else as [`Client::login`].
     pub fn login_with_pin(&self, pin: &[u8]) -> Result<(), Error> {
         let role = Role::CryptoUser;
         let (user, password) = match self.info().personality {

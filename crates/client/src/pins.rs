@@ -1,10 +1,7 @@
-//! Which of the cluster's keys a client takes: those that its configuration pins, read again when the
-//! file has changed.
+//! The cluster keys that a client accepts: the configuration's pins, read again when the file changes.
 //!
-//! In: the pins that the client was opened with, the file that they came from, and the key that an HSM
-//! shows. Out: whether an HSM with that key is talked to. A cluster gets a new key while programs run:
-//! its owner writes the new pin into the file, and programs go on without a restart. The file decides
-//! whom to trust then as when the client was opened, and is checked in the same way.
+//! A cluster can get a new key while programs run. Its owner writes the new pin into the file, and programs go on
+//! without a restart. The client checks the file as it did when it was opened.
 //!
 //! It must never take anything but pins from the file, never go from pins to none, and never ask the
 //! file more than once for each new connection.
@@ -23,31 +20,29 @@ use crate::{
     system::Stamp,
 };
 
-/// A file that could not be used is not read again for so long.
+/// A file that could not be used is not read again for this long.
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// The pins of one client.
 pub(crate) struct Pins {
-    /// `None` where they are not from a file, and stay as they are.
+    /// `None` if they are not from a file, and stay as they are.
     file: Option<PathBuf>,
     cluster_id: Option<String>,
     state: Mutex<State>,
 }
 
 struct State {
-    /// The newest last; empty where any key is taken.
+    /// The newest last; empty if any key is accepted.
     keys: Vec<[u8; 32]>,
-    /// The newest of them that an HSM has shown: a cluster does not go back to an older one, but who
-    /// has stolen an HSM would.
+    /// The newest key that an HSM has shown. A cluster never returns to an older key, but a stolen HSM would show one.
     newest_shown: Option<[u8; 32]>,
-    /// Of the file that `keys` are from. At first it is not known, since the configuration may have
-    /// been read long before.
+    /// The stamp of the file that `keys` came from. Unknown at first: the configuration may have been read long before.
     stamp: Option<Stamp>,
     unusable_since: Option<Instant>,
 }
 
 impl Pins {
-    /// As a configuration names them.
+    /// The pins of a configuration.
     pub(crate) fn new(cluster: &Cluster) -> Self {
         let state = State {
             keys: cluster.cluster_keys.clone(),
@@ -58,12 +53,12 @@ impl Pins {
         Self { file: None, cluster_id: cluster.cluster_id.clone(), state: Mutex::new(state) }
     }
 
-    /// From now on they are what this file says.
+    /// Follows this file's pins from now on.
     pub(crate) fn follow(&mut self, file: PathBuf) {
         self.file = Some(file);
     }
 
-    /// Reads the file again where it has changed.
+    /// Reads the file again if it has changed.
     pub(crate) fn read_again(&self) {
         let Some(file) = &self.file else { return };
         let Ok(metadata) = fs::metadata(file) else { return };
@@ -97,10 +92,10 @@ impl Pins {
         }
     }
 
-    /// Whether an HSM that shows this key of the cluster is talked to.
+    /// Checks the cluster key that an HSM shows.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason for refusing it.
     pub(crate) fn check(&self, shown: &[u8; 32]) -> Result<(), String> {
         let state = self.state();
         match state.generation(shown) {

@@ -1,5 +1,5 @@
-//! PKCS#11's numbers, as wide as they travel: 64 bits. CK_ULONG, of which cryptoki-sys makes them, has
-//! 32 where the library is built for Windows.
+//! PKCS#11's constants as 64-bit values, as on the wire. cryptoki-sys defines them as CK_ULONG, which has 32 bits on
+//! Windows.
 
 /// The same numbers as `u64`.
 macro_rules! wide {

@@ -1,10 +1,9 @@
-//! Idle connections: each calling thread finds the one that it used last, and where its HSM is dead
-//! or it is time to choose again, one to the HSM that it is told.
+//! The pool of idle connections. A thread reuses its last connection, until that HSM dies or it is time to choose
+//! again.
 //!
-//! A thread has a shard, given to it round robin, so threads meet on a lock only where there are
-//! more of them than shards. A thread that finds nothing of its own takes a connection that nobody
-//! has used for a while, before a new one is opened: threads that come and go don't pile connections
-//! up.
+//! A thread has a shard, given to it round robin, so threads meet on a lock only if there are more of them than shards.
+//! A thread that finds nothing of its own takes a connection that nobody has used for a while, before a new one is
+//! opened: threads that come and go don't pile connections up.
 //!
 //! The thread's number is kept in a thread-local without a destructor: one with a destructor would
 //! run code of this library at a thread's end, even after dlclose has unmapped it.
@@ -24,7 +23,7 @@ use crate::{
     fleet::{CHOSEN_FIRST_FOR, CHOSEN_FOR, HsmKey, Standing},
 };
 
-/// Shards, and so threads that never share one.
+/// Up to this many threads never share a shard.
 const SHARDS: usize = 64;
 /// Open connections of one client: an eighth of what an HSM allows to all. More threads wait.
 const CONNECTIONS_MAX: usize = 256;
@@ -52,7 +51,7 @@ pub(crate) struct Pool {
 #[repr(align(128))]
 struct Shard(Mutex<Vec<Connection>>);
 
-/// What [`Pool::take`] gives.
+/// The result of [`Pool::take`].
 pub(crate) enum Taken<'a> {
     /// A connection that was idle.
     Idle(Lease<'a>),
@@ -79,8 +78,7 @@ impl Pool {
         }
     }
 
-    /// The connection that this thread used last, where its HSM is not dead and was chosen not long
-    /// ago. Else the HSM that it was to.
+    /// This thread's last connection, if its HSM is alive and was chosen recently. Otherwise that HSM's key.
     pub(crate) fn own(&self) -> Result<Lease<'_>, Option<HsmKey>> {
         let shard = own_shard();
         let mut last = None;
@@ -102,7 +100,7 @@ impl Pool {
         }
     }
 
-    /// An idle connection to one HSM, or the right to open one; waits where all are in use.
+    /// An idle connection to one HSM, or the right to open one; waits if all are in use.
     pub(crate) fn take(&self, key: HsmKey) -> Taken<'_> {
         let mut taken = self.take_any(key);
         if let Taken::Idle(lease) = &mut taken {
@@ -130,7 +128,7 @@ impl Pool {
             if let Some(connection) = self.take_from_others(shard, Some(key), Duration::ZERO) {
                 return Taken::Idle(self.lease(connection));
             }
-            // One to another HSM makes room. One to this HSM has come back meanwhile.
+            // Close a connection to another HSM to make room, or use one to this HSM that has just come back.
             let own = lock(&self.shards[shard]).pop();
             if let Some(mut idle) =
                 own.or_else(|| self.take_from_others(shard, None, Duration::ZERO))
@@ -146,7 +144,7 @@ impl Pool {
         }
     }
 
-    /// The right to open a connection, where there are not too many.
+    /// The right to open a connection, if there are not too many.
     pub(crate) fn vacancy(&self) -> Option<Vacancy<'_>> {
         self.open
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, |open| {
@@ -156,8 +154,7 @@ impl Pool {
             .map(|_| Vacancy(self))
     }
 
-    /// Closes idle connections to one HSM that have died, or whose HSM has: where one was found dead,
-    /// others often are too.
+    /// Closes the dead idle connections to one HSM: if one has died, others often have too.
     pub(crate) fn close_dead(&self, key: HsmKey) {
         for shard in &self.shards {
             let mut idle = lock(shard);
@@ -170,7 +167,7 @@ impl Pool {
         }
     }
 
-    /// Closes all idle connections in order.
+    /// Closes all idle connections cleanly.
     pub(crate) fn close_all(&self) {
         for shard in &self.shards {
             let idle = std::mem::take(&mut *lock(shard));
@@ -179,8 +176,8 @@ impl Pool {
         }
     }
 
-    /// Lets go of idle connections without a word to the HSM, without waiting for a lock: for a
-    /// child after fork, in which a thread that held one does not exist.
+    /// For a forked child: drops idle connections without writing. It never waits for a lock, whose holder may not
+    /// exist.
     pub(crate) fn forget(&self) {
         for Shard(shard) in &self.shards {
             let mut idle = match shard.try_lock() {
@@ -196,7 +193,7 @@ impl Pool {
         Lease { connection, vacancy: Vacancy(self) }
     }
 
-    /// To `key`, or to any HSM.
+    /// Takes a connection to `key`, or to any HSM, from another shard.
     fn take_from_others(
         &self,
         own: usize,
@@ -232,12 +229,12 @@ impl Pool {
 
     fn wait_for_return(&self) {
         let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        // One that came back between the look and this wait is found when the time is over.
+        // The time-out catches a connection that came back just before this wait.
         drop(self.returned.wait_timeout(waiting, Duration::from_millis(5)));
     }
 
     fn tell_waiting(&self) {
-        // Threads wait only where all connections exist, which is rare.
+        // Threads wait only if all connections exist, which is rare.
         if self.open.load(Ordering::Acquire) + 1 >= CONNECTIONS_MAX {
             self.returned.notify_one();
         }
@@ -245,7 +242,7 @@ impl Pool {
 }
 
 impl<'a> Vacancy<'a> {
-    /// Takes the place with a connection.
+    /// Fills the vacancy with a connection.
     pub(crate) fn fill(self, connection: Connection) -> Lease<'a> {
         let mut lease = Lease { connection, vacancy: self };
         lease.connection.choose_again = Instant::now() + CHOSEN_FIRST_FOR;
@@ -314,7 +311,7 @@ fn own_shard() -> usize {
     })
 }
 
-/// The last used to one HSM.
+/// Takes the most recently used connection to one HSM.
 fn take_to(key: HsmKey, idle: &mut Vec<Connection>) -> Option<Connection> {
     let place = idle.iter().rposition(|connection| connection.site.key == key)?;
     Some(idle.remove(place))

@@ -1,5 +1,4 @@
-//! The way of one request: this thread's connection, or one to the HSM that the fleet chooses; the
-//! wait for its answer; and another way where that fails.
+//! Sends one request: picks a connection, waits for the answer, and fails over if needed.
 
 use std::{
     collections::BTreeMap,
@@ -64,8 +63,8 @@ impl Inner {
         }
     }
 
-    /// Tries until there is an answer, a refusal, or no patience left. Where `own`, this thread's own
-    /// connection is tried first, and the fleet is asked only where that is of no use.
+    /// Tries until there is an answer, a refusal, or no patience left. With `own`, it tries this thread's connection
+    /// before it asks the fleet.
     pub(crate) fn persist<T>(
         &self,
         patience: Duration,
@@ -115,7 +114,7 @@ impl Inner {
         }
     }
 
-    /// What the fleet says; a request to the HSM that it chose counts from now on.
+    /// Asks the fleet for the next step. The request counts towards the chosen HSM's load from now on.
     fn step(&self, journey: &mut Journey, current: Option<HsmKey>) -> (Step, Option<Chosen>) {
         let mut fleet = self.fleet();
         let step = journey.next(&mut fleet, self.now(), random(), current);
@@ -148,7 +147,7 @@ impl Inner {
             }
             lease.put_back();
         } else {
-            // What became of the connection may have become of the HSM.
+            // The HSM itself may have died with the connection.
             lease.site.objects.doubt();
         }
         (key, result)
@@ -233,7 +232,7 @@ impl Inner {
         self.follow_topology(lease, reply.topology, answers)
     }
 
-    /// One attempt at a request of the application's.
+    /// One attempt at an application request.
     fn attempt(
         &self,
         lease: &mut Lease<'_>,
@@ -259,7 +258,7 @@ impl Inner {
         }
         check_retry(&reply)?;
         self.keep_objects(lease, request, &mut reply);
-        // The answer is here: what becomes of the connection now shows the next time.
+        // We have the answer. If the connection fails now, the next request notices.
         let _ = self.follow_topology(lease, reply.topology, answers);
         Ok(reply)
     }
@@ -279,7 +278,7 @@ impl Inner {
         Ok(reply)
     }
 
-    /// Logs out where this thread has a connection under the login, and does not wait for long.
+    /// Logs out if this thread has a connection under the login, and does not wait for long.
     pub(crate) fn log_out_by_own_connection(&self, generation: Generation) {
         let Ok(mut lease) = self.pool.own() else { return };
         if lease.attached != Some(generation) {
@@ -296,7 +295,7 @@ impl Inner {
         let _ = lease.exchange(&request, &mut Deadline(Instant::now() + LAST_PATIENCE));
     }
 
-    /// A request of the client's own, before or after the application's.
+    /// Sends an internal request, before or after the application's.
     fn ask(
         &self,
         lease: &mut Lease<'_>,
@@ -310,16 +309,16 @@ impl Inner {
         self.exchange(lease, &mut request, answers).map_err(not_the_callers)
     }
 
-    /// An HSM says CKR_USER_NOT_LOGGED_IN also to a login that may not do what it asks for. Whether
-    /// the login itself has ended, it says when the ticket is shown again.
+    /// CKR_USER_NOT_LOGGED_IN may also mean that the login lacks a right. Attaching again shows whether the login has
+    /// ended.
     fn check_login(&self, lease: &mut Lease<'_>, answers: u32) {
         if let (generation, Some(login)) = self.logins.current() {
-            // What this finds out is kept in the login's state; a lost connection will show again.
+            // The login's state records the result. The next request notices a lost connection.
             let _ = self.attach(lease, generation, Some(&login), answers);
         }
     }
 
-    /// Asks for the topology where an HSM knows a newer one.
+    /// Asks for the topology if an HSM knows a newer one.
     fn follow_topology(
         &self,
         lease: &mut Lease<'_>,
@@ -348,7 +347,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Puts onto an HSM what it lacks of the session objects.
+    /// Sends an HSM the session objects that it lacks.
     fn bring_objects(&self, lease: &mut Lease<'_>, answers: u32) -> Result<(), Failure> {
         let Lack { gone, restore, change } = self.objects.lack(&lease.site.objects);
         for gone in gone {
@@ -356,7 +355,7 @@ impl Inner {
                 Some(handle) => Operation::DestroyObject(DestroyObject { handle }),
                 None => Operation::CloseSession(CloseSession {}),
             };
-            // Where it is not there, all the better.
+            // It is fine if the object is already gone.
             check_retry(&self.ask(lease, gone.session, operation, answers)?)?;
         }
         for objects in restore {
@@ -383,8 +382,7 @@ impl Inner {
         }
     }
 
-    /// What one thread does for all, when it has chosen its HSM anew: tries one that was dead, and
-    /// sees that its own can be asked whether it is alive.
+    /// Housekeeping after a thread has chosen its HSM: probes a dead HSM, and keeps a ping connection to its own.
     fn look_around(&self, key: HsmKey) {
         let now = self.now();
         let (probe, alone) = {
@@ -392,7 +390,7 @@ impl Inner {
             (fleet.due_probe(now, random()), fleet.keys().nth(1).is_none())
         };
         if let Some(probe) = probe {
-            // An application's request waits meanwhile: its own HSM has its turn at the next choice.
+            // An application request is waiting, so the ping connection has to wait for the next choice.
             return self.probe(probe);
         }
         if alone {
@@ -423,7 +421,7 @@ impl Inner {
         }
     }
 
-    /// Asks an HSM whether it is there, and tells the fleet. Ends early where `other` is ready.
+    /// Asks an HSM whether it is there, and tells the fleet. Ends early if `other` is ready.
     fn ping(
         &self,
         site: &Site,
@@ -444,7 +442,7 @@ impl Inner {
                         self.fleet().failed(site.key, self.now(), random(), Setback::Silent);
                     return self.tell(event);
                 }
-                // The HSM closes connections that rest; a new one tells.
+                // The HSM closes idle connections, so try a new one.
                 Err(_) => *slot = None,
             }
         }
@@ -467,10 +465,10 @@ impl Drop for Chosen {
     }
 }
 
-/// A request that waits for its answer: other HSMs are where it may go.
+/// A request that waits for its answer, and may move to another HSM.
 struct Waiting<'a> {
     client: &'a Inner,
-    /// The HSM's, when the request began.
+    /// The HSM's answer count when the request began.
     answers: u32,
     watch: Option<(Moment, Watch)>,
 }
@@ -481,7 +479,7 @@ impl Wait for Waiting<'_> {
         let client = self.client;
         loop {
             let now = client.now();
-            // The first time, nothing has come for one slice.
+            // On the first call, one slice has already passed.
             let (asked, watch) = self.watch.get_or_insert_with(|| {
                 let asked = now.saturating_sub(SLICE);
                 (asked, Watch::new(asked, self.answers))
@@ -499,7 +497,7 @@ impl Wait for Waiting<'_> {
                     return Err(lost(Setback::Silent, reason));
                 }
                 Look::Ping => {
-                    // Where another thread asks, it will tell.
+                    // If another thread is pinging, it will tell the fleet.
                     if let Some(mut slot) = site.try_ping() {
                         client.ping(site, &mut slot, Some((socket, direction)));
                     }
@@ -514,7 +512,7 @@ impl Wait for Waiting<'_> {
     }
 }
 
-/// What went wrong on a request's way, for the error that ends it.
+/// A request's failures, collected for its final error.
 #[derive(Default)]
 struct Troubles {
     refused: Option<(u64, String)>,
@@ -523,10 +521,10 @@ struct Troubles {
 }
 
 impl Troubles {
-    /// What it is to the fleet, and whether the HSM may have got the request.
+    /// Returns the setback, and whether the HSM may have received the request.
     ///
     /// # Errors
-    /// Where nothing else would help.
+    /// If a retry would not help.
     fn note(&mut self, key: HsmKey, failure: Failure) -> Result<(Setback, bool), Error> {
         match failure {
             Failure::Final(error) => Err(error),
@@ -537,7 +535,7 @@ impl Troubles {
             }
             Failure::Refused { setback, status, message } => {
                 self.refused = Some((status, message));
-                // Where it goes elsewhere, nothing was done.
+                // A redirected request has not run.
                 Ok((setback, setback == Setback::Again))
             }
             Failure::Distrusted(error) => {

@@ -1,14 +1,11 @@
-//! What a client has seen of the cluster's state, as log indices: each request says how new a state it
-//! needs for its answer.
+//! The log indices that a client has seen. Each request tells the HSM how new a state it needs.
 //!
-//! A process sees its own changes on whatever HSM. Most requests therefore ask for a state that is no
-//! older than the newest one seen. A use of a key asks for less: for the last change that this client
-//! made to that very key, and for what it changed of users and policies. When a leader dies, what it
-//! committed last is not known to be committed on the others until a new one is elected; programs that
-//! sign meanwhile must not wait for that because another of their threads has just made a key.
+//! A process sees its own changes on whatever HSM. Most requests therefore ask for a state that is no older than the
+//! newest one seen. A key use needs only this client's last change to that key, and to users and policies. When a
+//! leader dies, the others learn of its last commits only after an election. Signatures must not wait for that because
+//! another thread has just made a key.
 //!
-//! A key that an HSM does not know yet is no problem: no HSM says that something is not there before it
-//! has all that was committed.
+//! A new key is safe too: an HSM applies all committed entries before it says that something does not exist.
 //!
 //! In: operations and replies. Out: the indices of a request. No I/O; the simulation runs it too.
 
@@ -23,11 +20,11 @@ use std::{
 
 use strongroom_wire::message::{Operation, Reply};
 
-/// Objects whose last change is kept apart. What falls out counts for every use from then on, which is
-/// older than what any HSM in touch still lacks.
+/// How many objects' last changes are tracked. An evicted index applies to every use, but any connected HSM has long
+/// had it.
 const CHANGED_MAX: usize = 1024;
 
-/// A request, as far as indices go.
+/// A request's indices.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Asked {
     /// `Request::seen_index`.
@@ -40,7 +37,7 @@ pub struct Asked {
 /// What a request changes, if it is done.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Changes {
-    /// Nothing that a use of a key would miss.
+    /// Nothing that affects a key use.
     #[default]
     Nothing,
     /// The object with this handle.
@@ -62,7 +59,7 @@ pub struct Seen {
     changed: Mutex<BTreeMap<u64, u64>>,
 }
 
-/// What a request's answer depends on, of what its own client did.
+/// Which of the client's own changes an answer depends on.
 enum Depends {
     /// Everything.
     All,
@@ -79,7 +76,7 @@ impl Seen {
         Self::default()
     }
 
-    /// What a request has to say.
+    /// The indices to send with an operation.
     #[must_use]
     pub fn ask(&self, operation: &Operation) -> Asked {
         let seen = self.newest.load(Ordering::Acquire);
@@ -171,7 +168,7 @@ fn depends(operation: &Operation) -> Depends {
         Operation::ReadRecords(m) if !m.fresh => Depends::Floor,
         Operation::GetAttributes(m) => Depends::Objects([m.handle; 2]),
         Operation::WrapKey(m) => Depends::Objects([m.handle, m.wrapping_handle]),
-        // What a connection to another HSM begins with, and session objects, which are not in the log.
+        // Connection set-up, and session objects, which are not in the log.
         Operation::Hello(_)
         | Operation::Attach(_)
         | Operation::Topology(_)
@@ -190,7 +187,7 @@ fn changes(operation: &Operation) -> Changes {
         Operation::DestroyObject(m) => Changes::Object(m.handle),
         Operation::SetAttributes(m) => Changes::Object(m.handle),
         Operation::SetKeyRules(m) => Changes::Object(m.handle),
-        // An object that an HSM does not know yet is waited for there.
+        // An HSM waits for an object that it does not know yet.
         Operation::GenerateKey(_)
         | Operation::GenerateKeyPair(_)
         | Operation::CreateObject(_)
@@ -230,7 +227,7 @@ mod tests {
         Reply { log_index, ..Reply::default() }
     }
 
-    /// What a request says: seen, needs.
+    /// A request's indices: seen, needs.
     fn asks(seen: &Seen, operation: &Operation) -> (u64, Option<u64>) {
         let asked = seen.ask(operation);
         (asked.seen, asked.needs)

@@ -1,8 +1,6 @@
-//! What a client keeps for each HSM: its load, and one connection beside those of its threads, on
-//! which it is asked whether it is still there.
+//! The client's state for each HSM: its load, and an extra connection for pings.
 //!
-//! That connection is made before it is needed: an HSM whose network has just gone could not be told
-//! from one that is slow to shake hands.
+//! The client opens that connection early. Otherwise it could not tell a lost network from a slow handshake.
 
 use std::{
     collections::HashMap,
@@ -16,14 +14,14 @@ use crate::{
     objects::Progress,
 };
 
-/// A ping connection that rested for so long is used, or the HSM closes it.
+/// The client uses a ping connection after this idle time, so that the HSM keeps it open.
 pub(crate) const PING_REST: Duration = Duration::from_secs(20);
 
 /// One HSM.
 pub(crate) struct Site {
     pub(crate) key: HsmKey,
     pub(crate) load: Arc<Load>,
-    /// Of the session objects.
+    /// How far it has the session objects.
     pub(crate) objects: Progress,
     ping: Mutex<Option<Connection>>,
 }
@@ -33,7 +31,7 @@ impl Site {
         Self { key, load, objects: Progress::default(), ping: Mutex::new(None) }
     }
 
-    /// The connection for pings, for one thread at a time; `None` where another thread is asking.
+    /// The connection for pings, for one thread at a time; `None` if another thread is asking.
     pub(crate) fn try_ping(&self) -> Option<MutexGuard<'_, Option<Connection>>> {
         match self.ping.try_lock() {
             Ok(ping) => Some(ping),
@@ -57,7 +55,7 @@ impl Sites {
         Arc::clone(site)
     }
 
-    /// Closes the ping connections in order.
+    /// Closes the ping connections cleanly.
     pub(crate) fn close_all(&self) {
         for site in self.0.lock().unwrap_or_else(PoisonError::into_inner).values() {
             if let Some(ping) = site.try_ping().and_then(|mut ping| ping.take()) {
@@ -66,13 +64,12 @@ impl Sites {
         }
     }
 
-    /// Forgets those that the fleet has no more.
+    /// Forgets HSMs that have left the fleet.
     pub(crate) fn retain(&self, known: impl Fn(HsmKey) -> bool) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|key, _| known(*key));
     }
 
-    /// Lets go of the ping connections without a word, and without waiting for a lock: see
-    /// [`crate::Client::forget`].
+    /// Drops the ping connections without writing, and without waiting for a lock: see [`crate::Client::forget`].
     pub(crate) fn forget(&self) {
         let sites = match self.0.try_lock() {
             Ok(sites) => sites,

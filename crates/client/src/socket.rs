@@ -1,7 +1,6 @@
 //! A connected socket that is read and written with single system calls.
 //!
-//! What differs from one system to another is in `unix` and `windows`: how it is read and written, and
-//! what is asked of TCP.
+//! `unix` and `windows` hold the platform code: reading, writing and TCP options.
 
 use std::{
     io::{self, ErrorKind},
@@ -23,14 +22,14 @@ use unix::Handle;
 #[cfg(windows)]
 use windows::Handle;
 
-/// A silent peer is asked after this time if it is still there …
+/// TCP probes a silent peer after this time …
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(15);
 /// … again at this interval …
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
-/// … and is gone after so many questions.
+/// … and gives up after this many probes.
 const KEEPALIVE_PROBES: u32 = 3;
 
-/// Which way a socket is waited for.
+/// Whether to wait for reading or writing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Direction {
     Read,
@@ -57,8 +56,8 @@ impl Socket {
         Err(last)
     }
 
-    /// Waits until one of `sockets` has something to read (or room to write), and says which; `None`
-    /// where the time is over first.
+    /// Waits until one of `sockets` has something to read (or room to write), and says which; `None` if the time is
+    /// over first.
     pub(crate) fn wait_for(
         sockets: &[(&Self, Direction)],
         timeout: Duration,

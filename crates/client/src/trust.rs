@@ -7,13 +7,13 @@
 //! The usual verifier (webpki) cannot do this: the cluster's certificate, as the customer makes it
 //! with `openssl x509 -req` (OpenSSL up to 3.1), is X.509 v1, without any extension.
 //!
-//! What is checked, in this order:
+//! The checks, in order:
 //! 1. the HSM presents two certificates: its own (leaf) and its cluster's;
 //! 2. the anchor is self-signed, and of an allowed algorithm and strength;
 //! 3. the cluster's certificate is issued and signed by the anchor, and may be a CA;
 //! 4. the leaf is v3, issued and signed by the cluster, for TLS servers, and no CA;
-//! 5. the leaf names a cluster and an HSM in a URI, and the cluster's certificate and, where they
-//!    are configured, the id and the pinned key, agree;
+//! 5. the leaf names a cluster and an HSM in a URI, and the cluster's certificate and, if they are configured, the id
+//!    and the pinned key, agree;
 //! 6. the cluster's certificate and the leaf are valid now. The anchor's dates do not count: a trust
 //!    anchor is a name and a key (RFC 5280, section 6.1.1).
 //!
@@ -79,8 +79,8 @@ impl Anchor {
     /// Reads the customer's CA.
     ///
     /// # Errors
-    /// [`Error::Config`] where the file cannot be read or is no certificate, [`Error::Trust`] where
-    /// it is one that nothing can be trusted by.
+    /// [`Error::Config`] if the file cannot be read or is not a certificate, [`Error::Trust`] if it is unfit as a trust
+    /// anchor.
     pub fn open(cluster: &Cluster) -> Result<Self, Error> {
         let path = &cluster.hsm_ca_file;
         let content = crate::config::read_trusted_bytes(path)
@@ -88,7 +88,7 @@ impl Anchor {
         Self::parse(&content, path, cluster)
     }
 
-    /// With pins that follow the configuration's file: see [`crate::config::Cluster::cluster_keys`].
+    /// Makes the pins follow the configuration's file: see [`crate::config::Cluster::cluster_keys`].
     #[must_use]
     pub fn following(mut self, file: PathBuf) -> Self {
         self.pins.follow(file);
@@ -179,8 +179,8 @@ impl Anchor {
             ))
         })?;
         check_extensions(cluster, what, CA_EXTENSIONS)?;
-        // A certificate without basicConstraints (v1, or v3 as OpenSSL 3.2 makes it) is taken:
-        // what it may do comes from its place in the chain and its subject.
+        // A certificate without basicConstraints (v1, or v3 as OpenSSL 3.2 makes it) is accepted: its rights come from
+        // its place in the chain and its subject.
         if cluster.is_ca == Some(false) || cluster.may_sign_certificates == Some(false) {
             return refuse(format!(
                 "CA: {what} says that it may not issue certificates: sign the cluster's CSR again, \
@@ -291,7 +291,7 @@ fn refuse<T>(why: String) -> Result<T, Distrust> {
     Err(Distrust(why))
 }
 
-/// [`Anchor`] as rustls wants it.
+/// [`Anchor`] as a rustls verifier.
 pub(crate) fn verifier(anchor: Arc<Anchor>) -> Verifier {
     Verifier::new(move |leaf, rest, now| {
         let rest: Vec<&[u8]> = rest.iter().map(AsRef::as_ref).collect();
@@ -301,7 +301,7 @@ pub(crate) fn verifier(anchor: Arc<Anchor>) -> Verifier {
     })
 }
 
-/// The identity in a chain that has been checked: what the leaf's URI says.
+/// The identity in the leaf's URI, for a verified chain.
 pub(crate) fn identity(anchor: &Anchor, chain: &[CertificateDer<'_>]) -> Result<Identity, Error> {
     let mut chain = chain.iter();
     let leaf = chain.next().map(|der| parse("the HSM's certificate", der));

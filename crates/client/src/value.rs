@@ -1,8 +1,8 @@
 //! The value of an extractable key.
 //!
-//! A CloudHSM shows no private or secret key, but wraps an extractable one for its owner, by any key that the owner has
-//! imported. Interfaces that promise the value, as ECDH of OpenSSL and of Windows and Java's `getEncoded` do, get it in
-//! this way: under a key that is made up here.
+//! CloudHSM never shows a private or secret key, but lets its owner wrap an extractable one under an imported key.
+//! Interfaces that promise the value (ECDH in OpenSSL and Windows, Java's `getEncoded`) get it that way, under a
+//! throw-away key.
 
 use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrapPadded as _};
@@ -19,7 +19,7 @@ use crate::{Client, Error};
 const AES_KEY_BYTES: usize = 32;
 
 impl Client {
-    /// A secret key's bytes, or a private key's PKCS#8, where its owner may take the key out of the HSM.
+    /// A secret key's bytes, or a private key's PKCS#8, if its owner may take the key out of the HSM.
     ///
     /// # Errors
     /// Those of a request: CKR_KEY_UNEXTRACTABLE or CKR_KEY_NOT_WRAPPABLE if the user may not.

@@ -1,5 +1,4 @@
-//! The two ends of a backup: the state as one node's disk has it, and the place at which a cluster begins
-//! that is restored from one.
+//! The two ends of a backup: reading a node's state, and the log position at which a restored cluster begins.
 
 use strongroom_store::Position;
 use strongroom_vault::{NodeId, ReplicationError, Replicator as _};
@@ -9,11 +8,11 @@ use crate::node::alone;
 use crate::raft::StoredMembership;
 use crate::{Node, Peer, payload};
 
-/// The entry behind which the log of a restored cluster begins. A joining HSM has none of it, so it gets a snapshot.
+/// A restored cluster's log begins after this entry. A joining HSM has none of it, so it gets a snapshot.
 const BEGINNING: Position = Position { index: 1, term: 0, leader: 0 };
 
 impl Node {
-    /// Where a restored cluster's log begins, and `me` as its only voter, as the store keeps it.
+    /// A restored cluster's first position, and its encoded membership with `me` as the only voter.
     #[must_use]
     pub fn beginning(node: NodeId, me: &Peer) -> (Position, Vec<u8>) {
         let place = Some(payload::log_id(&BEGINNING));
@@ -21,12 +20,11 @@ impl Node {
         (BEGINNING, payload::encode_stored(&stored))
     }
 
-    /// Everything that the majority had committed when this was called, as a snapshot's chunks in the
-    /// clear. They are read from this HSM's disk while it goes on; its log on disk grows as long. From a
-    /// thread outside of the runtime.
+    /// Reads everything committed so far, as a snapshot's plaintext chunks. The HSM keeps working, and its log on disk
+    /// grows meanwhile. Call it from outside the runtime.
     ///
     /// # Errors
-    /// Where this node is not in touch, has no state of its own, or its disk fails.
+    /// If this node is not in touch, has no state of its own, or its disk fails.
     pub fn read_all(&self) -> Result<SnapshotSource, ReplicationError> {
         self.read_barrier()?;
         let taken = self.shared.storage.snapshot().blocking_recv();

@@ -1,11 +1,11 @@
-//! Where chance comes from: time-outs must differ between nodes, and be the same again for a seed.
+//! Randomness for time-outs. It differs between nodes, and repeats for a seed.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::Error;
 
-/// SplitMix64: even, and no secret.
+/// SplitMix64: uniform, not cryptographic.
 pub(crate) struct Chance {
     state: Mutex<u64>,
 }
@@ -14,7 +14,7 @@ impl Chance {
     /// From a seed, or from the system.
     ///
     /// # Errors
-    /// Where the system has no randomness.
+    /// If the system has no randomness.
     pub(crate) fn new(seed: Option<u64>, node: u64) -> Result<Self, Error> {
         let seed = match seed {
             Some(seed) => seed ^ node.wrapping_mul(0x9e37_79b9_7f4a_7c15),

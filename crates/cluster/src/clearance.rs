@@ -1,4 +1,4 @@
-//! What a node makes sure of after its start, before it votes or acknowledges.
+//! The checks that a node runs after its start, before it votes or acknowledges.
 //!
 //! Raft trusts that a disk forgets nothing and that each member runs once. People break both: they put a snapshot
 //! back, or start a copy. So a node first asks its peers what they have seen of it.
@@ -35,7 +35,7 @@ use crate::{Error, Peer, payload};
 
 /// A node that hears nobody asks its peers for news this often. A copy tells its original this often that it runs.
 const NEWS: Duration = Duration::from_secs(2);
-/// For an answer that decides whether a node ends.
+/// The time-out of an answer that decides whether a node ends.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// Peers may take this node's previous process for a running one, but not for this long.
 const ELSEWHERE_MAX: Duration = Duration::from_secs(3);
@@ -57,7 +57,7 @@ pub(crate) fn older_than(
         to = accepted.last,
         "the loss of log entries was accepted"
     );
-    // Beyond the terms that it has forgotten, so that no new entry has the id of a lost one.
+    // Skip the forgotten terms, so that no new entry has the id of a lost one.
     let vote = Vote::new(found.term.max(accepted.term).saturating_add(1), node);
     let stored = disk.vote().map(|bytes| payload::decode_vote(&bytes)).transpose()?;
     let vote = Some(payload::encode_vote(&vote, stored.map_or(0, |(_, fence)| fence)));
@@ -72,7 +72,7 @@ pub(crate) struct Clearance {
     next_question: Instant,
     /// This node as the members list it, if that is at another address.
     listed_elsewhere: Option<Peer>,
-    /// Since when peers say that this node takes part from there.
+    /// When peers first said that this node takes part from there.
     elsewhere_since: Option<Instant>,
 }
 
@@ -264,7 +264,7 @@ impl Clearance {
         (self.log.digest(index)? != *theirs?).then_some(index)
     }
 
-    /// Finds by bisection where two logs part, which differ at `differs`.
+    /// Finds by bisection where two logs diverge, given that they differ at `differs`.
     async fn first_difference(&self, node: u64, peer: &Peer, mut differs: u64) -> u64 {
         let mut same = 0;
         while same + 1 < differs {
@@ -279,8 +279,8 @@ impl Clearance {
         differs
     }
 
-    /// Whether most of the members that this node was told of have answered. Of those that its log knows a
-    /// majority may be gone for ever; what these have seen of it counts then.
+    /// Whether most of the introduced members have answered. Their answers count because most members in this node's
+    /// log may be gone for good.
     fn most_are_strangers(&self, answered: &BTreeSet<u64>) -> bool {
         let members = self.shared.contacts.introduced();
         let told = self.shared.strangers.load(Ordering::Acquire);
@@ -305,7 +305,7 @@ impl Clearance {
     }
 }
 
-/// What this node's disk knows.
+/// The position of this node's disk.
 struct Own {
     boot: u64,
     last: Option<Place>,
@@ -319,8 +319,8 @@ impl Own {
 
     /// Whether others saw more than the disk has: it was put back from an old copy.
     fn is_behind(&self, reply: &SeenReply) -> bool {
-        // What was acknowledged to an earlier leader than the last one that this disk knows of was on the
-        // disk then; where it is not any more, the later leader had it taken back.
+        // An acknowledgement to an earlier leader than this disk's last proves nothing: the later leader may have
+        // truncated that entry.
         let known_later = reply.acknowledged_term != 0 && reply.acknowledged_term < self.vote.term;
         let log = !known_later
             && reply
@@ -343,8 +343,7 @@ mod tests {
 
     #[test]
     fn a_disk_whose_end_was_taken_back_by_a_later_leader_is_not_taken_for_an_old_one() {
-        // It led in term 2, and has heard of the leader of term 4, who had it drop entries; then its
-        // process ended before others were in their place.
+        // It led in term 2. The leader of term 4 truncated its log, and it died before the new entries arrived.
         let own = Own {
             boot: 3,
             last: Some(place(1, 10)),

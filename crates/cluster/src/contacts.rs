@@ -1,5 +1,5 @@
-//! What this node has heard of the others: when they answered, what they acknowledged, how their clocks
-//! stand. In memory only; by `tokio::time`, so that a simulation's time is the same for all.
+//! This node's memory of the others: last answers, acknowledgements and clocks. It uses `tokio::time`, so that the
+//! simulation controls it.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,12 +14,12 @@ use crate::Peer;
 /// A copy says every two seconds that it runs; after this long it has stopped.
 const TWIN_SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// What was seen of one other node.
+/// Observations of one other node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Seen {
     pub(crate) boot: u64,
     pub(crate) vote: Option<Ballot>,
-    /// The last entry that it acknowledged, and the term of the leader to whom.
+    /// The last entry that it acknowledged, with the receiving leader's term.
     pub(crate) acknowledged: Option<(u64, Place)>,
 }
 
@@ -28,7 +28,7 @@ struct Other {
     answered: Option<Instant>,
     /// When it last sent or took entries, or a heartbeat. Only a cleared node does so.
     took_part: Option<Instant>,
-    /// What its clock showed, in milliseconds since 1970, and when that was told.
+    /// Its clock in milliseconds since 1970, and when we learned that.
     clock: Option<(u64, Instant)>,
     seen: Seen,
 }
@@ -38,7 +38,7 @@ struct Inner {
     others: BTreeMap<u64, Other>,
     /// When a leader was heard.
     leader_heard: Option<Instant>,
-    /// When a leader that was heard was in touch with a majority.
+    /// When a leader was last known to be in touch with a majority.
     majority_heard: Option<Instant>,
     /// Members that known members told of, while this node has an old membership.
     introduced: BTreeMap<u64, Peer>,
@@ -46,29 +46,28 @@ struct Inner {
     twin: Option<(String, Instant)>,
 }
 
-/// All of it.
+/// Observations of all other nodes.
 #[derive(Default)]
 pub(crate) struct Contacts {
     inner: Mutex<Inner>,
 }
 
 impl Contacts {
-    /// A leader spoke, and was in touch with a majority so long ago.
+    /// Records a message from a leader that last heard a majority `silence` ago.
     pub(crate) fn heard_leader(&self, silence: Duration) {
         let now = Instant::now();
         let mut inner = self.lock();
         inner.leader_heard = Some(now);
-        // One that has been cut off for longer than this machine runs was never in touch, for all that
-        // is known here.
+        // A silence longer than this machine's uptime counts as no contact at all.
         inner.majority_heard = inner.majority_heard.max(now.checked_sub(silence));
     }
 
-    /// How long ago one did.
+    /// The time since a leader was heard.
     pub(crate) fn leader_silence(&self) -> Option<Duration> {
         self.lock().leader_heard.map(|heard| heard.elapsed())
     }
 
-    /// How long ago the majority was heard of, by way of a leader.
+    /// The time since a leader reported contact with a majority.
     pub(crate) fn majority_silence(&self) -> Option<Duration> {
         self.lock().majority_heard.map(|heard| heard.elapsed())
     }
@@ -110,9 +109,9 @@ impl Contacts {
         self.lock().others.get(&node).and_then(|other| other.answered).map(|at| at.elapsed())
     }
 
-    /// The members' clocks against ours: the one in the middle of those that are known, ours among them. What
-    /// they told is taken to have gone on since, so that a clock of ours that jumps is found out before anything
-    /// is stamped by it. Learners count too: two voters that differ do not say who is wrong.
+    /// The offset between our clock and the median of all known clocks, ours included. Their readings are extrapolated,
+    /// so we notice a jump of our clock before we stamp anything. Learners count too: with two voters, nobody can tell
+    /// who is wrong.
     pub(crate) fn clock_apart_ms(
         &self,
         members: impl Iterator<Item = u64>,
@@ -128,13 +127,13 @@ impl Contacts {
         });
         let mut apart: Vec<i64> = others.chain([0]).collect();
         apart.sort_unstable();
-        // Of an even number the nearer one to ours.
+        // With an even number, take the one nearer to ours.
         let middle = [apart[(apart.len() - 1) / 2], apart[apart.len() / 2]];
         middle.into_iter().min_by_key(|ms| ms.unsigned_abs()).unwrap_or(0)
     }
 
-    /// `node` acknowledged an entry to the leader of `term`. A later leader may have it take the entry
-    /// back, so what it acknowledged to an earlier one says nothing any more.
+    /// `node` acknowledged an entry to the leader of `term`. A later leader may truncate it, so acknowledgements to
+    /// earlier leaders no longer count.
     pub(crate) fn acknowledged(&self, node: u64, term: u64, place: Place) {
         let mut inner = self.lock();
         let seen = &mut inner.others.entry(node).or_default().seen;
@@ -163,7 +162,7 @@ impl Contacts {
         seen.boot = seen.boot.max(boot);
     }
 
-    /// What was seen of `node`.
+    /// The observations of `node`.
     pub(crate) fn seen(&self, node: u64) -> Seen {
         self.lock().others.get(&node).map(|other| other.seen.clone()).unwrap_or_default()
     }

@@ -1,5 +1,5 @@
-//! openraft's messages as [`strongroom_wire::peer`]'s, and back. What a peer sends is checked here:
-//! openraft takes for granted that entries are in order.
+//! Converts openraft's messages to [`strongroom_wire::peer`]'s, and back. It checks a peer's input: openraft takes for
+//! granted that entries are in order.
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use strongroom_wire::peer::{Append, AppendReply, Ballot, LogEntry, Place, RequestVote, VoteReply};
@@ -50,7 +50,7 @@ pub(crate) fn to_append(
 }
 
 /// # Errors
-/// [`Error::Peer`] where something is missing, malformed or out of order.
+/// [`Error::Peer`] if something is missing, malformed or out of order.
 pub(crate) fn from_append(append: Append) -> Result<AppendEntriesRequest<TypeConfig>, Error> {
     let vote = append.vote.as_ref().map(from_ballot).ok_or(Error::Peer("no vote"))?;
     let prev_log_id = append.previous.as_ref().map(from_place);
@@ -96,7 +96,7 @@ pub(crate) fn to_request_vote(request: &VoteRequest<u64>) -> RequestVote {
 }
 
 /// # Errors
-/// [`Error::Peer`] where the vote is missing.
+/// [`Error::Peer`] if the vote is missing.
 pub(crate) fn from_request_vote(request: &RequestVote) -> Result<VoteRequest<u64>, Error> {
     let vote = request.vote.as_ref().map(from_ballot).ok_or(Error::Peer("no vote"))?;
     Ok(VoteRequest::new(vote, request.last.as_ref().map(from_place)))
@@ -111,7 +111,7 @@ pub(crate) fn to_vote_reply(response: &VoteResponse<u64>) -> VoteReply {
 }
 
 /// # Errors
-/// [`Error::Peer`] where the vote is missing.
+/// [`Error::Peer`] if the vote is missing.
 pub(crate) fn from_vote_reply(reply: &VoteReply) -> Result<VoteResponse<u64>, Error> {
     let vote = reply.vote.as_ref().map(from_ballot).ok_or(Error::Peer("no vote"))?;
     Ok(VoteResponse::new(vote, reply.last.as_ref().map(from_place), reply.granted))

@@ -1,7 +1,7 @@
 //! How the cluster's secrets are rotated.
 //!
-//! In: a node that leads, and the secrets of its HSM. Out: an entry of the log with new ones, and on every
-//! HSM those opened and kept. It must never put secrets anywhere but sealed to a member that holds them.
+//! The leader puts new secrets into the log, and every HSM opens and stores them. Secrets leave an HSM only sealed to a
+//! member.
 //!
 //! When a member has gone, the leader makes new ones, seals a copy to each HSM that is left, and puts them into the log
 //! ([`Command::RotateSecrets`]). Every HSM opens its own copy while it applies that entry, and keeps it before it opens
@@ -15,14 +15,13 @@ use strongroom_vault::{Actor, ClientId, Command, Entry, NodeId, Replicator, Stat
 
 use crate::Error;
 
-/// What a rotation's copies are sealed for; the epoch is the associated data.
+/// The HPKE `info` of a rotation's copies; the epoch is the associated data.
 const ROTATION: &[u8] = b"strongroom rotation 1";
 
-/// Opens this HSM's copy of new secrets and keeps them, durably. Those of an epoch that it has already
-/// change nothing.
+/// Opens this HSM's copy of new secrets and keeps them, durably. Ignores an epoch that it already has.
 ///
 /// # Errors
-/// Where the copy is not for this HSM or of another epoch, or cannot be kept.
+/// If the copy is not for this HSM or of another epoch, or cannot be kept.
 pub fn take_rotation(secrets: &Secrets, epoch: u64, sealed: &[u8]) -> Result<(), Error> {
     let opened = secrets.sealing_key.open(ROTATION, &epoch.to_be_bytes(), sealed)?;
     let newer = ClusterSecrets::from_bytes(opened.as_bytes())?;
@@ -33,40 +32,40 @@ pub fn take_rotation(secrets: &Secrets, epoch: u64, sealed: &[u8]) -> Result<(),
     Ok(())
 }
 
-/// Makes new secrets where they are due. Every HSM has one; the leader's acts.
+/// Makes new secrets if they are due. Every HSM has one; the leader's acts.
 pub struct Custodian {
     replicator: Arc<dyn Replicator>,
     secrets: Arc<Secrets>,
 }
 
-/// What the next secrets are made from.
+/// The inputs of the next rotation.
 struct Plan {
     present: Arc<ClusterSecrets>,
     rotation: Rotation,
-    /// The HSMs that hold secrets, and what is sealed to each of them.
+    /// The HSMs that hold secrets, with their sealing keys.
     holders: Vec<(NodeId, Vec<u8>)>,
 }
 
 impl Custodian {
-    /// For one HSM.
+    /// Creates one HSM's custodian.
     #[must_use]
     pub fn new(replicator: Arc<dyn Replicator>, secrets: Arc<Secrets>) -> Self {
         Self { replicator, secrets }
     }
 
-    /// Rotates the secrets where a member that knew them has gone; whether it did.
+    /// Rotates the secrets if a member that knew them has gone. Returns whether it did.
     ///
     /// # Errors
-    /// Where the new ones were not agreed on: it is to be tried again.
+    /// If the cluster did not commit the new secrets. Try again.
     pub fn rotate_if_due(&self) -> Result<bool, Error> {
         let due = self.replicator.leads() && self.replicator.state().read().rotation_due();
         if due { self.rotate() } else { Ok(false) }
     }
 
-    /// Rotates the secrets; `false` where this HSM does not have the present ones yet.
+    /// Rotates the secrets; `false` if this HSM does not have the present ones yet.
     ///
     /// # Errors
-    /// Where the new ones were not agreed on.
+    /// If the new ones were not agreed on.
     pub fn rotate(&self) -> Result<bool, Error> {
         let plan = Plan::of(&self.replicator.state().read(), self.secrets.cluster()?);
         let Some(plan) = plan else { return Ok(false) };
@@ -83,7 +82,7 @@ impl Custodian {
     }
 }
 
-/// As the HSM's own: without an idempotency key, for it is not retried. The leader stamps it.
+/// Proposes a system entry. It is not retried, so it has no idempotency key. The leader stamps it.
 fn propose(replicator: &dyn Replicator, command: Command) -> Result<(), Error> {
     let entry = Entry {
         time_ms: 0,
@@ -98,7 +97,7 @@ fn propose(replicator: &dyn Replicator, command: Command) -> Result<(), Error> {
 }
 
 impl Plan {
-    /// `None` where these secrets are not the state's present ones.
+    /// `None` if these secrets are not the state's present ones.
     fn of(state: &State, present: Arc<ClusterSecrets>) -> Option<Self> {
         if present.epoch() != state.secrets_epoch() {
             return None;
@@ -127,7 +126,7 @@ mod tests {
 
     use super::*;
 
-    /// A cluster by value: what is proposed is applied at once.
+    /// An in-memory cluster that applies each proposal at once.
     struct Cluster {
         state: SharedState,
         leads: bool,

@@ -1,4 +1,4 @@
-//! An applied entry in the words of the audit log: who did what to what.
+//! Describes an applied entry for the audit log.
 
 use strongroom_store::audit::{ActorKind, ChangeRecord, HeadRecord};
 use strongroom_vault::limits::{HSM_ID_CHARS_MAX, USER_NAME_CHARS_MAX};
@@ -9,7 +9,7 @@ use strongroom_vault::{
 const WRITE_RECORDS: &str = "write-records";
 const RUN_SCHEDULE: &str = "run-schedule";
 
-/// What is known of an entry before it is applied: `state` still has the login that it may end.
+/// Describes an entry before it is applied, while `state` still has the login that it may end.
 pub(crate) fn before(state: &State, index: LogIndex, entry: &Entry) -> ChangeRecord {
     let (actor, login) = match entry.actor {
         Actor::System => (ActorKind::System, 0),
@@ -64,7 +64,7 @@ fn made(command: &Command) -> (Vec<u64>, bool) {
     (objects.iter().map(|object| object.meta.class).collect(), generated)
 }
 
-/// The role of the user that a command is about; 0 where it is about none.
+/// The role of the user that a command is about; 0 if it is about none.
 fn target_role(state: &State, command: &Command) -> u32 {
     let role = match command {
         Command::Approved { command, .. } => return target_role(state, command),
@@ -151,7 +151,7 @@ fn name(command: &Command) -> &'static str {
         Command::CommitAuditHead { .. } => "commit-audit-head",
         Command::SetAuditPolicy { .. } => "set-audit-policy",
         Command::SetSecurityDomain { .. } => "set-security-domain",
-        // Told as what was approved.
+        // Logged under the approved command's name.
         Command::Approved { command, .. } => name(command),
         Command::UseKey { .. } => "use-key",
         Command::GenerateToken { .. } => "generate-token",
@@ -222,7 +222,7 @@ fn targets(state: &State, command: &Command) -> (Vec<u64>, String) {
         | Command::RegisterTrustAnchor { .. }
         | Command::DeregisterTrustAnchor { .. }
         | Command::SetMtlsEnforcement { .. } => (Vec::new(), String::new()),
-        // Where it succeeds the new ones are told instead.
+        // On success the record names the new keys instead.
         Command::RotateKeys { keys } => {
             (keys.iter().map(|(handle, _)| handle.0).collect(), String::new())
         }

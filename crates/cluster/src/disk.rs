@@ -1,4 +1,4 @@
-//! What a node needs of its disk. [`strongroom_store::Store`] has it; so does a simulated one.
+//! A node's interface to its disk. [`strongroom_store::Store`] and the simulation provide it.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use strongroom_vault::{LogIndex, ObjectId, State};
 /// A transaction of [`Disk::commit`].
 pub use strongroom_store::Batch;
 
-/// Up to where the rows of the state reflect the log.
+/// How far the state's rows reflect the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AppliedTo {
     /// The last Raft entry; `None` before the first.
@@ -39,7 +39,7 @@ pub trait Disk: Send {
     /// The last entry that was known to be committed.
     fn committed(&self) -> Option<Position>;
 
-    /// Up to where the state's rows go.
+    /// How far the state's rows reflect the log.
     fn applied(&self) -> AppliedTo;
 
     /// Writes a batch in one transaction. When it returns, the batch is on disk.
@@ -54,26 +54,25 @@ pub trait Disk: Send {
     /// Sets that space aside again. Returns whether the disk has room beyond it.
     fn refill_reserve(&mut self) -> bool;
 
-    /// The state as it is on disk now, to be read while the disk goes on; a witness's, the snapshot that
-    /// it keeps. `None` where there is none yet.
+    /// The state on disk, readable while writes go on. A witness returns the snapshot that it keeps. `None` if there is
+    /// none yet.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     fn snapshot(&mut self) -> Result<Option<SnapshotSource>, Error>;
 
-    /// Replaces the state by a snapshot, in one transaction, and gives the new one. The log keeps what
-    /// follows the snapshot's entry where it has that entry, and else nothing.
+    /// Replaces the state by a snapshot, in one transaction, and gives the new one. The log keeps what follows the
+    /// snapshot's entry if it has that entry, and else nothing.
     ///
     /// # Errors
-    /// Where the snapshot contradicts itself, and then nothing has changed; or the disk fails.
+    /// If the snapshot is inconsistent (then nothing has changed), or the disk fails.
     fn install(
         &mut self,
         position: Position,
         chunks: &mut dyn Iterator<Item = Result<SecretBytes, Error>>,
     ) -> Result<State, Error>;
 
-    /// What [`Disk::install`] is to an HSM, this is to a witness: keeps the snapshot as it came, and
-    /// with it the `secrets` that each HSM opens it with.
+    /// A witness's [`Disk::install`]: stores the snapshot unopened, with the `secrets` that each HSM needs to open it.
     ///
     /// # Errors
     /// As [`Disk::install`].
@@ -85,8 +84,7 @@ pub trait Disk: Send {
         chunks: Spooled,
     ) -> Result<(), Error>;
 
-    /// What there is of the audit chain, and its newest checkpoint since the start. A simulated disk
-    /// keeps none.
+    /// The audit chain's extent, and its newest checkpoint since the start. A simulated disk keeps none.
     fn audit(&self) -> (Extent, Option<Checkpoint>) {
         (Extent::default(), None)
     }
@@ -94,61 +92,59 @@ pub trait Disk: Send {
     /// The readers' side.
     fn reader(&self) -> Arc<dyn DiskReader>;
 
-    /// The end, in order.
+    /// Closes the disk cleanly.
     ///
     /// # Errors
-    /// Where the disk fails. What was committed is safe all the same.
+    /// If the disk fails. What was committed is safe all the same.
     fn close(self: Box<Self>) -> Result<(), Error>;
 }
 
 /// The readers' side: any thread, beside the writer, seeing what is committed.
 pub trait DiskReader: Send + Sync {
-    /// The log's rows of `range`, without gaps, until they are `bytes_max` bytes together; the first
-    /// one whatever its length.
+    /// Consecutive log rows of `range`, up to `bytes_max` bytes but at least one.
     ///
     /// # Errors
-    /// Where a row does not open, or the disk fails.
+    /// If a row does not open, or the disk fails.
     fn log(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<LogRow>, Error>;
 
     /// A masked object.
     ///
     /// # Errors
-    /// Where the row does not open, or the disk fails.
+    /// If the row does not open, or the disk fails.
     fn blob(&self, id: ObjectId) -> Result<Option<Vec<u8>>, Error>;
 
-    /// Audit records from `from` on, without gaps, until they are `bytes_max` bytes together; the first
-    /// one whatever its length.
+    /// Consecutive audit records starting at `from`, up to `bytes_max` bytes but at least one.
     ///
     /// # Errors
-    /// Where a row does not open, or the disk fails.
+    /// If a row does not open, or the disk fails.
     fn audit(&self, from: u64, bytes_max: usize) -> Result<Vec<Record>, Error> {
         let _ = (from, bytes_max);
         Ok(Vec::new())
     }
 
-    /// A place for a snapshot on its way in.
+    /// Creates a spool for an incoming snapshot.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     fn spool(&self) -> Result<Spool, Error>;
 
     /// Reads nothing more.
     fn close(&self);
 }
 
-/// A snapshot of which sealed chunks come in.
+/// Collects an incoming snapshot's sealed chunks.
 pub enum Spool {
-    /// A store's.
+    /// In a store's file.
     File(Incoming),
-    /// A simulated disk's.
+    /// In memory, for a simulated disk.
     Memory(Vec<Vec<u8>>),
 }
 
 /// All of a snapshot's chunks, as they came.
 pub enum Spooled {
-    /// A store's.
+    /// In a store's file.
     File(Received),
-    /// A simulated disk's.
+    /// In memory, for a simulated disk.
     Memory(Vec<Vec<u8>>),
 }
 
@@ -159,7 +155,7 @@ impl Spool {
     /// Adds the next chunk.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     pub fn push(&mut self, chunk: &[u8]) -> Result<(), Error> {
         match self {
             Self::File(incoming) => incoming.push(chunk),
@@ -170,10 +166,10 @@ impl Spool {
         }
     }
 
-    /// All have come.
+    /// Finishes after the last chunk.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     pub fn finish(self) -> Result<Spooled, Error> {
         Ok(match self {
             Self::File(incoming) => Spooled::File(incoming.finish()?),
@@ -186,7 +182,7 @@ impl Spooled {
     /// The chunks, in order.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     pub fn chunks(&self) -> Result<SealedChunks, Error> {
         Ok(match self {
             Self::File(received) => Box::new(received.chunks()?),
@@ -197,9 +193,9 @@ impl Spooled {
 
 /// A snapshot's chunks on their way out.
 pub enum Chunks {
-    /// In the clear: to be sealed before they leave.
+    /// Plaintext: seal them before they leave.
     Plain(Box<dyn Iterator<Item = Result<SecretBytes, Error>> + Send>),
-    /// As another HSM sealed them: a witness's.
+    /// Already sealed by another HSM, as a witness keeps them.
     Sealed(SealedChunks),
 }
 
@@ -211,7 +207,7 @@ pub struct SnapshotSource {
     pub members: Vec<u8>,
     /// As [`Disk::keep`] was given them; empty on an HSM.
     pub secrets: Vec<u8>,
-    /// What is in it.
+    /// Its content.
     pub chunks: Chunks,
 }
 
@@ -223,7 +219,7 @@ pub struct StoreDisk {
 }
 
 impl StoreDisk {
-    /// Of an open store.
+    /// Wraps an open store.
     #[must_use]
     pub fn new(store: Store, blobs: BlobReader) -> Self {
         let readers = Arc::new(StoreReaders {

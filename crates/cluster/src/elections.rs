@@ -25,7 +25,7 @@ use crate::options::Ended;
 use crate::raft::{LogId, Metrics, Raft};
 use crate::shared::{Shared, is_quorum, known_voters, voters};
 
-/// How finely time is told.
+/// The timer's resolution.
 const TICK: Duration = Duration::from_millis(10);
 
 /// Drives one node's elections.
@@ -34,7 +34,7 @@ pub(crate) struct Elections {
     raft: Raft,
     log: Log,
     started: Instant,
-    /// What the time-out runs from, beside the last word of a leader.
+    /// The time-out runs from here or from a leader's last message.
     quiet_since: Instant,
     timeout: Duration,
     next_heartbeat: Instant,
@@ -70,7 +70,7 @@ impl Elections {
             }
             let metrics = self.raft.metrics().borrow().clone();
             if let Err(fatal) = &metrics.running_state {
-                // Of a log that can't be read nobody else is told.
+                // Nothing else reports an unreadable log.
                 if !matches!(fatal, Fatal::Stopped) {
                     self.shared.fail(&Error::Log(fatal.to_string()));
                 }
@@ -97,7 +97,7 @@ impl Elections {
         }
     }
 
-    /// Whether the majority is in touch.
+    /// Updates whether the majority is in touch.
     fn look_around(&self, metrics: &Metrics) {
         let silence = if metrics.state == ServerState::Leader {
             self.quorum_silence(metrics)
@@ -110,7 +110,7 @@ impl Elections {
         self.shared.cut_off_ms.store(cut_off_ms, Ordering::Release);
     }
 
-    /// For a leader: since a majority answered.
+    /// For a leader: the time since a majority answered.
     fn quorum_silence(&self, metrics: &Metrics) -> Option<Duration> {
         let mut silences: Vec<(Duration, u64)> = voters(metrics)
             .into_iter()
@@ -133,7 +133,7 @@ impl Elections {
         self.quiet_since = now;
         if now >= self.next_heartbeat && !self.shared.yielding.load(Ordering::Acquire) {
             self.next_heartbeat = now + self.shared.timing.heartbeat;
-            // A node that ends is seen by the caller.
+            // The caller notices if the node has ended.
             let _ = self.raft.trigger().heartbeat().await;
         }
     }
@@ -159,7 +159,7 @@ impl Elections {
             self.timeout = self.shared.chance.between(timing.election_min, timing.election_max);
             let _ = self.raft.trigger().elect().await;
         } else {
-            // Nothing is used up by asking, so the next question may come sooner.
+            // A pre-vote uses up no term, so the next one may come sooner.
             self.timeout = self.shared.chance.between(timing.heartbeat, timing.election_min);
         }
         self.quiet_since = Instant::now();
@@ -173,7 +173,7 @@ impl Elections {
             .is_some_and(|p| p.witness)
     }
 
-    /// Asks who would vote for this node.
+    /// Runs a pre-vote.
     async fn would_win(&self, metrics: &Metrics) -> bool {
         let last = self.log.last().as_ref().map(to_place);
         let question = PreVote { term: metrics.current_term + 1, last };
@@ -218,7 +218,7 @@ pub(crate) fn would_grant(
     }
     let theirs = question.last.as_ref().map(from_place);
     let witness = metrics.membership_config.membership().get_node(&from).is_some_and(|p| p.witness);
-    // A witness is only to bring an HSM up to date.
+    // A witness may lead only to bring an HSM up to date.
     if witness { theirs > last } else { theirs >= last }
 }
 

@@ -1,4 +1,4 @@
-//! What goes wrong in replication, by whose fault it is.
+//! Replication's errors, grouped by who is at fault.
 
 use openraft::error::{Fatal, RaftError};
 
@@ -8,21 +8,21 @@ use crate::TransportError;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The store's, or the disk's under it.
+    /// The store or its disk failed.
     #[error(transparent)]
     Store(#[from] strongroom_store::Error),
     /// An attacker's fault, or the disk's: a log entry does not open.
     #[error("log entry: {0}")]
     Entry(&'static str),
-    /// The operator's fault: the cluster has gone on to what only newer software knows.
+    /// The operator's fault: the cluster uses a level that only newer software knows.
     #[error(
         "this HSM's software is too old: it knows level {known} of the log, and the cluster is at {level}. \
          Install the newer version here"
     )]
     Outdated {
-        /// The cluster's.
+        /// The cluster's level.
         level: u32,
-        /// This node's.
+        /// The highest level that this node knows.
         known: u32,
     },
     /// A peer's fault: what it sent makes no sense.
@@ -40,10 +40,10 @@ pub enum Error {
     /// The crypto backend's fault.
     #[error("crypto: {0}")]
     Crypto(#[from] strongroom_crypto::Error),
-    /// The observer's: the cluster's new secrets do not open, or can't be kept.
+    /// The observer's fault: the cluster's new secrets do not open, or can't be kept.
     #[error("new secrets: {0}")]
     Secrets(String),
-    /// An attacker's fault, or the disk's: what Raft has to read does not check.
+    /// An attacker's fault, or the disk's: a Raft log row fails its check.
     #[error("the log can't be read: {0}")]
     Log(String),
     /// The operating system's fault: no thread.
@@ -65,7 +65,7 @@ impl Error {
         }
     }
 
-    /// openraft ended: by our word, or after its storage failed, which has been told.
+    /// openraft ended because we stopped it, or after a storage failure that is already reported.
     pub(crate) fn fatal(_: Fatal<u64>) -> Self {
         Self::Stopped
     }

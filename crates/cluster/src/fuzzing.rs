@@ -1,5 +1,4 @@
-//! For the fuzz targets, and for nobody else: what a peer sends, as far as it is taken apart before
-//! anybody acts on it.
+//! For the fuzz targets only: the decoders of peers' messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +15,7 @@ pub fn append(append: Append) -> bool {
     convert::from_append(append).is_ok()
 }
 
-/// Whether bytes are the payload of a Raft entry; then it is written as it was read.
+/// Whether bytes are the payload of a Raft entry. If so, they must encode to the same again.
 #[must_use]
 pub fn payload(bytes: &[u8]) -> bool {
     let Ok(read) = payload::decode(bytes) else { return false };

@@ -1,4 +1,4 @@
-//! What a node answers its peers.
+//! Answers a node's peers.
 //!
 //! The caller has proved a device key, and its request was decoded within the limits. Everything else is checked here,
 //! and nothing that a peer sends makes this node panic.
@@ -69,9 +69,9 @@ impl Handler {
         self.raft.metrics().borrow().clone()
     }
 
-    /// Whether the sender is a member of the same life of the cluster, and means this node.
+    /// Checks that the sender is a member under the same fence, and means this node.
     fn admit(&self, device: &DeviceKeyHash, request: &PeerRequest) -> Result<(), Box<PeerResult>> {
-        // Also to those who are no members any more: the old majority has to hear of it.
+        // Former members get this answer too: the old majority must learn of the fence.
         let fence = self.shared.fence.get();
         if request.fence < fence {
             return Err(Box::new(PeerResult::Fenced(Fenced { fence })));
@@ -118,7 +118,8 @@ impl Handler {
         operation: PeerOperation,
     ) -> Result<PeerResult, Error> {
         match operation {
-            // An older disk must not acknowledge what follows on what it has lost, and a newer one must not be replaced.
+            // An older disk must not acknowledge entries after those that it has lost, and a newer one must not be
+            // replaced.
             PeerOperation::Append(_)
             | PeerOperation::SnapshotBegin(_)
             | PeerOperation::Stand(_)
@@ -158,7 +159,7 @@ impl Handler {
             let committed = request.leader_commit.map_or(0, |id| id.index);
             self.shared.leader_committed.fetch_max(committed, Ordering::AcqRel);
         }
-        // What a leader's own disk has counts as much as what others acknowledge to it.
+        // A leader's own disk counts like an acknowledgement.
         if let Some(kept) = kept {
             self.shared.contacts.acknowledged(from, vote.leader_id.term, kept);
         }
@@ -250,7 +251,7 @@ impl Handler {
         }
     }
 
-    /// The leader, where there is one that speaks.
+    /// The leader, if it was heard recently.
     fn heard_leader(&self, metrics: &Metrics) -> u64 {
         let silence = self.shared.contacts.leader_silence();
         let heard = silence.is_some_and(|silence| silence < self.shared.timing.election_max);
@@ -281,7 +282,7 @@ impl Handler {
 
     async fn snapshot_begin(&self, from: u64, begin: SnapshotBegin) -> Result<PeerResult, Error> {
         if begin.secrets_epoch > 0 {
-            // The chunks are sealed under them. Those that are here already change nothing.
+            // The chunks are sealed under these secrets. Known ones change nothing.
             let (Some(_), Some(observer)) = (&self.shared.keys, &self.shared.observer) else {
                 return Err(Error::Peer("secrets that this node can't open"));
             };
@@ -314,13 +315,13 @@ impl Handler {
         Ok(PeerResult::Installed(Installed { vote: Some(to_ballot(&vote)) }))
     }
 
-    /// A witness gets a snapshot of what it has, so that its log need not hold all of it.
+    /// Stores a witness's snapshot, so that its log can be purged.
     async fn keep(&self, snapshot: openraft::Snapshot<TypeConfig>) -> Result<PeerResult, Error> {
         let SnapshotData::Received(inbox) = *snapshot.snapshot else {
             return Err(Error::Peer("a malformed snapshot"));
         };
         let (position, keep) = (inbox.position(), inbox.kept()?);
-        // What is applied must be on disk first, or the snapshot would be ahead of it.
+        // Applied entries must be on disk first, or the snapshot would be ahead of it.
         self.shared.storage.flush().await.map_err(|_| Error::Stopped)?;
         let kept = self.shared.storage.install(position, keep).await;
         kept.map_err(|_| Error::Stopped)??;
@@ -329,7 +330,7 @@ impl Handler {
         Ok(PeerResult::Installed(Installed { vote: Some(to_ballot(&vote)) }))
     }
 
-    /// The leader gives up its place: this node stands at once, without asking who would vote for it.
+    /// The leader is handing over: stand at once, without a pre-vote.
     async fn stand(&self, stand: &Stand) -> Result<PeerResult, Error> {
         let theirs = stand.vote.as_ref().map(from_ballot);
         let (own, last) = (self.raft.metrics().borrow().vote, self.log.last());

@@ -1,23 +1,19 @@
-//! Replication of vault commands: how an entry gets agreed on by the HSMs of a cluster, onto their
-//! disks and into their states.
+//! Replicates vault commands: the HSMs agree on an entry, write it to disk, and apply it.
 //!
-//! In: entries that engines propose, and what other members send. Out: what applying an entry gave, once
-//! a majority's disks have it. It must never answer before that, never decide what a command does (the
-//! vault does), never vote or acknowledge before its own disk has it, and never go on after the disk
-//! failed.
+//! In: entries that engines propose, and other members' messages. Out: each entry's result, once a majority's disks
+//! have it. It must never answer before that, never decide what a command does (the vault does), never vote or
+//! acknowledge before its own disk has it, and never go on after the disk failed.
 //!
 //! - [`Node`]: one HSM's part, behind [`strongroom_vault::Replicator`]. A cluster of one HSM is a Raft of
 //!   one voter.
-//! - [`disk`]: what it needs of a disk. [`Transport`]: how it reaches the others, which know it as a
-//!   [`Peer`]. [`Observer`]: who is told what happens.
+//! - [`disk`]: the disk interface. [`Transport`]: the network to each [`Peer`]. [`Observer`]: callbacks for events.
 //! - [`Custodian`]: new secrets for the cluster when a member has gone.
 //! - [`sealing`]: the vault's entries as they lie in a log, a snapshot or a witness: ciphertext. Specified
 //!   in `docs/spec/log.md`.
 //!
-//! openraft decides what Raft decides. Ours is the rest: `log`, `storage`, `machine` and `snapshot` are
-//! its disk; `network`, `handler` and `convert` its network; `elections` its clock; `clearance` checks
-//! a disk before it votes; `proposals` and `proposer` bring entries to the leader;
-//! `reads` makes reads current; `manager` says who votes.
+//! openraft implements Raft. We add the rest: `log`, `storage`, `machine` and `snapshot` are its disk; `network`,
+//! `handler` and `convert` its network; `elections` its clock; `clearance` checks a disk before it votes; `proposals`
+//! and `proposer` bring entries to the leader; `reads` makes reads current; `manager` says who votes.
 
 #![forbid(unsafe_code)]
 

@@ -21,10 +21,10 @@ use crate::storage::Storage;
 
 /// Entries in memory, in bytes: they are read at once to be sent and applied.
 const CACHE_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// What an entry takes beside its payload.
+/// An entry's overhead in memory.
 const ENTRY_BYTES: usize = 128;
 
-/// The log; clones are of the same.
+/// The log. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Log {
     inner: Arc<Inner>,
@@ -47,10 +47,10 @@ struct State {
 }
 
 impl Log {
-    /// Reads where the log stands from a disk that its owner has not got yet.
+    /// Reads the log's position from a disk, before the disk goes to its owner.
     ///
     /// # Errors
-    /// Where the vote is malformed.
+    /// If the vote is malformed.
     pub(crate) fn open(
         disk: &dyn Disk,
         fence: Arc<Fence>,
@@ -60,8 +60,8 @@ impl Log {
             Some(bytes) => {
                 let (vote, stored) = payload::decode_vote(&bytes)?;
                 fence.raise(stored);
-                // A leader that restarts is none: it has to be elected, or a disk that was put back
-                // could give other entries under numbers that others have already.
+                // A restarted leader must be elected again. Otherwise a rolled-back disk could reuse entry ids that
+                // others already have.
                 Some(Vote::new(vote.leader_id.term, vote.leader_id.node_id))
             }
             None => None,
@@ -136,7 +136,7 @@ impl Log {
         state.cache = kept;
     }
 
-    // openraft's error, and its traits want it.
+    // openraft's traits require this error type.
     #[expect(clippy::result_large_err)]
     fn read(&self, range: (u64, u64), bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
         let (start, end) = range;
@@ -273,7 +273,7 @@ impl RaftLogStorage<TypeConfig> for Log {
         let mut rows = Vec::new();
         {
             let mut state = self.inner.lock();
-            // What came before was flushed: openraft waits for each append.
+            // Earlier entries were flushed: openraft waits for each append.
             let on_disk = state.last.map_or(0, |last| last.index + 1);
             for entry in entries {
                 rows.push(payload::to_row(&entry));

@@ -1,4 +1,4 @@
-//! Applying what is committed: to the state in memory at once, to the disk with the next transaction.
+//! Applies committed entries: to memory at once, to disk with the next transaction.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,7 +29,7 @@ pub(crate) struct Machine {
     pub(crate) members: StoredMembership,
 }
 
-/// What the entries of one call leave for the disk.
+/// The pending disk writes of one call.
 #[derive(Default)]
 struct Left {
     applied: Vec<Applied>,
@@ -82,7 +82,7 @@ impl Machine {
 
     fn apply_batch(&self, payload: &Payload, left: &mut Left) -> Result<(), Error> {
         let Some(keys) = &self.shared.keys else {
-            // A witness keeps what it does not understand.
+            // A witness stores entries without applying them.
             return Ok(());
         };
         let batch = payload::open_batch(payload)?;
@@ -121,8 +121,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Opens this node's copy of new secrets. One that began again under another number finds it under
-    /// the number that it had then, which it does not know any more: the copy is the one that opens.
+    /// Opens this node's copy of new secrets. A node that rejoined no longer knows its old number, so it tries each
+    /// copy.
     fn take_rotation(&self, epoch: u64, sealed: &[(NodeId, Vec<u8>)]) -> Result<(), Error> {
         let mine = NodeId(self.shared.node);
         if let Some((_, own)) = sealed.iter().find(|(node, _)| *node == mine) {
@@ -130,7 +130,7 @@ impl Machine {
         }
         let Some(keys) = &self.shared.keys else { return Ok(()) };
         if keys.secrets.cluster()?.epoch() < epoch {
-            // Where none opens, what is sealed with them does not either, and says so.
+            // If none opens, the next sealed entry reports the error.
             let _ = sealed.iter().any(|(_, copy)| self.rotate(epoch, copy).is_ok());
         }
         Ok(())
@@ -170,7 +170,7 @@ impl Machine {
             }
         }
         self.shared.applied_to(&last);
-        // Whether it has them does not show.
+        // We can't tell whether the snapshot contains them.
         self.shared.proposals.take_all_back();
         Ok(())
     }
@@ -194,7 +194,7 @@ impl Machine {
     }
 }
 
-/// Whether members come, go or change by it.
+/// Whether the command adds, removes or changes members.
 fn is_topology(command: &Command) -> bool {
     matches!(
         command,
@@ -270,8 +270,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 }
 
-/// A snapshot is whatever the disk has when it is sent. To build one is to make sure that the disk has
-/// what openraft is told.
+/// A snapshot is whatever the disk has when it is sent. Building one only ensures that the disk has reached the
+/// position that openraft is told.
 pub(crate) struct Builder {
     shared: Arc<Shared>,
     meta: SnapshotMeta,
@@ -282,7 +282,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         let flushed = self.shared.storage.flush().await;
         flushed.map_err(|_| StorageIOError::read_snapshot(None, gone()))?;
         if self.shared.keys.is_none() {
-            // A witness has what it keeps, and no other.
+            // A witness has only the snapshot that it was sent.
             let kept = self.shared.storage.snapshot().await.ok().flatten();
             let kept = kept.filter(|kept| matches!(kept.chunks, Chunks::Sealed(_)));
             let meta = kept.map(snapshot::of_source).transpose().ok().flatten();

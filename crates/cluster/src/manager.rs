@@ -21,17 +21,17 @@ use crate::raft::{Metrics, Raft};
 use crate::shared::{Shared, voters};
 use crate::{Error, Peer, snapshot};
 
-/// How often it looks.
+/// The check interval.
 const PERIOD: Duration = Duration::from_millis(250);
-/// A learner is caught up when it is so few Raft entries behind.
+/// A learner is caught up when it is at most this many Raft entries behind.
 const LAG_MAX: u64 = 50;
 /// And has answered within this time.
 const ALIVE: Duration = Duration::from_secs(1);
-/// A change of members that a majority does not agree on in this time is looked at again.
+/// A membership change that takes longer is reconsidered.
 const CHANGE_PATIENCE: Duration = Duration::from_secs(5);
 /// A successor must take over within this time.
 const TRANSFER_PATIENCE: Duration = Duration::from_millis(500);
-/// How often it is looked whether it has.
+/// The interval of checks for that.
 const TRANSFER_LOOK: Duration = Duration::from_millis(5);
 
 /// A member as the choice of voters sees it.
@@ -40,7 +40,7 @@ struct Candidate {
     node: u64,
     voter: bool,
     witness: bool,
-    /// Answers, and has the log but for its end.
+    /// It answers and has nearly the whole log.
     fit: bool,
     /// Has not answered for longer than a voter may.
     lost: bool,
@@ -64,14 +64,14 @@ pub(crate) async fn run(shared: Arc<Shared>, raft: Raft, log_entries_kept: u64) 
             continue;
         }
         if let Err(error) = look_after(&shared, &raft, &metrics).await {
-            // The next look is soon.
+            // The next check comes soon.
             tracing::debug!(%error, "members are not as they should be yet");
         }
         witnesses.relieve(&shared, &metrics, log_entries_kept);
     }
 }
 
-/// Up to where a witness has a snapshot, by this leader.
+/// The index of the last snapshot that this leader sent to each witness.
 #[derive(Default)]
 struct Witnesses(Arc<Mutex<BTreeMap<u64, u64>>>);
 
@@ -114,7 +114,7 @@ impl Witnesses {
 async fn look_after(shared: &Shared, raft: &Raft, metrics: &Metrics) -> Result<(), Error> {
     let membership = metrics.membership_config.membership();
     if membership.get_joint_config().len() > 1 {
-        // A change that an earlier leader began: the second half of it.
+        // Finish a change that an earlier leader began.
         return set_voters(raft, joint_target(metrics)).await;
     }
     if gives_up(shared, metrics) {
@@ -130,8 +130,8 @@ async fn look_after(shared: &Shared, raft: &Raft, metrics: &Metrics) -> Result<(
     }
 }
 
-/// Whether who votes is changing, or will as soon as those who answer have caught up: the loss of one HSM
-/// may be the loss of the majority until then. The leader alone knows all of it.
+/// Whether the voters are changing, or will once the live learners catch up. Until then, losing one HSM may lose the
+/// majority. Only the leader knows the full answer.
 pub(crate) fn is_changing(shared: &Shared, metrics: &Metrics) -> bool {
     let joint = metrics.membership_config.membership().get_joint_config().len() > 1;
     let will_change =
@@ -139,7 +139,7 @@ pub(crate) fn is_changing(shared: &Shared, metrics: &Metrics) -> bool {
     joint || (metrics.state == ServerState::Leader && will_change())
 }
 
-/// Whether others vote once those who answer have caught up.
+/// Whether the voters will change once the live learners catch up.
 fn will_vote(members: &[Candidate]) -> bool {
     let caught_up = |member: &Candidate| {
         let fit = member.fit || !member.lost;
@@ -195,7 +195,7 @@ fn follow_the_vault(shared: &Shared, metrics: &Metrics) -> Option<ChangeMembers<
     }
 }
 
-/// How a member of the vault's is reached.
+/// A vault member as a Raft peer.
 pub(crate) fn peer_of(member: &Member) -> Peer {
     let port = PORT_PEERS.saturating_add(member.port_offset);
     let address = if member.address.contains(':') {
@@ -233,7 +233,7 @@ fn candidates(shared: &Shared, metrics: &Metrics) -> Vec<Candidate> {
     metrics.membership_config.membership().nodes().map(candidate).collect()
 }
 
-/// How many HSMs vote, and whether a witness does: 1, 2 with a witness where there is one, 3, 3, 5.
+/// How many HSMs vote, and whether a witness does: 1, 2 with a witness if there is one, 3, 3, 5.
 fn target(hsms: usize) -> (usize, bool) {
     match hsms {
         0 => (0, false),
@@ -244,7 +244,7 @@ fn target(hsms: usize) -> (usize, bool) {
     }
 }
 
-/// The voters as they should be, where they are not: different by as little as possible.
+/// The smallest change towards the right voters; `None` if they are right.
 fn choose(members: &[Candidate]) -> Option<BTreeSet<u64>> {
     let (hsms, witness) = target(members.iter().filter(|member| !member.witness).count());
     let now: BTreeSet<u64> = members.iter().filter(|m| m.voter).map(|m| m.node).collect();
@@ -291,7 +291,7 @@ fn with_witness(members: &[Candidate], wanted: bool) -> Option<BTreeSet<u64>> {
     let mut chosen: BTreeSet<u64> = members.iter().filter(|m| m.voter).map(|m| m.node).collect();
     let hsms = members.iter().filter(|m| m.voter && !m.witness).count();
     if let Some(voting) = members.iter().find(|member| member.witness && member.voter) {
-        // With one HSM left to vote it could not do without the witness; three do.
+        // A single voting HSM would depend on the witness, and three don't need it.
         if !wanted || hsms < 2 {
             chosen.remove(&voting.node);
         }
@@ -370,8 +370,8 @@ async fn try_transfer(shared: &Shared, raft: &Raft) -> Result<(), Error> {
         Ok(_) => return Err(Error::Peer("another answer than to the question")),
         Err(error) => return Err(Error::Transport(error)),
     }
-    // A look now and then, for the proposer waits on the channel: which of two is woken first there is
-    // tokio's chance, and a simulation could not be repeated.
+    // Poll, because the proposer waits on this channel too. tokio wakes two waiters in random order, which would make
+    // the simulation unrepeatable.
     let leads = || raft.server_metrics().borrow().current_leader == Some(shared.node);
     let asked = Instant::now();
     while leads() {
@@ -414,7 +414,7 @@ mod tests {
         }
     }
 
-    /// What becomes of the members when every change is made.
+    /// The voters after all changes.
     fn settle(members: &mut [Candidate]) -> Vec<u64> {
         for _ in 0..20 {
             let Some(chosen) = choose(members) else { break };

@@ -22,14 +22,12 @@ use crate::{Error, Peer, TransportError, convert, snapshot};
 
 type RpcError = RPCError<u64, Peer, RaftError<u64>>;
 
-/// A peer that is unreachable is tried again after so long. We wait, not openraft: while it waits, chance
-/// decides whether it sees first that the time is over or that there is more to send, and a simulation
-/// could not be repeated.
+/// A peer that is unreachable is tried again after this long. We wait ourselves: openraft's back-off picks at random
+/// between its timer and new entries, which would make the simulation unrepeatable.
 const BACKOFF: Duration = Duration::from_millis(50);
-/// An append on its way is waited for at most so long, for the sake of a slow disk. Much longer would
-/// keep a peer that is back from its heartbeats.
+/// The time-out of an append, allowing for a slow disk. A much longer one would delay heartbeats to a returning peer.
 const APPEND_PATIENCE: Duration = Duration::from_millis(250);
-/// And so much longer for each MiB of entries, for the sake of a slow network.
+/// Extra time for each MiB of entries, allowing for a slow network.
 const APPEND_PATIENCE_PER_MIB: Duration = Duration::from_millis(500);
 
 /// Makes connections.

@@ -35,13 +35,13 @@ use crate::shared::{Fence, Keys, Shared, check_level, voters};
 use crate::storage::{AuditWork, Storage};
 use crate::{DeviceKeyHash, Error, Peer, Transport, clearance, manager, payload, proposer};
 
-/// A stop waits so long for what was proposed.
+/// A stop waits this long for pending proposals.
 const STOP_PATIENCE: Duration = Duration::from_millis(500);
 const STOP_POLL: Duration = Duration::from_millis(5);
 /// A caller that waits for the majority looks this often whether it is still in touch.
 const WAIT_SLICE_MS: u64 = 50;
 
-/// How much was done since the start.
+/// Totals since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     /// The vault's entries that were applied.
@@ -70,8 +70,8 @@ impl Node {
     /// [`Node::bootstrap`], it waits for a leader to take it in.
     ///
     /// # Errors
-    /// [`Error::Outdated`] where the cluster has gone on to newer software; where the disk's log contradicts
-    /// itself, or there is no thread to be had.
+    /// [`Error::Outdated`] if the cluster needs newer software. Also fails if the log is inconsistent or no thread can
+    /// be started.
     pub async fn open(
         mut disk: Box<dyn Disk>,
         state: State,
@@ -186,7 +186,7 @@ impl Node {
     /// Does nothing if the log has begun.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     pub fn bootstrap(disk: &mut dyn Disk, node: NodeId, me: &Peer) -> Result<(), Error> {
         if disk.log_state().last.is_some() {
             return Ok(());
@@ -196,12 +196,11 @@ impl Node {
         Ok(disk.commit(&Batch { append: vec![row], ..Batch::default() })?)
     }
 
-    /// After a disaster: the cluster is `members` from now on, under a higher fence, by the decision of
-    /// those who may decide that. On a disk whose node does not run; all other members, also of those
-    /// named here, join again as new ones.
+    /// Disaster recovery: makes `members` the cluster, under a higher fence. The caller must have the authority, and
+    /// the node must be stopped. All other members, including those named here, rejoin as new ones.
     ///
     /// # Errors
-    /// Where the fence is not higher, the node is not among the members, or the disk fails.
+    /// If the fence is not higher, the node is not among the members, or the disk fails.
     pub fn force_membership(
         disk: &mut dyn Disk,
         node: NodeId,
@@ -245,15 +244,15 @@ impl Node {
         peers.any(|peer| peer.device_key == *device) || self.shared.contacts.has_introduced(device)
     }
 
-    /// Somebody whom this node's HSM was told to believe says that those are members now: the ones that
-    /// it knows from its log may all be gone. What is no member is left out.
+    /// Accepts a member list from a trusted source, since the members in this node's log may all be gone. Skips invalid
+    /// entries.
     pub fn introduce(&self, members: Vec<PeerMember>) {
         let members = members.into_iter().filter_map(|member| payload::from_member(member).ok());
         self.shared.introduce(members.collect());
     }
 
-    /// Waits until a leader is known and everything acknowledged before is applied here, at most for
-    /// `patience`; whether it came to that.
+    /// Waits until a leader is known and everything acknowledged before is applied here, at most for `patience`.
+    /// Returns whether that happened.
     #[must_use]
     pub fn ready(&self, patience: Duration) -> bool {
         let answer = self.reads.add();
@@ -308,15 +307,15 @@ impl Node {
         }
     }
 
-    /// Takes a new member in, which gets the log and does not vote. On the leader.
+    /// Adds a member that gets the log but does not vote. Leader only.
     ///
     /// # Errors
-    /// [`Error::NotNow`] where this node does not lead, or another change of members is under way.
+    /// [`Error::NotNow`] if this node does not lead, or another change of members is under way.
     pub async fn add_learner(&self, node: NodeId, peer: Peer) -> Result<(), Error> {
         manager::add_learner(&self.raft, node.0, peer).await
     }
 
-    /// Takes a member out. On the leader, and another than itself.
+    /// Removes another member. Leader only.
     ///
     /// # Errors
     /// As [`Node::add_learner`].
@@ -324,7 +323,7 @@ impl Node {
         manager::remove(&self.shared, &self.raft, node.0).await
     }
 
-    /// Gives these nodes, which are members, the votes. On the leader.
+    /// Makes these members the voters. Leader only.
     ///
     /// # Errors
     /// As [`Node::add_learner`].
@@ -332,10 +331,10 @@ impl Node {
         manager::set_voters(&self.raft, nodes.iter().map(|node| node.0).collect()).await
     }
 
-    /// As leader, lets another voter take over. Where this node does not lead, nothing is done.
+    /// As leader, lets another voter take over. If this node does not lead, nothing is done.
     ///
     /// # Errors
-    /// [`Error::NotNow`] where nobody took over; this node then goes on.
+    /// [`Error::NotNow`] if nobody took over; this node then goes on.
     pub async fn transfer_leadership(&self) -> Result<(), Error> {
         manager::transfer(&self.shared, &self.raft).await
     }
@@ -348,12 +347,12 @@ impl Node {
         self.runtime.block_on(self.transfer_leadership())
     }
 
-    /// Hands over a block of key-use records, which becomes one audit record, durable within a second
-    /// on a disk that keeps up. Waits only where more is waiting than memory is set aside for.
+    /// Hands over a block of key-use records, which becomes one audit record, durable within a second on a disk that
+    /// keeps up. Waits only if the queue is full.
     ///
     /// # Errors
-    /// Where the HSM is stopping or its store has failed: the caller must then stop using keys, or it
-    /// would use them unrecorded.
+    /// If the HSM is stopping or its store has failed: the caller must then stop using keys, or it would use them
+    /// unrecorded.
     pub fn append_use_records(&self, block: Vec<u8>) -> Result<(), ReplicationError> {
         self.shared.storage.append_uses(block)
     }
@@ -397,21 +396,21 @@ impl Node {
         self.shared.storage.uses_kept()
     }
 
-    /// Hands over what this HSM did that made no entry; durable as records of key use are.
+    /// Queues an audit event that has no log entry. It becomes durable with the key-use records.
     pub fn append_event(&self, event: ChangeRecord) {
         self.shared.storage.append_event(event);
     }
 
-    /// From now on so many uses of keys may be without a record. Durable when it returns. From a thread
-    /// outside of the runtime, as what follows.
+    /// Durably notes that up to `uses_max` key uses may lack a record. Call this and the methods below from outside the
+    /// runtime.
     ///
     /// # Errors
-    /// Where the HSM is stopping or its store has failed.
+    /// If the HSM is stopping or its store has failed.
     pub fn allow_uses(&self, uses_max: u64) -> Result<(), ReplicationError> {
         self.audit_work(AuditWork::Allow(uses_max))
     }
 
-    /// Signs the audit chain, where there is news in it; the newest checkpoint, where there is one.
+    /// Signs the audit chain if it has grown. Returns the newest checkpoint, if any.
     ///
     /// # Errors
     /// As [`Node::allow_uses`].
@@ -422,7 +421,7 @@ impl Node {
         Ok(self.shared.storage.durable().checkpoint)
     }
 
-    /// Takes the audit chain's beginning away.
+    /// Prunes the audit chain's beginning.
     ///
     /// # Errors
     /// As [`Node::allow_uses`].
@@ -439,17 +438,16 @@ impl Node {
         })
     }
 
-    /// What there is of the audit chain.
+    /// The audit chain's extent.
     #[must_use]
     pub fn audit_extent(&self) -> Extent {
         self.shared.storage.durable().extent
     }
 
-    /// Audit records from `from` on, until they are `bytes_max` bytes together; the first one whatever
-    /// its length.
+    /// Audit records starting at `from`, up to `bytes_max` bytes but at least one.
     ///
     /// # Errors
-    /// Where one does not open, or the disk fails.
+    /// If one does not open, or the disk fails.
     pub fn audit_records(
         &self,
         from: u64,
@@ -458,7 +456,7 @@ impl Node {
         self.shared.reader.audit(from, bytes_max)
     }
 
-    /// What was done since the start.
+    /// Totals since the start.
     #[must_use]
     pub fn counters(&self) -> Counters {
         Counters {
@@ -468,9 +466,8 @@ impl Node {
         }
     }
 
-    /// Finishes what waits, closes the store and unlocks the folder. What is proposed afterwards gets
-    /// [`ReplicationError::Stopping`]. A second call does nothing. From a thread outside of the
-    /// runtime; inside of it, [`Node::shutdown`].
+    /// Finishes pending work, closes the store and unlocks the folder. Later proposals get
+    /// [`ReplicationError::Stopping`]. A second call does nothing. Inside the runtime, use [`Node::shutdown`] instead.
     pub fn stop(&self) {
         if !self.shared.storage.has_ended() {
             self.runtime.block_on(self.shutdown());
@@ -494,7 +491,7 @@ impl Node {
             // Raft may be waiting for room.
             self.shared.storage.close();
         }
-        // Only a panic of openraft's is told here, and it has been logged.
+        // The only possible error is an openraft panic, which is already logged.
         let _ = self.raft.shutdown().await;
         self.shared.reader.close();
         self.shared.storage.close();
@@ -514,7 +511,7 @@ impl Node {
         self.shared.silence_ms.load(Ordering::Acquire) >= IN_DOUBT_MS
     }
 
-    /// Whether there are no other members, and this one leads: all that anybody was told is known here.
+    /// Whether this node is the only member and leads, so it knows every acknowledged change.
     fn is_alone(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();

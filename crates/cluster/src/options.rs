@@ -1,4 +1,4 @@
-//! What a node is started with, and what it tells of itself.
+//! A node's options and status.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,18 +26,18 @@ pub enum StorageExecutor {
     Task(Latency),
 }
 
-/// How long things take.
+/// Raft's intervals and time-outs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Between two heartbeats of a leader.
+    /// The leader's heartbeat interval.
     pub heartbeat: Duration,
     /// The shortest time without a leader before a voter stands.
     pub election_min: Duration,
     /// The longest.
     pub election_max: Duration,
-    /// A peer's answer to a message of Raft.
+    /// The time-out of a peer's answer to a Raft message.
     pub answer: Duration,
-    /// A voter that was unreachable for so long is replaced by a learner that is caught up.
+    /// A voter that was unreachable for this long is replaced by a learner that is caught up.
     pub voter_lost: Duration,
 }
 
@@ -53,7 +53,7 @@ impl Default for Timing {
     }
 }
 
-/// Why a node may not go on as the member that it was.
+/// Why a node must give up its membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
     /// Its disk is older than what the others saw of it: it must drop its log and rejoin under a new
@@ -75,40 +75,40 @@ pub enum Ended {
     Copy,
 }
 
-/// Told what happens, while it happens. Where nothing else is said, from the thread that applies entries,
-/// in the log's order, before later entries are opened: it must be short, and must not propose.
+/// Receives a node's events. Unless noted, the applying thread calls it in log order, before it opens later entries. It
+/// must return quickly and must not propose.
 pub trait Observer: Send + Sync {
-    /// The cluster's secrets were rotated, and `sealed` has this node's copy of the new ones: to be put
-    /// into the [`strongroom_store::Secrets`] that the node was opened with.
+    /// The cluster's secrets were rotated, and `sealed` has this node's copy of the new ones. Put them into the
+    /// [`strongroom_store::Secrets`] that the node was opened with.
     ///
     /// # Errors
-    /// Where the copy does not open or can't be kept: the node can't go on.
+    /// If the copy does not open or can't be kept: the node can't go on.
     fn secrets_rotated(&self, epoch: u64, sealed: &[u8]) -> Result<(), Error>;
 
     /// Members came, went or changed.
     fn members_changed(&self, state: &State);
 
-    /// This node may not go on as the member that it was. It takes no part any more.
+    /// This node must give up its membership, and has stopped taking part.
     fn ended(&self, why: Ended);
 
     /// A record of the disk fails its check. Every read of the record calls this, so it must be quick.
     fn damaged(&self, what: &str);
 }
 
-/// What a node is started with.
+/// A node's start options.
 pub struct Options {
     /// Its number.
     pub node: NodeId,
-    /// For stamps.
+    /// The clock for time stamps.
     pub clock: Clock,
-    /// How long things take.
+    /// Intervals and time-outs.
     pub timing: Timing,
-    /// Where all chance comes from; `None`: from the system.
+    /// The seed of all randomness; `None` uses the system's.
     pub seed: Option<u64>,
     /// Called when the store failed or an applied entry can't be opened. It must end the process: what
     /// the disk holds is not known any more.
     pub fatal: Box<dyn Fn(&Error) + Send + Sync>,
-    /// Told what happens; needed where secrets may be rotated.
+    /// Receives events. Required if secrets may be rotated.
     pub observer: Option<Arc<dyn Observer>>,
     /// Where transactions run.
     pub storage: StorageExecutor,
@@ -116,7 +116,7 @@ pub struct Options {
     pub log_entries_kept: u64,
     /// Whether this node, when it leads, decides who votes. Off in tests that decide themselves.
     pub manage_membership: bool,
-    /// The newest level of the log that this HSM's software knows; [`LEVEL`] but in tests of an upgrade.
+    /// The newest level of the log that this HSM's software knows; [`LEVEL`] except in tests of an upgrade.
     pub level: u32,
     /// How far the disk had come, by a note that is kept outside it.
     pub remembered: Option<DiskPosition>,
@@ -158,7 +158,7 @@ fn abort(error: &Error) {
     std::process::abort();
 }
 
-/// What a member does in Raft.
+/// A member's role in Raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberRole {
     /// Votes and leads.
@@ -174,13 +174,13 @@ pub enum MemberRole {
 pub struct MemberStatus {
     /// Its number.
     pub node: NodeId,
-    /// How it is reached.
+    /// Its address and identity.
     pub peer: Peer,
-    /// What it does.
+    /// Its role.
     pub role: MemberRole,
-    /// Raft entries that it is behind the leader: known to the leader alone.
+    /// Its lag in Raft entries. Only the leader knows it.
     pub lag: Option<u64>,
-    /// Since it last answered: known to the leader alone.
+    /// The time since it last answered. Only the leader knows it.
     pub last_contact: Option<Duration>,
 }
 
@@ -189,7 +189,7 @@ pub struct MemberStatus {
 pub struct NodeStatus {
     /// Its own number.
     pub node: NodeId,
-    /// Who leads.
+    /// The current leader.
     pub leader: Option<NodeId>,
     /// Raft's term.
     pub term: u64,

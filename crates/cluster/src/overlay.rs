@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use strongroom_vault::{Change, LogIndex, ObjectId};
 
-/// What the overlay knows of an object.
+/// The result of a look-up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
     /// It is there.
@@ -25,12 +25,12 @@ pub(crate) struct Overlay {
 #[derive(Default)]
 struct Inner {
     latest: BTreeMap<ObjectId, (LogIndex, Option<Vec<u8>>)>,
-    /// All that the disk has is gone, since this entry.
+    /// The entry that deleted all objects, including those on disk.
     cleared: Option<LogIndex>,
 }
 
 impl Overlay {
-    /// Takes in what an entry changed.
+    /// Records an entry's changes.
     pub(crate) fn apply(&self, index: LogIndex, changes: &[Change]) {
         let mut inner = self.lock();
         for change in changes {
@@ -59,7 +59,7 @@ impl Overlay {
         }
     }
 
-    /// The disk has everything, and is another one: a snapshot was installed.
+    /// Empties the overlay after a snapshot was installed.
     pub(crate) fn reset(&self) {
         *self.lock() = Inner::default();
     }

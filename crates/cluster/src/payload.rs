@@ -1,5 +1,5 @@
-//! What a Raft entry says, as it lies in the log and goes to other members. Specified in
-//! `docs/spec/log.md`, section "The replicated log".
+//! The encoding of a Raft entry, in the log and between members. Specified in `docs/spec/log.md`, section "The
+//! replicated log".
 //!
 //! In: bytes from a disk or a peer. Out: an entry, or an error. The vault's entries in it stay
 //! sealed: this is all that a witness understands.
@@ -15,7 +15,7 @@ use strongroom_wire::peer::{Ballot, PeerMember, Place};
 use crate::raft::{Entry, LogId, Membership, Payload, StoredMembership, TypeConfig, Vote};
 use crate::{Error, Peer, convert};
 
-/// What a Raft entry says: nothing (a new leader's first), a batch, or the members.
+/// A Raft entry's payload: nothing (a new leader's first), a batch, or the members.
 #[derive(Clone, PartialEq, Message)]
 struct LogPayload {
     #[prost(message, optional, tag = "1")]
@@ -35,7 +35,7 @@ pub(crate) struct LogBatch {
 #[derive(Clone, PartialEq, Message)]
 #[prost(skip_debug)]
 pub(crate) struct BatchEntry {
-    /// The proposer: the node, its start, and its count. Where it waits for the answer.
+    /// Names the waiting proposal: node, boot and counter.
     #[prost(uint64, tag = "1")]
     pub(crate) node: u64,
     #[prost(uint64, tag = "2")]
@@ -68,7 +68,7 @@ struct VoterSet {
     nodes: Vec<u64>,
 }
 
-/// The members and the entry that made them so: as the store keeps them beside the records.
+/// The members and the entry that set them, as stored beside the records.
 #[derive(Clone, PartialEq, Message)]
 struct StoredMembers {
     #[prost(message, optional, tag = "1")]
@@ -95,7 +95,7 @@ pub(crate) fn batch(entries: Vec<BatchEntry>) -> Payload {
 /// The entries of a batch.
 ///
 /// # Errors
-/// [`Error::Entry`] where it is malformed.
+/// [`Error::Entry`] if it is malformed.
 pub(crate) fn open_batch(payload: &Payload) -> Result<LogBatch, Error> {
     LogPayload::decode(&payload.0[..])
         .map_err(|_| Error::Entry("a batch is malformed"))?
@@ -120,7 +120,7 @@ pub(crate) fn encode_membership(membership: &Membership) -> Vec<u8> {
 /// The reverse of [`encode`].
 ///
 /// # Errors
-/// [`Error::Entry`] where it is malformed.
+/// [`Error::Entry`] if it is malformed.
 pub(crate) fn decode(bytes: &[u8]) -> Result<EntryPayload<TypeConfig>, Error> {
     if bytes.is_empty() {
         return Ok(EntryPayload::Blank);
@@ -149,12 +149,12 @@ pub(crate) fn to_row(entry: &Entry) -> LogRow {
 /// The reverse of [`to_row`].
 ///
 /// # Errors
-/// [`Error::Entry`] where it is malformed.
+/// [`Error::Entry`] if it is malformed.
 pub(crate) fn from_row(row: &LogRow) -> Result<Entry, Error> {
     Ok(Entry { log_id: log_id(&row.position()), payload: decode(&row.payload)? })
 }
 
-/// Where an entry stands, in the store's words.
+/// A log id as the store's position.
 pub(crate) fn position(id: &LogId) -> Position {
     Position { index: id.index, term: id.leader_id.term, leader: id.leader_id.node_id }
 }
@@ -173,7 +173,7 @@ pub(crate) fn encode_vote(vote: &Vote, fence: u64) -> Vec<u8> {
 /// The reverse of [`encode_vote`].
 ///
 /// # Errors
-/// [`Error::Entry`] where it is malformed.
+/// [`Error::Entry`] if it is malformed.
 pub(crate) fn decode_vote(bytes: &[u8]) -> Result<(Vote, u64), Error> {
     let stored = StoredVote::decode(bytes).map_err(|_| Error::Entry("the vote is malformed"))?;
     let vote = stored.vote.ok_or(Error::Entry("the vote is missing"))?;
@@ -192,7 +192,7 @@ pub(crate) fn encode_stored(stored: &StoredMembership) -> Vec<u8> {
 /// The reverse of [`encode_stored`].
 ///
 /// # Errors
-/// [`Error::Entry`] where they are malformed.
+/// [`Error::Entry`] if they are malformed.
 pub(crate) fn decode_stored(bytes: &[u8]) -> Result<StoredMembership, Error> {
     let stored =
         StoredMembers::decode(bytes).map_err(|_| Error::Entry("the members are malformed"))?;
@@ -215,7 +215,7 @@ pub(crate) fn to_member(node: u64, peer: &Peer) -> PeerMember {
 /// The reverse of [`to_member`].
 ///
 /// # Errors
-/// [`Error::Entry`] where the hash of the device key is not one.
+/// [`Error::Entry`] if the hash of the device key is malformed.
 pub(crate) fn from_member(member: PeerMember) -> Result<(u64, Peer), Error> {
     let device_key = member
         .device_key

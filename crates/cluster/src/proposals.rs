@@ -1,4 +1,4 @@
-//! What this HSM's engine has proposed and not heard of, and what others have handed to it as leader.
+//! Pending proposals: this HSM's own, and those forwarded to it as leader.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,9 +8,9 @@ use std::time::Duration;
 use strongroom_vault::{Committed, Entry, Gate, ReplicationError};
 use tokio::sync::Notify;
 
-/// Proposals of others that wait for the leader.
+/// The most forwarded proposals that may wait.
 const HANDED_MAX: usize = 65_536;
-/// Names of others' proposals that are remembered, so that one that is sent again is not taken twice.
+/// How many forwarded proposals' names to remember, to detect duplicates.
 const NAMES_MAX: usize = 65_536;
 
 /// An answer to come.
@@ -52,7 +52,7 @@ struct Own {
     given_to: Option<Leadership>,
 }
 
-/// A proposal, its name, and who it is.
+/// A forwarded proposal and its name.
 pub(crate) struct Handed {
     pub(crate) node: u64,
     pub(crate) boot: u64,
@@ -60,10 +60,10 @@ pub(crate) struct Handed {
     pub(crate) entry: Entry,
 }
 
-/// All that waits.
+/// All pending proposals.
 pub(crate) struct Proposals {
     waiting: Mutex<Waiting>,
-    /// Something came, or a leader did.
+    /// Signals a new proposal or a new leader.
     pub(crate) arrived: Notify,
     counter: AtomicU64,
 }
@@ -82,7 +82,7 @@ impl Proposals {
         Self { waiting: Mutex::default(), arrived: Notify::new(), counter: AtomicU64::new(0) }
     }
 
-    /// Adds one of this HSM's. Its number, and where its answer comes.
+    /// Adds a local proposal. Returns its number and its future answer.
     pub(crate) fn add(
         &self,
         entry: Entry,
@@ -105,8 +105,7 @@ impl Proposals {
         self.lock().own.remove(&counter);
     }
 
-    /// Adds proposals that another member hands to this leader; those that it has are passed over.
-    /// Whether there was room.
+    /// Queues forwarded proposals, skipping duplicates. Returns whether there was room.
     pub(crate) fn hand(&self, proposals: Vec<Handed>) -> bool {
         let mut waiting = self.lock();
         if waiting.closed.is_some() || waiting.handed.len() + proposals.len() > HANDED_MAX {
@@ -129,8 +128,7 @@ impl Proposals {
         true
     }
 
-    /// The first of this HSM's with a higher number than `after` that this leader has not got, now given
-    /// to it.
+    /// Takes the first local proposal above `after` that this leader has not been given.
     pub(crate) fn give(&self, leader: Leadership, after: u64) -> Option<(u64, Arc<Entry>)> {
         let mut waiting = self.lock();
         let (counter, own) = waiting
@@ -141,7 +139,7 @@ impl Proposals {
         Some((*counter, own.entry.clone()))
     }
 
-    /// Those did not arrive, surely or perhaps.
+    /// Marks proposals for resending, since they may not have arrived.
     pub(crate) fn take_back(&self, counters: &[u64]) {
         let mut waiting = self.lock();
         for counter in counters {
@@ -151,7 +149,7 @@ impl Proposals {
         }
     }
 
-    /// The next that others handed over.
+    /// The next forwarded proposal.
     pub(crate) fn handed(&self) -> Option<Handed> {
         self.lock().handed.pop_front()
     }
@@ -164,7 +162,7 @@ impl Proposals {
         waiting.names_in_order.clear();
     }
 
-    /// One of this HSM's was applied here.
+    /// Answers a local proposal that was applied.
     pub(crate) fn applied(&self, counter: u64, committed: Committed) {
         let own = self.lock().own.remove(&counter);
         if let Some(own) = own {
@@ -172,7 +170,7 @@ impl Proposals {
         }
     }
 
-    /// One of this HSM's can't be done.
+    /// Fails a local proposal.
     pub(crate) fn refuse(&self, counter: u64, reason: ReplicationError) {
         let own = self.lock().own.remove(&counter);
         if let Some(own) = own {
@@ -180,7 +178,7 @@ impl Proposals {
         }
     }
 
-    /// What was applied by a snapshot shows no answers: those who wait ask again.
+    /// A snapshot carries no answers, so resend all pending proposals.
     pub(crate) fn take_all_back(&self) {
         for own in self.lock().own.values_mut() {
             own.given_to = None;
@@ -188,7 +186,7 @@ impl Proposals {
         self.arrived.notify_one();
     }
 
-    /// Takes nothing more, and answers all that wait.
+    /// Refuses new proposals, and fails the pending ones.
     pub(crate) fn close(&self, reason: &ReplicationError) {
         let mut waiting = self.lock();
         waiting.closed.get_or_insert(reason.clone());
@@ -200,7 +198,7 @@ impl Proposals {
         }
     }
 
-    /// Takes nothing more of this HSM's; what waits goes on.
+    /// Refuses new local proposals. Pending ones go on.
     pub(crate) fn refuse_new(&self, reason: ReplicationError) {
         self.lock().closed.get_or_insert(reason);
     }

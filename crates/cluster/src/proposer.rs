@@ -1,4 +1,4 @@
-//! Getting proposals into the log: by ourselves on the leader, through the leader elsewhere.
+//! Gets proposals into the log: directly on the leader, by forwarding elsewhere.
 //!
 //! On the leader everything that waits goes into one Raft entry, so that one round of disks and network
 //! serves many. There is no timer: a lone proposal waits for nobody.
@@ -19,9 +19,9 @@ use crate::raft::Raft;
 use crate::shared::{Keys, Shared};
 use crate::{Error, Peer, sealing};
 
-/// What did not arrive is sent again after so long; a leader that does not answer is asked again.
+/// The pause before resending a proposal that was lost or not answered.
 const RETRY: Duration = Duration::from_millis(50);
-/// The leader takes a proposal over at once: this is the network's time.
+/// The leader accepts a proposal at once, so this covers only the network.
 const FORWARD_ANSWER: Duration = Duration::from_millis(500);
 /// Runs until the node ends.
 pub(crate) async fn run(shared: Arc<Shared>, raft: Raft) {
@@ -96,7 +96,7 @@ async fn lead(shared: &Arc<Shared>, raft: &Raft, leadership: Leadership) {
     }
 }
 
-/// What goes into one Raft entry.
+/// The content of one Raft entry.
 #[derive(Default)]
 struct Batch {
     entries: Vec<BatchEntry>,
@@ -131,7 +131,7 @@ impl Batch {
         self.entries.len() < BATCH_ENTRIES_MAX && self.bytes < BATCH_BYTES_ENOUGH
     }
 
-    /// Stamps and seals; whether the entry is short enough.
+    /// Stamps and seals an entry. Returns whether it is short enough.
     fn push(
         &mut self,
         shared: &Shared,
@@ -186,10 +186,10 @@ fn forward(shared: &Arc<Shared>, leadership: Leadership, peer: Peer) {
     });
 }
 
-/// Takes over what another member forwards; whether this node leads and has room.
+/// Accepts forwarded proposals. Returns whether this node leads and has room.
 ///
 /// # Errors
-/// [`Error::Entry`] where one does not open.
+/// [`Error::Entry`] if one does not open.
 pub(crate) fn take_over(shared: &Shared, from: u64, forward: Forward) -> Result<bool, Error> {
     let Some(keys) = &shared.keys else { return Ok(false) };
     let log_keys = &keys.secrets.cluster()?.log;

@@ -41,18 +41,18 @@ pub(crate) type Metrics = openraft::RaftMetrics<u64, Peer>;
 
 /// Raft entries sent at a time; their bytes are limited by the reader.
 const ENTRIES_SENT_MAX: u64 = 512;
-/// A snapshot of a million objects, sent and installed.
+/// Enough to send and install a snapshot of a million objects.
 const SNAPSHOT_MS_MAX: u64 = 30 * 60 * 1000;
 
 /// openraft's settings.
 ///
-/// Heartbeats and elections are ours ([`crate::elections`]), so openraft's own numbers mean other
-/// things here: `heartbeat_interval` is its time-out of an append, and `election_timeout_max` its
-/// lease, for which a voter grants nobody a vote after it heard a leader. The lease must have passed
-/// when our shortest time-out has; stickiness is the pre-vote's.
+/// Heartbeats and elections are ours ([`crate::elections`]), so openraft's own numbers mean other things here:
+/// `heartbeat_interval` is its time-out of an append, and `election_timeout_max` its lease, for which a voter grants
+/// nobody a vote after it heard a leader. The lease must have passed when our shortest time-out has; the pre-vote keeps
+/// a leader in place.
 ///
 /// # Errors
-/// Where the timing contradicts itself.
+/// If the timing contradicts itself.
 pub(crate) fn config(
     timing: &Timing,
     log_entries_kept: u64,
@@ -78,7 +78,7 @@ pub(crate) fn config(
         } else {
             openraft::SnapshotPolicy::LogsSinceLast(log_entries_cut_min)
         },
-        // Its disk forgets at once what the snapshot that it keeps stands for.
+        // A witness's disk purges the entries that its snapshot covers at once.
         max_in_snapshot_log_to_keep: if witness { 0 } else { log_entries_kept },
         purge_batch_size: 1,
         enable_heartbeat: false,

@@ -12,9 +12,9 @@ use crate::proposals::Answer;
 use crate::raft::Raft;
 use crate::shared::Shared;
 
-/// A round that failed is tried again after so long.
+/// A round that failed is tried again after this long.
 const RETRY: Duration = Duration::from_millis(20);
-/// A round.
+/// The time-out of a round.
 const ROUND: Duration = Duration::from_millis(400);
 
 pub(crate) type Confirmed = Result<LogIndex, ReplicationError>;

@@ -69,7 +69,7 @@ fn associated_data(header: &[u8]) -> Vec<u8> {
     [CONTEXT, header].concat()
 }
 
-/// Seals what this HSM proposes. There must be one for each start.
+/// Seals this HSM's proposals. Use one for each start.
 pub struct EntrySealer {
     secrets: Arc<Secrets>,
     boot: Boot,
@@ -82,7 +82,7 @@ impl EntrySealer {
     /// For one start of an HSM, always under the newest log key.
     ///
     /// # Errors
-    /// Where the HSM has no secrets of a cluster, or the backend fails.
+    /// If the HSM has no secrets of a cluster, or the backend fails.
     pub fn new(secrets: Arc<Secrets>, boot: Boot) -> Result<Self, Error> {
         let cluster = secrets.cluster()?;
         let (epoch, key) = newest_key(&secrets, &cluster, boot)?;
@@ -92,7 +92,7 @@ impl EntrySealer {
     /// Seals an encoded entry.
     ///
     /// # Errors
-    /// Where the backend fails, or the HSM has lost its cluster's secrets.
+    /// If the backend fails, or the HSM has lost its cluster's secrets.
     pub fn seal(&mut self, entry: &[u8]) -> Result<Vec<u8>, Error> {
         let cluster = self.secrets.cluster()?;
         if cluster.epoch() != self.epoch {
@@ -123,8 +123,7 @@ fn newest_key(
 /// Opens an entry that any HSM of the cluster sealed, under the log key of its epoch.
 ///
 /// # Errors
-/// [`Error::Entry`] where it was not sealed by this cluster, has changed, or its epoch's key is
-/// gone.
+/// [`Error::Entry`] if it was not sealed by this cluster, has changed, or its epoch's key is gone.
 pub fn open(log_keys: &KeyRing, sealed: &[u8]) -> Result<SecretBytes, Error> {
     let parsed = Parsed::of(sealed).ok_or(Error::Entry("it is malformed"))?;
     let log_key =
@@ -136,13 +135,13 @@ pub fn open(log_keys: &KeyRing, sealed: &[u8]) -> Result<SecretBytes, Error> {
         .map_err(|_| Error::Entry("it does not open"))
 }
 
-/// The same, and what the vault makes of it.
+/// Opens an entry and decodes it.
 ///
 /// # Errors
-/// As [`open`], and [`Error::Entry`] where this build does not know its form.
+/// As [`open`], and [`Error::Entry`] if this build does not know its form.
 pub(crate) fn open_entry(log_keys: &KeyRing, sealed: &[u8]) -> Result<Entry, Error> {
     let plaintext = open(log_keys, sealed)?;
-    // An HSM of the cluster has sealed it, so it is no rubbish.
+    // An HSM of the cluster has sealed it, so it is not garbage.
     codec::decode_entry(plaintext.as_bytes())
         .map_err(|_| Error::Entry("newer software wrote it: install that here"))
 }

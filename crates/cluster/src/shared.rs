@@ -1,4 +1,4 @@
-//! What the parts of a node share.
+//! The state that a node's parts share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -37,7 +37,7 @@ impl Fence {
     }
 }
 
-/// The cluster's keys, and what seals with the newest. Absent at a witness.
+/// The cluster's keys, and a sealer for the newest. Absent at a witness.
 pub(crate) struct Keys {
     pub(crate) secrets: Arc<Secrets>,
     sealer: Mutex<EntrySealer>,
@@ -54,7 +54,6 @@ impl Keys {
     }
 }
 
-/// Shared by all parts of a node.
 pub(crate) struct Shared {
     pub(crate) node: u64,
     pub(crate) boot: Boot,
@@ -84,16 +83,16 @@ pub(crate) struct Shared {
     pub(crate) leader_committed: AtomicU64,
     /// It was compared with its peers, and may vote.
     pub(crate) cleared: AtomicBool,
-    /// It may not go on as the member that it was.
+    /// Set once it must give up its membership.
     pub(crate) ended: OnceLock<Ended>,
-    /// The members now were told to it from outside, and may be none that its log knows.
+    /// It learned the current members from outside, and its log may know none of them.
     pub(crate) strangers: AtomicBool,
     /// A leader that hands over proposes nothing.
     pub(crate) yielding: AtomicBool,
     /// Milliseconds since the last contact with the majority, 0 while there is some: kept by
     /// [`crate::elections`].
     pub(crate) cut_off_ms: AtomicU64,
-    /// The same, also while it counts as contact: what a leader tells with each append.
+    /// The same, but never rounded to 0. A leader sends it with each append.
     pub(crate) silence_ms: AtomicU64,
     pub(crate) entries: AtomicU64,
     pub(crate) batches: AtomicU64,
@@ -194,7 +193,7 @@ impl Shared {
         }
     }
 
-    /// A record of the disk fails its check, where it is read.
+    /// Reports a record that failed its check on a read.
     pub(crate) fn damaged(&self, what: &str) {
         tracing::error!("a record of the store fails its check: {what}");
         if let Some(observer) = &self.observer {
@@ -224,7 +223,6 @@ pub(crate) fn is_quorum(metrics: &Metrics, nodes: &BTreeSet<u64>) -> bool {
     !sets.is_empty() && sets.iter().all(|set| set.intersection(nodes).count() * 2 > set.len())
 }
 
-/// The voters.
 pub(crate) fn voters(metrics: &Metrics) -> BTreeSet<u64> {
     metrics.membership_config.membership().voter_ids().collect()
 }

@@ -1,6 +1,5 @@
-//! Snapshots on their way: read from the disk, sealed chunk by chunk under the cluster's log key, kept as
-//! they come until all are there, then opened and installed. Specified in `docs/spec/log.md`, section
-//! "Snapshots".
+//! Sends and receives snapshots. The sender seals each chunk under the cluster's log key. The receiver spools all
+//! chunks, then opens and installs them. Specified in `docs/spec/log.md`, section "Snapshots".
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,7 +21,7 @@ use crate::shared::Shared;
 use crate::storage::Incoming;
 use crate::{Error, Peer, payload, sealing};
 
-/// One message's answer. A chunk goes over a network that may be slow.
+/// The time-out for one chunk, allowing for a slow network.
 const CHUNK_ANSWER: Duration = Duration::from_secs(30);
 /// The receiver installs all of it before it answers the last message.
 const INSTALL_ANSWER: Duration = Duration::from_secs(20 * 60);
@@ -31,7 +30,7 @@ const INSTALL_ANSWER: Duration = Duration::from_secs(20 * 60);
 pub(crate) enum SnapshotData {
     /// Nothing: the disk has it.
     Marker,
-    /// To be sent; a witness's with what each HSM opens it with.
+    /// Ready to send. A witness adds the secrets that each HSM needs to open it.
     Source(Chunks, Vec<u8>),
     /// Received, and still sealed.
     Received(Inbox),
@@ -47,12 +46,12 @@ impl fmt::Debug for SnapshotData {
     }
 }
 
-/// A snapshot's name: where it stands.
+/// A snapshot's name, made from its position.
 pub(crate) fn name(last: Option<&LogId>) -> String {
     last.map_or_else(|| "empty".to_owned(), |id| format!("{}-{}", id.leader_id, id.index))
 }
 
-/// What the disk has, for openraft.
+/// The disk's snapshot in openraft's form.
 pub(crate) fn of_source(source: SnapshotSource) -> Result<openraft::Snapshot<TypeConfig>, Error> {
     let last = payload::log_id(&source.position);
     let last_membership = payload::decode_stored(&source.members)?;
@@ -64,7 +63,7 @@ pub(crate) fn of_source(source: SnapshotSource) -> Result<openraft::Snapshot<Typ
     })
 }
 
-/// Sends a snapshot; the receiver's vote when it has installed it.
+/// Sends a snapshot. Returns the receiver's vote when it has installed it.
 pub(crate) async fn send(
     shared: &Shared,
     to: u64,
@@ -109,8 +108,7 @@ pub(crate) async fn send(
     }
 }
 
-/// The newest secrets as they were sealed to each HSM: out of the state, or where this is a witness, out
-/// of what it was given with the snapshot.
+/// The newest secrets, sealed to each HSM. They come from the state, or on a witness from its kept snapshot.
 fn copies(shared: &Shared, kept: &[u8]) -> Result<SecretsCopies, Error> {
     if shared.keys.is_none() {
         return SecretsCopies::decode(kept).map_err(|_| Error::Entry("copies of secrets"));
@@ -151,7 +149,7 @@ async fn ask(
     }
 }
 
-/// What is sealed: which snapshot's which part, then the part. So no chunk passes for another.
+/// Prefixes a chunk with its snapshot's name and its number, so that it can't pass for another.
 fn labelled(id: &str, number: u64, part: &[u8]) -> Vec<u8> {
     let length = u32::try_from(id.len()).unwrap_or(u32::MAX);
     [&length.to_be_bytes()[..], id.as_bytes(), &number.to_be_bytes(), part].concat()
@@ -181,7 +179,7 @@ pub(crate) struct Inbox {
 
 impl Inbox {
     /// # Errors
-    /// Where something is missing or malformed.
+    /// If something is missing or malformed.
     pub(crate) fn open(begin: SnapshotBegin, spool: Spool) -> Result<Self, Error> {
         let vote = begin.vote.as_ref().map(from_ballot).ok_or(Error::Peer("no vote"))?;
         let last = begin.last.as_ref().map(from_place).ok_or(Error::Peer("no place"))?;
@@ -202,7 +200,7 @@ impl Inbox {
     }
 
     /// # Errors
-    /// Where it is not the next one, or the disk fails.
+    /// If it is not the next one, or the disk fails.
     pub(crate) fn push(&mut self, chunk: &SnapshotChunk) -> Result<(), Error> {
         if chunk.id != self.id || chunk.number != self.chunks {
             return Err(Error::Peer("not the next chunk"));
@@ -213,7 +211,7 @@ impl Inbox {
     }
 
     /// # Errors
-    /// Where chunks are missing.
+    /// If chunks are missing.
     pub(crate) fn finish(
         self,
         end: &SnapshotEnd,
@@ -233,7 +231,7 @@ impl Inbox {
 }
 
 impl Inbox {
-    /// Where it stands.
+    /// Its log position.
     pub(crate) fn position(&self) -> Position {
         self.position
     }
@@ -241,7 +239,7 @@ impl Inbox {
     /// All of it, still sealed, as a witness's disk keeps it.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     pub(crate) fn kept(self) -> Result<Incoming, Error> {
         Ok(Incoming::Keep {
             members: payload::encode_stored(&self.members),
@@ -253,7 +251,7 @@ impl Inbox {
     /// All chunks, to be opened one by one.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     pub(crate) fn opened(self, secrets: Arc<Secrets>) -> Result<Incoming, Error> {
         let (id, spooled) = (self.id, self.spool.finish()?);
         Ok(Incoming::Install(Box::new(move || {

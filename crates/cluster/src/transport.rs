@@ -9,13 +9,13 @@ use strongroom_wire::peer::{PeerReply, PeerRequest};
 
 use crate::Peer;
 
-/// What [`Transport::call`] gives.
+/// The future of [`Transport::call`].
 pub type Call = Pin<Box<dyn Future<Output = Result<PeerReply, TransportError>> + Send>>;
 
 /// Why there is no reply. The request may have arrived all the same.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransportError {
-    /// Nobody is there, or somebody else is.
+    /// Nobody answers, or the wrong peer does.
     #[error("unreachable: {0}")]
     Unreachable(String),
     /// The connection failed under way.
@@ -28,8 +28,8 @@ pub enum TransportError {
 
 /// Requests to other members: mutual TLS on port 2225, or a simulated network.
 ///
-/// Requests of one [`PeerRequest::purpose`] to one peer should arrive in the order of the calls;
-/// nothing breaks where they don't.
+/// Requests of one [`PeerRequest::purpose`] to one peer should arrive in the order of the calls; nothing breaks if they
+/// don't.
 pub trait Transport: Send + Sync + 'static {
     /// Asks `to` and waits for its reply, at most for `timeout`. A call that is dropped may or may not
     /// arrive.

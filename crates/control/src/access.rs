@@ -1,4 +1,4 @@
-//! What commands on the control plane's machine need from its region file.
+//! The region file, for commands on the control plane's machine.
 
 use std::path::{Path, PathBuf};
 

@@ -1,18 +1,18 @@
-//! Why the control plane does not start or go on, by whose fault it is.
+//! Why the control plane does not start or go on, grouped by who is at fault.
 
 use std::io;
 use std::path::PathBuf;
 
 use crate::state::DatabaseError;
 
-/// Each says what to do, where that is not plain.
+/// Each says what to do, if that is not plain.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The operator's: the region file.
+    /// The operator's fault: the region file.
     #[error("{}: {problem}", path.display())]
     RegionFile {
-        /// Which.
+        /// The file.
         path: PathBuf,
         /// What is wrong.
         problem: String,
@@ -20,10 +20,10 @@ pub enum Error {
     /// The state's database.
     #[error("the region's state: {0}")]
     State(#[from] DatabaseError),
-    /// The history's.
+    /// The history's database.
     #[error("the region's history: {0}")]
     History(#[from] rusqlite::Error),
-    /// The state is of a newer program, or another region's.
+    /// The state belongs to a newer version or another region.
     #[error("the region's state: {0}")]
     OtherState(String),
     /// A certificate of the region's identity cannot be made.
@@ -38,7 +38,7 @@ pub enum Error {
     /// A file or the network.
     #[error("{what}: {source}")]
     Io {
-        /// What was tried.
+        /// The failed action.
         what: String,
         /// Why it failed.
         source: io::Error,

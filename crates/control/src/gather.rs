@@ -1,7 +1,6 @@
-//! Asks the HSMs what happens in them, has events delivered, and keeps the history in bounds.
+//! Polls the HSMs, delivers events, and trims the history.
 //!
-//! It is no part of the region's work: a history that is full or an HSM that does not answer holds
-//! nothing else up.
+//! It runs apart from the region's work: a history that is full or an HSM that does not answer holds nothing else up.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -29,14 +28,14 @@ const DELIVERY_S: u64 = 300;
 /// How long events, their files and records of HSMs' logs are kept. CloudTrail shows events for as long.
 pub(crate) const DAYS: u64 = 90;
 const DAY_MS: u64 = 86_400_000;
-/// Events of an account that only read, and as many that don't.
+/// The most read-only events of an account, and the most others.
 const EVENTS_MAX: usize = 50_000;
-/// Records of an HSM's log.
+/// The most records of one HSM's log.
 const LOG_RECORDS_MAX: usize = 100_000;
 /// CloudWatch keeps values of single minutes for as long.
 const METRIC_DAYS: u64 = 15;
 
-/// What gathers.
+/// The polling thread's state.
 pub(crate) struct Gatherer {
     state: Arc<State>,
     file: Arc<RegionFile>,
@@ -46,7 +45,7 @@ pub(crate) struct Gatherer {
     latest: Arc<Latest>,
     otlp: Option<Otlp>,
     clock: fn() -> u64,
-    /// HSMs that a thread asks.
+    /// HSMs with a poll under way.
     busy: Mutex<HashSet<String>>,
     stopped: (Mutex<bool>, Condvar),
 }
@@ -95,20 +94,20 @@ impl Gatherer {
         })
     }
 
-    /// Ends it: the thread delivers what there is, and signs it.
+    /// Stops the thread, which first delivers and signs pending events.
     pub(crate) fn stop(&self) {
         *lock(&self.stopped.0) = true;
         self.stopped.1.notify_all();
     }
 
-    /// Waits for the next tick; whether it is to stop.
+    /// Waits for the next tick. Returns whether to stop.
     fn waits_in_vain(&self) -> bool {
         let waited =
             self.stopped.1.wait_timeout_while(lock(&self.stopped.0), TICK, |stopped| !*stopped);
         *waited.unwrap_or_else(PoisonError::into_inner).0
     }
 
-    /// Delivers events, and forgets what is old.
+    /// Delivers events, and forgets old ones.
     fn keep(&self, now_s: u64, ends: bool) {
         for account in &self.file.accounts {
             if let Err(e) = self.keep_account(&account.id, now_s, ends) {
@@ -152,7 +151,7 @@ impl Gatherer {
             Vec::new()
         });
         for (hsms, cluster) in clusters {
-            // Others come or go, which is no illness.
+            // HSMs that are being created or deleted are not unhealthy.
             let stands = |hsm: &Hsm| matches!(hsm.state, HsmState::Active | HsmState::Degraded);
             for hsm in hsms.into_iter().filter(stands) {
                 if !lock(&self.busy).insert(hsm.id.clone()) {
@@ -169,7 +168,7 @@ impl Gatherer {
         }
     }
 
-    /// Keeps what an HSM says of how much it does, or that it says nothing.
+    /// Records an HSM's load, or its silence.
     fn measure(
         &self,
         account: &str,
@@ -187,7 +186,7 @@ impl Gatherer {
         })
     }
 
-    /// Takes over what is new in an HSM's management log, and how much it does.
+    /// Fetches an HSM's new management records and its load.
     fn ask(&self, account: &str, cluster_id: &str, hsm_id: &str) -> Result<(), String> {
         let failed = |e: rusqlite::Error| e.to_string();
         let known = self.history.read(|db| Place::find(db, cluster_id, hsm_id)).map_err(failed)?;
@@ -198,7 +197,7 @@ impl Gatherer {
         let mut page = heard.map_err(|failure| failure.words().to_owned())?.log;
         loop {
             if page.chain_id != place.chain {
-                // Another log than the one that was read: from its beginning.
+                // A new chain is read from its beginning.
                 let is_from_beginning = place.next == 0;
                 place = Place { chain: page.chain_id.clone(), next: 0 };
                 if !is_from_beginning {
@@ -219,7 +218,7 @@ impl Gatherer {
                 }
                 place.keep(db, account, cluster_id, hsm_id, now_ms)
             };
-            // An HSM's log grows all the time, also where nobody manages anything.
+            // An HSM's log grows all the time, even if nobody manages anything.
             let kept = if page.changes.is_empty() {
                 self.history.change_lazily(keep)
             } else {
@@ -239,7 +238,7 @@ impl Gatherer {
     }
 }
 
-/// A record for the HSM's stream, and, where it is about users, an event.
+/// A record for the HSM's stream, and, if it is about users, an event.
 fn keep_change(
     db: &Connection,
     origin: &Origin<'_>,
@@ -258,7 +257,7 @@ fn keep_change(
     of_change(origin, change).map_or(Ok(()), |event| event.write(db, false))
 }
 
-/// The end of a thread's talk with an HSM, a panic's too.
+/// Marks a poll as finished, even after a panic.
 struct End<'a> {
     gatherer: &'a Gatherer,
     hsm_id: &'a str,

@@ -1,4 +1,4 @@
-//! What this process asks others over HTTP: buckets, collectors of metrics, and who gives it credentials.
+//! The HTTP client, for buckets, metric collectors and credential sources.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,21 +9,20 @@ use ureq::tls::{RootCerts, TlsConfig};
 
 const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
 
-/// By what requests are sent: over TLS under the machine's own authorities, and through the proxy that the
-/// environment names. An answer that is a refusal is an answer.
+/// An HTTP agent that uses the machine's CAs and the environment's proxy. An error status is a normal response.
 pub(crate) fn agent(patience: Duration) -> Agent {
     configured(patience).build().into()
 }
 
-/// The same for what answers on this machine or its network alone: no proxy knows it.
+/// The same without a proxy, for this machine or its network.
 pub(crate) fn local_agent(patience: Duration) -> Agent {
     configured(patience).proxy(None).build().into()
 }
 
-/// Where a request can go.
+/// Parses a server's URL.
 ///
 /// # Errors
-/// Why none can go there.
+/// If the URL is unusable.
 pub(crate) fn url(text: &str) -> Result<Uri, &'static str> {
     let url: Uri = text.parse().map_err(|_| "it is not a URL")?;
     if url.scheme_str().is_some_and(|scheme| ["http", "https"].contains(&scheme)) {

@@ -1,10 +1,9 @@
-//! The region's hardware certificates: by them an owner checks, before signing, that the key that a
-//! cluster asks to have signed came from an HSM of this region.
+//! The region's hardware certificates. With them an owner checks, before signing, that a cluster's key came from an HSM
+//! of this region.
 //!
-//! Two roots, as AWS has its own and the manufacturer's; the hardware's key has a certificate under
-//! each, and signs the HSM's certificate over the cluster's key. The region's operator holds all of
-//! them, so they say nothing against the operator: that is what the owner's own enrolment of hosts is
-//! for (`SECURITY.md`).
+//! Two roots, as AWS has its own and the manufacturer's; the hardware's key has a certificate under each, and signs the
+//! HSM's certificate over the cluster's key. The region's operator holds all of them, so they are no defence against
+//! the operator. The owner's enrolment of hosts is (`SECURITY.md`).
 
 use std::path::Path;
 
@@ -24,7 +23,7 @@ const ROOT_NAME: &str = "Strongroom region root";
 const MANUFACTURER_NAME: &str = "Strongroom manufacturer root";
 const HARDWARE_NAME: &str = "Strongroom HSM hardware";
 
-/// The certificates of the hardware, and what signs below them.
+/// The hardware certificates and their signing key.
 pub(crate) struct Identity {
     hardware: Issuer<'static, KeyPair>,
     /// PEM, under the region's root.
@@ -77,7 +76,7 @@ fn root(folder: &Path, file: &str, name: &str) -> Result<Issuer<'static, KeyPair
     Ok(Issuer::new(ca(name, None), key))
 }
 
-/// Refuses to make a key anew while its public half is there: others rely on that.
+/// Refuses to make a new key while its public half is there: others rely on that.
 ///
 /// # Errors
 /// If the key is missing and its public half is not.

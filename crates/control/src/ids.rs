@@ -4,9 +4,9 @@ use strongroom_files::hex;
 
 use crate::error::Error;
 
-/// Of a new cluster's id after its prefix, as AWS's.
+/// The length of a new cluster id after its prefix, as at AWS.
 const BASE32_CHARS: usize = 11;
-/// Of a new interface's or security group's id after its prefix.
+/// The length of a new interface's or security group's id after its prefix.
 const HEX_CHARS: usize = 17;
 
 /// `cluster-[2-7a-zA-Z]{11,16}` and its like.
@@ -65,7 +65,7 @@ pub(crate) fn is_hsm_type(name: &str) -> bool {
         && size.bytes().all(|byte| byte.is_ascii_alphabetic())
 }
 
-/// The id in the ARN of a backup, or the id itself where there is no ARN around it.
+/// The id in the ARN of a backup, or the id itself if there is no ARN around it.
 pub(crate) fn backup_id(text: &str) -> Option<&str> {
     let id = match text.rsplit_once("/") {
         None => text,

@@ -1,21 +1,21 @@
-//! The region: AWS's CloudHSM API, the life of clusters and HSMs, and what does it.
+//! The region: AWS's CloudHSM API, and the life cycle of clusters and HSMs.
 //!
 //! In: a region file, and requests of AWS's SDKs, CLI and Terraform. Out: their answers, and orders to a
-//! [`Provisioner`] that runs HSMs. A request is accepted by a row in the journal; what takes time is done
-//! from there, and goes on after a kill at any moment.
+//! [`Provisioner`] that runs HSMs. A request is accepted by a row in the journal; slow work runs from there, and goes
+//! on after a kill at any moment.
 //!
 //! It must never see a key, a password or anything that a client says to an HSM: clusters that run do not
 //! need it. It holds one kind of secret, those of access keys, in the region file.
 //!
 //! - `front`: HTTP, signatures, the two protocols, rates.
-//! - `api`: the operations; in `api::records` those of the services that tell what has happened.
+//! - `api`: the operations; in `api::records` those of the history services.
 //! - `state`: rows and journal, in SQLite.
 //! - `backups`: where backups are stored, and what makes them.
 //! - `bucket`: a bucket of S3, for them and for events.
-//! - `work`: the journal's tasks, and the watch over what runs.
-//! - `history`: what has happened, in a database of its own, for as long as it is kept.
-//! - `gather`: asks HSMs what happens in them, and keeps the history in bounds.
-//! - `metrics`: what is measured of HSMs, and how it is told.
+//! - `work`: the journal's tasks, and the watch over running HSMs.
+//! - `history`: events, logs and metrics, in a separate database.
+//! - `gather`: polls the HSMs, and trims the history.
+//! - `metrics`: the HSMs' metrics and their export.
 //! - `trail`: an event for each call, and the files that events are delivered in.
 
 #![forbid(unsafe_code)]

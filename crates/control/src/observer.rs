@@ -1,4 +1,4 @@
-//! The control plane's view into HSMs: management records and load. Never a key, and no use of one by itself.
+//! The control plane's view into HSMs: management records and load. It never sees a key or an individual key use.
 
 use strongroom_audit::records::ChangeRecord;
 
@@ -6,30 +6,30 @@ use crate::provisioner::Failure;
 
 /// Asks HSMs.
 pub trait Observer: Send + Sync {
-    /// How much an HSM does, and its management log from record `from` of its audit log on.
+    /// An HSM's load, and its management log from record `from` of its audit log on.
     ///
     /// # Errors
     /// Why the HSM does not answer.
     fn hear(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<Heard, Failure>;
 }
 
-/// What an HSM says.
+/// An HSM's report.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Heard {
     /// A part of its management log.
     pub log: LogPage,
-    /// How much it does.
+    /// Its load.
     pub readings: Readings,
 }
 
 /// A part of an HSM's management log.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LogPage {
-    /// Which audit log of the HSM's: it begins a new one with a new store.
+    /// The chain's id. A new store begins a new chain.
     pub chain_id: Vec<u8>,
-    /// What there is, in order; perhaps nothing, where the log has other records there.
+    /// The management records in order; may be empty.
     pub changes: Vec<ChangeRecord>,
-    /// Where to go on.
+    /// The next record to read.
     pub next: u64,
     /// The log's last record.
     pub last: u64,
@@ -52,7 +52,7 @@ pub struct Readings {
     pub memory_bytes: u64,
     /// Bytes of the audit log.
     pub audit_bytes: u64,
-    /// At which it is full.
+    /// The size at which it is full.
     pub audit_bytes_max: u64,
     /// Processor time.
     pub cpu_ms: u64,
@@ -60,9 +60,9 @@ pub struct Readings {
     pub requests: u64,
     /// Those of them that failed.
     pub refused: u64,
-    /// That they took together.
+    /// Their total time.
     pub microseconds: u64,
-    /// How many took how long, in the order of the bounds.
+    /// The latency histogram, by rising bound.
     pub latencies: Vec<Latency>,
     /// Uses of keys.
     pub key_uses: u64,
@@ -75,6 +75,6 @@ pub struct Readings {
 pub struct Latency {
     /// The bound, in microseconds.
     pub below_us: u64,
-    /// How many.
+    /// The number of requests.
     pub count: u64,
 }

@@ -1,4 +1,4 @@
-//! Where HSMs go: the region's state says which addresses are taken, the provisioner which host has room.
+//! Places HSMs. The state knows the taken addresses, and the provisioner knows which host has room.
 
 use std::net::IpAddr;
 
@@ -6,10 +6,10 @@ use crate::provisioner::{NoPlace, Provisioner, Search};
 use crate::region_file::RegionFile;
 use crate::state::{self, Cluster, Hsm, Transaction};
 
-/// For what a place is looked for.
+/// The HSM to place.
 pub(crate) struct Wanted<'a> {
     pub(crate) cluster: &'a Cluster,
-    /// The HSM's id, where it is one that was kept.
+    /// The HSM's id, if it is a parked one.
     pub(crate) kept: Option<&'a str>,
     pub(crate) zone: &'a str,
     pub(crate) subnet_id: &'a str,
@@ -18,7 +18,7 @@ pub(crate) struct Wanted<'a> {
 /// One of these addresses that is free, on a host with room.
 ///
 /// # Errors
-/// The state's.
+/// If the state fails.
 pub(crate) fn find(
     state: &Transaction<'_>,
     provisioner: &dyn Provisioner,
@@ -39,11 +39,11 @@ pub(crate) fn find(
     }))
 }
 
-/// Another place for an HSM whose host is lost: in its own zone where there is one, else where the
-/// cluster has the fewest HSMs. Gives the HSM as it is there.
+/// Moves an HSM whose host is lost: within its zone if possible, else to the zone where the cluster has the fewest
+/// HSMs.
 ///
 /// # Errors
-/// The state's.
+/// If the state fails.
 pub(crate) fn elsewhere(
     state: &Transaction<'_>,
     provisioner: &dyn Provisioner,

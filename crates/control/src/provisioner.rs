@@ -1,7 +1,6 @@
-//! What runs HSMs: the control plane says what is wanted, a provisioner does it.
+//! The provisioner's interface: the control plane orders, and a provisioner runs the HSMs.
 //!
-//! Each step can be repeated, and finds done what was done before: the control plane may have been
-//! killed anywhere in between.
+//! Each step is idempotent, because the control plane may be killed at any point.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::PathBuf;
@@ -15,36 +14,34 @@ use crate::region_file::JoinPolicy;
 
 /// Runs HSMs.
 pub trait Provisioner: Backups + Observer {
-    /// Makes what a cluster is kept in, whose HSMs keep FIPS mode's rules or not.
+    /// Creates a cluster's storage, in FIPS mode or not.
     ///
     /// # Errors
-    /// Why it could not be.
+    /// If that fails.
     fn create_cluster(&self, cluster_id: &str, fips: bool) -> Result<(), Failure>;
 
-    /// Has an HSM run, be a member, and serve. The first of a cluster makes the cluster.
+    /// Starts an HSM and makes it a serving member. The first one creates the cluster.
     ///
     /// # Errors
-    /// Why it does not yet.
+    /// If it has not finished yet.
     fn add_hsm(&self, cluster_id: &str, hsm: &HsmPlace, policy: JoinPolicy) -> Result<(), Failure>;
 
-    /// Has an HSM run again that is a member and does not run.
+    /// Restarts a stopped member.
     ///
     /// # Errors
-    /// Why it does not; [`Failure::Away`] where its host does not answer.
+    /// If it does not start; [`Failure::Away`] if its host does not answer.
     fn restart_hsm(&self, cluster_id: &str, hsm_id: &str) -> Result<(), Failure>;
 
-    /// Has a new HSM take a member's place, at its address or elsewhere. The member need not answer any
-    /// more.
+    /// Replaces a member with a new HSM, at its address or elsewhere. The member need not answer any more.
     ///
     /// # Errors
-    /// Why it could not be.
+    /// If that fails.
     fn replace_hsm(&self, cluster_id: &str, old: &str, new: &HsmPlace) -> Result<(), Failure>;
 
-    /// Has an HSM leave its cluster and destroy its secrets. The last one of a cluster that is kept
-    /// stops instead: another start finds its keys.
+    /// Removes an HSM and destroys its secrets. The last HSM of a surviving cluster only stops, and keeps the keys.
     ///
     /// # Errors
-    /// Why it could not be.
+    /// If that fails.
     fn remove_hsm(&self, cluster_id: &str, hsm_id: &str) -> Result<Removed, Failure>;
 
     /// Notes in the cluster's folder that its last HSM is stopped on purpose, for `strongroom status`.
@@ -53,8 +50,8 @@ pub trait Provisioner: Backups + Observer {
     /// The note can't be written.
     fn mark_parked(&self, cluster_id: &str) -> Result<(), Failure>;
 
-    /// What ailed an HSM at the last look, if it was [`Health::Impaired`]. This is kept in memory: a full disk may
-    /// keep it out of the region's state.
+    /// An HSM's problem at the last check, if it was [`Health::Impaired`]. This is kept in memory: a full disk may keep
+    /// it out of the region's state.
     fn impairment(&self, _hsm_id: &str) -> Option<String> {
         None
     }
@@ -65,7 +62,7 @@ pub trait Provisioner: Backups + Observer {
     /// If no HSM of it answers.
     fn cluster_request(&self, cluster_id: &str) -> Result<String, Failure>;
 
-    /// Whether an owner's certificates are good for a cluster: what is wrong with them, in words.
+    /// Checks an owner's certificates for a cluster.
     ///
     /// # Errors
     /// The first check that they fail.
@@ -77,32 +74,32 @@ pub trait Provisioner: Backups + Observer {
     /// If the HSMs refuse, or none answers.
     fn initialise(&self, cluster_id: &str, owner: &Owner<'_>) -> Result<(), Failure>;
 
-    /// Says how much a cluster holds from now on; what is there stays.
+    /// Sets a cluster's capacity. Existing keys and users stay.
     ///
     /// # Errors
     /// If its HSMs have no majority, or none answers.
     fn set_quota(&self, cluster_id: &str, quota: Quota) -> Result<(), Failure>;
 
-    /// Destroys what is left of a cluster without HSMs, keys that are kept stopped included.
+    /// Destroys the remains of a cluster without HSMs, including a parked HSM's keys.
     ///
     /// # Errors
-    /// Why it could not be.
+    /// If that fails.
     fn delete_cluster(&self, cluster_id: &str) -> Result<(), Failure>;
 
-    /// How a cluster's HSMs do, and whether it is active. An HSM that is not listed is not known.
+    /// The health of a cluster's HSMs, and whether it is active. An HSM that is not listed is not known.
     fn look(&self, cluster_id: &str) -> Look;
 
-    /// Where another HSM could listen. It must answer from what it knows: a request waits for it.
+    /// Finds an address for a new HSM. It must not block: a request is waiting.
     ///
     /// # Errors
-    /// Why nowhere.
+    /// Why there is none.
     fn find_place(&self, search: &Search<'_>) -> Result<IpAddr, NoPlace>;
 
     /// Clusters that somebody else has made here and keeps running.
     fn found(&self) -> Vec<Found>;
 }
 
-/// What the region file says of all HSMs.
+/// The region file's settings for all HSMs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HsmSettings {
     /// Added to their ports.
@@ -115,20 +112,20 @@ pub struct HsmSettings {
     pub host_lost: Duration,
 }
 
-/// What an HSM's place has to be.
+/// The requirements for an HSM's place.
 #[derive(Clone, Copy, Debug)]
 pub struct Search<'a> {
-    /// Of which cluster it is.
+    /// Its cluster.
     pub cluster_id: &'a str,
-    /// `hsm-…`, where it is one that was kept: its keys are where it was.
+    /// The id of a parked HSM, which must stay on the host that has its keys.
     pub kept: Option<&'a str>,
     /// Availability zone.
     pub zone: &'a str,
     /// Addresses that would do, the best first.
     pub addresses: &'a [IpAddr],
-    /// Those that the region's HSMs have.
+    /// The addresses of the region's HSMs.
     pub taken: &'a [IpAddr],
-    /// Those of them that the cluster's have.
+    /// The addresses of this cluster's HSMs.
     pub siblings: &'a [IpAddr],
 }
 
@@ -139,7 +136,7 @@ pub enum NoPlace {
     Full,
     /// None of the addresses is free.
     Taken,
-    /// The HSM was kept on another host, which these words name.
+    /// The HSM is parked on another host, which the message names.
     Elsewhere(String),
 }
 
@@ -150,7 +147,7 @@ pub struct HsmPlace {
     pub hsm_id: String,
     /// Where it listens.
     pub address: IpAddr,
-    /// Another one, of a cluster of network type DUALSTACK.
+    /// Its IPv6 address, in a DUALSTACK cluster.
     pub address_v6: Option<Ipv6Addr>,
     /// Added to its ports.
     pub port_offset: u16,
@@ -158,7 +155,7 @@ pub struct HsmPlace {
     pub zone: String,
 }
 
-/// How much a cluster holds, by its HSM type; 0 of something is as much as an HSM can.
+/// A cluster's capacity, by HSM type. 0 means the HSM's own limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Quota {
@@ -173,7 +170,7 @@ pub struct Quota {
 /// The certificates by which an owner claims a cluster.
 #[derive(Clone, Copy)]
 pub struct Owner<'a> {
-    /// What the cluster asked to have signed, PEM.
+    /// The cluster's signing request, PEM.
     pub request: &'a str,
     /// The cluster's certificate, PEM.
     pub signed_certificate: &'a str,
@@ -181,7 +178,7 @@ pub struct Owner<'a> {
     pub trust_anchor: &'a str,
 }
 
-/// How an HSM went.
+/// The result of removing an HSM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removed {
     /// Its secrets are destroyed.
@@ -190,16 +187,16 @@ pub enum Removed {
     Parked,
 }
 
-/// How a cluster does.
+/// A cluster's health.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Look {
-    /// Each HSM that is known, with how it does.
+    /// The health of each known HSM.
     pub hsms: Vec<(String, Health)>,
     /// Whether an HSM says that the cluster is active: it has an admin.
     pub active: bool,
 }
 
-/// How an HSM does.
+/// An HSM's health.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Health {
     /// It serves, or catches up, or is cut off for now.
@@ -208,11 +205,11 @@ pub enum Health {
     Impaired(String),
     /// It does not run, or does not answer.
     Down(String),
-    /// Nor does its host, which may come back.
+    /// Its host does not answer either, but may come back.
     Away(String),
     /// It never serves again: it has destroyed its secrets, or lost them.
     Lost(String),
-    /// Its host is lost, and it with it.
+    /// It was lost with its host.
     Stranded(String),
 }
 
@@ -239,7 +236,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// Why, in words.
+    /// The reason.
     #[must_use]
     pub fn words(&self) -> &str {
         match self {

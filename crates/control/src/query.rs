@@ -9,11 +9,11 @@ use strongroom_aws::sigv4::seconds;
 use crate::front::Service;
 use crate::xml;
 
-/// A form says a member's type nowhere: those of CloudWatch's operations that are no texts.
+/// A form carries no types. These lists name CloudWatch's members that are not strings.
 const TIMES: [&str; 2] = ["StartTime", "EndTime"];
 const NUMBERS: [&str; 2] = ["Period", "MaxDatapoints"];
 const TRUTHS: [&str; 2] = ["ReturnData", "IncludeLinkedAccounts"];
-/// The one output of theirs that is a map and no structure.
+/// The one output of theirs that is a map rather than a structure.
 const MAP: &str = "ExtendedStatistics";
 const LIST_MAX: usize = 1_000;
 
@@ -27,7 +27,7 @@ pub(crate) fn action(body: &[u8]) -> Option<&str> {
 /// Reads a form: `Dimensions.member.1.Name=ClusterId&…`
 ///
 /// # Errors
-/// What is wrong with it, in words.
+/// The reason why it is malformed.
 pub(crate) fn decode(body: &[u8]) -> Result<Document, String> {
     let text = std::str::from_utf8(body).map_err(|_| "it is not text".to_owned())?;
     let mut document = Document::Map(Vec::new());

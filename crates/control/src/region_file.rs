@@ -1,4 +1,4 @@
-//! The region file: what a region is made of. An operator writes it, or `strongroom up` does.
+//! The region file, which describes a region. An operator writes it, or `strongroom up` does.
 //!
 //! `docs/manual/control.md` shows one. It holds the secrets of access keys, so it must be closed to
 //! other users.
@@ -22,7 +22,7 @@ use crate::metrics::OtlpSettings;
 use crate::provisioner::Quota;
 use crate::state::PostgresSettings;
 
-/// AWS's quotas, where the file says nothing.
+/// AWS's quotas, if the file says nothing.
 const HSMS_PER_CLUSTER_MAX: usize = 28;
 const HSMS_MAX: usize = 6;
 const CLUSTERS_MAX: usize = 4;
@@ -31,7 +31,7 @@ const HOST_LOST_SECONDS: u64 = 600;
 /// Secrets of AWS have 40 characters; shorter than this can be guessed.
 const SECRET_CHARS_MIN: usize = 20;
 
-/// What a region is made of.
+/// A region's description.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RegionFile {
@@ -64,10 +64,10 @@ pub(crate) struct RegionFile {
     /// Without it the region makes no backups.
     #[serde(default)]
     pub(crate) backups: Option<BackupSettings>,
-    /// Where events are delivered to, too.
+    /// A bucket that also receives the event files.
     #[serde(default)]
     pub(crate) trail_bucket: Option<BucketSettings>,
-    /// A collector that is told what is measured of HSMs.
+    /// A collector for the HSMs' metrics.
     #[serde(default)]
     pub(crate) otlp: Option<OtlpSettings>,
 }
@@ -102,7 +102,7 @@ pub(crate) struct AccessKey {
     pub(crate) policy: Policy,
 }
 
-/// What an access key may do, as AWS's managed policies for CloudHSM.
+/// An access key's rights, as AWS's managed policies for CloudHSM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Policy {
@@ -127,7 +127,7 @@ pub(crate) struct Subnet {
     pub(crate) zone: String,
     /// As in `10.0.1.0/24`.
     pub(crate) addresses: Range,
-    /// As in `fd00:0:0:1::/64`: what clusters of network type DUALSTACK need.
+    /// As in `fd00:0:0:1::/64`. DUALSTACK clusters need it.
     #[serde(default)]
     pub(crate) addresses_v6: Option<Prefix>,
 }
@@ -138,7 +138,7 @@ pub(crate) struct Subnet {
 pub(crate) struct Prefix(Ipv6Addr);
 
 impl Prefix {
-    /// The address in it that goes with an IPv4 address: as free as that one is.
+    /// The IPv6 address paired with an IPv4 address. It is free if that one is.
     pub(crate) fn beside(self, address: Ipv4Addr) -> Ipv6Addr {
         Ipv6Addr::from_bits(self.0.to_bits() | u128::from(address.to_bits()))
     }
@@ -225,9 +225,9 @@ fn host_lost_seconds() -> u64 {
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Quotas {
     pub(crate) hsms_per_cluster: usize,
-    /// Of an account.
+    /// The most HSMs of an account.
     pub(crate) hsms: usize,
-    /// Of an account.
+    /// The most clusters of an account.
     pub(crate) clusters: usize,
 }
 
@@ -243,7 +243,7 @@ impl Default for Quotas {
 pub(crate) struct HsmType {
     /// As in `hsm2m.medium`.
     pub(crate) name: String,
-    /// The first is what a cluster gets that asks for none.
+    /// The first is the default.
     pub(crate) modes: Vec<Mode>,
     /// Whether clusters of it can be made.
     #[serde(default = "yes")]
@@ -256,7 +256,7 @@ fn yes() -> bool {
     true
 }
 
-/// Which rules an HSM keeps.
+/// FIPS or non-FIPS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub(crate) enum Mode {
     #[serde(rename = "FIPS")]
@@ -286,7 +286,7 @@ impl RegionFile {
     /// Reads and checks the file.
     ///
     /// # Errors
-    /// If it does not read, others have access to it, or it says what cannot be.
+    /// If it is unreadable, open to others, or invalid.
     pub(crate) fn read(path: &Path) -> Result<Self, Error> {
         let failed = |problem: String| Error::RegionFile { path: path.to_owned(), problem };
         let metadata = path.metadata().map_err(|e| failed(e.to_string()))?;
@@ -301,7 +301,7 @@ impl RegionFile {
     }
 
     /// # Errors
-    /// What is wrong with it, in words.
+    /// The reason why it is malformed.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, String> {
         let (file, ignored) =
             strongroom_files::json::parse::<Self>(bytes).map_err(|e| e.to_string())?;

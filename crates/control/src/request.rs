@@ -5,7 +5,7 @@ use rcgen::string::{BmpString, TeletexString, UniversalString};
 use rcgen::{DistinguishedName, DnType, DnValue, PublicKeyData, SignatureAlgorithm};
 use strongroom_pki::{NamePart, Request, Tag, name_parts, p256_point};
 
-/// What the owner signs.
+/// A cluster's signing request.
 pub struct ClusterRequest {
     /// The cluster's subject name.
     pub name: DistinguishedName,
@@ -17,7 +17,7 @@ impl ClusterRequest {
     /// Reads a request, PEM.
     ///
     /// # Errors
-    /// What is wrong with it, in words.
+    /// The reason why it is malformed.
     pub fn from_pem(pem: &str) -> Result<Self, String> {
         let request = Request::from_pem(pem).map_err(|e| e.to_string())?;
         let key = P256PublicKey::from_info(&request.public_key)?;

@@ -1,5 +1,4 @@
-//! The process's life: the state opened, the port taken, workers and front started; until it is told to
-//! stop.
+//! The process's life: it opens the state, binds the port, and runs the workers and the front until it is told to stop.
 
 use std::fs::{File, TryLockError};
 use std::net::{SocketAddr, TcpListener};
@@ -33,22 +32,22 @@ const DATABASE: &str = "control.db";
 const HISTORY: &str = "history.db";
 const IDENTITY: &str = "identity";
 const LOCK: &str = "lock";
-/// What a scrape of `/metrics` shows.
+/// The file with the token for `/metrics`.
 const SCRAPE_TOKEN: &str = "metrics-token";
-/// Where events are delivered, and what signs them.
+/// The folder of event files, and their signing key.
 const TRAIL: &str = "trail";
 const TRAIL_KEY: &str = "trail.key";
-/// For answers that are being written when the process stops.
+/// The time for running answers when the process stops.
 const STOP_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Where a control plane finds and keeps things, and listens.
+/// A control plane's files and address.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// What the region is made of.
+    /// The region file.
     pub region_file: PathBuf,
     /// The state, and the region's hardware certificates. Closed to other users.
     pub folder: PathBuf,
-    /// Where the API is.
+    /// The API's address.
     pub listen: SocketAddr,
 }
 
@@ -59,13 +58,13 @@ pub struct Control {
     front: Arc<Front>,
     work: Arc<Work>,
     gatherer: Arc<Gatherer>,
-    /// Of the folder.
+    /// The folder's lock.
     lock: File,
 }
 
 impl Control {
-    /// Opens everything, takes the port, and begins with what the journal has. The provisioner is made
-    /// for HSMs as the region file has them.
+    /// Opens everything, takes the port, and resumes the journal's tasks. The provisioner is made for HSMs as the
+    /// region file has them.
     ///
     /// # Errors
     /// If a file does not read, or the port is taken.
@@ -158,14 +157,14 @@ impl Control {
         work.stop();
         let _ = stop.send(true);
         let _ = runtime.block_on(serving);
-        // Of the calls that were answered until now, too.
+        // This also delivers the events of the last calls.
         gatherer.stop();
         let _ = gathering.join();
         runtime.shutdown_timeout(STOP_PATIENCE);
     }
 }
 
-/// Of two control planes with one folder, one stops here.
+/// Keeps a second control plane out of the folder.
 fn lock(path: &Path) -> Result<File, Error> {
     let open = File::options().create(true).truncate(false).write(true).open(path);
     let file = open.map_err(Error::io(path.display().to_string()))?;

@@ -29,11 +29,11 @@ pub(crate) struct Fake {
     pub(crate) done: Mutex<Vec<String>>,
     pub(crate) look: Mutex<Look>,
     pub(crate) found: Mutex<Vec<Found>>,
-    /// What the next step fails with.
+    /// The error for the next step.
     pub(crate) fails: Mutex<Option<Failure>>,
     /// Whether its hosts have room for no other HSM.
     pub(crate) full: Mutex<bool>,
-    /// What its HSMs' management logs have.
+    /// Its HSMs' management log.
     pub(crate) log: Mutex<LogPage>,
 }
 

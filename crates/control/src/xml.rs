@@ -12,7 +12,7 @@ pub(crate) fn elements<'a>(text: &'a str, name: &str) -> impl Iterator<Item = &'
     })
 }
 
-/// The text of the first element of this name; none where it is empty.
+/// The text of the first element of this name; none if it is empty.
 pub(crate) fn element(text: &str, name: &str) -> Option<String> {
     elements(text, name).next().filter(|inside| !inside.is_empty()).map(plain)
 }

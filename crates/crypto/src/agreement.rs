@@ -1,4 +1,4 @@
-//! Key agreement: ECDH, and what makes a key of the agreed secret.
+//! Key agreement: ECDH, and key derivation from the agreed secret.
 //!
 //! A peer's public key that is not on the key's curve is refused before anything is computed with it
 //! (Biehl, Meyer and Müller, CRYPTO 2000), and so is one that gives no secret.
@@ -9,7 +9,7 @@ use crate::backend::{digest, ec::EcKey};
 use crate::key::scheme;
 use crate::{Error, Hash, Key, Params, Scheme, SecretBytes};
 
-/// What makes a key of an agreed secret (`CKD_…`).
+/// The derivation of a key from an agreed secret (`CKD_…`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AgreementKdf {
     /// Nothing: the secret itself, of which the last bytes count.
@@ -21,7 +21,7 @@ pub enum AgreementKdf {
 }
 
 impl AgreementKdf {
-    /// Of its number (`CKD_…`).
+    /// Looks up a `CKD_…` number.
     pub fn from_number(number: u64) -> Option<Self> {
         // AWS's names CKD_CLOUDHSM_X963_… have the standard's numbers here, with the vendor's bit.
         Some(match number & !ck::CKM_VENDOR_DEFINED {

@@ -15,13 +15,12 @@ const MADE_IV: usize = 12;
 
 /// Encrypts `data` with a secret or public key.
 ///
-/// What comes out: for CKM_AES_GCM ciphertext || tag; for CKM_CLOUDHSM_AES_GCM IV (12 random
-/// bytes) || ciphertext || tag, as "the IV is prepended to the output" has it; for CKM_AES_CBC,
-/// _ECB and _CTR as many bytes as came in; for CKM_AES_CBC_PAD the next whole block; for RSA the
-/// modulus's length.
+/// The output: for CKM_AES_GCM ciphertext || tag; for CKM_CLOUDHSM_AES_GCM IV (12 random bytes) || ciphertext || tag,
+/// as "the IV is prepended to the output" has it; for CKM_AES_CBC, _ECB and _CTR as many bytes as came in; for
+/// CKM_AES_CBC_PAD the next whole block; for RSA the modulus's length.
 ///
-/// A GCM tag is 96, 104, 112, 120 or 128 bits long: SP 800-38D allows 32 and 64 for special
-/// uses, which nobody asks a key store for. Uniqueness of the IV is the caller's to see to.
+/// A GCM tag is 96, 104, 112, 120 or 128 bits long: SP 800-38D allows 32 and 64 for special uses, which nobody asks a
+/// key store for. The caller must keep the IV unique.
 pub fn encrypt(
     key: &Key,
     mechanism: &Mechanism,
@@ -41,8 +40,8 @@ pub fn encrypt(
 /// PKCS #1 v1.5 doesn't say even that: a wrong padding gives an unpredictable message, as
 /// OpenSSL 3.2 has it, because the bit would be enough to decrypt anything.
 ///
-/// GCM takes the tag lengths of [`encrypt`]. CCM takes those of 32 and 48 bits, too, which others may have
-/// made: there each guess stands alone, while each that GCM takes tells of its key (Ferguson, 2005).
+/// GCM takes the tag lengths of [`encrypt`]. CCM takes those of 32 and 48 bits, too, which others may have made: in CCM
+/// each guess stands alone, while each successful guess in GCM leaks information about its key (Ferguson, 2005).
 pub fn decrypt(
     key: &Key,
     mechanism: &Mechanism,
@@ -203,10 +202,10 @@ fn is_cipher(operation: Kind) -> bool {
         )
 }
 
-/// Which tags of CCM are taken.
+/// The accepted CCM tag lengths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tags {
-    /// Those that nobody guesses.
+    /// Those too long to guess.
     Strong,
     /// All that SP 800-38C has: to decrypt what others made.
     All,
@@ -216,7 +215,7 @@ impl Mechanism {
     /// Whether it is an authenticated cipher, or AES-GMAC, that takes a nonce and a tag of these lengths.
     /// CKM_CLOUDHSM_AES_GCM makes its own nonce and takes none.
     pub fn takes_aead(&self, nonce_bytes: usize, tag_bits: u32, tags: Tags) -> bool {
-        // What SP 800-38D names for general use.
+        // The lengths that SP 800-38D allows for general use.
         let strong = matches!(tag_bits, 96 | 104 | 112 | 120 | 128);
         match self.kind {
             Kind::AesGcm | Kind::Gmac => nonce_bytes > 0 && strong,

@@ -1,7 +1,6 @@
 //! Deriving keys: what C_DeriveKey does with a base key.
 //!
-//! In come a base key and a mechanism with its parameter, out comes the new key's value. Which key may
-//! be derived from, and what the new one may do, is the vault's to say.
+//! The vault decides which keys may be base keys, and what the new key may do. This module computes its value.
 
 use cryptoki_sys as ck;
 

@@ -2,8 +2,7 @@
 
 use crate::backend;
 
-/// Whether `signature` (64 bytes) over `message` is by `public`. A signature of another length is
-/// no signature.
+/// Whether `signature` (64 bytes) over `message` is by `public`. A signature of another length is invalid.
 pub fn verify(public: &[u8; 32], message: &[u8], signature: &[u8]) -> bool {
     match <&[u8; 64]>::try_from(signature) {
         Ok(signature) => backend::ed25519_verify(public, message, signature),

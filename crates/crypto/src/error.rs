@@ -1,4 +1,4 @@
-//! What can go wrong in a cryptographic operation, named by whose fault it is.
+//! Errors of cryptographic operations.
 
 use cryptoki_sys as ck;
 
@@ -48,10 +48,10 @@ pub enum Error {
     /// The mechanism is not made for this operation.
     #[error("the mechanism does not offer this operation")]
     MechanismInvalid,
-    /// A known answer did not come out ([`crate::broken`]): nothing is used any more.
+    /// A self-test failed ([`crate::broken`]), so all operations are refused.
     #[error("the {0} failed")]
     SelfTest(&'static str),
-    /// The backend failed where neither key nor data explains it: out of memory, or a bug.
+    /// The backend failed for a reason other than key or data: out of memory, or a bug.
     #[error("the cryptographic backend failed: {0}")]
     Backend(&'static str),
 }

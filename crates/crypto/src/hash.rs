@@ -8,7 +8,7 @@ use crate::backend::digest;
 /// A hash function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Hash {
-    /// SHA-1: for signatures of old, HMAC and OAEP only.
+    /// SHA-1: for legacy signatures, HMAC and OAEP only.
     Sha1,
     /// SHA-224.
     Sha224,
@@ -46,9 +46,9 @@ struct Facts {
     mechanism: u64,
     /// `CKK_…_HMAC`
     hmac_key_type: u64,
-    /// `CKG_MGF1_…`, where PKCS#11 has one.
+    /// `CKG_MGF1_…`, if PKCS#11 has one.
     mgf: Option<u64>,
-    /// What stands in front of the hash in a DER `DigestInfo`.
+    /// The bytes before the hash in a DER `DigestInfo`.
     prefix: &'static [u8],
 }
 
@@ -122,7 +122,7 @@ impl Hash {
         }
     }
 
-    /// Whether the backend shows its state between two blocks: SHA-3's it keeps to itself.
+    /// Whether the backend exposes its state between blocks. It hides SHA-3's.
     pub(crate) fn has_state(self) -> bool {
         !matches!(self, Self::Sha3_224 | Self::Sha3_256 | Self::Sha3_384 | Self::Sha3_512)
     }
@@ -165,7 +165,7 @@ impl Hash {
         Self::ALL.into_iter().find(|hash| hash.mgf() == Some(mgf))
     }
 
-    /// The mask generation function over this hash (`CKG_MGF1_…`), where PKCS#11 has one.
+    /// The mask generation function over this hash (`CKG_MGF1_…`), if PKCS#11 has one.
     pub fn mgf(self) -> Option<u64> {
         self.facts().mgf
     }
@@ -177,7 +177,7 @@ impl Hash {
         &inside[..2 + usize::from(inside[1])]
     }
 
-    /// What stands in front of the hash in a DER `DigestInfo` (RFC 8017, section 9.2, note 1).
+    /// The bytes before the hash in a DER `DigestInfo` (RFC 8017, section 9.2, note 1).
     pub fn digest_info_prefix(self) -> &'static [u8] {
         self.facts().prefix
     }
@@ -232,7 +232,7 @@ impl Hasher {
         self.0.state()
     }
 
-    /// Goes on from a state; `None` where it is not one of this hash.
+    /// Goes on from a state; `None` if it is not one of this hash.
     pub fn restored(hash: Hash, state: &[u8]) -> Option<Self> {
         digest::Context::restored(hash, state).map(Self)
     }

@@ -28,7 +28,7 @@ pub struct NumberField {
 }
 
 impl NumberField {
-    /// `number` as it stands in the input; `None` where it doesn't fit.
+    /// `number` as it stands in the input; `None` if it doesn't fit.
     fn bytes(&self, number: u64) -> Option<Vec<u8>> {
         let width = self.bits as usize / 8;
         if !self.bits.is_multiple_of(8) || !(1..=8).contains(&width) {
@@ -52,19 +52,19 @@ impl NumberField {
 pub struct CounterKdf<'a> {
     /// The pseudorandom function.
     pub prf: Prf,
-    /// The input but for counter and length.
+    /// The input without counter and length.
     pub fixed: &'a [u8],
-    /// Where the counter stands.
+    /// The counter's position and form.
     pub counter: NumberField,
-    /// Where the length stands, in bits of derived keying material.
+    /// The position and form of the length, which counts bits of derived keying material.
     pub length: Option<NumberField>,
     /// Whether the length is that of whole outputs of the function, not of the key.
     pub length_of_segments: bool,
-    /// Where both stand at the same place: whether the length comes first.
+    /// Whether the length comes first if both have the same position.
     pub length_first: bool,
 }
 
-/// What HKDF does.
+/// HKDF's parameters.
 #[derive(Clone, Copy, Debug)]
 pub struct Hkdf<'a> {
     /// Whether it extracts; without, the key is a pseudorandom key already.
@@ -75,7 +75,7 @@ pub struct Hkdf<'a> {
     pub hash: Hash,
     /// The salt; none is as many zeros as the hash is long (RFC 5869, 2.2).
     pub salt: &'a [u8],
-    /// What the expansion is for.
+    /// The context of the expansion.
     pub info: &'a [u8],
 }
 
@@ -114,7 +114,7 @@ pub(crate) fn derive(
 
 fn counter(key: &SecretKey, kdf: &CounterKdf<'_>, length: usize) -> Result<SecretBytes, Error> {
     let (key, segment) = match kdf.prf {
-        // Of an AES key too, as other HSMs have it: HMAC takes any bytes.
+        // An AES key works too, as on other HSMs: HMAC takes any bytes.
         Prf::Hmac(hash) => (key.bytes().as_bytes(), hash.len()),
         Prf::Cmac => (key.aes()?, cipher::BLOCK),
     };

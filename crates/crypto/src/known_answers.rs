@@ -1,6 +1,5 @@
-//! Known answers of what this crate does beside aws-lc, whose own self-test has those of RSA, ECDSA,
-//! ECDH, EdDSA, ML-DSA, ML-KEM, hashes, HMAC and AES: the signer for secp256k1, X25519, key derivation out
-//! of an agreed secret, and SLH-DSA.
+//! Known-answer tests beyond aws-lc's own (RSA, ECDSA, ECDH, EdDSA, ML-DSA, ML-KEM, hashes, HMAC, AES): the signer for
+//! secp256k1, X25519, key derivation out of an agreed secret, and SLH-DSA.
 //!
 //! In: nothing. Out: whether all came out as published. It never draws a key that anybody uses.
 
@@ -14,7 +13,7 @@ use crate::{
 
 /// One test.
 pub(crate) struct Check {
-    /// What it is called where it fails.
+    /// Its name in an error.
     pub(crate) name: &'static str,
     /// The kinds of mechanisms that it tests.
     pub(crate) covers: &'static [Kind],
@@ -42,8 +41,8 @@ pub(crate) const CHECKS: &[Check] = &[
     check("self-test of SLH-DSA with SHAKE", SLH_DSA, slh_dsa_shake),
 ];
 
-/// Signatures have random nonces, so there is none to compare with: what one library signs the other
-/// must verify, and over nothing else.
+/// Signatures have random nonces, so there is none to compare with: the other library must accept the signature for
+/// this message only.
 fn secp256k1() -> Result<bool, Error> {
     let key = Key::from_ec_private(Curve::Secp256k1, &[0x5a; 32])?;
     let public = key.public_key().ok_or(Error::KeyInvalid)?;

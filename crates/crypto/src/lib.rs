@@ -5,9 +5,8 @@
 //! the table with its [`Params`], and data; out go signatures, ciphertexts and secrets. Parsed
 //! keys are immutable, `Send + Sync`, and made to be kept and used from many threads at once.
 //!
-//! What it never does: implement a primitive (aws-lc does, k256 signs for secp256k1, and where a MAC has to go
-//! on in another request RustCrypto does), decide
-//! who may use a key (the vault does), keep state between two calls, or do any I/O.
+//! It must never implement a primitive (aws-lc does, k256 signs for secp256k1, and RustCrypto resumes MACs across
+//! requests), decide who may use a key (the vault does), keep state between two calls, or do any I/O.
 //!
 //! This is the only crate of the HSM with `unsafe` code, and it is confined to `backend` (calls into
 //! aws-lc), [`memory`] (locked pages) and [`descriptors`] (what started programs inherit).

@@ -1,8 +1,8 @@
 //! MACs with secret keys, and MACs of data that comes in more than one request.
 //!
-//! Between two requests an unfinished MAC is a state that its caller keeps: sealed under a key that is
-//! derived from the MAC's own, so that every HSM that has the key can go on, and nobody else learns or
-//! forges one. A chaining value in the open would let its holder go on by himself.
+//! Between two requests an unfinished MAC is a state that its caller keeps: sealed under a key that is derived from the
+//! MAC's own, so that every HSM that has the key can go on, and nobody else learns or forges one. A chaining value in
+//! the open would let its holder extend the MAC.
 
 use cryptoki_sys as ck;
 use subtle::ConstantTimeEq;
@@ -18,7 +18,7 @@ use crate::{
 
 /// The shortest MAC, in bytes: "at least 32 bits" (SP 800-224, 4.2; SP 800-38B, appendix A, advises 64).
 const MAC_BYTES_MIN: usize = 4;
-/// What [`mac_update`] takes is a multiple of so many bytes: a block of each hash and cipher.
+/// The input of [`mac_update`] is a multiple of this many bytes: a block of each hash and cipher.
 pub const MAC_PART_BYTES: usize = 128;
 const CONTEXT: &[u8] = b"strongroom MAC state 1\0";
 
@@ -38,8 +38,8 @@ impl Mechanism {
 /// `state`) or goes on from the state that the last one gave; gives the next state.
 ///
 /// # Errors
-/// [`Error::DataLength`] for other lengths, [`Error::DataInvalid`] for a state that is of another key or
-/// mechanism, [`Error::MechanismInvalid`] where it is no MAC.
+/// [`Error::DataLength`] for other lengths, [`Error::DataInvalid`] for a state that is of another key or mechanism,
+/// [`Error::MechanismInvalid`] if it is not a MAC.
 pub fn mac_update(
     key: &Key,
     mechanism: &Mechanism,
@@ -105,13 +105,13 @@ fn open(
     opened.map(Some).map_err(|_| Error::DataInvalid)
 }
 
-/// The key of a key's states. As HKDF's input the MAC's key is a message under a key of zeros, which is no
-/// MAC that it makes.
+/// The key that seals a MAC's states. HKDF treats the MAC's key as a message under a zero key, so no MAC by that key
+/// reveals it.
 fn sealing(key: &SecretKey) -> Result<AeadKey, Error> {
     AeadKey::from_secret(&symmetric::derive(key.bytes().as_bytes(), CONTEXT))
 }
 
-/// What a state is bound to beside its key: the function, whole or cut.
+/// A state's associated data: the MAC function, whether truncated or not.
 fn bound(mechanism: &Mechanism) -> Vec<u8> {
     let function = match mechanism.hash {
         Some(hash) => hash.mechanism(),
@@ -149,8 +149,7 @@ pub(crate) fn mac(
             let mut rest;
             let data = match state {
                 None => data,
-                // What goes on from a chaining value is the CMAC of the rest with that value in its first
-                // block, where that is whole.
+                // To resume, mix the chaining value into the first block of the rest, which must be whole.
                 Some(chain) => {
                     rest = SecretBytes::copied(data);
                     let first = rest.as_mut_bytes().get_mut(..chain.len());

@@ -18,10 +18,9 @@ pub fn harden_process() -> io::Result<()> {
     check(unsafe { libc::prctl(libc::PR_SET_DUMPABLE, 0, 0, 0, 0) })
 }
 
-/// Keeps all of this process's memory out of swap: what is mapped now, and, where the limit of
-/// locked memory is or can be made infinite, what is mapped later, each page as it is touched. An
-/// error is for the caller to warn of, not to stop for; [`LockedBytes`] locks its own pages in any
-/// case.
+/// Keeps all of this process's memory out of swap: what is mapped now, and, if the limit of locked memory is or can be
+/// made infinite, what is mapped later, each page as it is touched. The caller should only warn about an error;
+/// [`LockedBytes`] locks its own pages in any case.
 pub fn lock_all() -> io::Result<()> {
     // With a finite limit, locking future pages would make later allocations fail, so that isn't
     // asked for.
@@ -89,7 +88,7 @@ unsafe impl GlobalAlloc for WipingAllocator {
     }
 }
 
-/// Raises the limit of locked memory as far as this process may; whether there is none now.
+/// Raises the limit of locked memory as far as this process may. Returns whether it is now unlimited.
 fn raise_lock_limit() -> io::Result<bool> {
     let unlimited = libc::rlimit { rlim_cur: libc::RLIM_INFINITY, rlim_max: libc::RLIM_INFINITY };
     // SAFETY: the limit is a valid structure, read by the call.
@@ -105,9 +104,8 @@ fn raise_lock_limit() -> io::Result<bool> {
     Ok(limit.rlim_cur == libc::RLIM_INFINITY)
 }
 
-/// Secret bytes in pages of their own, which aren't swapped, dumped or inherited by a forked
-/// child, and which, where the kernel has memfd_secret, aren't even in the kernel's own map of
-/// memory. Wiped when dropped.
+/// Secret bytes in pages of their own, which aren't swapped, dumped or inherited by a forked child, and which, if the
+/// kernel has memfd_secret, aren't even in the kernel's own map of memory. Wiped when dropped.
 ///
 /// Each takes a page or more of the limit of locked memory: for master keys, not for users' keys.
 pub struct LockedBytes {

@@ -53,7 +53,7 @@ pub enum Params<'a> {
     SigningContext {
         /// The context, of at most 255 bytes.
         context: &'a [u8],
-        /// The hash that the data is of, where the mechanism leaves it open.
+        /// The hash that made the data, if the mechanism leaves it open.
         hash: Option<Hash>,
     },
     /// SP 800-108's counter mode.
@@ -68,7 +68,7 @@ pub enum Params<'a> {
         password: &'a [u8],
         /// The salt.
         salt: &'a [u8],
-        /// How often.
+        /// The iteration count.
         iterations: u32,
     },
     /// RSA_AES key wrap: a one-time AES key under OAEP, and the key under that.
@@ -91,9 +91,9 @@ pub enum Params<'a> {
     },
     /// Key agreement with another's public key.
     Agreement {
-        /// What makes a key of the agreed secret.
+        /// The derivation of a key from the agreed secret.
         kdf: AgreementKdf,
-        /// What both sides put into the key derivation function; empty without one.
+        /// The data that both sides put into the key derivation function; empty without one.
         shared_info: &'a [u8],
         /// The other side's public key: an encoded point (SEC 1).
         peer: &'a [u8],
@@ -101,7 +101,7 @@ pub enum Params<'a> {
 }
 
 impl Params<'_> {
-    /// Refuses a parameter where the mechanism takes none.
+    /// Refuses a parameter if the mechanism takes none.
     pub(crate) fn expect_none(&self) -> Result<(), Error> {
         match self {
             Self::None => Ok(()),

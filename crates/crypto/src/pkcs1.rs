@@ -17,7 +17,7 @@ use crate::backend::rsa::{Part, RsaKey};
 use crate::hash::LONGEST;
 use crate::{Error, Hash, SecretBytes};
 
-/// How many candidates for a made-up length are drawn, so that one fits all but always.
+/// How many candidates for a made-up length are drawn, so that one fits almost always.
 const CANDIDATES: usize = 128;
 /// 0x00 0x02, and at least eight bytes of padding, stand before the zero that ends it.
 const FIRST_ZERO: u32 = 10;
@@ -63,7 +63,7 @@ fn take_off(
         made_up_length.conditional_assign(&candidate, candidate.ct_lt(&message_max));
     }
 
-    // Where the padding's zero stands, or 0.
+    // The position of the padding's zero, or 0.
     let bytes = padded.as_mut_bytes();
     let mut zero = 0u32;
     let mut found = Choice::from(0);

@@ -1,9 +1,8 @@
-//! HMAC of SHA-3 and GMAC over data that comes in more than one request: aws-lc computes both, and keeps to
-//! itself what would let another HSM go on.
+//! HMAC of SHA-3 and GMAC over data that comes in more than one request: aws-lc computes both, and hides the state that
+//! another HSM would need.
 //!
-//! In: a key, what the part before left, and data. Out: what this part leaves, or the MAC. The hash and the
-//! multiplication are RustCrypto's; what is put together of them here, the tests hold against aws-lc's whole MACs.
-//! What fits one request never comes here.
+//! Each part takes the previous state and returns the next one, or the MAC. RustCrypto supplies the hash and the
+//! multiplication, and tests compare the result with aws-lc's. Data that fits one request never comes here.
 
 use ghash::GHash;
 use ghash::universal_hash::UniversalHash;
@@ -70,7 +69,7 @@ fn part_of<H: Digest + SerializableState + BlockSizeUser>(
     Ok(SecretBytes::new(hash.digest(outer.as_bytes())))
 }
 
-/// A GMAC (SP 800-38D) between two parts: the hash so far, and of how many bytes it is.
+/// A GMAC (SP 800-38D) between two parts: the hash so far, and its byte count.
 struct Gmac {
     hash: [u8; BLOCK],
     bytes: u64,
@@ -99,7 +98,7 @@ impl Gmac {
     }
 }
 
-/// What a GMAC leaves after `data`, whole blocks.
+/// A GMAC's state after `data`, whole blocks.
 pub(crate) fn gmac_update(
     aes: &[u8],
     state: Option<&[u8]>,
@@ -110,7 +109,7 @@ pub(crate) fn gmac_update(
     Ok(SecretBytes::new([&gmac.hash[..], &gmac.bytes.to_le_bytes()].concat()))
 }
 
-/// The whole tag of what `state` stands for and then `data`.
+/// The full tag after `state` and then `data`.
 pub(crate) fn gmac_finish(
     aes: &[u8],
     iv: &[u8],
@@ -122,7 +121,7 @@ pub(crate) fn gmac_finish(
     // The lengths in bits of the associated data and of the empty ciphertext.
     let bits = (8 * u128::from(gmac.bytes)) << 64;
     gmac.take(aes, &bits.to_be_bytes())?;
-    // The tag of nothing at all is what masks every tag under this IV: its own hash is zero.
+    // The tag of empty data is the mask of every tag under this IV, since its hash is zero.
     let failed = Error::backend("AES-GMAC");
     let mask =
         Aead::new(aes, BLOCK).and_then(|aead| aead.seal(&[], iv, &[], &[])).map_err(failed)?;

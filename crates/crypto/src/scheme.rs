@@ -1,8 +1,8 @@
 //! Algorithms whose keys are strings of bytes of one length: Edwards and Montgomery curves, and the
 //! lattices of FIPS 203 and 204, and the hashes of FIPS 205.
 //!
-//! A private key is kept as the seed that it is made from, whatever form it came in; of SLH-DSA as FIPS 205
-//! has it.
+//! A private key is kept as the seed that it is made from, whatever form it came in. An SLH-DSA key is kept in FIPS
+//! 205's form.
 
 use cryptoki_sys as ck;
 
@@ -69,7 +69,7 @@ impl Scheme {
         }
     }
 
-    /// Of a name.
+    /// Looks up a name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|scheme| scheme.name() == name)
     }
@@ -85,7 +85,7 @@ impl Scheme {
         }
     }
 
-    /// CKA_PARAMETER_SET (`CKP_…`); `None` where CKA_EC_PARAMS names the curve.
+    /// CKA_PARAMETER_SET (`CKP_…`); `None` if CKA_EC_PARAMS names the curve.
     pub fn parameter_set(self) -> Option<u64> {
         match self {
             Self::Ed25519 | Self::X25519 => None,
@@ -99,15 +99,14 @@ impl Scheme {
         }
     }
 
-    /// Of a key type and its CKA_PARAMETER_SET.
+    /// Looks up a key type and its CKA_PARAMETER_SET.
     pub fn from_parameter_set(key_type: u64, parameter_set: u64) -> Option<Self> {
         Self::ALL.into_iter().find(|scheme| {
             scheme.key_type() == key_type && scheme.parameter_set() == Some(parameter_set)
         })
     }
 
-    /// CKA_EC_PARAMS: the curve's object identifier in DER (RFC 8410); `None` where there is no
-    /// curve.
+    /// CKA_EC_PARAMS: the curve's object identifier in DER (RFC 8410); `None` if there is no curve.
     pub fn params(self) -> Option<&'static [u8]> {
         match self {
             Self::Ed25519 => Some(&[0x06, 0x03, 0x2b, 0x65, 0x70]),
@@ -116,8 +115,8 @@ impl Scheme {
         }
     }
 
-    /// Of a CKA_EC_PARAMS value: the object identifier, or the curve's name as a PrintableString
-    /// (PKCS#11 v3.1, 6.3.5: `edwards25519`, `curve25519`).
+    /// Looks up a CKA_EC_PARAMS value: the object identifier, or the curve's name as a PrintableString (PKCS#11 v3.1,
+    /// 6.3.5: `edwards25519`, `curve25519`).
     pub fn from_params(der: &[u8]) -> Option<Self> {
         match der {
             b"\x13\x0cedwards25519" => Some(Self::Ed25519),
@@ -126,7 +125,7 @@ impl Scheme {
         }
     }
 
-    /// Length of the seed of a private key, in bytes; of SLH-DSA, of the private key.
+    /// Length of the seed of a private key, in bytes; for SLH-DSA, of the private key.
     pub fn seed_bytes(self) -> usize {
         match self {
             // d || z (FIPS 203, algorithm 19).
@@ -150,7 +149,7 @@ impl Scheme {
         }
     }
 
-    /// Length of a signature, in bytes; 0 where it doesn't sign.
+    /// Length of a signature, in bytes; 0 if it doesn't sign.
     pub fn signature_bytes(self) -> usize {
         match self {
             Self::Ed25519 => 64,
@@ -162,7 +161,7 @@ impl Scheme {
         }
     }
 
-    /// Length of an encapsulated key, in bytes; 0 where it doesn't encapsulate.
+    /// Length of an encapsulated key, in bytes; 0 if it doesn't encapsulate.
     pub fn ciphertext_bytes(self) -> usize {
         match self {
             Self::MlKem512 => 768,

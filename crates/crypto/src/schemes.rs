@@ -1,7 +1,6 @@
-//! What is done with keys of a [`Scheme`]: Ed25519's, ML-DSA's and SLH-DSA's signatures, ML-KEM's secrets.
+//! Operations with keys of a [`Scheme`]: Ed25519's, ML-DSA's and SLH-DSA's signatures, ML-KEM's secrets.
 //!
-//! Formatting only: what FIPS 204 puts in front of a message before it is signed (5.4) is put there,
-//! and the hashes and signatures are the backend's.
+//! This module only formats messages (FIPS 204, 5.4). The backend hashes and signs.
 
 use cryptoki_sys as ck;
 
@@ -41,8 +40,8 @@ pub(crate) fn sign(
     let key_public = key.public();
     let signature = match Input::new(mechanism, key.scheme(), params, key_public, data, prehashed)?
     {
-        // Its nonces are no random numbers: a signature that a fault went into and a right one of the same
-        // message tell the key (Poddebniak and others, EuroS&P 2018).
+        // Its nonces are deterministic, so a faulty and a correct signature of one message reveal the key (Poddebniak
+        // and others, EuroS&P 2018).
         Input::Eddsa(input) => input
             .get()
             .sign(key.seed().as_bytes(), key_public)
@@ -83,7 +82,7 @@ pub(crate) fn verify(
     .map_err(|_| Error::SignatureInvalid)
 }
 
-/// What goes to the backend.
+/// The backend's input.
 enum Input<'a> {
     Eddsa(EddsaInput<'a>),
     /// The message itself, in this context.
@@ -214,7 +213,7 @@ fn hashed<'a>(
         (None, Some(named)) => named,
         _ => return Err(Error::ParameterInvalid),
     };
-    // Not of an approved hash, which FIPS 204 (5.4.1) and 205 (10.2.2) ask for.
+    // FIPS 204 (5.4.1) and 205 (10.2.2) require an approved hash.
     if hash == Hash::Sha1 {
         return Err(Error::ParameterInvalid);
     }

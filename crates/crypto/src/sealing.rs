@@ -7,8 +7,8 @@
 //! ```text
 //! format 1 | ML-KEM ciphertext[1088] | X25519 public value[32] | ciphertext | tag[16]
 //! ```
-//! Every message has a key of its own, so the nonce is fixed. Sealing proves nothing about who
-//! sealed: who may is for the caller to know.
+//! Every message has a key of its own, so the nonce is fixed. Sealing does not authenticate the sender: the caller
+//! must.
 
 use crate::backend::kem::{CIPHERTEXT_BYTES, MlKem, PUBLIC_BYTES, SECRET_BYTES, SEED_BYTES};
 use crate::backend::{Failed, digest, kem};
@@ -29,10 +29,10 @@ const ENCAPSULATED_BYTES: usize = CIPHERTEXT_BYTES + SECRET_BYTES;
 const SUITE: &[u8; 10] = b"HPKE\x64\x7a\x00\x01\x00\x02";
 const VERSION: &[u8] = b"HPKE-v1";
 const MODE_BASE: u8 = 0;
-/// What the KEM's combiner hashes last: X-Wing's label.
+/// X-Wing's label, which the KEM's combiner hashes last.
 const COMBINER_LABEL: &[u8] = b"\\.//^\\";
 
-/// A device's sealing key: what is sealed to its public half, only it opens.
+/// A device's sealing key. Only it opens messages sealed to its public half.
 pub struct SealingKeyPair {
     seed: LockedBytes,
     ml_kem: MlKem,
@@ -44,7 +44,7 @@ impl SealingKeyPair {
     /// A new key pair.
     ///
     /// # Errors
-    /// Where the backend fails, or there is no memory to lock.
+    /// If the backend fails, or there is no memory to lock.
     pub fn generate() -> Result<Self, Error> {
         let mut seed = SecretBytes::zeroed(SECRET_KEY_BYTES);
         random(seed.as_mut_bytes())?;
@@ -54,7 +54,7 @@ impl SealingKeyPair {
     /// The pair that [`SealingKeyPair::to_secret_bytes`] gave.
     ///
     /// # Errors
-    /// [`Error::KeySize`] where it has another length; else as [`SealingKeyPair::generate`].
+    /// [`Error::KeySize`] if it has another length; else as [`SealingKeyPair::generate`].
     pub fn from_secret_bytes(seed: &[u8]) -> Result<Self, Error> {
         if seed.len() != SECRET_KEY_BYTES {
             return Err(Error::KeySize);
@@ -81,7 +81,7 @@ impl SealingKeyPair {
         SecretBytes::copied(self.seed.as_bytes())
     }
 
-    /// What others seal to.
+    /// The public key that others seal to.
     #[must_use]
     pub fn public_key(&self) -> &[u8] {
         &self.public_key
@@ -90,7 +90,7 @@ impl SealingKeyPair {
     /// Opens what [`seal_to`] made for this key with the same `info` and associated data.
     ///
     /// # Errors
-    /// [`Error::EncryptedDataLength`] where it is too short, else [`Error::EncryptedDataInvalid`].
+    /// [`Error::EncryptedDataLength`] if it is too short, else [`Error::EncryptedDataInvalid`].
     pub fn open(&self, info: &[u8], aad: &[u8], sealed: &[u8]) -> Result<SecretBytes, Error> {
         let (head, ciphertext) = sealed
             .split_first_chunk::<{ 1 + ENCAPSULATED_BYTES }>()
@@ -113,11 +113,11 @@ impl SealingKeyPair {
     }
 }
 
-/// Seals `plaintext` to the holder of `public_key`. `info` says what for, so that nothing sealed for
-/// one purpose opens for another; both `info` and `aad` must be the same to open.
+/// Seals `plaintext` to the holder of `public_key`. `info` names the purpose, so that nothing sealed for one purpose
+/// opens for another; both `info` and `aad` must be the same to open.
 ///
 /// # Errors
-/// [`Error::KeyInvalid`] where it is no public sealing key; else where the backend fails.
+/// [`Error::KeyInvalid`] if it is not a public sealing key; else if the backend fails.
 pub fn seal_to(
     public_key: &[u8],
     info: &[u8],
@@ -145,7 +145,7 @@ fn encapsulate(
     Ok((secret, [&ciphertext[..], &ephemeral_public].concat()))
 }
 
-/// One secret of both: it is unknown while one of them is. ML-KEM's ciphertext needn't go in, as
+/// Combines both secrets. The result stays secret as long as one of them does. ML-KEM's ciphertext needn't go in, as
 /// ML-KEM itself binds it.
 fn combine(
     post_quantum: &SecretBytes,

@@ -1,10 +1,10 @@
 //! Self-tests by known answers (FIPS 140-3's CASTs), before the first use of each algorithm.
 //!
-//! The backend tests what it tests itself: SHA-1, SHA-256, SHA-512, SHA3-256, HMAC-SHA256, AES-CBC, AES-GCM,
-//! key wrap with padding, RSA, ECDSA, ECDH, Ed25519, ML-KEM, ML-DSA, PBKDF2, HKDF, SP 800-56C's and
-//! SP 800-108's functions, and its DRBG, all at once. Here stand the symmetric algorithms of the table of
-//! mechanisms that it leaves out, each with the source of its answer, through the functions that serve
-//! callers; the asymmetric ones are in [`crate::known_answers`].
+//! The backend has its own tests for SHA-1, SHA-256, SHA-512, SHA3-256, HMAC-SHA256, AES-CBC, AES-GCM, key wrap with
+//! padding, RSA, ECDSA, ECDH, Ed25519, ML-KEM, ML-DSA, PBKDF2, HKDF, SP 800-56C's and SP 800-108's functions, and its
+//! DRBG, all at once. This module tests the symmetric algorithms of the table of mechanisms that it leaves out, each
+//! with the source of its answer, through the functions that serve callers; the asymmetric ones are in
+//! [`crate::known_answers`].
 //!
 //! Each function of the crate that serves a mechanism calls [`before`] first. After a wrong answer nothing
 //! serves any more: [`broken`] says so, and the process that asks ends.
@@ -33,17 +33,17 @@ thread_local! {
     static TESTING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs the tests of what an HSM uses for itself, all of the backend's and X25519's (some 5 ms), for a
+/// Runs the tests of the algorithms that an HSM uses for itself, all of the backend's and X25519's (some 5 ms), for a
 /// process that is about to serve. They run once in a process.
 ///
 /// # Errors
-/// [`Error::SelfTest`] with the name of what gave a wrong answer: nothing may be used then.
+/// [`Error::SelfTest`] with the name of the algorithm that gave a wrong answer: nothing may be used then.
 pub fn self_test() -> Result<(), Error> {
     of_backend()?;
     passes(|kind, _| kind == Kind::GenerateMontgomery)
 }
 
-/// What gave a wrong answer, if anything has.
+/// The algorithm that gave a wrong answer, if any.
 pub fn broken() -> Option<&'static str> {
     BROKEN.get().copied()
 }
@@ -51,7 +51,7 @@ pub fn broken() -> Option<&'static str> {
 /// Runs the tests of a mechanism before its first use; afterwards costs one load.
 ///
 /// # Errors
-/// [`Error::SelfTest`], where any test has failed.
+/// [`Error::SelfTest`], if any test has failed.
 pub(crate) fn before(mechanism: &Mechanism) -> Result<(), Error> {
     before_kind(mechanism.kind, mechanism.hash)
 }
@@ -78,7 +78,7 @@ fn of_backend() -> Result<(), Error> {
     told("self-test of the backend", *RESULT.get_or_init(|| backend::self_test().is_ok()))
 }
 
-/// Runs the tests, each once in a process, of which one of the kinds and hashes that it covers is `asked`.
+/// Runs each test that covers an `asked` kind and hash, once per process.
 fn passes(asked: impl Fn(Kind, Option<Hash>) -> bool) -> Result<(), Error> {
     static ANSWERED: [OnceLock<bool>; ANSWERS.len()] = [const { OnceLock::new() }; ANSWERS.len()];
     static CHECKED: [OnceLock<bool>; CHECKS.len()] = [const { OnceLock::new() }; CHECKS.len()];
@@ -116,7 +116,7 @@ fn told(name: &'static str, passed: bool) -> Result<(), Error> {
 #[derive(Clone, Copy)]
 struct Answer {
     mechanism: u64,
-    /// What it is called where it fails.
+    /// Its name in an error.
     name: &'static str,
     use_: Use,
     key_type: u64,

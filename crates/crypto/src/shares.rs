@@ -1,9 +1,8 @@
-//! Splitting a secret among several people, so many of whom make it again: Shamir's scheme, byte by byte
-//! in GF(2^8), by the crate vsss-rs.
+//! Splitting a secret among several people, a threshold of whom can rebuild it: Shamir's scheme, byte by byte in
+//! GF(2^8), by the crate vsss-rs.
 //!
-//! A share is its number, from 1, and a byte for each of the secret's. Fewer shares than the threshold
-//! tell nothing of the secret; whether those that are put together are the right ones, nobody can tell
-//! from them: the secret has to be known by something else.
+//! A share is its number, from 1, and a byte for each of the secret's. Fewer shares than the threshold reveal nothing.
+//! Shares don't show whether they belong together, so the caller must verify the secret.
 
 use vsss_rs::Gf256;
 
@@ -13,8 +12,8 @@ use crate::{Error, SecretBytes};
 /// Splits a secret into `count` shares, `threshold` of which make it again.
 ///
 /// # Errors
-/// [`Error::ParameterInvalid`] where the threshold is below 2 or above the count, there are more than 255
-/// shares, or the secret is empty.
+/// [`Error::ParameterInvalid`] if the threshold is below 2 or above the count, there are more than 255 shares, or the
+/// secret is empty.
 pub fn split(
     secret: &SecretBytes,
     threshold: usize,
@@ -24,10 +23,10 @@ pub fn split(
     Ok(shares.map_err(|_| Error::ParameterInvalid)?.into_iter().map(SecretBytes::new).collect())
 }
 
-/// The secret of these shares, which are exactly as many as the threshold or more.
+/// Rebuilds the secret from at least a threshold of shares.
 ///
 /// # Errors
-/// [`Error::ParameterInvalid`] where there are fewer than two, two of one number, or of several lengths.
+/// [`Error::ParameterInvalid`] if there are fewer than two, two of one number, or of several lengths.
 pub fn combine(shares: &[SecretBytes]) -> Result<SecretBytes, Error> {
     let plain: Vec<Vec<u8>> = shares.iter().map(|share| share.as_bytes().to_vec()).collect();
     let combined = Gf256::combine_bytes(&plain);

@@ -9,10 +9,10 @@ use crate::{Error, Hash, Key, Kind, Mechanism, Params, schemes, self_test};
 
 /// Signs `data` with a private or secret key.
 ///
-/// Where the mechanism names a hash, `data` is the message, or with `prehashed` its hash, computed
-/// elsewhere (HMAC has no such form). Where it names none, `data` is what the mechanism signs as it
-/// is: CKM_RSA_PKCS up to the modulus's length less 11 bytes, CKM_RSA_PKCS_PSS a hash of the
-/// parameter's length, CKM_ECDSA a hash of any length, of which the leftmost bits count.
+/// If the mechanism names a hash, `data` is the message, or with `prehashed` its hash, computed elsewhere (HMAC has no
+/// such form). If it names none, `data` is what the mechanism signs as it is: CKM_RSA_PKCS up to the modulus's length
+/// less 11 bytes, CKM_RSA_PKCS_PSS a hash of the parameter's length, CKM_ECDSA a hash of any length, of which the
+/// leftmost bits count.
 ///
 /// A signature by ECDSA is r || s, each of the curve's field length.
 pub fn sign(
@@ -66,8 +66,8 @@ pub fn sign(
     }
 }
 
-/// The data that a signature holds, where its mechanism lets it be read out: what stands behind the padding
-/// of CKM_RSA_PKCS, or the modulus's length of bytes of CKM_RSA_X_509.
+/// The data that a signature holds, if its mechanism lets it be read out: what stands behind the padding of
+/// CKM_RSA_PKCS, or the modulus's length of bytes of CKM_RSA_X_509.
 pub fn recover(
     key: &Key,
     mechanism: &Mechanism,
@@ -89,9 +89,8 @@ pub fn recover(
     .map_err(|_| Error::SignatureInvalid)
 }
 
-/// Verifies a signature over `data` with a public or secret key; `data` and `prehashed` are as in
-/// [`sign`]. A signature that doesn't verify is [`Error::SignatureInvalid`], one of a length that
-/// none has [`Error::SignatureLength`].
+/// Verifies a signature over `data` with a public or secret key; `data` and `prehashed` are as in [`sign`]. A signature
+/// that doesn't verify is [`Error::SignatureInvalid`], one of an impossible length [`Error::SignatureLength`].
 pub fn verify(
     key: &Key,
     mechanism: &Mechanism,
@@ -185,7 +184,7 @@ pub(crate) fn filled_up(data: &[u8], length: usize) -> Result<Vec<u8>, Error> {
     Ok([&vec![0; zeros][..], data].concat())
 }
 
-/// The hash of `data`, or `data` itself where it is one already.
+/// The hash of `data`, or `data` itself if it is one already.
 fn hashed(hash: Hash, data: &[u8], prehashed: bool) -> Result<Digest, Error> {
     if prehashed {
         Digest::adopt(hash, data).ok_or(Error::DataLength)
@@ -200,12 +199,12 @@ fn is_signature(operation: Kind) -> bool {
         || matches!(operation, Kind::RsaPkcs | Kind::RsaRaw | Kind::RsaPss | Kind::Ecdsa)
 }
 
-/// A MAC has no digest in its data's place.
+/// A MAC can't take a digest instead of its data.
 fn unhashed(prehashed: bool) -> Result<(), Error> {
     if prehashed { Err(Error::DataInvalid) } else { Ok(()) }
 }
 
-/// What RSASSA-PKCS1-v1_5 pads: the caller's own bytes, or a DigestInfo on the stack.
+/// The input of RSASSA-PKCS1-v1_5's padding: the caller's own bytes, or a DigestInfo on the stack.
 enum Encoded<'a> {
     Given(&'a [u8]),
     DigestInfo { bytes: [u8; DIGEST_INFO_MAX], length: usize },

@@ -1,4 +1,4 @@
-//! What the HSM seals its own things with: AES-256-GCM, HKDF-SHA256 and HMAC-SHA256.
+//! The primitives for the HSM's own data: AES-256-GCM, HKDF-SHA256 and HMAC-SHA256.
 //!
 //! Not for users' keys: those go through the table of mechanisms.
 
@@ -16,9 +16,9 @@ pub const TAG_BYTES: usize = 16;
 pub struct AeadKey(Aead);
 
 impl AeadKey {
-    /// Prepares a key. The caller's copy stays the caller's to wipe.
+    /// Prepares a key. The caller must wipe its own copy.
     pub fn new(key: &[u8; 32]) -> Self {
-        // With a key of the right length this fails only where Rust's allocator would abort.
+        // With a key of the right length this fails only if Rust's allocator would abort.
         Self(Aead::new(key, TAG_BYTES).expect("preparing AES-256-GCM: out of memory"))
     }
 

@@ -1,7 +1,6 @@
 //! Wrapping and unwrapping keys: what C_WrapKey and C_UnwrapKey do with a key's bytes.
 //!
-//! The material is a secret key's raw bytes or a private key's PKCS#8 DER; which key may be wrapped
-//! by which is the vault's to say.
+//! The material is a secret key's raw bytes or a private key's PKCS#8 DER. The vault decides which key may wrap which.
 
 use cryptoki_sys as ck;
 
@@ -11,7 +10,7 @@ use crate::{Error, Key, Kind, Mechanism, Params, SecretBytes, random, self_test}
 
 /// RFC 3394's block, in bytes.
 const BLOCK: usize = 8;
-/// RFC 3394, 2.2.3.1, the default initial value: what callers may give, and what is used anyhow.
+/// RFC 3394, 2.2.3.1, the default initial value. It is always used, and callers may pass it.
 const DEFAULT_IV: [u8; 8] = [0xa6; 8];
 
 /// Wraps `material` with a secret or public key.
@@ -98,7 +97,7 @@ pub fn unwrap(
             key_wrap::unwrap_padded(key, wrapped).map_err(|_| Error::WrappedKeyInvalid)
         }
         Padding::Pkcs5 => {
-            // What arrives here was authenticated, so its padding has nothing to hide.
+            // This data was authenticated, so its padding has nothing to hide.
             let mut material =
                 key_wrap::unwrap(key, wrapped).map_err(|_| Error::WrappedKeyInvalid)?;
             let padding = usize::from(*material.as_bytes().last().unwrap_or(&0));
@@ -156,7 +155,7 @@ fn rsa_aes<'a>(params: &Params<'a>) -> Result<(u32, Oaep<'a>), Error> {
     }
 }
 
-/// How AES key wrap comes to whole blocks.
+/// How AES key wrap pads to whole blocks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Padding {
     None,

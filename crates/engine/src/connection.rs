@@ -23,20 +23,20 @@ use crate::error::Error;
 use crate::masking::cache::HotObjects;
 use crate::sessions::clients::{ClientContext, LoginContext};
 
-/// What carries a connection.
+/// A connection's transport.
 #[derive(Clone, Debug)]
 pub struct Channel {
-    /// TLS exporter value under [`strongroom_wire::CHANNEL_BINDING_LABEL`]. Unused where `local`.
+    /// TLS exporter value under [`strongroom_wire::CHANNEL_BINDING_LABEL`]. Unused if `local`.
     pub binding: [u8; 32],
     /// A UNIX socket whose peer is the HSM's own user: a server nonce stands for the binding.
     pub local: bool,
     /// The peer, for the log.
     pub peer: String,
-    /// The trust anchor that the client's certificate stands under; `None` without a certificate.
+    /// The trust anchor that the client's certificate leads to; `None` without a certificate.
     pub anchor: Option<u32>,
 }
 
-/// What a request says of itself.
+/// A request's header fields.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Call {
     pub(crate) sequence: u64,
@@ -57,26 +57,26 @@ pub struct Connection {
     pub(crate) login: Option<Arc<LoginContext>>,
     uses: Arc<UseBuffer>,
     pub(crate) hot: HotObjects,
-    /// For whom `hot` was allowed what it holds.
+    /// The actor that `hot`'s authorisations are for.
     pub(crate) hot_actor: Actor,
-    /// Of the request that runs.
+    /// The running request's header.
     pub(crate) call: Call,
     /// The newest state that the running request saw or made.
     pub(crate) saw: LogIndex,
     /// Session objects that the running request made or changed.
     pub(crate) handed_out: Vec<SessionObject>,
-    /// The newest change of the topology, and the index at which that was so.
+    /// The topology's version, and the index at which it was read.
     pub(crate) topology: (LogIndex, LogIndex),
-    /// What others approved of the running request.
+    /// The running request's approvals.
     pub(crate) approvals: Vec<Approval>,
-    /// Of the keys that the running request makes.
+    /// The access settings for the keys that the running request makes.
     pub(crate) access: Option<KeyAccess>,
     /// The records that allowed the running request.
     pub(crate) conditions: Vec<RecordVersion>,
-    /// The state in which the client's certificate, or its lack, was good.
+    /// The index at which the client's admission was last checked.
     pub(crate) admission_checked: Option<LogIndex>,
     pub(crate) turned_away: bool,
-    /// The state in which the client had nothing from before a rotation of the secrets.
+    /// The index at which the client had no object from before the last rotation.
     pub(crate) given_anew: Option<LogIndex>,
 }
 
@@ -106,14 +106,13 @@ impl Connection {
         }
     }
 
-    /// Whether the connection has shown who it is: larger frames are then worth their memory.
+    /// Whether the connection is authenticated, and so may send larger frames.
     #[must_use]
     pub fn attached(&self) -> bool {
         self.client.is_some() && (self.channel.local || self.login().is_some())
     }
 
-    /// Whether the connection is worth its place while no request comes: it has shown who it is, or
-    /// its client keeps session objects here.
+    /// Whether the connection may stay idle: it is authenticated, or its client has session objects here.
     #[must_use]
     pub fn may_rest(&self) -> bool {
         self.attached() || self.client.as_ref().is_some_and(|client| !client.objects.is_empty())
@@ -143,7 +142,7 @@ impl Connection {
             Some(operation) => taken.and_then(|()| self.run(api_level, needs, operation)),
             None => Err(Error::arguments("this HSM does not know the operation")),
         };
-        // What the answer reflects must be on disk first, or a crash could take it back.
+        // The state behind the answer must be on disk first, or a crash could take it back.
         let result = self.engine.wait(self.saw).and(result);
         if let Ok(outcome) = &result {
             self.hand_out_anew(outcome.as_ref());
@@ -180,7 +179,7 @@ impl Connection {
         needs: LogIndex,
         operation: Operation,
     ) -> Result<Option<Outcome>, Error> {
-        // Health is answered by an HSM that is behind, too.
+        // Even a lagging HSM answers pings.
         if matches!(operation, Operation::Ping(_)) {
             return Ok(None);
         }
@@ -325,7 +324,7 @@ impl Connection {
         }
     }
 
-    /// For which programs the token is.
+    /// The token's personality.
     pub(crate) fn personality(&self) -> Personality {
         self.personality
     }
@@ -335,7 +334,7 @@ impl Connection {
         self.engine.replicator.state().durable()
     }
 
-    /// On whose authority the connection acts now.
+    /// The connection's current actor.
     pub(crate) fn actor(&self) -> Actor {
         self.login().map_or(Actor::Anonymous, |login| Actor::Login(login.id))
     }
@@ -360,10 +359,10 @@ impl Connection {
         seen
     }
 
-    /// Looks at the state as whom the connection acts for.
+    /// Reads the state as the connection's principal.
     ///
     /// # Errors
-    /// CKR_USER_NOT_LOGGED_IN where the login has ended, or the closure's.
+    /// CKR_USER_NOT_LOGGED_IN if the login has ended, or the closure's error.
     pub(crate) fn view<T>(
         &mut self,
         look: impl FnOnce(&State, &Principal) -> Result<T, Error>,
@@ -376,12 +375,12 @@ impl Connection {
         })
     }
 
-    /// Proposes a change as the request that runs: a retry of it gets the same outcome.
+    /// Proposes a change for the running request: a retry of it gets the same outcome.
     pub(crate) fn change(&mut self, command: Command) -> Result<strongroom_vault::Outcome, Error> {
         self.change_as(self.actor(), command)
     }
 
-    /// As [`Connection::change`], on another authority.
+    /// As [`Connection::change`], for another actor.
     pub(crate) fn change_as(
         &mut self,
         actor: Actor,
@@ -427,7 +426,7 @@ impl Connection {
         Ok(outcome)
     }
 
-    /// What the request that runs got when it was sent before, where it is a retry.
+    /// The earlier outcome, if the running request is a retry.
     pub(crate) fn remembered(&mut self) -> Result<Option<strongroom_vault::Outcome>, Error> {
         let sequence = self.call.sequence;
         if sequence == 0 {
@@ -440,8 +439,7 @@ impl Connection {
         }
     }
 
-    /// Whether the request that runs is a retry of a change that was made, and has nothing to answer
-    /// but that.
+    /// Whether the running request retries a finished change that has no result.
     pub(crate) fn already_done(&mut self) -> Result<bool, Error> {
         Ok(self.remembered()?.is_some())
     }
@@ -477,7 +475,7 @@ impl Connection {
         self.uses.record(&record, &self.engine.uses);
     }
 
-    /// Writes an event into the audit log: what was done here and made no entry of the cluster's log.
+    /// Records an action that has no entry in the cluster's log.
     pub(crate) fn event(&mut self, event: ChangeRecord) {
         let login = self.login().map(|login| (login.id.0, login.user));
         let user = login.map(|(_, user)| user);
@@ -501,7 +499,7 @@ impl Connection {
     }
 }
 
-/// What an HSM answers however long it has been cut off: it tells where else to go, or ends something.
+/// The operations that a cut-off HSM always answers: they name other HSMs, or end something.
 fn is_answered_always(operation: &Operation) -> bool {
     matches!(
         operation,
@@ -514,7 +512,7 @@ fn is_answered_always(operation: &Operation) -> bool {
     )
 }
 
-/// What an HSM does though its audit log is full: let an admin in, who makes room.
+/// The operations that an admin needs to log in and prune a full log.
 fn is_answered_with_a_full_log(operation: &Operation) -> bool {
     matches!(
         operation,

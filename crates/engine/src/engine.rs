@@ -1,4 +1,4 @@
-//! The HSM: what its connections share.
+//! The state that an HSM's connections share.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -29,7 +29,7 @@ use crate::sessions::masked_objects::Keeping;
 /// How often absent clients and logins are looked for, in milliseconds.
 pub(crate) const ABSENCE_CHECK_MS: u64 = 60_000;
 
-/// What this HSM says of itself.
+/// This HSM's identity.
 #[derive(Clone, Debug)]
 pub struct Identity {
     /// `hsm-…`.
@@ -55,11 +55,11 @@ pub struct Engine {
     pub(crate) barriers: Barriers,
     pub(crate) apart: Apart,
     pub(crate) remasking: Remasking,
-    /// The HSM stops in order: clients go elsewhere.
+    /// The HSM is stopping, so clients go elsewhere.
     draining: AtomicBool,
-    /// The audit log has no room: this HSM serves nobody but who makes some.
+    /// The audit log is full, so this HSM serves only requests to prune it.
     log_full: AtomicBool,
-    /// The newest index that a client who is logged in has seen, where it was newer than this HSM.
+    /// The newest index that a client who is logged in has seen, if it was newer than this HSM.
     seen: AtomicU64,
     /// The newest index that a client has seen and the majority has not got.
     lost: AtomicU64,
@@ -124,7 +124,7 @@ impl Engine {
         self.connections.load(Ordering::Relaxed)
     }
 
-    /// How many uses of keys there were since the start.
+    /// How many key uses there were since the start.
     #[must_use]
     pub fn key_uses(&self) -> u64 {
         self.uses.taken()
@@ -136,8 +136,8 @@ impl Engine {
         self.clients.session_objects()
     }
 
-    /// From now on every request is sent to another HSM; those that run come to their end. To be called
-    /// when the process is about to stop, while its connections still are served.
+    /// Redirects all new requests to other HSMs, and lets running ones finish. Call it before the process closes its
+    /// connections.
     pub fn drain(&self) {
         self.draining.store(true, Ordering::Release);
     }
@@ -157,14 +157,14 @@ impl Engine {
         self.log_full.load(Ordering::Acquire)
     }
 
-    /// Records uses of keys as the cluster's policy says now.
+    /// Records key uses as the cluster's policy says now.
     pub(crate) fn follow_audit_policy(&self) {
         let policy = self.replicator.state().read().audit_policy();
         self.uses.set_counted(policy == AuditPolicy::Counted);
     }
 
-    /// The newest log index that a client who is logged in has seen and this HSM had not. An HSM that
-    /// does not come to it was put back to an older state, or its cluster was.
+    /// The newest log index that a client who is logged in has seen and this HSM had not. If the HSM never reaches it,
+    /// it or its cluster was rolled back.
     #[must_use]
     pub fn newest_seen_by_clients(&self) -> LogIndex {
         LogIndex(self.seen.load(Ordering::Relaxed))
@@ -189,10 +189,9 @@ impl Engine {
         self.connections.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// What must be done from time to time: called each second by the process. Hands on records of
-    /// key use, forgets destroyed objects, and clients and logins that are gone for long; gives the
-    /// cluster what happened here while this HSM was cut off; masks objects under a new key; gives back uses
-    /// of limited keys, and makes new versions of keys that are due. May wait for the majority.
+    /// Periodic work; the process calls it every second. It flushes use records, drops destroyed objects and
+    /// long-absent clients and logins, settles logins from a cut-off, re-masks objects, returns leased uses, and
+    /// rotates due keys. It may wait for the majority.
     pub fn housekeeping(&self) {
         self.follow_audit_policy();
         self.uses.settle_allowance();
@@ -229,8 +228,7 @@ impl Engine {
         }
     }
 
-    /// Drops what the cache holds of objects that are gone: destroyed by way of another HSM, or with
-    /// their owner.
+    /// Evicts objects that were destroyed through another HSM, or with their owner.
     fn sweep(&self) {
         let shared = self.replicator.state();
         let index = shared.durable().0;
@@ -247,7 +245,7 @@ impl Engine {
         }
     }
 
-    /// Proposes an entry; what came of it, and its index.
+    /// Proposes an entry. Returns its index and outcome.
     pub(crate) fn propose(&self, entry: Entry) -> Result<(LogIndex, Outcome), Error> {
         let committed = match self.replicator.propose(entry) {
             Err(ReplicationError::CutOff) => return Err(self.no_change()),
@@ -256,7 +254,7 @@ impl Engine {
         Ok((committed.index, committed.result?))
     }
 
-    /// Proposes an entry of the HSM's own, which is not retried under an idempotency key.
+    /// Proposes a system entry, which is not retried under an idempotency key.
     pub(crate) fn propose_own(&self, command: Command) -> Result<(LogIndex, Outcome), Error> {
         self.propose(Entry {
             time_ms: (self.clock)(),
@@ -316,8 +314,8 @@ impl Engine {
         state.object(object.handle).is_some_and(|present| present.id == object.id)
     }
 
-    /// A masked object that was not found. It is gone by now; or the disk has a snapshot already that the
-    /// state is about to follow; or the store has lost it.
+    /// Retries a missing blob. The object may be gone, the disk may already have a snapshot that the state lacks, or
+    /// the store may have lost it.
     fn blob_after_all(&self, object: &Object) -> Result<Vec<u8>, Error> {
         match self.replicator.read_barrier() {
             // An HSM that is cut off gets no snapshot.

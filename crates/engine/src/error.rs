@@ -1,10 +1,10 @@
-//! Why the engine refuses, named by whose fault it is, and the one table of PKCS#11 codes.
+//! The engine's errors, and the one table of their PKCS#11 codes.
 
 use cryptoki_sys::*;
 use strongroom_vault::{Refusal, ReplicationError};
 use strongroom_wire::message::Retry;
 
-/// Why a request got no answer but a status.
+/// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub(crate) enum Error {
@@ -31,7 +31,7 @@ pub(crate) enum Error {
     /// The cluster's fault: this HSM is cut off from the majority. Nothing was done.
     #[error("{0}")]
     CutOff(String),
-    /// Nobody's: the request is another HSM's.
+    /// The request is for another HSM.
     #[error("{0}")]
     OtherHsm(String),
     /// This HSM's audit log is full. Nothing was done.
@@ -39,7 +39,7 @@ pub(crate) enum Error {
         "this HSM's audit log is full: export it (`strongroom audit export`), then `strongroom audit prune`"
     )]
     LogFull,
-    /// Nobody's: others are before this caller.
+    /// Too many other callers are waiting.
     #[error("too many passwords are being checked; try again later")]
     Busy,
     /// Storage's fault: failed logins can't be counted, so none is tried.
@@ -51,13 +51,13 @@ pub(crate) enum Error {
     /// The backend's known-answer tests failed: no key is used.
     #[error("the self-test of the algorithms failed")]
     SelfTest,
-    /// Ours.
+    /// A bug.
     #[error("internal error: {0}")]
     Bug(&'static str),
 }
 
 impl Error {
-    /// The caller's fault, with PKCS#11's code and words for people.
+    /// The caller's fault, with PKCS#11's code and a message.
     pub(crate) fn caller(ckr: CK_RV, message: impl Into<String>) -> Self {
         Self::Caller { ckr, message: message.into() }
     }
@@ -119,7 +119,7 @@ impl Error {
         }
     }
 
-    /// The same error under another code where it has the code `from`: a handle that is invalid is
+    /// The same error under another code if it has the code `from`: a handle that is invalid is
     /// CKR_OBJECT_HANDLE_INVALID to C_GetAttributeValue, CKR_KEY_HANDLE_INVALID to C_SignInit and
     /// CKR_WRAPPING_KEY_HANDLE_INVALID to C_WrapKey.
     pub(crate) fn renamed(self, from: CK_RV, to: CK_RV) -> Self {

@@ -1,5 +1,5 @@
-//! Entrances for the fuzz targets: decoders that in service see only bytes that were authenticated.
-//! An HSM that restores a backup, or whose disk lies, must not fall over them all the same.
+//! Entry points for the fuzz targets: decoders that in service see only bytes that were authenticated. An HSM that
+//! restores a backup, or whose disk lies, must not fall over them either.
 
 use std::sync::Arc;
 
@@ -34,8 +34,7 @@ pub fn ticket(client_public_key: &[u8; 32]) -> Vec<u8> {
     tickets().issue(claim, &DOMAIN).unwrap_or_default()
 }
 
-/// Whether a ticket and its proof are accepted: as they are, and with the bytes but the last 32
-/// authenticated anew, so that what they claim is looked at.
+/// Checks a ticket and its proof as given, and again with a fresh MAC, so that the claims are reached.
 #[must_use]
 pub fn check_ticket(ticket: &[u8], proof: &[u8], binding: &[u8; 32]) -> [bool; 2] {
     let authenticated = tickets().authenticate(&ticket[..ticket.len().saturating_sub(32)]);
@@ -60,7 +59,7 @@ pub fn body(meta: &Meta, key: Option<Key>, attributes: Vec<Attribute>) -> Vec<u8
     mask::encode(&Content::new(meta, key, attributes)).encode_to_vec()
 }
 
-/// Reads a body and gives it as this build would write it; `None` where it is none.
+/// Reads a body and gives it as this build would write it; `None` if it is malformed.
 #[must_use]
 pub fn read_body(bytes: &[u8]) -> Option<Vec<u8>> {
     let content = mask::decode(Body::decode(bytes).ok()?).ok()?;
@@ -83,7 +82,7 @@ pub fn session_object(meta: Meta, key: Option<Key>, attributes: Vec<Attribute>) 
     masked_objects::encode(&Kept::Object(Arc::new(kept))).to_vec()
 }
 
-/// Reads a session object's body and gives it as this build would write it; `None` where it is none.
+/// Reads a session object's body and gives it as this build would write it; `None` if it is malformed.
 #[must_use]
 pub fn read_session_object(bytes: &[u8]) -> Option<Vec<u8>> {
     let given = |session| given(session, Vec::new());
@@ -117,8 +116,7 @@ pub fn octet_string(content: &[u8]) -> Vec<u8> {
     crate::keys::der::octet_string(content)
 }
 
-/// What a stored password verifier would cost to check, in KiB of memory times passes; `None` where
-/// it is damaged.
+/// What a stored password verifier would cost to check, in KiB of memory times passes; `None` if it is damaged.
 #[must_use]
 pub fn verifier_cost(verifier: &[u8]) -> Option<u64> {
     Stored::parse(&PasswordVerifier(verifier.to_vec())).ok().map(|stored| stored.cost())

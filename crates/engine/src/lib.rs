@@ -1,8 +1,8 @@
 //! One HSM without a network.
 //!
-//! In: a decoded request of port 2223, on a [`Connection`] whose channel's binding is known. Out: the
-//! reply. Between them: who asks (tickets, logins), whether the vault allows it, the key, the
-//! mechanism, and the record of its use. Changes go through a [`strongroom_vault::Replicator`].
+//! In: a decoded request of port 2223, on a [`Connection`] whose channel's binding is known. Out: the reply. Between
+//! them: the caller (tickets, logins), whether the vault allows it, the key, the mechanism, and the record of its use.
+//! Changes go through a [`strongroom_vault::Replicator`].
 //!
 //! A connection belongs to one thread and everything runs inline on it. Once a key has been used on
 //! a connection, using it again takes no lock that another connection holds.

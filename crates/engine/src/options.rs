@@ -1,4 +1,4 @@
-//! What an engine takes from its surroundings and a simulation gives in another way.
+//! The engine's dependencies, which a simulation replaces.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -8,12 +8,12 @@ use crate::cluster::host::{Host, LocalCounters, standalone};
 /// Milliseconds since 1970.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
-/// What an engine runs with. The default is what an HSM in service has.
+/// An engine's options. The defaults are those of a real HSM.
 #[derive(Clone)]
 pub struct Options {
     /// The time of entries and of use records.
     pub clock: Clock,
-    /// What a new password's verifier costs.
+    /// The cost of a new password's verifier.
     pub password_cost: PasswordCost,
     /// The HSM's part in the cluster; by default it is alone.
     pub host: Arc<dyn Host>,
@@ -39,7 +39,7 @@ pub struct PasswordCost {
     pub memory_kib: u32,
     /// Its passes over the memory.
     pub passes: u32,
-    /// PBKDF2's, in FIPS mode.
+    /// PBKDF2's iterations, in FIPS mode.
     pub iterations: u32,
 }
 

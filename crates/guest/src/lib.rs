@@ -1,10 +1,8 @@
 //! How a library of ours behaves as a guest in another program's process.
 //!
-//! What the client libraries have in common, and no program of our own needs:
-//! a child process does not go on with its parent's state ([`fork`]), messages go out without a word
-//! to the host's logging ([`log`]), no lock stays poisoned ([`lock`]), the library knows where it
-//! was loaded from ([`library`]), and processes of one server tell one another what they must not each find out
-//! for themselves ([`shared`]).
+//! The client libraries share this crate. It resets state in a child process ([`fork`]), logs apart from the host
+//! ([`log`]), ignores lock poisoning ([`lock`]), finds the library's folder ([`library`]), and lets one server's
+//! processes share data ([`shared`]).
 //!
 //! It must never start a thread, and never hold a lock over a fork.
 

@@ -1,4 +1,4 @@
-//! What the library says, and where: nothing but errors to stderr, unless asked for more.
+//! The library's log. By default it writes only errors, to stderr.
 //!
 //! `STRONGROOM_LOG` (`off`, `error`, `warn`, `info`, `debug`, `trace`) sets the level; the
 //! configuration may name a file. Lines never hold a PIN, a key or data.
@@ -28,12 +28,12 @@ use crate::lock::write;
 
 /// Verbosity: 0 is off, 1 errors, … 5 everything.
 static VERBOSITY: AtomicUsize = AtomicUsize::new(1);
-/// The log file, and when a new one is begun, where there is one. Replaced, never changed in place, so that
-/// reading needs no lock.
+/// The log file, and when a new one is begun, if there is one. Replaced, never changed in place, so that reading needs
+/// no lock.
 static FILE: PerProcess<RwLock<Option<(PathBuf, LogRotation)>>> =
     PerProcess::new(|| RwLock::new(None), |_| ());
 static INSTALLED: AtomicBool = AtomicBool::new(false);
-/// What each line begins with.
+/// The prefix of each line.
 static LIBRARY: OnceLock<&'static str> = OnceLock::new();
 
 /// Starts logging as the environment says, for the library of this name. Later calls read the
@@ -43,7 +43,7 @@ pub fn start(library: &'static str) {
     let level = std::env::var("STRONGROOM_LOG").ok();
     VERBOSITY.store(verbosity(level.as_deref()), Ordering::Relaxed);
     if !INSTALLED.swap(true, Ordering::AcqRel) {
-        // Fails only where a subscriber is set already, which nobody but us can do here.
+        // Fails only if a subscriber is set already, which nobody but us can do here.
         let _ = tracing::subscriber::set_global_default(Lines);
         // The payload of a panic may hold data: only the place is logged.
         std::panic::set_hook(Box::new(|panic| {
@@ -57,8 +57,8 @@ pub fn start(library: &'static str) {
     tracing::callsite::rebuild_interest_cache();
 }
 
-/// Follows the configuration: its file, and its level where the environment names none. Without a
-/// file nothing but errors is written, to stderr: a library does not talk unasked.
+/// Follows the configuration: its file, and its level if the environment names none. Without a file nothing but errors
+/// is written, to stderr: a library does not talk unasked.
 pub fn configure(logging: &Logging) {
     *write(FILE.get()) = logging.file.clone().map(|file| (file, logging.rotation));
     let asked = logging.file.is_some() || logging.terminal;
@@ -194,7 +194,7 @@ fn say(line: &str) {
     let _ = std::io::stderr().write_all(line.as_bytes());
 }
 
-/// Gives the log file the name of its last line's time where that was in an earlier hour, day or week.
+/// Gives the log file the name of its last line's time if that was in an earlier hour, day or week.
 fn set_aside(file: &Path, rotation: LogRotation, now: u64) {
     const DAY: u64 = 86_400;
     let period = |seconds: u64| match rotation {
@@ -209,7 +209,7 @@ fn set_aside(file: &Path, rotation: LogRotation, now: u64) {
     if metadata.is_file() && period(last) != period(now) {
         let mut name = file.as_os_str().to_owned();
         name.push(format!(".{}", basic_time(last)));
-        // Unlike a renaming, this replaces nothing where another process has done it a moment before.
+        // Unlike a renaming, this replaces nothing if another process has done it a moment before.
         if fs::hard_link(file, name).is_ok() {
             let _ = fs::remove_file(file);
         }

@@ -1,4 +1,4 @@
-//! What [`log`](crate::log) needs of `fork`, where there are no forks.
+//! Replaces `fork` for [`log`](crate::log) on platforms without forks.
 
 use std::sync::OnceLock;
 

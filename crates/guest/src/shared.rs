@@ -1,7 +1,7 @@
-//! What a process and all children that it will have tell one another, in memory that a fork does not copy.
+//! Memory that a process shares with all its future children.
 //!
-//! There is no lock: it would stay locked where the process that holds it is killed. Everything here is made
-//! of atomics, so a process that has gone wrong can leave nonsense, and no more.
+//! There is no lock: it would stay locked if the process that holds it is killed. Everything here is made of atomics,
+//! so a process that has gone wrong can leave nonsense, and no more.
 
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering, fence};
 
@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 /// The longest note, in bytes.
 const NOTE_BYTES_MAX: usize = 1024;
-/// Of [`Note::state`]: how many processes hold the note; above that is its number.
+/// The bits of [`Note::state`] that count the note's holders. Its number is above them.
 const HOLDERS: u64 = 0xffff;
 
 /// A flag, lowered, that any of the processes raises for all.
@@ -37,8 +37,8 @@ pub struct Note {
 pub struct Held(u64);
 
 impl Note {
-    /// Leaves a note in place of the one before, and holds it. `None` where another process is writing, or
-    /// was killed while it did.
+    /// Leaves a note in place of the one before, and holds it. `None` if another process is writing, or was killed
+    /// while it did.
     pub fn write(&self, text: &[u8]) -> Option<Held> {
         let before = self.state.load(Ordering::Acquire);
         let number = before & !HOLDERS;
@@ -74,14 +74,13 @@ impl Note {
         (held.is_some() && !text.is_empty()).then_some((text, Held(number)))
     }
 
-    /// The process holds the note no longer. Whether no other does either: then the note is gone where
-    /// `wipe` says so.
+    /// Releases the note. Returns whether this was the last holder; with `wipe`, the note is then erased.
     pub fn leave(&self, Held(number): Held, wipe: bool) -> bool {
         let last = self.count(number, |holders| holders.checked_sub(1)) == Some(1);
         if last && wipe { self.write(&[]).is_some() } else { last }
     }
 
-    /// Changes the number of holders of one note; what it was, `None` where there is another note.
+    /// Changes the number of holders of one note. Returns the old number, or `None` if there is another note.
     fn count(&self, number: u64, change: impl Fn(u64) -> Option<u64>) -> Option<u64> {
         let changed = self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, |state| {
             let same = state & !HOLDERS == number && number & (HOLDERS + 1) == 0;
@@ -91,8 +90,8 @@ impl Note {
     }
 }
 
-/// Zeroes that this process shares with its children, or where memory can't be shared, has for itself. They
-/// are never freed.
+/// Zeroes that this process shares with its children, or if memory can't be shared, has for itself. They are never
+/// freed.
 ///
 /// # Safety
 /// Zeroes are a value of `T`, of which several processes may use one: it consists of atomics.

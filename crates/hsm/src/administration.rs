@@ -1,4 +1,4 @@
-//! Port 2224: what the provisioner that started this HSM may ask of it.
+//! Port 2224: answers the provisioner that started this HSM.
 //!
 //! The connection has proved the provisioner's key; nothing here acts for anybody else.
 
@@ -23,9 +23,9 @@ use crate::{Error, clock, recovery, removal, reports};
 /// One connection's service.
 pub(crate) struct Administration {
     hsm: Arc<Hsm>,
-    /// A backup that leaves.
+    /// The outgoing backup.
     making: Option<Making>,
-    /// A backup that comes in.
+    /// The incoming backup.
     taking: Option<Taking>,
 }
 
@@ -34,7 +34,7 @@ impl Administration {
         Self { hsm, making: None, taking: None }
     }
 
-    /// What has a memory from one request to the next, if it is that.
+    /// Handles backup operations, which keep state between requests.
     fn backups(&mut self, operation: &mut Option<AdminOperation>) -> Option<Answer> {
         let done = AdminReply::default();
         let hsm = &self.hsm;
@@ -124,7 +124,7 @@ fn check_level(request: &AdminRequest) -> Result<(), String> {
     ))
 }
 
-/// Does what was asked. What the reply says beside the state of the HSM, which follows.
+/// Runs a request. The caller adds the HSM's status to the reply.
 fn answer(hsm: &Arc<Hsm>, request: AdminRequest) -> Result<AdminReply, String> {
     let done = AdminReply::default();
     match request.operation {
@@ -186,7 +186,7 @@ fn answer(hsm: &Arc<Hsm>, request: AdminRequest) -> Result<AdminReply, String> {
         }
         Some(AdminOperation::Zeroise(asked)) => {
             meant(hsm, &asked.hsm_id)?;
-            // It answers nothing more: the end of the connection, and the record in the folder, say it.
+            // There is no reply. The closed connection and the record in the folder confirm it.
             hsm.zeroiser().zeroise("its provisioner says so")
         }
         Some(AdminOperation::RecoveryStatement(asked)) => {
@@ -215,7 +215,7 @@ fn answer(hsm: &Arc<Hsm>, request: AdminRequest) -> Result<AdminReply, String> {
     }
 }
 
-/// What destroys secrets names the HSM that is meant.
+/// A request that destroys secrets must name this HSM.
 fn meant(hsm: &Hsm, hsm_id: &str) -> Result<(), String> {
     let own = &hsm.secrets.hsm_id;
     if hsm_id == own { Ok(()) } else { Err(format!("this HSM is {own}, not {hsm_id}")) }
@@ -229,13 +229,13 @@ fn member(hsm: &Hsm) -> Result<Arc<Member>, String> {
     }
 }
 
-/// What clients are served with, and the owner's certificates are for.
+/// The member's client service, which the owner's certificates are for.
 fn service(member: &Member) -> Result<&crate::hsm::Service, Error> {
     let witness = || Error::Configuration("a witness has no keys".to_owned());
     member.service.as_ref().ok_or_else(witness)
 }
 
-/// Takes the owner's certificates: checked, then in the log, which every HSM shows to its clients.
+/// Checks the owner's certificates and commits them, so that every HSM shows them to its clients.
 fn initialise(member: &Member, given: &Initialize) -> Result<(), Error> {
     let ownership = &service(member)?.ownership;
     let cluster_id = {
@@ -269,7 +269,7 @@ fn initialise(member: &Member, given: &Initialize) -> Result<(), Error> {
     Ok(())
 }
 
-/// Another member stands elsewhere: this HSM calls it there from now on, so that they can agree on it.
+/// Another member has moved. Call it at its new address at once, so that the cluster can commit the move.
 fn update_address(hsm: &Hsm, member: &Member, moved: &UpdateAddress) -> Result<(), String> {
     let transport = hsm.transport.as_ref().ok_or("a local HSM has no peers")?;
     let address = moved.address.parse().map_err(|_| "the address is invalid".to_owned())?;
@@ -301,7 +301,7 @@ fn transfer(hsm: &Hsm, member: &Member) -> Result<(), String> {
     hsm.runtime.block_on(member.node.transfer_leadership()).map_err(|e| e.to_string())
 }
 
-/// Uses in the log what all HSMs know, where that is more than up to now.
+/// Raises the log's level to the highest that all HSMs know.
 fn raise_level(member: &Member) -> Result<(), String> {
     let (level, known) = {
         let state = member.node.state().read();
@@ -320,7 +320,7 @@ fn raise_level(member: &Member) -> Result<(), String> {
 /// Proposes one of the HSM's own entries.
 ///
 /// # Errors
-/// Where it was not committed, or refused.
+/// If it was not committed, or refused.
 pub(crate) fn propose(replicator: &dyn Replicator, command: Command) -> Result<Outcome, Error> {
     let entry = Entry {
         time_ms: clock::now_ms(),

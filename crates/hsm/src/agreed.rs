@@ -2,7 +2,7 @@
 
 use strongroom_vault::{Actor, ClientId, Command, Entry, LogIndex, State};
 
-/// Applies a command of the system's own, which the state takes.
+/// Applies a system command that must succeed.
 pub(crate) fn apply(state: &mut State, command: Command) {
     let index = LogIndex(state.applied().0 + 1);
     let entry = Entry {

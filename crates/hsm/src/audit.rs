@@ -1,5 +1,4 @@
-//! This HSM's audit log as a part of the cluster: who writes records of key use into it, how far it is
-//! signed and agreed on, and what becomes of the HSM when it is full.
+//! This HSM's audit log: records key uses, signs the log, commits its head, and handles a full log.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -17,15 +16,15 @@ use crate::stop::Stop;
 use crate::trust::cluster_key;
 use crate::{Error, clock};
 
-/// The head of the log is signed, and agreed on, so often, where there is news.
+/// How often a grown log's head is signed and committed.
 const PERIOD_MS: u64 = 10_000;
-/// So many records go at a time: 16 MiB, where they are full blocks of uses.
+/// Records pruned in one step: 16 MiB if they are full blocks of uses.
 const PRUNE_RECORDS_MAX: u64 = 256;
 
-/// An audit certificate and what signed it, DER.
+/// An audit certificate and its issuer's certificate, DER.
 type Certificates = (Vec<u8>, Vec<u8>);
 
-/// The log, and what the HSM has said of it.
+/// The audit log, and the head that the HSM has committed.
 pub(crate) struct AuditLog {
     node: Arc<Node>,
     secrets: Arc<Secrets>,
@@ -37,17 +36,17 @@ pub(crate) struct AuditLog {
 #[derive(Default)]
 struct Said {
     at_ms: u64,
-    /// Up to here the cluster has agreed, and whether the log was full.
+    /// The committed head, and whether the log was full then.
     agreed: Option<(u64, bool)>,
-    /// By the cluster's certificate that signed it.
+    /// Cached until the cluster's certificate changes.
     certificate: Option<Certificates>,
 }
 
 impl AuditLog {
-    /// Of a node.
+    /// The audit log of a node.
     ///
     /// # Errors
-    /// Where the audit key is none.
+    /// If the audit key is invalid.
     pub(crate) fn new(
         node: Arc<Node>,
         secrets: Arc<Secrets>,
@@ -59,25 +58,25 @@ impl AuditLog {
         Ok(Self { node, secrets, key, bytes_max, said: Mutex::default() })
     }
 
-    /// Whether it has no more room. What the others change goes into it all the same.
+    /// Whether the log is full. It still records changes made through other HSMs.
     pub(crate) fn is_full(&self) -> bool {
         self.node.audit_extent().bytes >= self.bytes_max
     }
 
-    /// From how many bytes on it counts as full.
+    /// The size at which the log counts as full.
     pub(crate) fn bytes_max(&self) -> u64 {
         self.bytes_max
     }
 
-    /// Signs what is new in it.
+    /// Signs the new records.
     ///
     /// # Errors
-    /// Where the store has failed, or the HSM stops.
+    /// If the store has failed, or the HSM stops.
     pub(crate) fn sign(&self) -> Result<Option<Checkpoint>, Error> {
         Ok(self.node.sign_audit(clock::now_ms())?)
     }
 
-    /// How it stands; where `sign`, with a checkpoint over what is new.
+    /// The log's status. With `sign`, it first signs the new records.
     ///
     /// # Errors
     /// As [`AuditLog::sign`].
@@ -97,10 +96,10 @@ impl AuditLog {
         })
     }
 
-    /// Takes its beginning away, in steps: what else waits for the disk waits for one of them at most.
+    /// Prunes the log in steps, so that other disk work waits for at most one step.
     ///
     /// # Errors
-    /// As [`AuditLog::sign`], or where a record does not open.
+    /// As [`AuditLog::sign`], or if a record does not open.
     pub(crate) fn prune(&self, up_to: Chain, user_name: &str) -> Result<(), Error> {
         loop {
             let done = self.node.audit_extent().before.sequence;
@@ -120,11 +119,11 @@ impl AuditLog {
         }
     }
 
-    /// Once a second: signs it and has the cluster agree on its head, where that is due; as the leader
-    /// with a full log, hands over where another's is not.
+    /// Call once a second. Signs the log and commits its head when due. A leader with a full log hands over to one with
+    /// room.
     ///
     /// # Errors
-    /// Where it was not agreed on.
+    /// If it was not agreed on.
     pub(crate) fn keep(&self, node: NodeId, now_ms: u64) -> Result<(), Error> {
         let full = self.is_full();
         {
@@ -180,7 +179,7 @@ impl AuditLog {
         state.members().any(|m| !m.witness && m.node != node && has_room(m.node))
     }
 
-    /// The audit certificate and what signed it; `None` where the cluster has no owner.
+    /// The audit certificate and its issuer's certificate; `None` if the cluster has no owner.
     fn certificates(&self) -> Result<Option<Certificates>, Error> {
         let (certificate, generation, cluster_id) = {
             let state = self.node.state().read();

@@ -1,9 +1,8 @@
-//! Client certificates on port 2223: under which registered trust anchor one stands.
+//! Checks client certificates on port 2223 against the registered trust anchors.
 //!
-//! In: the trust anchors of the replicated state, and a client's chain. Out: the anchor's number, or why
-//! the chain is refused. As everywhere here the check is our own: a client's certificate may be X.509 v1,
-//! as `openssl x509 -req` makes it, and the anchor may be an intermediate. Never: a chain that ends
-//! elsewhere than at a registered anchor, whoever else signed it.
+//! In: the trust anchors of the replicated state, and a client's chain. Out: the anchor's number, or why the chain is
+//! refused. As everywhere here the check is our own: a client's certificate may be X.509 v1, as `openssl x509 -req`
+//! makes it, and the anchor may be an intermediate. A chain must end at a registered anchor.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -24,7 +23,7 @@ pub(crate) struct ClientAnchors {
 }
 
 impl ClientAnchors {
-    /// Those of the state. They were checked before they were registered.
+    /// The state's anchors. They were checked before they were registered.
     pub(crate) fn of(state: &State) -> Self {
         let anchors = state.trust_anchors().filter_map(|(reference, pem)| {
             let chain = pem::certificates(pem.as_bytes(), limits::TRUST_ANCHOR_CHAIN_MAX).ok()?;
@@ -44,7 +43,7 @@ impl ClientAnchors {
             && self.anchors.iter().zip(state.trust_anchors()).all(same)
     }
 
-    /// The anchor that a client's chain stands under.
+    /// The anchor that a client's chain leads to.
     ///
     /// # Errors
     /// Why there is none, for the log.
@@ -98,7 +97,7 @@ fn checked(
     }
 }
 
-/// Checks what is to become a trust anchor: a root, or an intermediate with its chain up to the root.
+/// Checks a new trust anchor: a root, or an intermediate with its chain up to the root.
 ///
 /// # Errors
 /// What is wrong with it, for the admin.
@@ -129,7 +128,7 @@ pub(crate) fn check_trust_anchor(pem: &str, now: SystemTime) -> Result<(), Strin
     Ok(())
 }
 
-/// [`ClientAnchors`] as rustls wants it.
+/// [`ClientAnchors`] as a rustls verifier.
 pub(crate) fn verifier(anchors: Arc<ClientAnchors>) -> Verifier {
     let (asked, required) = (!anchors.anchors.is_empty(), anchors.enforced);
     let verifier = Verifier::new(move |leaf, rest, now| {

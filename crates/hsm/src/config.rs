@@ -1,4 +1,4 @@
-//! What an HSM process is told at its start. Nothing secret is among it.
+//! An HSM process's start options. None is secret.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
@@ -14,19 +14,19 @@ pub struct Config {
     pub folder: PathBuf,
     /// Where it listens.
     pub endpoint: Endpoint,
-    /// For which programs the token is. Counts at the first start; later it must be the same.
+    /// The token's personality. The first start fixes it.
     pub personality: Personality,
-    /// Whether the cluster that it makes keeps FIPS mode's rules. Later it must be the same; `None`: as it
-    /// is, and for a new cluster no.
+    /// Whether a new cluster follows FIPS mode's rules. The first start fixes it. `None` keeps the mode, or means no
+    /// for a new cluster.
     pub fips_mode: Option<bool>,
     /// How the root secret is kept.
     pub seal: SealKind,
-    /// `hsm-…`, given by the provisioner; random where `None`. Counts at the first start; later it must be the same or
+    /// `hsm-…`, given by the provisioner; random if `None`. Counts at the first start; later it must be the same or
     /// `None`.
     pub hsm_id: Option<String>,
     /// `cluster-…`, as with `hsm_id`.
     pub cluster_id: Option<String>,
-    /// The availability zone that it tells clients and members; may be empty.
+    /// The availability zone that it reports to clients and members; may be empty.
     pub zone: String,
     /// At its first start, wait for a cluster's welcome instead of making a cluster.
     pub join: bool,
@@ -34,14 +34,13 @@ pub struct Config {
     pub witness: bool,
     /// The join policy of the cluster that it makes. Counts at the first start; later admins change it.
     pub join_policy: FirstJoinPolicy,
-    /// The folder with the region's backup key, where this HSM is to restore backups of other clusters and
-    /// let others restore its own.
+    /// The folder with the region's backup key, if this HSM is to restore backups of other clusters and let others
+    /// restore its own.
     pub fleet: Option<PathBuf>,
     /// A file, a GPIO's value or a switch that reads `1` when the HSM's case is opened: then it destroys
     /// its secrets.
     pub tamper_input: Option<PathBuf>,
-    /// The audit log is full when it takes so many bytes: the HSM then serves nobody until some of it was
-    /// exported and taken away.
+    /// The audit log's size limit. With a full log the HSM serves nobody until you export and prune it.
     pub audit_bytes_max: u64,
     /// Where it notes how far its disk has come.
     pub notes: Option<crate::Notes>,
@@ -72,7 +71,7 @@ pub enum Endpoint {
     Network {
         /// The address; on one machine each HSM has its own of 127.0.0.0/8.
         address: IpAddr,
-        /// Another one, beside an IPv4 address.
+        /// An additional IPv6 address.
         address_v6: Option<Ipv6Addr>,
         /// Added to each port, so that several HSMs can share an address.
         port_offset: u16,
@@ -81,7 +80,7 @@ pub enum Endpoint {
     },
     /// A UNIX socket in the data folder, for processes of this user.
     Local {
-        /// The process ends after so long without a connection.
+        /// The process ends after this long without a connection.
         idle: Duration,
     },
 }
@@ -138,8 +137,7 @@ pub enum SealKind {
 pub enum PassphraseSource {
     /// An open file descriptor of this process; its first line.
     Descriptor(u32),
-    /// `$CREDENTIALS_DIRECTORY/strongroom-passphrase` where systemd gives it, else a prompt on the
-    /// terminal.
+    /// `$CREDENTIALS_DIRECTORY/strongroom-passphrase` if systemd gives it, else a prompt on the terminal.
     CredentialOrPrompt,
 }
 

@@ -1,9 +1,8 @@
-//! What the process may still do once it serves: use its data folder, and nothing else of the file
-//! system; open no further TCP port, and no TCP connection but to other HSMs' port 2225.
+//! Confines the serving process. It may use only its data folder, open no new TCP port, and connect only to other HSMs'
+//! port 2225.
 //!
-//! Landlock, from kernel 5.13 on, and for the network from 6.7. Best effort: a kernel without it is
-//! logged and served on. It binds the calling thread and those that it starts later, so it comes
-//! before the first thread.
+//! Landlock, from kernel 5.13 on, and for the network from 6.7. Best effort: without kernel support the HSM logs that
+//! and goes on. It binds the calling thread and those that it starts later, so it comes before the first thread.
 
 use std::path::Path;
 
@@ -12,7 +11,7 @@ use landlock::{
     RulesetCreatedAttr, RulesetError, RulesetStatus, path_beneath_rules,
 };
 
-/// What SQLite, the C library, `status` and `reports` read outside the folder.
+/// The paths that SQLite, the C library, `status` and `reports` read outside the folder.
 const READABLE: [&str; 4] = ["/dev/urandom", "/dev/null", "/proc/self/statm", "/proc/self/stat"];
 
 /// Confines this thread and its children to `folders`, to reading `watched`, and to connections to

@@ -15,23 +15,20 @@ use crate::frames::{CAPACITY_KEPT_BYTES, FrameBuffer};
 use crate::link::Link;
 use crate::meter::Metered;
 
-/// What answers on a port.
+/// Answers the requests on a port.
 pub(crate) trait Service {
-    /// What comes in.
     type Request: Message + Default;
-    /// What goes out.
     type Reply: Message;
 
     /// The payload's length that is allowed now, in bytes.
     fn frame_bytes_max(&self) -> usize;
 
-    /// How long the next request may take to come; `None` where it may take for ever.
+    /// How long the next request may take to come; `None` if it may take for ever.
     fn patience(&self) -> Option<Duration>;
 
-    /// Answers.
     fn handle(&mut self, request: Self::Request) -> Self::Reply;
 
-    /// Answers a payload that is no message.
+    /// Answers a malformed payload.
     fn malformed(&self) -> Self::Reply;
 
     /// Whether the connection ends after the answer.
@@ -106,7 +103,7 @@ fn run<S: Service>(
         };
         deadline = service.patience().map(|patience| Instant::now() + patience);
         let sent = outgoing.send(&reply, FRAME_BYTES_MAX, |bytes| link.send(bytes));
-        // A known answer did not come out: whatever else the algorithms give is not to be trusted.
+        // A self-test has failed, so no result can be trusted.
         if let Some(name) = strongroom_crypto::broken() {
             tracing::error!("the {name} failed: this HSM ends");
             std::process::exit(1);
@@ -146,7 +143,7 @@ impl Service for ClientService {
     }
 
     fn handle(&mut self, request: Request) -> Reply {
-        // A ping is for the client to know whether the HSM is there, and no work.
+        // A ping does not count as work.
         let is_work = !matches!(request.operation, Some(Operation::Ping(_)));
         let begun = Instant::now();
         let reply = self.connection.handle(request);
@@ -161,7 +158,7 @@ impl Service for ClientService {
     }
 
     fn malformed(&self) -> Reply {
-        // CKR_ARGUMENTS_BAD of PKCS#11: what reached us is no request.
+        // PKCS#11's CKR_ARGUMENTS_BAD, for a malformed request.
         const CKR_ARGUMENTS_BAD: u64 = 0x07;
         Reply {
             status: CKR_ARGUMENTS_BAD,
@@ -184,7 +181,7 @@ mod tests {
     use super::*;
     use crate::link::{Socket, UnixLink};
 
-    /// Answers with the request's sequence; panics at 13; allows 64 bytes; waits so long for the next.
+    /// Answers with the request's sequence; panics at 13; allows 64 bytes; waits this long for the next.
     struct Echo(Option<Duration>);
 
     impl Service for Echo {

@@ -1,5 +1,4 @@
-//! Which connections are open: a bound on their number, a way to stop them, and since when there
-//! is none.
+//! Tracks open connections: limits their number, stops them, and measures idle time.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -33,8 +32,7 @@ impl Connections {
         })
     }
 
-    /// Notes a connection while its guard lives. `None` where there are `max` already, or the
-    /// process stops.
+    /// Notes a connection while its guard lives. `None` if there are `max` already, or the process stops.
     pub(crate) fn enter(self: &Arc<Self>, socket: &Arc<Socket>, max: usize) -> Option<Guard> {
         let mut open = self.lock();
         if open.stopping || open.sockets.len() >= max {
@@ -46,14 +44,14 @@ impl Connections {
         Some(Guard { connections: Arc::clone(self), id })
     }
 
-    /// For how long there has been none; `None` while there is one.
+    /// The idle time; `None` while a connection is open.
     pub(crate) fn idle_for(&self) -> Option<Duration> {
         let open = self.lock();
         open.sockets.is_empty().then(|| open.idle_since.elapsed())
     }
 
-    /// Lets requests in progress end and closes every connection; whether all were gone within
-    /// `patience`. None is taken from now on.
+    /// Refuses new connections, lets running requests finish, and closes all. Returns whether that ended within
+    /// `patience`.
     pub(crate) fn stop(&self, patience: Duration) -> bool {
         let mut open = self.lock();
         open.stopping = true;

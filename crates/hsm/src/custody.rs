@@ -1,4 +1,4 @@
-//! The cluster's secrets in this HSM's hands: what of them the engine gets.
+//! Gives the engine the cluster's keys.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! Starting an HSM that outlives its starter, which returns only when the HSM is ready.
+//! Starts an HSM that outlives its starter. The starter returns once the HSM is ready.
 //!
-//! The new process says one line on its standard output: `ready`, or why not. Then it lets that
-//! go, and has nothing of its starter's left but the log file that is its standard error.
+//! The new process prints one line: `ready`, or an error. It then releases everything inherited except standard error,
+//! which is its log.
 
 use std::ffi::OsStr;
 use std::fs::{File, OpenOptions};
@@ -31,20 +31,19 @@ pub enum Log<'a> {
     Inherited,
 }
 
-/// Runs this program again with `arguments` and one more that says so, with standard error to `log`,
-/// and waits until it is ready. Relative paths in `arguments` count from this process's folder.
-/// `inherited`: a descriptor that the new process shares until it is ready, for a passphrase.
+/// Runs this program again with `arguments` and `--detached`, with standard error to `log`, and waits until it is
+/// ready. Relative paths in `arguments` count from this process's folder. `inherited`: a descriptor that the new
+/// process shares until it is ready, for a passphrase.
 ///
 /// # Errors
-/// [`Error::Start`] with the new process's own words.
+/// [`Error::Start`] with the new process's message.
 pub fn start_detached(
     arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
     inherited: Option<u32>,
     log: Log<'_>,
 ) -> Result<Child, Error> {
     let program = std::env::current_exe().map_err(Error::io("finding this program"))?;
-    // What a library's host program has open is none of the HSM's business, and would stay open as
-    // long as the HSM lives. An old kernel cannot do that, and it is no reason to stop.
+    // The HSM must not hold the host program's descriptors open. An old kernel can't prevent that, which is not fatal.
     let _ = descriptors::keep_from_children(inherited);
     let log: Stdio = match log {
         Log::File(path) => OpenOptions::new()
@@ -82,7 +81,7 @@ pub fn start_detached(
     }
 }
 
-/// What this process still has of its starter.
+/// This process's link to its starter.
 #[derive(Debug)]
 pub struct Starter {
     /// Takes the place of the standard streams. Opened early: a confined process cannot.
@@ -93,13 +92,13 @@ impl Starter {
     /// Leaves the starter's session, so that neither its terminal nor its end reaches this process.
     #[must_use]
     pub fn leave_session() -> Self {
-        // It fails only where this process leads a group already, which is as good.
+        // It fails only if this process leads a group already, which is as good.
         let _ = rustix::process::setsid();
         Self { null: OpenOptions::new().read(true).write(true).open("/dev/null").ok() }
     }
 
-    /// Tells the starter that this process is ready, or why it is not, and lets go of all that is
-    /// the starter's: its folder, and its standard streams but for the log.
+    /// Tells the starter that this process is ready, or why it is not, and releases its working directory and standard
+    /// streams, except the log.
     pub fn announce(self, result: Result<(), &dyn std::fmt::Display>) {
         match result {
             Ok(()) => self.say(READY),

@@ -1,4 +1,4 @@
-//! This HSM as a device: the certificate that ports 2224 and 2225 show, and what it says of itself.
+//! This HSM as a device: the certificate that ports 2224 and 2225 show, and its signed statement.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::Path;
@@ -17,11 +17,11 @@ use crate::folder::DEVICE_CERTIFICATE_FILE;
 use crate::joining::sign_statement;
 use crate::peers::DeviceIdentity;
 
-/// Where an HSM stands, as it was told at its start.
+/// An HSM's configured address and zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     pub(crate) address: IpAddr,
-    /// Another one, beside an IPv4 address.
+    /// An additional IPv6 address.
     pub(crate) address_v6: Option<Ipv6Addr>,
     pub(crate) port_offset: u16,
     /// Availability zone; may be empty.
@@ -50,11 +50,10 @@ pub(crate) struct Device {
 }
 
 impl Device {
-    /// With the certificate that lies in the folder for the provisioner to pin; it is made where none
-    /// is over this device's key.
+    /// Loads the certificate that the provisioner pins. Creates it if the folder has none for this device key.
     ///
     /// # Errors
-    /// Where it cannot be made or written.
+    /// If it cannot be made or written.
     pub(crate) fn load(
         folder: &Path,
         secrets: &Secrets,
@@ -85,10 +84,10 @@ impl Device {
         self.certified.clone()
     }
 
-    /// What it says of itself.
+    /// Its signed self-description.
     ///
     /// # Errors
-    /// Where the backend fails.
+    /// If the backend fails.
     pub(crate) fn statement(&self) -> Result<SignedDevice, Error> {
         let statement = DeviceStatement {
             hsm_id: self.hsm_id.clone(),
@@ -122,13 +121,13 @@ impl Device {
     }
 }
 
-/// Where other HSMs connect to a member; `None` where its address is none.
+/// Where other HSMs connect to a member; `None` if its address is invalid.
 pub(crate) fn peer_address(member: &Member) -> Option<SocketAddr> {
     let port = PORT_PEERS.checked_add(member.port_offset)?;
     Some(SocketAddr::new(member.address.parse().ok()?, port))
 }
 
-/// A member as Raft knows it; `None` where its address is none.
+/// A member as Raft knows it; `None` if its address is invalid.
 pub(crate) fn peer_of(member: &Member) -> Option<strongroom_cluster::Peer> {
     Some(strongroom_cluster::Peer {
         hsm_id: member.hsm_id.clone(),
@@ -139,7 +138,7 @@ pub(crate) fn peer_of(member: &Member) -> Option<strongroom_cluster::Peer> {
     })
 }
 
-/// The certificate of an earlier start, where it is over this device's key.
+/// The certificate of an earlier start, if it is over this device's key.
 fn kept_certificate(path: &Path, key: &P256Key) -> Option<Vec<u8>> {
     let pem = std::fs::read_to_string(path).ok()?;
     let certificate = pem_certificate(Which::Device, &pem).ok()?;

@@ -1,4 +1,4 @@
-//! What the engine asks of the process around it: members, certificates, and the audit log on disk.
+//! The engine's host: members, certificates, and the audit log on disk.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::audit::AuditLog;
 use crate::client_certificates::check_trust_anchor;
 use crate::ownership::Ownership;
 
-/// The HSM as its engine asks it.
+/// Implements the engine's [`Host`].
 pub(crate) struct EngineHost {
     pub(crate) node: Arc<Node>,
     pub(crate) ownership: Ownership,
@@ -59,7 +59,7 @@ impl Host for EngineHost {
     }
 }
 
-/// Raft's word as port 2223 and 2224 have it.
+/// A Raft role in wire form.
 pub(crate) fn role(role: MemberRole) -> WireRole {
     match role {
         MemberRole::Leader => WireRole::Leader,

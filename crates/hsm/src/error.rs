@@ -1,21 +1,21 @@
-//! Why an HSM does not start or stops, by whose fault it is.
+//! Why an HSM does not start or stops, grouped by who is at fault.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::certificates::CertificateError;
 
-/// What went wrong with the process as a whole; a single connection's troubles only end it.
+/// An error of the whole process. A connection's error ends only that connection.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The caller's: an option that cannot be.
+    /// The caller's fault: an invalid option.
     #[error("{0}")]
     Configuration(String),
-    /// The machine's: the data folder is not ours alone, or not to be used.
+    /// The machine's fault: the data folder is not ours alone, or not to be used.
     #[error("data folder {}: {problem}", folder.display())]
     Folder {
-        /// Which.
+        /// The folder's path.
         folder: PathBuf,
         /// What is wrong and what to do.
         problem: String,
@@ -43,7 +43,7 @@ pub enum Error {
     Damaged {
         /// The data folder.
         folder: PathBuf,
-        /// The first row that does not check.
+        /// The first row that fails its check.
         source: strongroom_store::Error,
     },
     /// Replication does not start.
@@ -67,9 +67,9 @@ pub enum Error {
         folder.display()
     )]
     Zeroised {
-        /// Which.
+        /// The folder's path.
         folder: PathBuf,
-        /// As its record has it.
+        /// The reason in its record.
         reason: String,
     },
     /// The crypto backend.
@@ -78,12 +78,12 @@ pub enum Error {
     /// TLS could not be set up.
     #[error("TLS: {0}")]
     Tls(#[from] rustls::Error),
-    /// A listener.
+    /// A listener could not be opened.
     #[error("cannot listen on {address}: {source}{}", elsewhere(source))]
     Listen {
-        /// Where.
+        /// Its address.
         address: String,
-        /// Why.
+        /// The system's error.
         source: io::Error,
     },
     /// A detached HSM ended before it was ready.
@@ -92,17 +92,17 @@ pub enum Error {
     /// The same, because its data is damaged or destroyed: another start will not help.
     #[error("the HSM did not start: {0}")]
     Lost(String),
-    /// A file or the system.
+    /// A file or system call failed.
     #[error("{what}: {source}")]
     Io {
-        /// What was tried, with the file's path where there is one.
+        /// The failed action, with the file's path if there is one.
         what: String,
         /// Why it failed.
         source: io::Error,
     },
 }
 
-/// What to do about a place that is taken.
+/// Advice for an address that is in use.
 fn elsewhere(source: &io::Error) -> &'static str {
     match source.kind() {
         io::ErrorKind::AddrInUse => ": choose another address or --port-offset",

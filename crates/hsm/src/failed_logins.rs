@@ -9,7 +9,7 @@ use strongroom_store::{Reserve, Secrets};
 use strongroom_vault::UserId;
 
 const COUNTERS_FILE: &str = "failures.sealed";
-/// What the counters' key is derived for, and what they are bound to.
+/// The derivation context and associated data of the counters.
 const COUNTERS: &[u8] = b"strongroom cut-off failures 1";
 
 /// The counts, in a sealed file of the data folder.
@@ -27,10 +27,10 @@ struct Kept {
 }
 
 impl Counters {
-    /// Of the HSM with these secrets, in `folder`.
+    /// Opens the counters in `folder`.
     ///
     /// # Errors
-    /// Where the backend fails.
+    /// If the backend fails.
     pub(crate) fn new(
         folder: &std::path::Path,
         secrets: &Secrets,
@@ -71,7 +71,7 @@ impl LocalCounters for Counters {
             .map(|f| Kept { user: f.user.0, epoch: f.epoch, count: f.count })
             .collect();
         let plaintext = serde_json::to_vec(&kept).map_err(|e| e.to_string())?;
-        // Some thousand times in the life of a key at most: a random nonce does.
+        // A key seals at most a few thousand times, so a random nonce is safe.
         let mut nonce = [0; NONCE_BYTES];
         strongroom_crypto::random(&mut nonce).map_err(|e| e.to_string())?;
         let sealed = [&nonce[..], &self.key.seal(nonce, COUNTERS, &plaintext)].concat();

@@ -1,8 +1,7 @@
-//! The data folder of one HSM: that it is this user's alone, and the names of what lies in it.
+//! One HSM's data folder: its permissions and file names.
 //!
-//! What is in the folder is sealed, but a file that others can write is a file that others can
-//! swap. So a folder that others could have changed is refused; one that they could only read is
-//! closed to them.
+//! The folder's content is sealed, but anyone who can write a file can swap it. So the HSM refuses a folder that others
+//! could write, and closes one that they could only read.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -17,7 +16,7 @@ pub const DEVICE_CERTIFICATE_FILE: &str = "device.crt";
 pub const LOG_FILE: &str = "hsm.log";
 /// The UNIX socket of a local HSM, in the data folder.
 pub const SOCKET_FILE: &str = "hsm.sock";
-/// Where the folder's own path is too long for a socket: a file with the socket's path.
+/// Holds the socket's path if the folder's own path is too long for a socket.
 pub const SOCKET_POINTER_FILE: &str = "socket";
 /// The key of seal `file`.
 pub(crate) const SEAL_KEY_FILE: &str = "seal.key";
@@ -25,10 +24,10 @@ pub(crate) const SEAL_KEY_FILE: &str = "seal.key";
 /// Characters after `hsm-` and `cluster-`: AWS's pattern is `[2-7a-zA-Z]{11,16}`.
 const ID_CHARS: usize = 11;
 
-/// Makes the folder where it is missing, checks that it is ours alone, and takes it.
+/// Makes the folder if it is missing, checks that it is ours alone, and locks it.
 ///
 /// # Errors
-/// [`Error::Running`] where another process holds it; [`Error::Folder`] where it is not ours alone.
+/// [`Error::Running`] if another process holds it; [`Error::Folder`] if it is not ours alone.
 pub(crate) fn open(path: &Path) -> Result<Folder, Error> {
     let path = check(path)?;
     Folder::open(&path).map_err(|e| match e {
@@ -40,7 +39,7 @@ pub(crate) fn open(path: &Path) -> Result<Folder, Error> {
 /// Checks a folder that may not exist yet. Gives its absolute path.
 ///
 /// # Errors
-/// [`Error::Folder`] where it is another user's, or others could have written into it.
+/// [`Error::Folder`] if it is another user's, or others could have written into it.
 pub(crate) fn check(path: &Path) -> Result<PathBuf, Error> {
     let path = std::path::absolute(path).map_err(Error::io(path.display().to_string()))?;
     let metadata = match path.metadata() {
@@ -71,7 +70,7 @@ pub(crate) fn check(path: &Path) -> Result<PathBuf, Error> {
 /// A new random `hsm-…`.
 ///
 /// # Errors
-/// Where the system gives no random bytes.
+/// If the system gives no random bytes.
 pub fn new_hsm_id() -> Result<String, Error> {
     new_id("hsm-")
 }
@@ -88,7 +87,7 @@ pub(crate) fn new_id(prefix: &str) -> Result<String, Error> {
 /// The id that was given, or a new one.
 ///
 /// # Errors
-/// [`Error::Configuration`] where the given one is none.
+/// [`Error::Configuration`] if the given one is malformed.
 pub(crate) fn id_or_new(given: Option<&str>, prefix: &str) -> Result<String, Error> {
     match given {
         Some(id) if is_id(id, prefix) => Ok(id.to_owned()),

@@ -6,7 +6,7 @@
 use strongroom_wire::frame::{self, FrameError, HEADER_BYTES};
 use strongroom_wire::wipe::{Wiped, wipe};
 
-/// What a buffer keeps between two frames; one that had to be larger is given back.
+/// The capacity kept between frames. A larger buffer shrinks again.
 pub(crate) const CAPACITY_KEPT_BYTES: usize = 64 * 1024;
 
 /// Received bytes that are not yet handled.

@@ -1,4 +1,4 @@
-//! Entrances for the fuzz targets: what a provisioner, an owner and any peer can send.
+//! Entry points for the fuzz targets: what a provisioner, an owner and any peer can send.
 
 use std::time::SystemTime;
 
@@ -13,8 +13,8 @@ use crate::certificates::{
 use crate::frames::FrameBuffer;
 use crate::joining::verified;
 
-/// What Initialize checks: the cluster's certificate and its anchor, both PEM, for a cluster's key
-/// (SubjectPublicKeyInfo) and id.
+/// As Initialize, checks the cluster's certificate and its anchor, both PEM, for a cluster's key (SubjectPublicKeyInfo)
+/// and id.
 ///
 /// # Errors
 /// The first check that fails.
@@ -31,15 +31,15 @@ pub fn owner(
 /// The key that a provisioner's certificate pins, from PEM.
 ///
 /// # Errors
-/// Where it is no certificate.
+/// If it is not a certificate.
 pub fn provisioner(pem: &str) -> Result<Vec<u8>, CertificateError> {
     public_key_of(&pem_certificate(Which::Provisioner, pem)?)
 }
 
-/// What a new HSM says of itself, and its device key's signature.
+/// Verifies a new HSM's signed statement.
 ///
 /// # Errors
-/// Why it does not count.
+/// The reason for the refusal.
 pub fn newcomer(statement: &[u8], signature: &[u8]) -> Result<(), String> {
     let signed = SignedDevice { statement: statement.to_vec(), signature: signature.to_vec() };
     verified(&signed).map(drop).map_err(|e| e.to_string())
@@ -52,7 +52,7 @@ pub fn backup(data: &[u8]) -> bool {
     crate::backup::reads(backup, &strongroom_crypto::SecretBytes::copied(key))
 }
 
-/// What [`backup`] takes.
+/// Makes an input for [`backup`].
 #[must_use]
 pub fn backup_of(parts: &[&[u8]]) -> Vec<u8> {
     let key = [7; 32];
@@ -67,12 +67,12 @@ impl Issuer {
     /// With the cluster's key, PKCS#8 DER.
     ///
     /// # Errors
-    /// Where it is none.
+    /// If it is malformed.
     pub fn new(cluster_key: &[u8]) -> Result<Self, CertificateError> {
         P256Key::from_pkcs8("cluster key", cluster_key).map(Self)
     }
 
-    /// What a device of this key could say of itself.
+    /// A valid statement for this device key.
     #[must_use]
     pub fn statement(&self) -> Vec<u8> {
         let pem = device_certificate(&self.0, "hsm-abcdefghijk").unwrap_or_default();
@@ -95,7 +95,7 @@ impl Issuer {
     /// The chain of a leaf under a cluster certificate, DER, leaf first.
     ///
     /// # Errors
-    /// Where that is none.
+    /// If that certificate is malformed.
     pub fn leaf(
         &self,
         cluster_certificate: &[u8],

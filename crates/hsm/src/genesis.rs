@@ -12,14 +12,14 @@ use crate::hsm::{Hsm, Member};
 use crate::trust::cluster_key;
 use crate::{Config, Endpoint, Error};
 
-/// For a log of one voter to be read and agreed on.
+/// The time for a lone voter to read and commit its log.
 const READY_PATIENCE: Duration = Duration::from_secs(10);
 
-/// The first entries of a cluster's log, with its first member where that has a network, as far as
-/// they are missing; else a check of the options against them.
+/// Commits any missing first entries of the cluster, including its first member if that has a network. For an existing
+/// cluster, checks the options instead.
 ///
 /// # Errors
-/// Where they say otherwise, or an entry was not committed.
+/// If the options contradict the cluster, or an entry was not committed.
 pub(crate) fn create_cluster(config: &Config, hsm: &Hsm, member: &Member) -> Result<(), Error> {
     let replicator: &dyn Replicator = &*member.node;
     let incomplete = {
@@ -27,8 +27,7 @@ pub(crate) fn create_cluster(config: &Config, hsm: &Hsm, member: &Member) -> Res
         let no_member = state.members().next().is_none();
         state.cluster_id().is_empty() || hsm.device.is_none() || no_member
     };
-    // What is in the log may not be in the state yet. With other members there is nothing to make,
-    // and they may not run yet.
+    // The state may lag behind the log. With other members there is nothing to make, and they may not run yet.
     if incomplete && !member.node.ready(READY_PATIENCE) {
         return Err(Error::Start("its own log was not agreed on in time".to_owned()));
     }
@@ -56,8 +55,8 @@ pub(crate) fn create_cluster(config: &Config, hsm: &Hsm, member: &Member) -> Res
         }
         Some(found) => check(config, found)?,
     }
-    // Also where the cluster was made before there were members. A local HSM lists none: there is
-    // nowhere that a client could reach it but its socket.
+    // This also covers an existing cluster without members. A local HSM lists none: clients reach it only by its
+    // socket.
     if let Some(device) = &hsm.device
         && replicator.state().read().members().next().is_none()
     {
@@ -76,7 +75,10 @@ pub(crate) fn create_cluster(config: &Config, hsm: &Hsm, member: &Member) -> Res
 /// Whether the options are those of the cluster that was found.
 fn check(config: &Config, (cluster_id, personality): (String, Personality)) -> Result<(), Error> {
     if config.cluster_id.as_ref().is_some_and(|asked| *asked != cluster_id) {
-        return Err(Error::folder(&config.folder, format!("the HSM there belongs to {cluster_id}")));
+        return Err(Error::folder(
+            &config.folder,
+            format!("the HSM there belongs to {cluster_id}"),
+        ));
     }
     if personality != config.personality {
         let (is, asked) = (name(personality), name(config.personality));

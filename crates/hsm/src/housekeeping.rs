@@ -1,4 +1,4 @@
-//! What an HSM does once a second whatever its clients do.
+//! An HSM's periodic work, once a second.
 
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -15,7 +15,7 @@ use crate::{Error, clock};
 
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// The thread that keeps house, until it is dropped.
+/// The housekeeping thread. Dropping it stops the thread.
 pub(crate) struct Housekeeping {
     stop: Option<Sender<()>>,
     thread: Option<JoinHandle<()>>,
@@ -25,7 +25,7 @@ impl Housekeeping {
     /// Begins.
     ///
     /// # Errors
-    /// Where no thread can be had.
+    /// If no thread can be started.
     pub(crate) fn start(hsm: Arc<Hsm>) -> Result<Self, Error> {
         let (stop, stopped) = channel();
         let thread = Builder::new()
@@ -36,7 +36,7 @@ impl Housekeeping {
                         keep_house(&hsm, &member);
                     }
                 }
-                // What the last requests left behind.
+                // Flush the last requests' records.
                 if let Some(service) = hsm.member().as_ref().and_then(|m| m.service.as_ref()) {
                     service.engine.housekeeping();
                     if let Err(e) = service.audit.sign() {
@@ -83,8 +83,7 @@ fn keep_house(hsm: &Hsm, member: &Member) {
     }
 }
 
-/// A witness knows of no vault and says nothing in it: the leader says where it stands, where the
-/// provisioner has told.
+/// A witness can't propose, so the leader commits its new address once the provisioner reports it.
 fn witnesses_moved(hsm: &Hsm, member: &Member) -> Vec<Command> {
     let (Some(transport), true) = (&hsm.transport, member.node.leads()) else { return Vec::new() };
     let state = member.node.state().read();
@@ -100,7 +99,7 @@ fn witnesses_moved(hsm: &Hsm, member: &Member) -> Vec<Command> {
     moved.collect()
 }
 
-/// What has to be said where this HSM was started elsewhere than its members know, or by other software.
+/// The command to propose if this HSM's address or software differs from its member record.
 fn changed(hsm: &Hsm, member: &Member) -> Option<Command> {
     let place = &hsm.device.as_ref()?.place;
     let node = member.membership.node();

@@ -1,7 +1,7 @@
-//! One HSM while it runs: what all its ports share, and which part it takes in a cluster.
+//! A running HSM: the state that its ports share, and its part in a cluster.
 //!
-//! An HSM without a cluster waits for a welcome; with one it is a member, for as long as it runs or
-//! until it is retired. What a port may do follows from that alone.
+//! An HSM without a cluster waits for a welcome; with one it is a member, for as long as it runs or until it is
+//! retired. That alone decides what each port may do.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -31,7 +31,7 @@ use crate::tamper::Zeroiser;
 use crate::trust::ClientTrust;
 use crate::{Error, Notes};
 
-/// What an HSM is made of at its start.
+/// An HSM's components at its start.
 pub(crate) struct Parts {
     pub(crate) folder: Folder,
     pub(crate) secrets: Arc<Secrets>,
@@ -41,7 +41,7 @@ pub(crate) struct Parts {
     pub(crate) stop: Stop,
     pub(crate) started: Instant,
     pub(crate) runtime: Handle,
-    /// The audit log counts as full from so many bytes on.
+    /// The audit log counts as full from this many bytes on.
     pub(crate) audit_bytes_max: u64,
     /// The mode of a cluster that it may begin; `None`: any.
     pub(crate) fips_mode: Option<bool>,
@@ -60,7 +60,7 @@ pub(crate) struct Hsm {
     pub(crate) versions: Arc<Versions>,
     /// The mode of a cluster that it may begin; `None`: any.
     pub(crate) fips_mode: Option<bool>,
-    /// What opens backups.
+    /// The keys that open backups.
     pub(crate) backups: backup::Keys,
     audit_bytes_max: u64,
     /// Locked while a position is noted, so that an older one never follows a newer.
@@ -75,14 +75,14 @@ pub(crate) struct Hsm {
     pub(crate) left: Mutex<Option<Vec<u8>>>,
 }
 
-/// Which part an HSM takes.
+/// An HSM's part in a cluster.
 #[derive(Clone)]
 pub(crate) enum Part {
-    /// None yet: it takes the welcome that it was invited to.
+    /// It waits for the welcome that its invitation names.
     Waiting(Option<Arc<Invitation>>),
-    /// A member's.
+    /// It is a member.
     Member(Arc<Member>),
-    /// None ever again, and why.
+    /// It has left for good, for this reason.
     Retired(&'static str),
 }
 
@@ -90,13 +90,13 @@ pub(crate) enum Part {
 pub(crate) struct Member {
     pub(crate) membership: Membership,
     pub(crate) node: Arc<Node>,
-    /// What clients are served with; a witness serves none.
+    /// The client service; `None` on a witness.
     pub(crate) service: Option<Service>,
-    /// Whose word on who the members are it takes, beside the members that it knows.
+    /// Names further HSMs whose member list it accepts.
     pub(crate) invitation: Mutex<Option<Arc<Invitation>>>,
 }
 
-/// What clients are served with.
+/// The components that serve clients.
 pub(crate) struct Service {
     pub(crate) engine: Arc<Engine>,
     /// `None` for a local HSM: a UNIX socket has no certificates.
@@ -110,7 +110,7 @@ impl Member {
     /// Whether a device key is a member's, as far as it is known here. One that was just let in may
     /// lead before this HSM knows it: the node then hears of it from others.
     ///
-    /// A removed one is listened to as well: to be told so.
+    /// A removed member is admitted too, so that it can learn of its removal.
     fn admits(&self, device: &DeviceKeyHash) -> bool {
         let invitation = self.invitation.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if invitation.is_some_and(|invitation| invitation.welcomers.contains(device)) {
@@ -183,12 +183,12 @@ impl Hsm {
         }
     }
 
-    /// Which part it takes now.
+    /// Its current part.
     pub(crate) fn part(&self) -> Part {
         self.part.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// As a member; `None` where it is none.
+    /// Its member state; `None` if it is not a member.
     pub(crate) fn member(&self) -> Option<Arc<Member>> {
         match self.part() {
             Part::Member(member) => Some(member),
@@ -207,11 +207,11 @@ impl Hsm {
         from.is_loopback() || own == Some(from) || self.lets_in(from)
     }
 
-    /// Whose welcome is to be taken. A later invitation takes the place of an earlier one. A member takes
-    /// from its cluster's welcome who the others are now: those that it knows may all be gone.
+    /// Sets whose welcome to accept, replacing any earlier invitation. A member uses the welcome to learn the current
+    /// members, since those that it knows may all be gone.
     ///
     /// # Errors
-    /// Where the HSM is a member of another cluster, or was one.
+    /// If the HSM is a member of another cluster, or was one.
     pub(crate) fn invite(&self, invitation: Invitation) -> Result<(), String> {
         let mut part = self.part.write().unwrap_or_else(PoisonError::into_inner);
         match &*part {
@@ -231,10 +231,10 @@ impl Hsm {
         }
     }
 
-    /// Takes part as a member, with the secrets and the membership that are kept by now. Once only.
+    /// Starts as a member, from the stored secrets and membership. Call it only once.
     ///
     /// # Errors
-    /// Where the store or the replication does not open.
+    /// If the store or the replication does not open.
     pub(crate) fn take_part(
         self: &Arc<Self>,
         membership: Membership,
@@ -249,11 +249,11 @@ impl Hsm {
         Ok(member)
     }
 
-    /// Begins to take part anew: keeps `membership`, has `prepare` change the folder, which nobody uses
-    /// then, and opens it again; with a fence as a cluster of its own.
+    /// Restarts as a member: saves `membership`, lets `prepare` change the closed folder, and reopens it. With a fence
+    /// it becomes a cluster of its own.
     ///
     /// # Errors
-    /// Where the folder does not open: the HSM then takes no part.
+    /// If the folder does not open: the HSM then takes no part.
     pub(crate) fn take_part_again(
         self: &Arc<Self>,
         fence: Option<u64>,
@@ -266,7 +266,7 @@ impl Hsm {
             old.node.stop();
         }
         let folder = Folder::open(&self.path)?;
-        // First as whom it begins: what follows means nothing to the member that it was.
+        // Save the new identity first: the next steps make no sense for the old one.
         membership.save(&self.path)?;
         prepare(&folder)?;
         let member = Arc::new(self.open_member(folder, membership, fence)?);
@@ -274,10 +274,10 @@ impl Hsm {
         Ok(())
     }
 
-    /// Has `change` work on the data folder of an HSM that waits for a cluster and does not use it.
+    /// Runs `change` on the unused data folder of a waiting HSM.
     ///
     /// # Errors
-    /// The change's own, or where the HSM takes part already.
+    /// If `change` fails, or the HSM already takes part.
     pub(crate) fn while_waiting<E: From<Error>>(
         &self,
         change: impl FnOnce(Folder) -> Result<(), E>,
@@ -300,19 +300,18 @@ impl Hsm {
         }
     }
 
-    /// What destroys its secrets.
+    /// A handle that destroys its secrets.
     pub(crate) fn zeroiser(&self) -> Zeroiser {
         Zeroiser::new(&self.path, Arc::clone(&self.secrets))
     }
 
-    /// Takes no part any more: what is asked is refused from now on, and why.
+    /// Stops taking part, and refuses all further requests with this reason.
     pub(crate) fn retire(&self, why: &'static str) {
         tracing::warn!("retired: {why}");
         *self.part.write().unwrap_or_else(PoisonError::into_inner) = Part::Retired(why);
     }
 
-    /// Whether it listens to the HSM of this device key: to members, and while it has no cluster, to
-    /// who may welcome it.
+    /// Whether it admits this device key: a member's, or while it has no cluster, an invited welcomer's.
     pub(crate) fn admits(&self, device: &DeviceKeyHash) -> bool {
         match self.part() {
             Part::Waiting(invitation) => {

@@ -6,8 +6,8 @@
 //! - port 2225, other HSMs of the cluster, TLS 1.3 with both devices' certificates;
 //! - or a UNIX socket of one user, for the local HSM that a client library starts on demand.
 //!
-//! It decides who may connect and how the process lives; it must hold no policy about keys or
-//! users (the vault's and the engine's), keep no secret longer than a request, and log none.
+//! It decides who may connect and how the process lives; it must hold no policy about keys or users (the vault and the
+//! engine do), keep no secret longer than a request, and log none.
 //!
 //! Read [`process`] first: it is the life of an HSM from top to bottom.
 

@@ -1,7 +1,7 @@
 //! One connection as frames see it: plaintext in, plaintext out, over TLS or a UNIX socket.
 //!
-//! Each round trip costs one read and one write of the system where the kernel allows: ciphertext
-//! is read in pieces as large as a TLS record, and a reply leaves in one gathered write.
+//! Each round trip costs one read and one write of the system if the kernel allows: ciphertext is read in pieces as
+//! large as a TLS record, and a reply leaves in one gathered write.
 
 use std::io::{self, BufRead, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -18,7 +18,7 @@ use crate::frames::FrameBuffer;
 
 /// A TLS 1.3 record with its header and tag: 5 + 2^14 + 256 bytes (RFC 8446, section 5.2).
 const STAGING_BYTES: usize = 16 * 1024 + 512;
-/// A peer that takes no reply for so long is gone.
+/// A peer that takes no reply for this long is gone.
 const WRITE_PATIENCE: Duration = Duration::from_secs(30);
 
 /// A connected stream of either kind, shared with the registry that stops it.
@@ -28,8 +28,7 @@ pub(crate) enum Socket {
 }
 
 impl Socket {
-    /// Sets what every connection has: no delay of small frames, dead peers noticed, a bound on
-    /// how long a write may hang.
+    /// Sets the common options: no delay of small frames, keep-alive, and a write time-out.
     pub(crate) fn prepare(&self) -> io::Result<()> {
         match self {
             Self::Tcp(stream) => {
@@ -42,7 +41,7 @@ impl Socket {
         }
     }
 
-    /// No read takes longer; `None` waits for ever.
+    /// Sets the read time-out; `None` waits for ever.
     pub(crate) fn set_read_patience(&self, patience: Option<Duration>) -> io::Result<()> {
         match self {
             Self::Tcp(stream) => stream.set_read_timeout(patience),
@@ -69,7 +68,7 @@ impl Read for &Socket {
             };
             match result {
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                // What the system says when the patience of a read is over.
+                // The system reports a read time-out this way.
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
                     return Err(io::ErrorKind::TimedOut.into());
                 }
@@ -101,14 +100,14 @@ impl Write for &Socket {
 
 /// Plaintext over a connection.
 pub(crate) trait Link {
-    /// Waits for something to come, until `deadline` where there is one, and appends its plaintext,
-    /// which may be none. `false`: the peer has closed.
+    /// Waits for something to come, until `deadline` if there is one, and appends its plaintext, which may be none.
+    /// `false`: the peer has closed.
     fn receive(&mut self, into: &mut FrameBuffer, deadline: Option<Instant>) -> io::Result<bool>;
 
     /// Sends all of `bytes`.
     fn send(&mut self, bytes: &[u8]) -> io::Result<()>;
 
-    /// Says good-bye. Best effort.
+    /// Closes cleanly. Best effort.
     fn close(&mut self);
 }
 
@@ -124,7 +123,7 @@ impl TlsLink {
     /// Completes the handshake before `deadline`.
     ///
     /// # Errors
-    /// The peer's or the connection's; the peer has been sent an alert where TLS has one.
+    /// If the peer or the connection fails. The peer gets a TLS alert if one applies.
     pub(crate) fn accept(
         socket: Arc<Socket>,
         config: Arc<rustls::ServerConfig>,
@@ -152,10 +151,10 @@ impl TlsLink {
         self.tls.export_keying_material([0; 32], CHANNEL_BINDING_LABEL, None)
     }
 
-    /// The trust anchor of the client's certificate; `None` where it gave none.
+    /// The trust anchor of the client's certificate; `None` if it gave none.
     ///
     /// # Errors
-    /// Where it is under none of them: the handshake has refused it, unless they have changed.
+    /// If no anchor fits. That happens only if the anchors changed after the handshake.
     pub(crate) fn anchor(&self, anchors: &ClientAnchors) -> io::Result<Option<u32>> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
         let chain = self.tls.peer_certificates();
@@ -246,8 +245,8 @@ impl Link for UnixLink {
     fn close(&mut self) {}
 }
 
-/// Bounds the next read by what is left until `deadline`. Without one the socket is left alone,
-/// so that a round trip costs no further call of the system.
+/// Bounds the next read by what is left until `deadline`. Without one the socket is left alone, so that a round trip
+/// costs no further system call.
 fn set_patience(socket: &Socket, deadline: Option<Instant>, timed: &mut bool) -> io::Result<()> {
     match deadline {
         Some(deadline) => {

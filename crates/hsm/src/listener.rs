@@ -29,12 +29,12 @@ use crate::stop::StopRequest;
 const STACK_BYTES: usize = 512 * 1024;
 /// Administration needs one connection; some more for a provisioner that lost one.
 const ADMINISTRATORS_MAX: usize = 16;
-/// After accept failed (no descriptors left): time for connections to end.
+/// The pause after accept ran out of descriptors, so that connections can end.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// For requests in progress when the HSM stops.
+/// The time that running requests get when the HSM stops.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
 
-/// One listening socket and what answers on it.
+/// A listening socket and its service.
 pub(crate) enum Door {
     /// Port 2223.
     Clients { listener: TcpListener, hsm: Arc<Hsm> },
@@ -59,7 +59,7 @@ pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
 /// `ending`, lets requests in progress end, and returns.
 ///
 /// # Errors
-/// Where the system cannot poll.
+/// If the system cannot poll.
 pub(crate) fn accept_until_stopped(
     doors: &mut [Door],
     stop: &StopRequest,
@@ -93,10 +93,10 @@ enum Wake {
     Connection,
 }
 
-/// How long to wait at most; `None` where nothing ends by itself.
+/// How long to wait at most; `None` if nothing ends by itself.
 fn patience(doors: &[Door], clients: &Connections) -> Option<Duration> {
     doors.iter().find_map(|door| match door {
-        // While there is a connection, the end of its time cannot come before `idle` has passed.
+        // With an open connection, the idle time-out is at least `idle` away.
         Door::Local { idle, .. } => {
             Some(clients.idle_for().map_or(*idle, |passed| idle.saturating_sub(passed)))
         }
@@ -154,7 +154,7 @@ impl Door {
         }
     }
 
-    /// Takes one connection; whether there may be another.
+    /// Accepts one connection. Returns whether more may be waiting.
     fn accept(&self, clients: &Arc<Connections>, administrators: &Arc<Connections>) -> bool {
         let accepted = match self {
             Self::Clients { listener, hsm } => accept_from(listener, |from| hsm.lets_in(from)),
@@ -211,7 +211,7 @@ impl Door {
     }
 }
 
-/// A connection of somebody whom the cluster's security group lets in.
+/// Accepts a connection if the security group allows its source.
 fn accept_from(
     listener: &TcpListener,
     lets_in: impl FnOnce(IpAddr) -> bool,
@@ -240,7 +240,7 @@ fn retry_accept(error: &io::Error) -> bool {
     }
 }
 
-/// What a connection's thread needs.
+/// The state for a connection's thread.
 enum Session {
     Client { hsm: Arc<Hsm> },
     Administrator { hsm: Arc<Hsm>, tls: Arc<rustls::ServerConfig> },
@@ -251,7 +251,7 @@ impl Session {
     /// Serves one connection to its end.
     ///
     /// # Errors
-    /// Where it never came to a request.
+    /// If the connection failed before its first request.
     fn run(self, socket: Arc<Socket>, peer: &str) -> io::Result<Ending> {
         let deadline = Instant::now() + Duration::from_millis(HANDSHAKE_MS_MAX);
         socket.prepare()?;
@@ -284,10 +284,10 @@ impl Session {
     }
 }
 
-/// What a client on the network is served with now.
+/// The current service for a network client.
 ///
 /// # Errors
-/// Where none is served: the HSM is no member, or its cluster has no owner.
+/// If the HSM is not a member, or its cluster has no owner.
 fn client_service(
     hsm: &Hsm,
 ) -> io::Result<(Arc<Engine>, Arc<rustls::ServerConfig>, Arc<ClientAnchors>)> {

@@ -1,8 +1,7 @@
 //! The local HSM of one user: its UNIX socket, and how it is started on demand.
 //!
-//! Many processes may find no HSM and start one at the same moment. One of them gets the folder's
-//! lock and serves; the others wait until its socket listens, and then are as content as if they
-//! had started it.
+//! Many processes may find no HSM and start one at the same moment. One of them gets the folder's lock and serves; the
+//! others wait until its socket listens, and then report success too.
 
 use std::ffi::OsStr;
 use std::fs::{DirBuilder, Permissions};
@@ -27,7 +26,7 @@ const SOCKET_PATH_BYTES_MAX: usize = 107;
 const POINTER_BYTES_MAX: u64 = 4096;
 /// How long another process that holds the folder may take to listen or to end.
 const RACE_PATIENCE: Duration = Duration::from_secs(10);
-/// Between two looks at a folder that another process holds.
+/// The polling interval for a folder that another process holds.
 const RACE_PAUSE: Duration = Duration::from_millis(5);
 
 /// Whether a local HSM listens for the folder now.
@@ -37,11 +36,11 @@ fn listens(folder: &Path) -> bool {
     UnixStream::connect(path).is_ok()
 }
 
-/// Starts a local HSM in a process of its own by running this program again with `arguments`, where
-/// none listens yet. Returns when one does.
+/// Starts a local HSM in a process of its own by running this program again with `arguments`, if none listens yet.
+/// Returns when one does.
 ///
 /// # Errors
-/// Why there is none.
+/// If no HSM could be started.
 pub fn start_local(
     config: &Config,
     arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
@@ -69,7 +68,7 @@ pub fn start_local(
 /// Takes the folder, or finds that another process serves it by now (`None`).
 ///
 /// # Errors
-/// [`Error::Running`] where another process holds the folder for long without listening.
+/// [`Error::Running`] if another process holds the folder for long without listening.
 pub(crate) fn take_or_join(path: &Path) -> Result<Option<Folder>, Error> {
     let end = Instant::now() + RACE_PATIENCE;
     loop {
@@ -89,10 +88,10 @@ pub(crate) struct LocalSocket {
 }
 
 impl LocalSocket {
-    /// Where the socket of a folder will be, its own folder made where that is another.
+    /// The path of a folder's socket. Creates the socket's folder if it is a different one.
     ///
     /// # Errors
-    /// Where no safe place can be had.
+    /// If there is no safe place.
     pub(crate) fn place(folder: &Path) -> Result<PathBuf, Error> {
         let direct = folder.join(SOCKET_FILE);
         if fits(&direct) {
@@ -110,8 +109,8 @@ impl LocalSocket {
         ))
     }
 
-    /// Listens at `path`, as [`LocalSocket::place`] gave it. The caller holds the folder, so that
-    /// what is there is of a process that is gone.
+    /// Listens at `path`, as [`LocalSocket::place`] gave it. The caller holds the folder, so any existing socket is
+    /// stale.
     ///
     /// # Errors
     /// [`Error::Listen`].
@@ -145,7 +144,7 @@ impl LocalSocket {
     /// Takes one connection, of this user only.
     ///
     /// # Errors
-    /// `PermissionDenied` for another user's process; the system's.
+    /// `PermissionDenied` for another user's process, or a system error.
     pub(crate) fn accept(&self) -> io::Result<(Socket, String)> {
         let (stream, _) = self.listener.accept()?;
         let peer = rustix::net::sockopt::socket_peercred(&stream)?;

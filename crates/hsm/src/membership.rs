@@ -1,8 +1,8 @@
-//! As which member this HSM takes part, in a file of the data folder: its number has to be known
-//! before the log is read, and its first peers before the log has any.
+//! The membership file. An HSM needs its node number before it reads the log, and its first peers before the log has
+//! any.
 //!
-//! Nothing in it is secret. Anyone who could change it could as well take the folder away; what peers say is believed
-//! by their device keys only.
+//! Nothing in it is secret. Anyone who could change it could also delete the folder, and peers are trusted only by
+//! their device keys.
 
 use std::path::Path;
 
@@ -16,12 +16,12 @@ use crate::Error;
 use crate::device::peer_of;
 
 const FILE: &str = "membership.json";
-/// The number of a cluster's first member: numbers are given from it on, and never again.
+/// The first member's number. Numbers rise from here and are never reused.
 const FIRST: u64 = 1;
-/// All members with long names.
+/// Room for all members with long names.
 const BYTES_MAX: u64 = 64 * 1024;
 
-/// As which member an HSM takes part.
+/// An HSM's identity as a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) struct Membership {
@@ -33,7 +33,7 @@ pub(crate) struct Membership {
     /// Whether it has taken part: its store is not empty from then on.
     #[serde(default)]
     took_part: bool,
-    /// Those that there were when it joined.
+    /// The members at the time it joined.
     #[serde(default)]
     peers: Vec<KnownPeer>,
 }
@@ -50,12 +50,12 @@ struct KnownPeer {
 }
 
 impl Membership {
-    /// Of a cluster's first HSM.
+    /// The membership of a cluster's first HSM.
     pub(crate) fn first(cluster_id: String) -> Self {
         Self { cluster_id, node: FIRST, witness: false, took_part: false, peers: Vec::new() }
     }
 
-    /// Of one that was welcomed. Peers that make no sense are left out.
+    /// The membership from a welcome. Skips invalid peers.
     pub(crate) fn welcomed(
         cluster_id: String,
         node: u64,
@@ -124,10 +124,10 @@ impl Membership {
         })
     }
 
-    /// What the folder has; `None` before this HSM is a member.
+    /// Reads the file; `None` before this HSM is a member.
     ///
     /// # Errors
-    /// Where the file does not read.
+    /// If the file does not read.
     pub(crate) fn load(folder: &Path) -> Result<Option<Self>, Error> {
         let path = folder.join(FILE);
         let failed = |problem: String| Error::folder(folder, format!("{FILE}: {problem}"));
@@ -146,10 +146,10 @@ impl Membership {
         Ok(Some(membership))
     }
 
-    /// Keeps it, durably, in place of what was there.
+    /// Replaces the file durably.
     ///
     /// # Errors
-    /// Where the file system fails.
+    /// If the file system fails.
     pub(crate) fn save(&self, folder: &Path) -> Result<(), Error> {
         let text =
             serde_json::to_vec_pretty(self).map_err(|e| Error::folder(folder, e.to_string()))?;

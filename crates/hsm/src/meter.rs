@@ -1,4 +1,4 @@
-//! How much the HSM does for its clients, and how long each request takes.
+//! Counts client requests and their latencies.
 //!
 //! Each connection counts by itself: its thread alone writes its counters, so that counting takes no lock
 //! and no cache line that another thread writes. They are added up when the provisioner asks.
@@ -21,12 +21,12 @@ pub(crate) struct Meter {
     buckets: [AtomicU64; BUCKETS],
 }
 
-/// Those of all connections since the process started: it is one HSM.
+/// The counters of all connections since the process started.
 static METERS: Mutex<Meters> = Mutex::new(Meters { open: Vec::new(), ended: Sum::NOTHING });
 
 struct Meters {
     open: Vec<Arc<Meter>>,
-    /// Of connections that have ended.
+    /// The sum over closed connections.
     ended: Sum,
 }
 
@@ -37,7 +37,7 @@ pub(crate) struct Sum {
     pub(crate) requests: u64,
     /// Those of them that failed.
     pub(crate) refused: u64,
-    /// That they took together.
+    /// Their total time.
     pub(crate) microseconds: u64,
     buckets: [u64; BUCKETS],
 }
@@ -55,7 +55,7 @@ impl Sum {
         }
     }
 
-    /// How many requests took how long, where there are any.
+    /// The non-empty latency buckets.
     pub(crate) fn latencies(&self) -> Vec<LatencyCount> {
         let some = self.buckets.iter().enumerate().filter(|(_, count)| **count > 0);
         some.map(|(bucket, count)| LatencyCount {
@@ -66,7 +66,7 @@ impl Sum {
     }
 }
 
-/// What all connections have done.
+/// The totals over all connections.
 pub(crate) fn sum() -> Sum {
     let meters = lock();
     let mut sum = meters.ended.clone();

@@ -1,5 +1,4 @@
-//! What the node tells this HSM while it applies the log: new secrets, other members, and that it may not
-//! go on as the member that it was.
+//! Handles the node's events: new secrets, changed members, and the end of its membership.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -14,15 +13,15 @@ use crate::membership::Membership;
 use crate::process::hand_over;
 use crate::rejoin;
 
-/// Whether the others can do without this HSM is asked again after so long.
+/// The pause between checks whether the others can do without this HSM.
 const SPARED_PAUSE: Duration = Duration::from_secs(2);
 
-/// The ear of one node.
+/// The observer of one node.
 pub(crate) struct Watch {
     hsm: Weak<Hsm>,
     secrets: Arc<Secrets>,
     membership: Mutex<Membership>,
-    /// It is found out what is to be done about a damaged record.
+    /// Set while a thread handles a damaged record.
     mending: Arc<AtomicBool>,
 }
 
@@ -93,8 +92,8 @@ impl Observer for Watch {
     }
 }
 
-/// Nothing more is served from a store of which a record does not check, where others have what was in
-/// it. Where they cannot do without this HSM, only what is damaged is refused.
+/// Stops serving from a damaged store if the others have its data. If they need this HSM, it refuses only the damaged
+/// record.
 fn mend(hsm: &Arc<Hsm>, membership: Membership) {
     if hsm.member().is_none() {
         return;

@@ -1,5 +1,5 @@
-//! The owner's hold on the cluster: the request for the newest cluster key, the check of what the owner
-//! signs, and what is to be done where the newest key is not signed yet.
+//! The owner's certification of the cluster: the signing request, the check of the certificate, and the warning while
+//! the newest key is unsigned.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -13,7 +13,7 @@ use crate::administration::propose;
 use crate::certificates::{CertificateError, P256Key, check_renewal, cluster_request};
 use crate::trust::cluster_key;
 
-/// What this HSM knows of its owner.
+/// Handles the owner's certificates.
 pub(crate) struct Ownership {
     replicator: Arc<dyn Replicator>,
     secrets: Arc<Secrets>,
@@ -33,7 +33,7 @@ impl Ownership {
     /// The newest cluster key.
     ///
     /// # Errors
-    /// [`Error::Generation`] where a newer one is due and not made yet, or not known here.
+    /// [`Error::Generation`] if a newer one is due and not made yet, or not known here.
     pub(crate) fn newest_key(&self) -> Result<P256Key, Error> {
         cluster_key(&self.secrets, self.replicator.state().read().generation())
     }
@@ -51,10 +51,10 @@ impl Ownership {
         Ok(ClusterRequest { pem: cluster_request(&key, &cluster_id)?, generation })
     }
 
-    /// Checks what the owner has signed for the newest key, PEM: its DER, and the key's generation.
+    /// Checks the owner's PEM certificate for the newest key. Returns its DER and the key's generation.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The reason for the refusal.
     pub(crate) fn check_certificate(&self, pem: &str) -> Result<(Vec<u8>, u64), Error> {
         let (generation, cluster_id, anchor) = {
             let state = self.replicator.state().read();
@@ -83,10 +83,10 @@ impl Ownership {
         self.install(pem)
     }
 
-    /// Takes what the owner has signed for the newest key: all HSMs show it from then on.
+    /// Commits the owner's certificate for the newest key: all HSMs show it from then on.
     ///
     /// # Errors
-    /// As [`Ownership::check_certificate`], and where it was not agreed on.
+    /// As [`Ownership::check_certificate`], or if it was not committed.
     pub(crate) fn install(&self, pem: &str) -> Result<(), Error> {
         let (cluster_certificate, generation) = self.check_certificate(pem)?;
         propose(
@@ -97,7 +97,7 @@ impl Ownership {
     }
 }
 
-/// What an operator must do, in words: red in `status` until it is done.
+/// The action that an operator must take. `status` shows it in red until it is done.
 pub(crate) fn warning(state: &State) -> Option<String> {
     state.cluster_key_compromised().then(|| {
         format!(

@@ -19,7 +19,7 @@ const PASSPHRASE_BYTES_MAX: usize = 1024;
 /// Reads the passphrase. `new`: it is being set, so a terminal asks for it twice.
 ///
 /// # Errors
-/// Where the source does not read, or two entries differ.
+/// If the source does not read, or two entries differ.
 pub(crate) fn read(source: &PassphraseSource, new: bool) -> Result<SecretBytes, Error> {
     match source {
         // The path of a descriptor is opened rather than the number taken over, which would need
@@ -34,8 +34,8 @@ pub(crate) fn read(source: &PassphraseSource, new: bool) -> Result<SecretBytes, 
     }
 }
 
-/// Where the service manager puts the passphrase for this process and those that it starts; `None` where it
-/// gives no credentials.
+/// Where the service manager puts the passphrase for this process and those that it starts; `None` if it gives no
+/// credentials.
 #[must_use]
 pub fn passphrase_credential() -> Option<PathBuf> {
     std::env::var_os("CREDENTIALS_DIRECTORY").map(|folder| PathBuf::from(folder).join(CREDENTIAL))

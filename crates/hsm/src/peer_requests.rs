@@ -45,7 +45,7 @@ impl Responder for PeerRequests {
     }
 }
 
-/// Whether this is what voters say to each other, without which no vote can be taken away.
+/// Whether this is a consensus message. Removing a voter needs them.
 fn is_of_consensus(operation: Option<&PeerOperation>) -> bool {
     matches!(
         operation,
@@ -59,7 +59,7 @@ fn is_of_consensus(operation: Option<&PeerOperation>) -> bool {
     )
 }
 
-/// What a member is asked.
+/// Answers a request as a member.
 async fn asked(
     hsm: Arc<Hsm>,
     member: Arc<Member>,

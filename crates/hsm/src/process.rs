@@ -1,14 +1,13 @@
 //! The life of an HSM, from the first system call to the last.
 //!
 //! 1. Harden the process, take the data folder, open the seal.
-//! 2. Bind what it will listen on, then confine the process: before the first thread, so that all
-//!    of them are confined.
+//! 2. Bind the listeners, then confine the process: before the first thread, so that all of them are confined.
 //! 3. Open the store, start replication and the engine; at the first start, create the cluster. An
 //!    HSM that is to join one has neither yet: it waits for a member's welcome.
 //! 4. Say that it is ready, and accept until it is told to stop.
 //! 5. Let another HSM lead, let requests in progress end, write what is left, close the store.
 //!
-//! A kill at any moment between is as good as an orderly stop, but for the next start's time.
+//! A kill at any moment is as safe as a clean stop. Only the next start takes longer.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -38,11 +37,11 @@ use crate::stop::StopRequest;
 use crate::tamper::{TamperInput, refuse_zeroised};
 use crate::{Config, Endpoint, Error, SealKind, backup, confine, folder, passphrase, rejoin, stop};
 
-/// Threads of port 2225 and of agreement on the log; those of clients are beside them.
+/// Threads for port 2225 and consensus. Clients have their own.
 const WORKERS: usize = 2;
-/// A leader that stops waits so long for another one to lead.
+/// A leader that stops waits this long for another one to lead.
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(1);
-/// For what other HSMs asked last.
+/// The time to finish other HSMs' last requests.
 const RUNTIME_PATIENCE: Duration = Duration::from_secs(1);
 /// Descriptors for the connections of [`strongroom_wire::limits::CONNECTIONS_MAX`], the store's,
 /// and some.
@@ -103,7 +102,7 @@ impl Running {
     }
 }
 
-/// An HSM that stops or leaves sends its clients to the others, and where it leads, it lets another one lead first:
+/// An HSM that stops or leaves sends its clients to the others, and if it leads, it lets another one lead first:
 /// changes go on without an election.
 pub(crate) fn hand_over(hsm: &Hsm) {
     let Some(member) = hsm.member() else { return };
@@ -128,11 +127,11 @@ pub(crate) fn hand_over(hsm: &Hsm) {
     }
 }
 
-/// `None`: another process serves this folder already, as a local HSM's starter wants it.
+/// Returns `None` if another process already serves this local HSM's folder.
 fn start(config: &Config) -> Result<Option<Running>, Error> {
     let started = Instant::now();
     harden()?;
-    // A library that answers wrongly is not served with: the message names the algorithm.
+    // Never serve with a library that fails its self-test. The message names the algorithm.
     strongroom_crypto::self_test()?;
     let folder = match config.endpoint {
         Endpoint::Network { .. } => folder::open(&config.folder)?,
@@ -226,8 +225,8 @@ fn start(config: &Config) -> Result<Option<Running>, Error> {
     Ok(Some(Running { doors, stop_request, housekeeping, tamper_input, hsm, runtime }))
 }
 
-/// Takes part as the folder says. Where a record of the store fails its check and there are other
-/// members, nothing is served from it: the HSM begins again with what they have.
+/// Starts as the member that the folder names. If the store is damaged and there are other members, the HSM fetches
+/// their data instead.
 fn take_part(hsm: &Arc<Hsm>, membership: Membership) -> Result<Option<Arc<Member>>, Error> {
     let has_peers = membership.peers().next().is_some();
     match hsm.take_part(membership.clone()) {
@@ -255,7 +254,7 @@ fn begin_again(hsm: &Arc<Hsm>, was: Membership, why: &'static str) -> Result<(),
     Ok(())
 }
 
-/// As which member this HSM takes part; `None`: it waits for a welcome.
+/// This HSM's membership; `None`: it waits for a welcome.
 fn membership(
     config: &Config,
     folder: &Path,
@@ -263,7 +262,7 @@ fn membership(
 ) -> Result<Option<Membership>, Error> {
     let kept = Membership::load(folder)?;
     if secrets.cluster().is_err() {
-        // A witness has none of a cluster's. Of others it means that their welcome was cut short.
+        // A witness has no cluster secrets. Any other HSM without them had its welcome interrupted.
         return Ok(kept.filter(|membership| membership.witness));
     }
     if kept.is_some() {
@@ -296,11 +295,11 @@ pub(crate) fn harden() -> Result<(), Error> {
     let limit = getrlimit(Resource::Nofile);
     let wanted = limit.maximum.map_or(DESCRIPTORS, |maximum| maximum.min(DESCRIPTORS));
     if limit.current.is_some_and(|current| current < wanted) {
-        // Below its maximum the limit can always be raised; where not, fewer connections fit.
+        // Below its maximum the limit can always be raised; if not, fewer connections fit.
         let _ =
             setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum: limit.maximum });
     }
-    // A panic's message may hold what was being worked on; its place in the code is enough.
+    // A panic's message may hold request data; its place in the code is enough.
     std::panic::set_hook(Box::new(|panic| match panic.location() {
         Some(place) => tracing::error!("a bug: panic at {place}"),
         None => tracing::error!("a bug: panic"),
@@ -324,8 +323,8 @@ fn open_seal(config: &Config, folder: &Folder) -> Result<Arc<dyn Seal>, Error> {
     })
 }
 
-/// The secrets of a folder. Where a key file sealed them up to now and a passphrase is to, they are sealed anew,
-/// and then the file goes: a crash in between leaves both, and the next start goes on.
+/// Loads a folder's secrets. To switch from a key file to a passphrase, it reseals them and then deletes the file.
+/// After a crash in between, the next start finishes that.
 fn load_secrets(
     config: &Config,
     folder: &Folder,

@@ -1,6 +1,5 @@
-//! Beginning again under another number: an HSM whose disk is damaged, older than what others saw of it,
-//! or of a life of the cluster that was given up. It sets its store aside and fetches everything from
-//! the members, as a learner. Its device key and secrets stay.
+//! An HSM rejoins under a new number if its disk is damaged, rolled back, or from before a recovery. It sets its store
+//! aside and fetches everything from the members, as a learner. Its device key and secrets stay.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,15 +20,14 @@ use crate::membership::Membership;
 pub(crate) const COPY: &str =
     "it is fenced, because it runs on a copy of the folder of an HSM that still serves. Stop it";
 
-/// For a member to have it agreed on.
+/// The time for a member to commit the new number.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// For a member to say whether it is in touch.
+/// The time for a member to say whether it is in touch.
 const SURVEY_PATIENCE: Duration = Duration::from_secs(1);
-/// After all members were asked in vain.
+/// The pause after no member has helped.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Takes no part until a member has given this HSM a new number; then begins again. Returns when that is
-/// so, or when it is refused.
+/// Waits for a new number from a member, then restarts with it. Also returns if it is refused.
 pub(crate) fn begin(hsm: &Arc<Hsm>, membership: Membership, why: &'static str) {
     tracing::error!("this HSM begins again: {why}");
     let old = hsm.member();
@@ -89,7 +87,7 @@ pub(crate) fn can_be_spared(hsm: &Hsm) -> bool {
     with_keys && in_touch * 2 > voting
 }
 
-/// Asks a member at its listed address how it does. One that waits to rejoin does not answer.
+/// Asks a member at its listed address for its status. One that waits to rejoin does not answer.
 fn survey(hsm: &Hsm, own: &NodeStatus, other: &MemberStatus) -> Option<SurveyReply> {
     let operation = Some(PeerOperation::Survey(Survey {}));
     let request = PeerRequest { fence: own.fence, from: own.node.0, to: other.node.0, operation };
@@ -138,7 +136,7 @@ fn ask(hsm: &Hsm, membership: &Membership) -> Result<RejoinReply, Refusal> {
 /// Gives the member of this device key a new number, unless it still serves: then a copy asks.
 ///
 /// # Errors
-/// Why not, for the one who asked.
+/// The reason, for the caller.
 pub(crate) fn answer(
     hsm: &Hsm,
     member: &Member,

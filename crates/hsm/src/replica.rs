@@ -1,4 +1,4 @@
-//! How a member's node is opened: on the folder's store, as the member that the folder says it is.
+//! Opens a member's node on its folder's store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use tokio::runtime::Handle;
 use crate::Error;
 use crate::membership::Membership;
 
-/// Opens the folder's store, checks all of it, and takes part as `me`. The cluster's first HSM makes
-/// itself its only voter where the log has no members yet; another one waits for a leader. With a fence,
-/// which is higher than the disk's, it is a cluster of its own from then on: after a recovery.
+/// Opens the folder's store, checks all of it, and takes part as `me`. The cluster's first HSM makes itself its only
+/// voter if the log has no members yet; another one waits for a leader. With a fence, which is higher than the disk's,
+/// it is a cluster of its own from then on: after a recovery.
 ///
 /// # Errors
-/// Where the store or the log does not open.
+/// If the store or the log does not open.
 #[allow(clippy::too_many_arguments)]
 pub(crate) fn open(
     folder: Folder,

@@ -8,7 +8,7 @@ use strongroom_wire::admin::{LoadReply, ManagementLogReply};
 use crate::hsm::Member;
 use crate::meter;
 
-/// Bodies of records that are looked at for one answer, in bytes.
+/// The most record bytes to scan for one answer.
 const PAGE_BYTES_MAX: usize = 512 * 1024;
 
 /// The management records among the next ones of the audit log.
@@ -34,7 +34,7 @@ pub(crate) fn management_log(member: &Member, from: u64) -> Result<ManagementLog
     })
 }
 
-/// How much the HSM does.
+/// The HSM's load.
 pub(crate) fn load(member: &Member) -> Result<LoadReply, String> {
     let service = member.service.as_ref().ok_or("a witness serves no clients")?;
     let done = meter::sum();
@@ -58,8 +58,7 @@ fn cpu_ms() -> Option<u64> {
     ticks.checked_mul(1000)?.checked_div(rustix::param::clock_ticks_per_second())
 }
 
-/// proc(5): behind the name, which may hold anything, the 12th and 13th fields are the time in the process
-/// and for it, in ticks.
+/// proc(5): behind the name, which may hold anything, the 12th and 13th fields are the user and system time, in ticks.
 fn cpu_ticks(stat: &str) -> Option<u64> {
     let (_, fields) = stat.rsplit_once(')')?;
     let mut times = fields.split_ascii_whitespace().skip(11).map(str::parse::<u64>);

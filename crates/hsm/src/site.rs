@@ -1,4 +1,4 @@
-//! Where an HSM listens: taken before the process is confined, opened once there is an HSM.
+//! An HSM's listeners: bound before the process is confined, served once the HSM exists.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -16,14 +16,14 @@ use crate::peer_requests::PeerRequests;
 use crate::peers::PeerServer;
 use crate::{Config, Endpoint, Error, tls};
 
-/// Where an HSM will listen: what must be had before the process is confined.
+/// The resources that the process must acquire before it is confined.
 pub(crate) enum Site {
     Network {
         /// For clients, the provisioner and other HSMs, on each address.
         listeners: Vec<[TcpListener; 3]>,
         /// The provisioner's certificate, DER.
         provisioner: Vec<u8>,
-        /// Where other HSMs are called.
+        /// The port of other HSMs.
         peer_port: u16,
     },
     Local {
@@ -33,7 +33,7 @@ pub(crate) enum Site {
     },
 }
 
-/// What an HSM serves.
+/// An HSM's open listeners.
 pub(crate) struct Doors {
     pub(crate) doors: Vec<Door>,
     /// On each address; none for a local HSM.
@@ -44,7 +44,7 @@ impl Site {
     /// Binds, and reads what is outside the data folder.
     ///
     /// # Errors
-    /// Where a port is taken, or the provisioner's certificate does not read.
+    /// If a port is taken, or the provisioner's certificate does not read.
     pub(crate) fn prepare(config: &Config, folder: &Path) -> Result<Self, Error> {
         match &config.endpoint {
             Endpoint::Local { idle } => Ok(Self::Local {
@@ -89,10 +89,10 @@ impl Site {
         }
     }
 
-    /// Opens the doors.
+    /// Starts serving.
     ///
     /// # Errors
-    /// Where a certificate cannot be made, or the socket not bound.
+    /// If a certificate cannot be made, or the socket not bound.
     pub(crate) fn open(self, hsm: &Arc<Hsm>) -> Result<Doors, Error> {
         match (self, &hsm.device) {
             (Self::Network { listeners, provisioner, .. }, Some(device)) => {

@@ -1,5 +1,4 @@
-//! How an HSM does, for its provisioner: its own state, the cluster as it knows it, and what an
-//! operator must do.
+//! An HSM's status, for its provisioner: its own state, the cluster as it knows it, and what an operator must do.
 
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use crate::engine_host::role;
 use crate::hsm::{Hsm, Member, Part};
 use crate::ownership;
 
-/// A member that was not heard of for so long needs somebody's attention.
+/// A member that was not heard of for this long needs somebody's attention.
 const LOST: Duration = Duration::from_secs(600);
 /// An HSM that is this many entries behind its leader is catching up.
 const CATCHING_UP: u64 = 1000;
@@ -25,7 +24,7 @@ pub const SETUP_WARNINGS: [&str; 2] = [AUTOMATIC_JOIN, ONE_HSM];
 const AUTOMATIC_JOIN: &str = "join policy automatic: whoever operates this cluster can add an HSM of its own, and so read keys";
 const ONE_HSM: &str = "one HSM only: its keys are lost with it";
 
-/// How an HSM does now; with a digest of its state where that is asked for.
+/// The HSM's status, with a digest of its state on request.
 pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
     let mut reply = StatusReply {
         hsm_id: hsm.secrets.hsm_id.clone(),
@@ -143,7 +142,7 @@ fn describe_state(state: &State, reply: &mut StatusReply) {
         .collect();
 }
 
-/// What Raft knows, with what the state and the greetings on port 2225 add.
+/// Raft's members, with details from the state and from the greetings on port 2225.
 fn members(hsm: &Hsm, node: &NodeStatus, state: &State) -> Vec<MemberStatus> {
     let of_raft = node.members.iter().map(|member| {
         let record = state.member(member.node);

@@ -18,7 +18,7 @@ pub(crate) struct Stop(Arc<UnixStream>);
 pub(crate) struct StopRequest(UnixStream);
 
 impl Stop {
-    /// Stops the process in order. A request that does not fit follows many others.
+    /// Requests a clean stop. If the socket is full, many requests are already waiting.
     pub(crate) fn request(&self) {
         let _ = (&*self.0).write(&[1]);
     }
@@ -33,7 +33,7 @@ impl AsFd for StopRequest {
 /// Takes over SIGTERM and SIGINT.
 ///
 /// # Errors
-/// The system's.
+/// If the system fails.
 pub(crate) fn install() -> Result<(Stop, StopRequest), Error> {
     let failed = "setting up signals";
     let (receiver, sender) = UnixStream::pair().map_err(Error::io(failed))?;

@@ -1,9 +1,9 @@
-//! Destroying an HSM's secrets: on a tamper input, on its provisioner's word, or when it has been removed.
+//! Destroying an HSM's secrets: on a tamper input, on its provisioner's order, or when it has been removed.
 //!
-//! In: a reason. Out: a signed record in the data folder, no secrets, no process. The record is signed
-//! and on disk before the secrets go, because afterwards nothing can be signed. What is *not* a reason:
-//! a wrong passphrase, a seal that does not open, a damaged store, an input that does not read. Those
-//! lock the HSM or have it fetch its data again; a fault must not cost keys.
+//! In: a reason. Out: a signed record in the data folder, no secrets, no process. The record is signed and on disk
+//! before the secrets go, because afterwards nothing can be signed. These are *not* reasons: a wrong passphrase, a seal
+//! that does not open, a damaged store, an input that does not read. Those lock the HSM or have it fetch its data
+//! again; a fault must not cost keys.
 
 use std::fs::File;
 use std::io::Read;
@@ -27,11 +27,11 @@ pub const EXIT_ZEROISED: u8 = 3;
 /// The record, in the data folder.
 pub const ZEROISED_FILE: &str = "zeroised";
 
-/// What the record's signature is over: this, then all lines before the signature's.
+/// The record's signature covers this, then all lines before the signature's.
 const CONTEXT: &str = "strongroom zeroised 1\n";
 /// How often a tamper input is read.
 const PERIOD: Duration = Duration::from_millis(250);
-/// More than a record has, in bytes.
+/// A record's size limit.
 const RECORD_BYTES_MAX: u64 = 4096;
 
 /// Destroys this HSM's secrets.
@@ -52,8 +52,8 @@ impl Zeroiser {
         std::process::exit(EXIT_ZEROISED.into())
     }
 
-    /// Signs the record and destroys the secrets. What can't be done is logged and does not keep the
-    /// rest from being done. The process must end: its memory still has what it works with.
+    /// Signs the record and destroys the secrets. It logs a failed step and goes on. The process must then end, since
+    /// its memory still holds keys.
     pub(crate) fn destroy(&self, reason: &str) {
         self.record(reason);
         match self.secrets.destroy() {
@@ -62,10 +62,10 @@ impl Zeroiser {
         }
     }
 
-    /// The same, but for what the process has in memory: it goes on until it ends.
+    /// The same, but leaves the secrets in memory, so the process can go on until it ends.
     ///
     /// # Errors
-    /// Where something of them may be left on disk.
+    /// If something of them may be left on disk.
     pub(crate) fn destroy_on_disk(&self, reason: &str) -> Result<(), Error> {
         self.record(reason);
         Ok(self.secrets.destroy_on_disk()?)
@@ -106,8 +106,8 @@ pub fn is_zeroised_record(record: &str, device_key: &[u8]) -> bool {
         })
 }
 
-/// Refuses a folder whose HSM has destroyed its secrets: what was in it can't be had again, and an HSM
-/// that was removed may not come back as a new one that looks the same.
+/// Refuses a folder whose HSM has destroyed its secrets: its data is gone, and an HSM that was removed may not come
+/// back as a new one that looks the same.
 ///
 /// # Errors
 /// [`Error::Zeroised`], with the record's reason.
@@ -119,7 +119,7 @@ pub(crate) fn refuse_zeroised(folder: &Path) -> Result<(), Error> {
         Err(e) => return Err(Error::io(path.display().to_string())(e)),
     };
     let mut record = String::new();
-    // One that does not read is a record all the same.
+    // An unreadable record counts too.
     let _ = file.take(RECORD_BYTES_MAX).read_to_string(&mut record);
     let reason = record.lines().find_map(|line| line.strip_prefix("reason: "));
     Err(Error::Zeroised {
@@ -138,7 +138,7 @@ impl TamperInput {
     /// Begins to watch; `tripped` is called once, from another thread, when the input reads `1`.
     ///
     /// # Errors
-    /// Where the input cannot be read now, or there is no thread to be had.
+    /// If the input cannot be read now, or no thread can be started.
     pub(crate) fn watch(
         path: PathBuf,
         tripped: impl FnOnce(&str) + Send + 'static,

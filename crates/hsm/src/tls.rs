@@ -1,5 +1,5 @@
-//! How TLS is spoken: version 1.3 only, AES-256-GCM first, the hybrid key exchange first, no
-//! session tickets, on port 2224 only with the provisioner's key, and on port 2225 with both sides' device keys.
+//! TLS settings: version 1.3 only, AES-256-GCM first, the hybrid key exchange first, no session tickets, on port 2224
+//! only with the provisioner's key, and on port 2225 with both sides' device keys.
 
 use std::sync::Arc;
 
@@ -15,11 +15,11 @@ use strongroom_pki::tls::Verifier;
 use crate::Error;
 use crate::certificates::public_key_of;
 
-/// TLS for clients (2223): the leaf certificate, and of the client one under a registered trust anchor,
-/// where there is any; who somebody is, is proved by password and ticket.
+/// TLS for clients (2223): the leaf certificate, and client certificates if a trust anchor is registered. Passwords and
+/// tickets identify the user.
 ///
 /// # Errors
-/// Where rustls does not take the certificate.
+/// If rustls does not take the certificate.
 pub(crate) fn for_clients(
     leaf: CertifiedKey,
     verifier: Arc<dyn ClientCertVerifier>,
@@ -31,7 +31,7 @@ pub(crate) fn for_clients(
 /// key of the provisioner's certificate.
 ///
 /// # Errors
-/// Where rustls does not take the certificate, or `provisioner` is none.
+/// If rustls does not take the certificate, or `provisioner` is malformed.
 pub(crate) fn for_administration(
     device: CertifiedKey,
     provisioner: &CertificateDer<'_>,
@@ -45,7 +45,7 @@ pub(crate) fn for_administration(
 /// TLS for other HSMs (2225): the device's certificate, and a caller that `verifier` takes.
 ///
 /// # Errors
-/// Where rustls does not take the configuration.
+/// If rustls does not take the configuration.
 pub(crate) fn for_peers(
     verifier: Arc<dyn ClientCertVerifier>,
     device: Arc<CertifiedKey>,
@@ -53,7 +53,7 @@ pub(crate) fn for_peers(
     Ok(finish(builder()?.with_client_cert_verifier(verifier), device))
 }
 
-/// Which algorithms are spoken.
+/// The offered algorithms.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider {
         cipher_suites: vec![
@@ -75,8 +75,8 @@ fn builder() -> Result<Builder<rustls::WantsVerifier>, Error> {
 fn finish(builder: Builder<WantsServerCert>, identity: Arc<CertifiedKey>) -> Arc<ServerConfig> {
     let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     config.ignore_client_order = true;
-    // Each connection proves the certificate anew: a resumed one would outlive a changed
-    // certificate, and early data could be replayed. Connections are long; there is little to save.
+    // Each connection proves the certificate again: a resumed one would outlive a changed certificate, and early data
+    // could be replayed. Connections are long; there is little to save.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     config.max_early_data_size = 0;

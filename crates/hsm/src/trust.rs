@@ -1,5 +1,5 @@
-//! What port 2223 shows: nothing before the cluster has an owner, then a leaf that is always fresh,
-//! under the newest certificate that the owner has signed; and which client certificates it takes.
+//! The certificates of port 2223. Once the cluster has an owner, it shows a fresh leaf under the owner's newest
+//! certificate, and checks clients against the trust anchors.
 
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -31,7 +31,7 @@ struct Current {
 }
 
 impl ClientTrust {
-    /// For an HSM that listens on these.
+    /// For an HSM that listens on these addresses.
     pub(crate) fn new(secrets: Arc<Secrets>, addresses: Vec<IpAddr>) -> Self {
         Self { secrets, addresses, current: RwLock::new(None) }
     }
@@ -43,11 +43,11 @@ impl ClientTrust {
         Some((Arc::clone(&current.config), Arc::clone(&current.anchors)))
     }
 
-    /// Issues a leaf where the owner has signed another certificate than the present leaf's, the leaf is
-    /// old, or other client certificates are to be taken; connections from now on see it.
+    /// Issues a new leaf for new connections if the cluster's certificate or the client anchors have changed, or the
+    /// leaf is old.
     ///
     /// # Errors
-    /// Where it cannot be made, or this HSM does not have the certificate's key.
+    /// If it cannot be made, or this HSM does not have the certificate's key.
     pub(crate) fn follow(&self, state: &State, now: SystemTime) -> Result<(), Error> {
         let Some(certificate) = state.cluster_certificate() else { return Ok(()) };
         let fresh = {
@@ -82,7 +82,7 @@ impl ClientTrust {
 /// The cluster's signing key of a generation.
 ///
 /// # Errors
-/// Where this HSM has none, or not that one.
+/// If this HSM has none, or not that one.
 pub(crate) fn cluster_key(secrets: &Secrets, generation: u64) -> Result<P256Key, Error> {
     let cluster = secrets.cluster()?;
     let key = cluster.cluster_key(generation).ok_or(Error::Generation(generation))?;

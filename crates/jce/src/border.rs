@@ -1,7 +1,7 @@
 //! The native methods of `strongroom.jce.Native`, in its order.
 //!
-//! Each takes what Java gives out of the JVM's memory first, asks then, and makes Java's objects last: no
-//! reference of the JVM's is held while a request is under way.
+//! Each copies its arguments out of the JVM, sends the request, and then makes Java objects. It holds no JVM reference
+//! during a request.
 
 // The macro that names them for the JVM wants them public.
 #![allow(unreachable_pub)]
@@ -61,7 +61,7 @@ fn array<'a>(env: &mut Env<'a>, bytes: &[u8]) -> Result<JByteArray<'a>, Fault> {
     Ok(env.byte_array_from_slice(bytes)?)
 }
 
-/// A Java array's bytes; none where it is null.
+/// A Java array's bytes; none if it is null.
 fn bytes(env: &Env<'_>, array: &JByteArray<'_>) -> Result<Vec<u8>, Fault> {
     if array.is_null() { Ok(Vec::new()) } else { Ok(env.convert_byte_array(array)?) }
 }
@@ -100,7 +100,7 @@ fn long_array<'a>(env: &mut Env<'a>, handles: &[u64]) -> Result<JLongArray<'a>, 
     Ok(array)
 }
 
-/// An array of arrays; null for what is not there.
+/// An array of arrays; null for a missing one.
 fn byte_arrays<'a, 'b>(
     env: &mut Env<'a>,
     length: usize,
@@ -159,7 +159,7 @@ pub fn takes_keys_out<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong) -> boo
 pub fn close<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong) {
     enter(env, |_| {
         if let Some(client) = hsms::close(hsm) {
-            // Where the HSM can't be told, session keys go with their client all the same.
+            // If the HSM can't be told, session keys go with their client all the same.
             let _ = client.call(SESSION, Operation::CloseSession(CloseSession {}));
             let _ = client.logout();
         }
@@ -314,7 +314,7 @@ pub fn change<'a>(
     });
 }
 
-/// All that match, page by page.
+/// Fetches all matches, page by page.
 fn pages(
     hsm: jlong,
     template: &Template,
@@ -357,7 +357,7 @@ pub fn find<'a>(
     })
 }
 
-/// One attribute of all that match; none of those that lack it.
+/// One attribute of each match that has it.
 #[jni_mangle("strongroom.jce.Native")]
 pub fn values<'a>(
     env: EnvUnowned<'a>,
@@ -460,8 +460,7 @@ pub fn decrypt<'a>(
     })
 }
 
-/// A part of a longer encryption or decryption, in as many requests as it takes. Puts into `chain` what the
-/// next part begins with.
+/// A part of a longer encryption or decryption, in as many requests as it takes. Updates `chain` for the next part.
 #[jni_mangle("strongroom.jce.Native")]
 pub fn part<'a>(
     env: EnvUnowned<'a>,

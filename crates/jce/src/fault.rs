@@ -1,4 +1,4 @@
-//! What goes wrong in a native method, and the Java exception that it becomes.
+//! A native method's errors, and their Java exceptions.
 
 use std::any::Any;
 
@@ -12,14 +12,14 @@ use jni::{Env, jni_sig, jni_str};
 pub(crate) enum Fault {
     /// The HSM refuses, or there is no way to one.
     Client(strongroom_client::Error),
-    /// The Java side's: what it gave can't be sent.
+    /// Java passed an invalid argument.
     Caller {
         /// CKR_…
         status: u64,
         /// What is wrong.
         message: &'static str,
     },
-    /// The JVM's; mostly no memory.
+    /// The JVM failed, usually for lack of memory.
     Java(jni::errors::Error),
 }
 
@@ -77,7 +77,7 @@ impl<T: Default> ErrorPolicy<T, Fault> for Thrown {
         throw(env, fault.status(), &fault.message())
     }
 
-    /// What was panicked with may hold data: it is not shown.
+    /// The panic's payload may hold data, so it is not shown.
     fn on_panic<'frame: 'native, 'native>(
         env: &mut Env<'frame>,
         _: &mut (),
@@ -100,7 +100,7 @@ fn throw<T: Default>(env: &mut Env<'_>, status: u64, message: &str) -> jni::erro
     )?;
     let exception = env.cast_local::<JThrowable>(exception)?;
     match env.throw(exception) {
-        // What a successful throw gives.
+        // A successful throw returns this.
         Err(jni::errors::Error::JavaException) | Ok(()) => Ok(T::default()),
         Err(other) => Err(other),
     }

@@ -1,5 +1,4 @@
-//! The clusters that are open, by the number that Java knows them by: so a number that is old or wrong is
-//! an error and no pointer.
+//! The open clusters, by number. A stale or wrong number from Java is an error, never a bad pointer.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,7 +12,7 @@ use strongroom_guest::log;
 
 use crate::fault::Fault;
 
-/// What the HSM's audit log calls this program.
+/// This program's name in the audit log.
 const PROGRAM: &str = concat!("strongroom-jce ", env!("CARGO_PKG_VERSION"));
 
 #[derive(Default)]
@@ -24,8 +23,8 @@ struct Hsms {
 
 static HSMS: RwLock<Hsms> = RwLock::new(Hsms { last: 0, open: BTreeMap::new() });
 
-/// Connects to the cluster that a program describes, in the words of `client.json`, or else to the process's
-/// own. `jar_dir` is the folder of the jar.
+/// Connects to the cluster that a program describes, in the format of `client.json`, or else to the process's own.
+/// `jar_dir` is the folder of the jar.
 ///
 /// # Errors
 /// Those of [`Client::open_with`].
@@ -40,7 +39,7 @@ pub(crate) fn open(described: Option<&str>, jar_dir: Option<String>) -> Result<i
         }
         None => Config::load()?,
     };
-    // The log of the process: a cluster that says nothing of it leaves it to those that do.
+    // The process has one log. A cluster without log settings leaves it unchanged.
     if config.logging != Logging::default() {
         log::configure(&config.logging);
     }
@@ -57,7 +56,7 @@ pub(crate) fn open(described: Option<&str>, jar_dir: Option<String>) -> Result<i
 /// The open cluster of a number.
 ///
 /// # Errors
-/// CKR_CRYPTOKI_NOT_INITIALIZED where it was closed.
+/// CKR_CRYPTOKI_NOT_INITIALIZED if it was closed.
 pub(crate) fn find(number: i64) -> Result<Client, Fault> {
     read(&HSMS).open.get(&number).cloned().ok_or(Fault::Caller {
         status: CKR_CRYPTOKI_NOT_INITIALIZED,

@@ -1,13 +1,12 @@
 //! The native half of the JCE provider: `libstrongroom_jce.so`, which `strongroom-jce.jar` carries.
 //!
-//! In: calls of the Java class `strongroom.jce.Native`, from any thread. Out: requests to the HSM, whose
-//! answers are Java arrays and numbers, or a `HsmException` with the CKR_ value and what to do. Which
-//! algorithm a program means, what a key object is and when somebody logs in, is said in Java
-//! (`clients/java`); how a request reaches an HSM, in the client crate. It must never panic into the JVM,
-//! keep a pointer of the JVM's beyond a call, start a thread, or put a value into a message.
+//! In: calls of the Java class `strongroom.jce.Native`, from any thread. Out: requests to the HSM, whose answers are
+//! Java arrays and numbers, or a `HsmException` with the CKR_ value and what to do. The Java side (`clients/java`)
+//! handles algorithm names, key objects and logins, and the client crate reaches the HSM. It must never panic into the
+//! JVM, keep a pointer of the JVM's beyond a call, start a thread, or put a value into a message.
 //!
 //! - `border`: the native methods.
-//! - `fault`: what goes wrong, as the exception that it becomes.
+//! - `fault`: errors as exceptions.
 //! - `hsms`: the clusters that are open, by number.
 //! - `mechanism`: mechanisms and templates, from Java's numbers and arrays to the wire's.
 

@@ -1,7 +1,7 @@
 //! Mechanisms and templates, from Java's numbers and arrays to the wire's.
 //!
-//! Java gives a mechanism's parameter as numbers and byte arrays in the order of PKCS#11's structure. What
-//! the mechanism is, the one table of `strongroom-crypto` says; whether a value makes sense, the HSM.
+//! Java gives a mechanism's parameter as numbers and byte arrays in the order of PKCS#11's structure. The table in
+//! `strongroom-crypto` describes the mechanism, and the HSM checks the values.
 
 use cryptoki_sys::{CKH_HEDGE_PREFERRED, CKR_MECHANISM_INVALID};
 use strongroom_crypto::mechanism::{self, Chain, Form};
@@ -48,10 +48,10 @@ impl Given {
     }
 }
 
-/// The mechanism CKM_… `kind` as it travels.
+/// The mechanism CKM_… `kind` in wire form.
 ///
 /// # Errors
-/// CKR_MECHANISM_INVALID where the provider has no use for it; CKR_ARGUMENTS_BAD.
+/// CKR_MECHANISM_INVALID if the provider has no use for it; CKR_ARGUMENTS_BAD.
 pub(crate) fn mechanism(kind: u64, mut given: Given) -> Result<Mechanism, Fault> {
     let unknown = Fault::Caller {
         status: CKR_MECHANISM_INVALID,
@@ -109,11 +109,10 @@ pub(crate) fn mechanism(kind: u64, mut given: Given) -> Result<Mechanism, Fault>
     Ok(Mechanism { kind, parameter })
 }
 
-/// The beginning of what chains the parts of a longer operation by CKM_… `kind`. All of a counter block
-/// counts.
+/// The initial chaining state of a longer operation by CKM_… `kind`. All of a counter block counts.
 ///
 /// # Errors
-/// CKR_ARGUMENTS_BAD where the IV is not one of the mechanism's.
+/// CKR_ARGUMENTS_BAD if the IV is not one of the mechanism's.
 pub(crate) fn chain(kind: u64, iv: Vec<u8>) -> Result<Chain, Fault> {
     mechanism::find(kind)
         .and_then(|entry| Chain::new(entry, iv, u128::BITS))
@@ -123,7 +122,7 @@ pub(crate) fn chain(kind: u64, iv: Vec<u8>) -> Result<Chain, Fault> {
 /// A template of CKA_… numbers and their values.
 ///
 /// # Errors
-/// CKR_ARGUMENTS_BAD where there are more of the one than of the other.
+/// CKR_ARGUMENTS_BAD if the counts differ.
 pub(crate) fn template(kinds: Vec<u64>, values: Vec<Vec<u8>>) -> Result<Template, Fault> {
     if kinds.len() != values.len() {
         return Err(Fault::argument("each attribute has one value"));

@@ -1,4 +1,4 @@
-//! The one table of algorithms: what they are called, what their keys are, what they can do.
+//! The one table of algorithms: names, keys and operations.
 
 use strongroom_client::pkcs11::{CKK_EC, CKK_RSA, CKM_EC_KEY_PAIR_GEN, CKM_RSA_PKCS_KEY_PAIR_GEN};
 
@@ -117,7 +117,7 @@ impl Algorithm {
         ALGORITHMS.iter().find(|algorithm| algorithm.name == name)
     }
 
-    /// Of a key that the HSM has; `agrees` where it does nothing but agree on secrets.
+    /// The algorithm of an HSM key. `agrees` means that the key is only for key agreement.
     pub(crate) fn of(key_type: u64, curve: &[u8], agrees: bool) -> Option<&'static Self> {
         ALGORITHMS.iter().find(|algorithm| {
             let same = algorithm.key_type == key_type && algorithm.curve == curve;

@@ -16,10 +16,10 @@ pub struct Credentials {
     pub password: Zeroizing<String>,
 }
 
-/// Finds this account's.
+/// Finds this account's credentials.
 ///
 /// # Errors
-/// What to do where there are none.
+/// If there are none. The message says what to do.
 pub fn find() -> Result<Credentials, String> {
     #[cfg(windows)]
     if let Some(stored) = crate::windows::credentials(NAME) {

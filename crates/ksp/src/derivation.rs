@@ -26,7 +26,7 @@ static HASHES: [Hash; 4] = [
 /// The derived bytes. `secret_is_key` is KDF_USE_SECRET_AS_HMAC_KEY_FLAG.
 ///
 /// # Errors
-/// NTE_NOT_SUPPORTED for another derivation or hash, NTE_INVALID_PARAMETER where the key of HMAC is missing.
+/// NTE_NOT_SUPPORTED for another derivation or hash, NTE_INVALID_PARAMETER if the key of HMAC is missing.
 pub(crate) fn derive(
     secret: &Wiped,
     kdf: &str,
@@ -62,7 +62,7 @@ pub(crate) fn derive(
     }
 }
 
-/// The hash of a name in UTF-16; SHA-1 where none is given.
+/// The hash of a name in UTF-16; SHA-1 if none is given.
 fn hash(name: &[u8]) -> Result<&'static Hash> {
     let units = name.chunks_exact(2).map(|unit| u16::from_le_bytes([unit[0], unit[1]]));
     let units: Vec<u16> = units.take_while(|unit| *unit != 0).collect();

@@ -1,4 +1,4 @@
-//! Which object a handle means.
+//! Maps handles to objects.
 //!
 //! A handle is a number that is given once, never an address: one that was freed, or never given, is
 //! NTE_INVALID_HANDLE, from whatever thread.
@@ -12,14 +12,14 @@ use crate::key::Key;
 use crate::provider::Provider;
 use crate::status::{Result, Status};
 
-/// What callers hold: NCRYPT_HANDLE.
+/// A caller's NCRYPT_HANDLE.
 pub(crate) type Handle = usize;
 
 #[derive(Clone)]
 enum Object {
     Provider(Arc<Provider>),
     Key(Arc<Key>),
-    /// What two keys have agreed on.
+    /// An agreed secret.
     Secret(Arc<Wiped>),
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn key(of: Handle, handle: Handle) -> Result<Arc<Key>> {
     }
 }
 
-/// What two keys of a provider that is open have agreed on.
+/// An agreed secret of an open provider.
 pub(crate) fn secret(of: Handle, handle: Handle) -> Result<Arc<Wiped>> {
     provider(of)?;
     match find(handle) {

@@ -31,12 +31,12 @@ pub(crate) struct Hsm {
     client: Client,
     /// One thread logs in.
     turn: Mutex<()>,
-    /// Where files say which key has a name on this machine.
+    /// The folder of this machine's key names.
     names: Option<PathBuf>,
 }
 
 impl Hsm {
-    /// The process' own, connected and logged in to at the first call.
+    /// The process's HSM. The first call connects and logs in.
     pub(crate) fn open() -> Result<Arc<Self>> {
         let mut open = lock(&HSM);
         if let Some(hsm) = &*open {

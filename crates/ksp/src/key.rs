@@ -1,7 +1,7 @@
 //! A key: created, completed, used, deleted.
 //!
-//! A name is a label in the HSM (CKA_LABEL), of one private key alone, or a file on this machine says which key
-//! has it. So keys that PKCS#11 or `cloudhsm-cli` have made can be opened here, and theirs there.
+//! A name is the CKA_LABEL of exactly one private key, or comes from a file on this machine. So CNG, PKCS#11 and
+//! `cloudhsm-cli` can open each other's keys.
 
 use std::sync::{Arc, Mutex};
 
@@ -24,7 +24,7 @@ pub(crate) const NAME_CHARS_MAX: usize = 255;
 /// 65,537, as everybody has it.
 const PUBLIC_EXPONENT: [u8; 3] = [1, 0, 1];
 
-/// What a key handle stands for.
+/// The object behind a key handle.
 pub(crate) struct Key {
     hsm: Arc<Hsm>,
     state: Mutex<State>,
@@ -38,7 +38,7 @@ enum State {
     Made(Arc<Pair>),
 }
 
-/// What is known of a key before it is made.
+/// A key's settings before it is made.
 #[derive(Clone)]
 pub(crate) struct Draft {
     pub(crate) algorithm: &'static Algorithm,
@@ -63,7 +63,7 @@ pub(crate) struct Pair {
 
 impl Pair {
     /// # Errors
-    /// NTE_NO_KEY where there is a public key only.
+    /// NTE_NO_KEY if there is a public key only.
     pub(crate) fn private(&self) -> Result<u64> {
         self.private.ok_or(Status::NO_KEY)
     }
@@ -73,7 +73,7 @@ impl Key {
     /// NCryptCreatePersistedKey.
     ///
     /// # Errors
-    /// NTE_EXISTS where there is a key of this name that is not to be overwritten.
+    /// NTE_EXISTS if there is a key of this name that is not to be overwritten.
     pub(crate) fn create(
         hsm: Arc<Hsm>,
         algorithm: &'static Algorithm,
@@ -100,7 +100,7 @@ impl Key {
     /// NCryptOpenKey.
     ///
     /// # Errors
-    /// NTE_BAD_KEYSET where no key, more than one, or one of another algorithm has this name.
+    /// NTE_BAD_KEYSET if no key, more than one, or one of another algorithm has this name.
     pub(crate) fn open(hsm: Arc<Hsm>, name: &str) -> Result<Self> {
         let private = match hsm.named(name) {
             Some(private) => private,
@@ -156,7 +156,7 @@ impl Key {
     /// NCryptFinalizeKey.
     ///
     /// # Errors
-    /// NTE_EXISTS where another program was first with the name; the key can then be given up only.
+    /// NTE_EXISTS if another program was first with the name; the key can then only be freed.
     pub(crate) fn finalise(&self) -> Result {
         let draft = {
             let mut state = lock(&self.state);
@@ -179,7 +179,7 @@ impl Key {
     /// # Errors
     /// Those of the HSM; the key still exists.
     pub(crate) fn delete(&self) -> Result {
-        // Of a draft there is nothing in the HSM.
+        // A draft has nothing in the HSM.
         let Ok(pair) = self.made() else { return Ok(()) };
         pair.public.forget(&self.hsm);
         pair.private.map_or(Ok(()), |private| remove(&self.hsm, private, &pair.public))
@@ -267,7 +267,7 @@ impl Key {
     /// CNG wants it for NCryptDeriveKey.
     ///
     /// # Errors
-    /// NTE_INVALID_PARAMETER where the two are not of one algorithm that agrees.
+    /// NTE_INVALID_PARAMETER if the two are not of one algorithm that agrees.
     pub(crate) fn agree(&self, peer: &Self) -> Result<Wiped> {
         let (pair, peer) = (self.made()?, peer.made()?);
         if !pair.algorithm.agrees() || pair.algorithm != peer.algorithm {

@@ -1,9 +1,9 @@
 //! The CNG key storage provider: `strongroom_ksp.dll`, by which Windows' own programs (AD CS, IIS,
 //! certreq, signtool) use keys in the HSM.
 //!
-//! In: calls of ncrypt.dll, through a table of functions, with any pointers and from any threads. Out:
-//! requests to the HSM, and SECURITY_STATUS values. What it must never do: panic into its caller, take a
-//! handle for an address, keep other threads from their keys while it waits for the HSM, or write a password or data to its log.
+//! In: calls of ncrypt.dll, through a table of functions, with any pointers and from any threads. Out: requests to the
+//! HSM, and SECURITY_STATUS values. It must never panic into its caller, take a handle for an address, keep other
+//! threads from their keys while it waits for the HSM, or write a password or data to its log.
 //!
 //! - `abi`: the table, its functions, and everything that touches the caller's memory; nearly all
 //!   `unsafe` code is there.
@@ -13,7 +13,7 @@
 //!   agreed on.
 //! - `algorithm`: the one table of algorithms. `status`: the values that functions return.
 //! - `handles`: which object a handle means.
-//! - `credentials`: who logs in.
+//! - `credentials`: the user to log in as.
 //!
 //! Only `windows` needs Windows, so the library is built for Linux too, and tested there through the same
 //! table.
@@ -34,11 +34,11 @@ mod status;
 #[cfg(windows)]
 pub mod windows;
 
-/// Has what went wrong told to people, once: a caller gets a number alone.
+/// Starts the log once, since a caller gets only a status code.
 fn start_log() {
     static STARTED: std::sync::Once = std::sync::Once::new();
     STARTED.call_once(|| strongroom_guest::log::start("strongroom-ksp"));
 }
 
-/// Under what names Windows knows the provider: CloudHSM's Client SDK 5's, and that of SDK 3.
+/// The provider's names in Windows: that of CloudHSM's Client SDK 5, and that of SDK 3.
 pub const NAMES: [&str; 2] = ["CloudHSM Key Storage Provider", "Cavium Key Storage Provider"];

@@ -9,10 +9,10 @@ use crate::hsm::{Hsm, number};
 use crate::public_key::PublicKey;
 use crate::status::{Result, Status};
 
-/// Where an enumeration stands.
+/// An enumeration's state.
 pub(crate) struct List {
     hsm: Arc<Hsm>,
-    /// Those to come, the next last.
+    /// The remaining handles, the next one last.
     handles: Vec<u64>,
 }
 

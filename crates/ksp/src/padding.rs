@@ -50,7 +50,7 @@ const HASHES: [Hash; 4] = [
 
 impl Hash {
     /// # Errors
-    /// NTE_NOT_SUPPORTED for one that signatures are not made by here.
+    /// NTE_NOT_SUPPORTED for an unsupported hash.
     pub(crate) fn named(name: &str) -> Result<&'static Self> {
         HASHES.iter().find(|hash| hash.name == name).ok_or(Status::NOT_SUPPORTED)
     }
@@ -59,20 +59,25 @@ impl Hash {
 /// BCRYPT_PAD_… with what its structure says.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Padding {
-    /// None.
     Absent,
     /// BCRYPT_PKCS1_PADDING_INFO. Without a hash the data is signed as it is.
     Pkcs1(Option<&'static Hash>),
     /// BCRYPT_PSS_PADDING_INFO.
-    Pss { hash: &'static Hash, salt_bytes: u32 },
+    Pss {
+        hash: &'static Hash,
+        salt_bytes: u32,
+    },
     /// BCRYPT_OAEP_PADDING_INFO.
-    Oaep { hash: &'static Hash, label: Vec<u8> },
+    Oaep {
+        hash: &'static Hash,
+        label: Vec<u8>,
+    },
 }
 
 /// How a hash is signed or a signature checked, and whether the mechanism would hash by itself.
 ///
 /// # Errors
-/// NTE_INVALID_PARAMETER where algorithm, padding and hash don't go together.
+/// NTE_INVALID_PARAMETER if algorithm, padding and hash don't go together.
 pub(crate) fn signing(
     algorithm: &Algorithm,
     padding: &Padding,

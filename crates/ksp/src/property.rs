@@ -20,7 +20,7 @@ pub(crate) const ALLOW_AGREEMENT: u32 = 4;
 const ALLOW_ALL: u32 = 0x00ff_ffff;
 /// NCRYPT_ALLOW_EXPORT_FLAG: another key may wrap it. In plaintext it never leaves.
 const ALLOW_EXPORT: u32 = 1;
-/// NCRYPT_MACHINE_KEY_FLAG: keys are whose the HSM's user is, not a user's of this machine.
+/// NCRYPT_MACHINE_KEY_FLAG: keys belong to the HSM's user, not to a Windows user.
 const MACHINE_KEY: u32 = 0x20;
 /// NCRYPT_IMPL_SOFTWARE_FLAG.
 const SOFTWARE: u32 = 2;
@@ -141,8 +141,8 @@ pub(crate) fn set_of_key(key: &Key, property: &str, value: &[u8]) -> Result {
     }
 }
 
-/// A self-relative SECURITY_DESCRIPTOR: owner and group are SYSTEM, who has full access, as administrators
-/// have. It has no effect: who may use a key is the HSM's to say.
+/// A self-relative SECURITY_DESCRIPTOR: owner and group are SYSTEM, who has full access, as administrators have. It has
+/// no effect: the HSM decides who may use a key.
 fn security_descriptor() -> Vec<u8> {
     const SYSTEM: &[u8] = &[1, 1, 0, 0, 0, 0, 0, 5, 18, 0, 0, 0];
     const ADMINISTRATORS: &[u8] = &[1, 2, 0, 0, 0, 0, 0, 5, 32, 0, 0, 0, 0x20, 2, 0, 0];

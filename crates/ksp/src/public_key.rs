@@ -9,7 +9,7 @@ use crate::algorithm::{ALGORITHMS, Algorithm};
 use crate::hsm::{Hsm, as_template, boolean, lock, not_understood, number};
 use crate::status::{Result, Status};
 
-/// Of a key pair.
+/// A key pair's public key.
 pub(crate) struct PublicKey {
     parts: Parts,
     /// The HSM's session object, made when it is first needed.
@@ -124,7 +124,7 @@ impl PublicKey {
         head.chain(parts).collect()
     }
 
-    /// What public objects of the same key have.
+    /// A template that matches this key's public objects.
     pub(crate) fn template(&self) -> Vec<(u64, Vec<u8>)> {
         let (key_type, parts) = match &self.parts {
             Parts::Rsa { modulus, exponent } => {
@@ -162,8 +162,7 @@ impl PublicKey {
         Ok(kept)
     }
 
-    /// Gives up its object, where there is one: the HSM's answer, or an end of the login that took
-    /// it, changes nothing.
+    /// Destroys its object, if any. Ignores errors, since the object may have ended with the login.
     pub(crate) fn forget(&self, hsm: &Hsm) {
         if let Some(handle) = lock(&self.object).take() {
             let _ = hsm.destroy(handle);

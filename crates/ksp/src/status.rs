@@ -6,12 +6,12 @@ use strongroom_client::pkcs11::{
     CKR_OBJECT_HANDLE_INVALID, CKR_SIGNATURE_INVALID, CKR_SIGNATURE_LEN_RANGE,
 };
 
-/// What a function of the table returns.
+/// The return value of the table's functions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(transparent)]
 pub(crate) struct Status(u32);
 
-/// With the status that is no success.
+/// A result whose error is a status.
 pub(crate) type Result<T = ()> = std::result::Result<T, Status>;
 
 macro_rules! statuses {
@@ -31,9 +31,9 @@ statuses! {
     BAD_SIGNATURE = 0x8009_0006;
     /// NTE_BAD_FLAGS.
     BAD_FLAGS = 0x8009_0009;
-    /// NTE_BAD_KEY_STATE: finished where it must not be, or not finished.
+    /// NTE_BAD_KEY_STATE: the key is already finalised, or not yet.
     BAD_KEY_STATE = 0x8009_000b;
-    /// NTE_NO_KEY: of a public key alone.
+    /// NTE_NO_KEY: there is only a public key.
     NO_KEY = 0x8009_000d;
     /// NTE_EXISTS.
     EXISTS = 0x8009_000f;
@@ -53,11 +53,11 @@ statuses! {
     NOT_SUPPORTED = 0x8009_0029;
     /// NTE_NO_MORE_ITEMS.
     NO_MORE_ITEMS = 0x8009_002a;
-    /// NTE_INTERNAL_ERROR: the HSM's, mostly. The log says more.
+    /// NTE_INTERNAL_ERROR: usually the HSM failed. The log says more.
     INTERNAL_ERROR = 0x8009_002d;
 }
 
-/// The log has the words, the caller gets the number.
+/// The log has the message, the caller gets the number.
 impl From<Error> for Status {
     fn from(error: Error) -> Self {
         let status = match &error {

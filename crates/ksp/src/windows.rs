@@ -1,4 +1,4 @@
-//! What Windows alone has: stored credentials, and a library that stays loaded.
+//! Windows-only code: stored credentials, and a library that stays loaded.
 
 use std::ptr::null_mut;
 use std::slice;
@@ -67,7 +67,7 @@ pub(crate) fn credentials(name: &str) -> Option<Credentials> {
 /// Stores this account's generic credential, over one of the same name.
 ///
 /// # Errors
-/// Windows' words.
+/// Windows' error.
 pub fn store(name: &str, credentials: &Credentials) -> std::io::Result<()> {
     let (mut name, mut user) = (wide(name), wide(&credentials.user));
     let units = credentials.password.encode_utf16().flat_map(u16::to_le_bytes);

@@ -25,14 +25,13 @@ pub(crate) struct Agreement {
     /// Whether a key is derived from the secret (ANSI X9.63), and by which hash.
     derives: bool,
     hash: Option<Hash>,
-    /// What both sides put into that.
+    /// The derivation's shared info.
     shared: Vec<u8>,
     /// How long the derived key is.
     bytes: usize,
 }
 
 impl Agreement {
-    /// Begins.
     pub(crate) fn begin(&mut self, key: Option<Arc<Key>>, given: Given<'_>) -> Result<()> {
         self.key = key.or(self.key.take());
         let key = self.key()?;

@@ -35,7 +35,7 @@ struct PssParameters<'a> {
 }
 
 impl Scheme {
-    /// The AlgorithmIdentifier in DER; `None` where nobody has given the scheme a name.
+    /// The AlgorithmIdentifier in DER; `None` if nobody has given the scheme a name.
     pub(crate) fn identifier(self) -> Option<Vec<u8>> {
         let parameters;
         let (oid, parameters) = match self {

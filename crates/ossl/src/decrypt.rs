@@ -1,7 +1,7 @@
 //! RSA decryption by the HSM, and encryption here.
 //!
-//! The HSM does not tell whether a PKCS#1 v1.5 padding was right: a wrong one gives a message that is made
-//! up (Bleichenbacher, 1998). What TLS makes of it must not tell either.
+//! The HSM does not tell whether a PKCS#1 v1.5 padding was right: a wrong one gives a message that is made up
+//! (Bleichenbacher, 1998). The TLS code here must not tell either.
 
 use std::ffi::CStr;
 use std::sync::Arc;
@@ -49,13 +49,13 @@ pub(crate) struct Cipher {
     hash: Hash,
     mgf: Option<Hash>,
     label: Vec<u8>,
-    /// The versions of TLS that a premaster secret may begin with: the one that the client offered, and
-    /// where old clients are put up with the one that was agreed on.
+    /// The versions of TLS that a premaster secret may begin with: the one that the client offered, and, for old
+    /// clients, the one that was agreed on.
     versions: [u16; 2],
 }
 
 impl Cipher {
-    /// Of no key yet.
+    /// Starts without a key.
     pub(crate) fn new() -> Self {
         Self {
             key: None,
@@ -67,7 +67,6 @@ impl Cipher {
         }
     }
 
-    /// Begins.
     pub(crate) fn begin(
         &mut self,
         key: Option<Arc<Key>>,
@@ -145,7 +144,11 @@ impl Cipher {
         let parameter = match self.padding {
             Padding::Oaep => Some(Parameter::Oaep(OaepParameter {
                 hash: self.hash.mechanism(),
-                mgf: self.mgf.unwrap_or(self.hash).mgf().ok_or("the MGF1 digest is not supported")?,
+                mgf: self
+                    .mgf
+                    .unwrap_or(self.hash)
+                    .mgf()
+                    .ok_or("the MGF1 digest is not supported")?,
                 label: self.label.clone(),
             })),
             _ => None,

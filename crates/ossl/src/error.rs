@@ -1,11 +1,11 @@
-//! What goes wrong, in the words that OpenSSL's error queue gets.
+//! Errors, with their texts for OpenSSL's error queue.
 
 use std::ffi::CStr;
 
 use cryptoki_sys::*;
 use strongroom_client::Error;
 
-/// What kind of trouble it is: OpenSSL's reason, of which many programs print the words alone.
+/// OpenSSL's reason code. Many programs print only its text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
     /// The caller asks for something that this provider does not support.
@@ -22,7 +22,8 @@ pub(crate) enum Reason {
 }
 
 impl Reason {
-    /// All, with their words: what happened and where to look. A colon would end them in what OpenSSL prints.
+    /// All reasons, with texts that say what happened and where to look. A colon would cut a text short in OpenSSL's
+    /// output.
     pub(crate) const ALL: [(Self, &CStr); 10] = [
         (Self::Call, c"a key in the HSM can't be used in this way"),
         (
@@ -39,7 +40,7 @@ impl Reason {
         (Self::Internal, c"internal error of the HSM's provider"),
     ];
 
-    /// Of a refusal by its CKR_ value.
+    /// The reason for a CKR_ value.
     fn of(status: u64) -> Self {
         match status {
             CKR_USER_NOT_LOGGED_IN => Self::NoPin,
@@ -64,7 +65,7 @@ pub(crate) struct Fault {
     pub(crate) words: String,
 }
 
-/// What the provider's functions give.
+/// The result of the provider's functions.
 pub(crate) type Result<T> = std::result::Result<T, Fault>;
 
 impl Fault {
@@ -104,7 +105,7 @@ impl From<strongroom_crypto::Error> for Fault {
     }
 }
 
-/// The HSM answered with something else than the request asks for: a bug of one side.
+/// The reply has the wrong type: a bug on one side.
 pub(crate) fn unexpected_reply() -> Fault {
     Fault::new(Reason::Internal, "the HSM's reply does not fit the request")
 }

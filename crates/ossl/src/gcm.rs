@@ -24,7 +24,7 @@ const TAG_BYTES: usize = 16;
 pub(crate) struct Gcm {
     key: Option<u64>,
     decrypts: bool,
-    /// The caller's, or of an encryption the one that the HSM has made.
+    /// The caller's IV, or the one that the HSM generated.
     iv: Vec<u8>,
     aad: Vec<u8>,
     tag: Vec<u8>,
@@ -33,7 +33,7 @@ pub(crate) struct Gcm {
 }
 
 impl Gcm {
-    /// Begins a message; with the key of the one before where no other is named.
+    /// Begins a message; with the key of the one before if no other is named.
     pub(crate) fn begin(
         &mut self,
         decrypts: bool,
@@ -69,12 +69,12 @@ impl Gcm {
         }
     }
 
-    /// What is so of each message.
+    /// The parameters that all messages share.
     pub(crate) fn constant(name: &CStr) -> Option<Value<'static>> {
         Some(Value::Int(match name.to_bytes() {
             // EVP_CIPH_GCM_MODE.
             b"mode" => 6,
-            // Of the longest key: which one it is, is seen later.
+            // The longest key's length, since the key is not known yet.
             b"keylen" => 32,
             b"ivlen" => 12,
             b"taglen" => TAG_BYTES as i64,
@@ -99,7 +99,7 @@ impl Gcm {
         self.whole(data)
     }
 
-    /// Ends it. An empty message is one too: its tag is over what is authenticated only.
+    /// Finishes. An empty message is valid: its tag covers only the associated data.
     pub(crate) fn finish(&mut self) -> Result<()> {
         if self.done { Ok(()) } else { self.whole(&[]).map(drop) }
     }

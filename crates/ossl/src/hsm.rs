@@ -25,7 +25,7 @@ use crate::login::Logins;
 /// How the provider names itself to the HSM, for its audit log.
 const PROGRAM: &str = concat!("strongroom-openssl ", env!("CARGO_PKG_VERSION"));
 
-/// What the process was started with.
+/// The process's settings at its start.
 struct Settings {
     config: std::result::Result<Config, Error>,
     logins: Logins,
@@ -37,7 +37,7 @@ static LOADED: AtomicUsize = AtomicUsize::new(0);
 
 struct Connection {
     client: RwLock<Option<Client>>,
-    /// One thread at a time connects and logs in. What it holds is the login that is shared.
+    /// One thread at a time connects and logs in. It holds the shared login.
     turn: Mutex<Option<Held>>,
     /// Whether the name of a key was read.
     prepared: AtomicBool,
@@ -96,8 +96,8 @@ pub(crate) fn has_pin() -> bool {
     SETTINGS.get().is_some_and(|settings| settings.logins.has_pin())
 }
 
-/// The name of a key was read. A server still has its rights now, and no children: the login that is made here
-/// is theirs too. Where that fails they try for themselves, and say why; the server starts.
+/// The name of a key was read. A server still has its rights now, and no children: the login that is made here is
+/// theirs too. If that fails they try for themselves, and say why; the server starts.
 pub(crate) fn prepare() {
     let connection = CONNECTION.get();
     if !has_pin() || connection.prepared.swap(true, Ordering::Relaxed) {
@@ -131,13 +131,13 @@ pub(crate) fn call(make: impl Fn() -> Operation) -> Result<Option<Outcome>> {
     }
 }
 
-/// Logs in with a PIN that somebody typed, where none was given.
+/// Logs in with a PIN that somebody typed, if none was given.
 pub(crate) fn log_in_with(pin: &[u8]) -> Result<()> {
     let client = open()?;
     log_in(|logins| logins.log_in_with(&client, pin))
 }
 
-/// This process's client, logged in where there is a PIN.
+/// This process's client, logged in if there is a PIN.
 fn connected() -> Result<Client> {
     let client = open()?;
     if client.logged_in().is_none() && has_pin() {
@@ -172,7 +172,7 @@ fn open() -> Result<Client> {
     Ok(client)
 }
 
-/// The signature of `data`, or of the digest that it is where `prehashed`.
+/// Signs `data`, which is a digest if `prehashed`.
 pub(crate) fn sign(
     handle: u64,
     mechanism: &Mechanism,

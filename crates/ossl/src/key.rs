@@ -46,15 +46,15 @@ pub(crate) struct Key {
     family: Family,
     public: PublicKey,
     spki: Vec<u8>,
-    /// The private key's.
+    /// The private key's handle.
     handle: Option<u64>,
-    /// Whether the HSM's key was seen to be the one that a file speaks of.
+    /// Whether the HSM's key is confirmed to match the file.
     confirmed: AtomicBool,
 }
 
 impl Key {
-    /// Of a public key (SubjectPublicKeyInfo) and the handle of the private one, if there is one.
-    /// `None` where OpenSSL has no such keys.
+    /// Makes a key from a public key (SubjectPublicKeyInfo) and the handle of the private one, if there is one. `None`
+    /// if OpenSSL has no such keys.
     pub(crate) fn new(public_key: &[u8], handle: Option<u64>) -> Option<Self> {
         Self::of(PublicKey::from_spki(public_key).ok()?, handle)
     }
@@ -75,8 +75,8 @@ impl Key {
         Self::new(&reference.public_key, Some(reference.handle))
     }
 
-    /// A public key out of another provider's parameters; `None` where there is a private one among them,
-    /// which has no business here, or where the HSM has no such keys.
+    /// A public key out of another provider's parameters; `None` if there is a private one among them, which has no
+    /// business here, or if the HSM has no such keys.
     pub(crate) fn import(family: Family, given: Given<'_>) -> Option<Self> {
         if given.has(c"d") || given.has(c"priv") {
             return None;
@@ -104,7 +104,7 @@ impl Key {
         self.family
     }
 
-    /// The public part, for what is done here.
+    /// The public part, for local operations.
     pub(crate) fn public(&self) -> &PublicKey {
         &self.public
     }
@@ -119,8 +119,8 @@ impl Key {
         if public { self.spki == other.spki } else { self.public.kind() == other.public.kind() }
     }
 
-    /// The private key's handle, to be used. The first time it is made sure that the HSM's key is the one
-    /// that the public part belongs to: a file may have been written for another cluster.
+    /// The private key's handle. The first call checks that the HSM's key matches the public part: a file may have been
+    /// written for another cluster.
     pub(crate) fn private(&self) -> Result<u64> {
         let handle = self.handle.ok_or("this is a public key")?;
         if !self.confirmed.load(Ordering::Relaxed) {
@@ -151,7 +151,7 @@ impl Key {
             Family::Rsa => self.bytes(),
             Family::Ed25519 => 64,
             Family::Ec => {
-                // Two INTEGERs with a zero in front where the top bit may be set, in a SEQUENCE.
+                // Two INTEGERs with a zero in front if the top bit may be set, in a SEQUENCE.
                 let both = 2 * (2 + self.public.size_bits() as usize / 8 + 1);
                 both + if both < 128 { 2 } else { 3 }
             }
@@ -168,7 +168,7 @@ impl Key {
         names.iter().filter_map(|name| Some((*name, self.parameter(name)?))).collect()
     }
 
-    /// What OpenSSL wants to know of a key; `None` for what this one has not.
+    /// A key parameter for OpenSSL; `None` if this key lacks it.
     pub(crate) fn parameter(&self, name: &CStr) -> Option<Value<'_>> {
         let bits = self.public.size_bits();
         Some(match (name.to_str().ok()?, self.family) {

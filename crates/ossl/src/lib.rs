@@ -1,14 +1,13 @@
 //! The OpenSSL provider `cloudhsm`: OpenSSL's own commands and every program that is linked with it use
 //! keys in the HSM.
 //!
-//! In: OpenSSL's calls (provider-base(7), from version 3.0 on), with key references out of private-key
-//! files and `pkcs11:` URIs. Out: requests to the HSM, and answers in OpenSSL's parameters. Hashing,
-//! verifying and encrypting happen here; whatever needs a private key is the HSM's.
+//! In: OpenSSL's calls (provider-base(7), from version 3.0 on), with key references out of private-key files and
+//! `pkcs11:` URIs. Out: requests to the HSM, and answers in OpenSSL's parameters. Hashing, verifying and encrypting
+//! happen here; the HSM does everything that needs a private key.
 //!
-//! What it must never do: give a private key to another provider, keep a copy of a key file that it only
-//! looked at, keep a connection that no key was used on (a server forks after it has read its files), try a
-//! refused PIN again, panic into its caller, or start a thread. It is not linked with libcrypto: OpenSSL gives
-//! it the few functions that it needs.
+//! It must never give a private key to another provider, keep a copy of a key file that it only looked at, keep a
+//! connection that no key was used on (a server forks after it has read its files), try a refused PIN again, panic into
+//! its caller, or start a thread. It is not linked with libcrypto: OpenSSL gives it the few functions that it needs.
 //!
 //! - `abi`: the dispatch tables and everything that touches OpenSSL's memory; all `unsafe` code is there.
 //! - `hsm`: this process's connection; `login`: the login that a program's processes share.

@@ -20,9 +20,9 @@ use crate::error::{Fault, Reason, Result, nobody};
 /// The PIN's variable, and the one that CloudHSM's first clients had.
 const PIN_VARIABLES: [&str; 2] = ["CLOUDHSM_PIN", "n3fips_password"];
 
-/// What the processes of a program log in with.
+/// The credentials that a program's processes share.
 pub(crate) struct Logins {
-    /// Of the environment; else the first one that a URI had or somebody typed, and that was right.
+    /// From the environment, or else the first correct PIN from a URI or a prompt.
     pin: OnceLock<Zeroizing<Vec<u8>>>,
     /// Raised when the PIN was refused: each further attempt would count towards the user's lock-out.
     refused: &'static AtomicBool,
@@ -31,7 +31,7 @@ pub(crate) struct Logins {
 }
 
 impl Logins {
-    /// With the PIN of the environment, where there is one.
+    /// With the PIN of the environment, if there is one.
     pub(crate) fn new() -> Self {
         let pin = PIN_VARIABLES.iter().find_map(|name| std::env::var(name).ok());
         let pin = pin.filter(|pin| !pin.is_empty()).map(|pin| Zeroizing::new(pin.into_bytes()));
@@ -44,8 +44,8 @@ impl Logins {
         self.pin.get().is_some()
     }
 
-    /// Logs in unless another thread has: as another process did, else by the PIN. Gives what is to be
-    /// [left](Self::leave) when the process ends.
+    /// Logs in unless another thread has: as another process did, else by the PIN. Pass the result to [`Self::leave`]
+    /// when the process ends.
     pub(crate) fn log_in(&self, client: &Client) -> Result<Option<Held>> {
         if client.logged_in().is_some() {
             return Ok(None);
@@ -77,7 +77,7 @@ impl Logins {
         Ok(self.share(client))
     }
 
-    /// Logs in with a PIN that somebody typed, which is the program's where it had none.
+    /// Logs in with a PIN that somebody typed, which is the program's if it had none.
     pub(crate) fn log_in_with(&self, client: &Client, pin: &[u8]) -> Result<Option<Held>> {
         if client.logged_in().is_some() {
             return Ok(None);
@@ -91,7 +91,7 @@ impl Logins {
         self.shared.write(&client.login_to_share()?)
     }
 
-    /// The process uses the login no more, which ends with the last one.
+    /// Releases the login. The last process logs out.
     pub(crate) fn leave(&self, client: Option<&Client>, held: Option<Held>) {
         // Without a client there is no connection to log out on, and a new one might take its time. A child
         // may still want the login.

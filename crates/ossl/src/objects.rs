@@ -8,7 +8,7 @@ use crate::hsm::{self, number};
 use crate::key::Key;
 use crate::uri::Uri;
 
-/// Objects of one URI: more are not worth waiting for.
+/// The most objects to load for one URI.
 const OBJECTS_MAX: u32 = 256;
 
 /// One object.
@@ -55,7 +55,8 @@ pub(crate) fn aes_key(uri: &Uri) -> Result<u64> {
             Err(Fault::new(Reason::NoKey, "the HSM has no such AES key, or it is another user's"))
         }
         _ => {
-            Err("several AES keys match the URI: narrow it, or name one by its key-reference".into())
+            Err("several AES keys match the URI: narrow it, or name one by its key-reference"
+                .into())
         }
     }
 }

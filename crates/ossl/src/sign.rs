@@ -1,7 +1,7 @@
 //! Signing with a key in the HSM, and verifying here.
 //!
-//! Data is hashed here, so what travels is a digest; Ed25519 alone takes the data itself. The rules for
-//! parameters are those of OpenSSL's own provider (provider-signature(7)), whose programs these are.
+//! Data is hashed here, so only a digest travels; Ed25519 alone takes the data itself. The rules for parameters are
+//! those of OpenSSL's own provider (provider-signature(7)), which programs expect.
 
 use std::ffi::CStr;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ const PADDINGS: [(Padding, i64, &CStr); 3] =
 enum Salt {
     /// As long as the digest.
     Digest,
-    /// As long as fits; in a signature that is checked, whatever it is.
+    /// As long as fits. Verification accepts any length.
     Auto,
     /// As long as fits.
     Max,
@@ -67,7 +67,7 @@ pub(crate) struct Signing {
 }
 
 impl Signing {
-    /// Of no key yet, for an OpenSSL of this version.
+    /// Starts without a key, for this version of OpenSSL.
     pub(crate) fn new(openssl: (u32, u32)) -> Self {
         Self {
             key: None,
@@ -81,7 +81,7 @@ impl Signing {
         }
     }
 
-    /// Begins, with the key that it had where none is given.
+    /// Begins, with the key that it had if none is given.
     pub(crate) fn begin(
         &mut self,
         key: Option<Arc<Key>>,
@@ -235,7 +235,7 @@ impl Signing {
         self.verify(&self.digest()?, signature)
     }
 
-    /// The signature of a digest, or of data where there is no digest.
+    /// The signature of a digest, or of data if there is no digest.
     pub(crate) fn sign(&self, data: &[u8]) -> Result<Vec<u8>> {
         let key = self.key()?;
         let row = self.mechanism(key, data)?;
@@ -255,7 +255,7 @@ impl Signing {
         Ok(signature)
     }
 
-    /// Whether a signature is one over a digest, or over data where there is no digest.
+    /// Whether a signature is one over a digest, or over data if there is no digest.
     pub(crate) fn verify(&self, data: &[u8], signature: &[u8]) -> Result<bool> {
         let key = self.key()?;
         let row = self.mechanism(key, data)?;
@@ -285,7 +285,7 @@ impl Signing {
         })
     }
 
-    /// The mechanism for `data`, which must have a length that it can have.
+    /// The mechanism for `data`. Checks the data's length.
     fn mechanism(&self, key: &Key, data: &[u8]) -> Result<&'static Mechanism> {
         let (kind, plain) = match (key.family(), self.padding) {
             (Family::Ed25519, _) if data.len() > DATA_BYTES_MAX => {

@@ -12,15 +12,15 @@ use crate::hsm;
 /// The longest PIN that is read from a file, in bytes; the HSM has its own limit.
 const PIN_BYTES_MAX: usize = 1024;
 
-/// What a URI says.
+/// A parsed URI.
 #[derive(Default)]
 pub(crate) struct Uri {
-    /// What the objects have.
+    /// The attributes that objects must have.
     pub(crate) attributes: Vec<Attribute>,
-    /// The token's label and serial number, where they are given.
+    /// The token's label and serial number, if they are given.
     label: Option<Vec<u8>>,
     serial: Option<Vec<u8>>,
-    /// `pin-value`, or what stands in the file that `pin-source` names.
+    /// `pin-value`, or the content of the file that `pin-source` names.
     pub(crate) pin: Option<Zeroizing<Vec<u8>>>,
 }
 
@@ -54,8 +54,8 @@ impl Uri {
                     uri.serial = Some(value);
                     continue;
                 }
-                // Of the library, of its one slot, and of the token's make: there is no other here. RFC
-                // 7512, 2.3: others are not to be refused either.
+                // Ignore attributes of the library, slot and token model: there is only one. RFC 7512, 2.3, says not to
+                // refuse others either.
                 _ => continue,
             };
             uri.attributes.push(attribute(kind, value));

@@ -1,9 +1,9 @@
 //! Keys wrapped by an authenticated cipher (PKCS#11 3.2, C_WrapKeyAuthenticated and
 //! C_UnwrapKeyAuthenticated): CKM_AES_GCM and CKM_AES_CCM, with associated data.
 //!
-//! What is wrapped is ciphertext, then tag, as C_WrapKey has it by the same mechanisms, and so are the
-//! guards: the HSM can't tell the two functions apart. What these add is the parameter with a generator,
-//! by which the HSM makes the nonce, and the parameter of a message, where the tag has a place of its own.
+//! The output is ciphertext, then tag. Format and guards are those of C_WrapKey: the HSM can't tell the two apart.
+//! These functions add two parameter forms: one with a nonce generator, and the message form, with a separate tag
+//! buffer.
 
 use cryptoki_sys::*;
 use strongroom_crypto::mechanism::{self, Kind};
@@ -60,7 +60,7 @@ fn parse<'a>(
     Ok((parsed, message))
 }
 
-/// The parameter of a message as that of a wrap: its tag has a place of its own.
+/// Converts a message's parameter, which has a separate tag buffer, to a wrap's.
 fn of_message<'a>(message: &MessageParams<'a>) -> AeadWrap<'a> {
     AeadWrap {
         nonce: message.nonce,
@@ -72,9 +72,8 @@ fn of_message<'a>(message: &MessageParams<'a>) -> AeadWrap<'a> {
     }
 }
 
-/// The nonce to wrap under, and where one of the HSM's goes. A counter would have to be kept for as long as
-/// the key, so all of a nonce that is made here is random, and it has the length for which that is good
-/// (SP 800-38D, 8.2.2).
+/// The nonce to wrap under, and the buffer for a generated one. A counter would have to live as long as the key, so a
+/// generated nonce is fully random, and long enough for that (SP 800-38D, 8.2.2).
 fn nonce(
     module: &Module,
     aead: &AeadWrap<'_>,
@@ -94,7 +93,7 @@ fn nonce(
     }
 }
 
-/// The data beside the parameter, or in it; where it is in both it must be the same.
+/// The associated data, from the argument or the parameter. If both have it, they must agree.
 fn associated_data(aead: &AeadWrap<'_>, beside: Input<'_>) -> Result<Vec<u8>> {
     let inside = aead.aad.at_most(DATA_BYTES_MAX, CKR_MECHANISM_PARAM_INVALID)?;
     let beside = beside.at_most(DATA_BYTES_MAX, CKR_ARGUMENTS_BAD)?;

@@ -1,15 +1,12 @@
-//! What searches brought of the objects that they found, so that a program that lists ten thousand keys
-//! does not ask for each attribute of each.
+//! Caches the attributes that searches return, so that listing ten thousand keys needs no request for each.
 //!
-//! In: pages of searches. Out: answers to C_GetAttributeValue. Never: an answer that is older than
-//! what an HSM in touch with the others may give, one from before a change of this process's own, or
-//! anything that is kept in an object's sealed body: only what metadata says is brought.
+//! The cache answers C_GetAttributeValue. It is never staler than a connected HSM may be, never misses this process's
+//! own changes, and holds only metadata, nothing from an object's sealed body.
 //!
-//! - A page is asked for with a look at all that is committed, so what it brings is as old as the page.
-//!   It answers for [`FOUND_MS_MAX`], for which an HSM may lag behind the others, too.
-//! - A change that this process makes to an object takes out what is known of it, and what searches that
-//!   were under way at the time bring later is not kept.
-//! - A login or logout, C_InitToken, and the end of a session that has objects take out everything.
+//! - A page follows a read barrier, so it is current when it arrives. It stays valid for [`FOUND_MS_MAX`], the time
+//!   that an HSM may lag.
+//! - When this process changes an object, the cache drops it, and ignores the results of searches then under way.
+//! - A login or logout, C_InitToken, and the end of a session that has objects clear the cache.
 
 use std::collections::HashMap;
 use std::sync::RwLock;
@@ -28,8 +25,7 @@ pub(crate) const OBJECTS_MAX: usize = 16_384;
 /// How long cached attributes stay valid.
 const BELIEVED: Duration = Duration::from_millis(FOUND_MS_MAX);
 
-/// What programs ask of objects that they have found, and metadata can answer: of CKA_VALUE, that it may
-/// not be read.
+/// The attributes that programs usually read after a search. For CKA_VALUE, metadata says only that it is unreadable.
 pub(crate) const KINDS: [CK_ATTRIBUTE_TYPE; 39] = [
     CKA_VALUE,
     CKA_CLASS,
@@ -72,18 +68,18 @@ pub(crate) const KINDS: [CK_ATTRIBUTE_TYPE; 39] = [
     CKA_UNIQUE_ID,
 ];
 
-/// The same, as a request has them.
+/// The same, in wire form.
 pub(crate) fn kinds() -> Vec<u64> {
     KINDS.iter().map(|&kind| wide(kind)).collect()
 }
 
-/// The same without those that C_GetAttributeValue may answer out of the sealed body: a key's value does not
-/// travel because its label is read.
+/// The same without those that C_GetAttributeValue may answer out of the sealed body: reading a label must not fetch a
+/// key's value.
 pub(crate) fn metadata_kinds() -> impl Iterator<Item = u64> {
     KINDS.iter().filter(|&&kind| kind != CKA_VALUE).map(|&kind| wide(kind))
 }
 
-/// What is known of objects.
+/// The attribute cache.
 #[derive(Default)]
 pub(crate) struct Brought {
     known: RwLock<Objects>,
@@ -92,10 +88,10 @@ pub(crate) struct Brought {
 
 #[derive(Default)]
 struct Objects {
-    /// How often something was taken out: what was asked for before is not put in after.
+    /// Counts evictions. The cache ignores a reply to a request from before the last one.
     changes: u64,
     by_handle: HashMap<u64, Object>,
-    /// How many have come.
+    /// Counts insertions.
     newest: u64,
 }
 
@@ -105,7 +101,7 @@ struct Object {
     attributes: FoundAttributes,
 }
 
-/// When something was asked for.
+/// The moment of a request.
 #[derive(Clone, Copy)]
 pub(crate) struct Asked {
     at: Instant,
@@ -113,30 +109,30 @@ pub(crate) struct Asked {
 }
 
 impl Asked {
-    /// The moment.
+    /// The request's time.
     pub(crate) fn at(&self) -> Instant {
         self.at
     }
 }
 
-/// What is known of one object's attributes.
+/// The result of a cache look-up.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Answer {
-    /// An answer to each.
+    /// A hit for every attribute.
     All(Vec<AttributeReply>),
-    /// Not enough. The object was found by a search, and what that brought is too old.
+    /// A miss: a search found the object, but the entry has expired.
     Old,
-    /// Not enough.
+    /// A miss.
     None,
 }
 
 impl Brought {
-    /// Something is about to be asked for.
+    /// Call this before a request whose reply you will cache.
     pub(crate) fn ask(&self) -> Asked {
         Asked { at: Instant::now(), changes: read(&self.known).changes }
     }
 
-    /// Keeps what was brought of objects, for the request that `asked` was taken before.
+    /// Caches the reply to the request that followed `asked`.
     pub(crate) fn keep(
         &self,
         asked: Asked,
@@ -151,7 +147,7 @@ impl Brought {
             let order = known.newest;
             known.by_handle.insert(handle, Object { asked: asked.at, order, attributes });
         }
-        // Twice as many, so that the look at all of them comes seldom.
+        // Evict at twice the limit, so that the full scan is rare.
         if known.by_handle.len() >= 2 * OBJECTS_MAX {
             let oldest = known.newest - OBJECTS_MAX as u64;
             known.by_handle.retain(|_, object| object.order > oldest);
@@ -189,7 +185,7 @@ impl Brought {
         self.answered.load(Ordering::Relaxed)
     }
 
-    /// Forgets an object: before it is changed, and again when it was.
+    /// Forgets an object. Call it before and after a change.
     pub(crate) fn remove(&self, handle: u64) {
         let mut known = write(&self.known);
         known.changes += 1;

@@ -22,7 +22,7 @@ use crate::key_info::{self, KeyInfo};
 use crate::mechanism::{self, Parsed};
 use crate::module::{Module, wide};
 
-/// Which way.
+/// Encryption or decryption.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Direction {
     /// C_Encrypt.
@@ -37,32 +37,29 @@ pub(crate) struct Cipher {
     direction: Direction,
     entry: &'static Entry,
     cut: Cut,
-    /// What an encryption makes longer: the tag, and an IV in front.
+    /// The bytes that encryption adds: the tag, and an IV in front.
     more: usize,
-    /// How long the parameter says that the plaintext is.
+    /// The plaintext length that the parameter declares.
     expected: Option<u64>,
     parameter: Option<Parameter>,
     chain: Chain,
     iv_place: Option<IvPlace>,
     info: Arc<KeyInfo>,
-    /// What Update calls gave and was not processed yet.
+    /// Unprocessed input from Update calls.
     held: Wiped,
     in_parts: bool,
     /// Whether C_Login with CKU_CONTEXT_SPECIFIC must come before it is used.
     pub(crate) waits_for_pin: bool,
 }
 
-/// Where shots go: the HSM, for one session.
+/// The HSM and session that requests go to.
 #[derive(Clone, Copy)]
 pub(crate) struct Target<'a> {
-    /// The module.
     pub(crate) module: &'a Module,
-    /// The session's handle.
     pub(crate) session: u64,
 }
 
 impl Cipher {
-    /// Begins.
     pub(crate) fn begin(
         target: Target<'_>,
         direction: Direction,
@@ -112,7 +109,6 @@ impl Cipher {
         })
     }
 
-    /// Which way it goes.
     pub(crate) fn direction(&self) -> Direction {
         self.direction
     }
@@ -127,7 +123,7 @@ impl Cipher {
         self.entry.parameter() == Form::Gcm
     }
 
-    /// Bytes that an Update with `input` more bytes gives.
+    /// The output length of an Update with `input` more bytes.
     pub(crate) fn update_length(&self, input: usize) -> usize {
         let all = self.held.len() + input;
         match self.cut {
@@ -166,7 +162,7 @@ impl Cipher {
         Ok(output)
     }
 
-    /// The most bytes that ending with `input` more bytes gives, and whether it is exactly that.
+    /// The maximum output length of finishing with `input` more bytes, and whether it is exact.
     pub(crate) fn finish_length(&self, input: usize) -> (usize, bool) {
         let all = self.held.len() + input;
         let rsa = self.entry.key_type == Some(wide(CKK_RSA));
@@ -179,8 +175,8 @@ impl Cipher {
         }
     }
 
-    /// Processes what is held and `input`, the last. Changes nothing, so that it can be done again
-    /// where the caller's buffer is too small.
+    /// Processes the buffered data and the final `input`. Changes nothing, so that it can be done again if the caller's
+    /// buffer is too small.
     pub(crate) fn finish(&self, target: Target<'_>, input: &[u8]) -> Result<Wiped> {
         let all = self.held.len() + input.len();
         let decrypts = self.direction == Direction::Decrypt;
@@ -241,8 +237,8 @@ impl Cipher {
         }
     }
 
-    /// Processes what is held and `input`, in shots that the HSM takes. What a mode that can be cut
-    /// holds is at most a block.
+    /// Processes the buffered data and `input` in requests of a size that the HSM accepts. A streaming mode buffers at
+    /// most a block.
     fn shots(
         &self,
         target: Target<'_>,
@@ -259,7 +255,7 @@ impl Cipher {
             .try_for_each(|piece| self.piece(target, piece.to_vec(), chain, output))
     }
 
-    /// One shot of a mode that can be cut, and what it hands on to the next.
+    /// Runs one piece of a streaming mode, and carries its IV or counter on.
     fn piece(
         &self,
         target: Target<'_>,

@@ -1,5 +1,5 @@
-//! Message digesting (PKCS#11 2.40, section 5.10). Digests are computed here: data of any size,
-//! and no request, but for a key's value.
+//! Message digesting (PKCS#11 2.40, section 5.10). The module hashes locally, so data may have any size. Only a key's
+//! value needs a request.
 
 use cryptoki_sys::*;
 use strongroom_crypto::mechanism::Kind;
@@ -22,17 +22,17 @@ pub(crate) struct Digest {
 }
 
 impl Digest {
-    /// One that goes on from the state of another.
+    /// Resumes a digest from a saved state.
     pub(crate) fn going_on(hash: Hash, hasher: Hasher) -> Self {
         Self { hash, hasher: Some(hasher) }
     }
 
-    /// What it hashes by.
+    /// Its hash function.
     pub(crate) fn hash(&self) -> Hash {
         self.hash
     }
 
-    /// Where it stands, where the hash tells.
+    /// Its state, if the hash can export it.
     pub(crate) fn state(&self) -> Option<SecretBytes> {
         match &self.hasher {
             Some(hasher) => hasher.state(),
@@ -77,7 +77,7 @@ pub(crate) fn update(session: &Session, data: Input<'_>) -> Result<()> {
     take(&mut session.operations().digest, data.bytes())
 }
 
-/// C_DigestUpdate, with the session's operations in hand.
+/// C_DigestUpdate, with the session's operations locked.
 pub(crate) fn take(place: &mut Option<Digest>, data: &[u8]) -> Result<()> {
     operation::step(place, |digest| {
         let hash = digest.hash;
@@ -86,8 +86,8 @@ pub(crate) fn take(place: &mut Option<Digest>, data: &[u8]) -> Result<()> {
     })
 }
 
-/// C_DigestKey. Whose value may not be read is not digested
-/// either: the digest of a short key, or of a key after data of the caller's choice, tells of it.
+/// C_DigestKey. Refuses a key whose value is unreadable: the digest of a short key, or of one after chosen data, leaks
+/// it.
 pub(crate) fn key(module: &Module, session: &Session, key: CK_OBJECT_HANDLE) -> Result<()> {
     let place = &mut session.operations().digest;
     if place.is_none() {

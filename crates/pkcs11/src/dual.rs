@@ -1,8 +1,8 @@
-//! Dual-function operations (PKCS#11 2.40, section 5.13): one call goes on with two operations, which
-//! begin and end each by itself.
+//! Dual-function operations (PKCS#11 2.40, section 5.13): one call advances two operations, which begin and end
+//! separately.
 //!
-//! Both must be active. A call that asks for a length, or whose buffer is too small, goes on with
-//! neither; another error ends the one that it is of, and the cipher.
+//! Both must be active. A length query or a short buffer advances neither. Any other error ends the failing operation
+//! and the cipher.
 
 use cryptoki_sys::*;
 
@@ -18,7 +18,7 @@ fn active(is: bool) -> Result<()> {
     if is { Ok(()) } else { Err(Ckr(CKR_OPERATION_NOT_INITIALIZED)) }
 }
 
-/// What takes the plaintext beside the cipher.
+/// Feeds the plaintext to the digest.
 fn hash(_: &Module, _: &Session, place: &mut Option<Digest>, plain: &[u8]) -> Result<()> {
     digest::take(place, plain)
 }

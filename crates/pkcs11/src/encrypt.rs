@@ -18,7 +18,7 @@ fn place(operations: &mut Operations, direction: Direction) -> &mut Option<Ciphe
     }
 }
 
-/// Where shots of a session go.
+/// The target of a session's requests.
 pub(crate) fn target<'a>(module: &'a Module, session: &Session) -> Target<'a> {
     Target { module, session: session.handle }
 }
@@ -70,8 +70,8 @@ pub(crate) fn update(
     update_beside(target(module, session), place, data, output, |_| Ok(()))
 }
 
-/// C_EncryptUpdate and C_DecryptUpdate with the operation in hand; where they process `data`,
-/// `beside` gets the plaintext of this call, once.
+/// C_EncryptUpdate and C_DecryptUpdate with the operation locked; if they process `data`, `beside` gets the plaintext
+/// of this call, once.
 pub(crate) fn update_beside(
     target: Target<'_>,
     place: &mut Option<Cipher>,
@@ -111,8 +111,8 @@ pub(crate) fn finish(
     })
 }
 
-/// Ends an operation with its last data. Where the length is known only afterwards, a buffer that
-/// holds the result is enough; one that does not, keeps the operation.
+/// Ends an operation with its last data. If the length is known only afterwards, any buffer that fits the result will
+/// do. A shorter one leaves the operation active.
 fn end(
     module: &Module,
     session: &Session,

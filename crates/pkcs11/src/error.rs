@@ -1,6 +1,6 @@
 //! The module's error: a CKR_ value, which is all that PKCS#11 lets a caller see.
 //!
-//! What went wrong in words goes to the log where the error arises, never into the value.
+//! The code that meets an error logs its message.
 
 use cryptoki_sys::*;
 use strongroom_client::Error;
@@ -9,7 +9,7 @@ use strongroom_client::Error;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Ckr(pub(crate) CK_RV);
 
-/// What the module's functions give.
+/// The result of the module's functions.
 pub(crate) type Result<T> = std::result::Result<T, Ckr>;
 
 impl std::fmt::Debug for Ckr {
@@ -18,7 +18,7 @@ impl std::fmt::Debug for Ckr {
     }
 }
 
-/// An error of the client: logged in words, by whose fault it is, and reduced to its CKR_ value.
+/// Logs a client error at a level that depends on who is at fault, and reduces it to its CKR_ value.
 impl From<Error> for Ckr {
     fn from(error: Error) -> Self {
         let ckr = CK_RV::try_from(error.ckr()).unwrap_or(CKR_GENERAL_ERROR);
@@ -39,7 +39,7 @@ fn is_the_hsms(ckr: CK_RV) -> bool {
     matches!(ckr, CKR_DEVICE_ERROR | CKR_DEVICE_MEMORY | CKR_FUNCTION_FAILED | CKR_GENERAL_ERROR)
 }
 
-/// The HSM answered with something else than the request asks for: a bug of one side.
+/// The reply has the wrong type: a bug on one side.
 pub(crate) fn unexpected_reply() -> Ckr {
     tracing::error!("the HSM's reply does not fit the request");
     Ckr(CKR_DEVICE_ERROR)

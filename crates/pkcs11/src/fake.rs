@@ -21,7 +21,6 @@ use crate::lock::lock;
 use crate::module::{Module, wide};
 use crate::session::{self, Session};
 
-/// The AES key's handle.
 pub(crate) const AES: CK_OBJECT_HANDLE = 11;
 /// A generic secret's handle.
 pub(crate) const GENERIC: CK_OBJECT_HANDLE = 12;
@@ -31,21 +30,19 @@ pub(crate) const EC_PRIVATE: CK_OBJECT_HANDLE = 13;
 pub(crate) const EC_PUBLIC: CK_OBJECT_HANDLE = 14;
 /// The handle of every copy.
 pub(crate) const COPY: CK_OBJECT_HANDLE = 98;
-/// The AES key itself.
 pub(crate) const AES_VALUE: [u8; 32] = [7; 32];
-/// The generic secret itself.
 pub(crate) const GENERIC_VALUE: [u8; 40] = [8; 40];
 /// The only right password.
 pub(crate) const PASSWORD: &[u8] = b"password";
 
-/// What a [`Fake`] shares with its test.
+/// The state that a [`Fake`] shares with its test.
 #[derive(Default)]
 pub(crate) struct State {
     /// The names of the operations that were asked for.
     pub(crate) asked: Vec<&'static str>,
     /// The logged-in user.
     pub(crate) role: Option<Role>,
-    /// Uses that keys are refused, as CKA_.
+    /// The CKA_ usages that keys lack.
     pub(crate) forbidden: Vec<u64>,
     /// Whether keys have CKA_ALWAYS_AUTHENTICATE.
     pub(crate) always_authenticate: bool,
@@ -120,8 +117,8 @@ pub(crate) fn input(bytes: &[u8]) -> Input<'_> {
     unsafe { Input::new(bytes.as_ptr(), bytes.len() as CK_ULONG) }.unwrap()
 }
 
-/// Calls a function that gives output: with a buffer of `room` bytes, or none. What it returned,
-/// the length that it told, and the output.
+/// Calls a function that gives output: with a buffer of `room` bytes, or none. Returns its result, the reported length,
+/// and the output.
 pub(crate) fn output(
     room: Option<usize>,
     body: impl FnOnce(&mut Output<'_>) -> Result<()>,
@@ -184,7 +181,7 @@ impl Fake {
         Ok(Outcome::Attributes(AttributesReply { attributes }))
     }
 
-    /// What a search brings of an object: all but what the real HSM has in the sealed body.
+    /// The attributes that a search returns: all but those in the real HSM's sealed body.
     fn brought(&self, handle: u64, kinds: &[u64]) -> FoundAttributes {
         let mut found = FoundAttributes::default();
         for &kind in kinds {

@@ -11,7 +11,7 @@ use crate::log;
 use crate::module::{self, Library, Module};
 use crate::slot::{MANUFACTURER, padded, version};
 
-/// C_Initialize: reads the configuration and connects once for each slot, so that what is wrong shows here.
+/// C_Initialize: reads the configuration and connects once for each slot, so that problems show here.
 ///
 /// # Errors
 /// CKR_FUNCTION_FAILED for everything that only the log can explain.
@@ -50,8 +50,8 @@ fn connect(config: Config) -> std::result::Result<Client, strongroom_client::Err
     Ok(client)
 }
 
-/// What C_Initialize's arguments may be: all four mutex functions or none, and nothing reserved.
-/// The module locks with the system's primitives and makes no threads, whatever the flags say.
+/// Checks C_Initialize's arguments: all four mutex functions or none, and nothing reserved. The module locks with the
+/// system's primitives and makes no threads, whatever the flags say.
 fn check(arguments: &CK_C_INITIALIZE_ARGS) -> Result<()> {
     let given = [
         arguments.CreateMutex.is_some(),
@@ -66,8 +66,8 @@ fn check(arguments: &CK_C_INITIALIZE_ARGS) -> Result<()> {
     Ok(())
 }
 
-/// C_Finalize: logs out, which ends the application's session objects too, and closes every
-/// connection. Nothing of the module's runs afterwards.
+/// C_Finalize: logs out, which ends the application's session objects too, and closes every connection. No module code
+/// runs afterwards.
 pub(crate) fn finalize() -> Result<()> {
     for module in &module::finalize()?.modules {
         if module.hsm.role().is_some()

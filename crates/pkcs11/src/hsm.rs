@@ -17,7 +17,7 @@ pub(crate) const PROGRAM: &str = concat!("strongroom-pkcs11 ", env!("CARGO_PKG_V
 
 /// An HSM with this application's login.
 pub(crate) trait Hsm: Send + Sync {
-    /// Which programs the token is for.
+    /// The token's personality.
     fn personality(&self) -> Personality;
     /// One request of session `session` (0: of none).
     fn call(&self, session: u64, operation: Operation) -> Result<Option<Outcome>>;
@@ -27,7 +27,7 @@ pub(crate) trait Hsm: Send + Sync {
     fn prove(&self, user: &str, role: Role, password: &[u8]) -> Result<()>;
     /// Logs the application out, on all its connections.
     fn logout(&self) -> Result<()>;
-    /// Under which role the application is logged in.
+    /// The role of the application's login.
     fn role(&self) -> Option<Role>;
     /// In a forked child: closes the copies of the parent's connections, in silence.
     fn forget(&self);
@@ -47,7 +47,7 @@ impl Hsm for Client {
     }
 
     fn prove(&self, user: &str, role: Role, password: &[u8]) -> Result<()> {
-        // A client of its own, so that the attempt has its own login, which ends here.
+        // Use a separate client, so that the attempt has its own short login.
         let client = Client::open(self.config().clone(), PROGRAM)?;
         client.login(user, role, password)?;
         Ok(client.logout()?)
@@ -141,7 +141,7 @@ impl dyn Hsm {
         }
     }
 
-    /// What C_GetTokenInfo shows.
+    /// The data for C_GetTokenInfo.
     pub(crate) fn token_info(&self) -> Result<TokenInfoReply> {
         let request = Operation::TokenInfo(strongroom_wire::message::TokenInfo {});
         match self.call(0, request)? {
@@ -150,7 +150,7 @@ impl dyn Hsm {
         }
     }
 
-    /// What the HSM is.
+    /// The HSM's description.
     pub(crate) fn hsm_info(&self) -> Result<HsmInfoReply> {
         let request = Operation::HsmInfo(strongroom_wire::message::HsmInfo {});
         match self.call(0, request)? {
@@ -160,7 +160,7 @@ impl dyn Hsm {
     }
 }
 
-/// The HSM's word for a handle that is not there, as a function that takes a key says it.
+/// Turns an invalid object handle into an invalid key handle.
 pub(crate) fn key_handle(error: Ckr) -> Ckr {
     match error {
         Ckr(CKR_OBJECT_HANDLE_INVALID) => Ckr(CKR_KEY_HANDLE_INVALID),

@@ -11,12 +11,12 @@ use crate::abi::mechanism::Mechanism;
 use crate::error::{Ckr, Result};
 use crate::module::wide;
 
-/// Salt, info, password or fixed input, in bytes.
+/// The size limit of a salt, info, password or fixed input.
 const BYTES_MAX: usize = 64 * 1024;
 
 const INVALID: Ckr = Ckr(CKR_MECHANISM_PARAM_INVALID);
 
-/// What a part of SP 800-108's input is.
+/// The role of a part of SP 800-108's input.
 enum Role {
     Counter,
     Length,

@@ -125,7 +125,7 @@ pub(crate) fn wrap(
     wrap_by(module, session, parsed, wrapping_key_handle, key, output)
 }
 
-/// [`wrap`] by a mechanism that has been read.
+/// [`wrap`] with a parsed mechanism.
 pub(crate) fn wrap_by(
     module: &Module,
     session: &Session,
@@ -152,7 +152,8 @@ pub(crate) fn wrap_by(
         let front = wrapped.len().saturating_sub(tag_bytes);
         (place, wrapped.split_off(front))
     });
-    // IV and tag only with what they are of: the next call would take an IV for one that the caller chose.
+    // Write IV and tag only together with the output. Otherwise the next call would take the IV for the caller's
+    // choice.
     if output.write(&wrapped)? {
         if let Some(place) = iv_place {
             place.write(&iv);
@@ -190,7 +191,7 @@ pub(crate) fn unwrap(
     unwrap_by(module, session, parsed, unwrapping_key, wrapped, template)
 }
 
-/// [`unwrap`] by a mechanism that has been read.
+/// [`unwrap`] with a parsed mechanism.
 pub(crate) fn unwrap_by(
     module: &Module,
     session: &Session,

@@ -1,4 +1,4 @@
-//! What the library knows of keys, so that a steady-state Init call costs no request.
+//! Caches facts about keys, so that a steady-state Init call costs no request.
 //!
 //! The HSM enforces everything again at the use itself; the cache only makes errors come at the
 //! call where PKCS#11 has them, and tells how long a signature will be. A refusal is never given
@@ -20,7 +20,7 @@ use crate::module::{Module, wide};
 /// Keys remembered at most; beyond that the cache starts again.
 const KEYS_MAX: usize = 65_536;
 
-/// What an Init call asks about a key.
+/// The facts that an Init call needs about a key.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct KeyInfo {
     /// CKA_CLASS.
@@ -31,7 +31,7 @@ pub(crate) struct KeyInfo {
     usages: CK_FLAGS,
     /// CKA_ALWAYS_AUTHENTICATE.
     pub(crate) always_authenticate: bool,
-    /// Of what scheme it is, where it is not a key of RSA or of FIPS 186's or SEC 2's curves.
+    /// The key's scheme; `None` for RSA and the curves of FIPS 186 and SEC 2.
     pub(crate) scheme: Option<Scheme>,
     /// Bytes of an RSA modulus, or of an elliptic curve's field; 0 for other keys.
     pub(crate) bytes: usize,
@@ -104,7 +104,7 @@ impl KeyInfo {
         })
     }
 
-    /// Whether the key can serve `mechanism` in the way of `usage` (one CKF_ flag).
+    /// Whether the key can serve `mechanism` for `usage` (one CKF_ flag).
     fn check(&self, mechanism: &Mechanism, usage: CK_FLAGS) -> Result<()> {
         let secret = self.class == wide(CKO_SECRET_KEY);
         if mechanism.key_type.is_some() && !mechanism.takes(self.key_type) {
@@ -137,7 +137,6 @@ impl KeyInfo {
 pub(crate) struct KeyCache(RwLock<HashMap<u64, Arc<KeyInfo>>>);
 
 impl KeyCache {
-    /// None yet.
     pub(crate) fn new() -> Self {
         Self(RwLock::new(HashMap::new()))
     }
@@ -165,11 +164,11 @@ impl KeyCache {
     }
 }
 
-/// The key of `handle`, if it can serve `mechanism` in the way of `usage` (one CKF_ flag).
+/// The key of `handle`, if it can serve `mechanism` for `usage` (one CKF_ flag).
 ///
 /// # Errors
-/// CKR_MECHANISM_INVALID where the HSM does not offer the mechanism for that use,
-/// CKR_KEY_HANDLE_INVALID, CKR_KEY_TYPE_INCONSISTENT, CKR_KEY_FUNCTION_NOT_PERMITTED.
+/// CKR_MECHANISM_INVALID if the HSM does not offer the mechanism for that use, CKR_KEY_HANDLE_INVALID,
+/// CKR_KEY_TYPE_INCONSISTENT, CKR_KEY_FUNCTION_NOT_PERMITTED.
 pub(crate) fn usable(
     module: &Module,
     session: u64,
@@ -194,7 +193,7 @@ pub(crate) fn usable(
     Ok(fresh)
 }
 
-/// The answer to the use of a key: one that is gone is forgotten here too.
+/// Passes on the answer to a key use, and evicts the key if it is gone.
 pub(crate) fn used<T>(module: &Module, handle: u64, answer: Result<T>) -> Result<T> {
     answer.map_err(|error| {
         module.keys.remove(handle);

@@ -11,9 +11,7 @@ use crate::session::Session;
 
 /// Reads the user from C_Login's user type and PIN.
 pub(crate) struct Credentials {
-    /// The user's name.
     pub(crate) user: String,
-    /// The role.
     pub(crate) role: Role,
     /// The password; wiped.
     pub(crate) password: Zeroizing<Vec<u8>>,
@@ -104,8 +102,8 @@ pub(crate) fn logout(module: &Module) -> Result<()> {
         return Err(Ckr(CKR_USER_NOT_LOGGED_IN));
     }
     module.forget_objects();
-    // Section 5.6, C_Logout: active operations "may or may not" survive it. What the user's objects
-    // are used in does not; a digest does.
+    // Section 5.6, C_Logout: active operations "may or may not" survive it. Those that use objects end; a digest
+    // survives.
     module.sessions.end_uses_of_objects();
     module.hsm.logout()
 }

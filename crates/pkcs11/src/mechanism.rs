@@ -1,8 +1,7 @@
 //! Mechanisms and their parameters, from PKCS#11's structures to the wire's (PKCS#11 2.40,
 //! "Current Mechanisms Specification").
 //!
-//! Whether a parameter makes sense for the key is the HSM's to say; here is checked what must hold
-//! before it can be sent.
+//! This module checks only what it needs to send a parameter. The HSM checks whether it suits the key.
 
 use cryptoki_sys::*;
 use strongroom_crypto::mechanism::{self, Form, Kind};
@@ -31,15 +30,15 @@ const LABEL_BYTES_MAX: usize = 16 * 1024;
 
 /// A mechanism, checked and ready to be sent.
 pub(crate) struct Parsed {
-    /// The library's knowledge of it.
+    /// Its row in the mechanism table.
     pub(crate) entry: &'static mechanism::Mechanism,
-    /// As it travels.
+    /// Its wire form.
     pub(crate) wire: message::Mechanism,
-    /// Where an IV of the HSM's goes.
+    /// Receives an IV that the HSM generates.
     pub(crate) iv_place: Option<IvPlace>,
-    /// Where the tag of a wrapped key goes, if not behind it.
+    /// Receives a wrapped key's tag, if the tag is not appended.
     pub(crate) tag_place: Option<IvPlace>,
-    /// Whether the HSM makes the IV of an encryption by it, which then comes back beside the ciphertext.
+    /// Whether the HSM generates the IV and returns it beside the ciphertext.
     pub(crate) iv_is_made: bool,
     /// CK_AES_CTR_PARAMS.ulCounterBits, else 0.
     pub(crate) counter_bits: u32,
@@ -47,10 +46,10 @@ pub(crate) struct Parsed {
     pub(crate) data_bytes: Option<u64>,
 }
 
-/// Reads a mechanism. `cloudhsm` says that a zeroed GCM IV asks for one of the HSM's.
+/// Reads a mechanism. `cloudhsm` says that a zeroed GCM IV asks the HSM to generate one.
 ///
 /// # Errors
-/// CKR_MECHANISM_INVALID where the library doesn't know it, CKR_MECHANISM_PARAM_INVALID.
+/// CKR_MECHANISM_INVALID if the library doesn't know it, CKR_MECHANISM_PARAM_INVALID.
 pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<Parsed> {
     let kind = wide(given.kind());
     let entry = mechanism::find(kind).ok_or(Ckr(CKR_MECHANISM_INVALID))?;
@@ -59,7 +58,7 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<Parsed> {
     let mut counter_bits = 0;
     let mut data_bytes = None;
     let parameter = match entry.parameter() {
-        // Whatever stands there is ignored, and never read.
+        // The parameter is never read.
         Form::None => None,
         Form::Pss => Some(Parameter::Pss(pss(given, entry.hash)?)),
         Form::Oaep => Some(Parameter::Oaep(oaep(given)?)),
@@ -156,7 +155,7 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<Parsed> {
     Ok(Parsed { entry, wire, iv_place, tag_place: None, iv_is_made, counter_bits, data_bytes })
 }
 
-/// Whether the HSM makes an IV in the place of this one: of an empty one, and of a CloudHSM program's zeros.
+/// Whether the HSM generates the IV: if this one is empty, or all zeros from a CloudHSM program.
 pub(crate) fn is_made(iv: &[u8], cloudhsm: bool) -> bool {
     iv.is_empty() || cloudhsm && iv.iter().all(|&byte| byte == 0)
 }
@@ -170,7 +169,7 @@ impl Parsed {
         }
     }
 
-    /// Whether the lengths of a nonce and a tag are the mechanism's. A MAC that has them is an encryption of nothing.
+    /// Checks the lengths of nonce and tag. A MAC that has them is an encryption of empty data.
     ///
     /// # Errors
     /// CKR_MECHANISM_PARAM_INVALID.
@@ -188,7 +187,7 @@ impl Parsed {
         }
     }
 
-    /// Before an encryption or a wrap: what the HSM makes must have a place of its length, or nobody could ever decrypt.
+    /// Before encrypting or wrapping, checks that a generated IV has a buffer. Without it, nobody could decrypt.
     ///
     /// # Errors
     /// CKR_MECHANISM_PARAM_INVALID.
@@ -222,7 +221,7 @@ pub(crate) fn tag_bits(bits: CK_ULONG) -> Result<u32> {
         .ok_or(Ckr(CKR_MECHANISM_PARAM_INVALID))
 }
 
-/// CK_RSA_PKCS_PSS_PARAMS; its hash must be the mechanism's, where that has one.
+/// CK_RSA_PKCS_PSS_PARAMS; its hash must be the mechanism's, if that has one.
 fn pss(given: &Mechanism<'_>, hash: Option<Hash>) -> Result<PssParameter> {
     let raw = given.pss()?;
     let known = hash_named(raw.hashAlg)?;
@@ -234,7 +233,7 @@ fn pss(given: &Mechanism<'_>, hash: Option<Hash>) -> Result<PssParameter> {
     Ok(PssParameter { hash, mgf, salt_length })
 }
 
-/// CKM_SHA…, where a parameter names a hash.
+/// CKM_SHA…, if a parameter names a hash.
 fn hash_named(hash: CK_MECHANISM_TYPE) -> Result<Hash> {
     Hash::from_mechanism(wide(hash)).ok_or(Ckr(CKR_MECHANISM_PARAM_INVALID))
 }
@@ -306,7 +305,7 @@ mod tests {
     fn a_mechanism_without_parameter_ignores_one() {
         let mut byte = 0u8;
         let mut raw = mechanism(CKM_SHA256_RSA_PKCS, &mut byte);
-        // Also one that lies nowhere: PowerDNS leaves it uninitialised.
+        // An invalid pointer too: PowerDNS leaves it uninitialised.
         for length in [1, CK_ULONG::MAX] {
             raw.ulParameterLen = length;
             assert_eq!(read(&raw, false).unwrap().wire.parameter, None);

@@ -31,7 +31,7 @@ const INVALID: Ckr = Ckr(CKR_MECHANISM_PARAM_INVALID);
 const MADE_NONCE_MAX: usize = 16;
 /// Random bits of a nonce, so that none comes twice in 2^32 messages (SP 800-38D, 8.3).
 const RANDOM_BITS_MIN: u32 = 96;
-/// The same where the caller leaves the way to the token, and fixes some bits for each of its devices.
+/// The minimum if the caller lets the token choose the method, and fixes some bits for each of its devices.
 const GENERATED_BITS_MIN: u32 = 64;
 
 /// How many nonces CKG_GENERATE_COUNTER has made under each key in this process: a count that comes again, in another
@@ -69,8 +69,7 @@ pub(crate) fn operation(session: &Session, direction: Direction) -> Result<Kind>
     Ok(messages.ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))?.entry.kind)
 }
 
-/// C_MessageEncryptInit and C_MessageDecryptInit. What the mechanism's own parameter says is not needed:
-/// each message has its own.
+/// C_MessageEncryptInit and C_MessageDecryptInit. They ignore the mechanism's parameter: each message has its own.
 pub(crate) fn init(
     module: &Module,
     session: &Session,
@@ -178,7 +177,7 @@ pub(crate) fn next(
     output.write(&result).map(drop)
 }
 
-/// Ends the message that has begun, where one has. The process goes on.
+/// Ends the message that has begun, if one has. The process goes on.
 pub(crate) fn abandon(session: &Session, direction: Direction) {
     if let Some(messages) = place(&mut session.operations(), direction) {
         messages.begun = None;
@@ -207,7 +206,7 @@ fn random_bits_min(generator: CK_GENERATOR_FUNCTION) -> u32 {
 }
 
 impl Messages {
-    /// The nonce of the next message, written to the caller's place where it was made here.
+    /// The next message's nonce. A generated one is also written to the caller's buffer.
     fn nonce(
         &self,
         module: &Module,
@@ -228,7 +227,7 @@ impl Messages {
         let mask = u128::MAX >> (128 - free);
         let start = number(&given);
         let made = match params.generator {
-            // The HSM of a CloudHSM program makes all of it, and tells it in its reply.
+            // For a CloudHSM program the HSM generates the whole nonce and returns it.
             CKG_GENERATE | CKG_GENERATE_RANDOM if self.hsm_makes(module) => {
                 return if fixed == 0 && given.len() == 12 {
                     Ok(vec![0; 12])
@@ -427,7 +426,7 @@ mod tests {
         // Not after another Init either.
         finish(&session, Encrypt).unwrap();
         begin_process(&module, &session, Encrypt).unwrap();
-        // What counts exclusively-ors onto the caller's nonce.
+        // The counter is XORed onto the caller's nonce.
         let mut gcm = Gcm::new(CKG_GENERATE_COUNTER_XOR, 32);
         run(&module, &session, Encrypt, &mut gcm, b"data").unwrap();
         assert_eq!(gcm.iv[11], 0xa5 ^ 3);

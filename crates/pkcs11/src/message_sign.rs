@@ -38,7 +38,7 @@ impl Messages {
         Ok(Self { signing, begun: false })
     }
 
-    /// For a message that is whole, and for the beginning of one that is not.
+    /// For a whole message, or the start of a multi-part one.
     fn between_messages(&mut self) -> Result<&mut Signing> {
         if self.begun { Err(Ckr(CKR_OPERATION_ACTIVE)) } else { Ok(&mut self.signing) }
     }
@@ -53,7 +53,7 @@ fn active(place: &mut Option<Messages>) -> Result<&mut Messages> {
     place.as_mut().ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))
 }
 
-/// A message's own parameter: there is none.
+/// Refuses a per-message parameter.
 fn without_parameter(parameter: Input<'_>) -> Result<()> {
     if parameter.len() == 0 { Ok(()) } else { Err(Ckr(CKR_MECHANISM_PARAM_INVALID)) }
 }
@@ -125,7 +125,7 @@ pub(crate) fn next_sign(
     signed.map(drop)
 }
 
-/// Ends the message that has begun, where one has, for `usage` CKF_SIGN or CKF_VERIFY. The process goes on.
+/// Ends the message that has begun, if one has, for `usage` CKF_SIGN or CKF_VERIFY. The process goes on.
 pub(crate) fn abandon(session: &Session, usage: CK_FLAGS) {
     let mut operations = session.operations();
     let place = match usage {

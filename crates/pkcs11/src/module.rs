@@ -1,5 +1,5 @@
-//! The library between C_Initialize and C_Finalize, one for each process, and the module behind each of its
-//! slots. What a slot's token is, with its sessions and its login, no other slot knows of.
+//! The library between C_Initialize and C_Finalize, one for each process, and the module behind each of its slots.
+//! Slots share no token, session or login.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, RwLock};
@@ -18,22 +18,20 @@ use crate::session::{Session, Sessions};
 
 /// The state of one slot.
 pub(crate) struct Module {
-    /// Its number.
     pub(crate) slot: CK_SLOT_ID,
     /// The HSM behind it.
     pub(crate) hsm: Box<dyn Hsm>,
     /// Open sessions and the login.
     pub(crate) sessions: Sessions,
-    /// What is known of keys.
+    /// The key cache.
     pub(crate) keys: KeyCache,
-    /// What searches brought of objects.
+    /// The cache of search results.
     pub(crate) brought: Brought,
     personality: Personality,
     mechanisms: OnceLock<Vec<MechanismReply>>,
 }
 
 impl Module {
-    /// The module of a slot, over `hsm`.
     pub(crate) fn new(slot: CK_SLOT_ID, hsm: Box<dyn Hsm>) -> Self {
         Self {
             slot,
@@ -57,7 +55,7 @@ impl Module {
         self.brought.remove(handle);
     }
 
-    /// Forgets all objects: others may be seen now, or others may be there.
+    /// Forgets all objects, because the visible set may have changed.
     pub(crate) fn forget_objects(&self) {
         self.keys.clear();
         self.brought.clear();
@@ -68,7 +66,7 @@ impl Module {
         self.personality == Personality::CloudHsm
     }
 
-    /// Refuses a function that CloudHSM's module does not have to programs written for it.
+    /// In personality `cloudhsm`, refuses a function that CloudHSM's module lacks.
     pub(crate) fn only_token(&self) -> Result<()> {
         if self.is_cloudhsm() { Err(Ckr(CKR_FUNCTION_NOT_SUPPORTED)) } else { Ok(()) }
     }
@@ -83,7 +81,7 @@ impl Module {
         Ok(self.mechanisms.get_or_init(|| list))
     }
 
-    /// What the HSM says of a mechanism: CKR_MECHANISM_INVALID where it does not offer it.
+    /// The HSM's description of a mechanism: CKR_MECHANISM_INVALID if it does not offer it.
     pub(crate) fn mechanism(&self, kind: CK_MECHANISM_TYPE) -> Result<&MechanismReply> {
         self.mechanisms()?
             .iter()
@@ -94,20 +92,19 @@ impl Module {
 
 /// The state of one initialisation.
 pub(crate) struct Library {
-    /// By their slots' numbers, from 0; there is one at least.
+    /// Indexed by slot; never empty.
     pub(crate) modules: Vec<Module>,
     /// Whether C_Finalize has taken it out.
     ended: AtomicBool,
 }
 
 impl Library {
-    /// A library of these slots.
     pub(crate) fn new(modules: Vec<Module>) -> Self {
         Self { modules, ended: AtomicBool::new(false) }
     }
 
-    /// What a call that failed tells its caller. Where C_Finalize came while it ran, the login and
-    /// the objects that it missed had only gone with the library.
+    /// The error to return from a failed call. If C_Finalize ran meanwhile, that is the real cause of a missing login
+    /// or object.
     pub(crate) fn failure(&self, error: Ckr) -> Ckr {
         if self.ended.load(Ordering::Acquire) { Ckr(CKR_CRYPTOKI_NOT_INITIALIZED) } else { error }
     }
@@ -118,25 +115,25 @@ impl Library {
         module.ok_or(Ckr(CKR_SLOT_ID_INVALID))
     }
 
-    /// The session of a handle, which no two slots have both, and its module.
+    /// A handle's session and module. Handles are unique across slots.
     pub(crate) fn session(&self, handle: CK_SESSION_HANDLE) -> Result<(&Module, Arc<Session>)> {
         let of = |module| Some((module, Module::session(module, handle).ok()?));
         self.modules.iter().find_map(of).ok_or(Ckr(CKR_SESSION_HANDLE_INVALID))
     }
 }
 
-/// A CK_ULONG as it travels.
+/// A CK_ULONG in wire form.
 #[allow(clippy::useless_conversion)] // CK_ULONG is 32 bits wide on some targets.
 pub(crate) fn wide(value: CK_ULONG) -> u64 {
     u64::from(value)
 }
 
-/// A number from the wire as a CK_ULONG; what does not fit is no handle, number or size of ours.
+/// A wire number as a CK_ULONG. All our handles, numbers and sizes fit.
 pub(crate) fn narrow(value: u64) -> CK_ULONG {
     CK_ULONG::try_from(value).unwrap_or(CK_UNAVAILABLE_INFORMATION)
 }
 
-/// Where the library's state of this process is, or is not yet.
+/// Holds this process's library, once it is initialised.
 pub(crate) struct Gate {
     /// Held while C_Initialize or C_Finalize runs.
     lifecycle: Mutex<()>,
@@ -146,8 +143,7 @@ pub(crate) struct Gate {
 static GATE: PerProcess<Gate> = PerProcess::new(
     || Gate { lifecycle: Mutex::new(()), library: RwLock::new(None) },
     |parents| {
-        // Where the parent held the lock at the fork, its sockets stay open in this child; they
-        // are of no use to anybody, and close with it.
+        // If the parent held the lock at the fork, its sockets stay open, unused, until this child ends.
         if let Ok(library) = parents.library.try_read()
             && let Some(library) = library.as_ref()
         {
@@ -161,7 +157,7 @@ pub(crate) fn current() -> Result<Arc<Library>> {
     read(&GATE.get().library).clone().ok_or(Ckr(CKR_CRYPTOKI_NOT_INITIALIZED))
 }
 
-/// Puts in the library that `make` makes.
+/// Installs the library that `make` returns.
 ///
 /// # Errors
 /// CKR_CRYPTOKI_ALREADY_INITIALIZED, or `make`'s.

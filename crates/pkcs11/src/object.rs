@@ -61,9 +61,8 @@ pub(crate) fn copy(
     module.hsm.object(session.handle, request).map(narrow)
 }
 
-/// C_GetObjectSize. What an object takes in the HSM, masked
-/// and replicated, is nothing that a program could use: of one that is there, the size is
-/// CK_UNAVAILABLE_INFORMATION, as SoftHSM2 has it.
+/// C_GetObjectSize. The masked, replicated size is useless to a program, so the answer is CK_UNAVAILABLE_INFORMATION,
+/// as in SoftHSM2.
 pub(crate) fn size(
     module: &Module,
     session: &Session,
@@ -147,7 +146,7 @@ pub(crate) fn get_attributes(
     failures.result()
 }
 
-/// The answer to each of `kinds`: of what a search brought, or the HSM's.
+/// Answers each of `kinds`, from the cache or the HSM.
 fn attributes(
     module: &Module,
     session: &Session,
@@ -160,7 +159,7 @@ fn attributes(
         Answer::None => return module.hsm.attributes(session.handle, handle, kinds),
         Answer::Old => {}
     }
-    // The program goes through what it found a while ago: it will ask for more of this object.
+    // The program is walking through an older search result, and will read more of this object.
     let wanted = kinds.len();
     kinds.extend(brought::metadata_kinds());
     if kinds.len() > ATTRIBUTE_TYPES_MAX {
@@ -175,9 +174,8 @@ fn attributes(
     Ok(answers)
 }
 
-/// Which entries failed, and what the call returns for that: "If more than one case applies to the
-/// call … then the call may return any of the error codes" (section 5.7). What can't be helped
-/// goes before what a larger buffer helps.
+/// Which entries failed, and what the call returns for that: "If more than one case applies to the call … then the call
+/// may return any of the error codes" (section 5.7). Permanent errors win over a short buffer.
 #[derive(Default)]
 struct Failures {
     sensitive: bool,
@@ -220,7 +218,7 @@ pub(crate) struct Search {
 
 impl Search {
     fn page(&mut self, module: &Module, session: u64) -> Result<()> {
-        // A program may read what it finds; where it has found many objects and read none, it does not.
+        // Stop fetching attributes if the program has found many objects and read none.
         let answered = module.brought.answered();
         let reads = answered != self.answered || self.brought < brought::OBJECTS_MAX;
         self.answered = answered;
@@ -390,7 +388,7 @@ mod tests {
             assert_eq!(length(&module, &session, AES, CKA_VALUE), sensitive);
         }
         assert_eq!(asked(), ["find"]);
-        // What metadata does not say, and what no search found, is asked for.
+        // Cache misses go to the HSM.
         assert!(length(&module, &session, EC_PUBLIC, CKA_EC_PARAMS).0.is_ok());
         assert!(length(&module, &session, GENERIC, CKA_CLASS).0.is_ok());
         assert_eq!(asked(), ["find", "attributes", "attributes"]);

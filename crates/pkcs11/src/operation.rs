@@ -55,7 +55,7 @@ impl Operations {
             || self.sign_recover.as_ref().is_some_and(|sign| sign.waits_for_pin)
     }
 
-    /// The PIN was right: what waits for it may go on, this once.
+    /// The PIN was right: the waiting operations may run once.
     pub(crate) fn pin_was_given(&mut self) {
         if let Some(sign) = &mut self.sign {
             sign.waits_for_pin = false;
@@ -73,10 +73,10 @@ impl Operations {
         *self = Self { digest: self.digest.take(), ..Self::default() };
     }
 
-    /// The digest under way, where nothing is that works with a key.
+    /// The active digest, if no operation with a key is active.
     ///
     /// # Errors
-    /// CKR_STATE_UNSAVEABLE where something is, CKR_OPERATION_NOT_INITIALIZED where nothing at all is.
+    /// CKR_STATE_UNSAVEABLE if one is, CKR_OPERATION_NOT_INITIALIZED if nothing is active.
     pub(crate) fn saveable(&self) -> Result<&Digest> {
         let with_keys = [
             self.encrypt.is_some(),
@@ -98,7 +98,7 @@ impl Operations {
         }
     }
 
-    /// A digest in the place of everything but a search.
+    /// Replaces every operation but a search with this digest.
     pub(crate) fn only(&mut self, digest: Digest) {
         *self = Self { search: self.search.take(), digest: Some(digest), ..Self::default() };
     }

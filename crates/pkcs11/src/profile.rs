@@ -12,8 +12,8 @@ use crate::module::wide;
 
 /// The profiles that hold: the functions of the baseline, and those of 3.0's interfaces beside it.
 const PROFILES: [CK_PROFILE_ID; 2] = [CKP_BASELINE_PROVIDER, CKP_EXTENDED_PROVIDER];
-/// Handles are the profile's number on top of this one, which no HSM gives: a token object's count up from
-/// 1, and a session object's have the highest bit.
+/// A profile's handle is this plus its number. No HSM uses the range: token handles count from 1, and session handles
+/// have the top bit.
 const FIRST: u64 = 0x7fff_ffff_0000_0000;
 
 /// The profile of a handle.
@@ -31,7 +31,7 @@ pub(crate) fn refuse_change(handle: u64) -> Result<()> {
     if is(handle) { Err(Ckr(CKR_ACTION_PROHIBITED)) } else { Ok(()) }
 }
 
-/// What is found by a template that names CKO_PROFILE; `None` for others, which are the HSM's.
+/// The matches for a template that names CKO_PROFILE; `None` for other templates, which go to the HSM.
 pub(crate) fn find(template: &[Attribute]) -> Option<Vec<u64>> {
     let class = wide(CKO_PROFILE).to_le_bytes();
     let named =

@@ -1,7 +1,6 @@
-//! Signatures that their data is read out of (PKCS#11 2.40, sections 5.11.5 and 5.12.5): RSA's, of data
-//! that is signed as it is.
+//! Signatures with message recovery (PKCS#11 2.40, sections 5.11.5 and 5.12.5): RSA over unhashed data.
 //!
-//! One request each, whole.
+//! Each takes one request and has no multi-part form.
 
 use cryptoki_sys::*;
 use strongroom_wire::limits::DATA_BYTES_MAX;
@@ -21,7 +20,7 @@ use crate::session::Session;
 pub(crate) struct Recover {
     key: u64,
     mechanism: message::Mechanism,
-    /// The modulus's length in bytes: a signature's, and the most that one holds.
+    /// The modulus's length in bytes. It is the signature's length, and bounds the data.
     modulus_bytes: usize,
     /// Whether C_Login with CKU_CONTEXT_SPECIFIC must come before it is used.
     pub(crate) waits_for_pin: bool,

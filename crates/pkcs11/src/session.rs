@@ -18,7 +18,6 @@ use crate::operation::Operations;
 /// The next session's handle: never used twice in a process, not even after C_Finalize.
 static NEXT_HANDLE: AtomicU64 = AtomicU64::new(1);
 
-/// One session.
 pub(crate) struct Session {
     /// Its handle, and its number at the HSM.
     pub(crate) handle: u64,
@@ -45,16 +44,13 @@ impl Session {
     }
 }
 
-/// All sessions of the application.
 pub(crate) struct Sessions {
     table: RwLock<HashMap<u64, Arc<Session>>>,
-    /// Held where sessions open or close and where the login changes: their rules depend on
-    /// each other.
+    /// Held while sessions open or close and while the login changes: their rules depend on each other.
     order: Mutex<()>,
 }
 
 impl Sessions {
-    /// None yet.
     pub(crate) fn new() -> Self {
         Self { table: RwLock::new(HashMap::new()), order: Mutex::new(()) }
     }
@@ -86,13 +82,13 @@ impl Sessions {
         }
     }
 
-    /// Held, no session opens or closes and nobody logs in or out.
+    /// While you hold this, no session opens or closes and nobody logs in or out.
     pub(crate) fn in_order(&self) -> MutexGuard<'_, ()> {
         lock(&self.order)
     }
 
-    /// Runs `change` while no session opens or closes and nobody logs in or out, but only where no
-    /// session is open (C_InitToken).
+    /// Runs `change` while no session opens or closes and nobody logs in or out, but only if no session is open
+    /// (C_InitToken).
     pub(crate) fn while_none<T>(&self, change: impl FnOnce() -> Result<T>) -> Result<T> {
         let _order = self.in_order();
         if read(&self.table).is_empty() { change() } else { Err(Ckr(CKR_SESSION_EXISTS)) }
@@ -151,7 +147,7 @@ pub(crate) fn close_all(module: &Module) -> Result<()> {
     Ok(())
 }
 
-/// Ends what the HSM keeps for a session that was taken out of the table.
+/// Frees the HSM's state for a closed session.
 fn end(module: &Module, session: &Session) {
     if session.made_objects.load(Ordering::Relaxed) {
         // The session is closed to the application whether or not the HSM could be told; it drops

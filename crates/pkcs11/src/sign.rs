@@ -1,8 +1,7 @@
 //! Signing and MACing (PKCS#11 2.40, section 5.11), and the state that verifying shares.
 //!
-//! Where a mechanism hashes, RSA and ECDSA, the hash is computed here and only it travels: data of
-//! any size, one small request. HMAC goes to the HSM, whose key it needs; so does data that is
-//! signed as it is.
+//! For RSA and ECDSA the module hashes locally, so data of any size takes one small request. Data for HMAC and for
+//! unhashed signatures goes to the HSM.
 
 use std::sync::Arc;
 
@@ -25,21 +24,20 @@ use crate::session::Session;
 
 /// A signature being made or checked.
 pub(crate) struct Signing {
-    /// The key's handle.
     pub(crate) key: u64,
     mechanism: message::Mechanism,
     kind: Kind,
     info: Arc<KeyInfo>,
     hash: Option<Hash>,
-    /// The key's cipher's block, and so a whole CMAC, in bytes.
+    /// The cipher's block size in bytes, which is a full CMAC's length.
     block: usize,
     /// Whether its data may come in more than one request.
     in_parts: bool,
-    /// Whether it is checked.
+    /// Whether this is a verification.
     verifies: bool,
     /// The state of a MAC of which the first parts were sent, sealed by the HSM.
     state: Vec<u8>,
-    /// What Update calls gave; `None` before the first.
+    /// The input of Update calls; `None` before the first.
     gathered: Option<Gathered>,
     /// Whether C_Login with CKU_CONTEXT_SPECIFIC must come before it is used.
     pub(crate) waits_for_pin: bool,
@@ -53,7 +51,7 @@ enum Gathered {
     Data(Wiped),
 }
 
-/// What is sent to the HSM.
+/// The data for the HSM.
 pub(crate) struct Payload {
     /// The data or its hash.
     pub(crate) data: Wiped,
@@ -97,7 +95,7 @@ impl Signing {
         Ok(signing)
     }
 
-    /// What is known to be wrong already is said at the beginning, as PKCS#11 has it, and by the HSM again.
+    /// Reports wrong lengths at Init, as PKCS#11 requires. The HSM checks again.
     fn check_lengths(&self) -> Result<()> {
         let longest = self.hash.map_or(self.block, Hash::len);
         let mac = !self.kind.is_mac() || self.signature_length() <= longest;
@@ -112,7 +110,7 @@ impl Signing {
         if mac && salt { Ok(()) } else { Err(Ckr(CKR_MECHANISM_PARAM_INVALID)) }
     }
 
-    /// The mechanism as it travels.
+    /// The mechanism in wire form.
     pub(crate) fn mechanism(&self) -> message::Mechanism {
         self.mechanism.clone()
     }
@@ -142,12 +140,12 @@ impl Signing {
     /// Whether a signature to be verified may have this length.
     pub(crate) fn verifies_length(&self, length: usize) -> bool {
         let whole = self.signature_length();
-        // Programs that take r and s out of DER may leave zeros in front of both away; the halves stay equal.
+        // Programs that take r and s from DER may strip leading zeros from both; the halves stay equal.
         let shorter = self.kind == Kind::Ecdsa && (1..whole).contains(&length);
         length == whole || shorter && length.is_multiple_of(2)
     }
 
-    /// The length of a MAC in bytes that the parameter says.
+    /// The MAC length in bytes that the parameter asks for.
     fn cut_length(&self) -> usize {
         match &self.mechanism.parameter {
             Some(Parameter::MacLength(length)) => usize::try_from(*length).unwrap_or(usize::MAX),
@@ -156,12 +154,12 @@ impl Signing {
         }
     }
 
-    /// The hash that is computed here, where one is.
+    /// The hash that is computed here, if one is.
     fn local_hash(&self) -> Option<Hash> {
         self.hash.filter(|_| !self.kind.is_mac())
     }
 
-    /// Takes a piece of the data. What is more than one request of a MAC goes to the HSM.
+    /// Takes a piece of the data. Sends MAC data ahead once it exceeds one request.
     pub(crate) fn update(&mut self, module: &Module, session: &Session, data: &[u8]) -> Result<()> {
         let hash = self.local_hash();
         if self.gathered.is_none() {
@@ -204,7 +202,7 @@ impl Signing {
         Ok(())
     }
 
-    /// A part of a MAC as it travels.
+    /// The request for one part of a MAC.
     fn part(&mut self, data: Vec<u8>, last: bool, signature: Vec<u8>) -> Operation {
         Operation::MacPart(MacPart {
             handle: self.key,
@@ -217,7 +215,7 @@ impl Signing {
         })
     }
 
-    /// What asks the HSM for the signature of a payload, or with `signature` for its check.
+    /// The request to sign a payload, or to verify `signature`.
     pub(crate) fn request(&mut self, payload: Payload, signature: Option<Vec<u8>>) -> Operation {
         let Payload { mut data, prehashed } = payload;
         // The message that takes it wipes it.
@@ -234,8 +232,8 @@ impl Signing {
         }
     }
 
-    /// Refuses what takes all data at once after a part was given (PKCS#11 2.40, section 5.11, C_Sign:
-    /// "cannot be used to terminate a multi-part operation").
+    /// Refuses a single-part call after an Update (PKCS#11 2.40, section 5.11, C_Sign: "cannot be used to terminate a
+    /// multi-part operation").
     fn not_in_parts(&self) -> Result<()> {
         if self.gathered.is_some() { Err(Ckr(CKR_OPERATION_ACTIVE)) } else { Ok(()) }
     }
@@ -318,7 +316,7 @@ pub(crate) fn update(module: &Module, session: &Session, data: Input<'_>) -> Res
     take(module, session, &mut session.operations().sign, data.bytes())
 }
 
-/// C_SignUpdate and C_VerifyUpdate, with the session's operations in hand.
+/// C_SignUpdate and C_VerifyUpdate, with the session's operations locked.
 pub(crate) fn take(
     module: &Module,
     session: &Session,

@@ -22,7 +22,7 @@ use crate::session::Session;
 pub(crate) const MANUFACTURER: &str = "Strongroom";
 const MODEL: &str = "Strongroom HSM";
 
-/// Text as PKCS#11 has it: padded with blanks, without an end, cut between characters.
+/// PKCS#11 text: padded with blanks, unterminated, cut between characters.
 pub(crate) fn padded<const N: usize>(text: &str) -> [u8; N] {
     let mut field = [b' '; N];
     let end = (0..=text.len().min(N)).rev().find(|&end| text.is_char_boundary(end)).unwrap_or(0);
@@ -89,7 +89,7 @@ pub(crate) fn token_info(module: &Module) -> Result<CK_TOKEN_INFO> {
     })
 }
 
-/// The HSM's own software version; the library's where it does not say.
+/// The HSM's own software version; the library's if it does not say.
 fn firmware(module: &Module) -> CK_VERSION {
     match module.hsm.hsm_info() {
         Ok(info) => CK_VERSION {
@@ -165,7 +165,7 @@ pub(crate) fn mechanism_info(
     })
 }
 
-/// The library signs messages of a process (C_MessageSignInit) with whatever signs at all.
+/// Every signing mechanism also works with C_MessageSignInit.
 fn with_messages(flags: CK_FLAGS) -> CK_FLAGS {
     let signs = if flags & CKF_SIGN != 0 { CKF_MESSAGE_SIGN } else { 0 };
     let verifies = if flags & CKF_VERIFY != 0 { CKF_MESSAGE_VERIFY } else { 0 };

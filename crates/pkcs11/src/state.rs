@@ -1,9 +1,8 @@
-//! A digest's state, taken out of one session and put into another (PKCS#11 2.40, section 5.6,
-//! C_GetOperationState): what Java's `MessageDigest.clone` does, for one.
+//! Moves a digest's state between sessions (PKCS#11 2.40, section 5.6, C_GetOperationState), as Java's
+//! `MessageDigest.clone` does.
 //!
-//! Digests of SHA-1 and SHA-2 only. SHA-3's state the backend keeps to itself, and what works with a key
-//! is under way in the HSM: both are CKR_STATE_UNSAVEABLE. A state holds the last bytes of the data, up to
-//! a block, in the open, as their application had them.
+//! Only SHA-1 and SHA-2 work. The backend hides SHA-3's state, and keyed operations run in the HSM: both give
+//! CKR_STATE_UNSAVEABLE. A state holds up to a block of the data in plaintext.
 
 use cryptoki_sys::*;
 use strongroom_crypto::{Hash, Hasher};
@@ -14,10 +13,9 @@ use crate::digest::Digest;
 use crate::error::{Ckr, Result};
 use crate::session::Session;
 
-/// What a state begins with; then the hash's CKM_ number in 8 bytes, little-endian, the hash's own state,
-/// and the check.
+/// A state's prefix. Then come the hash's CKM_ number in 8 bytes, little-endian, the hash's own state, and the check.
 const FORMAT: &[u8; 8] = b"SRdigst1";
-/// The first bytes of the SHA-256 of all before them: they know a state that was damaged on its way.
+/// The check is a truncated SHA-256 of everything before it. It detects a damaged state.
 const CHECK_BYTES: usize = 8;
 /// Longer than the longest state there is.
 const STATE_BYTES_MAX: usize = 1024;
@@ -36,7 +34,7 @@ pub(crate) fn get(session: &Session, output: &mut Output<'_>) -> Result<()> {
     output.write(&all).map(drop)
 }
 
-/// C_SetOperationState: in the place of all that the session has under way, but a search.
+/// C_SetOperationState. Replaces all of the session's operations except a search.
 pub(crate) fn set(session: &Session, state: Input<'_>, keys: [CK_OBJECT_HANDLE; 2]) -> Result<()> {
     let state = state.at_most(STATE_BYTES_MAX, CKR_SAVED_STATE_INVALID)?;
     let digest = read(state).ok_or(Ckr(CKR_SAVED_STATE_INVALID))?;
@@ -91,7 +89,7 @@ mod tests {
             set(&second, input(&saved), [0; 2]).unwrap();
             digest::update(&second, input(b"end")).unwrap();
             assert_eq!(output(Some(64), |out| digest::finish(&second, out)).2, expected);
-            // One that has only begun, over one that is under way.
+            // A fresh state replaces an active digest.
             begin(&module, &second, CKM_SHA3_256);
             set(&second, input(&empty), [0; 2]).unwrap();
             digest::update(&second, input(&[7; 200])).unwrap();

@@ -10,7 +10,7 @@ use strongroom_wire::vendor::CKA_STRONGROOM_VERSION;
 
 use crate::module::{narrow, wide};
 
-/// What an attribute's value is made of.
+/// The type of an attribute's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Form {
     /// Bytes, text, a CK_BBOOL, a date.
@@ -60,7 +60,7 @@ pub(crate) fn standard(kind: u64) -> u64 {
     if kind == CKA_CLOUDHSM_PARAMETER_SET { wide(CKA_PARAMETER_SET) } else { kind }
 }
 
-/// A value of the machine's as it travels. `form` is not [`Form::Template`].
+/// Converts a native value to wire form. `form` is not [`Form::Template`].
 #[must_use]
 pub(crate) fn to_wire(form: Form, value: &[u8]) -> Vec<u8> {
     const NATIVE: usize = size_of::<CK_ULONG>();
@@ -76,7 +76,7 @@ pub(crate) fn to_wire(form: Form, value: &[u8]) -> Vec<u8> {
     numbers.iter().flat_map(|number| wide(CK_ULONG::from_ne_bytes(*number)).to_le_bytes()).collect()
 }
 
-/// A value of the wire's as the machine has it. `form` is not [`Form::Template`].
+/// Converts a wire value to native form. `form` is not [`Form::Template`].
 #[must_use]
 pub(crate) fn from_wire(form: Form, value: &[u8]) -> zeroize::Zeroizing<Vec<u8>> {
     let right_length = match form {

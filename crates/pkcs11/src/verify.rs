@@ -102,9 +102,8 @@ pub(crate) fn finish_signature(module: &Module, session: &Session) -> Result<()>
     })
 }
 
-/// The signature, where it has the length that the key's signatures have: "If the signature can be
-/// seen to be invalid purely on the basis of its length, then CKR_SIGNATURE_LEN_RANGE should be
-/// returned" (section 5.12, C_Verify).
+/// The signature, if it has the length that the key's signatures have: "If the signature can be seen to be invalid
+/// purely on the basis of its length, then CKR_SIGNATURE_LEN_RANGE should be returned" (section 5.12, C_Verify).
 pub(crate) fn checked_length(verify: &Signing, signature: Input<'_>) -> Result<Vec<u8>> {
     if !verify.verifies_length(signature.len()) {
         return Err(Ckr(CKR_SIGNATURE_LEN_RANGE));
@@ -295,7 +294,7 @@ mod tests {
             let other = verify(&module, &session, input(&data[1..]), input(&whole.2));
             assert_eq!(other, Err(Ckr(CKR_SIGNATURE_INVALID)));
         }
-        // What fits one request is one request.
+        // Data that fits one request takes only one.
         lock(&fake).asked.clear();
         begin_sign(&module, &session, CKM_SHA256_HMAC, GENERIC).unwrap();
         let fits = input(&data[..DATA_BYTES_MAX]);

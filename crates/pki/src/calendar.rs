@@ -1,4 +1,4 @@
-//! Dates of UTC from counts of seconds and days since 1970, as texts that are signed and shown need them.
+//! UTC dates from seconds and days since 1970.
 
 /// Seconds in a day.
 pub const DAY_SECONDS: u64 = 86_400;

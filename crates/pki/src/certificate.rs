@@ -1,4 +1,4 @@
-//! What the checks need to know of one certificate, taken from its DER once.
+//! A certificate, parsed once into the fields that the checks need.
 
 use aws_lc_rs::digest;
 use der::asn1::{AnyRef, ObjectIdentifier};
@@ -35,7 +35,7 @@ pub const CA_EXTENSIONS: &[ObjectIdentifier] = &[BASIC_CONSTRAINTS, KEY_USAGE];
 pub const LEAF_EXTENSIONS: &[ObjectIdentifier] =
     &[BASIC_CONSTRAINTS, KEY_USAGE, EXTENDED_KEY_USAGE, SUBJECT_ALT_NAME];
 
-/// Why bytes are no certificate: the parser's words.
+/// The parser's message for a malformed certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Malformed(String);
@@ -52,7 +52,7 @@ impl From<der::Error> for Malformed {
     }
 }
 
-/// A moment outside of a certificate's time, which begins or ended at a date.
+/// A time outside a certificate's validity, with the date of its start or end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OutOfTime {
     /// Before it.
@@ -72,17 +72,17 @@ pub struct Certificate {
     pub subject: Vec<u8>,
     /// SubjectPublicKeyInfo, DER.
     pub public_key: Vec<u8>,
-    /// What basicConstraints says; `None` where there is none.
+    /// The CA flag of basicConstraints; `None` if there is none.
     pub is_ca: Option<bool>,
-    /// How many CAs may stand between this one and a leaf, where basicConstraints limits it.
+    /// How many CAs may stand between this one and a leaf, if basicConstraints limits it.
     pub path_length: Option<u8>,
-    /// What keyUsage says (keyCertSign); `None` where there is none.
+    /// keyUsage's keyCertSign; `None` if there is none.
     pub may_sign_certificates: Option<bool>,
-    /// What keyUsage says (digitalSignature); `None` where there is none.
+    /// keyUsage's digitalSignature; `None` if there is none.
     pub may_sign_data: Option<bool>,
     /// Whether extendedKeyUsage has serverAuth.
     pub for_servers: bool,
-    /// Whether extendedKeyUsage has clientAuth; `None` where there is none.
+    /// Whether extendedKeyUsage has clientAuth; `None` if there is none.
     pub for_clients: Option<bool>,
     /// The URIs of subjectAltName.
     pub uris: Vec<String>,
@@ -92,7 +92,7 @@ pub struct Certificate {
     not_after: Time,
     extensions: Vec<(ObjectIdentifier, bool)>,
     algorithm: AlgorithmIdentifierOwned,
-    /// TBSCertificate as it came, never an encoding of what was understood.
+    /// TBSCertificate as received, never re-encoded.
     signed: Vec<u8>,
     signature: Vec<u8>,
 }
@@ -183,7 +183,7 @@ impl Certificate {
         &self.der
     }
 
-    /// The subject's first common name (CN), where it is text.
+    /// The subject's first common name (CN), if it is text.
     #[must_use]
     pub fn common_name(&self) -> Option<&str> {
         self.common_names.first().and_then(|name| std::str::from_utf8(name).ok())
@@ -258,14 +258,14 @@ impl Certificate {
         signature::verify(&self.algorithm, &issuer.public_key, &self.signed, &self.signature)
     }
 
-    /// What binds a login to a TLS connection with this certificate's owner (`tls-server-end-point`); none for
+    /// The hash that binds a login to a TLS connection with this certificate's owner (`tls-server-end-point`); none for
     /// signatures without a hash of their own.
     #[must_use]
     pub fn end_point(&self) -> Option<Vec<u8>> {
         signature::end_point(&self.algorithm, &self.der)
     }
 
-    /// SHA-256 of the SubjectPublicKeyInfo: what pins name a key by.
+    /// SHA-256 of the SubjectPublicKeyInfo, as used in pins.
     #[must_use]
     pub fn public_key_sha256(&self) -> [u8; 32] {
         let mut bytes = [0; 32];

@@ -13,7 +13,7 @@ struct EcdsaSignature<'a> {
 /// From r and s, each as long as the order (PKCS#11 2.40, section 2.3.1), to DER.
 ///
 /// # Errors
-/// Where the length is odd.
+/// If the length is odd.
 pub fn ecdsa_to_der(signature: &[u8]) -> Result<Vec<u8>, der::Error> {
     let (r, s) = signature.split_at(signature.len() / 2);
     if r.len() != s.len() {
@@ -22,7 +22,7 @@ pub fn ecdsa_to_der(signature: &[u8]) -> Result<Vec<u8>, der::Error> {
     EcdsaSignature { r: UintRef::new(r)?, s: UintRef::new(s)? }.to_der()
 }
 
-/// From DER to r and s, each of `bytes` bytes; `None` where it is no signature of that size.
+/// From DER to r and s, each of `bytes` bytes; `None` if it is not a signature of that size.
 #[must_use]
 pub fn ecdsa_from_der(der: &[u8], bytes: usize) -> Option<Vec<u8>> {
     let signature = EcdsaSignature::from_der(der).ok()?;

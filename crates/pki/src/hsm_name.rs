@@ -15,7 +15,7 @@ pub struct HsmName {
 }
 
 impl HsmName {
-    /// The name in a URI; `None` where it is none.
+    /// The name in a URI; `None` if it is malformed.
     #[must_use]
     pub fn from_uri(uri: &str) -> Option<Self> {
         let (cluster_id, hsm_id) = uri.strip_prefix(SCHEME)?.split_once('/')?;

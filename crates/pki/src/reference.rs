@@ -1,11 +1,10 @@
 //! References: private key files that name a key in the HSM instead of holding one.
 //!
-//! `cloudhsm-cli key generate-file` writes them, the OpenSSL provider reads them. A reference is a
-//! PKCS#8 key (RFC 5958) whose public part is true, and where the private number would stand, it names
-//! the key. Its layout is documented in `docs/manual/cloudhsm-cli.md`.
+//! `cloudhsm-cli key generate-file` writes them, the OpenSSL provider reads them. A reference is a PKCS#8 key (RFC
+//! 5958) whose public part is real, and whose private number names the key. Its layout is documented in
+//! `docs/manual/cloudhsm-cli.md`.
 //!
-//! What is read may be any private key file that a program opens: nothing of one that is no reference
-//! is copied.
+//! The input may be any private key file that a program opens. Nothing is copied unless it is a reference.
 
 use der::asn1::{AnyRef, BitStringRef, OctetStringRef, UintRef};
 use der::oid::ObjectIdentifier;
@@ -13,8 +12,7 @@ use der::{Decode as _, Encode as _, Sequence};
 use pkcs8::PrivateKeyInfoRef;
 use x509_cert::spki::SubjectPublicKeyInfoRef;
 
-/// What the private number of a reference begins with; the key's handle follows, eight bytes,
-/// big-endian.
+/// The prefix of a reference's private number; the key's handle follows, eight bytes, big-endian.
 pub const MAGIC: &[u8; 16] = b"STRONGROOM-REF-1";
 /// The magic and the handle.
 const NUMBER_BYTES: usize = MAGIC.len() + 8;
@@ -22,7 +20,7 @@ const NUMBER_BYTES: usize = MAGIC.len() + 8;
 const RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1");
 const EC: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
 const ED25519: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.101.112");
-/// Of an Ed25519 private key, in bytes.
+/// The length of an Ed25519 private key, in bytes.
 const ED25519_BYTES: usize = 32;
 
 /// A private key in the HSM.
@@ -67,8 +65,8 @@ struct EcPrivateKey<'a> {
 }
 
 impl Reference {
-    /// PKCS#8 in DER; `None` where there is no such form of the key's algorithm: RSA, elliptic curves
-    /// and Ed25519 have one.
+    /// PKCS#8 in DER; `None` if there is no such form of the key's algorithm: RSA, elliptic curves and Ed25519 have
+    /// one.
     #[must_use]
     pub fn to_der(&self) -> Option<Vec<u8>> {
         let info = SubjectPublicKeyInfoRef::from_der(&self.public_key).ok()?;
@@ -106,7 +104,7 @@ impl Reference {
         key.to_der().ok()
     }
 
-    /// The reference in a PKCS#8 file; `None` where it holds anything else.
+    /// The reference in a PKCS#8 file; `None` if it holds anything else.
     #[must_use]
     pub fn from_der(der: &[u8]) -> Option<Self> {
         let info = PrivateKeyInfoRef::from_der(der).ok()?;
@@ -155,7 +153,7 @@ fn rsa_private_key(public_key: &[u8], number: &[u8]) -> der::Result<Vec<u8>> {
     key.to_der()
 }
 
-/// The handle in a private number, where it is a reference's: nothing but zeros may stand before it.
+/// The handle in a private number, if it is a reference's: nothing but zeros may stand before it.
 fn handle_in(number: &[u8]) -> Option<u64> {
     let (zeros, number) = number.split_at(number.len().checked_sub(NUMBER_BYTES)?);
     let handle = number.strip_prefix(MAGIC)?;

@@ -1,5 +1,4 @@
-//! What a cluster asks its owner to sign (PKCS#10, RFC 2986), and names as they stand in such requests and in
-//! certificates.
+//! A cluster's signing request (PKCS#10, RFC 2986), and names as they appear in such requests and in certificates.
 
 use der::asn1::{AnyRef, ObjectIdentifier};
 use der::{Decode, Encode, Tag, Tagged};
@@ -13,7 +12,7 @@ use crate::signature;
 /// One part of a name, as in `CN=cluster-1`: names must come out as they went in, byte for byte.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamePart {
-    /// What it is.
+    /// Its attribute type.
     pub kind: ObjectIdentifier,
     /// How its text is encoded.
     pub tag: Tag,
@@ -24,7 +23,7 @@ pub struct NamePart {
 /// A request whose key has signed it.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// In its order.
+    /// The subject's parts, in order.
     pub subject: Vec<NamePart>,
     /// SubjectPublicKeyInfo, DER.
     pub public_key: Vec<u8>,
@@ -34,7 +33,7 @@ impl Request {
     /// Reads the one request in a PEM text.
     ///
     /// # Errors
-    /// [`Malformed`], also where its own key has not signed it.
+    /// [`Malformed`], also if its own key has not signed it.
     pub fn from_pem(pem: &str) -> Result<Self, Malformed> {
         let bad = |problem: String| Malformed::new(format!("no certification request: {problem}"));
         // The second label is Microsoft's and old OpenSSL's.
@@ -52,7 +51,7 @@ impl Request {
 /// The parts of a name, DER.
 ///
 /// # Errors
-/// [`Malformed`], also where one part is several at once (`CN=a+O=b`).
+/// [`Malformed`], also if one part is several at once (`CN=a+O=b`).
 pub fn name_parts(name: &[u8]) -> Result<Vec<NamePart>, Malformed> {
     parts(&Name::from_der(name)?)
 }

@@ -16,7 +16,7 @@ use der::asn1::{AnyRef, ObjectIdentifier, UintRef};
 use der::{Decode, Sequence};
 use x509_cert::spki::{AlgorithmIdentifierOwned, AlgorithmIdentifierRef, SubjectPublicKeyInfoRef};
 
-/// What the list has, in words.
+/// The allow-list, for error messages.
 pub const ALLOWED: &str = "RSA of 2048 to 8192 bits (PKCS#1 v1.5 or PSS) and ECDSA on P-256, P-384 or \
                            P-521, with SHA-256, SHA-384 or SHA-512";
 
@@ -39,10 +39,10 @@ const SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.
 const SHA384: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.2");
 const SHA512: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.3");
 
-/// Why a key or a signature does not count.
+/// Why a key or a signature is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// It is not on the list: what it is, with its article.
+    /// It is not on the list. Holds its name, with an article.
     #[error("{0} is not allowed ({ALLOWED} are)")]
     NotAllowed(String),
     /// It is on the list, and wrong.
@@ -129,7 +129,7 @@ pub fn verify_message(key: &[u8], message: &[u8], signature: &[u8]) -> Result<()
 }
 
 /// The hash of a certificate that stands for its TLS connection, as RFC 5929 (section 4.1) has it: by the hash of the
-/// certificate's own signature. None where that names none by itself, as RSASSA-PSS and Ed25519.
+/// certificate's own signature. None if that names none by itself, as RSASSA-PSS and Ed25519.
 pub(crate) fn end_point(
     algorithm: &AlgorithmIdentifierOwned,
     certificate: &[u8],
@@ -244,7 +244,7 @@ struct PssParameters<'a> {
     trailer: Option<u8>,
 }
 
-/// The hash, where all other parameters follow from it: the verification takes no others.
+/// The hash, if all other parameters follow from it: the verification takes no others.
 fn pss_hash(identifier: &AlgorithmIdentifierOwned) -> Option<Hash> {
     let parameters: PssParameters<'_> =
         AnyRef::from(identifier.parameters.as_ref()?).decode_as().ok()?;
@@ -263,7 +263,7 @@ fn pss_hash(identifier: &AlgorithmIdentifierOwned) -> Option<Hash> {
     follows.then_some(hash)
 }
 
-/// The names of those that people meet.
+/// The names of common algorithms.
 fn name(oid: ObjectIdentifier) -> String {
     match oid.to_string().as_str() {
         "1.2.840.113549.1.1.1" => "RSA".into(),

@@ -98,7 +98,7 @@ pub(crate) fn parse(
     Ok(Parsed { parameters, salt, check, header, ciphertext })
 }
 
-/// Opens a blob under its key; `wrong` is the error where the key is another.
+/// Opens a blob under its key; `wrong` is the error if the key is another.
 pub(crate) fn open(
     parsed: &Parsed<'_>,
     key: &SecretBytes,

@@ -1,4 +1,4 @@
-//! What goes wrong with a seal, by whose fault it is.
+//! A seal's errors, grouped by who is at fault.
 
 use std::path::{Path, PathBuf};
 
@@ -29,9 +29,9 @@ pub enum Error {
     /// The file system's fault.
     #[error("{}: {source}", path.display())]
     Io {
-        /// Of what.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The system's error.
         source: std::io::Error,
     },
     /// The crypto backend's fault.

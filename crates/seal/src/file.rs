@@ -24,8 +24,7 @@ impl FileSeal {
     /// Opens the key file, or makes it.
     ///
     /// # Errors
-    /// Where the file can't be read or made, is not 32 bytes long, or others than its owner may
-    /// read it.
+    /// If the file can't be read or made, is not 32 bytes long, or others than its owner may read it.
     pub fn open_or_create(path: &Path) -> Result<Self, Error> {
         tracing::warn!(
             key_file = %path.display(),

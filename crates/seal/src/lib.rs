@@ -4,7 +4,7 @@
 //! can open that seal. A seal must never write or log what it seals, and one that does not open leaves everything as it
 //! is: the HSM stays locked, nothing is destroyed.
 //!
-//! - [`Seal`]: what every way of sealing offers.
+//! - [`Seal`]: the interface of all seals.
 //! - [`FileSeal`]: a key in a file. For development: whoever reads the folder reads the keys.
 //! - [`PassphraseSeal`]: an operator's passphrase, by Argon2id.
 //! - [`keep`], [`fetch`], [`destroy`]: a secret in a sealed file.
@@ -38,22 +38,20 @@ pub trait Seal: Send + Sync {
     /// Seals a secret.
     ///
     /// # Errors
-    /// Where the backend fails.
+    /// If the backend fails.
     fn seal(&self, secret: &[u8]) -> Result<Vec<u8>, Error>;
 
     /// Opens what [`Seal::seal`] made.
     ///
     /// # Errors
-    /// [`Error::WrongPassphrase`] or [`Error::WrongKey`] where this seal is not the one that it was
-    /// sealed with, [`Error::OtherSeal`] where it is of another kind, [`Error::Damaged`] where the
-    /// bytes have changed.
+    /// [`Error::WrongPassphrase`] or [`Error::WrongKey`] if this seal is not the one that it was sealed with,
+    /// [`Error::OtherSeal`] if it is of another kind, [`Error::Damaged`] if the bytes have changed.
     fn open(&self, sealed: &[u8]) -> Result<SecretBytes, Error>;
 
-    /// Destroys for ever what this seal keeps to open what it sealed; one that keeps nothing does
-    /// nothing.
+    /// Destroys this seal's own key for good, if it keeps one.
     ///
     /// # Errors
-    /// Where the file system fails.
+    /// If the file system fails.
     fn destroy(&self) -> Result<(), Error> {
         Ok(())
     }
@@ -65,15 +63,15 @@ const SEALED_FILE_BYTES_MAX: u64 = 1024 * 1024;
 /// Seals `secret` into the file `path`, durably: after a crash there is the old file or the new.
 ///
 /// # Errors
-/// Where the seal or the file system fails.
+/// If the seal or the file system fails.
 pub fn keep(seal: &dyn Seal, path: &Path, secret: &[u8]) -> Result<(), Error> {
     write_atomically(path, &seal.seal(secret)?)
 }
 
-/// Opens the sealed file `path`; `None` where there is none.
+/// Opens the sealed file `path`; `None` if there is none.
 ///
 /// # Errors
-/// As [`Seal::open`], and where the file can't be read.
+/// As [`Seal::open`], or if the file can't be read.
 pub fn fetch(seal: &dyn Seal, path: &Path) -> Result<Option<SecretBytes>, Error> {
     match write::read_bounded(path, SEALED_FILE_BYTES_MAX)? {
         Some(sealed) => seal.open(&sealed).map(Some),

@@ -33,7 +33,7 @@ pub struct PassphraseSeal {
     cost: Cost,
 }
 
-/// What a guess costs.
+/// Argon2's cost parameters.
 #[derive(Clone, Copy)]
 pub(crate) struct Cost {
     pub(crate) memory_kib: u32,

@@ -13,7 +13,7 @@ use crate::Error;
 /// fsync of the folder.
 ///
 /// # Errors
-/// Where the file system fails; `path` is then as it was.
+/// If the file system fails; `path` is then as it was.
 pub fn write_atomically(path: &Path, contents: &[u8]) -> Result<(), Error> {
     let temporary = beside(path);
     let written = write_new(&temporary, contents)
@@ -30,7 +30,7 @@ pub fn write_atomically(path: &Path, contents: &[u8]) -> Result<(), Error> {
 /// old blocks all the same: a sealed file's true end is that of its seal's key.
 ///
 /// # Errors
-/// Where the file system fails; a file that is missing is no failure.
+/// If the file system fails; a file that is missing is no failure.
 pub fn destroy(path: &Path) -> Result<(), Error> {
     let mut file = match OpenOptions::new().write(true).open(path) {
         Ok(file) => file,
@@ -44,7 +44,7 @@ pub fn destroy(path: &Path) -> Result<(), Error> {
     sync_folder(path)
 }
 
-/// A file's contents, `None` where there is no file.
+/// A file's contents, `None` if there is no file.
 pub(crate) fn read_bounded(path: &Path, bytes_max: u64) -> Result<Option<Vec<u8>>, Error> {
     let file = match File::open(path) {
         Ok(file) => file,
@@ -68,7 +68,7 @@ fn beside(path: &Path) -> PathBuf {
 }
 
 fn write_new(path: &Path, contents: &[u8]) -> Result<(), Error> {
-    // What a crash left behind is removed first, so that the mode below holds for the new file.
+    // Remove any leftover from a crash first, so that the mode below holds for the new file.
     match std::fs::remove_file(path) {
         Ok(()) => {}
         Err(error) if error.kind() == ErrorKind::NotFound => {}

@@ -1,8 +1,7 @@
-//! The audit chain's form, which is `strongroom-audit`'s, and how its rows are read and taken away.
+//! Reads and prunes the audit chain's rows. `strongroom-audit` defines their format.
 //!
-//! A row's plaintext is the record's kind, hash and body, sealed under the audit key. The head of the
-//! chain is in the store's sealed head, written in the same transaction: a record that is taken away,
-//! also the last, is missed.
+//! A row's plaintext is the record's kind, hash and body, sealed under the audit key. The head of the chain is in the
+//! store's sealed head, written in the same transaction, so any removed record is noticed, even the last.
 
 pub use strongroom_audit::records::{
     ActorKind, AllowanceRecord, ChangeRecord, HeadRecord, InstallRecord, PrunedRecord, StartRecord,
@@ -28,12 +27,12 @@ pub struct Prune {
     pub user_name: String,
 }
 
-/// What there is of a chain.
+/// The stored part of a chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Extent {
-    /// Which chain of the HSM's it is.
+    /// Identifies the chain among this HSM's.
     pub chain_id: [u8; 16],
-    /// The chain before its first record that is there.
+    /// The chain's state before the first stored record.
     pub before: Chain,
     /// Its end.
     pub end: Chain,
@@ -51,12 +50,10 @@ impl AuditReader {
         Self { readers }
     }
 
-    /// Records from `from` on, in order and without gaps, until their bodies are `bytes_max` bytes
-    /// together; the first one whatever its length.
+    /// Consecutive records starting at `from`, up to `bytes_max` bytes of bodies but at least one.
     ///
     /// # Errors
-    /// [`Error::Tampered`] where a row does not open, [`Error::Closed`] after [`AuditReader::close`],
-    /// or the database's.
+    /// [`Error::Tampered`] if a row does not open, [`Error::Closed`] after [`AuditReader::close`], or a database error.
     pub fn read(&self, from: u64, bytes_max: usize) -> Result<Vec<Record>, Error> {
         self.readers.with(|connection, opener| read(connection, opener, from, bytes_max))
     }
@@ -106,7 +103,7 @@ pub(crate) fn check(
     let mut chain = head.audit_pruned;
     let from = from.max(chain.sequence + 1);
     if from > chain.sequence + 1 {
-        // The record before `from` is believed; its seal is checked all the same.
+        // The record before `from` is trusted; its seal is checked all the same.
         let before = records(connection, opener, from - 1, 1)?;
         chain = before.first().ok_or_else(|| missing(from - 1))?.chain();
     }

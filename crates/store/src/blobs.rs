@@ -16,11 +16,11 @@ impl BlobReader {
         Self { readers }
     }
 
-    /// The masked object, `None` where no committed entry left one.
+    /// The masked object, `None` if no committed entry left one.
     ///
     /// # Errors
-    /// [`Error::Tampered`] where the row does not open, [`Error::Closed`] after
-    /// [`BlobReader::close`], or the database's.
+    /// [`Error::Tampered`] if the row does not open, [`Error::Closed`] after [`BlobReader::close`], or a database
+    /// error.
     pub fn read(&self, id: ObjectId) -> Result<Option<Vec<u8>>, Error> {
         self.readers.with(|connection, opener| {
             let row: Option<(i64, Vec<u8>)> = connection

@@ -1,4 +1,4 @@
-//! What all HSMs of a cluster keep together: its keys, by epoch and generation.
+//! The keys that all HSMs of a cluster share, by epoch and generation.
 
 use std::sync::Arc;
 
@@ -9,26 +9,25 @@ use zeroize::Zeroize;
 
 use crate::{Error, KeyRing};
 
-/// What an error calls it.
+/// The name in error messages.
 pub(crate) const NAME: &str = "the cluster's secrets";
 const FORMAT: u32 = 1;
 /// Epochs whose log and ticket keys are kept, so that secrets stay short enough to be sealed to each
 /// member in one log entry. An entry that is opened is a few epochs old at most.
 const EPOCHS_KEPT: u64 = 32;
-/// Generations of the cluster key that are kept: the certified one is among them unless the owner has
-/// left so many removals unanswered.
+/// Generations of the cluster key that are kept: the certified one is among them unless the owner has left this many
+/// removals unanswered.
 const GENERATIONS_KEPT: usize = 16;
 /// The first generation of the cluster key.
 const FIRST_GENERATION: u64 = 1;
 
-/// Why secrets are made anew.
+/// The reason for a rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rotation {
-    /// The older ones are in members' hands alone: what was sealed with them still counts.
+    /// Only members hold the older secrets, so data sealed with them stays valid.
     Routine,
-    /// Somebody who is no member may hold the older ones: what clients keep of session objects under
-    /// older ticket keys opens no more, and there is a new cluster key. Logins go on: the vault knows
-    /// each login's own key.
+    /// A non-member may hold the older secrets. The cluster gets a new key, and clients' copies of session objects
+    /// under older ticket keys no longer open. Logins go on: the vault knows each login's key.
     Exposed {
         /// The new key's generation, above the present one.
         generation: u64,
@@ -38,9 +37,9 @@ pub enum Rotation {
 /// A cluster's secrets at one epoch. A new epoch is a new value; a clone shares the keys.
 #[derive(Clone)]
 pub struct ClusterSecrets {
-    /// What sealed objects name as theirs; random, kept by a restored clone.
+    /// Ties sealed objects to this cluster. It is random, and a restored clone keeps it.
     pub masking_domain: [u8; 16],
-    /// Whether the cluster keeps FIPS mode's rules: from its beginning on, and for ever.
+    /// Whether the cluster follows FIPS mode's rules. It never changes.
     pub fips_mode: bool,
     /// Seals objects.
     pub masking: KeyRing,
@@ -71,10 +70,10 @@ impl ClusterKey {
 }
 
 impl ClusterSecrets {
-    /// Those of a new cluster.
+    /// Generates a new cluster's secrets.
     ///
     /// # Errors
-    /// Where the backend fails.
+    /// If the backend fails.
     pub fn generate() -> Result<Self, Error> {
         let mut masking_domain = [0; 16];
         random(&mut masking_domain)?;
@@ -91,7 +90,7 @@ impl ClusterSecrets {
     /// The same secrets with one cluster key, given as PKCS#8 DER.
     ///
     /// # Errors
-    /// Where there is no memory to lock.
+    /// If there is no memory to lock.
     pub fn with_cluster_key(self, generation: u64, pkcs8: &[u8]) -> Result<Self, Error> {
         let cluster_keys = vec![ClusterKey::from_pkcs8(generation, pkcs8)?];
         Ok(Self { cluster_keys, ..self })
@@ -103,10 +102,10 @@ impl ClusterSecrets {
         self.log.current().epoch()
     }
 
-    /// The next epoch's: all older keys stay but those that `rotation` ends.
+    /// The next epoch's secrets. Older keys stay unless `rotation` ends them.
     ///
     /// # Errors
-    /// Where the backend fails.
+    /// If the backend fails.
     pub fn next(&self, rotation: Rotation) -> Result<Self, Error> {
         let epoch = self.epoch().checked_add(1).ok_or(Error::Bug("the epochs ran out"))?;
         let (ticket, mut cluster_keys) =
@@ -140,12 +139,11 @@ impl ClusterSecrets {
         Self { masking: self.masking.since_epoch(epoch), ..self.clone() }
     }
 
-    /// The same with a log and a ticket key of their own: for a backup, and for the cluster that is
-    /// restored from it. It opens no log entry of the source and forges none of its logins, and the
-    /// source none of its.
+    /// A copy with fresh log and ticket keys, for a backup or a restored cluster. Neither side can open the other's log
+    /// entries or forge its logins.
     ///
     /// # Errors
-    /// Where the backend fails.
+    /// If the backend fails.
     pub fn apart(&self) -> Result<Self, Error> {
         let epoch = self.epoch();
         let (log, ticket) = (KeyRing::generate_at(epoch)?, KeyRing::generate_at(epoch)?);
@@ -177,10 +175,10 @@ impl ClusterSecrets {
         SecretBytes::new(self.to_message().encode_to_vec())
     }
 
-    /// From what [`ClusterSecrets::to_bytes`] made.
+    /// Decodes the output of [`ClusterSecrets::to_bytes`].
     ///
     /// # Errors
-    /// [`Error::Tampered`] where they are not, [`Error::Format`] where a newer version made them.
+    /// [`Error::Tampered`] if the bytes are malformed, [`Error::Format`] if a newer version made them.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
         let message = ClusterSecretsMessage::decode(bytes)
             .map_err(|_| Error::tampered(NAME, "secrets", "they do not decode"))?;
@@ -326,7 +324,7 @@ mod tests {
         let first = ClusterSecrets::generate().unwrap();
         let second = first.next(EXPOSED).unwrap();
         assert_eq!(epochs(&second.ticket), [2]);
-        // What is sealed under the older ones must still be opened, or it could not be sealed anew.
+        // Objects under older keys must still open, so that they can be masked again.
         assert_eq!(epochs(&second.masking), [1, 2]);
         assert_eq!(epochs(&second.log), [1, 2]);
         assert_eq!(second.generation(), 2);
@@ -355,7 +353,7 @@ mod tests {
             secrets = secrets.next(Rotation::Exposed { generation }).unwrap();
             secrets = secrets.next(Rotation::Routine).unwrap();
         }
-        // What the vault takes for one member is 16 KiB.
+        // The vault accepts 16 KiB for each member.
         assert!(secrets.to_bytes().len() < 14 * 1024, "{}", secrets.to_bytes().len());
         assert_eq!(epochs(&secrets.log).len() as u64, EPOCHS_KEPT);
         assert!(secrets.cluster_key(59).is_some() && secrets.cluster_key(1).is_none());

@@ -13,7 +13,7 @@ use crate::Error;
 /// The file's name in the data folder.
 pub(crate) const FILE: &str = "store.db";
 
-/// `PRAGMA user_version`: what the tables below are. 0 is an empty file.
+/// `PRAGMA user_version`: the schema's version. 0 is an empty file.
 const FORMAT: i64 = 2;
 /// `PRAGMA application_id`: "SRHS", so that `file` can tell what it is.
 const APPLICATION: i64 = 0x5352_4853;
@@ -50,22 +50,22 @@ pub(crate) fn open_writer(path: &Path) -> Result<Connection, Error> {
          PRAGMA temp_store = MEMORY;",
     )?;
     usual_cache(&connection)?;
-    // Keeps the write-ahead log from staying as long as it was in its worst hour.
+    // Shrinks the write-ahead log after a peak.
     connection.pragma_update(None, "journal_size_limit", 64 * 1024 * 1024)?;
     Ok(connection)
 }
 
 /// The writer's cache in KiB: what a batch changes, and the upper pages of the tables.
 const CACHE_KIB: i64 = 16 * 1024;
-/// While a snapshot is installed, whose records come in no order that the table has.
+/// The cache while installing a snapshot, whose records arrive in random order.
 const WIDE_CACHE_KIB: i64 = 64 * 1024;
 
-/// Gives the writer the cache that it usually has.
+/// Restores the writer's usual cache size.
 pub(crate) fn usual_cache(connection: &Connection) -> Result<(), Error> {
     Ok(connection.pragma_update(None, "cache_size", -CACHE_KIB)?)
 }
 
-/// Gives the writer more of a cache.
+/// Enlarges the writer's cache.
 pub(crate) fn widen_cache(connection: &Connection) -> Result<(), Error> {
     Ok(connection.pragma_update(None, "cache_size", -WIDE_CACHE_KIB)?)
 }
@@ -82,8 +82,7 @@ pub(crate) fn open_reader(path: &Path) -> Result<Connection, Error> {
     Ok(connection)
 }
 
-/// Whether the file is a store already; makes the tables, in the caller's transaction, where it is
-/// empty.
+/// Whether the file is a store already; makes the tables, in the caller's transaction, if it is empty.
 pub(crate) fn prepare(connection: &Connection) -> Result<Existing, Error> {
     let format: i64 = connection.query_row("PRAGMA user_version", [], |row| row.get(0))?;
     let count = |what: &str| -> Result<i64, Error> {

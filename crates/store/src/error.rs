@@ -1,4 +1,4 @@
-//! What goes wrong with a data folder, by whose fault it is.
+//! A data folder's errors, grouped by who is at fault.
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ pub enum Error {
      version that wrote it"
     )]
     Format {
-        /// What the store says.
+        /// The store's format.
         found: i64,
         /// The newest that this build knows.
         known: i64,
@@ -28,15 +28,15 @@ pub enum Error {
     Newer {
         /// The table.
         table: &'static str,
-        /// The row, as far as it may be told.
+        /// The row, as far as its name is not secret.
         id: String,
     },
-    /// An attacker's fault, or the disk's: a record does not check. The HSM refuses service.
+    /// An attacker's fault, or the disk's: a record fails its check. The HSM refuses service.
     #[error("tampered: {table}/{id}: {reason}")]
     Tampered {
         /// The table, or the file.
         table: &'static str,
-        /// The row, as far as it may be told.
+        /// The row, as far as its name is not secret.
         id: String,
         /// Which check failed.
         reason: &'static str,
@@ -47,18 +47,18 @@ pub enum Error {
     /// The caller's fault: this HSM has not joined a cluster, or has left it.
     #[error("this HSM has no secrets of a cluster")]
     NoCluster,
-    /// The giver's fault: secrets of another cluster than this HSM's.
+    /// The secrets belong to another cluster.
     #[error("the secrets belong to another cluster")]
     OtherCluster,
-    /// A peer's fault, or the way's: what it sent is no snapshot. The store is as it was.
+    /// A peer sent an invalid snapshot, or it was damaged on the way. The store is unchanged.
     #[error("snapshot: {0}")]
     Snapshot(&'static str),
     /// The file system's fault.
     #[error("{}: {source}", path.display())]
     Io {
-        /// Of what.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The system's error.
         source: std::io::Error,
     },
     /// The database's fault, or the disk's under it.
@@ -93,7 +93,7 @@ impl Error {
         move |source| Self::Io { path: path.to_owned(), source }
     }
 
-    /// A row that does not check.
+    /// A row that fails its check.
     pub(crate) fn tampered(
         table: &'static str,
         id: impl std::fmt::Display,

@@ -17,10 +17,10 @@ pub struct Folder {
 }
 
 impl Folder {
-    /// Makes the folder where it is missing, closes it to other users (mode 0700), and locks it.
+    /// Makes the folder if it is missing, closes it to other users (mode 0700), and locks it.
     ///
     /// # Errors
-    /// [`Error::InUse`] where another process has it, [`Error::Foreign`] where it is another user's.
+    /// [`Error::InUse`] if another process has it, [`Error::Foreign`] if it is another user's.
     pub fn open(path: &Path) -> Result<Self, Error> {
         DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(Error::io(path))?;
         close_to_others(path, 0o700)?;
@@ -32,13 +32,13 @@ impl Folder {
         }
     }
 
-    /// Where it is.
+    /// Its path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The path of a file in it, which is made with mode 0600 where it is missing, durably.
+    /// The path of a file in it, which is made with mode 0600 if it is missing, durably.
     pub(crate) fn private_file(&self, name: &str) -> Result<PathBuf, Error> {
         let path = self.path.join(name);
         drop(create_private(&path)?);
@@ -58,7 +58,7 @@ impl Folder {
     }
 }
 
-/// Opens a file that its owner alone can read, making it where it is missing.
+/// Opens a file that its owner alone can read, making it if it is missing.
 fn create_private(path: &Path) -> Result<File, Error> {
     let file = OpenOptions::new()
         .read(true)

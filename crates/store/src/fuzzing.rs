@@ -1,5 +1,5 @@
-//! Entrances for the fuzz targets: decoders that a store calls on rows of its database, only on rows
-//! that opened, or on what peers send.
+//! Entry points for the fuzz targets: decoders that a store calls on rows of its database, only on rows that opened, or
+//! on what peers send.
 
 use std::sync::Arc;
 
@@ -21,10 +21,10 @@ pub struct Rows {
 }
 
 impl Rows {
-    /// Of the first start, with a salt that is always the same: rows open in every process.
+    /// Uses the first start, with a salt that is always the same: rows open in every process.
     ///
     /// # Errors
-    /// Where the backend fails.
+    /// If the backend fails.
     pub fn new(secrets: Secrets) -> Result<Self, Error> {
         let secrets = Arc::new(secrets);
         let row = BootRow {
@@ -38,7 +38,7 @@ impl Rows {
     /// Seals a row.
     ///
     /// # Errors
-    /// Where the backend fails.
+    /// If the backend fails.
     pub fn seal(&mut self, place: &Place<'_>, plaintext: &[u8]) -> Result<Vec<u8>, Error> {
         self.sealer.seal(place, plaintext)
     }
@@ -55,7 +55,7 @@ impl Rows {
 /// The head of an empty store.
 ///
 /// # Errors
-/// Where the backend fails.
+/// If the backend fails.
 pub fn head() -> Result<Vec<u8>, Error> {
     Ok(Head::new()?.to_message().encode_to_vec())
 }
@@ -63,7 +63,7 @@ pub fn head() -> Result<Vec<u8>, Error> {
 /// Reads a head and gives it as this build would write it.
 ///
 /// # Errors
-/// Where the bytes are no head.
+/// If the bytes are not a head.
 pub fn read_head(bytes: &[u8]) -> Result<Vec<u8>, Error> {
     Ok(Head::from_bytes(bytes)?.to_message().encode_to_vec())
 }
@@ -74,7 +74,7 @@ pub fn audit_row(kind: Kind, body: &[u8]) -> Vec<u8> {
     Chain::default().append(kind, body)
 }
 
-/// Reads an audit row; whether it follows `before`, where it is one.
+/// Reads an audit row. If it is valid, returns whether it follows `before`.
 #[must_use]
 pub fn read_audit_row(sequence: u64, row: &[u8], before: &Chain) -> Option<(Record, bool)> {
     let record = Record::parse(sequence, row)?;
@@ -100,7 +100,7 @@ pub fn read_kept_row(plaintext: &[u8]) -> Option<Vec<u8>> {
     kept::rewritten(plaintext)
 }
 
-/// The chunks of a snapshot's file, and whether it ended where a chunk did.
+/// The chunks of a snapshot's file, and whether it ended at a chunk boundary.
 #[must_use]
 pub fn read_chunks(mut file: &[u8]) -> (Vec<Vec<u8>>, bool) {
     let mut chunks = Vec::new();
@@ -116,7 +116,7 @@ pub fn read_chunks(mut file: &[u8]) -> (Vec<Vec<u8>>, bool) {
 /// A snapshot that has been taken apart.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// What it is of.
+    /// Its header.
     pub header: SnapshotHeader,
     /// The vault's keys and values.
     pub records: Vec<(Vec<u8>, Vec<u8>)>,
@@ -125,10 +125,10 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// As a stream.
+    /// Encodes it as a stream.
     ///
     /// # Errors
-    /// Where a row is longer than a snapshot may hold.
+    /// If a row is longer than a snapshot may hold.
     pub fn write(&self) -> Result<Vec<u8>, Error> {
         let mut encoder = Encoder::new(&self.header)?;
         let mut stream = Vec::new();
@@ -145,10 +145,10 @@ impl Snapshot {
         Ok(stream)
     }
 
-    /// Of a stream, in chunks of this length.
+    /// Decodes a stream, in chunks of this length.
     ///
     /// # Errors
-    /// [`Error::Snapshot`] where it is none.
+    /// [`Error::Snapshot`] if it is malformed.
     pub fn read(stream: &[u8], chunk_bytes: usize) -> Result<Self, Error> {
         let mut decoder = Decoder::new();
         let (mut header, mut records, mut blobs) = (None, Vec::new(), Vec::new());

@@ -27,25 +27,25 @@ pub(crate) struct Head {
     pub(crate) log: LogState,
     pub(crate) committed: Option<Position>,
     pub(crate) vote: Option<Vec<u8>>,
-    /// How often the members were written; their row has this version. 0 where there is none.
+    /// How often the members were written; their row has this version. 0 if there is none.
     pub(crate) memberships: u64,
-    /// How often a witness kept a snapshot; its row and file have this version. 0 where there is none.
+    /// How often a witness kept a snapshot; its row and file have this version. 0 if there is none.
     pub(crate) kept: u64,
     pub(crate) records: Tally,
     pub(crate) blobs: Tally,
     pub(crate) log_rows: Tally,
     pub(crate) audit: Chain,
-    /// Which chain of the HSM's it is.
+    /// Identifies the audit chain among this HSM's.
     pub(crate) audit_chain_id: [u8; 16],
-    /// The chain before its first record that is there.
+    /// The chain's state before the first stored record.
     pub(crate) audit_pruned: Chain,
     /// Bytes of the audit rows.
     pub(crate) audit_bytes: u64,
     /// The number of the next management record.
     pub(crate) audit_management: u64,
-    /// How many uses of keys may be without a record.
+    /// How many key uses may be without a record.
     pub(crate) audit_allowance: u64,
-    /// The last record that is worth a checkpoint: neither one nor about one. Not kept.
+    /// The last record that needs a checkpoint: it neither is one nor reports one. Not stored.
     pub(crate) audit_news: u64,
     /// The newest checkpoint since the start. Not kept: the chain has it.
     pub(crate) checkpoint: Option<Checkpoint>,
@@ -64,7 +64,7 @@ struct HeadKeys {
 }
 
 impl Head {
-    /// Of an empty store.
+    /// The head of an empty store.
     pub(crate) fn new() -> Result<Self, Error> {
         let mut keys = HeadKeys { names: [0; 32], tally: [0; 32] };
         random(&mut keys.names)?;
@@ -95,7 +95,7 @@ impl Head {
         })
     }
 
-    /// What a record is called in the database.
+    /// A record's key in the database.
     pub(crate) fn record_key(&self, key: &[u8]) -> [u8; RECORD_KEY_BYTES] {
         let hash = hmac_sha256(&self.keys.names, key);
         let mut short = [0; RECORD_KEY_BYTES];
@@ -250,7 +250,7 @@ pub(crate) struct HeadMessage {
     audit_bytes: u64,
     #[prost(uint64, tag = "25")]
     audit_pruned_sequence: u64,
-    /// Empty where nothing was taken away.
+    /// Empty if nothing was pruned.
     #[prost(bytes = "vec", tag = "26")]
     audit_pruned_hash: Vec<u8>,
     #[prost(bytes = "vec", tag = "27")]

@@ -1,9 +1,9 @@
-//! A snapshot on its way in: chunks as a peer sealed them, in a file, until all are there.
+//! Spools an incoming snapshot's sealed chunks in a file.
 //!
 //! ```text
 //! file = (length u32 | chunk)*
 //! ```
-//! The file goes when nobody holds it any more, and at the next start of the HSM.
+//! The file is deleted on drop, and at the HSM's next start.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufReader, BufWriter, ErrorKind, Read, Write};
@@ -14,14 +14,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::{CHUNK_BYTES_MAX, Error};
 
-/// A sealed chunk's bytes at most: what sealing adds is less than the rest.
+/// The size limit of a sealed chunk, with room for the sealing's overhead.
 pub const SEALED_CHUNK_BYTES_MAX: usize = CHUNK_BYTES_MAX + 64 * 1024;
 
-/// What the files' names begin with.
+/// The file names' prefix.
 pub(crate) const PREFIX: &str = "snapshot-";
 const SUFFIX: &str = ".incoming";
 
-/// Where snapshots come in: any thread may begin one.
+/// Receives snapshots, from any thread.
 #[derive(Clone)]
 pub struct Inbox {
     folder: PathBuf,
@@ -36,7 +36,7 @@ impl Inbox {
     /// An empty file for a snapshot's chunks.
     ///
     /// # Errors
-    /// Where the file can't be made.
+    /// If the file can't be made.
     pub fn begin(&self) -> Result<Incoming, Error> {
         let number = self.count.fetch_add(1, Ordering::Relaxed);
         let path = self.folder.join(format!("{PREFIX}{number}{SUFFIX}"));
@@ -51,7 +51,7 @@ impl Inbox {
     }
 }
 
-/// A snapshot of which chunks come in.
+/// A snapshot being received.
 pub struct Incoming {
     temporary: Temporary,
     file: BufWriter<File>,
@@ -68,7 +68,7 @@ impl Incoming {
     /// Adds the next chunk, as its sender sealed it.
     ///
     /// # Errors
-    /// [`Error::Snapshot`] where it is longer than [`SEALED_CHUNK_BYTES_MAX`], or the file system's.
+    /// [`Error::Snapshot`] if it is longer than [`SEALED_CHUNK_BYTES_MAX`], or a file system error.
     pub fn push(&mut self, chunk: &[u8]) -> Result<(), Error> {
         if chunk.len() > SEALED_CHUNK_BYTES_MAX {
             return Err(Error::Snapshot("a chunk is too long"));
@@ -80,17 +80,17 @@ impl Incoming {
         Ok(())
     }
 
-    /// All chunks have come.
+    /// Finishes after the last chunk.
     ///
     /// # Errors
-    /// The file system's.
+    /// If the file system fails.
     pub fn finish(mut self) -> Result<Received, Error> {
         self.file.flush().map_err(Error::io(&self.temporary.0))?;
         Ok(Received { temporary: self.temporary })
     }
 }
 
-/// A snapshot whose chunks have all come. Whether they are a snapshot, [`crate::Store::install`] finds.
+/// A fully received snapshot. [`crate::Store::install`] validates it.
 pub struct Received {
     temporary: Temporary,
 }
@@ -99,7 +99,7 @@ impl Received {
     /// The chunks in order, as their sender sealed them.
     ///
     /// # Errors
-    /// Where the file can't be opened.
+    /// If the file can't be opened.
     pub fn chunks(&self) -> Result<Chunks, Error> {
         Chunks::open(&self.temporary.0)
     }
@@ -138,7 +138,7 @@ impl Chunks {
 /// The next chunk of a file; `None` at its end.
 pub(crate) fn read_chunk(file: &mut impl Read) -> Result<Option<Vec<u8>>, ChunkError> {
     let mut length = [0; 4];
-    // Nothing is the end; a part of a length is not.
+    // No bytes mean the end; a partial length is an error.
     if file.read(&mut length[..1])? == 0 {
         return Ok(None);
     }
@@ -176,7 +176,7 @@ impl Iterator for Chunks {
     }
 }
 
-/// Removes what an earlier start left, but `kept`.
+/// Removes files from an earlier start, except `kept`.
 pub(crate) fn clean(folder: &Path, kept: Option<&str>) -> Result<(), Error> {
     for entry in std::fs::read_dir(folder).map_err(Error::io(folder))? {
         let name = entry.map_err(Error::io(folder))?.file_name();

@@ -1,8 +1,8 @@
 //! The snapshot that a witness keeps: a file as its leader sealed it, which the witness can't open.
 //!
-//! A witness has no state to make a snapshot of. What its log no longer holds, it can only pass on: to an
-//! HSM that it, as the leader of the moment, has to bring up to date. Row `kept` of table `meta` says
-//! what the file must be; the head says which version of the row is the newest.
+//! A witness has no state to make a snapshot of. As a temporary leader it passes this one on, to an HSM that needs
+//! purged entries. Row `kept` of table `meta` says what the file must be; the head says which version of the row is the
+//! newest.
 
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -33,7 +33,7 @@ pub struct KeptSnapshot {
 }
 
 impl KeptSnapshot {
-    /// The log entry up to which all is in it.
+    /// The last log entry that it covers.
     #[must_use]
     pub fn position(&self) -> Position {
         self.position
@@ -45,7 +45,7 @@ impl KeptSnapshot {
         &self.membership
     }
 
-    /// What each HSM needs to open it, in the replication's form; a witness can't open that either.
+    /// The secrets that each HSM needs to open it, in the replication's form; a witness can't open that either.
     #[must_use]
     pub fn secrets(&self) -> &[u8] {
         &self.secrets
@@ -55,19 +55,18 @@ impl KeptSnapshot {
     /// takes this one's place.
     ///
     /// # Errors
-    /// Where the file can't be opened.
+    /// If the file can't be opened.
     pub fn chunks(&self) -> Result<Chunks, Error> {
         Chunks::open(&self.path)
     }
 }
 
 impl Store {
-    /// Keeps a snapshot as it came, in place of the one before, and forgets the log that it covers: what
-    /// [`Store::install`] is to an HSM, this is to a witness.
+    /// A witness's [`Store::install`]: replaces the kept snapshot, and purges the log that it covers.
     ///
     /// # Errors
-    /// [`Error::Snapshot`] where it is older than what is applied, and [`Error::Io`] where the file
-    /// system fails: the store is as it was. Any other error is final, as with [`Store::commit`].
+    /// [`Error::Snapshot`] if it is older than what is applied, and [`Error::Io`] if the file system fails: the store
+    /// is as it was. Any other error is final, as with [`Store::commit`].
     pub fn keep(
         &mut self,
         position: Position,
@@ -105,7 +104,7 @@ impl Store {
         self.kept = Some(kept);
         if version > 1 {
             let old = self.folder.path().join(file_name(version - 1));
-            // The next start removes what stays.
+            // The next start removes any leftover.
             let _ = std::fs::remove_file(old);
         }
         Ok(())
@@ -128,7 +127,7 @@ pub(crate) fn file_name(version: u64) -> String {
     format!("{PREFIX}{version}{SUFFIX}")
 }
 
-/// What is kept, once its file has been checked.
+/// Reads the kept snapshot and checks its file.
 pub(crate) fn read(
     connection: &Connection,
     opener: &Opener,
@@ -169,7 +168,7 @@ pub(crate) fn rewritten(bytes: &[u8]) -> Option<Vec<u8>> {
     parse(bytes).map(|row| row.encode())
 }
 
-/// What the row says.
+/// The row's content.
 struct Row {
     length: u64,
     digest: Vec<u8>,
@@ -212,7 +211,7 @@ struct KeptRow {
     position: Option<PositionMessage>,
     #[prost(bytes = "vec", tag = "4")]
     membership: Vec<u8>,
-    /// A store of before has none.
+    /// Empty in an older store.
     #[prost(bytes = "vec", tag = "5")]
     secrets: Vec<u8>,
 }

@@ -46,7 +46,7 @@ impl KeyRing {
     /// A ring with a new random key of epoch 1.
     ///
     /// # Errors
-    /// Where the backend fails.
+    /// If the backend fails.
     pub fn generate() -> Result<Self, Error> {
         Self::generate_at(1)
     }
@@ -54,16 +54,15 @@ impl KeyRing {
     /// The same, of a given epoch.
     ///
     /// # Errors
-    /// Where the backend fails.
+    /// If the backend fails.
     pub fn generate_at(epoch: u64) -> Result<Self, Error> {
         Ok(Self { keys: vec![EpochKey::generate(epoch)?] })
     }
 
-    /// A ring of known keys; `None` where there is none, one is not 32 bytes long, or the epochs do
-    /// not rise.
+    /// A ring of known keys; `None` if there is none, one is not 32 bytes long, or the epochs do not rise.
     ///
     /// # Errors
-    /// Where there is no memory to lock.
+    /// If there is no memory to lock.
     pub fn from_keys<'a>(
         keys: impl IntoIterator<Item = (u64, &'a [u8])>,
     ) -> Result<Option<Self>, Error> {
@@ -101,7 +100,7 @@ impl KeyRing {
     /// This ring with one more key, new and of a given epoch, which is above the current one's.
     ///
     /// # Errors
-    /// Where the backend fails, or the epoch is not above.
+    /// If the backend fails, or the epoch is not above.
     pub(crate) fn with_epoch(&self, epoch: u64) -> Result<Self, Error> {
         if epoch <= self.current().epoch() {
             return Err(Error::Bug("a new epoch is not above the last"));

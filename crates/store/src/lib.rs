@@ -1,9 +1,9 @@
 //! One HSM's data folder: its secrets, and its log, state, blobs and audit records.
 //!
-//! In: batches of what Raft appends, takes back, votes and applies, with the changes that the vault says
-//! make the disk equal to memory. Out: the same state after any crash, or an error that names the record that does not
-//! check. Everything in the folder is sealed; it must never write a key, a name or a label in
-//! plaintext, never acknowledge before the disk has, and never go on after a failed commit.
+//! In: batches of Raft's appends, truncations, votes and applied entries, with the vault's changes. Out: the same state
+//! after any crash, or an error that names the record that fails its check. Everything in the folder is sealed; it must
+//! never write a key, a name or a label in plaintext, never acknowledge before the disk has, and never go on after a
+//! failed commit.
 //!
 //! - [`Folder`]: the data folder, locked to one process, closed to other users.
 //! - [`Secrets`]: the keys of the HSM and, once it has joined, of its cluster ([`ClusterSecrets`]), in

@@ -15,7 +15,7 @@ use crate::{Error, Readers};
 
 const NUMBERS_BYTES: usize = 16;
 
-/// Where a log entry stands and whose it is: Raft's log id.
+/// Raft's log id: an entry's index, term and leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Position {
     /// Its number, from 0.
@@ -26,7 +26,7 @@ pub struct Position {
     pub leader: u64,
 }
 
-/// One log entry of Raft's.
+/// One Raft log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogRow {
     /// Its number: one after the last.
@@ -35,7 +35,7 @@ pub struct LogRow {
     pub term: u64,
     /// That leader's node number.
     pub leader: u64,
-    /// What it says, in the replication's own form; the vault's entries in it are sealed.
+    /// Its content, in the replication's own form; the vault's entries in it are sealed.
     pub payload: Vec<u8>,
 }
 
@@ -44,7 +44,7 @@ pub struct LogRow {
 pub struct LogState {
     /// The last entry that the log no longer holds.
     pub purged: Option<Position>,
-    /// The last entry; `purged` where the log holds none.
+    /// The last entry; `purged` if the log holds none.
     pub last: Option<Position>,
 }
 
@@ -67,7 +67,7 @@ fn next(position: Option<Position>) -> u64 {
 }
 
 impl LogRow {
-    /// Where it stands.
+    /// Its log id.
     #[must_use]
     pub fn position(&self) -> Position {
         Position { index: self.index, term: self.term, leader: self.leader }
@@ -78,7 +78,7 @@ impl LogRow {
         [&self.term.to_be_bytes()[..], &self.leader.to_be_bytes(), &self.payload].concat()
     }
 
-    /// Takes a row's plaintext apart; `None` where it is malformed.
+    /// Takes a row's plaintext apart; `None` if it is malformed.
     pub(crate) fn parse(index: u64, plaintext: &[u8]) -> Option<Self> {
         let (numbers, payload) = plaintext.split_first_chunk::<NUMBERS_BYTES>()?;
         let numbers = u128::from_be_bytes(*numbers);
@@ -100,8 +100,7 @@ pub(crate) fn place(key: &[u8; 8]) -> Place<'_> {
     Place { table: Table::Log, key, version: 0 }
 }
 
-/// The rows of `range` that are there, until their payloads are `bytes_max` bytes together; the first
-/// one whatever its length.
+/// The existing rows of `range`, up to `bytes_max` bytes of payload but at least one.
 pub(crate) fn read(
     connection: &Connection,
     opener: &Opener,
@@ -146,13 +145,10 @@ impl LogReader {
         Self { readers }
     }
 
-    /// The entries of `range` that are there, in order and without gaps, until they are `bytes_max`
-    /// bytes together; the first one whatever its length. What was purged or is not written yet is
-    /// left out.
+    /// Consecutive entries of `range`, up to `bytes_max` bytes but at least one. Omits purged and unwritten entries.
     ///
     /// # Errors
-    /// [`Error::Tampered`] where a row does not open, [`Error::Closed`] after [`LogReader::close`],
-    /// or the database's.
+    /// [`Error::Tampered`] if a row does not open, [`Error::Closed`] after [`LogReader::close`], or a database error.
     pub fn read(&self, range: &Range<u64>, bytes_max: usize) -> Result<Vec<LogRow>, Error> {
         self.readers.with(|connection, opener| read(connection, opener, range, bytes_max))
     }

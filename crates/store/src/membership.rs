@@ -17,7 +17,7 @@ pub(crate) fn place(version: u64) -> Place<'static> {
     Place { table: Table::Meta, key: NAME.as_bytes(), version }
 }
 
-/// The newest, `None` where none was written.
+/// The newest, `None` if none was written.
 pub(crate) fn read(
     connection: &Connection,
     opener: &Opener,

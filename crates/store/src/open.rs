@@ -1,7 +1,6 @@
 //! Opening a store: every row is checked, and the vault's state is built from them.
 //!
-//! Of the audit chain, which grows for years, only the last rows are checked here;
-//! [`Store::verify_audit`] checks all.
+//! The audit chain grows for years, so only its last rows are checked here. [`Store::verify_audit`] checks all.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,11 +23,11 @@ use crate::{incoming, kept, log, membership, quarantine};
 const AUDIT_ROWS_CHECKED: u64 = 10_000;
 
 impl Store {
-    /// Opens the store of a folder, makes it where there is none, and checks all of it.
+    /// Opens the store of a folder, makes it if there is none, and checks all of it.
     ///
     /// # Errors
-    /// [`Error::Tampered`] with the table and row that does not check: the HSM must then refuse
-    /// service. [`Error::Format`] and [`Error::Newer`] for a newer store, or the database's errors.
+    /// [`Error::Tampered`] with the table and row that fails its check: the HSM must then refuse service.
+    /// [`Error::Format`] and [`Error::Newer`] for a newer store, or the database's errors.
     pub fn open(folder: Folder, secrets: Arc<Secrets>) -> Result<(Self, State, BlobReader), Error> {
         quarantine::finish(&folder)?;
         let path = folder.private_file(database::FILE)?;
@@ -119,9 +118,8 @@ pub(crate) fn insert_boot(connection: &Connection, row: &BootRow) -> Result<(), 
     Ok(())
 }
 
-/// Checks all rows, and gives the head and the state. The blobs, which are as many as the records, on a
-/// thread and a connection of their own: what the caller's transaction keeps others from changing is
-/// what that connection reads.
+/// Checks all rows, and returns the head and the state. A second thread and connection check the blobs, which are as
+/// many as the records. The caller's transaction blocks writers, so both see the same data.
 pub(crate) fn check(
     connection: &Connection,
     opener: &Opener,

@@ -13,13 +13,13 @@ const WAL: &str = "-wal";
 const SHARED_MEMORY: &str = "-shm";
 
 impl Store {
-    /// Moves a folder's store, which is not open, to `store.db.quarantine-N`, and gives that path; `None`
-    /// where there is none. The next [`Store::open`] makes an empty one. The two newest are kept.
+    /// Moves a folder's store, which is not open, to `store.db.quarantine-N`, and gives that path; `None` if there is
+    /// none. The next [`Store::open`] makes an empty one. The two newest are kept.
     ///
     /// Its audit chain goes with it: records that no other HSM has.
     ///
     /// # Errors
-    /// The file system's.
+    /// If the file system fails.
     pub fn set_aside(folder: &Folder) -> Result<Option<PathBuf>, Error> {
         let path = folder.path().join(database::FILE);
         if !path.exists() {

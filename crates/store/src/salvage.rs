@@ -29,7 +29,7 @@ const NEW_FILE: &str = "store.db.salvaging";
 /// The first audit record names this many losses and counts the rest: it must fit one reply.
 const NAMED_MAX: usize = 10_000;
 
-/// What can be saved of a damaged store.
+/// The intact part of a damaged store.
 pub struct Salvage {
     folder: Folder,
     secrets: Arc<Secrets>,
@@ -84,7 +84,7 @@ impl Salvage {
         &self.state
     }
 
-    /// What the new store will lack.
+    /// The items that the new store will lack.
     #[must_use]
     pub fn losses(&self) -> &[Loss] {
         &self.losses

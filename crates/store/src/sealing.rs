@@ -3,11 +3,10 @@
 //! ```text
 //! format 1 | boot u64 | counter u64 | ciphertext | tag[16]
 //! ```
-//! AES-256-GCM. The key is derived anew at each start of the HSM from the state key (or the audit
-//! key), the start's number and a random salt, so that a counter is enough for a nonce that never
-//! comes twice: also where an old copy of the folder is put back, and counts on from there. The
-//! associated data names the row and its version: a row that is moved, or exchanged for an older
-//! one of another version, does not open.
+//! AES-256-GCM. The key is derived at each start of the HSM from the state key (or the audit key), the start's number
+//! and a random salt, so that a counter is enough for a nonce that never comes twice, even if an old copy of the folder
+//! is put back, and counts on from there. The associated data names the row and its version: a row that is moved, or
+//! exchanged for an older one of another version, does not open.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -25,10 +24,10 @@ const CONTEXT: &[u8] = b"strongroom record 1\0";
 pub const HEADER_BYTES: usize = 17;
 const TAG_BYTES: usize = 16;
 
-/// A table of the store: what a row is of.
+/// A table of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Table {
-    /// What the store knows of itself.
+    /// The store's metadata.
     Meta = 1,
     /// Raft's log.
     Log = 2,
@@ -54,14 +53,14 @@ impl Table {
     }
 }
 
-/// Which row of which table.
+/// A row's table, key and version.
 #[derive(Clone, Copy)]
 pub struct Place<'a> {
     /// The table.
     pub table: Table,
     /// The row's key as the database has it; a number as 8 bytes, big-endian.
     pub key: &'a [u8],
-    /// The vault's index that wrote it, or how often it was written; 0 where rows are written once.
+    /// The vault's index that wrote it, or how often it was written; 0 if rows are written once.
     pub version: u64,
 }
 
@@ -85,7 +84,7 @@ impl Place<'_> {
 pub struct Boot {
     /// Counts starts on this folder, from 1.
     pub number: u64,
-    /// Random: makes the start's keys its own even where the number comes twice.
+    /// Random: makes the start's keys its own even if the number comes twice.
     pub salt: [u8; 16],
 }
 
@@ -138,7 +137,7 @@ impl Sealer {
         Ok(Self { boot: row.boot.number, counter: 0, state: derived.state, audit: derived.audit })
     }
 
-    /// Goes on so that the next row has this counter.
+    /// Sets the next row's counter.
     #[cfg(test)]
     pub(crate) fn at(self, counter: u64) -> Self {
         Self { counter: counter - 1, ..self }
@@ -196,12 +195,11 @@ impl Opener {
         Self { secrets, boots }
     }
 
-    /// Adds a start.
     pub(crate) fn insert(&mut self, row: BootRow) {
         self.boots.insert(row.boot.number, (row, OnceLock::new()));
     }
 
-    /// The last start, 0 where there was none.
+    /// The last start, 0 if there was none.
     pub(crate) fn last_boot(&self) -> u64 {
         self.boots.last_key_value().map_or(0, |(number, _)| *number)
     }

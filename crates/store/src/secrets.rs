@@ -1,9 +1,8 @@
 //! The secrets of one HSM, and the sealed file that keeps them: its own, and those that it shares
 //! with its cluster.
 //!
-//! In: a folder and a seal. Out: keys. The cluster's part is missing until the HSM has joined, and is
-//! replaced when it is rotated, while others read: they take a snapshot. What changes is on disk
-//! before anybody sees it.
+//! In: a folder and a seal. Out: keys. The cluster's part is missing until the HSM has joined, and is replaced when it
+//! is rotated, while others read: they take a snapshot. A change is on disk before anybody sees it.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -21,7 +20,7 @@ use crate::{ClusterSecrets, Error, Folder, KeyRing, database};
 const FILE: &str = "secrets.sealed";
 const FORMAT: u32 = 2;
 
-/// What AWS's identifiers are made of: `[2-7a-z]`, 5 bits each.
+/// The alphabet of AWS's identifiers: `[2-7a-z]`, 5 bits each.
 const ID_ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 const ID_CHARS: usize = 11;
 
@@ -33,7 +32,7 @@ pub struct Secrets {
     pub device_key: LockedBytes,
     /// Signs the checkpoints of its audit chain (P-256), PKCS#8 DER.
     pub audit_key: LockedBytes,
-    /// What others seal secrets for it to.
+    /// The key to which others seal secrets for this HSM.
     pub sealing_key: SealingKeyPair,
     /// Seals its audit records.
     pub audit: KeyRing,
@@ -54,7 +53,7 @@ impl Secrets {
     /// New secrets of a new cluster, for its first HSM.
     ///
     /// # Errors
-    /// Where the backend fails.
+    /// If the backend fails.
     pub fn generate() -> Result<Self, Error> {
         Self::generate_for(random_id("hsm-")?)
     }
@@ -62,7 +61,7 @@ impl Secrets {
     /// The same, for an HSM whose id is given.
     ///
     /// # Errors
-    /// Where the backend fails.
+    /// If the backend fails.
     pub fn generate_for(hsm_id: String) -> Result<Self, Error> {
         Ok(Self::generate_alone(hsm_id)?.with_cluster(ClusterSecrets::generate()?))
     }
@@ -70,7 +69,7 @@ impl Secrets {
     /// An HSM's own secrets, without a cluster's: for one that is to join, and for a witness.
     ///
     /// # Errors
-    /// Where the backend fails.
+    /// If the backend fails.
     pub fn generate_alone(hsm_id: String) -> Result<Self, Error> {
         let key = || locked(generate_ec(Curve::P256)?.to_pkcs8()?.as_bytes());
         Ok(Self {
@@ -85,7 +84,7 @@ impl Secrets {
         })
     }
 
-    /// These, not kept anywhere yet, with a cluster's.
+    /// Adds a cluster's secrets to these unsaved ones.
     #[must_use]
     pub fn with_cluster(self, cluster: ClusterSecrets) -> Self {
         Self { cluster: RwLock::new(Some(Arc::new(cluster))), ..self }
@@ -97,12 +96,11 @@ impl Secrets {
         folder.path().join(FILE).exists()
     }
 
-    /// The secrets of a folder; `None` where it has none yet.
+    /// The secrets of a folder; `None` if it has none yet.
     ///
     /// # Errors
-    /// Where the seal does not open, or what it holds is not secrets of a known format.
-    /// [`Error::Tampered`] where a store is there and its secrets are not: new ones would not open
-    /// it.
+    /// If the seal does not open, or what it holds is not secrets of a known format. [`Error::Tampered`] if a store is
+    /// there and its secrets are not: new ones would not open it.
     pub fn load(folder: &Folder, seal: Arc<dyn Seal>) -> Result<Option<Self>, Error> {
         let path = folder.path().join(FILE);
         let Some(bytes) = fetch(&*seal, &path)? else {
@@ -118,11 +116,10 @@ impl Secrets {
         Ok(Some(secrets))
     }
 
-    /// Keeps the secrets in a folder, durably, in place of those that are there, and from now on what
-    /// changes of them.
+    /// Saves the secrets durably in a folder, replacing any there. Later changes are saved too.
     ///
     /// # Errors
-    /// Where the seal or the file system fails.
+    /// If the seal or the file system fails.
     pub fn save(&self, folder: &Folder, seal: Arc<dyn Seal>) -> Result<(), Error> {
         let mut kept = self.lock_kept();
         let path = folder.path().join(FILE);
@@ -131,7 +128,7 @@ impl Secrets {
         Ok(())
     }
 
-    /// The secrets of a folder; new ones of a new cluster, kept there, where it has none.
+    /// Loads a folder's secrets, or generates and saves those of a new cluster.
     ///
     /// # Errors
     /// As [`Secrets::load`] and [`Secrets::save`].
@@ -144,20 +141,19 @@ impl Secrets {
         Ok(secrets)
     }
 
-    /// The cluster's, as they are now: a later rotation does not change what was returned.
+    /// The cluster's current secrets. A later rotation does not change the returned value.
     ///
     /// # Errors
-    /// [`Error::NoCluster`] where this HSM has not joined one.
+    /// [`Error::NoCluster`] if this HSM has not joined one.
     pub fn cluster(&self) -> Result<Arc<ClusterSecrets>, Error> {
         let cluster = self.cluster.read().unwrap_or_else(PoisonError::into_inner);
         cluster.clone().ok_or(Error::NoCluster)
     }
 
-    /// Takes the secrets of the cluster that this HSM joins, durably. To adopt the same cluster's
-    /// again is to add an epoch.
+    /// Takes the secrets of the cluster that this HSM joins, durably. Adopting the same cluster's again adds an epoch.
     ///
     /// # Errors
-    /// [`Error::OtherCluster`] where it has another's already; else as [`Secrets::save`].
+    /// [`Error::OtherCluster`] if it has another's already; else as [`Secrets::save`].
     pub fn adopt(&self, cluster: ClusterSecrets) -> Result<(), Error> {
         let kept = self.lock_kept();
         match self.cluster() {
@@ -166,11 +162,10 @@ impl Secrets {
         }
     }
 
-    /// Takes a newer epoch of the cluster's secrets, durably; whether it was newer.
+    /// Takes a newer epoch of the cluster's secrets, durably. Returns whether it was newer.
     ///
     /// # Errors
-    /// [`Error::NoCluster`] or [`Error::OtherCluster`] where it is not this HSM's cluster's; else as
-    /// [`Secrets::save`].
+    /// [`Error::NoCluster`] or [`Error::OtherCluster`] if it is not this HSM's cluster's; else as [`Secrets::save`].
     pub fn add_epoch(&self, newer: ClusterSecrets) -> Result<bool, Error> {
         let kept = self.lock_kept();
         self.put_newer(&kept, &*self.cluster()?, newer)
@@ -208,8 +203,8 @@ impl Secrets {
         }
     }
 
-    /// Destroys the secrets: as [`Secrets::destroy_on_disk`], and in memory the cluster's go with their
-    /// last reader, the HSM's own with the process, which must end.
+    /// As [`Secrets::destroy_on_disk`], and drops the cluster's secrets from memory after their last reader. The HSM's
+    /// own stay until the process ends, so it must end.
     ///
     /// # Errors
     /// As [`Secrets::destroy_on_disk`]; in memory they are gone then, too.
@@ -218,11 +213,10 @@ impl Secrets {
         self.destroy_on_disk()
     }
 
-    /// Destroys the secrets on disk, and makes what their seal sealed unopenable as far as the seal
-    /// can. Nothing of them is kept any more, so the process can't come back.
+    /// Destroys the secrets on disk, and their seal as far as possible. The HSM can't start again.
     ///
     /// # Errors
-    /// Where the file system fails; as much as can be is destroyed then, too.
+    /// If the file system fails. It still destroys as much as it can.
     pub fn destroy_on_disk(&self) -> Result<(), Error> {
         let mut kept = self.lock_kept();
         let Some(Kept { path, seal }) = kept.take() else { return Ok(()) };
@@ -265,10 +259,10 @@ impl Secrets {
         SecretBytes::new(message.encode_to_vec())
     }
 
-    /// From what [`Secrets::to_bytes`] made.
+    /// Decodes the output of [`Secrets::to_bytes`].
     ///
     /// # Errors
-    /// Where they are not.
+    /// If the bytes are malformed.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
         let wrong = |_| Error::tampered(FILE, "secrets", "it does not decode");
         let FormatMessage { format } = FormatMessage::decode(bytes).map_err(wrong)?;
@@ -298,7 +292,7 @@ fn locked(bytes: &[u8]) -> Result<LockedBytes, Error> {
 /// A random identifier in AWS's form: the prefix, then 11 characters of `[2-7a-z]`.
 ///
 /// # Errors
-/// Where the backend fails.
+/// If the backend fails.
 pub fn random_id(prefix: &str) -> Result<String, Error> {
     let mut bytes = Zeroizing::new([0; ID_CHARS]);
     random(&mut *bytes)?;
@@ -306,7 +300,7 @@ pub fn random_id(prefix: &str) -> Result<String, Error> {
     Ok(prefix.chars().chain(chars).collect())
 }
 
-/// What every format begins with.
+/// The common beginning of every format.
 #[derive(Clone, PartialEq, Message)]
 struct FormatMessage {
     #[prost(uint32, tag = "1")]
@@ -387,7 +381,7 @@ mod tests {
         assert_eq!(secrets.cluster().unwrap().epoch(), 2);
         let loaded = Secrets::load(&folder, seal).unwrap().unwrap();
         assert!(loaded.to_bytes().ct_eq(secrets.to_bytes().as_bytes()));
-        // An older epoch, as a log that is read again tells of it, changes nothing.
+        // An older epoch, as from a replayed log, changes nothing.
         assert!(!secrets.add_epoch((*before).clone()).unwrap());
         assert_eq!(secrets.cluster().unwrap().epoch(), 2);
     }

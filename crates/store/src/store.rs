@@ -75,8 +75,9 @@ impl Store {
     /// Writes a batch in one transaction. When it returns, the batch is on disk.
     ///
     /// # Errors
-    /// After [`Error::Full`] nothing has changed. Any other error is final, for it is not known what the disk holds (after a failed fsync the kernel
-    /// may call dirty pages clean): the store takes nothing more, and the process must end.
+    /// After [`Error::Full`] nothing has changed. Any other error is final, because the disk's content is unknown
+    /// (after a failed fsync the kernel may call dirty pages clean): the store takes nothing more, and the process must
+    /// end.
     pub fn commit(&mut self, batch: &Batch) -> Result<(), Error> {
         self.transact(false, |writer| writer.batch(batch))?;
         if let Some((_, Some(membership))) = &batch.applied_to {
@@ -88,7 +89,7 @@ impl Store {
     /// The log entries of `range` that are there. [`LogReader`] does the same for other threads.
     ///
     /// # Errors
-    /// [`Error::Tampered`], or the database's.
+    /// [`Error::Tampered`], or a database error.
     pub fn log(&self, range: Range<u64>) -> Result<Vec<LogRow>, Error> {
         log::read(&self.connection, &self.opener, &range, usize::MAX)
     }
@@ -108,7 +109,7 @@ impl Store {
     /// Audit records from `from` on, at most `count`.
     ///
     /// # Errors
-    /// [`Error::Tampered`], or the database's.
+    /// [`Error::Tampered`], or a database error.
     pub fn audit(&self, from: u64, count: usize) -> Result<Vec<Record>, Error> {
         audit::records(&self.connection, &self.opener, from, count)
     }
@@ -119,7 +120,7 @@ impl Store {
         AuditReader::new(Readers::new(self.path.clone(), self.opener.clone()))
     }
 
-    /// What there is of the audit chain.
+    /// The audit chain's extent.
     #[must_use]
     pub fn audit_extent(&self) -> Extent {
         Extent {
@@ -139,15 +140,15 @@ impl Store {
     /// Checks the whole audit chain, from its first record that is there to its head.
     ///
     /// # Errors
-    /// [`Error::Tampered`] with the first record that does not check, or the database's.
+    /// [`Error::Tampered`] with the first record that fails its check, or a database error.
     pub fn verify_audit(&self) -> Result<(), Error> {
         audit::check(&self.connection, &self.opener, &self.head, 1)
     }
 
-    /// Notes that the HSM stopped in order, moves all into the main file and unlocks the folder.
+    /// Notes that the HSM stopped cleanly, moves all into the main file and unlocks the folder.
     ///
     /// # Errors
-    /// Where the disk fails. What was committed is safe all the same.
+    /// If the disk fails. What was committed is safe all the same.
     pub fn close(mut self) -> Result<(), Error> {
         self.transact(true, |_| Ok(()))?;
         self.connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(()))?;
@@ -165,7 +166,7 @@ impl Store {
         if self.failed {
             return Err(Error::Failed);
         }
-        // Until it is known that the disk has it.
+        // Counts as failed until the commit succeeds.
         self.failed = true;
         let written = self.try_transact(clean, write);
         if matches!(written, Err(Error::Full)) && self.connection.is_autocommit() {

@@ -13,7 +13,7 @@ use strongroom_crypto::symmetric::hmac_sha256;
 
 use crate::sealing::Place;
 
-/// Rows are handed to the thread that counts them in pieces of so many bytes.
+/// Rows are handed to the thread that counts them in pieces of this many bytes.
 const PIECE_BYTES: usize = 256 * 1024;
 /// The most pieces that may wait for that thread.
 const PIECES_MAX: usize = 4;
@@ -25,7 +25,7 @@ pub(crate) struct Tally {
     pub(crate) rows: u64,
 }
 
-/// What one row adds.
+/// One row's contribution.
 pub(crate) struct Share([u8; 32]);
 
 impl Share {
@@ -41,7 +41,7 @@ impl Share {
     }
 }
 
-/// What is hashed of a row.
+/// Writes a row's bytes for hashing.
 fn write_row(place: &Place<'_>, sealed: &[u8], to: &mut Vec<u8>) {
     to.push(place.table as u8);
     to.extend_from_slice(&place.version.to_be_bytes());
@@ -50,7 +50,7 @@ fn write_row(place: &Place<'_>, sealed: &[u8], to: &mut Vec<u8>) {
     to.extend_from_slice(sealed);
 }
 
-/// Rows on their way to being counted, one behind the other.
+/// A batch of rows to count.
 #[derive(Default)]
 struct Piece {
     bytes: Vec<u8>,
@@ -107,7 +107,7 @@ impl<'scope> Counting<'scope> {
         }
     }
 
-    /// All of them.
+    /// The tally of all rows.
     pub(crate) fn sum(mut self) -> Tally {
         self.pass_on();
         match self.beside {

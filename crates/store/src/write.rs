@@ -16,13 +16,13 @@ use crate::signer::AuditSigner;
 use crate::tally::{Share, Tally};
 use crate::{Applied, Batch, Error, LogRow, LogState, Position, kept, log, membership};
 
-/// What one batch leaves of a row: its value and the index that wrote it, or nothing.
+/// A row's final value in a batch, with the index that wrote it; `None` if deleted.
 type Latest<'a> = Option<(&'a [u8], LogIndex)>;
 
-/// What one batch leaves, where an entry may undo an earlier one's change.
+/// A batch's net changes, since an entry may undo an earlier one.
 #[derive(Default)]
 struct Net<'a> {
-    /// Whether all that was there before the batch goes.
+    /// Whether the batch deletes all earlier rows.
     clear: bool,
     records: BTreeMap<&'a [u8], Latest<'a>>,
     blobs: BTreeMap<ObjectId, Latest<'a>>,
@@ -79,7 +79,7 @@ impl<'a> Writer<'a> {
         Self { connection, opener, sealer, head, signer }
     }
 
-    /// All of a batch.
+    /// Writes a whole batch.
     pub(crate) fn batch(&mut self, batch: &Batch) -> Result<(), Error> {
         if let Some(from) = batch.truncate_from {
             self.truncate(from)?;
@@ -122,7 +122,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// The log loses its end, from `from` on.
+    /// Truncates the log from `from`.
     fn truncate(&mut self, from: u64) -> Result<(), Error> {
         if from < self.head.log.first_index() || self.is_applied(from) {
             return Err(Error::Bug("an entry that was applied is taken back"));
@@ -142,7 +142,7 @@ impl<'a> Writer<'a> {
         self.head.applied.is_some_and(|applied| index <= applied.index)
     }
 
-    /// Where a row of the log stands.
+    /// A log row's position.
     fn position(&self, index: u64) -> Result<Position, Error> {
         let sealed: Vec<u8> = self
             .connection
@@ -224,7 +224,7 @@ impl<'a> Writer<'a> {
         self.meta(membership::NAME, sealed)
     }
 
-    /// What a witness keeps.
+    /// Writes the row of a witness's snapshot.
     pub(crate) fn kept(&mut self, row: &[u8]) -> Result<(), Error> {
         self.head.kept += 1;
         let sealed = self.sealer.seal(&kept::place(self.head.kept), row)?;
@@ -239,7 +239,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Appends the record of a change or an event, numbered where it is one of management.
+    /// Appends the record of a change or an event, numbered if it is a management record.
     fn change(&mut self, kind: Kind, record: &ChangeRecord) -> Result<(), Error> {
         let mut record = ChangeRecord { boot: self.signer.boot(), ..record.clone() };
         if strongroom_audit::is_management(&record.command) {
@@ -255,7 +255,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Signs the chain, where there is news in it since it was signed last.
+    /// Signs the chain if it has grown since the last checkpoint.
     fn checkpoint(&mut self, time_ms: u64) -> Result<(), Error> {
         let signed = self.head.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.sequence);
         if self.head.audit_news <= signed {
@@ -328,7 +328,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// The log after a snapshot: what follows its entry, where the log has that entry; else nothing.
+    /// The log after a snapshot: what follows its entry, if the log has that entry; else nothing.
     pub(crate) fn forget_log_up_to(&mut self, snapshot: Position) -> Result<(), Error> {
         let LogState { purged, last } = self.head.log;
         let (first, next) = (self.head.log.first_index(), self.head.log.next_index());

@@ -26,12 +26,11 @@ use crate::error::Error;
 use crate::region::{HsmDescription, Region};
 use crate::{owner, pinned};
 
-/// For the connection.
+/// The connect time-out.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// For the connection to another machine, which may be gone: a first packet that is lost is sent again
-/// after a second.
+/// The connect time-out for another machine. TCP repeats a lost first packet after a second.
 const PATIENCE_AFAR: Duration = Duration::from_secs(3);
-/// For an answer: a member that comes or goes takes agreement of the others, and new secrets.
+/// The answer time-out. Adding or removing a member needs consensus and new secrets.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(60);
 
 /// A connection to one HSM's port 2224.
@@ -41,11 +40,11 @@ pub(crate) struct Administration {
 }
 
 impl Administration {
-    /// Connects, and makes sure of the HSM.
+    /// Connects, and verifies the HSM.
     ///
     /// # Errors
-    /// [`Error::NotRunning`] where nothing listens; [`Error::Unreachable`] where what listens does
-    /// not answer or is not this HSM; [`Error::File`] where the region's own files do not read.
+    /// [`Error::NotRunning`] if nothing listens; [`Error::Unreachable`] if the listener does not answer or is not this
+    /// HSM; [`Error::File`] if the region's own files do not read.
     pub(crate) fn connect(region: &Region, hsm: &HsmDescription) -> Result<Self, Error> {
         let tls = tls(region, hsm)?;
         let unreachable = |e: &dyn std::fmt::Display| unreachable(hsm, e);
@@ -72,18 +71,18 @@ impl Administration {
         Ok(administration)
     }
 
-    /// How the HSM does.
+    /// The HSM's status.
     ///
     /// # Errors
-    /// Where it does not answer.
+    /// If it does not answer.
     pub(crate) fn status(&mut self) -> Result<StatusReply, Error> {
         self.look(false)
     }
 
-    /// How the HSM does; with a hash of its state where that is wanted, which takes a while.
+    /// The HSM's status. `digest` adds a hash of its state, which takes a while.
     ///
     /// # Errors
-    /// Where it does not answer.
+    /// If it does not answer.
     pub(crate) fn look(&mut self, digest: bool) -> Result<StatusReply, Error> {
         let reply = self.ask(AdminOperation::Status(Status { digest }))?;
         reply.status.ok_or_else(|| self.says_nothing())
@@ -92,7 +91,7 @@ impl Administration {
     /// The cluster's certificate signing request, PEM.
     ///
     /// # Errors
-    /// Where the cluster is initialised, or the HSM does not answer.
+    /// If the cluster is initialised, or the HSM does not answer.
     pub(crate) fn cluster_request(&mut self) -> Result<String, Error> {
         Ok(self.ask(AdminOperation::ClusterCsr(ClusterCsr {}))?.cluster_csr)
     }
@@ -113,16 +112,16 @@ impl Administration {
     /// The HSM's identity, signed by its device key.
     ///
     /// # Errors
-    /// Where it does not answer.
+    /// If it does not answer.
     pub(crate) fn device(&mut self) -> Result<SignedDevice, Error> {
         let reply = self.ask(AdminOperation::DeviceInfo(DeviceInfo {}))?;
         reply.device.ok_or_else(|| self.says_nothing())
     }
 
-    /// Tells an HSM that waits for a cluster whose welcome to take.
+    /// Tells a waiting HSM whose welcome to accept.
     ///
     /// # Errors
-    /// Where it has a cluster already, or does not answer.
+    /// If it has a cluster already, or does not answer.
     pub(crate) fn join(
         &mut self,
         cluster_id: &str,
@@ -134,10 +133,10 @@ impl Administration {
         Ok(())
     }
 
-    /// Has a member let an HSM in.
+    /// Asks a member to admit an HSM.
     ///
     /// # Errors
-    /// Where the cluster refuses, or the member does not answer.
+    /// If the cluster refuses, or the member does not answer.
     pub(crate) fn add(
         &mut self,
         device: SignedDevice,
@@ -148,30 +147,30 @@ impl Administration {
         reply.added.ok_or_else(|| self.says_nothing())
     }
 
-    /// Has a member remove another one.
+    /// Asks a member to remove another one.
     ///
     /// # Errors
-    /// Where the cluster refuses, or the member does not answer.
+    /// If the cluster refuses, or the member does not answer.
     pub(crate) fn remove(&mut self, hsm_id: &str, force: bool) -> Result<RemovalReply, Error> {
         let remove = RemoveHsm { hsm_id: hsm_id.to_owned(), force, receipt: Vec::new() };
         let reply = self.ask(AdminOperation::RemoveHsm(remove))?;
         reply.removed.ok_or_else(|| self.says_nothing())
     }
 
-    /// Has the HSM leave its cluster.
+    /// Tells the HSM to leave its cluster.
     ///
     /// # Errors
-    /// Where it refuses, or does not answer.
+    /// If it refuses, or does not answer.
     pub(crate) fn leave(&mut self) -> Result<RemovalReply, Error> {
         let leave = Leave { hsm_id: self.hsm.hsm_id.clone() };
         let reply = self.ask(AdminOperation::Leave(leave))?;
         reply.removed.ok_or_else(|| self.says_nothing())
     }
 
-    /// Has the HSM destroy its secrets. It answers nothing more: its `record` says that it has.
+    /// Tells the HSM to destroy its secrets. There is no reply: its `record` confirms it.
     ///
     /// # Errors
-    /// Where it refuses, or there is no record of it.
+    /// If it refuses, or there is no record of it.
     pub(crate) fn zeroise(&mut self, record: &Path) -> Result<(), Error> {
         let zeroise = Zeroise { hsm_id: self.hsm.hsm_id.clone() };
         match self.ask(AdminOperation::Zeroise(zeroise)) {
@@ -184,7 +183,7 @@ impl Administration {
     /// Tells a member where another one listens now.
     ///
     /// # Errors
-    /// Where it knows no such member, or does not answer.
+    /// If it knows no such member, or does not answer.
     pub(crate) fn update_address(&mut self, hsm: &HsmDescription) -> Result<(), Error> {
         self.ask(AdminOperation::UpdateAddress(UpdateAddress {
             hsm_id: hsm.hsm_id.clone(),
@@ -194,29 +193,29 @@ impl Administration {
         Ok(())
     }
 
-    /// Has the cluster's log use what the software of all HSMs knows, as far as they have told.
+    /// Raises the log's level to the highest that all HSMs have reported.
     ///
     /// # Errors
-    /// Where the cluster has no majority, or the HSM does not answer.
+    /// If the cluster has no majority, or the HSM does not answer.
     pub(crate) fn raise_level(&mut self) -> Result<(), Error> {
         self.ask(AdminOperation::RaiseLevel(RaiseLevel {}))?;
         Ok(())
     }
 
-    /// Says how much the cluster holds, by its HSM type.
+    /// Sets the cluster's capacity, which depends on its HSM type.
     ///
     /// # Errors
-    /// Where the cluster has no majority, or the HSM does not answer.
+    /// If the cluster has no majority, or the HSM does not answer.
     pub(crate) fn set_quota(&mut self, quota: Quota) -> Result<(), Error> {
         let Quota { keys, asymmetric_keys, users } = quota;
         self.ask(AdminOperation::SetQuota(SetQuota { keys, asymmetric_keys, users }))?;
         Ok(())
     }
 
-    /// What a recovery with these HSMs would do, and what has to be signed for it.
+    /// The statement to sign for a recovery with these HSMs, and its explanation.
     ///
     /// # Errors
-    /// Where there is nothing to recover, or the HSM does not answer.
+    /// If there is nothing to recover, or the HSM does not answer.
     pub(crate) fn recovery_statement(
         &mut self,
         survivors: Vec<String>,
@@ -228,7 +227,7 @@ impl Administration {
     /// Goes on without the majority.
     ///
     /// # Errors
-    /// Where the signatures do not do, or the HSM does not answer.
+    /// If the signatures are not enough, or the HSM does not answer.
     pub(crate) fn recover(
         &mut self,
         statement: Vec<u8>,
@@ -241,16 +240,16 @@ impl Administration {
     /// The management part of its audit log, from a record on.
     ///
     /// # Errors
-    /// Where it is no member, or does not answer.
+    /// If it is no member, or does not answer.
     pub(crate) fn management_log(&mut self, from: u64) -> Result<ManagementLogReply, Error> {
         let reply = self.ask(AdminOperation::ManagementLog(ManagementLog { from }))?;
         reply.management_log.ok_or_else(|| self.says_nothing())
     }
 
-    /// How the HSM does, and how much.
+    /// The HSM's status and load.
     ///
     /// # Errors
-    /// Where it serves no clients, or does not answer.
+    /// If it serves no clients, or does not answer.
     pub(crate) fn load(&mut self) -> Result<(StatusReply, LoadReply), Error> {
         let reply = self.ask(AdminOperation::Load(Load {}))?;
         reply.status.zip(reply.load).ok_or_else(|| self.says_nothing())
@@ -259,16 +258,16 @@ impl Administration {
     /// Asks the HSM to stop; it will, after it has answered.
     ///
     /// # Errors
-    /// Where it does not answer.
+    /// If it does not answer.
     pub(crate) fn shut_down(&mut self) -> Result<(), Error> {
         self.ask(AdminOperation::Shutdown(Shutdown {}))?;
         Ok(())
     }
 
-    /// Waits so long for each answer from now on.
+    /// Waits this long for each answer from now on.
     ///
     /// # Errors
-    /// Where the system refuses.
+    /// If the system refuses.
     pub(crate) fn be_patient(&self, patience: Duration) -> Result<(), Error> {
         let set = self.stream.sock.set_read_timeout(Some(patience));
         set.map_err(|e| unreachable(&self.hsm, &e))

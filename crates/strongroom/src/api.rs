@@ -64,7 +64,7 @@ impl Api {
         Ok(Access::read(&self.region_file)?)
     }
 
-    /// What AWS's tools need, for the first account.
+    /// The variables that AWS's tools need, for the first account.
     pub(crate) fn variables(&self) -> Result<Vec<(&'static str, String)>, Error> {
         let access = self.access()?;
         let region = access.region();

@@ -87,8 +87,8 @@ pub(crate) enum Command {
     Recover(RecoverOptions),
     /// Save the intact keys and users of a lone HSM or local token whose store is damaged
     Salvage(crate::salvage::SalvageOptions),
-    /// Say what keeps programs on this machine from their keys, and what to do: name resolution, ports,
-    /// security group, certificates, clock, version, login, key availability
+    /// Find out why programs on this machine can't use their keys. Checks name resolution, ports, security group,
+    /// certificates, clock, version, login, key availability
     Doctor(crate::doctor::DoctorOptions),
     /// Renew customerCA's certificate with the same key, and clusters' certificates that expire within 90 days.
     /// Nothing restarts
@@ -106,7 +106,7 @@ pub(crate) enum Command {
     Audit(crate::audit::AuditCommand),
     /// Import keys and certificates from SoftHSM2, from files or from AWS CloudHSM
     Import(crate::import::ImportOptions),
-    /// Make backups on demand, look at them, try them out, restore them with their key holders
+    /// Create, inspect and test backups, and restore them with their key holders
     #[command(subcommand)]
     Backup(crate::backup::BackupCommand),
     /// Run one HSM
@@ -152,29 +152,28 @@ impl RegionOptions {
 pub(crate) struct UpOptions {
     #[command(flatten)]
     pub(crate) region: RegionOptions,
-    /// How many HSMs, 1 to 28: a region that has fewer grows, one that has more shrinks [default: as
-    /// many as it has; 3 for a new one]
+    /// The number of HSMs, 1 to 28. The region grows or shrinks to match [default: as many as it has; 3 for a new one]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=28))]
     pub(crate) hsms: Option<u8>,
-    /// With two HSMs: a third vote, by a process that has no keys, so that changes go on when one HSM
-    /// is lost; it leaves when the region gets another number of HSMs
+    /// With two HSMs, add a third voter without keys, so that changes go on if one HSM is lost. It leaves when the
+    /// number of HSMs changes
     #[arg(long)]
     pub(crate) witness: bool,
     /// Stay until the region is told to stop (SIGTERM, Ctrl-C, strongroom down)
     #[arg(long)]
     pub(crate) foreground: bool,
-    /// Where the first HSM listens, and the others beside it; moves a region that is down [default:
-    /// where it was, else 127.0.1.10]
+    /// The first HSM's address; the others get neighbouring ones. Moves a region that is down [default: its last
+    /// address, else 127.0.1.10]
     #[arg(long, value_name = "IP")]
     pub(crate) address: Option<IpAddr>,
-    /// How the HSMs keep their root secrets from their next start on. The passphrase comes from the service
-    /// manager: $CREDENTIALS_DIRECTORY/strongroom-passphrase [default: as they do; file for a new region]
+    /// How the HSMs keep their root secrets from their next start on. The passphrase comes from the service manager:
+    /// $CREDENTIALS_DIRECTORY/strongroom-passphrase [default: unchanged; file for a new region]
     #[arg(long, value_enum, value_name = "SEAL")]
     pub(crate) seal: Option<SealArgument>,
     /// The mode of a new region's cluster. You can't change it later [default: NON_FIPS]
     #[arg(long, value_enum, value_name = "MODE", ignore_case = true)]
     pub(crate) mode: Option<ModeArgument>,
-    /// Added to ports 2223 and 2224, as with --address [default: what it was, else 0]
+    /// Added to ports 2223 and 2224, as with --address [default: its last value, else 0]
     #[arg(long, value_name = "N")]
     pub(crate) port_offset: Option<u16>,
     /// For tests alone: a new region's users, admin and crypto_user, get the password `test-password`
@@ -225,7 +224,7 @@ pub(crate) struct HsmOptions {
     /// A private HSM of this user on a UNIX socket in DIR; returns when it listens
     #[arg(long, conflicts_with_all = ["listen", "provisioner"])]
     pub(crate) local: bool,
-    /// With --local: end after so many seconds without a connection
+    /// With --local: end after this many seconds without a connection
     #[arg(long, value_name = "S", default_value_t = 60)]
     pub(crate) idle_seconds: u64,
     /// The address to listen on, at ports 2223 (clients), 2224 (administration) and 2225 (HSMs)
@@ -258,7 +257,7 @@ pub(crate) struct HsmOptions {
     /// Its cluster's id, at its first start [default: a random one]
     #[arg(long, value_name = "cluster-…")]
     pub(crate) cluster_id: Option<String>,
-    /// The availability zone, told to clients, which prefer HSMs of their own
+    /// The availability zone. Clients prefer HSMs in their own zone
     #[arg(long, value_name = "ZONE", default_value = "", hide_default_value = true)]
     pub(crate) zone: String,
     /// At the first start: wait for a cluster that lets this HSM in, instead of making one
@@ -281,8 +280,8 @@ pub(crate) struct HsmOptions {
     #[arg(long, value_name = "N", default_value_t = 16 * 1024 * 1024 * 1024,
           env = "STRONGROOM_AUDIT_BYTES_MAX")]
     pub(crate) audit_bytes_max: u64,
-    /// A folder on another disk in which the HSM notes how far its own has come, to notice an older copy of --dir
-    /// [default: the region's, for an HSM of a region]
+    /// A folder on another disk in which the HSM records its progress, to detect an older copy of --dir [default: the
+    /// region's, for an HSM of a region]
     #[arg(long, value_name = "DIR", conflicts_with = "local")]
     pub(crate) notes: Option<PathBuf>,
     /// With --local: do not return, and log here

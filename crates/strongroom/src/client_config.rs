@@ -1,5 +1,5 @@
-//! `client.json` of a region: the HSMs, the owner's CA and the cluster's key that its clients pin.
-//! What a user has set in it beside these stays as it is.
+//! `client.json` of a region: the HSMs, the owner's CA and the cluster's key that its clients pin. The user's other
+//! settings stay.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::thread;
@@ -15,7 +15,7 @@ use crate::region::{Description, HsmDescription, Region};
 use crate::steps::Steps;
 use crate::{first_users, members, owner};
 
-/// For new secrets after a removal.
+/// The time for a rotation after a removal.
 const PATIENCE: Duration = Duration::from_secs(30);
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 
@@ -93,7 +93,7 @@ fn open_own(region: &Region, description: &Description) -> (Document, Option<Str
 /// clients notice nothing. The caller has customerCA's key, and so is the owner.
 ///
 /// # Errors
-/// Where the cluster refuses, or a file does not read.
+/// If the cluster refuses, or a file does not read.
 pub(crate) fn renew(
     region: &Region,
     description: &Description,
@@ -126,7 +126,7 @@ pub(crate) fn renew(
     let Some(speaks) = speaks else { return Ok(()) };
     let shown = strongroom_client::identify(&unpinned, &speaks)?.cluster_key;
     if shown != key {
-        // Before any HSM shows it: programs that run read the pins then, and go on.
+        // Pin it before any HSM shows it, so that running programs accept it.
         let mut pins = cluster.cluster_keys.clone();
         pins.retain(|pin| *pin == shown);
         pins.push(key);
@@ -161,7 +161,7 @@ fn wait_until_shown(key: &[u8; 32], cluster: &Cluster) {
 
 /// Where a client on this machine reaches the HSM.
 pub(crate) fn server(hsm: &HsmDescription) -> Server {
-    // One that listens on all addresses, as in a container, is here too, and where its port is published.
+    // An HSM that listens on all addresses, as in a container, is reachable on loopback, also through a published port.
     let address = match hsm.address {
         IpAddr::V4(all) if all.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(all) if all.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
@@ -170,7 +170,7 @@ pub(crate) fn server(hsm: &HsmDescription) -> Server {
     Server::new(address.to_string(), hsm.clients().port())
 }
 
-/// Records the cluster's key where none is pinned yet, as `configure-… -a` does.
+/// Records the cluster's key if none is pinned yet, as `configure-… -a` does.
 fn pin(document: &mut Document, steps: &mut Steps) -> Result<(), Error> {
     let Target::Cluster(cluster) = document.config()?.target else { return Ok(()) };
     let (true, Some(server)) = (cluster.cluster_keys.is_empty(), cluster.servers.first()) else {

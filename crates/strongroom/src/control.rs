@@ -35,12 +35,12 @@ use crate::region::{Description, Region};
 use crate::steps::{Steps, say};
 
 const PORT: u16 = 8550;
-/// The region's name, to which the zones of `places` belong: of AWS's pattern, and none of AWS's.
+/// The region's name, to which the zones of `places` belong: it follows AWS's pattern, but AWS does not use it.
 const REGION: &str = "sr-central-1";
 const SECRET_CHARS: usize = 40;
 /// The account of a region that `up` makes.
 const ACCOUNT: &str = "111122223333";
-/// For answers under way.
+/// The time for running requests to finish.
 const PATIENCE: Duration = Duration::from_secs(15);
 const START_AGAIN: Duration = Duration::from_secs(5);
 
@@ -112,8 +112,7 @@ fn process(region: &Region) -> Option<Process> {
     Process::holding(&own).or_else(|| Process::noted(&pid_file(region), &older))
 }
 
-/// Where the control plane of `up` listens, beside HSMs of which the first has this place: other
-/// regions of this machine have other addresses.
+/// The address of `up`'s control plane. It follows from the first HSM's, so regions on one machine don't collide.
 pub(crate) fn listens(first: IpAddr, port_offset: u16) -> Option<SocketAddr> {
     let port = PORT.checked_add(port_offset)?;
     match first {
@@ -122,13 +121,13 @@ pub(crate) fn listens(first: IpAddr, port_offset: u16) -> Option<SocketAddr> {
         }
         // Its HTTP is for this machine alone, wherever the HSMs are.
         IpAddr::V4(_) => Some(([127, 0, 0, 1], port).into()),
-        // Its networks are of IPv4.
+        // The API's networks are IPv4.
         IpAddr::V6(_) => None,
     }
 }
 
-/// Starts the control plane of a region of `up`, where it does not run. The region goes on without it,
-/// so that it does not start is only said.
+/// Starts the control plane of a region of `up`, if it does not run. The region works without it, so a failure is only
+/// reported.
 pub(crate) fn start_beside(
     region: &Region,
     description: &Description,
@@ -175,10 +174,10 @@ pub(crate) fn start_beside(
     }
 }
 
-/// Stops the control plane, where it runs; whether it did.
+/// Stops the control plane, if it runs. Returns whether it ran.
 ///
 /// # Errors
-/// Where it does not stop.
+/// If it does not stop.
 pub(crate) fn stop(region: &Region) -> Result<bool, Error> {
     let Some(process) = process(region) else { return Ok(false) };
     process.terminate()?;
@@ -270,7 +269,7 @@ fn hex_id(prefix: &str) -> Result<String, Error> {
     Ok(format!("{prefix}0{}", &*random(16, b"0123456789abcdef")?))
 }
 
-/// Random characters, of 16, 32 or 64: each byte gives one of them, none likelier than another.
+/// Random characters from an alphabet of 16, 32 or 64, so that all are equally likely.
 fn random(count: usize, of: &[u8]) -> Result<Zeroizing<String>, Error> {
     let mut bytes = Zeroizing::new(vec![0; count]);
     aws_lc_rs::rand::fill(&mut bytes)

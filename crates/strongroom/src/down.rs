@@ -9,10 +9,10 @@ use crate::{clusters, control};
 /// Stops the region.
 ///
 /// # Errors
-/// Where there is none, or an HSM does not stop; the others have.
+/// If there is none, or an HSM does not stop; the others have.
 pub(crate) fn run(region: &Region) -> Result<(), Error> {
     let mut steps = Steps::begin();
-    // First, so that it takes no HSM for failed.
+    // Stop it first, or it would treat the HSMs as failed.
     if control::stop(region)? {
         steps.done("the region's API stopped");
     }

@@ -10,7 +10,7 @@ use crate::steps::say;
 /// Prints `export` lines, or a JSON object.
 ///
 /// # Errors
-/// Where there is no region, or it has not come to credentials yet.
+/// If there is no region, or it has no credentials yet.
 pub(crate) fn run(region: &Region, json: bool) -> Result<(), Error> {
     let variables = variables(region)?;
     if json {

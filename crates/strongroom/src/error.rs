@@ -1,13 +1,13 @@
-//! What goes wrong with a region, by whose fault it is.
+//! A region's errors, grouped by who is at fault.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Each says what to do, where that is not plain.
+/// Each says what to do, if that is not plain.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub(crate) enum Error {
-    /// The caller's: an option that cannot be.
+    /// The caller's fault: an invalid option.
     #[error("{0}")]
     Usage(String),
     /// There is no region in the folder.
@@ -16,7 +16,6 @@ pub(crate) enum Error {
     /// A file of the region does not read.
     #[error("{}: {problem}", file.display())]
     File {
-        /// Which.
         file: PathBuf,
         /// What is wrong.
         problem: String,
@@ -41,9 +40,7 @@ pub(crate) enum Error {
     Unreachable {
         /// `hsm-…`
         hsm: String,
-        /// Where.
         address: String,
-        /// Why.
         problem: String,
     },
     /// The agent of an enrolled host does not answer.
@@ -51,7 +48,6 @@ pub(crate) enum Error {
     HostAway {
         /// Its name.
         host: String,
-        /// Why.
         problem: String,
     },
     /// The agent of an enrolled host does not do what it was asked.
@@ -59,7 +55,7 @@ pub(crate) enum Error {
     Host {
         /// Its name.
         host: String,
-        /// Its words.
+        /// Its message.
         problem: String,
     },
     /// Some HSMs of the region do not run, or are no members.
@@ -77,31 +73,25 @@ pub(crate) enum Error {
     /// The PKCS#11 module.
     #[error("PKCS#11: {what}: {problem}")]
     Pkcs11 {
-        /// What was tried.
+        /// The failed action.
         what: String,
         /// What the module answered.
         problem: String,
     },
     /// A certificate of the owner or the provisioner could not be made.
     #[error("{what}: {problem}")]
-    Certificate {
-        /// Which.
-        what: &'static str,
-        /// Why.
-        problem: String,
-    },
+    Certificate { what: &'static str, problem: String },
     /// A program that we started failed.
     #[error("{program} failed: {problem}")]
     Program {
-        /// Which.
         program: &'static str,
-        /// Its last words.
+        /// Its last output.
         problem: String,
     },
     /// A file or the system.
     #[error("{what}: {source}")]
     Io {
-        /// What was tried.
+        /// The failed action.
         what: String,
         /// Why it failed.
         source: io::Error,

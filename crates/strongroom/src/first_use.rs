@@ -33,7 +33,7 @@ const MESSAGE: &[u8] = b"Signed by a key that only its HSM knows.\n";
 /// Runs [`run`] in a process of its own, with the environment that programs are given.
 ///
 /// # Errors
-/// Where that process failed; it has said why.
+/// If that process failed; it has said why.
 pub(crate) fn start(region: &Region, module: &Path) -> Result<(), Error> {
     let program = std::env::current_exe().map_err(Error::io("finding this program"))?;
     let status = Command::new(program)

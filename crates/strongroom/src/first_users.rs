@@ -14,16 +14,16 @@ use crate::steps::Steps;
 const ADMIN: &str = "admin";
 const CRYPTO_USER: &str = "crypto_user";
 const PROGRAM: &str = concat!("strongroom ", env!("CARGO_PKG_VERSION"));
-/// Everybody's, where a region for tests is asked for.
+/// Every user's password in a test region.
 const TEST_PASSWORD: &str = "test-password";
-/// Of 62 signs: some 113 bits. With the user's name and a colon it is a PIN of 31 characters: libp11 cuts off what is
-/// longer where it reads a PIN from a file, and others at 32.
+/// About 113 bits from 62 characters. With the user's name and a colon, the PIN has 31 characters. libp11 truncates a
+/// longer PIN from a file, and others truncate at 32.
 const PASSWORD_CHARS: usize = 19;
 
 /// Gives a new region's users the password that all tests know.
 ///
 /// # Errors
-/// Where the region has users with others.
+/// If the region has users with other passwords.
 pub(crate) fn expect_test_password(region: &Region) -> Result<(), Error> {
     match region.credentials()? {
         None if region.is_set_up() => Err(missing(region)),
@@ -40,7 +40,7 @@ pub(crate) fn expect_test_password(region: &Region) -> Result<(), Error> {
 /// so that no interruption leaves a cluster that nobody can enter.
 ///
 /// # Errors
-/// Where a file does not read, or the cluster refuses.
+/// If a file does not read, or the cluster refuses.
 pub(crate) fn make(region: &Region, steps: &mut Steps) -> Result<(), Error> {
     let client = Client::open(crate::client_config::read(region)?, PROGRAM)?;
     let credentials = match region.credentials()? {
@@ -75,10 +75,10 @@ pub(crate) fn make(region: &Region, steps: &mut Steps) -> Result<(), Error> {
     Ok(())
 }
 
-/// As the region's admin: the owner's certificate of the cluster's newest key, PEM.
+/// As the region's admin, installs the owner's certificate of the cluster's newest key, PEM.
 ///
 /// # Errors
-/// Where there is no admin, or the cluster refuses.
+/// If there is no admin, or the cluster refuses.
 pub(crate) fn install_certificate(region: &Region, certificate: String) -> Result<(), Error> {
     let credentials = region.credentials()?.ok_or_else(|| Error::NoRegion(region.dir().into()))?;
     let client = Client::open(crate::client_config::read(region)?, PROGRAM)?;
@@ -129,7 +129,7 @@ fn new_password() -> Result<String, Error> {
         let mut byte = [0];
         aws_lc_rs::rand::fill(&mut byte)
             .map_err(|_| Error::Usage("the system gives no random bytes".to_owned()))?;
-        // Of 256 values 248 are four times 62: the others would make some signs likelier.
+        // 248 is four times 62. Higher values would bias the result.
         if byte[0] < 248 {
             password.push(char::from(SIGNS[usize::from(byte[0] % 62)]));
         }

@@ -18,31 +18,30 @@ use crate::process::{Process, is_locked};
 use crate::region::{Description, HsmDescription, Region};
 use crate::remembered;
 
-/// For an HSM that does not answer, and may be about to start or to end; and for one that stops: for
-/// requests in progress and the store.
+/// How long to wait for a silent HSM that may be starting or ending, and for a stopping HSM to finish.
 const PATIENCE: Duration = Duration::from_secs(15);
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 
-/// What became of an HSM that was to run.
+/// The result of starting an HSM.
 pub(crate) enum Started {
     /// It ran already.
     Before,
-    /// Now.
+    /// It was started now.
     Now(Child),
     /// On another host, now or before.
     Elsewhere,
 }
 
-/// What became of an HSM that was to stop.
+/// The result of stopping an HSM.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stopped {
     /// It did not run.
     Before,
-    /// Now, in order.
+    /// It stopped cleanly now.
     Now,
 }
 
-/// Starts those HSMs that do not run, side by side. Gives what became of each, in their order.
+/// Starts the stopped HSMs in parallel. Returns one result for each, in order.
 pub(crate) fn start(
     region: &Region,
     description: &Description,
@@ -52,7 +51,7 @@ pub(crate) fn start(
     side_by_side(hsms, |hsm| start_one(region, description, hsm, foreground))
 }
 
-/// Stops HSMs in order, side by side. Gives what became of each, in their order.
+/// Stops HSMs cleanly, in parallel. Returns one result for each, in order.
 pub(crate) fn stop(region: &Region, hsms: &[HsmDescription]) -> Vec<Result<Stopped, Error>> {
     side_by_side(hsms, |hsm| stop_one(region, hsm))
 }
@@ -75,7 +74,7 @@ pub(crate) fn side_by_side<T: Send>(
 /// Whether HSMs that this process starts can open such a seal.
 ///
 /// # Errors
-/// Where they need a passphrase, and there is none in this process's reach.
+/// If they need a passphrase, and there is none in this process's reach.
 pub(crate) fn check_seal(seal: SealArgument) -> Result<(), Error> {
     let is_given = || passphrase_credential().is_some_and(|credential| credential.exists());
     if seal == SealArgument::File || is_given() {
@@ -202,18 +201,17 @@ fn arguments(
     arguments
 }
 
-/// Whether the HSM runs. The ports of one that was killed a moment ago may still take a connection,
-/// to reset it, and its folder is locked a little longer than they are open: so the end of a process
-/// that does not answer is awaited, and then its ports are asked again.
+/// Whether the HSM runs. A just-killed HSM may still accept and reset a connection, and holds its folder's lock a
+/// little longer. So this waits for a silent process to end, then asks again.
 fn runs(region: &Region, hsm: &HsmDescription) -> Result<bool, Error> {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        // Before the connection: what is not there now cannot be what resets it.
+        // Look before connecting: a process that is already gone can't cause a reset.
         let process = Process::of(region, hsm);
         match (Administration::connect(region, hsm), process) {
             (Ok(_), _) => return Ok(true),
             (Err(Error::NotRunning(_) | Error::Unreachable { .. }), Some(process)) => {
-                // Not to its end at once: it may be one that is only about to listen.
+                // Wait only briefly: it may be about to listen.
                 if !process.ends_within(ASK_AGAIN)? && Instant::now() > deadline {
                     return Err(Error::Program {
                         program: "the HSM",
@@ -225,7 +223,7 @@ fn runs(region: &Region, hsm: &HsmDescription) -> Result<bool, Error> {
                     });
                 }
             }
-            // Where something else answers in its place, its own listening will say so.
+            // If another program has the port, the HSM's start will report that.
             (Err(Error::NotRunning(_) | Error::Unreachable { .. }), None) => return Ok(false),
             (Err(e), _) => return Err(e),
         }
@@ -270,7 +268,7 @@ fn stop_one(region: &Region, hsm: &HsmDescription) -> Result<Stopped, Error> {
 /// Removes the data of an HSM that is no member: nobody can use it, and it takes room.
 ///
 /// # Errors
-/// Where that fails. A host that does not answer does it when it is back.
+/// If that fails. A host that does not answer does it when it is back.
 pub(crate) fn erase(region: &Region, hsm: &HsmDescription) -> Result<(), Error> {
     if let Some(host) = &hsm.host {
         errands::erase(region, hsm, host)?;
@@ -301,7 +299,7 @@ pub(crate) fn erase_here(region: &Region, hsm: &HsmDescription) -> Result<(), Er
 /// Ends an HSM that is no member any more, whatever it takes.
 ///
 /// # Errors
-/// Where the system refuses.
+/// If the system refuses.
 pub(crate) fn end(region: &Region, hsm: &HsmDescription) -> Result<(), Error> {
     match stop_one(region, hsm) {
         // Its host ends it when it is told to erase it.

@@ -19,11 +19,11 @@ const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 const FAILED: &str = "waiting for the HSMs";
 
-/// What this process is told while it stays.
+/// The signals that this process receives.
 pub(crate) struct Signals {
     /// Has a byte for each signal.
     woken: UnixStream,
-    /// Whether one of them was to end.
+    /// Whether a signal asked it to end.
     told: Arc<AtomicBool>,
 }
 
@@ -31,7 +31,7 @@ impl Signals {
     /// From now on no signal ends this process by itself.
     ///
     /// # Errors
-    /// Where the system does not allow it.
+    /// If the system does not allow it.
     pub(crate) fn listen() -> Result<Self, Error> {
         let told = Arc::new(AtomicBool::new(false));
         // Before the wake-up, because the woken thread reads this.
@@ -47,10 +47,10 @@ impl Signals {
     }
 }
 
-/// Waits until the HSMs have ended. One that ends by itself is told of; the others go on.
+/// Waits until the HSMs have ended. One that ends by itself is reported; the others go on.
 ///
 /// # Errors
-/// Where an HSM failed.
+/// If an HSM failed.
 pub(crate) fn stay(
     region: &Region,
     mut children: Vec<(HsmDescription, Child)>,
@@ -74,8 +74,8 @@ pub(crate) fn stay(
         children = left;
         let hsms = region.description()?.hsms;
         if children.is_empty() && !goes_on(region, &hsms) {
-            // Of an HSM that `upgrade` started only its pid file tells that nobody stopped it. The service manager
-            // must see a failure then.
+            // For an HSM that `upgrade` started, only a leftover pid file shows a crash. The service manager must see a
+            // failure then.
             let failed = hsms.iter().filter(|hsm| !asked && region.pid_file(hsm).exists());
             problems.extend(
                 failed.map(|hsm| format!("{} has ended without `strongroom down`", hsm.hsm_id)),

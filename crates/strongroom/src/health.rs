@@ -1,5 +1,5 @@
-//! Health as clients see it, for `status`, `doctor` and the metrics: whether a client accepts each HSM, how its
-//! clock stands, and when the certificates expire.
+//! Health as clients see it, for `status`, `doctor` and the metrics: whether a client accepts each HSM, its clock's
+//! offset, and when the certificates expire.
 
 use strongroom_client::config::{Config, Target};
 use strongroom_pki::{Certificate, calendar};
@@ -13,7 +13,7 @@ const PROGRAM: &str = concat!("strongroom status ", env!("CARGO_PKG_VERSION"));
 /// A leader whose clock is off by more than this hands over.
 pub(crate) const CLOCK_SECONDS_FINE: u64 = 10;
 
-/// What a client on this machine finds at one HSM.
+/// One HSM as a client on this machine sees it.
 #[derive(Default)]
 pub(crate) struct ClientView {
     /// Clients do not trust the HSM.
@@ -74,7 +74,7 @@ fn connect(region: &Region, hsm: &HsmDescription) -> Result<(), strongroom_clien
     }
 }
 
-/// How this machine's clock stands to an HSM's `time`, in seconds since 1970.
+/// Describes the offset between this machine's clock and an HSM's `time`, in seconds since 1970.
 pub(crate) fn clock_offset(hsm_id: &str, time: u64) -> String {
     let now = calendar::now();
     let direction = if now > time { "ahead of" } else { "behind" };

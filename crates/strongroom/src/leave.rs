@@ -6,11 +6,10 @@ use crate::region::{Leaving, Region};
 use crate::running::Running;
 use crate::steps::Steps;
 
-/// Has an HSM leave the cluster and the region.
+/// Removes an HSM from the cluster and the region.
 ///
 /// # Errors
-/// Where there is no such HSM, or it refuses: it stays then. Or the step that failed, which the next
-/// `up` does.
+/// If there is no such HSM or it refuses; it then stays. If a later step fails, the next `up` finishes it.
 pub(crate) fn run(region: &Region, hsm_id: &str) -> Result<(), Error> {
     let mut steps = Steps::begin();
     let mut description = region.description()?;

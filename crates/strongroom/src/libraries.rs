@@ -15,7 +15,7 @@ use crate::region::Region;
 /// The PKCS#11 module.
 const MODULE: &str = "libstrongroom_pkcs11.so";
 
-/// What users call each library, and its bytes, from where cargo puts a dependency's (`build.rs`).
+/// Each library's file name, and its bytes from cargo's build (`build.rs`).
 static CARRIED: [(&str, &[u8]); 2] = [
     (MODULE, include_bytes!(concat!(env!("OUT_DIR"), "/../../../deps/libstrongroom_pkcs11.so"))),
     (
@@ -27,7 +27,7 @@ static CARRIED: [(&str, &[u8]); 2] = [
 /// The PKCS#11 module that programs of this region load.
 ///
 /// # Errors
-/// Where the region's folder can't be written.
+/// If the region's folder can't be written.
 pub(crate) fn module(region: &Region) -> Result<PathBuf, Error> {
     let program = std::env::current_exe().map_err(Error::io("finding this program"))?;
     let beside = program.parent().unwrap_or(Path::new("/"));
@@ -39,7 +39,7 @@ pub(crate) fn module(region: &Region) -> Result<PathBuf, Error> {
     }
 }
 
-/// Writes the libraries where they are missing or another version's; gives the module's place.
+/// Writes the libraries if they are missing or another version's; gives the module's place.
 fn unpack(folder: &Path, program: &Path) -> Result<PathBuf, Error> {
     private_folder::make(folder)?;
     for (name, library) in CARRIED {

@@ -1,4 +1,4 @@
-//! What is logged and where: standard error, which is the log file of a detached HSM.
+//! Logging to standard error, which is the log file of a detached HSM.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -13,8 +13,7 @@ use crate::arguments::Command;
 /// An HSM says more by itself than a command, whose output is for people.
 pub(crate) fn start(command: &Command) {
     let default = match command {
-        // openraft takes every message that does not arrive for an error; what matters of it, the
-        // cluster crate says.
+        // openraft logs every lost message as an error. The cluster crate reports the ones that matter.
         Command::Hsm(_) | Command::Control(_) => "info,openraft=off",
         Command::Host(crate::host::HostCommand::Run(_)) => "info",
         // Its report has the warnings of its client.

@@ -1,9 +1,8 @@
 //! The provisioner of a control plane: clusters, and HSMs as processes on this machine and, by their agents,
 //! on others.
 //!
-//! Each cluster is a folder as `up` makes one, so that what is wanted is written into its `region.json`
-//! first and then brought about by the same steps as `up`'s; each of these looks first whether it is
-//! done. The cluster that `up` has made here is only looked at.
+//! Each cluster is a folder like `up`'s. The provisioner writes the desired state into `region.json`, then runs `up`'s
+//! idempotent steps. It only observes the cluster that `up` made.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -33,30 +32,30 @@ use crate::running::Running;
 use crate::steps::Steps;
 use crate::{clusters, fleet, members, owner, private_folder, remembered};
 
-/// Ten times what a member that runs may be silent for.
+/// Ten times the longest silence of a running member.
 const HEARD_LATELY_MS: u64 = 10_000;
 
-/// What runs the HSMs of a control plane.
+/// Runs the HSMs of a control plane.
 pub(crate) struct Machine {
     region: Region,
     port_offset: u16,
-    /// Where the region's backup key is, where its HSMs have one.
+    /// Where the region's backup key is, if its HSMs have one.
     fleet: Option<PathBuf>,
-    /// Of the HSMs that run on this machine.
+    /// The seal of this machine's HSMs.
     seal: SealArgument,
     /// How many HSMs may run on this machine.
     here_max: usize,
     /// The other machines.
     hosts: Arc<HostWatch>,
-    /// HSMs that this process has started: their ends are to be noticed, or they stay as zombies.
+    /// The HSMs that this process started and must reap.
     children: Mutex<Vec<Child>>,
-    /// What ailed HSMs at the last look, by their ids.
+    /// Each impaired HSM's problem at the last check, by id.
     impaired: Mutex<BTreeMap<String, String>>,
 }
 
 pub(crate) type Result<T> = std::result::Result<T, Failure>;
 
-/// Only the HSMs' own word is final: all else may be otherwise a moment later.
+/// Only an HSM's own refusal is final. Other errors may pass.
 pub(crate) fn failure(error: Error) -> Failure {
     match error {
         Error::Refused(words) => Failure::Refused(words),
@@ -71,7 +70,7 @@ pub(crate) fn later(error: Error) -> Failure {
     }
 }
 
-/// Has HSMs that are there sealed with a passphrase from their next start on, where that is wanted.
+/// Switches existing HSMs to a passphrase seal from their next start, if configured.
 fn seal_with(region: &Region, seal: SealArgument) -> std::result::Result<(), Error> {
     if seal == SealArgument::File {
         return Ok(());
@@ -103,13 +102,12 @@ impl Machine {
         }
     }
 
-    /// An HSM process of this one's.
+    /// Keeps a child HSM, to reap it later.
     pub(crate) fn adopt_child(&self, child: Child) {
         self.children.lock().unwrap_or_else(PoisonError::into_inner).push(child);
     }
 
-    /// Writes into a cluster's description that an HSM is to be at this place; as a new one, that it waits
-    /// to be let in, or makes the cluster.
+    /// Records an HSM's place in the cluster's description, and for a new HSM whether it joins or founds the cluster.
     pub(crate) fn describe_place(
         &self,
         region: &Region,
@@ -171,7 +169,7 @@ impl Machine {
         }
     }
 
-    /// Brings a cluster to what its description says.
+    /// Makes a cluster match its description.
     fn settle(&self, region: &Region, description: &mut Description) -> Result<()> {
         let mut running = Running::default();
         let mut steps = Steps::silent();
@@ -287,7 +285,7 @@ impl Provisioner for Machine {
         if let Some(hsm) = description.hsms.iter_mut().find(|hsm| hsm.hsm_id == old) {
             let stays = hsm.address == new.address;
             let successor = stays.then(|| new.hsm_id.clone());
-            // One that is lost says nothing more.
+            // A lost HSM can't give a receipt.
             hsm.leaving = Some(Leaving { force: true, successor });
             if !stays && is_new {
                 description.hsms.push(self.new_hsm(new, true)?);
@@ -324,7 +322,7 @@ impl Provisioner for Machine {
                     return Err(Failure::Later(members::word(state).to_owned()));
                 }
             },
-            // Without its word only where it does not start again.
+            // Force the removal only if it does not start again.
             Err(_) => match self.restart_hsm(cluster_id, hsm_id) {
                 Ok(()) => {
                     return Err(Failure::Later("it is started, to leave by itself".to_owned()));
@@ -361,14 +359,14 @@ impl Provisioner for Machine {
 
     fn initialise(&self, cluster_id: &str, owner: &Owner<'_>) -> Result<()> {
         let region = self.folder(cluster_id);
-        // One that has died meanwhile is in nobody else's care before it is initialised.
+        // Before initialisation, nothing else restarts a dead HSM.
         self.restart_all(&region, cluster_id)?;
         let (mut hsm, status) = self.one_of(&region)?;
         // HSMs that join check the cluster by it.
         let anchor = region.customer_ca().certificate;
         write_atomically(&anchor, owner.trust_anchor.as_bytes()).map_err(|e| later(e.into()))?;
         if status.phase() != ClusterPhase::Uninitialized {
-            // It was given before, and the word of that was lost.
+            // An earlier attempt succeeded, but its reply was lost.
             return Ok(());
         }
         let given = (owner.signed_certificate.to_owned(), owner.trust_anchor.to_owned());

@@ -1,7 +1,7 @@
-//! Which of a region's HSMs are members of its cluster: letting them in, and having them leave.
+//! Adds a region's HSMs to its cluster, and removes them.
 //!
-//! What the cluster says is what counts. `region.json` only says what is wanted, so each step asks
-//! first whether it is done.
+//! The cluster is the source of truth. `region.json` holds only the desired state, so each step first checks whether it
+//! is done.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -17,16 +17,16 @@ use crate::region::{Description, HsmDescription, Leaving, Region};
 use crate::steps::Steps;
 use crate::{owner, trouble};
 
-/// For a cluster to find a leader, or an HSM to be let in.
+/// The time for a cluster to find a leader, or an HSM to be let in.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// For an HSM to catch up: with a million keys it has half a gigabyte to write.
+/// The time for an HSM to catch up: with a million keys it has half a gigabyte to write.
 const CATCHING_UP: Duration = Duration::from_secs(10 * 60);
-/// For an election, where nothing else can come: the other HSMs don't run, or wait for a person.
+/// The time for an election, if nothing else can come: the other HSMs don't run, or wait for a person.
 const ELECTION: Duration = Duration::from_secs(5);
 const ASK_AGAIN: Duration = Duration::from_millis(20);
-/// For an HSM that is removed already to lose its vote.
+/// The time for a removed HSM to lose its vote.
 const GONE: Duration = Duration::from_secs(3);
-/// For a cluster to agree on a removal: it may just have lost its leader.
+/// The time for a cluster to agree on a removal: it may just have lost its leader.
 const AGREED: Duration = Duration::from_secs(15);
 
 /// The status of each HSM, asked side by side.
@@ -41,7 +41,7 @@ pub(crate) fn statuses(
 /// does not: it knows nothing of what the members have agreed on.
 ///
 /// # Errors
-/// [`Error::NoMember`] where none does.
+/// [`Error::NoMember`] if none does.
 pub(crate) fn speaker(
     region: &Region,
     hsms: &[HsmDescription],
@@ -84,10 +84,10 @@ fn is_member(status: &StatusReply) -> bool {
     !matches!(status.state(), HsmState::Waiting | HsmState::Retired)
 }
 
-/// Lets the HSMs in that wait for it.
+/// Admits the waiting HSMs.
 ///
 /// # Errors
-/// Where the cluster refuses one, or it waits for its admins.
+/// If the cluster refuses one, or it waits for its admins.
 pub(crate) fn join(
     region: &Region,
     description: &Description,
@@ -150,10 +150,10 @@ pub(crate) fn join(
     if approvals.is_empty() { Ok(()) } else { Err(Error::Broken(approvals)) }
 }
 
-/// Waits until all HSMs that are members serve, have caught up, and as many vote as will.
+/// Waits until all members serve and have caught up, and the voters are stable.
 ///
 /// # Errors
-/// If one does not come to that; at once if its process has ended.
+/// If one does not get there; at once if its process has ended.
 pub(crate) fn settle(
     region: &Region,
     cluster_id: &str,
@@ -162,7 +162,7 @@ pub(crate) fn settle(
 ) -> Result<(), Error> {
     let began = Instant::now();
     let mut introduced = BTreeSet::new();
-    // What was committed when a leader was first seen. Under load the log never stands still.
+    // The commit index when a leader was first seen. Under load the log never stands still.
     let mut goal = None;
     loop {
         let statuses = statuses(region, hsms);
@@ -216,8 +216,8 @@ pub(crate) fn settle(
     }
 }
 
-/// Members that know none of those that vote now: they were away while all others were replaced, and
-/// nobody can reach them who they would listen to.
+/// Members that know none of the current voters. They were away while all others were replaced, so they admit no
+/// caller.
 fn forgotten<'a>(
     hsms: &'a [HsmDescription],
     statuses: &[Result<StatusReply, Error>],
@@ -245,7 +245,7 @@ fn forgotten<'a>(
     hsms.iter().filter(is_forgotten).collect()
 }
 
-/// Has a member welcome one that knows nobody any more, once again; whether it was heard.
+/// Welcomes such a member again. Returns whether it accepted.
 fn introduce(
     region: &Region,
     cluster_id: &str,
@@ -260,7 +260,7 @@ fn introduce(
     Ok(reply.admission() == Admission::Welcomed)
 }
 
-/// customerCA's certificate, PEM; empty where the cluster has no owner yet.
+/// customerCA's certificate, PEM; empty if the cluster has no owner yet.
 fn anchor(region: &Region) -> Result<String, Error> {
     let path = region.customer_ca().certificate;
     match strongroom_files::read(&path, strongroom_files::pem::strict_certificates) {
@@ -270,11 +270,11 @@ fn anchor(region: &Region) -> Result<String, Error> {
     }
 }
 
-/// Tells members where the others listen now. Each finds its own address by itself, but where all
-/// have moved at once, none can tell another.
+/// Tells members where the others listen now. Each finds its own address by itself, but if all have moved at once, none
+/// can tell another.
 ///
 /// # Errors
-/// Where an HSM refuses.
+/// If an HSM refuses.
 pub(crate) fn tell_addresses(region: &Region, hsms: &[HsmDescription]) -> Result<(), Error> {
     for (to, status) in hsms.iter().zip(statuses(region, hsms)) {
         let Ok(status) = status else { continue };
@@ -285,7 +285,7 @@ pub(crate) fn tell_addresses(region: &Region, hsms: &[HsmDescription]) -> Result
                         || member.port_offset != u32::from(hsm.port_offset))
             })
         };
-        // An HSM knows its own from its start, and says it by itself.
+        // An HSM announces its own address.
         let others = hsms.iter().filter(|hsm| hsm.hsm_id != to.hsm_id);
         let moved: Vec<_> = others.filter(moved).collect();
         if moved.is_empty() {
@@ -299,11 +299,10 @@ pub(crate) fn tell_addresses(region: &Region, hsms: &[HsmDescription]) -> Result
     Ok(())
 }
 
-/// Has those HSMs leave that are to, and takes them out of the region; their successors take their
-/// places in it, but do not run yet.
+/// Removes the HSMs that are marked to leave. Their successors enter the description, but do not run yet.
 ///
 /// # Errors
-/// Where one does not leave. Those before it have left.
+/// If one does not leave. Those before it have left.
 pub(crate) fn leave(
     region: &Region,
     description: &mut Description,
@@ -323,7 +322,7 @@ pub(crate) fn leave(
             steps.done(format_args!("{} {how}", hsm.hsm_id));
         }
         fleet::end(region, &hsm)?;
-        // Out of the description first: what is in it is started again.
+        // Remove it from the description first, or it would be restarted.
         match leaving.successor {
             Some(hsm_id) => {
                 let successor =
@@ -338,7 +337,7 @@ pub(crate) fn leave(
     Ok(())
 }
 
-/// Has an HSM removed; says how it went.
+/// Removes an HSM, and describes the result.
 fn remove(
     speaker: &mut Administration,
     hsm: &HsmDescription,
@@ -366,7 +365,7 @@ fn lists(status: &StatusReply, hsm: &HsmDescription) -> bool {
     status.members.iter().any(|member| member.hsm_id == hsm.hsm_id)
 }
 
-/// Waits until neither the state nor Raft's voters and learners have the HSM; whether it came to that.
+/// Waits until neither the state nor Raft's voters and learners have the HSM. Returns whether that happened.
 fn gone(
     speaker: &mut Administration,
     hsm: &HsmDescription,

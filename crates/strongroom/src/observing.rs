@@ -1,4 +1,4 @@
-//! What a control plane hears of its HSMs, over port 2224.
+//! Fetches the HSMs' reports for the control plane, over port 2224.
 
 use prost::Message as _;
 use strongroom_audit::records::ChangeRecord;

@@ -19,21 +19,21 @@ use zeroize::Zeroizing;
 use crate::error::Error;
 use crate::region::{KeyFiles, Region};
 
-/// The years within which the certificates of a region for trying out count.
+/// The validity of a trial region's certificates.
 const FIRST_YEAR: i32 = 2020;
 const LAST_YEAR: i32 = 2049;
-/// What is made for an HSM that joins, in errors.
+/// The name of a join endorsement in errors.
 const ENDORSEMENT: &str = "owner's certificate of an HSM";
 
-/// Makes the provisioner's key and certificate, where they are missing.
+/// Makes the provisioner's key and certificate, if they are missing.
 ///
 /// # Errors
-/// Where they cannot be made or written.
+/// If they cannot be made or written.
 pub(crate) fn make_provisioner(files: &KeyFiles) -> Result<(), Error> {
     make_identity(files, "Strongroom provisioner")
 }
 
-/// Makes the key and certificate that a process is known by, where they are missing.
+/// Makes the key and certificate that a process is known by, if they are missing.
 ///
 /// # Errors
 /// As [`make_provisioner`].
@@ -43,7 +43,7 @@ pub(crate) fn make_identity(files: &KeyFiles, common_name: &str) -> Result<(), E
     make(files, "certificate of a process", &params)
 }
 
-/// Makes customerCA, where it is missing.
+/// Makes customerCA, if it is missing.
 ///
 /// # Errors
 /// As [`make_provisioner`].
@@ -54,7 +54,7 @@ pub(crate) fn make_customer_ca(files: &KeyFiles) -> Result<(), Error> {
 /// Signs a cluster's request with customerCA. Gives the cluster's certificate, PEM.
 ///
 /// # Errors
-/// Where the request does not parse, or a file does not read.
+/// If the request does not parse, or a file does not read.
 pub(crate) fn sign_cluster(files: &KeyFiles, request: &str) -> Result<String, Error> {
     const WHAT: &str = "cluster certificate";
     let request = ClusterRequest::from_pem(request)
@@ -69,10 +69,10 @@ pub(crate) fn sign_cluster(files: &KeyFiles, request: &str) -> Result<String, Er
     Ok(params.signed_by(&request.key, &issuer).map_err(making(WHAT))?.pem())
 }
 
-/// What clients pin a certificate's key by, from PEM.
+/// The pin of a PEM certificate's key.
 ///
 /// # Errors
-/// Where it is no certificate.
+/// If it is not a certificate.
 pub(crate) fn key_of(certificate: &str) -> Result<[u8; 32], Error> {
     let bad = |problem: String| Error::Certificate { what: "cluster certificate", problem };
     let der = pem::certificate(certificate.as_bytes()).map_err(|e| bad(e.to_string()))?;
@@ -80,10 +80,10 @@ pub(crate) fn key_of(certificate: &str) -> Result<[u8; 32], Error> {
     Ok(certificate.public_key_sha256())
 }
 
-/// SHA-256 of the key of a device certificate, DER: what members know an HSM by.
+/// SHA-256 of the key of a device certificate, DER. Members identify an HSM by it.
 ///
 /// # Errors
-/// Where it does not parse.
+/// If it does not parse.
 pub(crate) fn key_of_device(certificate: &[u8]) -> Result<[u8; 32], Error> {
     let certificate = Certificate::from_der(certificate).map_err(|e| Error::Certificate {
         what: "an HSM's device certificate",
@@ -92,12 +92,11 @@ pub(crate) fn key_of_device(certificate: &[u8]) -> Result<[u8; 32], Error> {
     Ok(certificate.public_key_sha256())
 }
 
-/// The owner's word for an HSM that is to join: certificates, DER, from the join key's under customerCA
-/// down to one over the device key. By this host's key, where the owner has enrolled the host; else by a
-/// join key of this once, where customerCA's key is here.
+/// The owner's endorsement of a joining HSM: DER certificates from the join key down to the device key. An enrolled
+/// host signs with its key. Otherwise this makes a one-time join key, which needs customerCA's key.
 ///
 /// # Errors
-/// Where neither is here, a file does not read, or the device's certificate does not parse.
+/// If neither is here, a file does not read, or the device's certificate does not parse.
 pub(crate) fn endorse(region: &Region, device: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
     let device = Certificate::from_der(device)
         .map_err(|e| Error::Certificate { what: ENDORSEMENT, problem: e.to_string() })?;
@@ -127,7 +126,7 @@ pub(crate) fn endorse(region: &Region, device: &[u8]) -> Result<Vec<Vec<u8>>, Er
     Ok(vec![joins.der().to_vec(), hsm])
 }
 
-/// The certificates by which the owner has enrolled this host, and what signs under the last of them.
+/// The certificates by which the owner has enrolled this host, and a signer for the last of them.
 fn enrolled(host: &KeyFiles) -> Result<(Vec<Vec<u8>>, Issuer<'static, KeyPair>), Error> {
     let bad = |problem: String| Error::file(&host.certificate)(problem);
     let chain = read(&host.certificate, |file| pem::certificates(file, usize::MAX))
@@ -157,7 +156,7 @@ fn endorsed(device: &P256PublicKey, issuer: &Issuer<'_, KeyPair>) -> Result<Vec<
 /// SubjectPublicKeyInfo in DER, and the signature.
 ///
 /// # Errors
-/// Where the file holds no key of P-256, P-384 or RSA.
+/// If the file holds no key of P-256, P-384 or RSA.
 pub(crate) fn sign(key: &Path, message: &[u8]) -> Result<(Vec<u8>, Vec<u8>), Error> {
     let pair = read_key(key)?;
     let signature = pair.sign(message).map_err(Error::file(key))?;
@@ -194,8 +193,8 @@ pub(crate) fn read_key(path: &Path) -> Result<KeyPair, Error> {
     KeyPair::try_from(pkcs8.as_slice()).map_err(Error::file(path))
 }
 
-/// Makes a self-signed certificate and its key. The certificate is written last: where it is there,
-/// both are. A key that has lost its certificate stays.
+/// Makes a self-signed certificate and its key. The certificate is written last: if it is there, both are. A key that
+/// has lost its certificate stays.
 fn make(files: &KeyFiles, what: &'static str, params: &CertificateParams) -> Result<(), Error> {
     if files.certificate.exists() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! TLS between processes that know one another's certificates: nobody vouches for anybody.
+//! TLS between processes that pin one another's certificates, without a CA.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(crate) fn fingerprint(certificate: &[u8]) -> String {
 /// For a client that shows `own`, and takes the one server with this certificate.
 ///
 /// # Errors
-/// Where a file does not read.
+/// If a file does not read.
 pub(crate) fn client(server: String, own: &KeyFiles) -> Result<Arc<ClientConfig>, Error> {
     let provider = Arc::new(backend::default_provider());
     let verifier = Verifier::accepting(move |shown| fingerprint(shown.der()) == server);
@@ -40,7 +40,7 @@ pub(crate) fn client(server: String, own: &KeyFiles) -> Result<Arc<ClientConfig>
 /// server must check afterwards whose certificate it is.
 ///
 /// # Errors
-/// Where a file does not read.
+/// If a file does not read.
 pub(crate) fn server(own: &KeyFiles) -> Result<Arc<ServerConfig>, Error> {
     let provider = Arc::new(backend::default_provider());
     let verifier = Verifier::accepting(|_| true);
@@ -51,7 +51,7 @@ pub(crate) fn server(own: &KeyFiles) -> Result<Arc<ServerConfig>, Error> {
         .with_client_cert_verifier(Arc::new(verifier))
         .with_single_cert(vec![certificate], key)
         .map_err(failed)?;
-    // Each connection proves the certificate anew.
+    // Each connection proves the certificate again.
     config.send_tls13_tickets = 0;
     Ok(Arc::new(config))
 }

@@ -8,10 +8,10 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use crate::error::Error;
 
-/// Of the region that `up` makes: names of AWS's pattern, and none of AWS's.
+/// The zones of `up`'s region. They follow AWS's pattern, but AWS does not use them.
 pub(crate) const ZONES: [&str; 3] = ["sr-central-1a", "sr-central-1b", "sr-central-1c"];
 
-/// Where one HSM stands.
+/// One HSM's address and zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     pub(crate) address: IpAddr,
@@ -21,7 +21,7 @@ pub(crate) struct Place {
 /// The place of HSM `number`, from 0, of a region whose first one listens on `first`.
 ///
 /// # Errors
-/// Where there is no such address.
+/// If there is no such address.
 pub(crate) fn place(first: IpAddr, number: usize) -> Result<Place, Error> {
     let zone = ZONES[number % ZONES.len()];
     let none = || {

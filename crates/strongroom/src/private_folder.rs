@@ -9,7 +9,7 @@ use crate::error::Error;
 /// Makes a folder of mode 0700, or checks that the one that is there is closed to others.
 ///
 /// # Errors
-/// Where it is another user's, or open.
+/// If it is another user's, or open.
 pub(crate) fn make(path: &Path) -> Result<(), Error> {
     let what = path.display().to_string();
     DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(Error::io(what.clone()))?;

@@ -49,10 +49,10 @@ impl Process {
         Self::numbered(id).filter(|_| is_locked(lock))
     }
 
-    /// Asks it to stop in order.
+    /// Asks it to stop cleanly.
     ///
     /// # Errors
-    /// Where the system refuses.
+    /// If the system refuses.
     pub(crate) fn terminate(&self) -> Result<(), Error> {
         self.signal(Signal::TERM)
     }
@@ -60,7 +60,7 @@ impl Process {
     /// Ends it now. What it has acknowledged is on disk.
     ///
     /// # Errors
-    /// Where the system refuses.
+    /// If the system refuses.
     pub(crate) fn kill(&self) -> Result<(), Error> {
         self.signal(Signal::KILL)
     }
@@ -72,10 +72,10 @@ impl Process {
         }
     }
 
-    /// Waits for its end, with which its ports are closed and its folder is free; whether it came.
+    /// Waits for its end, which frees its ports and folder. Returns whether it ended.
     ///
     /// # Errors
-    /// Where the system cannot poll.
+    /// If the system cannot poll.
     pub(crate) fn ends_within(&self, patience: Duration) -> Result<bool, Error> {
         let patience = Timespec::try_from(patience).ok();
         let mut polled = [PollFd::new(&self.descriptor, PollFlags::IN)];

@@ -1,5 +1,5 @@
-//! `strongroom recover`: a cluster whose majority is lost for ever goes on with the HSMs that are left,
-//! on the word of those who may say so.
+//! `strongroom recover`: with authorised signatures, a cluster that has lost its majority for good goes on with the
+//! surviving HSMs.
 //!
 //! The HSM checks the signatures, not this program: by the recovery keys that admins have set, or
 //! by customerCA.
@@ -20,7 +20,7 @@ use crate::steps::say;
 /// Says what a recovery would do; with enough signatures, does it.
 ///
 /// # Errors
-/// Where no HSM is left, or the one with the newest state refuses.
+/// If no HSM is left, or the one with the newest state refuses.
 pub(crate) fn run(options: &RecoverOptions) -> Result<(), Error> {
     let region = crate::clusters::default(&options.region.region())?;
     let description = region.description()?;
@@ -31,7 +31,7 @@ pub(crate) fn run(options: &RecoverOptions) -> Result<(), Error> {
     for line in &reply.explanation {
         say(format_args!("  {line}"));
     }
-    // What was signed is what counts, not what would be said now.
+    // Use the statement that was signed, not a fresh one.
     let statement = if signed_before {
         std::fs::read(&file).map_err(Error::file(&file))?
     } else {
@@ -61,7 +61,7 @@ pub(crate) fn run(options: &RecoverOptions) -> Result<(), Error> {
     Ok(())
 }
 
-/// What is to be signed, from the survivor that has come furthest: the others refuse to say.
+/// Gets the statement from the most advanced survivor. The others refuse.
 fn prepare(
     region: &Region,
     survivors: &[HsmDescription],

@@ -42,9 +42,9 @@ pub(crate) struct Region {
 pub(crate) struct Description {
     /// `cluster-…`
     pub(crate) cluster_id: String,
-    /// In the order of their making.
+    /// In order of creation.
     pub(crate) hsms: Vec<HsmDescription>,
-    /// Where the control plane listens that `up` starts.
+    /// The address of the control plane that `up` starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) control: Option<SocketAddr>,
     /// For clusters of the control plane: the owner decides on joins, not the operator.
@@ -68,7 +68,7 @@ pub(crate) struct HsmDescription {
     pub(crate) hsm_id: String,
     /// Where it listens.
     pub(crate) address: IpAddr,
-    /// Another one, beside an IPv4 address.
+    /// An additional IPv6 address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) address_v6: Option<Ipv6Addr>,
     /// Added to its ports.
@@ -86,8 +86,7 @@ pub(crate) struct HsmDescription {
     /// needs of it then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) host: Option<String>,
-    /// It is to be no HSM of the region any more. Written before the first step of that, so that the
-    /// next `up` finishes it.
+    /// Marks it for removal. This is written first, so that the next `up` can finish the removal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) leaving: Option<Leaving>,
 }
@@ -95,7 +94,7 @@ pub(crate) struct HsmDescription {
 /// How an HSM leaves.
 #[derive(Clone, Debug, Serialize, Deserialize, PartialEq, Eq)]
 pub(crate) struct Leaving {
-    /// Also without its word that its secrets are destroyed.
+    /// Remove it even without a receipt for its secrets.
     pub(crate) force: bool,
     /// `hsm-…` that takes its place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -103,7 +102,7 @@ pub(crate) struct Leaving {
 }
 
 impl Description {
-    /// Those that are to stay.
+    /// The HSMs that are not leaving.
     pub(crate) fn staying(&self) -> Vec<HsmDescription> {
         self.hsms.iter().filter(|hsm| hsm.leaving.is_none()).cloned().collect()
     }
@@ -133,16 +132,14 @@ pub(crate) struct Credentials {
     pub(crate) admin: Login,
     /// The owner of the keys.
     pub(crate) crypto_user: Login,
-    /// The crypto user's, as PKCS#11 wants it: `user:password`.
+    /// The crypto user's PIN, as PKCS#11 wants it: `user:password`.
     pub(crate) pin: String,
 }
 
 /// A user and a password.
 #[derive(Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
 pub(crate) struct Login {
-    /// Name.
     pub(crate) user: String,
-    /// Password.
     pub(crate) password: String,
 }
 
@@ -171,7 +168,7 @@ impl Region {
         &self.dir
     }
 
-    /// What to add to a command line so that it means this region: nothing, or ` --dir DIR`.
+    /// The option that selects this region: nothing, or ` --dir DIR`.
     pub(crate) fn option(&self) -> String {
         if self.is_default {
             String::new()
@@ -210,12 +207,12 @@ impl Region {
         KeyFiles::new(&self.dir, "host")
     }
 
-    /// What an HSM leaves that has destroyed its secrets.
+    /// The record that a zeroised HSM leaves.
     pub(crate) fn zeroised_record(&self, hsm: &HsmDescription) -> PathBuf {
         self.hsm_folder(hsm).join(ZEROISED_FILE)
     }
 
-    /// What the control plane of this region has.
+    /// The control plane's folder.
     pub(crate) fn control(&self) -> PathBuf {
         self.dir.join("control")
     }
@@ -246,12 +243,12 @@ impl Region {
         Notes::at(&self.remembered().join(&hsm.hsm_id))
     }
 
-    /// Whether `up` has once come to its end here. It makes users and example keys only until then.
+    /// Whether `up` has ever finished here. It makes users and example keys only until then.
     pub(crate) fn is_set_up(&self) -> bool {
         self.first_signature().join(crate::first_use::SIGNATURE).exists()
     }
 
-    /// What a copy of an HSM's folder must not bring back.
+    /// The folder of notes that a copy of an HSM's folder must not roll back.
     pub(crate) fn remembered(&self) -> PathBuf {
         self.dir.join("remembered")
     }
@@ -264,10 +261,10 @@ impl Region {
         self.dir.join("region.json")
     }
 
-    /// `region.json`, `None` where there is no region yet.
+    /// `region.json`, `None` if there is no region yet.
     ///
     /// # Errors
-    /// Where it is there and does not read.
+    /// If it is there and does not read.
     pub(crate) fn find(&self) -> Result<Option<Description>, Error> {
         read_json(&self.description_file())
     }
@@ -275,7 +272,7 @@ impl Region {
     /// `region.json`.
     ///
     /// # Errors
-    /// [`Error::NoRegion`], or where it does not read.
+    /// [`Error::NoRegion`], or if it does not read.
     pub(crate) fn description(&self) -> Result<Description, Error> {
         self.find()?.ok_or_else(|| Error::NoRegion(self.dir.clone()))
     }
@@ -283,7 +280,7 @@ impl Region {
     /// The clusters that its control plane has made, in the order of their ids.
     ///
     /// # Errors
-    /// Where a description does not read.
+    /// If a description does not read.
     pub(crate) fn made_clusters(&self) -> Result<Vec<(Self, Description)>, Error> {
         let folders = std::fs::read_dir(self.control().join("clusters")).into_iter().flatten();
         let mut folders: Vec<_> = folders.flatten().map(|folder| folder.path()).collect();
@@ -296,15 +293,15 @@ impl Region {
     /// Writes `region.json`.
     ///
     /// # Errors
-    /// Where that fails.
+    /// If that fails.
     pub(crate) fn describe(&self, description: &Description) -> Result<(), Error> {
         write_json(&self.description_file(), description)
     }
 
-    /// `dev-credentials`, `None` where there are none yet.
+    /// `dev-credentials`, `None` if there are none yet.
     ///
     /// # Errors
-    /// Where they are there and do not read.
+    /// If they are there and do not read.
     pub(crate) fn credentials(&self) -> Result<Option<Credentials>, Error> {
         read_json(&self.credentials_file())
     }
@@ -342,10 +339,10 @@ fn non_empty(variable: &str) -> Option<PathBuf> {
     std::env::var_os(variable).filter(|value| !value.is_empty()).map(PathBuf::from)
 }
 
-/// A JSON file; `None` where there is none.
+/// A JSON file; `None` if there is none.
 ///
 /// # Errors
-/// Where it does not read.
+/// If it does not read.
 pub(crate) fn read_json<T: for<'a> Deserialize<'a>>(path: &Path) -> Result<Option<T>, Error> {
     match strongroom_files::read(path, strongroom_files::json::parse) {
         Ok((parsed, ignored)) => {
@@ -362,7 +359,7 @@ pub(crate) fn read_json<T: for<'a> Deserialize<'a>>(path: &Path) -> Result<Optio
 /// Writes a JSON file, for this user alone.
 ///
 /// # Errors
-/// Where that fails.
+/// If that fails.
 pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Error> {
     let mut bytes = serde_json::to_vec_pretty(value).map_err(Error::file(path))?;
     bytes.push(b'\n');

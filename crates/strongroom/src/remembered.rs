@@ -1,4 +1,4 @@
-//! What the provisioner remembers outside its HSMs' folders, and `strongroom accept-loss`.
+//! The provisioner's notes outside its HSMs' folders, and `strongroom accept-loss`.
 //!
 //! An HSM can't tell that its folder was put back from a copy, so it notes in the region's folder how far its disk has
 //! come. A snapshot of another host would bring those notes back too. The provisioner therefore keeps its own for such

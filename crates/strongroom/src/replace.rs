@@ -1,5 +1,4 @@
-//! `strongroom replace HSM-ID`: an HSM that has failed, or is to be another, gives its place to a new
-//! one.
+//! `strongroom replace HSM-ID`: replaces a failed or unwanted HSM with a new one.
 
 use strongroom_hsm::new_hsm_id;
 use strongroom_wire::admin::HsmState;
@@ -13,8 +12,7 @@ use crate::steps::Steps;
 /// Replaces an HSM by a new one at the same address. The keys come from the others.
 ///
 /// # Errors
-/// Where there is no such HSM, no other, or no majority; or the step that failed, which the next
-/// `up` does.
+/// If there is no such HSM, no other, or no majority. If a later step fails, the next `up` finishes it.
 pub(crate) fn run(region: &Region, hsm_id: &str) -> Result<(), Error> {
     let mut steps = Steps::begin();
     let mut description = region.description()?;
@@ -38,7 +36,7 @@ pub(crate) fn run(region: &Region, hsm_id: &str) -> Result<(), Error> {
     if !is_member {
         steps.done(format_args!("{hsm_id} is no longer a member of the cluster"));
     }
-    // One that works says itself that its secrets are destroyed.
+    // A working HSM gives a receipt for its secrets.
     hsm.leaving = Some(Leaving { force: !serves, successor: Some(new_hsm_id()?) });
     region.describe(&description)?;
     let mut running = Running::default();

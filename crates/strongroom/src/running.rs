@@ -1,4 +1,4 @@
-//! Bringing a region's HSMs to what its description says. `up`, `replace` and the control plane share this.
+//! Makes a region's HSMs match its description. `up`, `replace` and the control plane share this.
 
 use std::collections::BTreeMap;
 use std::process::Child;
@@ -13,12 +13,12 @@ use crate::region::{Description, HsmDescription, Region};
 use crate::steps::Steps;
 use crate::{client_config, first_users, fleet, members, owner, trouble};
 
-/// What of a region runs.
+/// A region's running HSMs.
 #[derive(Default)]
 pub(crate) struct Running {
     /// Those that this process has started.
     pub(crate) children: Vec<(HsmDescription, Child)>,
-    /// What is wrong with those that take no part, by their ids.
+    /// The problem of each HSM that takes no part, by id.
     broken: BTreeMap<String, String>,
 }
 
@@ -26,7 +26,7 @@ impl Running {
     /// Starts the HSMs that do not run.
     ///
     /// # Errors
-    /// Where none runs then. Where some do, the region goes on without the others.
+    /// If none runs then. If some do, the region goes on without the others.
     pub(crate) fn start(
         &mut self,
         region: &Region,
@@ -59,7 +59,7 @@ impl Running {
                     self.children.push((hsm.clone(), child));
                     any = true;
                 }
-                // One that leaves need not come back for it.
+                // A leaving HSM need not start.
                 Err(_) if hsm.leaving.is_some() => {}
                 Err(e @ Error::Usage(_)) => return Err(e),
                 Err(e) => {
@@ -117,8 +117,7 @@ impl Running {
             .collect()
     }
 
-    /// Brings what runs to what the description says: the cluster has its owner, its members and
-    /// users, and clients know them.
+    /// Makes the region match its description: the cluster has its owner, its members and users, and clients know them.
     ///
     /// # Errors
     /// The step that failed.
@@ -197,7 +196,7 @@ fn advice(region: &Region, hsm: &HsmDescription, error: &Error) -> String {
     format!("{id} does not start: {cause}\n{cure}")
 }
 
-/// customerCA, and with it the owner's word on the cluster.
+/// Creates customerCA and certifies the cluster.
 fn initialise(region: &Region, description: &Description, steps: &mut Steps) -> Result<(), Error> {
     for (hsm, status) in description.hsms.iter().zip(members::statuses(region, &description.hsms)) {
         let Ok(status) = status else { continue };

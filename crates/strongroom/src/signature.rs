@@ -16,7 +16,7 @@ const P256_SPKI_PREFIX: [u8; 26] = [
 /// a P-256 key to PEM.
 ///
 /// # Errors
-/// Where it is none.
+/// If it is malformed.
 pub(crate) fn p256_to_pem(ec_point: &[u8]) -> Result<String, der::Error> {
     let point = <&OctetStringRef>::from_der(ec_point)?.as_bytes();
     if point.len() != 65 {

@@ -1,4 +1,4 @@
-//! `strongroom status`: how a region does, for people or programs.
+//! `strongroom status`: a region's state, for people or programs.
 
 use std::collections::BTreeSet;
 
@@ -23,17 +23,17 @@ const FILE_SEAL: &str = "the seal is a file: anyone who can read the region's fo
 const OTHER_SEAL: &str = "the folder alone gives no keys; root on a running HSM's host can \
                           read them";
 
-/// What was found out about one HSM.
+/// One HSM's status.
 struct Found {
     hsm: HsmDescription,
     status: Result<StatusReply, Error>,
     client: ClientView,
 }
 
-/// What was found out about all.
+/// The status of all HSMs.
 struct Cluster<'a> {
     found: &'a [Found],
-    /// What the leader says of itself and the others; without it, what any HSM says.
+    /// The leader's status, or any HSM's if there is no leader.
     best: Option<&'a StatusReply>,
 }
 
@@ -76,7 +76,7 @@ impl<'a> Cluster<'a> {
         Self { found, best: best.or_else(|| running().max_by_key(|status| status.applied)) }
     }
 
-    /// The HSM that leads, where one that leads was found.
+    /// The HSM that leads, if one that leads was found.
     fn leader(&self) -> Option<&str> {
         self.best.filter(|best| leads(best)).map(|best| best.hsm_id.as_str())
     }
@@ -85,7 +85,7 @@ impl<'a> Cluster<'a> {
         self.best?.members.iter().find(|member| member.hsm_id == hsm_id)
     }
 
-    /// What the HSM is in the cluster, as the leader sees it.
+    /// The HSM's role, as the leader sees it.
     fn role(&self, hsm_id: &str) -> &'static str {
         if self.leader() == Some(hsm_id) {
             return "leader";
@@ -102,7 +102,7 @@ impl<'a> Cluster<'a> {
         if self.leader() == Some(hsm_id) { Some(0) } else { self.member(hsm_id)?.lag }
     }
 
-    /// What somebody has to do, or to know.
+    /// Warnings for the operator.
     fn warnings(&self) -> Vec<String> {
         let mut warnings = BTreeSet::new();
         for found in self.found {
@@ -221,7 +221,7 @@ impl<'a> Cluster<'a> {
     fn print(&self, region: &Region, description: &Description) {
         say(format_args!("{} in {}", description.cluster_id, region.dir().display()));
         if let Some(best) = self.best {
-            // Of `automatic` the HSMs warn.
+            // The HSMs themselves warn about `automatic`.
             let policy = best
                 .join_policy
                 .filter(|rule| rule.policy() != JoinPolicy::Automatic)
@@ -279,7 +279,7 @@ fn leads(status: &StatusReply) -> bool {
     !status.leader.is_empty() && status.leader == status.hsm_id
 }
 
-/// The words of CloudHSM's API.
+/// The phase as CloudHSM's API names it.
 fn phase(status: &StatusReply) -> &'static str {
     match status.phase() {
         ClusterPhase::Locked => "LOCKED",

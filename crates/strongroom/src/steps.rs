@@ -1,4 +1,4 @@
-//! Telling a person what is done and how long it took.
+//! Prints each finished step and its time.
 
 use std::fmt::Display;
 use std::io::Write;
@@ -22,7 +22,7 @@ impl Steps {
         Self { began: now, step: now, silent: false }
     }
 
-    /// Of a process that nobody watches.
+    /// Prints nothing.
     pub(crate) fn silent() -> Self {
         Self { silent: true, ..Self::begin() }
     }

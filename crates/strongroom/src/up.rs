@@ -1,8 +1,8 @@
 //! `strongroom up`: from nothing to a region that has signed, or the same region started again, grown
 //! or shrunk.
 //!
-//! Each step looks first whether it is done, so that an `up` that was interrupted anywhere is
-//! finished by the next, and one on a finished region only starts and signs.
+//! Each step first checks whether it is done. So the next `up` finishes an interrupted one, and on a finished region it
+//! only starts and signs.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -21,9 +21,9 @@ use crate::{
 
 /// How often `up` begins again because an HSM has ended meanwhile.
 const RESTARTS_MAX: usize = 3;
-/// Where the first HSM listens, where nobody says.
+/// The first HSM's default address.
 const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 10));
-/// How many HSMs a new region has, where nobody says.
+/// The default number of HSMs.
 const HSMS: usize = 3;
 
 /// Sets the region up and runs it.
@@ -41,7 +41,7 @@ pub(crate) fn run(options: &UpOptions) -> Result<(), Error> {
     }
     let was_set_up = region.is_set_up();
     let mut running = Running::default();
-    // From here on a signal ends the HSMs in order, once `up` has come to its end.
+    // From here on a signal stops the HSMs cleanly, once `up` has finished.
     let signals = options.foreground.then(foreground::Signals::listen).transpose()?;
     let mut restarts = 0;
     let done = loop {
@@ -77,7 +77,7 @@ pub(crate) fn run(options: &UpOptions) -> Result<(), Error> {
     ended
 }
 
-/// The region's folder and description, made where they are missing.
+/// The region's folder and description, made if they are missing.
 fn describe(region: &Region, options: &UpOptions, steps: &mut Steps) -> Result<Description, Error> {
     private_folder::make(region.dir())?;
     if let Some(before) = moving::follow(region)? {
@@ -137,7 +137,7 @@ fn describe(region: &Region, options: &UpOptions, steps: &mut Steps) -> Result<D
     Ok(description)
 }
 
-/// Describes so many HSMs: new ones after the last, or the last ones leaving. And a witness beside two.
+/// Sets the number of HSMs by adding at the end or marking the last ones to leave. Two HSMs can get a witness.
 fn resize(description: &mut Description, count: usize, options: &UpOptions) -> Result<(), Error> {
     if options.witness && count != 2 {
         return Err(Error::Usage(format!(
@@ -180,7 +180,7 @@ fn resize(description: &mut Description, count: usize, options: &UpOptions) -> R
     }
     if count != 2 {
         let witness = description.hsms.iter_mut().filter(|hsm| hsm.witness && stays(hsm));
-        // One that is lost need not say that it has destroyed what it never had.
+        // A witness never had secrets, so it needs no receipt.
         witness.for_each(|hsm| hsm.leaving = Some(Leaving { force: true, successor: None }));
     }
     Ok(())
@@ -198,7 +198,7 @@ fn free_place(description: &Description, first: IpAddr) -> Result<Place, Error> 
     }
 }
 
-/// Has the HSMs listen where the options say from their next start on.
+/// Moves the HSMs to the addresses in the options, from their next start.
 fn moved(
     region: &Region,
     mut description: Description,
@@ -314,7 +314,7 @@ mod tests {
         assert_eq!(filled.hsms[4].address, five.hsms[1].address, "who has left has made room");
         assert_eq!(filled.hsms[4].zone, five.hsms[1].zone);
         assert_eq!(resized(&three, 3), three, "an interrupted `up` is only finished");
-        // What leaves does not come back: others are made.
+        // A leaving HSM does not return; new ones are made.
         let four = resized(&three, 4);
         assert_eq!(four.hsms.len(), 6);
         assert_eq!(four.staying().len(), 4);

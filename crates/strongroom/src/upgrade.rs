@@ -1,5 +1,4 @@
-//! `strongroom upgrade`: HSMs go on with the program that is installed now, one after the other, so that no
-//! program that uses them notices.
+//! `strongroom upgrade`: restarts the HSMs one by one with the installed program, so that applications notice nothing.
 
 use std::fs::{File, TryLockError};
 use std::slice::from_ref;
@@ -12,15 +11,15 @@ use crate::region::{Description, HsmDescription, Region};
 use crate::steps::{Steps, say};
 use crate::{control, fleet, members};
 
-/// For HSMs to tell one another what their new software knows.
+/// The time for HSMs to report their new software's level.
 const PATIENCE: Duration = Duration::from_secs(15);
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
-/// Restarts the region's control plane, where `up` has started it, and all HSMs, those of the control plane's
-/// clusters too; with `raise`, their logs then use what is new in this version.
+/// Restarts the region's control plane, if `up` has started it, and all HSMs, those of the control plane's clusters
+/// too; with `raise`, their logs then use what is new in this version.
 ///
 /// # Errors
-/// Where there are none, or one does not come back: the others go on as they were.
+/// If there are none, or one does not come back: the others go on as they were.
 pub(crate) fn run(region: &Region, raise: bool) -> Result<(), Error> {
     let own = region.find()?.map(|description| (region.clone(), description));
     let clusters: Vec<_> = own.iter().cloned().chain(region.made_clusters()?).collect();
@@ -48,10 +47,10 @@ pub(crate) fn run(region: &Region, raise: bool) -> Result<(), Error> {
     Ok(())
 }
 
-/// Is held while an upgrade is under way.
+/// Takes the lock that marks a running upgrade.
 ///
 /// # Errors
-/// Where another one is.
+/// If another one is.
 fn begin(region: &Region) -> Result<File, Error> {
     let path = region.dir().join("upgrade.lock");
     let file = File::create(&path).map_err(Error::file(&path))?;
@@ -87,7 +86,7 @@ fn restart(
         let start = || fleet::start(region, description, from_ref(hsm), false).pop().transpose();
         // The control plane may have been as quick: then the second look finds it running.
         let started = start().or_else(|_| start());
-        // Where the control plane alone has the passphrase of the seal, it does it.
+        // If only the control plane has the passphrase, it restarts the HSM.
         if fleet::check_seal(description.seal).is_ok() {
             started?;
         }

@@ -1,15 +1,14 @@
-//! `strongroom zeroise HSM-ID`: an HSM destroys its secrets at once, on its provisioner's word.
+//! `strongroom zeroise HSM-ID`: an HSM destroys its secrets at once, on its provisioner's order.
 
 use crate::administration::Administration;
 use crate::error::Error;
 use crate::region::Region;
 use crate::steps::say;
 
-/// Has an HSM destroy its secrets. It is lost then, and the cluster goes on without it.
+/// Tells an HSM to destroy its secrets. It is lost then, and the cluster goes on without it.
 ///
 /// # Errors
-/// Where there is no such HSM, it does not answer, or it is the last one with the keys and nobody has
-/// said that they may be lost.
+/// If there is no such HSM, it does not answer, or it is the last one with the keys and `force` is not set.
 pub(crate) fn run(region: &Region, hsm_id: &str, force: bool) -> Result<(), Error> {
     let description = region.description()?;
     let found = description.hsms.iter().find(|hsm| hsm.hsm_id == hsm_id);

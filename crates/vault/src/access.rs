@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::UserId;
 
-/// The access to one token key; where a key has none kept, it is its owner's alone and needs no quorum.
+/// A token key's sharing and quorum. Without this record, only the owner has access, and needs no quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Access {
     /// Crypto users that may use it: not export, wrap, derive, change, share or delete it.
@@ -16,7 +16,7 @@ pub struct Access {
 }
 
 impl Access {
-    /// Whether it says no more than the lack of one.
+    /// Whether it equals the default.
     pub(crate) fn is_plain(&self) -> bool {
         *self == Self::default()
     }

@@ -1,4 +1,4 @@
-//! What the cluster agrees on about its HSMs' audit logs: how far each has come, and what is recorded.
+//! The replicated audit state: each HSM's head, and the policy.
 
 use crate::limits::{AUDIT_CHECKPOINT_BYTES_MAX, CERTIFICATE_BYTES_MAX, HSM_ID_CHARS_MAX};
 
@@ -7,7 +7,7 @@ use crate::limits::{AUDIT_CHECKPOINT_BYTES_MAX, CERTIFICATE_BYTES_MAX, HSM_ID_CH
 pub struct AuditHead {
     /// `hsm-…`.
     pub hsm_id: String,
-    /// Which chain of the HSM's: it begins a new one with a new store.
+    /// The chain's id. A new store begins a new chain.
     pub chain: [u8; 16],
     /// The last record that is signed.
     pub sequence: u64,
@@ -15,9 +15,9 @@ pub struct AuditHead {
     pub hash: [u8; 32],
     /// The signed checkpoint, in the audit log's form.
     pub checkpoint: Vec<u8>,
-    /// What certifies the audit key, DER; empty where the cluster has no owner.
+    /// The audit key's certificate, DER; empty if the cluster has no owner.
     pub certificate: Vec<u8>,
-    /// What signed that: put in when the entry is applied.
+    /// Its issuer's certificate, added when the entry is applied.
     pub cluster_certificate: Vec<u8>,
     /// The HSM's log is full: it serves nobody and should not lead.
     pub full: bool,
@@ -34,10 +34,10 @@ impl AuditHead {
     }
 }
 
-/// How uses of keys are recorded.
+/// How key uses are recorded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum AuditPolicy {
-    /// Each by itself.
+    /// One record for each use.
     #[default]
     Each,
     /// How often each user did the same with each key.

@@ -1,4 +1,4 @@
-//! Entries of the log: what may change the state, and what comes of it.
+//! Log entries: the commands that change the state, and their outcomes.
 
 use std::collections::BTreeSet;
 use std::net::Ipv6Addr;
@@ -12,7 +12,7 @@ use crate::{
     SecurityDomain, Signer, User, UserId,
 };
 
-/// On whose authority an entry was proposed. `authorise` runs on it again when it is applied.
+/// The authority behind an entry. `authorise` runs on it again when it is applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Actor {
     /// The HSM itself (first start) or its provisioner over port 2224.
@@ -29,30 +29,30 @@ pub struct Entry {
     /// Milliseconds since 1970, by the leader's clock. The state never goes back: an older stamp is
     /// applied as the newest seen.
     pub time_ms: u64,
-    /// Which process asked.
+    /// The requesting process.
     pub client: ClientId,
     /// The client's number of the request; with `client` the idempotency key. 0: none.
     pub sequence: u64,
     /// The client has seen the replies to all lower sequences.
     pub lowest_unanswered: u64,
-    /// On whose authority.
+    /// The authority behind it.
     pub actor: Actor,
-    /// What to change.
+    /// The change.
     pub command: Command,
 }
 
-/// What may change.
+/// A change to the state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// The cluster's first entry, by its first HSM (`System`).
     CreateCluster {
-        /// What sealed objects name as theirs; a restored clone keeps it.
+        /// Ties sealed objects to this cluster. A restored clone keeps it.
         masking_domain: [u8; 16],
         /// `cluster-…`.
         cluster_id: String,
-        /// For whom the token is.
+        /// The token's personality.
         personality: Personality,
-        /// Who may join.
+        /// The first join policy.
         join_policy: JoinPolicy,
     },
     /// The owner's certificates, already verified (`System`). Phase `Uninitialized` → `Initialized`.
@@ -64,22 +64,22 @@ pub enum Command {
     },
     /// The unactivated admin becomes an admin with this password. Phase `Initialized` → `Active`.
     ActivateCluster {
-        /// Of the new password.
+        /// The new password's verifier.
         verifier: PasswordVerifier,
     },
-    /// Personality `token`: all objects, users and logins go; label and SO PIN are set; phase → `Active`.
-    /// The engine has checked the present SO PIN where there is one.
+    /// Personality `token`: all objects, users and logins go; label and SO PIN are set; phase → `Active`. The engine
+    /// has checked the present SO PIN if there is one.
     InitToken {
         /// 32 bytes, blank-padded.
         label: Vec<u8>,
-        /// Of the SO's PIN.
+        /// The verifier of the SO's PIN.
         so_verifier: PasswordVerifier,
-        /// The SO's epoch at the check, 0 where the token was uninitialised: refused if it has changed.
+        /// The SO's epoch at the check, 0 if the token was uninitialised: refused if it has changed.
         so_epoch: u64,
     },
     /// Personality `token`: the SO sets the user's PIN (and makes the user), which also unlocks it.
     InitPin {
-        /// Of the user's PIN.
+        /// The verifier of the user's PIN.
         verifier: PasswordVerifier,
     },
     /// A new user.
@@ -88,9 +88,9 @@ pub enum Command {
         name: String,
         /// `Admin` or `CryptoUser`.
         role: Role,
-        /// Of the password.
+        /// The password's verifier.
         verifier: PasswordVerifier,
-        /// The second factor that the user's logins want from the first one on.
+        /// A second factor, required from the first login on.
         factor: Option<SignerKey>,
     },
     /// Remove a user.
@@ -106,7 +106,7 @@ pub enum Command {
         name: String,
         /// Role.
         role: Role,
-        /// Of the new password.
+        /// The new password's verifier.
         verifier: PasswordVerifier,
     },
     /// Counts one failed login in advance, before the hash is computed. An unknown name changes
@@ -119,7 +119,7 @@ pub enum Command {
     },
     /// The hash was right: gives the charges back and opens a login.
     OpenLogin {
-        /// Whose.
+        /// The user.
         user: UserId,
         /// The user's epoch when the verifier was read: refused if it has changed.
         epoch: u64,
@@ -129,9 +129,9 @@ pub enum Command {
     /// A login that an HSM gave while it was cut off becomes the cluster's (`System`). The failures that
     /// it counted meanwhile were merged before. Refused if the user's epoch has changed.
     AdoptLogin {
-        /// Of [`LoginId::began_apart`].
+        /// A number for which [`LoginId::began_apart`] is true.
         login: LoginId,
-        /// Whose.
+        /// The user.
         user: UserId,
         /// As in `OpenLogin`.
         epoch: u64,
@@ -145,14 +145,14 @@ pub enum Command {
     },
     /// The hash was right, and no login is wanted (C_SetPIN, C_InitToken): gives the charges back.
     RefundLogin {
-        /// Whose.
+        /// The user.
         user: UserId,
         /// As in `OpenLogin`.
         epoch: u64,
     },
     /// Ends logins: logout, or those whose clients are gone for long (`System`).
     CloseLogins {
-        /// Which; unknown ones are passed over.
+        /// The logins to end. Unknown ones are skipped.
         logins: Vec<LoginId>,
     },
     /// New token objects, all or none (a key pair is two).
@@ -162,12 +162,12 @@ pub enum Command {
     },
     /// Remove a token object.
     DestroyObject {
-        /// Which.
+        /// The object.
         handle: Handle,
     },
     /// New metadata of a token object.
     SetMeta {
-        /// Which.
+        /// The object.
         handle: Handle,
         /// The object's version that the proposer saw: refused if it has changed.
         version: u64,
@@ -177,34 +177,34 @@ pub enum Command {
     /// A new member of the cluster (`System`): the first one, one that the join policy lets in, or one
     /// that rejoins because it fell behind what it once knew.
     AddMember {
-        /// What it is; its number is given when this is applied.
+        /// The member. It gets its number when this is applied.
         member: Member,
-        /// On whose word; without meaning where it rejoins.
+        /// The party that admitted it; ignored if it rejoins.
         endorsement: Endorsement,
-        /// Where it rejoins: the member that it was, of the same keys. That one goes.
+        /// If it rejoins: its former number, which must have the same keys and is removed.
         replaces: Option<NodeId>,
     },
     /// An HSM waits for the admins' approval (`System`; join policy `Quorum`).
     RequestJoin {
-        /// What it would be.
+        /// The proposed member.
         member: Member,
     },
-    /// An admin's word for an HSM that waits; one word each.
+    /// An admin approves a waiting HSM. Each admin counts once.
     ApproveJoin {
-        /// Of the HSM's device key.
+        /// The fingerprint of the HSM's device key.
         fingerprint: Fingerprint,
     },
     /// A member goes (`System`). Its device key is revoked for ever.
     RemoveMember {
-        /// Which.
+        /// The member.
         node: NodeId,
         /// It left a signed receipt of having destroyed its secrets. Without one the cluster needs a
         /// new key: [`crate::State::generation`] rises.
         receipt: bool,
     },
-    /// A member stands elsewhere now (`System`).
+    /// A member has moved or changed its software (`System`).
     UpdateMember {
-        /// Which.
+        /// The member.
         node: NodeId,
         /// As in [`Member`].
         address: String,
@@ -217,8 +217,7 @@ pub enum Command {
         /// As in [`Member`]: it runs another version now.
         level: u32,
     },
-    /// The log may have what belongs to this level, from now on (`System`). Refused where an HSM does not know
-    /// it.
+    /// Raises the log's level (`System`). Refused if an HSM does not know it.
     RaiseLevel {
         /// The present one or a higher one; see [`crate::LEVEL`].
         level: u32,
@@ -233,24 +232,24 @@ pub enum Command {
         /// 0: not at all; `u64::MAX`: for ever.
         seconds: u64,
     },
-    /// How much the cluster holds, by its HSM type (`System`).
+    /// Sets the cluster's capacity, by its HSM type (`System`).
     SetQuota {
-        /// The type's.
+        /// The type's quota.
         quota: Quota,
     },
     /// An admin sets the networks that may reach the HSMs.
     SetSecurityGroup {
-        /// Without any, from everywhere.
+        /// Empty means all networks.
         networks: BTreeSet<Network>,
     },
-    /// Whose signatures recover a cluster that has lost its majority (an admin).
+    /// Sets the keys that can recover a cluster that has lost its majority (an admin).
     SetRecoveryKeys {
-        /// SubjectPublicKeyInfo, DER. Without any it is customerCA's.
+        /// SubjectPublicKeyInfo, DER. Empty means customerCA's key.
         keys: Vec<Vec<u8>>,
         /// How many must sign; 0 without keys.
         threshold: u32,
     },
-    /// New secrets for the members that there are (`System`).
+    /// New secrets for the current members (`System`).
     RotateSecrets {
         /// The one after [`crate::State::secrets_epoch`]; refused otherwise.
         epoch: u64,
@@ -264,7 +263,7 @@ pub enum Command {
     },
     /// The owner's certificate of the cluster's newest key, already verified (an admin, or `System`).
     InstallClusterCertificate {
-        /// The key's: the present one, or it is refused.
+        /// The key's generation, which must be the current one.
         generation: u64,
         /// DER.
         cluster_certificate: Vec<u8>,
@@ -276,29 +275,29 @@ pub enum Command {
     },
     /// The first entry after a recovery (`System`): all other members are gone, without a receipt.
     Recovered {
-        /// Higher than any before: the old majority is behind it.
+        /// Higher than any before. It shuts out the old majority.
         fence: u64,
         /// The surviving members.
         members: Vec<NodeId>,
     },
-    /// An HSM's audit chain has come so far (`System`).
+    /// Records the head of an HSM's audit chain (`System`).
     CommitAuditHead {
-        /// Which member.
+        /// The member.
         node: NodeId,
-        /// How far.
+        /// The head.
         head: Box<AuditHead>,
     },
-    /// How uses of keys are recorded, from now on (an admin).
+    /// How key uses are recorded, from now on (an admin).
     SetAuditPolicy {
-        /// How.
+        /// The policy.
         policy: AuditPolicy,
     },
     /// An admin sets the key holders who can open the cluster's backups.
     SetSecurityDomain {
-        /// `None`: nobody but where the region's HSMs can.
+        /// `None` deletes the domain. The region's HSMs may still open backups.
         domain: Option<SecurityDomain>,
     },
-    /// A command with what others approved of it; the token is used up where it succeeds.
+    /// A command with its approval; the token is used up if it succeeds.
     Approved {
         /// The approval.
         approval: Approval,
@@ -314,39 +313,39 @@ pub enum Command {
     },
     /// A new quorum token, of the login that asks.
     GenerateToken {
-        /// What for.
+        /// The token's service.
         service: Service,
-        /// Of key services: the key. Else 0.
+        /// The key, for a key service; otherwise 0.
         key: Handle,
         /// Random.
         nonce: [u8; 16],
     },
     /// Removes quorum tokens: one's own, or (an admin) all.
     DeleteTokens {
-        /// Everybody's.
+        /// Whether to delete everybody's tokens.
         all: bool,
     },
-    /// How many admins must approve what (an admin).
+    /// Sets a service's quorum value (an admin).
     SetQuorumValue {
         /// `User`, `Quorum` or `Cluster`.
         service: Service,
         /// 1 is off.
         value: u32,
     },
-    /// For how long tokens hold (an admin). What is `None` stays.
+    /// Sets the tokens' lifetimes (an admin). `None` keeps a value.
     SetTokenTimeouts {
         /// As in [`crate::quorum::TokenTimeouts`].
         generated: Option<u32>,
         /// The same.
         approved: Option<u32>,
     },
-    /// A user's registered key, and with it a new password where one is given.
+    /// A user's registered key, and with it a new password if one is given.
     ChangeSigner {
         /// Name.
         name: String,
         /// Role.
         role: Role,
-        /// Of the new password.
+        /// The new password's verifier.
         verifier: Option<PasswordVerifier>,
         /// The change.
         change: SignerChange,
@@ -355,7 +354,7 @@ pub enum Command {
     CreateShared {
         /// In order of their handles.
         objects: Vec<NewObject>,
-        /// Of each such key.
+        /// The access to each such key.
         access: Access,
     },
     /// Lets a crypto user use a key, or no longer.
@@ -369,7 +368,7 @@ pub enum Command {
         /// Whether to share, or to take back.
         share: bool,
     },
-    /// A certificate under which clients' certificates stand (an admin); the engine has checked it.
+    /// Registers a CA for client certificates (an admin); the engine has checked it.
     RegisterTrustAnchor {
         /// PEM: a root, or an intermediate with its chain.
         certificate: String,
@@ -384,14 +383,14 @@ pub enum Command {
         /// Whether they must.
         enforced: bool,
     },
-    /// Changes what is said of a key beside its attributes: its policy, tags and rotation (its owner).
+    /// Changes a key's policy, tags and rotation (its owner).
     SetRules {
         /// The key.
         handle: Handle,
-        /// What changes.
+        /// The change.
         change: Box<RulesChange>,
     },
-    /// New versions of a secret key, or of a pair (its owner; `System` where they are due).
+    /// New versions of a secret key, or of a pair (its owner; `System` if they are due).
     RotateKeys {
         /// The private key before the public one: the old key, and the new.
         keys: Vec<(Handle, NewObject)>,
@@ -411,7 +410,7 @@ pub enum Command {
         name: String,
         /// Role.
         role: Role,
-        /// Of the password.
+        /// The password's verifier.
         verifier: PasswordVerifier,
         /// The registered key.
         signer: Option<Signer>,
@@ -420,7 +419,7 @@ pub enum Command {
     LeaseUses {
         /// The key.
         handle: Handle,
-        /// The entry that gave the HSM its last block, and what it has not used of it.
+        /// The entry that gave the HSM its last block, and that block's unused count.
         returned: (LogIndex, u64),
         /// How many uses it would like; it may get fewer. 0 only gives back.
         wanted: u64,
@@ -439,7 +438,7 @@ pub enum Command {
     },
 }
 
-/// A token object to be.
+/// A token object to create.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewObject {
     /// Random.
@@ -452,38 +451,38 @@ pub struct NewObject {
     pub blob: Vec<u8>,
 }
 
-/// What came of a command.
+/// A command's result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// Done, and nothing to say.
     Done,
-    /// Of `CreateObjects`, `RotateKeys` and `InsertObject`, in order.
+    /// From `CreateObjects`, `RotateKeys` and `InsertObject`, in order.
     Created(Vec<Handle>),
-    /// Of `ChargeLogin`: whom to check, or `None` for an unknown name.
+    /// From `ChargeLogin`: the user to check, or `None` for an unknown name.
     LoginCharged {
         /// The user as charged.
         user: Option<User>,
     },
-    /// Of `OpenLogin`.
+    /// From `OpenLogin`.
     LoginOpened(LoginId),
-    /// Of `CreateUser`.
+    /// From `CreateUser`.
     UserCreated(UserId),
-    /// Of `AddMember`.
+    /// From `AddMember`.
     MemberAdded(NodeId),
-    /// Of `GenerateToken`: the approval data.
+    /// From `GenerateToken`: the approval data.
     TokenGenerated(Vec<u8>),
-    /// Of `RegisterTrustAnchor`.
+    /// From `RegisterTrustAnchor`.
     TrustAnchorRegistered(u32),
-    /// Of `LeaseUses`.
+    /// From `LeaseUses`.
     Leased {
-        /// How many; 0 where none is left.
+        /// How many; 0 if none is left.
         uses: u64,
         /// When they end, in milliseconds since 1970; 0 for never.
         until_ms: u64,
     },
 }
 
-/// What a store must write so that disk equals memory after one entry.
+/// A write that keeps the disk equal to memory after an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// Put a record: its key, and its value as [`crate::codec`] encodes it.
@@ -500,14 +499,14 @@ pub enum Change {
     },
     /// Keep a sealed blob.
     PutBlob {
-        /// Whose.
+        /// The object.
         id: ObjectId,
         /// Sealed.
         blob: Vec<u8>,
     },
     /// Forget a sealed blob.
     DeleteBlob {
-        /// Whose.
+        /// The object.
         id: ObjectId,
     },
     /// Forget all records and blobs (C_InitToken); the `Put`s that follow in the same list stay.

@@ -1,4 +1,4 @@
-//! Where a thread waits for what another one does.
+//! Lets a thread wait for another.
 //!
 //! Every wait of the engine and of the replicator's callers goes through here, for one reason: a
 //! simulation runs them under virtual time, where a thread must not sleep but hand over. It says so
@@ -15,8 +15,7 @@ thread_local! {
 
 /// Makes a simulated thread wait.
 pub trait Scheduler {
-    /// Lets others run until `ready` gives true, for `patience` of virtual time at most; whether it
-    /// came to that.
+    /// Lets others run until `ready` gives true, for `patience` of virtual time at most. Returns whether it did.
     fn wait(&self, patience: Duration, ready: &dyn Fn() -> bool) -> bool;
 }
 
@@ -39,8 +38,8 @@ impl Gate {
         Self { lock: Mutex::new(()), moved: Condvar::new() }
     }
 
-    /// Waits until `ready` gives true, for `patience` at most; whether it came to that. `ready` may
-    /// take what it looks for: after it gave true it is not called again.
+    /// Waits until `ready` gives true, for `patience` at most. Returns whether it did. `ready` may take what it looks
+    /// for: after it gave true it is not called again.
     pub fn wait(&self, patience: Duration, ready: impl Fn() -> bool) -> bool {
         if ready() {
             return true;
@@ -57,7 +56,7 @@ impl Gate {
         !timeout.timed_out()
     }
 
-    /// Lets those who wait look again: call it after the change that they wait for.
+    /// Wakes the waiters. Call it after the change that they wait for.
     pub fn notify(&self) {
         let _gate = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
         self.moved.notify_all();

@@ -22,12 +22,11 @@ pub enum Guard {
     TrustedByAdmin,
     /// A trusted secret key wraps and unwraps, and does nothing else.
     TrustedUse,
-    /// What a trusted key is for does not change.
+    /// A trusted key's usages don't change.
     TrustedSettings,
     /// CKA_SENSITIVE, CKA_EXTRACTABLE, CKA_WRAP_WITH_TRUSTED and others change in one direction.
     OneWay,
-    /// What a trusted key unwraps, and what is derived of a key that leaves under trusted keys only, is
-    /// protected as that key is.
+    /// A key inherits protection from a trusted unwrapping key, or from a base key that only trusted keys may wrap.
     Inheritance,
     /// Keys are their owner's.
     Ownership,
@@ -39,7 +38,7 @@ thread_local! {
     static TAKEN_AWAY: Cell<u32> = const { Cell::new(0) };
 }
 
-/// Whether a guard stands: always, but in a test of it.
+/// Whether a guard is active. It always is, except in its own test.
 #[must_use]
 pub fn stands(guard: Guard) -> bool {
     TAKEN_AWAY.get() & bit(guard) == 0

@@ -23,7 +23,7 @@ macro_rules! random_id {
         pub struct $name(pub [u8; 16]);
 
         impl $name {
-            /// From bytes of any length; `None` where they are not 16.
+            /// From bytes of any length; `None` if they are not 16.
             #[must_use]
             pub fn from_slice(bytes: &[u8]) -> Option<Self> {
                 bytes.try_into().ok().map(Self)
@@ -47,8 +47,8 @@ number! {
     LogIndex(u64)
 }
 number! {
-    /// The number of one login, from its ticket's creation to its end: the log index that made it; of
-    /// one that began on an HSM that was cut off, a random number with the top bit set.
+    /// The number of one login, from its ticket's creation to its end: the log index that made it; for one that began
+    /// on an HSM that was cut off, a random number with the top bit set.
     LoginId(u64)
 }
 number! {
@@ -87,7 +87,7 @@ impl Handle {
         format!("{:016x}", self.0)
     }
 
-    /// The handle of the object with a CKA_UNIQUE_ID; `None` where no object can have it.
+    /// The handle of the object with a CKA_UNIQUE_ID; `None` if no object can have it.
     #[must_use]
     pub fn from_unique_id(id: &[u8]) -> Option<Self> {
         let handle = Self(u64::from_str_radix(str::from_utf8(id).ok()?, 16).ok()?);

@@ -7,8 +7,8 @@ use crate::{Member, Refusal, State};
 
 /// The newest level that this build knows.
 ///
-/// A command, a field of one, a record or a rule of `apply` that is new makes a next level, and is used only
-/// where [`State::level`] has come to it: an older HSM would stop at it, or do something else.
+/// A new command, field, record or rule of `apply` needs a new level. Use it only once [`State::level`] has reached
+/// that: an older HSM would stop or diverge.
 ///
 /// | level | what it has beside |
 /// |---|---|
@@ -16,7 +16,7 @@ use crate::{Member, Refusal, State};
 /// | 1 | the token keeps its serial number when its first HSM is gone; the audit policy needs the cluster's quorum; users' records |
 pub const LEVEL: u32 = 1;
 
-/// From which level on the state holds the token's serial number.
+/// The first level at which the state holds the token's serial number.
 const HOLDS_SERIAL_NUMBER: u32 = 1;
 /// The first level at which a change of the audit policy needs the cluster's quorum.
 pub(crate) const AUDIT_POLICY_HAS_QUORUM: u32 = 1;
@@ -24,13 +24,13 @@ pub(crate) const AUDIT_POLICY_HAS_QUORUM: u32 = 1;
 pub(crate) const HAS_USER_RECORDS: u32 = 1;
 
 impl State {
-    /// The level that the log keeps to. It never goes back.
+    /// The log's level. It never falls.
     #[must_use]
     pub fn level(&self) -> u32 {
         self.topology.as_ref().map_or(0, |topology| topology.level)
     }
 
-    /// The newest level that all HSMs know; the present one where there are none.
+    /// The newest level that all HSMs know; the present one if there are none.
     #[must_use]
     pub fn level_known(&self) -> u32 {
         self.members.hsms().map(|member| member.level).min().unwrap_or(self.level())

@@ -1,10 +1,9 @@
 //! The HSM's replicated state as a pure state machine: users, logins, objects, attributes,
 //! and which HSMs are its members.
 //!
-//! In: one [`Entry`] at a time, in log order. Out: an [`Outcome`] or a [`Refusal`], and the
-//! [`Change`]s that make the state on disk equal to the one in memory. The same entries give the
-//! same state on every HSM, so there is no I/O here, no clock, no randomness and no thread: what is
-//! random or timed is in the entry, put there by its proposer.
+//! In: one [`Entry`] at a time, in log order. Out: an [`Outcome`] or a [`Refusal`], and the [`Change`]s that make the
+//! state on disk equal to the one in memory. The same entries give the same state on every HSM, so there is no I/O
+//! here, no clock, no randomness and no thread: the proposer puts random values and times into the entry.
 //!
 //! Key material never enters: an object is its metadata here, and a sealed blob elsewhere.
 //!

@@ -1,4 +1,4 @@
-//! The one table of the vault's limits. What goes over one is refused, the same on every HSM.
+//! The one table of the vault's limits. Every HSM enforces them in the same way.
 //!
 //! Limits that the wire has too have the same number there; they are repeated because the vault
 //! must hold them whoever proposes, and depends on no other crate of ours.
@@ -11,7 +11,7 @@ pub const ID_BYTES_MAX: usize = 1024;
 pub const TEMPLATE_ATTRIBUTES_MAX: usize = 128;
 /// Attributes in a template that is itself an attribute's value (CKA_WRAP_TEMPLATE, …).
 pub const NESTED_TEMPLATE_ATTRIBUTES_MAX: usize = 32;
-/// One attribute's value, in bytes, but for CKA_VALUE.
+/// One attribute's value, in bytes, except CKA_VALUE.
 pub const ATTRIBUTE_VALUE_BYTES_MAX: usize = 64 * 1024;
 /// CKA_VALUE, of data and certificates, in bytes.
 pub const OBJECT_VALUE_BYTES_MAX: usize = 1024 * 1024;
@@ -79,7 +79,7 @@ pub const HSM_ID_CHARS_MAX: usize = 64;
 pub const ADDRESS_CHARS_MAX: usize = 45;
 /// An availability zone's name, in characters.
 pub const ZONE_CHARS_MAX: usize = 64;
-/// What may be added to port 2225.
+/// The largest offset that fits port 2225.
 pub const PORT_OFFSET_MAX: u16 = u16::MAX - 2225;
 /// A device key's SubjectPublicKeyInfo, in bytes.
 pub const DEVICE_KEY_BYTES_MAX: usize = 1024;
@@ -97,7 +97,7 @@ pub const RECOVERY_KEY_BYTES_MAX: usize = 1024;
 pub const SEALED_SECRETS_BYTES_MAX: usize = 16 * 1024;
 /// Epochs whose sealed secrets are kept for members that come late.
 pub const ROTATIONS_MAX: u64 = 64;
-/// Objects masked anew by one entry.
+/// Objects re-masked by one entry.
 pub const REMASK_OBJECTS_MAX: usize = 1024;
 /// Their new blobs together, in bytes.
 pub const REMASK_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -145,16 +145,16 @@ pub const POLICY_NETWORKS_MAX: usize = 64;
 pub const SECURITY_GROUP_NETWORKS_MAX: usize = 64;
 /// The period in which uses of a key are counted, in seconds.
 pub const PERIOD_SECONDS_MAX: u64 = 366 * 24 * 3600;
-/// A key has a new version no more often than this, in seconds.
+/// The shortest rotation period, in seconds.
 pub const ROTATION_SECONDS_MIN: u64 = 1;
-/// And no less often, where it has one by itself at all.
+/// The longest rotation period, in seconds.
 pub const ROTATION_SECONDS_MAX: u64 = 100 * 366 * 24 * 3600;
 /// Versions of one key.
 pub const VERSIONS_MAX: u32 = 1000;
 /// Blocks of one key's uses that may still be given back.
 pub const LEASES_MAX: usize = 64;
 
-// What `apply` accepts can be decoded: an agreed entry that can't would stop every HSM.
+// Every accepted entry must decode, or it would stop every HSM.
 const _: () =
     assert!(OBJECTS_PER_ENTRY_MAX * (BLOB_BYTES_MAX + RECORD_BYTES_MAX) < ENTRY_BYTES_MAX);
 const _: () = assert!(OBJECT_VALUE_BYTES_MAX + META_MORE_BYTES_MAX < BLOB_BYTES_MAX);

@@ -1,4 +1,4 @@
-//! The cluster's members: which HSMs there are, and who says that one may join.
+//! The cluster's members and its join policy.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
@@ -17,8 +17,8 @@ pub type Fingerprint = [u8; 32];
 /// An HSM of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
-    /// Raft's number of it, given by the vault and never used again: an HSM that rejoins has a new
-    /// one. [`NodeId`] 0 where it has none yet.
+    /// Raft's number of it, given by the vault and never used again: an HSM that rejoins has a new one. [`NodeId`] 0 if
+    /// it has none yet.
     pub node: NodeId,
     /// `hsm-…`.
     pub hsm_id: String,
@@ -26,9 +26,9 @@ pub struct Member {
     pub witness: bool,
     /// IP address, as `IpAddr` prints it.
     pub address: String,
-    /// Another one, beside an IPv4 address.
+    /// An additional IPv6 address.
     pub address_v6: Option<Ipv6Addr>,
-    /// What is added to ports 2223, 2224 and 2225.
+    /// The offset of ports 2223, 2224 and 2225.
     pub port_offset: u16,
     /// Availability zone; may be empty.
     pub zone: String,
@@ -49,7 +49,7 @@ impl Member {
         fingerprint
     }
 
-    /// Whether it is the same device with the same keys, wherever it stands.
+    /// Whether it is the same device with the same keys, at any address.
     #[must_use]
     pub fn is_device(&self, other: &Self) -> bool {
         self.hsm_id == other.hsm_id
@@ -58,7 +58,7 @@ impl Member {
             && self.sealing_key == other.sealing_key
     }
 
-    /// The first part that is outside its range, named; `None` where all are within.
+    /// The first part that is outside its range, named; `None` if all are within.
     pub(crate) fn invalid(&self) -> Option<&'static str> {
         let printable = |text: &str| text.bytes().all(|byte| byte.is_ascii_graphic());
         let within = |length: usize, max| (1..=max).contains(&length);
@@ -82,7 +82,7 @@ impl Member {
     }
 }
 
-/// One text for one address, so that two members' can be compared.
+/// Addresses must be canonical, so that they can be compared.
 fn is_address(text: &str) -> bool {
     text.len() <= ADDRESS_CHARS_MAX
         && text.parse::<IpAddr>().is_ok_and(|address| address.to_string() == text)
@@ -102,24 +102,24 @@ pub enum JoinPolicy {
     },
 }
 
-/// On whose word a member is added.
+/// The party that admits a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Endorsement {
-    /// The provisioner's: policy `Automatic`, and the cluster's first member.
+    /// The provisioner, under policy `Automatic` and for the cluster's first member.
     Provisioner,
     /// The owner's. The member that lets the new one in has verified it; it is kept in the log.
     Owner {
-        /// What the owner signed for the HSM's host, DER.
+        /// The owner's certificate for the HSM's host, DER.
         certificate: Vec<u8>,
     },
     /// The admins', as [`crate::Command::ApproveJoin`] left it in the state.
     Admins,
 }
 
-/// An HSM that has asked to join and waits for the admins' word.
+/// An HSM that has asked to join and waits for the admins' approval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinRequest {
-    /// As it would be a member.
+    /// The proposed member.
     pub member: Member,
     /// When it asked first, in applied time.
     pub requested_ms: u64,

@@ -96,7 +96,7 @@ impl std::ops::BitOr for Flags {
     }
 }
 
-/// What is known of an object without unsealing it. At most about 500 bytes.
+/// An object's unsealed metadata. At most about 500 bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Meta {
     /// CKA_CLASS (CKO_…).
@@ -120,7 +120,7 @@ pub struct Meta {
 }
 
 impl Meta {
-    /// The first part that is outside its limit, named; `None` where all are within.
+    /// The first part that is outside its limit, named; `None` if all are within.
     pub(crate) fn over_limit(&self) -> Option<&'static str> {
         if self.flags.0 & !Flags::ALL.0 != 0 {
             Some("flags")
@@ -141,11 +141,11 @@ impl Meta {
 /// A token object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
-    /// What applications call it.
+    /// The handle that applications use.
     pub handle: Handle,
-    /// What its blob is sealed under.
+    /// The id that its blob is sealed under.
     pub id: ObjectId,
-    /// Who owns it.
+    /// Its owner.
     pub owner: UserId,
     /// Rises with each change of `meta`: caches compare it.
     pub version: u64,

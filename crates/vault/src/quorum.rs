@@ -1,8 +1,8 @@
-//! Quorum tokens: what is signed by several people before one change or one use of a key.
+//! Quorum tokens: several people sign one to approve a single change or key use.
 //!
-//! In: a token's parts. Out: its *approval data*, the bytes that approvers sign. They are made of the
-//! state, so a token of another cluster, user, key or service is another token. Layout, big-endian, as
-//! AWS CloudHSM's (`docs/manual/quorum.md`):
+//! In: a token's parts. Out: its *approval data*, the bytes that approvers sign. They are made of the state, so a token
+//! of another cluster, user, key or service is another token. Layout, big-endian, as AWS CloudHSM's
+//! (`docs/manual/users.md`):
 //!
 //! | offset | bytes | what |
 //! |---|---|---|
@@ -29,7 +29,7 @@ pub const TOKEN_MS_MAX: u64 = 600_000;
 /// The longest that can be set.
 pub const TOKEN_SECONDS_MAX: u32 = 86_400;
 
-/// What a token is for. The numbers are in the token's bytes and on the wire.
+/// A token's purpose. The numbers are in the token's bytes and on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Service {
     /// Users: create, delete, password or MFA of another.
@@ -72,7 +72,7 @@ impl Service {
         matches!(self, Self::KeyUsage | Self::KeyManagement)
     }
 
-    /// What is told where approval lacks, in CloudHSM's words.
+    /// CloudHSM's refusal for a missing approval.
     #[must_use]
     pub fn lacking(self) -> Refusal {
         if self.is_of_key() {
@@ -82,14 +82,14 @@ impl Service {
         }
     }
 
-    /// The same with what is wrong with the approval that was given.
+    /// The same, with the reason why an approval is invalid.
     pub(crate) fn failed(self, why: &str) -> Refusal {
         let Refusal { ckr, message } = self.lacking();
         Refusal { ckr, message: format!("{message}: {why}") }
     }
 }
 
-/// For how long tokens hold, in seconds.
+/// The tokens' lifetimes, in seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TokenTimeouts {
     /// From its making until it is approved.
@@ -110,17 +110,17 @@ impl Default for TokenTimeouts {
 pub struct Token {
     /// Its number; rises over the cluster's life.
     pub id: u32,
-    /// What for.
+    /// Its purpose.
     pub service: Service,
-    /// Of key services: which key. Else 0.
+    /// The key, for a key service; otherwise 0.
     pub key: Handle,
-    /// Who asked.
+    /// The user who asked for it.
     pub user: UserId,
-    /// In which login: it ends with that.
+    /// The login that it ends with.
     pub login: LoginId,
     /// Random.
     pub nonce: [u8; 16],
-    /// When, in applied time.
+    /// Its creation, in applied time.
     pub created_ms: u64,
 }
 
@@ -161,16 +161,16 @@ pub fn seconds_of(approval_data: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(*data[64..].first_chunk()?))
 }
 
-/// What others signed, as it came with a command.
+/// The signed token that accompanies a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Approval {
-    /// Of the token.
+    /// The token's bytes.
     pub approval_data: Vec<u8>,
     /// Approver's name, and signature.
     pub signatures: Vec<(String, Vec<u8>)>,
 }
 
-/// How many admins must approve what; 1 is off.
+/// The number of admins that each service needs; 1 is off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuorumValues {
     /// Service `user`.
@@ -192,23 +192,23 @@ impl Default for QuorumValues {
 pub struct SignerKey {
     /// SubjectPublicKeyInfo, DER.
     pub public_key: Vec<u8>,
-    /// Of one's own token of [`Service::Registration`].
+    /// The bytes of the caller's own token of [`Service::Registration`].
     pub approval_data: Vec<u8>,
-    /// Over it, by the key.
+    /// The key's signature over them.
     pub signature: Vec<u8>,
 }
 
-/// What becomes of a user's registered key.
+/// A change to a user's registered key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SignerChange {
-    /// It approves; with `mfa`, logins want it too.
+    /// Registers it for approvals, and with `mfa` for logins too.
     Register {
         /// The key.
         key: SignerKey,
         /// For logins too.
         mfa: bool,
     },
-    /// It approves no more; with `mfa`, logins don't want it either.
+    /// Drops it for approvals, and with `mfa` for logins too.
     Drop {
         /// No second factor from now on.
         mfa: bool,

@@ -1,12 +1,11 @@
-//! How much a cluster holds, where that is less than it could: what its HSM type says.
+//! A cluster's capacity, as its HSM type limits it.
 
 use cryptoki_sys::{CKO_PRIVATE_KEY, CKO_PUBLIC_KEY, CKO_SECRET_KEY, CKR_DEVICE_MEMORY};
 
 use crate::limits::{OBJECTS_MAX, USERS_MAX};
 use crate::{Meta, Refusal, State};
 
-/// A cluster's quota; 0 of something is as much as is possible ([`crate::limits`]). What is there when a
-/// lower one is set stays.
+/// A cluster's quota. 0 means the limit in [`crate::limits`]. Lowering it deletes nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Quota {
     /// Keys on the token; both halves of a pair count.
@@ -26,7 +25,7 @@ fn is_key(class: u64) -> bool {
 }
 
 impl State {
-    /// What the cluster's HSM type allows.
+    /// The quota of the cluster's HSM type.
     #[must_use]
     pub fn quota(&self) -> Quota {
         self.topology.as_ref().map_or(Quota::default(), |topology| topology.quota)

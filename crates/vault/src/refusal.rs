@@ -17,7 +17,7 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// A refusal with PKCS#11's code and words for people.
+    /// A refusal with PKCS#11's code and a message.
     #[must_use]
     pub fn new(ckr: CK_RV, message: impl Into<String>) -> Self {
         Self { ckr, message: message.into() }

@@ -11,7 +11,7 @@ use crate::{Entry, Gate, LogIndex, ObjectId, Outcome, Refusal, State};
 pub struct Committed {
     /// Its number.
     pub index: LogIndex,
-    /// What applying it gave. A refusal is committed too: a retry gets the same answer.
+    /// Its result. A refusal is committed too: a retry gets the same answer.
     pub result: Result<Outcome, Refusal>,
 }
 
@@ -32,7 +32,7 @@ pub enum ReplicationError {
     /// This HSM is cut off from the majority. It was not tried: nothing has happened.
     #[error("this HSM is cut off from the majority")]
     CutOff,
-    /// A record of the store fails its check: what it says is not to be believed.
+    /// A record of the store fails its check, and can't be trusted.
     #[error("a stored record failed its check: {0}")]
     Damaged(String),
 }
@@ -42,7 +42,7 @@ pub enum ReplicationError {
 pub enum Contact {
     /// A leader was heard within a second; on the leader, a majority was.
     Connected,
-    /// Not so.
+    /// No such contact.
     CutOff {
         /// Since the last contact.
         for_: Duration,
@@ -54,22 +54,22 @@ pub trait Replicator: Send + Sync {
     /// Proposes an entry and waits until it is durable and applied.
     ///
     /// # Errors
-    /// Where nothing was committed, or it is not known.
+    /// If nothing was committed, or it is not known.
     fn propose(&self, entry: Entry) -> Result<Committed, ReplicationError>;
 
     /// Waits until every entry committed before the call is applied here.
     ///
     /// # Errors
-    /// Where that can't be known.
+    /// If that can't be known.
     fn read_barrier(&self) -> Result<LogIndex, ReplicationError>;
 
     /// The state that entries are applied to.
     fn state(&self) -> &SharedState;
 
-    /// The sealed blob of a token object, `None` where there is none.
+    /// The sealed blob of a token object, `None` if there is none.
     ///
     /// # Errors
-    /// Where the store fails, or [`ReplicationError::Damaged`].
+    /// If the store fails, or [`ReplicationError::Damaged`].
     fn blob(&self, id: ObjectId) -> Result<Option<Vec<u8>>, ReplicationError>;
 
     /// Whether this HSM is in touch with the majority.
@@ -77,7 +77,7 @@ pub trait Replicator: Send + Sync {
         Contact::Connected
     }
 
-    /// The leader's HSM id, where one is known: for messages.
+    /// The leader's HSM id, if one is known: for messages.
     fn leader(&self) -> Option<String> {
         None
     }
@@ -87,16 +87,15 @@ pub trait Replicator: Send + Sync {
         true
     }
 
-    /// Told of a record that must be in the store and is not: where other HSMs have it, this one gets
-    /// everything from them anew.
+    /// Reports a missing record. If other HSMs have it, this one fetches everything from them again.
     fn damaged(&self, _what: &str) {}
 }
 
 /// The applied state, with an index that tells readers without a lock what is durable.
 ///
-/// The replicator applies a batch under the write lock, commits it to disk without the lock, then
-/// publishes. A reader may so see an entry that is not on disk yet; it must [`SharedState::wait`] for
-/// the index that it saw before it answers, or a crash could take back what it told.
+/// The replicator applies a batch under the write lock, commits it to disk without the lock, then publishes. A reader
+/// may therefore see an entry that is not on disk yet; it must [`SharedState::wait`] for the index that it saw before
+/// it answers, or a crash could take back its answer.
 #[derive(Debug)]
 pub struct SharedState {
     state: RwLock<State>,
@@ -112,8 +111,7 @@ impl SharedState {
         Self { state: RwLock::new(state), durable, published: Gate::new() }
     }
 
-    /// The last entry that is applied and on disk. Wait-free: what was authorised at this index
-    /// holds until it rises.
+    /// The last entry that is applied and on disk. Wait-free: an authorisation at this index holds until it rises.
     #[must_use]
     pub fn durable(&self) -> LogIndex {
         LogIndex(self.durable.load(Ordering::Acquire))
@@ -135,7 +133,7 @@ impl SharedState {
         self.published.notify();
     }
 
-    /// Waits until `index` is on disk and applied; whether it came to that within `patience`.
+    /// Waits until `index` is on disk and applied. Returns whether that happened within `patience`.
     #[must_use]
     pub fn wait(&self, index: LogIndex, patience: Duration) -> bool {
         self.published.wait(patience, || self.durable() >= index)

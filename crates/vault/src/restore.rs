@@ -1,8 +1,6 @@
-//! What of a state goes on in another cluster, on other HSMs, after a restore; and what a restore would
-//! bring back.
+//! Selects the state that survives a restore, and compares a backup with the present.
 //!
-//! Users, keys, handles, quorum values and policies go on. Logins, members and what was answered to
-//! clients are of the cluster that was.
+//! Users, keys, handles, quorum values and policies survive. Logins, members and remembered replies don't.
 
 use aws_lc_rs::digest::{Context, SHA256};
 
@@ -10,8 +8,8 @@ use crate::codec::Key;
 use crate::state::{Audit, Members, Replies};
 use crate::{Handle, Member, NodeId, Object, Role, State};
 
-/// A restored cluster gives no handle that a later key of its source may have had: a program that
-/// remembers one finds nothing rather than another key. A cluster has at most so many keys.
+/// A restored cluster gives no handle that a later key of its source may have had: a program that remembers one finds
+/// nothing rather than another key. A cluster has at most this many keys.
 pub(crate) const HANDLES_LEFT_OUT: u64 = 1 << 20;
 
 /// What a restore would bring back, and what it would lose.
@@ -19,7 +17,7 @@ pub(crate) const HANDLES_LEFT_OUT: u64 = 1 << 20;
 pub struct Difference {
     /// Users of the old state that are gone by now.
     pub users_back: Vec<(String, Role)>,
-    /// Users whose password of then would count again.
+    /// Users whose old password would work again.
     pub passwords_back: Vec<(String, Role)>,
     /// Users that have come since.
     pub users_lost: Vec<(String, Role)>,
@@ -74,7 +72,7 @@ impl State {
         hash
     }
 
-    /// What would be otherwise if `old` were restored in this state's place.
+    /// The differences that restoring `old` would make.
     #[must_use]
     pub fn if_restored(&self, old: &Self) -> Difference {
         let users = |of: &Self, not_in: &Self| -> Vec<(String, Role)> {

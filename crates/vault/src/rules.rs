@@ -1,10 +1,8 @@
-//! What a key's owner says of it beside its attributes: how it may be used, its tags, and which version
-//! of a key it is.
+//! A key's rules beyond its attributes: its policy, tags and version.
 //!
-//! In: what the owner changes, and what somebody wants to do with the key. Out: whether the policy lets
-//! them. Never: a limit that only a client holds. How often a limited key was used is counted in blocks:
-//! an HSM takes a block of uses at a time (`Command::LeaseUses`), so that a use needs no agreement, and
-//! a block that is lost with an HSM counts as used.
+//! The HSM enforces every limit; none depends on a client. How often a limited key was used is counted in blocks: an
+//! HSM takes a block of uses at a time (`Command::LeaseUses`), so that a use needs no agreement, and a block that is
+//! lost with an HSM counts as used.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -29,11 +27,11 @@ pub const CKA_VERSION: u64 = CKA_VENDOR_DEFINED | 0x5352_0002;
 /// module has the same number.
 pub const CKA_TAG: u64 = CKA_VENDOR_DEFINED | 0x5352_0003;
 
-/// What beside its number tells a version of a key from another: a search for it finds any version.
+/// The attributes that differ between versions. A search by one of them finds any version.
 const MATERIAL: [u64; 6] =
     [CKA_UNIQUE_ID, CKA_VALUE, CKA_CHECK_VALUE, CKA_MODULUS, CKA_EC_POINT, CKA_PUBLIC_KEY_INFO];
 
-/// Uses that protect something new. An expired key does none of them, and still opens what there is.
+/// Uses that protect something new. An expired key does none of them, and still opens existing data.
 const PROTECTS: Flags = Flags(
     Flags::SIGN.0
         | Flags::SIGN_RECOVER.0
@@ -52,9 +50,9 @@ pub struct Rules {
     pub tags: BTreeMap<String, String>,
     /// `None` for a key that has only ever had one version.
     pub version: Option<Version>,
-    /// A new version is made after so many seconds; 0: never by itself.
+    /// A new version is made after this many seconds; 0: never by itself.
     pub rotate_every_s: u64,
-    /// When the next version is due, in applied time; 0 where none is.
+    /// When the next version is due, in applied time; 0 if none is.
     pub rotate_at_ms: u64,
 }
 
@@ -69,7 +67,7 @@ pub struct Version {
     pub replaced: bool,
 }
 
-/// How a key may be used. What is empty or 0 does not limit it.
+/// How a key may be used. Empty and 0 mean no limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
     /// CKM_ numbers.
@@ -80,7 +78,7 @@ pub struct Policy {
     pub not_after_ms: u64,
     /// From this time on it protects nothing new: it decrypts, verifies and unwraps, and does nothing else.
     pub expires_ms: u64,
-    /// Where clients stand.
+    /// The networks that clients may be in.
     pub networks: BTreeSet<Network>,
     /// Uses altogether, from when this was set.
     pub uses_max: u64,
@@ -104,20 +102,20 @@ pub struct Network {
     prefix: u8,
 }
 
-/// What somebody wants to do with a key, as its policy asks.
+/// A key use, as a policy sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct Asked {
     /// CKM_…
     pub mechanism: u64,
-    /// As which use.
+    /// The kind of use.
     pub flag: Flags,
     /// Now, in milliseconds since 1970.
     pub now_ms: u64,
-    /// Where the client is; `None` where that is not known.
+    /// The client's address, if known.
     pub client: Option<IpAddr>,
 }
 
-/// A change of what is said of a key: what is `None` stays.
+/// A change to a key's rules. `None` keeps a value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RulesChange {
     /// As [`Policy::mechanisms`].
@@ -130,9 +128,9 @@ pub struct RulesChange {
     pub expires_ms: Option<u64>,
     /// As [`Policy::networks`].
     pub networks: Option<BTreeSet<Network>>,
-    /// As [`Policy::uses_max`]; the count begins anew.
+    /// As [`Policy::uses_max`]; the count restarts.
     pub uses_max: Option<u64>,
-    /// As [`Policy::rate`]; the count begins anew.
+    /// As [`Policy::rate`]; the count restarts.
     pub rate: Option<Rate>,
     /// As [`Rules::rotate_every_s`].
     pub rotate_every_s: Option<u64>,
@@ -145,7 +143,7 @@ pub struct RulesChange {
 /// The uses of a limited key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ledger {
-    /// The entry that set the limits: what was leased before is worth nothing.
+    /// The entry that set the limits. Earlier leases are void.
     pub since: LogIndex,
     /// Uses that HSMs have taken and not given back.
     pub leased: u64,
@@ -153,16 +151,16 @@ pub struct Ledger {
     pub period_ms: u64,
     /// Uses taken in it.
     pub period_leased: u64,
-    /// What may still be given back, by the entry that leased it.
+    /// Blocks that may still be given back, by the entry that leased it.
     pub leases: BTreeMap<LogIndex, Lease>,
 }
 
 /// A block of uses that one HSM has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lease {
-    /// How many.
+    /// The number of uses.
     pub uses: u64,
-    /// The period that they are of.
+    /// Their period.
     pub period_ms: u64,
 }
 
@@ -170,7 +168,7 @@ impl Network {
     /// The network that an address is in. Other bits than the leading ones don't count.
     ///
     /// # Errors
-    /// CKR_ARGUMENTS_BAD where an address has not so many bits.
+    /// CKR_ARGUMENTS_BAD if the prefix is longer than the address.
     pub fn new(address: IpAddr, prefix: u8) -> Result<Self, Refusal> {
         let bits = if address.is_ipv4() { 32 } else { 128 };
         if prefix > bits {
@@ -195,7 +193,7 @@ impl Network {
         (self.address, self.prefix)
     }
 
-    /// Whether an address is in it. An IPv4 address inside of IPv6 is one of IPv4.
+    /// Whether an address is in it. An IPv4 address mapped into IPv6 counts as IPv4.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
@@ -211,7 +209,7 @@ impl Policy {
         self.uses_max != 0 || self.rate.uses != 0
     }
 
-    /// Whether the key may be used so, but for how often.
+    /// Checks everything but the use count.
     ///
     /// # Errors
     /// CKR_MECHANISM_INVALID, CKR_KEY_FUNCTION_NOT_PERMITTED.
@@ -242,7 +240,7 @@ impl Policy {
         Ok(())
     }
 
-    /// What is told where all uses are spent.
+    /// The refusal when all uses are spent.
     #[must_use]
     pub fn exhausted(&self) -> Refusal {
         let why = if self.rate.uses == 0 {
@@ -269,7 +267,7 @@ impl Policy {
 }
 
 impl Rules {
-    /// Whether they say no more than the lack of any.
+    /// Whether they equal the default.
     pub(crate) fn is_plain(&self) -> bool {
         *self == Self::default()
     }
@@ -370,12 +368,12 @@ impl Ledger {
     }
 }
 
-/// Whether an object is a key, of which there is something to say.
+/// Whether an object is a key, and so can have rules.
 pub(crate) fn is_key(meta: &Meta) -> bool {
     matches!(meta.class, CKO_SECRET_KEY | CKO_PUBLIC_KEY | CKO_PRIVATE_KEY)
 }
 
-/// Whether a search tells versions apart: only then it finds those that were replaced.
+/// Whether a search tells versions apart: only then does it find those that were replaced.
 pub(crate) fn tells_versions(template: &[Attribute]) -> bool {
     template.iter().any(|wanted| wanted.kind == CKA_VERSION || MATERIAL.contains(&wanted.kind))
 }

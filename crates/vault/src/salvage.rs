@@ -34,7 +34,7 @@ impl Loss {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unsalvageable(pub &'static str);
 
-/// What has to go.
+/// The items to remove.
 #[derive(Default)]
 struct Casualties {
     /// With the reason.

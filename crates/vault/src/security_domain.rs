@@ -1,7 +1,7 @@
 //! A security domain: people who together can open a cluster's backups, and nobody else can.
 //!
-//! Each of them has a share of the domain's key, sealed to their own; so many shares make the key. The
-//! HSM that makes the key forgets it once the shares are sealed.
+//! Each of them has a share of the domain's key, sealed to their own; a threshold of shares rebuilds the key. The HSM
+//! that makes the key forgets it once the shares are sealed.
 
 use std::collections::BTreeSet;
 
@@ -14,9 +14,9 @@ use crate::limits::{
 /// The key holders who can open the cluster's backups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecurityDomain {
-    /// What backups are sealed to.
+    /// The key that backups are sealed to.
     pub public_key: Vec<u8>,
-    /// How many holders it takes.
+    /// The number of holders needed.
     pub threshold: u32,
     /// The holders of shares.
     pub holders: Vec<Holder>,
@@ -32,7 +32,7 @@ pub struct Holder {
 }
 
 impl SecurityDomain {
-    /// Which domain it is: the first half of its key's SHA-256.
+    /// The domain's id: the first half of its key's SHA-256.
     #[must_use]
     pub fn id(&self) -> [u8; 16] {
         let mut id = [0; 16];
@@ -40,7 +40,7 @@ impl SecurityDomain {
         id
     }
 
-    /// What is wrong with it, where something is.
+    /// The reason why it is invalid, if any.
     pub(crate) fn invalid(&self) -> Option<&'static str> {
         let within = |bytes: &[u8], max| !bytes.is_empty() && bytes.len() <= max;
         let sound = |holder: &Holder| {

@@ -4,7 +4,7 @@ use zeroize::{Zeroize, ZeroizeOnDrop};
 
 use crate::{LoginId, UserId};
 
-/// What a user may do.
+/// A user's role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
     /// `admin` before activation.
@@ -17,8 +17,8 @@ pub enum Role {
     ApplianceUser = 4,
 }
 
-/// A password's memory-hard hash with its salt and parameters, as a PHC string. Not a secret of the
-/// first rank, but one that invites guessing: never logged, wiped on drop, compared by the engine.
+/// A password's memory-hard hash with its salt and parameters, as a PHC string. It allows offline guessing: never
+/// logged, wiped on drop, compared by the engine.
 #[derive(Clone, PartialEq, Eq, Zeroize, ZeroizeOnDrop)]
 pub struct PasswordVerifier(pub Vec<u8>);
 
@@ -48,7 +48,7 @@ pub struct User {
 }
 
 impl User {
-    /// Whether a login wants a signature beside the password.
+    /// Whether a login needs a signature beside the password.
     #[must_use]
     pub fn has_mfa(&self) -> bool {
         self.signer.as_ref().is_some_and(|signer| signer.mfa)
@@ -66,7 +66,7 @@ impl User {
 pub struct Signer {
     /// RSA-2048, SubjectPublicKeyInfo, DER.
     pub public_key: Vec<u8>,
-    /// Logins want its signature.
+    /// Logins need its signature.
     pub mfa: bool,
     /// It approves.
     pub quorum: bool,
@@ -77,7 +77,7 @@ pub struct Signer {
 pub struct Login {
     /// Its number.
     pub id: LoginId,
-    /// Whose.
+    /// The user.
     pub user: UserId,
     /// The user's epoch when it began: the login ends when the user's is higher.
     pub epoch: u64,

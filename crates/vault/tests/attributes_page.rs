@@ -1,7 +1,7 @@
 //! `docs/manual/attributes.md` says what the table of attributes says.
 //!
-//! The page is derived from the table. `STRONGROOM_BLESS=1 cargo test -p strongroom-vault` writes it
-//! anew after a change.
+//! The page is derived from the table. `STRONGROOM_BLESS=1 cargo test -p strongroom-vault` writes it again after a
+//! change.
 
 use std::fmt::Write as _;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! What a million objects would take of an HSM's memory, by what the allocator gives for some of them.
+//! Estimates the memory of a million objects from the allocations of a sample.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -2,8 +2,8 @@
 //!
 //! The port asks for the provisioner's TLS client certificate; nothing here acts without it.
 //!
-//! How an HSM is added: ask the new one [`DeviceInfo`], tell it with [`Join`] whose welcome to take,
-//! hand what it said of itself to a member with [`AddHsm`]. Each step can be repeated.
+//! How an HSM is added: ask the new one [`DeviceInfo`], tell it with [`Join`] whose welcome to take, hand its statement
+//! to a member with [`AddHsm`]. Each step can be repeated.
 
 use prost::{Enumeration, Message, Oneof};
 
@@ -20,7 +20,7 @@ pub struct AdminRequest {
     /// The message set spoken; see [`crate::negotiate`].
     #[prost(uint32, tag = "1")]
     pub api_level: u32,
-    /// What to do.
+    /// The operation.
     #[prost(
         oneof = "AdminOperation",
         tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 130, 131, 132, 133, 134, 170, 171, 172"
@@ -28,7 +28,7 @@ pub struct AdminRequest {
     pub operation: Option<AdminOperation>,
 }
 
-/// What the administration port does.
+/// The administration port's operations.
 #[derive(Clone, PartialEq, Oneof)]
 pub enum AdminOperation {
     /// Report the HSM's state.
@@ -40,10 +40,10 @@ pub enum AdminOperation {
     /// Take the owner's certificates: at the cluster's initialisation, and for each newer cluster key.
     #[prost(message, tag = "18")]
     Initialize(Initialize),
-    /// Stop in order: hand over leadership, finish what runs, close the store, exit.
+    /// Stop cleanly: hand over leadership, finish running requests, close the store, exit.
     #[prost(message, tag = "19")]
     Shutdown(Shutdown),
-    /// Say who this HSM is.
+    /// Report this HSM's identity.
     #[prost(message, tag = "20")]
     DeviceInfo(DeviceInfo),
     /// To an HSM that waits for a cluster: whose welcome to take.
@@ -61,40 +61,40 @@ pub enum AdminOperation {
     /// Destroy your secrets now, whatever the cluster says.
     #[prost(message, tag = "25")]
     Zeroise(Zeroise),
-    /// Where a member listens now.
+    /// Tell the HSM a member's new address.
     #[prost(message, tag = "26")]
     UpdateAddress(UpdateAddress),
-    /// After the majority is lost for ever: what has to be signed to go on without it.
+    /// After the majority is lost for ever: get the statement to sign in order to go on without it.
     #[prost(message, tag = "27")]
     RecoveryStatement(RecoveryStatement),
-    /// Go on without the majority, on the word of those who signed.
+    /// Go on without the majority, with the signed statement.
     #[prost(message, tag = "28")]
     Recover(Recover),
     /// To the leader: let another voter lead.
     #[prost(message, tag = "29")]
     TransferLeadership(TransferLeadership),
-    /// To a member: after an upgrade, use in the log what all HSMs know by now.
+    /// To a member: after an upgrade, raise the log's level to the highest that all HSMs know.
     #[prost(message, tag = "30")]
     RaiseLevel(RaiseLevel),
-    /// Tell who manages what: the management part of the audit log.
+    /// Read the audit log's management records.
     #[prost(message, tag = "170")]
     ManagementLog(ManagementLog),
-    /// Tell how much you do, and what of it you have room for.
+    /// Report load and capacity.
     #[prost(message, tag = "171")]
     Load(Load),
-    /// To a member: how much the cluster holds, by its HSM type.
+    /// To a member: set the cluster's capacity, by its HSM type.
     #[prost(message, tag = "172")]
     SetQuota(SetQuota),
     /// To a member: make a backup.
     #[prost(message, tag = "130")]
     MakeBackup(MakeBackup),
-    /// Go on with it.
+    /// Get its next part.
     #[prost(message, tag = "131")]
     NextBackupPart(NextBackupPart),
     /// Take a backup in.
     #[prost(message, tag = "132")]
     GiveBackupPart(GiveBackupPart),
-    /// What shares of a security domain are sealed to.
+    /// Get the key to seal a security domain's shares to.
     #[prost(message, tag = "133")]
     DomainKey(DomainKey),
     /// Take a share of a security domain.
@@ -121,7 +121,7 @@ pub struct Initialize {
     pub trust_anchor: String,
 }
 
-/// How much the cluster holds; 0 of something is as much as an HSM can.
+/// The cluster's capacity. 0 means the HSM's own limit.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct SetQuota {
     /// Keys on the token; both halves of a pair count.
@@ -135,15 +135,15 @@ pub struct SetQuota {
     pub users: u32,
 }
 
-/// Stop in order.
+/// Stop cleanly.
 #[derive(Clone, PartialEq, Message)]
 pub struct Shutdown {}
 
-/// Say who this HSM is.
+/// Report this HSM's identity.
 #[derive(Clone, PartialEq, Message)]
 pub struct DeviceInfo {}
 
-/// What an HSM says of itself, under its device key.
+/// An HSM's self-description, signed with its device key.
 #[derive(Clone, PartialEq, Message)]
 pub struct SignedDevice {
     /// An encoded [`DeviceStatement`].
@@ -154,7 +154,7 @@ pub struct SignedDevice {
     pub signature: Vec<u8>,
 }
 
-/// What the device key signs: this, then the statement.
+/// The device key signs this, then the statement.
 pub const DEVICE_CONTEXT: &[u8] = b"strongroom device 1\0";
 
 /// An HSM's identity, address and sealing key.
@@ -178,13 +178,13 @@ pub struct DeviceStatement {
     /// The device's certificate of ports 2224 and 2225, DER.
     #[prost(bytes = "vec", tag = "6")]
     pub device_certificate: Vec<u8>,
-    /// What secrets are sealed to; empty of a witness.
+    /// The key that secrets are sealed to; empty for a witness.
     #[prost(bytes = "vec", tag = "7")]
     pub sealing_key: Vec<u8>,
     /// The running binary's version.
     #[prost(string, tag = "8")]
     pub version: String,
-    /// Another one, of IPv6, beside an IPv4 `address`; empty where there is none.
+    /// An additional IPv6 address; may be empty.
     #[prost(string, tag = "9")]
     pub address_v6: String,
     /// The newest level of the cluster's log that the binary knows.
@@ -192,7 +192,7 @@ pub struct DeviceStatement {
     pub level: u32,
 }
 
-/// Whose welcome to take. Counts until the HSM is a member, and can be repeated.
+/// Names the members whose welcome to accept. Valid until the HSM is a member, and can be repeated.
 #[derive(Clone, PartialEq, Message)]
 pub struct Join {
     /// `cluster-…`.
@@ -201,8 +201,7 @@ pub struct Join {
     /// SHA-256 of the device keys' SubjectPublicKeyInfo of the members that may welcome it.
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub welcomers: Vec<Vec<u8>>,
-    /// The owner's customerCA, PEM, where it is known: then the cluster must be the owner's. May be
-    /// empty.
+    /// The owner's customerCA, PEM, if it is known: then the cluster must be the owner's. May be empty.
     #[prost(string, tag = "3")]
     pub trust_anchor: String,
 }
@@ -210,22 +209,22 @@ pub struct Join {
 /// Let an HSM in.
 #[derive(Clone, PartialEq, Message)]
 pub struct AddHsm {
-    /// What the new HSM says of itself.
+    /// The new HSM's signed statement.
     #[prost(message, optional, tag = "1")]
     pub device: Option<SignedDevice>,
-    /// The owner's word for it: certificates, DER, from one under customerCA down to one over the
-    /// device key. Empty where the cluster's policy asks for none.
+    /// The owner's endorsement: certificates, DER, from one under customerCA down to one over the device key. Empty if
+    /// the cluster's policy asks for none.
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub endorsement: Vec<Vec<u8>>,
 }
 
-/// How far an HSM has come in.
+/// The progress of an HSM's admission.
 #[derive(Clone, PartialEq, Message)]
 pub struct AddHsmReply {
     /// Whether it is a member.
     #[prost(enumeration = "Admission", tag = "1")]
     pub admission: i32,
-    /// Raft's number of it, where it is a member.
+    /// Raft's number of it, if it is a member.
     #[prost(uint64, tag = "2")]
     pub node: u64,
     /// What it waits for, in words; may be empty.
@@ -251,12 +250,11 @@ pub struct RemoveHsm {
     /// `hsm-…`.
     #[prost(string, tag = "1")]
     pub hsm_id: String,
-    /// Also where it gives no receipt that its secrets are destroyed: then the cluster makes a new
-    /// key, which the owner has to sign.
+    /// Remove it even without a receipt that its secrets are destroyed: then the cluster makes a new key, which the
+    /// owner has to sign.
     #[prost(bool, tag = "2")]
     pub force: bool,
-    /// The leaver's receipt, where the provisioner has it already; else the leaver is asked for it. May
-    /// be empty.
+    /// The leaver's receipt, if the provisioner has it already; else the leaver is asked for it. May be empty.
     #[prost(bytes = "vec", tag = "3")]
     pub receipt: Vec<u8>,
 }
@@ -264,8 +262,7 @@ pub struct RemoveHsm {
 /// How a removal ended.
 #[derive(Clone, PartialEq, Message)]
 pub struct RemovalReply {
-    /// The leaver's word that its secrets are destroyed, signed by its device key; empty where it
-    /// gave none.
+    /// The leaver's statement that its secrets are destroyed, signed by its device key; empty if it gave none.
     #[prost(bytes = "vec", tag = "1")]
     pub receipt: Vec<u8>,
     /// The generation of the cluster key from now on.
@@ -289,8 +286,8 @@ pub struct Zeroise {
     pub hsm_id: String,
 }
 
-/// Where a member listens now. Each HSM finds its own address by itself; it is told others' when
-/// many move at once and none can reach another.
+/// A member's new address. Each HSM finds its own address by itself; it is told others' when many move at once and none
+/// can reach another.
 #[derive(Clone, PartialEq, Message)]
 pub struct UpdateAddress {
     /// `hsm-…`.
@@ -304,7 +301,7 @@ pub struct UpdateAddress {
     pub port_offset: u32,
 }
 
-/// What has to be signed for a recovery on this HSM.
+/// Asks for the statement to sign for a recovery on this HSM.
 #[derive(Clone, PartialEq, Message)]
 pub struct RecoveryStatement {
     /// The HSMs that are left, `hsm-…`; this one among them.
@@ -312,13 +309,13 @@ pub struct RecoveryStatement {
     pub survivors: Vec<String>,
 }
 
-/// What a recovery would do.
+/// A recovery statement and its explanation.
 #[derive(Clone, PartialEq, Message)]
 pub struct RecoveryStatementReply {
-    /// What the recovery keys sign, as it stands.
+    /// The exact bytes that the recovery keys sign.
     #[prost(bytes = "vec", tag = "1")]
     pub statement: Vec<u8>,
-    /// What it says, in words, line by line.
+    /// The statement as lines for people.
     #[prost(string, repeated, tag = "2")]
     pub explanation: Vec<String>,
     /// How many signatures it needs.
@@ -352,7 +349,7 @@ pub struct RecoverySignature {
 #[derive(Clone, PartialEq, Message)]
 pub struct TransferLeadership {}
 
-/// Use in the log what the software of all HSMs knows. An older version can't take part after that.
+/// Raise the log's level to the highest that all HSMs know. An older version can't take part after that.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct RaiseLevel {}
 
@@ -364,25 +361,24 @@ pub struct ManagementLog {
     pub from: u64,
 }
 
-/// To [`ManagementLog`]: what a part of the audit log has of it.
+/// Answer to [`ManagementLog`]: the management records in one part of the audit log.
 #[derive(Clone, PartialEq, Message)]
 pub struct ManagementLogReply {
-    /// Which audit log of the HSM's: it begins a new one with a new store.
+    /// The chain's id. A new store begins a new chain.
     #[prost(bytes = "vec", tag = "1")]
     pub chain_id: Vec<u8>,
-    /// Bodies of changes and events, as `docs/spec/audit.md` has them, in order. There may be none, and
-    /// more behind.
+    /// Bodies of changes and events, as `docs/spec/audit.md` has them, in order. It may be empty even if more follow.
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub changes: Vec<Vec<u8>>,
     /// The record to go on with.
     #[prost(uint64, tag = "3")]
     pub next: u64,
-    /// The last record that there is.
+    /// The log's last record.
     #[prost(uint64, tag = "4")]
     pub last: u64,
 }
 
-/// Tell how much you do.
+/// Report the HSM's load.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct Load {}
 
@@ -398,10 +394,10 @@ pub struct LoadReply {
     /// Those of them that failed.
     #[prost(uint64, tag = "3")]
     pub refused: u64,
-    /// That they took together, in microseconds.
+    /// Their total time, in microseconds.
     #[prost(uint64, tag = "4")]
     pub microseconds: u64,
-    /// How many took how long, in the order of the bounds; what there was none of is left out.
+    /// The non-empty latency buckets, by rising bound.
     #[prost(message, repeated, tag = "5")]
     pub latencies: Vec<LatencyCount>,
     /// Uses of keys.
@@ -416,7 +412,7 @@ pub struct LoadReply {
     /// Bytes that the audit log takes.
     #[prost(uint64, tag = "9")]
     pub audit_bytes: u64,
-    /// Where it counts as full.
+    /// The size at which it is full.
     #[prost(uint64, tag = "10")]
     pub audit_bytes_max: u64,
 }
@@ -427,7 +423,7 @@ pub struct LatencyCount {
     /// The bound.
     #[prost(uint64, tag = "1")]
     pub below_microseconds: u64,
-    /// How many.
+    /// The number of requests.
     #[prost(uint64, tag = "2")]
     pub count: u64,
 }
@@ -441,7 +437,7 @@ pub struct AdminReply {
     /// The HSM's state after the request.
     #[prost(message, optional, tag = "2")]
     pub status: Option<StatusReply>,
-    /// The cluster's certificate signing request, PEM, where it was asked for.
+    /// The cluster's certificate signing request, PEM, if it was asked for.
     #[prost(string, tag = "3")]
     pub cluster_csr: String,
     /// To [`DeviceInfo`].
@@ -509,16 +505,16 @@ pub struct StatusReply {
     /// The running binary's version.
     #[prost(string, tag = "11")]
     pub version: String,
-    /// What it does now.
+    /// Its current state.
     #[prost(enumeration = "HsmState", tag = "12")]
     pub state: i32,
-    /// Raft's number of this HSM; 0 while it is no member.
+    /// Raft's number of this HSM; 0 while it is not a member.
     #[prost(uint64, tag = "13")]
     pub node: u64,
-    /// Its part in agreement.
+    /// Its Raft role.
     #[prost(enumeration = "MemberRole", tag = "14")]
     pub role: i32,
-    /// `hsm-…` of the leader, as this HSM knows it; empty where it knows none.
+    /// `hsm-…` of the leader, as this HSM knows it; empty if it knows none.
     #[prost(string, tag = "15")]
     pub leader: String,
     /// Raft's term.
@@ -543,7 +539,7 @@ pub struct StatusReply {
     /// HSMs that wait for admins' approval.
     #[prost(message, repeated, tag = "22")]
     pub waiting: Vec<JoinRequestInfo>,
-    /// What an operator must do, in words; empty where all is well.
+    /// Warnings for the operator; empty if all is well.
     #[prost(string, repeated, tag = "23")]
     pub warnings: Vec<String>,
     /// Memory of the process that is in RAM.
@@ -555,7 +551,7 @@ pub struct StatusReply {
     /// Whether it only votes.
     #[prost(bool, tag = "26")]
     pub witness: bool,
-    /// Who may join.
+    /// The join policy.
     #[prost(message, optional, tag = "27")]
     pub join_policy: Option<SetJoinPolicy>,
     /// The generation of the cluster's key, from 1.
@@ -564,8 +560,7 @@ pub struct StatusReply {
     /// The epoch of the cluster's secrets.
     #[prost(uint64, tag = "29")]
     pub secrets_epoch: u64,
-    /// SHA-256 over the state at `log_index`, where it was asked for: the same on every HSM that is
-    /// so far.
+    /// SHA-256 over the state at `log_index`, if it was asked for: the same on every HSM at that index.
     #[prost(bytes = "vec", tag = "30")]
     pub state_digest: Vec<u8>,
     /// Transactions of its store since the process started, each with one fsync.
@@ -575,7 +570,7 @@ pub struct StatusReply {
     /// majority. The leader knows; the others know of a change that is under way.
     #[prost(bool, tag = "32")]
     pub changing: bool,
-    /// The level of the cluster's log: what is in it, every HSM's software knows.
+    /// The log's level, which every HSM's software knows.
     #[prost(uint32, tag = "33")]
     pub level: u32,
     /// The newest that this HSM's software knows.
@@ -607,7 +602,7 @@ pub struct StatusReply {
     pub is_copy: bool,
 }
 
-/// What an HSM does now.
+/// An HSM's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum HsmState {
@@ -619,7 +614,7 @@ pub enum HsmState {
     CatchingUp = 2,
     /// It is cut off from the majority: keys work for as long as the cluster's policy says.
     CutOff = 3,
-    /// It is no member any more, or its secrets are destroyed: it serves nobody ever again.
+    /// It is no longer a member, or its secrets are destroyed: it serves nobody ever again.
     Retired = 4,
 }
 
@@ -644,7 +639,7 @@ pub struct MemberStatus {
     /// Whether it only votes and holds no keys.
     #[prost(bool, tag = "6")]
     pub witness: bool,
-    /// Its part in agreement.
+    /// Its Raft role.
     #[prost(enumeration = "MemberRole", tag = "7")]
     pub role: i32,
     /// Raft entries that it lacks; only the leader knows.
@@ -653,7 +648,7 @@ pub struct MemberStatus {
     /// Since it last answered, in milliseconds; only the leader knows.
     #[prost(uint64, optional, tag = "9")]
     pub last_contact_ms: Option<u64>,
-    /// Its binary's version, where the two have spoken.
+    /// Its binary's version, if the two have spoken.
     #[prost(string, tag = "10")]
     pub version: String,
     /// SHA-256 of its device key's SubjectPublicKeyInfo.

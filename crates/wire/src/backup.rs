@@ -28,22 +28,21 @@ pub struct BackupPart {
     pub last: bool,
 }
 
-/// A part of a backup on its way in. With the last one the HSM checks it all, and then does what it is for.
+/// A part of a backup on its way in. With the last one the HSM checks it all, and then restores or compares it.
 #[derive(Clone, PartialEq, Message)]
 pub struct GiveBackupPart {
     /// As it was made.
     #[prost(message, optional, tag = "1")]
     pub part: Option<BackupPart>,
-    /// To an HSM that waits for a cluster: begin one from this backup. Else a member says what that
-    /// would bring back.
+    /// Whether a waiting HSM restores the backup. Otherwise a member compares it with its state.
     #[prost(bool, tag = "2")]
     pub restore: bool,
 }
 
-/// What is in a backup.
+/// A backup's summary.
 #[derive(Clone, PartialEq, Message)]
 pub struct BackupContents {
-    /// The cluster that it is of, as its owner has certified it: `cluster-…`.
+    /// Its cluster, as its owner has certified it: `cluster-…`.
     #[prost(string, tag = "1")]
     pub cluster_id: String,
     /// When it was made, in milliseconds since 1970.
@@ -55,7 +54,7 @@ pub struct BackupContents {
     /// Token objects; each of them opens.
     #[prost(uint64, tag = "4")]
     pub objects: u64,
-    /// SHA-256 over users, objects and policies: the same where they are the same.
+    /// SHA-256 over users, objects and policies: the same if they are the same.
     #[prost(bytes = "vec", tag = "5")]
     pub digest: Vec<u8>,
     /// The cluster's certificate, PEM.
@@ -64,7 +63,7 @@ pub struct BackupContents {
     /// The owner's customerCA, PEM.
     #[prost(string, tag = "7")]
     pub trust_anchor: String,
-    /// What a restore would change, line by line; of a member.
+    /// From a member: the changes that a restore would make, line by line.
     #[prost(string, repeated, tag = "8")]
     pub differences: Vec<String>,
 }
@@ -84,13 +83,13 @@ pub struct GiveShare {
 /// How many shares an HSM has.
 #[derive(Clone, PartialEq, Message)]
 pub struct ShareStanding {
-    /// What shares are sealed to: SubjectPublicKeyInfo, PEM. It is this process's alone.
+    /// The key to seal shares to: SubjectPublicKeyInfo, PEM. It is this process's alone.
     #[prost(string, tag = "1")]
     pub key: String,
     /// Different shares that were given.
     #[prost(uint32, tag = "2")]
     pub given: u32,
-    /// How many it takes; 0 before the first one.
+    /// The number needed; 0 before the first one.
     #[prost(uint32, tag = "3")]
     pub needed: u32,
 }

@@ -20,9 +20,9 @@ pub enum FrameError {
     /// The peer announced, or the caller gave, more than the limit.
     #[error("a frame of {bytes} bytes is over the limit of {limit}")]
     TooLong {
-        /// What was announced.
+        /// The announced length.
         bytes: usize,
-        /// What is allowed.
+        /// The limit.
         limit: usize,
     },
     /// The payload is not a message of this port.
@@ -33,7 +33,7 @@ pub enum FrameError {
 /// The payload's length that a header announces.
 ///
 /// # Errors
-/// [`FrameError::TooLong`] where it is over `limit`.
+/// [`FrameError::TooLong`] if it is over `limit`.
 pub fn payload_length(header: [u8; HEADER_BYTES], limit: usize) -> Result<usize, FrameError> {
     let bytes = u32::from_be_bytes(header) as usize;
     if bytes > limit {
@@ -45,7 +45,7 @@ pub fn payload_length(header: [u8; HEADER_BYTES], limit: usize) -> Result<usize,
 /// Encodes `message` into `buffer` as one frame, replacing what was there.
 ///
 /// # Errors
-/// [`FrameError::TooLong`] where the message is over `limit`.
+/// [`FrameError::TooLong`] if the message is over `limit`.
 pub fn encode<M: prost::Message>(
     message: &M,
     buffer: &mut Vec<u8>,
@@ -70,7 +70,7 @@ pub struct Outgoing {
 }
 
 impl Outgoing {
-    /// What a large frame took is given back, but for `bytes_kept`.
+    /// After a large frame the buffer shrinks to `bytes_kept`.
     #[must_use]
     pub fn new(bytes_kept: usize) -> Self {
         Self { bytes: Wiped::default(), bytes_kept }
@@ -115,8 +115,8 @@ pub fn write<M: prost::Message>(
 /// Reads one frame's payload into `buffer`, replacing what was there.
 ///
 /// # Errors
-/// [`FrameError::Closed`] where the stream ends before a frame begins, [`FrameError::TooLong`]
-/// before any memory is taken for a payload over `limit`, or the stream's error.
+/// [`FrameError::Closed`] if the stream ends before a frame begins, [`FrameError::TooLong`] before any memory is taken
+/// for a payload over `limit`, or the stream's error.
 pub fn read_payload(
     stream: &mut impl Read,
     buffer: &mut Vec<u8>,

@@ -22,12 +22,12 @@ pub struct Greeting {
     /// The running binary's version.
     #[prost(string, tag = "3")]
     pub version: String,
-    /// What this connection carries; the caller says.
+    /// The connection's lane, which the caller chooses.
     #[prost(enumeration = "Lane", tag = "4")]
     pub lane: i32,
 }
 
-/// What one connection between two HSMs carries.
+/// The kind of traffic on one connection between HSMs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum Lane {
@@ -44,7 +44,7 @@ pub enum Lane {
 }
 
 impl Lane {
-    /// Over which connection a request goes.
+    /// A request's lane.
     #[must_use]
     pub fn of(request: &PeerRequest) -> Self {
         match (request.purpose(), &request.operation) {
@@ -80,7 +80,7 @@ impl Lane {
 }
 
 impl Greeting {
-    /// This build's.
+    /// This build's greeting.
     #[must_use]
     pub fn new(version: &str, lane: Lane) -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! What a member and an HSM that joins say to one another, inside [`crate::peer::Welcome`].
+//! The messages between a member and a joining HSM, inside [`crate::peer::Welcome`].
 
 use prost::Message;
 
@@ -8,10 +8,10 @@ use crate::limits::{
 };
 use crate::peer::PeerMember;
 
-/// What secrets are sealed for, so that nothing sealed for another purpose opens as this.
+/// The HPKE `info` of a welcome, so that nothing sealed for another purpose opens as this.
 pub const WELCOME_INFO: &[u8] = b"strongroom welcome 1\0";
 
-/// From a member to the HSM that joins: you are one of us, and this is what you need.
+/// A member's welcome to a joining HSM, with everything that it needs.
 #[derive(Clone, PartialEq, Message)]
 pub struct WelcomeMessage {
     /// `cluster-…`.
@@ -35,14 +35,13 @@ pub struct WelcomeMessage {
 /// Answer to [`WelcomeMessage`].
 #[derive(Clone, PartialEq, Message)]
 pub struct WelcomeAnswer {
-    /// Empty: the new member has kept what it was given, and takes part from now on. Otherwise why
-    /// not.
+    /// Empty if the new member has stored everything and takes part. Otherwise the reason.
     #[prost(string, tag = "1")]
     pub refusal: String,
 }
 
 impl WelcomeMessage {
-    /// What the sealed secrets are bound to: cluster, number and device key of whom they are for.
+    /// The sealed secrets' associated data: the receiver's cluster, number and device key.
     #[must_use]
     pub fn bound(&self, device_key: &[u8; 32]) -> Vec<u8> {
         let length = u64::try_from(self.cluster_id.len()).unwrap_or(u64::MAX).to_be_bytes();

@@ -1,12 +1,11 @@
-//! What HSMs say when one of them leaves: inside [`crate::peer::Leave`] and its answer, and what a leaver
-//! signs.
+//! The messages inside [`crate::peer::Leave`] and its answer, and the leaver's receipt.
 
 use prost::Message;
 
 use crate::frame::FrameError;
 use crate::limits::{PEER_TEXT_BYTES_MAX, RECEIPT_BYTES_MAX};
 
-/// What the device key signs: this, then an encoded [`ReceiptStatement`].
+/// The device key signs this, then an encoded [`ReceiptStatement`].
 pub const RECEIPT_CONTEXT: &[u8] = b"strongroom receipt 1\0";
 
 /// Tells an HSM to leave its cluster.
@@ -20,10 +19,10 @@ pub struct LeaveMessage {
     pub hsm_id: String,
 }
 
-/// How the leaving went.
+/// The answer to a request to leave.
 #[derive(Clone, PartialEq, Message)]
 pub struct LeaveAnswer {
-    /// Why it does not leave; empty where it has.
+    /// Why it does not leave; empty if it has.
     #[prost(string, tag = "1")]
     pub refusal: String,
     /// An encoded [`Receipt`].
@@ -31,7 +30,7 @@ pub struct LeaveAnswer {
     pub receipt: Vec<u8>,
 }
 
-/// An HSM's word that its secrets are destroyed.
+/// An HSM's signed statement that its secrets are destroyed.
 #[derive(Clone, PartialEq, Message)]
 pub struct Receipt {
     /// An encoded [`ReceiptStatement`].
@@ -42,7 +41,7 @@ pub struct Receipt {
     pub signature: Vec<u8>,
 }
 
-/// What a leaver says: its secrets are destroyed on disk, and in memory once its process has ended.
+/// A leaver states that its secrets are destroyed on disk, and in memory once its process has ended.
 #[derive(Clone, PartialEq, Message)]
 pub struct ReceiptStatement {
     /// `cluster-…`, which it has left.
@@ -51,7 +50,7 @@ pub struct ReceiptStatement {
     /// `hsm-…`.
     #[prost(string, tag = "2")]
     pub hsm_id: String,
-    /// As which member.
+    /// Its member number.
     #[prost(uint64, tag = "3")]
     pub node: u64,
     /// When, in milliseconds since 1970, by the leaver's clock.

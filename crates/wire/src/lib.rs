@@ -1,4 +1,4 @@
-//! What goes over Strongroom's ports: messages, framing, versions, limits, and nothing else.
+//! Strongroom's wire protocol: messages, framing, versions, limits, and nothing else.
 //!
 //! In: bytes from a peer. Out: typed messages, or an error that says what was wrong with them.
 //! It must never trust a length before it has checked it against [`limits`], never panic on any
@@ -9,10 +9,10 @@
 //! - [`admin`]: requests and replies of port 2224 (administration).
 //! - [`backup`]: those of port 2224 about backups.
 //! - [`peer`]: requests and replies of port 2225 (HSM to HSM).
-//! - [`greeting`]: what a connection of port 2225 begins with.
-//! - [`joining`]: what a member and a new HSM say to one another on port 2225.
+//! - [`greeting`]: the first message on port 2225.
+//! - [`joining`]: the welcome of a new HSM on port 2225.
 //! - [`limits`]: the one table of limits.
-//! - [`wipe`]: how what was in a message is taken out of memory.
+//! - [`wipe`]: wiping a message's content.
 //! - [`vendor`]: AWS CloudHSM's own PKCS#11 constants.
 
 #![forbid(unsafe_code)]
@@ -35,7 +35,7 @@ pub const API_LEVEL_MAX: u32 = 1;
 /// The oldest message set that this build speaks.
 pub const API_LEVEL_MIN: u32 = 1;
 
-/// The level that both sides speak: the lower of the two maxima, where neither is too old.
+/// The level that both sides speak: the lower of the two maxima, if neither is too old.
 ///
 /// `None` when no level is common; the caller then tells the peer which levels it speaks.
 #[must_use]
@@ -53,7 +53,7 @@ pub const PORT_PEERS: u16 = 2225;
 
 /// The TLS exporter label (RFC 8446, section 7.5) whose 32 bytes bind a login to its connection.
 pub const CHANNEL_BINDING_LABEL: &[u8] = b"EXPORTER-strongroom-attach-1";
-/// What a client signs to attach: this, then the channel binding, then the client id.
+/// To attach, a client signs this, then the channel binding, then the client id.
 pub const ATTACH_CONTEXT: &[u8] = b"strongroom attach 1\0";
 
 /// Handles of session objects have this bit, those of token objects don't: so a client knows which

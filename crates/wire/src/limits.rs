@@ -46,7 +46,7 @@ pub const FIND_HANDLES_MAX: usize = 4096;
 pub const FOUND_KINDS_MAX: usize = 64;
 /// One value that a search brings, in bytes; a longer one is asked for by itself.
 pub const FOUND_VALUE_BYTES_MAX: usize = 1024;
-/// A page of a search that brings so many bytes of attributes ends.
+/// A page of a search that brings this many bytes of attributes ends.
 pub const FOUND_BYTES_ENOUGH: usize = 512 * 1024;
 /// How long attributes from a search may be cached, in milliseconds from the request. It is the most that a
 /// connected HSM may lag.
@@ -71,20 +71,20 @@ pub const CERTIFICATE_BYTES_MAX: usize = 20_000;
 pub const TOPOLOGY_HSMS_MAX: usize = 64;
 /// TLS handshake and the first request must end in this time, in milliseconds.
 pub const HANDSHAKE_MS_MAX: u64 = 10_000;
-/// A connection of nobody who is logged in may stay without a request for so long, in milliseconds.
-/// Longer than a client lets one rest without a look whether it is still there (30 s).
+/// The idle limit of a connection without a login, in milliseconds. It exceeds the 30 s after which a client checks an
+/// idle connection.
 pub const IDLE_BEFORE_LOGIN_MS_MAX: u64 = 60_000;
 /// Entries that the log keeps after they are applied, for HSMs that are behind.
 pub const LOG_ENTRIES_KEPT: u64 = 10_000;
-/// The log is cut only when it is longer than that by so many entries.
+/// The log is cut only when it is longer than that by this many entries.
 pub const LOG_ENTRIES_CUT_MIN: u64 = 1_000;
 /// Entries applied and committed in one transaction.
 pub const BATCH_ENTRIES_MAX: usize = 1024;
-/// Key-use records wait for a transaction of their own at most so long, in milliseconds. They are
-/// durable within a second.
+/// Key-use records wait for a transaction of their own at most this long, in milliseconds. They are durable within a
+/// second.
 pub const AUDIT_DELAY_MS_MAX: u64 = 500;
-/// Key-use records that wait, in bytes. At a sixteenth of it they no longer wait for company; beyond it, a key's use
-/// waits for the disk.
+/// Key-use records that wait, in bytes. At a sixteenth of it they are written at once; beyond it, a key's use waits for
+/// the disk.
 pub const AUDIT_QUEUE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// HSMs and witnesses of a cluster.
 pub const MEMBERS_MAX: usize = 32;
@@ -108,15 +108,15 @@ pub const RECOVERY_SIGNATURES_MAX: usize = 20;
 pub const RECOVERY_SIGNATURE_BYTES_MAX: usize = 1024;
 /// One Raft entry's payload, in bytes: a batch of sealed entries.
 pub const LOG_PAYLOAD_BYTES_MAX: usize = 9 * 1024 * 1024;
-/// A batch takes no further entry once it has so many bytes; replication sends so many at a time.
+/// A batch takes no further entry once it has this many bytes; replication sends this many at a time.
 pub const BATCH_BYTES_ENOUGH: usize = 1024 * 1024;
 /// A snapshot's sealed chunk, in bytes.
 pub const SNAPSHOT_CHUNK_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// A change waits for a majority at most so long, in milliseconds.
+/// A change waits for a majority at most this long, in milliseconds.
 pub const PROPOSAL_MS_MAX: u64 = 3_000;
-/// A read waits for the leader's confirmation at most so long, in milliseconds.
+/// A read waits for the leader's confirmation at most this long, in milliseconds.
 pub const READ_BARRIER_MS_MAX: u64 = 1_000;
-/// An HSM that has heard no leader for so long is cut off, in milliseconds; a leader, no majority.
+/// An HSM that has heard no leader for this long is cut off, in milliseconds; a leader, no majority.
 pub const CUT_OFF_MS: u64 = 1_000;
 /// After this long without the majority an HSM sends waiting clients to the others, which have elected a leader by then.
 pub const IN_DOUBT_MS: u64 = 500;

@@ -1,4 +1,4 @@
-//! Wiping memory that held what nobody should find later, at the speed of a plain fill.
+//! Wiping memory that held secrets, at the speed of a plain fill.
 
 use std::hint::black_box;
 use std::mem;
@@ -13,16 +13,15 @@ use std::sync::atomic::{Ordering, compiler_fence};
 /// the fence keeps the stores in front of it. Rust calls `black_box` best effort, so a test of this
 /// module looks at the memory of dropped messages, in the build that it runs in.
 ///
-/// `zeroize` promises as much without a test, by a volatile store for each byte: that took 6 % of an
-/// HSM's time with AES-GCM at 16 KiB. What holds keys, in `strongroom-crypto`, stays with it; this
-/// is for the traffic.
+/// `zeroize` promises as much without a test, by a volatile store for each byte: that took 6 % of an HSM's time with
+/// AES-GCM at 16 KiB. The key types in `strongroom-crypto` keep using it; this is for the traffic.
 pub fn wipe(bytes: &mut [u8]) {
     bytes.fill(0);
     compiler_fence(Ordering::SeqCst);
     black_box(bytes);
 }
 
-/// Wipes all of a vector's memory, what a longer content left behind its end too, and empties it.
+/// Wipes a vector's whole capacity, and empties it.
 pub fn wipe_vec(bytes: &mut Vec<u8>) {
     bytes.resize(bytes.capacity(), 0);
     wipe(bytes);
@@ -35,13 +34,13 @@ pub fn wipe_vec(bytes: &mut Vec<u8>) {
 pub struct Wiped(Vec<u8>);
 
 impl Wiped {
-    /// Empty, with room for so many bytes.
+    /// Empty, with room for this many bytes.
     #[must_use]
     pub fn with_capacity(bytes: usize) -> Self {
         Self(Vec::with_capacity(bytes))
     }
 
-    /// Adds bytes at the end, moving first where there is no room.
+    /// Adds bytes at the end, moving first if there is no room.
     pub fn append(&mut self, more: &[u8]) {
         let needed = self.len() + more.len();
         if needed > self.0.capacity() {
@@ -50,8 +49,7 @@ impl Wiped {
         self.0.extend_from_slice(more);
     }
 
-    /// Moves the content to memory of another size, at least its own length, and wipes what it was
-    /// in.
+    /// Moves the content to memory of another size, at least its own length, and wipes the old memory.
     pub fn move_to(&mut self, capacity: usize) {
         let old = mem::replace(self, Self::with_capacity(capacity.max(self.len())));
         self.0.extend_from_slice(&old);

@@ -1,7 +1,7 @@
 //! `proto/strongroom.proto`, for other languages, says what the Rust messages say.
 //!
-//! The file is derived from the sources. `STRONGROOM_BLESS=1 cargo test -p strongroom-wire` writes it
-//! anew after a change of a message.
+//! The file is derived from the sources. `STRONGROOM_BLESS=1 cargo test -p strongroom-wire` writes it again after a
+//! change of a message.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -36,7 +36,7 @@ fn the_proto_file_equals_the_messages() {
     );
     for source in SOURCES {
         let rust = std::fs::read_to_string(crate_folder.join("src").join(source)).expect(source);
-        // What follows the tests' attribute is not part of the protocol.
+        // The code after the tests' attribute is not part of the protocol.
         let rust = rust.split("#[cfg(test)]").next().expect("a part").to_owned();
         translate(&rust, &mut text);
     }

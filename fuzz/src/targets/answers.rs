@@ -1,4 +1,4 @@
-//! What an HSM answers, to a client that should not have trusted it: everything after the handshake.
+//! A hostile HSM's answers to a client: everything after the handshake.
 
 use std::collections::VecDeque;
 use std::io::Write as _;
@@ -15,8 +15,8 @@ use strongroom_wire::message::*;
 use super::wire::operations;
 use crate::input::{Fields, framed, frames};
 
-/// A byte, then replies in frames. Where the byte is 0, a reply gets the number of its request, and
-/// the client takes what is in it; else all that follows is sent at once, and then nothing more.
+/// A byte, then replies in frames. If the byte is 0, a reply gets the number of its request, and the client takes what
+/// is in it; else all that follows is sent at once, and then nothing more.
 pub(super) fn answers(data: &[u8]) -> bool {
     let mut fields = Fields(data);
     let numbered = fields.byte() == 0;
@@ -27,7 +27,7 @@ pub(super) fn answers(data: &[u8]) -> bool {
         Script { numbered, replies: [rest.to_vec()].into() }
     };
     let mut config = Config::local(folder());
-    // A connection that ends is tried again for so long.
+    // A connection that ends is tried again for this long.
     config.patience = std::time::Duration::from_nanos(1);
     let Ok(client) = Client::open(config, "fuzz") else { return false };
     // Every result will do: it is the HSM's.
@@ -44,7 +44,7 @@ pub(super) fn answers(data: &[u8]) -> bool {
     true
 }
 
-/// What the HSM will say.
+/// The HSM's scripted answers.
 struct Script {
     numbered: bool,
     replies: VecDeque<Vec<u8>>,
@@ -102,7 +102,7 @@ fn serve(mut connection: UnixStream) {
     }
 }
 
-/// What an HSM says to a login and to some requests.
+/// An HSM's answers to a login and to some requests.
 pub(super) fn answers_seeds() -> Vec<Vec<u8>> {
     let reply = |outcome| Reply { log_index: 7, outcome, ..Reply::default() };
     let hello = || {

@@ -1,4 +1,4 @@
-//! What a client reads: its configuration, its owner's CA, an HSM's certificates.
+//! A client's inputs: its configuration, its owner's CA, an HSM's certificates.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -75,7 +75,7 @@ fn written(name: &str, content: &[u8]) -> PathBuf {
     static FOLDER: OnceLock<tempfile::TempDir> = OnceLock::new();
     let folder = FOLDER.get_or_init(|| tempfile::tempdir().expect("a temporary folder"));
     let path = folder.path().join(name);
-    // A file that is truncated and written anew waits for the disk on some file systems.
+    // A file that is truncated and rewritten waits for the disk on some file systems.
     let _ = std::fs::remove_file(&path);
     std::fs::write(&path, content).expect("a temporary file");
     path

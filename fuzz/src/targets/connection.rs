@@ -54,7 +54,7 @@ fn play(data: &[u8], mut hashes: usize) -> bool {
     taken
 }
 
-/// What a case has seen.
+/// A case's state.
 struct Case {
     /// All passwords that somebody may have.
     passwords: Vec<Vec<u8>>,

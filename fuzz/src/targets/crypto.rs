@@ -225,7 +225,7 @@ impl Case<'_> {
             1 => decrypt(key, mechanism, params, data).is_ok(),
             2 => {
                 let Ok(material) = unwrap(key, mechanism, params, data) else { return false };
-                // What comes out is as much the attacker's as what went in.
+                // The attacker controls the output too.
                 if let Ok(key) = Key::from_pkcs8(material.as_bytes()) {
                     exercise(&key);
                 }

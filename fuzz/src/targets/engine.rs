@@ -1,4 +1,4 @@
-//! What an engine decodes beside requests: tickets, masked objects, stored verifiers, points.
+//! An engine's inputs other than requests: tickets, masked objects, stored verifiers, points.
 
 use std::sync::OnceLock;
 
@@ -21,7 +21,7 @@ pub(super) fn ticket(data: &[u8]) -> bool {
     let (ticket, proof) = (fields.long(), fields.rest());
     let [accepted, with_mac] = fuzzing::check_ticket(ticket, proof, &BINDING);
     let issued = fuzzing::ticket(&public_key());
-    // Of another epoch, whose key is not here, the state decides alone; the proof is needed all the same.
+    // For another epoch, whose key is not here, the state decides alone; the proof is needed all the same.
     if accepted && ticket.get(1..9) == issued.get(1..9) {
         assert_eq!(ticket, issued, "a forged ticket");
     }
@@ -46,7 +46,7 @@ fn public_key() -> [u8; 32] {
 }
 
 fn proof() -> Vec<u8> {
-    // Of the client that the engine's side of this target has.
+    // Sign as this target's client.
     client_key().sign(&strongroom_wire::attach_statement(&BINDING, &[2; 16])).as_ref().to_vec()
 }
 

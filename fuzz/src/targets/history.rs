@@ -1,5 +1,4 @@
-//! Lives of two clusters, one of each personality, with a command of every kind: what the seeds of the
-//! vault's targets are made of.
+//! Lives of two clusters, one of each personality, with a command of every kind. They seed the vault's targets.
 
 use cryptoki_sys::*;
 use strongroom_vault::attributes::{self, Attribute, Origin};

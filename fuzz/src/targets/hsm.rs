@@ -1,4 +1,4 @@
-//! What an HSM's process is given: the owner's certificates, the provisioner's, and bytes of any peer.
+//! An HSM process's inputs: the owner's certificates, the provisioner's, and bytes of any peer.
 
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -119,9 +119,8 @@ pub(super) fn received_seeds() -> Vec<Vec<u8>> {
     [1, 3, 255].map(|step| [&[step][..], &stream].concat()).to_vec()
 }
 
-/// What a new HSM says of itself: the statement and its signature in frames. First a byte: 0, as they
-/// stand; else the statement is signed by the device's key, so that what is behind the signature is
-/// reached.
+/// A new HSM's self-description: the statement and its signature in frames. First a byte: 0, as they stand; else the
+/// statement is signed by the device's key, so that what is behind the signature is reached.
 pub(super) fn newcomer(data: &[u8]) -> bool {
     let mut fields = Fields(data);
     let kind = fields.byte();

@@ -25,8 +25,8 @@ pub struct Target {
     pub seeds: fn() -> Vec<Vec<u8>>,
     /// Takes any bytes and returns: whether they were accepted, as some of the seeds are.
     pub run: fn(&[u8]) -> bool,
-    /// Mutations in the ordinary test run: fewer where one takes long, so that each target has
-    /// about half a second, and all of them less than twenty on a busy machine.
+    /// Mutations in the ordinary test run: fewer if one takes long, so that each target has about half a second, and
+    /// all of them less than twenty on a busy machine.
     pub cases: usize,
 }
 

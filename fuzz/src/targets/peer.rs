@@ -1,4 +1,4 @@
-//! What HSMs send one another on port 2225.
+//! The messages of port 2225.
 
 use prost::Message as _;
 use strongroom_cluster::fuzzing;

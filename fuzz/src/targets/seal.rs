@@ -11,7 +11,7 @@ const PASSPHRASE: &[u8] = b"correct horse";
 /// operator may choose; more is refused, whatever it costs to find that out here.
 const COST_MAX: u64 = 256;
 
-/// A blob of a key file. What opens is what was sealed.
+/// A blob of a key file. Only a genuine blob opens.
 pub(super) fn file(data: &[u8]) -> bool {
     let Ok(secret) = file_seal().open(data) else { return false };
     assert!(secret.ct_eq(SECRET));

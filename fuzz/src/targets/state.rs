@@ -27,7 +27,7 @@ pub(super) fn log(data: &[u8]) -> bool {
     taken
 }
 
-/// What an entry gave when it ran before. Logins run each time: their count is what matters.
+/// An entry's earlier result. Logins run each time: their count is what matters.
 fn remembered(state: &State, entry: &Entry) -> Option<Result<Outcome, Refusal>> {
     let of_logins = matches!(
         entry.command,
@@ -45,14 +45,14 @@ pub(super) fn log_seeds() -> Vec<Vec<u8>> {
     history::all().iter().map(|history| framed(history.entries.iter().map(encode_entry))).collect()
 }
 
-/// The records of a store, a key behind a byte of length and a value in each frame, in any
-/// combination. Where they belong together, the state that they make goes on.
+/// The records of a store, a key behind a byte of length and a value in each frame, in any combination. If they belong
+/// together, the state that they make goes on.
 pub(super) fn load(data: &[u8]) -> bool {
     let mut state = State::new();
     for frame in frames(data) {
         let mut fields = Fields(frame);
         let (key, value) = (fields.short(), fields.rest());
-        // Passed over where it is none: the rest may still be a state.
+        // Skip a malformed record: the rest may still be a state.
         let _ = state.load(key, value);
     }
     if state.finish_load().is_err() {
@@ -78,11 +78,11 @@ pub(super) fn load_seeds() -> Vec<Vec<u8>> {
     histories.collect()
 }
 
-/// What a disk holds after these entries.
+/// The disk after these entries.
 fn after(entries: &[Entry]) -> Vec<u8> {
     let mut state = State::new();
     for (index, entry) in (1..).zip(entries) {
-        // What they give is checked where the histories are made.
+        // The code that makes the histories checks the results.
         let _ = state.apply(LogIndex(index), entry.clone());
     }
     framed(state.records().map(|(key, value)| [crate::input::short(&key), value].concat()))

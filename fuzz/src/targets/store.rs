@@ -1,5 +1,5 @@
-//! What lies in a data folder: the secrets once their seal is open, rows, the head, audit records, and
-//! log entries as they are sealed.
+//! A data folder's content: the secrets once their seal is open, rows, the head, audit records, and log entries as they
+//! are sealed.
 //!
 //! The keys are fixed, so that a seed opens in every process that plays it.
 
@@ -179,7 +179,7 @@ pub(super) fn log_row_seeds() -> Vec<Vec<u8>> {
     [&b"payload"[..], b""].map(|payload| fuzzing::log_row(&row(payload))).to_vec()
 }
 
-/// What a witness's store says of the snapshot that it keeps.
+/// A witness's row for its snapshot.
 pub(super) fn kept(data: &[u8]) -> bool {
     let Some(written) = fuzzing::read_kept_row(data) else { return false };
     assert_eq!(fuzzing::read_kept_row(&written), Some(written));

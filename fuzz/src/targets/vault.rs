@@ -1,6 +1,6 @@
-//! What the vault decodes: log entries, results, metadata, records of the state, templates.
+//! The vault's decoders: log entries, results, metadata, records of the state, templates.
 //!
-//! What decodes must be written again as something that decodes to the same.
+//! A decoded value must survive a round trip.
 
 use cryptoki_sys::*;
 use prost::Message as _;
@@ -59,7 +59,7 @@ pub(super) fn meta(data: &[u8]) -> bool {
     true
 }
 
-/// What is read matches itself, and what may not be read matches nothing.
+/// A readable attribute matches itself, and an unreadable one matches nothing.
 fn read_all(meta: &Meta) {
     for row in table::TABLE {
         let kind = row.kind;
@@ -144,8 +144,8 @@ const IMPLIED: [Implied; 5] = [
     (Some(CKO_PRIVATE_KEY), Some(CKK_RSA), Some(CKM_RSA_PKCS_KEY_PAIR_GEN)),
 ];
 
-/// A template: origin, personality and what is implied in a byte each, then the template as the wire
-/// has it. What it makes can be kept and read.
+/// A template: origin, personality and what is implied in a byte each, then the template as the wire has it. The
+/// resulting object can be kept and read.
 pub(super) fn template(data: &[u8]) -> bool {
     let mut fields = Fields(data);
     let origin = ORIGINS[usize::from(fields.byte()) % ORIGINS.len()];

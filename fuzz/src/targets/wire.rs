@@ -36,8 +36,7 @@ pub(super) fn admin(data: &[u8]) -> bool {
     stable::<AdminRequest>(data) | stable::<AdminReply>(data)
 }
 
-/// What a connection of HSMs begins with, and what a new HSM is told: a kind, then the bytes. Nothing comes out over its limits, and what
-/// comes out encodes to something that comes out the same.
+/// Greetings and welcomes: a kind, then the bytes. A decoded message is within its limits and survives a round trip.
 pub(super) fn joining(data: &[u8]) -> bool {
     fn kept<M: prost::Message + PartialEq, E>(
         data: &[u8],

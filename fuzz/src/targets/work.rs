@@ -1,4 +1,4 @@
-//! What clients ask an engine for, as seeds: keys at work, keys that come and go, passwords.
+//! Client requests, as seeds: keys at work, keys that come and go, passwords.
 
 use cryptoki_sys::*;
 use prost::Message as _;

@@ -9,9 +9,9 @@
 use std::collections::HashSet;
 use std::hash::Hash;
 
-/// What a history is checked against.
+/// The model that a history is checked against.
 pub trait Model {
-    /// What the object remembers.
+    /// The object's state.
     type State: Clone + Eq + Hash;
     /// An operation with what came of it.
     type Operation: PartialEq;
@@ -19,7 +19,7 @@ pub trait Model {
     /// The state before the first operation.
     fn initial(&self) -> Self::State;
 
-    /// The states that an operation with this reply may leave; none where the reply can't be.
+    /// The states that an operation with this reply may leave; none if the reply can't be.
     fn step(&self, state: &Self::State, operation: &Self::Operation) -> Vec<Self::State>;
 }
 
@@ -30,14 +30,14 @@ pub struct Call<O> {
     pub from: u64,
     /// When it had taken effect; `None`: perhaps later, perhaps never.
     pub until: Option<u64>,
-    /// What was done and what came of it.
+    /// The operation and its result.
     pub operation: O,
 }
 
 /// Configurations that one check may look at: a history that needs more is reported, not passed over.
 const CONFIGURATIONS_MAX: usize = 2_000_000;
 
-/// What a check found.
+/// A check's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// It could have happened in an order.
@@ -84,7 +84,7 @@ pub fn check<M: Model>(model: &M, mut calls: Vec<Call<M::Operation>>) -> Verdict
             .collect();
         for at in candidates {
             let lost = calls[at].until.is_none();
-            // Of equal ones without a reply, the first to be called may stand for any: so many orders are one.
+            // Among equal unanswered operations, the first can stand for any, which merges many orders.
             let is_same = |other: usize| {
                 calls[other].until.is_none() && calls[other].operation == calls[at].operation
             };
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn many_without_a_reply_are_checked_in_time() {
-        /// What is written is added, or not.
+        /// Each write is added, or lost.
         struct Counter;
         impl Model for Counter {
             type State = u64;

@@ -1,4 +1,4 @@
-//! What must hold: checks over what clients saw and what HSMs hold.
+//! Checks on the clients' histories and the HSMs' states.
 
 pub mod linear;
 pub mod models;

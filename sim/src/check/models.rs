@@ -1,11 +1,11 @@
-//! What one key and one user may do: sequential models for [`super::linear`].
+//! Sequential models of one key and one user, for [`super::linear`].
 
 use super::linear::Model;
 
 /// One token key, named by a label that nobody else gives; or one login, which is made, used and ended.
 pub struct Key;
 
-/// Where a key is in its life, and how many carry its label.
+/// A key's state, and how many keys carry its label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Life {
     /// Not made yet.
@@ -16,12 +16,12 @@ pub enum Life {
     Gone,
 }
 
-/// What was done with a key, and what came of it.
+/// An operation on a key, with its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyOperation {
     /// Made.
     Created,
-    /// A search for its label found so many.
+    /// A search for its label found this many.
     Found(u64),
     /// It was used.
     Used,
@@ -65,7 +65,7 @@ pub struct User {
     pub at_once: u32,
 }
 
-/// What the cluster knows of a user.
+/// A user's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Account {
     /// Password; `None`: no such user.
@@ -74,7 +74,7 @@ pub struct Account {
     pub failures: u32,
 }
 
-/// What was done with a user, and what came of it.
+/// An operation on a user, with its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UserOperation {
     /// Made, with this password.
@@ -93,7 +93,7 @@ pub enum UserOperation {
     LoginLost(u64),
     /// It was said that there is such a user already.
     Exists,
-    /// It was said that there is no such user.
+    /// The HSM said that there is no such user.
     Absent,
 }
 

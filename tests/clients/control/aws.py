@@ -11,7 +11,7 @@ from region import KEYS, LISTEN, REGION
 
 
 def run(line, user="admin", listen=LISTEN, region=REGION, s3=None):
-    """What it exits with, gives, and tells."""
+    """Returns its exit code, output and error text."""
     key, secret, _, _ = KEYS[user]
     os.environ.update(
         AWS_ACCESS_KEY_ID=key, AWS_SECRET_ACCESS_KEY=secret, AWS_DEFAULT_REGION=region, AWS_MAX_ATTEMPTS="1",

@@ -36,7 +36,7 @@ try:
     until_hsms(api, old, 2)
     assert len(os.listdir(os.path.join(DIR, "region/control/backups"))) == 3, "arrivals, and two backups"
 
-    # What has changed since is told before anybody restores.
+    # You can see the changes since the backup before you restore.
     make_key("two")
     tool("cloudhsm-cli", "key", "delete", "--filter", "attr.label=one", pin="alice:alice-password")
     told = strongroom("backup", "compare", backup, "--dir", os.path.join(CLUSTERS, old))

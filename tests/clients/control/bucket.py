@@ -1,5 +1,5 @@
-"""A folder as an S3 bucket that can be read, for `aws cloudtrail validate-logs`: what stands beside a file
-with .signature behind its name is the metadata that CloudTrail gives a digest."""
+"""A folder as an S3 bucket that can be read, for `aws cloudtrail validate-logs`: a file's .signature companion holds
+the metadata that CloudTrail gives a digest."""
 
 import http.server
 import os

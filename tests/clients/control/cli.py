@@ -52,7 +52,7 @@ try:
             "Effect": "Allow", "Principal": {"AWS": "444455556666"}, "Action": "cloudhsm:DescribeBackups",
             "Resource": arn}}, out)
 
-    # Each operation that names something, of what there is; told to somebody who may not, and of what there is not.
+    # Each operation that names a resource: with an existing one, without permission, and with a missing one.
     lines = {
         "modify-cluster": f"--cluster-id {cluster} --backup-retention-policy Type=DAYS,Value=9",
         "tag-resource": f"--resource-id {cluster} --tag-list Key=c,Value=d",

@@ -34,8 +34,7 @@ def says(data, told):
 
 
 def changed(data, other):
-    """What somebody between two regions could make of a backup, and of another one of the same cluster; and what
-    is said of it."""
+    """Tampered copies that an attacker could make from two backups of one cluster, with their errors."""
     parts, others = pieces(data), pieces(other)
     middle = len(data) - len(parts[-1]) // 2
     yield "a bit is not as it was", data[:middle] + bytes([data[middle] ^ 1]) + data[middle + 1:], "not as it was made"

@@ -12,11 +12,11 @@ PARTS = ["configuration", "name resolution", "ports", "security group", "certifi
 
 
 def doctor(*words, cluster={}, **variables):
-    """What it says of each part, with a change of the configuration's cluster, and of the environment."""
+    """Its report on each part, with a change of the configuration's cluster, and of the environment."""
     config = json.load(open(os.path.join(DIR, "client.json")))
     config["clusters"][0]["cluster"].update(cluster)
     if "hsm_ca_file" in cluster:
-        # Another owner's cluster: what is pinned is not its key.
+        # Another owner's cluster: the pin is not its key.
         for pin in ("cluster_key", "cluster_id"):
             config.pop(pin, None)
     changed = os.path.join(DIR, "changed.json")

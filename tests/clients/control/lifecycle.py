@@ -1,4 +1,4 @@
-"""What a cluster survives: the control plane's death, an HSM's end, an HSM's loss, and having none."""
+"""A cluster survives the control plane's death, an HSM's end, an HSM's loss, and having none."""
 
 import shutil
 

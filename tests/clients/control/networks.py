@@ -76,7 +76,7 @@ try:
     doctor = run_tool("doctor", inside=inside)
     assert doctor.returncode == 0 and "ok    ports" in doctor.stdout, doctor
 
-    # What the type lets the cluster hold, and another one.
+    # The type's capacity, and one key more.
     assert make("two").returncode == 0
     full = make("three")
     assert full.returncode == 1 and "holds 2 keys" in full.stdout, full

@@ -114,7 +114,7 @@ try:
     arn = f"arn:aws:cloudhsm:{REGION}:111122223333:backup/{no_backup}"
     wanted = {"HsmType": "hsm2m.medium", "SubnetIds": SUBNET_IDS}
 
-    # What each operation declares, where nothing is there yet.
+    # Each operation's declared errors, in an empty region.
     policy = json.dumps({"Version": "2012-10-17", "Statement": []})
     certificates = {"SignedCert": "AAAA", "TrustAnchor": "AAAA"}
     changing = {

@@ -1,4 +1,4 @@
-"""Where the owner says who joins: another HSM waits for the owner's word on the host, and says so."""
+"""Under join policy owner, a new HSM waits until the owner enrols its host, and says so."""
 
 from region import *
 

@@ -53,7 +53,7 @@ def start_server():
 
 
 def answers():
-    """What there is, or that the region can't say."""
+    """The region's answer, or its error."""
     try:
         return api.describe_clusters()["Clusters"]
     except ClientError as error:
@@ -135,7 +135,7 @@ try:
         write_region_file(database={"url": reading, "ca": out.name})
         does_not_start("does not allow writes")
 
-    # Without its server, the region does not begin anew.
+    # Without its server, the region does not start empty.
     del os.environ["POSTGRES"]
     write_region_file()
     does_not_start("it is in PostgreSQL")

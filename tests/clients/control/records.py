@@ -1,5 +1,5 @@
-"""What the region remembers, asked by AWS's CLI and boto3: events in CloudTrail, with their files and
-digests, the HSMs' audit logs in CloudWatch Logs, and their metrics in CloudWatch."""
+"""The region's history, asked by AWS's CLI and boto3: events in CloudTrail, with their files and digests, the HSMs'
+audit logs in CloudWatch Logs, and their metrics in CloudWatch."""
 
 import glob
 import gzip
@@ -24,7 +24,7 @@ ACCOUNT = KEYS["admin"][3]
 
 
 def aws(*words, user="admin", fails=False):
-    """The CLI, to this region; gives its output, or where it is to fail, what it says."""
+    """The CLI, to this region; gives its output, or if it is to fail, what it says."""
     key, secret, _, _ = KEYS[user]
     endpoint = f"http://{LISTEN}"
     services = ["CLOUDHSM_V2", "CLOUDTRAIL", "CLOUDWATCH", "CLOUDWATCH_LOGS"]
@@ -50,7 +50,7 @@ def service(name, user="admin"):
 
 
 def events(key=None, value=None, user="admin"):
-    """What LookupEvents finds, with the records in it read."""
+    """LookupEvents' results, with their records parsed."""
     attributes = [{"AttributeKey": key, "AttributeValue": value}] if key else []
     found = service("cloudtrail", user).lookup_events(LookupAttributes=attributes)["Events"]
     return [{**event, "Record": json.loads(event["CloudTrailEvent"])} for event in found]
@@ -123,7 +123,7 @@ def activated(api, cluster):
 
 
 def hsm_users(cluster):
-    """What users of HSMs do to one another is an event too, and marked as none of the API's."""
+    """Changes to HSM users are events too, marked as not from the API."""
     alice = lambda event: event["Record"]["serviceEventDetails"]["targetUser"]["name"] == "alice"
     created = until("the event of a user", lambda: list(filter(alice, events("EventName", "CreateUser"))))
     assert len(created) == 1, created

@@ -52,8 +52,8 @@ def in_state(statements):
 
 
 def write_region_file(site="region", name=REGION, backups=None, split=3, v6=False, **more):
-    """What a site is made of: a folder of DIR, a region of this name, its `backups`, and `more` members. The first
-    account has so many subnets, the other one the rest; with IPv6 addresses too, where `v6` says so."""
+    """Describes a site: a folder of DIR, a region of this name, its `backups`, and `more` members. The first account
+    has this many subnets, the other one the rest; with IPv6 addresses too, if `v6` says so."""
     zones = [name + letter for letter in "abc"]
     accounts = []
     for account in ["111122223333", "444455556666"]:
@@ -181,7 +181,7 @@ def describe(api, cluster):
 
 
 def logged():
-    """What the control planes have logged."""
+    """The control planes' log."""
     with open(os.path.join(DIR, "log")) as log:
         return log.read()
 
@@ -209,7 +209,7 @@ def until_state(api, cluster, state):
 
 
 def until_backups(api, cluster, count):
-    """Waits until a cluster has so many backups, and gives them, the newest first."""
+    """Waits until a cluster has this many backups, and gives them, the newest first."""
     def reached():
         found = api.describe_backups(Filters={"clusterIds": [cluster]})["Backups"]
         return len(found) >= count and all(one["BackupState"] == "READY" for one in found) and found
@@ -250,7 +250,7 @@ def run_tool(name, *arguments, pin=None, role="crypto-user", inside=()):
 
 
 def tool(name, *arguments, **how):
-    """The same, which must succeed: what it says."""
+    """The same, which must succeed. Returns its output."""
     ran = run_tool(name, *arguments, **how)
     assert ran.returncode == 0, (name, arguments, ran.stdout, ran.stderr)
     return ran.stdout

@@ -103,7 +103,7 @@ try:
     lost = re.search(r"Log file\ts3://trail/(\S+)\tvalid", said)[1]
     s3.delete_object(Bucket="trail", Key=lost)
     status, said, _ = check()
-    # Of one or of several: how many there are is a matter of when they were delivered.
+    # The number of files depends on when they were delivered.
     assert status == 1 and re.search(r"\b1/\d+ log files INVALID", said), said
     control.stop()
 

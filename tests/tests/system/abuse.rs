@@ -1,8 +1,8 @@
 //! The C ABI under abuse: wrong states, wrong handles, null pointers with lengths, templates and
 //! parameters of nonsense. Every call gives a CKR_ code, and afterwards the token works.
 //!
-//! What a C caller promises, that a pointer's memory is as long as it says, is kept: no library can
-//! check it. Everything else is drawn at random from a seed.
+//! Each pointer's memory is as long as the call says: no library can check it. Everything else is drawn at random from
+//! a seed.
 
 use std::ptr;
 

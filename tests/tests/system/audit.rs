@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use strongroom_tests::{Program, Region, command_line, kill_hard, program, spawn, stop};
 
-/// Of things that come by themselves: a failure, not a measurement.
+/// The time-out for background work. It detects a failure and measures nothing.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 #[test]
@@ -47,7 +47,7 @@ fn an_exported_log_proves_itself_and_shows_where_it_was_tampered_with() {
     let records: Vec<&str> = whole.lines().collect();
     let file = region.scratch.file("tampered.audit");
     let at = records.len() / 2;
-    // The first line is no record: line `at` is record `at`.
+    // The first line is not a record: line `at` is record `at`.
     let without = [&records[..at], &records[at + 1..]].concat();
     let twice = [&records[..=at], &records[at..]].concat();
     let mut swapped = records.clone();

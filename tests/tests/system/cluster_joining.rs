@@ -1,4 +1,4 @@
-//! The join policies: the owner by its join key, or so many admins by the HSM's own fingerprint.
+//! The join policies: the owner by its join key, or a quorum of admins by the HSM's own fingerprint.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -60,7 +60,7 @@ fn under_policy_quorum_an_hsm_waits_for_enough_admins_who_mean_its_own_key() {
     approve("alice", &format!("{other}{}", &fingerprint[1..])).fails();
     assert!(grown(&region).contains("approval of 0 of 2 admins"));
     approve("alice", fingerprint).ok();
-    // Whether it is refused or not, it is one admin's word.
+    // Whether it is refused or not, it is one admin's approval.
     approve("alice", fingerprint).output();
     assert!(grown(&region).contains("approval of 1 of 2 admins"));
     approve("carol", fingerprint).ok();
@@ -73,7 +73,7 @@ fn under_policy_quorum_an_hsm_waits_for_enough_admins_who_mean_its_own_key() {
     region.wait_until_equal();
 }
 
-/// What `up` says that is to have two HSMs, and can't.
+/// The message of an `up` that can't grow to two HSMs.
 fn grown(region: &Region) -> String {
     region.strongroom("up").args(["--address", &region.address, "--hsms", "2"]).fails()
 }

@@ -1,4 +1,4 @@
-//! HSMs that are lost: replaced by new ones, or, where the majority is lost, gone on without.
+//! HSMs that are lost: replaced by new ones, or, if the majority is lost, gone on without.
 
 use std::fs;
 

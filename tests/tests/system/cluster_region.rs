@@ -126,7 +126,7 @@ fn admins_decide_who_joins() {
     region.admin(&format!("cluster join approve --fingerprint {fingerprint}")).ok();
     region.resize(4);
 
-    // Under policy `owner` it is customerCA's word, which `up` has.
+    // Under policy `owner` it needs customerCA's key, which `up` has.
     region.admin("cluster join-policy set --policy owner").ok();
     region.resize(5);
     region.wait_until_equal();
@@ -167,7 +167,7 @@ fn the_security_group_keeps_strangers_from_every_port_of_every_hsm() {
     region.wait_until_equal();
 }
 
-/// `up` on a region, killed after it has printed so many lines.
+/// `up` on a region, killed after it has printed this many lines.
 fn up_killed_after(region: &Region, hsms: usize, lines: usize) {
     let up = region.strongroom("up").args(["--hsms", &hsms.to_string()]);
     let mut child =

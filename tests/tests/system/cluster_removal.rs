@@ -1,4 +1,4 @@
-//! HSMs that go: on whose word, and what is left of them.
+//! Removing HSMs: who may order it, and what is left of them.
 
 use std::fs;
 use std::path::Path;
@@ -111,7 +111,7 @@ fn as_a_stranger(region: &Region, act: impl FnOnce()) {
     }
 }
 
-/// No secret is left, and the HSM's word for it is.
+/// No secret is left, only the HSM's signed record.
 fn nothing_opens(folder: &Path) {
     for gone in ["secrets.sealed", "seal.key"] {
         assert!(!folder.join(gone).exists(), "{gone}");

@@ -1,4 +1,4 @@
-//! A rolling restart: each HSM stops in order and starts again, under load; by hand, and as an upgrade does.
+//! A rolling restart: each HSM stops cleanly and starts again, under load; by hand, and as an upgrade does.
 
 use strongroom_tests::{Load, Region, logged_in, stop};
 

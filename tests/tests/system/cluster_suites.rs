@@ -1,8 +1,8 @@
 //! Suites and servers that others wrote, on three HSMs that are killed one after another: they stay
 //! green. `cargo xtask test --full` runs it.
 //!
-//! What a suite can't pass in personality `cloudhsm` stands in `tests/suites`, with the reason; anything
-//! else that fails or is left out fails here.
+//! `tests/suites` lists the tests that can't pass in personality `cloudhsm`, with the reason; anything else that fails
+//! or is left out fails here.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};

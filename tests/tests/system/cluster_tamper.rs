@@ -1,4 +1,4 @@
-//! An HSM that is tampered with: its secrets go, or its damaged data is fetched anew; the cluster goes on.
+//! An HSM that is tampered with: its secrets go, or its damaged data is fetched again; the cluster goes on.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -31,7 +31,7 @@ fn a_tamper_input_destroys_one_hsms_secrets_and_the_others_go_on() {
     }
     let record = std::fs::read_to_string(folder.join("zeroised")).expect("a record");
     assert!(record.contains("reads 1") && record.contains("signature: "), "{record}");
-    // What is left of it is no HSM any more, whatever the input says.
+    // Its remains never start again, whatever the input says.
     std::fs::write(&switch, "0\n").expect("the case is closed");
     assert_eq!(start(&command, &switch).wait().expect("its end").code(), Some(ZEROISED));
 
@@ -139,15 +139,15 @@ fn an_hsm_that_finds_a_damaged_record_leaves_service_and_fetches_everything_anew
     region.wait_until_equal();
     let victim = (region.leader() + 1) % 3;
     let folder = region.folder_of(victim);
-    // What it has in memory is not read again.
+    // It does not reread data that it has in memory.
     kill_hard(region.process_of(victim));
     region.start();
     region.wait_until_equal();
     let node = region.hsms()[victim]["node"].clone();
     flip_newest_objects(&region, &folder);
 
-    // That a login is written has SQLite read its pages anew. (A change of the same page would write it
-    // whole again, from memory.)
+    // Writing a login makes SQLite reread its pages. (A change of the same page would write it whole again, from
+    // memory.)
     let there = region.config_beginning_at(victim);
     let random = region.scratch.file("random");
     let random = ["--generate-random".into(), "8".into(), "--output-file".into(), random];

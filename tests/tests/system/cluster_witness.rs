@@ -27,7 +27,7 @@ fn two_hsms_and_a_witness_lose_one_hsm_and_nothing_else() {
     report.assert_nobody_noticed();
     module.finalize().expect("C_Finalize");
 
-    // What labels and names are in the log of the HSMs is none in the witness's files.
+    // No label or name from the HSMs' log appears in the witness's files.
     let folder = region.folder_of(WITNESS);
     stop(region.process_of(WITNESS));
     let mut bytes = 0;

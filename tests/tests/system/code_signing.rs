@@ -47,7 +47,7 @@ fn fsverity_signs_with_a_key_that_a_region_begins_with() {
     let sign = region.manual("sh", "fsverity sign");
     region.shell(&sign.replace("keyid=02", &format!("keyid={key}"))).ok();
 
-    // What the kernel checks the signature of: a name, the hash's number and length, the hash.
+    // The data that the kernel verifies: a name, the hash's number and length, the hash.
     let digest =
         program("fsverity").args(["digest", "--compact", "file"]).dir(scratch.path()).text();
     let hash =

@@ -161,7 +161,8 @@ fn a_backup_comes_to_another_region_once_and_is_restored_only_as_it_was_made() {
 
 #[test]
 fn backups_lie_in_s3_and_come_from_there_where_the_disk_has_lost_them() {
-    let s3 = python_with(&kept("moto-5.2.7"), &["moto[s3]==5.2.7", "flask==3.1.3", "flask-cors==6.0.5"]);
+    let s3 =
+        python_with(&kept("moto-5.2.7"), &["moto[s3]==5.2.7", "flask==3.1.3", "flask-cors==6.0.5"]);
     let server = s3.with_file_name("moto_server");
     assert!(run_with("s3", |program| program.env("S3", &server)).contains("s3: done"));
 }

@@ -1,8 +1,8 @@
 //! Fork under load: parent, children and grandchildren sign at once, on a local HSM and over TLS.
 //!
-//! The program is `clients/fork.c`. It checks for itself that no call of the parent fails, that a
-//! child finds the module uninitialised and can begin anew, and that no child hangs. Checked here:
-//! that no connection broke on the way, and that none stays behind at the HSM.
+//! The program is `clients/fork.c`. It checks for itself that no call of the parent fails, that a child finds the
+//! module uninitialised and can begin again, and that no child hangs. Checked here: that no connection broke on the
+//! way, and that none stays behind at the HSM.
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::net::Ipv4Addr;

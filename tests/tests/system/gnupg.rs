@@ -49,7 +49,7 @@ impl<'a> Home<'a> {
     fn new(token: &'a dyn Token) -> Self {
         let folder = token.scratch().file("gnupg");
         std::fs::DirBuilder::new().mode(0o700).create(&folder).expect("a folder");
-        // What asks a person for the PIN, in the protocol that the agent speaks with it.
+        // A stand-in for the PIN prompt, in the protocol that the agent speaks with it.
         let pinentry = token.scratch().write(
             "pinentry",
             "#!/bin/sh\necho OK\nwhile read -r line; do\n\

@@ -147,7 +147,7 @@ impl Server {
         Self { address: format!("{address}:{port}"), process }
     }
 
-    /// What `openssl s_client` reads there.
+    /// The output of `openssl s_client`.
     fn connect(&self, flags: &[&str], sent: &str) -> String {
         let client = program("openssl").args(["s_client", "-quiet", "-connect", &self.address]);
         client.args(flags).input(sent).text()

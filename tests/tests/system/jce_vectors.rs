@@ -1,8 +1,8 @@
 //! Google's Wycheproof vectors through the JCE provider: every file of what it offers, by the JDK's interfaces,
 //! on an HSM over TLS.
 //!
-//! A Java program answers a question for each vector. The counts stand in `docs/assurance.md`, which this test
-//! holds them against: `STRONGROOM_BLESS=1` writes them anew.
+//! A Java program answers a question for each vector. This test compares the counts with `docs/assurance.md`;
+//! `STRONGROOM_BLESS=1` rewrites them.
 
 use std::fmt::Write as _;
 
@@ -19,7 +19,7 @@ const OTHER_KEY: &str = "a key that the HSM does not take";
 #[test]
 fn no_vector_gets_a_wrong_answer_from_java() {
     let region = Region::up("jce-vectors");
-    // What was unwrapped or agreed on is looked at outside.
+    // Unwrapped and agreed keys are checked outside.
     let own = std::fs::read(region.dir().join("client.json")).expect("a region's file");
     let configuration = region.scratch.write("client.json", own);
     region
@@ -71,7 +71,7 @@ const FILES: &[(&str, Ask)] = &[
     ("ecdh_*", ecdh),
 ];
 
-/// What a file's vectors have become: questions, or reasons why not.
+/// A file's vectors: questions, or reasons why not.
 #[derive(Default)]
 struct File {
     questions: Vec<Question>,

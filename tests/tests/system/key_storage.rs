@@ -22,7 +22,7 @@ struct Place {
     /// Uses the public functions, behind which the provider is.
     cng: PathBuf,
     library: PathBuf,
-    /// Its Windows, where it needs one.
+    /// Its Windows, if it needs one.
     prefix: Option<PathBuf>,
 }
 
@@ -182,7 +182,7 @@ fn lose_each_hsm(region: &Region, place: &Place) {
     assert!(child.wait().expect("its end").success());
 }
 
-/// A name that two keys have is none, until a file says whose it is.
+/// A name that two keys share is invalid until a file assigns it.
 fn a_file_gives_a_key_its_name(region: &Region, place: &Place) {
     let open = || place.program(region).arg("load").input("");
     open().ok();

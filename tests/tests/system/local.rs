@@ -163,7 +163,7 @@ fn a_broken_configuration_is_an_error_and_never_a_local_hsm() {
         ("XDG_CONFIG_HOME", home),
     ] {
         let set = |program: Program| {
-            // Where the configuration itself is named, a folder beside it changes nothing.
+            // If the configuration itself is named, a folder beside it changes nothing.
             let program = match variable {
                 "STRONGROOM_CONFIG" => program.env("STRONGROOM_DIR", &folder),
                 _ => program,
@@ -176,7 +176,7 @@ fn a_broken_configuration_is_an_error_and_never_a_local_hsm() {
         assert!(said.contains("configuration"), "{}: {said}", value.display());
         assert!(!folder.exists() && !data.exists(), "{}: an HSM was made", value.display());
     }
-    // Of personality cloudhsm, a local HSM is started only where a folder says so.
+    // In personality cloudhsm, a local HSM is started only if a folder says so.
     let unasked = program("cloudhsm-cli").env("STRONGROOM_PERSONALITY", "cloudhsm");
     let said = unasked.env("XDG_DATA_HOME", &data).args(["user", "list"]).fails();
     assert!(said.contains("STRONGROOM_DIR"), "{said}");
@@ -268,8 +268,7 @@ fn is_root() -> bool {
     program("id").arg("-u").text().trim() == "0"
 }
 
-/// A folder that `nobody` can use, with the product's programs in it: where the repository lies,
-/// `nobody` may not come.
+/// A folder that `nobody` can use, with the product's programs in it, since `nobody` may not enter the repository.
 struct Public(PathBuf);
 
 impl Public {

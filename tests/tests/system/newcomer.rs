@@ -1,4 +1,4 @@
-//! What a newcomer does: `up`, `env`, any program, `status`, `down`, and `up` again.
+//! A newcomer's steps: `up`, `env`, any program, `status`, `down`, and `up` again.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

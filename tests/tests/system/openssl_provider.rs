@@ -123,7 +123,7 @@ fn be_an_authority_and_read_mail(region: &Region) {
          -out mail.crt",
     );
     openssl("x509 -req -in mail.csr -CA ca.crt -CAkey ca.key -CAcreateserial -out other.crt");
-    // What the keys in the HSM have made, OpenSSL judges without them.
+    // OpenSSL checks the HSM's results without the provider.
     let alone = |line: &str| program("openssl").dir(folder).args(line.split(' ')).text();
     alone("verify -CAfile ca.crt mail.crt other.crt");
     for padding in ["pkcs1", "pss"] {

@@ -10,10 +10,10 @@ use strongroom_tests::{LocalToken, Network, Program, Scratch, program, release};
 const IMAGE: &str =
     if cfg!(target_arch = "aarch64") { "-image-arm64.tar" } else { "-image-amd64.tar" };
 
-/// What `systemd-analyze security` may say at most, in tenths: 100 is a service without any fence.
+/// The highest allowed score of `systemd-analyze security`, in tenths: 100 is a service without any fence.
 const EXPOSURE_MAX: &str = "20";
 
-/// What `cargo xtask dist` has made, by the end of its name.
+/// A file of `cargo xtask dist`, by the end of its name.
 fn made(end: &str) -> PathBuf {
     let folder = release().join("../dist");
     let entries = std::fs::read_dir(&folder).into_iter().flatten().flatten();
@@ -126,7 +126,7 @@ fn the_image_is_a_region_with_known_users_for_programs_outside() {
     for layer in manifest["layers"].as_array().expect("layers") {
         program("tar").arg("-C").arg(&root).arg("-xpzf").arg(blob(layer)).ok();
     }
-    // What every engine adds.
+    // Every container engine adds these mounts.
     network.and_mounts();
     for folder in ["proc", "dev"] {
         std::fs::create_dir(root.join(folder)).expect("a folder");
@@ -205,7 +205,7 @@ fn the_package_installs_on_a_clean_debian_serves_as_its_own_user_and_goes() {
     let root = scratch.file("root");
     program("debootstrap").args(["--variant=minbase", "bookworm"]).arg(&root).ok();
     std::fs::copy(made(".deb"), root.join("strongroom.deb")).expect("a copy");
-    // As the service does it, of which there is no systemd in there to start.
+    // Start it as the service would, since there is no systemd in there.
     let script = r#"
         dpkg --install /strongroom.deb
         test "$(dpkg-query -W -f '${db:Status-Abbrev}' strongroom)" = "ii "

@@ -1,7 +1,7 @@
-//! What was released goes on working: stored regions and tokens open whole, no name is gone, and HSMs of the release
-//! are one cluster with today's, both ways, while programs use it.
+//! Released formats go on working: stored regions and tokens open whole, no name is gone, and HSMs of the release are
+//! one cluster with today's, both ways, while programs use it.
 //!
-//! The releases lie beside the repository, where they are at hand; `cargo xtask test` says when they are not.
+//! The releases lie beside the repository, if they are at hand; `cargo xtask test` says when they are not.
 
 use std::path::{Path, PathBuf};
 

@@ -69,7 +69,7 @@ fn gcm() -> CK_GCM_PARAMS {
     }
 }
 
-/// What was made by some version: text and ciphertext, text and signature.
+/// Messages made by some version: text and ciphertext, text and signature.
 #[derive(Default)]
 struct Made {
     sealed: Mutex<Vec<(Vec<u8>, Vec<u8>)>>,
@@ -179,7 +179,7 @@ fn keys_rotate_while_programs_sign_and_decrypt_and_none_notices() {
     module.finalize().unwrap_or_else(|e| panic!("{e}"));
 }
 
-/// The number of the one version that is listed; 1 where there has been no other.
+/// The number of the one version that is listed; 1 if there has been no other.
 fn newest(list: &Value) -> u64 {
     let keys = list["matched_keys"].as_array().expect("keys");
     assert_eq!(keys.len(), 1, "{list:#}");

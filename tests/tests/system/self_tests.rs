@@ -50,7 +50,7 @@ fn a_wrong_answer_ends_the_hsm_at_the_first_use_of_its_algorithm_with_a_message(
     ];
     let key = module.create(session, &template).expect("a key");
     let log = || std::fs::read_to_string(token.dir().join("hsm.log")).expect("a log");
-    // What gives its own answer serves.
+    // An algorithm that passes its own test still serves.
     let sealed = module.encrypt_by(session, plain(CKM_AES_ECB), key, &[0; 16]).expect("a block");
     assert_eq!(sealed.len(), 16);
     let failed = "the self-test of AES-CMAC failed";

@@ -1,7 +1,6 @@
 //! Suites that others wrote, on a local token in place of SoftHSM2, from PyPI, the Go module proxy and npm.
 //!
-//! What a suite can't pass stands in `tests/suites`, with the reason; anything else that fails or is left
-//! out fails here.
+//! `tests/suites` lists the tests that can't pass, with the reason; anything else that fails or is left out fails here.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -140,7 +139,7 @@ fn node_modules() -> PathBuf {
     let native = packages.join("pkcs11js");
     if !native.join("build/Release/pkcs11.node").exists() {
         let mut build = program("npx").args(["--yes", "node-gyp@11.5.0", "rebuild"]).dir(&native);
-        // Debian's headers, where they are; else node-gyp fetches those of this version of node.
+        // Debian's headers, if they are; else node-gyp fetches those of this version of node.
         if Path::new("/usr/include/node").exists() {
             build = build.arg("--nodedir=/usr");
         }

@@ -75,7 +75,7 @@ pub(super) fn pack(folder: &Path, time: &str, copyright: &str) -> Result {
         of("config.v1", &config)
     );
     let manifest = blob(&blobs, folder, &manifest)?;
-    // What `docker load` reads before version 25.
+    // `docker load` needs this before version 25.
     let for_docker = format!(
         r#"[{{"Config":"blobs/sha256/{}","RepoTags":["strongroom:{VERSION}"],"Layers":["blobs/sha256/{layer}"]}}]"#,
         config.0
@@ -105,7 +105,7 @@ pub(super) fn pack(folder: &Path, time: &str, copyright: &str) -> Result {
     fs::remove_dir_all(&root).map_err(at(&root))
 }
 
-/// What the container sees.
+/// Lays out the container's files.
 fn lay_out(root: &Path, copyright: &str) -> Result {
     let bin = make(&root.join("usr/bin"))?;
     let program = release().join("strongroom");
@@ -119,7 +119,7 @@ fn lay_out(root: &Path, copyright: &str) -> Result {
         make(place.parent().unwrap_or(root))?;
         fs::copy(&library, &place).map_err(at(&library))?;
     }
-    // Where a machine has it elsewhere, the program's own word for its loader still counts.
+    // The loader must be at the path that the program names, even if this machine has it elsewhere.
     for folder in ["lib", "lib64", "tmp", REGION] {
         make(&root.join(folder))?;
     }

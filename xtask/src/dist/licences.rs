@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::run::{Result, cargo, root, said};
 
-/// Our own licence, then each text with the crates that it is of; `linked` says to `cargo tree` of what.
+/// Our own licence, then each text with its crates. `linked` selects packages for `cargo tree`.
 pub(super) fn text(linked: &[&str]) -> Result<String> {
     let listed = ["tree", "--prefix", "none", "--edges", "normal", "--format", "{p}|{l}"];
     let tree = said(cargo(&listed).args(linked))?;

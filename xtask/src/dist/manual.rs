@@ -1,4 +1,4 @@
-//! The manual page, out of what the program says of itself.
+//! The manual page, made from the program's help.
 
 use std::path::Path;
 use std::process::Command;

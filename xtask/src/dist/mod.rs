@@ -1,4 +1,4 @@
-//! Packages of what users take: a Debian package and a tar archive, in `target/dist`.
+//! The product's packages: a Debian package and a tar archive, in `target/dist`.
 //!
 //! Both are made of one folder that is laid out as `/usr` will be. The same commit, built in the same
 //! place, gives the same bytes: times are the commit's, owners and orders are fixed.
@@ -19,11 +19,11 @@ use crate::run::{Result, release, root, run, said};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// What is built, and where it goes. The program finds the module there.
+/// The built files and their destinations. The program finds the module there.
 const BUILT: &[(&str, &str)] =
     &[("strongroom", "bin"), (MODULE, "lib/strongroom"), (PROVIDER, "lib/strongroom")];
 
-/// What is taken from the repository as it is.
+/// Files copied from the repository.
 const TAKEN: &[(&str, &str)] = &[
     ("include/cloudhsm_pkcs11_vendor_defs.h", "include/strongroom"),
     ("deploy/systemd/strongroom.service", "lib/systemd/system"),
@@ -86,7 +86,7 @@ pub(crate) fn pack(image: bool) -> Result {
     fs::remove_dir_all(&tree).map_err(at(&tree))
 }
 
-/// What Windows gets, with its page of the manual.
+/// Packs the files for Windows, with their manual page.
 fn pack_for_windows() -> Result {
     let folder = root().join("target/dist");
     let name = format!("strongroom-{VERSION}-windows-x86_64");
@@ -186,7 +186,7 @@ fn newest_glibc(tree: &Path) -> Result<String> {
     Ok(format!("2.{newest}"))
 }
 
-/// Of the commit, in seconds since 1970; where this is no checkout, `SOURCE_DATE_EPOCH` says it.
+/// The commit's time in seconds since 1970, or `SOURCE_DATE_EPOCH` outside a checkout.
 fn time() -> Result<String> {
     if let Ok(time) = std::env::var("SOURCE_DATE_EPOCH") {
         return Ok(time);

@@ -1,4 +1,4 @@
-//! What a verifier finds: whatever is done to an exported log, and where.
+//! The verifier must find and locate any tampering with an exported log.
 
 use proptest::prelude::*;
 use prost::Message as _;
@@ -131,7 +131,7 @@ fn a_log() -> Log {
     log
 }
 
-/// Hashes made anew over what is there, as one may who has no key.
+/// Recomputes the hashes, as an attacker without a key can.
 fn chained_again(records: &mut [Record]) {
     let mut chain = Chain::default();
     for record in records {
@@ -140,7 +140,7 @@ fn chained_again(records: &mut [Record]) {
     }
 }
 
-/// What is done to a log.
+/// A way to tamper with a log.
 #[derive(Clone, Debug)]
 enum Tampering {
     Delete(prop::sample::Index),
@@ -160,7 +160,7 @@ fn tampering() -> impl Strategy<Value = Tampering> {
     ]
 }
 
-/// Does it, and says at which record it shows first; `None` where nothing was changed.
+/// Does it, and says at which record it shows first; `None` if nothing was changed.
 fn tamper(records: &mut Vec<Record>, tampering: &Tampering) -> Option<u64> {
     match tampering {
         Tampering::Delete(at) => {
@@ -196,7 +196,7 @@ fn position(fault: &Fault, due: u64) -> u64 {
         Fault::Missing { position }
         | Fault::Changed { position }
         | Fault::Unsigned { position } => *position,
-        // What stands there has another number; the place is the one that is due.
+        // Report the expected position, since the record there has another number.
         Fault::OutOfOrder { due, .. } => *due,
         Fault::Malformed { position, .. } | Fault::Checkpoint { position, .. } => *position,
         _ => due + 1000,

@@ -131,7 +131,7 @@ fn what_decides_about_a_request_must_be_signed() {
         let sent = signer.sign("/", &HEADERS, b"{}");
         assert_eq!(sent.refused(NOW), Code::InvalidSignature, "{unsigned}");
     }
-    // What decides nothing may be left out, as SDKs leave out the user agent.
+    // Irrelevant headers may be unsigned, as the user agent is in SDKs.
     let more = [HEADERS.as_slice(), &[("user-agent", "aws-cli")]].concat();
     let signer = Signer { unsigned: &["user-agent"], ..Signer::usual(NOW) };
     assert!(signer.sign("/", &more, b"{}").verified(NOW).is_ok());

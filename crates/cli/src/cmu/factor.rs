@@ -27,7 +27,7 @@ pub(super) fn split<'a, 'b>(arguments: &'b [&'a str]) -> (&'b [&'a str], Option<
     }
 }
 
-/// Has the digest of some data signed; gives the signature, and the file that a person has filled in.
+/// Asks the user to sign the data's digest. Returns the signature and the completed file.
 pub(super) fn sign(
     asks: &mut dyn Asks,
     out: &mut dyn Write,

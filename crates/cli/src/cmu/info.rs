@@ -1,4 +1,4 @@
-//! The servers, and what an HSM is.
+//! Commands that describe the servers and HSMs.
 
 use strongroom_wire::message::{HsmInfo, Operation, Outcome};
 

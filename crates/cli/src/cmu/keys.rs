@@ -57,7 +57,7 @@ pub(super) fn find_all(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
     }
 }
 
-/// A hash of what an officer may know of keys.
+/// A hash of the key data that an officer may see.
 fn digest(cmu: &mut Cmu, keys: &[(String, u64)]) -> Result<String, Error> {
     let mut known = String::new();
     for (shown, handle) in keys {
@@ -107,7 +107,7 @@ pub(super) fn list_attributes(cmu: &mut Cmu, _: &[&str]) -> Result<(), Error> {
 pub(super) fn sync(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
     let [key, _] = *arguments else { return Err(wrong("syncKey")) };
     let handle = handle(key)?;
-    // An error where there is no such key.
+    // An error if there is no such key.
     cmu.session.owned(handle)?;
     writeln!(cmu.out, "Nothing to synchronise: key {handle} is on all servers of the cluster")?;
     Ok(())

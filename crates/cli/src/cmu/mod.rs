@@ -1,8 +1,8 @@
 //! `cloudhsm_mgmt_util`: the management tool of CloudHSM's Client SDK 3.
 //!
-//! In: lines, typed or from a pipe. Out: what the guide shows for each, server by server. A command is
-//! sent to the cluster once: all HSMs have it, or none. So the question whether to go on says what is
-//! true here, and there is nothing to synchronise, to retry or to roll back.
+//! In: lines, typed or from a pipe. Out: what the guide shows for each, server by server. A command is sent to the
+//! cluster once: all HSMs have it, or none. The confirmation prompt says so, and there is nothing to synchronise, to
+//! retry or to roll back.
 
 mod audit;
 mod certificates;
@@ -31,7 +31,7 @@ use crate::words;
 
 pub(crate) use table::{COMMANDS, HEAD};
 
-/// What the HSM's audit log calls this program.
+/// This program's name in the audit log.
 const CLIENT_NAME: &str = concat!("cloudhsm_mgmt_util ", env!("CARGO_PKG_VERSION"));
 
 /// The tool while it runs.
@@ -39,7 +39,7 @@ pub(crate) struct Cmu {
     session: Session,
     config: Option<Config>,
     nodes: Vec<Node>,
-    /// The one server that is meant, in server mode.
+    /// The selected server, in server mode.
     only: Option<usize>,
     login: Login,
     asks: Box<dyn Asks>,
@@ -85,8 +85,8 @@ fn talk(path: Option<&Path>) -> Result<bool, Error> {
     Ok(all_good || person)
 }
 
-/// The client configuration, as every client finds it; or the one in a file. A file of CloudHSM's form
-/// names servers only: they are asked first, and whom to trust the client configuration says.
+/// Loads the usual client configuration, or the one in `path`. A file in CloudHSM's form only names the servers to try
+/// first; trust still comes from the usual one.
 fn configuration(path: Option<&Path>) -> Result<Config, Error> {
     let Some(path) = path else { return Ok(Config::load()?) };
     let json = crate::commands::files::read(path, strongroom_files::json::value)?;
@@ -199,7 +199,7 @@ impl Cmu {
         Ok(())
     }
 
-    /// The caution before a change, and the question. `Ok(false)` where the answer is no.
+    /// The caution before a change, and the question. `Ok(false)` if the answer is no.
     fn agreed(&mut self) -> Result<bool, Error> {
         writeln!(
             self.out,

@@ -1,7 +1,7 @@
 //! Several officers for one change: `setMValue`, `getToken`, `approveToken` and their like.
 //!
-//! A token's file is what is signed, by `openssl dgst -sha256 -sign`. Approvals are kept here until the
-//! next change, which they go with: the HSM holds them against the token then, and uses it up.
+//! Approvers sign a token's file with `openssl dgst -sha256 -sign`. The tool keeps the approvals and sends them with
+//! the next change, which spends the token.
 
 use std::path::Path;
 

@@ -3,7 +3,7 @@
 use super::{Cmu, audit, certificates, help, info, keys, quit, quorum, users};
 use crate::legacy::table::Command;
 
-/// What the tool is, for its help.
+/// The head of the tool's help.
 pub(crate) const HEAD: &str = "\
 cloudhsm_mgmt_util [CONFIGURATION]
 

@@ -28,7 +28,7 @@ fn wrong(command: &str) -> Error {
 }
 
 impl Cmu {
-    /// The arguments of `command`; a password that was not given is asked for, twice where it is new.
+    /// The arguments of `command`; a password that was not given is asked for, twice if it is new.
     fn named(&mut self, command: &str, arguments: &[&str], new: bool) -> Result<Named, Error> {
         let (kind, name, given) = match *arguments {
             [kind, name] => (kind, name, HIDDEN_PASSWORD),
@@ -90,8 +90,8 @@ pub(super) fn login(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
     }
 }
 
-/// Before activation the first officer has no password: the first caller sets it. The guide's
-/// default is what is asked for, so that its steps are the same here.
+/// Before activation the first officer has no password: the first caller sets it. The tool asks for the guide's
+/// default, so that the guide's steps work.
 fn login_unactivated(cmu: &mut Cmu, user: &Named) -> Result<(), Error> {
     let fresh = cmu.session.phase()? == ClusterPhase::Initialized;
     if fresh && (user.name.as_str(), user.password.as_bytes()) == FIRST_OFFICER {

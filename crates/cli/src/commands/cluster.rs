@@ -78,8 +78,8 @@ fn info(session: &mut Session) -> Result<ClusterInfoReply, Error> {
     }
 }
 
-/// CloudHSM's list. The HSM that answers says what all are: they run one program. A witness is not
-/// among them: it holds no keys.
+/// CloudHSM's list of HSMs. All run one program, so one HSM's answer describes all. Witnesses hold no keys and are left
+/// out.
 fn hsm_info(session: &mut Session) -> Result<Value, Error> {
     let Some(Outcome::HsmInfo(hsm)) = session.call(Operation::HsmInfo(HsmInfo {}))? else {
         return Err(Error::Answer("HsmInfo"));
@@ -87,7 +87,7 @@ fn hsm_info(session: &mut Session) -> Result<Value, Error> {
     let members = info(session)?.members.into_iter().filter(|member| !member.witness);
     let mut ids: Vec<String> = members.map(|member| member.hsm_id).collect();
     if ids.is_empty() {
-        // A local HSM is of no cluster that one could list.
+        // A local HSM has no member list.
         ids.push(hsm.serial_number.clone());
     }
     let (major, minor, build) = (hsm.version_major, hsm.version_minor, hsm.version_build);
@@ -98,7 +98,7 @@ fn hsm_info(session: &mut Session) -> Result<Value, Error> {
                 "vendor": hsm.vendor,
                 "model": hsm.model,
                 "serial-number": id,
-                // There is no hardware whose version could be told.
+                // There is no hardware.
                 "hardware-version-major": "0",
                 "hardware-version-minor": "0",
                 "firmware-version-major": major.to_string(),

@@ -1,7 +1,7 @@
 //! `crypto sign …` and `crypto verify …`
 //!
-//! Data is hashed here where a scheme has a hash function, as CloudHSM's client does: the HSM sees a
-//! digest, so a file of any size costs one small request. Ed25519 and ML-DSA take the data itself.
+//! Data is hashed here if a scheme has a hash function, as CloudHSM's client does: the HSM sees a digest, so a file of
+//! any size costs one small request. Ed25519 and ML-DSA take the data itself.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -35,7 +35,7 @@ enum Scheme<'a> {
     RsaPss(&'a PssArgs),
 }
 
-/// What the HSM is asked to sign or to verify.
+/// A request to sign or verify.
 struct Question<'a> {
     filter: &'a [Criterion],
     mechanism: Mechanism,

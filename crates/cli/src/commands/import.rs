@@ -21,7 +21,7 @@ pub(super) fn run(session: &mut Session, command: &ImportCommand) -> Result<Valu
     Ok(json!({ "key": session.show(handle)?, "message": "Successfully imported key" }))
 }
 
-/// What is in the file, as attributes.
+/// The file's key, as attributes.
 fn material(path: &Path, wanted: PublicKeyTypeClass) -> Result<Vec<Attribute>, Error> {
     let unknown =
         || Error::usage(format!("{} has a public key of an unsupported type", path.display()));

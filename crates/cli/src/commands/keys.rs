@@ -162,7 +162,7 @@ impl Session {
         Ok(key.full(&self.key_info(handle)?))
     }
 
-    /// Whose a key is, who else may use it, and by which rules.
+    /// A key's owner, sharers and rules.
     pub(crate) fn key_info(&mut self, handle: u64) -> Result<KeyInfoReply, Error> {
         match self.call(Operation::KeyInfo(KeyInfo { handle }))? {
             Some(Outcome::KeyInfo(info)) => Ok(info),

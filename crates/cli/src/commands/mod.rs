@@ -1,5 +1,5 @@
-//! What the commands do: each asks the HSM through a [`Backend`] and answers with the `data` of the
-//! output. Passwords come from a [`Prompt`].
+//! The commands. Each asks the HSM through a [`Backend`] and answers with the `data` of the output. Passwords come from
+//! a [`Prompt`].
 
 mod cluster;
 mod crypto;
@@ -41,11 +41,11 @@ pub(crate) trait Prompt {
 /// A cluster and the login to it.
 pub(crate) struct Session {
     backend: Box<dyn Backend>,
-    /// Under which role somebody is logged in.
+    /// The logged-in role.
     role: Option<Role>,
-    /// Who that is.
+    /// The logged-in user.
     name: String,
-    /// What goes beside the requests of the command that runs.
+    /// The approvals and key access for the running command.
     beside: Beside,
 }
 
@@ -55,7 +55,7 @@ impl Session {
         Self { backend, role: None, name: String::new(), beside: Beside::default() }
     }
 
-    /// Which cluster it is.
+    /// The cluster's id.
     pub(crate) fn cluster_id(&self) -> String {
         self.backend.cluster_id()
     }
@@ -65,7 +65,7 @@ impl Session {
         self.role.is_some()
     }
 
-    /// An error where `wanted` is another cluster than this one.
+    /// An error if `wanted` is another cluster than this one.
     pub(crate) fn check_cluster(&self, wanted: Option<&str>) -> Result<(), Error> {
         let here = self.backend.cluster_id();
         match wanted {
@@ -76,7 +76,7 @@ impl Session {
         }
     }
 
-    /// Logs in; a login before it ends.
+    /// Logs in, ending any earlier login.
     pub(crate) fn login(
         &mut self,
         user: &str,
@@ -107,7 +107,7 @@ impl Session {
         })
     }
 
-    /// The same where `sign` gives the signature.
+    /// The same, with `sign` making the signature.
     pub(crate) fn login_signed_as(
         &mut self,
         user: &str,
@@ -143,7 +143,7 @@ impl Session {
         self.backend.call_with(operation, self.beside.clone())
     }
 
-    /// What others approved goes with the next changes, until [`Session::approved`].
+    /// Sends this approval with the next changes, until [`Session::approved`].
     pub(crate) fn approve_next(&mut self, approval: wire::Approval) {
         self.beside.approvals = vec![approval];
     }
@@ -163,7 +163,7 @@ impl Session {
         self.backend.phase()
     }
 
-    /// What is behind it.
+    /// The session's backend.
     pub(crate) fn backend_mut(&mut self) -> &mut dyn Backend {
         &mut *self.backend
     }
@@ -250,7 +250,7 @@ impl Session {
         }
     }
 
-    /// Ends the login, if there is one. The HSM's objection is not the caller's trouble.
+    /// Ends the login, if there is one. Ignores the HSM's errors.
     pub(crate) fn close(&mut self) {
         if self.role.take().is_some() {
             let _ = self.backend.logout();

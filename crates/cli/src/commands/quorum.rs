@@ -71,7 +71,7 @@ fn values(session: &mut Session) -> Result<QuorumValuesReply, Error> {
     }
 }
 
-/// Tokens of admin services one by one, those of keys by their number.
+/// Lists admin tokens one by one, and counts key tokens.
 fn list(session: &mut Session) -> Result<Value, Error> {
     let reply = match session.call(Operation::ListQuorumTokens(ListQuorumTokens {}))? {
         Some(Outcome::QuorumTokens(reply)) => reply,
@@ -150,7 +150,7 @@ pub(super) fn change_mfa(
     Ok(users::shown(user))
 }
 
-/// Before a person signs: whether there is somebody to sign for.
+/// Checks that the user exists before anyone signs.
 fn check_there(session: &mut Session, name: &str) -> Result<(), Error> {
     let there = match session.call(Operation::ListUsers(ListUsers {}))? {
         Some(Outcome::Users(users)) => users.users.iter().any(|user| user.user == name),
@@ -159,7 +159,7 @@ fn check_there(session: &mut Session, name: &str) -> Result<(), Error> {
     if there { Ok(()) } else { Err(Error::usage("There is no user of this name")) }
 }
 
-/// A path that a person types; nothing is `default`.
+/// Asks for a path. An empty answer means `default`.
 pub(super) fn asked_path(
     prompt: &mut dyn Prompt,
     question: &str,

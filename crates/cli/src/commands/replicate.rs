@@ -1,5 +1,4 @@
-//! `key replicate` and `user replicate`: from one cluster to a clone of it. What passes through here is
-//! masked: only HSMs open it.
+//! `key replicate` and `user replicate`: from one cluster to a clone of it. The data is masked: only HSMs open it.
 
 use serde_json::{Value, json};
 use strongroom_wire::message::{
@@ -10,7 +9,7 @@ use super::{Session, users};
 use crate::error::Error;
 use crate::grammar::{Command, KeyCommand, UserCommand};
 
-/// Runs a command that is between two clusters, in both of which somebody is logged in.
+/// Runs a command between two clusters. It needs a login on both.
 pub(crate) fn run(
     command: &Command,
     source: &mut Session,

@@ -34,7 +34,7 @@ pub(super) fn set_policy(session: &mut Session, args: &PolicyArgs) -> Result<Val
     Ok(json!({ "message": "Key policy set successfully" }))
 }
 
-/// What a person has listed; nothing for `any`.
+/// The list, or an empty one for `any`.
 pub(super) fn unless_any(list: &[String]) -> Vec<String> {
     if list == ["any"] { Vec::new() } else { list.to_vec() }
 }
@@ -89,7 +89,7 @@ fn mechanism_of(name: &str) -> Result<u64, Error> {
     })
 }
 
-/// What is said of a key, for its long form; nothing where nothing is.
+/// A key's rules for its long form; empty if it has none.
 pub(crate) fn shown(rules: &KeyRules) -> Map<String, Value> {
     let mut all = Map::new();
     let policy = policy(rules);

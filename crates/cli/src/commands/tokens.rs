@@ -1,7 +1,7 @@
 //! Files of quorum tokens and of second factors, version 2.0, as CloudHSM's user guide has them.
 //!
-//! What people sign is the token: 32 bytes, the SHA-256 of the approval data. A signature is RSA
-//! PKCS #1 v1.5 over it, as `openssl pkeyutl -sign -pkeyopt digest:sha256` makes it.
+//! People sign the token: 32 bytes, the SHA-256 of the approval data. A signature is RSA PKCS #1 v1.5 over it, as
+//! `openssl pkeyutl -sign -pkeyopt digest:sha256` makes it.
 
 use std::path::Path;
 
@@ -64,7 +64,7 @@ pub(super) fn write_registration(path: &Path, approval_data: &[u8]) -> Result<()
     write(path, &json!({ "version": VERSION, "tokens": [token] }))
 }
 
-/// The file of a second factor. One for the cluster, where CloudHSM has one for each HSM.
+/// The file of a second factor. One for the cluster, whereas CloudHSM has one for each HSM.
 pub(super) fn write_factor(path: &Path, approval_data: &[u8]) -> Result<(), Error> {
     let token = json!({ "unsigned": token_of(approval_data), "signed": "" });
     write(path, &json!({ "version": VERSION, "tokens": [token] }))
@@ -74,7 +74,7 @@ fn write(path: &Path, file: &Value) -> Result<(), Error> {
     std::fs::write(path, format!("{file:#}\n")).map_err(Error::file(path))
 }
 
-/// What approvers signed.
+/// Reads the approvers' signatures.
 pub(super) fn read_approval(path: &Path) -> Result<Approval, Error> {
     let file = read(path)?;
     let approval_data = bytes(path, &file, "approval_data")?;
@@ -107,7 +107,7 @@ pub(super) fn read_registration(path: &Path, public_key: Vec<u8>) -> Result<Sign
     })
 }
 
-/// The signature of a second factor; an error where the file is of another token.
+/// The signature of a second factor; an error if the file is of another token.
 pub(super) fn read_factor(path: &Path, approval_data: &[u8]) -> Result<Vec<u8>, Error> {
     let file = read(path)?;
     let token = only_token(path, &file)?;

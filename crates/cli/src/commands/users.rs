@@ -29,7 +29,7 @@ pub(super) fn list(session: &mut Session) -> Result<Value, Error> {
     Ok(json!({ "users": all(session, false)? }))
 }
 
-/// One user, as the guide shows one that was replicated: with an empty list where it has no key.
+/// One user, as the guide shows one that was replicated: with an empty list if it has no key.
 pub(super) fn find(session: &mut Session, name: &str) -> Result<Value, Error> {
     let user = all(session, true)?.into_iter().find(|user| user["username"] == *name);
     user.ok_or_else(|| Error::usage(format!("There is no user {name}")))

@@ -1,6 +1,6 @@
 //! `key wrap …` and `key unwrap …`
 //!
-//! What is wrapped or unwrapped is enciphered: no key passes through here in the clear.
+//! No key passes through here in the clear.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -98,7 +98,7 @@ fn unwrap_by(
 }
 
 impl Session {
-    /// C_WrapKey; the IV is empty where the HSM made none that unwrapping needs.
+    /// C_WrapKey; the IV is empty if the HSM made none that unwrapping needs.
     pub(crate) fn wrap(
         &mut self,
         wrapping_handle: u64,

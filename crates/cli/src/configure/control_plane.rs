@@ -20,12 +20,12 @@ use crate::error::Error;
 const SERVICE: &str = "BaldrApiService";
 const CONTENT_TYPE: &str = "application/x-amz-json-1.1";
 const REGION_DEFAULT: &str = "us-east-1";
-/// For connecting, and for each read.
+/// The time-out for connecting and for each read.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// An answer about one cluster of 28 HSMs with its certificates has far less, in bytes.
+/// The size limit of an answer, far above that of 28 HSMs with certificates.
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Which cluster, and whom to ask.
+/// A cluster, and the control plane to ask.
 pub(super) struct Question<'a> {
     pub(super) cluster_id: &'a str,
     pub(super) region: Option<&'a str>,
@@ -36,8 +36,7 @@ pub(super) struct Question<'a> {
 pub(super) struct Found {
     /// Their addresses, with the port of clients.
     pub(super) servers: Vec<Server>,
-    /// The other id that the owner has certified the cluster under, where it was restored from a backup of
-    /// the cluster of that id.
+    /// For a restored cluster: the original cluster's id, which its certificate carries.
     pub(super) certified_id: Option<String>,
 }
 
@@ -47,17 +46,17 @@ pub struct ControlPlane<'a> {
     pub endpoint: &'a str,
     /// Its region's name.
     pub region: &'a str,
-    /// Of the access key.
+    /// The access key's id.
     pub access_key_id: &'a str,
-    /// Of the access key.
+    /// The access key's secret.
     pub secret_access_key: &'a str,
 }
 
 impl ControlPlane<'_> {
-    /// Has an operation done. Gives its output.
+    /// Calls an operation and returns its output.
     ///
     /// # Errors
-    /// Where the control plane refuses or does not answer, in words.
+    /// A message, if the control plane refuses or does not answer.
     pub fn call(&self, operation: &str, input: &Value) -> Result<Value, String> {
         let credentials = Credentials {
             access_key_id: self.access_key_id.to_owned(),
@@ -73,10 +72,12 @@ pub(super) fn servers(question: &Question<'_>) -> Result<Found, Error> {
     let endpoint = match question.endpoint.map(str::to_owned) {
         Some(endpoint) => endpoint,
         None => variable("AWS_ENDPOINT_URL_CLOUDHSM_V2").ok_or_else(|| {
-            Error::usage("No control plane is known. Give --endpoint, or set AWS_ENDPOINT_URL_CLOUDHSM_V2")
+            Error::usage(
+                "No control plane is known. Give --endpoint, or set AWS_ENDPOINT_URL_CLOUDHSM_V2",
+            )
         })?,
     };
-    // CloudHSM's tools say it so.
+    // The message is that of CloudHSM's tools.
     let credentials = Credentials::find().ok_or_else(|| {
         Error::usage(
             "No credentials in the property bag: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",

@@ -50,10 +50,10 @@ pub(super) struct Options {
     /// The log file.
     #[arg(long, value_name = "FILE")]
     pub(super) log_file: Option<PathBuf>,
-    /// The least serious message that is written.
+    /// The lowest level to log.
     #[arg(long, value_name = "LOG LEVEL")]
     pub(super) log_level: Option<LogLevel>,
-    /// When a new log file is begun.
+    /// How often to start a new log file.
     #[arg(long, value_name = "LOG ROTATION")]
     pub(super) log_rotation: Option<LogRotation>,
     /// The file to write, instead of the one that clients find by themselves.
@@ -74,7 +74,7 @@ pub(super) enum ClusterCommand {
     },
 }
 
-/// Which cluster, where it is, and whom to trust.
+/// A cluster's id, addresses and trust settings.
 #[derive(Args)]
 pub(super) struct ClusterOptions {
     /// Addresses of the cluster's HSMs, with or without a port (10.0.1.10, 10.0.1.10:2223). The tool pins the cluster
@@ -97,8 +97,8 @@ pub(super) struct ClusterOptions {
     /// The same as --client-key-hsm-tls-file.
     #[arg(long, value_name = "FILE", requires = "server_client_cert_file")]
     pub(super) server_client_key_file: Option<PathBuf>,
-    /// The cluster key that the HSMs must have: the SHA-256 of its public key, in hexadecimal. Several
-    /// while the cluster gets a new one, the newest last.
+    /// The cluster key that the HSMs must have: the SHA-256 of its public key, in hexadecimal. Give several while the
+    /// cluster gets a new one, the newest last.
     #[arg(long, value_name = "HEX", num_args = 1..=8, value_parser = pin)]
     pub(super) cluster_key: Vec<[u8; 32]>,
     /// Ask the control plane for this cluster's HSMs (DescribeClusters).

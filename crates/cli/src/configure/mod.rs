@@ -154,7 +154,7 @@ fn place_cluster(
     if options.cluster_key.is_empty() {
         document.set_cluster_keys(&[identity.cluster_key]);
     }
-    // One that was restored is known by its own id, whatever its certificate says.
+    // A restored cluster goes by its own id, whatever its certificate says.
     let id = expected.unwrap_or(&identity.cluster_id);
     document.set_cluster_id(Some(id));
     *report += &format!("Cluster:     {id}\nCluster key: {}\n", identity.cluster_key_hex());
@@ -202,8 +202,8 @@ fn apply(options: &Options, document: &mut Document) -> Result<(), Error> {
     Ok(())
 }
 
-/// Names the HSMs and asks each who it is. A pin of an earlier cluster is given up, unless
-/// `--cluster-key` says which one must be met; then an HSM that does not answer is only reported.
+/// Names the HSMs and asks each who it is. It drops an earlier cluster's pin. With `--cluster-key` it requires that
+/// key, and only reports a silent HSM.
 fn bootstrap(
     options: &ClusterOptions,
     (servers, expected): (&[Server], Option<&str>),
@@ -216,7 +216,7 @@ fn bootstrap(
     if !pinned {
         document.set_cluster_keys(&[]);
     }
-    // An HSM of another cluster than the one that is meant is refused by its certificate.
+    // The certificate check refuses an HSM of another cluster.
     document.set_cluster_id(expected);
     let mut known: Option<Identity> = None;
     for server in servers {
@@ -229,7 +229,7 @@ fn bootstrap(
             Err(error) => return Err(error.into()),
         };
         match &known {
-            // Those that are pinned are good side by side, while the cluster gets a new one.
+            // During a key change, several pinned keys are valid.
             Some(first) if !pinned && first.cluster_key != identity.cluster_key => {
                 return Err(Error::usage(format!(
                     "{server} belongs to {}, the HSMs before it to {}",
@@ -397,7 +397,7 @@ mod tests {
             assert_eq!(cluster["cluster_key"], key.repeat(32));
         }
         assert_eq!(json.get("cluster_id"), None);
-        // With several, an option is one cluster's.
+        // With several clusters, an option must name one.
         assert!(folder.configure("--default-retry-mode off", &met).is_err());
         let remove = "remove-cluster --cluster-id cluster-1";
         assert!(folder.configure(remove, &met).ok().unwrap().contains("Removed:     cluster-1\n"));

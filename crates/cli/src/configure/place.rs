@@ -6,8 +6,8 @@ use strongroom_client::config::Environment;
 
 use crate::error::Error;
 
-/// `STRONGROOM_CONFIG`; else `client.json` in `STRONGROOM_DIR`; else the user's file; but the
-/// system's where it is there and the user has none, since that is the one in use.
+/// `STRONGROOM_CONFIG`; else `client.json` in `STRONGROOM_DIR`; else the user's file; but the system's if it is there
+/// and the user has none, since that is the one in use.
 pub(super) fn of(environment: &Environment) -> Result<PathBuf, Error> {
     if let Some(path) = &environment.config {
         return Ok(path.clone());

@@ -1,4 +1,4 @@
-//! AWS's options for what is always one way here. They are taken and told of, so that scripts go on.
+//! AWS's options for things that are fixed here. The tool accepts and reports them, so that scripts go on.
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 

@@ -1,7 +1,7 @@
 //! Signing one request to the control plane by AWS Signature Version 4.
 //!
-//! In: an access key out of the environment or the AWS credentials file, and a request. Out: its
-//! Authorization header. The secret key is wiped, and stands in no error.
+//! In: an access key out of the environment or the AWS credentials file, and a request. Out: its Authorization header.
+//! The secret key is wiped, and appears in no error.
 
 use std::path::PathBuf;
 
@@ -51,7 +51,7 @@ impl Credentials {
     }
 }
 
-/// What is signed.
+/// A request to sign.
 pub(super) struct Unsigned<'a> {
     pub(super) host: &'a str,
     pub(super) target: &'a str,

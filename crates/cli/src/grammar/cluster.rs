@@ -23,7 +23,7 @@ pub(crate) enum ClusterCommand {
     /// HSMs that wait for the admins' approval.
     #[command(subcommand)]
     Join(JoinCommand),
-    /// How the audit log records uses of keys.
+    /// How the audit log records key uses.
     #[command(subcommand)]
     AuditPolicy(AuditPolicyCommand),
     /// How long an HSM that is cut off from the majority goes on using keys.
@@ -142,7 +142,7 @@ pub(crate) enum JoinCommand {
 /// `cluster audit-policy …`
 #[derive(Subcommand)]
 pub(crate) enum AuditPolicyCommand {
-    /// Set how all HSMs record uses of keys. `strongroom audit status` shows the policy.
+    /// Set how all HSMs record key uses. `strongroom audit status` shows the policy.
     Set {
         /// Record each use, or only count them.
         #[arg(long, value_parser = ["each", "counted"])]
@@ -213,7 +213,7 @@ pub(crate) enum MtlsCommand {
     },
     /// Deregister a trust anchor. This ends the connections of its clients.
     DeregisterTrustAnchor {
-        /// Which: 0x01, or 1.
+        /// The trust anchor's reference, such as 0x01 or 1.
         #[arg(long, value_name = "REFERENCE", value_parser = reference)]
         certificate_reference: u32,
         #[command(flatten)]

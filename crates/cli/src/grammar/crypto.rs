@@ -91,7 +91,7 @@ pub(crate) enum VerifyCommand {
     },
 }
 
-/// A key and what is signed.
+/// A key and the data to sign.
 #[derive(Args)]
 pub(crate) struct DataArgs {
     /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
@@ -109,7 +109,7 @@ pub(crate) struct DataArgs {
     pub(crate) approval: ApprovalArg,
 }
 
-/// A key and what is signed without a hash function to choose.
+/// A key and the data to sign, for a scheme with a fixed hash function.
 #[derive(Args)]
 pub(crate) struct PlainArgs {
     /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
@@ -121,7 +121,7 @@ pub(crate) struct PlainArgs {
     pub(crate) approval: ApprovalArg,
 }
 
-/// A key and what is signed with ML-DSA.
+/// A key and the data to sign with ML-DSA.
 #[derive(Args)]
 pub(crate) struct MlDsaArgs {
     #[command(flatten)]

@@ -66,7 +66,7 @@ pub(crate) enum KeyCommand {
     SetPolicy(PolicyArgs),
     /// Tag one key.
     Tag(TagArgs),
-    /// Take tags from one key.
+    /// Remove tags from one key.
     Untag(UntagArgs),
     /// Make a new version of one key, or of a pair by its private key.
     Rotate(RotateArgs),
@@ -92,7 +92,7 @@ pub(crate) enum KeyCommand {
     Unwrap(UnwrapCommand),
     /// Write a file for one key: its public half, or a reference to it. Never private material.
     GenerateFile {
-        /// What to write.
+        /// The file's format.
         #[arg(long)]
         encoding: Encoding,
         /// Where to write it; for ksp-key-reference a folder.

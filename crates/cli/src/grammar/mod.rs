@@ -50,7 +50,7 @@ pub(crate) struct Invocation {
     pub(crate) command: Start,
 }
 
-/// What a shell may start.
+/// The commands of the shell's command line.
 #[derive(Subcommand)]
 pub(crate) enum Start {
     /// Start an interactive session: one login, many commands.
@@ -69,7 +69,7 @@ pub(crate) struct Line {
     pub(crate) command: LineCommand,
 }
 
-/// What may stand on a line.
+/// The commands of an interactive line.
 #[derive(Subcommand)]
 pub(crate) enum LineCommand {
     /// End the session.
@@ -127,7 +127,7 @@ impl Command {
         }
     }
 
-    /// The clusters that the command is between, where it is.
+    /// The source and destination, for a command between two clusters.
     pub(crate) fn between(&self) -> Option<&BetweenArgs> {
         match self {
             Self::Key(KeyCommand::Replicate { clusters, .. })

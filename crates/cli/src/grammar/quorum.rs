@@ -22,7 +22,7 @@ pub(crate) enum QuorumCommand {
 pub(crate) enum TokenCommand {
     /// Write a token to a file, for others to sign.
     Generate {
-        /// What the token is for.
+        /// The service that needs approval.
         #[arg(long)]
         service: Service,
         /// The file to write.
@@ -45,7 +45,7 @@ pub(crate) enum TokenCommand {
     ListQuorumValues,
     /// Set how many admins must approve each service.
     SetQuorumValue {
-        /// What.
+        /// The service.
         #[arg(long)]
         service: QuorumStrategy,
         /// The number of admins; 1 means that an admin acts alone.
@@ -93,7 +93,7 @@ impl TokenCommand {
     }
 }
 
-/// What a token is for.
+/// The services that need approval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Service {
     /// Create, delete and change users.
@@ -111,7 +111,7 @@ pub(crate) enum Service {
 }
 
 impl Service {
-    /// As the wire has it.
+    /// Its wire form.
     pub(crate) fn wire(self) -> QuorumService {
         match self {
             Self::User => QuorumService::User,
@@ -136,7 +136,7 @@ pub(crate) enum QuorumStrategy {
 }
 
 impl QuorumStrategy {
-    /// As the wire has it.
+    /// Its wire form.
     pub(crate) fn wire(self) -> QuorumService {
         match self {
             Self::User => QuorumService::User,
@@ -146,10 +146,10 @@ impl QuorumStrategy {
     }
 }
 
-/// Whose tokens.
+/// The tokens to delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scope {
-    /// One's own.
+    /// Your own.
     User,
     /// Everybody's.
     All,

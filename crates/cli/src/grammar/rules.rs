@@ -16,7 +16,7 @@ pub(crate) struct PolicyArgs {
     /// The allowed mechanisms, by PKCS#11's names (CKM_AES_GCM), or `any`.
     #[arg(long, num_args = 1.., value_name = "MECHANISM", group = "policy")]
     pub(crate) mechanisms: Vec<String>,
-    /// No use before this time of UTC: 2027-01-31, 2027-01-31T12:00:00Z, or `none`.
+    /// No use before this time, in UTC: 2027-01-31, 2027-01-31T12:00:00Z, or `none`.
     #[arg(long, value_name = "TIME", value_parser = times::time, group = "policy")]
     pub(crate) not_before: Option<u64>,
     /// No use from this time on.
@@ -44,7 +44,7 @@ pub(crate) struct TagArgs {
     /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 1.., required = true)]
     pub(crate) filter: Vec<Criterion>,
-    /// NAME=VALUE, several.
+    /// One or more tags, as NAME=VALUE.
     #[arg(long, num_args = 1.., required = true, value_name = "NAME=VALUE", value_parser = tag)]
     pub(crate) tags: Vec<(String, String)>,
     #[command(flatten)]
@@ -57,7 +57,7 @@ pub(crate) struct UntagArgs {
     /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 1.., required = true)]
     pub(crate) filter: Vec<Criterion>,
-    /// Names of tags, several.
+    /// One or more tag names.
     #[arg(long, num_args = 1.., required = true, value_name = "NAME")]
     pub(crate) tag_names: Vec<String>,
     #[command(flatten)]

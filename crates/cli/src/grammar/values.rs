@@ -1,4 +1,4 @@
-//! What options take: names, passwords, bytes.
+//! Option values: names, passwords, bytes.
 
 use std::sync::Arc;
 
@@ -21,7 +21,6 @@ impl Password {
         Self(Arc::new(Zeroizing::new(bytes)))
     }
 
-    /// The bytes.
     pub(crate) fn as_bytes(&self) -> &[u8] {
         &self.0
     }
@@ -38,7 +37,7 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// As the wire has it.
+    /// Its wire form.
     pub(crate) fn wire(self) -> wire::Role {
         match self {
             Self::CryptoUser => wire::Role::CryptoUser,
@@ -47,7 +46,7 @@ impl Role {
     }
 }
 
-/// What `key generate-file` writes.
+/// The output format of `key generate-file`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Encoding {
     /// A private key file that names the key in the HSM instead of holding it.
@@ -69,7 +68,7 @@ pub(crate) enum DataType {
     Digest,
 }
 
-/// What ML-DSA is given.
+/// The kind of input for ML-DSA.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum MlDsaData {
     /// Data.

@@ -96,7 +96,7 @@ pub(crate) enum UnwrapCommand {
     RsaPkcs(UnwrapArgs),
 }
 
-/// What is wrapped, and by what.
+/// The key to wrap and the wrapping key.
 #[derive(Args)]
 pub(crate) struct WrapArgs {
     /// The key to wrap: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
@@ -152,7 +152,7 @@ impl UnwrapCommand {
     }
 }
 
-/// What is unwrapped, by what, and what it becomes.
+/// The wrapped key, the unwrapping key, and the new key's attributes.
 #[derive(Args)]
 pub(crate) struct UnwrapArgs {
     /// The key that unwraps: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.

@@ -10,7 +10,7 @@ use crate::commands::files::small;
 use crate::error::Error;
 use crate::key_file;
 
-/// Writes a file; `mode` holds where it is new, and for a secret (0600) in any case.
+/// Writes a file; `mode` holds if it is new, and for a secret (0600) in any case.
 pub(super) fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), Error> {
     key_file::create(path, mode)
         .and_then(|mut file| {
@@ -35,7 +35,7 @@ pub(super) fn modulus(path: &Path) -> Result<Vec<u8>, Error> {
         "" if decoded.is_err() => bytes.to_vec(),
         digits => from_hex(&format!("0x{digits}")).unwrap_or_else(|| bytes.to_vec()),
     };
-    // A number's sign stands in front of it where it comes from DER.
+    // A number from DER has a leading sign byte.
     let zeros = value.iter().take_while(|byte| **byte == 0).count();
     match &value[zeros..] {
         [] => Err(Error::usage(format!("{} holds no modulus", path.display()))),

@@ -42,7 +42,7 @@ pub(super) fn new_key(kind: Kind, options: &Options<'_>) -> Result<Vec<Attribute
     Ok(template(kind, options.required("-l")?, options.has("-sess"), &wanted))
 }
 
-/// What a kind of key is for.
+/// The usages of a kind of key.
 fn uses(kind: Kind) -> impl Iterator<Item = &'static str> {
     USES.into_iter().filter(move |name| match kind {
         Kind::Public => ["encrypt", "wrap", "verify"].iter().any(|use_| name.starts_with(use_)),
@@ -74,7 +74,7 @@ impl Kmu {
         Ok(())
     }
 
-    /// Whether as many servers are there as `-min_srv` says.
+    /// Checks `-min_srv` against the number of servers.
     fn enough_servers(&self, options: &Options<'_>) -> Result<(), Error> {
         let there = self.nodes.iter().filter(|node| node.connected).count();
         match options.number("-min_srv")? {

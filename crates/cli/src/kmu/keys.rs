@@ -45,7 +45,7 @@ pub(super) fn find(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
     let found = found
         .and_then(|found| kmu.session.shared_with(found, &sharers))
         .or_else(|error| kmu.step("Cfm3FindKey", |_| Err(error)))?;
-    // Scripts take the first line's number for that of the keys found, and the handle from behind the tab.
+    // Scripts read the key count from the first line, and the handle after the tab.
     writeln!(kmu.out, "\nTotal number of keys present: {}", found.len())?;
     writeln!(kmu.out, "\nNumber of matching keys from start index 0::{}", found.len())?;
     writeln!(kmu.out, "\nHandles of matching keys:\n\t{}", join(&found))?;

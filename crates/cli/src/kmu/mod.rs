@@ -33,7 +33,7 @@ use crate::words;
 use options::Options;
 pub(crate) use table::{COMMANDS, HEAD};
 
-/// What the HSM's audit log calls this program.
+/// This program's name in the audit log.
 const CLIENT_NAME: &str = concat!("key_mgmt_util ", env!("CARGO_PKG_VERSION"));
 const PROMPT: &str = "Command:  ";
 
@@ -113,10 +113,10 @@ impl Kmu {
         Ok(all_good)
     }
 
-    /// One command, after a login where one stands in front of it.
+    /// Runs one command, after an optional login.
     pub(crate) fn single(&mut self, words: &[&str]) -> Result<bool, Error> {
         let words: Vec<_> = words.iter().map(|word| Zeroizing::new((*word).to_owned())).collect();
-        // The login's own options end where the next command's name stands.
+        // The login's options end at the next command's name.
         let next = match words.split_first() {
             Some((first, rest)) if first.eq_ignore_ascii_case("loginHSM") => {
                 let pairs = rest.chunks(2).take_while(|pair| pair[0].starts_with('-')).count();
@@ -135,11 +135,11 @@ impl Kmu {
         Ok(true)
     }
 
-    /// Prints what was not printed yet. Returns whether all was well.
+    /// Prints an error that is not printed yet. Returns whether the command succeeded.
     fn told(&mut self, result: Result<(), Error>) -> Result<bool, Error> {
         let good = result.is_ok();
         match result {
-            // What the HSM refused is told where it was asked.
+            // The HSM's refusal was printed with the request.
             Ok(()) | Err(Error::Hsm { .. }) => {}
             Err(error @ Error::Terminal(_)) => return Err(error),
             Err(error) => writeln!(self.out, "\n\tError: {error}\n")?,
@@ -157,12 +157,12 @@ impl Kmu {
             write!(self.out, "{}", command.help())?;
             return Ok(());
         }
-        // What one command said of its keys is not the next one's.
+        // One command's sharing options must not carry over.
         self.session.share_next(None);
         (command.run)(self, rest)
     }
 
-    /// Asks the HSM, and tells what it returned under the name of the function that AWS's tool has.
+    /// Calls the HSM, and prints the result under the function name of AWS's tool.
     fn step<T>(
         &mut self,
         function: &str,

@@ -1,7 +1,7 @@
-//! The options of a command: what its usage says, and nothing else.
+//! Parses a command's options according to its usage.
 //!
-//! A usage is `-k <key-handle> [-m <mechanism>] [-sess]`: an option takes a value where one in angle
-//! brackets follows it, and may be left out where it stands in square ones.
+//! A usage is `-k <key-handle> [-m <mechanism>] [-sess]`: an option takes a value if one in angle brackets follows it,
+//! and may be left out if it stands in square ones.
 
 use crate::error::Error;
 use crate::legacy::keys::handle;
@@ -37,7 +37,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// An option's value, or an empty one where it takes none.
+    /// An option's value, or an empty one if it takes none.
     pub(crate) fn value(&self, name: &str) -> Option<&'a str> {
         self.given.iter().find(|(known, _)| *known == name).map(|(_, value)| *value)
     }
@@ -67,7 +67,7 @@ impl<'a> Options<'a> {
     }
 }
 
-/// Whether an option of a usage takes a value; `None` where the usage has no such option.
+/// Whether an option of a usage takes a value; `None` if the usage has no such option.
 fn option(usage: &str, name: &str) -> Option<bool> {
     let mut words = usage.split_whitespace().peekable();
     while let Some(word) = words.next() {

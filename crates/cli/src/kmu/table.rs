@@ -3,7 +3,7 @@
 use super::{Kmu, exit, generate, help, keys, sign, transfer, users, wrap};
 use crate::legacy::table::Command;
 
-/// What the tool is, for its help.
+/// The head of the tool's help.
 pub(crate) const HEAD: &str = "\
 key_mgmt_util
 key_mgmt_util singlecmd [loginHSM -u <user-type> -s <user-name> -p <password>] COMMAND …

@@ -1,9 +1,9 @@
 //! Keys that leave and enter the HSM for this host: `exSymKey`, `imSymKey`, `exportPrivateKey` and its
 //! like, and `aesWrapUnwrap`.
 //!
-//! A key leaves under a public key that this process makes for it, and enters under one whose private
-//! half never leaves the HSM: what goes over the wire is wrapped, and whether a key may leave is the
-//! HSM's to say. The wrapping key that the guide asks for must be there, and be one.
+//! A key leaves under a public key that this process makes for it, and enters under one whose private half never leaves
+//! the HSM: only wrapped keys travel, and the HSM decides whether a key may leave. The wrapping key that the guide asks
+//! for must still be valid.
 
 use std::path::Path;
 
@@ -24,10 +24,10 @@ use crate::commands::import::public_attributes;
 use crate::commands::wrapping::{plain, rsa_aes_mechanism};
 use crate::error::Error;
 
-/// Of the keys that are made for one transfer.
+/// The size of the one-time transfer keys.
 const ONE_TIME_RSA_BITS: u32 = 3072;
 const F4: [u8; 3] = [1, 0, 1];
-/// What they wrap by.
+/// Their wrapping parameters.
 const PARAMS: Params<'static> =
     Params::RsaAes { aes_bits: 256, hash: Hash::Sha256, mgf: Hash::Sha256, label: &[] };
 
@@ -99,7 +99,7 @@ impl Kmu {
         }
     }
 
-    /// A key out of the HSM.
+    /// Exports a key.
     fn export(&mut self, key: u64, wrapping: u64) -> Result<SecretBytes, Error> {
         self.wraps("Cfm3WrapKey", wrapping, CKA_WRAP)?;
         let (one_time, wrapped) = self.step("Cfm3WrapKey", |session| session.take_out(key))?;
@@ -109,7 +109,7 @@ impl Kmu {
         Ok(bytes)
     }
 
-    /// A key into the HSM.
+    /// Imports a key.
     fn import(
         &mut self,
         bytes: &[u8],
@@ -239,8 +239,8 @@ fn class(kmu: &mut Kmu, function: &str, handle: u64) -> Result<Option<u64>, Erro
     }
 }
 
-/// AES key wrap works on keys: the file's bytes become a generic secret of this session, which the key
-/// wraps; or what it unwraps is one, which is taken out.
+/// AES key wrap works only on keys, so the file's bytes pass through a generic secret of this session, in both
+/// directions.
 pub(super) fn aes_wrap_unwrap(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
     let options = options("aesWrapUnwrap", words)?;
     let wrapping = options.handle("-w")?;

@@ -1,4 +1,4 @@
-//! Logins, users, and what the HSMs are.
+//! Commands for logins, users and HSM information.
 
 use std::path::Path;
 

@@ -1,7 +1,7 @@
 //! `wrapKey` and `unWrapKey`.
 //!
-//! A file of a wrapped key begins with a header, which says what the key is: sixteen bytes of magic,
-//! class and type as 4 bytes each, big-endian. With -noheader it has none, and unwrapping is told.
+//! A file of a wrapped key begins with a header, which says what the key is: sixteen bytes of magic, class and type as
+//! 4 bytes each, big-endian. With -noheader it has none, and options give class and type.
 
 use std::path::Path;
 

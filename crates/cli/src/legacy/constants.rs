@@ -32,7 +32,7 @@ pub(crate) struct Constant {
     pub(crate) name: &'static str,
     /// The tools' number.
     pub(crate) number: u64,
-    /// PKCS#11's.
+    /// PKCS#11's number.
     pub(crate) cka: u64,
     form: Form,
 }
@@ -82,7 +82,7 @@ impl Constant {
         })
     }
 
-    /// A value as it is typed, as PKCS#11 has it.
+    /// Parses typed text into PKCS#11's form.
     pub(crate) fn parse(&self, text: &str) -> Result<Vec<u8>, Error> {
         let wrong = || Error::usage(format!("{}: '{text}' is not a valid value", self.name));
         match self.form {
@@ -99,7 +99,7 @@ impl Constant {
         }
     }
 
-    /// A key's value as it is shown; `None` where the key has none.
+    /// A key's value as it is shown; `None` if the key has none.
     pub(crate) fn show(&self, key: &Key) -> Option<String> {
         let value = key.value(self.cka)?;
         let number = || <[u8; 8]>::try_from(value).ok().map(u64::from_le_bytes);

@@ -6,7 +6,7 @@ use cryptoki_sys::*;
 
 use crate::error::Error;
 
-/// Published numbers: (CKR, number, words). What has no CKR is only explained.
+/// Published numbers: (CKR, number, words). A code without a CKR is only explained.
 static CODES: &[(Option<u64>, u64, &str)] = &[
     (Some(CKR_OK), 0x00, "HSM Return: SUCCESS"),
     (None, 0x9d, "HSM Error: user isn't initialized or user with this name doesn't exist"),
@@ -24,7 +24,7 @@ static CODES: &[(Option<u64>, u64, &str)] = &[
     (None, 0xbb, "HSM Error: HSM is already busy"),
 ];
 
-/// What the HSM says where a quorum's approval is missing.
+/// The HSM's message for a missing quorum approval.
 const APPROVAL_MISSING: &str = "Quorum approval is required for this operation";
 
 /// The number and the words for an error.

@@ -1,4 +1,4 @@
-//! What the older tools say of keys: by handle in decimal, and owners by the user's number.
+//! Keys as the older tools show them: decimal handles, and owners by user number.
 
 use cryptoki_sys::*;
 use strongroom_wire::message::UserReply;
@@ -48,7 +48,7 @@ pub(crate) fn dump(
     Ok((text, size, count))
 }
 
-/// Whose a key is, by the users' numbers.
+/// A key's owner and sharers, by user number.
 pub(crate) struct Owned {
     pub(crate) owner: u32,
     /// Crypto users who may use it.
@@ -60,7 +60,7 @@ pub(crate) struct Owned {
 }
 
 impl Owned {
-    /// What both tools print of it.
+    /// Its text in both tools.
     pub(crate) fn text(&self) -> String {
         let mut text = match self.token {
             true => "\tToken/Flash Key,\n\n".to_owned(),
@@ -85,7 +85,7 @@ impl Session {
         Key::read_some(self.backend_mut(), handle, kinds)
     }
 
-    /// Those of some keys that are shared with each of these users.
+    /// The given keys that are shared with all of these users.
     pub(crate) fn shared_with(
         &mut self,
         handles: Vec<u64>,
@@ -104,13 +104,13 @@ impl Session {
         Ok(shared)
     }
 
-    /// Whose a key is.
+    /// A key's owner and sharers.
     pub(crate) fn owned(&mut self, handle: u64) -> Result<Owned, Error> {
         let users = self.users()?;
         self.owned_by(handle, &users)
     }
 
-    /// The same, where the users are known already.
+    /// The same, if the users are known already.
     pub(crate) fn owned_by(&mut self, handle: u64, users: &[UserReply]) -> Result<Owned, Error> {
         let key = self.read(handle, vec![CKA_TOKEN])?;
         let info = self.key_info(handle)?;

@@ -1,9 +1,8 @@
-//! What `cloudhsm_mgmt_util` and `key_mgmt_util` share: the HSMs as numbered servers, their words for
-//! roles, errors and attributes, tables of commands, and questions to a person.
+//! Code that `cloudhsm_mgmt_util` and `key_mgmt_util` share: the HSMs as numbered servers, their words for roles,
+//! errors and attributes, tables of commands, and questions to a person.
 //!
-//! Both tools came before the cluster agreed on anything: in AWS's, each command goes to each HSM. Here
-//! it goes to the cluster once, which has it on all HSMs or not at all; what is printed for each server
-//! is that one answer.
+//! AWS's tools send each command to each HSM. Ours send it to the cluster once, which applies it on all HSMs or none.
+//! They print that one answer for each server.
 
 pub(crate) mod certificates;
 pub(crate) mod constants;
@@ -26,7 +25,7 @@ use crate::terminal::Terminal;
 
 /// Somebody who types lines and passwords, or a pipe.
 pub(crate) trait Asks: Prompt {
-    /// The next line, after `prompt` where a person reads it; `None` at the end.
+    /// The next line, after `prompt` if a person reads it; `None` at the end.
     fn next_line(&mut self, prompt: &str) -> Result<Option<Zeroizing<String>>, Error>;
 
     /// Reads an answer. The question is printed even without a terminal.
@@ -55,19 +54,18 @@ impl<I: AsFd> Asks for Terminal<I> {
     }
 }
 
-/// Whether a line of a tool may be remembered: one that names a command, and none of those that have a
-/// password on them.
+/// Whether a line is safe for the history: it must name a command that takes no password.
 pub(crate) fn is_open<T>(table: &[table::Command<T>], line: &str) -> bool {
     const WITH_PASSWORD: [&str; 3] = ["changePswd", "createUser", "loginHSM"];
     let word = line.split_whitespace().next().unwrap_or_default();
     table::find(table, word).is_ok_and(|command| !WITH_PASSWORD.contains(&command.name))
 }
 
-/// What the Tab key offers.
+/// The Tab completion.
 pub(crate) fn completion<T>(table: &'static [table::Command<T>]) -> Complete {
     let names: Vec<&str> = table.iter().map(|command| command.name).collect();
     Box::new(move |line| crate::completion::of_names(&names, line))
 }
 
-/// The tools' own word for a new password that is to be typed without being shown.
+/// The option that asks for a password without echo.
 pub(crate) const HIDDEN_PASSWORD: &str = "-hpswd";

@@ -19,8 +19,7 @@ pub(crate) struct Node {
     pub(crate) connected: bool,
 }
 
-/// The HSMs of the cluster, in the order of their making. A witness is not among them: it holds no keys.
-/// Whether one is there, `probe` says.
+/// The cluster's HSMs in order of creation, without witnesses. `probe` says whether each is reachable.
 pub(crate) fn of(session: &mut Session, probe: &dyn Fn(&Node) -> bool) -> Result<Vec<Node>, Error> {
     let Some(Outcome::ClusterInfo(info)) = session.call(Operation::ClusterInfo(ClusterInfo {}))?
     else {

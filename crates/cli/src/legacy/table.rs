@@ -4,15 +4,14 @@ use crate::error::Error;
 
 /// One command of the tool `T`.
 pub(crate) struct Command<T> {
-    /// Its name.
     pub(crate) name: &'static str,
-    /// What stands after the name.
+    /// The syntax of its arguments.
     pub(crate) usage: &'static str,
-    /// What it does, in one sentence.
+    /// A one-sentence summary.
     pub(crate) about: &'static str,
-    /// What its arguments are, one a line; may be empty.
+    /// Its arguments, one a line; may be empty.
     pub(crate) details: &'static str,
-    /// What carries it out.
+    /// Its implementation.
     pub(crate) run: fn(&mut T, &[&str]) -> Result<(), Error>,
 }
 
@@ -27,7 +26,7 @@ impl<T> Command<T> {
         text
     }
 
-    /// How it is written, for an error.
+    /// A usage error for this command.
     pub(crate) fn wrong(&self) -> Error {
         Error::usage(format!("Usage: {}", [self.name, self.usage].join(" ").trim_end()))
     }

@@ -17,7 +17,7 @@ pub(crate) fn type_name(user: &UserReply) -> &'static str {
     }
 }
 
-/// As lists of users have it.
+/// A flag as the user list shows it.
 pub(crate) fn yes(is_so: bool) -> &'static str {
     if is_so { "YES" } else { "NO" }
 }

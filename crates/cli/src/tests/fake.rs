@@ -20,7 +20,7 @@ use crate::error::Error;
 use crate::grammar::{Line, LineCommand, Password};
 use crate::{der, output};
 
-/// What is behind a [`Fake`], shared with the test.
+/// A [`Fake`]'s state, shared with the test.
 pub(super) struct State {
     pub(super) users: Vec<(String, i32)>,
     pub(super) objects: BTreeMap<u64, BTreeMap<u64, Vec<u8>>>,
@@ -31,21 +31,21 @@ pub(super) struct State {
     pub(super) next_handles: Vec<u64>,
     /// The last signature request: mechanism, data.
     pub(super) signed: Option<(Mechanism, Vec<u8>)>,
-    /// What is known of the cluster.
+    /// The cluster's description.
     pub(super) cluster: ClusterInfoReply,
     /// The last request that was to change the cluster.
     pub(super) governed: Option<Operation>,
-    /// What went beside the last change.
+    /// The extra data of the last change.
     pub(super) beside: Beside,
     /// The signature of the last login with a second factor.
     pub(super) signed_factor: Option<Vec<u8>>,
     /// The last request about people: quorum, shared keys, trust anchors.
     pub(super) people: Option<Operation>,
-    /// Which cluster it is.
+    /// The cluster's id.
     pub(super) cluster_id: &'static str,
-    /// What a clone has given out, as it came here.
+    /// The last masked object inserted from a clone.
     pub(super) inserted: Option<InsertMasked>,
-    /// What is said of every key.
+    /// The rules that every key reports.
     pub(super) rules: Option<KeyRules>,
     /// Whether private EC keys give their point.
     pub(super) points_of_private_keys: bool,
@@ -203,7 +203,7 @@ impl State {
             }
             Operation::ExtractMasked(extract) => {
                 assert_eq!(extract.fingerprints, [[1], [2]]);
-                // What a real one is only an HSM knows.
+                // A stand-in: only an HSM can make a real one.
                 let masked =
                     format!("{}{} for {}", extract.user, extract.handle, extract.cluster_id);
                 Some(Outcome::Masked(MaskedReply { masked: masked.into() }))

@@ -1,6 +1,6 @@
 //! The manual's pages of commands say what the tables of commands say.
 //!
-//! `STRONGROOM_BLESS=1 cargo test -p strongroom-cli` writes them anew after a change.
+//! `STRONGROOM_BLESS=1 cargo test -p strongroom-cli` writes them again after a change.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -179,7 +179,7 @@ fn sentence(text: &str) -> String {
     if text.ends_with(['.', ')']) { text.to_owned() } else { format!("{text}.") }
 }
 
-/// `--option VALUE`, in brackets where it may be left out.
+/// `--option VALUE`, in brackets if it may be left out.
 fn usage(command: &Command, option: &Arg) -> String {
     let long = option.get_long().unwrap_or_default();
     let mut text = format!("--{long}");

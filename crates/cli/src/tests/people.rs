@@ -186,7 +186,7 @@ fn a_second_factor_is_registered_and_logs_in_by_a_file_that_is_signed_meanwhile(
     let answer = run_typing(&mut session, &login, &["password", path]);
     assert_eq!(answer.ok(), Some(json!({ "username": "cu1", "role": "crypto-user" })));
     assert_eq!(fake.0.borrow().signed_factor, Some(vec![1, 2, 3]));
-    // A file that is signed for another challenge is none.
+    // A file that is signed for another challenge is refused.
     folder.write("signed", &signed(hash.as_slice()));
     assert!(run_typing(&mut session, &login, &["password", path]).is_err());
 }

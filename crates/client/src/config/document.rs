@@ -35,10 +35,10 @@ pub enum Switch {
 }
 
 impl Document {
-    /// The file's content, or an empty document where there is no file yet.
+    /// The file's content, or an empty document if there is no file yet.
     ///
     /// # Errors
-    /// [`Error::Config`] where the file is there and is no JSON object.
+    /// [`Error::Config`] if the file exists and is not a JSON object.
     pub fn open(path: impl Into<PathBuf>) -> Result<Self, Error> {
         let path = path.into();
         let fault = |what: String| Error::Config(format!("{}: {what}", path.display()));
@@ -84,11 +84,10 @@ impl Document {
         ids.chain(root).map(str::to_owned).collect()
     }
 
-    /// Edits this cluster from now on, which is added where it is not named yet. With a second cluster,
-    /// each has its own pins.
+    /// Selects the cluster to edit, and adds it if needed. With several clusters, each has its own pins.
     ///
     /// # Errors
-    /// [`Error::Config`] where the cluster that is there does not say its id.
+    /// [`Error::Config`] if the existing cluster has no id.
     pub fn add_cluster(&mut self, id: &str) -> Result<(), Error> {
         self.own_pins();
         let root = root(&mut self.root);
@@ -127,7 +126,7 @@ impl Document {
         }
     }
 
-    /// Moves the pins of the only cluster, which stand beside it, into it.
+    /// Moves the top-level pins into the only cluster's entry.
     fn own_pins(&mut self) {
         let pins = ["cluster_id", "certified_id", "cluster_key"].map(|key| {
             let value = root(&mut self.root).remove(key);
@@ -260,8 +259,8 @@ impl Document {
         self.logging().insert("log_interval".into(), name.into());
     }
 
-    /// Pins the cluster's key: SHA-256 of its SubjectPublicKeyInfo. Several while the cluster gets a new
-    /// one, the newest last; none takes the pin away.
+    /// Pins the cluster's key: SHA-256 of its SubjectPublicKeyInfo. Pass several during a key change, the newest last,
+    /// or none to unpin.
     pub fn set_cluster_keys(&mut self, pins: &[[u8; 32]]) {
         let pins: Vec<Value> = pins.iter().map(|pin| hex(pin).into()).collect();
         let pins = match <[Value; 1]>::try_from(pins) {
@@ -276,8 +275,7 @@ impl Document {
         self.set_pin("cluster_id", id.map(Into::into));
     }
 
-    /// The id that the certificate must carry instead, of a cluster that was restored from a backup of
-    /// another.
+    /// Sets the original cluster's id, which a restored cluster's certificate carries.
     pub fn set_certified_id(&mut self, id: Option<&str>) {
         self.set_pin("certified_id", id.map(Into::into));
     }
@@ -305,11 +303,10 @@ impl Document {
         format!("{:#}\n", self.root)
     }
 
-    /// Writes the file at once as a whole (a reader sees the old or the new one), mode 0644, and
-    /// makes its folder.
+    /// Writes the file atomically with mode 0644, and creates its folder.
     ///
     /// # Errors
-    /// [`Error::Config`] where the file system refuses.
+    /// [`Error::Config`] if the file system refuses.
     pub fn save(&self) -> Result<(), Error> {
         let write = || -> std::io::Result<()> {
             let folder = match self.path.parent() {
@@ -352,7 +349,7 @@ impl Document {
         object(root(&mut self.root).entry("logging"))
     }
 
-    /// Sets what tells a cluster from others: beside the only one, or in the one that has its own.
+    /// Sets a pin: in the cluster's entry if that has its own, else at the top level.
     fn set_pin(&mut self, key: &str, value: Option<Value>) {
         let own = self.root.pointer(&format!("/clusters/{}/cluster/cluster_id", self.at)).is_some();
         if !own {
@@ -373,7 +370,7 @@ impl Document {
     }
 }
 
-/// The id that an entry of `clusters` has of its own.
+/// The id inside an entry of `clusters`.
 fn cluster_id(entry: &Value) -> Option<&str> {
     entry.pointer("/cluster/cluster_id").and_then(Value::as_str)
 }

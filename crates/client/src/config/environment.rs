@@ -1,4 +1,4 @@
-//! Which configuration a process has: the environment variables and the places that are looked in.
+//! Finds a process's configuration from its environment variables and the standard places.
 
 use std::{
     ffi::OsString,
@@ -13,10 +13,10 @@ use zeroize::Zeroizing;
 use super::{Config, SLOTS_MAX, Target, parse};
 use crate::{Error, identity, kept, system};
 
-/// Bytes of a configuration file: far more than any real one has.
+/// The size limit of a configuration file, far above any real one.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// What the environment says, apart from the process so that tests can say something else.
+/// The relevant environment variables, as a value so that tests can set them.
 #[derive(Clone, Debug, Default)]
 pub struct Environment {
     /// `STRONGROOM_CONFIG`.
@@ -27,7 +27,7 @@ pub struct Environment {
     pub personality: Option<String>,
     /// `STRONGROOM_ZONE`.
     pub zone: Option<String>,
-    /// `STRONGROOM_CLUSTER`: which of the configuration's clusters, where it names several.
+    /// `STRONGROOM_CLUSTER`: which of the configuration's clusters, if it names several.
     pub cluster: Option<String>,
     /// `STRONGROOM_SLOTS`: how many local HSMs a PKCS#11 program sees.
     pub slots: Option<String>,
@@ -40,8 +40,7 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// The process's own. A process that runs with more rights than its caller (set-user-ID) takes
-    /// nothing from its caller's environment.
+    /// This process's environment. A set-user-ID process ignores its caller's variables.
     #[must_use]
     pub fn current() -> Self {
         let system = system::configuration();
@@ -147,7 +146,7 @@ impl Config {
         Self::read_for(path, None)
     }
 
-    /// The same for one cluster, where the file names several.
+    /// The same for one cluster, if the file names several.
     ///
     /// # Errors
     /// As [`Config::read`].
@@ -169,7 +168,7 @@ fn find(environment: &Environment) -> Result<Config, Error> {
 enum Place {
     /// In a file.
     File(PathBuf),
-    /// Nowhere: what is meant is the local HSM of this folder.
+    /// There is no file: use the local HSM in this folder.
     Folder(PathBuf),
 }
 
@@ -208,7 +207,7 @@ fn place(environment: &Environment) -> Result<Place, Error> {
     }
 }
 
-/// Whether a file is there. A file that may not even be looked at counts as a fault, not as absent.
+/// Whether a file exists. An inaccessible file is an error.
 fn exists(path: &Path) -> Result<bool, Error> {
     kept::exists(path).map_err(|e| Error::Config(format!("{}: {e}", path.display())))
 }

@@ -16,7 +16,7 @@ use crate::{Error, fleet::PONG};
 
 /// Servers of one cluster (AWS: 28 HSMs), with room for addresses that moved.
 const SERVERS_MAX: usize = 64;
-/// Keys of a cluster that are good at a time: the one before, and the one to come.
+/// The most pins at one time. A key change needs the old one and the new one.
 const CLUSTER_KEYS_MAX: usize = 8;
 /// Patience and answer time, in milliseconds: an hour.
 const WAIT_MS_MAX: u64 = 3_600_000;
@@ -31,7 +31,7 @@ impl Config {
         Self::parse_for(text, path, None)
     }
 
-    /// The same for one cluster, where several are named.
+    /// The same for one cluster, if several are named.
     ///
     /// # Errors
     /// As [`Config::parse`].
@@ -74,7 +74,7 @@ fn json(text: &str, path: &Path) -> Result<Value, Error> {
         .map_err(|e| Error::Config(format!("{}: {e}", path.display())))
 }
 
-/// The ids of the clusters in `text`, where it names more than one; else nothing.
+/// The ids of the clusters in `text`, if it names more than one; else nothing.
 pub(super) fn several_clusters(text: &str, path: &Path) -> Result<Vec<String>, Error> {
     let value = json(text, path)?;
     let root = Node { file: path, key: String::new(), value: &value };
@@ -124,7 +124,7 @@ fn target(root: &Node, wanted: Option<&str>) -> Result<(Target, HsmOptions), Err
     }
 }
 
-/// The cluster of several that is wanted, each of which says its id.
+/// Picks the wanted cluster. Each of the clusters must have an id.
 fn one_of_several<'a>(
     clusters: &Node<'a>,
     several: &[Node<'a>],
@@ -273,7 +273,7 @@ fn milliseconds(root: &Node, key: &str, default: Duration) -> Result<Duration, E
     }
 }
 
-/// One value of the file with the way to it.
+/// A JSON value with its path.
 struct Node<'a> {
     file: &'a Path,
     key: String,

@@ -1,15 +1,14 @@
-//! How many requests may be sent again at once: a tenth of those that are answered. When a whole
-//! cluster is in trouble, retries must not multiply its load; beyond the budget a retry waits its
-//! pause first.
+//! The retry budget: one immediate retry for every ten answered requests. When a whole cluster is in trouble, retries
+//! must not multiply its load; beyond the budget a retry waits its pause first.
 
 /// Requests that pay for one retry.
 const REQUESTS_PER_RETRY: u32 = 10;
-/// Retries in hand at the start, so that a program that has just begun can fail over too.
+/// The initial budget, so that a new program can fail over too.
 const RETRIES_FIRST: u32 = 10;
-/// Retries in hand at most: what the last thousand requests have earned.
+/// The largest budget: the earnings of a thousand requests.
 const RETRIES_MAX: u32 = 100;
 
-/// The retries in hand, in the requests that pay for them.
+/// The available retries, counted in answered requests.
 #[derive(Debug)]
 pub(crate) struct Budget(u32);
 
@@ -18,12 +17,12 @@ impl Budget {
         Self(RETRIES_FIRST * REQUESTS_PER_RETRY)
     }
 
-    /// Takes in what was answered since the last time.
+    /// Credits the answers since the last call.
     pub(crate) fn earn(&mut self, answers: u32) {
         self.0 = self.0.saturating_add(answers).min(RETRIES_MAX * REQUESTS_PER_RETRY);
     }
 
-    /// Pays for one retry, where there is enough.
+    /// Pays for one retry, if there is enough.
     pub(crate) fn pay(&mut self) -> bool {
         let left = self.0.checked_sub(REQUESTS_PER_RETRY);
         self.0 = left.unwrap_or(self.0);

@@ -1,9 +1,8 @@
-//! For one request that met trouble: where it goes next, after what pause, and when it is given up.
+//! Retries one request: picks its next HSM and pause, or gives up.
 //!
-//! Everything may be sent again: reads and uses of keys give the same result, and a change carries a
-//! number by which the cluster knows that it has been made. So a request goes at once to another HSM
-//! when its own fails. When all have been tried it waits, ever longer, and begins again, until its
-//! patience is over.
+//! Everything may be sent again: reads and uses of keys give the same result, and a change carries a number by which
+//! the cluster knows that it has been made. So a failed request moves to another HSM at once. After trying all, it
+//! backs off and starts over, until its patience runs out.
 
 use std::time::Duration;
 
@@ -18,13 +17,12 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// No pause is longer.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// What became of a request, other than an answer that stands.
+/// How an attempt failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Setback {
     /// No connection could be made.
     NotConnected,
-    /// What answered is not an HSM of this cluster. Another one may be; where none is, this must not
-    /// be hidden.
+    /// The peer is not an HSM of this cluster. If no other peer is either, the caller must learn of it.
     Untrusted,
     /// The connection broke.
     Broken,
@@ -39,10 +37,10 @@ pub enum Setback {
 /// What to do with the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Send it to this HSM. While the fleet is still locked the caller begins a request on
-    /// [`Fleet::load`], so that the next one who chooses knows.
+    /// Send it to this HSM. Begin the request on [`Fleet::load`] before you unlock the fleet, so that the next choice
+    /// counts it.
     Go(HsmKey),
-    /// Wait so long first.
+    /// Wait this long first.
     Pause(Duration),
     /// Give it up.
     GiveUp(Reason),
@@ -53,7 +51,7 @@ pub enum Step {
 pub enum Reason {
     /// The configuration says that nothing is sent twice.
     NotAgain,
-    /// HSMs answer, and none can serve: the last one's words say why.
+    /// HSMs answer, but none can serve. The last one's message says why.
     Refused,
     /// No HSM can be reached.
     Unreachable,
@@ -61,26 +59,26 @@ pub enum Reason {
     Untrusted,
 }
 
-/// One request's way from HSM to HSM.
+/// The retry state of one request.
 #[derive(Debug)]
 pub struct Journey {
     patience: Duration,
     retry: RetryMode,
-    /// In this round: every HSM once.
+    /// The HSMs tried in this round.
     pub(super) tried: Vec<HsmKey>,
     refused: bool,
     untrusted: bool,
     first_setback: Option<Moment>,
-    /// Since when HSMs answer that they can't serve.
+    /// The time of the first refusal.
     refused_since: Option<Moment>,
     pause: Duration,
-    /// The next attempt needs no pause: its pause has been, or it is the first after good times.
+    /// The next attempt needs no pause: it has just paused, or a healthy HSM has just failed.
     free: bool,
     stop: bool,
 }
 
 impl Journey {
-    /// A request that is given up after `patience` from its first setback on.
+    /// A request that gives up `patience` after its first setback.
     #[must_use]
     pub fn new(patience: Duration, retry: RetryMode) -> Self {
         Self {
@@ -126,7 +124,7 @@ impl Journey {
             }
         }
         let choice = fleet.choose(now, random, current, &self.tried);
-        // Where some answer, those that are dead are left until their time.
+        // While some HSMs answer, skip the dead ones until their probe is due.
         let choice = choice.filter(|key| !(self.refused && fleet.is_dead_for_now(*key, now)));
         match choice {
             Some(key) if self.free || fleet.pay_for_retry() => {
@@ -168,7 +166,7 @@ impl Journey {
             Setback::NotConnected | Setback::Broken | Setback::Silent => {}
         }
         self.stop = sent && self.retry == RetryMode::Off;
-        // That a good HSM fails is news, which costs nothing to act on.
+        // The first failure of a healthy HSM earns a free retry.
         self.free = fleet.is_alive(key);
         fleet.failed(key, now, random, setback)
     }

@@ -1,19 +1,17 @@
-//! What all threads see of one HSM without asking the fleet: how much is under way there, and how it
-//! stands. Plain atomics on a cache line of their own, so that a request costs two additions.
+//! One HSM's load and health, which threads read without the fleet's lock. Plain atomics on a cache line of their own,
+//! so that a request costs two additions.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
-/// How one HSM stands, as far as its open connections are concerned.
+/// One HSM's health, as its open connections see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Standing {
     /// It answers.
     Good = 0,
-    /// A connection broke, or it sent a request elsewhere: open connections go on, new ones are
-    /// rather opened to others.
+    /// A connection broke, or the HSM redirected a request. Open connections stay; new ones prefer other HSMs.
     Doubtful = 1,
-    /// It is dead, or no HSM of the cluster any more: nothing is sent to it, and what waits for its
-    /// answer goes elsewhere.
+    /// The HSM is dead or has left the cluster. It gets no requests, and waiting ones move elsewhere.
     Gone = 2,
 }
 
@@ -34,8 +32,8 @@ impl Load {
         Self { counts: AtomicU64::new(0), standing: AtomicU8::new(Standing::Good as u8) }
     }
 
-    /// A request begins. It ends by [`Load::answered`] or [`Load::failed`]. Returns the answers that
-    /// came so far, for a [`super::Watch`] over it.
+    /// Counts a new request; end it with [`Load::answered`] or [`Load::failed`]. Returns the answer count, for a
+    /// [`super::Watch`].
     pub fn begin(&self) -> u32 {
         answers(self.counts.fetch_add(ONE_BEGUN + ONE_UNDER_WAY, Ordering::Relaxed))
     }
@@ -50,7 +48,7 @@ impl Load {
         self.counts.fetch_sub(ONE_BEGUN + ONE_UNDER_WAY, Ordering::Relaxed);
     }
 
-    /// How it stands.
+    /// The HSM's health.
     #[must_use]
     pub fn standing(&self) -> Standing {
         match self.standing.load(Ordering::Acquire) {

@@ -1,18 +1,17 @@
-//! What a client knows of the HSMs, and what it decides by that: where a request goes, when an HSM
-//! counts as dead, when it is tried again.
+//! The client's view of the HSMs. It decides where a request goes, when an HSM is dead, and when to try it again.
 //!
-//! In: the configured servers, topologies, what became of requests and pings. Out: decisions. It has
-//! no socket, clock, thread or randomness of its own: time is passed in as what has passed since some
-//! fixed moment, randomness as a number. So the same code runs in programs and in the simulation.
+//! In: the configured servers, topologies, the results of requests and pings. Out: decisions. It has no socket, clock,
+//! thread or randomness of its own: the caller passes in the time and a random number. So the same code runs in
+//! programs and in the simulation.
 //!
 //! - [`Fleet`]: the HSMs. One for each client, behind a lock that no request takes while all is well.
 //! - [`Load`]: what threads see of one HSM without that lock.
 //! - [`Watch`]: for one request that waits: when to ping, when to leave.
 //! - [`Journey`]: for one request that met trouble: where to go next, when to give up.
 //!
-//! An HSM is *alive*, *suspect* (a connection broke, or it sent a request elsewhere; others are
-//! preferred for new connections) or *dead* (nothing is sent to it). A suspect or dead one is tried
-//! by one thread when its time has come, with growing pauses; any answer makes it alive.
+//! An HSM is *alive*, *suspect* (a connection broke, or it sent a request elsewhere; others are preferred for new
+//! connections) or *dead* (nothing is sent to it). One thread probes a suspect or dead HSM, with growing pauses; any
+//! answer makes it alive.
 
 mod budget;
 mod journey;
@@ -38,7 +37,7 @@ pub use self::{
 };
 use crate::config::Server;
 
-/// Time that has passed since a moment that stays the same for the life of a fleet.
+/// The time since a fixed origin.
 pub type Moment = Duration;
 
 /// Pause before a suspect or dead HSM is tried for the first time; each later one is twice as long.
@@ -47,10 +46,9 @@ const PROBE_PAUSE_MIN: Duration = Duration::from_millis(100);
 const PROBE_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// While one thread tries an HSM, no other does.
 const PROBE_TAKEN: Duration = Duration::from_secs(1);
-/// A thread stays on its HSM for so long before it looks whether another one serves it better, and up
-/// to twice as long.
+/// A thread checks for a better HSM after one to two times this long.
 pub const CHOSEN_FOR: Duration = Duration::from_secs(3);
-/// The first time it looks sooner: a program that lives for so long is worth a connection for pings.
+/// The first check comes sooner: a program that lives this long is worth a ping connection.
 pub const CHOSEN_FIRST_FOR: Duration = Duration::from_millis(250);
 /// Addresses remembered for one HSM: as configured, and as the cluster says.
 const ADDRESSES_MAX: usize = 4;
@@ -59,7 +57,7 @@ const ADDRESSES_MAX: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct HsmKey(u32);
 
-/// What is worth a line in the log: once for each death and each return.
+/// An event to log, once for each death and each return.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// An HSM counts as dead from now on.
@@ -68,12 +66,12 @@ pub enum Event {
     Returned(String),
 }
 
-/// What a topology brought.
+/// The changes that a topology brought.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Learned {
     /// HSMs that were not known.
     pub added: Vec<String>,
-    /// HSMs that the cluster has no more.
+    /// HSMs that have left the cluster.
     pub removed: Vec<String>,
 }
 
@@ -82,11 +80,11 @@ pub struct Learned {
 pub struct Fleet {
     hsms: BTreeMap<HsmKey, Hsm>,
     next_key: u32,
-    /// Where the client is; empty where nobody said.
+    /// The client's zone; empty if not configured.
     zone: String,
-    /// It is configured with IPv6 addresses alone: it may have no other way to HSMs.
+    /// All configured addresses are IPv6, so IPv4 may not work.
     over_v6: bool,
-    /// The newest topology that was taken in, 0 for none.
+    /// The version of the newest known topology, 0 for none.
     topology: u64,
     budget: Budget,
 }
@@ -107,7 +105,7 @@ struct Hsm {
     heard: Moment,
     /// When a ping was sent that has no answer yet.
     pinged: Option<Moment>,
-    /// Of `load`'s answers, those that the budget has counted.
+    /// How many of `load`'s answers the budget has credited.
     counted: u32,
     load: Arc<Load>,
 }
@@ -127,7 +125,7 @@ struct Probe {
     pause: Duration,
 }
 
-/// How much an HSM is wanted, least is most.
+/// An HSM's rank; the lowest wins.
 type Rank = (u8, bool, u32, u64);
 
 impl Fleet {
@@ -167,7 +165,7 @@ impl Fleet {
         key
     }
 
-    /// The HSMs known, in no order that means anything.
+    /// The known HSMs, in no particular order.
     pub fn keys(&self) -> impl Iterator<Item = HsmKey> {
         self.hsms.keys().copied()
     }
@@ -184,14 +182,13 @@ impl Fleet {
         self.hsms.get(&key).map(|hsm| Arc::clone(&hsm.load))
     }
 
-    /// The version of the newest topology that was taken in, 0 for none. A reply that names a newer
-    /// one is a reason to ask for it.
+    /// The version of the newest known topology, 0 for none. Fetch the topology if a reply names a newer one.
     #[must_use]
     pub fn topology(&self) -> u64 {
         self.topology
     }
 
-    /// Takes in a topology, unless it is older than what is known.
+    /// Adopts a topology, unless it is older than the known one.
     pub fn learn(&mut self, topology: &TopologyReply) -> Learned {
         let mut learned = Learned::default();
         if topology.version < self.topology {
@@ -228,7 +225,7 @@ impl Fleet {
                 hsm.load.set_standing(Standing::Good);
             }
             if !hsm.addresses.contains(&server) {
-                // Where the configuration's address leads to it, that one stays the first.
+                // A configured address that works stays first.
                 hsm.addresses.truncate(ADDRESSES_MAX - 1);
                 hsm.addresses.push(server);
             }
@@ -237,11 +234,10 @@ impl Fleet {
         learned
     }
 
-    /// HSMs that the cluster has no more: forgotten, or kept as a way in where the configuration
-    /// names them.
+    /// Forgets HSMs that have left the cluster. Configured ones stay as entry points.
     fn let_go(&mut self, learned: &mut Learned) {
         self.hsms.retain(|_, hsm| {
-            // One that is configured and has not said who it is may be any of those listed.
+            // A configured HSM that has not identified itself may be any of those listed.
             let known_as_gone = !hsm.listed && hsm.hsm_id.is_some();
             if known_as_gone && hsm.load.standing() != Standing::Gone {
                 hsm.load.set_standing(Standing::Gone);
@@ -255,8 +251,8 @@ impl Fleet {
         self.hsms.iter().find(|(_, hsm)| fits(hsm)).map(|(key, _)| *key)
     }
 
-    /// An HSM has said who it is, on a new connection to [`Fleet::address`] of `key`. Returns the key
-    /// that it is known by from now on: another one where two addresses lead to one HSM.
+    /// Records the identity of the HSM that answered at [`Fleet::address`] of `key`. Returns its key from now on, which
+    /// differs if two addresses lead to one HSM.
     pub fn greeted(&mut self, key: HsmKey, hsm_id: &str, zone: &str) -> HsmKey {
         let same = self.find(|hsm| hsm.hsm_id.as_deref() == Some(hsm_id));
         let Some(hsm) = self.hsms.get_mut(&key) else { return same.unwrap_or(key) };
@@ -286,9 +282,8 @@ impl Fleet {
         }
     }
 
-    /// Where a new request goes, or one that `avoid` can't serve: own zone first, then fewest
-    /// requests under way. A request that is on `current` stays there unless another HSM is clearly
-    /// better. `None` where all are to be avoided.
+    /// Chooses an HSM outside `avoid`: own zone first, then fewest requests under way. A request that is on `current`
+    /// stays there unless another HSM is clearly better. `None` if all are to be avoided.
     pub fn choose(
         &self,
         now: Moment,
@@ -305,7 +300,7 @@ impl Fleet {
         };
         let Some(hsm) = self.hsms.get(&current) else { return Some(best) };
         let rank = self.rank(current, hsm, now, random);
-        // One more there must still be fewer than here.
+        // The other HSM must have less load even with this request added.
         let clearly_better =
             (best_rank.0, best_rank.1) < (rank.0, rank.1) || best_rank.2 + 1 < rank.2;
         Some(if clearly_better { best } else { current })
@@ -318,15 +313,14 @@ impl Fleet {
             Health::Dead(probe) if probe.at <= now => 3,
             Health::Dead(_) => 4,
         };
-        // One that the cluster does not name (any more) is a last way in.
+        // An HSM that the topology does not list is a last resort.
         let tier = if self.topology > 0 && !hsm.listed { health + 2 } else { health };
         let elsewhere = !self.zone.is_empty() && hsm.zone != self.zone;
         (tier, elsewhere, hsm.load.under_way(), mix(random, key))
     }
 
-    /// A suspect or dead HSM whose time to be tried has come, for one caller: the next one gets it
-    /// only after a pause. The caller connects to it and tells by [`Fleet::answered`] or
-    /// [`Fleet::failed`].
+    /// Hands one caller a suspect or dead HSM whose probe is due; others get it only after a pause. The caller
+    /// connects, then calls [`Fleet::answered`] or [`Fleet::failed`].
     pub fn due_probe(&mut self, now: Moment, random: u64) -> Option<HsmKey> {
         let named = |topology: u64, hsm: &Hsm| hsm.listed || topology == 0;
         let topology = self.topology;
@@ -352,7 +346,7 @@ impl Fleet {
         matches!(was, Health::Dead(_)).then(|| Event::Returned(hsm.name()))
     }
 
-    /// An HSM did not do what it was asked; see [`Setback`].
+    /// Records an HSM's failure; see [`Setback`].
     pub fn failed(
         &mut self,
         key: HsmKey,
@@ -365,7 +359,7 @@ impl Fleet {
             Setback::Again => None,
             Setback::Broken | Setback::Elsewhere => {
                 if hsm.health == Health::Alive {
-                    // After a broken connection the next one tells more, at once.
+                    // After a broken connection, probe again at once.
                     let wait = setback == Setback::Elsewhere;
                     let pause = if wait { PROBE_PAUSE_MIN } else { Duration::ZERO };
                     hsm.health = Health::Suspect(Probe { at: now + pause, pause });
@@ -402,7 +396,7 @@ impl Fleet {
         })
     }
 
-    /// Pays for one retry, where what was answered has earned it.
+    /// Pays for one retry, if the budget allows.
     fn pay_for_retry(&mut self) -> bool {
         for hsm in self.hsms.values_mut() {
             let answers = hsm.load.answers();

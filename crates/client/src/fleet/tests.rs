@@ -55,7 +55,7 @@ fn go(step: Step) -> HsmKey {
     key
 }
 
-/// Where it goes, pauses taken as they come.
+/// The next HSM, after any pauses.
 fn go_in_time(
     journey: &mut Journey,
     fleet: &mut Fleet,
@@ -120,7 +120,7 @@ fn two_addresses_of_one_hsm_are_one_hsm() {
     let known = fleet.greeted(by_name, "hsm-1", "a");
     assert_eq!(known, key(&fleet, 1));
     assert_eq!(fleet.keys().count(), 2);
-    // What has worked comes first; the other one is tried when it does not work.
+    // The address that worked comes first; the other is the fallback.
     assert_eq!(fleet.address(known).unwrap().hostname, "localhost");
     fleet.failed(known, ms(0), 0, Setback::NotConnected);
     assert_eq!(fleet.address(known), Some(server(1)));
@@ -163,7 +163,7 @@ fn what_a_topology_says_is_taken_only_where_it_makes_sense() {
         wrong(|hsm| hsm.port = 65_536),
     ];
     assert!(fleet.learn(&topology(6, told)).added.is_empty());
-    // Nobody at all is not an answer to act on.
+    // An empty topology is ignored.
     fleet.learn(&topology(7, Vec::new()));
     fleet.learn(&topology(8, (0..100).map(|number| hsm(number, "")).collect()));
     assert_eq!(fleet.keys().count(), 1);
@@ -179,7 +179,7 @@ fn the_own_zone_comes_first_and_then_the_fewest_requests() {
     fleet.load(first).unwrap().begin();
     fleet.failed(second, ms(0), 0, Setback::Silent);
     assert_eq!(fleet.choose(ms(0), 3, None, &[]), Some(third));
-    // Back home when it is back.
+    // The client returns to its own zone when that HSM recovers.
     fleet.answered(second, ms(1));
     assert_eq!(fleet.choose(ms(1), 3, Some(third), &[]), Some(second));
 }

@@ -1,31 +1,30 @@
-//! For one request that waits for its answer: when to ping its HSM, and when to leave it.
+//! Watches a waiting request: decides when to ping its HSM, and when to leave it.
 //!
-//! A slow operation is not a dead HSM: pings are answered off the path of requests. So what counts is
-//! the HSM's silence, over all threads and connections, and not how long one answer takes. Where
-//! there is nowhere else to go, nobody asks and nobody leaves.
+//! A slow operation is not a dead HSM: pings are answered off the path of requests. So what counts is the HSM's
+//! silence, over all threads and connections, and not how long one answer takes. With no other HSM to go to, the client
+//! neither pings nor leaves.
 
 use std::time::Duration;
 
 use super::{Fleet, HsmKey, Moment};
 
-/// After so long without any sign of life from the HSM it is pinged.
+/// The client pings an HSM that has been silent for this long.
 pub const OVERDUE: Duration = Duration::from_millis(50);
-/// After so long without an answer to the ping it is dead. A little less than it takes to be overdue:
-/// together with the way to the next HSM it stays under 100 ms.
+/// The HSM is dead if a ping takes longer. Both waits and the move to the next HSM together stay under 100 ms.
 pub const PONG: Duration = Duration::from_millis(40);
-/// A request that has waited long is looked after less often: after another such part of its time. So a
-/// queue in front of a busy HSM does not fill it with pings, too.
+/// The check interval grows to the request's waiting time divided by this, so that a queue does not flood a busy HSM
+/// with pings.
 const OF_ITS_TIME: u32 = 4;
-/// While another thread waits for the ping's answer.
+/// The check interval while another thread waits for the pong.
 const RECHECK: Duration = Duration::from_millis(10);
 
 /// What to do about a request that waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Look {
-    /// Wait so long, then look again.
+    /// Wait this long, then look again.
     Wait(Duration),
     /// Ping the HSM on another connection and tell: [`Fleet::answered`], or [`Fleet::failed`] with
-    /// [`super::Setback::Silent`] where nothing came for [`PONG`]; then look again.
+    /// [`super::Setback::Silent`] if nothing came for [`PONG`]; then look again.
     Ping,
     /// The HSM is dead: take the request elsewhere.
     Leave,
@@ -40,7 +39,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Over a request that was sent at `now`; `answers` as [`super::Load::begin`] gave them.
+    /// Watches a request sent at `now`. `answers` comes from [`super::Load::begin`].
     #[must_use]
     pub fn new(now: Moment, answers: u32) -> Self {
         Self { begun: now, quiet_since: now, answers }

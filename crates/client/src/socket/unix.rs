@@ -19,9 +19,8 @@ use rustix::net::{
 
 use super::{KEEPALIVE_IDLE, KEEPALIVE_INTERVAL, KEEPALIVE_PROBES, Socket};
 
-/// How long sent data may stay without acknowledgement, in milliseconds. An HSM that is gone is found
-/// sooner, by pings; this is for one connection that something on the way has forgotten, while the
-/// HSM answers on others.
+/// How long sent data may stay without acknowledgement, in milliseconds. Pings find a dead HSM sooner. This catches a
+/// single connection that a middlebox has dropped.
 const UNACKNOWLEDGED_MS_MAX: u32 = 1_000;
 
 pub(super) type Handle = OwnedFd;

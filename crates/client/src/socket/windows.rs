@@ -1,7 +1,6 @@
 //! Windows' sockets.
 //!
-//! After a time limit of Windows' own (SO_RCVTIMEO) a socket is in no defined state. So these never
-//! block: one that is not ready is polled, and is as good as before when the time is over.
+//! Windows leaves a socket undefined after its own time-out (SO_RCVTIMEO). So these sockets never block: we poll them.
 
 use std::{
     cell::Cell,

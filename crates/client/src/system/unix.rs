@@ -1,4 +1,4 @@
-//! What files and processes are on Linux.
+//! Files and processes on Linux.
 
 use std::{
     env, fs,
@@ -6,7 +6,7 @@ use std::{
     path::PathBuf,
 };
 
-/// Others may write: such a file says nothing that can be relied on.
+/// A world-writable file can't be trusted.
 const OTHERS_WRITE: u32 = 0o002;
 
 /// The configuration of all users.
@@ -27,7 +27,7 @@ pub(crate) fn has_more_rights_than_its_caller() -> bool {
     getuid() != geteuid() || getgid() != getegid()
 }
 
-/// Whether anyone may write to a file; then what to do about it.
+/// The remedy, if anyone may write to a file.
 pub(crate) fn open_to_all(metadata: &fs::Metadata) -> Option<&'static str> {
     (metadata.mode() & OTHERS_WRITE != 0).then_some("chmod o-w it")
 }
@@ -52,13 +52,13 @@ impl Stamp {
         Self {
             file: (metadata.dev(), metadata.ino()),
             length: metadata.len(),
-            // Unlike the time of the content, no program can set this one.
+            // Unlike mtime, ctime can't be set by a program.
             changed: (metadata.ctime(), metadata.ctime_nsec()),
         }
     }
 }
 
-/// What a process can reach: it changes with its root folder and its user.
+/// The process's root folder and user, which decide what it can read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Standpoint {
     root: Option<(u64, u64)>,

@@ -1,4 +1,4 @@
-//! What files and processes are on Windows.
+//! Files and processes on Windows.
 
 use std::{env, fs, os::windows::fs::MetadataExt, path::PathBuf};
 
@@ -50,7 +50,7 @@ impl Stamp {
     }
 }
 
-/// What a process can reach, which does not change here.
+/// A process's root folder and user never change on Windows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Standpoint;
 

@@ -26,7 +26,7 @@ use strongroom_wire::{
 
 use crate::pki::{CLUSTER_ID, HSM_ID};
 
-/// What the fake noted of one request.
+/// One request, as the fake saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Seen {
     /// Connections are counted from 0.
@@ -38,13 +38,13 @@ pub(crate) struct Seen {
     pub(crate) seen_index: u64,
     pub(crate) needs_index: Option<u64>,
     pub(crate) session: u64,
-    /// Of the connection, as attached.
+    /// The connection's client id.
     pub(crate) client_id: Vec<u8>,
     /// Whether the connection is attached with a ticket.
     pub(crate) logged_in: bool,
 }
 
-/// What becomes of a request.
+/// The fake's reaction to a request.
 #[allow(clippy::large_enum_variant)] // One lives at a time.
 pub(crate) enum Action {
     Answer(Reply),
@@ -71,7 +71,7 @@ pub(crate) struct FakeHsm {
     config: Option<Arc<ServerConfig>>,
 }
 
-/// What all HSMs of a cluster know.
+/// The state that a cluster's HSMs share.
 #[derive(Default)]
 pub(crate) struct Common {
     /// Ticket to public key.
@@ -239,7 +239,7 @@ impl FakeHsm {
         self.shared.changed.notify_all();
     }
 
-    /// Waits until it has seen so many requests of a name.
+    /// Waits until it has seen this many requests of a name.
     pub(crate) fn wait_for(&self, name: &str, times: usize) {
         let state = self.shared.state.lock().unwrap();
         let few =

@@ -106,7 +106,7 @@ impl Cluster {
         (0..3).flat_map(of).filter(|(_, seen)| seen.name == name).collect()
     }
 
-    /// Where requests of a name came to, and how many.
+    /// How many requests of this name each HSM got.
     fn counts(&self, name: &str) -> [usize; 3] {
         let requests = self.requests(name);
         [0, 1, 2].map(|number| requests.iter().filter(|(hsm, _)| *hsm == number).count())
@@ -199,7 +199,7 @@ fn a_frozen_hsm_is_left_and_the_request_is_answered_by_another_one() {
     let requests = cluster.requests("GenerateKey");
     assert_eq!(requests.len(), 1);
     assert_ne!(requests[0].0, home);
-    // What it got while it was frozen it does now, and the cluster knows the number.
+    // It now runs the requests that it got while frozen, and the cluster recognises their numbers.
     cluster.hsms[home].thaw();
     cluster.hsms[home].wait_for("GenerateKey", 1);
     let requests = cluster.requests("GenerateKey");

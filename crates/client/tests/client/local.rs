@@ -76,7 +76,7 @@ fn an_hsm_that_ended_because_it_was_idle_is_started_again() {
     let client = Client::open_with(Config::local(&dir), options(&folder, script)).unwrap();
     client.call(0, random()).unwrap();
     drop(first);
-    // What an HSM leaves behind when it ends: nothing, or a socket that nobody listens to.
+    // An HSM that ends leaves nothing, or a socket that nobody listens to.
     let _second = FakeHsm::unix(&dir.join("ready.sock"), |_, _| answer(None));
     client.call(0, random()).unwrap();
     assert_eq!(fs::read_to_string(dir.join("starts")).unwrap(), "x\nx\n");

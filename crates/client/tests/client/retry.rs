@@ -1,4 +1,4 @@
-//! What is sent again after a lost connection, and what must not be done twice.
+//! Retries after a lost connection, which must not run a change twice.
 
 use std::{
     collections::HashMap,

@@ -121,7 +121,7 @@ fn another_hsm_answers_where_the_first_is_gone() {
     let (used, other) = if second.seen().is_empty() { (first, second) } else { (second, first) };
     assert_eq!(other.seen(), []);
     drop(used);
-    // The other one does not know the ticket: these two are no cluster.
+    // The other one does not know the ticket: these two are not one cluster.
     let error = client.call(0, Operation::Random(Random { bytes: 1 })).unwrap_err();
     assert_eq!(error.ckr(), cryptoki_sys::CKR_USER_NOT_LOGGED_IN);
     client.call(0, Operation::Random(Random { bytes: 1 })).unwrap();

@@ -73,7 +73,7 @@ fn refused_with(pki: &Pki, chain: &[&str], check: &str, config: impl FnOnce(Sock
     };
     let Error::Trust(why) = &error else { panic!("{chain:?}: {error:?}") };
     assert!(why.contains(check), "{chain:?}: {why}");
-    // Where the client didn't even connect, this ends the listener.
+    // If the client didn't even connect, this ends the listener.
     drop(TcpStream::connect(listener.address));
     assert_eq!(listener.received.join().unwrap(), b"", "{chain:?}");
 }

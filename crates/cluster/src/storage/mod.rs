@@ -1,4 +1,4 @@
-//! The one owner of the disk. All that waits goes into one transaction, so that one fsync serves many.
+//! The one owner of the disk. All pending work goes into one transaction, so that one fsync serves many.
 //!
 //! [`Storage`] is the handle by which the node adds work. `queue` has the rules of what is written when, `transaction`
 //! puts work together, and `owner` writes it.
@@ -35,20 +35,20 @@ const HELD_UP: Duration = Duration::from_secs(3600);
 pub(crate) type PlainChunks =
     Box<dyn Iterator<Item = Result<SecretBytes, strongroom_store::Error>> + Send>;
 
-/// What installing a snapshot gave: the state, where there is one, and where the log stands.
+/// The result of installing a snapshot: the state, if any, and the log's extent.
 pub(crate) type Installed = Result<(Option<State>, LogState), strongroom_store::Error>;
 
-/// A snapshot that is put in the state's place.
+/// A snapshot that replaces the state.
 pub(crate) enum Incoming {
-    /// By an HSM. It reads the chunks again if the disk was full.
+    /// For an HSM. It reads the chunks again if the disk was full.
     Install(Box<dyn Fn() -> Result<PlainChunks, strongroom_store::Error> + Send>),
-    /// By a witness, with the members in it and what each HSM opens it with.
+    /// For a witness: with its members, and the secrets that each HSM needs to open it.
     Keep { members: Vec<u8>, secrets: Vec<u8>, chunks: Spooled },
 }
 
-/// What the audit log does when it is told to.
+/// A command for the audit log.
 pub(crate) enum AuditWork {
-    /// So many uses of keys may be without a record.
+    /// This many key uses may be without a record.
     Allow(u64),
     /// The chain is signed, at this time.
     Sign(u64),
@@ -56,10 +56,10 @@ pub(crate) enum AuditWork {
     Prune(Prune),
 }
 
-/// What the disk has: a crash leaves this.
+/// The positions that would survive a crash.
 #[derive(Clone, Debug)]
 pub(crate) struct Durable {
-    /// What there is of the audit chain.
+    /// The audit chain's extent.
     pub(crate) extent: Extent,
     /// The chain's newest checkpoint since the start.
     pub(crate) checkpoint: Option<Checkpoint>,
@@ -102,7 +102,7 @@ impl Storage {
     /// Starts the owner of `disk`. In a task, it must be called in the runtime.
     ///
     /// # Errors
-    /// Where there is no thread to be had.
+    /// If no thread can be started.
     pub(crate) fn start(
         disk: Box<dyn Disk>,
         executor: StorageExecutor,
@@ -127,7 +127,7 @@ impl Storage {
         Ok(Self { owner, thread: Mutex::new(thread) })
     }
 
-    /// Takes the log's end back. On disk when it resolves.
+    /// Truncates the log. On disk when it resolves.
     pub(crate) fn truncate(&self, from: u64) -> oneshot::Receiver<()> {
         let (done, flushed) = oneshot::channel();
         self.owner.add(Work::Truncate(from, done));
@@ -181,7 +181,7 @@ impl Storage {
         taken
     }
 
-    /// Puts a snapshot in the state's place.
+    /// Replaces the state with a snapshot.
     pub(crate) fn install(
         &self,
         position: Position,
@@ -192,8 +192,8 @@ impl Storage {
         installed
     }
 
-    /// Adds a block of key-use records. Where a slow disk has left no room, waits until it has caught
-    /// up: keys are then used as fast as their use can be recorded.
+    /// Adds a block of key-use records. If a slow disk has left no room, waits until it has caught up: keys are then
+    /// used as fast as their use can be recorded.
     pub(crate) fn append_uses(&self, block: Vec<u8>) -> Result<(), ReplicationError> {
         let bytes = block.len();
         loop {
@@ -220,14 +220,14 @@ impl Storage {
         self.owner.add(Work::Event(Box::new(event)));
     }
 
-    /// Has the audit log do something. On disk when it resolves.
+    /// Runs an audit command. On disk when it resolves.
     pub(crate) fn audit(&self, work: AuditWork) -> oneshot::Receiver<()> {
         let (done, flushed) = oneshot::channel();
         self.owner.add(Work::Audit(work, done));
         flushed
     }
 
-    /// What the disk has.
+    /// The positions on disk.
     pub(crate) fn durable(&self) -> Durable {
         self.owner.durable.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -258,8 +258,7 @@ impl Storage {
         self.owner.lock().closed.clone().map_or(Ok(()), Err)
     }
 
-    /// The last entry that was appended and is on disk; `None` where nothing was since the start, or
-    /// was taken back.
+    /// The last appended entry that is on disk; `None` after a start or a truncation.
     pub(crate) fn kept(&self) -> Option<LogId> {
         *self.owner.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -269,7 +268,7 @@ impl Storage {
         self.owner.transactions.load(Ordering::Relaxed)
     }
 
-    /// Takes nothing more; what waits is written, and then the disk closed.
+    /// Refuses new work, writes the pending work, and closes the disk.
     pub(crate) fn close(&self) {
         let mut waiting = self.owner.lock();
         waiting.closed.get_or_insert(ReplicationError::Stopping);
@@ -278,11 +277,11 @@ impl Storage {
         self.owner.emptied.notify();
     }
 
-    /// Waits until the disk is closed, where it has a thread.
+    /// Waits until the disk is closed, if it has a thread.
     pub(crate) fn join(&self) {
         let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(thread) = thread {
-            // The thread catches its panics, and has told of them.
+            // The thread catches its panics, and has reported them.
             let _ = thread.join();
         }
     }

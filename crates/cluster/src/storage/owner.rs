@@ -19,7 +19,7 @@ use crate::overlay::Overlay;
 use crate::raft::LogId;
 use crate::{Error, payload};
 
-/// What the owner shares with its handle.
+/// The state that the owner shares with its handle.
 pub(super) struct Owner {
     queue: Mutex<Queue>,
     arrived: Condvar,
@@ -204,8 +204,7 @@ impl Owner {
                 tracing::error!("disk full: this HSM stops without its last records of key use");
             }
             Err(error) => {
-                // What the disk has is not known. Nobody may be told anything any more: the handler
-                // ends the process.
+                // The disk's content is unknown, so no caller may get an answer. The handler ends the process.
                 (self.fatal)(&error);
                 self.lock().closed = Some(ReplicationError::Storage(error.to_string()));
             }

@@ -18,11 +18,11 @@ use tokio::time::Instant;
 use super::AuditWork;
 use super::transaction::{Transaction, Work};
 
-/// Applied rows wait at most so long for company: longer, and writing them would hold up the log for longer.
+/// Applied rows wait at most this long to be batched. A larger batch would hold up the log for longer.
 const APPLIED_DELAY: Duration = Duration::from_millis(100);
-/// So many bytes of applied rows wait for nobody.
+/// This many bytes of applied rows are written at once.
 const APPLIED_BYTES_ENOUGH: usize = 4 * 1024 * 1024;
-/// Nor do so many bytes of key-use records.
+/// So are this many bytes of key-use records.
 const USES_BYTES_ENOUGH: usize = AUDIT_QUEUE_BYTES_MAX / 16;
 const AUDIT_DELAY: Duration = Duration::from_millis(AUDIT_DELAY_MS_MAX);
 /// The owner looks for room on a full disk this often.
@@ -30,7 +30,7 @@ const LOOK_FOR_ROOM: Duration = Duration::from_millis(250);
 /// This many pieces of work may wait for a full disk before keys are refused.
 const WAITING_MAX: usize = 100_000;
 
-/// What the owner does next.
+/// The owner's next step.
 pub(super) enum Next {
     Write(Box<Transaction>),
     LookForRoom,
@@ -39,7 +39,7 @@ pub(super) enum Next {
     End,
 }
 
-/// All that waits for the disk.
+/// All pending disk work.
 #[derive(Default)]
 pub(super) struct Queue {
     work: VecDeque<Work>,

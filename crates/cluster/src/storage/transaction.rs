@@ -11,7 +11,7 @@ use super::{AuditWork, Incoming, Installed};
 use crate::disk::{Batch, SnapshotSource};
 use crate::raft::TypeConfig;
 
-/// What is to be done, in order.
+/// A piece of disk work.
 pub(super) enum Work {
     Truncate(u64, oneshot::Sender<()>),
     Append(Vec<LogRow>, LogFlushed<TypeConfig>),
@@ -25,22 +25,22 @@ pub(super) enum Work {
     },
     Uses(Vec<u8>),
     Event(Box<ChangeRecord>),
-    /// What the audit log is to do besides, and who waits for it.
+    /// An audit command, and its waiting caller.
     Audit(AuditWork, oneshot::Sender<()>),
     Purge(Position),
-    /// Everything before is to be on disk.
+    /// Waits until all earlier work is on disk.
     Flush(oneshot::Sender<()>),
     Snapshot(oneshot::Sender<Option<SnapshotSource>>),
     Install(Position, Incoming, oneshot::Sender<Installed>),
 }
 
 impl Work {
-    /// Whether it is of the log or the vote, for which somebody waits.
+    /// Whether it writes the log or the vote, which a caller waits for.
     pub(super) fn is_of_log(&self) -> bool {
         matches!(self, Self::Truncate(..) | Self::Append(..) | Self::Vote(..))
     }
 
-    /// Whether all that came before it is to be written first.
+    /// Whether all earlier work must be written first.
     pub(super) fn needs_all(&self) -> bool {
         matches!(self, Self::Audit(..) | Self::Flush(_) | Self::Snapshot(_) | Self::Install(..))
     }
@@ -68,10 +68,10 @@ pub(super) struct Transaction {
 }
 
 impl Transaction {
-    /// Gives the work back where it has to wait for the next transaction.
+    /// Gives the work back if it has to wait for the next transaction.
     pub(super) fn add(&mut self, work: Work) -> Option<Work> {
         match work {
-            // A transaction takes back before it appends.
+            // A transaction truncates before it appends.
             Work::Truncate(from, done) => {
                 if self.written {
                     return Some(Work::Truncate(from, done));

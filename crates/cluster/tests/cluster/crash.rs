@@ -1,5 +1,5 @@
-//! Processes that die: by SIGKILL at any moment, and by themselves when the disk is full. What they
-//! had answered must be there afterwards, and nothing half.
+//! Processes that die: by SIGKILL at any moment, and by themselves when the disk is full. Every acknowledged change
+//! must be there afterwards, and nothing half.
 //!
 //! The dying process is this test's own binary, run again for one test with a folder in its
 //! environment. It says on its standard output what has been answered.
@@ -60,7 +60,7 @@ fn the_process_that_writes_until_it_dies() {
     });
 }
 
-/// Starts the writer, under `shell` where given, which must end with `exec "$0" "$@"`.
+/// Starts the writer, under `shell` if given, which must end with `exec "$0" "$@"`.
 fn writer(path: &Path, owner: Owner, shell: Option<&str>) -> Child {
     let binary = std::env::current_exe().unwrap();
     let mut process = match shell {
@@ -82,7 +82,7 @@ fn writer(path: &Path, owner: Owner, shell: Option<&str>) -> Child {
         .unwrap()
 }
 
-/// What the writer has said.
+/// The writer's output.
 #[derive(Default)]
 struct Said {
     created: BTreeMap<Handle, String>,

@@ -1,4 +1,4 @@
-//! Backups: described, made on demand, changed, deleted and taken back, copied to other regions, shared.
+//! The backup operations: describe, create, modify, delete, undelete, copy and share.
 
 use strongroom_aws::document::{Document, Members};
 use strongroom_aws::input::{Input, TAGS_MAX, missing};
@@ -24,7 +24,7 @@ pub(super) fn not_found(id: &str) -> ApiError {
     ApiError::not_found(format!("The requested backup {} does not exist.", shown(id)))
 }
 
-/// A backup of the caller's account. Another account's is not told apart from none.
+/// A backup of the caller's account. Another account's looks like a missing one.
 pub(super) fn of_account(state: &Transaction<'_>, call: &Call<'_>, id: &str) -> Result<Backup> {
     let found = Backup::find(state, id)?;
     found.filter(|backup| backup.account == call.caller.account).ok_or_else(|| not_found(id))
@@ -115,7 +115,7 @@ pub(super) fn describe(
         }
     }
     let others = input.truth("Shared")?.unwrap_or(false);
-    // The newest first, unless it is said otherwise.
+    // Newest first by default.
     let ascending = input.truth("SortAscending")?.unwrap_or(false);
     let mut backups = Backup::all(state)?;
     backups.retain(|backup| {
@@ -181,8 +181,7 @@ pub(super) fn create(
     reply(api, state, &backup)
 }
 
-/// Has a cluster backed up, before whatever is to be done with it after this. Where a backup is under way
-/// already, it is that one.
+/// Schedules a backup ahead of the cluster's later tasks, or returns the one already under way.
 pub(crate) fn schedule(
     state: &Transaction<'_>,
     cluster: &Cluster,

@@ -1,4 +1,4 @@
-//! Clusters: made, described, changed, given their owner, deleted.
+//! The cluster operations: create, describe, modify, initialise and delete.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ pub(super) fn named(state: &Transaction<'_>, call: &Call<'_>, input: Input<'_>) 
     of_account(state, call, id)
 }
 
-/// A cluster of the caller's account. Another account's is not told apart from none.
+/// A cluster of the caller's account. Another account's looks like a missing one.
 pub(super) fn of_account(state: &Transaction<'_>, call: &Call<'_>, id: &str) -> Result<Cluster> {
     let found = Cluster::find(state, id)?;
     found
@@ -60,7 +60,7 @@ pub(super) fn create(
         ApiError::invalid(format!("Clusters of type {hsm_type} cannot be created in this region."))
     })?;
     let mode = match (&backup, mode) {
-        // "The mode must match": of the cluster that was backed up.
+        // "The mode must match" that of the cluster that was backed up.
         (Some(backup), Some(asked)) if asked != backup.mode => {
             return Err(ApiError::invalid(format!(
                 "The backup {} is of a cluster in mode {}, not {asked}.",
@@ -230,7 +230,7 @@ pub(super) fn modify(
     reply(api, state, &cluster)
 }
 
-/// Another HSM type: what the cluster holds changes while its HSMs go on serving.
+/// Changes the HSM type, and so the cluster's capacity, while its HSMs keep serving.
 fn change_type(
     api: &Api,
     state: &Transaction<'_>,
@@ -363,7 +363,7 @@ fn is_certificate_text(text: &str) -> bool {
     text.len() <= CERTIFICATE_CHARS_MAX && text.bytes().all(sound)
 }
 
-/// What a cluster that is being deleted cannot do.
+/// Refuses a cluster that is being deleted.
 pub(super) fn not_going(cluster: &Cluster) -> Result<()> {
     if cluster.state == ClusterState::DeleteInProgress {
         let message = format!("The cluster {} is being deleted.", cluster.id);

@@ -41,7 +41,7 @@ pub(super) fn create(
     let wanted = Wanted { cluster: &cluster, kept: parked.as_deref(), zone, subnet_id: &subnet_id };
     let (address, address_v6) = address(api, state, &wanted, asked)?;
     let hsm = Hsm {
-        // The HSM that was kept for this has the keys, and its id.
+        // A parked HSM has the keys, and keeps its id.
         id: match &parked {
             Some(id) => id.clone(),
             None => ids::new_base32("hsm-")?,
@@ -175,14 +175,14 @@ pub(super) fn delete(
         )));
     }
     if hsm.state != HsmState::DeleteInProgress {
-        // While its keys are there. What it could not have been backed up with is nothing to wait for.
+        // Back up while its keys still exist, if a backup is possible.
         if api.shelf.is_some()
             && cluster.state == ClusterState::Active
             && hsm.state == HsmState::Active
         {
             backups::schedule(state, &cluster, call.now_ms)?;
         }
-        // What else was to be done with it need not be.
+        // Its other tasks are no longer needed.
         Task::forget(state, &hsm.id)?;
         hsm.state = HsmState::DeleteInProgress;
         hsm.message = None;

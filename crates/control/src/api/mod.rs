@@ -1,8 +1,7 @@
-//! The 18 operations of `cloudhsmv2`, and one that AWS does not have: who may do what, and what it says.
+//! The 18 operations of `cloudhsmv2`, and one that AWS lacks, with their permissions.
 //!
-//! In: a caller whose signature has been checked, an operation's name and its input. Everything in the
-//! input is checked before anything happens. Out: the operation's output, or AWS's error. What takes
-//! time is only put into the journal here.
+//! In: a caller whose signature has been checked, an operation's name and its input. Everything in the input is checked
+//! before anything happens. Out: the operation's output, or AWS's error. Slow work goes into the journal.
 
 pub(crate) mod backups;
 mod clusters;
@@ -32,18 +31,18 @@ use crate::work::Wake;
 /// An invocation's id of SDKs is a UUID; longer ones are not remembered.
 const INVOCATION_CHARS_MAX: usize = 64;
 
-/// What answers calls.
+/// Answers the API's calls.
 pub(crate) struct Api {
     pub(crate) state: Arc<State>,
     pub(crate) file: Arc<RegionFile>,
     pub(crate) identity: Arc<Identity>,
     pub(crate) provisioner: Arc<dyn Provisioner>,
-    /// `None` where the region makes no backups.
+    /// `None` if the region makes no backups.
     pub(crate) shelf: Option<Arc<Shelf>>,
     pub(crate) wake: Wake,
 }
 
-/// Who calls.
+/// An authenticated caller.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     pub(crate) account: String,
@@ -68,7 +67,7 @@ pub(crate) struct Call<'a> {
     pub(crate) caller: &'a Caller,
     pub(crate) operation: &'a str,
     pub(crate) input: &'a Document,
-    /// What the input was read from.
+    /// The raw input.
     pub(crate) body: &'a [u8],
     /// The SDK's id of the call, which all its attempts carry.
     pub(crate) invocation: Option<&'a str>,
@@ -82,7 +81,6 @@ type Reading = fn(&Api, &Transaction<'_>, &Call<'_>, Input<'_>) -> Result<Docume
 /// Changes, and answers.
 type Changing = fn(&Api, &Transaction<'_>, &Call<'_>, Input<'_>) -> Result<Document>;
 
-/// An operation.
 enum Operation {
     Reads(Reading),
     Changes(Changing),

@@ -1,5 +1,4 @@
-//! Pages: what comes next is an opaque token that only this region can make, and that is good only for
-//! the same question of the same account.
+//! Paging. Only this region can make a page token, and it is valid only for the same request and account.
 
 use strongroom_aws::document::Members;
 use strongroom_aws::input::Input;
@@ -9,16 +8,16 @@ use super::{Call, Result};
 use crate::api_error::ApiError;
 use crate::state::State;
 
-/// Which part of a list is asked for.
+/// The requested part of a list.
 pub(super) struct Page<'a> {
     tokens: Tokens<'a>,
     size: usize,
-    /// The last item that was given before.
+    /// The previous page's last item.
     after: Option<String>,
 }
 
 impl<'a> Page<'a> {
-    /// Of a call's input.
+    /// Reads the paging members of a call's input.
     ///
     /// # Errors
     /// The token belongs to another request.
@@ -50,8 +49,8 @@ impl<'a> Page<'a> {
         Ok(page)
     }
 
-    /// The page of a list, and the token of what follows in the output. The items are in the order of
-    /// their names, so that a page goes on behind an item that is gone by now.
+    /// Cuts a page from a list, and adds the next token to the output. Items are sorted by name, so paging survives a
+    /// deleted item.
     pub(super) fn cut<T>(
         &self,
         items: Vec<T>,

@@ -1,4 +1,4 @@
-//! The model's structures, of the rows.
+//! Builds the model's structures from rows.
 
 use strongroom_aws::document::{Document, Members};
 

@@ -1,21 +1,21 @@
 //! Resource policies: with which accounts a backup is shared.
 //!
-//! IAM's language as far as a backup needs it: who (an account, or a user of one) may do what. Conditions and
-//! the like are refused when the policy is put: one that counted for less than it says would share more.
+//! IAM's language as far as a backup needs it: who (an account, or a user of one) may do what. A policy with conditions
+//! is refused, because ignoring them would share too much.
 
 use serde_json::Value;
 
 use super::Caller;
 use crate::state::Backup;
 
-/// What can be shared.
+/// The actions that can be shared.
 const ACTIONS: [&str; 2] = ["CreateCluster", "DescribeBackups"];
 const MEMBERS: [&str; 5] = ["Sid", "Effect", "Principal", "Action", "Resource"];
 
 /// Whether a policy is one that [`allows`] understands in full.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The reason for the refusal.
 pub(super) fn check(policy: &str) -> Result<(), &'static str> {
     let policy = strongroom_files::json::value(policy.as_bytes()).map_err(|_| "it is not JSON")?;
     let policy = policy.as_object().ok_or("it is not a JSON object")?;

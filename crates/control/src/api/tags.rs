@@ -10,7 +10,7 @@ use crate::state::{Transaction, tags};
 
 const PAGE_MAX: i64 = 100;
 
-/// The resource that an input names, where the caller's account has it.
+/// The resource that an input names, if the caller's account has it.
 fn resource<'a>(state: &Transaction<'_>, call: &Call<'_>, input: Input<'a>) -> Result<&'a str> {
     let id = input.must_match("ResourceId", "(?:cluster|backup)-[2-7a-zA-Z]{11,16}", |id| {
         ids::is_base32_id(id, "cluster-") || ids::is_base32_id(id, "backup-")
@@ -61,7 +61,7 @@ pub(super) fn list(
     let page = Page::of(&api.state, call, input, PAGE_MAX)?;
     let id = resource(state, call, input)?;
     let found: Vec<_> = tags::of(state, id)?.into_iter().enumerate().collect();
-    // Keys are too long for a token: what was given is told by its number.
+    // Keys are too long for a token, so it holds a position.
     let (found, out) = page.cut(found, |(number, _)| format!("{number:03}"), Members::default());
     let found: Vec<_> = found.into_iter().map(|(_, tag)| tag).collect();
     Ok(out.with("TagList", shapes::tag_list(&found)).done())

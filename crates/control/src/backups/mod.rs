@@ -1,8 +1,8 @@
 //! Backups as the region has them: files that only HSMs can open.
 //!
-//! - [`Backups`]: what a provisioner does: have an HSM make one, have another begin from it.
-//! - [`BackupSettings`]: what the region file says of them.
-//! - [`Shelf`]: where the files are, and how they come from other regions.
+//! - [`Backups`]: the provisioner's operations to make and restore one.
+//! - [`BackupSettings`]: the region file's settings.
+//! - [`Shelf`]: if the files are, and how they come from other regions.
 
 mod settings;
 mod shelf;
@@ -15,24 +15,24 @@ use std::path::Path;
 use crate::provisioner::{Failure, HsmPlace};
 use crate::region_file::JoinPolicy;
 
-/// What runs HSMs, where it is about backups. Each step can be repeated.
+/// A provisioner's backup operations. Each can be repeated.
 pub trait Backups: Send + Sync {
-    /// Has an HSM of the cluster write a backup, replacing the file.
+    /// Tells an HSM of the cluster to write a backup, replacing the file.
     ///
     /// # Errors
     /// The backup failed.
     fn back_up(&self, cluster_id: &str, file: &Path) -> Result<(), Failure>;
 
-    /// What a backup says of itself.
+    /// Reads a backup's public metadata.
     ///
     /// # Errors
     /// The file is not a backup.
     fn describe(&self, file: &Path) -> Result<BackupFacts, String>;
 
-    /// Has the first HSM of a cluster begin with what is in a backup, and serve.
+    /// Restores a backup on a cluster's first HSM, which then serves.
     ///
     /// # Errors
-    /// Why it does not yet: the shares of a security domain may be missing.
+    /// If it does not serve yet. Shares of a security domain may be missing.
     fn restore_hsm(
         &self,
         cluster_id: &str,
@@ -42,7 +42,7 @@ pub trait Backups: Send + Sync {
     ) -> Result<(), Failure>;
 }
 
-/// What a backup says of itself.
+/// A backup's public metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupFacts {
     /// The cluster's mode: `FIPS` or `NON_FIPS`.

@@ -1,4 +1,4 @@
-//! What the region file says of backups.
+//! The region file's backup settings.
 
 use std::path::PathBuf;
 
@@ -24,7 +24,7 @@ pub(crate) struct BackupSettings {
     /// A second place for backups, which supplies any that the folder lacks.
     #[serde(default)]
     pub(crate) bucket: Option<BucketSettings>,
-    /// A cluster is backed up when its newest backup is so old.
+    /// A cluster is backed up when its newest backup is this old.
     #[serde(default = "hours")]
     pub(crate) every_hours: u64,
     /// Regions that backups can be copied to.
@@ -50,7 +50,7 @@ pub(crate) struct OtherRegion {
 }
 
 impl BackupSettings {
-    /// What is wrong, in words.
+    /// Checks the settings.
     pub(crate) fn check(&self, region: &str) -> Result<(), String> {
         if !(1..=HOURS_MAX).contains(&self.every_hours) {
             return Err("`every_hours` must be between 1 and 8760".to_owned());

@@ -26,7 +26,7 @@ const ARRIVALS_EVERY: Duration = Duration::from_secs(10);
 const PARTIAL: &str = "partial";
 const ARRIVALS: &str = "arrivals";
 const LETTER: &str = "json";
-/// 50 tags of 384 characters, and some.
+/// Room for 50 tags of 384 characters, and a margin.
 const LETTER_BYTES_MAX: u64 = 256 * 1024;
 
 /// The region's backups.
@@ -45,11 +45,11 @@ enum Place {
     Bucket(Box<Bucket>),
 }
 
-/// What another region says of a backup that it has copied here.
+/// The metadata of a backup that another region has copied here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Arrival {
-    /// Of both regions.
+    /// The account, the same in both regions.
     pub(crate) account: String,
     pub(crate) source_region: String,
     pub(crate) source_backup: String,
@@ -62,7 +62,7 @@ pub(crate) struct Arrival {
 }
 
 impl Shelf {
-    /// Opens the folder, made where it is missing.
+    /// Opens the folder, made if it is missing.
     pub(crate) fn open(folder: &Path) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(folder.join(ARRIVALS))?;
         Ok(Self {
@@ -94,12 +94,12 @@ impl Shelf {
         Ok(self)
     }
 
-    /// A backup's file, where it is at hand.
+    /// The path of a backup's local file.
     pub(crate) fn file(&self, backup_id: &str) -> PathBuf {
         self.folder.join(backup_id)
     }
 
-    /// The same, brought from the bucket where the folder has lost it.
+    /// The same, brought from the bucket if the folder has lost it.
     pub(crate) fn fetch(&self, backup_id: &str) -> io::Result<PathBuf> {
         self.at_hand(backup_id, self.file(backup_id))
     }
@@ -118,7 +118,7 @@ impl Shelf {
         self.file(backup_id).with_extension(PARTIAL)
     }
 
-    /// A backup is whole: it has its name from now on, durably. Again, it stays as it is.
+    /// Durably gives a finished backup its name. Idempotent.
     pub(crate) fn keep(&self, backup_id: &str) -> io::Result<()> {
         self.name(&self.partial(backup_id), backup_id)
     }
@@ -139,7 +139,7 @@ impl Shelf {
         remove(&self.file(backup_id))
     }
 
-    /// Puts a copy of a backup where another region finds it. Again, it is the same copy.
+    /// Puts a copy of a backup where another region finds it. Idempotent.
     pub(crate) fn send(&self, backup_id: &str, region: &str, arrival: &Arrival) -> io::Result<()> {
         let backup = self.fetch(backup_id)?;
         let name = format!("{}-{backup_id}-{}", arrival.source_region, arrival.copied_ms);
@@ -214,7 +214,7 @@ impl Shelf {
         self.folder.join(ARRIVALS).join(name)
     }
 
-    /// An arrival's backup gets an id of this region. Again, nothing is done.
+    /// Gives an arrived backup an id in this region. Idempotent.
     pub(crate) fn take(&self, name: &str, backup_id: &str) -> io::Result<()> {
         if !self.file(backup_id).exists() {
             self.arrived(name)?;
@@ -222,7 +222,7 @@ impl Shelf {
         self.name(&self.arrival(name), backup_id)
     }
 
-    /// An arrival is done with.
+    /// Removes a handled arrival.
     pub(crate) fn forget(&self, name: &str) -> io::Result<()> {
         let letter = format!("{name}.{LETTER}");
         for part in [name, &letter] {
@@ -276,7 +276,7 @@ mod tests {
             east.send("backup-abcdefghijk", "sr-west-1", &arrival()).unwrap();
         }
         assert!(east.send("backup-abcdefghijk", "sr-north-1", &arrival()).is_err());
-        // What is not there whole, or says nothing that makes sense, is not there.
+        // Partial and malformed files are ignored.
         fs::write(west.arrival("half.partial"), b"sea").unwrap();
         fs::write(west.arrival("odd.json"), b"{}").unwrap();
         let found = west.arrivals().unwrap();

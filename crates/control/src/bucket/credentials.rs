@@ -1,8 +1,8 @@
 //! A bucket's credentials: the settings' access key, or those that AWS's own tools would find here.
 //!
 //! Without an access key in the settings: `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`; a role by web identity, as
-//! Kubernetes gives it; a container's role; the machine's role (IMDSv2). What of them ends is asked for again
-//! before it does.
+//! Kubernetes gives it; a container's role; the machine's role (IMDSv2). Temporary credentials are renewed before they
+//! expire.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,14 +20,14 @@ use crate::xml;
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Credentials are renewed this long before they expire.
 const MARGIN_SECONDS: u64 = 300;
-/// Where a machine of AWS's has its role.
+/// The role endpoint of an AWS machine.
 const MACHINE: &str = "http://169.254.169.254";
-/// Where a container of AWS's has its role.
+/// The role endpoint of an AWS container.
 const CONTAINER: &str = "http://169.254.170.2";
-/// More than any of these answers.
+/// The size limit of their answers.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
 
-/// An access key, with the token that belongs to one for a time.
+/// An access key, with its session token if it is temporary.
 pub(super) struct Credentials {
     pub(super) id: String,
     pub(super) secret: Secret,
@@ -45,7 +45,7 @@ enum Source {
 
 /// Fixed credentials, or a source of temporary ones.
 pub(super) struct Provider {
-    /// None where those that are kept last.
+    /// `None` for permanent credentials.
     source: Option<Source>,
     /// With the second since 1970 until which they are used.
     kept: Mutex<Option<(Arc<Credentials>, u64)>>,
@@ -67,7 +67,7 @@ impl Provider {
             })
         });
         let source = lasting.is_none().then(|| Source::find(region, variable));
-        // What answers on this machine's own network knows no proxy; AWS's token service may need one.
+        // Local endpoints bypass the proxy; AWS's token service may need one.
         let agent = match source {
             Some(Source::WebIdentity { .. }) => http::agent(PATIENCE),
             _ => http::local_agent(PATIENCE),
@@ -76,7 +76,7 @@ impl Provider {
         Self { source, kept: Mutex::new(lasting), agent }
     }
 
-    /// Those of now.
+    /// The current credentials.
     ///
     /// # Errors
     /// No source gives credentials.
@@ -165,7 +165,7 @@ impl Source {
     }
 }
 
-/// What such an answer has.
+/// The fields of such an answer.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Given {
@@ -230,7 +230,7 @@ fn body(mut answered: ureq::http::Response<ureq::Body>) -> io::Result<Secret> {
     let status = answered.status();
     let text = answered.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_string();
     let text = Secret::from(text.map_err(io::Error::other)?);
-    // The token service says in its words why not.
+    // The token service's error has a useful message.
     if status.is_success() || text.text().contains("<Message>") {
         Ok(text)
     } else {

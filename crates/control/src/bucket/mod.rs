@@ -1,7 +1,7 @@
-//! A bucket of S3, or of what speaks its API: for backups, which only HSMs can open, and for the trail.
+//! A bucket on S3 or a compatible server: for backups, which only HSMs can open, and for the trail.
 //!
-//! - `request`: one request, signed, sent again where that may help.
-//! - `credentials`: whose they are, where the settings don't say.
+//! - `request`: one request, signed, sent again if that may help.
+//! - `credentials`: the access key, if the settings have none.
 //! - `environment`: the variables that apply to it.
 
 mod credentials;
@@ -24,21 +24,21 @@ use request::{Asked, Service};
 /// A larger backup goes up and down in pieces of this size: S3 wants 5 MiB at least.
 const PIECE_BYTES: u64 = 8 << 20;
 
-/// Where a bucket is, and who asks.
+/// A bucket's location and credentials.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct BucketSettings {
     pub(crate) name: String,
-    /// What its objects' names begin with.
+    /// The prefix of its objects' names.
     #[serde(default)]
     pub(crate) prefix: String,
     /// As in `eu-central-1`.
     #[serde(default)]
     region: Option<String>,
-    /// Of a server that is not AWS's.
+    /// The URL of a server other than AWS's.
     #[serde(default)]
     endpoint: Option<String>,
-    /// Without it, what the environment or the machine's role gives.
+    /// Defaults to the environment's, or the machine's role.
     #[serde(default)]
     access_key_id: Option<String>,
     #[serde(default)]
@@ -73,7 +73,7 @@ impl std::fmt::Debug for BucketSettings {
     }
 }
 
-/// A bucket that answers.
+/// A bucket's client.
 pub(crate) struct Bucket {
     service: Service,
     name: String,
@@ -112,12 +112,12 @@ impl Bucket {
         &self.name
     }
 
-    /// What its objects' names begin with; may be empty.
+    /// The prefix of its objects' names; may be empty.
     pub(crate) fn prefix(&self) -> &str {
         &self.prefix
     }
 
-    /// Puts a file there, in place of what has the name.
+    /// Uploads a file, replacing any object of that name.
     pub(crate) fn put(&self, name: &str, file: &Path) -> io::Result<()> {
         let (mut file, key) = (File::open(file)?, self.key(name));
         if file.metadata()?.len() <= PIECE_BYTES {
@@ -128,7 +128,7 @@ impl Bucket {
             .ok_or_else(|| io::Error::other("the bucket returned no UploadId"))?;
         let sent = self.put_pieces(&key, &upload, &mut file);
         if sent.is_err() {
-            // Pieces without an end cost their owner money.
+            // An unfinished upload costs its owner money.
             let _ = self.service.ask(&Asked::delete(&key, &[("uploadId", &upload)]));
         }
         sent
@@ -148,7 +148,7 @@ impl Bucket {
         }
         let end = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
         let ended = self.service.ask(&Asked::post(key, &[("uploadId", upload)], end.as_bytes()))?;
-        // It may fail after it has begun to answer that all is well.
+        // The server may report an error in a successful response.
         match xml::element(&ended.text(), "Code") {
             Some(code) => Err(io::Error::other(format!("the upload failed to complete: {code}"))),
             None => Ok(()),
@@ -199,7 +199,7 @@ impl Bucket {
         file.sync_all()
     }
 
-    /// Whether there was such an object makes no difference.
+    /// Deletes an object. A missing one is no error.
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
         match self.service.ask(&Asked::delete(&self.key(name), &[])) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),

@@ -1,4 +1,4 @@
-//! One request to S3, signed by Signature Version 4, and sent again where that may help.
+//! One request to S3, signed by Signature Version 4, and sent again if that may help.
 
 use std::io;
 use std::thread;
@@ -20,14 +20,14 @@ use super::PIECE_BYTES;
 use super::credentials::{Credentials, Provider};
 use crate::{http, xml};
 
-/// For one request.
+/// The time-out of one request.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Beyond it the work on backups tries again later.
 const RETRY_PATIENCE: Duration = Duration::from_secs(30);
 const RETRIES_MAX: u32 = 3;
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 
-/// What is asked: each may be asked twice.
+/// A request. Each is safe to repeat.
 #[derive(Clone, Copy)]
 pub(super) struct Asked<'a> {
     method: &'a str,
@@ -65,7 +65,7 @@ impl<'a> Asked<'a> {
     }
 }
 
-/// What came of it.
+/// A response.
 pub(super) struct Answer {
     /// `Content-Length`.
     pub(super) length: Option<u64>,
@@ -80,7 +80,7 @@ impl Answer {
     }
 }
 
-/// A bucket's place, and who asks there.
+/// A bucket's endpoint and credentials.
 pub(super) struct Service {
     /// `https://s3.eu-central-1.amazonaws.com`
     origin: String,
@@ -95,7 +95,7 @@ pub(super) struct Service {
 
 impl Service {
     /// # Errors
-    /// If the endpoint is no URL of a server.
+    /// If the endpoint is not a server's URL.
     pub(super) fn new(
         endpoint: &str,
         bucket: &str,
@@ -121,11 +121,10 @@ impl Service {
         })
     }
 
-    /// Asks, again where the server is busy or does not answer.
+    /// Asks, again if the server is busy or does not answer.
     ///
     /// # Errors
-    /// [`io::ErrorKind::NotFound`] where there is no such object; else what the server says, or why there is
-    /// no answer.
+    /// [`io::ErrorKind::NotFound`] if there is no such object; else what the server says, or why there is no answer.
     pub(super) fn ask(&self, asked: &Asked<'_>) -> io::Result<Answer> {
         let begun = Instant::now();
         let mut pause = FIRST_PAUSE;
@@ -205,7 +204,7 @@ fn refusal(asked: &Asked<'_>, status: u16, answer: &Answer) -> io::Error {
     io::Error::new(kind, words.trim_end().to_owned())
 }
 
-/// What of a request its signature is over, beside its headers.
+/// The signed parts of a request, besides its headers.
 struct Unsigned<'a> {
     method: &'a str,
     /// Encoded, as it is sent.
@@ -218,7 +217,7 @@ struct Unsigned<'a> {
 }
 
 impl Unsigned<'_> {
-    /// Adds the headers that say who asks, when, and for what.
+    /// Adds the signature headers.
     fn sign(&self, headers: &mut Vec<(String, String)>, credentials: &Credentials) {
         let content = hex(digest(&SHA256, self.body).as_ref());
         headers.push(("x-amz-content-sha256".to_owned(), content.clone()));

@@ -56,7 +56,7 @@ impl Server {
         format!("http://{}", self.address)
     }
 
-    /// What was asked until now.
+    /// The requests so far.
     pub(super) fn asked(&self) -> Vec<String> {
         self.asked.lock().unwrap().clone()
     }

@@ -1,5 +1,5 @@
-//! The front: HTTP, signatures, protocols and rates. What is behind it sees only callers who are who
-//! they say they are, and documents of bounded size and depth.
+//! The front: HTTP, signatures, protocols and rates. The layers behind it see only authenticated callers, and documents
+//! of bounded size and depth.
 
 pub(crate) mod operation;
 mod scrapes;
@@ -26,10 +26,10 @@ use crate::region_file::RegionFile;
 use crate::trail::{Called, Trail};
 use crate::{ids, query};
 
-/// The largest body: two certificates of 20,000 characters, or a policy of 20,000, with what is around.
+/// The largest body: two certificates of 20,000 characters, or a policy of 20,000, plus overhead.
 pub(crate) const BODY_BYTES_MAX: usize = 128 * 1024;
 
-/// What answers requests.
+/// Answers requests.
 pub(crate) struct Front {
     file: Arc<RegionFile>,
     api: Api,
@@ -52,18 +52,18 @@ pub(crate) struct Arrived {
     pub(crate) body: Vec<u8>,
 }
 
-/// What is sent back.
+/// A response.
 pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) protocol: Protocol,
     pub(crate) request_id: String,
-    /// What CloudWatch called the error in its first protocol: SDKs show it by that name.
+    /// The error's name in CloudWatch's query protocol, which SDKs show.
     pub(crate) query_error: Option<String>,
     pub(crate) body: Vec<u8>,
 }
 
 impl Answer {
-    /// To a request of which no operation is known.
+    /// Refuses a request whose operation is unknown.
     pub(crate) fn refusal(protocol: Protocol, error: ApiError) -> Self {
         Self::new(protocol, "", new_request_id(), Err(error))
     }
@@ -228,7 +228,7 @@ impl Front {
         let (region, signed_for) = (&self.file.region, service.signed_for());
         let key_id = match sigv4::verify(&request, region, signed_for, now_ms / 1000, secret) {
             Ok(key_id) => key_id,
-            // An account is told of those who name its access key and have not its secret.
+            // Tell the account about callers who name its access key without knowing the secret.
             Err(error) => {
                 let claimed = sigv4::claimed_key(&request).and_then(|id| self.caller(id));
                 let Some(caller) = claimed else { return Err(error) };

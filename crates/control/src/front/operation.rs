@@ -1,4 +1,4 @@
-//! Which operation of which service a request names, and in which protocol.
+//! Finds a request's service, operation and protocol.
 
 use strongroom_aws::document::Document;
 use strongroom_aws::{cbor, json};
@@ -64,7 +64,7 @@ fn serialization(message: &str) -> ApiError {
     ApiError::new(Code::Serialization, message)
 }
 
-/// What a request's first lines say.
+/// The relevant parts of a request's head.
 #[derive(Clone, Copy)]
 pub(crate) struct Head<'a> {
     pub(crate) method: &'a str,
@@ -73,12 +73,12 @@ pub(crate) struct Head<'a> {
     pub(crate) content_type: Option<&'a str>,
     /// The header `smithy-protocol`.
     pub(crate) smithy: Option<&'a str>,
-    /// What a form names.
+    /// A form's action.
     pub(crate) action: Option<&'a str>,
 }
 
 impl<'a> Head<'a> {
-    /// The protocol in which to answer, even where the request is a bad one.
+    /// The protocol in which to answer, even if the request is a bad one.
     pub(crate) fn protocol(self) -> Protocol {
         if self.smithy.is_some() || self.path.starts_with("/service/") {
             Protocol::Cbor

@@ -16,7 +16,7 @@ use crate::metrics::Latest;
 
 const PATH: &str = "/metrics";
 
-/// What answers scrapes.
+/// Answers scrapes.
 pub(crate) struct Scrapes {
     token: Zeroizing<String>,
     latest: Arc<Latest>,

@@ -39,7 +39,7 @@ async fn handle(
         Ok(body) => arrived.body = body,
         Err(error) => {
             let answer = Answer::refusal(arrived.head().protocol(), error);
-            // What else comes is not read, so nothing can follow it on this connection.
+            // The rest of the request is unread, so the connection must close.
             let mut response = response(answer);
             response.headers_mut().insert("connection", "close".parse().expect("a header's value"));
             return response;
@@ -51,7 +51,7 @@ async fn handle(
             .header("content-type", "text/plain; version=0.0.4; charset=utf-8");
         return response.body(Full::new(Bytes::from(text))).expect("headers of plain text");
     }
-    // The state is on a disk, and waits for it.
+    // The answer may block on the disk.
     let protocol = arrived.head().protocol();
     let answered = tokio::task::spawn_blocking(move || front.answer(&arrived)).await;
     let bug = |_| {

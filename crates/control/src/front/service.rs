@@ -2,7 +2,6 @@
 
 use super::operation::Protocol;
 
-/// One of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Service {
     CloudHsm,
@@ -44,7 +43,7 @@ impl Service {
         }
     }
 
-    /// What requests for it are signed for.
+    /// Its name in a signature's scope.
     pub(crate) fn signed_for(self) -> &'static str {
         match self {
             Self::CloudHsm => "cloudhsm",

@@ -171,7 +171,7 @@ fn served() -> (tokio::runtime::Runtime, std::net::SocketAddr) {
     (runtime, address)
 }
 
-/// What comes back for bytes, of which the last part is sent until nobody takes it any more.
+/// Sends bytes and returns the answer. Repeats the last part until the server stops reading.
 fn exchange(
     address: std::net::SocketAddr,
     head: &str,

@@ -48,20 +48,20 @@ pub(crate) struct Event {
     pub(crate) read_only: bool,
     pub(crate) user: Option<String>,
     pub(crate) access_key: Option<String>,
-    /// Types and names of what it is about.
+    /// Types and names of its resources.
     pub(crate) resources: Vec<(String, String)>,
     /// All of it, in CloudTrail's record format.
     pub(crate) record: Value,
 }
 
-/// An event, where it is in the history.
+/// An event with its place in the history.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Found {
     pub(crate) number: i64,
     pub(crate) event: Event,
 }
 
-/// What events can be looked up by.
+/// The attributes for looking up events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Attribute {
     EventId,
@@ -100,7 +100,7 @@ impl Attribute {
     }
 }
 
-/// Which events are looked for: the newest come first.
+/// An event query. The newest events come first.
 pub(crate) struct Lookup<'a> {
     pub(crate) account: &'a str,
     /// Milliseconds since 1970, both included.
@@ -171,8 +171,7 @@ fn resources(db: &Connection, number: i64) -> rusqlite::Result<Vec<(String, Stri
 }
 
 impl Event {
-    /// Writes it: for the first time, or, where it was open, with what came of it. One that is closed
-    /// stays as it is.
+    /// Inserts the event, or adds the result to an open one. A closed event never changes.
     pub(crate) fn write(&self, db: &Connection, open: bool) -> rusqlite::Result<()> {
         let number: Option<i64> = {
             let mut insert = db.prepare_cached(
@@ -229,14 +228,14 @@ impl Event {
         query.query_map((account, count as i64), found)?.collect()
     }
 
-    /// They are in a file.
+    /// Marks events as delivered.
     pub(crate) fn delivered(db: &Connection, events: &[Found]) -> rusqlite::Result<()> {
         let mut update = db.prepare_cached("UPDATE events SET delivered = 1 WHERE number = ?1")?;
         events.iter().try_for_each(|found| update.execute([found.number]).map(drop))
     }
 
-    /// Forgets what is older than `before_ms`; and of an account's, what is beyond `max` of those that
-    /// read, and of those that don't: frequent readers must not push changes out.
+    /// Deletes events before `before_ms`. Each account keeps at most `max` read-only events and `max` others, so that
+    /// frequent readers don't push changes out.
     pub(crate) fn forget(
         db: &Connection,
         account: &str,

@@ -1,5 +1,5 @@
-//! Rows of the trail's files: what is to be written into its folder, which log files no digest names yet,
-//! and each account's newest digest, on which the next one builds.
+//! Rows of the trail's files: pending files, log files that no digest names yet, and each account's newest digest, on
+//! which the next one builds.
 
 use rusqlite::{Connection, OptionalExtension};
 
@@ -50,9 +50,9 @@ impl Outgoing {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LogFile {
     pub(crate) path: String,
-    /// SHA-256 of what it holds, unpacked; hexadecimal.
+    /// SHA-256 of its content, unpacked; hexadecimal.
     pub(crate) hash: String,
-    /// Of its events, milliseconds since 1970.
+    /// Its oldest event's time, in milliseconds since 1970.
     pub(crate) oldest_ms: u64,
     pub(crate) newest_ms: u64,
 }
@@ -84,11 +84,11 @@ impl LogFile {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DigestRow {
     pub(crate) path: String,
-    /// SHA-256 of what it holds, unpacked; hexadecimal.
+    /// SHA-256 of its content, unpacked; hexadecimal.
     pub(crate) hash: String,
     /// Hexadecimal.
     pub(crate) signature: String,
-    /// Up to when it goes, seconds since 1970.
+    /// Its end, in seconds since 1970.
     pub(crate) end_s: u64,
 }
 
@@ -106,7 +106,7 @@ impl DigestRow {
         .optional()
     }
 
-    /// Takes the place of the one before; the log files are named by now.
+    /// Replaces the previous digest, and marks the log files as covered.
     pub(crate) fn keep(&self, db: &Connection, account: &str) -> rusqlite::Result<()> {
         db.execute("DELETE FROM log_files WHERE account = ?1", [account])?;
         let values = (account, &self.path, &self.hash, &self.signature, self.end_s as i64);

@@ -34,7 +34,7 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// `None` of an HSM that has no stream yet.
+    /// `None` for an HSM that has no stream yet.
     pub(crate) fn find(
         db: &Connection,
         cluster_id: &str,
@@ -47,7 +47,7 @@ impl Place {
         .optional()
     }
 
-    /// Keeps it; makes the stream where there is none.
+    /// Keeps it; makes the stream if there is none.
     pub(crate) fn keep(
         &self,
         db: &Connection,
@@ -73,7 +73,7 @@ pub(crate) struct Stream {
     /// Milliseconds since 1970, as all here.
     pub(crate) created_ms: u64,
     pub(crate) bytes: u64,
-    /// Of its first and its last record, and when that came here.
+    /// The times of its first and last record, and of the last one's arrival.
     pub(crate) times: Option<(u64, u64, u64)>,
 }
 
@@ -115,18 +115,18 @@ pub(crate) struct LogRecord {
     pub(crate) message: String,
 }
 
-/// Which records are looked for.
+/// A record query.
 #[derive(Clone, Copy)]
 pub(crate) struct Seek<'a> {
     pub(crate) cluster_id: &'a str,
-    /// From here on, and before there: milliseconds since 1970.
+    /// The range in milliseconds since 1970. Its end is exclusive.
     pub(crate) from_ms: u64,
     pub(crate) to_ms: u64,
     pub(crate) count: usize,
 }
 
 impl Seek<'_> {
-    /// Those of a stream behind a number, or the last ones before it; in the order of the HSM's log.
+    /// A stream's records after a number, or the last ones before it; in the order of the HSM's log.
     pub(crate) fn of_stream(
         &self,
         db: &Connection,
@@ -147,7 +147,7 @@ impl Seek<'_> {
         Ok(found)
     }
 
-    /// Those of all streams behind a time and a number, in the order of their times.
+    /// All streams' records after a time and a number, in the order of their times.
     pub(crate) fn of_group(
         &self,
         db: &Connection,
@@ -199,7 +199,7 @@ impl LogRecord {
         insert.execute((cluster_id, &self.hsm_id, times.0, times.1, &self.message)).map(drop)
     }
 
-    /// Forgets what is older than `before_ms`, and of each stream what is beyond `max`.
+    /// Deletes records before `before_ms`, and keeps at most `max` in each stream.
     pub(crate) fn forget(db: &Connection, before_ms: u64, max: usize) -> rusqlite::Result<()> {
         let mut streams = db.prepare_cached("SELECT cluster_id, hsm_id FROM streams")?;
         let streams = streams.query_map((), |row| Ok((row.get(0)?, row.get(1)?)))?;

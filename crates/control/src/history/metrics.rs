@@ -28,7 +28,7 @@ CREATE TABLE minutes (
 pub(crate) struct Metered {
     pub(crate) cluster_id: String,
     pub(crate) hsm_id: String,
-    /// Of its last value, milliseconds since 1970.
+    /// The time of its last value, in milliseconds since 1970.
     pub(crate) last_ms: u64,
 }
 

@@ -1,4 +1,4 @@
-//! What has happened in the region, for as long as it is kept.
+//! The region's history: events, logs and metrics.
 //!
 //! A database beside the region's state: it is written all the time and loses its old rows, and a region
 //! that has lost its history works as before.
@@ -26,12 +26,12 @@ const VERSION: u32 = 1;
 /// The database.
 pub(crate) struct History {
     writer: Mutex<Connection>,
-    /// So that a long look does not hold up the calls that are to be recorded. `None` in memory.
+    /// A second connection, so that a long query does not block writes. `None` in memory.
     reader: Option<Mutex<Connection>>,
 }
 
 impl History {
-    /// Opens the database, made where it is missing.
+    /// Opens the database, made if it is missing.
     ///
     /// # Errors
     /// If it does not open, or is of a newer program.
@@ -49,10 +49,10 @@ impl History {
         Self { writer: Mutex::new(writer), reader: None }
     }
 
-    /// All or nothing of a change, on disk when this returns.
+    /// Runs a transaction, which is on disk when this returns.
     ///
     /// # Errors
-    /// The change's own, after which nothing has changed; or the database's.
+    /// If the change or the database fails. Nothing has changed then.
     pub(crate) fn change<T, E: From<rusqlite::Error>>(
         &self,
         change: impl FnOnce(&Transaction<'_>) -> Result<T, E>,
@@ -64,8 +64,8 @@ impl History {
         Ok(result)
     }
 
-    /// As [`History::change`], and on disk a while later: for what comes all the time and is worth less than
-    /// the disk's rest. A kill of the process loses nothing, a power cut the last seconds.
+    /// As [`History::change`], but without waiting for the disk, for frequent data of little value. A kill of the
+    /// process loses nothing, a power cut the last seconds.
     ///
     /// # Errors
     /// As [`History::change`].
@@ -86,16 +86,16 @@ impl History {
         changed
     }
 
-    /// What is there, as of one moment.
+    /// Reads a consistent view.
     ///
     /// # Errors
-    /// The database's.
+    /// If the database fails.
     pub(crate) fn read<T, E: From<rusqlite::Error>>(
         &self,
         read: impl FnOnce(&Connection) -> Result<T, E>,
     ) -> Result<T, E> {
         let mut connection = lock(self.reader.as_ref().unwrap_or(&self.writer));
-        // One moment also for a look of several queries.
+        // Several queries must see the same data.
         let transaction = connection.transaction()?;
         read(&transaction)
     }

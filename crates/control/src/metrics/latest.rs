@@ -9,19 +9,19 @@ use crate::observer::Readings;
 /// An HSM that has not been asked for this long counts as gone.
 const FORGOTTEN_MS: u64 = 60_000;
 
-/// What each HSM has said last.
+/// Each HSM's latest readings.
 #[derive(Default)]
 pub(crate) struct Latest(Mutex<BTreeMap<Name, Seen>>);
 
 /// A cluster's id and an HSM's.
 pub(super) type Name = (String, String);
 
-/// A look at an HSM.
+/// One poll of an HSM.
 #[derive(Clone, Default)]
 pub(crate) struct Seen {
     /// When, in milliseconds since 1970.
     pub(crate) at_ms: u64,
-    /// What it has said then, or, where it has said nothing, before.
+    /// Its readings then, or its last ones if it did not answer.
     pub(crate) readings: Option<Readings>,
     pub(crate) answers: bool,
 }
@@ -53,7 +53,7 @@ pub(super) const FAMILIES: [Family; 13] = [
 pub(super) const BOUNDS: std::ops::RangeInclusive<u32> = 4..=24;
 
 impl Latest {
-    /// Notes a look; gives the one before.
+    /// Records a poll, and returns the previous one.
     pub(crate) fn note(
         &self,
         cluster_id: &str,
@@ -76,7 +76,7 @@ impl Latest {
         self.seen(now_ms, text)
     }
 
-    /// What is made of the looks at HSMs that there are.
+    /// Runs `make` on the current HSMs' latest polls.
     pub(super) fn seen<T>(&self, now_ms: u64, make: impl FnOnce(&BTreeMap<Name, Seen>) -> T) -> T {
         let mut all = self.lock();
         all.retain(|_, seen| now_ms.saturating_sub(seen.at_ms) < FORGOTTEN_MS);

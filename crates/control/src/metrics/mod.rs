@@ -1,8 +1,7 @@
-//! What is measured of HSMs: CloudHSM's metrics, by CloudWatch's names, and beside them how busy an HSM
-//! is, which CloudHSM does not tell.
+//! The HSMs' metrics: CloudHSM's, under CloudWatch's names, and load metrics that CloudHSM lacks.
 //!
-//! In: what an HSM says of itself every few seconds. Out: statistics of each minute, kept in the history,
-//! and the newest readings, for Prometheus and for collectors of OTLP.
+//! In: an HSM's readings every few seconds. Out: statistics of each minute, kept in the history, and the newest
+//! readings, for Prometheus and for collectors of OTLP.
 
 mod latest;
 mod otlp;
@@ -15,7 +14,7 @@ use crate::observer::{Latency, Readings};
 /// One metric.
 pub(crate) struct Metric {
     pub(crate) name: &'static str,
-    /// CloudWatch's name of it.
+    /// Its unit, as CloudWatch names it.
     pub(crate) unit: &'static str,
     kind: Kind,
 }
@@ -24,13 +23,13 @@ pub(crate) struct Metric {
 enum Kind {
     /// 1 while the HSM does not answer.
     Unhealthy,
-    /// A value that is so at the time of the reading.
+    /// A gauge.
     Level(fn(&Readings) -> u64),
     /// The same for a value that not every HSM has.
     Optional(fn(&Readings) -> Option<u64>),
     /// How much a counter has risen in a minute.
     PerMinute(fn(&Readings) -> u64),
-    /// Of the time between two readings, what the processor worked, in percent of one core.
+    /// Processor use between two readings, in percent of one core.
     Processor,
     /// How long requests took.
     Latency,
@@ -100,7 +99,7 @@ impl Statistics {
     }
 }
 
-/// What is known of an HSM's minute.
+/// One HSM's statistics for one minute.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Minute {
     /// In the order of [`METRICS`].
@@ -110,8 +109,8 @@ pub(crate) struct Minute {
 }
 
 impl Minute {
-    /// Adds a reading; `None` where the HSM did not answer. What is counted is counted from the reading
-    /// before, and from nothing where the HSM has started since.
+    /// Adds a reading; `None` if the HSM did not answer. Counters count from the previous reading, or from zero after a
+    /// restart.
     pub(crate) fn read(
         &mut self,
         before: Option<&Readings>,
@@ -178,7 +177,7 @@ impl Minute {
     }
 }
 
-/// What came between two readings of an HSM; all of it, where it has started since.
+/// The difference between two readings; all of the second if the HSM has restarted.
 fn since(before: &[Latency], now: &[Latency]) -> Vec<Latency> {
     let count = |latencies: &[Latency], bound: u64| {
         let found = latencies.iter().find(|latency| latency.below_us == bound);

@@ -42,7 +42,7 @@ fn every_seconds() -> u64 {
     EVERY_SECONDS
 }
 
-/// What tells a collector.
+/// Exports to a collector.
 pub(crate) struct Otlp {
     /// The time between two exports.
     pub(crate) every_seconds: u64,
@@ -79,7 +79,7 @@ impl Otlp {
         Ok(Self { every_seconds, agent, url, headers, runtime: runtime.clone(), latest })
     }
 
-    /// Tells the newest readings; waits for no answer.
+    /// Sends the newest readings without waiting for an answer.
     pub(crate) fn tell(&self, now_ms: u64) {
         let Some(request) = self.latest.seen(now_ms, request) else { return };
         let mut asked = Request::post(&self.url);
@@ -120,7 +120,7 @@ fn partial_success(answer: &[u8]) -> Option<(u64, String)> {
         .then(|| (count, message.chars().take(MESSAGE_CHARS_MAX).collect()))
 }
 
-/// An ExportMetricsServiceRequest; none where there is nothing to tell.
+/// An ExportMetricsServiceRequest; none if there is nothing to tell.
 fn request(all: &BTreeMap<Name, Seen>) -> Option<Value> {
     let resources: Vec<Value> = all.iter().map(|(name, seen)| resource(name, seen)).collect();
     (!resources.is_empty()).then(|| json!({ "resourceMetrics": resources }))

@@ -59,7 +59,7 @@ pub(crate) struct Backup {
     /// When it was asked for, by the clock that ages are counted by: HSMs' may be wrong.
     pub(crate) created_ms: u64,
     pub(crate) never_expires: bool,
-    /// Where the cluster is gone; else the cluster's counts.
+    /// Applies once the cluster is gone. Until then the cluster's setting does.
     pub(crate) retention_days: u32,
     pub(crate) hsm_type: String,
     pub(crate) mode: String,
@@ -70,17 +70,17 @@ pub(crate) struct Backup {
     pub(crate) policy: Option<String>,
 }
 
-/// Where a copy is from.
+/// The origin of a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Source {
     pub(crate) copy_ms: u64,
     pub(crate) region: String,
     pub(crate) backup_id: String,
-    /// As it lay among the arrivals.
+    /// Its name among the arrivals.
     pub(crate) arrival: String,
 }
 
-/// Where a backup is in its life.
+/// A backup's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BackupState {
     CreateInProgress,
@@ -163,7 +163,7 @@ impl Backup {
         db.first(&query, values![name], Self::of)
     }
 
-    /// The row as it is now, or a new one.
+    /// Inserts or updates the row.
     pub(crate) fn put(&self, db: &Transaction<'_>) -> Result<()> {
         let source = self.source.as_ref();
         db.execute(
@@ -196,14 +196,14 @@ impl Backup {
         )
     }
 
-    /// Whether it is to be kept no longer, by its cluster's policy.
+    /// Whether its retention has ended.
     pub(crate) fn is_old(&self, db: &Transaction<'_>, now_ms: u64) -> Result<bool> {
         let cluster = Cluster::find(db, &self.cluster_id)?;
         let days = cluster.map_or(self.retention_days, |cluster| cluster.retention_days);
         Ok(self.created_ms + u64::from(days) * DAY_MS <= now_ms)
     }
 
-    /// No row any more.
+    /// Deletes the row.
     pub(crate) fn delete(&self, db: &Transaction<'_>) -> Result<()> {
         db.execute("DELETE FROM tags WHERE resource_id = ?1", values![&self.id])?;
         db.execute("DELETE FROM backups WHERE backup_id = ?1", values![&self.id])
@@ -217,14 +217,14 @@ pub(crate) struct Restore {
 }
 
 impl Restore {
-    /// That of a cluster.
+    /// A cluster's restore, if any.
     pub(crate) fn find(db: &Transaction<'_>, cluster_id: &str) -> Result<Option<Self>> {
         let query = "SELECT backup_id, done FROM restores WHERE cluster_id = ?1";
         let of = |row: &Row| Ok(Self { backup_id: row.get(0)?, done: row.get(1)? });
         db.first(query, values![cluster_id], of)
     }
 
-    /// Whether a cluster is still to begin from a backup.
+    /// Whether a pending restore needs this backup.
     pub(crate) fn needs(db: &Transaction<'_>, backup_id: &str) -> Result<bool> {
         let query = "SELECT 1 FROM restores WHERE backup_id = ?1 AND done = 0 LIMIT 1";
         db.has(query, values![backup_id])
@@ -236,7 +236,7 @@ impl Restore {
         db.execute(row, values![cluster_id, backup_id])
     }
 
-    /// It has.
+    /// Marks the restore as done.
     pub(crate) fn end(db: &Transaction<'_>, cluster_id: &str) -> Result<()> {
         db.execute("UPDATE restores SET done = 1 WHERE cluster_id = ?1", values![cluster_id])
     }
@@ -252,7 +252,7 @@ pub(crate) struct Copy {
 }
 
 impl Copy {
-    /// Those that have not gone yet.
+    /// The pending copies.
     pub(crate) fn all(db: &Transaction<'_>) -> Result<Vec<Self>> {
         let of = |row: &Row| {
             let tags = row.known(2, |text| serde_json::from_str(text).ok())?;
@@ -261,7 +261,7 @@ impl Copy {
         db.rows("SELECT backup_id, region, tags, at_ms FROM copies", values![], of)
     }
 
-    /// A new one; where it is to go already, it goes with these tags.
+    /// Inserts the copy, or updates a pending one's tags.
     pub(crate) fn put(&self, db: &Transaction<'_>) -> Result<()> {
         let tags = serde_json::json!(self.tags).to_string();
         let row = "INSERT INTO copies VALUES (?1, ?2, ?3, ?4) \
@@ -269,7 +269,7 @@ impl Copy {
         db.execute(row, values![&self.backup_id, &self.region, tags, self.at_ms])
     }
 
-    /// It has gone.
+    /// Deletes a finished copy.
     pub(crate) fn delete(&self, db: &Transaction<'_>) -> Result<()> {
         let row = "DELETE FROM copies WHERE backup_id = ?1 AND region = ?2";
         db.execute(row, values![&self.backup_id, &self.region])

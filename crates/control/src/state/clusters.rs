@@ -12,12 +12,12 @@ pub(crate) struct Cluster {
     pub(crate) id: String,
     pub(crate) account: String,
     pub(crate) state: ClusterState,
-    /// What there is to say about the state.
+    /// The state's explanation.
     pub(crate) message: Option<String>,
     pub(crate) hsm_type: String,
-    /// What the type is being changed to.
+    /// The target of a type change.
     pub(crate) next_type: Option<String>,
-    /// The type before, and until when it can be had back, in milliseconds since 1970.
+    /// The previous type and its rollback deadline, in milliseconds since 1970.
     pub(crate) rollback: Option<(String, u64)>,
     /// Whether the network type is DUALSTACK.
     pub(crate) dual_stack: bool,
@@ -36,13 +36,13 @@ pub(crate) struct Cluster {
     pub(crate) cluster_certificate: Option<String>,
     /// PEM, from InitializeCluster on.
     pub(crate) trust_anchor: Option<String>,
-    /// The HSM that is kept, stopped, of a cluster that has none.
+    /// The stopped HSM that keeps the keys of a cluster without HSMs.
     pub(crate) parked_hsm: Option<String>,
     /// Zone and subnet, in the order of the zones.
     pub(crate) subnets: Vec<(String, String)>,
 }
 
-/// Where a cluster is in its life.
+/// A cluster's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ClusterState {
     CreateInProgress,
@@ -136,7 +136,7 @@ impl Cluster {
         Ok(self)
     }
 
-    /// The other address of an HSM that has this one in a subnet.
+    /// The IPv6 address that goes with this one in a subnet.
     pub(crate) fn address_v6(&self, subnet: &Subnet, address: IpAddr) -> Option<Ipv6Addr> {
         let IpAddr::V4(address) = address else { return None };
         subnet.addresses_v6.filter(|_| self.dual_stack).map(|prefix| prefix.beside(address))
@@ -193,7 +193,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The row as it is now. What a cluster is made with does not change.
+    /// Updates the row. Creation settings never change.
     pub(crate) fn update(&self, db: &Transaction<'_>) -> Result<()> {
         db.execute(
             "UPDATE clusters SET state = ?2, message = ?3, retention_days = ?4, csr = ?5, \
@@ -218,7 +218,7 @@ impl Cluster {
         )
     }
 
-    /// No row any more.
+    /// Deletes the row.
     pub(crate) fn delete(&self, db: &Transaction<'_>) -> Result<()> {
         db.execute("DELETE FROM tags WHERE resource_id = ?1", values![&self.id])?;
         db.execute("DELETE FROM clusters WHERE cluster_id = ?1", values![&self.id])

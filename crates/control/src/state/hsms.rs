@@ -12,18 +12,18 @@ pub(crate) struct Hsm {
     pub(crate) cluster_id: String,
     pub(crate) zone: String,
     pub(crate) subnet_id: String,
-    /// `eni-…`: it stays where another HSM takes this one's place.
+    /// `eni-…`: it stays when another HSM takes this one's place.
     pub(crate) eni_id: String,
     pub(crate) address: IpAddr,
-    /// Of a cluster of network type DUALSTACK.
+    /// Only in a DUALSTACK cluster.
     pub(crate) address_v6: Option<Ipv6Addr>,
     pub(crate) state: HsmState,
-    /// What there is to say about the state.
+    /// The state's explanation.
     pub(crate) message: Option<String>,
     pub(crate) created_ms: u64,
 }
 
-/// Where an HSM is in its life.
+/// An HSM's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HsmState {
     CreateInProgress,
@@ -109,7 +109,7 @@ impl Hsm {
         )
     }
 
-    /// The row's state, message and place as they are now.
+    /// Updates the row's state, message and place.
     pub(crate) fn update(&self, db: &Transaction<'_>) -> Result<()> {
         db.execute(
             "UPDATE hsms SET state = ?2, message = ?3, address = ?4, zone = ?5, subnet_id = ?6, \
@@ -131,7 +131,7 @@ impl Hsm {
         db.execute("UPDATE hsms SET hsm_id = ?2 WHERE hsm_id = ?1", values![&self.id, successor])
     }
 
-    /// No row any more.
+    /// Deletes the row.
     pub(crate) fn delete(&self, db: &Transaction<'_>) -> Result<()> {
         db.execute("DELETE FROM hsms WHERE hsm_id = ?1", values![&self.id])
     }

@@ -8,7 +8,7 @@ pub(crate) struct Task {
     pub(crate) number: i64,
     pub(crate) cluster_id: String,
     pub(crate) kind: TaskKind,
-    /// Which HSM it is about, where it is about one.
+    /// Its HSM, if any.
     pub(crate) hsm_id: Option<String>,
     /// The HSM that replaces it.
     pub(crate) successor: Option<String>,
@@ -16,18 +16,18 @@ pub(crate) struct Task {
     pub(crate) attempts: u32,
 }
 
-/// What is to do.
+/// The kinds of task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TaskKind {
     CreateCluster,
     CreateHsm,
     Initialise,
     DeleteHsm,
-    /// Have an HSM run again that does not.
+    /// Restart a stopped HSM.
     RestartHsm,
     ReplaceHsm,
     DeleteCluster,
-    /// Have the HSMs hold what the cluster's next HSM type does.
+    /// Apply the capacity of the cluster's next HSM type.
     ChangeType,
     /// Make the backup of the cluster that is under way.
     BackUp,
@@ -79,7 +79,7 @@ impl Task {
         })
     }
 
-    /// Puts a task at the end of its cluster's.
+    /// Puts a task at the end of its cluster's queue.
     pub(crate) fn add(
         db: &Transaction<'_>,
         cluster_id: &str,
@@ -126,7 +126,7 @@ impl Task {
         db.execute("DELETE FROM journal WHERE task = ?1", values![self.number])
     }
 
-    /// What was to be done with an HSM is not, any more.
+    /// Cancels an HSM's tasks.
     pub(crate) fn forget(db: &Transaction<'_>, hsm_id: &str) -> Result<()> {
         db.execute("DELETE FROM journal WHERE hsm_id = ?1", values![hsm_id])
     }

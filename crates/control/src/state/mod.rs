@@ -1,5 +1,4 @@
-//! What the region has: clusters, HSMs, tags, and the journal of what is under way, in SQLite or
-//! PostgreSQL.
+//! The region's state: clusters, HSMs, tags, and the journal of pending tasks, in SQLite or PostgreSQL.
 //!
 //! A request changes rows and adds a task to the journal in one transaction. A worker changes rows and removes the task
 //! in another. So the next control plane finishes the work of a killed one, and a refused request causes none.
@@ -37,8 +36,8 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// Opens the state in PostgreSQL where there is such a server, else in a file; made where it is missing.
-    /// What the file has goes to the server once.
+    /// Opens or creates the state, in PostgreSQL if configured, else in a file. An existing file's rows move to the
+    /// server once.
     ///
     /// # Errors
     /// If it does not open, is of a newer program, or of another region.
@@ -86,15 +85,15 @@ impl State {
         Ok(Self { database: Mutex::new(database), token_key })
     }
 
-    /// What page tokens are made with.
+    /// The key for page tokens.
     pub(crate) fn token_key(&self) -> &[u8; 32] {
         &self.token_key
     }
 
-    /// All or nothing of a change, on disk when this returns.
+    /// Runs a transaction, which is on disk when this returns.
     ///
     /// # Errors
-    /// The change's own, after which nothing has changed; or the database's.
+    /// If the change or the database fails. Nothing has changed then.
     pub(crate) fn change<T, E: From<DatabaseError>>(
         &self,
         change: impl FnOnce(&Transaction<'_>) -> Result<T, E>,
@@ -109,7 +108,7 @@ impl State {
     /// Reads a consistent view, with the database locked.
     ///
     /// # Errors
-    /// The database's.
+    /// If the database fails.
     pub(crate) fn read<T, E: From<DatabaseError>>(
         &self,
         read: impl FnOnce(&Transaction<'_>) -> Result<T, E>,

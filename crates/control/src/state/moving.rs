@@ -1,4 +1,4 @@
-//! From the file to PostgreSQL, once: a region that has begun with the one goes on with the other.
+//! Moves a region's state from the file to PostgreSQL, once.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -13,12 +13,12 @@ const TABLES: [&str; 10] = [
     "copies",
 ];
 
-/// What the file is called once its rows are elsewhere; empty where there were none.
+/// The file's name after the move. It is an empty file if there were no rows.
 fn moved(file: &Path) -> PathBuf {
     file.with_extension("db.moved")
 }
 
-/// So that a region whose file has lost its `database` does not begin without its clusters.
+/// Keeps a region whose file has lost its `database` from starting without its clusters.
 ///
 /// # Errors
 /// If the state is in PostgreSQL.
@@ -34,10 +34,10 @@ pub(super) fn check_is_here(file: &Path) -> Result<(), Error> {
     )))
 }
 
-/// Takes over what the file has, and notes that the state is not there any more.
+/// Copies the file's rows, and marks the file as moved.
 ///
 /// # Errors
-/// If both have a state, or the databases' own: then nothing has moved.
+/// If both have a state, or a database fails. Nothing has moved then.
 pub(super) fn move_in(to: &mut Database, file: &Path) -> Result<(), Error> {
     let moved = moved(file);
     let noted = Error::io(moved.display().to_string());

@@ -1,5 +1,4 @@
-//! What was answered to requests that change something, so that one whose answer was lost, and that its
-//! SDK sends again, does not happen twice.
+//! Remembers the answers to changes, so that an SDK's retry does not run twice.
 //!
 //! SDKs give each call an id that all its attempts carry (`amz-sdk-invocation-id`).
 
@@ -21,7 +20,7 @@ pub(crate) struct Invocation<'a> {
 }
 
 impl Invocation<'_> {
-    /// What was answered before.
+    /// The earlier answer, if any.
     pub(crate) fn answered(&self, db: &Transaction<'_>) -> Result<Option<Document>> {
         let query = "SELECT reply FROM replies \
             WHERE access_key = ?1 AND invocation = ?2 AND request = ?3";

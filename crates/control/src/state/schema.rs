@@ -2,7 +2,7 @@
 
 use super::backups;
 
-/// The steps, in their order. What has been released is not changed any more.
+/// The steps, in their order. A released step never changes.
 pub(super) const STEPS: [&str; 3] = [SCHEMA, backups::SCHEMA, TYPES_AND_NETWORKS];
 
 const SCHEMA: &str = "

@@ -15,7 +15,7 @@ pub(crate) fn set(db: &Transaction<'_>, resource_id: &str, key: &str, value: &st
     db.execute(row, values![resource_id, key, value])
 }
 
-/// Removes one, where it is there.
+/// Removes one, if it is there.
 pub(crate) fn remove(db: &Transaction<'_>, resource_id: &str, key: &str) -> Result<()> {
     db.execute("DELETE FROM tags WHERE resource_id = ?1 AND key = ?2", values![resource_id, key])
 }

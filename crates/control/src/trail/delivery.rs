@@ -6,8 +6,8 @@
 //!                                                       … the same with .signature behind
 //! ```
 //!
-//! A file is a row first, in the transaction that takes its events off the list: one that a killed process
-//! did not come to write is written by the next, and no event is in two files or in none.
+//! A file is a row first, in the transaction that takes its events off the list. If the process dies before it writes
+//! the file, the next one does, and no event is in two files or in none.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -30,14 +30,14 @@ use crate::error::Error;
 use crate::history::{DigestRow, Event, History, LogFile, Outgoing};
 use crate::ids;
 
-/// In one file; what is more goes into the next.
+/// The most events in one file.
 const EVENTS_MAX: usize = 2_000;
-/// Behind a digest's name, that of its signature.
+/// The suffix of a digest's signature file.
 const SIGNATURE: &str = ".signature";
 const HOUR_S: u64 = 3_600;
 const DAY_S: u64 = 86_400;
 
-/// What writes the files.
+/// Writes the files.
 pub(crate) struct Delivery {
     history: Arc<History>,
     region: String,
@@ -58,8 +58,8 @@ impl Delivery {
         Self { history, region: region.to_owned(), folder, bucket, key_file, key: Mutex::default() }
     }
 
-    /// The bucket's name, and what the names of its objects begin with. Without a bucket the files say that
-    /// they are in one all the same: so they can be checked in any that is called so.
+    /// The bucket's name and prefix. Without a bucket the files still name one, so you can check them in any bucket of
+    /// that name.
     pub(crate) fn bucket(&self) -> (&str, &str) {
         self.bucket.as_ref().map_or((BUCKET, ""), |bucket| (bucket.name(), bucket.prefix()))
     }
@@ -72,7 +72,7 @@ impl Delivery {
         }
     }
 
-    /// What signs the digests.
+    /// The key that signs the digests.
     ///
     /// # Errors
     /// If it does not read, and cannot be made.
@@ -86,10 +86,10 @@ impl Delivery {
         Ok(made)
     }
 
-    /// Puts an account's events into files that are in none yet.
+    /// Writes an account's undelivered events into files.
     ///
     /// # Errors
-    /// The history's, or the folder's.
+    /// If the history or the folder fails.
     pub(crate) fn deliver(&self, account: &str, now_s: u64) -> Result<(), Error> {
         loop {
             let unique = hex(&ids::random::<8>()?);
@@ -121,11 +121,11 @@ impl Delivery {
         }
     }
 
-    /// Signs what was delivered since the last digest: where an hour has gone by since, also where that is
-    /// nothing; and where `now`, where it is something.
+    /// Signs the files delivered since the last digest: every hour, even if there are none, and with `now` at once if
+    /// there are any.
     ///
     /// # Errors
-    /// As [`Delivery::deliver`], or the key's.
+    /// As [`Delivery::deliver`], or if the key fails.
     pub(crate) fn sign(&self, account: &str, now_s: u64, now: bool) -> Result<(), Error> {
         let (before, files) = self.history.read(|db| {
             let files = LogFile::of_account(db, account)?;
@@ -217,10 +217,10 @@ impl Delivery {
         Ok(())
     }
 
-    /// Writes what is to be written.
+    /// Writes the pending files.
     ///
     /// # Errors
-    /// The history's, or the folder's.
+    /// If the history or the folder fails.
     pub(crate) fn write(&self) -> Result<(), Error> {
         while let Some(file) = self.history.read(Outgoing::next)? {
             let path = self.folder.join(&file.path);
@@ -255,7 +255,7 @@ impl Delivery {
     /// Removes the days that are longer ago than `days`.
     ///
     /// # Errors
-    /// The folder's.
+    /// If the folder can't be changed.
     pub(crate) fn forget(&self, account: &str, now_s: u64, days: u64) -> Result<(), Error> {
         let oldest = day(now_s.saturating_sub(days * DAY_S));
         for kind in ["CloudTrail", "CloudTrail-Digest"] {
@@ -301,7 +301,7 @@ fn remove_before(folder: &Path, name: &str, oldest: &str) -> Result<(), Error> {
     for entry in entries {
         let entry = entry.map_err(failed(folder))?;
         let part = entry.file_name();
-        // Nothing that somebody else has put there.
+        // Leave other people's files alone.
         let Some(part) = part.to_str().filter(|part| part.bytes().all(|b| b.is_ascii_digit()))
         else {
             continue;

@@ -1,5 +1,4 @@
-//! What users of HSMs do to one another, as events: marked as a service's own (`AwsServiceEvent`), for no
-//! call of the API has done it.
+//! Events for changes to HSM users. They are marked `AwsServiceEvent`, because no API call made them.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::json;
@@ -24,7 +23,7 @@ const COMMANDS: [(&str, &str); 8] = [
     ("set-quorum-value", "SetQuorumValue"),
 ];
 
-/// Which HSM of which cluster a record comes from.
+/// A record's cluster and HSM.
 pub(crate) struct Origin<'a> {
     pub(crate) region: &'a str,
     pub(crate) account: &'a str,
@@ -32,8 +31,8 @@ pub(crate) struct Origin<'a> {
     pub(crate) hsm_id: &'a str,
 }
 
-/// The event of a record, where it is about users. Each HSM of a cluster has a record of the same
-/// change; their events have the same id.
+/// The event of a record, if it is about users. Each HSM of a cluster has a record of the same change; their events
+/// have the same id.
 pub(crate) fn of_change(origin: &Origin<'_>, change: &ChangeRecord) -> Option<Event> {
     let (_, name) = COMMANDS.iter().find(|(command, _)| *command == change.command)?;
     let Origin { region, account, cluster_id, hsm_id } = *origin;
@@ -88,7 +87,7 @@ pub(crate) fn of_change(origin: &Origin<'_>, change: &ChangeRecord) -> Option<Ev
     Some(event)
 }
 
-/// Of a change of a cluster, as a UUID.
+/// A UUID derived from the cluster and the change.
 fn event_id(cluster_id: &str, change: &ChangeRecord) -> String {
     let named = format!("{cluster_id} {} {} {}", change.index, change.time_ms, change.command);
     let digits = hex(digest(&SHA256, named.as_bytes()).as_ref());

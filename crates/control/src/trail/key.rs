@@ -1,4 +1,4 @@
-//! What signs the trail's digest files: RSA with SHA-256, as `aws cloudtrail validate-logs` checks it.
+//! The key that signs the trail's digest files: RSA with SHA-256, as `aws cloudtrail validate-logs` checks it.
 
 use std::path::Path;
 
@@ -16,7 +16,6 @@ use crate::error::Error;
 /// The length of CloudTrail's fingerprints.
 const FINGERPRINT_CHARS: usize = 32;
 
-/// The key.
 pub(crate) struct TrailKey {
     pair: KeyPair,
 }
@@ -54,7 +53,7 @@ impl TrailKey {
         self.pair.public_key().as_ref()
     }
 
-    /// By which digests name it.
+    /// Its name in digests.
     pub(crate) fn fingerprint(&self) -> String {
         let mut digits = hex(digest(&SHA256, self.public()).as_ref());
         digits.truncate(FINGERPRINT_CHARS);

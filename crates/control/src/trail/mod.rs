@@ -1,9 +1,7 @@
-//! CloudTrail's part: an event for each call of the region's API, and for what users of HSMs do to one
-//! another.
+//! CloudTrail's part: an event for each call of the region's API, and for each change to an HSM user.
 //!
-//! A call that changes something has its event in the history before it is begun, and what came of it
-//! before it is answered: nothing happens without one, whatever ends the process. `api::records` finds
-//! events; [`Delivery`] writes them into files.
+//! The trail records a changing call before it runs, and its result before it answers. So even a crash leaves no change
+//! without an event. `api::records` finds events; [`Delivery`] writes them into files.
 
 mod delivery;
 mod hsm_users;
@@ -25,7 +23,7 @@ use crate::history::{Event, History};
 use crate::ids;
 use crate::region_file::Rate;
 
-/// The trail's name, and that of the bucket which its files say that they are in where the region has none.
+/// The trail's name. Its files also use it as the bucket's name if the region has no bucket.
 pub(crate) const TRAIL: &str = "strongroom";
 const BUCKET: &str = "strongroom-trail";
 
@@ -35,7 +33,7 @@ const REFUSALS: Rate = Rate { per_second: 1, burst: 100 };
 
 type Result<T> = std::result::Result<T, ApiError>;
 
-/// What records calls.
+/// Records calls.
 pub(crate) struct Trail {
     history: Arc<History>,
     region: String,
@@ -50,7 +48,7 @@ pub(crate) struct Called<'a> {
     pub(crate) caller: &'a Caller,
     /// Whether the caller has signed it: else somebody has only named the access key.
     pub(crate) is_proved: bool,
-    /// `None` where it does not read.
+    /// `None` if it is malformed.
     pub(crate) input: Option<&'a Document>,
     pub(crate) from: IpAddr,
     pub(crate) agent: Option<&'a str>,
@@ -60,7 +58,7 @@ pub(crate) struct Called<'a> {
 
 impl Trail {
     /// # Errors
-    /// The history's.
+    /// If the history fails.
     pub(crate) fn new(history: Arc<History>, region: &str) -> rusqlite::Result<Self> {
         let trail = Self {
             history,
@@ -84,7 +82,7 @@ impl Trail {
         answer
     }
 
-    /// Answers a call that changes something, once it is recorded that it is called.
+    /// Records a changing call, then answers it.
     pub(crate) fn changing(
         &self,
         called: &Called<'_>,

@@ -1,4 +1,4 @@
-//! A call in CloudTrail's record format, and in it nothing that is secret.
+//! A call in CloudTrail's record format, without secrets.
 
 use serde_json::{Map, Value, json};
 use strongroom_aws::document::Document;
@@ -8,12 +8,12 @@ use super::Called;
 use crate::api_error::{self, ApiError};
 use crate::history::Event;
 
-/// Of the format, whose members are those below.
+/// The record format's version.
 pub(super) const VERSION: &str = "1.11";
 /// CloudTrail leaves longer parameters out.
 const PARAMETERS_BYTES_MAX: usize = 100 * 1024;
 const AGENT_CHARS_MAX: usize = 1_000;
-/// What CloudTrail writes in the place of a secret.
+/// CloudTrail's placeholder for a secret.
 const HIDDEN: &str = "HIDDEN_DUE_TO_SECURITY_REASONS";
 
 /// A call that is not answered yet.
@@ -72,10 +72,10 @@ pub(super) fn begun(called: &Called<'_>, id: String, region: &str, read_only: bo
     }
 }
 
-/// Adds what came of it.
+/// Adds the call's result.
 pub(super) fn ended(event: &mut Event, answer: &Result<Document, ApiError>) {
     match answer {
-        // What was only read is not repeated.
+        // A read's output is not recorded.
         Ok(_) if event.read_only => {}
         Ok(output) => {
             event.record["responseElements"] = shown(output);
@@ -88,13 +88,13 @@ pub(super) fn ended(event: &mut Event, answer: &Result<Document, ApiError>) {
 /// Adds that it failed.
 pub(super) fn failed(event: &mut Event, code: &str, message: &str) {
     let Value::Object(members) = &mut event.record else { return };
-    // Where CloudTrail has them: before the parameters.
+    // CloudTrail puts them before the parameters.
     let at = members.keys().position(|name| name == "requestParameters").unwrap_or(members.len());
     members.shift_insert(at, "errorCode".to_owned(), code.into());
     members.shift_insert(at + 1, "errorMessage".to_owned(), message.into());
 }
 
-/// A document as events have it: names begin with a small letter. Nothing where there is no member.
+/// A document as events have it: names begin with a small letter. Nothing if there is no member.
 fn shown(document: &Document) -> Value {
     match value("", document) {
         Value::Object(members) if members.is_empty() => Value::Null,
@@ -120,8 +120,7 @@ fn value(name: &str, document: &Document) -> Value {
     }
 }
 
-/// What must not be kept, also where somebody has sent it by mistake: a private key in the place of the
-/// certificate beside it, say.
+/// Whether a value must be hidden, even if it was sent by mistake, such as a private key instead of a certificate.
 fn is_secret(name: &str, text: &str) -> bool {
     let name = name.to_ascii_lowercase();
     name.contains("password") || name.contains("secret") || text.contains("PRIVATE KEY")
@@ -155,7 +154,7 @@ fn find_resources(document: &Document, found: &mut Vec<(String, String)>) {
     }
 }
 
-/// The type of a resource, by its id, and the id without what is around.
+/// A resource's type and bare id.
 fn kind_of(text: &str) -> Option<(&'static str, &str)> {
     let id = text.rsplit('/').next().unwrap_or(text);
     let kinds = [
@@ -163,7 +162,7 @@ fn kind_of(text: &str) -> Option<(&'static str, &str)> {
         ("hsm-", "AWS::CloudHSM::Hsm"),
         ("backup-", "AWS::CloudHSM::Backup"),
     ];
-    // Ids are short; what is not one is in the parameters.
+    // Ids are short. Anything else appears only in the parameters.
     let kind = kinds.iter().find(|(prefix, _)| id.starts_with(prefix) && id.len() <= 32);
     kind.map(|(_, kind)| (*kind, id))
 }

@@ -1,4 +1,4 @@
-//! What an event has, and when it is written.
+//! The content of events, and when they are written.
 
 use serde_json::Value;
 use strongroom_aws::document::Members;

@@ -11,10 +11,10 @@ use crate::state::{Cluster, ClusterState, DatabaseError, Hsm, HsmState, Transact
 const RETENTION_DAYS: u32 = 90;
 
 impl Work {
-    /// Brings the rows of a cluster of `up` to what there is.
+    /// Makes the rows match a cluster of `up`.
     ///
     /// # Errors
-    /// The state's.
+    /// If the state fails.
     pub(super) fn adopt(&self, found: &Found) -> Result<(), Error> {
         let Some(account) = self.file.accounts.first() else { return Ok(()) };
         let (Some(vpc), Some(hsm_type)) = (account.vpcs.first(), self.file.hsm_types.first())
@@ -38,7 +38,7 @@ impl Work {
     }
 }
 
-/// Whether the rows are what there is.
+/// Whether the rows match the HSMs.
 fn are(hsms: &[Hsm], places: &[HsmPlace]) -> bool {
     let is_there = |hsm: &Hsm| {
         places.iter().any(|place| place.hsm_id == hsm.id && place.address == hsm.address)

@@ -1,5 +1,4 @@
-//! Backups by themselves: made when they are due, thrown away when they are old, sent to other regions and
-//! taken in from them.
+//! Automatic backup work: creates due backups, expires old ones, and exchanges copies with other regions.
 
 use std::sync::PoisonError;
 
@@ -89,7 +88,7 @@ impl Work {
         })?)
     }
 
-    /// Whatever is due with backups.
+    /// Runs all backup work that is due.
     pub(crate) fn keep_backups(&self) {
         let (Some(shelf), Some(_)) = (&self.shelf, &self.file.backups) else { return };
         let tried = [
@@ -105,7 +104,7 @@ impl Work {
         }
     }
 
-    /// A cluster is backed up when it has become active, and then every so many hours.
+    /// A cluster is backed up when it has become active, and then at the configured interval.
     fn make_due(&self) -> Result<(), Error> {
         let (now_ms, hours) = ((self.clock)(), self.file.backups.as_ref().map(|it| it.every_hours));
         let age_ms = hours.unwrap_or(u64::MAX).saturating_mul(HOUR_MS);
@@ -134,8 +133,7 @@ impl Work {
         Ok(())
     }
 
-    /// Old ones can be taken back for a week, and then are gone. The last one of a cluster stays, and
-    /// copies do.
+    /// Expires old backups, which you can undelete for a week. A cluster's last backup stays, and so do copies.
     fn throw_away(&self, shelf: &Shelf) -> Result<(), Error> {
         let now_ms = (self.clock)();
         let backups = self.state.read(Backup::all)?;

@@ -1,8 +1,7 @@
-//! The journal's tasks, done by threads: the tasks of one cluster one after another, those of several
-//! side by side; and the watch over what runs.
+//! Runs the journal's tasks on threads, in order within a cluster and in parallel across clusters. Also watches the
+//! HSMs.
 //!
-//! A thread that is lost, with the process, leaves its task in the journal: the next process does it
-//! again from its start, and finds done what was done.
+//! A killed process leaves its task in the journal. The next one runs it again, and skips the finished steps.
 
 mod adopt;
 mod backups;
@@ -22,7 +21,7 @@ use crate::provisioner::Provisioner;
 use crate::region_file::RegionFile;
 use crate::state::{State, Task};
 
-/// How often the journal is looked into without being told to, and what runs is looked at.
+/// The polling interval for the journal and the HSMs.
 const TICK: Duration = Duration::from_secs(1);
 /// The pause after a failed task grows by this much with each attempt.
 const AGAIN_MS: u64 = 500;
@@ -46,7 +45,7 @@ impl Wake {
     }
 }
 
-/// What does the work.
+/// The workers' shared state.
 pub(crate) struct Work {
     pub(crate) state: Arc<State>,
     pub(crate) file: Arc<RegionFile>,
@@ -60,12 +59,12 @@ pub(crate) struct Work {
     /// Clusters that could not be backed up, and until when that is not tried again.
     pauses: Mutex<HashMap<String, u64>>,
     stopped: AtomicBool,
-    /// Wakes the watch for its end alone.
+    /// Wakes the watch only to stop it.
     end: Wake,
 }
 
 impl Work {
-    /// On what the API has.
+    /// Shares the API's state and provisioner.
     pub(crate) fn new(api: &Api, clock: fn() -> u64) -> Self {
         Self {
             state: Arc::clone(&api.state),
@@ -163,7 +162,7 @@ impl Work {
     }
 }
 
-/// The end of a thread's work on a cluster, a panic's too.
+/// Releases the cluster, even after a panic.
 struct End<'a> {
     work: &'a Work,
     cluster_id: &'a str,

@@ -1,5 +1,5 @@
-//! What each kind of task does: first the provisioner's part, which can be repeated, then the change of
-//! the state together with the task's end.
+//! Runs each kind of task: first the provisioner's part, which can be repeated, then the change of the state together
+//! with the task's end.
 
 use super::{AGAIN_MS, AGAIN_MS_MAX, Work};
 use crate::api::backups::schedule;
@@ -10,7 +10,7 @@ use crate::state::{
 };
 use crate::stop_points::stop_point;
 
-/// What the model allows for a StateMessage.
+/// The model's limit for a StateMessage.
 const MESSAGE_CHARS_MAX: usize = 300;
 
 /// How long a change of HSM type can be rolled back.
@@ -89,7 +89,7 @@ impl Work {
         Ok(found)
     }
 
-    /// Where an HSM is to run that has this one's row, or will.
+    /// The place of this HSM or its successor.
     fn place(&self, hsm: &Hsm, hsm_id: &str) -> HsmPlace {
         HsmPlace {
             hsm_id: hsm_id.to_owned(),
@@ -117,7 +117,7 @@ impl Work {
         };
         stop_point("create-hsm:runs");
         let is_first = cluster.state == ClusterState::Uninitialized && cluster.csr.is_none();
-        // A backup brings that of the cluster that was.
+        // A restore brings the original cluster's.
         if is_first || restores {
             self.provisioner.set_quota(&cluster.id, self.quota(&cluster.hsm_type))?;
         }
@@ -231,7 +231,7 @@ impl Work {
         })
     }
 
-    /// The state's change and the task's end in one; nothing where the task was called off meanwhile.
+    /// Changes the state and ends the task in one transaction, unless the task was cancelled.
     pub(super) fn end(
         &self,
         task: &Task,
@@ -267,7 +267,7 @@ impl Work {
     }
 }
 
-/// For a change whose errors are the database's: there are others only without random bytes.
+/// Converts an error that can only be the database's, or a lack of random bytes.
 fn state_error(error: crate::error::Error) -> DatabaseError {
     match error {
         crate::error::Error::State(error) => error,

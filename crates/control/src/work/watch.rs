@@ -1,5 +1,5 @@
-//! The watch: what changes by itself. A cluster becomes active when its owner's admin activates it,
-//! through an HSM; an HSM fails; `strongroom up` grows or shrinks its own cluster.
+//! Watches for changes that no API call made. A cluster becomes active when its owner's admin activates it, through an
+//! HSM; an HSM fails; `strongroom up` grows or shrinks its own cluster.
 
 use std::sync::PoisonError;
 
@@ -63,7 +63,7 @@ impl Work {
         })
     }
 
-    /// After its time, the HSM type before a change can't be had back.
+    /// Forgets the previous HSM type once its rollback time is over.
     fn forget_type_before(&self, cluster: &Cluster) -> state::Result<()> {
         let now_ms = (self.clock)();
         let is_over = |now: &Cluster| now.rollback.as_ref().is_some_and(|(_, ms)| *ms <= now_ms);
@@ -110,7 +110,7 @@ impl Work {
         Ok(())
     }
 
-    /// One whose host was away is as it was.
+    /// Restores the state of an HSM whose host is back.
     fn is_back(&self, hsm_id: &str, cluster_id: &str) -> state::Result<()> {
         self.state.change(|state| {
             let hsms = Hsm::of_cluster(state, cluster_id)?;
@@ -125,7 +125,7 @@ impl Work {
         })
     }
 
-    /// Puts an HSM that has failed into the journal, where it is not in it already.
+    /// Puts an HSM that has failed into the journal, if it is not in it already.
     fn heal(
         &self,
         cluster: &Cluster,
@@ -176,7 +176,7 @@ impl Work {
         })
     }
 
-    /// An HSM that does not start gives its place to a new one, where another one has the keys.
+    /// An HSM that does not start gives its place to a new one, if another one has the keys.
     fn give_up_restarting(&self, cluster: &Cluster) -> state::Result<()> {
         self.state.change(|state| {
             let is_alone = Hsm::of_cluster(state, &cluster.id)?.len() < 2;

@@ -7,10 +7,10 @@ use aws_lc_sys as sys;
 use super::{Failed, Owned, ok};
 use crate::SecretBytes;
 
-/// A number of our own.
+/// An owned number.
 pub(crate) type Number = Owned<sys::BIGNUM>;
 
-/// The number that big-endian `bytes` say.
+/// Parses big-endian `bytes`.
 pub(crate) fn number(bytes: &[u8]) -> Result<Number, Failed> {
     // SAFETY: the bytes are read by their length; a null result makes a new number, ours.
     unsafe { Owned::new(sys::BN_bin2bn(bytes.as_ptr(), bytes.len(), ptr::null_mut())) }

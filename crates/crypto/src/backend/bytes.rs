@@ -1,4 +1,4 @@
-//! Buffers that cross the border: what C allocates, and DER readers and writers.
+//! Buffers that cross the border: C allocations, and DER readers and writers.
 
 use std::mem::MaybeUninit;
 use std::slice;
@@ -49,7 +49,7 @@ pub(super) fn to_der(
     result
 }
 
-/// What `parse` reads from `der`, if it reads all of it.
+/// Runs `parse` on `der`, which it must consume completely.
 pub(super) fn from_der<T>(
     der: &[u8],
     parse: impl FnOnce(*mut sys::CBS) -> Result<T, Failed>,

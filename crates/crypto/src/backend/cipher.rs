@@ -13,7 +13,7 @@ pub(crate) const BLOCK: usize = 16;
 /// The block length of DES in bytes.
 const DES_BLOCK: usize = 8;
 
-/// A cipher in a mode of operation. AES, where it says nothing else.
+/// A cipher in a mode of operation. The cipher is AES unless named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
     /// Each block alone; no IV.
@@ -48,7 +48,7 @@ impl Mode {
     }
 }
 
-/// Which way.
+/// Encryption or decryption.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Direction {
     Encrypt,
@@ -144,7 +144,7 @@ pub(crate) fn chacha20(key: &[u8; 32], counter: u32, nonce: &[u8; 12], data: &[u
     out
 }
 
-/// CMAC (SP 800-38B) of `data` under an AES key, or a triple-DES key where `des3`. One block comes out.
+/// CMAC (SP 800-38B) of `data` under an AES key, or a triple-DES key if `des3`. One block comes out.
 pub(crate) fn cmac(key: &[u8], des3: bool, data: &[u8]) -> Result<SecretBytes, Failed> {
     let mode = if des3 { Mode::Des3Cbc } else { Mode::Cbc };
     let cipher = description(mode, key.len()).ok_or(Failed)?;

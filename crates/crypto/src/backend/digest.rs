@@ -90,7 +90,7 @@ impl Context {
         });
     }
 
-    /// What [`Context::restored`] goes on from; `None` for SHA-3, whose state aws-lc keeps to itself.
+    /// The state for [`Context::restored`]; `None` for SHA-3, whose state aws-lc keeps to itself.
     pub(crate) fn state(&self) -> Option<SecretBytes> {
         // SAFETY: the context is initialised for `hash`, and only read.
         unsafe { save(self.hash, (*self.context.as_ptr()).md_data).ok() }
@@ -147,8 +147,8 @@ pub(crate) fn hmac(
     Ok(length as usize)
 }
 
-/// What an HMAC that goes on from `state` (or from the beginning) gives: its state after `data`, which
-/// is whole blocks of 128 bytes, or with `last` its tag.
+/// Continues an HMAC from `state`, or starts one. Returns its state after `data`, which is whole blocks of 128 bytes,
+/// or with `last` its tag.
 ///
 /// The state is the inner hash between two blocks, as [`save`] has it, key block included. SHA-3, whose state aws-lc keeps to itself, has none.
 pub(crate) fn hmac_part(
@@ -170,7 +170,7 @@ pub(crate) fn hmac_part(
         let at = context.as_ptr();
         let (key_start, engine) = (key.as_ptr().cast(), ptr::null_mut());
         ok(sys::HMAC_Init_ex(at, key_start, key.len(), description(hash), engine))?;
-        // Of nothing: from here on the context counts as one in progress.
+        // An empty update marks the context as in progress.
         ok(sys::HMAC_Update(at, data.as_ptr(), 0))?;
         if let Some(state) = state {
             restore(hash, (&raw mut (*at).md_ctx).cast(), state)?;
@@ -195,7 +195,7 @@ fn chaining_words(hash: Hash) -> Option<(usize, usize)> {
     }
 }
 
-/// The block of a hash of which [`chaining_words`] tells, in bytes.
+/// The block size in bytes for a word width from [`chaining_words`].
 fn block_bytes(width: usize) -> usize {
     16 * width
 }
@@ -428,7 +428,7 @@ pub(crate) fn shake256(data: &[u8], length: usize) -> SecretBytes {
     keccak(unsafe { sys::EVP_shake256() }, &[data], length)
 }
 
-/// `length` is the hash's own, or any where it is extendable.
+/// `length` is the hash's own, or any if it is extendable.
 fn keccak(description: *const sys::EVP_MD, parts: &[&[u8]], length: usize) -> SecretBytes {
     let mut out = SecretBytes::zeroed(length);
     // SAFETY: a fresh context is ours and initialised with a static description; the parts are read

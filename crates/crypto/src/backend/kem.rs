@@ -44,7 +44,7 @@ impl MlKem {
         })
     }
 
-    /// A public key. That its coefficients are in range is checked when it is used.
+    /// A public key. Its coefficients are range-checked at use.
     pub(crate) fn from_public(public: &[u8; PUBLIC_BYTES]) -> Result<Self, Failed> {
         // SAFETY: the key is read by its length and copied; the new object is ours.
         unsafe {

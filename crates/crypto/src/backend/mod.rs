@@ -92,8 +92,8 @@ impl<T: Release> Owned<T> {
         NonNull::new(object).map(Self).ok_or_else(failed)
     }
 
-    /// The object, valid as long as `self` is. C's types are not const-correct, so it is `*mut`:
-    /// what a call may do to a shared object is said where it is called.
+    /// The object, valid as long as `self` is. C's types are not const-correct, so it is `*mut`: each call site says
+    /// what it may do to a shared object.
     pub(crate) fn as_ptr(&self) -> *mut T {
         self.0.as_ptr()
     }
@@ -113,8 +113,8 @@ impl<T: Release> Drop for Owned<T> {
     }
 }
 
-/// Overwrites `bytes` with zeros that the compiler may not leave out. (`zeroize` writes a byte at
-/// a time; this is a `memset`, which counts at 16 KiB.)
+/// Overwrites `bytes` with zeros that the compiler may not leave out. (`zeroize` writes a byte at a time; this is a
+/// `memset`, which matters at 16 KiB.)
 pub(crate) fn cleanse(bytes: &mut [u8]) {
     // SAFETY: pointer and length are those of a writable slice.
     unsafe { sys::OPENSSL_cleanse(bytes.as_mut_ptr().cast(), bytes.len()) }
@@ -129,8 +129,8 @@ pub(crate) fn cleanse_vec(bytes: &mut Vec<u8>) {
     unsafe { sys::OPENSSL_cleanse(spare.as_mut_ptr().cast(), spare.len()) }
 }
 
-/// A vector of what `write` puts into a buffer of `capacity` bytes, which needn't be zeroed first:
-/// that counts at 16 KiB.
+/// A vector of what `write` puts into a buffer of `capacity` bytes, which needn't be zeroed first: that matters at 16
+/// KiB.
 ///
 /// # Safety
 /// When `write` returns `Ok(length)`, it has initialised the first `length` bytes, and `length`
@@ -170,7 +170,7 @@ pub(crate) fn ed25519_verify(public: &[u8; 32], message: &[u8], signature: &[u8;
 
 #[cfg(test)]
 pub(crate) mod testing {
-    //! What tests of all modules share.
+    //! Shared test helpers.
 
     /// The bytes that `text` says in hex.
     pub(crate) fn hex(text: &str) -> Vec<u8> {

@@ -111,7 +111,7 @@ pub(crate) fn ec_to_spki(ec: &EcKey) -> Result<Vec<u8>, Failed> {
     public_der(&wrap_ec(ec)?)
 }
 
-/// What RSA-OAEP depends on beside the key.
+/// RSA-OAEP's parameters.
 pub(crate) struct Oaep<'a> {
     pub(crate) hash: Hash,
     pub(crate) mgf: Hash,

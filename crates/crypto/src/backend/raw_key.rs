@@ -16,7 +16,7 @@ pub(crate) struct RawKey {
     scheme: Scheme,
 }
 
-/// Whose key it is.
+/// The library that holds the key.
 enum Holder {
     AwsLc(Owned<sys::EVP_PKEY>),
     SlhDsa(SlhDsaKey),
@@ -27,7 +27,7 @@ unsafe impl Send for RawKey {}
 // SAFETY: through a shared reference it is only read; its reference count is atomic.
 unsafe impl Sync for RawKey {}
 
-/// aws-lc's number of a scheme; `None` of SLH-DSA, which it lacks.
+/// aws-lc's number of a scheme; `None` for SLH-DSA, which it lacks.
 fn nid(scheme: Scheme) -> Option<c_int> {
     Some(match scheme {
         Scheme::Ed25519 => sys::EVP_PKEY_ED25519,
@@ -42,8 +42,8 @@ fn nid(scheme: Scheme) -> Option<c_int> {
     })
 }
 
-/// What stands before the seed in a PKCS#8 key that holds nothing else (RFC 9935 and RFC 9881,
-/// section 6): version 0, the algorithm, and an octet string that holds `[0]` with the seed.
+/// The bytes before the seed in a PKCS#8 key that holds nothing else (RFC 9935 and RFC 9881, section 6): version 0, the
+/// algorithm, and an octet string that holds `[0]` with the seed.
 fn seed_prefix(scheme: Scheme) -> [u8; 22] {
     let (branch, set) = match scheme {
         Scheme::MlKem512 => (0x04, 0x01),
@@ -114,7 +114,7 @@ impl RawKey {
         Ok(Self { key: Holder::AwsLc(key), scheme })
     }
 
-    /// As [`RawKey::from_seed`], of one that has been through that before it was kept.
+    /// As [`RawKey::from_seed`], for a stored key that was already checked.
     pub(crate) fn kept(scheme: Scheme, seed: &[u8]) -> Result<Self, Failed> {
         match scheme {
             Scheme::SlhDsa(set) => Ok(Self::of_slh_dsa(scheme, SlhDsaKey::kept(set, seed)?)),
@@ -127,7 +127,7 @@ impl RawKey {
         Self { key: Holder::SlhDsa(key), scheme }
     }
 
-    /// The key, where it is one of SLH-DSA.
+    /// The key, if it is one of SLH-DSA.
     pub(crate) fn slh_dsa(&self) -> Option<&SlhDsaKey> {
         match &self.key {
             Holder::SlhDsa(key) => Some(key),
@@ -142,7 +142,7 @@ impl RawKey {
         }
     }
 
-    /// A public key. Of ML-KEM, that its coefficients are in range is checked when it is used.
+    /// A public key. ML-KEM's coefficients are range-checked at use.
     pub(crate) fn from_public(scheme: Scheme, public: &[u8]) -> Result<Self, Failed> {
         if public.len() != scheme.public_bytes() {
             return Err(Failed);
@@ -202,7 +202,7 @@ impl RawKey {
         if public.len() == room { Ok(public) } else { Err(Failed) }
     }
 
-    /// The seed of a private key that was parsed; a failure where it came without one.
+    /// The seed of a private key that was parsed; a failure if it came without one.
     pub(crate) fn seed(&self) -> Result<SecretBytes, Failed> {
         if let Some(key) = self.slh_dsa() {
             return key.private();
@@ -222,7 +222,7 @@ impl RawKey {
         if length == seed.len() { Ok(seed) } else { Err(Failed) }
     }
 
-    /// The private key as FIPS 203 to 205 have it, of ML-KEM and ML-DSA made of the seed.
+    /// The private key in the form of FIPS 203 to 205. ML-KEM and ML-DSA expand it from the seed.
     pub(crate) fn expanded(&self) -> Result<SecretBytes, Failed> {
         if let Some(key) = self.slh_dsa() {
             return key.private();
@@ -420,11 +420,11 @@ unsafe fn set_context(inner: *mut sys::EVP_PKEY_CTX, context: &[u8]) -> Result<(
 /// The three signatures of RFC 8032 with Ed25519.
 #[derive(Clone, Copy)]
 pub(crate) enum Eddsa<'a> {
-    /// Of a message.
+    /// Signs a message.
     Pure(&'a [u8]),
-    /// Of a message in a context.
+    /// Signs a message in a context.
     Context(&'a [u8], &'a [u8]),
-    /// Of a message's SHA-512, in a context.
+    /// Signs a message's SHA-512, in a context.
     Prehashed(&'a [u8; 64], &'a [u8]),
 }
 

@@ -158,7 +158,7 @@ impl RsaKey {
         Ok(unsafe { bn::to_bytes(sys::RSA_get0_e(self.as_ptr()))? }.into_plain())
     }
 
-    /// A number of the private key, big-endian; an error where the key hasn't got it.
+    /// A number of the private key, big-endian; an error if the key hasn't got it.
     pub(crate) fn part(&self, part: Part) -> Result<SecretBytes, Failed> {
         // SAFETY: the key is valid; the number is null or lives as long as the key.
         unsafe {
@@ -222,7 +222,7 @@ impl RsaKey {
         self.recover(data, sys::RSA_NO_PADDING)
     }
 
-    /// What a RSASSA-PKCS1-v1_5 signature was made over.
+    /// Recovers the data of an RSASSA-PKCS1-v1_5 signature.
     pub(crate) fn recover_pkcs1(&self, signature: &[u8]) -> Result<Vec<u8>, Failed> {
         self.recover(signature, sys::RSA_PKCS1_PADDING)
     }

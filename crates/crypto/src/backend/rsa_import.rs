@@ -1,8 +1,8 @@
-//! Making an RSA private key complete: finding the factors where only d is known, and the CRT
-//! numbers where only the factors are.
+//! Making an RSA private key complete: finding the factors if only d is known, and the CRT numbers if only the factors
+//! are.
 //!
-//! A key without them would work in aws-lc, and be six times slower. What comes out is checked as
-//! a whole by `RSA_new_private_key`: n = p q, d is e's inverse, and the CRT numbers agree.
+//! A key without them would work in aws-lc, and be six times slower. The result is checked as a whole by
+//! `RSA_new_private_key`: n = p q, d is e's inverse, and the CRT numbers agree.
 
 use aws_lc_sys as sys;
 
@@ -88,8 +88,8 @@ fn crt(d: &Number, p: &Number, q: &Number) -> Result<[Number; 3], Failed> {
 fn factor(n: &Number, e: &Number, d: &Number) -> Result<(Number, Number), Failed> {
     // "If no factor is found in 100 iterations, output an error": then d isn't e's inverse.
     const ATTEMPTS: u32 = 100;
-    // Of a real key t is below 20, or below 64 with the luck of 2^60 draws. A made-up one could
-    // have thousands, and cost seconds.
+    // For a real key t is below 20, or below 64 with the luck of 2^60 draws. A made-up one could have thousands, and
+    // cost seconds.
     const TWOS_MAX: i32 = 256;
 
     let scratch = bn::scratch()?;
@@ -138,8 +138,8 @@ fn factor(n: &Number, e: &Number, d: &Number) -> Result<(Number, Number), Failed
                 }
                 std::mem::swap(&mut x, &mut y);
             }
-            // g^(e d - 1) is 1 for each g where d is e's inverse: another number is refused at
-            // once, not after a hundred exponentiations.
+            // g^(e d - 1) is 1 for each g if d is e's inverse: another number is refused at once, not after a hundred
+            // exponentiations.
             if !minus_one && sys::BN_is_one(y.as_ptr()) == 0 {
                 return Err(Failed);
             }

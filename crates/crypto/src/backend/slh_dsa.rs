@@ -1,8 +1,8 @@
 //! SLH-DSA (FIPS 205), which aws-lc lacks: by the crate fips205, with aws-lc's random numbers.
 //!
-//! In: the bytes of keys as FIPS 205 has them, a message or its hash, a context of at most 255 bytes. Out:
-//! signatures. A private key holds its public half, whose root takes as long to make as a new key: so that
-//! it is right is checked when a key comes in, and not each time that a kept one is used.
+//! In: the bytes of keys as FIPS 205 has them, a message or its hash, a context of at most 255 bytes. Out: signatures.
+//! A private key holds its public half, whose root takes as long to make as a new key. So the root is checked at
+//! import, not at each use.
 
 use fips205::{CryptoRng, RngCore, RngError};
 
@@ -17,7 +17,7 @@ pub(crate) struct SlhDsaKey {
     public: Vec<u8>,
 }
 
-/// What is signed: the pure form, or a hash with its object identifier (FIPS 205, 10.2).
+/// The input: the pure form, or a hash with its object identifier (FIPS 205, 10.2).
 #[derive(Clone, Copy)]
 pub(crate) enum SlhDsaInput<'a> {
     Message(&'a [u8]),
@@ -45,8 +45,8 @@ macro_rules! with_set {
 }
 
 mod sets {
-    //! One type for each parameter set. Signatures are arrays of up to 50 KB on the stack: that no function
-    //! here is inlined keeps those of twelve sets out of one frame.
+    //! One type for each parameter set. Signatures are arrays of up to 50 KB on the stack: no function here is inlined,
+    //! which keeps those of twelve sets out of one frame.
 
     use fips205::traits::{KeyGen, SerDes, Signer, Verifier};
 
@@ -255,8 +255,7 @@ fn spki_front(set: SlhDsaSet) -> Vec<u8> {
     tlv(0x30, &[&algorithm(set), &key], set.public_bytes())
 }
 
-/// A tag, the length of the parts and of so many bytes that follow, and the parts. All lengths here have
-/// one byte.
+/// A tag, the length of the parts and of this many bytes that follow, and the parts. All lengths here have one byte.
 fn tlv(tag: u8, parts: &[&[u8]], follow: usize) -> Vec<u8> {
     let parts = parts.concat();
     let length = parts.len() + follow;

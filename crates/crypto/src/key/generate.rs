@@ -33,8 +33,8 @@ pub fn generate_secret(key_type: u64, length: usize) -> Result<Key, Error> {
 /// (big-endian) is odd, above 1, and of at most the 32 bits that aws-lc takes; others are
 /// [`Error::ParameterInvalid`].
 ///
-/// Whether a modulus below 2048 bits may be is the caller's to say, and a public exponent below 65537, the
-/// least that FIPS 186-5 (A.1.1) and CloudHSM have.
+/// The caller decides whether to allow a modulus below 2048 bits, or an exponent below 65537, the minimum of FIPS 186-5
+/// (A.1.1) and CloudHSM.
 ///
 /// Both CKM_RSA_PKCS_KEY_PAIR_GEN and CKM_RSA_X9_31_KEY_PAIR_GEN come here: aws-lc has no
 /// generator with X9.31's auxiliary primes (FIPS 186-5, A.1.6), so both use its FIPS generator of
@@ -56,7 +56,7 @@ pub fn generate_rsa(bits: u32, public_exponent: &[u8]) -> Result<Key, Error> {
         RsaKey::generate_with_exponent(bits, exponent)
     }
     .map_err(Error::backend("RSA key generation"))?;
-    // aws-lc rounds odd sizes down to a multiple of 128; ours are, so this is its promise checked.
+    // aws-lc rounds odd sizes down to a multiple of 128. Ours are such multiples, so the size must match.
     if key.bits() != bits {
         return Err(Error::Backend("RSA key generation gave another size"));
     }

@@ -38,7 +38,7 @@ pub enum Key {
     SchemePublic(SchemePublic),
 }
 
-/// What a key is, without its material: what [`Key::from_stored`] has to know beside the bytes.
+/// A key's type without its material, as [`Key::from_stored`] needs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum KeyKind {
     /// A secret key of type `CKK_AES`, `CKK_GENERIC_SECRET`, …
@@ -79,48 +79,45 @@ impl KeyKind {
 }
 
 impl Key {
-    /// A secret key of its bytes. `key_type` is `CKK_AES` (16, 24 or 32 bytes),
-    /// `CKK_GENERIC_SECRET` (1 to 800), or a type of one length; other lengths are [`Error::KeySize`], other types
-    /// [`Error::KeyType`].
+    /// A secret key from its bytes. `key_type` is `CKK_AES` (16, 24 or 32 bytes), `CKK_GENERIC_SECRET` (1 to 800), or a
+    /// type of one length; other lengths are [`Error::KeySize`], other types [`Error::KeyType`].
     pub fn from_secret(key_type: u64, bytes: Vec<u8>) -> Result<Self, Error> {
         SecretKey::new(key_type, SecretBytes::new(bytes)).map(Self::Secret)
     }
 
-    /// An RSA private key of its numbers; see [`RsaImport`] for what is checked.
+    /// An RSA private key from its numbers; see [`RsaImport`] for what is checked.
     pub fn from_rsa_private_parts(parts: &RsaImport<'_>) -> Result<Self, Error> {
         RsaPrivate::import(parts).map(Self::RsaPrivate)
     }
 
-    /// An RSA public key of its modulus (1024 to 4096 bits) and exponent (odd, from 3 to 33
-    /// bits), big-endian.
+    /// An RSA public key from its modulus (1024 to 4096 bits) and exponent (odd, from 3 to 33 bits), big-endian.
     pub fn from_rsa_public(modulus: &[u8], public_exponent: &[u8]) -> Result<Self, Error> {
         RsaPublic::import(modulus, public_exponent).map(Self::RsaPublic)
     }
 
-    /// An EC private key of its scalar, big-endian, from 1 to the curve's order less 1.
+    /// An EC private key from its scalar, big-endian, from 1 to the curve's order less 1.
     pub fn from_ec_private(curve: Curve, scalar: &[u8]) -> Result<Self, Error> {
         EcPrivate::import(curve, scalar).map(Self::EcPrivate)
     }
 
-    /// An EC public key of its encoded point (SEC 1, compressed or not; without the DER OCTET
-    /// STRING that CKA_EC_POINT puts around it). A point off the curve, or at infinity, is
-    /// [`Error::KeyInvalid`].
+    /// An EC public key from its encoded point (SEC 1, compressed or not; without the DER OCTET STRING that
+    /// CKA_EC_POINT puts around it). A point off the curve, or at infinity, is [`Error::KeyInvalid`].
     pub fn from_ec_public(curve: Curve, point: &[u8]) -> Result<Self, Error> {
         EcPublic::import(curve, point).map(Self::EcPublic)
     }
 
-    /// A private key of its seed: 32 bytes, of ML-KEM 64. Of SLH-DSA, the private key, whose root takes up to
-    /// half a second to check.
+    /// A private key from its seed: 32 bytes, or 64 for ML-KEM. SLH-DSA takes the whole private key, whose root needs
+    /// up to half a second to check.
     pub fn from_scheme_seed(scheme: Scheme, seed: &[u8]) -> Result<Self, Error> {
         SchemePrivate::from_seed(scheme, seed).map(Self::SchemePrivate)
     }
 
-    /// A public key of its bytes.
+    /// A public key from its bytes.
     pub fn from_scheme_public(scheme: Scheme, public: &[u8]) -> Result<Self, Error> {
         SchemePublic::import(scheme, public).map(Self::SchemePublic)
     }
 
-    /// What it is.
+    /// Its type.
     pub fn kind(&self) -> KeyKind {
         match self {
             Self::Secret(key) => KeyKind::Secret(key.key_type()),
@@ -182,7 +179,7 @@ impl Key {
         stored.expect("writing a parsed key: out of memory")
     }
 
-    /// The key that [`Key::to_stored`] wrote. Everything is checked again, but SLH-DSA's root.
+    /// The key that [`Key::to_stored`] wrote. Everything is checked again except SLH-DSA's root.
     pub fn from_stored(kind: KeyKind, bytes: &[u8]) -> Result<Self, Error> {
         match kind {
             KeyKind::Secret(key_type) => {

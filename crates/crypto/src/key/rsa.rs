@@ -22,10 +22,9 @@ pub struct RsaPublic(RsaKey);
 /// The numbers of an RSA private key to import (C_CreateObject), big-endian; leading zeros don't
 /// matter.
 ///
-/// Refused with [`Error::KeySize`]: a modulus that isn't of 1024 to 4096 bits. Refused with
-/// [`Error::KeyInvalid`]: a public exponent that is even, 1, or above 33 bits, and numbers that
-/// don't belong together. The primes are recovered where they are missing, the CRT numbers
-/// computed; one of a pair or triple alone counts as missing.
+/// Refused with [`Error::KeySize`]: a modulus that isn't of 1024 to 4096 bits. Refused with [`Error::KeyInvalid`]: a
+/// public exponent that is even, 1, or above 33 bits, and numbers that don't belong together. The primes are recovered
+/// if they are missing, the CRT numbers computed; one of a pair or triple alone counts as missing.
 pub struct RsaImport<'a> {
     /// n, CKA_MODULUS.
     pub modulus: &'a [u8],
@@ -99,7 +98,7 @@ impl RsaPrivate {
         Self { key, rejection_secret: OnceLock::new() }
     }
 
-    /// What made-up messages of failed decryptions depend on.
+    /// The secret from which a failed decryption derives its fake message.
     pub(crate) fn rejection_secret(&self) -> Result<&SecretBytes, Error> {
         if let Some(secret) = self.rejection_secret.get() {
             return Ok(secret);
@@ -123,7 +122,7 @@ impl RsaPrivate {
             _ => None,
         };
         let crt = match (parts.exponent_1, parts.exponent_2, parts.coefficient) {
-            // They say nothing where it is open which prime is p.
+            // The CRT numbers are useless without knowing which prime is p.
             (Some(dp), Some(dq), Some(qinv)) if primes.is_some() => {
                 Some([bounded(dp)?, bounded(dq)?, bounded(qinv)?])
             }

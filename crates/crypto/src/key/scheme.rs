@@ -22,7 +22,7 @@ impl SchemePrivate {
         Self::checked(RawKey::from_seed(scheme, seed).map_err(|_| Error::KeyInvalid)?)
     }
 
-    /// One that was kept, after it had been through [`SchemePrivate::from_seed`].
+    /// A stored key that [`SchemePrivate::from_seed`] has already checked.
     pub(super) fn kept(scheme: Scheme, seed: &[u8]) -> Result<Self, Error> {
         Self::checked(RawKey::kept(scheme, seed).map_err(|_| Error::KeyInvalid)?)
     }
@@ -35,8 +35,8 @@ impl SchemePrivate {
         Ok(Self { key, seed, public })
     }
 
-    /// A new key: both standards and both RFCs make one of a random seed. Its two halves are tried on
-    /// one another before anybody gets it.
+    /// A new key from a random seed, as both standards and both RFCs specify. It passes a pairwise consistency test
+    /// first.
     pub(super) fn generate(scheme: Scheme) -> Result<Self, Error> {
         let key = if let Scheme::SlhDsa(set) = scheme {
             let key = SlhDsaKey::generate(set).map_err(Error::backend("SLH-DSA key generation"))?;

@@ -14,7 +14,7 @@ use crate::{Error, SecretBytes};
 pub struct SecretKey {
     key_type: u64,
     bytes: SecretBytes,
-    /// Of a triple-DES key of two keys, the three that it is used as: the first once more at the end.
+    /// A two-key triple-DES key expanded to three keys, with the first repeated.
     as_des3: Option<SecretBytes>,
     /// The key expanded for GCM with full tags, at its first use with it.
     gcm: OnceLock<Aead>,
@@ -56,7 +56,6 @@ impl SecretKey {
         self.key_type
     }
 
-    /// The key's bytes.
     pub(crate) fn bytes(&self) -> &SecretBytes {
         &self.bytes
     }

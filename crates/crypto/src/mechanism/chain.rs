@@ -1,14 +1,14 @@
-//! What one part of a longer encryption or decryption hands on to the next.
+//! The state that links the parts of a long encryption or decryption.
 //!
-//! The HSM knows only single shots. A client that has more data than one takes, or gets it in pieces,
-//! keeps what chains them: so it can go on with another HSM.
+//! The HSM knows only single requests. A client with more data keeps the chaining state itself, so it can go on with
+//! another HSM.
 
 use super::{Cut, Form, Mechanism};
 
 /// The longest block of any cipher that chains, in bytes.
 const BLOCK_MAX: usize = 16;
 
-/// Where the next part begins.
+/// The state for the next part.
 #[derive(Clone, Debug)]
 pub struct Chain {
     cut: Cut,
@@ -19,17 +19,17 @@ pub struct Chain {
 /// A counter in an IV.
 #[derive(Clone, Copy, Debug)]
 struct Counter {
-    /// ChaCha20's, in front; else the last bits of a block, so many.
+    /// ChaCha20's, in front; else the last bits of a block, this many.
     bits: Option<u32>,
     /// Blocks until it would wrap.
     left: u128,
 }
 
 impl Chain {
-    /// The beginning, with the IV of the mechanism's parameter: empty where it has none. Of a counter
-    /// block the last `counter_bits` count, 1 to 128.
+    /// The beginning, with the IV of the mechanism's parameter: empty if it has none. Of a counter block the last
+    /// `counter_bits` count, 1 to 128.
     ///
-    /// `None` where the IV has no room for the mechanism's counter.
+    /// `None` if the IV has no room for the mechanism's counter.
     pub fn new(mechanism: &Mechanism, iv: Vec<u8>, counter_bits: u32) -> Option<Self> {
         let cut = mechanism.kind.facts().cut;
         let counter = match cut {
@@ -47,13 +47,13 @@ impl Chain {
         Some(Self { cut, iv, counter })
     }
 
-    /// The next part's IV; empty where blocks stand alone.
+    /// The next part's IV; empty if blocks stand alone.
     pub fn iv(&self) -> &[u8] {
         &self.iv
     }
 
-    /// Counts the blocks of a part of so many bytes. `None` where the counter would wrap within it:
-    /// "the counter … wrap\[s\]" is data out of range (PKCS#11 2.40 mechanisms, section 2.10.3).
+    /// Counts the blocks of a part of this many bytes. `None` if the counter would wrap within it: "the counter …
+    /// wrap\[s\]" is data out of range (PKCS#11 2.40 mechanisms, section 2.10.3).
     pub fn count(&mut self, bytes: usize) -> Option<()> {
         let (Cut::Counted(block), Some(state)) = (self.cut, &mut self.counter) else {
             return Some(());
@@ -74,13 +74,13 @@ impl Chain {
         Some(())
     }
 
-    /// What of a part's input has to be kept until its output is there.
+    /// The end of a part's input, to keep until its output arrives.
     pub fn tail(bytes: &[u8]) -> &[u8] {
         &bytes[bytes.len().saturating_sub(BLOCK_MAX)..]
     }
 
-    /// Goes on after a part, of which these are the ends of what went in and what came out. A part that
-    /// ends within a block is the last: nothing chains on it.
+    /// Advances past a part, given the tails of its input and output. A part that ends within a block is the last:
+    /// nothing chains on it.
     pub fn follow(&mut self, input: &[u8], output: &[u8], encrypts: bool) {
         let (input, output) = (Self::tail(input), Self::tail(output));
         let ciphertext = if encrypts { output } else { input };

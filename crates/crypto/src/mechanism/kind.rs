@@ -1,5 +1,5 @@
-//! What mechanisms of one kind have in common: the implementation, the keys, the parameter, how data
-//! may be cut, and what the manual says.
+//! The facts that mechanisms of one kind share: the implementation, the keys, the parameter, how data may be cut, and
+//! what the manual says.
 //!
 //! A new kind is one row in [`Kind::facts`] and its function in `cipher`, `sign`, `wrap`, `derive` or
 //! `key`; the engine, the client library and the manual follow from the row.
@@ -8,7 +8,7 @@ use cryptoki_sys as ck;
 
 use super::{GENERIC_SECRET_BYTES_MAX, RSA_BITS_MAX, RSA_BITS_MIN};
 
-/// What a mechanism does, whatever its number: the implementation that it selects.
+/// The implementation that a mechanism selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Kind {
     /// [`crate::generate_secret`] of an AES key.
@@ -124,14 +124,14 @@ pub enum Kind {
     Shake128Derive,
     /// SHAKE256 of a key.
     Shake256Derive,
-    /// PBKDF2 (RFC 8018): a key of a password.
+    /// PBKDF2 (RFC 8018): a key from a password.
     Pbkdf2,
 }
 
 /// The keys of a kind: their type, and their sizes in the unit that PKCS#11 gives the mechanism.
 #[derive(Clone, Copy, Debug)]
 pub struct Keys {
-    /// `CKK_…`; `None` where the mechanism has no key.
+    /// `CKK_…`; `None` if the mechanism has no key.
     pub key_type: Option<u64>,
     /// Smallest.
     pub min: u64,
@@ -163,7 +163,7 @@ const NO_KEY: Keys = Keys { key_type: None, min: 0, max: 0 };
 pub enum Form {
     /// None.
     None,
-    /// Exactly so many bytes.
+    /// Exactly this many bytes.
     Iv(usize),
     /// CK_AES_CTR_PARAMS: a counter block, and how much of it counts.
     Counter,
@@ -193,8 +193,7 @@ pub enum Form {
     Pbkdf2,
     /// CK_ECDH1_DERIVE_PARAMS.
     Ecdh,
-    /// CK_KEY_DERIVATION_STRING_DATA, or CK_AES_CBC_ENCRYPT_DATA_PARAMS where there is an IV: data to
-    /// encrypt.
+    /// CK_KEY_DERIVATION_STRING_DATA, or CK_AES_CBC_ENCRYPT_DATA_PARAMS if there is an IV: data to encrypt.
     EncryptData {
         /// Whether there is an IV.
         iv: bool,
@@ -207,14 +206,14 @@ pub enum Form {
     HashSigningContext,
 }
 
-/// How the data of an encryption can be cut into requests of its own.
+/// How the data of an encryption can be cut into requests that run separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cut {
     /// Not at all.
     Whole,
-    /// Not at all; what an encryption adds is the tag, and so many bytes of IV in front.
+    /// Not at all; encryption adds the tag, and this many bytes of IV in front.
     Sealed(usize),
-    /// Into whole blocks of so many bytes, each on its own.
+    /// Into whole blocks of this many bytes, each on its own.
     Blocks(usize),
     /// Into whole blocks, each with the ciphertext block before it for its IV.
     Chained(usize),
@@ -223,7 +222,7 @@ pub enum Cut {
     Padded(usize, u64),
     /// At blocks of a key stream that an incremented counter block makes.
     Counted(usize),
-    /// Anywhere: the next IV is the last bytes of ciphertext, so many.
+    /// Anywhere: the next IV is the last bytes of ciphertext, this many.
     Shifted(usize),
     /// At whole blocks of ciphertext, the last of which is the next IV.
     Feedback(usize),
@@ -284,7 +283,7 @@ impl Family {
 /// One row of [`Kind::facts`].
 #[derive(Clone, Copy, Debug)]
 pub struct Facts {
-    /// Where the manual has it.
+    /// Its section in the manual.
     pub family: Family,
     /// Its keys.
     pub keys: Keys,
@@ -292,7 +291,7 @@ pub struct Facts {
     pub parameter: Form,
     /// How its data can be cut.
     pub cut: Cut,
-    /// What a caller should know of it, in the manual; may be empty.
+    /// Its note in the manual; may be empty.
     pub note: &'static str,
 }
 
@@ -301,7 +300,7 @@ const fn facts(family: Family, keys: Keys, parameter: Form, cut: Cut, note: &'st
 }
 
 impl Kind {
-    /// What all mechanisms of the kind have in common.
+    /// The facts that all mechanisms of this kind share.
     #[rustfmt::skip] // one row each
     pub const fn facts(self) -> Facts {
         use Cut::{Blocks, Chained, Counted, Feedback, KeyStream, Padded, Sealed, Shifted, Whole};

@@ -1,8 +1,7 @@
 //! The one table of mechanisms. PKCS#11's mechanism list, the engine's checks and the
 //! documentation follow from it; a mechanism that isn't here doesn't exist.
 //!
-//! A line says only what works: a flag stands here when the function behind it does. What a
-//! personality or FIPS mode hides on top of that is policy, and the engine's.
+//! A line has a flag only if that function works. The engine decides what a personality or FIPS mode hides.
 
 mod chain;
 mod kind;
@@ -53,7 +52,7 @@ pub struct Mechanism {
     /// The functions that it works with (`CKF_SIGN`, …), and for elliptic curves the
     /// `CKF_EC_…` that C_GetMechanismInfo shows.
     pub flags: u64,
-    /// Of `flags`, what FIPS mode refuses.
+    /// The `flags` that FIPS mode refuses.
     pub not_fips: u64,
     /// Whether it is too weak for anything new, and there for generic programs alone: in personality `token`
     /// outside FIPS mode.
@@ -65,7 +64,7 @@ pub struct Mechanism {
     pub max_size: u64,
     /// The hash that the mechanism's name fixes.
     pub hash: Option<Hash>,
-    /// What it does.
+    /// Its implementation.
     pub kind: Kind,
 }
 
@@ -103,7 +102,7 @@ impl Mechanism {
         }
     }
 
-    /// Whether what it derives is no key, but data that may be read.
+    /// Whether it derives readable data instead of a key.
     pub fn derives_data(&self) -> bool {
         self.number == ck::CKM_HKDF_DATA
     }
@@ -141,7 +140,7 @@ pub fn find(number: u64) -> Option<&'static Mechanism> {
     BY_NUMBER.get(at).copied()
 }
 
-/// The mechanism of a kind that hashes with `hash` and offers `flags`, where there is one.
+/// The mechanism of a kind that hashes with `hash` and offers `flags`, if there is one.
 pub fn hashing(kind: Kind, hash: Hash, flags: u64) -> Option<&'static Mechanism> {
     MECHANISMS.iter().find(|row| row.kind == kind && row.hash == Some(hash) && row.offers(flags))
 }
@@ -162,8 +161,8 @@ pub const RSA_BITS_MIN_TOKEN: u32 = 1024;
 pub const RSA_BITS_MAX: u32 = 4096;
 /// Generated RSA moduli are a multiple of this many bits, as CloudHSM's are.
 pub const RSA_BITS_STEP: u32 = 256;
-/// Shortest key that a derivation gives, in bytes (112 bits, as SP 800-131A asks): of a shorter one
-/// all values can be tried, and so, length by length, a secret be learned byte by byte.
+/// Shortest key that a derivation gives, in bytes (112 bits, as SP 800-131A asks). An attacker could brute-force
+/// shorter ones, and so learn a secret byte by byte.
 pub const DERIVED_BYTES_MIN: usize = 14;
 /// Longest generic secret, in bytes, as in CloudHSM.
 pub const GENERIC_SECRET_BYTES_MAX: usize = 800;
@@ -353,7 +352,7 @@ pub static MECHANISMS: &[Mechanism] = &[
     hashed(ck::CKM_SHA3_512_HMAC_GENERAL, "CKM_SHA3_512_HMAC_GENERAL", Kind::HmacGeneral, SIGN, Hash::Sha3_512),
     line(ck::CKM_AES_CMAC, "CKM_AES_CMAC", Kind::Cmac, SIGN),
     line(ck::CKM_AES_CMAC_GENERAL, "CKM_AES_CMAC_GENERAL", Kind::CmacGeneral, SIGN),
-    // SP 800-131A: a MAC of triple-DES is still checked, and made no more.
+    // SP 800-131A allows verifying a triple-DES MAC, but not making one.
     line(ck::CKM_DES3_CMAC, "CKM_DES3_CMAC", Kind::Cmac, SIGN).of(ck::CKK_DES3, 24, 24).not_fips(ck::CKF_SIGN),
     line(ck::CKM_DES3_CMAC_GENERAL, "CKM_DES3_CMAC_GENERAL", Kind::CmacGeneral, SIGN).of(ck::CKK_DES3, 24, 24).not_fips(ck::CKF_SIGN),
     line(ck::CKM_AES_GMAC, "CKM_AES_GMAC", Kind::Gmac, SIGN),

@@ -94,8 +94,8 @@ fn ml_dsa_signs_in_a_context_and_only_there() {
     }
 }
 
-/// What is in front of the message is as FIPS 204 has it: a signature of the message itself verifies
-/// over a mu that is made here, with the domain of pure signatures.
+/// The message's prefix follows FIPS 204: a signature of the message itself verifies over a mu that is made here, with
+/// the domain of pure signatures.
 #[test]
 fn mu_is_what_the_signature_is_over() {
     let by_mu = named(mechanism::CKM_CLOUDHSM_EXT_MU_ML_DSA);
@@ -189,7 +189,7 @@ fn a_faulty_eddsa_signature_would_tell_the_key_and_does_not_leave() {
     let public = key.scheme_public().expect("a public key").to_vec();
     let faulty_public: Vec<u8> =
         public.iter().enumerate().map(|(at, byte)| byte ^ u8::from(at == 3)).collect();
-    // What an HSM that does not check would let out.
+    // The signatures that an HSM without the check would return.
     let right = Eddsa::Pure(b"message").sign(&seed, &public).expect("a signature");
     let faulty = Eddsa::Pure(b"message").sign(&seed, &faulty_public).expect("a signature");
     assert_eq!(right[..32], faulty[..32], "one nonce");

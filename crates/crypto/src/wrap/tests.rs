@@ -80,7 +80,7 @@ fn pkcs5_padding_is_rfc_3394_over_the_padded_key() {
         assert_eq!(plain(unwrap(&key, bare, &Params::None, &wrapped)), Ok(expected));
         assert_eq!(plain(unwrap(&key, padded, &Params::None, &wrapped)), Ok(material));
     }
-    // What was wrapped without padding, or with another one, isn't taken for padded.
+    // A key that was wrapped without padding, or with another one, is refused.
     for last in [0, 9, 2, 0xff] {
         let mut material = [1; 24];
         material[23] = last;

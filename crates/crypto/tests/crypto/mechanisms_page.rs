@@ -1,7 +1,7 @@
 //! `docs/manual/mechanisms.md` says what the table of mechanisms says.
 //!
-//! The page is derived from the table. `STRONGROOM_BLESS=1 cargo test -p strongroom-crypto` writes it
-//! anew after a change.
+//! The page is derived from the table. `STRONGROOM_BLESS=1 cargo test -p strongroom-crypto` writes it again after a
+//! change.
 
 use std::fmt::Write as _;
 use std::path::Path;

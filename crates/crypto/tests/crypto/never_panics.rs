@@ -44,7 +44,7 @@ fn hash() -> impl Strategy<Value = Hash> {
     prop::sample::select(Hash::ALL.to_vec())
 }
 
-/// What [`Params`] borrows from, and which form it takes.
+/// The owned data and form of a [`Params`].
 #[derive(Clone, Debug)]
 struct AnyParams {
     form: u8,

@@ -1,8 +1,8 @@
 //! Google's Wycheproof vectors, through the table of mechanisms: known answers, and inputs that
 //! broke other libraries.
 //!
-//! Each test names the sets that it runs and how many vectors must have been decided, so that a set
-//! which stops being read is noticed. What differs from a vector's verdict is named where it does.
+//! Each test names the sets that it runs and how many vectors must have been decided, so that a set which stops being
+//! read is noticed. Each departure from a vector's verdict is explained in place.
 
 use cryptoki_sys as ck;
 use strongroom_crypto::{

@@ -1,4 +1,4 @@
-//! The audit log: recording uses of keys, and reading and pruning it.
+//! The audit log: recording key uses, and reading and pruning it.
 
 pub(crate) mod reading;
 pub(crate) mod uses;

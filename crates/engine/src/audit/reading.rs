@@ -1,7 +1,6 @@
-//! Reading this HSM's audit log over port 2223, and taking away what was exported.
+//! Reads and prunes this HSM's audit log over port 2223.
 //!
-//! Each HSM has a log of its own, and a client's requests go to any HSM: a request names the HSM, and
-//! another one sends it on its way.
+//! Each HSM has its own log. A request names the HSM, and any other HSM redirects it.
 
 use strongroom_audit::{Chain, Kind};
 use strongroom_vault::{Action, AuditPolicy, Command};
@@ -17,7 +16,7 @@ use crate::error::Error;
 const PAGE_BYTES_MAX: usize = 512 * 1024;
 
 impl Connection {
-    /// How the log stands.
+    /// The log's status.
     pub(crate) fn audit_status(&mut self, request: &AuditStatus) -> Result<Outcome, Error> {
         self.may_audit(&request.hsm_id)?;
         let standing = self.engine.host.audit_standing(request.sign).map_err(refused)?;
@@ -101,7 +100,7 @@ impl Connection {
         self.engine.host.prune_audit(up_to, name.unwrap_or_default()).map_err(refused)
     }
 
-    /// How uses of keys are recorded, from now on.
+    /// How key uses are recorded, from now on.
     pub(crate) fn set_audit_policy(&mut self, request: SetAuditPolicy) -> Result<(), Error> {
         let policy = match AuditUses::try_from(request.uses) {
             Ok(AuditUses::Each) => AuditPolicy::Each,
@@ -123,26 +122,26 @@ impl Connection {
     }
 }
 
-/// How an HSM's audit log stands.
+/// The status of an HSM's audit log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditStanding {
-    /// Which chain of the HSM's.
+    /// The chain's id.
     pub chain_id: [u8; 16],
-    /// The chain before its first record that is there.
+    /// The chain's state before the first stored record.
     pub before: Chain,
     /// Its end.
     pub end: Chain,
     /// Bytes that it takes.
     pub bytes: u64,
-    /// Where it is full.
+    /// The size at which it is full.
     pub bytes_max: u64,
-    /// Over the audit key, and what signed that, DER; `None` where the cluster has no owner.
+    /// The audit certificate and its issuer's, DER; `None` if the cluster has no owner.
     pub certificates: Option<(Vec<u8>, Vec<u8>)>,
     /// The audit key, SubjectPublicKeyInfo, DER.
     pub key: Vec<u8>,
 }
 
-/// The words are the host's.
+/// Wraps the host's message.
 fn refused(why: String) -> Error {
     Error::caller(cryptoki_sys::CKR_FUNCTION_FAILED, why)
 }

@@ -1,10 +1,8 @@
-//! Records of key use: one compact record for each use of a key, kept in a buffer of its connection
-//! until housekeeping hands it to the HSM's audit log; or, where the policy says so, counters.
+//! Records of key use: one compact record for each use of a key, kept in a buffer of its connection until housekeeping
+//! hands it to the HSM's audit log; or, if the policy says so, counters.
 //!
-//! In: what was done with which key, and what came of it. Out: blocks of records, in the form of
-//! [`strongroom_audit::uses`]. Never: key material, a wait on the signing path while the disk keeps up
-//! (the buffer's mutex is contended once a second at most), or an answer whose use is beyond what the
-//! log says may be without a record.
+//! The output is blocks in the form of [`strongroom_audit::uses`], without key material. Signing never waits while the
+//! disk keeps up: the buffer's mutex is contended at most once a second. No use is answered beyond the log's allowance.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -17,18 +15,17 @@ pub use strongroom_audit::uses::{BLOCK_VERSION, Function, RECORD_BYTES};
 
 /// A connection's buffer is handed on when it holds more than this, in bytes.
 const BUFFER_BYTES_MAX: usize = 64 * 1024;
-/// Or so many counters.
+/// Or this many counters.
 const COUNTS_MAX: usize = 1024;
-/// The least that is allowed to be without a record, where keys are used at all.
+/// The smallest allowance while keys are in use.
 const ALLOWANCE_MIN: u64 = 1024;
-/// The allowance is looked at after so many calls of housekeeping: that it is too large costs only the
-/// verifier's trust in a crash.
+/// Housekeeping reviews the allowance after this many calls. One that is too large only overstates the loss in a crash.
 const ALLOWANCE_TICKS: u32 = 10;
 
-/// Where blocks of use records go: the store's audit log.
+/// Receives blocks of use records: the store's audit log.
 pub trait UseLog: Send + Sync {
-    /// Takes a block over. A connection under load calls it before it answers, holding no lock: it may
-    /// wait where records come faster than they can be kept.
+    /// Takes a block over. A connection under load calls it before it answers, holding no lock: it may wait if records
+    /// come faster than they can be kept.
     fn append(&self, block: Vec<u8>);
 
     /// How many uses are durably recorded, since the start. One that keeps all at once, or none, says
@@ -37,7 +34,7 @@ pub trait UseLog: Send + Sync {
         u64::MAX
     }
 
-    /// From now on so many uses may be without a record. Durable when it returns.
+    /// From now on this many uses may be without a record. Durable when it returns.
     fn allow(&self, uses_max: u64) {
         let _ = uses_max;
     }
@@ -52,7 +49,7 @@ pub trait UseLog: Send + Sync {
         true
     }
 
-    /// Takes over what this HSM did that made no entry.
+    /// Records an action that has no log entry.
     fn event(&self, event: ChangeRecord) {
         let _ = event;
     }
@@ -68,7 +65,7 @@ struct Pending {
     counts: HashMap<Counted, Count>,
 }
 
-/// What a counter counts.
+/// A counter's key.
 #[derive(PartialEq, Eq, Hash)]
 struct Counted {
     user: u32,
@@ -85,7 +82,7 @@ struct Count {
 }
 
 impl Pending {
-    /// Adds a use; whether the buffer is full.
+    /// Adds a use. Returns whether the buffer is full.
     fn add(&mut self, record: &Use) -> bool {
         if self.block.is_empty() {
             self.block.push(BLOCK_VERSION);
@@ -104,7 +101,7 @@ impl Pending {
         self.counts.len() > COUNTS_MAX
     }
 
-    /// Both blocks; empty where there is nothing for them.
+    /// Both blocks; empty if there is nothing for them.
     fn blocks(self) -> [Vec<u8>; 2] {
         let mut counts = Vec::new();
         for (counted, count) in self.counts {
@@ -131,7 +128,7 @@ impl Pending {
 }
 
 impl UseBuffer {
-    /// Adds a record, and hands the buffer on where it is full.
+    /// Adds a record, and hands the buffer on if it is full.
     pub(crate) fn record(&self, record: &Use, all: &UseBuffers) {
         all.take_one();
         let full = {
@@ -161,7 +158,7 @@ impl UseBuffer {
 pub(crate) struct UseBuffers {
     log: Arc<dyn UseLog>,
     buffers: Mutex<Vec<Weak<UseBuffer>>>,
-    /// Uses are counted, not recorded each by itself.
+    /// Whether uses are counted instead of recorded one by one.
     counted: AtomicBool,
     /// Uses since the start.
     taken: AtomicU64,
@@ -174,7 +171,7 @@ pub(crate) struct UseBuffers {
 #[derive(Default)]
 struct Allowance {
     uses_max: u64,
-    /// The most that were, since it was last lowered.
+    /// The most unrecorded uses since it was last lowered.
     peak: u64,
     ticks: u32,
 }
@@ -213,12 +210,12 @@ impl UseBuffers {
         buffer
     }
 
-    /// Hands on what a connection that ends has left.
+    /// Flushes a closing connection's records.
     pub(crate) fn close(&self, buffer: &UseBuffer) {
         self.hand_on(buffer.take());
     }
 
-    /// Hands on what all connections have, as one block of each form.
+    /// Flushes all connections' records, as one block of each form.
     pub(crate) fn drain(&self) {
         let open: Vec<Arc<UseBuffer>> = {
             let mut buffers = self.buffers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -245,7 +242,7 @@ impl UseBuffers {
         }
     }
 
-    /// One use more. Returns when the log says durably that so many may be without a record.
+    /// Counts one use. Returns once the durable allowance covers it.
     fn take_one(&self) {
         let number = self.taken.fetch_add(1, Ordering::SeqCst) + 1;
         if number > self.limit.load(Ordering::SeqCst) {
@@ -253,7 +250,7 @@ impl UseBuffers {
         }
     }
 
-    /// Most often the log has got further since; else twice as many are allowed.
+    /// Usually the log has advanced since the last check. Otherwise this doubles the allowance.
     fn make_room(&self, number: u64) {
         let mut allowance = self.lock_allowance();
         loop {
@@ -267,8 +264,8 @@ impl UseBuffers {
         }
     }
 
-    /// Lowers the allowance where far fewer uses are without a record; to nothing where none is. Called
-    /// once a second, before the buffers are drained.
+    /// Lowers the allowance if far fewer uses are without a record; to nothing if none is. Called once a second, before
+    /// the buffers are drained.
     pub(crate) fn settle_allowance(&self) {
         let kept = self.log.kept();
         if kept == u64::MAX {
@@ -304,7 +301,7 @@ impl UseBuffers {
 mod tests {
     use super::*;
 
-    /// Keeps blocks at once or, where it is slow, when it is told to.
+    /// Keeps blocks at once or, if it is slow, when it is told to.
     #[derive(Default)]
     struct Kept {
         blocks: Mutex<Vec<Vec<u8>>>,

@@ -1,4 +1,4 @@
-//! Read barriers: one serves all who wait at the same time.
+//! Read barriers, shared by concurrent readers.
 //!
 //! A barrier asks the leader, which asks a majority. A reader that arrives during a barrier needs the next one, because
 //! it may miss a change committed in between. All such readers share it.
@@ -22,7 +22,7 @@ pub(crate) struct Barriers {
 struct Progress {
     started: u64,
     running: bool,
-    /// The number of the last one that ended, and what it gave.
+    /// The number of the last one that ended, and its result.
     last: Option<(u64, Result<LogIndex, ReplicationError>)>,
 }
 
@@ -32,7 +32,7 @@ impl Progress {
     }
 }
 
-/// Ends a barrier, also where it panicked.
+/// Ends a barrier, even if it panicked.
 struct Running<'a> {
     barriers: &'a Barriers,
     number: u64,

@@ -1,8 +1,7 @@
 //! In touch with the majority, or cut off from it.
 //!
-//! An HSM that is cut off goes on using keys for as long as the cluster's policy says, answers what it
-//! can from what it knows, and takes no change. Beyond that it refuses, and says that another HSM may
-//! do better.
+//! An HSM that is cut off goes on using keys for as long as the cluster's policy says, answers reads from its own
+//! state, and takes no change. Beyond that it refuses, and says that another HSM may do better.
 
 use std::time::Duration;
 
@@ -11,10 +10,9 @@ use strongroom_vault::{Contact, LogIndex, ReplicationError};
 use crate::engine::Engine;
 use crate::error::Error;
 
-/// How long a request waits for what it saw or made to be durable here.
+/// How long a request waits for the entries that it saw or made to be durable here.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// How long replication may take to bring what a client has seen elsewhere, before the majority is
-/// asked for it.
+/// How long to wait for entries that a client has seen elsewhere, before asking the majority.
 const LAG_MAX: Duration = Duration::from_millis(100);
 
 impl Engine {
@@ -23,8 +21,7 @@ impl Engine {
         self.replicator.contact() != Contact::Connected
     }
 
-    /// Whether keys may be used: always but on an HSM that has been cut off for longer than the
-    /// policy allows.
+    /// Refuses key use once the HSM has been cut off for longer than the policy allows.
     ///
     /// # Errors
     /// [`Error::CutOff`].
@@ -67,9 +64,8 @@ impl Engine {
         ))
     }
 
-    /// Waits until everything that was committed before is applied here: before it is said that
-    /// something is not there. One that is cut off answers from what it knows, where that is no older
-    /// than what its client has seen.
+    /// Waits until all committed entries are applied here. Call it before you report something as missing. A cut-off
+    /// HSM uses its own state, if that is no older than the client's.
     pub(crate) fn read_barrier(&self, seen: LogIndex) -> Result<(), Error> {
         if self.is_cut_off() {
             return self.wait(seen);
@@ -86,9 +82,8 @@ impl Engine {
 
     /// Waits until this HSM has what its client has seen, as far as the request needs it.
     ///
-    /// Where the majority has not got that either, it is lost: the cluster was recovered from fewer
-    /// HSMs, or put back to an older state. The client is served then with what there is, or it would
-    /// never be served again; it sees in the reply's index how far that goes.
+    /// If the majority lacks those entries too, a recovery or rollback has lost them. The HSM then serves its own
+    /// state, or the client would be stuck for ever. The reply's index tells the client.
     pub(crate) fn catch_up(&self, seen: LogIndex) -> Result<(), Error> {
         let shared = self.replicator.state();
         if shared.durable() >= seen {
@@ -119,8 +114,8 @@ impl Engine {
         if shared.durable() >= index {
             return Ok(());
         }
-        // One that is cut off will not catch up soon: its client had better ask elsewhere at once. What
-        // is applied and not on its own disk yet does come.
+        // A cut-off HSM will not catch up soon, so send the client elsewhere at once. Entries that are already applied
+        // will reach its disk.
         let known = shared.read().applied() >= index;
         let patience = if known || !self.is_cut_off() { PATIENCE } else { Duration::ZERO };
         if shared.wait(index, patience) { Ok(()) } else { Err(Error::Behind) }

@@ -1,5 +1,4 @@
-//! The cluster as its clients and admins see it: which HSMs there are, who may join, what an operator
-//! has to do.
+//! Requests about the cluster: its members, policies and warnings.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +18,7 @@ use crate::error::Error;
 use crate::keys::rules;
 
 impl Connection {
-    /// Which HSMs serve clients.
+    /// The HSMs that serve clients.
     pub(crate) fn topology(&mut self) -> Outcome {
         let reply = self.glance(|state| TopologyReply {
             version: state.topology_version().0,
@@ -36,8 +35,8 @@ impl Connection {
         Outcome::Topology(reply)
     }
 
-    /// The newest change of the topology that is on disk here. Asks the state only where that has
-    /// changed since the connection asked last: a use of a key takes no lock for it.
+    /// The newest change of the topology that is on disk here. Asks the state only if that has changed since the
+    /// connection asked last: a use of a key takes no lock for it.
     pub(crate) fn topology_version(&mut self) -> u64 {
         let durable = self.durable();
         let (at, known) = self.topology;
@@ -50,7 +49,7 @@ impl Connection {
         known.0
     }
 
-    /// Members, policies and what the cluster lacks.
+    /// Members, policies and warnings.
     pub(crate) fn cluster_info(&mut self) -> Outcome {
         let standings = self.engine.host.standings();
         let contact = self.engine.replicator.contact();
@@ -173,7 +172,7 @@ impl Connection {
     }
 }
 
-/// The words are the host's: what was given can't be used as it stands.
+/// Wraps the host's message about invalid input.
 fn refused(why: String) -> Error {
     Error::caller(cryptoki_sys::CKR_FUNCTION_FAILED, why)
 }
@@ -187,8 +186,7 @@ fn port(member: &Member) -> u32 {
     u32::from(PORT_CLIENTS) + u32::from(member.port_offset)
 }
 
-/// How many HSMs serve clients, and where the one of this id stands. One that is no member yet counts
-/// itself.
+/// The number of serving HSMs, and this one's zone. An HSM that is not yet a member counts itself.
 pub(crate) fn hsms_and_zone(state: &State, hsm_id: &str) -> (u32, String) {
     let own = serving(state).find(|member| member.hsm_id == hsm_id);
     let hsms = u32::try_from(serving(state).count()).unwrap_or(u32::MAX);
@@ -219,7 +217,7 @@ fn wire_policy(policy: JoinPolicy) -> SetJoinPolicy {
     SetJoinPolicy { policy: policy.into(), approvals }
 }
 
-/// What an operator must know or do.
+/// Warnings for the operator.
 fn warnings(state: &State, contact: Contact, standings: &[Standing], lost: bool) -> Vec<String> {
     let mut warnings = Vec::new();
     if lost {

@@ -1,7 +1,7 @@
 //! The security domain: a key that no HSM keeps, shared out among people.
 //!
-//! In: the holders' public keys, of an admin. Out: the domain as the vault keeps it, each share sealed to
-//! its holder. Specified in `docs/spec/backup.md`.
+//! In: the holders' public keys, from an admin. Out: the domain as the vault keeps it, each share sealed to its holder.
+//! Specified in `docs/spec/backup.md`.
 
 use cryptoki_sys::CKM_RSA_PKCS_OAEP;
 use strongroom_crypto::sealing::SealingKeyPair;
@@ -22,9 +22,9 @@ const KEY_BITS: std::ops::RangeInclusive<u32> = 2048..=4096;
 /// "SRSHARE" | 1 u8 | domain's id[16] | threshold u8 | number u8 | share[32]
 /// ```
 pub struct DomainShare {
-    /// Of which domain.
+    /// The domain's id.
     pub domain: [u8; 16],
-    /// How many it takes.
+    /// The number of shares needed.
     pub threshold: u8,
     /// Its number, then its bytes.
     pub share: SecretBytes,
@@ -34,7 +34,7 @@ impl DomainShare {
     /// Seals the share to a key: RSA-OAEP with SHA-256, as `openssl pkeyutl` has it.
     ///
     /// # Errors
-    /// Where the key is too short or the backend fails.
+    /// If the key is too short or the backend fails.
     pub fn seal_to(&self, key: &Key) -> Result<Vec<u8>, strongroom_crypto::Error> {
         let head = [&MAGIC[..], &self.domain, &[self.threshold]].concat();
         let plain = SecretBytes::new([&head, self.share.as_bytes()].concat());
@@ -44,7 +44,7 @@ impl DomainShare {
     /// Opens what was sealed to this key.
     ///
     /// # Errors
-    /// Where it is no share, or sealed to another key.
+    /// If it is not a share, or sealed to another key.
     pub fn open(key: &Key, sealed: &[u8]) -> Result<Self, strongroom_crypto::Error> {
         let malformed = strongroom_crypto::Error::EncryptedDataInvalid;
         let plain = strongroom_crypto::decrypt(key, oaep()?, &PARAMETER, sealed)?;

@@ -26,7 +26,7 @@ impl Connection {
         });
         let (object, meta) = match found {
             Ok(found) => found,
-            // The look for the object may have brought the state to where this request has run.
+            // The look-up may have advanced the state past this request's first run.
             Err(error) => match self.copied_before()? {
                 Some(made) => return create::object_reply(&[made]),
                 None => return Err(error),

@@ -1,8 +1,8 @@
 //! New objects: generated, given by C_CreateObject, or unwrapped.
 //!
-//! A request becomes drafts by the vault's rules, keys by the mechanisms, and then token objects
-//! (masked, proposed, durable) or session objects (in memory). A retry of a request whose reply was
-//! lost finds what was made the first time, before any key is made again.
+//! A request becomes drafts by the vault's rules, keys by the mechanisms, and then token objects (masked, proposed,
+//! durable) or session objects (in memory). A retry of a request whose reply was lost finds the first run's objects,
+//! before any key is made again.
 
 use cryptoki_sys::*;
 use strongroom_crypto::mechanism::{RSA_BITS_MIN, RSA_BITS_MIN_TOKEN};
@@ -23,7 +23,7 @@ use crate::masking::content::{Content, ENCAPSULATED};
 use crate::mechanisms::{operations, parameters};
 use crate::sessions::objects::SessionObject;
 
-/// An object to be.
+/// An object about to be created.
 pub(crate) struct New {
     pub(crate) meta: Meta,
     pub(crate) key: Option<Key>,
@@ -57,8 +57,8 @@ impl Connection {
         object_reply(&made)
     }
 
-    /// CKM_PKCS5_PBKD2. The key is made here, so it is local. But who knows the password knows the key: it has not always
-    /// been sensitive, nor never extractable.
+    /// CKM_PKCS5_PBKD2. The key is made here, so it is local. But anyone who knows the password knows the key: it has
+    /// not always been sensitive, nor never extractable.
     fn key_of_password(
         &mut self,
         mechanism: &Mechanism,
@@ -147,7 +147,7 @@ impl Connection {
         )
     }
 
-    /// The private key of a new pair, by what the templates say of it.
+    /// Generates a pair's private key from the templates.
     fn generate_private(
         &self,
         mechanism: &Mechanism,
@@ -247,7 +247,7 @@ impl Connection {
         self.may(&Action::Create { meta })
     }
 
-    /// What a request for objects like these made when it was sent before, where it is a retry.
+    /// The handles from this request's first run, if it is a retry.
     pub(crate) fn made_before(&mut self, metas: &[&Meta]) -> Result<Option<Vec<Handle>>, Error> {
         let sequence = self.call.sequence;
         if sequence == 0 {
@@ -288,7 +288,7 @@ impl Connection {
     /// new object's own key.
     pub(crate) fn make_of(&mut self, meta: Meta, content: &Content) -> Result<Handle, Error> {
         let key = content.key.as_ref().map(copy_of).transpose()?;
-        // What was answered to another request is not the new object's.
+        // Data kept for another request's retry does not carry over.
         let given = content.attributes.iter().filter(|attribute| attribute.kind != ENCAPSULATED);
         let made = self.make(vec![New { meta, key, attributes: given.cloned().collect() }])?;
         made.first().copied().ok_or(Error::Bug("one handle expected"))
@@ -356,7 +356,7 @@ impl Connection {
             Ok(Outcome::Created(made)) => made,
             Ok(_) => return Err(Error::Bug("creation")),
             Err(error) => {
-                // Of a pair of which one half can't be made, none is.
+                // If one half of a pair fails, undo the other.
                 self.client()?.objects.unmake(call.sequence, &session);
                 return Err(error);
             }
@@ -379,7 +379,7 @@ impl Connection {
         if self.takes_weak() { RSA_BITS_MIN_TOKEN } else { RSA_BITS_MIN }
     }
 
-    /// Short RSA keys and triple-DES keys of two are for generic programs only.
+    /// Short RSA keys and two-key triple-DES are for generic programs only.
     fn check_sizes(&self, objects: &[New]) -> Result<(), Error> {
         let least = self.rsa_bits_min();
         if !self.takes_weak() && objects.iter().any(|new| new.meta.key_type == Some(CKK_DES2)) {

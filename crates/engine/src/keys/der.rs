@@ -27,7 +27,7 @@ pub(crate) fn ec_point(value: &[u8], field_bytes: usize) -> Option<&[u8]> {
     bare(value, &[1 + 2 * field_bytes, 1 + field_bytes])
 }
 
-/// What is inside an OCTET STRING, or bare, of one of these lengths.
+/// An OCTET STRING's content, or the bare value, if it has one of these lengths.
 pub(crate) fn bare<'a>(value: &'a [u8], lengths: &[usize]) -> Option<&'a [u8]> {
     if lengths.contains(&value.len()) {
         return Some(value);

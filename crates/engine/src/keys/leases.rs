@@ -1,9 +1,7 @@
-//! The uses of keys whose policy limits them, in blocks.
+//! Leases blocks of uses for keys whose policy limits them.
 //!
-//! In: one use at a time, from any connection. Out: leave for it, out of the block that this HSM has; where
-//! that is spent, after a change by which the cluster gives it another. Never: a use beyond the limit,
-//! whatever HSMs are lost: what one had not used goes with it. What a key needs no more for a while is
-//! given back, so that another HSM can use it.
+//! Each use comes out of this HSM's block. When that is spent, the HSM leases another through the log. A lost HSM's
+//! unused block is lost too, so the limit always holds. An idle block is returned for other HSMs.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,7 +14,7 @@ use strongroom_vault::{Command, Gate, Handle, LogIndex, Outcome, ReplicationErro
 use crate::engine::Engine;
 use crate::error::Error;
 
-/// How many uses are asked for at first; twice as many each time that they did not last.
+/// The size of the first block. It doubles whenever a block runs out.
 const WANTED_MIN: u64 = 64;
 const WANTED_MAX: u64 = 65_536;
 /// How long a thread waits while another one leases a block.
@@ -29,7 +27,7 @@ pub(crate) struct Leases(Mutex<HashMap<Handle, Arc<Lease>>>);
 /// This HSM's block of one key's uses.
 pub(crate) struct Lease {
     handle: Handle,
-    /// The entry that set the limits: under others it is worth nothing.
+    /// The entry that set the limits. New limits void the lease.
     since: LogIndex,
     left: AtomicU64,
     /// When it ends; 0 for never.
@@ -60,7 +58,7 @@ impl Leases {
     }
 }
 
-/// Ends a thread's turn with a lease, also where it panicked.
+/// Ends a thread's turn with a lease, even if it panicked.
 struct Turn<'a>(&'a Lease);
 
 impl Drop for Turn<'_> {
@@ -88,7 +86,7 @@ impl Lease {
     /// Takes one use.
     ///
     /// # Errors
-    /// CKR_KEY_EXHAUSTED where none is left; the cluster's where it can't be asked.
+    /// CKR_KEY_EXHAUSTED if none is left; a replication error if the cluster does not answer.
     pub(crate) fn take(&self, engine: &Engine, policy: &Policy) -> Result<(), Error> {
         loop {
             if self.take_here((engine.clock)()) {
@@ -129,7 +127,7 @@ impl Lease {
     fn renew(&self, engine: &Engine, policy: &Policy) -> Result<(), Error> {
         let now_ms = (engine.clock)();
         if self.holds(now_ms) && self.left.load(Ordering::Acquire) > 0 {
-            // Another thread has, before this one's turn.
+            // Another thread has just renewed it.
             return Ok(());
         }
         let unused = self.left.swap(0, Ordering::AcqRel);
@@ -180,7 +178,7 @@ impl Lease {
 }
 
 impl Engine {
-    /// Gives back what no key has needed since the last call, and all of it where this HSM stops.
+    /// Returns the blocks that were idle since the last call, or all if this HSM is stopping.
     pub(crate) fn settle_leases(&self) {
         let all: Vec<Arc<Lease>> = self.leases.lock().values().map(Arc::clone).collect();
         for lease in all {

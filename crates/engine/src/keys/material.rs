@@ -15,8 +15,8 @@ pub(crate) const SECRET_BYTES_MAX: usize = strongroom_crypto::mechanism::GENERIC
 
 const AES_BLOCK: usize = 16;
 
-/// The key that C_CreateObject's template gives, whose attributes are taken out of `given`; `None`
-/// for an object that is no key.
+/// The key that C_CreateObject's template gives, whose attributes are taken out of `given`; `None` for an object that
+/// is not a key.
 ///
 /// # Errors
 /// CKR_TEMPLATE_INCOMPLETE, CKR_ATTRIBUTE_VALUE_INVALID, CKR_KEY_SIZE_RANGE, CKR_CURVE_NOT_SUPPORTED.
@@ -64,7 +64,7 @@ pub(crate) fn imported(meta: &Meta, given: &mut Vec<Attribute>) -> Result<Option
 /// return CKR_ATTRIBUTE_VALUE_INVALID" (PKCS#11 v3.1, 4.9).
 ///
 /// # Errors
-/// That one.
+/// CKR_ATTRIBUTE_VALUE_INVALID on a mismatch.
 pub(crate) fn check_public_key_info(given: &mut Vec<Attribute>, key: &Key) -> Result<(), Error> {
     match take(given, CKA_PUBLIC_KEY_INFO) {
         Some(info) if !info.is_empty() && key.to_spki().as_ref() != Some(&info) => {
@@ -104,7 +104,7 @@ fn rsa_private(given: &mut Vec<Attribute>) -> Result<Key, Error> {
     })?)
 }
 
-/// Which of the curves is meant: one of FIPS 186 and SEC 2, or another scheme's.
+/// A curve: one of FIPS 186 and SEC 2, or another scheme's.
 enum AnyCurve {
     Curve(Curve),
     Scheme(Scheme),
@@ -232,12 +232,12 @@ pub(crate) fn unwrapped(
     }
 }
 
-/// Takes away what filled a key's last block before it was wrapped by CKM_AES_CBC. PKCS#11 v3.1, 6.13: it
-/// "truncates the result according to the CKA_KEY_TYPE attribute of the template and, if it has one, and the key
-/// type supports it, the CKA_VALUE_LEN attribute".
+/// Strips the filler from a key that CKM_AES_CBC wrapped. PKCS#11 v3.1, 6.13: it "truncates the result according to the
+/// CKA_KEY_TYPE attribute of the template and, if it has one, and the key type supports it, the CKA_VALUE_LEN
+/// attribute".
 ///
 /// # Errors
-/// CKR_ATTRIBUTE_VALUE_INVALID where CKA_VALUE_LEN is no number.
+/// CKR_ATTRIBUTE_VALUE_INVALID if CKA_VALUE_LEN is not a number.
 pub(crate) fn cut_to_length(
     meta: &Meta,
     given: &[Attribute],
@@ -265,8 +265,7 @@ pub(crate) fn stored_type(key_type: u64) -> u64 {
     }
 }
 
-/// Adds to a template what PKCS#11 has a derived key be where it says nothing: "a generic secret key" (v3.1,
-/// 6.3.18 and others).
+/// Adds PKCS#11's default for a derived key to a template: "a generic secret key" (v3.1, 6.3.18 and others).
 pub(crate) fn generic_secret_unless_said(given: &mut Vec<Attribute>) {
     for (kind, value) in [(CKA_CLASS, CKO_SECRET_KEY), (CKA_KEY_TYPE, CKK_GENERIC_SECRET)] {
         if !given.iter().any(|attribute| attribute.kind == kind) {
@@ -279,7 +278,7 @@ pub(crate) fn generic_secret_unless_said(given: &mut Vec<Attribute>) {
 /// have.
 ///
 /// # Errors
-/// CKR_TEMPLATE_INCOMPLETE, CKR_TEMPLATE_INCONSISTENT where the key type has another length.
+/// CKR_TEMPLATE_INCOMPLETE, CKR_TEMPLATE_INCONSISTENT if the key type has another length.
 pub(crate) fn value_length(key_type: u64, given: &mut Vec<Attribute>) -> Result<usize, Error> {
     let fixed = strongroom_crypto::fixed_length(key_type);
     let length = match (take(given, CKA_VALUE_LEN), fixed) {

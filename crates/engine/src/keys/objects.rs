@@ -20,9 +20,9 @@ use crate::sessions::objects::{Kept, SessionObject};
 
 /// An object that the caller may see.
 pub(crate) enum Seen {
-    /// Of the vault, as it was when it was looked at.
+    /// A token object, as of the look-up.
     Token(Box<Object>),
-    /// Of the client, in this HSM's memory.
+    /// A session object, in this HSM's memory.
     Session(Arc<SessionObject>),
 }
 
@@ -38,12 +38,12 @@ impl Seen {
         &self.record().meta
     }
 
-    /// What the object holds beside its metadata.
+    /// The object's unsealed content.
     pub(crate) fn content(&self, connection: &mut Connection) -> Result<Arc<Content>, Error> {
         match self {
             Self::Token(object) => {
                 let domain = connection.glance(State::masking_domain);
-                // The blob is there once what was seen of it is durable.
+                // The blob exists once the index that we saw is durable.
                 connection.engine.wait(connection.saw)?;
                 connection.engine.content(&domain, object)
             }
@@ -64,12 +64,11 @@ impl Connection {
         Ok(object)
     }
 
-    /// An object by its handle, and what `check` says of it. Both are of one moment: what is allowed
-    /// is allowed of just this metadata. That there is no such object is said only after a look at
-    /// everything committed so far: a key made a moment ago on another HSM is there.
+    /// Looks up an object and runs `check` on the same state, so the verdict is for exactly this metadata. A miss
+    /// counts only after a read barrier, so a key just made on another HSM is found.
     ///
     /// # Errors
-    /// CKR_OBJECT_HANDLE_INVALID where there is none, or the check's.
+    /// CKR_OBJECT_HANDLE_INVALID if there is none, or the check's error.
     pub(crate) fn look_up<T>(
         &mut self,
         handle: Handle,
@@ -147,15 +146,15 @@ impl Connection {
             .unwrap_or_default()
     }
 
-    /// C_SetAttributeValue. The answer carries a handle only where a session object became a token
-    /// object: the old handle goes on working for this client.
+    /// C_SetAttributeValue. The answer carries a handle only if a session object became a token object: the old handle
+    /// goes on working for this client.
     pub(crate) fn set_attributes(
         &mut self,
         request: SetAttributes,
     ) -> Result<Option<Outcome>, Error> {
         let template = template::attributes(request.template)?;
         let object = match self.object(Handle(request.handle)) {
-            // The look for the object may have brought the state to where this request has run.
+            // The look-up may have advanced the state past this request's first run.
             Err(_) if self.already_done()? => return Ok(None),
             object => object?,
         };
@@ -164,7 +163,7 @@ impl Connection {
                 if !self.already_done()? {
                     self.set_token_attributes(&object, &template)?;
                 } else if Handle(request.handle).is_session() {
-                    // The request has made it the token object that it is.
+                    // This request has already made it a token object.
                     self.hand_out_made(&[Handle(request.handle)])?;
                     return create::object_reply(&[object.handle]).map(Some);
                 }
@@ -274,7 +273,7 @@ impl Connection {
             Err(_) if handle.is_session() && self.client()?.objects.destroyed_by(sequence) => {
                 return Ok(());
             }
-            // The look for the object may have brought the state to where this request has run.
+            // The look-up may have advanced the state past this request's first run.
             Err(_) if !handle.is_session() && self.already_done()? => return Ok(()),
             object => object?,
         };
@@ -304,7 +303,7 @@ impl Connection {
     }
 }
 
-/// Whether the caller may see a key; else why not, in the words of the use that it is wanted for.
+/// Checks that the caller may see a key, with the error code of the intended use.
 pub(crate) fn see_for_use(
     state: &State,
     who: &Principal,

@@ -1,9 +1,8 @@
 //! Keys and users for a clone of this cluster, and from one.
 //!
-//! In: a key or a user, and which masking keys the other cluster has. Out: a *parcel* that HSMs with one of
-//! these keys open, for that cluster alone and ten minutes; and on the other side the key or the user, with
-//! all that its cluster said of it. Never: a parcel that tells its carrier anything, or one that makes more of
-//! a key than it was.
+//! In: a key or a user, and which masking keys the other cluster has. Out: a *parcel* that HSMs with one of these keys
+//! open, for that cluster alone and ten minutes; and on the other side the key or the user, with all its settings. A
+//! parcel reveals nothing to its carrier, and never gives a key more rights than it had.
 //!
 //! A parcel is a head ([`FORMAT`]; the masking key's fingerprint, 16 bytes; a random salt, 16 bytes), a nonce
 //! of 12 bytes, and AES-256-GCM's ciphertext and tag of an encoded [`Body`] with the head as associated
@@ -46,11 +45,11 @@ const AGE_MS_MAX: u64 = 600_000;
 /// Objects looked at before the state may change again.
 const LOOKS_MAX: usize = 4096;
 
-/// What is sealed.
+/// The sealed content.
 #[derive(PartialEq, Message)]
 #[prost(skip_debug)]
 struct Body {
-    /// For which cluster.
+    /// The destination cluster.
     #[prost(string, tag = "1")]
     cluster_id: String,
     #[prost(uint64, tag = "2")]
@@ -309,7 +308,7 @@ impl Engine {
 }
 
 impl mask::Masking {
-    /// The masking keys that are here, by epoch, each told from others by a hash of it.
+    /// Fingerprints of this HSM's masking keys, by epoch.
     fn fingerprints(&self, domain: &[u8; 16]) -> BTreeMap<u64, [u8; FINGERPRINT_BYTES]> {
         let fingerprint = |epoch| {
             let key = self.secret(epoch)?;

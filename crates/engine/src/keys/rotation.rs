@@ -1,10 +1,9 @@
-//! New versions of keys, and uses that go to the version that a message was made by.
+//! Key rotation, and fallback to the version that made a message.
 //!
-//! In: a key to rotate, on its owner's word or because it is due. Out: a new key object under the old one's name, with
-//! all that is said of it; the old one stays for what it has made. A program that has the old handle goes on with it,
-//! and a search by name finds the new one. So programs of both kinds get each other's messages: where an algorithm
-//! tells that another key made one, all versions are tried. Never: two versions for one rotation, or a name without a
-//! key.
+//! A key rotates at its owner's request or when due. The new version takes the old one's name and rules, and the old
+//! one stays for its existing messages. A program with the old handle keeps using it, while a search by name finds the
+//! new one. To let both read each other's messages, the engine tries all versions if an algorithm reports a wrong key.
+//! One rotation never makes two versions, or leaves a name without a key.
 
 use cryptoki_sys::*;
 use strongroom_crypto::mechanism::MECHANISMS;
@@ -24,7 +23,7 @@ use crate::masking::content::Content;
 const LOOKS_MAX: usize = 4096;
 
 impl Connection {
-    /// A new version on the owner's word.
+    /// Rotates a key at its owner's request.
     pub(crate) fn rotate_key(&mut self, request: RotateKey) -> Result<message::Outcome, Error> {
         let made = match self.remembered()? {
             Some(Outcome::Created(made)) => made,
@@ -35,7 +34,7 @@ impl Connection {
                 let Seen::Token(object) = self.object(Handle(request.handle))? else {
                     return Err(Error::arguments("a session key has no versions"));
                 };
-                // The vault asks again, and for more.
+                // The vault checks this again, and more.
                 self.may(&Action::Own(&object))?;
                 self.engine.wait(self.saw)?;
                 let keys = self.engine.successors(&object)?;
@@ -54,8 +53,8 @@ impl Connection {
         }
     }
 
-    /// What came of a use of a key; where that says that another key has made the message, what comes of it
-    /// by another version of the key, if one has. With the handle of the version that it is of.
+    /// Passes on a key use's result. If that indicates a wrong key, tries the other versions. Also returns the handle
+    /// of the version used.
     pub(crate) fn or_by_another_version<T>(
         &mut self,
         handle: u64,
@@ -78,7 +77,7 @@ impl Connection {
     fn other_versions(&mut self, handle: Handle) -> Vec<Handle> {
         let Ok(client) = self.client() else { return Vec::new() };
         let handle = client.objects.resolve(handle);
-        // One that was made a moment ago by way of another HSM is one, too.
+        // Include a version that another HSM has just made.
         if handle.is_session() || self.engine.read_barrier(self.call.seen).is_err() {
             return Vec::new();
         }
@@ -86,8 +85,7 @@ impl Connection {
     }
 }
 
-/// Whether a mechanism says by this error that another key has made what it was given. Where nothing
-/// authenticates a ciphertext, another key gives other data, or says something about the padding.
+/// Whether this error means a wrong key. Without authentication, a wrong key only gives other data or a padding error.
 fn is_of_another_key(mechanism: u64, error: strongroom_crypto::Error) -> bool {
     use strongroom_crypto::Error as Crypto;
     let authenticated = || {
@@ -114,8 +112,8 @@ fn is_of_another_key(mechanism: u64, error: strongroom_crypto::Error) -> bool {
 }
 
 impl Engine {
-    /// Makes the next version of a key that is due, where this HSM leads. One at a time: a long key must not
-    /// keep housekeeping from the rest.
+    /// Makes the next version of a key that is due, if this HSM leads. One at a time: a long key must not keep
+    /// housekeeping from the rest.
     pub(crate) fn rotate_due(&self) -> Result<(), Error> {
         if !self.replicator.leads() {
             return Ok(());
@@ -132,7 +130,7 @@ impl Engine {
         Ok(())
     }
 
-    /// New keys in the place of a key and, where it is a private one, of its public half.
+    /// New keys in the place of a key and, if it is a private one, of its public half.
     pub(crate) fn successors(&self, object: &Object) -> Result<Vec<(Handle, NewObject)>, Error> {
         let domain = self.replicator.state().read().masking_domain();
         let content = self.content(&domain, object)?;

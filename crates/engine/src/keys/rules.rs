@@ -1,4 +1,4 @@
-//! What owners say of their keys beside attributes: as requests, and as it holds for each use.
+//! Key rules: the requests that set them, and their enforcement at each use.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -12,17 +12,17 @@ use crate::engine::Engine;
 use crate::error::Error;
 use crate::keys::leases::Lease;
 
-/// What a key's policy asks of each use by one connection.
+/// A key's policy, as it applies to one connection.
 pub(crate) struct Terms {
     policy: Policy,
-    /// Where the connection's client is.
+    /// The client's address.
     client: Option<IpAddr>,
-    /// Where uses are limited: this HSM's block of them.
+    /// This HSM's block, if uses are limited.
     lease: Option<Arc<Lease>>,
 }
 
 impl Terms {
-    /// Whether the key may be used so now, but for how often.
+    /// Checks everything but the use count.
     pub(crate) fn check(&self, engine: &Engine, mechanism: u64, flag: Flags) -> Result<(), Error> {
         let (now_ms, client) = ((engine.clock)(), self.client);
         Ok(self.policy.check(&Asked { mechanism, flag, now_ms, client })?)
@@ -37,14 +37,14 @@ impl Terms {
     }
 }
 
-/// A key's policy with the entry that set its limits, where it has one.
+/// A key's policy with the entry that set its limits, if it has one.
 pub(crate) fn policy_of(state: &State, handle: Handle) -> Option<(Policy, Option<LogIndex>)> {
     let rules = state.rules(handle)?;
     let set = rules.policy != Policy::default();
     set.then(|| (rules.policy.clone(), state.ledger(handle).map(|ledger| ledger.since)))
 }
 
-/// Where a client is, as its connection shows it. One on a UNIX socket is on this machine.
+/// A client's address. One on a UNIX socket is on this machine.
 pub(crate) fn address_of(channel: &Channel) -> Option<IpAddr> {
     if channel.local {
         return Some(Ipv4Addr::LOCALHOST.into());
@@ -54,7 +54,7 @@ pub(crate) fn address_of(channel: &Channel) -> Option<IpAddr> {
 }
 
 impl Connection {
-    /// What a policy asks of uses by this connection.
+    /// A policy's terms for this connection.
     pub(crate) fn terms(
         &self,
         handle: Handle,
@@ -94,9 +94,8 @@ fn change_of(request: SetKeyRules) -> Result<RulesChange, Error> {
 
 /// `10.0.0.0/8`, or an address alone.
 pub(crate) fn network(text: &str) -> Result<Network, Error> {
-    let unclear = || {
-        Error::arguments("a network is an address and a prefix length, such as 10.0.0.0/8")
-    };
+    let unclear =
+        || Error::arguments("a network is an address and a prefix length, such as 10.0.0.0/8");
     let (address, prefix) = match text.split_once('/') {
         Some((address, prefix)) => (address, Some(prefix)),
         None => (text, None),

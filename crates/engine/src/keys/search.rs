@@ -1,9 +1,8 @@
 //! C_FindObjects: token objects and the client's session objects, in pages.
 //!
-//! Handles of session objects are above all others, so a page is token objects first. What the vault
-//! can't decide from metadata is compared with the unsealed content; an attribute that may not be
-//! read matches nothing. A page brings, where it is asked to, what metadata says of each object: a
-//! program that lists ten thousand keys needs no request for each.
+//! Handles of session objects are above all others, so a page is token objects first. If metadata can't decide, the
+//! search compares the unsealed content; an attribute that may not be read matches nothing. On request a page also
+//! carries each object's metadata, so a program that lists ten thousand keys needs no request for each.
 
 use std::sync::Arc;
 
@@ -33,11 +32,11 @@ const BROUGHT_STEP: usize = 256;
 struct Page {
     handles: Vec<u64>,
     max: usize,
-    /// What to bring of each object, and what was brought.
+    /// The attributes to return, and their values so far.
     kinds: Vec<u64>,
     objects: Vec<FoundAttributes>,
     bytes: usize,
-    /// Where to go on.
+    /// The handle to continue after.
     after: Handle,
     unsealed: usize,
 }
@@ -68,8 +67,7 @@ impl Connection {
             return Err(Error::arguments(format!("a search brings at most {most} attributes")));
         }
         if after == Handle(0) || !request.kinds.is_empty() {
-            // What a search does not find is missing: so it begins with everything committed so far. And
-            // the client may believe for a while what a page brings.
+            // A search must miss nothing, and the client may cache its page, so start with a read barrier.
             self.engine.read_barrier(self.call.seen)?;
         }
         let mut page = self.page(&template, after, max, request.kinds)?;
@@ -91,7 +89,7 @@ impl Connection {
         if !after.is_session() {
             self.find_token_objects(template, &mut page)?;
         }
-        // Where the budget ran out among the token objects the page ends there.
+        // If the budget ran out among the token objects the page ends there.
         if !page.is_full() && page.unsealed < UNSEALED_MAX {
             self.find_session_objects(template, after, &mut page)?;
         }
@@ -128,7 +126,7 @@ impl Connection {
                 }
                 page.push(handle, attributes);
             }
-            // A page that ends for its cost must hold a handle to go on from.
+            // A page that ends because of its cost must hold a handle to go on from.
             let spent = page.unsealed >= UNSEALED_MAX && !page.handles.is_empty();
             let Some(next) = next else {
                 // Nothing follows among the token objects: the cost no longer matters.
@@ -153,7 +151,7 @@ impl Connection {
         objects.retain(|object| object.is_for(login));
         let kinds = &page.kinds;
         let candidates: Vec<(Option<bool>, FoundAttributes)> = self.view(|state, who| {
-            // What is not brought is asked for by itself.
+            // The client asks separately for anything left out.
             let mut room = BROUGHT_STEP;
             let mut candidate = |object: &Object| {
                 let mut decided = decide(state, who, object, template);
@@ -193,7 +191,7 @@ impl Connection {
     }
 }
 
-/// What metadata says of an object to `who`, who sees it.
+/// The metadata attributes that `who` may read.
 fn brought(state: &State, who: &Principal, object: &Object, kinds: &[u64]) -> FoundAttributes {
     let mut found = FoundAttributes::default();
     for &kind in kinds {
@@ -209,7 +207,7 @@ fn brought(state: &State, who: &Principal, object: &Object, kinds: &[u64]) -> Fo
     found
 }
 
-/// Whether an object matches a template, as far as `who` may know; `None` where the content decides.
+/// Whether an object matches a template, as far as `who` may know; `None` if the content decides.
 fn decide(state: &State, who: &Principal, object: &Object, template: &[Attribute]) -> Option<bool> {
     let mut undecided = false;
     for attribute in template {
@@ -222,7 +220,7 @@ fn decide(state: &State, who: &Principal, object: &Object, template: &[Attribute
     if undecided { None } else { Some(true) }
 }
 
-/// Whether the content has what the vault could not decide. All else it has found to match.
+/// Compares the attributes that the vault could not decide. All others have matched.
 fn content_equals(meta: &Meta, content: &Content, template: &[Attribute]) -> bool {
     template.iter().all(|attribute| match attributes::read(meta, attribute.kind) {
         Reading::Body => {

@@ -40,14 +40,14 @@ pub(crate) fn attributes(template: Option<Template>) -> Result<Vec<Attribute>, E
         .collect()
 }
 
-/// Takes an attribute's value out of what was given.
+/// Takes an attribute's value out of a template.
 pub(crate) fn take(given: &mut Vec<Attribute>, kind: u64) -> Option<Vec<u8>> {
     let at = given.iter().position(|attribute| attribute.kind == kind)?;
     let mut attribute = given.swap_remove(at);
     Some(std::mem::take(&mut attribute.value))
 }
 
-/// Takes an attribute's value out of what was given; it must be there.
+/// Takes an attribute's value out of a template; it must be there.
 ///
 /// # Errors
 /// CKR_TEMPLATE_INCOMPLETE.
@@ -60,8 +60,7 @@ pub(crate) fn require(given: &mut Vec<Attribute>, kind: u64, name: &str) -> Resu
 /// # Errors
 /// CKR_ATTRIBUTE_VALUE_INVALID.
 pub(crate) fn ulong(value: &[u8], name: &str) -> Result<u64, Error> {
-    value
-        .try_into()
-        .map(u64::from_le_bytes)
-        .map_err(|_| Error::caller(CKR_ATTRIBUTE_VALUE_INVALID, format!("{name} is not a CK_ULONG")))
+    value.try_into().map(u64::from_le_bytes).map_err(|_| {
+        Error::caller(CKR_ATTRIBUTE_VALUE_INVALID, format!("{name} is not a CK_ULONG"))
+    })
 }

@@ -1,4 +1,4 @@
-//! Whether the objects of a backup open, before they are taken for a cluster's.
+//! Checks that a backup's objects open before a cluster adopts them.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use strongroom_vault::Object;
 use crate::masking::mask::Masking;
 use crate::masking::secrets::EpochSecrets;
 
-/// Opens masked objects, and gives away nothing but that they do.
+/// Opens masked objects, and reveals only whether that worked.
 pub struct Opener {
     masking: Masking,
     domain: [u8; 16],

@@ -1,8 +1,8 @@
 //! Unsealed objects that were used lately, so that a key is parsed once and not for each signature.
 //!
-//! [`Contents`] is shared by all connections and owns what it holds: an object that is destroyed is
-//! dropped here, and wiped when the last operation on it ends. [`Hot`] is one connection's own: what
-//! it was allowed to use, until when that holds, and a weak reference to the content.
+//! [`Contents`] is shared by all connections and owns what it holds: an object that is destroyed is dropped here, and
+//! wiped when the last operation on it ends. [`Hot`] belongs to one connection. It holds an authorisation, its
+//! validity, and a weak reference to the content.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -27,7 +27,7 @@ pub(crate) struct Contents {
 
 #[derive(Default)]
 struct Shard {
-    /// Counts uses: what was used longest ago goes first.
+    /// A use counter, for evicting the least recently used object.
     clock: u64,
     objects: HashMap<ObjectId, Entry>,
 }
@@ -65,7 +65,7 @@ impl Contents {
         self.shard(id).objects.remove(&id);
     }
 
-    /// Keeps the objects of which `is_so`.
+    /// Keeps the objects for which `is_so` is true.
     pub(crate) fn retain(&self, is_so: impl Fn(Handle, ObjectId) -> bool) {
         for shard in &self.shards {
             let mut shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
@@ -80,7 +80,7 @@ impl Contents {
     }
 }
 
-/// What one connection may do with one object, and until when it may believe that.
+/// One connection's cached authorisation for one object.
 #[derive(Clone)]
 pub(crate) struct Hot {
     content: Weak<Content>,
@@ -92,7 +92,7 @@ pub(crate) struct Hot {
     index: LogIndex,
     /// …and the client's session objects at this one.
     session_changes: u64,
-    /// What is asked of each use; `None` of a key without a policy, as most are.
+    /// The policy's terms; `None` for most keys.
     pub(crate) terms: Option<Arc<Terms>>,
 }
 
@@ -119,7 +119,7 @@ impl Hot {
 pub(crate) struct HotObjects(HashMap<Handle, Hot>);
 
 impl HotObjects {
-    /// The object's content and what was allowed, where `function` was at just this index.
+    /// The object's content and authorisation, if `function` was allowed at exactly this index.
     pub(crate) fn get(
         &self,
         handle: Handle,
@@ -137,7 +137,7 @@ impl HotObjects {
         Some((hot.content.upgrade()?, hot))
     }
 
-    /// Remembers what was allowed, beside what was allowed at the same index before.
+    /// Caches an authorisation, merged with others from the same index.
     pub(crate) fn put(&mut self, handle: Handle, mut hot: Hot) {
         if let Some(before) = self.0.get(&handle) {
             if before.index == hot.index && before.session_changes == hot.session_changes {

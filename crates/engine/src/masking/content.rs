@@ -1,4 +1,4 @@
-//! What an object holds beside its metadata: its key, parsed, and the attributes that never change.
+//! An object's content: its key, parsed, and the attributes that never change.
 
 use std::sync::Arc;
 
@@ -17,12 +17,12 @@ pub(crate) const IMMUTABLE_FLAGS: Flags = Flags(
     Flags::PRIVATE.0 | Flags::LOCAL.0 | Flags::ALWAYS_SENSITIVE.0 | Flags::NEVER_EXTRACTABLE.0,
 );
 
-/// The attribute that keeps the ciphertext that a key came with, for a retry of its C_EncapsulateKey. It
-/// is no number of PKCS#11's, so no template can name it and nobody can read it.
+/// The attribute that keeps the ciphertext that a key came with, for a retry of its C_EncapsulateKey. It is not a
+/// PKCS#11 number, so no template can name it and nobody can read it.
 pub(crate) const ENCAPSULATED: u64 = 1 << 63;
 
-/// The metadata that is sealed with the key, so that a changed record can't make more of an object
-/// than its maker did.
+/// The metadata that is sealed with the key, so that a changed record can't give an object more rights than it was made
+/// with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Origin {
     pub(crate) class: u64,
@@ -42,8 +42,8 @@ impl Origin {
         }
     }
 
-    /// Whether `meta` can have come of this origin by the changes that the rules allow: sensitive
-    /// stays so, what could not be extracted never can be, and what wanted a trusted key does.
+    /// Whether allowed changes can lead from this origin to `meta`. Sensitive, unextractable and wrap-with-trusted are
+    /// never undone.
     pub(crate) fn allows(&self, meta: &Meta) -> bool {
         let kept = |flag| meta.flags.contains(flag) || !self.flags.contains(flag);
         let one_way = kept(Flags::SENSITIVE)
@@ -74,7 +74,7 @@ impl Content {
     /// The key.
     ///
     /// # Errors
-    /// CKR_KEY_HANDLE_INVALID where the object is no key.
+    /// CKR_KEY_HANDLE_INVALID if the object is not a key.
     pub(crate) fn key(&self) -> Result<&Key, Error> {
         self.key
             .as_ref()
@@ -94,7 +94,7 @@ impl Content {
     }
 }
 
-/// An attribute that the key itself tells.
+/// An attribute derived from the key itself.
 fn of_key(key: &Key, kind: u64) -> Option<Zeroizing<Vec<u8>>> {
     let value = match kind {
         CKA_VALUE => match key.kind() {

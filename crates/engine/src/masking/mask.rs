@@ -29,7 +29,7 @@ const EPOCH_BYTES: usize = 8;
 const NONCE_BYTES: usize = 12;
 const CONTEXT: &[u8] = b"strongroom masked object 1\0";
 
-/// What is sealed.
+/// The sealed content.
 #[derive(PartialEq, Message)]
 #[prost(skip_debug)]
 pub(crate) struct Body {
@@ -43,7 +43,7 @@ pub(crate) struct Body {
     generated_by: Option<u64>,
     #[prost(message, repeated, tag = "5")]
     attributes: Vec<BodyAttribute>,
-    /// Absent for an object that is no key.
+    /// Absent for an object that is not a key.
     #[prost(message, optional, tag = "6")]
     key: Option<BodyKey>,
 }
@@ -97,7 +97,7 @@ impl Drop for BodyKey {
     }
 }
 
-/// What prost wants to be shown, and nobody may see.
+/// prost requires Debug, which must show nothing here.
 macro_rules! opaque {
     ($($name:ident),+) => {$(
         impl std::fmt::Debug for $name {
@@ -150,7 +150,7 @@ impl Masking {
         Ok(blob)
     }
 
-    /// Opens a blob of the object `id`, and checks it against what the vault says of the object.
+    /// Opens a blob of the object `id`, and checks it against the vault's metadata.
     ///
     /// # Errors
     /// [`Error::Damaged`].
@@ -176,12 +176,12 @@ impl Masking {
         Ok(Arc::new(content))
     }
 
-    /// The masking key of an epoch; `None` where it is not here.
+    /// The masking key of an epoch; `None` if it is not here.
     pub(crate) fn secret(&self, epoch: u64) -> Option<SecretBytes> {
         self.0.masking(epoch)
     }
 
-    /// `None` where the epoch's key is not here.
+    /// `None` if the epoch's key is not here.
     fn key(&self, epoch: u64, domain: &[u8; 16], id: ObjectId) -> Result<Option<AeadKey>, Error> {
         let Some(masking) = self.0.masking(epoch) else { return Ok(None) };
         let info = [CONTEXT, domain, &id.0].concat();

@@ -1,11 +1,10 @@
-//! Masking all objects anew after the cluster's secrets were replaced.
+//! Masks all objects again after a rotation of the cluster's secrets.
 //!
-//! In: the newest epoch of the masking key. Out: on the leader, a blob of that epoch for each object that
-//! has an older one, a few at a time; on every HSM, the knowledge that none is left, so that it may
-//! forget the older keys. Never: a key forgotten that a blob still needs.
+//! The leader re-masks older blobs, a few at a time. Every HSM checks that none is left before it forgets the older
+//! keys.
 //!
-//! An HSM may go on masking under the old key for a moment after the new one has come. So what counts is
-//! a pass over all objects that began [`SETTLED_MS`] after the new key came and found none that is older.
+//! An HSM may go on masking under the old key for a moment after the new one has come. So a pass counts only if it
+//! began [`SETTLED_MS`] after the new key came, and found no older blob.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -14,7 +13,7 @@ use strongroom_vault::{Command, Handle, Object, ReplicationError, State, limits}
 use crate::engine::Engine;
 use crate::error::Error;
 
-/// So long after a new key has come no HSM masks under the older one, in milliseconds.
+/// This long after a new key has come no HSM masks under the older one, in milliseconds.
 const SETTLED_MS: u64 = 60_000;
 /// A pass that found something that this HSM could not change is repeated after this, in milliseconds.
 const AGAIN_MS: u64 = 10 * 60_000;
@@ -62,8 +61,8 @@ impl Engine {
         }
     }
 
-    /// Looks at the next objects and, on the leader, masks those anew whose blob is of an older epoch.
-    /// Called by housekeeping alone.
+    /// Looks at the next objects and, on the leader, re-masks those whose blob is of an older epoch. Called by
+    /// housekeeping alone.
     pub(crate) fn remask_step(&self, looks_max: usize) -> Result<(), Error> {
         let epoch = self.masking.newest_epoch();
         if epoch <= 1 {
@@ -75,7 +74,7 @@ impl Engine {
             progress = Progress { epoch, since_ms: now_ms, ..Progress::default() };
         }
         if !progress.done && now_ms >= progress.pause_until_ms {
-            // Where this fails, the same objects are looked at again.
+            // If this fails, the same objects are looked at again.
             progress = self.look(progress, now_ms, looks_max)?;
         }
         *self.remasking.progress() = progress;
@@ -106,7 +105,7 @@ impl Engine {
                 break;
             }
             progress.after = object.handle;
-            // One that is gone, or not on this disk yet, is nobody's concern or the next pass's.
+            // Skip a deleted object. The next pass handles one that is not on this disk yet.
             let blob = match self.replicator.blob(object.id) {
                 Ok(Some(blob)) => blob,
                 Ok(None) => continue,

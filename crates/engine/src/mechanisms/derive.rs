@@ -1,7 +1,7 @@
 //! Keys made of other keys: C_DeriveKey.
 //!
-//! What comes of a base key is no safer than the base was: it has always been sensitive, or never
-//! extractable, only if both have (PKCS#11 v3.1, 6.3.18 and others in the same words).
+//! A derived key is no safer than its base: it has always been sensitive, or never extractable, only if both have
+//! (PKCS#11 v3.1, 6.3.18 and others in the same words).
 
 use cryptoki_sys::*;
 use strongroom_crypto::{AgreementKdf, Key, KeyKind, Kind, Mechanism, Params};
@@ -139,7 +139,7 @@ fn length_missing() -> Error {
     Error::caller(CKR_TEMPLATE_INCOMPLETE, "give CKA_VALUE_LEN")
 }
 
-/// What the new key takes over from its base.
+/// Sets the flags that the new key inherits.
 fn inherit(flags: &mut Flags, base: Flags) {
     let sensitive = flags.contains(Flags::SENSITIVE) && base.contains(Flags::ALWAYS_SENSITIVE);
     let kept = !flags.contains(Flags::EXTRACTABLE) && base.contains(Flags::NEVER_EXTRACTABLE);
@@ -147,7 +147,7 @@ fn inherit(flags: &mut Flags, base: Flags) {
     flags.set(Flags::NEVER_EXTRACTABLE, kept);
 }
 
-/// Whether what the mechanism gives has a length of its own.
+/// Whether the mechanism's output has a natural length.
 fn has_a_length(mechanism: &Mechanism, params: &Params<'_>) -> bool {
     match params {
         Params::Agreement { kdf, .. } => *kdf == AgreementKdf::None,

@@ -1,8 +1,7 @@
 //! Keys that two sides share by a key encapsulation mechanism: C_EncapsulateKey and C_DecapsulateKey.
 //!
-//! Where the new key comes from nobody can say, so CKA_LOCAL, CKA_ALWAYS_SENSITIVE and
-//! CKA_NEVER_EXTRACTABLE are false on both sides, and CKA_EXTRACTABLE is true where the template says nothing
-//! (PKCS#11 v3.2, 5.18.8 and 5.18.9).
+//! The new key's origin is unknown, so CKA_LOCAL, CKA_ALWAYS_SENSITIVE and CKA_NEVER_EXTRACTABLE are false on both
+//! sides, and CKA_EXTRACTABLE is true if the template says nothing (PKCS#11 v3.2, 5.18.8 and 5.18.9).
 
 use cryptoki_sys::*;
 use strongroom_crypto::mechanism::DERIVED_BYTES_MIN;

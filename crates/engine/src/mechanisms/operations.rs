@@ -1,9 +1,9 @@
 //! Mechanisms at work with one key: sign, verify, encrypt, decrypt; and random bytes.
 //!
-//! The order of checks is the order in which PKCS#11's codes are told: the mechanism and its function
-//! (CKR_MECHANISM_INVALID), the handle (CKR_KEY_HANDLE_INVALID), the key's type
-//! (CKR_KEY_TYPE_INCONSISTENT), its permission (CKR_KEY_FUNCTION_NOT_PERMITTED), the parameter
-//! (CKR_MECHANISM_PARAM_INVALID), the data. Each use is recorded, those refused to a login too.
+//! The order of checks decides which PKCS#11 code the caller gets: the mechanism and its function
+//! (CKR_MECHANISM_INVALID), the handle (CKR_KEY_HANDLE_INVALID), the key's type (CKR_KEY_TYPE_INCONSISTENT), its
+//! permission (CKR_KEY_FUNCTION_NOT_PERMITTED), the parameter (CKR_MECHANISM_PARAM_INVALID), the data. Each use is
+//! recorded, those refused to a login too.
 
 use std::sync::Arc;
 
@@ -30,9 +30,9 @@ use crate::mechanisms::parameters;
 pub(crate) struct Purpose {
     pub(crate) function: u64,
     pub(crate) permission: Flags,
-    /// What an invalid handle is called.
+    /// The code for an invalid handle.
     pub(crate) handle_invalid: CK_RV,
-    /// What a key of another type is called.
+    /// The code for a wrong key type.
     pub(crate) type_inconsistent: CK_RV,
 }
 
@@ -136,7 +136,7 @@ impl Connection {
         let mechanism = kind(request.mechanism.as_ref());
         let mut result = self.mac_part_unrecorded(request, request.handle);
         let mut handle = request.handle;
-        // What one version has begun no other can end.
+        // Only the version that began a MAC can finish it.
         if request.state.is_empty() {
             (handle, result) =
                 self.or_by_another_version(handle, mechanism, result, |connection, handle| {
@@ -228,8 +228,8 @@ impl Connection {
 
     /// The mechanism and the key of one operation, after all checks but those of parameter and data.
     ///
-    /// The hot path: where this connection was allowed this function of this key at the state's
-    /// present index, and has not logged out, nothing is locked.
+    /// The hot path: if this connection was allowed this function of this key at the state's present index, and has not
+    /// logged out, nothing is locked.
     pub(crate) fn key_for(
         &mut self,
         purpose: Purpose,
@@ -268,8 +268,8 @@ impl Connection {
         Ok((mechanism, content))
     }
 
-    /// Asks the vault for a use of a key, and takes the key from the cache or unmasks it. Where the key
-    /// has a quorum, each use takes an approval of its own: nothing is remembered as allowed.
+    /// Asks the vault for a use of a key, and takes the key from the cache or unmasks it. If the key has a quorum, each
+    /// use takes an approval of its own: nothing is remembered as allowed.
     fn authorise(
         &mut self,
         purpose: Purpose,
@@ -277,7 +277,7 @@ impl Connection {
         handle: Handle,
     ) -> Result<(Arc<Content>, Option<Hot>), Error> {
         let flag = purpose.permission;
-        // Read first: a change that follows makes what is allowed here void.
+        // Read this first, so that a later change voids the authorisation.
         let session_changes = self.client()?.objects.changes();
         let service = service_of(flag);
         let (object, (index, quorum, policy)) = self.look_up(handle, |state, who, object| {
@@ -308,7 +308,7 @@ impl Connection {
     }
 }
 
-/// Whose approvals a use of a key takes, where it takes any.
+/// The quorum service of a key use.
 fn service_of(flag: Flags) -> Service {
     if flag == Flags::WRAP || flag == Flags::UNWRAP {
         Service::KeyManagement
@@ -317,7 +317,7 @@ fn service_of(flag: Flags) -> Service {
     }
 }
 
-/// Whether the key is one for the mechanism.
+/// Checks that the key suits the mechanism.
 fn check_key(purpose: Purpose, mechanism: &Mechanism, meta: &Meta) -> Result<(), Error> {
     let is_key = matches!(meta.class, CKO_SECRET_KEY | CKO_PUBLIC_KEY | CKO_PRIVATE_KEY);
     if !is_key {

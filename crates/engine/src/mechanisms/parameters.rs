@@ -1,4 +1,4 @@
-//! Mechanism parameters: from the wire to what the mechanisms take.
+//! Converts mechanism parameters from their wire form.
 
 use cryptoki_sys::{CKH_HEDGE_PREFERRED, CKH_HEDGE_REQUIRED, CKM_AES_CMAC};
 use strongroom_crypto::mechanism::{self, Form};
@@ -23,7 +23,7 @@ const PBKDF2_ITERATIONS_MAX: u32 = 2_000_000;
 const CHACHA20_STATE_BYTES: usize = 16;
 /// The initial value of RFC 3394, in bytes.
 const KEY_WRAP_IV_BYTES: usize = 8;
-/// What an HSM makes for GCM, in bytes (SP 800-38D, 8.2.2).
+/// The length of a generated GCM IV, in bytes (SP 800-38D, 8.2.2).
 const GCM_IV_BYTES: usize = 12;
 /// The longest GCM IV that is taken, in bytes.
 const GCM_IV_BYTES_MAX: usize = 1024;
@@ -38,7 +38,7 @@ pub(crate) type FreshIv = [u8; GCM_IV_BYTES];
 /// The parameter as the mechanism takes it.
 ///
 /// # Errors
-/// CKR_MECHANISM_PARAM_INVALID where it is of another form, or out of range.
+/// CKR_MECHANISM_PARAM_INVALID if it is of another form, or out of range.
 pub(crate) fn read<'a>(
     mechanism: &Mechanism,
     parameter: Option<&'a Parameter>,
@@ -228,7 +228,7 @@ fn read_pbkdf2(pbkdf2: &Pbkdf2Parameter) -> Result<Params<'_>, Error> {
 /// SP 800-132, 5.1 and 5.2: "the salt … at least 128 bits", "a minimum iteration count of 1,000".
 ///
 /// # Errors
-/// CKR_MECHANISM_PARAM_INVALID where FIPS mode refuses what a password's key is made with.
+/// CKR_MECHANISM_PARAM_INVALID if FIPS mode refuses PBKDF2's parameters.
 pub(crate) fn check_fips(params: &Params<'_>) -> Result<(), Error> {
     match params {
         Params::Pbkdf2 { salt, iterations, .. } if salt.len() < 16 || *iterations < 1000 => {
@@ -238,13 +238,13 @@ pub(crate) fn check_fips(params: &Params<'_>) -> Result<(), Error> {
     }
 }
 
-/// The IV that the HSM makes for an encryption under AES-GCM, where the caller did not choose one.
+/// The IV that the HSM makes for an encryption under AES-GCM, if the caller did not choose one.
 ///
 /// CloudHSM takes none from the caller: "pIv pointing to a 12-byte zeroed buffer", into which it
 /// writes its own. A token takes the caller's, as PKCS#11 says, zeros included.
 ///
 /// # Errors
-/// CKR_MECHANISM_PARAM_INVALID where a CloudHSM caller chose an IV.
+/// CKR_MECHANISM_PARAM_INVALID if a CloudHSM caller chose an IV.
 pub(crate) fn fresh_gcm_iv(
     personality: Personality,
     mechanism: &Mechanism,
@@ -269,7 +269,7 @@ pub(crate) fn fresh_gcm_iv(
     if make { fresh_iv().map(Some) } else { Ok(None) }
 }
 
-/// As [`fresh_gcm_iv`], for a key wrap: of AES-CCM too, where the caller gives no nonce.
+/// As [`fresh_gcm_iv`], for a key wrap: of AES-CCM too, if the caller gives no nonce.
 ///
 /// # Errors
 /// As [`fresh_gcm_iv`].

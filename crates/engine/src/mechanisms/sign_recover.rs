@@ -1,7 +1,6 @@
-//! Signatures that their data is read out of: C_SignRecover and C_VerifyRecover, of RSA.
+//! RSA signatures with message recovery: C_SignRecover and C_VerifyRecover.
 //!
-//! In: data, or a signature. Out: the signature, or what it was made over. The private key's operation is
-//! C_Sign's; it has a permission of its own, CKA_SIGN_RECOVER, and so has reading, CKA_VERIFY_RECOVER.
+//! Signing works as in C_Sign. Both directions have their own permission: CKA_SIGN_RECOVER and CKA_VERIFY_RECOVER.
 
 use cryptoki_sys::*;
 use strongroom_vault::Flags;

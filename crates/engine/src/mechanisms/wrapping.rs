@@ -1,9 +1,8 @@
 //! Keys that leave and enter the HSM under another key: C_WrapKey and C_UnwrapKey.
 //!
-//! Whether a key may leave is the vault's to say: CKA_EXTRACTABLE (CKR_KEY_UNEXTRACTABLE), a trusted
-//! wrapping key where the key wants one (CKR_KEY_NOT_WRAPPABLE), CKA_WRAP and CKA_WRAP_TEMPLATE of
-//! the wrapping key. What enters has never been here for sure: CKA_LOCAL,
-//! CKA_ALWAYS_SENSITIVE and CKA_NEVER_EXTRACTABLE are false.
+//! The vault decides whether a key may leave, by CKA_EXTRACTABLE (CKR_KEY_UNEXTRACTABLE), a trusted wrapping key if the
+//! key wants one (CKR_KEY_NOT_WRAPPABLE), CKA_WRAP and CKA_WRAP_TEMPLATE of the wrapping key. An unwrapped key's origin
+//! is unknown: CKA_LOCAL, CKA_ALWAYS_SENSITIVE and CKA_NEVER_EXTRACTABLE are false.
 
 use cryptoki_sys::*;
 use strongroom_audit::records::ChangeRecord;
@@ -37,8 +36,7 @@ const UNWRAP: Purpose = Purpose {
 };
 
 impl Connection {
-    /// C_WrapKey. The answer is `Data`, or `Encrypted` where the HSM made an IV that the caller has
-    /// to keep.
+    /// C_WrapKey. The answer is `Data`, or `Encrypted` if the HSM made an IV that the caller has to keep.
     pub(crate) fn wrap_key(&mut self, request: &WrapKey) -> Result<Outcome, Error> {
         let result = self.wrap_unrecorded(request);
         let mechanism = kind(request.mechanism.as_ref());
@@ -83,8 +81,7 @@ impl Connection {
         let content = target.content(self).map_err(invalid)?;
         let bytes = exported(content.key()?)?;
         let fresh = parameters::fresh_wrap_iv(self.personality(), mechanism, &params)?;
-        // Under an IV of one's own choice, a key that one knows and the one that one doesn't are
-        // enciphered by the same key stream.
+        // With a chosen IV, a known key and the target key would get the same key stream.
         if matches!(mechanism.kind, Kind::AesGcm | Kind::AesCcm) && fresh.is_none() {
             self.must_decrypt(&wrapping)?;
         }
@@ -164,9 +161,9 @@ impl Connection {
     }
 }
 
-/// Whether unwrapping a ciphertext that was altered tells what it holds: where nothing authenticates it,
-/// the padding, the length or the key that comes of it does (Vaudenay, EUROCRYPT 2002; against tokens:
-/// Bardou and others, CRYPTO 2012). RSA PKCS #1 v1.5 does not: its wrong padding gives another key.
+/// Whether unwrapping an altered ciphertext leaks its content. Without authentication, the padding, the length or the
+/// resulting key does (Vaudenay, EUROCRYPT 2002; against tokens: Bardou and others, CRYPTO 2012). RSA PKCS #1 v1.5 does
+/// not: its wrong padding gives another key.
 fn tells_of_altered(operation: Kind) -> bool {
     !matches!(
         operation,
@@ -208,7 +205,7 @@ fn exported(key: &Key) -> Result<SecretBytes, Error> {
     }
 }
 
-/// What is wrapped is a key, not data: its length is the key's.
+/// Reports a data length error as a key size error.
 fn wrap_error(error: strongroom_crypto::Error) -> Error {
     Error::from(error).renamed(CKR_DATA_LEN_RANGE, CKR_KEY_SIZE_RANGE)
 }

@@ -1,12 +1,11 @@
 //! Logins while an HSM is cut off from the majority.
 //!
-//! Applications must be able to start then, too. An attempt is charged on this HSM, durably, on top of
-//! what the cluster had counted: no HSM gives more guesses than were left. The login that it gives is known
-//! here alone. When contact is back, the failures are added to the cluster's and the login becomes
-//! the cluster's, under its number, so that its ticket counts on every HSM; it ends where the user's
-//! epoch has changed meanwhile.
+//! Applications must be able to start then, too. An attempt is charged on this HSM, durably, on top of the cluster's
+//! count: no HSM gives more guesses than were left. The login that it gives is known here alone. When contact is back,
+//! the failures are added to the cluster's and the login becomes the cluster's, under its number, so that its ticket
+//! counts on every HSM; it ends if the user's epoch has changed meanwhile.
 //!
-//! Never: a login here that a later start of the process knows, or a count that one forgets.
+//! Such a login never survives a restart, but the count always does.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,7 +37,7 @@ pub(crate) struct ApartLogin {
     pub(crate) client_key: [u8; 32],
 }
 
-/// What happened here while this HSM was cut off.
+/// The logins and failures from a cut-off.
 pub(crate) struct Apart {
     /// Without them nobody logs in here while it is cut off.
     counters: Option<Arc<dyn LocalCounters>>,
@@ -85,7 +84,7 @@ impl Apart {
         self.logins().get(&id).copied()
     }
 
-    /// Ends a login that the cluster does not know yet; whether it was one.
+    /// Ends a login that the cluster does not know yet. Returns whether it found one.
     pub(crate) fn end(&self, id: LoginId) -> bool {
         id.began_apart() && self.logins().remove(&id).is_some()
     }
@@ -119,7 +118,7 @@ impl Apart {
         self.save(&failures)
     }
 
-    /// The password was right: what was counted here is forgotten.
+    /// The password was right: clears the local count.
     fn refund(&self, user: UserId) -> Result<(), Error> {
         let mut failures = self.failures();
         failures.remove(&user);
@@ -158,7 +157,7 @@ impl Apart {
         })
     }
 
-    /// Takes away what the cluster has counted now.
+    /// Subtracts the failures that the cluster has now counted.
     fn merged(&self, merged: &[(UserId, u64, u32)]) -> Result<(), Error> {
         let mut failures = self.failures();
         for (user, epoch, count) in merged {
@@ -193,10 +192,10 @@ impl Drop for Settling<'_> {
 }
 
 impl Engine {
-    /// Gives the cluster what happened here while this HSM was cut off. Costs one load where nothing did.
+    /// Commits the logins and failures from a cut-off. Costs one load if there are none.
     ///
     /// # Errors
-    /// [`Error::CutOff`] where it still is; those of a proposal.
+    /// [`Error::CutOff`] if it is still cut off, or a proposal's error.
     pub(crate) fn settle(&self) -> Result<(), Error> {
         let apart = &self.apart;
         if !apart.unsettled.load(Ordering::Acquire) {
@@ -210,7 +209,7 @@ impl Engine {
             return Err(Error::Behind);
         }
         let _settling = Settling(apart);
-        // What is added from here on is settled the next time.
+        // Anything added from here on is settled the next time.
         if !apart.unsettled.swap(false, Ordering::AcqRel) {
             return Ok(());
         }
@@ -226,8 +225,8 @@ impl Engine {
             let failures = self.apart.failures();
             failures.iter().map(|(user, (epoch, count))| (*user, *epoch, *count)).collect()
         };
-        // First, so that a good login forgives them as it would have. Where the answer is lost they count
-        // twice, up to the lock: never less than there were.
+        // First, so that a good login forgives them as it would have. If the answer is lost they count twice, up to the
+        // lock: never less than there were.
         if !failures.is_empty() {
             self.propose_own(Command::MergeFailures { failures: failures.clone() })?;
             self.apart.merged(&failures)?;
@@ -236,7 +235,7 @@ impl Engine {
         for (id, ApartLogin { user, epoch, client_key }) in logins {
             match self.propose_own(Command::AdoptLogin { login: id, user, epoch, client_key }) {
                 Ok(_) => {}
-                // Its client is told so by its next request: nobody knows the login any more.
+                // The client learns at its next request that the login is gone.
                 Err(Error::Refused(refusal)) => {
                     tracing::info!("a login from while this HSM was cut off ends: {refusal}");
                 }

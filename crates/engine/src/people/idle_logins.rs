@@ -18,8 +18,8 @@ use crate::error::Error;
 
 /// An HSM reports a login in use again after this time, in milliseconds.
 const SEEN_AGAIN_MS: u64 = 6 * 60 * 60 * 1000;
-/// Logins that no HSM has seen for so long are closed, in milliseconds: those whose clients have had no
-/// connection for a day, and have been seen in the quarter before it.
+/// Logins that no HSM has seen for this long are closed, in milliseconds: those whose clients have had no connection
+/// for a day, and have been seen in the quarter before it.
 const ABSENCE_MS_MAX: u64 = 24 * 60 * 60 * 1000 + SEEN_AGAIN_MS;
 /// Logins closed by one entry of the log.
 const CLOSED_LOGINS_MAX: usize = 256;

@@ -16,12 +16,12 @@ use crate::connection::Connection;
 use crate::error::Error;
 use crate::people::ticket::Claim;
 
-/// What is told of every login that fails.
+/// The message for every failed login.
 pub(crate) const WRONG: &str = "user name, role or password is wrong";
 
 impl Connection {
-    /// C_Login: proves a password, gives a ticket. The connection itself stays what it is: the
-    /// client attaches with the ticket.
+    /// C_Login: proves a password, gives a ticket. The connection itself does not change: the client attaches with the
+    /// ticket.
     pub(crate) fn log_in(&mut self, login: &Login) -> Result<message::Outcome, Error> {
         let public_key: [u8; 32] = login
             .client_public_key
@@ -95,8 +95,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Charges an attempt and checks the password; the user as charged. What the attempt proves is
-    /// for the caller to use, by `OpenLogin` or `RefundLogin`, which also give the charge back.
+    /// Charges an attempt and checks the password. Returns the charged user. The caller follows with `OpenLogin` or
+    /// `RefundLogin`, which refund the charge.
     ///
     /// # Errors
     /// CKR_PIN_INCORRECT, CKR_PIN_LOCKED.
@@ -123,7 +123,7 @@ impl Connection {
         let verifier = user.as_ref().and_then(|user| user.verifier.as_ref());
         let right = turn.check(password, verifier)?;
         drop(turn);
-        // Both are looked at before anything is told.
+        // Check both factors before reporting either.
         let factor = match &user {
             Some(user) => self.has_factor(user, factor)?,
             None => true,
@@ -156,7 +156,7 @@ impl Connection {
     /// PKCS#11 2.40, 5.6).
     pub(crate) fn log_out(&mut self) -> Result<(), Error> {
         let login = Arc::clone(self.login().ok_or_else(Error::not_logged_in)?);
-        // Here first, so that nothing is done under it whatever comes of the proposal.
+        // End it locally first, whatever becomes of the proposal.
         login.end();
         self.hot.clear();
         let objects = &self.client()?.objects;

@@ -1,9 +1,8 @@
 //! Passwords: which are allowed, and their memory-hard verifiers.
 //!
-//! Argon2id (RFC 9106) at the cost that [`PasswordCost`] says, in one lane; in FIPS mode PBKDF2 with
-//! HMAC-SHA-512 (SP 800-132). A verifier is a PHC string, so a later change of parameters leaves old ones
-//! readable. Logins must not take the cores from signatures: at most [`HASHES_AT_ONCE`] hashes run at a
-//! time, each on a thread that gives way.
+//! Argon2id (RFC 9106) at the cost that [`PasswordCost`] says, in one lane; in FIPS mode PBKDF2 with HMAC-SHA-512 (SP
+//! 800-132). A verifier is a PHC string, so a later change of parameters leaves old ones readable. Logins must not take
+//! the cores from signatures: at most [`HASHES_AT_ONCE`] hashes run at a time, each on a low-priority thread.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -43,7 +42,7 @@ const ITERATIONS: Ident<'_> = Ident::new_unwrap("i");
 /// Checks a new password against the personality's rules.
 ///
 /// # Errors
-/// CKR_PIN_LEN_RANGE, or CKR_PIN_INVALID where it holds what a PIN can't.
+/// CKR_PIN_LEN_RANGE, or CKR_PIN_INVALID if it has a forbidden character.
 pub(crate) fn check_rules(personality: Personality, password: &[u8]) -> Result<(), Error> {
     match personality {
         Personality::CloudHsm => {
@@ -103,7 +102,7 @@ impl Passwords {
     /// attempts, and of log entries that they write, is bounded by the hash's cost.
     ///
     /// # Errors
-    /// [`Error::Busy`] where too many others wait.
+    /// [`Error::Busy`] if too many others wait.
     pub(crate) fn turn(&self) -> Result<Turn<'_>, Error> {
         let take = |free: usize| free.checked_sub(1);
         let taken = || self.free.fetch_update(Ordering::AcqRel, Ordering::Acquire, take).is_ok();
@@ -125,7 +124,7 @@ impl Turn<'_> {
     /// A verifier for a new password.
     ///
     /// # Errors
-    /// The random generator's or the hash's.
+    /// If the random generator or the hash fails.
     pub(crate) fn verifier(&self, password: &[u8]) -> Result<PasswordVerifier, Error> {
         let mut salt = [0; SALT_BYTES];
         strongroom_crypto::random(&mut salt)?;
@@ -154,7 +153,7 @@ impl Turn<'_> {
     /// password) it does the same work and is `false`.
     ///
     /// # Errors
-    /// [`Error::Damaged`] where the verifier can't be read.
+    /// [`Error::Damaged`] if the verifier can't be read.
     pub(crate) fn check(
         &self,
         password: &[u8],
@@ -170,7 +169,7 @@ impl Turn<'_> {
     }
 }
 
-/// What makes a hash of a password, and at what cost.
+/// A password hash function with its cost.
 enum Function {
     Argon2id(Params),
     /// With HMAC-SHA-512.
@@ -180,7 +179,7 @@ enum Function {
 }
 
 impl Function {
-    /// What a PHC string calls it.
+    /// Its name and parameters in a PHC string.
     fn described(&self) -> Result<(Ident<'static>, Option<u32>, ParamsString), Error> {
         match self {
             Self::Argon2id(params) => {
@@ -200,7 +199,7 @@ impl Function {
     /// A priority that was given away does not come back, so each hash has a thread of its own.
     fn hash(&self, password: &[u8], salt: &[u8]) -> Result<Zeroizing<[u8; HASH_BYTES]>, Error> {
         let on_its_own = || {
-            // Where that is refused, it is as fast as the others.
+            // If that fails, the hash runs at normal priority.
             let _ = rustix::process::nice(NICE);
             self.compute(password, salt)
         };
@@ -223,7 +222,7 @@ impl Function {
                 let done = Argon2::new(Algorithm::Argon2id, Version::V0x13, params.clone())
                     .hash_password_into_with_memory(password, salt, &mut out[..], &mut memory);
                 memory.fill(Block::default());
-                // Argon2's blocks are no `Zeroize`: this keeps the compiler from leaving the wiping out.
+                // Argon2's blocks don't implement `Zeroize`: this keeps the compiler from leaving the wiping out.
                 std::hint::black_box(&memory);
                 done.map_err(|_| Error::Bug("argon2"))?;
             }
@@ -267,7 +266,7 @@ impl Stored {
         Ok(Self { function, salt, hash })
     }
 
-    /// What a check costs: KiB of memory times passes over them, or iterations.
+    /// A check's cost: KiB of memory times passes over them, or iterations.
     pub(crate) fn cost(&self) -> u64 {
         match &self.function {
             Function::Argon2id(params) => u64::from(params.m_cost()) * u64::from(params.t_cost()),

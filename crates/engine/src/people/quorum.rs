@@ -1,5 +1,5 @@
-//! Several people for one change, as requests: shared keys, quorum tokens, registered keys, second factors, trust
-//! anchors. The vault decides which approvals are needed. This turns requests and their approvals into its commands.
+//! Requests about shared keys, quorum tokens, registered keys, second factors, trust anchors. The vault decides which
+//! approvals are needed. This turns requests and their approvals into its commands.
 
 use cryptoki_sys::*;
 use strongroom_vault::quorum::{self, Approval, Service, SignerChange, SignerKey};
@@ -19,7 +19,7 @@ use crate::keys::rules::address_of;
 use crate::people::login::requested_role;
 
 impl Connection {
-    /// Takes over what came beside a request.
+    /// Stores a request's approvals and key access.
     pub(crate) fn take_approvals(
         &mut self,
         approvals: Vec<message::Approval>,
@@ -66,7 +66,7 @@ impl Connection {
         Ok(())
     }
 
-    /// A command under the approval that came with the request, where one did.
+    /// A command under the approval that came with the request, if one did.
     pub(crate) fn under_approval(&mut self, command: Command) -> Command {
         let key = match &command {
             Command::SetMeta { handle, .. }
@@ -81,7 +81,7 @@ impl Connection {
         }
     }
 
-    /// What the request said of the keys that it makes.
+    /// The request's access settings for new keys.
     pub(crate) fn new_access(&mut self) -> Result<Option<Access>, Error> {
         let Some(KeyAccess { shared_users, manage_quorum, use_quorum }) = self.access.take() else {
             return Ok(None);
@@ -265,8 +265,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether the caller may change what this user logs in with. Whether there is such a user is for
-    /// the change to say.
+    /// Whether the caller may change this user's credentials. The change itself checks that the user exists.
     pub(crate) fn may_change_credentials(&mut self, name: &str, role: Role) -> Result<(), Error> {
         self.view(|state, who| match state.user_by_name(name).filter(|user| user.role == role) {
             Some(user) => Ok(state.authorise(who, &Action::ChangePassword(user))?),
@@ -274,9 +273,8 @@ impl Connection {
         })
     }
 
-    /// What a login with a second factor signs: made of the time, the name, and the client's key, under
-    /// a MAC of the cluster. No state is kept for it, so strangers may ask; and it is the same for
-    /// every name, so that it tells of none.
+    /// The challenge for a second factor: time, name and client key, under the cluster's MAC. It needs no state, so
+    /// strangers may ask. Every name gets one, so it reveals no user.
     pub(crate) fn mfa_challenge(&mut self, request: &MfaChallenge) -> Result<Outcome, Error> {
         let name = checked_name(&request.user)?;
         let seconds = (self.engine.clock)() / 1000;
@@ -298,7 +296,7 @@ impl Connection {
         Ok(quorum::approval_data(about, &mac, name, seconds).to_vec())
     }
 
-    /// Whether a login has its second factor, where its user has one.
+    /// Whether a login has its second factor, if its user has one.
     pub(crate) fn has_factor(
         &mut self,
         user: &User,
@@ -312,7 +310,7 @@ impl Connection {
         let now = (self.engine.clock)() / 1000;
         let fresh = now.abs_diff(seconds) <= quorum::TOKEN_MS_MAX / 1000;
         let expected = self.challenge(&user.name, client_public_key, seconds)?;
-        // What is compared is a MAC: in constant time.
+        // Compare the MAC in constant time.
         let ours = strongroom_crypto::SecretBytes::new(expected).ct_eq(&proof.approval_data);
         Ok(fresh
             && ours
@@ -388,9 +386,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether the connection may go on: the security group still lets its client in, and its client
-    /// certificate is under an anchor that is registered still; or it has none, and none is asked. Asked
-    /// anew when the state has changed.
+    /// Checks, after each change of the state, that the security group still admits the client and that its
+    /// certificate's anchor is still registered. A client without a certificate passes unless one is required.
     pub(crate) fn check_admission(&mut self) -> Result<(), Error> {
         let durable = self.durable();
         if self.channel.local || self.admission_checked == Some(durable) {

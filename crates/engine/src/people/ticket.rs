@@ -1,13 +1,12 @@
-//! Tickets: what a login gives, and every HSM of the cluster accepts on a connection whose other end
-//! proves that it holds the ticket's key.
+//! Login tickets. Every HSM accepts one from a client that proves it holds the ticket's key.
 //!
 //! A ticket is a format byte, the epoch of the cluster's ticket key (8 bytes, big-endian), an encoded
 //! [`Claims`], and the HMAC-SHA256 of all that under the key. Whether its login is still open is in the
 //! state, with `client_public_key`: logout, a new password and a deleted user end it there. It is no
 //! secret: without the private half of that key it opens nothing.
 //!
-//! Of an epoch whose key is not here (it was rotated away, or is not here yet) a ticket is taken without
-//! its HMAC: the state alone decides, which has all that it claims.
+//! If the epoch's key is gone or has not arrived yet, the HSM skips the HMAC. The state has all of the claims, and
+//! decides alone.
 
 use std::sync::Arc;
 
@@ -21,10 +20,10 @@ use crate::masking::secrets::EpochSecrets;
 const FORMAT: u8 = 2;
 const HEAD_BYTES: usize = 1 + 8;
 const MAC_BYTES: usize = 32;
-/// More than a ticket ever has, in bytes.
+/// A ticket's size limit, in bytes.
 const TICKET_BYTES_MAX: usize = 512;
 
-/// What a ticket says.
+/// A ticket's content.
 #[derive(Clone, PartialEq, Message)]
 struct Claims {
     #[prost(uint64, tag = "1")]
@@ -46,7 +45,7 @@ pub(crate) struct Claim {
     pub(crate) login: LoginId,
     pub(crate) user: UserId,
     pub(crate) role: Role,
-    /// Which the login has in the state, too: a forged ticket names another.
+    /// The state has this key too, so a forged ticket does not match.
     pub(crate) client_key: [u8; 32],
 }
 
@@ -67,7 +66,7 @@ impl Tickets {
         Self(secrets)
     }
 
-    /// `None` where the epoch's key is not here.
+    /// `None` if the epoch's key is not here.
     fn key(&self, epoch: u64) -> Option<SecretBytes> {
         let key = self.0.ticket(epoch)?;
         Some(symmetric::derive(key.as_bytes(), b"strongroom ticket 1"))
@@ -95,7 +94,7 @@ impl Tickets {
         Ok([signed, &mac].concat())
     }
 
-    /// The part of a login's challenge that only this cluster's HSMs can make, of all that it says.
+    /// The MAC over a login's challenge, which only this cluster's HSMs can make.
     pub(crate) fn challenge(&self, said: &[u8]) -> Result<[u8; 16], Error> {
         let key = self.0.ticket(self.0.epoch()).ok_or(Error::Bug("no newest ticket key"))?;
         let key = symmetric::derive(key.as_bytes(), b"strongroom challenge 1");
@@ -103,8 +102,8 @@ impl Tickets {
         mac.first_chunk().copied().ok_or(Error::Bug("MAC"))
     }
 
-    /// The login that a ticket names, where `proof` is its key's signature over this connection.
-    /// Whether there is such a login, with all of the claim, is for the state to say.
+    /// The login that a ticket names, if `proof` is its key's signature over this connection. The caller must check the
+    /// whole claim against the state.
     pub(crate) fn check(
         &self,
         ticket: &[u8],
@@ -242,7 +241,7 @@ mod tests {
             let mut changed = ticket.clone();
             changed[bit / 8] ^= 1 << (bit % 8);
             let result = tickets.check(&changed, &proof, &BINDING, CLIENT, &DOMAIN);
-            // Of another epoch it is a ticket whose key is not here.
+            // A changed epoch names a key that is not here.
             let expected = match bit / 8 {
                 1..HEAD_BYTES => Ok(claim(&pair)),
                 _ => Err(TicketError::Forged),

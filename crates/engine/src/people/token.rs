@@ -1,4 +1,4 @@
-//! What personality `token` has beside CloudHSM's: C_InitToken, C_InitPIN, C_GetTokenInfo.
+//! The functions of personality `token`: C_InitToken, C_InitPIN, C_GetTokenInfo.
 
 use strongroom_vault::{Action, Actor, Command, Personality, Phase, Role, State, User};
 use strongroom_wire::limits;
@@ -60,12 +60,12 @@ impl Connection {
         Ok(())
     }
 
-    /// What C_GetTokenInfo shows, without a login.
+    /// The data for C_GetTokenInfo, without a login.
     pub(crate) fn token_info(&mut self) -> Result<Outcome, Error> {
         let cloudhsm = self.personality() == Personality::CloudHsm;
         let own = self.engine.identity.hsm_id.clone();
         let info = self.glance(|state| {
-            // An HSM without a network is no member, and by itself.
+            // A local HSM is alone and has no member record.
             let mut serial_number = state.serial_number().map_or(own, str::to_owned);
             serial_number.truncate(serial_number.floor_char_boundary(SERIAL_BYTES_MAX));
             let user = state.user_by_name(USER).filter(|_| !cloudhsm);

@@ -1,4 +1,4 @@
-//! Users: created, deleted, listed, given passwords; and what the HSM says of itself.
+//! User management, and the HSM's description.
 
 use cryptoki_sys::*;
 use strongroom_vault::quorum::SignerChange;
@@ -93,14 +93,13 @@ impl Connection {
         let own = self.view(|_, who| Ok(who.user() == Some(user.id)))?;
         let command = Command::ChangePassword { name, role, verifier };
         if own {
-            // The login goes on where PKCS#11 wants that: the vault knows.
+            // The vault decides whether the login survives.
             let refund = Command::RefundLogin { user: user.id, epoch: user.epoch };
             self.step(Actor::Anonymous, refund)?;
             self.change(command)?;
             return Ok(());
         }
-        // The old password was proved, which is what a login is: the change is made on its authority.
-        // Nobody has a ticket of it, or the key.
+        // Proving the old password amounts to a login, so make the change under one. Nobody has its ticket or key.
         let mut client_key = [0; 32];
         strongroom_crypto::random(&mut client_key)?;
         let open = Command::OpenLogin { user: user.id, epoch: user.epoch, client_key };
@@ -119,7 +118,7 @@ impl Connection {
 
     /// Everybody may know the users (cloudhsm-cli `user list` needs no login).
     pub(crate) fn list_users(&mut self) -> Result<message::Outcome, Error> {
-        // A user who is not among them is missing.
+        // The list must miss no user.
         self.engine.read_barrier(self.call.seen)?;
         let users = self.glance(|state| {
             state

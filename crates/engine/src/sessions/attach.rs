@@ -1,7 +1,6 @@
-//! The beginning of a connection: Hello agrees on what is spoken, Attach on who speaks.
+//! The start of a connection: Hello agrees on the protocol, and Attach identifies the client.
 //!
-//! A ticket alone is worth nothing: its key has signed this very channel, and the login that it names
-//! is still open.
+//! A ticket alone is worth nothing: its key must sign this channel, and its login must still be open.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +63,7 @@ impl Connection {
         }))
     }
 
-    /// Makes the connection one of a client's. A second Attach replaces the first.
+    /// Ties the connection to a client. A second Attach replaces the first.
     pub(crate) fn attach(&mut self, attach: &Attach) -> Result<(), Error> {
         let client = ClientId::from_slice(&attach.client_id)
             .ok_or_else(|| Error::arguments("a client id has 16 bytes"))?;
@@ -109,8 +108,7 @@ impl Connection {
         Ok(())
     }
 
-    /// As [`Connection::login_of`]. One that an HSM gave while it was cut off may be the cluster's in a
-    /// moment: that HSM has contact again, and its client has come here first.
+    /// As [`Connection::login_of`], but waits for a login from a cut-off HSM that is about to register it.
     fn await_login(&mut self, login: LoginId) -> Result<(Principal, Option<[u8; 32]>), Error> {
         let engine = Arc::clone(&self.engine);
         let until_ms = (engine.clock)().saturating_add(ADOPTION_MS_MAX);

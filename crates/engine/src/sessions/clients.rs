@@ -1,9 +1,8 @@
 //! Clients (processes of applications) as this HSM knows them: how many connections each has, which
 //! logins they use, and when they were last here.
 //!
-//! In: attach, detach, logout. Out: a [`ClientContext`] that all connections of one client share, and
-//! who has been gone for long. A connection looks here when it attaches and when it ends, never while
-//! it works.
+//! In: attach, detach, logout. Out: a [`ClientContext`] that all connections of one client share, and the long-absent
+//! clients. A connection looks here when it attaches and when it ends, never while it works.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -13,8 +12,8 @@ use strongroom_vault::{ClientId, Handle, LoginId, UserId};
 
 use crate::sessions::objects::{ObjectBudget, SessionObject, SessionObjects};
 
-/// Session objects of a client without a connection are kept so long, in milliseconds: its
-/// connection may have broken while it waits for something else.
+/// Session objects of a client without a connection are kept this long, in milliseconds: its connection may have broken
+/// while it waits for something else.
 const ABSENCE_MS_MAX: u64 = 5 * 60 * 1000;
 
 /// One client, shared by its connections.
@@ -33,9 +32,8 @@ pub(crate) struct LoginContext {
 }
 
 impl LoginContext {
-    /// Whether the client has logged out, so that it knows that it acts as nobody. Other ends of a login
-    /// (the user's epoch, C_InitToken, one from while this HSM was cut off that the cluster does not take)
-    /// are seen in the state, and the client is told of them.
+    /// Whether the client has logged out, and so knows that it is anonymous. Other ends of a login (a new epoch,
+    /// C_InitToken, a refused cut-off login) show in the state, and the client gets an error.
     pub(crate) fn ended(&self) -> bool {
         self.ended.load(Ordering::Acquire)
     }
@@ -74,7 +72,7 @@ impl Clients {
         self.budget.count() as u64
     }
 
-    /// A connection becomes one of the client's.
+    /// Adds a connection to a client.
     pub(crate) fn attach(&self, id: ClientId) -> Arc<ClientContext> {
         let mut contexts = lock(&self.contexts);
         let context = contexts.entry(id).or_insert_with(|| {
@@ -98,7 +96,7 @@ impl Clients {
         }
     }
 
-    /// A connection uses a login; `None` where its client has logged out here.
+    /// A connection uses a login; `None` if its client has logged out here.
     pub(crate) fn use_login(&self, id: LoginId, user: UserId) -> Option<Arc<LoginContext>> {
         let mut logins = lock(&self.logins);
         let known = logins.entry(id).or_insert(KnownLogin {
@@ -135,8 +133,7 @@ impl Clients {
         });
     }
 
-    /// Of the open logins, with when the cluster saw each, those that were used here `again_ms` or more
-    /// after that.
+    /// The open logins that were used here at least `again_ms` after the cluster last saw them.
     pub(crate) fn seen_again(
         &self,
         open: &BTreeMap<LoginId, u64>,
@@ -158,7 +155,7 @@ impl Clients {
         seen
     }
 
-    /// Of the open logins, those that were logged out of here when the change could not be made.
+    /// The open logins that ended here while the change could not be committed.
     pub(crate) fn ended_logins(&self, open: &BTreeMap<LoginId, u64>) -> Vec<LoginId> {
         let logins = lock(&self.logins);
         let ended = |known: &KnownLogin| known.context.as_ref().is_some_and(|c| c.ended());
@@ -166,7 +163,7 @@ impl Clients {
         ended.map(|(id, _)| *id).collect()
     }
 
-    /// Destroys all session objects, of whatever client, of which `is_so`.
+    /// Destroys every client's session objects for which `is_so` is true.
     pub(crate) fn destroy_objects_where(&self, is_so: impl Fn(&SessionObject) -> bool) {
         for context in lock(&self.contexts).values() {
             context.objects.destroy_where(&is_so);

@@ -10,14 +10,14 @@ use crate::error::Error;
 use crate::sessions::masked_objects::{Holder, epoch_of};
 use crate::sessions::objects::Kept;
 
-/// Objects that one reply gives anew.
+/// The most objects that one reply resends.
 const GIVEN_ANEW_MAX: usize = 64;
 
 impl Connection {
     /// Puts a session object into the reply, for the client to keep.
     ///
     /// # Errors
-    /// CKR_DEVICE_MEMORY where the reply would be larger than a frame.
+    /// CKR_DEVICE_MEMORY if the reply would be larger than a frame.
     pub(crate) fn hand_out(&mut self, kept: &Kept) -> Result<(), Error> {
         let domain = self.glance(State::masking_domain);
         let client = self.client()?.id;
@@ -35,8 +35,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Gives the client anew, some with each reply, what it keeps from before the cluster's secrets were
-    /// rotated: no other HSM opens that any more where a member was lost.
+    /// Resends the client's objects after a rotation, some with each reply. If a member was lost, no HSM opens the old
+    /// copies.
     pub(crate) fn hand_out_anew(&mut self, outcome: Option<&Outcome>) {
         let durable = self.durable();
         if self.given_anew == Some(durable) {
@@ -63,8 +63,7 @@ impl Connection {
         }
     }
 
-    /// The same, of the session objects among those that a request made, now or when it was sent before.
-    /// What is gone since is left out.
+    /// Hands out the session objects that a request or its first run made, if they still exist.
     pub(crate) fn hand_out_made(&mut self, handles: &[Handle]) -> Result<(), Error> {
         for handle in handles.iter().filter(|handle| handle.is_session()) {
             if let Some(kept) = self.client()?.objects.kept(*handle) {
@@ -74,9 +73,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Takes session objects that this client got from an HSM of the cluster: all of them or, where one
-    /// is not this client's and login's, none. One that is here in the same or a newer version stays, and
-    /// one whose key was rotated away is left out.
+    /// Restores this client's session objects, or none if one belongs to another client or login. One that is here in
+    /// the same or a newer version stays, and one whose key was rotated away is left out.
     ///
     /// # Errors
     /// CKR_OBJECT_HANDLE_INVALID, and CKR_DEVICE_MEMORY over the limits.
@@ -91,7 +89,7 @@ impl Connection {
             self.engine.catch_up(self.call.seen)?;
         }
         let login = self.login_id();
-        // Refused where the login has ended.
+        // Refused if the login has ended.
         let domain = self.view(|state, _| Ok(state.masking_domain()))?;
         let holder = Holder { client: self.client()?.id, login, domain };
         let mut restored = Vec::with_capacity(request.objects.len());
@@ -102,7 +100,7 @@ impl Connection {
         self.client()?.objects.restore(restored)
     }
 
-    /// The login of the connection, for what was made under it.
+    /// The connection's login.
     pub(crate) fn login_id(&self) -> Option<LoginId> {
         self.login().map(|login| login.id)
     }

@@ -1,15 +1,12 @@
 //! Session objects as their client keeps them, to put them onto another HSM when theirs dies.
 //!
-//! In: a session object, and for whom it is: a client, and where the object is private the login that
-//! it was made under. Out: a blob that opens on every HSM of the cluster, for these alone. With the
-//! login it ends, because nobody can attach with it any more. Never: a blob that opens as another
-//! object, as another version of it, or in another session of the application.
+//! A blob opens on every HSM of the cluster, but only for its client, and a private object only under its login. So it
+//! ends with the login. It never opens as another object, version or session.
 //!
-//! A blob is a head ([`FORMAT`]; 1 where a login is needed, else 0; the epoch of the ticket key, 8 bytes,
-//! big-endian), a nonce of 12 bytes, and AES-256-GCM's ciphertext and tag of an encoded [`Body`] with
-//! the head and the session as associated data. The key is HKDF-SHA256 of the ticket key over the
-//! masking domain, the login, the client, the handle and the version: a version is sealed a few times
-//! at most, so a random nonce never repeats under its key.
+//! A blob is a head ([`FORMAT`]; 1 if a login is needed, else 0; the epoch of the ticket key, 8 bytes, big-endian), a
+//! nonce of 12 bytes, and AES-256-GCM's ciphertext and tag of an encoded [`Body`] with the head and the session as
+//! associated data. The key is HKDF-SHA256 of the ticket key over the masking domain, the login, the client, the handle
+//! and the version: a version is sealed a few times at most, so a random nonce never repeats under its key.
 
 use std::sync::Arc;
 
@@ -30,7 +27,7 @@ const HEAD_BYTES: usize = 1 + 1 + 8;
 const NONCE_BYTES: usize = 12;
 const CONTEXT: &[u8] = b"strongroom session object 1\0";
 
-/// What is sealed.
+/// The sealed content.
 #[derive(PartialEq, Message)]
 #[prost(skip_debug)]
 struct Body {
@@ -55,7 +52,7 @@ impl std::fmt::Debug for Body {
     }
 }
 
-/// For whom a blob is sealed, and where.
+/// The client, login and domain that a blob is bound to.
 #[derive(Clone, Copy)]
 pub(crate) struct Holder {
     pub(crate) client: ClientId,
@@ -88,7 +85,7 @@ impl Keeping {
     /// Seals an object for its client.
     ///
     /// # Errors
-    /// The random generator's.
+    /// If the random generator fails.
     pub(crate) fn seal(
         &self,
         client: ClientId,
@@ -118,7 +115,7 @@ impl Keeping {
     /// Opens what a client gives back.
     ///
     /// # Errors
-    /// CKR_OBJECT_HANDLE_INVALID where it is not this client's and login's, or is not what was sealed.
+    /// CKR_OBJECT_HANDLE_INVALID if it is not this client's and login's, or was altered.
     pub(crate) fn open(
         &self,
         holder: Holder,
@@ -163,7 +160,7 @@ impl Keeping {
         }
     }
 
-    /// `None` where the epoch's key is not here.
+    /// `None` if the epoch's key is not here.
     fn key(
         &self,
         epoch: u64,
@@ -186,7 +183,7 @@ impl Keeping {
     }
 }
 
-/// What an object says of the epoch that it was sealed in.
+/// The epoch that an object claims.
 pub(crate) fn epoch_of(given: &message::SessionObject) -> Option<u64> {
     let (head, _) = given.blob.split_first_chunk::<HEAD_BYTES>()?;
     let [FORMAT, _, epoch @ ..] = head else { return None };
@@ -197,7 +194,7 @@ fn associated(head: &[u8], session: u64) -> Vec<u8> {
     [head, &session.to_be_bytes()].concat()
 }
 
-/// What is sealed of an object.
+/// Encodes an object for sealing.
 pub(crate) fn encode(kept: &Kept) -> Zeroizing<Vec<u8>> {
     let body = match kept {
         Kept::Object(kept) => Body {
@@ -212,7 +209,7 @@ pub(crate) fn encode(kept: &Kept) -> Zeroizing<Vec<u8>> {
     Zeroizing::new(body.encode_to_vec())
 }
 
-/// What was sealed for `needs`; `None` where no HSM seals such a thing.
+/// Decodes an object sealed for `needs`; `None` if it is invalid.
 pub(crate) fn decode(
     needs: Option<LoginId>,
     given: &message::SessionObject,

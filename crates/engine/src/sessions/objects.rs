@@ -33,7 +33,7 @@ impl SessionObject {
         self.object.meta.flags.contains(Flags::PRIVATE)
     }
 
-    /// The login without which the object is of no use.
+    /// The login that the object needs.
     pub(crate) fn needs(&self) -> Option<LoginId> {
         self.login.filter(|_| self.is_private())
     }
@@ -45,8 +45,7 @@ impl SessionObject {
     }
 }
 
-/// What a session object that became a token object leaves behind: its handle goes on working for its
-/// client.
+/// The alias of a session object that became a token object. Its old handle keeps working for its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Became {
     pub(crate) handle: Handle,
@@ -58,7 +57,7 @@ pub(crate) struct Became {
     pub(crate) needs: Option<LoginId>,
 }
 
-/// What a client keeps of a session object.
+/// A client's copy of a session object.
 #[derive(Clone)]
 pub(crate) enum Kept {
     Object(Arc<SessionObject>),
@@ -125,15 +124,14 @@ struct Store {
     objects: BTreeMap<Handle, Arc<SessionObject>>,
     /// Session objects that became token objects keep their handle for this client.
     became: BTreeMap<Handle, Became>,
-    /// Up to which handle the client was given everything anew, and in which epoch.
+    /// The epoch and the last handle of the current resend.
     giving: (u64, Handle),
-    /// What was made for recent requests, by their sequence: a retry gets the same objects. Nothing was
-    /// made by one that destroyed.
+    /// The objects that recent requests made, by sequence, for retries. A destruction has an empty list.
     made: BTreeMap<u64, Vec<Handle>>,
 }
 
 impl Store {
-    /// What a request made, for its retry; 0 is the sequence of one that is not retried.
+    /// Remembers a request's objects for its retry. Sequence 0 is never retried.
     fn remember(&mut self, sequence: u64, lowest_unanswered: u64, made: Vec<Handle>) {
         if sequence == 0 {
             return;
@@ -166,8 +164,7 @@ impl SessionObjects {
         self.store().objects.get(&handle).cloned()
     }
 
-    /// The handle that `handle` stands for: itself, but for a session object that became a token
-    /// object.
+    /// The handle that `handle` stands for: itself, except for a session object that became a token object.
     pub(crate) fn resolve(&self, handle: Handle) -> Handle {
         if !handle.is_session() {
             return handle;
@@ -175,15 +172,14 @@ impl SessionObjects {
         self.store().became.get(&handle).map_or(handle, |became| became.token)
     }
 
-    /// What a client keeps of the object that had this handle.
+    /// The client's copy of the object with this handle.
     pub(crate) fn kept(&self, handle: Handle) -> Option<Kept> {
         let store = self.store();
         let became = store.became.get(&handle).copied().map(Kept::Became);
         became.or_else(|| store.objects.get(&handle).cloned().map(Kept::Object))
     }
 
-    /// The next object that the client keeps from before `epoch`, until [`SessionObjects::given`] says that it
-    /// was given this one anew.
+    /// The next object to resend for `epoch`. [`SessionObjects::given`] advances past it.
     pub(crate) fn to_give(&self, epoch: u64) -> Option<Kept> {
         use std::ops::Bound::{Excluded, Unbounded};
         if self.given_in.load(Ordering::Acquire) == epoch {
@@ -203,7 +199,7 @@ impl SessionObjects {
         next
     }
 
-    /// The client was given an object anew.
+    /// Marks an object as resent.
     pub(crate) fn given(&self, handle: Handle) {
         self.store().giving.1 = handle;
     }
@@ -218,13 +214,13 @@ impl SessionObjects {
             .collect()
     }
 
-    /// What was made for the request `sequence`, where it was made here lately.
+    /// The objects that the request `sequence` recently made here.
     pub(crate) fn made_for(&self, sequence: u64) -> Option<Vec<Handle>> {
         self.store().made.get(&sequence).cloned()
     }
 
-    /// Adds objects, all or none, and gives them handles. `sequence` is their request's number, 0
-    /// where it must not be remembered; a request that was served already gets the objects of then.
+    /// Adds objects, all or none, and gives them handles. `sequence` is their request's number, 0 if it must not be
+    /// remembered; a request that was served already gets the same objects.
     ///
     /// # Errors
     /// CKR_DEVICE_MEMORY over the limits.
@@ -257,7 +253,7 @@ impl SessionObjects {
         Ok(handles)
     }
 
-    /// Adds what the client has kept, all or none, where there is nothing as new here.
+    /// Adds the client's copies, all or none, skipping those that are not newer.
     ///
     /// # Errors
     /// CKR_DEVICE_MEMORY over the limits.
@@ -305,13 +301,13 @@ impl SessionObjects {
         Ok(())
     }
 
-    /// Takes back what was made for a request that failed after all.
+    /// Removes the objects of a request that then failed.
     pub(crate) fn unmake(&self, sequence: u64, handles: &[Handle]) {
         self.store().made.remove(&sequence);
         self.destroy_where(|object| handles.contains(&object.object.handle));
     }
 
-    /// Replaces an object by its changed self. `false` where it is gone, or changed meanwhile.
+    /// Replaces an object by its changed self. `false` if it is gone, or changed meanwhile.
     pub(crate) fn replace(&self, before: &Arc<SessionObject>, after: Arc<SessionObject>) -> bool {
         let mut store = self.store();
         match store.objects.get_mut(&before.object.handle) {
@@ -324,7 +320,7 @@ impl SessionObjects {
         }
     }
 
-    /// The object has become the token object `token`: what the client keeps of it from now on.
+    /// Records that the object became `token`. Returns the client's new copy.
     pub(crate) fn became(&self, object: &SessionObject, token: Handle) -> Became {
         let handle = object.object.handle;
         let version = object.object.version + 1;
@@ -343,7 +339,7 @@ impl SessionObjects {
         self.store().made.get(&sequence).is_some_and(Vec::is_empty)
     }
 
-    /// Destroys an object for the request `sequence`; whether it was there.
+    /// Destroys an object for the request `sequence`. Returns whether it existed.
     pub(crate) fn destroy(&self, handle: Handle, sequence: u64, lowest_unanswered: u64) -> bool {
         let mut store = self.store();
         if store.objects.remove(&handle).is_none() {
@@ -355,7 +351,7 @@ impl SessionObjects {
         true
     }
 
-    /// Destroys all objects of which `is_so`.
+    /// Destroys all objects for which `is_so` is true.
     pub(crate) fn destroy_where(&self, is_so: impl Fn(&SessionObject) -> bool) {
         let mut store = self.store();
         let before = store.objects.len();

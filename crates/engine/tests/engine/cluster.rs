@@ -1,4 +1,4 @@
-//! More than one HSM: who they are, what is told of a change made elsewhere, and what admins decide.
+//! Several HSMs: their topology, changes made elsewhere, and admins' decisions.
 
 use cryptoki_sys::*;
 use strongroom_vault::{Command, Endorsement, Member, NodeId};
@@ -157,7 +157,7 @@ fn a_use_that_needs_less_than_its_client_has_seen_waits_for_nothing() {
     assert_eq!(reply.status, CKR_OK);
     assert!(reply.log_index < alice.seen_index, "the reply says which state it is of");
     assert_eq!(link.barriers(), before);
-    // What is not there is waited for, whatever the request says.
+    // The HSM waits for a missing object, whatever the request says.
     there.bytes(ecdsa(newer));
     assert_eq!(link.barriers(), before + 1);
 }

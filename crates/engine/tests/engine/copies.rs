@@ -146,7 +146,7 @@ fn a_copy_may_be_stricter_than_its_original() {
         ],
     ));
     assert_eq!(user.attribute(copied, CKA_VALUE), Err(CKR_ATTRIBUTE_SENSITIVE));
-    // What was once open was not always closed.
+    // A key that was once readable has not always been sensitive.
     for kind in [CKA_ALWAYS_SENSITIVE, CKA_NEVER_EXTRACTABLE, CKA_EXTRACTABLE] {
         assert!(!user.boolean(copied, kind), "{kind:#x}");
     }

@@ -56,7 +56,7 @@ fn keys_are_used_for_as_long_as_the_policy_says_and_nothing_is_changed() {
         if used {
             assert!(change.message.contains("strongroom recover"), "{}", change.message);
         }
-        // Where else to go is always told.
+        // It always names the other HSMs.
         alice.call(Operation::Topology(Topology {})).unwrap();
         alice.done(Operation::Ping(Ping {}));
         link.cut_off_for(None);

@@ -22,7 +22,7 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
-    /// Has no contact, and had none for so long; `None`: it has.
+    /// Cuts it off, as if for this long. `None` reconnects it.
     pub(crate) fn cut_off_for(&self, seconds: Option<u64>) {
         let cut_off = |seconds| Contact::CutOff { for_: Duration::from_secs(seconds) };
         *self.contact.lock().unwrap() = seconds.map_or(Contact::Connected, cut_off);

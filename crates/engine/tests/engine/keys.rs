@@ -170,7 +170,7 @@ fn a_certificate_keeps_its_value_and_has_a_check_value() {
     assert_eq!(alice.attribute(certificate, CKA_VALUE).unwrap(), value);
     assert_eq!(alice.attribute(certificate, CKA_SUBJECT).unwrap(), b"subject");
     assert_eq!(alice.attribute(certificate, CKA_CHECK_VALUE).unwrap().len(), 3);
-    // It is no key.
+    // It is not a key.
     let request = sign(certificate, mechanism(CKM_ECDSA), &[0; 32]);
     assert_eq!(alice.refused(request), CKR_KEY_HANDLE_INVALID);
 }
@@ -221,6 +221,6 @@ fn a_damaged_blob_is_a_device_error_and_not_a_key() {
     let mut alice = alice.another(&hsm);
     let request = sign(key, mechanism(CKM_ECDSA_SHA256), b"data");
     assert_eq!(alice.refused(request), CKR_DEVICE_ERROR);
-    // What is metadata is still told.
+    // Metadata is still readable.
     assert!(alice.attribute(key, CKA_LABEL).is_ok());
 }

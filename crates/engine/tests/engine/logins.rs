@@ -135,7 +135,7 @@ fn a_new_password_ends_the_users_logins() {
     alice.bytes(sign());
     hsm.admin().done(change_password("alice", Role::CryptoUser, None, b"another one"));
     assert_eq!(alice.refused(sign()), CKR_USER_NOT_LOGGED_IN);
-    // The client may log out of what has ended.
+    // The client may log out of an ended login.
     alice.done(logout());
     alice.log_in("alice", Role::CryptoUser, b"another one").unwrap();
     alice.bytes(sign());
@@ -239,7 +239,7 @@ fn a_ticket_outlives_new_secrets_of_the_cluster() {
     let mut moved = alice.moved(&hsm.beside());
     assert_eq!(moved.attribute(key, CKA_LABEL).unwrap(), b"mine");
     moved.object(aes(&[]));
-    // Even where the key of its epoch is forgotten: the state knows the login's own key.
+    // Even if the key of its epoch is forgotten: the state knows the login's own key.
     hsm.memory.epochs.forget_before(2);
     let pkcs8 = alice.key.to_pkcs8().unwrap();
     let mut late = hsm.client();

@@ -92,7 +92,7 @@ impl Memory {
         }
     }
 
-    /// What a restart finds: the same disk, and a state built from it.
+    /// The replicator after a restart: the same disk, and a state built from it.
     pub(crate) fn restarted(&self) -> Self {
         let records = self.records.lock().unwrap().clone();
         let mut state = State::new();

@@ -1,4 +1,4 @@
-//! What an object is by how it came to be: derived data, a password's key, imported and unwrapped keys.
+//! Attributes that depend on an object's origin: derived data, a password's key, imported and unwrapped keys.
 
 use cryptoki_sys::*;
 use strongroom_wire::message::{self, HkdfParameter, Operation, Parameter, Pbkdf2Parameter};

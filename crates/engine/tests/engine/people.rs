@@ -63,7 +63,7 @@ fn share(handle: u64, share: bool) -> Operation {
     Operation::ShareKey(ShareKey { handle, user, role, share })
 }
 
-/// An AES key of Alice's, which signs and may leave; shared with Bob where `quorum`, two must agree.
+/// An AES key of Alice's, which signs and may leave; shared with Bob if `quorum`, two must agree.
 fn key(alice: &mut Client, quorum: u32) -> u64 {
     if quorum > 0 {
         alice.access = Some(KeyAccess {

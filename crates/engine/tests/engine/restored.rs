@@ -59,7 +59,7 @@ fn session_keys_outlive_their_hsm_after_the_clusters_secrets_were_replaced() {
     // An entry of the log brings new secrets.
     hsm.bob();
     let other = hsm.beside();
-    // Whatever it asks for next, it gets all of them anew, some with each reply.
+    // Whatever it asks for next, it gets all of them again, some with each reply.
     for _ in 0..3 {
         alice.bytes(Operation::Random(Random { bytes: 8 }));
     }
@@ -68,7 +68,7 @@ fn session_keys_outlive_their_hsm_after_the_clusters_secrets_were_replaced() {
     for private in keys {
         moved.bytes(ecdsa(private));
     }
-    // What it does not get anew is lost, and nothing else is with it.
+    // It loses only the objects that it does not get again.
     alice.kept.extend(before);
     let mut late = alice.moved(&hsm.beside());
     assert_eq!(late.find(template(&[(CKA_TOKEN, FALSE)]), 200), [key]);

@@ -114,7 +114,7 @@ fn uses_are_never_more_than_the_limit_on_all_hsms_together() {
     here.bytes(sign(handle, mechanism(CKM_AES_CMAC), b"data"));
     let elsewhere = spend(&mut there, handle);
     assert!((60..99).contains(&elsewhere), "{elsewhere}");
-    // What one HSM has and does not need comes back, and is the other's to use.
+    // One HSM returns its unused lease, and the other can use it.
     for _ in 0..2 {
         hsm.engine.housekeeping();
     }

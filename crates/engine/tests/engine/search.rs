@@ -103,7 +103,7 @@ fn another_users_objects_are_not_found() {
     assert!(hsm.admin().find(template(&[]), 10).contains(&private), "admins list keys");
 }
 
-/// What a search brings, for the kinds that it is asked for.
+/// The attributes that a search returns.
 fn brought(client: &mut Client, kinds: &[u64], max: u32) -> Vec<(u64, message::FoundAttributes)> {
     let mut all: Vec<(u64, message::FoundAttributes)> = Vec::new();
     loop {

@@ -209,9 +209,9 @@ pub(crate) struct Client {
     pub(crate) sequence: u64,
     pub(crate) seen_index: u64,
     pub(crate) needs_index: Option<u64>,
-    /// Of the next request.
+    /// For the next request.
     pub(crate) approvals: Vec<message::Approval>,
-    /// Of the next request.
+    /// For the next request.
     pub(crate) access: Option<message::KeyAccess>,
     /// Other connections of the client may wait for answers to lower sequences.
     pub(crate) shared: bool,

@@ -65,7 +65,7 @@ fn private_keys_travel_as_pkcs8_and_must_be_what_the_template_says() {
     let request =
         unwrap(wrapping, zero_pad(), &wrapped, &[(CKA_CLASS, &class), (CKA_KEY_TYPE, &rsa)]);
     assert_eq!(alice.refused(request), CKR_WRAPPED_KEY_INVALID);
-    // PKCS#8 of a private key is no AES key.
+    // PKCS#8 of a private key is not an AES key.
     let (class, aes) = (number(CKO_SECRET_KEY), number(CKK_AES));
     let request =
         unwrap(wrapping, zero_pad(), &wrapped, &[(CKA_CLASS, &class), (CKA_KEY_TYPE, &aes)]);
@@ -99,7 +99,7 @@ fn gcm_wrapping_gives_its_iv_back() {
     assert_eq!(alice.refused(chosen), CKR_MECHANISM_PARAM_INVALID);
 }
 
-/// As SunJCE and OpenSSL wrap: the key's value in CBC mode, with zeros where it has no whole blocks.
+/// As SunJCE and OpenSSL wrap: the key's value in CBC mode, with zeros if it has no whole blocks.
 #[test]
 fn cbc_unwraps_what_others_wrapped_and_wraps_nothing() {
     let hsm = Hsm::active();

@@ -1,4 +1,4 @@
-//! What a restore would change: a member reads a backup of its own cluster beside the state that it has.
+//! Shows what a restore would change: a member compares a backup of its cluster with its state.
 
 use std::path::Path;
 
@@ -9,13 +9,13 @@ use super::form::BackupError;
 use super::restoring::{Opened, contents};
 use crate::hsm::{Hsm, Member};
 
-/// Lines of one kind that are told one by one.
+/// The most differences of one kind to list.
 const LINES_MAX: usize = 1000;
 
-/// Says what is in a backup, and what would be otherwise if it took this cluster's place.
+/// Describes a backup and how it differs from the cluster.
 ///
 /// # Errors
-/// Where it is not this cluster's, or not as it was made.
+/// If the backup is from another cluster or has been altered.
 pub(super) fn compare(
     hsm: &Hsm,
     member: &Member,

@@ -1,9 +1,9 @@
 //! The region's backup key: all HSMs of a region have it, so that any of them restores any cluster's
 //! backup, also when none of the cluster's HSMs is left.
 //!
-//! It lies in a folder that HSM processes are told of at their start, and that the control plane never opens; an
-//! operator copies the folder to other hosts, and to other regions whose HSMs are to restore the same backups. Anyone
-//! who can read it and a backup can read the keys in it: so it is used only where a region asks for it.
+//! It lies in a folder that HSMs are given at their start, and that the control plane never opens; an operator copies
+//! the folder to other hosts, and to other regions whose HSMs are to restore the same backups. Anyone who can read it
+//! and a backup can read the keys in it: so it is used only if a region asks for it.
 
 use std::fs::{DirBuilder, File};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
@@ -20,10 +20,10 @@ pub const BACKUP_KEY_FILE: &str = "backup-key.sealed";
 const SEAL: &str = "seal.key";
 const LOCK: &str = "lock";
 
-/// The region's key; made by the first HSM that asks for it.
+/// The region's key. The first HSM that needs it creates it.
 ///
 /// # Errors
-/// Where the folder is not this user's alone, or the key does not open.
+/// If the folder is not this user's alone, or the key does not open.
 pub(super) fn load(folder: &Path) -> Result<SealingKeyPair, Error> {
     let folder = check(folder)?;
     let failed = |e| Error::io(folder.display().to_string())(e);

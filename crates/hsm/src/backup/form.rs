@@ -1,4 +1,4 @@
-//! The form of a backup.
+//! The backup file format.
 //!
 //! ```text
 //! backup    = "SRBACKUP" | 1 u8 | length u32 | header | part+
@@ -17,50 +17,50 @@ use strongroom_crypto::{Hash, SecretBytes};
 use strongroom_store::CHUNK_BYTES_MAX;
 
 const MAGIC: &[u8; 9] = b"SRBACKUP\x01";
-/// What is needed to restore a backup of this version.
+/// The level that an HSM needs to restore this version's backups.
 pub(super) const LEVEL: u32 = 1;
-/// 20 key holders with their shares, and two certificates.
+/// Room for 20 key holders with their shares, and two certificates.
 const HEADER_BYTES_MAX: usize = 128 * 1024;
 const RECIPIENTS_MAX: usize = 8;
 const PART_BYTES_MAX: usize = CHUNK_BYTES_MAX + TAG_BYTES;
 const PARTS: &[u8] = b"strongroom backup 1 parts";
 
-/// Why a backup is not made or not taken, by whose fault it is.
+/// Why making or reading a backup failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
-    /// The giver's: it is something else.
+    /// The file is not a backup.
     #[error("this is not a Strongroom backup")]
     NoBackup,
-    /// The giver's: a newer version made it.
+    /// A newer version made the backup.
     #[error(
         "a newer version made this backup (level {0}; this HSM knows {LEVEL}): update it first"
     )]
     TooNew(u32),
-    /// The giver's: it is of a cluster with other rules.
+    /// The backup's FIPS mode differs from the HSM's.
     #[error("this backup is from a cluster in mode {backup}, and this HSM is in mode {own}")]
     OtherMode {
-        /// Of the backup.
+        /// The backup's mode.
         backup: &'static str,
-        /// Of the HSM.
+        /// The HSM's mode.
         own: &'static str,
     },
-    /// The giver's, the way's or an attacker's: it is not as it was made.
+    /// The backup was damaged or altered.
     #[error("this backup is damaged: {0}. Fetch it again from your storage")]
     Damaged(&'static str),
-    /// The operator's: nothing that opens it is here.
+    /// This HSM has no key that opens the backup.
     #[error("{0}")]
     NoKey(String),
-    /// The caller's: the HSM takes another part.
+    /// The HSM's role in the cluster does not allow this.
     #[error("this HSM is {0}")]
     Part(&'static str),
-    /// The cluster's: it can't be backed up, or not now.
+    /// The cluster's fault: it can't be backed up, or not now.
     #[error("{0}")]
     NotNow(String),
-    /// The file system's.
+    /// The file system's fault.
     #[error("the backup cannot be read: {0}")]
     Io(#[source] io::Error),
-    /// The HSM's own.
+    /// The HSM itself failed.
     #[error(transparent)]
     Hsm(#[from] crate::Error),
 }
@@ -89,11 +89,10 @@ impl From<strongroom_store::Error> for BackupError {
     }
 }
 
-/// What a backup says of itself to everybody. Nothing in it is secret, and a restore believes none of it but
-/// what the sealed parts say, too.
+/// A backup's public metadata. A restore trusts only the fields that the sealed parts confirm.
 #[derive(Clone, PartialEq, Message)]
 pub struct BackupDescription {
-    /// What an HSM must know to restore it.
+    /// The level that an HSM needs to restore it.
     #[prost(uint32, tag = "1")]
     pub level: u32,
     /// The cluster, as its owner has certified it.
@@ -108,10 +107,10 @@ pub struct BackupDescription {
     /// The version that made it.
     #[prost(string, tag = "5")]
     pub version: String,
-    /// Users, about: some may have come or gone while it was made.
+    /// The approximate number of users: it may have changed during the backup.
     #[prost(uint64, tag = "6")]
     pub users: u64,
-    /// Token objects, about.
+    /// The approximate number of token objects.
     #[prost(uint64, tag = "7")]
     pub objects: u64,
     /// The cluster's certificate, DER.
@@ -159,10 +158,10 @@ struct HeaderMessage {
 /// Somebody who may open a backup.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Recipient {
-    /// Of [`super::keys`].
+    /// One of the kinds in [`super::keys`].
     #[prost(uint32, tag = "1")]
     pub(super) kind: u32,
-    /// Which key it is sealed to.
+    /// The key that it is sealed to.
     #[prost(bytes = "vec", tag = "2")]
     pub(super) key_id: Vec<u8>,
     /// The backup key.
@@ -174,13 +173,13 @@ pub(super) struct Recipient {
 #[derive(Debug)]
 pub(super) struct Header {
     pub(super) description: BackupDescription,
-    /// Of the description as it stands.
+    /// The hash of the encoded description.
     pub(super) hash: [u8; 32],
     pub(super) recipients: Vec<Recipient>,
 }
 
 impl Header {
-    /// The beginning as bytes, of a description whose hash the backup key is sealed under.
+    /// Encodes the header. The backup key is sealed under the description's hash.
     pub(super) fn encode(description: &[u8], recipients: Vec<Recipient>) -> Vec<u8> {
         let description = description.to_vec();
         let header = HeaderMessage { description, recipients }.encode_to_vec();
@@ -190,7 +189,7 @@ impl Header {
     /// Reads a backup's beginning.
     ///
     /// # Errors
-    /// Where it is none, or of a newer version.
+    /// If the file is not a backup, or is from a newer version.
     pub(super) fn read(file: &mut impl Read) -> Result<Self, BackupError> {
         let mut magic = [0; MAGIC.len()];
         file.read_exact(&mut magic).map_err(|_| BackupError::NoBackup)?;
@@ -214,14 +213,14 @@ impl Header {
     }
 }
 
-/// Of an encoded description.
+/// Hashes an encoded description.
 pub(super) fn hash(description: &[u8]) -> [u8; 32] {
     let mut hash = [0; 32];
     hash.copy_from_slice(&Hash::Sha256.digest(description));
     hash
 }
 
-/// A length in four bytes, and so many.
+/// Reads a four-byte length, then that many bytes.
 fn read_bytes(
     file: &mut impl Read,
     bytes_max: usize,
@@ -238,7 +237,7 @@ fn read_bytes(
     Ok(bytes)
 }
 
-/// What seals and opens the parts of one backup, in order.
+/// Seals and opens the parts of one backup, in order.
 pub(super) struct PartKey {
     key: AeadKey,
     hash: [u8; 32],
@@ -266,7 +265,7 @@ impl PartKey {
     }
 }
 
-/// The opened parts of a backup, read from behind its header. After an error there is none.
+/// Iterates over a backup's decrypted parts. It ends after an error.
 pub(super) struct Parts<R> {
     file: R,
     key: PartKey,

@@ -13,10 +13,10 @@ const FLEET: u32 = 1;
 const DOMAIN: u32 = 2;
 const CLUSTER: u32 = 3;
 
-/// What the backup key is sealed for.
+/// The HPKE `info` of the backup key.
 const INFO: &[u8] = b"strongroom backup 1";
 const OWN: &[u8] = b"strongroom backup 1 cluster";
-/// The key is of one backup alone.
+/// A fixed nonce is safe: each backup has its own key.
 const NONCE: [u8; NONCE_BYTES] = [0; NONCE_BYTES];
 
 fn key_id(public_key: &[u8]) -> Vec<u8> {
@@ -70,10 +70,10 @@ fn own_key(secrets: &ClusterSecrets, epoch: u64, hash: &[u8; 32]) -> Result<Aead
     Ok(AeadKey::from_secret(&derive(masking.bytes(), &info))?)
 }
 
-/// The backup key, by whatever this HSM has that opens it.
+/// Opens the backup key with any key that this HSM has.
 ///
 /// # Errors
-/// Where it has nothing: what it takes.
+/// If no key fits. The message says which are needed.
 pub(super) fn open(hsm: &Hsm, header: &Header) -> Result<SecretBytes, BackupError> {
     let own = hsm.secrets.cluster().ok();
     for recipient in &header.recipients {
@@ -107,7 +107,7 @@ pub(super) fn own_copy(
     own_key(secrets, epoch, hash).ok()?.open(NONCE, hash, &recipient.sealed).ok()
 }
 
-/// What an operator can do.
+/// Advice for the operator.
 fn lacking(hsm: &Hsm, header: &Header) -> String {
     let description = &header.description;
     let domain = description.domain.as_ref().map(|domain| {

@@ -1,4 +1,4 @@
-//! Making a backup: on a member, from its disk, while it goes on.
+//! Makes a backup from a running member's disk.
 
 use prost::Message as _;
 use strongroom_audit::records::{ActorKind, ChangeRecord};
@@ -20,7 +20,7 @@ type Plain = Box<dyn Iterator<Item = Result<SecretBytes, strongroom_store::Error
 /// A backup that is being made.
 pub(crate) struct Making {
     key: PartKey,
-    /// What was read and not given yet: only what follows says whether it is the last.
+    /// One part read ahead: only the next read shows whether it is the last.
     next: Option<SecretBytes>,
     rest: Plain,
 }
@@ -29,7 +29,7 @@ impl Making {
     /// Begins one, and gives its first part.
     ///
     /// # Errors
-    /// Where the cluster is not in use yet or nobody could open the backup.
+    /// If the cluster is not in use yet or nobody could open the backup.
     pub(crate) fn begin(
         hsm: &Hsm,
         member: &Member,
@@ -48,7 +48,7 @@ impl Making {
         let Chunks::Plain(chunks) = source.chunks else {
             return Err(BackupError::Part("a witness, which has no keys"));
         };
-        // After the snapshot was begun: the secrets are of its epoch, or newer ones with the older keys.
+        // Read after the snapshot began, so the secrets include its epoch's keys.
         let secrets = hsm.secrets.cluster()?.apart()?;
         let description =
             describe(&member.node.state().read(), secrets.fips_mode, fleet.is_some())?;
@@ -86,7 +86,7 @@ impl Making {
     /// The next part.
     ///
     /// # Errors
-    /// Where a record of this HSM's store does not check, or the last part was given.
+    /// If a record of this HSM's store fails its check, or the last part was given.
     pub(crate) fn next(&mut self) -> Result<BackupPart, BackupError> {
         let plain = self.next.take().ok_or(BackupError::Part("done with this backup"))?;
         self.next = self.rest.next().transpose()?;

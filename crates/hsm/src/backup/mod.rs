@@ -4,8 +4,8 @@
 //! as a snapshot has it, and the cluster's secrets, under a key of its own; that key is sealed to each recipient:
 //!
 //! - the cluster itself, which compares it with what it has now;
-//! - the region's HSMs ([`fleet`]), where the region asks for that;
-//! - the cluster's security domain: so many key holders together ([`shares`]).
+//! - the region's HSMs ([`fleet`]), if the region asks for that;
+//! - the cluster's security domain: a threshold of key holders ([`shares`]).
 //!
 //! Specified in `docs/spec/backup.md`. A restore checks all of a backup before it changes anything.
 
@@ -41,20 +41,20 @@ use shares::Shares;
 /// A backup on its way in, in the data folder.
 const INCOMING: &str = "backup.incoming";
 
-/// What an HSM has to open backups with, beside its cluster's keys.
+/// An HSM's keys for opening backups, besides its cluster's.
 #[derive(Default)]
 pub(crate) struct Keys {
     /// The region's key.
     fleet: Option<SealingKeyPair>,
-    /// Of a security domain.
+    /// Shares of a security domain.
     shares: Mutex<Shares>,
 }
 
 impl Keys {
-    /// With the region's key, where the HSM was told of a folder that has it.
+    /// Loads the region's key, if a folder is given.
     ///
     /// # Errors
-    /// Where it does not open and can't be made.
+    /// If it does not open and can't be made.
     pub(crate) fn load(fleet: Option<&Path>) -> Result<Self, Error> {
         Ok(Self { fleet: fleet.map(fleet::load).transpose()?, shares: Mutex::default() })
     }
@@ -65,16 +65,16 @@ impl Keys {
     }
 }
 
-/// What a backup says of itself in the clear, out of its file.
+/// Reads a backup's public metadata.
 ///
 /// # Errors
-/// Where it is none that this version knows.
+/// If this version does not know the file's format.
 pub fn describe_backup(path: &Path) -> Result<BackupDescription, BackupError> {
     let file = File::open(path).map_err(BackupError::Io)?;
     Ok(form::Header::read(&mut BufReader::new(file))?.description)
 }
 
-/// The parts of a backup that come in on one connection; the file goes with it.
+/// Collects a backup's parts from one connection. Dropping it deletes the file.
 pub(crate) struct Taking {
     path: PathBuf,
     file: File,
@@ -90,15 +90,15 @@ impl Taking {
 
 impl Drop for Taking {
     fn drop(&mut self) {
-        // What stays is sealed, and written over by the next one.
+        // A leftover file is sealed, and the next backup overwrites it.
         let _ = std::fs::remove_file(&self.path);
     }
 }
 
-/// Takes a part in; with the last one, does what the backup was given for.
+/// Stores a part. After the last one, restores or compares the backup.
 ///
 /// # Errors
-/// Why not: then nothing has changed.
+/// Any error leaves the HSM unchanged.
 pub(crate) fn take(
     hsm: &Arc<Hsm>,
     taking: &mut Option<Taking>,
@@ -140,7 +140,7 @@ pub(crate) fn written(parts: &[&[u8]], key: &SecretBytes) -> Vec<u8> {
     [form::Header::encode(&description, Vec::new()), sealed.collect::<Vec<_>>().concat()].concat()
 }
 
-/// What clients are served with: of a member that has keys.
+/// The client service of a member that has keys.
 fn service(member: &Member) -> Result<&crate::hsm::Service, BackupError> {
     member.service.as_ref().ok_or(BackupError::Part("a witness, which has no keys"))
 }

@@ -1,8 +1,7 @@
-//! Beginning a cluster from a backup: on an HSM that has none, with the users, keys and handles of then.
+//! Starts a cluster from a backup, with its users, keys and handles, on an HSM that has no cluster.
 //!
-//! All of it is read and checked first. Then the store takes the state, the folder says as which member,
-//! and last the HSM keeps the cluster's secrets: a crash before that leaves an HSM that waits for a cluster,
-//! as it was, and the same backup can be given again.
+//! The HSM checks the whole backup first. It then writes the state, the membership, and last the cluster's secrets.
+//! After a crash before that, it still waits for a cluster, and you can repeat the restore.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -31,7 +30,7 @@ use crate::{Error, clock};
 
 /// The first member of a cluster.
 const FIRST: NodeId = NodeId(1);
-/// For a log of one voter to be agreed on.
+/// The time for a lone voter to commit its log.
 const READY_PATIENCE: Duration = Duration::from_secs(10);
 
 /// A backup that this HSM can open, in its file.
@@ -43,7 +42,7 @@ pub(super) struct Opened<'a> {
 
 impl<'a> Opened<'a> {
     /// # Errors
-    /// Where it is no backup for this HSM, or nothing here opens it.
+    /// If the backup does not suit this HSM, or no key opens it.
     pub(super) fn new(hsm: &Hsm, path: &'a Path) -> Result<Self, BackupError> {
         let header = Header::read(&mut BufReader::new(File::open(path).map_err(BackupError::Io)?))?;
         let fips = header.description.fips;
@@ -55,8 +54,7 @@ impl<'a> Opened<'a> {
         Ok(Self { path, header, key })
     }
 
-    /// Reads it from its beginning: the cluster's secrets, and then what `read` makes of the snapshot's
-    /// chunks.
+    /// Reads the cluster's secrets, then passes the snapshot's chunks to `read`.
     fn read<T>(
         &self,
         read: impl FnOnce(
@@ -68,7 +66,7 @@ impl<'a> Opened<'a> {
         let mut parts = Parts::new(file, PartKey::new(&self.key, header.hash)?);
         let first = parts.next().ok_or(BackupError::Damaged("it is empty"))??;
         let secrets = ClusterSecrets::from_bytes(first.as_bytes())?;
-        // The store has no words for what is wrong with a part: they are kept here.
+        // The store's error can't describe a bad part, so keep the cause here.
         let mut wrong = None;
         let mut chunks = parts.map(|part| {
             part.map_err(|e| {
@@ -87,7 +85,7 @@ impl<'a> Opened<'a> {
     /// The state in it.
     ///
     /// # Errors
-    /// Where it is not as it was made.
+    /// If it has been altered.
     pub(super) fn state(&self) -> Result<(ClusterSecrets, State), BackupError> {
         self.read(|chunks| Ok(read_state(chunks, |_, _| {})?))
     }
@@ -117,7 +115,7 @@ impl<'a> Opened<'a> {
 /// Begins a cluster from the backup in `path`.
 ///
 /// # Errors
-/// Why not: then this HSM waits for a cluster as before.
+/// After an error the HSM still waits for a cluster.
 pub(super) fn restore(hsm: &Arc<Hsm>, path: &Path) -> Result<BackupContents, BackupError> {
     let device = hsm.device.as_ref().filter(|device| !device.witness);
     let device = device.ok_or(BackupError::Part("none that can begin a cluster"))?;
@@ -129,7 +127,7 @@ pub(super) fn restore(hsm: &Arc<Hsm>, path: &Path) -> Result<BackupContents, Bac
     let cluster_id = state.cluster_id().to_owned();
     drop(state);
 
-    // Keys of its own for all that is new: nobody has seen them.
+    // The new cluster gets fresh log and ticket keys.
     let secrets = secrets.apart()?;
     let (position, membership) = Node::beginning(FIRST, &hsm.peer());
     hsm.while_waiting(|folder| {
@@ -170,11 +168,10 @@ fn restored(member: &Member) {
     tracing::warn!(cluster = member.membership.cluster_id, "restored from a backup");
 }
 
-/// Sets a store aside that a restore has left which did not come to its end: of an HSM without a cluster,
-/// which has no use for one.
+/// Sets aside the store of an interrupted restore. An HSM without a cluster has no use for it.
 ///
 /// # Errors
-/// The file system's.
+/// If the file system fails.
 pub(crate) fn forget_cut_short(folder: &Folder) -> Result<(), Error> {
     if let Some(aside) = Store::set_aside(folder)? {
         tracing::warn!(?aside, "a restore was cut short: its store is set aside");
@@ -193,7 +190,7 @@ fn check_owner(secrets: &ClusterSecrets, state: &State) -> Result<(), BackupErro
     if matches && secrets.masking_domain == state.masking_domain() { Ok(()) } else { Err(wrong()) }
 }
 
-/// What is in a backup, for the provisioner.
+/// Summarises a backup for the provisioner.
 pub(super) fn contents(header: &Header, state: &State) -> BackupContents {
     let pem =
         |der: Option<&[u8]>| strongroom_files::pem::encode("CERTIFICATE", der.unwrap_or_default());

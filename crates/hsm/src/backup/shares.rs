@@ -1,8 +1,7 @@
 //! Shares of a security domain, given to an HSM that is to restore a backup.
 //!
-//! The HSM has an RSA key for that, of this process alone. A holder decrypts the share that stands in the
-//! backup with their own key, and seals it to the HSM's at once; when there are enough, the HSM has the
-//! domain's key until it has restored.
+//! The HSM makes an RSA key that lasts for this process. Each holder decrypts their share from the backup and seals it
+//! to that key at once. With enough shares, the HSM has the domain's key until the restore ends.
 
 use strongroom_crypto::sealing::SealingKeyPair;
 use strongroom_crypto::{Hash, Key, generate_rsa, shares};
@@ -15,7 +14,7 @@ use super::form::BackupError;
 const KEY_BITS: u32 = 3072;
 const EXPONENT: &[u8] = &[1, 0, 1];
 
-/// What was given, and the key that it was sealed to.
+/// The received shares, and the key that they were sealed to.
 #[derive(Default)]
 pub(crate) struct Shares {
     key: Option<Key>,
@@ -31,7 +30,7 @@ impl Shares {
     /// The same for the provisioner, with the key that shares are sealed to.
     ///
     /// # Errors
-    /// Where the backend fails.
+    /// If the backend fails.
     pub(crate) fn describe(&mut self) -> Result<ShareStanding, BackupError> {
         let der = self.own_key()?.public_key().and_then(|key| key.to_spki()).unwrap_or_default();
         let (given, needed) = self.standing();
@@ -50,11 +49,10 @@ impl Shares {
         Ok(self.key.insert(key))
     }
 
-    /// Takes a share. One of another domain takes the place of those that were there; the same one twice
-    /// counts once.
+    /// Accepts a share. A share of another domain replaces all earlier ones. A duplicate counts once.
     ///
     /// # Errors
-    /// Where it is none, or not sealed to this HSM.
+    /// If it is malformed, or not sealed to this HSM.
     pub(crate) fn take(&mut self, sealed: &[u8]) -> Result<(), BackupError> {
         let share = DomainShare::open(self.own_key()?, sealed).map_err(|_| {
             BackupError::NoKey(
@@ -71,7 +69,7 @@ impl Shares {
         Ok(())
     }
 
-    /// The domain's key, where there are enough shares of it and they are right.
+    /// The domain's key, if there are enough shares of it and they are right.
     pub(super) fn key(&self, domain: &[u8]) -> Option<SealingKeyPair> {
         let (given, needed) = self.standing();
         if needed < 2 || given < needed || self.given[0].domain != domain {
@@ -84,7 +82,7 @@ impl Shares {
         (Hash::Sha256.digest(key.public_key())[..16] == *domain).then_some(key)
     }
 
-    /// Forgets all of them: they have done what they were given for.
+    /// Forgets all shares after use.
     pub(super) fn forget(&mut self) {
         *self = Self::default();
     }

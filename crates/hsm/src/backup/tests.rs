@@ -38,7 +38,7 @@ fn a_backup_reads_as_the_specification_has_it() {
     assert_eq!(header.description.cluster_id, "cluster-abcdefghijk");
     let wanted: Vec<_> = vectors["parts"].as_array().unwrap().iter().map(bytes).collect();
     assert_eq!(open(&backup).unwrap(), wanted);
-    // The cluster that it is of opens it by itself.
+    // The original cluster opens it without help.
     let secrets = ClusterSecrets::from_bytes(&wanted[0]).unwrap();
     let own = keys::own_copy(&secrets, &header.recipients[0], &header.hash).unwrap();
     assert!(own.ct_eq(key().as_bytes()));

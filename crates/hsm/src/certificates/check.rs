@@ -1,8 +1,8 @@
-//! The check of the certificates that an owner gives: is this our cluster, under this customerCA?
+//! Checks an owner's certificates: do they certify our cluster, under this customerCA?
 //!
-//! As a client's verifier, it knows exactly one form of chain, so it needs no path building. The
-//! cluster certificate may be X.509 v1, because `openssl x509 -req` without extensions makes one,
-//! and AWS's own instructions say just that command.
+//! Like a client's verifier, it knows exactly one form of chain, so it needs no path building. The cluster certificate
+//! may be X.509 v1, because `openssl x509 -req` without extensions makes one, and AWS's own instructions say just that
+//! command.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -18,7 +18,7 @@ pub(crate) struct Owner {
     pub(crate) trust_anchor: Vec<u8>,
 }
 
-/// Checks what an owner gives at initialisation, both PEM.
+/// Checks the owner's certificates at initialisation, both PEM.
 ///
 /// # Errors
 /// The first check that fails.
@@ -64,8 +64,7 @@ pub(crate) fn check_cluster_certificate(
     cluster.check_names(cluster_public_key, cluster_id)
 }
 
-/// Checks what the owner gives for a newer key of a cluster that is theirs already: PEM, under the
-/// trust anchor (DER) of its initialisation. Gives the certificate as DER.
+/// Checks a PEM certificate for the cluster's newer key against the existing trust anchor (DER). Returns it as DER.
 ///
 /// # Errors
 /// The first check that fails.
@@ -87,7 +86,7 @@ pub(crate) fn check_renewal(
     Ok(cluster.certificate.der().to_vec())
 }
 
-/// A certificate of the owner's, with the words for what is wrong with it.
+/// One of the owner's certificates, with its role for error messages.
 struct Given {
     which: Which,
     certificate: Certificate,
@@ -138,7 +137,7 @@ impl Given {
         Ok(())
     }
 
-    /// A cluster certificate is v1, or v3 that does not say that it is no CA.
+    /// A cluster certificate is v1, or v3 without CA:FALSE.
     fn check_cluster_form(&self) -> Result<(), CertificateError> {
         if self.certificate.version == 2 {
             return Err(self.not_for_this("it is X.509 version 2"));

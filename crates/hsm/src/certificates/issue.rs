@@ -1,5 +1,5 @@
-//! What an HSM signs itself: its device's certificate, its cluster's request, and, for a local HSM
-//! that has no other owner, the owner's certificates.
+//! Issues the device's certificate, the cluster's request, and, for a local HSM that has no other owner, the owner's
+//! certificates.
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyUsagePurpose};
 
@@ -14,7 +14,7 @@ const LAST_YEAR: i32 = 2099;
 /// The device's certificate, PEM: self-signed, and pinned by the provisioner.
 ///
 /// # Errors
-/// Where it cannot be made.
+/// If it cannot be made.
 pub(crate) fn device_certificate(key: &P256Key, hsm_id: &str) -> Result<String, CertificateError> {
     let mut params = named(hsm_id);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -26,7 +26,7 @@ pub(crate) fn device_certificate(key: &P256Key, hsm_id: &str) -> Result<String, 
 /// certificate must keep that name.
 ///
 /// # Errors
-/// Where it cannot be made.
+/// If it cannot be made.
 pub(crate) fn cluster_request(key: &P256Key, cluster_id: &str) -> Result<String, CertificateError> {
     named(cluster_id)
         .serialize_request(key)
@@ -38,7 +38,7 @@ pub(crate) fn cluster_request(key: &P256Key, cluster_id: &str) -> Result<String,
 /// the cluster has the certificates that programs expect, and nobody can issue another.
 ///
 /// # Errors
-/// Where they cannot be made.
+/// If they cannot be made.
 pub(crate) fn own_owner(key: &P256Key, cluster_id: &str) -> Result<Owner, CertificateError> {
     const WHAT: &str = "local owner's certificates";
     let ca_key = P256Key::generate(WHAT)?;

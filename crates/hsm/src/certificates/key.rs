@@ -15,7 +15,7 @@ impl P256Key {
     /// From the secrets; `what` names it in the error.
     ///
     /// # Errors
-    /// Where it is no P-256 key.
+    /// If it is not a P-256 key.
     pub(crate) fn from_pkcs8(what: &'static str, pkcs8: &[u8]) -> Result<Self, CertificateError> {
         let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, pkcs8)
             .map_err(|e| CertificateError::Making { what, problem: e.to_string() })?;
@@ -25,7 +25,7 @@ impl P256Key {
     /// A fresh one; `what` names it in the error.
     ///
     /// # Errors
-    /// Where the backend fails.
+    /// If the backend fails.
     pub(crate) fn generate(what: &'static str) -> Result<Self, CertificateError> {
         let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING)
             .map_err(|e| CertificateError::Making { what, problem: e.to_string() })?;

@@ -36,14 +36,13 @@ const SERVER_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.
 
 /// How long a leaf is valid. Housekeeping replaces it after half of that.
 const VALIDITY: Duration = Duration::from_secs(14 * 24 * 3600);
-/// 2020-01-01 and 2099-12-31: an audit certificate's time, as that of other certificates that are no
-/// server's.
+/// 2020-01-01 to 2099-12-31: the validity of an audit certificate, as of other non-server certificates.
 const AUDIT_FROM_SECONDS: u64 = 1_577_836_800;
 const AUDIT_UNTIL_SECONDS: u64 = 4_102_358_400;
-/// Clocks of clients may be behind by so much.
+/// Clocks of clients may be behind by this much.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(3600);
 
-/// What a leaf says.
+/// A leaf's content.
 #[derive(Clone, Debug)]
 pub(crate) struct Leaf {
     /// `cluster-…`.
@@ -63,7 +62,7 @@ impl Leaf {
     /// A leaf over a fresh key, under the cluster's certificate.
     ///
     /// # Errors
-    /// Where it cannot be made.
+    /// If it cannot be made.
     pub(crate) fn issue(
         &self,
         cluster_key: &P256Key,
@@ -141,11 +140,11 @@ impl Leaf {
 }
 
 impl Leaf {
-    /// A certificate over the HSM's audit key (SubjectPublicKeyInfo, DER), DER: what a log proves must be
-    /// known for years. Its name is none that a client takes for a server's.
+    /// Certifies the HSM's audit key (SubjectPublicKeyInfo, DER). The certificate is long-lived, since logs are checked
+    /// for years. No client accepts its name as a server's.
     ///
     /// # Errors
-    /// Where it cannot be made.
+    /// If it cannot be made.
     pub(crate) fn issue_for_audit(
         &self,
         cluster_key: &P256Key,

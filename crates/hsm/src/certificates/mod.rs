@@ -1,12 +1,12 @@
-//! The certificates of an HSM: those that it makes, and the check of those that its owner gives.
+//! Issues an HSM's certificates, and checks the owner's.
 //!
 //! ```text
 //! customerCA (the owner's, self-signed)            device key (this HSM's)
 //!   └ cluster certificate, over the cluster key      └ device certificate, self-signed: port 2224
 //!       └ leaf, over a key of this start: port 2223
 //! ```
-//! The owner signs the cluster's request with customerCA, so clients trust customerCA alone. The
-//! leaf's key lives in memory only and is made anew at each start.
+//! The owner signs the cluster's request with customerCA, so clients trust customerCA alone. The leaf's key lives in
+//! memory only and is new at each start.
 
 mod check;
 mod issue;
@@ -72,7 +72,7 @@ pub enum CertificateError {
     /// Not one PEM certificate within the limit of length.
     #[error("the {which} is not one certificate in PEM form: {problem}")]
     NotPem {
-        /// Which.
+        /// The certificate at fault.
         which: Which,
         /// What is wrong with it.
         problem: String,
@@ -80,35 +80,35 @@ pub enum CertificateError {
     /// PEM, but no X.509 certificate inside.
     #[error("the {which} does not parse as X.509: {problem}")]
     Malformed {
-        /// Which.
+        /// The certificate at fault.
         which: Which,
-        /// The parser's words.
+        /// The parser's message.
         problem: String,
     },
     /// An algorithm that is not on the list, or a key that is too short.
     #[error("the {which} uses {algorithm}; allowed are {}", strongroom_pki::ALLOWED)]
     Algorithm {
-        /// Which.
+        /// The certificate at fault.
         which: Which,
-        /// What it uses.
+        /// The algorithm found.
         algorithm: String,
     },
     /// The signature is not the trust anchor's.
     #[error("the {which} is not signed by the given trust anchor")]
     NotSignedByAnchor {
-        /// Which.
+        /// The certificate at fault.
         which: Which,
     },
     /// Issuer and subject differ.
     #[error("the issuer named in the {which} is not the trust anchor")]
     IssuerName {
-        /// Which.
+        /// The certificate at fault.
         which: Which,
     },
     /// Not valid yet.
     #[error("the {which} is not valid yet: from {from}; check the clocks")]
     NotYetValid {
-        /// Which.
+        /// The certificate at fault.
         which: Which,
         /// Seconds since 1970 as a date.
         from: String,
@@ -116,12 +116,12 @@ pub enum CertificateError {
     /// Not valid any more.
     #[error("the {which} has expired: {until}; sign it again, or run `strongroom renew`")]
     Expired {
-        /// Which.
+        /// The certificate at fault.
         which: Which,
         /// As `from`.
         until: String,
     },
-    /// Over another key than the request's.
+    /// It certifies a different key than the request's.
     #[error(
         "the signed cluster certificate is not over this cluster's key; sign the request that this \
          HSM gives now"
@@ -133,12 +133,12 @@ pub enum CertificateError {
     /// A form or an extension that forbids the use.
     #[error("the {which} cannot be used: {problem}")]
     NotForThis {
-        /// Which.
+        /// The certificate at fault.
         which: Which,
         /// Which rule of RFC 5280 says so.
         problem: String,
     },
-    /// The owner's certificates are there already, and for ever.
+    /// The cluster already has its owner.
     #[error("the cluster is initialised already")]
     AlreadyInitialised,
     /// Nothing to renew.
@@ -147,9 +147,9 @@ pub enum CertificateError {
     /// Our own certificate could not be made.
     #[error("cannot make the {what}: {problem}")]
     Making {
-        /// What.
+        /// The item being made.
         what: &'static str,
-        /// The library's words.
+        /// The library's message.
         problem: String,
     },
 }
@@ -157,7 +157,7 @@ pub enum CertificateError {
 /// The DER inside exactly one PEM certificate.
 ///
 /// # Errors
-/// Where there is none, more than one, another thing, or too much.
+/// If the text is not exactly one certificate, or is too long.
 pub(crate) fn pem_certificate(which: Which, pem: &str) -> Result<Vec<u8>, CertificateError> {
     if pem.len() > CERTIFICATE_BYTES_MAX {
         let problem = format!("it has over {CERTIFICATE_BYTES_MAX} bytes");

@@ -300,7 +300,7 @@ fn an_audit_certificate_is_taken_by_openssl_and_by_verifiers_and_by_no_client() 
     let certificate = issue(&fixture.key);
     let trust = || strongroom_audit::Trust::under(&owner.trust_anchor).unwrap();
     trust().admit(&certificate, &owner.cluster_certificate).unwrap();
-    // Of another cluster's key, or a server's leaf in its place.
+    // Refused: another cluster's key, or a server's leaf.
     let stranger = P256Key::generate("cluster key of a test").unwrap();
     assert!(trust().admit(&issue(&stranger), &owner.cluster_certificate).is_err());
     let server = leaf.issue(&fixture.key, &owner.cluster_certificate, SystemTime::now()).unwrap();

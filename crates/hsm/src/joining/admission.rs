@@ -17,11 +17,11 @@ use crate::administration::propose;
 use crate::device::peer_of;
 use crate::hsm::{Hsm, Member};
 
-/// For the new HSM to open what it is given, keep it, and start. It is well within a provisioner's
-/// patience, who can ask again.
+/// The time for the new HSM to open and store the secrets, and start. It is well below the provisioner's time-out, and
+/// the provisioner can retry.
 const WELCOME_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Lets an HSM in as far as it goes now: the next request continues from there.
+/// Admits an HSM as far as possible. The next request continues from there.
 ///
 /// # Errors
 /// Why it may not join.
@@ -101,7 +101,7 @@ fn add(
     }
 }
 
-/// Tells the new member so, with the cluster's secrets sealed to it.
+/// Welcomes the new member, with the cluster's secrets sealed to it.
 fn welcome(hsm: &Hsm, member: &Member, record: &MemberRecord) -> Result<WelcomeAnswer, String> {
     let transport = hsm.transport.as_ref().ok_or("a local HSM has no port for others")?;
     let peer = peer_of(record).ok_or("its address is invalid")?;

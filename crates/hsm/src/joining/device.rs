@@ -1,5 +1,5 @@
-//! What an HSM says of itself, under its device key, so that a provisioner can carry it to a member
-//! without being able to change it.
+//! An HSM's self-description, signed with its device key, so that a provisioner can carry it to a member without being
+//! able to change it.
 
 use std::net::IpAddr;
 
@@ -21,15 +21,15 @@ const P256_INFO: [u8; 26] = [
 /// A statement has a certificate, a sealing key and some names.
 const STATEMENT_BYTES_MAX: usize = CERTIFICATE_BYTES_MAX + 8 * 1024;
 
-/// Why a statement does not count.
+/// Why a statement is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the new HSM's statement {0}")]
 pub(crate) struct Stranger(&'static str);
 
-/// Signs what this HSM says of itself.
+/// Signs this HSM's self-description.
 ///
 /// # Errors
-/// Where the backend fails.
+/// If the backend fails.
 pub(crate) fn sign_statement(
     statement: &DeviceStatement,
     key: &P256Key,
@@ -41,7 +41,7 @@ pub(crate) fn sign_statement(
     Ok(SignedDevice { statement, signature })
 }
 
-/// The member that a statement speaks of, where the device's key has signed it.
+/// The member that a statement speaks of, if the device's key has signed it.
 ///
 /// # Errors
 /// [`Stranger`].

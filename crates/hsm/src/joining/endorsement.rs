@@ -1,4 +1,4 @@
-//! The owner's word that an HSM may join: join policy `owner`.
+//! The owner's approval that an HSM may join: join policy `owner`.
 //!
 //! ```text
 //! customerCA
@@ -6,8 +6,8 @@
 //!       └ host certificate: the owner makes one for each host that it enrols   (may be left out)
 //!           └ certificate over the HSM's device key
 //! ```
-//! The name of the join certificate is what makes it one: customerCA may be an owner's general CA,
-//! and no server certificate of it, nor the cluster's own, may let HSMs in.
+//! Only its name marks a join certificate. customerCA may be a general CA, and neither its server certificates nor the
+//! cluster's may admit HSMs.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -17,7 +17,7 @@ use strongroom_wire::limits::CERTIFICATE_BYTES_MAX;
 /// CN of the join certificate.
 const JOIN_NAME: &str = "Strongroom join key";
 
-/// Why an endorsement does not count.
+/// Why an endorsement is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum EndorsementError {
     #[error(

@@ -1,4 +1,4 @@
-//! Whose welcome an HSM takes, and the welcome itself, as the HSM that joins handles it.
+//! The joining HSM's side: the invitation and the welcome.
 
 use std::collections::HashSet;
 use std::sync::{Arc, PoisonError};
@@ -18,19 +18,19 @@ use crate::folder::is_cluster_id;
 use crate::hsm::{Hsm, Member, Part};
 use crate::membership::Membership;
 
-/// What the provisioner said in [`Join`].
+/// The provisioner's [`Join`] request, checked.
 #[derive(Debug)]
 pub(crate) struct Invitation {
     pub(crate) cluster_id: String,
     /// Device keys of the members that may welcome this HSM.
     pub(crate) welcomers: HashSet<DeviceKeyHash>,
-    /// The owner's customerCA, DER, where it was given.
+    /// The owner's customerCA, DER, if it was given.
     trust_anchor: Option<Vec<u8>>,
 }
 
 impl Invitation {
     /// # Errors
-    /// Where it makes no sense.
+    /// If the request is invalid.
     pub(crate) fn new(join: &Join) -> Result<Self, String> {
         if !is_cluster_id(&join.cluster_id) {
             return Err("the cluster's id is malformed".to_owned());
@@ -52,11 +52,11 @@ impl Invitation {
     }
 }
 
-/// Becomes a member, as another one says; a member learns who the others are now. What was given is kept first, so that a crash loses
-/// nothing: the welcome can be said again, and the same one twice.
+/// Accepts a welcome: a new HSM becomes a member, and a member learns the current members. It stores everything first,
+/// so a crash loses nothing. A welcome can be repeated.
 ///
 /// # Errors
-/// Why not.
+/// The reason for the refusal.
 pub(crate) fn accept_welcome(
     hsm: &Arc<Hsm>,
     from: &DeviceKeyHash,
@@ -91,7 +91,7 @@ pub(crate) fn accept_welcome(
     if let Some(secrets) = &secrets {
         check_owner(&invitation, message, secrets)?;
     }
-    // The membership first: without secrets it means nothing to an HSM that is no witness.
+    // Save the membership first. Without secrets, only a witness acts on it.
     membership.save(hsm.path()).map_err(|e| e.to_string())?;
     if let Some(secrets) = secrets {
         hsm.secrets.adopt(secrets).map_err(|e| e.to_string())?;
@@ -101,8 +101,7 @@ pub(crate) fn accept_welcome(
     Ok(())
 }
 
-/// Learns who the members are, where this HSM was told to take this one's word for it. A welcome that is
-/// only said again changes nothing.
+/// Accepts the member list if the invitation names the sender. A repeated welcome changes nothing.
 fn take_news(
     hsm: &Hsm,
     member: &Member,
@@ -117,7 +116,7 @@ fn take_news(
         return Err("the welcoming member was removed".to_owned());
     }
     if !member.membership.witness {
-        // Only who has the cluster's secrets can say so.
+        // Only a holder of the cluster's secrets may send this.
         let secrets = open_secrets(hsm, message)?;
         let own = hsm.secrets.cluster().map_err(|e| e.to_string())?;
         if secrets.masking_domain != own.masking_domain || secrets.epoch() < own.epoch() {
@@ -141,8 +140,8 @@ fn open_secrets(hsm: &Hsm, message: &WelcomeMessage) -> Result<ClusterSecrets, S
     ClusterSecrets::from_bytes(opened.as_bytes()).map_err(|e| e.to_string())
 }
 
-/// Where the owner is known, the cluster must be its: the certificate is over a key in the secrets,
-/// and under the owner's customerCA.
+/// If the owner is known, checks that the cluster's certificate covers a key in the secrets and is under the owner's
+/// customerCA.
 fn check_owner(
     invitation: &Invitation,
     message: &WelcomeMessage,

@@ -7,8 +7,8 @@
 //!                 member: checks the policy, AddMember in the log
 //!                 member ── Welcome (2225) ──▶ new HSM  the cluster's secrets, sealed to it
 //! ```
-//! Each step can be repeated, and the whole of it after a crash at any point. An HSM without secrets
-//! of a cluster is in nobody's way: it answers its provisioner, and the members that it was told of.
+//! You can repeat each step, or all of them, after a crash at any point. An HSM without cluster secrets answers only
+//! its provisioner and the members in its invitation.
 
 mod admission;
 mod device;

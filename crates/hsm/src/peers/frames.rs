@@ -23,8 +23,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Self { stream, buffer: FrameBuffer::new(), staging: vec![0; STAGING_BYTES] }
     }
 
-    /// The next frame's payload, as `parse` reads it. What was received is kept where this is dropped
-    /// before it ends.
+    /// The next frame's payload, as `parse` reads it. It is safe to cancel: received bytes are kept.
     ///
     /// # Errors
     /// [`FrameError::Closed`] between two frames; else what is wrong with the stream or the frame.
@@ -52,7 +51,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 /// Sends one message.
 ///
 /// # Errors
-/// [`FrameError::TooLong`], and then nothing was sent; or the stream's.
+/// [`FrameError::TooLong`], and then nothing was sent; or an I/O error.
 pub(super) async fn send<M: Message>(
     stream: &mut (impl AsyncWrite + Unpin),
     message: &M,

@@ -1,5 +1,4 @@
-//! One lane to one HSM: a task that holds a connection while it is used, and makes it anew when it
-//! breaks.
+//! One lane to one HSM: a task that holds a connection while it is used, and reconnects when it breaks.
 //!
 //! Requests leave in the order in which they were put in, without waiting for replies; replies come
 //! in the same order. An HSM that is stopped or cut off fails its own callers only: each of them has
@@ -29,22 +28,21 @@ use tokio_rustls::client::TlsStream;
 use super::Versions;
 use super::frames::{FrameReader, send};
 
-/// For a connection to be made. On one network it takes a few milliseconds; longer than the first
-/// SYN is waited for is no use, since TCP sends the second only after a second.
+/// The connect time-out. A local network needs milliseconds, and TCP repeats its SYN only after a second.
 const DIAL_PATIENCE: Duration = Duration::from_millis(800);
-/// After a connection could not be made; doubled up to [`PAUSE_MAX`].
+/// The pause after a failed connect. It doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(320);
-/// Replies that are overdue by so much end the connection.
+/// Replies that are overdue by this much end the connection.
 const OVERDUE: Duration = Duration::from_secs(1);
-/// Between two looks whether they are.
+/// The interval of checks for that.
 const LOOK: Duration = Duration::from_millis(250);
-/// An HSM that takes no request for so long is stopped or gone.
+/// An HSM that takes no request for this long is stopped or gone.
 const WRITE_PATIENCE: Duration = Duration::from_secs(1);
-/// Without a request for so long the connection is closed, and the task ends.
+/// Without a request for this long the connection is closed, and the task ends.
 const IDLE: Duration = Duration::from_secs(30);
 
-/// What a caller gets.
+/// A request's result.
 pub(super) type Outcome = Result<PeerReply, TransportError>;
 
 /// One request.
@@ -66,7 +64,7 @@ impl Job {
 /// A lane's destination.
 pub(super) struct Destination {
     pub(super) device: DeviceKeyHash,
-    /// From where.
+    /// The source address.
     pub(super) source: IpAddr,
     pub(super) address: SocketAddr,
     pub(super) lane: Lane,
@@ -84,7 +82,7 @@ struct Dialled {
 /// The callers that wait for a reply, in the order of the requests.
 type Waiting = Mutex<VecDeque<(Instant, oneshot::Sender<Outcome>)>>;
 
-/// Carries requests until nobody can put any in, or for long nobody has.
+/// Carries requests until the queue closes or has long been idle.
 pub(super) async fn run(destination: Destination, mut queue: mpsc::Receiver<Job>) {
     let mut pause = PAUSE_MIN;
     loop {

@@ -1,9 +1,9 @@
 //! The server of port 2225.
 //!
-//! Strangers can hold no place for long: a handshake has a deadline, and when too many are under way
-//! the oldest is dropped; one between members takes milliseconds. Of an admitted HSM there is one
-//! connection for each lane: a new one takes the place of the old, which may be half open. What one
-//! HSM may have under way is bounded, in number and bytes, so that it cannot starve others.
+//! Strangers can hold no place for long: a handshake has a deadline, and when too many are under way the oldest is
+//! dropped; one between members takes milliseconds. An admitted HSM has one connection for each lane: a new one takes
+//! the place of the old, which may be half open. Each HSM's pending requests are bounded, in number and bytes, so that
+//! it cannot starve others.
 
 use std::collections::{HashMap, VecDeque};
 use std::future::Future;
@@ -37,15 +37,15 @@ use crate::Error;
 const STRANGERS_MAX: usize = 64;
 /// A handshake with its greeting takes no longer.
 const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(5);
-/// A connection without a request for so long, none of which is under way, is closed: longer than a caller
-/// keeps one. A large snapshot's installation takes longer.
+/// A connection is closed after this idle time, which exceeds the caller's. A running request, such as a large
+/// snapshot's installation, keeps it open.
 const IDLE: Duration = Duration::from_secs(60);
-/// A caller that takes no reply for so long is gone.
+/// A caller that takes no reply for this long is gone.
 const WRITE_PATIENCE: Duration = Duration::from_secs(10);
-/// After accept failed (no descriptors left): time for connections to end.
+/// The pause after accept ran out of descriptors, so that connections can end.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What [`Responder::answer`] gives.
+/// The future of [`Responder::answer`].
 pub(crate) type Answer = Pin<Box<dyn Future<Output = PeerReply> + Send>>;
 
 /// Admits callers and answers their requests.
@@ -60,14 +60,14 @@ pub(crate) trait Responder: Send + Sync + 'static {
     fn answer(&self, from: DeviceKeyHash, request: PeerRequest) -> Answer;
 }
 
-/// Port 2225 while it is served: until this is dropped.
+/// Serves port 2225 until dropped.
 pub(crate) struct PeerServer(AbortHandle);
 
 impl PeerServer {
-    /// Serves what connects to `listener`.
+    /// Starts serving on `listener`.
     ///
     /// # Errors
-    /// Where TLS or the listener cannot be set up.
+    /// If TLS or the listener cannot be set up.
     pub(crate) fn start(
         runtime: &Handle,
         listener: TcpListener,
@@ -78,7 +78,7 @@ impl PeerServer {
         Self::start_with(runtime, listener, identity, versions, responder, IDLE)
     }
 
-    /// The same with another time for which a connection may rest.
+    /// The same with a different idle time-out.
     pub(super) fn start_with(
         runtime: &Handle,
         listener: TcpListener,

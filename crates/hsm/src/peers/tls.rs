@@ -17,7 +17,7 @@ use crate::{Error, tls};
 /// SHA-256 of the public key in a device's certificate.
 ///
 /// # Errors
-/// Where it is no certificate.
+/// If it is not a certificate.
 pub(super) fn device_key(certificate: &[u8]) -> Result<DeviceKeyHash, rustls::Error> {
     let certificate =
         Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
@@ -35,7 +35,7 @@ impl DeviceIdentity {
     /// From the device's certificate with its key.
     ///
     /// # Errors
-    /// Where it is no certificate.
+    /// If it is not a certificate.
     pub(crate) fn new(certified: CertifiedKey) -> Result<Self, Error> {
         let certificate = certified.end_entity_cert()?;
         let key = device_key(certificate)?;
@@ -50,7 +50,7 @@ impl DeviceIdentity {
     /// For connections that come in.
     ///
     /// # Errors
-    /// Where rustls does not take the configuration.
+    /// If rustls does not take the configuration.
     pub(super) fn server(&self) -> Result<Arc<ServerConfig>, Error> {
         tls::for_peers(devices(|_| true), Arc::clone(&self.certified))
     }
@@ -58,7 +58,7 @@ impl DeviceIdentity {
     /// For a connection to the HSM of this key, and no other.
     ///
     /// # Errors
-    /// Where rustls does not take the configuration.
+    /// If rustls does not take the configuration.
     pub(super) fn client(&self, expected: DeviceKeyHash) -> Result<Arc<ClientConfig>, Error> {
         let mut config = ClientConfig::builder_with_provider(tls::provider())
             .with_protocol_versions(&[&rustls::version::TLS13])?

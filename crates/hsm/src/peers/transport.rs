@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::lane::{Destination, Job, run};
 use super::{DeviceIdentity, Versions};
 
-/// Requests that wait for a lane's connection. More than a voter ever has: a caller with so many ignores its answers.
+/// The most requests that may wait on a lane. A caller reaches it only by ignoring its answers.
 const WAITING_MAX: usize = 256;
 
 /// The kept connections to other HSMs.
@@ -32,10 +32,9 @@ pub(crate) struct PeerTransport {
 
 #[derive(Default)]
 struct Lanes {
-    /// By whom and what for; each is a task that holds a connection while it is used.
+    /// One task for each peer and lane. It holds a connection while in use.
     tasks: HashMap<(DeviceKeyHash, Lane), (SocketAddr, mpsc::Sender<Job>)>,
-    /// Where HSMs are whatever the membership says, as an operator has told: see
-    /// [`PeerTransport::moved`].
+    /// The operator's address overrides: see [`PeerTransport::moved`].
     moved: HashMap<DeviceKeyHash, SocketAddr>,
 }
 
@@ -51,8 +50,7 @@ impl PeerTransport {
         Arc::new(Self { runtime, identity, versions, source, lanes: Mutex::default() })
     }
 
-    /// An HSM stands elsewhere than the membership says. It counts until the process ends, or the
-    /// membership says so too.
+    /// Overrides an HSM's address, until the process ends or the membership agrees.
     pub(crate) fn moved(&self, device: DeviceKeyHash, address: SocketAddr) {
         let mut lanes = self.lanes();
         if lanes.moved.len() < 2 * MEMBERS_MAX || lanes.moved.contains_key(&device) {
@@ -60,7 +58,7 @@ impl PeerTransport {
         }
     }
 
-    /// Where an HSM stands, where that is told and not in the membership yet.
+    /// An HSM's overridden address, if any.
     pub(crate) fn told(&self, device: &DeviceKeyHash) -> Option<SocketAddr> {
         self.lanes().moved.get(device).copied()
     }
@@ -69,13 +67,12 @@ impl PeerTransport {
         self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Where a request to a peer is put.
+    /// The queue for requests to a peer.
     fn lane(&self, peer: &Peer, lane: Lane) -> Result<mpsc::Sender<Job>, TransportError> {
         let mut lanes = self.lanes();
-        let listed: SocketAddr = peer
-            .address
-            .parse()
-            .map_err(|_| TransportError::Unreachable(format!("{} is not an address", peer.address)))?;
+        let listed: SocketAddr = peer.address.parse().map_err(|_| {
+            TransportError::Unreachable(format!("{} is not an address", peer.address))
+        })?;
         let moved = lanes.moved.get(&peer.device_key).copied();
         if moved == Some(listed) {
             lanes.moved.remove(&peer.device_key);
@@ -87,7 +84,7 @@ impl PeerTransport {
         {
             return Ok(jobs.clone());
         }
-        // Those that ended after a long time without a request.
+        // Drop the tasks that ended when idle.
         lanes.tasks.retain(|_, (_, jobs)| !jobs.is_closed());
         let tls = self
             .identity
@@ -102,7 +99,7 @@ impl PeerTransport {
             versions: Arc::clone(&self.versions),
         };
         let (jobs, queue) = mpsc::channel(WAITING_MAX);
-        // The task ends when its sender goes: here, where the address has changed.
+        // The task ends when its sender goes: here, if the address has changed.
         self.runtime.spawn(run(destination, queue));
         lanes.tasks.insert((peer.device_key, lane), (address, jobs.clone()));
         Ok(jobs)

@@ -1,4 +1,4 @@
-//! Which version of Strongroom the other HSMs run, as they have said.
+//! The Strongroom versions that the other HSMs report.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -11,7 +11,7 @@ use strongroom_wire::limits::MEMBERS_MAX;
 pub(crate) struct Versions(Mutex<HashMap<DeviceKeyHash, String>>);
 
 impl Versions {
-    /// What an admitted HSM said. Those that left are forgotten when there are too many.
+    /// Records an admitted HSM's version. Those that left are forgotten when there are too many.
     pub(super) fn note(&self, device: DeviceKeyHash, version: String) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if known.len() >= 2 * MEMBERS_MAX && !known.contains_key(&device) {
@@ -20,7 +20,7 @@ impl Versions {
         known.insert(device, version);
     }
 
-    /// An HSM's, where the two have spoken.
+    /// An HSM's version, if known.
     pub(crate) fn of(&self, device: &DeviceKeyHash) -> Option<String> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(device).cloned()
     }

@@ -1,4 +1,4 @@
-//! Going on after the majority is lost for ever: by decision of the recovery keys alone, never by itself.
+//! Recovery after the majority is lost for good. Only the recovery keys can order it; it is never automatic.
 //!
 //! ```text
 //! provisioner ── RecoveryStatement ──▶ the survivor that has come furthest: asks the others (Survey)
@@ -7,7 +7,7 @@
 //!                                      its own under a higher fence, and says so in its log (Recovered)
 //! the other survivors are fenced, set their stores aside, and join again under new numbers
 //! ```
-//! The old majority, coming back, is fenced too, and given up: it keeps what it has, and serves nobody.
+//! If the old majority returns, it is fenced: it keeps its data and serves nobody.
 
 mod statement;
 
@@ -28,11 +28,11 @@ use crate::device::peer_of;
 use crate::hsm::{Hsm, Member};
 use crate::{Error, clock};
 
-/// What is agreed on and not said in the log yet, in the data folder.
+/// Holds an approved statement until the log has it.
 const FILE: &str = "recovery.statement";
-/// For a survivor's answer.
+/// The time-out of a survivor's answer.
 const SURVEY_PATIENCE: Duration = Duration::from_secs(3);
-/// For the recovered HSM to lead and to say so in its log.
+/// The time for the recovered HSM to lead and log the recovery.
 const LEAD_PATIENCE: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(50);
 
@@ -58,10 +58,10 @@ fn cut_off_ms(status: &NodeStatus) -> u64 {
     }
 }
 
-/// What has to be signed to go on with the survivors that are named, this HSM among them.
+/// Builds the statement to sign for these survivors, which include this HSM.
 ///
 /// # Errors
-/// Why there is nothing to recover, or who does not answer.
+/// If there is nothing to recover, or a survivor does not answer.
 pub(crate) fn prepare(
     hsm: &Hsm,
     member: &Member,
@@ -139,7 +139,7 @@ fn ask(hsm: &Hsm, member: &Member, survivor: &MemberRecord) -> Result<SurveyRepl
     }
 }
 
-/// Only where the survivors cannot agree on anything without those that are lost.
+/// Checks that the survivors have no majority.
 fn check_majority_lost(status: &NodeStatus, survivors: &[NodeId]) -> Result<(), RecoveryError> {
     if status.contact == Contact::Connected {
         let words = "this HSM has a majority: there is nothing to recover";
@@ -161,8 +161,8 @@ fn check_majority_lost(status: &NodeStatus, survivors: &[NodeId]) -> Result<(), 
     Ok(())
 }
 
-/// The survivor that has come furthest goes on: what it has is lost otherwise. It has no witness's log,
-/// which nobody can read.
+/// Only the most advanced survivor may recover, or its entries would be lost. It can't be a witness, which can't read
+/// its log.
 fn check_newest(member: &Member, statement: &Statement) -> Result<(), RecoveryError> {
     let newest = statement.survivors.first().ok_or(RecoveryError::NoStatement)?;
     let own = survey(member);
@@ -181,7 +181,7 @@ fn check_newest(member: &Member, statement: &Statement) -> Result<(), RecoveryEr
 /// Goes on without the majority.
 ///
 /// # Errors
-/// Why not: then everything is as before.
+/// An error changes nothing.
 pub(crate) fn recover(hsm: &Arc<Hsm>, member: Arc<Member>, asked: &Recover) -> Result<(), String> {
     let statement = Statement::parse(&asked.statement).map_err(|e| e.to_string())?;
     {
@@ -195,13 +195,13 @@ pub(crate) fn recover(hsm: &Arc<Hsm>, member: Arc<Member>, asked: &Recover) -> R
     check_newest(&member, &statement).map_err(|e| e.to_string())?;
 
     tracing::error!("recovering: {}", statement.explanation().join("; "));
-    // First what is to be said in the log, then what makes it possible to say it.
+    // Save the statement first, then raise the fence so that it can be logged.
     let path = file(hsm.path());
     strongroom_seal::write_atomically(&path, &asked.statement).map_err(|e| e.to_string())?;
     let membership = member.membership.clone();
     drop(member);
     hsm.take_part_again(Some(statement.fence), membership, |_| Ok(())).map_err(|e| {
-        // It cannot go on as either.
+        // It can run as neither the old nor the new member.
         hsm.stop.request();
         format!("this HSM stops, and is recovered when it is started again: {e}")
     })?;
@@ -221,15 +221,15 @@ pub(crate) fn recover(hsm: &Arc<Hsm>, member: Arc<Member>, asked: &Recover) -> R
     Err("it is not the leader yet; check `strongroom status` in a moment".to_owned())
 }
 
-/// Says in the log what was decided, where that is still to be done: also after a crash.
+/// Logs a pending recovery, also after a crash.
 ///
 /// # Errors
-/// Where it was not agreed on: it is to be tried again.
+/// If it was not committed. Try again.
 pub(crate) fn finish(hsm: &Hsm, member: &Member) -> Result<(), Error> {
     let path = file(hsm.path());
     let Some(statement) = kept(&path)? else { return Ok(()) };
     let done = member.node.state().read().fence() >= statement.fence;
-    // A crash before the fence was raised: nothing has been recovered, and can be again.
+    // A crash came before the fence was raised: nothing happened, and the recovery can be repeated.
     let vain = member.node.status().fence < statement.fence;
     if !done && !vain {
         if !member.node.leads() {

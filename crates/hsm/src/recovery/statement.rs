@@ -1,8 +1,8 @@
-//! What has to be signed for a recovery, and who may sign it.
+//! The recovery statement and its authorised signers.
 //!
-//! A statement says all that the signers decide: which HSMs the cluster goes on with, how far each of
-//! them has come, and which are given up. It counts once, on the survivor that has come furthest, as
-//! long as nothing has happened there since.
+//! A statement says all that the signers decide: which HSMs the cluster goes on with, how far each of them has come,
+//! and which are given up. It is valid once, on the survivor that has come furthest, as long as nothing has happened
+//! there since.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use strongroom_wire::limits::{
 };
 use strongroom_wire::peer::Place;
 
-/// What a statement begins with, so that a signature over it is of no use elsewhere.
+/// A statement's prefix, so that a signature over it is of no use elsewhere.
 const CONTEXT: &[u8] = b"strongroom recovery 1\0";
 
 /// Why a recovery is refused.
@@ -36,7 +36,7 @@ pub(crate) enum RecoveryError {
     NotNow(String),
 }
 
-/// A survivor, as it has said of itself.
+/// A survivor's own report.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Survivor {
     /// Raft's number.
@@ -65,7 +65,7 @@ pub(crate) struct Survivor {
     pub(crate) cut_off_ms: u64,
 }
 
-/// What the signers decide.
+/// The decision that the signers approve.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Statement {
     /// `cluster-…`.
@@ -74,8 +74,7 @@ pub(crate) struct Statement {
     /// The fence from then on.
     #[prost(uint64, tag = "2")]
     pub(crate) fence: u64,
-    /// Those that the cluster goes on with. The first has come furthest: it begins anew, and the
-    /// others follow it.
+    /// The remaining members. The first is the most advanced: it restarts the cluster, and the others follow.
     #[prost(message, repeated, tag = "3")]
     pub(crate) survivors: Vec<Survivor>,
     /// `hsm-…` of those that are given up.
@@ -87,7 +86,7 @@ pub(crate) struct Statement {
 }
 
 impl Statement {
-    /// As it is signed.
+    /// The bytes to sign.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         [CONTEXT, &self.encode_to_vec()].concat()
     }
@@ -117,7 +116,7 @@ impl Statement {
         });
     }
 
-    /// Checks that it is of this cluster's present life, over members as this state has them.
+    /// Checks that its cluster, fence and members match this state.
     ///
     /// # Errors
     /// [`RecoveryError::Stale`].
@@ -148,7 +147,7 @@ impl Statement {
         }
     }
 
-    /// What it says, line by line, at `now_ms`.
+    /// The statement as lines for people.
     pub(crate) fn explanation(&self) -> Vec<String> {
         let Some(newest) = self.survivors.first() else { return Vec::new() };
         let mut lines = vec![format!(
@@ -192,7 +191,7 @@ impl Statement {
     }
 }
 
-/// Whose signatures decide a recovery.
+/// The keys that may approve a recovery.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Authority {
     /// SubjectPublicKeyInfo, DER.
@@ -229,7 +228,7 @@ impl Authority {
                 && self.keys.contains(&signature.key)
                 && verify_message(&signature.key, statement, &signature.signature).is_ok()
         };
-        // By key: the same one twice is one.
+        // Count each key once.
         let signers: BTreeSet<&[u8]> = signatures
             .iter()
             .take(RECOVERY_SIGNATURES_MAX)
@@ -406,7 +405,7 @@ mod tests {
         assert_eq!(check(&[one.clone(), sign(&stranger, &bytes)]), short(1));
         let of_another = sign(&keys[1], &Statement { fence: 2, ..statement() }.to_bytes());
         assert_eq!(check(&[one.clone(), of_another]), short(1));
-        // A key that is nobody's does not become one by being named.
+        // Naming a key does not make it the signer.
         let renamed = RecoverySignature { key: two.key, ..one.clone() };
         assert_eq!(check(&[one, renamed]), short(1));
         assert!(Authority { keys: Vec::new(), threshold: 0 }.check(&bytes, &[]).is_err());

@@ -6,8 +6,8 @@
 //!                 RemoveMember { receipt } in the log; the leaver ends
 //! provisioner ── Leave ──────▶ the leaver: the same, and puts its removal into the log itself
 //! ```
-//! Without a receipt, a member is only removed where that is forced, and then the cluster makes a new
-//! key for the owner to sign.
+//! Without a receipt, a member is only removed if that is forced, and then the cluster makes a new key for the owner to
+//! sign.
 
 mod receipt;
 
@@ -29,17 +29,17 @@ use crate::hsm::{Hsm, Member};
 use crate::process::hand_over;
 use crate::{Error, clock};
 
-/// For a leaver to hand over leadership, destroy its secrets and say so.
+/// The time for a leaver to hand over leadership, destroy its secrets and say so.
 const LEAVE_PATIENCE: Duration = Duration::from_secs(10);
-/// A leaver ends after so long, whether or not it has heard of its removal. On a busy machine that may
-/// take long, and of two HSMs the other one is lost without it.
+/// A leaver ends after this long, whether or not it has heard of its removal. On a busy machine that may take long, and
+/// of two HSMs the other one is lost without it.
 const LEAVER_LIFE: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(20);
 
 /// Removes a member.
 ///
 /// # Errors
-/// Why it is a member still, and what to do.
+/// Why it is still a member, and what to do.
 pub(crate) fn remove(
     hsm: &Arc<Hsm>,
     member: &Member,
@@ -82,7 +82,7 @@ pub(crate) fn remove(
     Ok(RemovalReply { receipt, generation })
 }
 
-/// Takes a member out of the vault; one that is out already is no failure.
+/// Removes a member from the vault. Succeeds if it is already gone.
 fn expel(member: &Member, node: NodeId, receipt: bool) -> Result<(), Error> {
     if member.node.state().read().member(node).is_none() {
         return Ok(());
@@ -116,10 +116,10 @@ fn ask_to_leave(
     }
 }
 
-/// The provisioner's word to the leaver: it leaves, and says so to the cluster itself.
+/// Leaves on the provisioner's order, and tells the cluster.
 ///
 /// # Errors
-/// Why not.
+/// The reason for the refusal.
 pub(crate) fn leave_by_itself(hsm: &Arc<Hsm>, member: &Member) -> Result<RemovalReply, String> {
     let cluster_id = member.node.state().read().cluster_id().to_owned();
     let hsm_id = hsm.secrets.hsm_id.clone();

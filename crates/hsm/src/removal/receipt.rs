@@ -1,5 +1,5 @@
-//! A leaver's receipt: its word, under its device key, that its secrets are destroyed. With it, the
-//! cluster's key and certificate stay as they are; without it they are replaced.
+//! A leaver's receipt: a statement, signed with its device key, that its secrets are destroyed. With it, the cluster's
+//! key and certificate stay as they are; without it they are replaced.
 
 use prost::Message as _;
 use rcgen::SigningKey as _;
@@ -9,7 +9,7 @@ use strongroom_wire::leaving::{RECEIPT_CONTEXT, Receipt, ReceiptStatement};
 
 use crate::certificates::{CertificateError, P256Key};
 
-/// Why a receipt does not count.
+/// Why a receipt is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the receipt {0}")]
 pub(crate) struct NoReceipt(&'static str);
@@ -17,7 +17,7 @@ pub(crate) struct NoReceipt(&'static str);
 /// Signs a receipt.
 ///
 /// # Errors
-/// Where the backend fails.
+/// If the backend fails.
 pub(crate) fn sign_receipt(
     statement: &ReceiptStatement,
     device_key: &P256Key,

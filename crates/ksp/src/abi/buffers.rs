@@ -1,7 +1,6 @@
 //! Memory that is given to callers, who give it back by NCryptFreeBuffer.
 //!
-//! What is out is known by its address, so that another address, or the same one twice, is an error and
-//! no crash.
+//! Buffers are tracked by address, so a foreign address or a double free is an error, not a crash.
 
 use std::collections::HashMap;
 use std::ffi::c_void;
@@ -82,7 +81,7 @@ pub(super) fn list(state: *mut c_void) -> Result<Arc<Mutex<List>>> {
 /// Takes memory back.
 ///
 /// # Errors
-/// NTE_INVALID_PARAMETER where none is out at this address.
+/// NTE_INVALID_PARAMETER if none is out at this address.
 pub(super) fn free(address: *mut c_void) -> Result {
     let buffer = lock(&OUT).remove(&(address as usize));
     buffer.map(drop).ok_or(Status::INVALID_PARAMETER)

@@ -17,7 +17,7 @@ const NO_VALIDATION: u32 = 0x08;
 /// NCRYPT_PERSIST_FLAG and NCRYPT_PERSIST_ONLY_FLAG: what is set for a key stays in the HSM anyway.
 const PERSIST: u32 = 0xc000_0000;
 
-/// NCryptExportKey's.
+/// The type of NCryptExportKey.
 pub(super) type Export = unsafe extern "system" fn(
     Handle,
     Handle,
@@ -30,7 +30,7 @@ pub(super) type Export = unsafe extern "system" fn(
     u32,
 ) -> Status;
 
-/// NCryptImportKey's: wrapping key, kind, its parameters, key, data.
+/// The type of NCryptImportKey: wrapping key, kind, its parameters, key, data.
 pub(super) type Import = unsafe extern "system" fn(
     Handle,
     Handle,

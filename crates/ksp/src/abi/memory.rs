@@ -1,4 +1,4 @@
-//! What callers point to.
+//! Reads and writes the caller's memory.
 
 use std::ffi::c_void;
 use std::slice;
@@ -11,7 +11,7 @@ use crate::status::{Result, Status};
 /// A UTF-16 text with a zero at its end: LPCWSTR.
 pub(super) type Text = *const u16;
 
-/// Units of a text. The longest that is of use is a name.
+/// The longest text, in UTF-16 units. The longest useful one is a name.
 const TEXT_UNITS_MAX: usize = 1024;
 
 /// BCRYPT_PAD_… flags, which NCRYPT_…_FLAGs are too.
@@ -21,10 +21,10 @@ const PAD_OAEP: u32 = 4;
 const PAD_PSS: u32 = 8;
 pub(super) const PADDINGS: u32 = PAD_NONE | PAD_PKCS1 | PAD_OAEP | PAD_PSS;
 
-/// Reads a text; `None` where the pointer is null.
+/// Reads a text; `None` if the pointer is null.
 ///
 /// # Errors
-/// NTE_INVALID_PARAMETER where it is no UTF-16 or has no end.
+/// NTE_INVALID_PARAMETER if it is not UTF-16 or has no end.
 ///
 /// # Safety
 /// `text` is null or readable up to a zero, or for [`TEXT_UNITS_MAX`] units.
@@ -46,7 +46,7 @@ pub(super) unsafe fn text(text: Text) -> Result<Option<String>> {
 /// Reads a text that must be there.
 ///
 /// # Errors
-/// As [`text`], and NTE_INVALID_PARAMETER where the pointer is null.
+/// As [`text`], and NTE_INVALID_PARAMETER if the pointer is null.
 ///
 /// # Safety
 /// As [`text`].
@@ -58,7 +58,7 @@ pub(super) unsafe fn required(given: Text) -> Result<String> {
 /// Data that a caller gives.
 ///
 /// # Errors
-/// NTE_INVALID_PARAMETER where there is a length and no pointer, or more than one operation takes.
+/// NTE_INVALID_PARAMETER if there is a length and no pointer, or more than one operation takes.
 ///
 /// # Safety
 /// `data` is null or readable for `length` bytes, while the slice is used.
@@ -75,7 +75,7 @@ pub(super) unsafe fn input<'a>(data: *const u8, length: u32) -> Result<&'a [u8]>
 /// Writes a handle, a pointer or a number to where the caller wants it.
 ///
 /// # Errors
-/// NTE_INVALID_PARAMETER where that is null.
+/// NTE_INVALID_PARAMETER if that is null.
 ///
 /// # Safety
 /// `place` is null or writable.
@@ -88,7 +88,7 @@ pub(super) unsafe fn give<T>(place: *mut T, value: T) -> Result {
     Ok(())
 }
 
-/// Where a caller wants a result: a buffer, its size, and a place for how many bytes there are.
+/// The caller's output: a buffer, its size, and a pointer for the byte count.
 pub(super) struct Output {
     buffer: *mut u8,
     size: usize,
@@ -97,7 +97,7 @@ pub(super) struct Output {
 
 impl Output {
     /// # Errors
-    /// NTE_INVALID_PARAMETER where there is no place for the count.
+    /// NTE_INVALID_PARAMETER if there is no place for the count.
     ///
     /// # Safety
     /// `buffer` is null or writable for `size` bytes, `count` is null or writable, until it is dropped.
@@ -108,7 +108,7 @@ impl Output {
         Ok(Self { buffer, size: size as usize, count })
     }
 
-    /// Says how many bytes there will be; whether they are wanted, or only their number.
+    /// Reports the length. Returns whether the caller wants the bytes too.
     ///
     /// # Errors
     /// NTE_BUFFER_TOO_SMALL.
@@ -124,7 +124,7 @@ impl Output {
         }
     }
 
-    /// Gives the bytes, or their number where that is all that is wanted.
+    /// Gives the bytes, or their number if that is all that is wanted.
     ///
     /// # Errors
     /// NTE_BUFFER_TOO_SMALL.
@@ -161,8 +161,8 @@ struct Oaep {
 /// Reads the structure that the flags name.
 ///
 /// # Errors
-/// NTE_INVALID_PARAMETER where it is missing, or there without a flag; NTE_BAD_FLAGS for several flags;
-/// NTE_NOT_SUPPORTED for an unknown hash.
+/// NTE_INVALID_PARAMETER if it is missing, or there without a flag; NTE_BAD_FLAGS for several flags; NTE_NOT_SUPPORTED
+/// for an unknown hash.
 ///
 /// # Safety
 /// `info` is null or points to the structure of the padding that `flags` name.
@@ -175,7 +175,7 @@ pub(super) unsafe fn padding(info: *const c_void, flags: u32) -> Result<Padding>
         return Err(Status::BAD_FLAGS);
     }
     if info.is_null() {
-        // Encryption by PKCS #1 has nothing to say in it.
+        // PKCS #1 encryption has no padding structure.
         return if flags == PAD_PKCS1 {
             Ok(Padding::Pkcs1(None))
         } else {

@@ -32,7 +32,7 @@ const MACHINE_KEY: u32 = 0x20;
 const SILENT: u32 = 0x40;
 
 /// # Errors
-/// NTE_BAD_FLAGS where there are others.
+/// NTE_BAD_FLAGS if there are others.
 fn only(flags: u32, allowed: u32) -> Result {
     if flags & !allowed == 0 { Ok(()) } else { Err(Status::BAD_FLAGS) }
 }

@@ -10,10 +10,10 @@ use crate::status::{Result, Status};
 
 /// KDF_USE_SECRET_AS_HMAC_KEY_FLAG.
 const SECRET_IS_KEY: u32 = 1;
-/// NCryptBuffers of one call: far more than any derivation has.
+/// The most NCryptBuffers in one call, far above any derivation's needs.
 const BUFFERS_MAX: u32 = 64;
 
-/// NCryptDeriveKey's: secret, derivation and its parameters, output.
+/// The type of NCryptDeriveKey: secret, derivation and its parameters, output.
 pub(super) type Derive = unsafe extern "system" fn(
     Handle,
     Handle,
@@ -42,7 +42,7 @@ struct Buffer {
 }
 
 /// # Errors
-/// NTE_INVALID_PARAMETER where buffers or their data are missing.
+/// NTE_INVALID_PARAMETER if buffers or their data are missing.
 ///
 /// # Safety
 /// `list` is null or points to one whose buffers are null or readable, and stay as they are while the result is

@@ -1,4 +1,4 @@
-//! NCRYPT_KEY_STORAGE_FUNCTION_TABLE (ncrypt_provider.h, version 1.0), and who asks for it.
+//! NCRYPT_KEY_STORAGE_FUNCTION_TABLE (ncrypt_provider.h, version 1.0), and the function that returns it.
 
 use std::ffi::c_void;
 
@@ -15,8 +15,7 @@ type Create = unsafe extern "system" fn(Handle, *mut Handle, Text, Text, u32, u3
 type List =
     unsafe extern "system" fn(Handle, Text, *mut *mut c_void, *mut *mut c_void, u32) -> Status;
 
-/// On 64-bit systems the caller takes its arguments away again, so one function stands for all that say
-/// no, whatever they are called with.
+/// On 64-bit systems the caller cleans up the arguments, so one function can replace all unsupported ones.
 type Unsupported = extern "system" fn() -> Status;
 
 /// The functions, in the order in which ncrypt.dll finds them.
@@ -83,7 +82,7 @@ static TABLE: Table = Table {
     free_secret: secrets::free,
 };
 
-/// What there is nothing to be done for: nobody is asked anything, and no change of keys is told of.
+/// For user prompts and key-change notifications, which this provider lacks.
 extern "system" fn unsupported() -> Status {
     Status::NOT_SUPPORTED
 }

@@ -7,7 +7,7 @@ use super::{SILENT, guarded, only};
 use crate::handles::{self, Handle};
 use crate::status::Status;
 
-/// NCryptSignHash's: padding, hash, signature.
+/// The type of NCryptSignHash: padding, hash, signature.
 pub(super) type Sign = unsafe extern "system" fn(
     Handle,
     Handle,
@@ -20,7 +20,7 @@ pub(super) type Sign = unsafe extern "system" fn(
     u32,
 ) -> Status;
 
-/// NCryptVerifySignature's.
+/// The type of NCryptVerifySignature.
 pub(super) type Verify = unsafe extern "system" fn(
     Handle,
     Handle,
@@ -32,7 +32,7 @@ pub(super) type Verify = unsafe extern "system" fn(
     u32,
 ) -> Status;
 
-/// NCryptEncrypt's and NCryptDecrypt's: input, padding, output.
+/// The type of NCryptEncrypt and NCryptDecrypt: input, padding, output.
 pub(super) type Crypt = unsafe extern "system" fn(
     Handle,
     Handle,
@@ -156,7 +156,7 @@ pub(super) unsafe extern "system" fn decrypt(
         // SAFETY: the caller's promise.
         let output = unsafe { Output::new(buffer, size, count) }?;
         if buffer.is_null() {
-            // Room for the longest. How much it is shows when it is decrypted.
+            // Report the maximum. The real length is known only after decryption.
             return output.announce(key.made()?.public.size()).map(drop);
         }
         // SAFETY: the caller's promise.

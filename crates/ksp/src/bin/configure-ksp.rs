@@ -63,8 +63,8 @@ fn run() -> Result<(), String> {
     Ok(())
 }
 
-/// What lies here decides whom the HSM's users trust, and everybody may make files under ProgramData: only
-/// SYSTEM and administrators may write, other users may read.
+/// This folder decides whom the HSM's users trust, and everybody may make files under ProgramData: only SYSTEM and
+/// administrators may write, other users may read.
 fn restrict(folder: &Path) -> std::io::Result<()> {
     let output = Command::new("icacls")
         .arg(folder)
@@ -95,7 +95,7 @@ fn pinned(mut document: Document, servers: &[Server], authority: &Path) -> Resul
     document.set_cluster_id(None);
     for server in servers {
         let Target::Cluster(cluster) = document.config()?.target else { continue };
-        // From the second on, the first one's cluster is wanted.
+        // All further HSMs must be in the first one's cluster.
         let identity = identify(&cluster, server)?;
         println!("HSM:         {} at {server}", identity.hsm_id);
         document.set_cluster_keys(&[identity.cluster_key]);

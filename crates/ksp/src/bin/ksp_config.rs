@@ -1,4 +1,4 @@
-//! `ksp_config`: tells Windows of the key storage provider, or that it is gone.
+//! `ksp_config`: registers or unregisters the key storage provider with Windows.
 //!
 //! `ksp_config -register` once the library is in the system's folder, `ksp_config -unregister` before it
 //! is removed. Both need an administrator.

@@ -73,7 +73,7 @@ unsafe extern "C" fn decrypt_init(
     }
 }
 
-/// Data without a place for an answer is authenticated only.
+/// Data without an output buffer is only authenticated.
 unsafe extern "C" fn update(
     context: *mut c_void,
     output: *mut u8,

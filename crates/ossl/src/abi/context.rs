@@ -1,4 +1,4 @@
-//! What OpenSSL holds while an operation is under way: the state of a safe module, and OpenSSL's functions.
+//! An operation's context: the state of a safe module, and OpenSSL's functions.
 
 use std::ffi::{c_int, c_void};
 
@@ -38,7 +38,7 @@ impl<T: Clone> Context<T> {
         told(context.core, || body(&mut context.state))
     }
 
-    /// Answers OpenSSL's questions by what `tell` says of the state.
+    /// Answers OpenSSL's parameter queries with `tell`.
     ///
     /// # Safety
     /// As [`Context::step`]; `params` is OpenSSL's.

@@ -1,4 +1,4 @@
-//! What OpenSSL offers to a provider (provider-base(7)): of it, reading and the error queue.
+//! The functions that OpenSSL offers a provider (provider-base(7)). We use reading and the error queue.
 
 use std::ffi::{CString, c_char, c_int, c_void};
 
@@ -11,7 +11,7 @@ use crate::error::{Fault, Result};
 type GetParams = unsafe extern "C" fn(*const c_void, *mut Param) -> c_int;
 type NewError = unsafe extern "C" fn(*const c_void);
 type SetDebug = unsafe extern "C" fn(*const c_void, *const c_char, c_int, *const c_char);
-/// The last argument is a va_list. Where a list is more than an address, C passes its address.
+/// The last argument is a va_list. If a list is more than an address, C passes its address.
 type SetError = unsafe extern "C" fn(*const c_void, u32, *const c_char, *mut c_void);
 type Read = unsafe extern "C" fn(*mut c_void, *mut c_void, usize, *mut usize) -> c_int;
 
@@ -24,8 +24,8 @@ const BIO_READ_EX: Slot<Read> = Slot::new(42);
 /// A private-key file is read up to this size: far more than any real one has.
 const FILE_BYTES_MAX: usize = 64 * 1024;
 
-/// OpenSSL's functions, and by what name the provider calls them. It lives as long as the provider is
-/// loaded, as do all contexts that hold a copy.
+/// OpenSSL's functions, and the handle that the provider passes to them. It lives as long as the provider is loaded, as
+/// do all contexts that hold a copy.
 #[derive(Clone, Copy)]
 pub(super) struct Core {
     handle: *const c_void,
@@ -61,7 +61,7 @@ impl Core {
         else {
             return;
         };
-        // The words are a format: without a single conversion, so that no argument is looked for.
+        // The message is a format string. Escape every conversion, since there are no arguments.
         let Ok(format) = CString::new(fault.words.replace('%', "%%").replace('\0', "")) else {
             return;
         };
@@ -80,7 +80,7 @@ impl Core {
         }
     }
 
-    /// All that there is to be read; wiped when dropped, as it may hold a private key.
+    /// Reads everything. The result is wiped when dropped, as it may hold a private key.
     ///
     /// # Safety
     /// `source` is an OSSL_CORE_BIO of OpenSSL's.
@@ -102,7 +102,7 @@ impl Core {
     }
 }
 
-/// What the OpenSSL that runs calls itself, `3.0.19` or so; zeroes where it does not say.
+/// The running OpenSSL's major and minor version; zeroes if unknown.
 ///
 /// # Safety
 /// As [`Core::new`].

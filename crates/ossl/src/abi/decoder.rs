@@ -1,7 +1,7 @@
 //! Key references in private-key files (provider-decoder(7)).
 //!
-//! OpenSSL takes the PEM off, and shows each private key in PKCS#8 to this decoder first. One that is no
-//! reference is left to the others, and nothing of it stays here.
+//! OpenSSL takes the PEM off, and shows each private key in PKCS#8 to this decoder first. One that is not a reference
+//! is left to the others, and nothing of it stays here.
 
 use std::ffi::{c_int, c_void};
 

@@ -1,7 +1,7 @@
 //! Keys as OpenSSL manages them (provider-keymgmt(7)).
 //!
-//! What OpenSSL holds is a [`Held`]. A private part never leaves: another provider that asks for all of a
-//! key gets nothing, and OpenSSL then comes back to this one.
+//! OpenSSL holds a [`Held`]. A private part never leaves: another provider that asks for all of a key gets nothing, and
+//! OpenSSL then comes back to this one.
 
 use std::ffi::{c_char, c_int, c_void};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ type Dup = unsafe extern "C" fn(*const c_void, c_int) -> *mut c_void;
 const PRIVATE: c_int = 1;
 const PUBLIC: c_int = 2;
 
-/// A key that OpenSSL holds; none yet where it is to be imported.
+/// A key that OpenSSL holds; none yet if it is to be imported.
 pub(super) struct Held {
     family: Family,
     key: Option<Arc<Key>>,
@@ -55,7 +55,7 @@ pub(super) static RSA: [Dispatch; 15] = table(new_rsa, operation_of_rsa);
 pub(super) static EC: [Dispatch; 15] = table(new_ec, operation_of_ec);
 pub(super) static ED25519: [Dispatch; 15] = table(new_ed25519, operation_of_ed25519);
 
-/// Of keys that are only referred to: there never is one.
+/// The table for the reference key type, which never has a key.
 pub(super) static REFERENCE: [Dispatch; 4] = [
     Slot::<New>::new(1).is(new_reference),
     Slot::<Free>::new(10).is(free),
@@ -103,7 +103,7 @@ unsafe extern "C" fn new_reference(_context: *mut c_void) -> *mut c_void {
     std::ptr::null_mut()
 }
 
-/// By what name the keys of a family do an operation (OSSL_OP_…).
+/// The algorithm name of an operation (OSSL_OP_…) for a key family.
 fn operation_name(family: Family, operation: c_int) -> *const c_char {
     match operation {
         12 => family.signature_name().as_ptr(),
@@ -124,7 +124,7 @@ unsafe extern "C" fn operation_of_ed25519(operation: c_int) -> *const c_char {
     operation_name(Family::Ed25519, operation)
 }
 
-/// Passes a key to OpenSSL, whose callback has [`load`] take it over; what that returns.
+/// Passes a key to OpenSSL, whose callback has [`load`] take it over. Returns the callback's result.
 ///
 /// # Safety
 /// `callback` is OpenSSL's, and `argument` what came with it.
@@ -136,7 +136,7 @@ pub(super) unsafe fn pass(key: Key, callback: Callback, argument: *mut c_void) -
     let reference = Param::reference(&raw mut place);
     // SAFETY: this function's contract.
     let taken = with_values_and(&what, reference, |params| unsafe { callback(params, argument) });
-    // SAFETY: null where it was taken, else still ours.
+    // SAFETY: null if it was taken, else still ours.
     unsafe { free(place) };
     taken
 }

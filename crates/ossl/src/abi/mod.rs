@@ -77,15 +77,15 @@ impl<F: Copy> Slot<F> {
     }
 }
 
-/// OSSL_CALLBACK: takes parameters and what came with it.
+/// OSSL_CALLBACK: takes parameters and the callback's argument.
 type Callback = unsafe extern "C" fn(*const param::Param, *mut c_void) -> c_int;
 
-/// Runs a function that can't fail but by a panic, which does not get out.
+/// Runs a function that fails only by a panic, and catches that.
 fn guarded<T>(failed: T, body: impl FnOnce() -> T) -> T {
     catch_unwind(AssertUnwindSafe(body)).unwrap_or(failed)
 }
 
-/// Runs a function whose failure OpenSSL's error queue is told of: 1 for success, 0 for failure.
+/// Runs a function and reports its error to OpenSSL's queue. Returns 1 for success, 0 for failure.
 fn told(core: Core, body: impl FnOnce() -> Result<()>) -> c_int {
     let failure = match catch_unwind(AssertUnwindSafe(body)) {
         Ok(Ok(())) => return 1,
@@ -108,7 +108,7 @@ unsafe fn bytes<'a>(first: *const u8, length: usize) -> &'a [u8] {
     unsafe { std::slice::from_raw_parts(first, length) }
 }
 
-/// Text that OpenSSL passes in, where it is in UTF-8.
+/// Text that OpenSSL passes in, if it is in UTF-8.
 ///
 /// # Safety
 /// `text` is null or a C string that stays as it is during the call.

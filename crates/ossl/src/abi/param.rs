@@ -1,13 +1,13 @@
 //! OSSL_PARAM (OSSL_PARAM(3)): how values pass between OpenSSL and a provider.
 //!
-//! An array of named values that ends with a null name. What comes in is read through [`Given`], what is
-//! asked for is answered by [`answer`], and what goes out is laid out by [`with_values`].
+//! An array of named values that ends with a null name. [`Given`] reads parameters, [`answer`] fills them in, and
+//! [`with_values`] builds them.
 
 use std::borrow::Cow;
 use std::ffi::{CStr, c_char, c_int, c_uint, c_void};
 use std::marker::PhantomData;
 
-/// What kind of value a parameter has.
+/// The data types of parameters.
 const INTEGER: c_uint = 1;
 const UNSIGNED: c_uint = 2;
 const TEXT: c_uint = 4;
@@ -84,9 +84,7 @@ pub(crate) enum Value<'a> {
     Int(i64),
     /// A number of any size, big-endian.
     Number(Vec<u8>),
-    /// Text.
     Text(&'static CStr),
-    /// Bytes.
     Octets(Cow<'a, [u8]>),
     /// One of a few choices, by its number or its name, as it is asked for.
     Word(i64, &'static CStr),
@@ -100,12 +98,11 @@ pub(crate) struct Given<'a> {
 }
 
 impl<'a> Given<'a> {
-    /// None.
     pub(crate) fn nothing() -> Self {
         Self { first: std::ptr::null(), call: PhantomData }
     }
 
-    /// Of an array.
+    /// Wraps an array.
     ///
     /// # Safety
     /// `first` is null, or an array with an end, whose values stay as they are during the call.
@@ -174,7 +171,6 @@ impl<'a> Given<'a> {
         Some(turned(param.bytes()))
     }
 
-    /// Bytes.
     pub(crate) fn octets(self, name: &CStr) -> Option<&'a [u8]> {
         self.find(name).filter(|param| param.data_type == OCTETS).map(Param::bytes)
     }
@@ -189,8 +185,7 @@ impl Param {
         unsafe { std::slice::from_raw_parts(self.data.cast(), self.data_size) }
     }
 
-    /// Writes a value where OpenSSL wants it; `false` where it does not fit. Without a place for it, only
-    /// its size is told.
+    /// Writes a value to OpenSSL's buffer, or only its size if there is none. Returns `false` if it does not fit.
     fn write(&mut self, value: &Value<'_>) -> bool {
         match (self.data_type, value) {
             (INTEGER | UNSIGNED, Value::Int(number) | Value::Word(number, _)) => {
@@ -253,7 +248,7 @@ fn turned(bytes: &[u8]) -> Vec<u8> {
     turned
 }
 
-/// Answers each parameter of an array that `tell` knows; 0 where one does not fit its place.
+/// Answers each parameter of an array that `tell` knows; 0 if one does not fit its place.
 ///
 /// # Safety
 /// `first` is null, or an array with an end, each value of which has a place of its size or none.

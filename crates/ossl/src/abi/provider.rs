@@ -40,9 +40,8 @@ impl Algorithm {
         Self::with(names, c"provider=cloudhsm", functions)
     }
 
-    /// Of key references. OpenSSL 3.2 and later ask first the decoders that have most of the properties
-    /// that are preferred: `?provider=default`, which keeps everything else away from the HSM, must not pass
-    /// references by.
+    /// A decoder of key references. OpenSSL 3.2 and later ask first the decoders that have most of the properties that
+    /// are preferred: `?provider=default`, which keeps everything else away from the HSM, must not skip this decoder.
     const fn decoder(names: &'static CStr) -> Self {
         const PROPERTIES: &CStr = c"provider=default,input=der,structure=PrivateKeyInfo";
         Self::with(names, PROPERTIES, &decoder::REFERENCE)
@@ -75,9 +74,9 @@ unsafe impl Sync for Item {}
 const RSA: &CStr = c"RSA:rsaEncryption:1.2.840.113549.1.1.1";
 const EC: &CStr = c"EC:id-ecPublicKey:1.2.840.10045.2.1";
 const ED25519: &CStr = c"ED25519:1.3.101.112";
-/// A name that nobody else has. OpenSSL asks the decoders of a name that it has learned last first: so a
-/// reference is seen here before OpenSSL's own decoders take it for a key of theirs. From 3.5 on it looks for
-/// the algorithm in a PEM file itself, and asks only the decoders of that name, again the last first.
+/// A name that nobody else has. OpenSSL tries the newest name's decoders first, so we see a reference before OpenSSL's
+/// own decoders take it for a key of theirs. From 3.5 on it looks for the algorithm in a PEM file itself, and asks only
+/// the decoders of that name, again the last first.
 const REFERENCE: &CStr = c"CLOUDHSM-REFERENCE";
 
 static KEYS: [Algorithm; 5] = [
@@ -115,7 +114,7 @@ static DECODERS: [Algorithm; 5] = [
 
 static STORES: [Algorithm; 2] = [Algorithm::new(c"pkcs11", &store::PKCS11), Algorithm::END];
 
-/// What programs print that look no further than ERR_reason_error_string.
+/// The texts for programs that print only ERR_reason_error_string.
 static REASONS: [Item; Reason::ALL.len() + 1] = {
     const END: Item = Item { id: 0, words: std::ptr::null() };
     let mut items = [END; Reason::ALL.len() + 1];

@@ -39,8 +39,7 @@ pub(super) static HSM: [Dispatch; 11] = [
     Dispatch::END,
 ];
 
-/// The context is the provider's. Where OpenSSL's own generators have a parent to be seeded by, the HSM
-/// needs none.
+/// The context is the provider's. Unlike OpenSSL's generators, the HSM needs no parent to seed it.
 unsafe extern "C" fn new(
     provider: *mut c_void,
     _parent: *mut c_void,

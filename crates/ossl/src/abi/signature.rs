@@ -24,7 +24,7 @@ type GetParams = unsafe extern "C" fn(*mut c_void, *mut Param) -> c_int;
 type SetParams = unsafe extern "C" fn(*mut c_void, *const Param) -> c_int;
 type Described = unsafe extern "C" fn(*mut c_void, *mut c_void) -> *const Param;
 
-/// Of RSA and ECDSA: data is hashed here, piece by piece.
+/// For RSA and ECDSA: data is hashed here, piece by piece.
 pub(super) static HASHING: [Dispatch; 18] = [
     Slot::<New>::new(1).is(new),
     Slot::<Init>::new(2).is(sign_init),
@@ -46,7 +46,7 @@ pub(super) static HASHING: [Dispatch; 18] = [
     Dispatch::END,
 ];
 
-/// Of Ed25519: all data at once.
+/// For Ed25519: all data at once.
 pub(super) static WHOLE: [Dispatch; 10] = [
     Slot::<New>::new(1).is(new),
     Slot::<DigestInit>::new(8).is(digest_sign_init),

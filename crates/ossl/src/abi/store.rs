@@ -19,7 +19,7 @@ type SetParams = unsafe extern "C" fn(*mut c_void, *const Param) -> c_int;
 type Load =
     unsafe extern "C" fn(*mut c_void, Callback, *mut c_void, Option<Ask>, *mut c_void) -> c_int;
 type Step = unsafe extern "C" fn(*mut c_void) -> c_int;
-/// OSSL_PASSPHRASE_CALLBACK: a buffer with its size, a place for the length, parameters, what came with it.
+/// OSSL_PASSPHRASE_CALLBACK: a buffer with its size, a place for the length, parameters, the callback's argument.
 type Ask = unsafe extern "C" fn(*mut c_char, usize, *mut usize, *const Param, *mut c_void) -> c_int;
 
 /// The longest PIN that is typed, in bytes; the HSM has its own limit.
@@ -39,7 +39,7 @@ pub(super) static PKCS11: [Dispatch; 7] = [
 struct Loader {
     core: Core,
     uri: Uri,
-    /// What is still to be given; `None` before the HSM was asked.
+    /// The remaining objects; `None` before the HSM was asked.
     objects: Option<VecDeque<Object>>,
 }
 
@@ -56,7 +56,7 @@ unsafe extern "C" fn open(context: *mut c_void, uri: *const c_char) -> *mut c_vo
     loader
 }
 
-/// What OpenSSL expects, and by what else it searches, are its own filters too.
+/// OpenSSL filters by its expected type and search criteria itself.
 unsafe extern "C" fn settable_params(_context: *mut c_void) -> *const Param {
     static PARAMS: [Param; 2] = [Param::int(c"expect"), Param::END];
     PARAMS.as_ptr()
@@ -80,8 +80,8 @@ unsafe extern "C" fn load(
         let objects = match objects {
             Some(objects) => objects,
             none => {
-                // Where one of these fails there is nothing more to come: OpenSSL goes on asking until it is told so,
-                // and each time would be another guess of a PIN.
+                // After a failure, report the end. OpenSSL keeps asking until then, and each call would be another PIN
+                // attempt.
                 let objects = none.insert(VecDeque::new());
                 // SAFETY: OpenSSL's own function, with what it gave for it.
                 log_in(uri, || unsafe { typed(ask?, ask_argument) })?;
@@ -109,7 +109,7 @@ unsafe extern "C" fn load(
     })
 }
 
-/// By the URI's PIN, else by CLOUDHSM_PIN, else by what somebody types.
+/// Logs in with the URI's PIN, else CLOUDHSM_PIN, else a prompt.
 fn log_in(uri: &Uri, ask: impl FnOnce() -> Option<Zeroizing<Vec<u8>>>) -> Result<()> {
     match &uri.pin {
         Some(pin) => hsm::log_in_with(pin),
@@ -118,7 +118,7 @@ fn log_in(uri: &Uri, ask: impl FnOnce() -> Option<Zeroizing<Vec<u8>>>) -> Result
     }
 }
 
-/// Has OpenSSL ask for the PIN.
+/// Lets OpenSSL prompt for the PIN.
 ///
 /// # Safety
 /// Both are as OpenSSL gives them.

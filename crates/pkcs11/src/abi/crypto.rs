@@ -33,8 +33,8 @@ macro_rules! init {
     )+};
 }
 
-/// What was given, or else the operation's end: "a call … which results in an error other than
-/// CKR_BUFFER_TOO_SMALL terminates the current operation", bad pointers too.
+/// Unwraps an argument, or ends the operation: "a call … which results in an error other than CKR_BUFFER_TOO_SMALL
+/// terminates the current operation", bad pointers too.
 macro_rules! ending {
     ($session:ident, [$($place:ident)+], $given:expr) => {
         match $given {

@@ -121,8 +121,8 @@ pub(crate) unsafe extern "C" fn C_GetTokenInfo(slot: CK_SLOT_ID, info: CK_TOKEN_
     })
 }
 
-/// PKCS#11 2.40, section 5.5. The token never leaves: there is never an event, and waiting for one
-/// is not supported, so that a program falls back to what it does without.
+/// PKCS#11 2.40, section 5.5. The token is never removed, so there are no events. Waiting is unsupported, so that
+/// programs fall back.
 ///
 /// # Safety
 /// PKCS#11's contract; see [`super`].

@@ -22,7 +22,7 @@ pub(super) const VERSION_3_0: CK_VERSION = CK_VERSION { major: 3, minor: 0 };
 /// The version of the 3.2 interface.
 pub(super) const VERSION_3_2: CK_VERSION = CK_VERSION { major: 3, minor: 2 };
 
-/// The name of the standard's interfaces, with its end.
+/// The name of the standard's interfaces, with its terminator.
 const NAME: &[u8] = b"PKCS 11\0";
 
 /// A table of functions: those of 2.40, then `more`. C_GetInfo tells each table's own version.
@@ -116,8 +116,8 @@ struct Interface(CK_INTERFACE);
 // SAFETY: see the type.
 unsafe impl Sync for Interface {}
 
-/// The newest first: it is what a caller without a wish gets. No flags: after a fork the child must
-/// call C_Initialize, which is not "fork safe" in the sense of PKCS#11 3.0, section 3.6.
+/// The newest first: it is the default. No flags: after a fork the child must call C_Initialize, which is not "fork
+/// safe" in the sense of PKCS#11 3.0, section 3.6.
 static INTERFACES: [Interface; 3] = [
     Interface(CK_INTERFACE {
         pInterfaceName: NAME.as_ptr().cast_mut(),

@@ -17,7 +17,7 @@ pub(crate) struct Hkdf<'a> {
     pub(crate) hash: CK_MECHANISM_TYPE,
     /// Empty for none.
     pub(crate) salt: Input<'a>,
-    /// What the expansion is for.
+    /// The context of the expansion.
     pub(crate) info: Input<'a>,
 }
 
@@ -25,11 +25,9 @@ pub(crate) struct Hkdf<'a> {
 pub(crate) struct Pbkdf2<'a> {
     /// CKP_PKCS5_PBKD2_HMAC_…
     pub(crate) prf: CK_ULONG,
-    /// The salt.
     pub(crate) salt: Input<'a>,
-    /// How often.
+    /// The iteration count.
     pub(crate) iterations: CK_ULONG,
-    /// The password.
     pub(crate) password: Input<'a>,
 }
 
@@ -68,7 +66,7 @@ struct ShortLengthFormat {
     bits: CK_ULONG,
 }
 
-/// Parts of one derivation's input.
+/// The most parts in one derivation's input.
 const PARTS_MAX: usize = 32;
 
 impl<'a> Mechanism<'a> {
@@ -93,8 +91,8 @@ impl<'a> Mechanism<'a> {
         })
     }
 
-    /// The parameter as CK_PKCS5_PBKD2_PARAMS2. Its older form, which points to the password's length, has
-    /// the same size: the pointer is a length that no password has, and is refused for that.
+    /// The parameter as CK_PKCS5_PBKD2_PARAMS2. Its older form, which points to the password's length, has the same
+    /// size: that pointer reads as an impossible length, and is refused.
     pub(crate) fn pbkdf2(&self) -> Result<Pbkdf2<'a>> {
         // SAFETY: a C structure of integers and pointers.
         let raw: CK_PKCS5_PBKD2_PARAMS2 = unsafe { self.parameter()?.as_structure()? };

@@ -303,8 +303,7 @@ pub(crate) unsafe extern "C" fn C_SeedRandom(
     with_session("C_SeedRandom", session, |_, _| {
         // SAFETY: PKCS#11's contract.
         unsafe { Input::new(seed, length)? };
-        // The HSM's generator is seeded by its own machine and takes nothing from a program; what is
-        // offered is dropped, so that programs that offer it to every token go on.
+        // The HSM seeds its own generator. Drop the seed and succeed, since some programs offer one to every token.
         Ok(())
     })
 }

@@ -20,7 +20,7 @@ pub(crate) struct Mechanism<'a> {
 pub(crate) struct Gcm<'a> {
     /// The IV; may be empty.
     pub(crate) iv: Input<'a>,
-    /// Where an IV of the HSM's goes: the IV's own buffer.
+    /// The caller's buffer, which receives an IV that the HSM generates.
     pub(crate) iv_place: Option<IvPlace>,
     /// Additional data; may be empty.
     pub(crate) aad: Input<'a>,
@@ -36,17 +36,17 @@ pub(crate) struct Aead<'a> {
     pub(crate) aad: Input<'a>,
     /// In bytes.
     pub(crate) tag_bytes: CK_ULONG,
-    /// Of the plaintext, in bytes, where the parameter says it.
+    /// The plaintext's length in bytes, if the parameter gives it.
     pub(crate) data_bytes: Option<CK_ULONG>,
 }
 
 /// The parameter of a key wrap by an authenticated cipher, with its pointers checked.
 pub(crate) struct AeadWrap<'a> {
-    /// The nonce, as the caller has it; may be empty.
+    /// The caller's nonce; may be empty.
     pub(crate) nonce: Input<'a>,
-    /// Where one that is made goes.
+    /// Receives a generated nonce.
     pub(crate) nonce_place: Option<IvPlace>,
-    /// How many of its first bits a generator leaves alone.
+    /// The number of leading bits that a generator keeps.
     pub(crate) fixed_bits: CK_ULONG,
     /// CKG_…
     pub(crate) generator: CK_GENERATOR_FUNCTION,
@@ -97,7 +97,7 @@ struct OldGcmParams {
 }
 
 impl<'a> Mechanism<'a> {
-    /// Reads a mechanism; `None` where the pointer is null, which means something in Init calls.
+    /// Reads a mechanism; `None` if the pointer is null, which means something in Init calls.
     ///
     /// # Safety
     /// `pointer` is null, or a mechanism can be read at it, whose parameter is null or readable for
@@ -118,7 +118,7 @@ impl<'a> Mechanism<'a> {
         }))
     }
 
-    /// As [`Mechanism::new`], where null means nothing.
+    /// As [`Mechanism::new`], but refuses null.
     ///
     /// # Safety
     /// As for [`Mechanism::new`].
@@ -127,10 +127,10 @@ impl<'a> Mechanism<'a> {
         unsafe { Self::new(pointer)? }.ok_or(Ckr(CKR_ARGUMENTS_BAD))
     }
 
-    /// A mechanism whose parameter is somewhere else.
+    /// A mechanism with a separately passed parameter.
     ///
     /// # Safety
-    /// As for [`Mechanism::new`], of what the parameter points to.
+    /// As for [`Mechanism::new`], for the memory that the parameter points to.
     pub(super) unsafe fn with_parameter(kind: CK_MECHANISM_TYPE, parameter: Input<'a>) -> Self {
         Self { kind, parameter: Ok(parameter) }
     }
@@ -143,7 +143,7 @@ impl<'a> Mechanism<'a> {
     /// The parameter's bytes.
     ///
     /// # Errors
-    /// CKR_MECHANISM_PARAM_INVALID where no memory has them.
+    /// CKR_MECHANISM_PARAM_INVALID if pointer and length are impossible.
     pub(crate) fn parameter(&self) -> Result<Input<'a>> {
         self.parameter
     }
@@ -302,14 +302,14 @@ impl<'a> Mechanism<'a> {
         self.parameter.is_ok_and(|parameter| parameter.len() == size)
     }
 
-    /// The parameter as CK_GCM_MESSAGE_PARAMS or CK_CCM_MESSAGE_PARAMS, where it is one of these.
+    /// The parameter as CK_GCM_MESSAGE_PARAMS or CK_CCM_MESSAGE_PARAMS, if it is one of these.
     pub(crate) fn message(&self, operation: Kind) -> Result<Option<MessageParams<'a>>> {
         let parameter = self.parameter?;
         let is_message = match operation {
             Kind::AesCcm => parameter.len() == size_of::<CK_CCM_MESSAGE_PARAMS>(),
             Kind::AesGcm if parameter.len() == size_of::<CK_GCM_MESSAGE_PARAMS>() => {
-                // CK_GCM_PARAMS is as long. Where that has a pointer and a length, of nothing or of real data, this has a
-                // small number and a pointer.
+                // CK_GCM_PARAMS has the same size. It has a pointer and a length at the place where this has a small
+                // number and a pointer.
                 // SAFETY: a C structure of integers and pointers.
                 let raw: CK_GCM_MESSAGE_PARAMS = unsafe { parameter.as_structure()? };
                 match raw.ivGenerator {
@@ -326,7 +326,7 @@ impl<'a> Mechanism<'a> {
         unsafe { MessageParams::read(operation, parameter) }.map(Some)
     }
 
-    /// The parameter as CK_GCM_WRAP_PARAMS, or as CK_GCM_PARAMS, where nothing is generated.
+    /// The parameter as CK_GCM_WRAP_PARAMS, or as CK_GCM_PARAMS, which has no generator.
     pub(crate) fn gcm_wrap(&self) -> Result<AeadWrap<'a>> {
         if self.parameter?.len() != size_of::<CK_GCM_WRAP_PARAMS>() {
             let Gcm { iv, iv_place, aad, tag_bits } = self.gcm()?;
@@ -354,7 +354,7 @@ impl<'a> Mechanism<'a> {
         })
     }
 
-    /// The parameter as CK_CCM_WRAP_PARAMS, or as CK_CCM_PARAMS, where nothing is generated.
+    /// The parameter as CK_CCM_WRAP_PARAMS, or as CK_CCM_PARAMS, which has no generator.
     pub(crate) fn ccm_wrap(&self) -> Result<AeadWrap<'a>> {
         if self.parameter?.len() != size_of::<CK_CCM_WRAP_PARAMS>() {
             let Aead { nonce, aad, tag_bytes, data_bytes: _ } = self.ccm()?;
@@ -383,8 +383,8 @@ impl<'a> Mechanism<'a> {
     }
 }
 
-/// Bytes of a ChaCha20-Poly1305 nonce. The standard's length of it is in bits (PKCS#11 3.2, section 6.61), and many
-/// programs give bytes: no length that is allowed is both.
+/// The byte length of a ChaCha20-Poly1305 nonce. PKCS#11 3.2, section 6.61, counts bits, but many programs pass bytes.
+/// No allowed length is ambiguous.
 pub(super) fn poly1305_nonce(length: CK_ULONG) -> Result<CK_ULONG> {
     match length {
         12 | 96 => Ok(12),
@@ -392,7 +392,7 @@ pub(super) fn poly1305_nonce(length: CK_ULONG) -> Result<CK_ULONG> {
     }
 }
 
-/// A nonce, and its place for one that is made.
+/// A nonce, and its buffer for a generated one.
 ///
 /// # Safety
 /// As [`Input::new`]; the same bytes are writable until the operation has ended.

@@ -16,19 +16,19 @@ use crate::session::Session;
 
 /// CK_GCM_MESSAGE_PARAMS and its like, with their pointers checked.
 pub(crate) struct MessageParams<'a> {
-    /// The nonce, as the caller has it.
+    /// The caller's nonce.
     pub(crate) nonce: Input<'a>,
-    /// Where one that is made here goes.
+    /// Receives a generated nonce.
     pub(crate) nonce_place: Option<IvPlace>,
-    /// How many of its first bits a generator leaves alone.
+    /// The number of leading bits that a generator keeps.
     pub(crate) fixed_bits: CK_ULONG,
     /// CKG_…
     pub(crate) generator: CK_GENERATOR_FUNCTION,
-    /// The tag, as the caller has it.
+    /// The caller's tag.
     pub(crate) tag: Input<'a>,
-    /// Where the tag of an encryption goes.
+    /// Receives an encryption's tag.
     pub(crate) tag_place: Option<IvPlace>,
-    /// How long the plaintext is, where the parameter says it.
+    /// How long the plaintext is, if the parameter says it.
     pub(crate) data_bytes: Option<CK_ULONG>,
 }
 
@@ -47,7 +47,7 @@ impl<'a> MessageParams<'a> {
         unsafe { Self::read(operation, pointed(pointer.cast_const().cast(), length)?) }
     }
 
-    /// The same of a structure that is there.
+    /// The same, from a checked input.
     ///
     /// # Safety
     /// What it points to can be read and written during the call.

@@ -1,4 +1,4 @@
-//! The C interface: what programs call, and nothing of what it means.
+//! The C interface: the entry points, without any logic.
 //!
 //! Each function turns the caller's pointers into the types of [`raw`], [`template`] and
 //! [`mechanism`], which check them, and hands over to the safe module of its chapter. No panic leaves

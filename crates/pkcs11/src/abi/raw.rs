@@ -1,9 +1,8 @@
-//! Pointers of the caller, behind types that check them.
+//! Types that check the caller's pointers.
 //!
-//! PKCS#11 is a C interface: what a pointer leads to can't be proven here. Each type is made by an
-//! unsafe constructor under the caller's promise ("null, or valid for this length until the
-//! function returns": PKCS#11 2.40, section 5.1), which refuses what can be refused: a null pointer with a
-//! length, a length that no memory has. Everything after that is safe code.
+//! PKCS#11 is a C interface: we can't prove that a pointer is valid. Each type is made by an unsafe constructor under
+//! the caller's promise ("null, or valid for this length until the function returns": PKCS#11 2.40, section 5.1). It
+//! refuses a null pointer with a length, and an impossible length. Everything after that is safe code.
 //!
 //! Input and output may be the same memory (programs encrypt in place). So no Rust reference to
 //! the output is ever made: it is only copied to, at the end of a call.
@@ -38,8 +37,7 @@ impl Input<'_> {
         Ok(Self { pointer, length, call: PhantomData })
     }
 
-    /// As [`Input::new`], where null is refused whatever the length: a PIN, even an empty one, since
-    /// null would ask for a PIN pad.
+    /// As [`Input::new`], but always refuses null. For PINs, where null would ask for a PIN pad.
     ///
     /// # Safety
     /// As for [`Input::new`].
@@ -66,7 +64,7 @@ impl Input<'_> {
         unsafe { std::slice::from_raw_parts(self.pointer, self.length) }
     }
 
-    /// The bytes, where they are at most `most`; else `error`. No more is read than allowed.
+    /// The bytes, if they are at most `most`; else `error`. No more is read than allowed.
     pub(crate) fn at_most(&self, most: usize, error: CK_RV) -> Result<&[u8]> {
         if self.length > most {
             return Err(Ckr(error));
@@ -74,7 +72,7 @@ impl Input<'_> {
         Ok(self.bytes())
     }
 
-    /// The bytes as a C structure, where the length is the structure's.
+    /// The bytes as a C structure, if the length is the structure's.
     ///
     /// # Safety
     /// `T` is a C structure of integers and pointers, for which every bit pattern is a value.
@@ -87,8 +85,8 @@ impl Input<'_> {
     }
 }
 
-/// Where a process's memory ends at the latest: on x86-64 at 47 bits, on other 64-bit machines at 48 (Linux gives
-/// more only to programs that ask for it); always below half of what a pointer holds, which is what Rust allows.
+/// The end of a process's address space: on x86-64 at 47 bits, on other 64-bit machines at 48 (Linux gives more only to
+/// programs that ask for it); always below half of what a pointer holds, which is what Rust allows.
 const ADDRESSES: usize = match () {
     () if cfg!(target_arch = "x86_64") => 1 << 47,
     () if cfg!(target_pointer_width = "64") => 1 << 48,
@@ -106,7 +104,7 @@ pub(super) fn possible(address: usize, count: CK_ULONG, size: usize) -> Result<u
     Ok(count)
 }
 
-/// A place for one value of the caller's.
+/// A pointer to one of the caller's values.
 pub(crate) struct Place<'a, T> {
     pointer: *mut T,
     call: PhantomData<&'a mut T>,
@@ -125,21 +123,18 @@ impl<T: Copy> Place<'_, T> {
         Ok(Self { pointer, call: PhantomData })
     }
 
-    /// Writes the value.
     pub(crate) fn set(&mut self, value: T) {
         // SAFETY: not null, and valid by the constructor's contract.
         unsafe { self.pointer.write_unaligned(value) }
     }
 
-    /// Reads the value.
     pub(crate) fn get(&self) -> T {
         // SAFETY: not null, and valid by the constructor's contract.
         unsafe { self.pointer.read_unaligned() }
     }
 }
 
-/// A buffer of the caller's for `T`s, with a place for their number: the convention of PKCS#11
-/// 2.40, section 5.2.
+/// The caller's buffer for `T`s, with a place for their number: the convention of PKCS#11 2.40, section 5.2.
 pub(crate) struct Output<'a, T = u8> {
     buffer: *mut T,
     length: Place<'a, CK_ULONG>,
@@ -173,11 +168,10 @@ impl<T: Copy> Output<'_, T> {
         !self.is_query() && items <= self.room
     }
 
-    /// Tells the caller that there will be `items`. True where they can be written; false where
-    /// the caller only asked.
+    /// Tells the caller that there will be `items`. True if they can be written; false if the caller only asked.
     ///
     /// # Errors
-    /// CKR_BUFFER_TOO_SMALL, with the length told.
+    /// CKR_BUFFER_TOO_SMALL, after writing the length.
     pub(crate) fn announce(&mut self, items: usize) -> Result<bool> {
         let fits = self.holds(items);
         if !fits {
@@ -192,7 +186,7 @@ impl<T: Copy> Output<'_, T> {
         self.announce(if self.is_query() { items.max(input) } else { items })
     }
 
-    /// Writes `items` and their number; where they don't fit, as [`Output::announce`].
+    /// Writes `items` and their number; if they don't fit, as [`Output::announce`].
     pub(crate) fn write(&mut self, items: &[T]) -> Result<bool> {
         if !self.announce(items.len())? {
             return Ok(false);
@@ -213,7 +207,7 @@ impl<T: Copy> Output<'_, T> {
     }
 }
 
-/// A fixed array of the caller's, filled from its beginning (C_FindObjects, C_GenerateRandom).
+/// The caller's fixed array, filled from its beginning (C_FindObjects, C_GenerateRandom).
 pub(crate) struct Array<'a, T> {
     buffer: *mut T,
     room: usize,
@@ -282,7 +276,7 @@ impl IvPlace {
         self.length == bytes
     }
 
-    /// Writes the IV, where it has the buffer's length.
+    /// Writes the IV, if it has the buffer's length.
     pub(crate) fn write(self, iv: &[u8]) {
         if iv.len() == self.length {
             // SAFETY: writable for `length` bytes by the constructor's contract; `iv` is Rust's

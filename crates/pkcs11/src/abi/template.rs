@@ -1,7 +1,6 @@
 //! Arrays of CK_ATTRIBUTE: read as templates, filled as answers.
 //!
-//! Values are turned between the machine's form and the wire's by [`crate::template`]; here is
-//! only what follows pointers.
+//! This module only follows pointers. [`crate::template`] converts the values.
 
 use std::marker::PhantomData;
 
@@ -17,7 +16,7 @@ use crate::error::{Ckr, Result};
 use crate::module::{narrow, wide};
 use crate::template::{self, Form};
 
-/// How deep templates stand in templates: CKA_WRAP_TEMPLATE holds attributes, which hold none.
+/// The nesting limit: CKA_WRAP_TEMPLATE holds attributes, which hold none.
 const DEPTH_MAX: usize = 1;
 
 /// A template that the caller passes in.
@@ -42,7 +41,7 @@ impl Template<'_> {
         Ok(Self { pointer, count, call: PhantomData })
     }
 
-    /// The template as it travels.
+    /// The template in wire form.
     pub(crate) fn to_wire(self) -> Result<message::Template> {
         self.to_wire_at(0)
     }

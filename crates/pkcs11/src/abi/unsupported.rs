@@ -1,6 +1,5 @@
-//! Functions that are there, as the standard's tables want them, and do nothing: each answers
-//! CKR_FUNCTION_NOT_SUPPORTED (PKCS#11 2.40, section 5.1: "a Cryptoki library need not support
-//! every function").
+//! Functions that exist only to fill the standard's tables: each answers CKR_FUNCTION_NOT_SUPPORTED (PKCS#11 2.40,
+//! section 5.1: "a Cryptoki library need not support every function").
 
 use cryptoki_sys::*;
 

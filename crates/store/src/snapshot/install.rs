@@ -1,4 +1,4 @@
-//! Putting a snapshot in the place of a store's state.
+//! Replaces a store's state with a snapshot.
 
 use prost::Message;
 use strongroom_crypto::SecretBytes;
@@ -12,16 +12,16 @@ use crate::write::Writer;
 use crate::{Error, Position, Store, database};
 
 impl Store {
-    /// Replaces records, blobs, position and members by a snapshot's, in one transaction, and gives the
-    /// state that it is of. The log keeps what follows the snapshot's entry where it has that entry,
-    /// and else nothing; the vote and the audit chain stay.
+    /// Replaces records, blobs, position and members by a snapshot's, in one transaction, and returns the new state.
+    /// The log keeps what follows the snapshot's entry if it has that entry, and else nothing; the vote and the audit
+    /// chain stay.
     ///
-    /// `position` is where the snapshot must stand: what the replication was told.
+    /// The snapshot must be at `position`, which the sender announced.
     ///
     /// # Errors
-    /// [`Error::Snapshot`] where the chunks are no snapshot, or one of another position or older than
-    /// what is applied, and [`Error::Io`] where `chunks` gives it: the store is as it was. Any other
-    /// error is final, as with [`Store::commit`].
+    /// [`Error::Snapshot`] if the chunks are not a snapshot, or one of another position or older than what is applied,
+    /// and [`Error::Io`] if `chunks` gives it: the store is as it was. Any other error is final, as with
+    /// [`Store::commit`].
     pub fn install(
         &mut self,
         position: Position,
@@ -48,7 +48,7 @@ struct Install<'a, 'b> {
 }
 
 impl Install<'_, '_> {
-    /// Takes all chunks in, and gives the digest.
+    /// Reads all chunks, and returns the digest.
     fn stream(
         &mut self,
         chunks: impl IntoIterator<Item = Result<SecretBytes, Error>>,
@@ -99,7 +99,7 @@ impl Install<'_, '_> {
         Ok(())
     }
 
-    /// Checks what has come, and says in the head what it is.
+    /// Checks the received rows, and updates the head.
     fn finish(mut self, digest: [u8; 32]) -> Result<(State, Vec<u8>), Error> {
         let header = self.header.take().ok_or(Error::Bug("an end without a header"))?;
         self.state

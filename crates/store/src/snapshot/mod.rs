@@ -19,10 +19,10 @@ use strongroom_vault::LogIndex;
 
 use crate::Position;
 
-/// What a snapshot is of.
+/// A snapshot's position and counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotHeader {
-    /// The log entry up to which all is in it.
+    /// The last log entry that it covers.
     pub position: Position,
     /// The members up to there, in the replication's form.
     pub membership: Vec<u8>,

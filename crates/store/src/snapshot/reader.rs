@@ -26,23 +26,23 @@ pub struct SnapshotReader {
     stage: Stage,
 }
 
-/// What is read next.
+/// The next part to read.
 enum Stage {
     /// Records after this key.
     Records(Vec<u8>),
     /// Blobs after this row.
     Blobs(i64),
-    /// What the encoder still has.
+    /// The encoder's remaining bytes.
     Rest,
-    /// Nothing any more.
+    /// Nothing, after an error.
     Failed,
 }
 
 impl Store {
-    /// A snapshot of what is committed; `None` where nothing was applied yet.
+    /// A snapshot of what is committed; `None` if nothing was applied yet.
     ///
     /// # Errors
-    /// [`Error::Tampered`] where the head does not open, or the database's.
+    /// [`Error::Tampered`] if the head does not open, or a database error.
     pub fn snapshot(&self) -> Result<Option<SnapshotReader>, Error> {
         SnapshotReader::new(database::open_reader(&self.path)?, self.opener.clone())
     }
@@ -67,7 +67,7 @@ impl SnapshotReader {
         Ok(Some(Self { connection, opener, head, header, encoder, tally, stage }))
     }
 
-    /// What it is of.
+    /// Its header.
     #[must_use]
     pub fn header(&self) -> &SnapshotHeader {
         &self.header
@@ -75,7 +75,7 @@ impl SnapshotReader {
 
     fn next_chunk(&mut self) -> Result<Option<SecretBytes>, Error> {
         while !self.encoder.is_full() {
-            // Until the next stage is known, none: an error is the end.
+            // An error leaves the stage as `Failed`.
             self.stage = match std::mem::replace(&mut self.stage, Stage::Failed) {
                 Stage::Records(after) => self.records(after)?,
                 Stage::Blobs(after) => self.blobs(after)?,

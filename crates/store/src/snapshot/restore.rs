@@ -1,4 +1,4 @@
-//! A backup's state as the first one of a store: of another cluster, on another HSM.
+//! Initialises a store from a backup.
 
 use prost::Message;
 use strongroom_crypto::SecretBytes;
@@ -10,7 +10,7 @@ use crate::audit::{InstallRecord, Kind};
 use crate::sealing::Table;
 use crate::{Error, Folder, Position, Store, database};
 
-/// What a store holds from the beginning, in place of whatever it has.
+/// A restored store's initial content.
 pub struct Beginning {
     /// The state.
     pub state: State,
@@ -21,12 +21,12 @@ pub struct Beginning {
 }
 
 impl Store {
-    /// Takes a snapshot's objects, and in place of its state what `begin` makes of that, all in one
-    /// transaction. Whatever the store had is gone, but for its audit chain.
+    /// In one transaction, stores a snapshot's objects and the state that `begin` derives from its state. Only the
+    /// audit chain of the old store survives.
     ///
     /// # Errors
-    /// [`Error::Snapshot`] where the chunks are no snapshot, or where `chunks` or `begin` gives it: the
-    /// store is as it was. Any other error is final, as with [`Store::commit`].
+    /// [`Error::Snapshot`] if the chunks are not a snapshot, or if `chunks` or `begin` gives it: the store is as it
+    /// was. Any other error is final, as with [`Store::commit`].
     pub fn restore(
         &mut self,
         chunks: impl IntoIterator<Item = Result<SecretBytes, Error>>,
@@ -70,11 +70,10 @@ impl Store {
     }
 }
 
-/// The state of a snapshot, without its objects' sealed bodies. What is checked is what
-/// [`Store::restore`] checks.
+/// The state of a snapshot, without its objects' sealed bodies. It runs the checks of [`Store::restore`].
 ///
 /// # Errors
-/// [`Error::Snapshot`] where the chunks are no snapshot, or what `chunks` gives.
+/// [`Error::Snapshot`] if the chunks are not a snapshot, or an error from `chunks`.
 pub fn read_state(
     chunks: impl IntoIterator<Item = Result<SecretBytes, Error>>,
     mut body: impl FnMut(ObjectId, &[u8]),

@@ -19,7 +19,7 @@ use crate::Error;
 use crate::head::PositionMessage;
 use crate::write::split_record;
 
-/// A chunk's bytes at most.
+/// A chunk's size limit.
 pub const CHUNK_BYTES_MAX: usize = 1024 * 1024;
 
 const MAGIC: &[u8] = b"SRSNAP\x01";
@@ -56,7 +56,7 @@ impl Kind {
     }
 }
 
-/// Makes the stream. What it has is taken away chunk by chunk.
+/// Encodes the stream, chunk by chunk.
 pub(crate) struct Encoder {
     /// With room for a chunk and the longest frame, so that no growing leaves a copy behind.
     buffer: Zeroizing<Vec<u8>>,
@@ -85,7 +85,6 @@ impl Encoder {
         self.frame(Kind::Record, &[plaintext])
     }
 
-    /// Adds a blob.
     pub(crate) fn blob(&mut self, id: &[u8], blob: &[u8]) -> Result<(), Error> {
         self.frame(Kind::Blob, &[id, blob])
     }
@@ -101,7 +100,7 @@ impl Encoder {
         self.buffer.len() >= CHUNK_BYTES_MAX
     }
 
-    /// The next chunk, full or not; `None` where nothing waits.
+    /// The next chunk, full or not; `None` if nothing waits.
     pub(crate) fn take(&mut self) -> Option<SecretBytes> {
         let length = self.buffer.len().min(CHUNK_BYTES_MAX);
         if length == 0 {
@@ -131,7 +130,7 @@ impl Encoder {
     }
 }
 
-/// What comes out of a stream.
+/// A decoded item.
 pub(crate) enum Item<'a> {
     Header(SnapshotHeader),
     Record { key: &'a [u8], value: &'a [u8] },
@@ -139,7 +138,7 @@ pub(crate) enum Item<'a> {
     End { digest: [u8; DIGEST_BYTES] },
 }
 
-/// Takes a stream apart, whatever it is cut into and whoever made it.
+/// Decodes an untrusted stream, in chunks of any size.
 pub(crate) struct Decoder {
     buffer: Zeroizing<Vec<u8>>,
     /// Bytes of `buffer` that have been given out.
@@ -188,7 +187,7 @@ impl Decoder {
         Ok(())
     }
 
-    /// The next item; `None` where another chunk is needed.
+    /// The next item; `None` if another chunk is needed.
     pub(crate) fn next(&mut self) -> Result<Option<Item<'_>>, Error> {
         if self.stage == Stage::Magic {
             let Some(magic) = self.buffer.get(..MAGIC.len()) else { return Ok(None) };
@@ -274,7 +273,7 @@ impl Decoder {
         self.used = end;
     }
 
-    /// Whether all was there.
+    /// Whether the stream is complete.
     pub(crate) fn has_ended(&self) -> bool {
         self.stage == Stage::Ended && self.used == self.buffer.len()
     }

@@ -1,5 +1,4 @@
-//! Any sequence of batches and snapshots leaves what the simplest model of a store has, wherever the
-//! HSM starts anew.
+//! Any sequence of batches and snapshots matches the simplest model of a store, wherever the HSM restarts.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -153,7 +153,7 @@ fn what_is_no_snapshot_leaves_the_store_as_it_was() {
     refuse(position, &[&stream[..], b"x"].concat());
     refuse(position, &[&stream[..], &stream[..]].concat());
     refuse(Position { index: position.index + 1, ..position }, &stream);
-    // Of a file that can't be read.
+    // The error of an unreadable file.
     let unreadable = || Error::Io { path: "file".into(), source: std::io::Error::other("broken") };
     let broken = [Ok(SecretBytes::copied(&stream[..100])), Err(unreadable())];
     assert!(matches!(target.store.install(position, broken), Err(Error::Io { .. })));
@@ -356,7 +356,7 @@ fn a_store_that_is_set_aside_makes_room_for_an_empty_one() {
     assert_eq!(names[3], "store.db.quarantine-4");
     let there: Vec<_> = asides.iter().map(|aside| aside.exists()).collect();
     assert_eq!(there, [false, false, true, true]);
-    // What was not in the main file yet is kept beside it: the store can be looked into.
+    // The write-ahead log is kept too: the store can be looked into.
     let look = rusqlite::Connection::open(&asides[3]).unwrap();
     let blobs: i64 = look.query_row("SELECT count(*) FROM blobs", [], |row| row.get(0)).unwrap();
     assert_eq!(blobs, 3);

@@ -78,7 +78,7 @@ fn a_clear_leaves_nothing_but_what_follows_it() {
     let create = entry(owner.actor(), new_key(owner, "four"));
     let index = LogIndex(hsm.state.applied().0 + 1);
     let (_, changes) = hsm.state.apply(index, create);
-    // What C_InitToken does, with the progress record of the entry.
+    // C_InitToken's changes, with the progress record of the entry.
     let progress = changes.last().unwrap().clone();
     let changes = [vec![Change::Clear], cluster_records(&hsm.state), vec![progress]].concat();
     let audit = ChangeRecord::default();

@@ -8,17 +8,17 @@ use crate::arguments::RegionOptions;
 
 #[derive(Subcommand)]
 pub(crate) enum AuditCommand {
-    /// Say how long each HSM's log is, and how far the cluster has agreed on it
+    /// Show the length of each HSM's log, and how much of it the cluster has agreed on
     Status(ExportOptions),
-    /// Write each HSM's log into a file that proves itself
+    /// Write each HSM's log to a signed file
     Export(ExportOptions),
-    /// Check exported files: needs them and the owner's certificate alone
+    /// Check exported files. You need only them and the owner's certificate
     Verify(VerifyOptions),
     /// Print an HSM's last records, as JSON lines
     Tail(TailOptions),
     /// Print matching records, from files or an HSM, as JSON lines
     Query(QueryOptions),
-    /// Set how all HSMs record uses of keys. Under a cluster quorum, use `cloudhsm-cli cluster audit-policy set`
+    /// Set how all HSMs record key uses. Under a cluster quorum, use `cloudhsm-cli cluster audit-policy set`
     Policy(PolicyOptions),
     /// Verify these files, then delete their records from the HSMs
     Prune(PruneOptions),
@@ -40,7 +40,7 @@ pub(crate) struct ExportOptions {
 pub(crate) struct PolicyOptions {
     #[command(flatten)]
     pub(crate) region: RegionOptions,
-    /// How to record uses of keys
+    /// How to record key uses
     #[arg(long, value_enum)]
     pub(crate) uses: UsesArgument,
 }
@@ -91,7 +91,7 @@ pub(crate) struct TailOptions {
     /// The HSM to read [default: the first that answers]
     #[arg(long, value_name = "hsm-…", default_value = "", hide_default_value = true)]
     pub(crate) hsm: String,
-    /// How many records
+    /// The number of records
     #[arg(short = 'n', long, value_name = "N", default_value_t = 20)]
     pub(crate) records: u64,
     /// Management records in CloudHSM's text form

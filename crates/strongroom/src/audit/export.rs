@@ -1,4 +1,4 @@
-//! Export, status and prune: what an HSM is asked.
+//! The export, status and prune commands.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufWriter, Write as _};
@@ -21,10 +21,10 @@ use crate::steps::say;
 /// How often an export asks an HSM again. Each publishes the end of its log only every ten seconds.
 const ROUNDS_MAX: usize = 64;
 
-/// Says how the logs stand, one JSON object for each HSM.
+/// Prints each HSM's log status as a JSON object.
 ///
 /// # Errors
-/// Where an HSM does not answer.
+/// If an HSM does not answer.
 pub(crate) fn status(options: &ExportOptions) -> Result<(), Error> {
     let client = connect(&options.region.region())?;
     for hsm_id in hsms(&client, &options.hsms)? {
@@ -54,7 +54,7 @@ pub(crate) fn status(options: &ExportOptions) -> Result<(), Error> {
 /// Writes the files.
 ///
 /// # Errors
-/// Where an HSM does not answer, or a file cannot be written.
+/// If an HSM does not answer, or a file cannot be written.
 pub(crate) fn run(options: &ExportOptions) -> Result<(), Error> {
     let region = options.region.region();
     let client = connect(&region)?;
@@ -66,7 +66,7 @@ pub(crate) fn run(options: &ExportOptions) -> Result<(), Error> {
     let mut failed = Vec::new();
     let hsms = hsms(&client, &options.hsms)?;
     for (hsm_id, status) in hsms.iter().zip(signed_together(&client, &hsms)) {
-        // One that is gone must not keep the others' logs from being saved.
+        // A dead HSM must not keep the others' logs from being saved.
         match status.and_then(|status| export(&client, hsm_id, status, &out)) {
             Ok((file, status)) => say(format_args!(
                 "{}: records {} to {} of {}",
@@ -81,7 +81,7 @@ pub(crate) fn run(options: &ExportOptions) -> Result<(), Error> {
     if failed.is_empty() { Ok(()) } else { Err(Error::Broken(failed)) }
 }
 
-/// Has all HSMs sign their logs. Asks again if one knows of a later end of another's log than that one has named:
+/// Tells all HSMs to sign their logs. Asks again if one knows of a later end of another's log than that one has named:
 /// `verify` would take the difference for missing records.
 fn signed_together(client: &Client, hsms: &[String]) -> Vec<Result<AuditStatusReply, Error>> {
     let sign = |hsm_id: &String| Ok(client.audit_status(hsm_id, true)?);
@@ -136,10 +136,10 @@ fn create(path: &Path) -> Result<BufWriter<File>, Error> {
     Ok(BufWriter::new(options.open(path).map_err(Error::file(path))?))
 }
 
-/// Sets how uses of keys are recorded.
+/// Sets how key uses are recorded.
 ///
 /// # Errors
-/// Where the cluster refuses.
+/// If the cluster refuses.
 pub(crate) fn policy(options: &PolicyOptions) -> Result<(), Error> {
     let client = connect(&options.region.region())?;
     let uses = match options.uses {
@@ -150,10 +150,10 @@ pub(crate) fn policy(options: &PolicyOptions) -> Result<(), Error> {
     Ok(())
 }
 
-/// Verifies the files, and has their HSMs forget what is in them.
+/// Verifies the files, then prunes their records from the HSMs.
 ///
 /// # Errors
-/// Where a file does not verify, or its HSM refuses.
+/// If a file does not verify, or its HSM refuses.
 pub(crate) fn prune(options: &PruneOptions) -> Result<(), Error> {
     let client = connect(&options.trust.region.region())?;
     for path in &options.files {

@@ -27,7 +27,7 @@ const PROGRAM: &str = concat!("strongroom ", env!("CARGO_PKG_VERSION"));
 /// Runs one.
 ///
 /// # Errors
-/// Where a file does not read or verify, or the HSM refuses.
+/// If a file does not read or verify, or the HSM refuses.
 pub(crate) fn run(command: &AuditCommand) -> Result<(), Error> {
     match command {
         AuditCommand::Status(options) => export::status(options),
@@ -44,7 +44,7 @@ pub(crate) fn run(command: &AuditCommand) -> Result<(), Error> {
 /// CLOUDHSM_ROLE and CLOUDHSM_PIN say, else as the region's first admin.
 ///
 /// # Errors
-/// Where there is no login, or the cluster refuses it.
+/// If there is no login, or the cluster refuses it.
 fn connect(region: &Region) -> Result<Client, Error> {
     let config = match region.client_config() {
         file if file.exists() => crate::client_config::read(region)?,

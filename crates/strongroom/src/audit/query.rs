@@ -1,4 +1,4 @@
-//! Query and tail: records that fit, as JSON lines or in CloudHSM's text form.
+//! Query and tail: matching records, as JSON lines or in CloudHSM's text form.
 
 use std::io::Write as _;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use crate::error::Error;
 /// How often `tail --follow` asks.
 const FOLLOW: Duration = Duration::from_secs(1);
 
-/// Prints what fits.
+/// Prints the matching records.
 ///
 /// # Errors
-/// Where a file does not read, or the HSM refuses.
+/// If a file does not read, or the HSM refuses.
 pub(crate) fn run(options: &QueryOptions) -> Result<(), Error> {
     let filter = Filter::new(&options.filter)?;
     let print = |record: &Record| print(record, &filter, options.text);
@@ -38,10 +38,10 @@ pub(crate) fn run(options: &QueryOptions) -> Result<(), Error> {
     Ok(())
 }
 
-/// Prints the last records, and what comes.
+/// Prints the last records, and optionally follows the log.
 ///
 /// # Errors
-/// Where the HSM refuses.
+/// If the HSM refuses.
 pub(crate) fn tail(options: &TailOptions) -> Result<(), Error> {
     let client = connect(&options.region.region())?;
     let filter = Filter::new(&FilterOptions::default())?;
@@ -78,7 +78,7 @@ fn print(record: &Record, filter: &Filter, as_text: bool) -> Result<(), Error> {
     }
 }
 
-/// What is asked for, in the form that records have as JSON.
+/// The filters, in the records' JSON form.
 struct Filter {
     key: Option<String>,
     user: Option<String>,

@@ -14,7 +14,7 @@ use crate::error::Error;
 /// Calls `with` for each line of a file, the first one included.
 ///
 /// # Errors
-/// The file's, or the closure's.
+/// If the file or the closure fails.
 pub(crate) fn each_line(
     path: &Path,
     mut with: impl FnMut(&str) -> Result<(), Error>,
@@ -38,7 +38,7 @@ pub(crate) fn each_line(
 /// Calls `with` for each record of an HSM's log from `from` to `last`.
 ///
 /// # Errors
-/// The HSM's refusal, a record that is none, or the closure's.
+/// If the HSM refuses, a record is malformed, or the closure fails.
 pub(crate) fn each_record(
     client: &Client,
     hsm_id: &str,
@@ -79,7 +79,7 @@ fn record_of(record: AuditRecord) -> Option<Record> {
 /// The first line of an export.
 ///
 /// # Errors
-/// Where the answer is not understood.
+/// If the answer is not understood.
 pub(crate) fn header(status: &AuditStatusReply) -> Result<Header, Error> {
     let hash = status.before_hash.as_slice().try_into();
     let chain_id = status.chain_id.as_slice().try_into();

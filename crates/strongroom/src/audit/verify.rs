@@ -13,7 +13,7 @@ use crate::steps::say;
 /// Checks the files, one by one and against one another, and says what they prove.
 ///
 /// # Errors
-/// Where one is not its HSM's log, or records are missing that the cluster knows of.
+/// If one is not its HSM's log, or records are missing that the cluster knows of.
 pub(crate) fn run(options: &VerifyOptions) -> Result<(), Error> {
     let mut reports = Vec::new();
     for path in &options.files {
@@ -42,7 +42,7 @@ pub(crate) fn run(options: &VerifyOptions) -> Result<(), Error> {
         match finding {
             Finding::TailMissing { .. } => missing.push(finding.to_string()),
             Finding::NoFile { .. } => say(finding),
-            // Said with its file.
+            // Already reported with its file.
             _ => {}
         }
     }
@@ -51,7 +51,7 @@ pub(crate) fn run(options: &VerifyOptions) -> Result<(), Error> {
     if missing.is_empty() { Ok(()) } else { Err(Error::Broken(missing)) }
 }
 
-/// Checks one file, and hands each record on; what it proves, and its first line.
+/// Checks one file, and hands each record on. Returns the result and the file's first line.
 ///
 /// # Errors
 /// The first fault, with its position.
@@ -101,7 +101,7 @@ fn trust(options: &TrustOptions) -> Result<Trust, Error> {
     Ok(trust)
 }
 
-/// What `--key` takes for this audit key.
+/// An audit key's hash, as `--key` takes it.
 pub(crate) fn sha256_hex(key: &[u8]) -> String {
     strongroom_files::hex(&strongroom_audit::key_sha256(key))
 }

@@ -1,4 +1,4 @@
-//! A restore that is only tried: into a cluster of one HSM on this machine, which is gone afterwards.
+//! A trial restore into a temporary cluster of one HSM on this machine.
 
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::Path;
@@ -16,15 +16,14 @@ use crate::region::{Description, HsmDescription, Region};
 use crate::steps::{Steps, say};
 use crate::{fleet, members, owner, private_folder};
 
-/// For the restored HSM to lead its cluster.
+/// The time for the restored HSM to lead its cluster.
 const SERVES: Duration = Duration::from_secs(20);
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Restores a backup into a throw-away cluster and says what became of it.
+/// Restores a backup into a throw-away cluster and reports the result.
 ///
 /// # Errors
-/// Where it does not restore, or is not the same afterwards: then the region could not be restored
-/// either.
+/// If it does not restore, or is not the same afterwards: then the region could not be restored either.
 pub(super) fn run(region: &Region, file: &Path) -> Result<(), Error> {
     let mut steps = Steps::begin();
     let description = region.description()?;

@@ -1,4 +1,4 @@
-//! `strongroom backup …`: backups on demand, looked at, opened by their key holders, and tried out.
+//! `strongroom backup …`: creates, inspects, unlocks and tests backups.
 //!
 //! Each works on the folder of `up` or of `strongroom control`, or on one cluster's
 //! (`DIR/control/clusters/cluster-…`).
@@ -25,21 +25,21 @@ use crate::region::Region;
 use crate::steps::say;
 use crate::{clusters, control, members};
 
-/// For a backup that the control plane makes.
+/// The time for the control plane to make a backup.
 const PATIENCE: Duration = Duration::from_secs(10 * 60);
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 
 #[derive(Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Have the control plane back a cluster up now
+    /// Back up a cluster now
     Create {
-        /// Which cluster [default: the one of `up`, or the only one]
+        /// The cluster [default: the one of `up`, or the only one]
         #[arg(value_name = "cluster-…")]
         cluster_id: Option<String>,
         #[command(flatten)]
         region: RegionOptions,
     },
-    /// Say what a backup is of, and who can open it
+    /// Show a backup's cluster, and who can open it
     Show {
         #[command(flatten)]
         backup: BackupOptions,
@@ -51,8 +51,7 @@ pub(crate) enum BackupCommand {
     Compare(BackupOptions),
     /// Restore the last backup into a throw-away cluster, check it, and say how old it is and how long it took
     Drill(BackupOptions),
-    /// Give an HSM that is to restore a backup the shares of its key holders; without any, print the key that
-    /// they are to be sealed to
+    /// Give a restoring HSM the key holders' shares. Without shares, print the key to seal them to
     Share {
         /// Shares, each sealed to this HSM's key
         #[arg(value_name = "FILE")]
@@ -99,7 +98,7 @@ impl BackupOptions {
         found.map_or_else(|| clusters::default(&region), Ok)
     }
 
-    /// The file that is meant.
+    /// Finds the backup's file.
     fn find(&self) -> Result<PathBuf, Error> {
         let region = self.region.region();
         let folder = shelf(&region);

@@ -1,4 +1,4 @@
-//! The control plane's provisioner, where it is about backups.
+//! The backup operations of the control plane's provisioner.
 
 use std::path::Path;
 
@@ -63,7 +63,7 @@ impl Backups for Machine {
             stop_point("restore-hsm:restored");
             status = administration.status().map_err(later)?;
         }
-        // What the owner has certified is the cluster that was; its HSMs and clients know it by that.
+        // The owner certified the original cluster, so HSMs and clients use its id.
         if description.cluster_id != status.cluster_id && !status.cluster_id.is_empty() {
             description.cluster_id.clone_from(&status.cluster_id);
             region.describe(&description).map_err(later)?;

@@ -17,14 +17,14 @@ use crate::error::Error;
 
 /// Bytes of a file that are given at a time.
 const PART_BYTES: usize = 1024 * 1024;
-/// For an HSM to check and take a whole backup: with a million keys it has half a gigabyte to write.
+/// The time for an HSM to check and take a whole backup: with a million keys it has half a gigabyte to write.
 const TAKING: Duration = Duration::from_secs(20 * 60);
 
 impl Administration {
-    /// Has the HSM make a backup into a new file, which is on disk when this returns.
+    /// Tells the HSM to write a backup into a new file, which is on disk when this returns.
     ///
     /// # Errors
-    /// Where the HSM refuses or does not answer, or the file can't be written: it may be there in part.
+    /// If the HSM refuses or does not answer, or the file can't be written: it may be there in part.
     pub(crate) fn back_up(&mut self, to: &Path, fleet: bool) -> Result<(), Error> {
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(to);
         let mut file = file.map_err(Error::file(to))?;
@@ -40,10 +40,10 @@ impl Administration {
         }
     }
 
-    /// Gives the HSM a backup: to begin a cluster from it, or to say what that would bring back.
+    /// Sends the HSM a backup to restore or compare.
     ///
     /// # Errors
-    /// Where the HSM refuses or does not answer, or the file can't be read.
+    /// If the HSM refuses or does not answer, or the file can't be read.
     pub(crate) fn give_backup(
         &mut self,
         from: &Path,
@@ -66,10 +66,10 @@ impl Administration {
         }
     }
 
-    /// What shares of a security domain are sealed to for this HSM, and how many it has.
+    /// The key to seal shares to for this HSM, and the number of shares that it has.
     ///
     /// # Errors
-    /// Where it does not answer.
+    /// If it does not answer.
     pub(crate) fn domain_key(&mut self) -> Result<ShareStanding, Error> {
         let reply = self.ask(AdminOperation::DomainKey(DomainKey {}))?;
         reply.shares.ok_or_else(|| self.says_nothing())
@@ -78,7 +78,7 @@ impl Administration {
     /// Gives the HSM a share.
     ///
     /// # Errors
-    /// Where it is none for this HSM.
+    /// If the share is invalid for this HSM.
     pub(crate) fn give_share(&mut self, sealed: Vec<u8>) -> Result<ShareStanding, Error> {
         let reply = self.ask(AdminOperation::GiveShare(GiveShare { sealed }))?;
         reply.shares.ok_or_else(|| self.says_nothing())

@@ -136,7 +136,7 @@ fn available(
     });
 }
 
-/// The keys that the user can use, of a label where one is given; not more than a page has.
+/// Counts the user's keys, optionally by label, up to one page.
 fn count(client: &Client, label: Option<&str>) -> Result<usize, Error> {
     let mut keys = 0;
     for class in KEY_CLASSES {

@@ -1,4 +1,4 @@
-//! `strongroom doctor`: from a client's machine, which part of the way to a key fails, and what to do.
+//! `strongroom doctor`: finds out why a client's machine can't use a key, and says what to do.
 //!
 //! In: the configuration that programs on this machine use. Out: a line for each part, in the order in
 //! which they depend on one another:
@@ -119,7 +119,7 @@ pub(super) struct Place {
     pub(super) address: std::net::SocketAddr,
 }
 
-/// Each server's address, where it has one.
+/// Each server's address, if it has one.
 fn names(cluster: &Cluster, report: &mut Report) -> Vec<Place> {
     let mut places = Vec::new();
     let mut failed = Vec::new();

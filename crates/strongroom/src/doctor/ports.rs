@@ -1,5 +1,5 @@
-//! Whether an HSM's ports can be reached, and who keeps one from it: an HSM that does not run refuses, its
-//! security group ends the connection, a firewall is silent.
+//! Checks an HSM's ports. The failure shows the cause: an HSM that does not run refuses, its security group ends the
+//! connection, a firewall is silent.
 
 use std::io::{ErrorKind, Read as _};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
@@ -21,13 +21,13 @@ const FIRST_WORD_PATIENCE: Duration = Duration::from_millis(200);
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Answer {
     Open,
-    /// What listens ends the connection before a word is said.
+    /// The listener closes the connection at once.
     TurnedAway,
     /// The machine is there, and nothing listens.
     Refused,
     /// Nothing comes back.
     Silent,
-    /// There is no way, as this machine or a router says.
+    /// This machine or a router reports no route.
     NoWay(String),
 }
 
@@ -120,7 +120,7 @@ fn attempt(address: SocketAddr) -> Answer {
     }
 }
 
-/// Whether the other side ends a connection on which it should wait for a first word.
+/// Whether the peer closes the connection before we send anything.
 fn is_turned_away(mut stream: &TcpStream) -> bool {
     let _ = stream.set_read_timeout(Some(FIRST_WORD_PATIENCE));
     match stream.read(&mut [0]) {

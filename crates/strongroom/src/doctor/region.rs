@@ -1,4 +1,4 @@
-//! What only the region's own machine can see: its files, and the warnings that HSMs give their provisioner.
+//! Checks that need the region's own machine: its files, and the warnings that HSMs give their provisioner.
 
 use std::path::Path;
 

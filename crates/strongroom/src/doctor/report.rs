@@ -1,11 +1,11 @@
-//! What was found: a line for each part, and what to do about those that fail.
+//! The report: a line for each part, with a remedy for each failure.
 
 use serde_json::json;
 
 use crate::error::Error;
 use crate::steps::say;
 
-/// What is looked at, in this order.
+/// The checks, in order.
 const PARTS: [&str; 9] = [
     "configuration",
     "name resolution",
@@ -65,7 +65,6 @@ impl Finding {
     }
 }
 
-/// All of it.
 #[derive(Debug, Default)]
 pub(super) struct Report(Vec<Finding>);
 

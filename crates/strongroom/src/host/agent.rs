@@ -36,13 +36,13 @@ const CONTROL: &str = "control.json";
 const DYING: Duration = Duration::from_millis(200);
 /// A control plane needs one for each HSM at most; strangers could take them all, for [`PATIENCE`].
 const CONNECTIONS_MAX: usize = 64;
-/// For a caller to show its certificate and say what it wants, and then to take the answer.
+/// The time for a caller to authenticate and send its request, and again to read the answer.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// For an HSM that stops: for requests in progress and the store.
+/// The time for a stopping HSM to finish its requests and close its store.
 const STOPPING: Duration = Duration::from_secs(15);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What the agent in this folder is known by.
+/// The agent's key and certificate.
 pub(super) fn identity(folder: &Path) -> KeyFiles {
     KeyFiles::new(folder, "agent")
 }
@@ -99,9 +99,9 @@ struct Agent {
     offer: Offer,
     /// Where the region's backup key is, on this machine.
     fleet: Option<PathBuf>,
-    /// This machine's, and not that of the control plane's.
+    /// This machine's seal, which may differ from the control plane's.
     seal: SealArgument,
-    /// HSMs that this process has started: their ends are to be noticed, or they stay as zombies.
+    /// The HSMs that this process started and must reap.
     children: Mutex<Vec<Child>>,
 }
 
@@ -169,7 +169,7 @@ impl Agent {
         }
     }
 
-    /// Starts an HSM, unless it runs; whether it did.
+    /// Starts an HSM, unless it runs. Returns whether it did.
     fn start(
         &self,
         cluster: Description,
@@ -211,7 +211,7 @@ impl Agent {
         Ok(false)
     }
 
-    /// Ends an HSM's process; whether there was one.
+    /// Ends an HSM's process. Returns whether there was one.
     fn end(
         &self,
         hsm: &HsmDescription,
@@ -252,7 +252,7 @@ fn check(hsm: &HsmDescription) -> Result<(), Error> {
     }
 }
 
-/// A socket whose other end has a time for all that it says, and not for each byte of it.
+/// A socket with one deadline for the whole message.
 struct Timed {
     socket: TcpStream,
     until: Instant,

@@ -1,5 +1,5 @@
-//! What a host is asked to do with an HSM of a cluster. What it says of the HSM's folder is kept in the
-//! cluster's folder here, where all who ask the HSM itself look for it.
+//! Requests to a host about one HSM. The host's answers are stored in the cluster's folder here, where the HSM's
+//! callers expect them.
 
 use std::path::Path;
 use std::thread;
@@ -17,10 +17,10 @@ use crate::region::{Description, HsmDescription, Region};
 const PATIENCE: Duration = Duration::from_secs(15);
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 
-/// Has an HSM run and answer.
+/// Starts an HSM and waits until it answers.
 ///
 /// # Errors
-/// Where it does not, or its host does not answer.
+/// If it does not, or its host does not answer.
 pub(crate) fn start(
     region: &Region,
     description: &Description,
@@ -51,26 +51,26 @@ pub(crate) fn start(
     }
 }
 
-/// Stops an HSM in order; whether it ran.
+/// Stops an HSM cleanly. Returns whether it ran.
 ///
 /// # Errors
-/// Where it does not stop, or its host does not answer.
+/// If it does not stop, or its host does not answer.
 pub(crate) fn stop(region: &Region, hsm: &HsmDescription, host: &str) -> Result<bool, Error> {
     Ok(ask(region, hsm, host, &Request::Stop(hsm.clone()))?.ran)
 }
 
-/// Asks how an HSM's folder is now.
+/// Fetches the state of an HSM's folder.
 ///
 /// # Errors
-/// Where its host does not answer.
+/// If its host does not answer.
 pub(crate) fn look(region: &Region, hsm: &HsmDescription, host: &str) -> Result<(), Error> {
     ask(region, hsm, host, &Request::Look(hsm.clone())).map(drop)
 }
 
-/// Has an HSM's process ended and its data removed: now, or when its host is back.
+/// Ends an HSM and erases its data, now or when its host is back.
 ///
 /// # Errors
-/// Where its host can't, or it can't be noted.
+/// If its host can't, or it can't be noted.
 pub(crate) fn erase(region: &Region, hsm: &HsmDescription, host: &str) -> Result<(), Error> {
     match region.hosts().ask(host, &Request::Erase(hsm.clone())) {
         Err(Error::HostAway { .. }) => region.hosts().owe(host, hsm),
@@ -95,7 +95,7 @@ fn ask(
     Ok(papers)
 }
 
-/// Brings a file to what its host has.
+/// Makes a local file match the host's.
 fn keep(file: &Path, contents: Option<&[u8]>) -> Result<(), Error> {
     let known = std::fs::read(file).ok();
     match contents {

@@ -23,9 +23,9 @@ use crate::{owner, pinned, private_folder};
 
 /// A first packet that is lost is sent again after a second.
 const CONNECTING: Duration = Duration::from_secs(3);
-/// For an answer that takes no work.
+/// The time-out of a simple answer.
 const TELLING: Duration = Duration::from_secs(10);
-/// For an HSM to start, or to stop.
+/// The time-out for starting or stopping an HSM.
 const WORKING: Duration = Duration::from_secs(60);
 const FILE: &str = "host.json";
 const ERASE: &str = "erase";
@@ -35,9 +35,9 @@ const ERASE: &str = "erase";
 pub(crate) struct Host {
     #[serde(skip)]
     pub(crate) name: String,
-    /// Of its agent.
+    /// Its agent's address.
     pub(crate) address: SocketAddr,
-    /// Of its agent's certificate.
+    /// The fingerprint of its agent's certificate.
     pub(crate) fingerprint: String,
     pub(crate) offer: Offer,
 }
@@ -62,24 +62,24 @@ impl Hosts {
     /// All of them, by name.
     ///
     /// # Errors
-    /// Where a file does not read.
+    /// If a file does not read.
     pub(crate) fn all(&self) -> Result<Vec<Host>, Error> {
         let mut names = names(&self.folder)?;
-        // Beside the hosts lies what the control plane is known by.
+        // The folder also holds the control plane's key and certificate.
         names.retain(|name| self.folder.join(name).is_dir());
         names.sort_unstable();
         names.iter().filter_map(|name| self.find(name).transpose()).collect()
     }
 
     /// # Errors
-    /// Where its file does not read.
+    /// If its file does not read.
     pub(crate) fn find(&self, name: &str) -> Result<Option<Host>, Error> {
         let host: Option<Host> = read_json(&self.folder.join(name).join(FILE))?;
         Ok(host.map(|host| Host { name: name.to_owned(), ..host }))
     }
 
     /// # Errors
-    /// Where it can't be written.
+    /// If it can't be written.
     pub(super) fn keep(&self, host: &Host) -> Result<(), Error> {
         let folder = self.folder.join(&host.name);
         private_folder::make(&folder)?;
@@ -87,7 +87,7 @@ impl Hosts {
     }
 
     /// # Errors
-    /// Where it can't be removed.
+    /// If it can't be removed.
     pub(super) fn forget(&self, name: &str) -> Result<(), Error> {
         let folder = self.folder.join(name);
         std::fs::remove_dir_all(&folder).map_err(Error::file(&folder))
@@ -96,8 +96,7 @@ impl Hosts {
     /// Asks an enrolled host.
     ///
     /// # Errors
-    /// [`Error::HostAway`] where there is none of the name, or it does not answer; [`Error::Host`] where it
-    /// refuses.
+    /// [`Error::HostAway`] if there is none of the name, or it does not answer; [`Error::Host`] if it refuses.
     pub(crate) fn ask(&self, name: &str, request: &Request) -> Result<Reply, Error> {
         let host = self.find(name)?.ok_or_else(|| Error::HostAway {
             host: name.to_owned(),
@@ -141,12 +140,12 @@ impl Hosts {
         }
     }
 
-    /// Has a host remove an HSM's data when it is back.
+    /// Notes that a host must erase an HSM when it is back.
     ///
     /// # Errors
-    /// Where that can't be noted.
+    /// If that can't be noted.
     pub(super) fn owe(&self, name: &str, hsm: &HsmDescription) -> Result<(), Error> {
-        // One that is not enrolled any more is nobody's to tell.
+        // A host that is no longer enrolled can't be told.
         if self.find(name)?.is_none() {
             return Ok(());
         }
@@ -155,10 +154,10 @@ impl Hosts {
         write_json(&folder.join(&hsm.hsm_id), hsm)
     }
 
-    /// Tells a host that answers what it was not there for.
+    /// Sends a returning host the orders that it missed.
     ///
     /// # Errors
-    /// Where it does not do it.
+    /// If it does not do it.
     pub(super) fn settle(&self, name: &str) -> Result<(), Error> {
         let folder = self.folder.join(name).join(ERASE);
         for hsm_id in names(&folder)? {
@@ -173,7 +172,7 @@ impl Hosts {
     }
 }
 
-/// What a folder has, which need not be there.
+/// A folder's entries; empty if it is missing.
 fn names(folder: &Path) -> Result<Vec<String>, Error> {
     match std::fs::read_dir(folder) {
         Ok(entries) => {

@@ -1,5 +1,5 @@
-//! What a control plane asks of the agent of a host: one line of JSON each way, on a connection of its own
-//! under TLS with both sides' certificates.
+//! The protocol between a control plane and a host's agent: one line of JSON each way, on a connection of its own under
+//! TLS with both sides' certificates.
 
 use std::net::IpAddr;
 
@@ -14,26 +14,26 @@ pub(super) const LINE_BYTES_MAX: u64 = 64 * 1024;
 /// A question or an order. Each can be repeated.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Be my host from now on: the only one that a stranger is heard with.
+    /// Enrols the host. It is the only request that a stranger may send.
     Enrol(Secret),
-    /// What can run on you?
+    /// Asks for the host's capacity.
     Offer,
-    /// Have an HSM run.
+    /// Starts an HSM.
     Start {
-        /// Its cluster's, without HSMs.
+        /// Its cluster's description, without HSMs.
         cluster: Description,
         hsm: HsmDescription,
-        /// The certificate of whom it takes orders from, PEM.
+        /// Its provisioner's certificate, PEM.
         provisioner: String,
         /// How far its disk had come: an encoded `DiskPosition`, or nothing.
         #[serde(default)]
         remembered: Vec<u8>,
     },
-    /// How does an HSM's process do?
+    /// Asks for an HSM's state.
     Look(HsmDescription),
-    /// Stop an HSM in order, and keep its data.
+    /// Stops an HSM cleanly, and keeps its data.
     Stop(HsmDescription),
-    /// End an HSM, and remove its data.
+    /// Ends an HSM, and removes its data.
     Erase(HsmDescription),
 }
 
@@ -48,7 +48,7 @@ pub(crate) enum Reply {
     Refused(String),
 }
 
-/// What a host has for HSMs.
+/// A host's capacity.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Offer {
     /// Availability zone.
@@ -59,17 +59,17 @@ pub(crate) struct Offer {
     pub(crate) hsms_max: usize,
 }
 
-/// What the provisioner needs of an HSM's folder.
+/// The files of an HSM's folder that the provisioner needs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct HsmPapers {
     /// Whether it ran when this was asked.
     pub(crate) ran: bool,
-    /// What it shows on port 2224, PEM; none where it has no data.
+    /// Its certificate for port 2224, PEM; none if it has no data.
     pub(crate) device_certificate: Option<String>,
-    /// Its word that it has destroyed its secrets.
+    /// Its record of destroying its secrets.
     pub(crate) zeroised: Option<Vec<u8>>,
 }
 
-/// What a token proves.
+/// An enrolment token's secret.
 #[derive(Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
 pub(crate) struct Secret(pub(super) String);

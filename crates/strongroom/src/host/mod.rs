@@ -1,8 +1,7 @@
 //! `strongroom host`: other machines that run the HSMs of a control plane.
 //!
-//! On such a machine runs an [`agent`]. In the control plane, [`hosts`] are the enrolled ones, [`watch`] says
-//! which of them answer and where an HSM goes, and [`errands`] is what they are asked to do with it. All
-//! else the control plane says to the HSM itself, on port 2224.
+//! Each such machine runs an [`agent`]. In the control plane, [`hosts`] lists them, [`watch`] polls them and places
+//! HSMs, and [`errands`] sends them orders. Everything else goes directly to the HSM's port 2224.
 
 mod agent;
 pub(crate) mod errands;
@@ -39,7 +38,7 @@ pub(crate) enum HostCommand {
     },
     /// On the control plane's machine: enrol a host, whose token is read from the standard input
     Add {
-        /// What to call it
+        /// A name for the host
         name: String,
         #[command(flatten)]
         region: RegionOptions,
@@ -49,13 +48,13 @@ pub(crate) enum HostCommand {
         #[command(flatten)]
         region: RegionOptions,
     },
-    /// On the control plane's machine: enrol a host no more
+    /// On the control plane's machine: remove a host
     Remove {
-        /// Which
+        /// The host's name
         name: String,
         #[command(flatten)]
         region: RegionOptions,
-        /// Also where it has HSMs: it is lost, and others take their places
+        /// Remove it even if it has HSMs. They count as lost, and are replaced
         #[arg(long)]
         force: bool,
     },
@@ -117,7 +116,7 @@ fn add(region: &Region, name: &str) -> Result<(), Error> {
         fingerprint: token.fingerprint.clone(),
         offer: Offer::default(),
     };
-    // Enrolled again, it is the same machine: another one has none of its HSMs.
+    // A host that enrols again must be the same machine, or its HSMs would be missing.
     if let Some(known) = hosts.find(name)?
         && known.fingerprint != host.fingerprint
     {

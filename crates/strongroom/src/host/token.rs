@@ -1,5 +1,5 @@
-//! How a host is enrolled: its agent's folder gives a token, which says where the agent is, how to know it, and a
-//! secret that counts once and for some minutes. The first caller with that secret becomes its control plane.
+//! Enrolment tokens. A token holds the agent's address and fingerprint, and a one-time secret that is valid for some
+//! minutes. The first caller with that secret becomes its control plane.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -21,7 +21,7 @@ const FILE: &str = "token.json";
 const SECRET_BYTES: usize = 32;
 const COUNTS: Duration = Duration::from_secs(15 * 60);
 
-/// What the agent keeps of a token.
+/// The agent's record of a token.
 #[derive(Serialize, Deserialize)]
 struct Issued {
     /// SHA-256 of the secret.
@@ -39,10 +39,10 @@ pub(super) struct Token {
     pub(super) secret: String,
 }
 
-/// A new token of the agent in this folder; one from before counts no more.
+/// Issues a token for the agent in this folder, replacing any earlier one.
 ///
 /// # Errors
-/// Where no agent has run there.
+/// If no agent has run there.
 pub(super) fn issue(folder: &Path) -> Result<Zeroizing<String>, Error> {
     let address: Option<SocketAddr> = read_json(&folder.join(LISTEN))?;
     let address = address.ok_or_else(|| {
@@ -60,10 +60,10 @@ pub(super) fn issue(folder: &Path) -> Result<Zeroizing<String>, Error> {
     Ok(Zeroizing::new(format!("{address}/{fingerprint}/{}", &*secret)))
 }
 
-/// Whether a secret is that of the token that counts, which it does no more afterwards.
+/// Spends the current token if the secret matches. Returns whether it did.
 ///
 /// # Errors
-/// Where the agent's folder can't be changed.
+/// If the agent's folder can't be changed.
 pub(super) fn redeem(folder: &Path, secret: &Secret) -> Result<bool, Error> {
     let file = folder.join(FILE);
     let Some(issued) = read_json::<Issued>(&file)? else { return Ok(false) };
@@ -71,7 +71,7 @@ pub(super) fn redeem(folder: &Path, secret: &Secret) -> Result<bool, Error> {
     if !is_right || issued.until < now() {
         return Ok(false);
     }
-    // Of two that come at once, one removes it.
+    // If two callers race, only one removes it.
     match std::fs::remove_file(&file) {
         Ok(()) => Ok(true),
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(false),
@@ -81,7 +81,7 @@ pub(super) fn redeem(folder: &Path, secret: &Secret) -> Result<bool, Error> {
 
 impl Token {
     /// # Errors
-    /// Where it is none.
+    /// If it is malformed.
     pub(super) fn parse(text: &str) -> Result<Self, Error> {
         let mut parts = text.trim().split('/');
         let mut next = || parts.next().unwrap_or_default().to_owned();

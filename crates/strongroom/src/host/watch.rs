@@ -1,4 +1,4 @@
-//! Which hosts answer, and which of them an HSM goes to. A request for an HSM waits for no host: a background thread
+//! Tracks which hosts answer, and places HSMs on them. A request for an HSM waits for no host: a background thread
 //! polls each every second.
 
 use std::collections::BTreeMap;
@@ -15,19 +15,19 @@ use crate::error::Error;
 
 const TICK: Duration = Duration::from_secs(1);
 
-/// What a control plane knows of its hosts.
+/// The control plane's view of its hosts.
 pub(crate) struct HostWatch {
     hosts: Hosts,
-    /// After so long without a word, a host is lost.
+    /// A host that is silent for this long is lost.
     patience: Duration,
     seen: Mutex<BTreeMap<String, Seen>>,
 }
 
 #[derive(Clone, Default)]
 struct Seen {
-    /// Its last word; the agent may have been started with other options.
+    /// Its latest offer; the agent may have been started with other options.
     offer: Option<Offer>,
-    /// Since when it does not answer.
+    /// When it stopped answering.
     silent: Option<Instant>,
 }
 
@@ -108,7 +108,7 @@ impl HostWatch {
     /// The host that has an address.
     ///
     /// # Errors
-    /// Where a file does not read.
+    /// If a file does not read.
     pub(crate) fn of(&self, address: IpAddr) -> Result<Option<String>, Error> {
         self.hosts.all()?;
         Ok(self.all().into_iter().find(|host| host.has(address)).map(|host| host.name))
@@ -124,8 +124,8 @@ impl HostWatch {
     }
 }
 
-/// An address on the host of the zone that has room and the fewest HSMs, first of this cluster, then of all.
-/// `only`: the host that it has to be, where that is given.
+/// An address on the host of the zone that has room and the fewest HSMs, first of this cluster, then of all. `only`
+/// restricts the choice to one host.
 pub(crate) fn place_on(
     hosts: &[Host],
     search: &Search<'_>,

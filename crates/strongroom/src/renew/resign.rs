@@ -11,7 +11,7 @@ use crate::error::Error;
 
 type Failure = Box<dyn std::error::Error>;
 
-/// `old`, signed again with `key`, and valid for at least so many days from now.
+/// `old`, signed again with `key`, and valid for at least this many days from now.
 pub(super) fn with_lifetime(
     old: &Certificate,
     key: &KeyPair,

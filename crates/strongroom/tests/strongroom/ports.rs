@@ -1,4 +1,4 @@
-//! What the two TLS ports let in and what they refuse, on a real process.
+//! Admission and refusal on the two TLS ports, on a real process.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -41,7 +41,7 @@ impl Region {
         self.command(command).output().unwrap()
     }
 
-    /// What a command prints, which must succeed.
+    /// The output of a command that must succeed.
     fn ok(&self, command: &str) -> String {
         let output = self.run(command);
         let said = String::from_utf8_lossy(&output.stderr);

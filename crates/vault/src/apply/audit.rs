@@ -1,4 +1,4 @@
-//! How far the HSMs' audit logs have come, and what is recorded in them.
+//! Applies audit heads and the audit policy.
 
 use super::{Changes, bad};
 use crate::codec::{self, Key};
@@ -21,7 +21,7 @@ impl State {
         if self.member(node).is_none_or(|member| member.hsm_id != head.hsm_id) {
             return Err(bad("the head of an audit log is of no member"));
         }
-        // What was said of a chain is never taken back.
+        // A chain's head never moves back.
         let before = self.audit.heads.get(&node).filter(|before| before.chain == head.chain);
         if before.is_some_and(|before| head.sequence < before.sequence) {
             return Err(bad("the audit log was longer"));

@@ -53,8 +53,8 @@ impl State {
         changes: &mut Changes,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::LogIn)?;
-        // A client makes a key for each login: one that had no answer asks again, of another HSM maybe,
-        // and would leave a login behind that nobody ends.
+        // Each login has its own client key. A retry, perhaps through another HSM, must not leave a second login that
+        // nobody ends.
         let asked = (user, epoch, client_key);
         let mut logins = self.logins.values();
         if let Some(login) =
@@ -83,7 +83,7 @@ impl State {
         ))
     }
 
-    /// A login of an HSM that was cut off: as the HSM gave it, so that its ticket counts everywhere.
+    /// Adopts a cut-off HSM's login unchanged, so that its ticket works everywhere.
     pub(super) fn adopt_login(
         &mut self,
         who: &Principal,

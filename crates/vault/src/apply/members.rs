@@ -1,4 +1,4 @@
-//! Members: joining, leaving, moving; and what is left of them after a recovery.
+//! Members: joining, leaving, moving, and recovery.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +41,7 @@ impl State {
         let next = node.0.checked_add(1).map(NodeId);
         self.progress.next_node = next.ok_or_else(|| prohibited("all node numbers are used up"))?;
         if let Some(old) = replaces {
-            // What was sealed to it while it was away is still for it.
+            // It keeps the secrets that were sealed to it while it was away.
             for (epoch, sealed) in self.forget_member(old, changes) {
                 self.put_sealed(epoch, node, sealed, changes);
             }
@@ -74,7 +74,7 @@ impl State {
         let member = Member { node: NodeId(0), ..member };
         let known = self.members.waiting.get(&fingerprint).cloned();
         let request = match known {
-            // Admins approved the device, wherever it stands.
+            // Admins approved the device, at any address.
             Some(known) if known.member.is_device(&member) => JoinRequest { member, ..known },
             Some(_) => return Err(bad("this device key waits already, with other keys beside it")),
             None => {
@@ -148,7 +148,7 @@ impl State {
         let member = moved(self.present(node)?.clone());
         check_member(&member)?;
         check_knows(&member, self.level())?;
-        // Another one may be on record there: where two change places, one says so first.
+        // Another member may still be listed there: if two swap places, one reports first.
         if self.member(node) != Some(&member) {
             self.put_member(member, changes);
             self.changed_members(changes);
@@ -196,7 +196,7 @@ impl State {
         }
     }
 
-    /// Forgets all who wait.
+    /// Drops all join requests.
     pub(super) fn clear_waiting(&mut self, changes: &mut Changes) {
         for fingerprint in std::mem::take(&mut self.members.waiting).into_keys() {
             changes.delete(Key::Waiting(fingerprint));
@@ -298,7 +298,7 @@ impl State {
         }
     }
 
-    /// Removes a member's records; gives what was sealed to it.
+    /// Removes a member's records, and returns its sealed secrets.
     fn forget_member(&mut self, node: NodeId, changes: &mut Changes) -> Vec<(u64, Vec<u8>)> {
         if self.members.present.remove(&node).is_some() {
             changes.delete(Key::Member(node));

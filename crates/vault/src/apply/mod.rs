@@ -31,9 +31,8 @@ use crate::{
 impl State {
     /// Applies one entry. Entries come by rising index; numbers may be left out.
     ///
-    /// Total and deterministic: the same entries give the same state, results and changes. Where the
-    /// client's sequence has run before, nothing runs, and the result is the first one's, or a
-    /// refusal where that is no longer kept.
+    /// Total and deterministic: the same entries give the same state, results and changes. If the client's sequence has
+    /// run before, nothing runs, and the result is the first one's, or a refusal if that is no longer kept.
     pub fn apply(
         &mut self,
         index: LogIndex,
@@ -65,14 +64,14 @@ impl State {
         // A login that has ended takes no place in the memory; its retry is refused again.
         let who = self.principal(actor)?;
         let result = self.run(who, command, changes);
-        // Nor does what a stranger is refused: strangers could fill it.
+        // Nor does a stranger's refusal, or strangers could fill it.
         if remember && (result.is_ok() || who != Principal::Anonymous) {
             self.remember(client, sequence, lowest_unanswered, &result, changes);
         }
         result
     }
 
-    /// Runs a command under the approval that it came with. The token is used up where it succeeds.
+    /// Runs a command under the approval that it came with. The token is used up if it succeeds.
     fn run(
         &mut self,
         who: Principal,
@@ -301,7 +300,7 @@ impl State {
     }
 }
 
-/// What one entry changes, for the store.
+/// One entry's changes, for the store.
 #[derive(Default)]
 struct Changes(Vec<Change>);
 

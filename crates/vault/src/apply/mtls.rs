@@ -63,8 +63,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// "Only by the user literally named `admin`, only over an mTLS connection": of the connection the
-    /// engine knows.
+    /// "Only by the user literally named `admin`, only over an mTLS connection". The engine checks the connection.
     pub(super) fn set_mtls_enforcement(
         &mut self,
         who: &Principal,

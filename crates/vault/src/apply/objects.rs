@@ -58,7 +58,7 @@ impl State {
         if !object.meta.flags.contains(Flags::TOKEN) {
             return Err(bad("a session object is no token object"));
         }
-        // Nobody owns what was made without a login.
+        // An object made without a login has no owner.
         if object.owner != who.user().unwrap_or(UserId(0)) {
             return Err(bad("an object is owned by the user who makes it"));
         }

@@ -26,7 +26,7 @@ impl State {
         {
             return Err(bad("there are not so many admins: create them first"));
         }
-        // An approval is given under the policy of its time.
+        // Approvals given under the old policy are void.
         self.clear_waiting(changes);
         self.change_topology(changes, |topology| topology.join_policy = policy);
         Ok(Outcome::Done)
@@ -118,7 +118,7 @@ impl State {
         certificate: Vec<u8>,
         changes: &mut Changes,
     ) -> Result<Outcome, Refusal> {
-        // It is the owner's word by itself, so the provisioner may bring it, too.
+        // The owner's signature is proof enough, so the provisioner may install it too.
         let action = if *who == Principal::System { Action::Maintain } else { Action::Govern };
         self.authorise(who, &action)?;
         if certificate.is_empty() || certificate.len() > CERTIFICATE_BYTES_MAX {
@@ -150,7 +150,7 @@ impl State {
     }
 }
 
-/// Whether a policy can be kept at all.
+/// Whether a policy is valid.
 pub(super) fn check_policy(policy: JoinPolicy) -> Result<(), Refusal> {
     match policy {
         JoinPolicy::Quorum { approvals } if !(1..=JOIN_APPROVALS_MAX).contains(&approvals) => {
@@ -189,7 +189,7 @@ mod tests {
                 (Actor::Anonymous, CKR_USER_NOT_LOGGED_IN),
                 (alice, CKR_ACTION_PROHIBITED),
             ] {
-                // The certificate is the owner's word by itself: the provisioner may bring it, too.
+                // The owner's signature is proof enough, so the provisioner may install it too.
                 let owners = matches!(command, Command::InstallClusterCertificate { .. });
                 if actor == Actor::System && owners {
                     continue;

@@ -19,10 +19,10 @@ use crate::{
 };
 
 impl State {
-    /// The token that a command uses up, where it came with an approval or needs one.
+    /// The token that a command uses up, if it came with an approval or needs one.
     ///
     /// # Errors
-    /// Where the approval lacks or is not good. The command itself refuses an actor without permission.
+    /// If the approval is missing or invalid. The command itself refuses an actor without permission.
     pub(super) fn check_quorum(
         &self,
         who: &Principal,
@@ -42,7 +42,7 @@ impl State {
         }
     }
 
-    /// Which service a command by `who` belongs to, and which key; `None` where no quorum is asked.
+    /// The quorum service and key of a command by `who`; `None` if it needs no quorum.
     fn service_of(&self, who: &Principal, command: &Command) -> Option<(Service, Handle)> {
         let admin = who.role() == Some(Role::Admin);
         let of_another = |name: &str| {
@@ -129,14 +129,14 @@ impl State {
         admin.then_some((service, Handle(0)))
     }
 
-    /// The service for a change of a key by its owner; `None` where it is not by them.
+    /// The service for a change of a key by its owner; `None` if it is not by them.
     fn management_of(&self, who: &Principal, handle: Handle) -> Option<(Service, Handle)> {
         let object = self.object(handle)?;
         self.owns(who, object).ok()?;
         Some((Service::KeyManagement, handle))
     }
 
-    /// Whether an approval holds for this; the number of its token.
+    /// Checks an approval, and returns its token's number.
     fn check_approval(
         &self,
         who: &Principal,
@@ -149,7 +149,7 @@ impl State {
             .filter(|token| {
                 self.approval_data(token).is_some_and(|data| data[..] == approval.approval_data[..])
             })
-            // Used up, deleted, of another cluster, or none.
+            // The token is spent, deleted, foreign or invalid.
             .ok_or_else(|| service.lacking())?;
         if self.is_expired(token) {
             return Err(service.failed("the token has expired"));
@@ -198,7 +198,7 @@ impl State {
             || self.access(object.handle).is_some_and(|access| access.shared.contains(&user.id))
     }
 
-    /// A use of a key: the token that came with it is all that changes.
+    /// Spends the token of a key use, and changes nothing else.
     pub(super) fn use_key(
         &self,
         who: &Principal,
@@ -417,7 +417,7 @@ impl State {
         self.check_possession(login, key)
     }
 
-    /// Whether a key may be registered in this login; the token that its proof uses up.
+    /// Whether a key may be registered in this login. Returns the token that its proof uses up.
     fn check_possession(&self, login: LoginId, key: &SignerKey) -> Result<u32, Refusal> {
         if !is_signer_key(&key.public_key) {
             return Err(bad("the key that approves is an RSA key of 2,048 bits"));

@@ -13,7 +13,7 @@ use crate::{
 };
 
 impl State {
-    /// A key with all that its cluster said of it, by its owner or an admin.
+    /// Inserts a key with all its settings, for its owner or an admin.
     pub(super) fn insert_object(
         &mut self,
         who: &Principal,
@@ -45,7 +45,7 @@ impl State {
         if access.highest_quorum() > QUORUM_MAX.min(access.associated()) {
             return Err(bad("Invalid quorum value provided."));
         }
-        // Each cluster's admins say whom they trust.
+        // Each cluster's admins decide which keys are trusted.
         if !admin {
             meta.flags.set(Flags::TRUSTED, false);
         }
@@ -92,7 +92,7 @@ impl State {
             return if same {
                 Ok(Outcome::Done)
             } else {
-                // In CloudHSM's words each HSM is a connection, and here all say the same.
+                // CloudHSM's message counts one connection per HSM. Here all give the same answer.
                 let hsms = self.members().filter(|member| !member.witness).count().max(1);
                 Err(Refusal::new(
                     CKR_FUNCTION_FAILED,

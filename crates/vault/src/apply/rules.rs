@@ -1,4 +1,4 @@
-//! What owners say of their keys beside attributes, new versions of keys, and the uses of limited ones.
+//! Applies key rules, rotations and leases.
 
 use std::collections::BTreeSet;
 
@@ -97,13 +97,13 @@ impl State {
         Ok(Outcome::Created(made))
     }
 
-    /// Gives a new version what was said of the old one, and takes the old one's name from it.
+    /// Moves the old version's settings and name to the new one.
     fn succeed(&mut self, old: Handle, new: Handle, changes: &mut Changes) {
         let mut before = self.rules(old).cloned().unwrap_or_default();
         let version = before.version.unwrap_or(Version { first: old, number: 1, replaced: false });
         let mut rules = before.clone();
         rules.version = Some(Version { number: version.number + 1, ..version });
-        // The time that a key has is its own: another begins with the new one.
+        // The expiry date does not carry over.
         rules.policy.expires_ms = 0;
         rules.schedule(before.rotate_every_s, self.progress.time_ms);
         before.schedule(0, 0);
@@ -173,7 +173,7 @@ impl State {
         Ok(())
     }
 
-    /// Takes what is left of one block of a key's uses back, and gives out another where one is wanted.
+    /// Takes back the rest of a block, and leases another if one is wanted.
     pub(super) fn lease_uses(
         &mut self,
         who: &Principal,
@@ -204,7 +204,7 @@ impl State {
     fn lease(&self, policy: &Policy, ledger: &mut Ledger, wanted: u64) -> Outcome {
         let now_ms = self.progress.time_ms;
         let left = ledger.left(policy, now_ms);
-        // The less is left, the smaller are the blocks: so all HSMs get some, and little is lost with one.
+        // Blocks shrink as uses run out, so that all HSMs get some and a lost block costs little.
         let hsms = self.members().filter(|member| !member.witness).count().max(1) as u64;
         let uses = wanted.min((left / (4 * hsms)).max(1)).min(left);
         if uses == 0 {
@@ -245,7 +245,7 @@ impl State {
         }
     }
 
-    /// Nothing is said of a key any more.
+    /// Removes a key's rules.
     pub(super) fn remove_rules(&mut self, handle: Handle, changes: &mut Changes) {
         if self.rulebook.remove(handle) {
             changes.delete(Key::Rules(handle));

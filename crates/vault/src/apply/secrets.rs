@@ -1,5 +1,5 @@
-//! The cluster's secrets as the state knows them: epochs, what is sealed to whom, objects masked anew;
-//! and the failed logins of an HSM that was cut off.
+//! The cluster's secrets as the state knows them: epochs, each member's sealed copies, re-masked objects; and the
+//! failed logins of an HSM that was cut off.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,7 +66,7 @@ impl State {
             return Err(bad("an object's sealed body has 1 byte to 1 MiB"));
         }
         for (handle, id, blob) in objects {
-            // The handle alone would do; the id makes sure that no blob comes under another's.
+            // The handle alone would do; the id makes sure that no blob lands under another object.
             if self.object(handle).is_some_and(|object| object.id == id) {
                 changes.0.push(Change::PutBlob { id, blob });
             }
@@ -74,8 +74,8 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Adds: whatever order the HSMs come back in, no failure is forgotten. Where the password has
-    /// changed since, the failures were another password's.
+    /// Adds the counts, so whatever order the HSMs come back in, no failure is forgotten. If the password has changed
+    /// since, the failures were another password's.
     pub(super) fn merge_failures(
         &mut self,
         who: &Principal,

@@ -108,7 +108,7 @@ impl State {
         }
     }
 
-    /// Whether a user can go: not as one of those whom a quorum needs.
+    /// Refuses to delete a user whom a quorum needs.
     pub(super) fn check_not_needed(&self, user: &User) -> Result<(), Refusal> {
         let values = self.quorum_values();
         let highest = values.user.max(values.quorum).max(values.cluster) as usize;
@@ -131,7 +131,7 @@ impl State {
         Ok(())
     }
 
-    /// What others share with a user who goes is shared no more.
+    /// Ends a deleted user's shares.
     pub(super) fn end_shares(&mut self, user: UserId, changes: &mut Changes) {
         for handle in self.shared_with(user).collect::<Vec<_>>() {
             if let Some(mut access) = self.access(handle).cloned() {
@@ -141,7 +141,7 @@ impl State {
         }
     }
 
-    /// Tokens for a key that goes are for nothing.
+    /// Removes a deleted key's tokens.
     pub(super) fn remove_tokens_for(&mut self, handle: Handle, changes: &mut Changes) {
         let of_key = |service: Service| service.is_of_key();
         let tokens = self.quorum.tokens.values();

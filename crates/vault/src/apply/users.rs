@@ -123,7 +123,7 @@ impl State {
         self.put_user(User { verifier: Some(verifier), failures: 0, signer, ..user }, changes);
     }
 
-    /// Ends a user's logins but `keep`: what was proved before proves nothing any more.
+    /// Ends a user's logins except `keep`, and voids earlier password checks.
     pub(super) fn end_logins(&mut self, id: UserId, keep: Option<LoginId>, changes: &mut Changes) {
         let Some(user) = self.user(id).cloned() else { return };
         let epoch = user.epoch + 1;
@@ -162,7 +162,7 @@ impl State {
     }
 }
 
-/// A name as it is kept.
+/// A name's stored form.
 ///
 /// CloudHSM: at most 31 characters, of which `_` is the only special one, in any case.
 fn canonical_name(name: &str) -> Result<String, Refusal> {

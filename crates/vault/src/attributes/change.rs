@@ -1,7 +1,7 @@
-//! New metadata out of old, by the rules of one-way attributes.
+//! Changes metadata under the rules for one-way attributes.
 //!
-//! [`change`] serves C_SetAttributeValue when it is proposed; [`check_change`] holds old against new
-//! when it is applied, whoever made the new. Both ask the table's column `changing`.
+//! [`change`] serves C_SetAttributeValue when it is proposed; [`check_change`] compares old and new when it is applied,
+//! whoever made the new. Both ask the table's column `changing`.
 
 use cryptoki_sys::*;
 
@@ -13,7 +13,7 @@ use crate::{Flags, Meta, Personality, Principal, Refusal, Role};
 
 /// The metadata that an object has after C_SetAttributeValue.
 ///
-/// CKA_TOKEN from false to true is not here: the engine makes the object anew.
+/// CKA_TOKEN from false to true is not here: the engine makes the object again.
 ///
 /// # Errors
 /// - CKR_ACTION_PROHIBITED: the object's CKA_MODIFIABLE is false.

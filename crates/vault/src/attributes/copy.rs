@@ -8,9 +8,9 @@ use crate::{Flags, Meta, Personality, Principal, Refusal};
 
 /// The metadata of a copy of an object with some attributes different.
 ///
-/// Beside what [`change`] lets change, CKA_TOKEN may, and CKA_PRIVATE from false to true. A copy is
-/// no easier to change, destroy or copy than the object. A trusted key is not copied: its copy could
-/// be made to decrypt what the key wraps.
+/// Besides the changes that [`change`] allows, CKA_TOKEN may change, and CKA_PRIVATE from false to true. A copy is no
+/// easier to change, destroy or copy than the object. A trusted key is not copied: its copy could be made to decrypt
+/// what the key wraps.
 ///
 /// # Errors
 /// - CKR_ACTION_PROHIBITED: the object's CKA_COPYABLE is false, or its CKA_TRUSTED true.
@@ -34,8 +34,7 @@ pub fn copy(
     let (moves, changes): (Vec<_>, Vec<_>) = template.iter().partition(moved);
     let changes: Vec<_> = changes.into_iter().cloned().collect();
 
-    // That an object is not modifiable does not keep its copy from being different, but from being
-    // modifiable.
+    // The copy of an unmodifiable object may differ from it, but is unmodifiable too.
     let fixed = !meta.flags.contains(Flags::MODIFIABLE);
     let modifiable = |a: &Attribute| a.kind == CKA_MODIFIABLE && a.as_boolean() == Some(true);
     if fixed && template.iter().any(modifiable) {

@@ -7,7 +7,7 @@ use super::value::{Attribute, invalid};
 use crate::limits::{META_VALUE_BYTES_MAX, TEMPLATE_ATTRIBUTES_MAX};
 use crate::{Flags, Meta, Personality, Refusal};
 
-/// How an object comes to be.
+/// How an object is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Origin {
     /// C_GenerateKey.
@@ -30,19 +30,19 @@ impl Origin {
     }
 }
 
-/// What a new object will be. The engine makes or parses the key, and sets [`Meta::size_bits`] and
+/// The plan of a new object. The engine makes or parses the key, and sets [`Meta::size_bits`] and
 /// [`Meta::check_value`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Draft {
-    /// Metadata, complete but for what only the key itself tells.
+    /// Metadata, except for the fields that come from the key.
     pub meta: Meta,
-    /// What the template gave for the key itself, each once, its form checked: CKA_VALUE,
-    /// CKA_VALUE_LEN, CKA_MODULUS_BITS, CKA_EC_PARAMS, … Wiped when dropped.
+    /// The template's attributes for the key itself, each once, its form checked: CKA_VALUE, CKA_VALUE_LEN,
+    /// CKA_MODULUS_BITS, CKA_EC_PARAMS, … Wiped when dropped.
     pub given: Vec<Attribute>,
 }
 
 impl Draft {
-    /// What the template gave for an attribute of the key itself.
+    /// The template's value for an attribute of the key itself.
     #[must_use]
     pub fn given(&self, kind: u64) -> Option<&[u8]> {
         let attribute = self.given.iter().find(|attribute| attribute.kind == kind)?;
@@ -161,7 +161,7 @@ impl Draft {
         }
     }
 
-    /// What the HSM itself knows, and what attributes must agree on with one another.
+    /// Sets the HSM's own attributes, and checks consistency.
     fn finish(
         &mut self,
         origin: Origin,
@@ -172,9 +172,9 @@ impl Draft {
         let flags = &mut self.meta.flags;
         flags.set(Flags::LOCAL, generated);
         if sort.is_secret() {
-            // PKCS#11 v3.1, section 4.9: CKA_ALWAYS_SENSITIVE is "CK_TRUE if key has always had the
-            // CKA_SENSITIVE attribute set to CK_TRUE", CKA_NEVER_EXTRACTABLE likewise. A key that
-            // was once elsewhere has not; of a derived one the engine knows from its base.
+            // PKCS#11 v3.1, section 4.9: CKA_ALWAYS_SENSITIVE is "CK_TRUE if key has always had the CKA_SENSITIVE
+            // attribute set to CK_TRUE", CKA_NEVER_EXTRACTABLE likewise. A key that was once elsewhere has not; for a
+            // derived one the engine consults its base.
             flags.set(Flags::ALWAYS_SENSITIVE, generated && flags.contains(Flags::SENSITIVE));
             flags.set(Flags::NEVER_EXTRACTABLE, generated && !flags.contains(Flags::EXTRACTABLE));
         }

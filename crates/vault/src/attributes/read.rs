@@ -1,4 +1,4 @@
-//! What an object's attributes are, for those who may see the object.
+//! Reads an object's attributes.
 
 use cryptoki_sys::{CK_UNAVAILABLE_INFORMATION, CKA_ALLOWED_MECHANISMS};
 
@@ -7,7 +7,7 @@ use super::value::Attribute;
 use crate::guard::{Guard, stands};
 use crate::{Flags, Meta};
 
-/// What reading one attribute gives.
+/// The result of reading one attribute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reading {
     /// The value.
@@ -43,8 +43,8 @@ pub fn read(meta: &Meta, kind: u64) -> Reading {
     }
 }
 
-/// Whether an object has an attribute with this value; `None` where the sealed body decides. An
-/// attribute that may not be read matches nothing, or a search would tell its value by guesses.
+/// Whether an object has an attribute with this value; `None` if the sealed body decides. An attribute that may not be
+/// read matches nothing, or a search would let a caller guess its value.
 #[must_use]
 pub fn matches(meta: &Meta, attribute: &Attribute) -> Option<bool> {
     Some(match view(meta, attribute.kind) {
@@ -56,8 +56,8 @@ pub fn matches(meta: &Meta, attribute: &Attribute) -> Option<bool> {
     })
 }
 
-/// Calls `with` with an attribute's value as [`matches`] compares it, where metadata has one that is not
-/// empty: what an index of objects is made by.
+/// Calls `with` with an attribute's value as [`matches`] compares it, if metadata has one that is not empty. The object
+/// index uses this.
 pub(crate) fn known<T>(meta: &Meta, kind: u64, with: impl FnOnce(&[u8]) -> T) -> Option<T> {
     match view(meta, kind) {
         View::Bytes([]) | View::Body | View::Sensitive | View::Invalid => None,
@@ -67,7 +67,7 @@ pub(crate) fn known<T>(meta: &Meta, kind: u64, with: impl FnOnce(&[u8]) -> T) ->
     }
 }
 
-/// Whether an attribute is a secret key's own material: of an open key, for its owner alone.
+/// Whether an attribute is key material, which only the owner may read even on a readable key.
 pub(crate) fn is_material(meta: &Meta, kind: u64) -> bool {
     let secret = Sort::of(meta.class, meta.key_type).is_some_and(Sort::is_secret);
     secret && table::find(kind).is_some_and(|row| row.place == Place::Secret)
@@ -90,7 +90,7 @@ fn view(meta: &Meta, kind: u64) -> View<'_> {
     }
     match row.place {
         Place::Class => View::Number(meta.class),
-        // Of the sorts that have a type all have one.
+        // Every object of a typed sort has a type.
         Place::Type => meta.key_type.map_or(View::Invalid, View::Number),
         Place::Flag(flag) => View::Boolean(meta.flags.contains(flag)),
         Place::Label => View::Bytes(&meta.label),
@@ -100,7 +100,7 @@ fn view(meta: &Meta, kind: u64) -> View<'_> {
         Place::CheckValue => {
             meta.check_value.as_ref().map_or(View::Invalid, |value| View::Bytes(value))
         }
-        // The object's, which is more than its metadata: see [`crate::State::read`].
+        // Not part of the metadata: see [`crate::State::read`].
         Place::Identity => View::Invalid,
         Place::GeneratedBy => View::Number(meta.generated_by.unwrap_or(CK_UNAVAILABLE_INFORMATION)),
         Place::More => more(meta, row),
@@ -118,7 +118,7 @@ fn is_secret(meta: &Meta, sort: Sort) -> bool {
         && stands(Guard::Sensitive)
 }
 
-/// A rarer attribute, empty or zero where the object was given none.
+/// A rarer attribute, empty or zero if the object was given none.
 fn more<'a>(meta: &'a Meta, row: &Row) -> View<'a> {
     match meta.more.get(&row.kind) {
         Some(value) => View::Bytes(value),

@@ -34,7 +34,7 @@ pub enum Sort {
 }
 
 impl Sort {
-    /// Of a class and a key or certificate type; `None` where no object can be of both.
+    /// The sort of a class and a key or certificate type; `None` if they don't go together.
     #[must_use]
     pub fn of(class: u64, key_type: Option<u64>) -> Option<Self> {
         Some(match (class, key_type) {

@@ -4,8 +4,8 @@ use cryptoki_sys::{CKA_END_DATE, CKA_START_DATE, CKO_PUBLIC_KEY};
 
 use crate::{Flags, Meta};
 
-/// What a new version of a key is: what the old one is, made here by a mechanism (CKM_…). Its check value
-/// is the new key's to say, and the dates of the old one are not its.
+/// A new version's metadata: the old one's, marked as generated here by a mechanism (CKM_…). The check value and dates
+/// don't carry over.
 #[must_use]
 pub fn successor(meta: &Meta, generated_by: Option<u64>) -> Meta {
     let mut new = Meta { check_value: None, generated_by, ..meta.clone() };

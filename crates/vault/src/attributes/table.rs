@@ -1,9 +1,8 @@
 //! The one table of attributes: what each is, which objects have it, who gives and who changes it.
 //!
-//! Columns are one letter for each sort of object, in the order that AWS's guide has them
-//! (CloudHSM User Guide, "Interpreting key attributes"), so that a row can be held against its row
-//! there. Where a program that works with other tokens would break on AWS's refusal, and no key
-//! would be less safe, the row is wider than AWS's.
+//! Columns are one letter for each sort of object, in the order that AWS's guide has them (CloudHSM User Guide,
+//! "Interpreting key attributes"), so that a row can be compared with its row there. If a program that works with other
+//! tokens would break on AWS's refusal, and no key would be less safe, the row is wider than AWS's.
 //!
 //! | letter | a template … |
 //! |---|---|
@@ -45,14 +44,14 @@ pub enum Place {
     CheckValue,
     /// [`crate::Meta::generated_by`].
     GeneratedBy,
-    /// The object's handle in words.
+    /// The object's handle as text.
     Identity,
     /// [`crate::Meta::more`].
     More,
     /// In the sealed body, for all who may see the object.
     Public,
-    /// In the sealed body, and read only where the key is neither sensitive nor unextractable
-    /// (PKCS#11 v3.1, section 4.9, footnote 7).
+    /// In the sealed body, and read only if the key is neither sensitive nor unextractable (PKCS#11 v3.1, section 4.9,
+    /// footnote 7).
     Secret,
 }
 
@@ -81,9 +80,9 @@ pub struct Row {
     pub kind: u64,
     /// PKCS#11's name.
     pub name: &'static str,
-    /// CloudHSM CLI's name; empty where it has none.
+    /// CloudHSM CLI's name; empty if it has none.
     pub cli_name: &'static str,
-    /// What its value is made of.
+    /// Its value's type.
     pub form: Form,
     /// Where it is kept.
     pub place: Place,
@@ -107,7 +106,7 @@ impl Row {
         }
     }
 
-    /// What a template may do with it, for an object of this sort that comes to be this way.
+    /// The template rule for this sort and origin.
     #[must_use]
     pub fn rule(&self, personality: Personality, origin: Origin, sort: Sort) -> Rule {
         match self.uses(personality).rule(origin, sort) {
@@ -160,7 +159,7 @@ macro_rules! table {
         /// All attributes, by rising number.
         pub static TABLE: &[Row] = &[$({
             let cloudhsm = uses($p1, $g1, $c1, $u1, $d1);
-            // One column serves both personalities where there is no second.
+            // One column serves both personalities if there is no second.
             let token = cloudhsm;
             $(let token = { let _ = token; uses($p2, $g2, $c2, $u2, $d2) };)?
             Row {
@@ -183,10 +182,9 @@ use Place::{
     Type,
 };
 
-// Each row: number, CLI's name, form, place, changing, then [pair generate create unwrap derive]
-// for `cloudhsm`, and for `token` where it differs. SoftHSM2's defaults stand in the second: usages
-// true, CKA_DERIVE false, CKA_SENSITIVE true, CKA_EXTRACTABLE false but for unwrapped keys, where the
-// standard has it true (PKCS#11 v3.1, 5.18.4).
+// Each row: number, CLI's name, form, place, changing, then [pair generate create unwrap derive] for `cloudhsm`, and
+// for `token` if it differs. SoftHSM2's defaults stand in the second: usages true, CKA_DERIVE false, CKA_SENSITIVE
+// true, CKA_EXTRACTABLE false but for unwrapped keys, where the standard has it true (PKCS#11 v3.1, 5.18.4).
 table! {
     CKA_CLASS "class" Number Class, Never,
         [b"yyyyyy" b"yy" b"MMMMMMMMMM" b"MMMMM" b"MM"];

@@ -42,8 +42,8 @@ pub fn encode_template(template: &[Attribute]) -> Vec<u8> {
     TemplateMessage { attributes }.encode_to_vec()
 }
 
-/// The template that is an attribute's value. Its attributes are known, have the right form, stand
-/// there once, and are neither templates nor key material.
+/// The template that is an attribute's value. Its attributes are known, have the right form, appear once, and are
+/// neither templates nor key material.
 ///
 /// # Errors
 /// CKR_ATTRIBUTE_VALUE_INVALID.
@@ -72,12 +72,12 @@ pub fn decode_template(value: &[u8]) -> Result<Vec<Attribute>, Refusal> {
     Ok(template)
 }
 
-/// What a key takes over from the one that unwraps it or that it is derived of, for [`merge`].
+/// The attributes that a key inherits from its unwrapping or base key, for [`merge`].
 ///
-/// A wrapped key does not say what it was: the user who unwraps it gives the attributes, so what left under a trusted
-/// key would come back as one whose value is read, or that any key wraps (Bortolozzo and others, CCS 2010). And what is
-/// derived of a key is derived again with other attributes. So both are protected as what they come of: sensitive, and
-/// wrapped by trusted keys only.
+/// A wrapped key carries no attributes: the user who unwraps it chooses them. So a key that left under a trusted key
+/// could return readable, or wrappable by any key (Bortolozzo and others, CCS 2010). Likewise, a derivation can be
+/// repeated with other attributes. So both inherit their source's protection: sensitive, and wrapped by trusted keys
+/// only.
 #[must_use]
 pub fn inherited(origin: Origin, from: &Meta) -> Vec<Attribute> {
     let guarded = match origin {
@@ -93,11 +93,11 @@ pub fn inherited(origin: Origin, from: &Meta) -> Vec<Attribute> {
 
 /// The caller's template with what another key adds: its CKA_UNWRAP_TEMPLATE, or what is [`inherited`].
 ///
-/// CloudHSM adds silently what the caller's template lacks; PKCS#11 v3.1, section 4.8, would have the
-/// caller's applied after the key's, which is the same where they don't contradict each other.
+/// CloudHSM adds silently what the caller's template lacks; PKCS#11 v3.1, section 4.8, would have the caller's applied
+/// after the key's, which is the same if they don't contradict each other.
 ///
 /// # Errors
-/// CKR_TEMPLATE_INCONSISTENT where both give an attribute, with different values.
+/// CKR_TEMPLATE_INCONSISTENT if both give an attribute, with different values.
 pub fn merge(caller: &[Attribute], added: &[Attribute]) -> Result<Vec<Attribute>, Refusal> {
     let mut merged = caller.to_vec();
     for attribute in added {

@@ -1,5 +1,4 @@
-//! The letters of the table: what a template may do with an attribute, by the way that the object
-//! comes to be.
+//! The table's letters: the template rule of an attribute, by the object's origin.
 
 use super::draft::Origin;
 use super::sort::Sort;
@@ -62,7 +61,7 @@ pub enum Rule {
 }
 
 impl Uses {
-    /// The rule for one sort of object; `Absent` where such an object can't come to be this way.
+    /// The rule for one sort of object; `Absent` if such an object can't be made this way.
     #[must_use]
     pub fn rule(&self, origin: Origin, sort: Sort) -> Rule {
         let at = |sorts: &[Sort], letters: &[u8]| {

@@ -37,7 +37,7 @@ impl Attribute {
         Self::new(kind, value.to_le_bytes())
     }
 
-    /// The value as a CK_BBOOL; `None` where it is neither CK_TRUE nor CK_FALSE.
+    /// The value as a CK_BBOOL; `None` if it is neither CK_TRUE nor CK_FALSE.
     #[must_use]
     pub fn as_boolean(&self) -> Option<bool> {
         match self.value[..] {
@@ -47,7 +47,7 @@ impl Attribute {
         }
     }
 
-    /// The value as a CK_ULONG; `None` where it is not eight bytes.
+    /// The value as a CK_ULONG; `None` if it is not eight bytes.
     #[must_use]
     pub fn as_number(&self) -> Option<u64> {
         self.value.as_slice().try_into().ok().map(u64::from_le_bytes)
@@ -61,7 +61,7 @@ impl std::fmt::Debug for Attribute {
     }
 }
 
-/// What an attribute's value is made of.
+/// The type of an attribute's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
     /// CK_BBOOL.

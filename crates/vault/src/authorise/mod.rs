@@ -1,9 +1,8 @@
 //! Who may do what.
 //!
-//! [`State::authorise`] runs when a change is proposed or a key is used, and again inside
-//! [`State::apply`] on the entry's actor, so that what was allowed when it was proposed and is not
-//! any more does not happen. It looks at roles, ownership and an object's attributes, never at
-//! passwords: the engine has checked those before it opens a login.
+//! [`State::authorise`] runs when a change is proposed or a key is used, and again inside [`State::apply`] on the
+//! entry's actor, so a change fails if its permission has ended in between. It looks at roles, ownership and an
+//! object's attributes, never at passwords: the engine has checked those before it opens a login.
 //!
 //! | | `cloudhsm` | `token` |
 //! |---|---|---|
@@ -21,7 +20,7 @@ use crate::{
     Actor, Flags, LoginId, Meta, Object, Personality, Phase, Refusal, Role, State, User, UserId,
 };
 
-/// On whose authority something is done, with what the state knows of it.
+/// An actor, resolved against the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Principal {
     /// The HSM itself, or its provisioner.
@@ -32,9 +31,9 @@ pub enum Principal {
     User {
         /// The login.
         login: LoginId,
-        /// Whose it is.
+        /// The login's user.
         user: UserId,
-        /// Under which role.
+        /// The user's role.
         role: Role,
     },
 }
@@ -59,12 +58,12 @@ impl Principal {
     }
 }
 
-/// What somebody wants to do. Objects may be token objects or an engine's session objects.
+/// An action to authorise. Objects may be token objects or an engine's session objects.
 #[derive(Clone, Copy, Debug)]
 pub enum Action<'a> {
     /// Make an object with this metadata.
     Create {
-        /// Of the object.
+        /// The new object's metadata.
         meta: &'a Meta,
     },
     /// Know of an object: find it, read its attributes.
@@ -73,7 +72,7 @@ pub enum Action<'a> {
     Use {
         /// The key.
         object: &'a Object,
-        /// Which flag.
+        /// The required flag.
         flag: Flags,
     },
     /// C_WrapKey.
@@ -83,10 +82,9 @@ pub enum Action<'a> {
         /// The key to be wrapped.
         target: &'a Object,
     },
-    /// Act as an object's owner where no other action says more: give it a new version, replicate it.
+    /// Act as an object's owner in a way that no other action covers: give it a new version, replicate it.
     Own(&'a Object),
-    /// Copy an object; what the copy may be is [`Action::Create`]'s and
-    /// [`attributes::copy`](crate::attributes::copy)'s to say.
+    /// Copy an object. [`Action::Create`] and [`attributes::copy`](crate::attributes::copy) govern the copy itself.
     Copy(&'a Object),
     /// Destroy an object.
     Destroy(&'a Object),
@@ -94,7 +92,7 @@ pub enum Action<'a> {
     ChangeMeta {
         /// The object as it is.
         object: &'a Object,
-        /// As it will be.
+        /// The new metadata.
         new: &'a Meta,
     },
     /// Create and delete users (`cloudhsm`).
@@ -109,9 +107,9 @@ pub enum Action<'a> {
     SetUp,
     /// Decide for the cluster: join and cut-off policy, recovery keys, approval, its certificate.
     Govern,
-    /// Read the audit logs, and have them forget what was exported.
+    /// Read and prune the audit logs.
     ReadAudit,
-    /// Keep the cluster going: members, secrets, failures that were counted apart.
+    /// Keep the cluster going: members, secrets, failures counted during a cut-off.
     Maintain,
     /// Give the first admin its password.
     Activate,
@@ -127,8 +125,7 @@ impl State {
     /// Resolves an actor to its current principal.
     ///
     /// # Errors
-    /// CKR_USER_NOT_LOGGED_IN where the login has ended: it was closed, the user was deleted, or the
-    /// password changed.
+    /// CKR_USER_NOT_LOGGED_IN if the login has ended: it was closed, the user was deleted, or the password changed.
     pub fn principal(&self, actor: Actor) -> Result<Principal, Refusal> {
         let id = match actor {
             Actor::System => return Ok(Principal::System),

@@ -1,4 +1,4 @@
-//! What may be done with objects: by roles, ownership, and the objects' own attributes.
+//! Permissions on objects, by role, ownership and attributes.
 
 use cryptoki_sys::*;
 
@@ -9,7 +9,7 @@ use crate::rules::{CKA_TAG, CKA_VERSION, is_key};
 use crate::{Flags, Handle, Meta, Object, Personality, Phase, Refusal, Role, State};
 
 impl State {
-    /// What reading one attribute of an object gives to `who`, who may see the object.
+    /// Reads one attribute for `who`, who may see the object.
     ///
     /// An admin of a CloudHSM sees every key and owns none: the value of one that is neither
     /// sensitive nor unextractable is still its owner's alone.
@@ -132,8 +132,8 @@ impl State {
                 "the key is shared with you: its owner alone wraps and derives with it",
             ));
         }
-        // Its wraps are as safe as it is useless for anything else: AES in counter mode, as an encryption
-        // or a MAC, is the key stream under which CKM_AES_GCM wrapped.
+        // Its wraps are safe only if it has no other use: AES in counter mode, as an encryption or a MAC, is the key
+        // stream under which CKM_AES_GCM wrapped.
         let other_use = flag != Flags::WRAP && flag != Flags::UNWRAP;
         if is_trusted_secret(object) && other_use && stands(Guard::TrustedUse) {
             return Err(Refusal::new(
@@ -195,9 +195,8 @@ impl State {
         let Reading::Value(template) = attributes::read(&wrapping.meta, CKA_WRAP_TEMPLATE) else {
             return Ok(());
         };
-        // PKCS#11 v3.1, section 4.8: keys that do not match CKA_WRAP_TEMPLATE cannot be wrapped;
-        // C_WrapKey then fails with CKR_KEY_HANDLE_INVALID. What only the sealed body could tell
-        // does not match either.
+        // PKCS#11 v3.1, section 4.8: keys that do not match CKA_WRAP_TEMPLATE cannot be wrapped; C_WrapKey then fails
+        // with CKR_KEY_HANDLE_INVALID. An attribute in the sealed body never matches.
         let template = attributes::decode_template(&template)?;
         let matches = |attribute| attributes::matches(&target.meta, attribute) == Some(true);
         if template.iter().all(matches) {
@@ -243,7 +242,7 @@ impl State {
     }
 }
 
-/// Whether it is a secret key that an admin trusts: what it wraps is as safe as it is.
+/// Whether it is a trusted secret key, on which the safety of its wrapped keys depends.
 fn is_trusted_secret(object: &Object) -> bool {
     object.meta.class == CKO_SECRET_KEY && object.meta.flags.contains(Flags::TRUSTED)
 }

@@ -14,7 +14,7 @@ use crate::{
     ObjectId, Quota, UserId,
 };
 
-/// What holds for the members together.
+/// Settings that apply to all members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TopologyRecord {
     /// The entry that last changed a member.
@@ -26,9 +26,9 @@ pub(crate) struct TopologyRecord {
     pub(crate) secrets_epoch: u64,
     /// A member that knew the secrets has gone.
     pub(crate) rotation_due: bool,
-    /// Of the cluster key that is to be in use.
+    /// The generation of the cluster key that should be in use.
     pub(crate) generation: u64,
-    /// Of the key that the certificate is of; 0 without one.
+    /// The certified key's generation; 0 without a certificate.
     pub(crate) certified_generation: u64,
     pub(crate) fence: u64,
     /// The networks that may reach the HSMs. Empty means all.
@@ -36,7 +36,7 @@ pub(crate) struct TopologyRecord {
     pub(crate) quota: Quota,
     /// Never lowered.
     pub(crate) level: u32,
-    /// The token's; empty below level 1.
+    /// The token's serial number; empty below level 1.
     pub(crate) serial_number: String,
 }
 

@@ -1,4 +1,4 @@
-//! The protobuf messages of members and policies, as they stand on disk. Tags are for ever.
+//! The protobuf messages of members and policies, as stored. Tags never change.
 
 use prost::Message;
 
@@ -32,7 +32,7 @@ pub(super) struct JoinPolicy {
     /// 1 automatic, 2 owner, 3 quorum.
     #[prost(uint32, tag = "1")]
     pub(super) policy: u32,
-    /// Of policy 3.
+    /// For policy 3.
     #[prost(uint32, tag = "2")]
     pub(super) approvals: u32,
 }
@@ -44,7 +44,7 @@ pub(super) struct AddMember {
     /// 1 the provisioner, 2 the owner, 3 admins.
     #[prost(uint32, tag = "2")]
     pub(super) endorsement: u32,
-    /// Of endorsement 2.
+    /// For endorsement 2.
     #[prost(bytes = "vec", tag = "3")]
     pub(super) certificate: Vec<u8>,
     #[prost(uint64, optional, tag = "4")]
@@ -207,6 +207,6 @@ pub(super) struct JoinRequest {
     pub(super) approvals: Vec<u32>,
 }
 
-/// Record: a key that says all.
+/// Record: one whose key is all its content.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct Nothing {}

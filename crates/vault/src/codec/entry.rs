@@ -36,7 +36,7 @@ pub fn encode_entry(entry: &Entry) -> Vec<u8> {
 /// An entry from bytes.
 ///
 /// # Errors
-/// [`Error::UnknownCommand`] where a newer build wrote it; else where the bytes are no entry.
+/// [`Error::UnknownCommand`] if a newer build wrote it; another error if the bytes are malformed.
 pub fn decode_entry(bytes: &[u8]) -> Result<Entry, Error> {
     let message: messages::Entry = open_format(bytes, ENTRY_BYTES_MAX)?;
     let actor = match message.actor {
@@ -352,7 +352,7 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
     })
 }
 
-/// Of a login's client.
+/// Decodes a login's client key.
 pub(super) fn client_key(bytes: &[u8]) -> Result<[u8; 32], Error> {
     bytes.try_into().map_err(|_| Error::Invalid("client key"))
 }

@@ -1,5 +1,4 @@
-//! The protobuf messages, as they stand on disk. Tags are for ever: a field that goes leaves its
-//! tag unused.
+//! The stored protobuf messages. Tags never change, and a removed field's tag is not reused.
 
 use prost::{Message, Oneof};
 use zeroize::Zeroize;
@@ -20,7 +19,7 @@ pub(super) struct Entry {
     /// 1 the system, 2 anonymous, 3 a login.
     #[prost(uint32, tag = "5")]
     pub(super) actor: u32,
-    /// Of actor 3.
+    /// For actor 3.
     #[prost(uint64, tag = "6")]
     pub(super) login: u64,
     #[prost(
@@ -30,7 +29,7 @@ pub(super) struct Entry {
     pub(super) command: Option<Command>,
 }
 
-/// What to change.
+/// The change.
 #[derive(PartialEq, Oneof)]
 pub(super) enum Command {
     #[prost(message, tag = "16")]
@@ -203,7 +202,7 @@ pub(super) struct NamedUser {
     pub(super) role: u32,
     #[prost(message, optional, tag = "3")]
     pub(super) verifier: Option<Verifier>,
-    /// Of `CreateUser`.
+    /// Only in `CreateUser`.
     #[prost(message, optional, tag = "4")]
     pub(super) factor: Option<quorum::Key>,
 }
@@ -225,10 +224,10 @@ pub(super) struct Login {
     pub(super) epoch: u64,
     #[prost(bytes = "vec", tag = "3")]
     pub(super) client_key: Vec<u8>,
-    /// Of a record.
+    /// Only in a record.
     #[prost(uint64, tag = "4")]
     pub(super) seen_ms: u64,
-    /// Of `AdoptLogin`.
+    /// Only in `AdoptLogin`.
     #[prost(uint64, tag = "5")]
     pub(super) id: u64,
 }
@@ -303,7 +302,7 @@ pub(super) struct More {
     pub(super) value: Vec<u8>,
 }
 
-/// What an entry gave.
+/// An entry's result.
 #[derive(PartialEq, Message)]
 pub(super) struct Reply {
     #[prost(oneof = "Answer", tags = "1, 2, 3, 4, 5, 6, 7, 50, 51, 110")]

@@ -15,7 +15,7 @@ pub fn encode_meta(meta: &Meta) -> Vec<u8> {
 /// Metadata from bytes.
 ///
 /// # Errors
-/// Where the bytes are no metadata that [`encode_meta`] writes.
+/// If [`encode_meta`] could not have written the bytes.
 pub fn decode_meta(bytes: &[u8]) -> Result<Meta, Error> {
     from_checked_message(open_format(bytes, RECORD_BYTES_MAX)?)
 }
@@ -38,7 +38,7 @@ pub(super) fn to_message(meta: &Meta) -> messages::Meta {
     }
 }
 
-/// Of any [`Meta`] value, within its limits or not: those are for `apply` to check, which can refuse.
+/// Decodes any [`Meta`]. `apply` checks the limits, because it can refuse.
 pub(super) fn from_message(message: messages::Meta) -> Result<Meta, Error> {
     let check_value = match message.check_value {
         None => None,
@@ -65,7 +65,7 @@ pub(super) fn from_message(message: messages::Meta) -> Result<Meta, Error> {
     })
 }
 
-/// Of metadata that `apply` or `draft` has let through.
+/// Decodes metadata that `apply` or `draft` has accepted.
 pub(super) fn from_checked_message(message: messages::Meta) -> Result<Meta, Error> {
     let meta = from_message(message)?;
     match meta.over_limit() {

@@ -76,16 +76,16 @@ use prost::Message;
 /// The format that this build writes, and the only one that it reads.
 pub const FORMAT: u8 = 1;
 
-/// Why bytes are not what they should be.
+/// A decoding error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// Longer than any valid encoding: nothing was parsed.
     #[error("{actual} bytes where at most {max} are allowed")]
     TooLong {
-        /// As given.
+        /// The actual length.
         actual: usize,
-        /// Allowed.
+        /// The limit.
         max: usize,
     },
     /// Written by another format.

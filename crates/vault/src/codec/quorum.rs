@@ -31,7 +31,7 @@ pub(super) struct NamedBytes {
     pub(super) bytes: Vec<u8>,
 }
 
-/// Of several commands: a service, and a number that it goes with.
+/// A service and a number, for several commands.
 #[derive(PartialEq, Message)]
 pub(super) struct ServiceNumber {
     #[prost(uint32, tag = "1")]
@@ -133,7 +133,7 @@ struct QuorumMessage {
     cluster: u32,
     #[prost(uint32, tag = "4")]
     next_token: u32,
-    /// Absent where none was ever set.
+    /// Absent if none was ever set.
     #[prost(message, optional, tag = "650")]
     timeouts: Option<TokenTimeoutsMessage>,
 }

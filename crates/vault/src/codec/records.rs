@@ -50,7 +50,7 @@ pub(crate) enum Key {
 }
 
 impl Key {
-    /// Whether a record of this key outlives its cluster, as it is.
+    /// Whether this record survives a restore unchanged.
     pub(crate) fn is_lasting(key: &[u8]) -> bool {
         parse_key(key).is_ok_and(|key| match key {
             Self::Cluster

@@ -1,4 +1,4 @@
-//! What an entry gave, as it is remembered for retries and told to peers.
+//! An entry's result, as it is remembered for retries and sent to peers.
 
 use super::entry::{user_from, user_to};
 use super::{Error, messages, open_format, rules, seal_format};
@@ -36,7 +36,7 @@ pub fn encode_result(result: &Result<Outcome, Refusal>) -> Vec<u8> {
 /// A result from bytes.
 ///
 /// # Errors
-/// Where the bytes are no result that [`encode_result`] writes.
+/// If [`encode_result`] could not have written the bytes.
 pub fn decode_result(bytes: &[u8]) -> Result<Result<Outcome, Refusal>, Error> {
     let message: messages::Reply = open_format(bytes, RECORD_BYTES_MAX)?;
     let outcome = match message.answer.ok_or(Error::Malformed)? {

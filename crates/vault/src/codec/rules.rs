@@ -36,7 +36,7 @@ pub(super) struct SetRules {
     untag: Vec<String>,
 }
 
-/// Each an address's bytes, and one of how many bits count.
+/// Each is an address's bytes, then one byte of prefix length.
 #[derive(PartialEq, Message)]
 pub(super) struct Networks {
     #[prost(bytes = "vec", repeated, tag = "1")]
@@ -95,7 +95,7 @@ pub(super) struct InsertUser {
     pub(super) signer: Option<quorum::SignerMessage>,
 }
 
-/// Of a reply.
+/// Part of a reply.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct Leased {
     #[prost(uint64, tag = "1")]
@@ -297,7 +297,7 @@ pub fn encode_rules(rules: &Rules) -> Vec<u8> {
 /// Decodes a key's rules.
 ///
 /// # Errors
-/// Where the bytes are none that [`encode_rules`] writes.
+/// If [`encode_rules`] could not have written the bytes.
 pub fn decode_rules(bytes: &[u8]) -> Result<Rules, Error> {
     let rules = rules_from_message(open_format(bytes, RECORD_BYTES_MAX)?)?;
     match rules.over_limit() {
@@ -329,7 +329,7 @@ fn rules_to(rules: &Rules) -> RulesMessage {
     }
 }
 
-/// Of any rules, within their limits or not: those are for `apply` to check, which can refuse.
+/// Decodes any rules. `apply` checks the limits, because it can refuse.
 fn rules_from_message(message: RulesMessage) -> Result<Rules, Error> {
     let policy = Policy {
         mechanisms: message.mechanisms.into_iter().collect(),

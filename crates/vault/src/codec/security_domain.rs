@@ -24,7 +24,7 @@ struct HolderMessage {
     share: Vec<u8>,
 }
 
-/// Empty where there is to be none.
+/// Empty to delete the domain.
 #[derive(PartialEq, Message)]
 pub(super) struct SetDomain {
     #[prost(message, optional, tag = "1")]

@@ -1,4 +1,4 @@
-//! What the state knows of audit logs.
+//! The state's audit heads and policy.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,12 @@ use super::State;
 use crate::codec::{self, Key};
 use crate::{AuditHead, AuditPolicy, NodeId};
 
-/// Heads of chains, and what is recorded.
+/// The chains' heads, and the policy.
 #[derive(Default)]
 pub(crate) struct Audit {
-    /// By the node that said it; of HSMs that are gone, too.
+    /// By node, including former members.
     pub(crate) heads: BTreeMap<NodeId, AuditHead>,
-    /// `None` until an admin has said it.
+    /// `None` until an admin has set it.
     pub(crate) policy: Option<AuditPolicy>,
 }
 
@@ -21,7 +21,7 @@ impl State {
         self.audit.heads.iter().map(|(node, head)| (*node, head))
     }
 
-    /// How uses of keys are recorded.
+    /// How key uses are recorded.
     #[must_use]
     pub fn audit_policy(&self) -> AuditPolicy {
         self.audit.policy.unwrap_or_default()

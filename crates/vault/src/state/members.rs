@@ -48,7 +48,7 @@ impl Members {
 }
 
 impl Default for TopologyRecord {
-    /// As a cluster begins.
+    /// A new cluster's values.
     fn default() -> Self {
         Self {
             version: LogIndex(0),
@@ -104,8 +104,8 @@ impl State {
         self.members.revoked.iter()
     }
 
-    /// What names the cluster's token to programs: the id of its first HSM, which a cluster of one had before it
-    /// grew. Below level 1 it is another's when that one goes. `None` without members.
+    /// The token's serial number: the id of the cluster's first HSM, as before it grew. Below level 1 it changes when
+    /// that HSM leaves. `None` without members.
     #[must_use]
     pub fn serial_number(&self) -> Option<&str> {
         let held = self.topology.as_ref().map(|topology| topology.serial_number.as_str());
@@ -125,7 +125,7 @@ impl State {
         request.approvals.iter().filter(|&&id| admin(id)).count()
     }
 
-    /// The entry that last changed what members there are or where they stand.
+    /// The last entry that changed the members or their addresses.
     #[must_use]
     pub fn topology_version(&self) -> LogIndex {
         self.topology.as_ref().map_or(LogIndex(0), |topology| topology.version)
@@ -144,7 +144,7 @@ impl State {
         topology.map_or(CUT_OFF_SECONDS_DEFAULT, |topology| topology.cut_off_seconds)
     }
 
-    /// From which networks the HSMs can be reached; without any, from everywhere.
+    /// The networks that may reach the HSMs. Empty means all.
     pub fn security_group(&self) -> impl Iterator<Item = &Network> {
         self.topology.iter().flat_map(|topology| &topology.security_group)
     }
@@ -158,8 +158,7 @@ impl State {
             || self.members().any(member)
     }
 
-    /// Whose signatures recover the cluster (SubjectPublicKeyInfo, DER), and how many of them;
-    /// without any it is customerCA's.
+    /// The recovery keys (SubjectPublicKeyInfo, DER) and their threshold. Empty means customerCA's key.
     #[must_use]
     pub fn recovery_keys(&self) -> (&[Vec<u8>], u32) {
         self.topology.as_ref().map_or((&[], 0), |topology| {
@@ -196,20 +195,20 @@ impl State {
         self.topology.as_ref().map_or(1, |topology| topology.generation)
     }
 
-    /// The generation that the cluster's certificate is of; 0 before the owner has signed one.
+    /// The certified key's generation; 0 before the owner has signed one.
     #[must_use]
     pub fn certified_generation(&self) -> u64 {
         self.topology.as_ref().map_or(0, |topology| topology.certified_generation)
     }
 
-    /// Whether somebody outside of the cluster may have the key that its certificate is of: until the
-    /// owner signs the newest one, clients can be deceived.
+    /// Whether somebody outside of the cluster may have the certified key: until the owner signs the newest one,
+    /// clients can be deceived.
     #[must_use]
     pub fn cluster_key_compromised(&self) -> bool {
         (1..self.generation()).contains(&self.certified_generation())
     }
 
-    /// Rises with each recovery: an HSM of a lower one is of a majority that was given up.
+    /// Rises with each recovery. An HSM with a lower fence belongs to an abandoned majority.
     #[must_use]
     pub fn fence(&self) -> u64 {
         self.topology.as_ref().map_or(0, |topology| topology.fence)

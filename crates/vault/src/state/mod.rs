@@ -47,7 +47,7 @@ pub enum Phase {
     Active,
 }
 
-/// For which programs the token is.
+/// The kind of token that programs see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Personality {
     /// CloudHSM: PIN `user:password`, one slot, no C_InitToken.
@@ -130,7 +130,7 @@ impl State {
         self.cluster.as_ref().map_or(Phase::Uninitialized, |cluster| cluster.phase)
     }
 
-    /// For which programs the token is; `CloudHsm` before the cluster is created.
+    /// The token's personality; `CloudHsm` before the cluster is created.
     #[must_use]
     pub fn personality(&self) -> Personality {
         self.cluster.as_ref().map_or(Personality::CloudHsm, |cluster| cluster.personality)
@@ -142,7 +142,7 @@ impl State {
         self.cluster.as_ref().map_or("", |cluster| &cluster.cluster_id)
     }
 
-    /// What sealed objects name as theirs; zeros before the cluster is created.
+    /// The masking domain; zeros before the cluster is created.
     #[must_use]
     pub fn masking_domain(&self) -> [u8; 16] {
         self.cluster.as_ref().map_or([0; 16], |cluster| cluster.masking_domain)
@@ -226,15 +226,15 @@ impl State {
         self.objects.looks(&[Attribute::number(CKA_CLASS, class)], after).filter_map(object_of)
     }
 
-    /// The token objects above `after` that `who` may see and that match all of `template`, by
-    /// rising handle. Where the second part is true, something in the template (CKA_MODULUS, …) is
-    /// only in the object's sealed body, and the caller has to compare that itself.
+    /// The token objects above `after` that `who` may see and that match all of `template`, by rising handle. If the
+    /// second part is true, something in the template (CKA_MODULUS, …) is only in the object's sealed body, and the
+    /// caller has to compare that itself.
     ///
-    /// Of a key that has several versions it is the newest, unless the template tells versions apart:
-    /// names one ([`crate::rules::CKA_VERSION`]), or something that only one has (CKA_CHECK_VALUE, CKA_MODULUS, …).
+    /// It finds only a key's newest version, unless the template tells versions apart: names one
+    /// ([`crate::rules::CKA_VERSION`]), or something that only one has (CKA_CHECK_VALUE, CKA_MODULUS, …).
     ///
-    /// An index serves a template with CKA_CLASS, CKA_KEY_TYPE, CKA_LABEL or CKA_ID: only objects that
-    /// have all that it names of these are looked at.
+    /// An index serves a template with CKA_CLASS, CKA_KEY_TYPE, CKA_LABEL or CKA_ID: the search then visits only
+    /// objects that match all of these.
     pub fn find<'a>(
         &'a self,
         who: &'a Principal,
@@ -247,8 +247,8 @@ impl State {
             .filter_map(move |object| Some((object, self.fits(who, object, template)?)))
     }
 
-    /// As [`State::find`], in steps, since nothing may change while somebody looks: `found_max`
-    /// objects at most out of `looks_max`, and the last one looked at, where others may follow.
+    /// One step of [`State::find`], since a search blocks changes. Visits up to `looks_max` objects and returns up to
+    /// `found_max`, with the last one visited if more may follow.
     pub fn find_step<'a>(
         &'a self,
         who: &Principal,
@@ -289,8 +289,8 @@ impl State {
         self.sees(who, object).then_some(body)
     }
 
-    /// What a client's change gave, where it has run. A change that ran and whose reply is forgotten
-    /// gives a refusal; `None` means that it has not run.
+    /// The result of a client's change, if it has run. A change that ran and whose reply is forgotten gives a refusal;
+    /// `None` means that it has not run.
     #[must_use]
     pub fn remembered(&self, client: ClientId, sequence: u64) -> Option<Result<Outcome, Refusal>> {
         match self.replies.seen(client, sequence) {

@@ -1,7 +1,6 @@
 //! The table of token objects, with its index.
 //!
-//! In: objects as they come, change and go. Out: by a template, what a search has to look at. Never: a
-//! search whose work is not bounded by what it is told to look at.
+//! For a template, the index yields the candidates. The caller can bound a search's work by their number.
 
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeMap, BTreeSet, btree_map, btree_set};
@@ -14,7 +13,7 @@ use cryptoki_sys::{CKA_CLASS, CKA_ID, CKA_KEY_TYPE, CKA_LABEL, CKA_UNIQUE_ID};
 use crate::attributes::{self, Attribute};
 use crate::{Handle, Meta, Object, UserId};
 
-/// By which attributes objects are found without looking at all of them.
+/// The indexed attributes.
 const INDEXED: [u64; 4] = [CKA_CLASS, CKA_KEY_TYPE, CKA_LABEL, CKA_ID];
 
 /// Objects by handle, their index, and how many each user owns.
@@ -26,7 +25,7 @@ pub(crate) struct Objects {
     owned: BTreeMap<UserId, usize>,
     /// How many there are of each class.
     classes: BTreeMap<u64, usize>,
-    /// Loaded, and not in its place yet: in the boxes that go there.
+    /// Objects that are loaded but not yet inserted, already boxed.
     #[expect(clippy::vec_box)]
     loading: Vec<Box<Object>>,
 }
@@ -39,17 +38,17 @@ pub(crate) struct Objects {
 /// comparison.
 type Index = BTreeSet<(u64, Handle)>;
 
-/// What a search looks at next.
+/// A search's next step.
 #[derive(Clone, Copy)]
 pub(crate) enum Look<'a> {
-    /// An object that has, by the index, what is searched for.
+    /// An object that matches by the index.
     Object(&'a Object),
-    /// No object up to this handle has.
+    /// No object up to this handle matches.
     Passed(Handle),
 }
 
 impl Look<'_> {
-    /// Up to where the search has come.
+    /// The search's position.
     pub(crate) fn handle(&self) -> Handle {
         match self {
             Self::Object(object) => object.handle,
@@ -125,8 +124,8 @@ impl Objects {
         Some(object)
     }
 
-    /// What there is to look at above `after` for a template, by rising handle: the one that CKA_UNIQUE_ID names, the
-    /// objects that have all of its indexed attributes, or all objects where it has neither.
+    /// The candidates above `after` for a template, by rising handle: the one that CKA_UNIQUE_ID names, the objects
+    /// that have all of its indexed attributes, or all objects if it has neither.
     pub(crate) fn looks<'a>(&'a self, template: &[Attribute], after: Handle) -> Looks<'a> {
         let identity = template.iter().find(|attribute| attribute.kind == CKA_UNIQUE_ID);
         if let Some(identity) = identity {
@@ -186,7 +185,7 @@ impl<'a> List<'a> {
 
     /// The first handle that is not below this one.
     fn from(&mut self, handle: Handle) -> Option<Handle> {
-        // Where most objects are in the list, the next one is mostly what is wanted.
+        // In a dense list, the next handle is usually the wanted one.
         if self.rest.peek()?.1 < handle {
             self.rest.next();
         }
@@ -197,7 +196,7 @@ impl<'a> List<'a> {
     }
 }
 
-/// What a search looks at: each look costs the same, whatever it finds.
+/// A search's steps. Each costs the same, whatever it finds.
 pub(crate) struct Looks<'a> {
     objects: &'a Objects,
     all: btree_map::Range<'a, Handle, Box<Object>>,

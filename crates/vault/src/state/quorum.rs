@@ -7,7 +7,7 @@ use crate::quorum::{self, QuorumValues, Service, Token, TokenTimeouts};
 use crate::rules::{Policy, Rules};
 use crate::{Access, Handle, UserId};
 
-/// Quorum values, for how long tokens hold, and the number of the next one.
+/// Quorum values, token lifetimes, and the number of the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct QuorumRecord {
     pub(crate) values: QuorumValues,
@@ -22,7 +22,7 @@ impl Default for QuorumRecord {
     }
 }
 
-/// Which client certificates are taken.
+/// The mTLS settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MtlsRecord {
     /// PEM, by number.
@@ -88,24 +88,24 @@ impl Accesses {
 }
 
 impl State {
-    /// How many admins must approve what.
+    /// The number of admins that each service needs.
     #[must_use]
     pub fn quorum_values(&self) -> QuorumValues {
         self.quorum.record.unwrap_or_default().values
     }
 
-    /// For how long tokens hold.
+    /// The tokens' lifetimes.
     #[must_use]
     pub fn token_timeouts(&self) -> TokenTimeouts {
         self.quorum.record.unwrap_or_default().timeouts
     }
 
-    /// The tokens that hold, by number.
+    /// The valid tokens, by number.
     pub fn quorum_tokens(&self) -> impl Iterator<Item = &Token> {
         self.quorum.tokens.values().filter(|token| !self.is_expired(token))
     }
 
-    /// How many must approve what a token is for.
+    /// The number of approvals that a token needs.
     #[must_use]
     pub fn approvals_required(&self, service: Service, key: Handle) -> u32 {
         let values = self.quorum_values();
@@ -126,15 +126,14 @@ impl State {
         self.approvals_required(service, key) > 1
     }
 
-    /// Whether a use of this key, or a change, asks for more than its owner's word: approvals, or what a
-    /// policy says.
+    /// Whether this key has a quorum or a policy.
     pub(crate) fn is_guarded(&self, key: Handle) -> bool {
         let is_limited = |rules: &Rules| rules.policy != Policy::default();
         [Service::KeyUsage, Service::KeyManagement].iter().any(|by| self.needs_quorum(*by, key))
             || self.rules(key).is_some_and(is_limited)
     }
 
-    /// What a token's approvers sign; `None` where who asked is gone.
+    /// The bytes that a token's approvers sign; `None` if its user is gone.
     #[must_use]
     pub fn approval_data(&self, token: &Token) -> Option<[u8; quorum::APPROVAL_DATA_BYTES]> {
         let user = &self.user(token.user)?.name;

@@ -57,7 +57,7 @@ impl State {
     /// Checks that the records that were loaded belong together.
     ///
     /// # Errors
-    /// Where some are missing or contradict others: the store has lost or mixed up records.
+    /// If some are missing or contradict others: the store has lost or mixed up records.
     pub fn finish_load(&mut self) -> Result<(), codec::Error> {
         self.objects.loaded();
         self.check_consistency()
@@ -192,7 +192,7 @@ impl State {
         quorum.chain(tokens).chain(mtls).chain(accesses)
     }
 
-    /// The records of what is said of keys, in the order of their tables.
+    /// The records of key rules, in the order of their tables.
     fn rules_records(&self) -> impl Iterator<Item = (Key, Vec<u8>)> {
         let rules = self.rulebook.iter();
         let rules = rules.map(|(handle, rules)| (Key::Rules(handle), codec::encode_rules(rules)));

@@ -1,9 +1,9 @@
-//! Which requests have run, so that none runs twice.
+//! Remembers which requests have run, so that none runs twice.
 //!
-//! A client numbers its requests and sends one again, under the same number, where it saw no reply.
-//! The state remembers the newest replies of each client; of older changes it keeps only that they
-//! ran, as runs of numbers; below the client's floor (it has seen the answers itself) everything
-//! counts as answered. A number that ran is never run again, whatever is forgotten.
+//! A client numbers its requests and sends one again, under the same number, if it saw no reply. The state remembers
+//! the newest replies of each client; of older changes it keeps only that they ran, as runs of numbers; below the
+//! client's floor (it has seen the answers itself) everything counts as answered. A number that ran is never run again,
+//! whatever is forgotten.
 //!
 //! The numbers of forgotten replies are kept apart from the floor since a slow request may be under
 //! way while faster ones of the same client's other threads come and go by the thousand.
@@ -21,7 +21,7 @@ use crate::{ClientId, LogIndex, Outcome, Refusal};
 
 type Reply = Result<Outcome, Refusal>;
 
-/// What is known of one request.
+/// A request's status.
 #[derive(Debug)]
 pub(crate) enum Seen<'a> {
     /// It has not run.
@@ -32,7 +32,7 @@ pub(crate) enum Seen<'a> {
     Forgotten,
 }
 
-/// What remembering one reply changed, for the store.
+/// The records that remembering a reply has evicted.
 #[derive(Default)]
 pub(crate) struct Forgotten {
     /// Replies that are gone.
@@ -81,8 +81,7 @@ impl Replies {
     /// Whether there is room for this client's next reply.
     ///
     /// # Errors
-    /// Where it is a new one, and so many others changed something just now that none of them can
-    /// be forgotten yet.
+    /// If the client is new, and all remembered clients are too recent to evict.
     pub(crate) fn admit(&self, client: ClientId, time_ms: u64) -> Result<(), Refusal> {
         if self.clients.contains_key(&client) || self.clients.len() < REMEMBERED_CLIENTS_MAX {
             return Ok(());

@@ -1,12 +1,12 @@
 //! Sets of numbers as runs: first and last of each, rising, none touching the next.
 
-/// Adds one number to runs that are in order, joining what touches.
+/// Adds one number to runs that are in order, joining adjacent runs.
 pub(super) fn insert(runs: &mut Vec<(u64, u64)>, number: u64) {
     let at = runs.partition_point(|&(_, last)| last < number);
     if runs.get(at).is_some_and(|&(first, _)| first <= number) {
         return;
     }
-    // What is before `at` ends below `number`, so that nothing overflows.
+    // The run before `at` ends below `number`, so that nothing overflows.
     let joins_before = at > 0 && runs[at - 1].1 + 1 == number;
     let joins_after = runs.get(at).is_some_and(|&(first, _)| first - 1 == number);
     match (joins_before, joins_after) {

@@ -28,7 +28,7 @@ impl Users {
         self.get(*self.ids.get(&name.to_ascii_lowercase())?)
     }
 
-    /// The user of this name under this role; a name is of one role only.
+    /// The user of this name under this role; a name has only one role.
     pub(crate) fn of_role(&self, name: &str, role: Role) -> Option<&User> {
         self.by_name(name).filter(|user| user.role == role)
     }

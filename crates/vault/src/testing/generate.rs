@@ -242,7 +242,7 @@ fn cluster_command() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// What owners say of their keys, new versions, and leases.
+/// Key rules, new versions, and leases.
 fn rules() -> impl Strategy<Value = Command> {
     let network = (any::<[u8; 4]>(), 0..=32_u8)
         .prop_map(|(address, prefix)| Network::new(address.into(), prefix).expect("a prefix"));
@@ -315,7 +315,7 @@ fn signer_key() -> impl Strategy<Value = SignerKey> {
     })
 }
 
-/// What several people decide: quorum, shared keys, trust anchors.
+/// Commands for quorum, shared keys, trust anchors.
 fn people() -> impl Strategy<Value = Command> {
     let bytes = || vec(any::<u8>(), 0..3);
     let signer =

@@ -25,7 +25,7 @@ pub(crate) fn witness(number: u8) -> Member {
 }
 
 impl World {
-    /// An active cluster of so many HSMs, numbered from 1, under policy `Automatic`.
+    /// An active cluster of this many HSMs, numbered from 1, under policy `Automatic`.
     pub(crate) fn cluster(hsms: u8) -> Self {
         let mut world = Self::cloudhsm();
         for number in 1..=hsms {
@@ -34,7 +34,7 @@ impl World {
         world
     }
 
-    /// Adds a member on the provisioner's word.
+    /// Adds a member as the provisioner.
     pub(crate) fn add(&mut self, member: Member) -> Result<Outcome, Refusal> {
         let endorsement = Endorsement::Provisioner;
         self.apply(Actor::System, Command::AddMember { member, endorsement, replaces: None })

@@ -79,7 +79,7 @@ fn altered(people: &mut People, alter: impl FnOnce(&mut Approval)) -> Result {
 
 type Case = (&'static str, &'static str, fn(&mut People) -> Result);
 
-/// What is tried; how its refusal begins; and how.
+/// Each case: its name, the start of its refusal, and the attempt.
 const CASES: &[Case] = &[
     // Without an approval.
     ("create a user", ADMIN_WORDS, |p| p.apply("admin", zoe())),
@@ -140,7 +140,7 @@ const CASES: &[Case] = &[
     ("one signature for a key", KEY_WORDS, |p| {
         under(p, "bob", (Service::KeyUsage, p.shared), &["bob"], use_key(p.shared))
     }),
-    // Signatures that are none.
+    // Invalid signatures.
     ("another's signature under one's name", ADMIN_WORDS, |p| {
         altered(p, |approval| approval.signatures[1].1 = approval.signatures[0].1.clone())
     }),
@@ -274,7 +274,7 @@ const CASES: &[Case] = &[
         p.apply("alice", Command::DestroyObject { handle: p.shared }).expect("destroyed");
         p.approved("alice", approval, use_key(p.shared))
     }),
-    // Bytes that are no token, and tokens of elsewhere.
+    // Malformed and foreign tokens.
     ("a token of another cluster", ADMIN_WORDS, |p| {
         let mut other = People::new();
         other.nonce = 100;
@@ -404,7 +404,7 @@ fn what_the_matrix_refuses_is_allowed_with_the_right_approval() {
     under(&mut people, "alice", manage, &["alice", "bob"], to_mallory).expect("shared");
     let rename = renamed(&people, shared);
     under(&mut people, "alice", manage, &["alice", "bob"], rename).expect("renamed");
-    // An admin's mark of trust is not the users' to approve.
+    // An admin needs no approval to mark a key as trusted.
     let mut meta = people.world.meta(shared);
     meta.flags.set(Flags::TRUSTED, true);
     people.apply("admin", Command::SetMeta { handle: shared, version: 2, meta }).expect("trusted");

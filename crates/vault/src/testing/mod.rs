@@ -1,5 +1,4 @@
-//! What the crate's tests share: a vault with its store, driven by value; and the tests that look at
-//! the whole of it.
+//! Shared test code: a vault with its store, driven by value; and the tests that look at the whole of it.
 
 pub(crate) mod generate;
 pub(crate) mod members;
@@ -153,7 +152,7 @@ impl World {
         }
     }
 
-    /// What the store holds is what the state holds, and makes the same state again.
+    /// Checks that the store's records equal the state, and rebuild it.
     pub(crate) fn check(&self) {
         let records: BTreeMap<_, _> = self.state.records().collect();
         assert_eq!(self.records, records);
@@ -180,7 +179,7 @@ impl World {
         Actor::Login(login)
     }
 
-    /// What opens a login of a user whose password was right, with a key of its own as clients have it.
+    /// The command that opens a login after a correct password, with a fresh client key.
     pub(crate) fn open_login(&self, user: &User) -> Command {
         let mut client_key = [7; 32];
         client_key[..8].copy_from_slice(&self.index.to_be_bytes());
@@ -269,7 +268,7 @@ pub(crate) fn public_key(flags: Flags) -> Meta {
     Meta { class: CKO_PUBLIC_KEY, key_type: Some(CKK_EC), flags, ..Meta::default() }
 }
 
-/// The code of a refusal; CKR_OK where there is none.
+/// The code of a refusal; CKR_OK if there is none.
 pub(crate) fn ckr<T>(result: Result<T, Refusal>) -> u64 {
     result.err().map_or(CKR_OK, |refusal| refusal.ckr)
 }

@@ -158,7 +158,7 @@ fn run(world: &mut World, model: &mut Model, step: Step) {
             let Some((handle, _)) = model.object(object) else { return };
             let trusted = world.meta(handle).flags.contains(Flags::TRUSTED);
             let admin = model.role(by) == Some(Role::Admin);
-            // To give what is there already is no change, for those whom the object listens to.
+            // Setting the current value is no change, so the owner may do it.
             let allowed = admin || (trusted && model.owns(by, object));
             set(world, model, (by, object), allowed, |meta| meta.flags.set(Flags::TRUSTED, true));
         }

@@ -27,7 +27,7 @@ fn world(personality: Personality) -> World {
     }
 }
 
-/// The same entry by a login that is open, where it names one.
+/// The same entry by a login that is open, if it names one.
 fn aimed(world: &World, mut entry: Entry) -> Entry {
     if of_the_cluster(&entry.command) && !entry.time_ms.is_multiple_of(8) {
         entry.actor = Actor::System;
@@ -146,7 +146,7 @@ proptest! {
             let now = marks(state);
             prop_assert!(now.iter().zip(before).all(|(now, before)| *now >= before));
             before = now;
-            // Once there is one that holds the keys, there is one.
+            // The last HSM with the keys never leaves.
             let present = state.members().filter(|member| !member.witness).count();
             prop_assert!(present > 0 || hsms == 0);
             hsms = present;

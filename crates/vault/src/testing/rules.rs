@@ -1,4 +1,4 @@
-//! What is said of keys beside their attributes: by whom, for how long, and what becomes of it.
+//! Key rules: who may set them, and how long they last.
 
 use cryptoki_sys::*;
 
@@ -119,10 +119,10 @@ fn a_name_finds_the_newest_version_and_a_number_any() {
     let others = |handle| world.state.other_versions(handle).collect::<Vec<_>>();
     assert_eq!(others(third), [second, first]);
     assert_eq!(others(first), [third, second]);
-    // A version that has a newer one is not rotated again: of two who do it at once, one does.
+    // A version that has a newer one is not rotated again: only one of two concurrent rotations succeeds.
     let again = vec![next(&world, first, 9)];
     assert_eq!(ckr(world.apply(alice, Command::RotateKeys { keys: again })), CKR_FUNCTION_FAILED);
-    // What was replaced does not come back under its name when its successors go.
+    // A replaced version does not come back under its name when its successors go.
     for handle in [third, second] {
         world.must(alice, Command::DestroyObject { handle });
         assert!(found(&world, alice, &[]).is_empty());
@@ -226,7 +226,7 @@ fn leases_are_never_more_than_the_limit_and_what_is_given_back_counts_once() {
     );
     let (uses, index) = lease(&mut world, handle, (0, 0), 1000);
     assert_eq!(uses, 10);
-    // Of a block of ten no eleven come back, and none a second time.
+    // A block of ten can't return eleven, or return twice.
     lease(&mut world, handle, (index, 11), 0);
     lease(&mut world, handle, (index, 10), 0);
     assert_eq!(world.state.ledger(handle).map(|ledger| ledger.leased), Some(0));
@@ -236,7 +236,7 @@ fn leases_are_never_more_than_the_limit_and_what_is_given_back_counts_once() {
     }
     assert_eq!(all, 120);
     world.check();
-    // The limit set again is so many uses again.
+    // Setting the limit again resets the count.
     world.must(alice, set(handle, limit));
     assert_eq!(lease(&mut world, handle, (0, 0), 1).0, 1);
     world.check();
@@ -256,7 +256,7 @@ fn a_rate_begins_anew_with_each_period() {
         assert_eq!(lease(&mut world, handle, (0, 0), 1).0, 0);
         world.time_ms += 60_000;
         assert_eq!(lease(&mut world, handle, (0, 0), 1).0, 1);
-        // What was left of a period is worth nothing in the next.
+        // Unused uses don't carry over to the next period.
         lease(&mut world, handle, (index, 1), 0);
         assert_eq!(world.state.ledger(handle).map(|ledger| ledger.period_leased), Some(1));
         world.time_ms += 60_000;

@@ -1,15 +1,14 @@
-//! The audit log of one HSM: how it stands, its records, and taking away what was exported. By an admin
-//! or the appliance user.
+//! Status, reading and pruning of one HSM's audit log, for an admin or the appliance user.
 
 use prost::{Enumeration, Message};
 
-/// How does an HSM's audit log stand?
+/// Asks for the status of an HSM's audit log.
 #[derive(Clone, PartialEq, Message)]
 pub struct AuditStatus {
-    /// Whose log: another HSM sends the request on its way. Empty for the HSM that answers.
+    /// The log's HSM; any other redirects the request. Empty means the HSM that answers.
     #[prost(string, tag = "1")]
     pub hsm_id: String,
-    /// Sign what is new first: the log then ends with a checkpoint.
+    /// Sign the new records first: the log then ends with a checkpoint.
     #[prost(bool, tag = "2")]
     pub sign: bool,
 }
@@ -17,16 +16,16 @@ pub struct AuditStatus {
 /// Answer to [`AuditStatus`].
 #[derive(Clone, PartialEq, Message)]
 pub struct AuditStatusReply {
-    /// Whose log it is.
+    /// The log's HSM.
     #[prost(string, tag = "1")]
     pub hsm_id: String,
-    /// Of which cluster.
+    /// Its cluster.
     #[prost(string, tag = "2")]
     pub cluster_id: String,
-    /// Which chain of the HSM's: it begins a new one with a new store.
+    /// The chain's id. A new store begins a new chain.
     #[prost(bytes = "vec", tag = "3")]
     pub chain_id: Vec<u8>,
-    /// The first record that is there.
+    /// The first stored record.
     #[prost(uint64, tag = "4")]
     pub first: u64,
     /// The hash of the record before it.
@@ -38,16 +37,16 @@ pub struct AuditStatusReply {
     /// Bytes that the log takes.
     #[prost(uint64, tag = "7")]
     pub bytes: u64,
-    /// Where it counts as full.
+    /// The size at which it is full.
     #[prost(uint64, tag = "8")]
     pub bytes_max: u64,
-    /// It is full: the HSM serves nobody until some of it was exported and taken away.
+    /// It is full: the HSM serves nobody until you export and prune it.
     #[prost(bool, tag = "9")]
     pub full: bool,
-    /// How uses of keys are recorded.
+    /// How key uses are recorded.
     #[prost(enumeration = "AuditUses", tag = "10")]
     pub uses: i32,
-    /// What certifies the HSM's audit key; none where the cluster has no owner.
+    /// The certificates of the HSM's audit key; none if the cluster has no owner.
     #[prost(message, repeated, tag = "11")]
     pub certificates: Vec<AuditCertificates>,
     /// The heads of all HSMs' chains, as the cluster has agreed on them.
@@ -58,13 +57,13 @@ pub struct AuditStatusReply {
     pub key: Vec<u8>,
 }
 
-/// An audit certificate and what signed it, DER.
+/// An audit certificate and its issuer's, DER.
 #[derive(Clone, PartialEq, Message)]
 pub struct AuditCertificates {
-    /// Over the HSM's audit key.
+    /// The certificate of the HSM's audit key.
     #[prost(bytes = "vec", tag = "1")]
     pub audit: Vec<u8>,
-    /// The cluster's.
+    /// The cluster's certificate.
     #[prost(bytes = "vec", tag = "2")]
     pub cluster: Vec<u8>,
 }
@@ -81,7 +80,7 @@ pub struct AuditHead {
     /// The signed checkpoint, as `docs/spec/audit.md` has it.
     #[prost(bytes = "vec", tag = "3")]
     pub checkpoint: Vec<u8>,
-    /// What certifies it.
+    /// Its key's certificates.
     #[prost(message, optional, tag = "4")]
     pub certificates: Option<AuditCertificates>,
     /// The HSM's log is full.
@@ -100,7 +99,7 @@ pub struct ReadAudit {
     pub from: u64,
 }
 
-/// Answer to [`ReadAudit`]: as many as fit, without gaps; none where the log ends before.
+/// Answer to [`ReadAudit`]: as many as fit, without gaps; none if the log ends before.
 #[derive(Clone, PartialEq, Message)]
 pub struct AuditPage {
     /// In order.
@@ -114,10 +113,10 @@ pub struct AuditRecord {
     /// Its number.
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
-    /// What it is about.
+    /// Its kind.
     #[prost(uint32, tag = "2")]
     pub kind: u32,
-    /// The chain's hash up to and with it.
+    /// The chain's hash including this record.
     #[prost(bytes = "vec", tag = "3")]
     pub hash: Vec<u8>,
     /// By kind.
@@ -131,7 +130,7 @@ pub struct PruneAudit {
     /// As in [`AuditStatus`]; not empty.
     #[prost(string, tag = "1")]
     pub hsm_id: String,
-    /// Of which chain.
+    /// The chain's id.
     #[prost(bytes = "vec", tag = "2")]
     pub chain_id: Vec<u8>,
     /// The last record that goes: a checkpoint.
@@ -142,19 +141,19 @@ pub struct PruneAudit {
     pub hash: Vec<u8>,
 }
 
-/// How uses of keys are recorded, from now on. By an admin.
+/// How key uses are recorded, from now on. By an admin.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct SetAuditPolicy {
-    /// How.
+    /// The policy.
     #[prost(enumeration = "AuditUses", tag = "1")]
     pub uses: i32,
 }
 
-/// How uses of keys are recorded.
+/// How key uses are recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum AuditUses {
-    /// Each by itself.
+    /// One record for each use.
     Each = 0,
     /// How often each user did the same with each key.
     Counted = 1,

@@ -1,4 +1,4 @@
-//! The cluster: which HSMs there are, who may join, what becomes of session objects when one is lost.
+//! Messages about the cluster: members, policies, and the failover of session objects.
 
 use prost::{Enumeration, Message};
 
@@ -33,7 +33,7 @@ pub struct TopologyHsm {
     /// Availability zone; may be empty.
     #[prost(string, tag = "4")]
     pub zone: String,
-    /// IPv6 address beside an IPv4 `address`; empty where there is none.
+    /// IPv6 address beside an IPv4 `address`; empty if there is none.
     #[prost(string, tag = "5")]
     pub address_v6: String,
 }
@@ -64,7 +64,7 @@ pub struct RestoreObjects {
     pub objects: Vec<SessionObject>,
 }
 
-/// Members, policies and what the cluster lacks. Needs no login.
+/// Members, policies and warnings. Needs no login.
 #[derive(PartialEq, Message)]
 pub struct ClusterInfo {}
 
@@ -74,7 +74,7 @@ pub struct ClusterInfoReply {
     /// All members, witnesses too.
     #[prost(message, repeated, tag = "1")]
     pub members: Vec<MemberInfo>,
-    /// Who may join.
+    /// The join policy.
     #[prost(message, optional, tag = "2")]
     pub join_policy: Option<SetJoinPolicy>,
     /// HSMs that have asked to join and wait for admins' approval.
@@ -83,13 +83,13 @@ pub struct ClusterInfoReply {
     /// How long cut-off HSMs go on.
     #[prost(message, optional, tag = "4")]
     pub cut_off_policy: Option<SetCutOffPolicy>,
-    /// What an operator must do, in words; empty where all is well.
+    /// Warnings for the operator; empty if all is well.
     #[prost(string, repeated, tag = "5")]
     pub warnings: Vec<String>,
     /// The generation of the cluster's key, from 1.
     #[prost(uint64, tag = "6")]
     pub generation: u64,
-    /// Whose signatures recover the cluster.
+    /// The keys that can recover the cluster.
     #[prost(message, optional, tag = "7")]
     pub recovery_keys: Option<SetRecoveryKeys>,
     /// The networks that may reach the HSMs.
@@ -124,15 +124,15 @@ pub struct MemberInfo {
     /// Whether it only votes and holds no keys.
     #[prost(bool, tag = "7")]
     pub witness: bool,
-    /// Its part in agreement, as this HSM knows it.
+    /// Its Raft role, as this HSM knows it.
     #[prost(enumeration = "MemberRole", tag = "8")]
     pub role: i32,
-    /// Entries of the log that it lacks, where the leader is asked; else 0.
+    /// Entries of the log that it lacks, if the leader is asked; else 0.
     #[prost(uint64, tag = "9")]
     pub lag: u64,
 }
 
-/// A member's part in agreement.
+/// A member's Raft role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum MemberRole {
@@ -153,7 +153,7 @@ pub struct JoinRequestInfo {
     /// IP address.
     #[prost(string, tag = "2")]
     pub address: String,
-    /// SHA-256 of the device key's SubjectPublicKeyInfo: what admins compare and approve.
+    /// SHA-256 of the device key's SubjectPublicKeyInfo, which admins compare and approve.
     #[prost(bytes = "vec", tag = "3")]
     pub fingerprint: Vec<u8>,
     /// Admins that have approved.
@@ -161,7 +161,7 @@ pub struct JoinRequestInfo {
     pub approved_by: Vec<String>,
 }
 
-/// Who may join. By an admin.
+/// Sets the join policy. By an admin.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct SetJoinPolicy {
     /// The policy.
@@ -184,10 +184,10 @@ pub enum JoinPolicy {
     Quorum = 2,
 }
 
-/// An admin's word for an HSM that asks to join. By an admin; one word each.
+/// An admin approves a waiting HSM. Each admin counts once.
 #[derive(Clone, PartialEq, Message)]
 pub struct ApproveJoin {
-    /// Of the HSM's device key.
+    /// The fingerprint of the HSM's device key.
     #[prost(bytes = "vec", tag = "1")]
     pub fingerprint: Vec<u8>,
 }
@@ -204,13 +204,13 @@ pub struct SetCutOffPolicy {
 /// each other.
 #[derive(Clone, PartialEq, Message)]
 pub struct SetSecurityGroup {
-    /// Networks, as `10.0.0.0/8`; without any, from everywhere.
+    /// Networks such as `10.0.0.0/8`. Empty means all.
     #[prost(string, repeated, tag = "1")]
     pub networks: Vec<String>,
 }
 
-/// Whose signatures recover a cluster that has lost its majority. By an admin. Without such keys it
-/// is customerCA's.
+/// Sets the keys that can recover a cluster that has lost its majority. By an admin. Without such keys customerCA's key
+/// signs.
 #[derive(Clone, PartialEq, Message)]
 pub struct SetRecoveryKeys {
     /// SubjectPublicKeyInfo, DER, of the keys that may sign: P-256, P-384 or RSA from 2048 bits.

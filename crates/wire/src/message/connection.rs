@@ -49,10 +49,10 @@ pub struct HelloReply {
     /// HSMs in the cluster.
     #[prost(uint32, tag = "8")]
     pub hsms: u32,
-    /// Where the HSM stands: an availability zone's name, empty where nobody said.
+    /// The HSM's availability zone; may be empty.
     #[prost(string, tag = "9")]
     pub zone: String,
-    /// The HSM's clock, in milliseconds since 1970: for people who look for what is wrong.
+    /// The HSM's clock, in milliseconds since 1970, for diagnosis.
     #[prost(uint64, tag = "170")]
     pub time_ms: u64,
     /// The running binary's version.
@@ -76,11 +76,10 @@ pub struct Login {
     /// The client's fresh Ed25519 public key (32 bytes), whose private half proves the ticket.
     #[prost(bytes = "vec", tag = "4")]
     pub client_public_key: Vec<u8>,
-    /// Of a user with a second factor: the signed challenge.
+    /// For a user with a second factor: the signed challenge.
     #[prost(message, optional, tag = "5")]
     pub mfa: Option<super::MfaProof>,
-    /// Refuse rather than begin a login that only this HSM knows, where it is cut off: another may be in
-    /// touch.
+    /// Refuse rather than begin a login that only this HSM knows, if it is cut off: another may be in touch.
     #[prost(bool, tag = "650")]
     pub only_in_touch: bool,
 }
@@ -99,7 +98,7 @@ pub struct LoginReply {
     pub role: i32,
 }
 
-/// Make this connection one of a client's.
+/// Tie this connection to a client.
 #[derive(PartialEq, Message)]
 pub struct Attach {
     /// 16 random bytes, one for each process (and each child after fork).

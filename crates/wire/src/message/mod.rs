@@ -36,7 +36,7 @@ pub use security_domain::*;
 pub use template::*;
 pub use user::*;
 
-/// Messages that hold what nobody should find later: wiped when dropped, and shown without content.
+/// Messages that hold secrets: wiped when dropped, and shown without content.
 macro_rules! secret_messages {
     ($($message:ident: $($field:ident),+;)+) => {$(
         impl Drop for $message {
@@ -75,22 +75,20 @@ pub struct Request {
     /// objects belong to it.
     #[prost(uint64, tag = "5")]
     pub session: u64,
-    /// The log index that the HSM must have applied before it answers, where that is lower than
-    /// [`Request::seen_index`]: a use of a key does not depend on the newest of what its client has
-    /// seen, and need not wait for it while a leader is elected.
+    /// The log index that the HSM must have applied before it answers, if that is lower than [`Request::seen_index`]: a
+    /// use of a key does not depend on its client's newest change, and need not wait for it while a leader is elected.
     #[prost(uint64, optional, tag = "6")]
     pub needs_index: Option<u64>,
-    /// What others approved, where the operation needs it: one for the operation or its key, and one
-    /// more for a second key.
+    /// Quorum approvals, if needed: one for the operation or its key, and one more for a second key.
     #[prost(message, repeated, tag = "7")]
     pub approvals: Vec<Approval>,
-    /// Of the keys that the operation makes: who may use them, and how many must agree.
+    /// Sharing and quorum values for the keys that the operation makes.
     #[prost(message, optional, tag = "8")]
     pub access: Option<KeyAccess>,
     /// The records that allowed this request. The HSM refuses it if one has changed.
     #[prost(message, repeated, tag = "9")]
     pub conditions: Vec<RecordVersion>,
-    /// What to do.
+    /// The operation.
     #[prost(
         oneof = "Operation",
         tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143"
@@ -98,7 +96,7 @@ pub struct Request {
     pub operation: Option<Operation>,
 }
 
-/// What a client asks for.
+/// A client's operations.
 #[derive(PartialEq, Oneof)]
 pub enum Operation {
     /// Is the HSM there?
@@ -110,7 +108,7 @@ pub enum Operation {
     /// Prove a password, get a ticket.
     #[prost(message, tag = "18")]
     Login(Login),
-    /// Make this connection one of a client's, with its ticket or without.
+    /// Tie this connection to a client, with or without a ticket.
     #[prost(message, tag = "19")]
     Attach(Attach),
     /// End the client's login on all its connections.
@@ -164,7 +162,7 @@ pub enum Operation {
     /// C_CloseSession: destroys the session's objects.
     #[prost(message, tag = "36")]
     CloseSession(CloseSession),
-    /// What the HSM is.
+    /// The HSM's description.
     #[prost(message, tag = "37")]
     HsmInfo(HsmInfo),
     /// All users.
@@ -188,7 +186,7 @@ pub enum Operation {
     /// C_InitPIN (personality `token`).
     #[prost(message, tag = "44")]
     InitPin(InitPin),
-    /// What C_GetTokenInfo shows.
+    /// The data for C_GetTokenInfo.
     #[prost(message, tag = "45")]
     TokenInfo(TokenInfo),
     /// C_GetMechanismList and C_GetMechanismInfo.
@@ -203,19 +201,19 @@ pub enum Operation {
     /// Session objects that another HSM of the cluster made for this login.
     #[prost(message, tag = "49")]
     RestoreObjects(RestoreObjects),
-    /// Members, policies and what the cluster lacks.
+    /// Members, policies and warnings.
     #[prost(message, tag = "50")]
     ClusterInfo(ClusterInfo),
-    /// Who may join.
+    /// Sets the join policy.
     #[prost(message, tag = "51")]
     SetJoinPolicy(SetJoinPolicy),
-    /// An admin's word for an HSM that asks to join.
+    /// An admin's approval of an HSM that asks to join.
     #[prost(message, tag = "52")]
     ApproveJoin(ApproveJoin),
     /// How long HSMs that are cut off go on.
     #[prost(message, tag = "53")]
     SetCutOffPolicy(SetCutOffPolicy),
-    /// Whose signatures recover a cluster that lost its majority.
+    /// Sets the recovery keys.
     #[prost(message, tag = "54")]
     SetRecoveryKeys(SetRecoveryKeys),
     /// A certificate signing request for the cluster's newest key.
@@ -242,16 +240,16 @@ pub enum Operation {
     /// C_VerifyRecover.
     #[prost(message, tag = "72")]
     VerifyRecover(VerifyRecover),
-    /// How an HSM's audit log stands.
+    /// The status of an HSM's audit log.
     #[prost(message, tag = "100")]
     AuditStatus(AuditStatus),
     /// Records of an HSM's audit log.
     #[prost(message, tag = "101")]
     ReadAudit(ReadAudit),
-    /// Takes the beginning of an HSM's audit log away.
+    /// Prunes an HSM's audit log.
     #[prost(message, tag = "102")]
     PruneAudit(PruneAudit),
-    /// How uses of keys are recorded.
+    /// How key uses are recorded.
     #[prost(message, tag = "103")]
     SetAuditPolicy(SetAuditPolicy),
     /// Lets another user use a key, or no longer.
@@ -266,10 +264,10 @@ pub enum Operation {
     /// Delete quorum tokens.
     #[prost(message, tag = "83")]
     DeleteQuorumTokens(DeleteQuorumTokens),
-    /// How many admins must approve what.
+    /// The admins' quorum values.
     #[prost(message, tag = "84")]
     QuorumValues(QuorumValues),
-    /// Sets how many.
+    /// Sets a quorum value.
     #[prost(message, tag = "85")]
     SetQuorumValue(SetQuorumValue),
     /// Registers one's own key for approvals.
@@ -278,16 +276,16 @@ pub enum Operation {
     /// A second factor for a user's logins, or none.
     #[prost(message, tag = "87")]
     ChangeMfa(ChangeMfa),
-    /// What a login with a second factor has to sign.
+    /// The challenge for a second factor.
     #[prost(message, tag = "88")]
     MfaChallenge(MfaChallenge),
-    /// A certificate under which clients' certificates stand.
+    /// Registers a CA for client certificates.
     #[prost(message, tag = "89")]
     RegisterTrustAnchor(RegisterTrustAnchor),
-    /// Takes one out.
+    /// Removes a trust anchor.
     #[prost(message, tag = "90")]
     DeregisterTrustAnchor(DeregisterTrustAnchor),
-    /// All of them.
+    /// Lists the trust anchors.
     #[prost(message, tag = "91")]
     TrustAnchors(TrustAnchors),
     /// Whether clients must have a certificate.
@@ -296,7 +294,7 @@ pub enum Operation {
     /// A key's owner and the users it is shared with.
     #[prost(message, tag = "93")]
     KeyInfo(KeyInfo),
-    /// Sets for how long quorum tokens hold.
+    /// Sets the lifetimes of quorum tokens.
     #[prost(message, tag = "94")]
     SetTokenTimeouts(SetTokenTimeouts),
     /// A key's policy, tags and rotation.
@@ -433,16 +431,16 @@ pub struct Reply {
     /// A CKR_ value of PKCS#11; 0 is CKR_OK.
     #[prost(uint64, tag = "3")]
     pub status: u64,
-    /// Where `status` is not 0: what went wrong and what to do, without secrets.
+    /// If `status` is not 0: what went wrong and what to do, without secrets.
     #[prost(string, tag = "4")]
     pub message: String,
-    /// The answer. Empty where there is nothing to say but the status.
+    /// The answer. Empty if there is nothing to say but the status.
     #[prost(
         oneof = "Outcome",
         tags = "17, 18, 21, 22, 23, 26, 28, 29, 31, 37, 38, 45, 46, 48, 50, 55, 60, 80, 81, 82, 84, 91, 100, 101, 112, 113, 131, 140, 142"
     )]
     pub outcome: Option<Outcome>,
-    /// Where `status` is not 0: whether the same request may do better.
+    /// If `status` is not 0: whether a retry may succeed.
     #[prost(enumeration = "Retry", tag = "5")]
     pub retry: i32,
     /// The log index of the newest change of [`Topology`] that this HSM knows.
@@ -550,16 +548,16 @@ pub enum Outcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum Retry {
-    /// The answer stands: the same request gets the same one.
+    /// The answer is final: the same request gets the same one.
     Never = 0,
-    /// This HSM can't now (it stops, is cut off or behind); nothing was done. Another one may.
+    /// This HSM can't serve now (it stops, is cut off or behind); nothing was done. Another one may.
     Elsewhere = 1,
     /// It is not known whether the change was made: ask again, here or elsewhere, under the same
     /// client id and sequence.
     Again = 2,
 }
 
-/// Which programs the token is for.
+/// The kind of token that programs see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum Personality {
@@ -583,7 +581,7 @@ pub enum ClusterPhase {
     Active = 3,
 }
 
-/// What a user may do.
+/// A user's role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum Role {

@@ -7,10 +7,10 @@ use super::{Mechanism, Template, secret_messages};
 /// C_GenerateKey.
 #[derive(PartialEq, Message)]
 pub struct GenerateKey {
-    /// How.
+    /// The mechanism.
     #[prost(message, optional, tag = "1")]
     pub mechanism: Option<Mechanism>,
-    /// With what.
+    /// The template.
     #[prost(message, optional, tag = "2")]
     pub template: Option<Template>,
 }
@@ -18,7 +18,7 @@ pub struct GenerateKey {
 /// C_GenerateKeyPair.
 #[derive(PartialEq, Message)]
 pub struct GenerateKeyPair {
-    /// How.
+    /// The mechanism.
     #[prost(message, optional, tag = "1")]
     pub mechanism: Option<Mechanism>,
     /// The public key's template.
@@ -32,7 +32,7 @@ pub struct GenerateKeyPair {
 /// C_CreateObject.
 #[derive(PartialEq, Message)]
 pub struct CreateObject {
-    /// With what.
+    /// The template.
     #[prost(message, optional, tag = "1")]
     pub template: Option<Template>,
 }
@@ -40,11 +40,10 @@ pub struct CreateObject {
 /// C_CopyObject.
 #[derive(PartialEq, Message)]
 pub struct CopyObject {
-    /// Of which object.
+    /// The object.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
-    /// What is different in the copy. Where it says nothing of CKA_TOKEN, the copy is of the
-    /// object's kind.
+    /// The attributes that differ in the copy. CKA_TOKEN defaults to the original's.
     #[prost(message, optional, tag = "2")]
     pub template: Option<Template>,
 }
@@ -52,7 +51,7 @@ pub struct CopyObject {
 /// C_DestroyObject.
 #[derive(PartialEq, Message)]
 pub struct DestroyObject {
-    /// Which.
+    /// The object.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
 }
@@ -60,7 +59,7 @@ pub struct DestroyObject {
 /// C_GetAttributeValue.
 #[derive(PartialEq, Message)]
 pub struct GetAttributes {
-    /// Of which object.
+    /// The object.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
     /// Which attributes, CKA_ numbers.
@@ -71,7 +70,7 @@ pub struct GetAttributes {
 /// C_SetAttributeValue.
 #[derive(PartialEq, Message)]
 pub struct SetAttributes {
-    /// Of which object.
+    /// The object.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
     /// The new values.
@@ -88,7 +87,7 @@ pub struct FindObjects {
     /// 0 to begin; then the last handle of the page before.
     #[prost(uint64, tag = "2")]
     pub after: u64,
-    /// At most so many; see [`crate::limits::FIND_HANDLES_MAX`].
+    /// At most this many; see [`crate::limits::FIND_HANDLES_MAX`].
     #[prost(uint32, tag = "3")]
     pub max: u32,
     /// Attributes to bring with each object, CKA_ numbers; see [`crate::limits::FOUND_KINDS_MAX`].
@@ -147,7 +146,7 @@ pub struct FoundReply {
     /// Whether more may follow.
     #[prost(bool, tag = "2")]
     pub more: bool,
-    /// What was asked for of each object, in the order of `handles`; empty where nothing was.
+    /// The requested attributes of each object, in the order of `handles`; empty if none were requested.
     #[prost(message, repeated, tag = "3")]
     pub objects: Vec<FoundAttributes>,
 }
@@ -155,9 +154,9 @@ pub struct FoundReply {
 /// Attributes of an object, as [`GetAttributes`] would answer for the kinds that were asked for.
 #[derive(Clone, PartialEq, Message)]
 pub struct FoundAttributes {
-    /// For each kind: 0 where it has to be asked for by itself, 1 where the object has no such attribute
-    /// (CKR_ATTRIBUTE_TYPE_INVALID), 2 where it may not be read (CKR_ATTRIBUTE_SENSITIVE), else 3 more
-    /// than the value's length.
+    /// For each kind: 0 if it has to be asked for by itself, 1 if the object has no such attribute
+    /// (CKR_ATTRIBUTE_TYPE_INVALID), 2 if it may not be read (CKR_ATTRIBUTE_SENSITIVE), else 3 more than the value's
+    /// length.
     #[prost(uint32, repeated, tag = "1")]
     pub lengths: Vec<u32>,
     /// The values, one after another.
@@ -165,7 +164,7 @@ pub struct FoundAttributes {
     pub values: Vec<u8>,
 }
 
-/// What an object's attributes are known to be without asking for it by itself.
+/// An attribute's value or status, as a search returns it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Known<'a> {
     /// Nothing.

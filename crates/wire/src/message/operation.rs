@@ -7,7 +7,7 @@ use super::{Mechanism, Template, secret_messages};
 /// Random bytes.
 #[derive(PartialEq, Message)]
 pub struct Random {
-    /// How many.
+    /// The number of bytes.
     #[prost(uint32, tag = "1")]
     pub bytes: u32,
 }
@@ -19,10 +19,10 @@ pub struct Sign {
     /// The key.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
-    /// How.
+    /// The mechanism.
     #[prost(message, optional, tag = "2")]
     pub mechanism: Option<Mechanism>,
-    /// The data, or its digest where `prehashed`.
+    /// The data, or its digest if `prehashed`.
     #[prost(bytes = "vec", tag = "3")]
     pub data: Vec<u8>,
     /// Whether the client has hashed already (a mechanism with a hash of its own, RSA and ECDSA).
@@ -37,10 +37,10 @@ pub struct Verify {
     /// The key.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
-    /// How.
+    /// The mechanism.
     #[prost(message, optional, tag = "2")]
     pub mechanism: Option<Mechanism>,
-    /// The data, or its digest where `prehashed`.
+    /// The data, or its digest if `prehashed`.
     #[prost(bytes = "vec", tag = "3")]
     pub data: Vec<u8>,
     /// Whether the client has hashed already.
@@ -58,7 +58,7 @@ pub struct SignRecover {
     /// The key.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
-    /// How.
+    /// The mechanism.
     #[prost(message, optional, tag = "2")]
     pub mechanism: Option<Mechanism>,
     /// The data.
@@ -66,14 +66,14 @@ pub struct SignRecover {
     pub data: Vec<u8>,
 }
 
-/// C_VerifyRecover: what a signature was made over, by [`Data`].
+/// C_VerifyRecover: returns the signed data as [`Data`].
 #[derive(PartialEq, Message)]
 #[prost(skip_debug)]
 pub struct VerifyRecover {
     /// The key.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
-    /// How.
+    /// The mechanism.
     #[prost(message, optional, tag = "2")]
     pub mechanism: Option<Mechanism>,
     /// The signature.
@@ -89,10 +89,10 @@ pub struct MacPart {
     /// The key.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
-    /// How.
+    /// The mechanism.
     #[prost(message, optional, tag = "2")]
     pub mechanism: Option<Mechanism>,
-    /// What the part before answered; empty for the first.
+    /// The previous part's state; empty for the first.
     #[prost(bytes = "vec", tag = "3")]
     pub state: Vec<u8>,
     /// The part's data: whole blocks of 128 bytes, but for the last.
@@ -104,7 +104,7 @@ pub struct MacPart {
     /// Whether the MAC is checked (CKA_VERIFY) and not made (CKA_SIGN).
     #[prost(bool, tag = "6")]
     pub verify: bool,
-    /// What the last part is checked against.
+    /// The MAC to verify with the last part.
     #[prost(bytes = "vec", tag = "7")]
     pub signature: Vec<u8>,
 }
@@ -116,7 +116,7 @@ pub struct Encrypt {
     /// The key.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
-    /// How.
+    /// The mechanism.
     #[prost(message, optional, tag = "2")]
     pub mechanism: Option<Mechanism>,
     /// Plaintext; wiped when dropped.
@@ -141,7 +141,7 @@ pub struct Decrypt {
     /// The key.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
-    /// How.
+    /// The mechanism.
     #[prost(message, optional, tag = "2")]
     pub mechanism: Option<Mechanism>,
     /// Ciphertext.
@@ -155,7 +155,7 @@ pub struct WrapKey {
     /// The wrapping key.
     #[prost(uint64, tag = "1")]
     pub wrapping_handle: u64,
-    /// How.
+    /// The mechanism.
     #[prost(message, optional, tag = "2")]
     pub mechanism: Option<Mechanism>,
     /// The key to wrap.
@@ -169,7 +169,7 @@ pub struct UnwrapKey {
     /// The unwrapping key.
     #[prost(uint64, tag = "1")]
     pub wrapping_handle: u64,
-    /// How.
+    /// The mechanism.
     #[prost(message, optional, tag = "2")]
     pub mechanism: Option<Mechanism>,
     /// The wrapped key.
@@ -186,7 +186,7 @@ pub struct DeriveKey {
     /// The base key.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
-    /// How.
+    /// The mechanism.
     #[prost(message, optional, tag = "2")]
     pub mechanism: Option<Mechanism>,
     /// The new key's template.
@@ -200,7 +200,7 @@ pub struct EncapsulateKey {
     /// The public key.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
-    /// How.
+    /// The mechanism.
     #[prost(message, optional, tag = "2")]
     pub mechanism: Option<Mechanism>,
     /// The new key's template.
@@ -214,7 +214,7 @@ pub struct EncapsulatedReply {
     /// The new key's handle.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
-    /// What the holder of the private key makes the same key of.
+    /// The ciphertext from which the private key's holder gets the same key.
     #[prost(bytes = "vec", tag = "2")]
     pub ciphertext: Vec<u8>,
 }
@@ -225,7 +225,7 @@ pub struct DecapsulateKey {
     /// The private key.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
-    /// How.
+    /// The mechanism.
     #[prost(message, optional, tag = "2")]
     pub mechanism: Option<Mechanism>,
     /// The other side's ciphertext.

@@ -1,11 +1,10 @@
-//! Several people for one change: quorum tokens, the keys that approve, MFA, shared keys, and the
-//! trust anchors of client certificates.
+//! Messages about quorum tokens, the keys that approve, MFA, shared keys, and the trust anchors of client certificates.
 
 use prost::{Enumeration, Message};
 
 use super::{KeyRules, Role, secret_messages};
 
-/// What a token is for. The numbers are those in the token's own bytes.
+/// A token's purpose. The numbers are those in the token's own bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum QuorumService {
@@ -27,7 +26,7 @@ pub enum QuorumService {
     Login = 9,
 }
 
-/// What others signed for one request: their approvals of one token.
+/// The approvals of one token, for one request.
 #[derive(Clone, PartialEq, Message)]
 pub struct Approval {
     /// The token's approval data, as [`QuorumTokenReply`] gave it.
@@ -38,7 +37,7 @@ pub struct Approval {
     pub signatures: Vec<ApprovalSignature>,
 }
 
-/// One approver's word.
+/// One approver's signature.
 #[derive(Clone, PartialEq, Message)]
 pub struct ApprovalSignature {
     /// The approver's name.
@@ -97,7 +96,7 @@ pub struct KeyInfoReply {
     /// The users it is shared with, and the quorum values.
     #[prost(message, optional, tag = "2")]
     pub access: Option<KeyAccess>,
-    /// What else its owner says of it; absent where that is nothing.
+    /// Its policy, tags and version, if any.
     #[prost(message, optional, tag = "110")]
     pub rules: Option<KeyRules>,
 }
@@ -105,10 +104,10 @@ pub struct KeyInfoReply {
 /// A new token, bound to this login. One for each admin service and user.
 #[derive(Clone, PartialEq, Message)]
 pub struct GenerateQuorumToken {
-    /// What for.
+    /// The token's service.
     #[prost(enumeration = "QuorumService", tag = "1")]
     pub service: i32,
-    /// Of key services: the key.
+    /// The key, for a key service.
     #[prost(uint64, tag = "2")]
     pub handle: u64,
 }
@@ -116,7 +115,7 @@ pub struct GenerateQuorumToken {
 /// Answer to [`GenerateQuorumToken`] and [`MfaChallenge`].
 #[derive(Clone, PartialEq, Message)]
 pub struct QuorumTokenReply {
-    /// What is signed; the token that people see is its SHA-256.
+    /// The signed bytes; the token that people see is its SHA-256.
     #[prost(bytes = "vec", tag = "1")]
     pub approval_data: Vec<u8>,
 }
@@ -139,10 +138,10 @@ pub struct QuorumTokenInfo {
     /// The user who asked for it.
     #[prost(string, tag = "1")]
     pub user: String,
-    /// What for.
+    /// The token's service.
     #[prost(enumeration = "QuorumService", tag = "2")]
     pub service: i32,
-    /// Of key services: the key.
+    /// The key, for a key service.
     #[prost(uint64, tag = "3")]
     pub handle: u64,
     /// How many must approve.
@@ -164,7 +163,7 @@ pub struct DeleteQuorumTokens {
     pub all: bool,
 }
 
-/// How many admins must approve what? Needs no login.
+/// Asks for the admins' quorum values. Needs no login.
 #[derive(Clone, PartialEq, Message)]
 pub struct QuorumValues {}
 
@@ -185,7 +184,7 @@ pub struct QuorumValuesReply {
     pub timeouts: Option<SetTokenTimeouts>,
 }
 
-/// For how long quorum tokens hold, in seconds. Set by an admin; 0 leaves what there is.
+/// The lifetimes of quorum tokens, in seconds. An admin sets them; 0 keeps a value.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct SetTokenTimeouts {
     /// From a token's making until it is approved.
@@ -199,7 +198,7 @@ pub struct SetTokenTimeouts {
 /// Sets one of [`QuorumValuesReply`]. By an admin.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct SetQuorumValue {
-    /// Of `user`, `quorum`, `cluster`.
+    /// One of `user`, `quorum`, `cluster`.
     #[prost(enumeration = "QuorumService", tag = "1")]
     pub service: i32,
     /// 1 to 8.
@@ -213,7 +212,7 @@ pub struct SignerKey {
     /// RSA-2048, SubjectPublicKeyInfo, DER.
     #[prost(bytes = "vec", tag = "1")]
     pub public_key: Vec<u8>,
-    /// Of one's own token of service `registration`.
+    /// The bytes of your own token of service `registration`.
     #[prost(bytes = "vec", tag = "2")]
     pub approval_data: Vec<u8>,
     /// Over the approval data, by the key.
@@ -233,7 +232,7 @@ pub struct RegisterQuorumKey {
 #[derive(PartialEq, Message)]
 #[prost(skip_debug)]
 pub struct ChangeMfa {
-    /// Whose.
+    /// The user.
     #[prost(string, tag = "1")]
     pub user: String,
     /// The user's role.
@@ -247,7 +246,7 @@ pub struct ChangeMfa {
     pub password: Vec<u8>,
 }
 
-/// What a login has to sign. Needs no login, and tells nothing of the user.
+/// Asks for a login's challenge. It needs no login, and reveals nothing about the user.
 #[derive(Clone, PartialEq, Message)]
 pub struct MfaChallenge {
     /// The user who wants to log in.
@@ -269,7 +268,7 @@ pub struct MfaProof {
     pub signature: Vec<u8>,
 }
 
-/// A certificate under which clients' certificates stand. By an admin.
+/// Registers a CA for client certificates. By an admin.
 #[derive(Clone, PartialEq, Message)]
 pub struct RegisterTrustAnchor {
     /// PEM: a root, or an intermediate with its chain up to the root.

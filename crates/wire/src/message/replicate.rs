@@ -12,10 +12,10 @@ pub struct MaskingKeys {}
 /// Answer to [`MaskingKeys`].
 #[derive(Clone, PartialEq, Message)]
 pub struct MaskingKeysReply {
-    /// What tells each of them from others, and nothing else; the newest last.
+    /// Their fingerprints, the newest last.
     #[prost(bytes = "vec", repeated, tag = "1")]
     pub fingerprints: Vec<Vec<u8>>,
-    /// What the cluster's HSMs call it: a clone's know it by the id of the cluster that it is of.
+    /// The cluster's id, as its HSMs know it. A clone has the original's.
     #[prost(string, tag = "650")]
     pub cluster_id: String,
 }
@@ -36,7 +36,7 @@ pub struct ExtractMasked {
     /// The only cluster that is to take it.
     #[prost(string, tag = "4")]
     pub cluster_id: String,
-    /// Of that cluster: [`MaskingKeysReply::fingerprints`].
+    /// That cluster's [`MaskingKeysReply::fingerprints`].
     #[prost(bytes = "vec", repeated, tag = "5")]
     pub fingerprints: Vec<Vec<u8>>,
 }
@@ -49,8 +49,8 @@ pub struct MaskedReply {
     pub masked: Vec<u8>,
 }
 
-/// Takes in what another cluster has given out. A key by its owner or an admin, a user by an admin. The
-/// answer is [`super::ObjectReply`] for a key.
+/// Imports a key or user from another cluster. A key by its owner or an admin, a user by an admin. The answer is
+/// [`super::ObjectReply`] for a key.
 #[derive(Clone, PartialEq, Message)]
 pub struct InsertMasked {
     /// As [`MaskedReply::masked`].

@@ -1,10 +1,10 @@
-//! What a key's owner says of it beside its attributes: policy, tags, versions.
+//! A key's rules beyond its attributes: policy, tags, versions.
 
 use std::collections::BTreeMap;
 
 use prost::Message;
 
-/// Changes what is said of a key: what is absent stays. By the key's owner.
+/// Changes a key's rules. Absent fields keep their values. By the key's owner.
 #[derive(Clone, PartialEq, Message)]
 pub struct SetKeyRules {
     /// The key.
@@ -22,7 +22,7 @@ pub struct SetKeyRules {
     /// From this time on it only decrypts, verifies and unwraps; 0 for never.
     #[prost(uint64, optional, tag = "5")]
     pub expires_ms: Option<u64>,
-    /// Where clients may stand; none names everywhere.
+    /// The networks that clients may be in. Empty means all.
     #[prost(message, optional, tag = "6")]
     pub networks: Option<NetworkList>,
     /// Uses altogether, from now on; 0 for no such limit.
@@ -31,7 +31,7 @@ pub struct SetKeyRules {
     /// Uses in each period.
     #[prost(message, optional, tag = "8")]
     pub rate: Option<UseRate>,
-    /// A new version after so many seconds, again and again; 0 for none by itself.
+    /// A new version after this many seconds, again and again; 0 for none by itself.
     #[prost(uint64, optional, tag = "9")]
     pub rotate_every_s: Option<u64>,
     /// Tags to set.
@@ -61,7 +61,7 @@ pub struct NetworkList {
 /// A limit on uses per period; 0 uses means no limit.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct UseRate {
-    /// How many.
+    /// The number of uses.
     #[prost(uint64, tag = "1")]
     pub uses: u64,
     /// The period, which begins with its first use.
@@ -99,10 +99,10 @@ pub struct KeyRules {
     /// By name.
     #[prost(btree_map = "string, string", tag = "9")]
     pub tags: BTreeMap<String, String>,
-    /// Which version of its key it is; 0 where there has only been one.
+    /// Which version of its key it is; 0 if there has only been one.
     #[prost(uint32, tag = "10")]
     pub version: u32,
-    /// A newer version stands for it in searches by name.
+    /// A newer version replaces it in searches by name.
     #[prost(bool, tag = "11")]
     pub replaced: bool,
     /// As [`SetKeyRules::rotate_every_s`].

@@ -22,10 +22,10 @@ pub struct SecurityDomain {}
 /// Answer to [`SecurityDomain`].
 #[derive(Clone, PartialEq, Message)]
 pub struct SecurityDomainReply {
-    /// Which one it is; empty where there is none.
+    /// Its id; empty if there is none.
     #[prost(bytes = "vec", tag = "1")]
     pub id: Vec<u8>,
-    /// How many holders it takes.
+    /// The number of holders needed.
     #[prost(uint32, tag = "2")]
     pub threshold: u32,
     /// The holders of shares.

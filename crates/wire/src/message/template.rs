@@ -139,7 +139,7 @@ pub struct EcdhParameter {
     /// CKD_…
     #[prost(uint64, tag = "1")]
     pub kdf: u64,
-    /// What both sides put into the key derivation function.
+    /// The data that both sides put into the key derivation function.
     #[prost(bytes = "vec", tag = "2")]
     pub shared_data: Vec<u8>,
     /// The other side's public key: the point, bare or in an OCTET STRING.
@@ -167,7 +167,7 @@ pub struct SigningContextParameter {
     /// The context.
     #[prost(bytes = "vec", tag = "2")]
     pub context: Vec<u8>,
-    /// CKM_SHA…, or 0 where the mechanism names the hash.
+    /// CKM_SHA…, or 0 if the mechanism names the hash.
     #[prost(uint64, tag = "3")]
     pub hash: u64,
 }
@@ -181,16 +181,16 @@ pub struct CounterKdfParameter {
     /// All byte arrays, one after the other.
     #[prost(bytes = "vec", tag = "2")]
     pub fixed: Vec<u8>,
-    /// Where the counter stands.
+    /// The counter's position and form.
     #[prost(message, optional, tag = "3")]
     pub counter: Option<NumberField>,
-    /// Where the length of the derived keying material stands, if anywhere.
+    /// The position and form of the derived keying material's length, if present.
     #[prost(message, optional, tag = "4")]
     pub length: Option<NumberField>,
     /// CK_SP800_108_DKM_LENGTH_SUM_OF_SEGMENTS.
     #[prost(bool, tag = "5")]
     pub length_of_segments: bool,
-    /// Where both stand at the same place: whether the length comes first.
+    /// Whether the length comes first if both have the same position.
     #[prost(bool, tag = "6")]
     pub length_first: bool,
 }
@@ -224,7 +224,7 @@ pub struct HkdfParameter {
     /// Empty for none.
     #[prost(bytes = "vec", tag = "4")]
     pub salt: Vec<u8>,
-    /// What the expansion is for.
+    /// The context of the expansion.
     #[prost(bytes = "vec", tag = "5")]
     pub info: Vec<u8>,
 }
@@ -242,7 +242,7 @@ pub struct Pbkdf2Parameter {
     /// The salt.
     #[prost(bytes = "vec", tag = "3")]
     pub salt: Vec<u8>,
-    /// How often.
+    /// The iteration count.
     #[prost(uint32, tag = "4")]
     pub iterations: u32,
 }
@@ -250,10 +250,10 @@ pub struct Pbkdf2Parameter {
 /// CK_RSA_AES_KEY_WRAP_PARAMS.
 #[derive(Clone, PartialEq, Message)]
 pub struct RsaAesParameter {
-    /// Of the one-time AES key.
+    /// The one-time AES key's size.
     #[prost(uint32, tag = "1")]
     pub aes_bits: u32,
-    /// Under what it is encrypted.
+    /// The OAEP parameters for that key.
     #[prost(message, optional, tag = "2")]
     pub oaep: Option<OaepParameter>,
 }

@@ -4,7 +4,7 @@ use prost::Message;
 
 use super::{Role, SignerKey, secret_messages};
 
-/// What the HSM is.
+/// Asks for the HSM's description.
 #[derive(PartialEq, Message)]
 pub struct HsmInfo {}
 
@@ -114,7 +114,7 @@ pub struct ChangePassword {
     /// The new password; wiped when dropped.
     #[prost(bytes = "vec", tag = "3")]
     pub password: Vec<u8>,
-    /// The old password, checked where given (C_SetPIN gives it); wiped when dropped.
+    /// The old password, checked if given (C_SetPIN gives it); wiped when dropped.
     #[prost(bytes = "vec", optional, tag = "4")]
     pub old_password: Option<Vec<u8>>,
     /// No second factor from now on.
@@ -138,7 +138,7 @@ pub struct ActivateCluster {
 #[derive(PartialEq, Message)]
 #[prost(skip_debug)]
 pub struct InitToken {
-    /// The SO's PIN: the present one where the token is initialised, else the new one. Wiped.
+    /// The SO's PIN: the present one if the token is initialised, else the new one. Wiped.
     #[prost(bytes = "vec", tag = "1")]
     pub so_pin: Vec<u8>,
     /// The token's label, 32 bytes, blank-padded.
@@ -155,7 +155,7 @@ pub struct InitPin {
     pub pin: Vec<u8>,
 }
 
-/// What C_GetTokenInfo shows.
+/// Asks for the data of C_GetTokenInfo.
 #[derive(PartialEq, Message)]
 pub struct TokenInfo {}
 

@@ -78,13 +78,13 @@ pub struct SurveyReply {
     /// The newest of the vault's entries that a client said it had seen.
     #[prost(uint64, tag = "4")]
     pub seen: u64,
-    /// For how long it has been without a majority, in milliseconds; 0 where it is not.
+    /// For how long it has been without a majority, in milliseconds; 0 if it is not.
     #[prost(uint64, tag = "5")]
     pub cut_off_ms: u64,
 }
 
-/// From an HSM whose disk is damaged, or older than what others saw of it, or of a life of the cluster
-/// that was given up. Its device key proves which member it was.
+/// From an HSM whose disk is damaged, rolled back, or from before a recovery. Its device key proves which member it
+/// was.
 #[derive(Clone, PartialEq, Message)]
 pub struct Rejoin {}
 

@@ -21,20 +21,20 @@ use crate::limits::{
 pub use membership::*;
 pub use snapshot::*;
 
-/// What one HSM asks another.
+/// A request from one HSM to another.
 #[derive(Clone, PartialEq, Message)]
 pub struct PeerRequest {
     /// The sender's fence: how often the cluster was recovered. A lower one than the receiver's is
     /// answered with [`Fenced`].
     #[prost(uint64, tag = "1")]
     pub fence: u64,
-    /// The sender's node number; 0 where it has none yet.
+    /// The sender's node number; 0 if it has none yet.
     #[prost(uint64, tag = "2")]
     pub from: u64,
     /// For which node it is meant. Another one does not answer: an address may have a new tenant.
     #[prost(uint64, tag = "3")]
     pub to: u64,
-    /// What is asked.
+    /// The operation.
     #[prost(
         oneof = "PeerOperation",
         tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23"
@@ -42,7 +42,7 @@ pub struct PeerRequest {
     pub operation: Option<PeerOperation>,
 }
 
-/// What one HSM can ask another.
+/// The operations between HSMs.
 #[derive(Clone, PartialEq, Oneof)]
 pub enum PeerOperation {
     /// Entries of the log, or a heartbeat: from the leader.
@@ -60,7 +60,7 @@ pub enum PeerOperation {
     /// Propose these for me: to the leader.
     #[prost(message, tag = "14")]
     Forward(Forward),
-    /// How far is the log committed, surely? To the leader.
+    /// Asks the leader for the confirmed commit index.
     #[prost(message, tag = "15")]
     ReadIndex(ReadIndex),
     /// A snapshot follows: from the leader.
@@ -75,7 +75,7 @@ pub enum PeerOperation {
     /// Stand for election now: from a leader that gives up its place.
     #[prost(message, tag = "19")]
     Stand(Stand),
-    /// Let me join, or what became of my asking.
+    /// Asks to join, or for the state of that request.
     #[prost(message, tag = "20")]
     Welcome(Welcome),
     /// Leave the cluster: from a member whose provisioner says so.
@@ -95,10 +95,10 @@ pub struct PeerReply {
     /// The receiver's fence.
     #[prost(uint64, tag = "1")]
     pub fence: u64,
-    /// The receiver's clock, in milliseconds since 1970; 0 where it does not say.
+    /// The receiver's clock, in milliseconds since 1970; 0 if it does not say.
     #[prost(uint64, tag = "2")]
     pub clock_ms: u64,
-    /// What came of it.
+    /// The result.
     #[prost(
         oneof = "PeerResult",
         tags = "9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24"
@@ -106,55 +106,55 @@ pub struct PeerReply {
     pub result: Option<PeerResult>,
 }
 
-/// What comes of a [`PeerOperation`].
+/// The result of a [`PeerOperation`].
 #[derive(Clone, PartialEq, Oneof)]
 pub enum PeerResult {
     /// Not done.
     #[prost(message, tag = "9")]
     Refused(PeerRefusal),
-    /// Of [`Append`].
+    /// Answer to [`Append`].
     #[prost(message, tag = "10")]
     Append(AppendReply),
-    /// Of [`RequestVote`].
+    /// Answer to [`RequestVote`].
     #[prost(message, tag = "11")]
     Vote(VoteReply),
-    /// Of [`PreVote`].
+    /// Answer to [`PreVote`].
     #[prost(message, tag = "12")]
     PreVote(PreVoteReply),
-    /// Of [`Seen`].
+    /// Answer to [`Seen`].
     #[prost(message, tag = "13")]
     Seen(SeenReply),
-    /// Of [`Forward`].
+    /// Answer to [`Forward`].
     #[prost(message, tag = "14")]
     Forward(ForwardReply),
-    /// Of [`ReadIndex`].
+    /// Answer to [`ReadIndex`].
     #[prost(message, tag = "15")]
     ReadIndex(ReadIndexReply),
-    /// Of [`SnapshotBegin`] and [`SnapshotChunk`]: go on.
+    /// Answer to [`SnapshotBegin`] and [`SnapshotChunk`]: go on.
     #[prost(message, tag = "16")]
     Received(Received),
-    /// Of [`SnapshotEnd`].
+    /// Answer to [`SnapshotEnd`].
     #[prost(message, tag = "17")]
     Installed(Installed),
-    /// Of [`Stand`].
+    /// Answer to [`Stand`].
     #[prost(message, tag = "18")]
     Standing(Standing),
     /// The sender's fence is too low: it is of a majority that was given up.
     #[prost(message, tag = "19")]
     Fenced(Fenced),
-    /// Of [`Welcome`].
+    /// Answer to [`Welcome`].
     #[prost(message, tag = "20")]
     Welcome(WelcomeReply),
-    /// Of [`Leave`].
+    /// Answer to [`Leave`].
     #[prost(message, tag = "21")]
     Leave(LeaveReply),
-    /// Of [`Survey`].
+    /// Answer to [`Survey`].
     #[prost(message, tag = "22")]
     Survey(SurveyReply),
-    /// Of [`Rejoin`].
+    /// Answer to [`Rejoin`].
     #[prost(message, tag = "23")]
     Rejoin(RejoinReply),
-    /// Of anything, to an HSM that was a member: it was removed.
+    /// The answer to any request from a removed member.
     #[prost(message, tag = "24")]
     Removed(Removed),
 }
@@ -250,7 +250,7 @@ pub struct AppendReply {
     /// Set: the receiver knows a newer vote, and has taken nothing.
     #[prost(message, optional, tag = "1")]
     pub higher: Option<Ballot>,
-    /// The receiver has another entry, or none, where `previous` is.
+    /// The receiver has another entry, or none, at `previous`.
     #[prost(bool, tag = "2")]
     pub conflict: bool,
 }
@@ -258,7 +258,7 @@ pub struct AppendReply {
 /// A candidate's request.
 #[derive(Clone, PartialEq, Message)]
 pub struct RequestVote {
-    /// For whom, in which term.
+    /// The candidate and term.
     #[prost(message, optional, tag = "1")]
     pub vote: Option<Ballot>,
     /// The candidate's last entry.
@@ -351,7 +351,7 @@ pub struct SeenReply {
     /// The receiver's leader; 0: none.
     #[prost(uint64, tag = "4")]
     pub leader: u64,
-    /// Where the receiver's membership stands in the log.
+    /// The log position of the receiver's membership.
     #[prost(message, optional, tag = "5")]
     pub membership: Option<Place>,
     /// The members as the receiver knows them.
@@ -416,8 +416,8 @@ pub struct ForwardedProposal {
     /// The proposer's start.
     #[prost(uint64, tag = "2")]
     pub boot: u64,
-    /// The entry, sealed by the proposer under the cluster's log key. The leader opens it, stamps the
-    /// time and seals it anew.
+    /// The entry, sealed by the proposer under the cluster's log key. The leader opens it, stamps the time and seals it
+    /// again.
     #[prost(bytes = "vec", tag = "3")]
     pub sealed: Vec<u8>,
 }
@@ -431,7 +431,7 @@ impl std::fmt::Debug for ForwardedProposal {
     }
 }
 
-/// Answer to [`Forward`]: the leader has queued them. What comes of them shows in the log.
+/// Answer to [`Forward`]: the leader has queued them. Their results appear in the log.
 #[derive(Clone, PartialEq, Message)]
 pub struct ForwardReply {}
 
@@ -442,12 +442,12 @@ pub struct ReadIndex {}
 /// Answer to [`ReadIndex`].
 #[derive(Clone, PartialEq, Message)]
 pub struct ReadIndexReply {
-    /// Everything acknowledged before the question stands up to here; `None`: nothing was.
+    /// This position covers everything acknowledged before the question; `None` if nothing was.
     #[prost(message, optional, tag = "1")]
     pub place: Option<Place>,
 }
 
-/// Which kept connection a request goes over: a snapshot must not stand in a heartbeat's way.
+/// Selects a request's connection, so that a snapshot never delays a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
     /// Heartbeats, entries, votes.

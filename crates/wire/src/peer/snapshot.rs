@@ -13,23 +13,23 @@ pub struct SnapshotBegin {
     /// The last entry that it contains.
     #[prost(message, optional, tag = "2")]
     pub last: Option<Place>,
-    /// Where its membership stands in the log.
+    /// The log position of its membership.
     #[prost(message, optional, tag = "3")]
     pub membership_place: Option<Place>,
     /// Its membership, as a log entry's payload.
     #[prost(bytes = "vec", tag = "4")]
     pub membership: Vec<u8>,
-    /// Its name: where it stands.
+    /// Its name, made from its position.
     #[prost(string, tag = "5")]
     pub id: String,
     /// The epoch of `secrets`; 0: none are here.
     #[prost(uint64, tag = "6")]
     pub secrets_epoch: u64,
-    /// The cluster's newest secrets as they were sealed to the receiver: it cannot open the chunks
-    /// without them where it was away when they were made.
+    /// The cluster's newest secrets as they were sealed to the receiver: it cannot open the chunks without them if it
+    /// was away when they were made.
     #[prost(bytes = "vec", tag = "7")]
     pub secrets: Vec<u8>,
-    /// To a witness alone: what it gives each HSM with this snapshot, where it comes to that.
+    /// Only for a witness: the secrets to pass to each HSM with this snapshot.
     #[prost(message, optional, tag = "8")]
     pub copies: Option<SecretsCopies>,
 }
@@ -45,7 +45,7 @@ pub struct SecretsCopies {
 /// One HSM's copy.
 #[derive(Clone, PartialEq, Message)]
 pub struct SecretsCopy {
-    /// Whose.
+    /// The receiving member.
     #[prost(uint64, tag = "1")]
     pub node: u64,
     /// The epoch of `secrets`.
@@ -60,7 +60,7 @@ pub struct SecretsCopy {
 #[derive(Clone, PartialEq, Message)]
 #[prost(skip_debug)]
 pub struct SnapshotChunk {
-    /// Of which snapshot.
+    /// The snapshot's name.
     #[prost(string, tag = "1")]
     pub id: String,
     /// Its number, from 0.
@@ -84,7 +84,7 @@ impl std::fmt::Debug for SnapshotChunk {
 /// The end of a snapshot.
 #[derive(Clone, PartialEq, Message)]
 pub struct SnapshotEnd {
-    /// Of which snapshot.
+    /// The snapshot's name.
     #[prost(string, tag = "1")]
     pub id: String,
     /// How many chunks it has.
@@ -99,7 +99,7 @@ pub struct Received {}
 /// Answer to [`SnapshotEnd`].
 #[derive(Clone, PartialEq, Message)]
 pub struct Installed {
-    /// The receiver's vote: where it is newer than the leader's, nothing was installed.
+    /// The receiver's vote: if it is newer than the leader's, nothing was installed.
     #[prost(message, optional, tag = "1")]
     pub vote: Option<Ballot>,
 }

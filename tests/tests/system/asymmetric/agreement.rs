@@ -138,7 +138,7 @@ fn what_cannot_be_agreed_on_is_refused_with_the_standards_code() {
     assert_eq!(derived(base, ecdh(99, &[], &point), Some(32)), invalid);
     let all = ecdh(CKD_SHA256_KDF, &[], &point);
     assert_eq!(derived(base, all, None), Err(CKR_TEMPLATE_INCOMPLETE));
-    // Of a short key all values can be tried.
+    // A short key could be brute-forced.
     assert_eq!(derived(base, ecdh(CKD_NULL, &[], &point), Some(13)), Err(CKR_KEY_SIZE_RANGE));
     assert_eq!(derived(base, ecdh(CKD_NULL, &[], &point), Some(33)), Err(CKR_KEY_SIZE_RANGE));
     assert_eq!(derived(public, all, Some(32)), Err(CKR_KEY_TYPE_INCONSISTENT));

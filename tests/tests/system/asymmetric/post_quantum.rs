@@ -40,7 +40,7 @@ fn ml_dsa_signs_in_a_context_with_every_parameter_set() {
         assert_eq!(code(&elsewhere), CKR_SIGNATURE_INVALID);
         let made = module.sign_by(session, in_context, private, b"data").expect("a signature");
         module.verify_by(session, in_context, public, b"data", &made).expect("it verifies");
-        // What PKCS#11 3.2 adds: the signature first.
+        // PKCS#11 3.2 can take the signature first.
         let functions = module.functions_3_2().expect("3.2");
         for (data, expected) in [(&b"data"[..], CKR_OK), (b"other", CKR_SIGNATURE_INVALID)] {
             let mut mechanism = in_context;

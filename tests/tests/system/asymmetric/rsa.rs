@@ -97,7 +97,7 @@ fn recover(
                 if asked == CKR_OK {
                     assert_eq!(told, 256);
                     let code = act(session, start, count, out.as_mut_ptr(), &mut length);
-                    // What is too small leaves the operation, and anything else ends it.
+                    // A short buffer keeps the operation, and anything else ends it.
                     let mut room = [0; 256];
                     let left = act(session, start, count, room.as_mut_ptr(), &mut told);
                     let small = code == CKR_BUFFER_TOO_SMALL;
@@ -228,8 +228,8 @@ fn wrong_padding_is_answered_by_other_bytes_and_never_by_an_error() {
         let Ok(sealed) = module.encrypt_by(session, raw, public, &wrong) else { continue };
         let opened = module.decrypt_by(session, v1_5, private, &sealed).expect("other bytes");
         assert_eq!(module.decrypt_by(session, v1_5, private, &sealed), Ok(opened));
-        // Unwrapped, the bytes are a key of a length that may or may not fit its type; where the type
-        // takes any length, nothing is told either.
+        // Unwrapped, the bytes are a key of a length that may or may not fit its type; if the type takes any length,
+        // nothing is told either.
         let template =
             [attribute(CKA_CLASS, &CKO_SECRET_KEY), attribute(CKA_KEY_TYPE, &CKK_GENERIC_SECRET)];
         let unwrapped = module.unwrap(session, v1_5, private, &sealed, &template);

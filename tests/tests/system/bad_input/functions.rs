@@ -6,7 +6,7 @@ use std::ptr;
 
 use cryptoki_sys::*;
 
-/// What an argument is.
+/// An argument's kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Argument {
     /// A session's handle.
@@ -23,7 +23,7 @@ pub(crate) enum Argument {
     Pin,
     /// A pointer to room for output, which may be null, and to its length, which may not.
     Output,
-    /// A pointer to room for so many items.
+    /// A pointer to room for this many items.
     Array,
     /// A mechanism.
     Mechanism,
@@ -42,7 +42,7 @@ use Argument::{
     Template,
 };
 
-/// What must be under way for a function to do anything.
+/// The operation that a function needs to be active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Needs {
     /// Nothing.

@@ -4,7 +4,7 @@ use super::*;
 use strongroom_crypto::mechanism::Form;
 use strongroom_tests::plain;
 
-/// What begins with a mechanism and a key, and the flag of the mechanisms that may.
+/// The functions that begin with a mechanism and a key, and the flag of the mechanisms that may.
 const BEGINNINGS: &[(&str, CK_FLAGS)] = &[
     ("C_EncryptInit", CKF_ENCRYPT),
     ("C_DecryptInit", CKF_DECRYPT),
@@ -87,7 +87,7 @@ fn a_parameter_of_nonsense_is_refused_or_never_read_by_every_mechanism() {
     let mut findings = Findings::default();
     for (kind, flags) in subject.module.mechanisms().expect("the mechanisms") {
         for (name, flag) in BEGINNINGS.iter().filter(|(_, flag)| flags & flag != 0) {
-            // No parameter is one, three or 511 bytes long, and none lies where nothing is.
+            // No parameter is one, three or 511 bytes long, and none is at an invalid address.
             let shapes = [
                 (zeroes.as_ptr(), 1),
                 (zeroes.as_ptr(), 3),

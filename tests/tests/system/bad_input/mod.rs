@@ -70,7 +70,7 @@ impl Subject {
     }
 }
 
-/// What may answer CKR_FUNCTION_NOT_SUPPORTED: docs/manual/functions.md says why.
+/// The functions that may answer CKR_FUNCTION_NOT_SUPPORTED: docs/manual/functions.md says why.
 const MAY_BE_MISSING: &[&str] = &["C_AsyncComplete", "C_AsyncGetID", "C_AsyncJoin"];
 
 /// The codes of what is wrong, gathered so that one run shows all of it.
@@ -166,8 +166,8 @@ fn a_length_that_no_memory_has_is_refused_unread() {
     findings.check();
 }
 
-/// The code itself, and where an operation is missing too, that. A message's parameter may be told as
-/// a mechanism's.
+/// The code itself, or the one for a missing operation if that applies too. A message's parameter may be told as a
+/// mechanism's.
 fn right_for(function: &Function, code: CK_RV) -> Vec<CK_RV> {
     let mut right = vec![code];
     if function.needs == Needs::Operation {

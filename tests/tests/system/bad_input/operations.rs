@@ -113,7 +113,7 @@ fn a_call_with_bad_pointers_ends_the_operation_that_it_is_of() {
     let subject = subject();
     let caller = Caller::new(&subject);
     let mut findings = Findings::default();
-    // Of a search, the standard does not say it.
+    // The standard does not say this about a search.
     for operation in OPERATIONS.iter().filter(|operation| operation.mechanism != 0) {
         for name in operation.calls {
             let arguments = caller.function(name).arguments;

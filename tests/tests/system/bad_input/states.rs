@@ -66,7 +66,7 @@ fn a_session_that_is_not_open_is_named_before_anything_else() {
         for session in [0, closed, CK_ULONG::MAX] {
             let code = function.call(session, subject.module.slot()).make();
             findings.expect(function.name, code, &[right]);
-            // Not even null pointers matter then, where the function reads any.
+            // Not even null pointers matter then, if the function reads any.
             let mut call = function.call(session, subject.module.slot());
             call.words[1..].fill(0);
             findings.expect(function.name, call.make(), &[right]);

@@ -4,7 +4,7 @@
 use super::*;
 use strongroom_tests::{attribute, bytes, code, plain};
 
-/// What an attribute's value is.
+/// An attribute's value type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Form {
     Boolean,
@@ -73,10 +73,10 @@ fn wrong_lengths(form: Form) -> &'static [usize] {
 /// A call with a template, and its code.
 type Give<'a> = Box<dyn Fn(&[CK_ATTRIBUTE]) -> CK_RV + 'a>;
 
-/// What a template is given to: the functions that make or change objects.
+/// A function that makes or changes objects from a template.
 struct Maker<'a> {
     name: &'static str,
-    /// What is there besides the attribute that is tried.
+    /// The template's other attributes.
     base: Vec<CK_ATTRIBUTE>,
     give: Give<'a>,
 }
@@ -143,7 +143,7 @@ fn makers(module: &Module, session: CK_SESSION_HANDLE) -> Vec<Maker<'_>> {
     ]
 }
 
-/// What a maker may say of an attribute that has no place in its template, before it looks at the value.
+/// The allowed codes for an attribute that has no place in its template, before it looks at the value.
 const NO_PLACE: [CK_RV; 3] =
     [CKR_ATTRIBUTE_TYPE_INVALID, CKR_ATTRIBUTE_READ_ONLY, CKR_TEMPLATE_INCONSISTENT];
 

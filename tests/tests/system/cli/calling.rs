@@ -52,7 +52,7 @@ pub(crate) const BOTH_MODES: [Mode; 2] = [Mode::Single, Mode::Interactive];
 /// Runs commands as a user and gives the `data` of each.
 ///
 /// # Panics
-/// Where one fails.
+/// If one fails.
 pub(crate) fn run(region: &Region, user: &User, mode: Mode, commands: &[String]) -> Vec<Value> {
     match mode {
         Mode::Single => {
@@ -104,7 +104,7 @@ pub(crate) fn data(output: &Output) -> Value {
     good(object).unwrap_or_else(|object| panic!("{object:#}"))
 }
 
-/// What a command that failed said: one object, exit code 1.
+/// A failed command's message: one object, exit code 1.
 pub(crate) fn refusal(output: &Output) -> String {
     let object = only_object(output);
     assert_eq!(output.status.code(), Some(1), "{object:#}");

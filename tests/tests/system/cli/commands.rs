@@ -1,5 +1,4 @@
-//! Keys and signatures, in both modes. What the commands give is checked with `openssl`, which knows
-//! nothing of us.
+//! Keys and signatures, in both modes. Their output is checked with `openssl`, which knows nothing of us.
 
 use std::path::{Path, PathBuf};
 

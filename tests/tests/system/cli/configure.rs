@@ -151,7 +151,7 @@ fn two_clusters_are_configured_by_their_ids_and_told_apart_by_each_program() {
             .args(["--login", "--pin", region.variable("CLOUDHSM_PIN"), "--list-objects"]);
         assert!(keys.text().contains("Private Key Object"), "slot {slot}");
     }
-    // Logged in to both, one learns that they are no clones: nothing of a key can go from one to the other.
+    // Logged in to both, one learns that they are not clones: nothing of a key can go from one to the other.
     let users = regions.each_ref().map(User::crypto_user);
     let [from, to] = regions.each_ref().map(|region| region.variable("CLUSTER_ID"));
     let replicate = |program: Program| {

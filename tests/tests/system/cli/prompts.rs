@@ -142,7 +142,7 @@ impl Terminal {
     }
 }
 
-/// Processes with this text in their command line or, where it may be read, their environment.
+/// Processes with this text in their command line or, if it may be read, their environment.
 fn processes_that_show(text: &str) -> Vec<String> {
     let entries = fs::read_dir("/proc").expect("/proc").flatten();
     let own = std::process::id().to_string();

@@ -14,7 +14,7 @@ pub(crate) enum Login {
     So,
 }
 
-/// What an object is.
+/// An object's kind.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Data,
@@ -30,7 +30,7 @@ pub(crate) struct Object {
     pub(crate) label: [u8; 4],
 }
 
-/// An operation: what it was given in parts, where it was.
+/// An operation: what it was given in parts, if it was.
 #[derive(Default)]
 pub(crate) struct Operation {
     parts: Option<Vec<u8>>,
@@ -278,7 +278,7 @@ impl Model {
         }))
     }
 
-    /// C_Digest or C_Sign into so much room; nothing in the answer where only the length was asked for.
+    /// C_Digest or C_Sign into this much room; nothing in the answer if only the length was asked for.
     pub(crate) fn whole(
         &mut self,
         session: CK_SESSION_HANDLE,

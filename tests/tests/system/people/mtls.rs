@@ -103,7 +103,7 @@ fn clients_without_a_certificate_are_turned_away_once_that_is_enforced() {
     let listed = data(&anonymous(&region, "cluster mtls list-trust-anchors").output());
     assert_eq!(listed["trust_anchors"].as_array().map(Vec::len), Some(2));
 
-    // Nobody enforces it without a certificate; a certificate of elsewhere is none.
+    // Nobody enforces it without a certificate; a foreign one is refused.
     let enforce = "cluster mtls set-enforcement --level cluster";
     let refused = refusal(&single(&region, &admin, enforce).output());
     assert!(refused.contains("client certificate"), "{refused}");

@@ -56,7 +56,7 @@ fn admins_change_users_together_from_the_day_that_they_set_a_quorum() {
     assert_eq!(one, REQUIRED);
     second.approve(&region, &token);
     let other = "user delete --username admin3 --role admin";
-    // A token of another login, even of the same admin, is none.
+    // A token of another login, even of the same admin, is refused.
     let elsewhere = single(&region, &first.user, &format!("{create} --approval {path}")).output();
     assert!(refusal(&elsewhere).starts_with(REQUIRED));
     let created = session.run(&format!("{create} --approval {path}"));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::common::model::Rng;
 
-/// What a write may be torn at.
+/// The unit at which a write may be torn.
 const SECTOR_BYTES: usize = 512;
 const PAGE_BYTES: usize = 4096;
 
@@ -18,9 +18,9 @@ enum Unsynced {
 /// One file.
 #[derive(Default)]
 struct File {
-    /// What a reader sees; `None` where it was deleted.
+    /// The visible content; `None` if it was deleted.
     seen: Option<Vec<u8>>,
-    /// What is there after a power loss, at least; `None` where its name is not durable.
+    /// The content that surely survives a power loss; `None` if its name is not durable.
     durable: Option<Vec<u8>>,
     unsynced: Vec<Unsynced>,
 }
@@ -34,7 +34,7 @@ enum Loss {
     Nothing,
     /// Each write is there or not.
     Writes,
-    /// Each part of so many bytes is there or not.
+    /// Each part of this many bytes is there or not.
     Parts(usize),
     /// The first writes are there, the next one in part, the others not.
     Tail,
@@ -44,7 +44,7 @@ enum Loss {
 pub(crate) struct Disk {
     files: BTreeMap<String, File>,
     rng: Rng,
-    /// After so many changes the power goes.
+    /// After this many changes the power goes.
     power_for: Option<u64>,
     /// Whether the power is gone: nothing can be read or written.
     dead: bool,
@@ -61,7 +61,7 @@ impl Disk {
         Self { files: BTreeMap::new(), rng, power_for: None, dead: false, syncs: 0 }
     }
 
-    /// The power goes after so many changes.
+    /// The power goes after this many changes.
     pub(crate) fn power_for(&mut self, changes: u64) {
         self.power_for = Some(changes);
     }
@@ -103,13 +103,13 @@ impl Disk {
         self.files.get(name).is_some_and(|file| file.seen.is_some())
     }
 
-    /// Makes a file where it is missing: with a durable name, where the caller has seen to that.
+    /// Makes a file if it is missing: with a durable name, if the caller has seen to that.
     pub(crate) fn create(&mut self, name: &str, durable: bool) -> Result<(), Dead> {
         self.alive()?;
         let file = self.files.entry(name.to_owned()).or_default();
         if file.seen.is_none() {
             file.seen = Some(Vec::new());
-            // Where an old file of the name may come back, it is empty now or will be.
+            // If an old file of the name may come back, it is empty now or will be.
             file.unsynced = vec![Unsynced::Truncate { length: 0 }];
         }
         if durable && file.durable.is_none() {
@@ -145,8 +145,8 @@ impl Disk {
         self.unsynced(name, Unsynced::Truncate { length })
     }
 
-    /// What was done to a file is durable. With a new file its folder is synced too, as SQLite does on
-    /// Linux: names that were deleted do not come back.
+    /// Makes a file's changes durable. With a new file its folder is synced too, as SQLite does on Linux: names that
+    /// were deleted do not come back.
     pub(crate) fn sync(&mut self, name: &str) -> Result<(), Dead> {
         // A sync that the power interrupts has synced nothing for certain.
         self.change()?;
@@ -194,7 +194,7 @@ impl Unsynced {
     }
 }
 
-/// Writes into a content, which grows by zeros where it is too short.
+/// Writes into a content, which grows by zeros if it is too short.
 fn put(content: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
     let end = offset + bytes.len();
     if content.len() < end {

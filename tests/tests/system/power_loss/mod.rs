@@ -1,6 +1,6 @@
-//! Power losses: a store on a disk that loses what was not synced, whole, by pages or by sectors, at
-//! any moment, also while the HSM starts. What `commit` acknowledged is there afterwards, what was
-//! under way is there whole or not at all, and nothing looks tampered with.
+//! Power losses: a store on a disk that loses what was not synced, whole, by pages or by sectors, at any moment, also
+//! while the HSM starts. An acknowledged commit is there afterwards, an unfinished one is there whole or not at all,
+//! and nothing looks tampered with.
 //!
 //! Batches and losses follow from a seed, which a failure names. The store's own keys do not, so that
 //! the same seed may write its pages in another order.
@@ -27,7 +27,7 @@ const LOSSES: u64 = 16;
 /// Changes of the disk that a start of the HSM takes, and some transactions more.
 const CHANGES_MAX: u64 = 140;
 
-/// What was done and survived.
+/// Counts of operations and survived losses.
 #[derive(Debug, Default)]
 struct Counts {
     transactions: u64,

@@ -24,7 +24,7 @@ pub(crate) struct Device {
     shared: Mutex<HashMap<String, Shared>>,
 }
 
-/// What the connections to one file share.
+/// The state that the connections to one file share.
 #[derive(Default)]
 struct Shared {
     /// The lock of each handle.
@@ -155,7 +155,7 @@ unsafe extern "C" fn authorize(
     if ignored { ffi::SQLITE_IGNORE } else { ffi::SQLITE_OK }
 }
 
-/// The device and the name of a path, where one is under its folder.
+/// The device and the name of a path, if one is under its folder.
 ///
 /// # Safety
 /// `path` is null or a string that ends with a zero byte.
@@ -407,7 +407,7 @@ unsafe extern "C" fn sector_size(_: *mut ffi::sqlite3_file) -> c_int {
     4096
 }
 
-/// What SQLite says of a file on Linux: a write changes no byte beside it.
+/// As in SQLite on Linux: a write changes no byte beside it.
 unsafe extern "C" fn device_characteristics(_: *mut ffi::sqlite3_file) -> c_int {
     ffi::SQLITE_IOCAP_POWERSAFE_OVERWRITE
 }

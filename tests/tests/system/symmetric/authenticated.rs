@@ -10,7 +10,7 @@ enum Aead {
     Ccm,
 }
 
-/// What the parameter says beside the nonce.
+/// The parameter's fields other than the nonce.
 #[derive(Clone, Copy)]
 struct Said<'a> {
     generator: CK_GENERATOR_FUNCTION,

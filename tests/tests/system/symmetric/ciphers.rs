@@ -220,7 +220,7 @@ fn a_wrong_parameter_is_refused_at_the_beginning() {
     }
     let public = [attribute(CKA_MODULUS_BITS, &(2048 as CK_ULONG))];
     let pair = module.pair(session, CKM_RSA_PKCS_KEY_PAIR_GEN, &public, &[]).expect("a pair");
-    // What 256 bytes have no room for, and hashes that nobody knows.
+    // Salts too long for 256 bytes, and hashes that nobody knows.
     for (hash, mgf, salt) in [
         (CKM_SHA256, CKG_MGF1_SHA256, 256 - 32 - 2 + 1),
         (CKM_SHA256, 99, 32),

@@ -8,7 +8,7 @@ use super::governing;
 use super::shape::assert_shape;
 
 static TYPED: Typed = Typed::none();
-/// What others type: it takes two clusters, a second factor, or a session that goes on.
+/// Commands that other tests run, because they need two clusters, a second factor, or a session that goes on.
 const ELSEWHERE: [(&str, &str); 6] = [
     ("cluster join approve", "system/cluster_joining.rs"),
     ("key replicate", "../clients/control/clones.py"),
@@ -47,7 +47,7 @@ impl Cli<'_> {
         output["data"].clone()
     }
 
-    /// What a command that fails says.
+    /// A failed command's message.
     pub(crate) fn fails(&self, line: &str) -> String {
         let output = self.program(line).output();
         assert_eq!(output.status.code(), Some(1), "{line}");
@@ -78,7 +78,7 @@ fn each_command_prints_what_the_guide_shows() {
     TYPED.is_all_of("cloudhsm-cli-commands.md", "## ", &ELSEWHERE);
 }
 
-/// What CloudHSM's keys do not have: policies, tags and versions.
+/// Features that CloudHSM lacks: policies, tags and versions.
 fn rules(user: &Cli) {
     user.run(
         "key generate-symmetric aes --label ruled --key-length-bytes 16 --attributes wrap=true \
@@ -168,7 +168,7 @@ fn ml_dsa(user: &Cli) {
     assert_shape(&verified, r#"{"message": "Signature verified successfully"}"#);
     assert_eq!(user.fails(&format!("{verify} --data YWJj")), "Signature verification failed");
 
-    // Of a mu that was made elsewhere.
+    // Sign a mu that was made elsewhere.
     let mu = "A".repeat(86) + "==";
     let signed = user
         .run(&format!("crypto sign ml-dsa {filter}-private --data-type external-mu --data {mu}"));
@@ -299,7 +299,7 @@ fn import(user: &Cli) {
             }}"#
             ),
         );
-        // What another signed, the imported key verifies.
+        // The imported key verifies another's signature.
         let data = scratch.write("import-data", "signed elsewhere");
         let signature = scratch.file("import-signature");
         program("openssl")
@@ -470,7 +470,7 @@ fn wrapping(user: &Cli) {
         assert_eq!(back["key"]["attributes"]["key-type"], key_type);
     }
 
-    // What may not leave does not, and the wrong key opens nothing.
+    // An unextractable key stays inside, and the wrong key opens nothing.
     user.run(
         "key generate-symmetric aes --label stays --key-length-bytes 16 --attributes \
          extractable=false",

@@ -22,7 +22,7 @@ impl Typed {
     /// the ones that another test types, whose file must have the command's last word.
     ///
     /// # Panics
-    /// Where one was not.
+    /// If one was not.
     pub(crate) fn is_all_of(&self, page: &str, mark: &str, elsewhere: &[(&str, &str)]) {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
         let read = |path: &str| {

@@ -23,7 +23,7 @@ impl Kmu<'_> {
         (String::from_utf8(output.stdout).expect("UTF-8"), output.status.success())
     }
 
-    /// What a session prints in which all goes well.
+    /// The output of a successful session.
     fn good(&self, lines: &str) -> String {
         let (text, good) = self.session(lines);
         assert!(good, "{lines}\n{text}");

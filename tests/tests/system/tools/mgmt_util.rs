@@ -19,7 +19,7 @@ fn session(region: &Region, lines: &str) -> (String, bool) {
     (text, output.status.success())
 }
 
-/// The same, where all must go well.
+/// The same for a session that must succeed.
 fn good(region: &Region, lines: &str) -> String {
     let (text, good) = session(region, lines);
     assert!(good, "{text}");
@@ -288,7 +288,7 @@ fn second_factor(region: &Region) {
     first.says(&login, "Enter filename:");
     fill_in(&folder, "officer4", &file);
     first.says("", "loginHSM success");
-    // A signature of before is none now.
+    // An earlier signature is refused now.
     first.says("logoutHSM", "logoutHSM success");
     first.says(&login, "Enter filename:");
     first.fails_to_log_in("");
@@ -316,7 +316,7 @@ fn fill_in(folder: &Path, name: &str, file: &Path) {
     std::fs::write(file, data.to_string()).expect("a file");
 }
 
-/// What AWS's users read in CloudWatch.
+/// The logs that AWS's users read in CloudWatch.
 fn audit_logs(region: &Region, officer: &str, on_all: &dyn Fn(&str) -> Vec<String>) {
     let folder = region.scratch.file("logs");
     let text = good(region, &format!("{officer}getAuditLogs {}\nquit\n", folder.display()));
@@ -337,8 +337,8 @@ fn audit_logs(region: &Region, officer: &str, on_all: &dyn Fn(&str) -> Vec<Strin
     }
 }
 
-/// CloudHSM User Guide (2023), "Using CloudHSM Management Utility (CMU) to manage quorum
-/// authentication": keys are registered, a value is set, and a user is made with two officers' word.
+/// CloudHSM User Guide (2023), "Using CloudHSM Management Utility (CMU) to manage quorum authentication": keys are
+/// registered, a value is set, and a user is made with two officers' approval.
 fn quorum(region: &Region, on_all: &dyn Fn(&str) -> Vec<String>) {
     let folder = region.scratch.file("quorum");
     std::fs::create_dir(&folder).expect("a folder");

@@ -8,7 +8,7 @@ use serde_json::Value;
 /// number.
 ///
 /// # Panics
-/// Where it has not.
+/// If it has not.
 pub(crate) fn assert_shape(actual: &Value, documented: &str) {
     let wanted: Value = serde_json::from_str(documented).expect("the documented form is JSON");
     if let Err(at) = matches(actual, &wanted, "data") {
@@ -19,7 +19,7 @@ pub(crate) fn assert_shape(actual: &Value, documented: &str) {
 /// Asserts that all parts are in the text, in this order.
 ///
 /// # Panics
-/// Where one is not.
+/// If one is not.
 pub(crate) fn has(text: &str, parts: &[&str]) {
     let mut rest = text;
     for part in parts {

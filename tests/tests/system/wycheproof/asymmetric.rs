@@ -499,7 +499,7 @@ fn ml_kem(caller: &Caller<'_>) -> Row {
                         row.skip(NO_SEED);
                         continue;
                     };
-                    // Which secret comes out is random here; that the key is taken is not.
+                    // The secret is random, so check only that the key is accepted.
                     let public = [attribute(CKA_PARAMETER_SET, &set), bytes(CKA_VALUE, public)];
                     let key = caller.key(CKO_PUBLIC_KEY, CKK_ML_KEM, &public);
                     row.judge("mlkem_encaps", test.tc_id, test.result, key.is_some());

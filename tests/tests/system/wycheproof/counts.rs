@@ -1,4 +1,4 @@
-//! What became of Wycheproof's vectors, as `docs/assurance.md` has it.
+//! The results of Wycheproof's vectors, as `docs/assurance.md` has it.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -6,8 +6,8 @@ use std::path::Path;
 
 use wycheproof::TestResult;
 
-/// Holds the counts against the table between the marks of this name in `docs/assurance.md`, or writes it
-/// anew where `STRONGROOM_BLESS` is set.
+/// Compares the counts with the table between the marks of this name in `docs/assurance.md`, or rewrites it if
+/// `STRONGROOM_BLESS` is set.
 pub(crate) fn compare(name: &str, rows: &[(&'static str, Row)]) {
     let text = table(rows);
     println!("{text}");
@@ -27,7 +27,7 @@ pub(crate) fn compare(name: &str, rows: &[(&'static str, Row)]) {
     }
 }
 
-/// What became of one file's vectors.
+/// One file's results.
 #[derive(Default)]
 pub(crate) struct Row {
     valid: usize,

@@ -1,9 +1,9 @@
 //! Google's Wycheproof vectors through the C ABI: every file whose algorithm is offered, on a token of
 //! personality `token` with its own HSM.
 //!
-//! A vector is decided when the module gave a verdict and the verdict was the vector's; each that was
-//! not decided is counted under the reason why. The counts stand in `docs/assurance.md`, which this test
-//! holds them against: `STRONGROOM_BLESS=1` writes them anew.
+//! A vector is decided when the module gave a verdict and the verdict was the vector's; each that was not decided is
+//! counted under the reason why. This test compares the counts with `docs/assurance.md`; `STRONGROOM_BLESS=1` rewrites
+//! them.
 
 use cryptoki_sys::*;
 use strongroom_tests::{Called, LocalToken, Module, USER_PIN, attribute, bytes, release};

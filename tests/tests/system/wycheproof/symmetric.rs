@@ -76,7 +76,7 @@ fn sealed(
     row
 }
 
-/// What a parameter is made of.
+/// A parameter's parts.
 struct Vector<'a> {
     nonce: &'a [u8],
     aad: &'a [u8],

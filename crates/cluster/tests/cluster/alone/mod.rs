@@ -22,8 +22,8 @@ pub(crate) struct Alone {
 }
 
 impl Alone {
-    /// Opens the folder's store, checks all of it, makes it a cluster where it is none, and waits until
-    /// the node leads itself.
+    /// Opens the folder's store, checks all of it, makes it a cluster if it is not one, and waits until the node leads
+    /// itself.
     pub(crate) fn open(
         folder: Folder,
         secrets: Arc<Secrets>,

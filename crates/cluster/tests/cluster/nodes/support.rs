@@ -23,7 +23,7 @@ use tokio::runtime::Runtime;
 
 use crate::common::{Owner, created, entry, new_key};
 
-/// Longer than anything here takes; nothing waits for it where all is well.
+/// Longer than anything here takes; nothing waits for it if all is well.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(5);
 
@@ -143,7 +143,7 @@ pub(crate) struct Hsm {
 pub(crate) struct Cluster {
     pub(crate) hsms: BTreeMap<u64, Hsm>,
     pub(crate) net: Arc<Net>,
-    /// What the provisioner remembers of disks.
+    /// The provisioner's notes of the disks.
     pub(crate) remembered: BTreeMap<u64, DiskPosition>,
     root: TempDir,
     secrets: ClusterSecrets,
@@ -256,7 +256,7 @@ impl Cluster {
         hsm.node = Some(node);
     }
 
-    /// Why a node may not go on as the member that it was.
+    /// Why a node must give up its membership.
     pub(crate) fn ended(&self, number: u64) -> Option<Ended> {
         *self.hsms[&number].watch.ended.lock().unwrap()
     }
@@ -333,7 +333,7 @@ impl Cluster {
         }
     }
 
-    /// The same, where it is a success.
+    /// The same, if it is a success.
     pub(crate) fn apply(&self, number: u64, entry: &Entry) -> Outcome {
         self.propose(number, entry).result.unwrap()
     }

@@ -1,4 +1,4 @@
-//! CloudTrail: events looked up, and what verifies the files that they are delivered in.
+//! CloudTrail: event look-up, and the keys that verify its files.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -13,7 +13,7 @@ use crate::history::{Attribute, Event, Lookup};
 use crate::trail::TRAIL;
 
 const PAGE_MAX: i64 = 50;
-/// The key has no end; a list wants one.
+/// The key never expires, but the API needs an end date.
 const YEARS_MS: u64 = 10 * 365 * 86_400_000;
 
 /// LookupEvents.
@@ -124,7 +124,7 @@ fn shape(event: &Event) -> Document {
         .done()
 }
 
-/// DescribeTrails: the one that there is.
+/// DescribeTrails: there is exactly one.
 pub(super) fn describe_trails(
     records: &Records,
     call: &Call<'_>,
@@ -152,7 +152,7 @@ pub(super) fn describe_trails(
     Ok(Members::default().with("trailList", Document::List(trails)).done())
 }
 
-/// ListPublicKeys: what verifies the digest files.
+/// ListPublicKeys: the key that verifies the digest files.
 pub(super) fn list_public_keys(
     records: &Records,
     call: &Call<'_>,

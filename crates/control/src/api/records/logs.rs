@@ -91,7 +91,7 @@ pub(super) fn describe_streams(
     }
     let mut streams = group.streams;
     streams.retain(|stream| prefix.is_none_or(|prefix| stream.hsm_id.starts_with(prefix)));
-    // Names of places in the order that is asked for, so that a page goes on behind the last one.
+    // Sort keys in the requested order, so that the next page starts after the last one.
     let mut named: Vec<(String, Stream)> = streams
         .into_iter()
         .map(|stream| {
@@ -123,8 +123,7 @@ pub(super) fn describe_streams(
     Ok(Members::default().with("logStreams", streams).text_if("nextToken", page.next).done())
 }
 
-/// GetLogEvents: a stream from either end. The token of a page's end leads to what is behind it, also
-/// where there is nothing yet.
+/// GetLogEvents: a stream from either end. A page's token leads to later records, even if there are none yet.
 pub(super) fn get_events(records: &Records, call: &Call<'_>, input: Input<'_>) -> Result<Document> {
     let group = group(records, call, input)?;
     let hsm_id = input.must_text("logStreamName")?;
@@ -145,9 +144,9 @@ pub(super) fn get_events(records: &Records, call: &Call<'_>, input: Input<'_>) -
     fit(&mut found, back);
     let (first, last) = match (found.first(), found.last()) {
         (Some(first), Some(last)) => (first.number, last.number),
-        // Nothing at all is there yet: all that comes is behind.
+        // The stream is empty, so all future records lie ahead.
         _ if number == i64::MAX => (0, 0),
-        // Nothing is there on this side; what comes is behind, what was is before.
+        // No records in this direction: new ones come after this number, old ones before it.
         _ if back => (number, number.saturating_sub(1)),
         _ => (number.saturating_add(1), number),
     };
@@ -159,7 +158,7 @@ pub(super) fn get_events(records: &Records, call: &Call<'_>, input: Input<'_>) -
         .done())
 }
 
-/// What a token of [`get_events`] says: whether it goes back, and from which record.
+/// Decodes a token of [`get_events`]: its direction and its record.
 fn position(token: &str) -> Option<(bool, i64)> {
     let (direction, number) = token.split_once('/')?;
     let back = match direction {
@@ -249,7 +248,7 @@ fn event(record: &LogRecord) -> Members {
         .with("ingestionTime", number(record.ingested_ms))
 }
 
-/// Leaves what a reply has room for, at least one: from the end where the way is back.
+/// Trims the records to fit a reply, keeping at least one. Going back, it keeps the last ones.
 fn fit(found: &mut Vec<LogRecord>, back: bool) {
     let mut bytes = 0;
     let mut has_room = |record: &&LogRecord| {
@@ -276,7 +275,7 @@ struct Group {
     streams: Vec<Stream>,
 }
 
-/// The group that an input names. Another account's is not told apart from none.
+/// The group that an input names. Another account's looks like a missing one.
 fn group(records: &Records, call: &Call<'_>, input: Input<'_>) -> Result<Group> {
     let name = match (input.text("logGroupName")?, input.text("logGroupIdentifier")?) {
         (Some(name), None) => name,

@@ -75,7 +75,7 @@ pub(super) fn list(records: &Records, call: &Call<'_>, input: Input<'_>) -> Resu
         .read(|db| Metered::of_account(db, &call.caller.account))
         .map_err(of_history)?;
     let since_ms = call.now_ms.saturating_sub(RECENT_MS);
-    // By what a page's token says of the last one.
+    // Keyed by the name that a page token uses.
     let mut found: BTreeMap<String, Listed<'_>> = BTreeMap::new();
     for hsm in metered.iter().filter(|hsm| recent.is_none() || hsm.last_ms >= since_ms) {
         let cluster = ("ClusterId", hsm.cluster_id.as_str());
@@ -223,7 +223,7 @@ pub(super) fn data(records: &Records, call: &Call<'_>, input: Input<'_>) -> Resu
         .done())
 }
 
-/// Which metric is asked for, and of what. One that is not there has no values, as at AWS.
+/// The requested metric and its HSM or cluster. An unknown one has no values, as at AWS.
 struct Source<'a> {
     name: &'a str,
     /// Its place in [`METRICS`].
@@ -254,7 +254,7 @@ impl<'a> Source<'a> {
         })
     }
 
-    /// What there is for each period, by its start.
+    /// The values of each period, by its start.
     fn read(
         &self,
         records: &Records,
@@ -306,7 +306,7 @@ impl<'a> Source<'a> {
     }
 }
 
-/// What is told of the values of a period.
+/// A statistic over a period's values.
 #[derive(Clone, Copy)]
 enum Statistic {
     SampleCount,
@@ -339,7 +339,7 @@ impl Statistic {
     }
 }
 
-/// From when to when, in periods.
+/// A time range and its period.
 #[derive(Clone, Copy)]
 struct Span {
     from_ms: u64,
@@ -357,7 +357,7 @@ impl Span {
             ));
         }
         let period = period.natural("Period")?.ok_or_else(|| missing("Period"))?;
-        // The finest that there is here, as for all metrics of AWS's own services.
+        // A minute is the finest period, as for AWS's own metrics.
         let is_whole = period > 0 && period % 60 == 0 && period <= 86_400;
         if !is_whole && ![1, 5, 10, 20, 30].contains(&period) {
             return Err(ApiError::invalid("The parameter Period must be a multiple of 60."));
@@ -372,7 +372,7 @@ impl Span {
     }
 }
 
-/// Names, and values where a filter has them.
+/// Names, and values if a filter has them.
 fn dimensions(input: Input<'_>, max: usize) -> Result<Vec<(&str, Option<&str>)>> {
     let given = input.list("Dimensions", 0..=max)?.unwrap_or_default().iter().map(Input::of);
     given.map(|one| Ok((one.must_text("Name")?, one.text("Value")?))).collect()

@@ -1,7 +1,7 @@
-//! What the region remembers, as AWS's services tell it: CloudTrail its events, CloudWatch Logs the audit
-//! logs of the HSMs, CloudWatch their metrics.
+//! The region's history through AWS's services: events in CloudTrail, audit logs in CloudWatch Logs, and metrics in
+//! CloudWatch.
 //!
-//! All of it is only read here, by any access key of the account that it belongs to.
+//! These operations only read. Any access key of the owning account may call them.
 
 mod events;
 mod logs;
@@ -21,7 +21,7 @@ use crate::region_file::RegionFile;
 use crate::state::State;
 use crate::trail::Delivery;
 
-/// What answers calls of the services beside CloudHSM.
+/// Answers calls to the services other than CloudHSM.
 pub(crate) struct Records {
     pub(crate) state: Arc<State>,
     pub(crate) file: Arc<RegionFile>,
@@ -31,8 +31,7 @@ pub(crate) struct Records {
 
 type Answering = fn(&Records, &Call<'_>, Input<'_>) -> Result<Document>;
 
-/// The operations that there are, and whether CloudTrail counts a call as a look at data, which has no
-/// event: programs that watch make them all the time.
+/// The operations, and whether each counts as a data read. Those get no event, because monitors make them constantly.
 const LOOKS: [(Service, &str, Answering, bool); 11] = [
     (Service::CloudTrail, "DescribeTrails", events::describe_trails, false),
     (Service::CloudTrail, "ListPublicKeys", events::list_public_keys, false),
@@ -47,7 +46,7 @@ const LOOKS: [(Service, &str, Answering, bool); 11] = [
     (Service::Sts, "GetCallerIdentity", caller_identity, false),
 ];
 
-/// What a call does, for the trail.
+/// A call's effect, for the trail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     Changes,
@@ -56,7 +55,7 @@ pub(crate) enum Effect {
     Unrecorded,
 }
 
-/// What an operation does.
+/// An operation's effect.
 pub(crate) fn effect(service: Service, operation: &str) -> Effect {
     if service == Service::CloudHsm {
         return match OPERATIONS.iter().find(|(name, _)| *name == operation) {
@@ -96,7 +95,7 @@ fn caller_identity(_: &Records, call: &Call<'_>, _: Input<'_>) -> Result<Documen
     Ok(identity.text("Account", caller.account.as_str()).done())
 }
 
-/// A refusal that all services have, by the name that this one has for it.
+/// Renames a common error for this service.
 fn in_words_of(service: Service, error: ApiError) -> ApiError {
     let code = match (service, error.code) {
         (Service::CloudTrail, Code::InvalidRequest) => {

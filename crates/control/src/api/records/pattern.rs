@@ -4,7 +4,7 @@
 //! "Filter pattern syntax for metric filters, subscription filters, filter log events, and Live Tail" in
 //! AWS's guide: "Filter patterns are case sensitive."
 
-/// What a record must have.
+/// A parsed filter pattern.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Pattern {
     all: Vec<String>,
@@ -16,7 +16,7 @@ pub(super) struct Pattern {
 
 impl Pattern {
     /// # Errors
-    /// What is wrong with it, in words.
+    /// The reason why it is malformed.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let mut pattern = Self::default();
@@ -59,16 +59,15 @@ impl Pattern {
     }
 }
 
-/// The first term of a text, and what is behind it.
+/// The first term of a text, and the rest.
 fn term(text: &str) -> Result<(String, &str), String> {
     let Some(quoted) = text.strip_prefix('"') else {
         let end = text.find(char::is_whitespace).unwrap_or(text.len());
         let (term, behind) = text.split_at(end);
         let plain = |c: char| c.is_alphanumeric() || c == '_';
         if term.is_empty() || !term.chars().all(plain) {
-            return Err(
-                "a term with characters other than letters, digits and _ must be in \"\"".to_owned()
-            );
+            return Err("a term with characters other than letters, digits and _ must be in \"\""
+                .to_owned());
         }
         return Ok((term.to_owned(), behind));
     };

@@ -231,7 +231,7 @@ fn a_backup_is_shared_with_whom_its_policy_names() {
     assert!(text(&world.ok("GetResourcePolicy", &of), &["Policy"]).contains("444455556666"));
     assert_eq!(shared().len(), 1);
     assert!(list(&other("DescribeBackups", "{}").unwrap(), "Backups").is_empty());
-    // By the id alone it is nobody's but its owner's.
+    // Only its owner can name it by id alone.
     assert_eq!(other("CreateCluster", &theirs(&backup)).unwrap_err().code, Code::ResourceNotFound);
     other("CreateCluster", &theirs(&arn)).unwrap();
     for operation in ["DeleteBackup", "RestoreBackup"] {
@@ -266,7 +266,7 @@ fn a_copy_in_another_region_is_a_backup_of_its_own() {
     assert_eq!(text(&found[0], &["BackupState"]), "READY");
     assert_eq!(text(&found[0], &["SourceCluster"]), cluster);
     assert_eq!(text(&list(&found[0], "TagList")[0], &["Key"]), "site");
-    // It can be restored there, though the cluster is none of that region's.
+    // It can be restored there, though the cluster is not in that region.
     let id = text(&found[0], &["BackupId"]);
     assert_ne!(id, backup);
     west.ok("CreateCluster", &from(&id, ""));

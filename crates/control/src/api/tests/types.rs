@@ -1,4 +1,4 @@
-//! What a cluster is made of: its networks and its HSM type.
+//! A cluster's networks and HSM type.
 
 use super::*;
 
@@ -23,7 +23,7 @@ fn the_hsm_type_changes_and_can_be_had_back_for_a_day() {
     let world = World::new();
     let (cluster, _) = world.active();
     let change = |to: &str| format!(r#"{{"ClusterId":"{cluster}","HsmType":"{to}"}}"#);
-    // Of another mode.
+    // A type of another mode.
     assert_eq!(world.fails("ModifyCluster", &change("hsm2f.medium")), Code::InvalidRequest);
     let out = world.ok("ModifyCluster", &change("hsm2m.large"));
     assert_eq!(text(&out, &["Cluster", "State"]), "MODIFY_IN_PROGRESS");

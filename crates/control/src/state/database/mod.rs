@@ -1,7 +1,7 @@
 //! The database behind the state: SQLite in a file, or PostgreSQL by its URL.
 //!
-//! Statements are written once, in the words that both know, with `?1`, `?2`, … for values. Numbers are of 64
-//! bits and truth is 0 or 1 in both.
+//! Statements are written once, in SQL that both know, with `?1`, `?2`, … for values. Numbers are of 64 bits and
+//! booleans are 0 or 1 in both.
 
 mod postgres;
 mod postgres_session;
@@ -13,14 +13,14 @@ use rusqlite::types::{ToSqlOutput, ValueRef};
 pub(super) use self::postgres::Postgres;
 pub(crate) use self::postgres::PostgresSettings;
 
-/// Why the state is neither read nor written.
+/// A database error.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DatabaseError {
-    /// The file's.
+    /// An SQLite error.
     #[error(transparent)]
     Sqlite(#[from] rusqlite::Error),
-    /// The server's, or of the way to it.
+    /// An error of the server or the connection.
     #[error("PostgreSQL: {}", words(.0))]
     Postgres(#[from] tokio_postgres::Error),
     /// Another session holds the lock.
@@ -41,7 +41,7 @@ pub enum DatabaseError {
     },
 }
 
-/// An error with its causes: PostgreSQL's own words are only there.
+/// An error with its causes: PostgreSQL's own message is only there.
 fn words(error: &dyn std::error::Error) -> String {
     match error.source() {
         Some(cause) => format!("{error}: {}", words(cause)),
@@ -58,7 +58,7 @@ pub(super) enum Database {
 }
 
 impl Database {
-    /// The file, made where it is missing.
+    /// The file, made if it is missing.
     pub(super) fn in_file(connection: rusqlite::Connection) -> Result<Self> {
         connection.pragma_update(None, "journal_mode", "WAL")?;
         connection.pragma_update(None, "synchronous", "FULL")?;
@@ -76,7 +76,7 @@ impl Database {
     }
 }
 
-/// All or nothing of some statements: nothing, where it is dropped.
+/// A transaction. Dropping it rolls back.
 pub(crate) enum Transaction<'a> {
     Sqlite(rusqlite::Transaction<'a>),
     Postgres(postgres::Transaction<'a>),
@@ -133,7 +133,7 @@ impl Transaction<'_> {
         Ok(found)
     }
 
-    /// The first row of a query, where there is one.
+    /// The first row of a query, if there is one.
     pub(super) fn first<T>(
         &self,
         query: &str,
@@ -158,10 +158,10 @@ impl Transaction<'_> {
         }
     }
 
-    /// After rows that came with their numbers: the next one gets a new one.
+    /// After rows were inserted with their ids, moves the sequence past them.
     pub(super) fn renumber(&self, table: &str, column: &str) -> Result<()> {
         match self {
-            // It has seen them.
+            // SQLite does that itself.
             Self::Sqlite(_) => Ok(()),
             Self::Postgres(transaction) => transaction.renumber(table, column),
         }
@@ -182,7 +182,7 @@ impl Transaction<'_> {
     }
 }
 
-/// What a column has.
+/// A column's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Value {
     Null,
@@ -286,13 +286,13 @@ pub(super) use values;
 pub(crate) struct Row(Vec<Value>);
 
 impl Row {
-    /// What a column has, counted from 0.
+    /// A column's value, counted from 0.
     pub(super) fn get<T: Column>(&self, column: usize) -> Result<T> {
         let found = self.0.get(column).and_then(T::of);
         found.ok_or_else(|| self.unknown(column))
     }
 
-    /// What stands for the text of a column.
+    /// Parses a text column.
     pub(super) fn known<T>(
         &self,
         column: usize,
@@ -302,7 +302,7 @@ impl Row {
         parse(&text).ok_or_else(|| self.unknown(column))
     }
 
-    /// The same of a column that may have nothing.
+    /// The same for a nullable column.
     pub(super) fn known_if<T>(
         &self,
         column: usize,
@@ -314,7 +314,7 @@ impl Row {
         }
     }
 
-    /// All it has.
+    /// All its values.
     pub(super) fn all(&self) -> Vec<Value> {
         self.0.clone()
     }
@@ -324,7 +324,7 @@ impl Row {
     }
 }
 
-/// What a column's value is read as.
+/// A type that a column can be read as.
 pub(super) trait Column: Sized {
     fn of(value: &Value) -> Option<Self>;
 }

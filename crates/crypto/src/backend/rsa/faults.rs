@@ -18,7 +18,7 @@ fn part(key: &RsaKey, part: Part) -> BigUint {
     number(key.part(part).expect("a private key").as_bytes())
 }
 
-/// The same key, but for what it does modulo the first prime.
+/// The same key, with a fault modulo the first prime.
 fn with_a_fault(key: &RsaKey) -> RsaKey {
     let owned = |value: &BigUint| bn::number(&value.to_bytes_be()).expect("memory").into_raw();
     let (n, e) = (key.modulus().expect("memory"), key.public_exponent().expect("memory"));
@@ -38,7 +38,7 @@ fn with_a_fault(key: &RsaKey) -> RsaKey {
     }
 }
 
-/// What a key that verifies nothing would sign.
+/// The signature that an unchecked implementation would return.
 fn unverified(key: &RsaKey, padded: &BigUint, exponent_1: &BigUint) -> BigUint {
     let (p, q) = (part(key, Part::Prime1), part(key, Part::Prime2));
     let modulo_p = padded.modpow(exponent_1, &p);

@@ -141,8 +141,7 @@ fn fast_sets_give_the_known_signatures() {
     check(&[SlhDsaSet::Shake128f, SlhDsaSet::Shake192f, SlhDsaSet::Shake256f], 2);
 }
 
-/// A connection's thread has 512 KiB (`crates/hsm/src/listener.rs`), of which this leaves a quarter to what
-/// calls.
+/// A connection's thread has 512 KiB (`crates/hsm/src/listener.rs`), of which this leaves a quarter to the callers.
 #[test]
 fn the_largest_signature_fits_a_connections_stack() {
     let work = || {
@@ -172,7 +171,7 @@ fn keys_are_kept_wrapped_and_told_and_a_wrong_root_is_refused() {
         let (found, back) = SlhDsaKey::from_spki(&key.to_spki()).expect("its own");
         assert_eq!((found, back.public()), (*set, key.public()));
         assert_eq!(back.private().err(), Some(Failed), "a public key");
-        // What takes a while, of the fast ones.
+        // Run the slow checks only on the fast sets.
         if set.private_bytes() == 64 && format!("{set:?}").ends_with('f') {
             let (found, back) = SlhDsaKey::from_pkcs8(der.as_bytes()).expect("its own");
             assert_eq!((found, back.public()), (*set, key.public()));

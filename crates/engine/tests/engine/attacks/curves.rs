@@ -71,7 +71,7 @@ fn small_points() -> [(u64, Point); 2] {
     let p = hex(P);
     // On y² = x³ - 3x + b a point with y = 0 has order 2, whatever b that makes.
     let two = Some((number_of(5), number_of(0)));
-    // One has order 3 where 3x⁴ - 18x² + 12bx - 9 = 0. Any x gives a b, and every other b a point.
+    // One has order 3 if 3x⁴ - 18x² + 12bx - 9 = 0. Any x gives a b, and every other b a point.
     let three = (2u64..).map(number_of).find_map(|x| {
         let x2 = &x * &x % &p;
         let rest = minus(&(number_of(9) + number_of(18) * &x2), &(number_of(3) * &x2 * &x2), &p);
@@ -125,7 +125,7 @@ fn points_of_other_curves_are_refused_for_they_tell_the_key_bit_by_bit() {
             assert_eq!(multiply(&number_of(order), &point), None, "the point has order {order}");
             assert_eq!(ecdh(private, &point), Err(CKR_MECHANISM_PARAM_INVALID));
 
-            // An HSM that computes with it answers, or fails where the key is a multiple of the order.
+            // An HSM that computes with it answers, or fails if the key is a multiple of the order.
             let secret = BigUint::from_bytes_be(scalar);
             let answers = multiply(&secret, &point).is_some();
             assert_eq!(answers, &secret % order != number_of(0), "the key modulo {order} is told");

@@ -59,7 +59,7 @@ fn a_key_that_wants_a_trusted_one_is_not_wrapped_and_decrypted() {
     });
 }
 
-/// What the manual says: an extractable key that does not want a trusted one is its owner's to take.
+/// As the manual says, an extractable key that does not want a trusted one is its owner's to take.
 #[test]
 fn an_extractable_key_is_taken_by_its_owner() {
     let hsm = Hsm::active();
@@ -185,7 +185,7 @@ fn what_left_under_a_trusted_key_comes_back_no_weaker() {
         let back = reimport(&mut alice, &hsm, &open)?;
         alice.attribute(back, CKA_VALUE)
     });
-    // Nor where the template says nothing, and the way out is another key.
+    // Nor if the template says nothing, and the way out is another key.
     is_refused_only_by(Guard::Inheritance, CKR_KEY_NOT_WRAPPABLE, || {
         let hsm = Hsm::active();
         let mut alice = hsm.alice();
@@ -288,8 +288,8 @@ fn another_users_handles_are_of_no_use() {
     }
 }
 
-/// Of a key of one byte all values can be tried, of one of two bytes the second, and so on. Here the
-/// test plays the HSM that derives such keys: it makes them of a secret that it may read.
+/// An attacker can brute-force a one-byte key, then the second byte of a two-byte key, and so on. Here the test plays
+/// the HSM that derives such keys: it makes them of a secret that it may read.
 #[test]
 fn short_derived_keys_would_tell_a_secret_byte_by_byte() {
     let hsm = Hsm::token();

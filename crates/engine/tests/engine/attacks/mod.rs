@@ -1,9 +1,9 @@
 //! The known attacks on PKCS#11 tokens, each run twice: against the product, which refuses, and against
 //! one without the guard, where the attack must succeed, or the test would prove nothing.
 //!
-//! A guard of the vault's is taken away by `strongroom_vault::guard`. Where a guard is in the backend's
-//! arithmetic, the test itself plays the HSM that lacks it, out of what the product computes. Which
-//! attacks there are, and what an application has to do, is in `docs/manual/attacks.md`.
+//! `strongroom_vault::guard` switches off a vault guard. If a guard is in the backend's arithmetic, the test itself
+//! plays the HSM that lacks it, out of what the product computes. `docs/manual/attacks.md` lists the attacks and an
+//! application's duties.
 
 mod curves;
 mod extraction;

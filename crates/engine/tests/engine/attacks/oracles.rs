@@ -1,6 +1,6 @@
-//! Ciphertexts that an HSM decrypts for who may not: by the padding (Vaudenay, EUROCRYPT 2002; Bardou and
-//! others, "Efficient Padding Oracle Attacks on Cryptographic Hardware", CRYPTO 2012), by a nonce that
-//! comes twice, by a tag that can be guessed (Ferguson, "Authentication weaknesses in GCM", 2005).
+//! Decryption without permission: by the padding (Vaudenay, EUROCRYPT 2002; Bardou and others, "Efficient Padding
+//! Oracle Attacks on Cryptographic Hardware", CRYPTO 2012), by a nonce that comes twice, by a tag that can be guessed
+//! (Ferguson, "Authentication weaknesses in GCM", 2005).
 
 use strongroom_wire::message::GcmParameter;
 
@@ -29,7 +29,7 @@ fn padding_is_right(
     }
 }
 
-/// What a block decrypts to, before the chaining, by Vaudenay's attack.
+/// A block's plaintext, before the chaining, by Vaudenay's attack.
 fn decrypt_block(client: &mut Client, key: u64, block: &[u8]) -> Result<[u8; 16], u64> {
     let mut plain = [0u8; 16];
     for place in (0..16).rev() {
@@ -74,7 +74,7 @@ fn unwrapping_by_cbc_is_no_padding_oracle() {
     });
 }
 
-/// What is authenticated has one code for whatever was altered.
+/// An authenticated wrap has one error code for any alteration.
 #[test]
 fn authenticated_wraps_tell_nothing_of_what_was_altered() {
     let hsm = Hsm::active();

@@ -40,8 +40,8 @@ fn question(ciphertext: &[u8], factor: &BigUint, n: &BigUint) -> Vec<u8> {
     padded(&(BigUint::from_bytes_be(ciphertext) * factor % n))
 }
 
-/// Bleichenbacher's attack: the padded message, where `is_padded` tells of each factor whether the message
-/// times it begins with 00 02. Gives up where the answers contradict each other.
+/// Bleichenbacher's attack: the padded message, if `is_padded` tells of each factor whether the message times it begins
+/// with 00 02. Gives up if the answers contradict each other.
 fn bleichenbacher(n: &BigUint, mut is_padded: impl FnMut(&BigUint) -> bool) -> Option<BigUint> {
     let b = BigUint::from(1u8) << (8 * (BYTES - 2));
     let (two_b, three_b) = (&b * 2u8, &b * 3u8);
@@ -139,8 +139,8 @@ fn pkcs1_padding_is_not_told_of() {
     assert!(statuses.is_subset(&BTreeSet::from([None, Some(CKR_WRAPPED_KEY_LEN_RANGE)])));
 }
 
-/// Manger's attack: the padded message, where `is_short` tells of each factor whether the message times it
-/// begins with 00. `None` where the answers contradict each other.
+/// Manger's attack: the padded message, if `is_short` tells of each factor whether the message times it begins with 00.
+/// `None` if the answers contradict each other.
 fn manger(n: &BigUint, mut is_short: impl FnMut(&BigUint) -> bool) -> Option<BigUint> {
     let b = BigUint::from(1u8) << (8 * (BYTES - 1));
     let mut double = BigUint::from(2u8);
@@ -228,7 +228,7 @@ fn exponents_that_encrypt_nothing_are_refused() {
         assert_eq!(user.refused(weak), CKR_ATTRIBUTE_VALUE_INVALID, "{exponent:?}");
     }
 
-    // What an HSM would wrap by such a key: the padded canary, to the power of one.
+    // An HSM's output under such a key: the padded canary, to the power of one.
     let ciphertext = user.bytes(encrypt(public, mechanism(CKM_RSA_PKCS), &CANARY));
     let raw = user.bytes(decrypt(private, mechanism(CKM_RSA_X_509), &ciphertext));
     let wrapped = BigUint::from_bytes_be(&raw).modpow(&BigUint::from(1u8), &n);

@@ -1,4 +1,4 @@
-//! What the tests of the store and of replication share: entries that set a cluster up.
+//! Shared by the tests of the store and of replication: entries that set a cluster up.
 
 // Each test uses some of it.
 #![allow(dead_code)]
@@ -112,7 +112,7 @@ pub(crate) fn new_object(owner: Owner, label: &str) -> NewObject {
     NewObject { id: ObjectId(id), owner: owner.user, meta, blob: blob_of(label) }
 }
 
-/// What stands for the sealed body of an object of this label.
+/// A stand-in for the sealed body of an object of this label.
 pub(crate) fn blob_of(label: &str) -> Vec<u8> {
     format!("{CANARY} sealed body of {label}").into_bytes()
 }

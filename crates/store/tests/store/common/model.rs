@@ -1,4 +1,4 @@
-//! What a store must hold, in the simplest form, and chance that makes batches for it.
+//! The simplest model of a store, and random batches for it.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +53,7 @@ pub(crate) struct Model {
 }
 
 impl Model {
-    /// What a store holds, read in every way that it can be.
+    /// Reads a store's content in every possible way.
     pub(crate) fn read(store: &Store, state: &State, blobs: &BlobReader) -> Result<Self, Error> {
         use strongroom_store::audit::Kind;
         let (applied, membership, index) = store.applied();
@@ -111,7 +111,7 @@ impl Model {
         }
     }
 
-    /// What a batch makes of it.
+    /// Applies a batch.
     pub(crate) fn commit(&mut self, batch: &Batch) {
         if let Some(from) = batch.truncate_from {
             self.log.retain(|row| row.index < from);
@@ -136,7 +136,7 @@ impl Model {
         }
     }
 
-    /// What a snapshot of `source` makes of it.
+    /// Installs a snapshot of `source`.
     pub(crate) fn install(&mut self, source: &Model) {
         let position = source.applied.unwrap();
         let has_it =

@@ -1,4 +1,4 @@
-//! One real HSM process, its owner by `openssl`, and what speaks to its ports.
+//! One real HSM process, its owner by `openssl`, and clients for its ports.
 
 #![allow(dead_code, reason = "each test program uses its part")]
 
@@ -21,7 +21,7 @@ use strongroom_wire::message::{Hello, HelloReply, Operation, Outcome, Reply, Req
 
 /// The program under test.
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_strongroom");
-/// A peer that says nothing for so long has hung: tests fail rather than wait.
+/// A peer that says nothing for this long has hung: tests fail rather than wait.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// An HSM on a loopback address of its own, killed when dropped.

@@ -230,7 +230,7 @@ fn so_many_different_admins_approve_as_the_policy_asks_for() {
         assert!(world.apply(Actor::System, join.clone()).is_err(), "one admin is one");
     }
     world.must(admins[1], approve);
-    // What was approved is this device, with the key that secrets will be sealed to.
+    // The approval is for this device, with the key that secrets will be sealed to.
     let other = Member { sealing_key: vec![9], ..member(2) };
     assert!(world.apply(Actor::System, add(other, Endorsement::Admins)).is_err());
     world.check();

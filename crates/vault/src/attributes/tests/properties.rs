@@ -1,4 +1,4 @@
-//! What holds for any template and any sequence of changes.
+//! Properties of any template and any sequence of changes.
 
 use cryptoki_sys::*;
 use proptest::collection::vec;
@@ -31,7 +31,7 @@ fn personality() -> impl Strategy<Value = Personality> {
     prop::sample::select(BOTH.to_vec())
 }
 
-/// What may never come undone, whoever tries.
+/// Whether a protection was undone, which must never happen.
 fn weaker(old: Flags, new: Flags) -> bool {
     let cleared = |flag| old.contains(flag) && !new.contains(flag);
     let set = |flag| !old.contains(flag) && new.contains(flag);

@@ -11,8 +11,8 @@ import javax.crypto.IllegalBlockSizeException;
 import javax.crypto.spec.IvParameterSpec;
 
 /**
- * ECB, CBC and CTR, of data of any length. Whole blocks go to the HSM as they come; what chains them stays
- * here, so that another HSM can go on. CTR gives each byte at once.
+ * ECB, CBC and CTR, of data of any length. Whole blocks go to the HSM as they come; the chaining state stays here, so
+ * that another HSM can go on. CTR gives each byte at once.
  */
 final class BlockCipher extends HsmCipher {
     /** Mode, padding and key type. */
@@ -41,7 +41,7 @@ final class BlockCipher extends HsmCipher {
     private final Kind kind;
     private final boolean padded;
     private byte[] iv;
-    /** What the next block chains on. */
+    /** The chaining state for the next block. */
     private byte[] chain;
     /** CTR's key stream for the rest of a block that the data ended in. */
     private byte[] stream = NOTHING;
@@ -86,7 +86,7 @@ final class BlockCipher extends HsmCipher {
         stream = NOTHING;
     }
 
-    /** How much of so many bytes is processed before the last of them are known: as much as by the JDK's ciphers. */
+    /** How many of these bytes to process before the end is known. It matches the JDK's ciphers. */
     private int ready(int all) {
         int kept = padded && !encrypts() ? kind.block : 0;
         return Math.max(0, all - kept) / kind.block * kind.block;
@@ -128,7 +128,7 @@ final class BlockCipher extends HsmCipher {
         return result;
     }
 
-    /** What padding adds is known when it has been decrypted. */
+    /** The padding's length is known only after decryption. */
     @Override
     int leastLength(int length) {
         int all = engineGetOutputSize(length);
@@ -165,7 +165,7 @@ final class BlockCipher extends HsmCipher {
         return Arrays.copyOf(data, data.length - padding);
     }
 
-    /** Who alters a key that is wrapped without padding alters the key, so the HSM only unwraps what others made so. */
+    /** Altering a key that is wrapped without padding yields another key, so the HSM only unwraps in this mode. */
     @Override
     Mechanism wrapping() {
         if (kind != Kind.AES_CBC || encrypts() && !padded) {

@@ -36,7 +36,7 @@ final class CertificateFile {
         T at(KeyStore file) throws KeyStoreException;
     }
 
-    /** The file is loaded from the beginning, which is all that looking at it wants. */
+    /** The store is always loaded, which is all that reading it requires. */
     private <T> T look(Look<T> look) {
         try {
             return look.at(file);
@@ -73,7 +73,7 @@ final class CertificateFile {
         return look(file -> file.getCertificate(name(alias, 0)));
     }
 
-    /** Null where there is no certificate. */
+    /** Null if there is no certificate. */
     Certificate[] chain(String alias) {
         List<Certificate> chain = new ArrayList<>();
         for (Certificate next; (next = at(alias, chain.size())) != null; ) {
@@ -109,7 +109,7 @@ final class CertificateFile {
         }
     }
 
-    /** Nothing is written where there is no file: {@code keytool -keystore NONE}. */
+    /** Nothing is written if there is no file: {@code keytool -keystore NONE}. */
     void store(OutputStream out, char[] password)
             throws IOException, NoSuchAlgorithmException, CertificateException {
         if (out == null) {

@@ -1,6 +1,6 @@
 package strongroom.jce;
 
-/** PKCS#11's numbers, by their names there, as far as the provider says them itself. */
+/** The PKCS#11 constants that the provider uses. */
 final class Ck {
     static final long CKA_CLASS = 0x000;
     static final long CKA_TOKEN = 0x001;

@@ -10,8 +10,8 @@ import java.util.Map;
 import java.util.stream.Collectors;
 
 /**
- * A program's own configuration in the words of {@code client.json}: so the native half reads, checks and
- * refuses both alike.
+ * A program's own configuration in the format of {@code client.json}: so the native half reads, checks and refuses both
+ * alike.
  */
 final class ClientJson {
     private ClientJson() {}
@@ -36,7 +36,7 @@ final class ClientJson {
                         "log_level", log.getLogLevel(), "log_interval", log.getLogInterval())));
     }
 
-    /** Names and values in turn; what is null is left out. */
+    /** Names and values in turn; null values are left out. */
     private static Map<String, Object> object(Object... pairs) {
         Map<String, Object> object = new LinkedHashMap<>();
         for (int at = 0; at < pairs.length; at += 2) {

@@ -12,7 +12,7 @@ import java.util.Arrays;
  * @param password UTF-8
  */
 public record Credentials(byte[] user, byte[] password) implements AutoCloseable {
-    /** A name and a password that stays the caller's to wipe. */
+    /** A name and a password. The caller must wipe the password. */
     public static Credentials of(String user, char[] password) {
         return new Credentials(user.getBytes(StandardCharsets.UTF_8), bytes(password, 0));
     }
@@ -33,7 +33,7 @@ public record Credentials(byte[] user, byte[] password) implements AutoCloseable
         return new Credentials(user.getBytes(StandardCharsets.UTF_8), bytes(pin, colon + 1));
     }
 
-    /** What system properties say, else the environment; null where neither does. */
+    /** The credentials from system properties, else the environment; null if neither has any. */
     static Credentials implicit() {
         Credentials properties = pair(System.getProperty("HSM_USER"), System.getProperty("HSM_PASSWORD"));
         if (properties != null) {
@@ -43,7 +43,7 @@ public record Credentials(byte[] user, byte[] password) implements AutoCloseable
         if (environment != null) {
             return environment;
         }
-        // What the other client libraries take.
+        // The other client libraries use this variable.
         String pin = System.getenv("CLOUDHSM_PIN");
         return pin == null ? null : of(pin.toCharArray());
     }

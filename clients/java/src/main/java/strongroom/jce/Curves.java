@@ -25,7 +25,7 @@ final class Curves {
         }
     }
 
-    /** CKA_EC_PARAMS of the curve that Java calls so. */
+    /** CKA_EC_PARAMS of the curve with this Java name. */
     static byte[] named(String name) {
         return encode(new ECGenParameterSpec(name));
     }
@@ -57,7 +57,7 @@ final class Curves {
         return Der.value(Der.OCTET_STRING, bytes);
     }
 
-    /** Whether a point is one of the curve: y² = x³ + ax + b in its field. */
+    /** Whether a point is on the curve: y² = x³ + ax + b in its field. */
     static boolean holds(EllipticCurve curve, ECPoint point) {
         if (point.equals(ECPoint.POINT_INFINITY) || !(curve.getField() instanceof ECFieldFp field)) {
             return false;
@@ -75,7 +75,7 @@ final class Curves {
         try {
             parameters.init(curve);
         } catch (InvalidParameterSpecException e) {
-            // Of another provider, whose specifications are classes of its own: the numbers count.
+            // Another provider has its own specification classes, so compare the numbers.
             if (!(curve instanceof ECParameterSpec given)) {
                 throw e;
             }

@@ -3,8 +3,8 @@ package strongroom.jce;
 import com.amazonaws.cloudhsm.jce.provider.attributes.ObjectClassType;
 
 /**
- * What a key may do where the program says nothing of it. In JCE that is everything that its algorithm has,
- * but deriving other keys; in PKCS#11, where the HSM's own defaults come from, it is nothing.
+ * A key's default usages. JCE allows everything that the algorithm has, except derivation. The HSM's own defaults come
+ * from PKCS#11, and allow nothing.
  */
 final class Defaults {
     private Defaults() {}

@@ -51,7 +51,7 @@ final class Der {
     /**
      * The way back: r and s, each as long as the curve's order.
      *
-     * @throws SignatureException where it is no such signature
+     * @throws SignatureException if it is no such signature
      */
     static byte[] plainEcdsa(byte[] der, int half) throws SignatureException {
         Reader outer = new Reader(der, 0, der.length);

@@ -6,12 +6,12 @@ import javax.crypto.SecretKey;
 
 /** Keys that are derived from others within the HSM. */
 final class Derivation {
-    /** The bytes of an AES key or a secret, where a program may have any. */
+    /** The bytes of an AES key or a secret, if a program may have any. */
     static final int LENGTH = 32;
 
     private Derivation() {}
 
-    /** A key of the type CKK_…, of so many bytes where the program doesn't say. */
+    /** A key of the type CKK_…, of this many bytes if the program doesn't say. */
     static SecretKey derive(Hsm hsm, HsmKey baseKey, Mechanism how, long type, int length, KeyAttributesMap said) {
         Template template = new Template(said);
         template.add(Ck.CKA_CLASS, ObjectClassType.SECRET_KEY.number());

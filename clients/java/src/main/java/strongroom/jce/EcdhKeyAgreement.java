@@ -18,17 +18,16 @@ import javax.crypto.ShortBufferException;
 import javax.crypto.spec.SecretKeySpec;
 
 /**
- * ECDH. With the key derivation of ANSI X9.63 all happens within the HSM: the secret that both sides share leaves it
- * as little as the key that is made of it. Without, a program may have the secret itself, as protocols want it that
- * derive keys in their own way.
+ * ECDH. With ANSI X9.63 derivation, neither the shared secret nor the derived key leaves the HSM. Without it, a program
+ * can get the secret, for protocols with their own derivation.
  */
 final class EcdhKeyAgreement extends KeyAgreementSpi {
-    /** What Java's TLS calls the secret, which it takes out of the key. */
+    /** The name under which Java's TLS asks for the secret, which it then reads from the key. */
     private static final String FOR_TLS = "TlsPremasterSecret";
     private static final byte[] NOTHING = {};
 
     private final Hsm hsm;
-    /** Of the key derivation; null without one. */
+    /** The key derivation's hash; null without one. */
     private final Hash hash;
     private HsmKey key;
     private byte[] sharedInfo;

@@ -3,7 +3,7 @@ package strongroom.jce;
 import java.io.ByteArrayOutputStream;
 import java.util.Arrays;
 
-/** Data that a cipher holds until there is enough of it. It may be plaintext, so what goes is wiped. */
+/** Data that a cipher holds until there is enough of it. It may be plaintext, so consumed data is wiped. */
 final class Gathered extends ByteArrayOutputStream {
     /** The first bytes; the others stay. */
     byte[] take(int length) {
@@ -13,7 +13,7 @@ final class Gathered extends ByteArrayOutputStream {
         return taken;
     }
 
-    /** Forgets what came after the first bytes. */
+    /** Keeps only the first bytes. */
     void cut(int length) {
         Arrays.fill(buf, length, count, (byte) 0);
         count = length;

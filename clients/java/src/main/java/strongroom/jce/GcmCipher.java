@@ -10,8 +10,8 @@ import java.util.Arrays;
 import javax.crypto.spec.GCMParameterSpec;
 
 /**
- * AES-GCM. The HSM makes the IV of each encryption, whatever the program gives: {@code getIV} tells it
- * afterwards. Nothing comes before the end, and no plaintext before its tag is checked.
+ * AES-GCM. The HSM makes the IV of each encryption, whatever the program gives: {@code getIV} returns it afterwards.
+ * Nothing comes before the end, and no plaintext before its tag is checked.
  */
 final class GcmCipher extends HsmCipher {
     private static final int IV_LENGTH = 12;
@@ -83,7 +83,7 @@ final class GcmCipher extends HsmCipher {
                 : Mechanism.gcm(Ck.CKM_AES_GCM, tagBits, iv, aad.toByteArray());
     }
 
-    /** The IV stands in front of what the HSM gives. */
+    /** The HSM's output begins with the IV. */
     @Override
     byte[] wrapped(byte[] answer) {
         iv = Arrays.copyOf(answer, IV_LENGTH);

@@ -48,7 +48,7 @@ enum Hash {
         this.x963 = x963;
     }
 
-    /** The hash that Java calls so: {@code SHA-256}, {@code SHA256}. */
+    /** The hash with this Java name: {@code SHA-256}, {@code SHA256}. */
     static Hash of(String name) {
         String plain = name.replace("-", "");
         for (Hash hash : values()) {

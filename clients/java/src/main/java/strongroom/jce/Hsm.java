@@ -11,10 +11,7 @@ import java.util.function.LongFunction;
 import java.util.function.Supplier;
 import javax.security.auth.login.LoginException;
 
-/**
- * A provider's cluster: who is logged in, and requests in their name. Which HSM is asked, and what happens
- * when one dies, is the native half's.
- */
+/** A provider's cluster: its login and requests. The native half chooses the HSM and fails over. */
 public final class Hsm {
     private final long number;
     private final boolean looksAtKeys;
@@ -35,7 +32,7 @@ public final class Hsm {
         return new Hsm(Native.open(config == null ? null : ClientJson.of(config), Library.jarDir()));
     }
 
-    /** Whether a key's permissions are looked at when an operation begins. */
+    /** Whether a key's permissions are checked when an operation begins. */
     boolean looksAtKeys() {
         return looksAtKeys;
     }
@@ -90,9 +87,7 @@ public final class Hsm {
         }
     }
 
-    /**
-     * Logs in as system properties or environment say, where nobody has logged in since login {@code seen}.
-     */
+    /** Logs in as system properties or environment say, if nobody has logged in since login {@code seen}. */
     private synchronized void logInAgain(int seen) {
         if (login != seen) {
             return;
@@ -116,7 +111,7 @@ public final class Hsm {
         }
     }
 
-    /** A request in the name of who is logged in; where nobody is, who the environment names. */
+    /** Sends a request as the logged-in user, or else as the one that the environment names. */
     private <T> T ask(Supplier<T> request) {
         int seen = login;
         if (seen == 0) {
@@ -170,12 +165,12 @@ public final class Hsm {
         return ask(() -> Native.find(number, template.kinds(), template.bytes()));
     }
 
-    /** One attribute of all objects that match, where they have it. */
+    /** One attribute of all objects that match, if they have it. */
     byte[][] values(Template template, long kind) {
         return ask(() -> Native.values(number, template.kinds(), template.bytes(), kind));
     }
 
-    /** A use of a key, whose object must not be taken for dropped meanwhile. */
+    /** Uses a key, and keeps its object from being collected meanwhile. */
     private <T> T use(HsmKey key, LongFunction<T> request) {
         try {
             long handle = key.handle();
@@ -215,7 +210,7 @@ public final class Hsm {
     /**
      * A part of a longer encryption or decryption, in whole blocks but for the last one.
      *
-     * @param chain the IV or the counter; afterwards, what the next part has in its place
+     * @param chain the IV or the counter; afterwards, the value for the next part
      */
     byte[] part(HsmKey key, long kind, byte[] chain, byte[] data, boolean encrypts) {
         return use(key, handle -> Native.part(number, handle, kind, chain, data, encrypts));
@@ -236,7 +231,7 @@ public final class Hsm {
                 number, handle, how.kind(), how.numbers(), how.parts(), template.kinds(), template.bytes()));
     }
 
-    /** The value of an extractable key that is derived, which goes from the HSM again. */
+    /** Derives an extractable key, returns its value, and destroys it. */
     byte[] deriveOut(HsmKey baseKey, Mechanism how, Template template) {
         long derived = derive(baseKey, how, template);
         try {

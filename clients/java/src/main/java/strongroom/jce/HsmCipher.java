@@ -19,7 +19,7 @@ import javax.crypto.NoSuchPaddingException;
 import javax.crypto.ShortBufferException;
 
 /**
- * What ciphers have in common. One that is not cut into parts gathers its data, and asks at the end.
+ * The base of all ciphers. One that is not cut into parts gathers its data, and asks at the end.
  *
  * <p>A program whose buffer is too small gets a {@link ShortBufferException}, and makes the same call again with a
  * larger one. So nothing of the cipher's state changes before the result has its place.
@@ -34,27 +34,27 @@ abstract class HsmCipher extends CipherSpi {
         this.hsm = hsm;
     }
 
-    /** Begins with a parameter, which is null where the program gives none. */
+    /** Begins with a parameter, which is null if the program gives none. */
     abstract void begin(AlgorithmParameterSpec params) throws InvalidAlgorithmParameterException;
 
     /** Whether a key is for this cipher. */
     abstract boolean takes(KeyFacts facts);
 
     /**
-     * The result for all the data. Where its length is not known before ({@link #leastLength}), the program may ask
-     * for it again, so the state stays as it is.
+     * The result for all the data. If its length is not known before ({@link #leastLength}), the program may ask for it
+     * again, so the state stays as it is.
      */
     abstract byte[] whole(byte[] data) throws IllegalBlockSizeException, BadPaddingException;
 
     /** Goes back to the beginning, after the last of the data. */
     void restart() {}
 
-    /** The fewest bytes that the end gives with so many more: a buffer for less is refused without a request. */
+    /** The minimum final output with this many more bytes. A smaller buffer is refused without a request. */
     int leastLength(int length) {
         return engineGetOutputSize(length);
     }
 
-    /** What programs get from {@link Cipher#getParameters}: a name and a specification, or null. */
+    /** The result of {@link Cipher#getParameters}: a name and a specification, or null. */
     AlgorithmParameters parameters() {
         return null;
     }
@@ -104,7 +104,7 @@ abstract class HsmCipher extends CipherSpi {
         begin(params);
     }
 
-    /** Bytes that come of an update with so many more. */
+    /** The output length of an update with this many bytes. */
     int partLength(int length) {
         return 0;
     }
@@ -155,7 +155,9 @@ abstract class HsmCipher extends CipherSpi {
         }
     }
 
-    /** The result for all the data with the last of it. An error is the end; after a result the caller says so. */
+    /**
+     * The result for all data including this last part. An error ends the operation; after success the caller ends it.
+     */
     private byte[] last(byte[] input, int from, int length) throws IllegalBlockSizeException, BadPaddingException {
         if (input != null) {
             gathered.write(input, from, length);
@@ -180,7 +182,7 @@ abstract class HsmCipher extends CipherSpi {
         restart();
     }
 
-    /** What JCE throws where the HSM refuses the data; anything else goes on as it is. */
+    /** JCE's exception for data that the HSM refuses. Other errors pass through. */
     final BadPaddingException refusal(HsmException e) throws IllegalBlockSizeException {
         if (e.status() == Ck.CKR_DATA_LEN_RANGE || e.status() == Ck.CKR_ENCRYPTED_DATA_LEN_RANGE) {
             throw (IllegalBlockSizeException) new IllegalBlockSizeException(e.getMessage()).initCause(e);
@@ -202,7 +204,7 @@ abstract class HsmCipher extends CipherSpi {
         return gathered.take(count);
     }
 
-    /** How keys are wrapped or unwrapped; null where the HSM doesn't do it so. */
+    /** How keys are wrapped or unwrapped; null if the HSM does not support that. */
     abstract Mechanism wrapping();
 
     private Mechanism mustWrap() throws InvalidKeyException {
@@ -214,7 +216,7 @@ abstract class HsmCipher extends CipherSpi {
         return how;
     }
 
-    /** What a program gets of a wrapped key. */
+    /** A wrapped key in the form that the program gets. */
     byte[] wrapped(byte[] answer) {
         return answer;
     }

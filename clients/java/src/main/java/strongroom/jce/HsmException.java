@@ -2,7 +2,7 @@ package strongroom.jce;
 
 import com.amazonaws.cloudhsm.jce.jni.exception.InternalException;
 
-/** What the HSM refuses, or why there is no way to one. */
+/** The HSM refused a request, or could not be reached. */
 public final class HsmException extends InternalException {
     private static final long serialVersionUID = 1L;
 

@@ -43,7 +43,7 @@ public abstract class HsmKey implements Key, Destroyable {
         return facts;
     }
 
-    /** Refuses a key that may not be used so (CKA_SIGN, …), as far as it is looked at. */
+    /** Refuses a key that lacks this usage (CKA_SIGN, …), if checking is on. */
     final void mustPermit(long usage) throws InvalidKeyException {
         if (hsm.looksAtKeys() && !facts.permits(usage)) {
             // Somebody may have changed it since.
@@ -86,7 +86,7 @@ public abstract class HsmKey implements Key, Destroyable {
         return facts.algorithm();
     }
 
-    /** {@code PKCS#8} or {@code RAW} where {@link #getEncoded} gives something, else null. */
+    /** {@code PKCS#8} or {@code RAW} if {@link #getEncoded} gives something, else null. */
     @Override
     public String getFormat() {
         if (!hsm.takesKeysOut() || !facts.mayLeave()) {
@@ -96,8 +96,8 @@ public abstract class HsmKey implements Key, Destroyable {
     }
 
     /**
-     * Null: the key does not leave the HSM. An extractable key does where the configuration has
-     * {@code enable_clear_key_extraction_in_software}.
+     * Null: the key does not leave the HSM. An extractable key does if the configuration has {@code
+     * enable_clear_key_extraction_in_software}.
      */
     @Override
     public byte[] getEncoded() {

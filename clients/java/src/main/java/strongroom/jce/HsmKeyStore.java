@@ -51,7 +51,7 @@ public final class HsmKeyStore extends KeyStoreSpi {
         return new Template().add(Ck.CKA_LABEL, label.getBytes(StandardCharsets.UTF_8));
     }
 
-    /** Private and secret keys of a label, or with {@code publicToo} public ones where there are no others. */
+    /** Private and secret keys of a label, or with {@code publicToo} public ones if there are no others. */
     private List<HsmKey> find(String label, boolean publicToo) {
         List<HsmKey> found = new ArrayList<>();
         List<HsmKey> publicKeys = new ArrayList<>();
@@ -78,9 +78,9 @@ public final class HsmKeyStore extends KeyStoreSpi {
     }
 
     /**
-     * The key that a specification names; null where there is none.
+     * The key that a specification names; null if there is none.
      *
-     * @throws InvalidKeySpecException where several match
+     * @throws InvalidKeySpecException if several match
      */
     public Key getKey(KeySpec spec) throws InvalidKeySpecException {
         if (spec instanceof KeyReferenceSpec reference) {
@@ -103,7 +103,7 @@ public final class HsmKeyStore extends KeyStoreSpi {
         }
     }
 
-    /** All keys of which the attributes say that. */
+    /** All keys that match the attributes. */
     public List<Key> getKeys(KeyAttributesMap said) {
         List<Key> found = new ArrayList<>();
         List<Template> searches = new ArrayList<>(List.of(new Template(said)));
@@ -166,7 +166,7 @@ public final class HsmKeyStore extends KeyStoreSpi {
         return certificates.get(alias) != null && !engineIsKeyEntry(alias);
     }
 
-    /** A private key is one with or without a certificate. */
+    /** A private key counts with or without a certificate. */
     @Override
     public boolean engineEntryInstanceOf(String alias, Class<? extends KeyStore.Entry> type) {
         List<HsmKey> keys = find(alias, false);
@@ -192,15 +192,15 @@ public final class HsmKeyStore extends KeyStoreSpi {
         return certificates.alias(certificate);
     }
 
-    /** Of the certificate. Of a key it is not known. */
+    /** The certificate's date. A key's is unknown. */
     @Override
     public Date engineGetCreationDate(String alias) {
         return certificates.date(alias);
     }
 
     /**
-     * A private key comes with its certificates. One from elsewhere is brought into the HSM; what is there
-     * already gets the alias for its label.
+     * A private key comes with its certificates. One from elsewhere is brought into the HSM; a key that is already
+     * there gets the alias for its label.
      */
     @Override
     public void engineSetKeyEntry(String alias, Key key, char[] password, Certificate[] chain)

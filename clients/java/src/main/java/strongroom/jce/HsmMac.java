@@ -15,7 +15,7 @@ final class HsmMac extends MacSpi {
     private HsmKey key;
     private final ByteArrayOutputStream message = new ByteArrayOutputStream();
 
-    /** HMAC with a hash, or CMAC where that is null. */
+    /** HMAC with a hash, or CMAC if that is null. */
     HsmMac(Hsm hsm, Hash hash) {
         this.hsm = hsm;
         this.how = Mechanism.plain(hash == null ? Ck.CKM_AES_CMAC : hash.hmac);

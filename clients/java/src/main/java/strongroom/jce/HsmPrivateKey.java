@@ -25,7 +25,7 @@ public class HsmPrivateKey extends HsmKey implements PrivateKey {
         super(hsm, handle, facts);
     }
 
-    /** Of the class that its algorithm has. */
+    /** Creates the subclass for the key's algorithm. */
     static HsmPrivateKey of(Hsm hsm, long handle, KeyFacts facts) {
         if (facts.isEdwards()) {
             return new Edwards(hsm, handle, facts);

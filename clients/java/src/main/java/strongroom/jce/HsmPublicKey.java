@@ -15,7 +15,7 @@ import java.security.spec.NamedParameterSpec;
 import java.security.spec.X509EncodedKeySpec;
 import java.util.Arrays;
 
-/** The public half of a pair in an HSM. It tells its numbers, so any provider can verify and encrypt by it. */
+/** The public half of a pair in an HSM. It exposes its numbers, so any provider can verify and encrypt by it. */
 public class HsmPublicKey extends HsmKey implements PublicKey {
     private static final long serialVersionUID = 1L;
 
@@ -23,7 +23,7 @@ public class HsmPublicKey extends HsmKey implements PublicKey {
         super(hsm, handle, facts);
     }
 
-    /** Of the class that its algorithm has. */
+    /** Creates the subclass for the key's algorithm. */
     static HsmPublicKey of(Hsm hsm, long handle, KeyFacts facts) {
         if (facts.isEdwards()) {
             return new Edwards(hsm, handle, facts);
@@ -46,7 +46,7 @@ public class HsmPublicKey extends HsmKey implements PublicKey {
         return facts().value(Ck.CKA_PUBLIC_KEY_INFO).clone();
     }
 
-    /** The same key is the same, whoever's object it is: a certificate's, for one. */
+    /** Equal to any provider's object for the same key, such as a certificate's. */
     @Override
     public boolean equals(Object other) {
         return other instanceof PublicKey key && Arrays.equals(key.getEncoded(), getEncoded());

@@ -15,10 +15,7 @@ import java.security.spec.AlgorithmParameterSpec;
 import java.security.spec.MGF1ParameterSpec;
 import java.security.spec.PSSParameterSpec;
 
-/**
- * Signatures. What RSA and ECDSA sign is hashed in this process, so a message of any length is one small
- * request.
- */
+/** Signatures. Data for RSA and ECDSA is hashed in this process, so a message of any length is one small request. */
 final class HsmSignature extends SignatureSpi {
     /** How a message becomes a signature. */
     enum Family {

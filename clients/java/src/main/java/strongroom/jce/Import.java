@@ -27,7 +27,7 @@ final class Import {
 
     private Import() {}
 
-    /** What a program says of the key in attributes alone, its value included. */
+    /** Imports a key from attributes alone, including its value. */
     static HsmKey said(Hsm hsm, ObjectClassType objectClass, long type, KeyAttributesMap said) {
         Template template = new Template(said);
         if (type == Ck.CKK_EC_EDWARDS) {
@@ -68,7 +68,7 @@ final class Import {
         return (HsmPublicKey) create(hsm, ObjectClassType.PUBLIC_KEY, type, template);
     }
 
-    /** A private key, with what {@code template} says of it already. */
+    /** Imports a private key with the attributes in {@code template}. */
     static HsmPrivateKey privateKey(Hsm hsm, PrivateKey key, Template template) throws InvalidKeyException {
         long type;
         if (key instanceof RSAPrivateCrtKey rsa) {
@@ -108,7 +108,7 @@ final class Import {
         return (HsmSecretKey) create(hsm, ObjectClassType.SECRET_KEY, type, template);
     }
 
-    /** Whatever key it is, out of another provider's key store. */
+    /** Imports any key from another provider's key store. */
     static HsmKey any(Hsm hsm, Key key, Template template) throws InvalidKeyException {
         if (key instanceof PrivateKey privateKey) {
             return privateKey(hsm, privateKey, template);

@@ -5,7 +5,7 @@ import java.security.Provider;
 import java.security.ProviderException;
 import java.security.Security;
 
-/** What the Java machine itself can do, wherever this provider stands in the list of providers. */
+/** Finds the JDK's own implementations, wherever this provider is in the list. */
 final class Jdk {
     private Jdk() {}
 

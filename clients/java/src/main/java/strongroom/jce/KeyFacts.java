@@ -5,11 +5,11 @@ import java.util.Arrays;
 import java.util.Map;
 
 /**
- * What is known of a key: as much as its object and a first look at its permissions need, read at once.
+ * A key's attributes: as much as its object and a first look at its permissions need, read at once.
  *
  * @param objectClass CKO_…
  * @param type CKK_…
- * @param values of {@link #KINDS}; null where the key has none
+ * @param values of {@link #KINDS}; null if the key has none
  */
 record KeyFacts(long objectClass, long type, byte[][] values) {
     private static final Map<Long, String> VERBS = Map.of(

@@ -4,7 +4,7 @@ import java.security.InvalidKeyException;
 import java.security.Key;
 import java.security.PublicKey;
 
-/** Key objects, out of handles and out of what programs give. */
+/** Makes key objects from handles and from programs' keys. */
 final class Keys {
     private static final long CKO_PUBLIC_KEY = 2;
     private static final long CKO_PRIVATE_KEY = 3;
@@ -30,7 +30,7 @@ final class Keys {
      * as its object lives; other keys a program brings in itself.
      *
      * @param usage CKA_SIGN, …
-     * @throws InvalidKeyException where it is no key of this HSM, or not for this
+     * @throws InvalidKeyException if it is no key of this HSM, or not for this
      */
     static HsmKey require(Hsm hsm, Key key, long usage) throws InvalidKeyException {
         HsmKey ours;

@@ -12,7 +12,7 @@ import java.security.ProviderException;
 
 /** Loads the native half, which the jar carries. */
 final class Library {
-    /** A system property that names the file, where no folder for temporary files may hold programs. */
+    /** A system property that names the file, if no folder for temporary files may hold programs. */
     private static final String PROPERTY = "strongroom.jce.library";
 
     /** Where the Debian package puts the provider. */

@@ -13,7 +13,7 @@ final class Native {
 
     private Native() {}
 
-    /** The cluster that {@code described} says, in the words of client.json; this process's where it is null. */
+    /** Opens the cluster that {@code described} gives in client.json's format, or this process's if it is null. */
     static native long open(String described, String jarDir);
 
     static native boolean looksAtKeys(long hsm);
@@ -48,7 +48,7 @@ final class Native {
 
     static native long[] find(long hsm, long[] kinds, byte[][] values);
 
-    /** One attribute of all that match; none of those that lack it. */
+    /** One attribute of each match that has it. */
     static native byte[][] values(long hsm, long[] kinds, byte[][] values, long kind);
 
     static native byte[] sign(long hsm, long key, long kind, long[] numbers, byte[][] parts, byte[] message,
@@ -61,7 +61,7 @@ final class Native {
 
     static native byte[] decrypt(long hsm, long key, long kind, long[] numbers, byte[][] parts, byte[] ciphertext);
 
-    /** Puts into {@code chain} what the next part begins with. */
+    /** Updates {@code chain} for the next part. */
     static native byte[] part(long hsm, long key, long kind, byte[] chain, byte[] data, boolean encrypts);
 
     static native byte[] wrap(long hsm, long wrappingKey, long kind, long[] numbers, byte[][] parts, long key);

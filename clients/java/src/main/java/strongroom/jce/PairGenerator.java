@@ -99,7 +99,7 @@ final class PairGenerator extends KeyPairGeneratorSpi {
             publicKey.add(CKA_PUBLIC_EXPONENT, BigInteger.valueOf(65537).toByteArray());
         } else if (type == Ck.CKK_ML_DSA) {
             mechanism = Ck.CKM_ML_DSA_KEY_PAIR_GEN;
-            // It is the pair's, whichever key it was said of.
+            // It applies to the pair, whichever key it was set on.
             byte[] set = privateKey.remove(Ck.CKA_PARAMETER_SET);
             publicKey.add(Ck.CKA_PARAMETER_SET, set == null ? parameterSetDefault() : set);
         } else {

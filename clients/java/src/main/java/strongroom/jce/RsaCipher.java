@@ -87,7 +87,7 @@ final class RsaCipher extends HsmCipher {
         return (key.facts().modulus().bitLength() + 7) / 8;
     }
 
-    /** What padding adds is known when it has been decrypted. */
+    /** The padding's length is known only after decryption. */
     @Override
     int leastLength(int length) {
         return encrypts() ? engineGetOutputSize(length) : 0;

@@ -9,14 +9,14 @@ import java.security.spec.AlgorithmParameterSpec;
 import javax.crypto.KeyGeneratorSpi;
 import javax.crypto.SecretKey;
 
-/** Makes symmetric keys and generic secrets in the HSM, whose random numbers they are. */
+/** Makes symmetric keys and generic secrets in the HSM, from its random numbers. */
 final class SecretKeyGenerator extends KeyGeneratorSpi {
     private final Hsm hsm;
     private final long type;
     private int bits;
     private KeyAttributesMap said = new KeyAttributesMap();
 
-    /** For keys of the type CKK_…, of so many bits where the program doesn't say. */
+    /** For keys of the type CKK_…, of this many bits if the program doesn't say. */
     SecretKeyGenerator(Hsm hsm, long type, int bits) {
         this.hsm = hsm;
         this.type = type;

@@ -8,7 +8,7 @@ import java.util.List;
 import java.util.function.Function;
 import strongroom.jce.HsmSignature.Family;
 
-/** The one table of what the provider offers: service, name, other names, and what makes it. */
+/** The one table of what the provider offers: service, name, other names, and its factory. */
 public final class Services {
     private final CloudHsmProvider provider;
     private final Hsm hsm;

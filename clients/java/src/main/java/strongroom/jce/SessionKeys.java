@@ -6,8 +6,8 @@ import java.util.HashMap;
 import java.util.Map;
 
 /**
- * Session keys that a program no longer has an object of: nobody can use them any more, so they go from the
- * HSM. That happens when the next key comes, in the thread that wants it; the provider has no thread.
+ * Destroys session keys whose Java objects are unreachable. The thread that makes the next key does this, since the
+ * provider has no thread.
  */
 final class SessionKeys {
     private final Hsm hsm;

@@ -13,7 +13,7 @@ import java.security.spec.ECPoint;
 import java.util.LinkedHashMap;
 import java.util.Map;
 
-/** Attributes as they travel: numbers and bytes. What is said first of an attribute stands. */
+/** Attributes in wire form: numbers and bytes. An attribute's first value wins. */
 final class Template {
     private static final byte[] TRUE = {1};
     private static final byte[] FALSE = {0};
@@ -22,7 +22,7 @@ final class Template {
 
     Template() {}
 
-    /** All that a program says. */
+    /** The attributes that a program has set. */
     Template(KeyAttributesMap said) {
         for (Map.Entry<KeyAttribute, Object> entry : said.asMap().entrySet()) {
             add(entry.getKey().number(), value(entry.getKey(), entry.getValue(), said));
@@ -38,7 +38,7 @@ final class Template {
         return add(kind, number(number));
     }
 
-    /** Makes attributes true that nothing is said of. */
+    /** Sets these attributes to true unless they are already set. */
     Template allow(long... kinds) {
         for (long kind : kinds) {
             add(kind, TRUE);
@@ -62,7 +62,7 @@ final class Template {
         return values.values().toArray(new byte[0][]);
     }
 
-    /** A CK_ULONG as it travels. */
+    /** A CK_ULONG in wire form. */
     static byte[] number(long number) {
         return ByteBuffer.allocate(Long.BYTES).order(ByteOrder.LITTLE_ENDIAN).putLong(number).array();
     }

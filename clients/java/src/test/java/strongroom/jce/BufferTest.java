@@ -27,7 +27,7 @@ import org.junit.jupiter.api.Test;
 /** How much comes of a cipher when, and into which buffers: held against the JDK's ciphers under the same keys. */
 class BufferTest implements WithCluster {
     private static final byte[] DATA = new byte[480];
-    /** Of an update each; the rest comes with the end. */
+    /** The size of each update. The rest goes with the final call. */
     private static final int[] PIECES = {1, 14, 1, 16, 17, 0, 100};
 
     static {

@@ -47,7 +47,7 @@ class CipherTest implements WithCluster {
         Cipher instance = Cipher.getInstance(cipher, provider);
         instance.init(mode, key, params);
         ByteArrayOutputStream all = new ByteArrayOutputStream();
-        // In pieces that are no whole blocks.
+        // In pieces that are not whole blocks.
         for (int at = 0; at < data.length; at += 333) {
             all.writeBytes(instance.update(data, at, Math.min(333, data.length - at)));
         }

@@ -23,7 +23,7 @@ class SignatureTest {
     private static final PSSParameterSpec PSS =
             new PSSParameterSpec("SHA-256", "MGF1", MGF1ParameterSpec.SHA256, 32, 1);
 
-    /** Signs by a provider's implementation, or by whichever takes the key where {@code provider} is null. */
+    /** Signs by a provider's implementation, or by whichever takes the key if {@code provider} is null. */
     private static byte[] sign(String algorithm, String provider, PrivateKey key, PSSParameterSpec pss)
             throws Exception {
         Signature signer = provider == null
@@ -119,7 +119,7 @@ class SignatureTest {
         assertEquals("SunEC", signer.getProvider().getName());
         Signature ours = Signature.getInstance("SHA256withECDSA", "CloudHSM");
         assertThrows(InvalidKeyException.class, () -> ours.initSign(pair.getPrivate()));
-        // A public key is no secret: the HSM gets it where the provider is named.
+        // A public key is no secret: the HSM gets it if the provider is named.
         signer.update(Cluster.MESSAGE);
         assertTrue(verify("SHA256withECDSA", "CloudHSM", pair.getPublic(), signer.sign(), null));
     }

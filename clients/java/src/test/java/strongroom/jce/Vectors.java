@@ -31,8 +31,8 @@ import javax.crypto.spec.PSource;
 import javax.crypto.spec.SecretKeySpec;
 
 /**
- * Answers questions about test vectors through the provider: a question is a line of words, an answer a line with
- * the result in hexadecimal, {@code no} where the provider refuses, {@code key} where it does not take the key.
+ * Answers questions about test vectors through the provider: a question is a line of words, an answer a line with the
+ * result in hexadecimal, {@code no} if the provider refuses, {@code key} if it does not take the key.
  */
 public final class Vectors {
     private static final HexFormat HEX = HexFormat.of();

@@ -2,7 +2,7 @@ package com.amazonaws.cloudhsm.jce.jni;
 
 import java.util.Objects;
 
-/** How somebody logs in. */
+/** A way to log in. */
 public final class AuthenticationStrategy {
     private final String user;
     private final char[] password;
@@ -12,7 +12,7 @@ public final class AuthenticationStrategy {
         this.password = password;
     }
 
-    /** With a name and a password, of which a copy is kept until the login. */
+    /** A name and a password. It keeps a copy of the password until the login. */
     public static AuthenticationStrategy createUsernamePasswordStrategy(
             UserType type, String user, char[] password) {
         Objects.requireNonNull(type, "type");
@@ -24,7 +24,7 @@ public final class AuthenticationStrategy {
         return user;
     }
 
-    /** The password itself, no copy: whoever logs in wipes it. */
+    /** The password itself, not a copy: the login wipes it. */
     public char[] getPassword() {
         return password;
     }

@@ -1,6 +1,6 @@
 package com.amazonaws.cloudhsm.jce.jni;
 
-/** Who logs in. */
+/** The type of user that logs in. */
 public enum UserType {
     /** A crypto user, who owns and uses keys. */
     CRYPTO_USER

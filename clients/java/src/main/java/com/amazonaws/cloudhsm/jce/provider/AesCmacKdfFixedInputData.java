@@ -1,6 +1,6 @@
 package com.amazonaws.cloudhsm.jce.provider;
 
-/** What a key derivation by AES-CMAC (SP 800-108, counter mode) hashes beside the key. */
+/** The fixed input of a key derivation by AES-CMAC (SP 800-108, counter mode). */
 public final class AesCmacKdfFixedInputData {
     private static final byte[] NOTHING = {};
 
@@ -12,8 +12,8 @@ public final class AesCmacKdfFixedInputData {
      * With the counter between two byte strings.
      *
      * @param counterWidth the counter's width in bits: 8, 16, 24 or 32
-     * @param prefix what stands before the counter, or null
-     * @param suffix what stands after it, or null
+     * @param prefix the bytes before the counter, or null
+     * @param suffix the bytes after it, or null
      */
     public AesCmacKdfFixedInputData(int counterWidth, byte[] prefix, byte[] suffix) {
         this.counterWidth = counterWidth;
@@ -26,12 +26,12 @@ public final class AesCmacKdfFixedInputData {
         return counterWidth;
     }
 
-    /** What stands before the counter. */
+    /** The bytes before the counter. */
     public byte[] getPrefix() {
         return prefix.clone();
     }
 
-    /** What stands after the counter. */
+    /** The bytes after the counter. */
     public byte[] getSuffix() {
         return suffix.clone();
     }

@@ -11,7 +11,7 @@ public final class AesCmacKdfParameterSpec implements KeySpec {
     private final AesCmacKdfFixedInputData input;
     private final SecretKey baseKey;
 
-    /** With the derived key's attributes, the input, and the AES key, whose DERIVE is true. */
+    /** Takes the derived key's attributes, the input, and the AES key, whose DERIVE is true. */
     public AesCmacKdfParameterSpec(
             KeyAttributesMap derivedKey, AesCmacKdfFixedInputData input, SecretKey baseKey) {
         this.derivedKey = Objects.requireNonNull(derivedKey, "derivedKey");

@@ -6,7 +6,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 
-/** One cluster: whom to trust, and where at least one of its HSMs is. The others are found from there. */
+/** One cluster: its CA and at least one HSM's address. The client discovers the others. */
 public final class CloudHsmCluster {
     private final String identifier;
     private final String hsmCaFile;
@@ -70,7 +70,7 @@ public final class CloudHsmCluster {
             return this;
         }
 
-        /** One of its HSMs; may be said again for others. */
+        /** Adds one of its HSMs. */
         public Builder withServer(CloudHsmServer server) {
             servers.add(server);
             return this;

@@ -1,9 +1,6 @@
 package com.amazonaws.cloudhsm.jce.provider;
 
-/**
- * Where the provider writes what it has to say of its connections. A process has one log: what was said last
- * holds for all its providers.
- */
+/** The provider's log settings. A process has one log, so the last settings apply to all its providers. */
 public final class CloudHsmLoggingConfig {
     private final String file;
     private final String type;
@@ -32,7 +29,7 @@ public final class CloudHsmLoggingConfig {
         return type;
     }
 
-    /** The least serious messages that are written. */
+    /** The lowest level that is logged. */
     public String getLogLevel() {
         return level;
     }

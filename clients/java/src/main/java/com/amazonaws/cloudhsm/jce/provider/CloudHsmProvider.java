@@ -39,7 +39,7 @@ public final class CloudHsmProvider extends AuthProvider implements AutoCloseabl
     /**
      * For the cluster of this process's configuration.
      *
-     * @throws ProviderInitializationException where that is wrong, or no HSM answers
+     * @throws ProviderInitializationException if that is wrong, or no HSM answers
      */
     public CloudHsmProvider() throws IOException, ProviderInitializationException, LoginException {
         this(PROVIDER_NAME, null);
@@ -48,7 +48,7 @@ public final class CloudHsmProvider extends AuthProvider implements AutoCloseabl
     /**
      * For the cluster that the program describes, named after its unique identifier.
      *
-     * @throws ProviderInitializationException where that is wrong, or no HSM answers
+     * @throws ProviderInitializationException if that is wrong, or no HSM answers
      */
     public CloudHsmProvider(CloudHsmProviderConfig config)
             throws IOException, ProviderInitializationException, LoginException {
@@ -60,7 +60,7 @@ public final class CloudHsmProvider extends AuthProvider implements AutoCloseabl
         try {
             hsm = Hsm.open(config);
         } catch (InternalException | LinkageError e) {
-            // What the native half has against being loaded comes as the cause of an error without words.
+            // A failure to load the native half arrives as the cause of an error without a message.
             Throwable told = e instanceof ExceptionInInitializerError && e.getCause() != null ? e.getCause() : e;
             throw new ProviderInitializationException(told.getMessage(), e);
         }

@@ -22,7 +22,7 @@ public final class CloudHsmProviderConfig {
         return cluster;
     }
 
-    /** What the program says of a log, or null. */
+    /** The log settings, or null. */
     public CloudHsmLoggingConfig getCloudHsmLogging() {
         return logging;
     }

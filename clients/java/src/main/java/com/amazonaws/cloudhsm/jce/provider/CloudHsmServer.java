@@ -2,7 +2,7 @@ package com.amazonaws.cloudhsm.jce.provider;
 
 import java.util.Objects;
 
-/** Where one HSM is. */
+/** One HSM's address. */
 public final class CloudHsmServer {
     private final String host;
     private final int port;
@@ -40,7 +40,7 @@ public final class CloudHsmServer {
             return this;
         }
 
-        /** Its port, where that is not 2223. */
+        /** Its port, if that is not 2223. */
         public Builder withPort(Integer port) {
             this.port = port;
             return this;

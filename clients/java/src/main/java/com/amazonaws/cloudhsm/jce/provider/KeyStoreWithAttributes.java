@@ -58,15 +58,15 @@ public final class KeyStoreWithAttributes extends KeyStore {
     }
 
     /**
-     * The key that attributes or a {@code KeyReferenceSpec} name; null where there is none.
+     * The key that attributes or a {@code KeyReferenceSpec} name; null if there is none.
      *
-     * @throws InvalidKeySpecException where several match
+     * @throws InvalidKeySpecException if several match
      */
     public Key getKey(KeySpec spec) throws InvalidKeySpecException {
         return store.getKey(spec);
     }
 
-    /** All keys of which the attributes say that. */
+    /** All keys that match the attributes. */
     public List<Key> getKeys(KeyAttributesMap attributes) throws InvalidKeySpecException {
         return store.getKeys(attributes);
     }

@@ -3,8 +3,8 @@ package com.amazonaws.cloudhsm.jce.provider;
 /** Options of a cluster, for {@link CloudHsmCluster.Builder#withOptions}. */
 public enum OptionalParameters {
     /**
-     * Whether a key's permissions are looked at when an operation begins; without, the HSM refuses at its
-     * end. A Boolean, true by default.
+     * Whether a key's permissions are checked when an operation begins. Otherwise the HSM refuses at its end. A
+     * Boolean, true by default.
      */
     VALIDATE_KEY_AT_INIT,
     /**
@@ -13,8 +13,8 @@ public enum OptionalParameters {
      */
     KEY_AVAILABILITY_CHECK,
     /**
-     * Whether {@code getEncoded} gives the value of an extractable key. A Boolean, false by default. Not one of
-     * AWS's: there only the configuration file says it.
+     * Whether {@code getEncoded} gives the value of an extractable key. A Boolean, false by default. AWS has this
+     * option only in the configuration file.
      */
     CLEAR_KEY_EXTRACTION_IN_SOFTWARE
 }

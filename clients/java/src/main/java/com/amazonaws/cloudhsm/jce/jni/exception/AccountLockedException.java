@@ -6,7 +6,7 @@ import javax.security.auth.login.LoginException;
 public class AccountLockedException extends LoginException {
     private static final long serialVersionUID = 1L;
 
-    /** With its message. */
+    /** Creates one with this message. */
     public AccountLockedException(String message) {
         super(message);
     }

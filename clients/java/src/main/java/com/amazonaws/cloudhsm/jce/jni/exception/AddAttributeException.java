@@ -4,7 +4,7 @@ package com.amazonaws.cloudhsm.jce.jni.exception;
 public class AddAttributeException extends Exception {
     private static final long serialVersionUID = 1L;
 
-    /** With its message. */
+    /** Creates one with this message. */
     public AddAttributeException(String message) {
         super(message);
     }

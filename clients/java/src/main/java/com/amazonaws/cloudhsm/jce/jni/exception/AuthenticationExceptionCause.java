@@ -4,6 +4,6 @@ package com.amazonaws.cloudhsm.jce.jni.exception;
 public enum AuthenticationExceptionCause {
     /** Nobody has logged in, and neither system properties nor environment name a user. */
     UNAUTHENTICATED,
-    /** The HSM does not take the user's name and password. */
+    /** The HSM refused the user's name and password. */
     INVALID_CREDENTIALS
 }

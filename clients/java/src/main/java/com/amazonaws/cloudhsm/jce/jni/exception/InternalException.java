@@ -2,11 +2,11 @@ package com.amazonaws.cloudhsm.jce.jni.exception;
 
 import java.security.ProviderException;
 
-/** The HSM, or the way to it, could not do what was asked. The message says why and what to do. */
+/** The HSM or the connection failed. The message says why and what to do. */
 public class InternalException extends ProviderException {
     private static final long serialVersionUID = 1L;
 
-    /** With its message. */
+    /** Creates one with this message. */
     public InternalException(String message) {
         super(message);
     }

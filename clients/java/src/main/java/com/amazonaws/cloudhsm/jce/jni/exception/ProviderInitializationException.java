@@ -4,7 +4,7 @@ package com.amazonaws.cloudhsm.jce.jni.exception;
 public class ProviderInitializationException extends Exception {
     private static final long serialVersionUID = 1L;
 
-    /** With its message and the reason behind it. */
+    /** Creates one with this message and reason. */
     public ProviderInitializationException(String message, Throwable cause) {
         super(message, cause);
     }

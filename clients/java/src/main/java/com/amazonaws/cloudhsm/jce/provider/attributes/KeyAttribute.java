@@ -4,11 +4,11 @@ import com.amazonaws.cloudhsm.jce.jni.MldsaAlgorithm;
 import java.security.spec.ECParameterSpec;
 import java.security.spec.ECPoint;
 
-/** What can be said of a key when it is made, imported or looked for, and read of it afterwards. */
+/** A key attribute that you can set at creation or import, search for, and read. */
 public enum KeyAttribute {
-    /** For which algorithm it is: a {@link KeyType}. */
+    /** Its algorithm: a {@link KeyType}. */
     KEY_TYPE(0x100, KeyType.class),
-    /** What sort of key it is: an {@link ObjectClassType}. */
+    /** The key's class: an {@link ObjectClassType}. */
     OBJECT_CLASS(0x000, ObjectClassType.class),
     /** Its name, a text. */
     LABEL(0x003, String.class),
@@ -16,7 +16,7 @@ public enum KeyAttribute {
     ID(0x102, byte[].class),
     /** Whether it outlives the program. False by default. */
     TOKEN(0x001, Boolean.class),
-    /** Whether only who is logged in sees it. It is always so. */
+    /** Whether only a logged-in user sees it. Always true. */
     PRIVATE(0x002, Boolean.class),
     /** Whether it may leave the HSM, wrapped by another key. */
     EXTRACTABLE(0x162, Boolean.class),
@@ -80,7 +80,7 @@ public enum KeyAttribute {
         return number;
     }
 
-    /** The class of its values; where there are several, the one that is read. */
+    /** The class of its values; if there are several, the one that is read. */
     public Class<?> type() {
         return types[0];
     }

@@ -15,10 +15,10 @@ public class KeyAttributesMap implements KeySpec, AlgorithmParameterSpec {
     public KeyAttributesMap() {}
 
     /**
-     * Says an attribute.
+     * Sets an attribute.
      *
-     * @return what was said of it before, or null
-     * @throws AddAttributeException where the value is of the wrong class
+     * @return its previous value, or null
+     * @throws AddAttributeException if the value is of the wrong class
      */
     public Object put(KeyAttribute attribute, Object value) throws AddAttributeException {
         if (attribute == null || value == null) {
@@ -32,32 +32,32 @@ public class KeyAttributesMap implements KeySpec, AlgorithmParameterSpec {
         return values.put(attribute, value);
     }
 
-    /** Says all that another map says. */
+    /** Copies all attributes of another map. */
     public void putAll(KeyAttributesMap other) {
         values.putAll(other.values);
     }
 
-    /** What is said of an attribute, or null. */
+    /** An attribute's value, or null. */
     public Object get(KeyAttribute attribute) {
         return values.get(attribute);
     }
 
-    /** Says nothing more of an attribute. */
+    /** Removes an attribute. */
     public Object remove(KeyAttribute attribute) {
         return values.remove(attribute);
     }
 
-    /** Whether an attribute is said. */
+    /** Whether an attribute is set. */
     public boolean containsKey(KeyAttribute attribute) {
         return values.containsKey(attribute);
     }
 
-    /** Whether nothing is said. */
+    /** Whether the map is empty. */
     public boolean isEmpty() {
         return values.isEmpty();
     }
 
-    /** All that is said; to look at only. */
+    /** A read-only view of all attributes. */
     public Map<KeyAttribute, Object> asMap() {
         return Collections.unmodifiableMap(values);
     }

@@ -9,7 +9,7 @@ public class KeyAttributesMapBuilder {
     /** An empty one. */
     public KeyAttributesMapBuilder() {}
 
-    /** Says an attribute. */
+    /** Sets an attribute. */
     public KeyAttributesMapBuilder put(KeyAttribute attribute, Object value)
             throws AddAttributeException {
         map.put(attribute, value);

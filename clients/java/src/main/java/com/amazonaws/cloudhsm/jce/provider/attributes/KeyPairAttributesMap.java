@@ -23,7 +23,7 @@ public class KeyPairAttributesMap implements AlgorithmParameterSpec {
         return privateKey;
     }
 
-    /** Says all that another one says. */
+    /** Copies all attributes of another pair. */
     public void putAll(KeyPairAttributesMap other) {
         publicKey.putAll(other.publicKey);
         privateKey.putAll(other.privateKey);

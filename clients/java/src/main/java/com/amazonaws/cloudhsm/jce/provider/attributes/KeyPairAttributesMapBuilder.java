@@ -10,26 +10,26 @@ public class KeyPairAttributesMapBuilder {
     /** An empty one. */
     public KeyPairAttributesMapBuilder() {}
 
-    /** Says attributes of the public key. */
+    /** Sets attributes of the public key. */
     public KeyPairAttributesMapBuilder withPublic(KeyAttributesMap attributes) {
         publicKey.putAll(attributes);
         return this;
     }
 
-    /** Says an attribute of the public key. */
+    /** Sets an attribute of the public key. */
     public KeyPairAttributesMapBuilder withPublic(KeyAttribute attribute, Object value)
             throws AddAttributeException {
         publicKey.put(attribute, value);
         return this;
     }
 
-    /** Says attributes of the private key. */
+    /** Sets attributes of the private key. */
     public KeyPairAttributesMapBuilder withPrivate(KeyAttributesMap attributes) {
         privateKey.putAll(attributes);
         return this;
     }
 
-    /** Says an attribute of the private key. */
+    /** Sets an attribute of the private key. */
     public KeyPairAttributesMapBuilder withPrivate(KeyAttribute attribute, Object value)
             throws AddAttributeException {
         privateKey.put(attribute, value);

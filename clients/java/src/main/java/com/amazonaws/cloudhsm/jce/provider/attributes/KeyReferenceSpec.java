@@ -10,7 +10,7 @@ public final class KeyReferenceSpec implements KeySpec {
         this.keyReference = keyReference;
     }
 
-    /** Of this number. */
+    /** The specification of the key with this reference. */
     public static KeyReferenceSpec getInstance(long keyReference) {
         return new KeyReferenceSpec(keyReference);
     }

@@ -1,6 +1,6 @@
 package com.amazonaws.cloudhsm.jce.provider.attributes;
 
-/** For which algorithm a key is. */
+/** A key's algorithm. */
 public enum KeyType {
     /** RSA. */
     RSA(0x00),

@@ -1,6 +1,6 @@
 package com.amazonaws.cloudhsm.jce.provider.attributes;
 
-/** What sort of key it is. */
+/** A key's class. */
 public enum ObjectClassType {
     /** The public half of a pair. */
     PUBLIC_KEY(2),

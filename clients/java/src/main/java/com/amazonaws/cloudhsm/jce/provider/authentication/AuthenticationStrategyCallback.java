@@ -3,7 +3,7 @@ package com.amazonaws.cloudhsm.jce.provider.authentication;
 import com.amazonaws.cloudhsm.jce.jni.AuthenticationStrategy;
 import javax.security.auth.callback.Callback;
 
-/** Asks a program how to log in; one that answers a password callback instead is as good. */
+/** Asks a program how to log in. It may answer a password callback instead. */
 public final class AuthenticationStrategyCallback implements Callback {
     private AuthenticationStrategy strategy;
 
@@ -12,7 +12,7 @@ public final class AuthenticationStrategyCallback implements Callback {
         this.strategy = strategy;
     }
 
-    /** What the program has answered, or null. */
+    /** The program's answer, or null. */
     public AuthenticationStrategy getAuthenticationStrategy() {
         return strategy;
     }
