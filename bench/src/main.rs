@@ -10,6 +10,7 @@
 mod audit;
 mod cluster;
 mod jce;
+mod kms;
 mod measure;
 mod mechanisms;
 mod module;
@@ -78,6 +79,8 @@ fn main() -> ExitCode {
         cluster::fill_child(&arguments[1..])
     } else if arguments.first().is_some_and(|a| a == "--mechanisms") {
         mechanisms::child(&arguments[1..])
+    } else if arguments.first().is_some_and(|a| a == "--kms-by-module") {
+        kms::by_module(&arguments[1..])
     } else if let Some(what) = arguments.first().filter(|a| a.starts_with("--objects-")) {
         objects::child_main(what, &arguments[1..])
     } else {

@@ -95,7 +95,11 @@ fn warm_up(step: &mut Step<'_>) -> Result<(), String> {
 }
 
 /// One line of JSON: operations per second over all threads, and percentiles.
-fn summary(mut latencies: Vec<u64>, threads: usize, time: Duration) -> serde_json::Value {
+pub(crate) fn summary(
+    mut latencies: Vec<u64>,
+    threads: usize,
+    time: Duration,
+) -> serde_json::Value {
     latencies.sort_unstable();
     let at = |share: f64| -> f64 {
         if latencies.is_empty() {

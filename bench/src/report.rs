@@ -81,12 +81,14 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
     let cluster = cluster::run(wanted)?;
     let objects = objects::run(wanted)?;
     let mechanisms = if wanted("mechanisms") { mechanisms::run()? } else { Value::Null };
+    let kms = if wanted("kms") { crate::kms::run()? } else { Value::Null };
     let audit = if wanted("audit") { audit::run()? } else { Value::Null };
     let jce = if wanted("jce") { jce::run()? } else { Value::Null };
     let tls = if wanted("tls") { tls::run()? } else { Value::Null };
     let path = strongroom_tests::release().join("bench.json");
     let all = json!({
         "machine": machine(), "rounds": rounds, "start_seconds": starts, "cluster": cluster,
+        "kms": kms,
         "objects": objects, "mechanisms": mechanisms, "audit": audit, "jce": jce,
         "tls": tls,
     });

@@ -38,7 +38,8 @@ pub use region::Region;
 pub use scratch::Scratch;
 pub use site::Site;
 pub use suites::{
-    GoSuite, PythonSuite, alone_in, kept, newer_python_with, node_with, python_with, skipped,
+    GoSuite, PythonSuite, alone_in, conda, kept, moto_server, newer_python_with, node_with,
+    python_with, skipped,
 };
 pub use tls::{TlsServer, free_port};
 pub use token::{LocalToken, SO_PIN, USER_PIN};

@@ -24,10 +24,13 @@ pub fn program(name: &str) -> Program {
         "STRONGROOM_PERSONALITY",
         "CLOUDHSM_PIN",
         "CLOUDHSM_ROLE",
+        "STRONGROOM_KMS_PIN",
     ] {
         command.env_remove(variable);
     }
     command.env("XDG_CONFIG_HOME", "/nonexistent").env("LC_ALL", "C");
+    // Its set-up costs four password hashes, so only the tests that need the gateway remove this.
+    command.env("STRONGROOM_NO_KMS", "1");
     Program { command, input: Vec::new() }
 }
 

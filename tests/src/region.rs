@@ -20,6 +20,8 @@ pub struct Region {
     hsms: usize,
     /// Extra options for each `up`.
     options: &'static [&'static str],
+    /// Whether `up` starts the KMS gateway, as it does for users.
+    pub has_kms: bool,
 }
 
 impl Region {
@@ -71,11 +73,22 @@ impl Region {
         region
     }
 
+    /// Sets up and starts a region with its KMS gateway.
+    #[must_use]
+    pub fn with_kms(name: &str, hsms: usize) -> Self {
+        let mut region = Self::planned(name, hsms, &[]);
+        region.has_kms = true;
+        region.started()
+    }
+
     fn new(name: &str, hsms: usize, options: &'static [&'static str]) -> Self {
-        let mut region = Self::planned(name, hsms, options);
-        region.start();
-        region.environment = region.read_environment();
-        region
+        Self::planned(name, hsms, options).started()
+    }
+
+    fn started(mut self) -> Self {
+        self.start();
+        self.environment = self.read_environment();
+        self
     }
 
     fn planned(name: &str, hsms: usize, options: &'static [&'static str]) -> Self {
@@ -89,7 +102,7 @@ impl Region {
             1 + process % 80 * 3,
             10 + COUNT.fetch_add(1, Ordering::Relaxed) % 24 * 10
         );
-        Self { scratch, environment: BTreeMap::new(), address, hsms, options }
+        Self { scratch, environment: BTreeMap::new(), address, hsms, options, has_kms: false }
     }
 
     /// The region's folder.
@@ -110,7 +123,10 @@ impl Region {
     ///
     /// # Panics
     /// If it fails.
-    pub fn start_with(&self, strongroom: Program) -> String {
+    pub fn start_with(&self, mut strongroom: Program) -> String {
+        if self.has_kms {
+            strongroom = strongroom.without("STRONGROOM_NO_KMS");
+        }
         strongroom
             .args(["up", "--dir"])
             .arg(self.dir())

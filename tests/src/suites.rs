@@ -93,6 +93,32 @@ fn environment_with(folder: &Path, packages: &[&str], base: impl FnOnce() -> Pro
     python
 }
 
+/// moto's server, which stands in for S3.
+#[must_use]
+pub fn moto_server() -> PathBuf {
+    let packages = ["moto[s3]==5.2.7", "flask==3.1.3", "flask-cors==6.0.5"];
+    python_with(&kept("moto-5.2.7"), &packages).with_file_name("moto_server")
+}
+
+/// Installs programs from conda-forge, and returns their prefix; `None` without `micromamba`.
+///
+/// # Panics
+/// If conda-forge does not give them.
+#[must_use]
+pub fn conda(name: &str, packages: &[&str]) -> Option<PathBuf> {
+    program("micromamba").arg("--version").into_command().output().ok()?;
+    let folder = kept(name);
+    let (_alone, prefix) = (alone_in(&folder), folder.join("prefix"));
+    if !prefix.join("bin").exists() {
+        program("micromamba")
+            .args(["create", "-qy", "-c", "conda-forge", "-p"])
+            .arg(&prefix)
+            .args(packages)
+            .ok();
+    }
+    Some(prefix)
+}
+
 /// These packages of npm's, in `folder`, without running their scripts; its `node_modules`.
 ///
 /// # Panics

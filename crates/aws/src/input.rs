@@ -185,6 +185,12 @@ impl<'a> Input<'a> {
         pairs.collect::<Result<_>>().map(Some)
     }
 
+    /// The names of all members.
+    pub fn names(self) -> impl Iterator<Item = &'a str> {
+        let members = if let Document::Map(members) = self.0 { &members[..] } else { &[] };
+        members.iter().map(|(name, _)| name.as_str())
+    }
+
     /// Whether a member is present.
     #[must_use]
     pub fn has(self, name: &str) -> bool {
@@ -323,8 +329,8 @@ pub fn tag_error(message: &str) -> ApiError {
     ApiError::new(Code::Tag, message)
 }
 
-/// As AWS writes members in its messages.
-fn camel(name: &str) -> String {
+/// A member's name as AWS writes it in messages and events.
+pub fn camel(name: &str) -> String {
     let mut chars = name.chars();
     chars.next().map_or_else(String::new, |first| first.to_lowercase().chain(chars).collect())
 }

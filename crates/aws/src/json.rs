@@ -1,6 +1,7 @@
 //! AWS JSON 1.1: documents as JSON text.
 
-use serde_json::{Map, Number, Value};
+use serde::{Serialize, Serializer};
+use serde_json::Value;
 
 use crate::document::{DEPTH_MAX, Document};
 
@@ -43,26 +44,27 @@ fn document(value: Value, depth: usize) -> Result<Document, String> {
 
 /// A reply's body. Times are seconds, with a fraction: strict SDKs take nothing else.
 pub fn encode(document: &Document) -> Vec<u8> {
-    value(document).to_string().into_bytes()
+    // Only a key that is no string could fail.
+    serde_json::to_vec(document).unwrap_or_default()
 }
 
 /// A document as a JSON value.
 pub fn value(document: &Document) -> Value {
-    let seconds = |ms: u64| Number::from_f64(ms as f64 / 1000.0).map_or(Value::Null, Value::Number);
-    match document {
-        Document::Null => Value::Null,
-        Document::Bool(is) => Value::Bool(*is),
-        Document::Integer(number) => Value::from(*number),
-        Document::Float(number) => Number::from_f64(*number).map_or(Value::Null, Value::Number),
-        Document::Text(text) => Value::String(text.clone()),
-        Document::Time(ms) => seconds(*ms),
-        Document::List(values) => Value::Array(values.iter().map(value).collect()),
-        Document::Map(members) => Value::Object(
-            members
-                .iter()
-                .map(|(name, member)| (name.clone(), value(member)))
-                .collect::<Map<_, _>>(),
-        ),
+    serde_json::to_value(document).unwrap_or_default()
+}
+
+impl Serialize for Document {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Null => to.serialize_unit(),
+            Self::Bool(is) => to.serialize_bool(*is),
+            Self::Integer(number) => to.serialize_i64(*number),
+            Self::Float(number) => to.serialize_f64(*number),
+            Self::Text(text) => to.serialize_str(text),
+            Self::Time(ms) => to.serialize_f64(*ms as f64 / 1000.0),
+            Self::List(values) => to.collect_seq(values),
+            Self::Map(members) => to.collect_map(members.iter().map(|(name, value)| (name, value))),
+        }
     }
 }
 

@@ -228,15 +228,14 @@ fn check_signed_headers(request: &Request<'_>, signed: &[&str]) -> Result<(), Ap
 }
 
 fn check_window(date: &str, time: u64, now: u64) -> Result<(), ApiError> {
-    let ours = basic_time(now);
     if time + WINDOW_SECONDS < now {
-        let earliest = basic_time(now - WINDOW_SECONDS);
+        let [ours, earliest] = [now, now - WINDOW_SECONDS].map(basic_time);
         return Err(invalid(&format!(
             "Signature expired: {date} is now earlier than {earliest} ({ours} - 5 min.)"
         )));
     }
     if time > now + WINDOW_SECONDS {
-        let latest = basic_time(now + WINDOW_SECONDS);
+        let [ours, latest] = [now, now + WINDOW_SECONDS].map(basic_time);
         return Err(invalid(&format!(
             "Signature not yet current: {date} is still later than {latest} ({ours} + 5 min.)"
         )));

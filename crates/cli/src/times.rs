@@ -44,11 +44,7 @@ fn parse(text: &str) -> Option<u64> {
 
 /// How [`time`] is shown.
 pub(crate) fn shown(ms: u64) -> String {
-    let seconds = ms / 1000;
-    let (year, month, day) = calendar::date(seconds / DAY_SECONDS);
-    let of_day = seconds % DAY_SECONDS;
-    let (hour, minute, second) = (of_day / 3600, of_day / 60 % 60, of_day % 60);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
+    calendar::extended_time(ms / 1000)
 }
 
 /// Seconds out of a number and its unit: `45s`, `30m`, `12h`, `90d`; `none` is 0.

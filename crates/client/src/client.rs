@@ -350,6 +350,11 @@ impl Client {
         }
     }
 
+    /// Closes the connections that no request is using, which frees their TLS buffers. The login stays.
+    pub fn close_idle_connections(&self) {
+        self.0.pool.close_all();
+    }
+
     /// The role that is logged in, as far as this client knows.
     #[must_use]
     pub fn logged_in(&self) -> Option<Role> {

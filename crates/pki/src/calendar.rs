@@ -27,10 +27,16 @@ pub fn date(days: u64) -> (u64, u64, u64) {
 /// Seconds since 1970 in the basic form of ISO 8601: `20261124T150000Z`.
 #[must_use]
 pub fn basic_time(seconds: u64) -> String {
+    extended_time(seconds).replace(['-', ':'], "")
+}
+
+/// The same in the extended form: `2026-11-24T15:00:00Z`.
+#[must_use]
+pub fn extended_time(seconds: u64) -> String {
     let (year, month, day) = date(seconds / DAY_SECONDS);
     let of_day = seconds % DAY_SECONDS;
     let (hour, minute, second) = (of_day / 3600, of_day / 60 % 60, of_day % 60);
-    format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z")
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 
 #[cfg(test)]

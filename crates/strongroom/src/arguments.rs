@@ -113,6 +113,8 @@ pub(crate) enum Command {
     Hsm(HsmOptions),
     /// Run a region's control plane: AWS's CloudHSM API, and the HSMs that it is asked for
     Control(ControlOptions),
+    /// Run a gateway for AWS's KMS API, its external key store or Kubernetes; or manage its access keys
+    Kms(Box<crate::kms::KmsOptions>),
     /// Run, enrol, list or remove hosts: machines that run HSMs for a control plane
     #[command(subcommand)]
     Host(crate::host::HostCommand),
@@ -162,6 +164,9 @@ pub(crate) struct UpOptions {
     /// Stay until the region is told to stop (SIGTERM, Ctrl-C, strongroom down)
     #[arg(long)]
     pub(crate) foreground: bool,
+    /// Don't set up or start the KMS gateway
+    #[arg(long, env = "STRONGROOM_NO_KMS", value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) no_kms: bool,
     /// The first HSM's address; the others get neighbouring ones. Moves a region that is down [default: its last
     /// address, else 127.0.1.10]
     #[arg(long, value_name = "IP")]

@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
-use signal_hook::consts::{SIGINT, SIGTERM};
 use strongroom_control::{Access, Config, Control};
 use strongroom_hsm::{Log, Starter, start_detached};
 use strongroom_seal::write_atomically;
@@ -36,12 +35,10 @@ use crate::steps::{Steps, say};
 
 const PORT: u16 = 8550;
 /// The region's name, to which the zones of `places` belong: it follows AWS's pattern, but AWS does not use it.
-const REGION: &str = "sr-central-1";
+pub(crate) const REGION: &str = "sr-central-1";
 const SECRET_CHARS: usize = 40;
 /// The account of a region that `up` makes.
-const ACCOUNT: &str = "111122223333";
-/// The time for running requests to finish.
-const PATIENCE: Duration = Duration::from_secs(15);
+pub(crate) const ACCOUNT: &str = "111122223333";
 const START_AGAIN: Duration = Duration::from_secs(5);
 
 /// Runs a control plane until it is told to stop.
@@ -71,12 +68,7 @@ fn start(options: &ControlOptions) -> Result<(Control, UnixStream), Error> {
     private_folder::make(region.dir())?;
     private_folder::make(&region.control())?;
     crate::moving::follow(&region)?;
-    let failed = "waiting for signals";
-    let (told, teller) = UnixStream::pair().map_err(Error::io(failed))?;
-    for signal in [SIGTERM, SIGINT] {
-        let teller = teller.try_clone().map_err(Error::io(failed))?;
-        signal_hook::low_level::pipe::register(signal, teller).map_err(Error::io(failed))?;
-    }
+    let told = crate::foreground::stop_signals()?;
     let config = Config {
         region_file: options.region_file.clone().unwrap_or_else(|| file(&region)),
         folder: region.control(),
@@ -180,12 +172,7 @@ pub(crate) fn start_beside(
 /// If it does not stop.
 pub(crate) fn stop(region: &Region) -> Result<bool, Error> {
     let Some(process) = process(region) else { return Ok(false) };
-    process.terminate()?;
-    if process.ends_within(PATIENCE)? {
-        return Ok(true);
-    }
-    let problem = format!("it has not stopped within {} s", PATIENCE.as_secs());
-    Err(Error::Program { program: "the control plane", problem })
+    process.stop("the control plane").map(|()| true)
 }
 
 /// The region file of a region of `up`: three zones beside its HSMs, one account, a key that may do

@@ -4,7 +4,7 @@ use crate::error::Error;
 use crate::fleet::{self, Stopped};
 use crate::region::Region;
 use crate::steps::Steps;
-use crate::{clusters, control};
+use crate::{clusters, control, kms};
 
 /// Stops the region.
 ///
@@ -15,6 +15,9 @@ pub(crate) fn run(region: &Region) -> Result<(), Error> {
     // Stop it first, or it would treat the HSMs as failed.
     if control::stop(region)? {
         steps.done("the region's API stopped");
+    }
+    if kms::beside::stop(region)? {
+        steps.done("the KMS API stopped");
     }
     let mut failed = None;
     for (cluster, description) in clusters::all(region)? {
@@ -42,6 +45,7 @@ pub(crate) fn run(region: &Region) -> Result<(), Error> {
 /// Stops the control plane and the HSMs that it runs on this machine. Those of other hosts outlive a service's restart.
 pub(crate) fn stop_api_here(region: &Region) -> Result<(), Error> {
     control::stop(region)?;
+    kms::beside::stop(region)?;
     let mut stopped = Vec::new();
     for (cluster, mut description) in region.made_clusters()? {
         description.hsms.retain(|hsm| hsm.host.is_none());

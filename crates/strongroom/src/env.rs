@@ -56,6 +56,10 @@ fn variables(region: &Region) -> Result<Vec<(&'static str, String)>, Error> {
             Err(e) => return Err(e),
         }
     }
+    match crate::kms::beside::variables(region) {
+        Ok(more) => variables.extend(more),
+        Err(e) => eprintln!("strongroom: no variables for the KMS API: {e}"),
+    }
     Ok(variables)
 }
 

@@ -29,6 +29,12 @@ pub(crate) enum Error {
     /// The control plane's process.
     #[error(transparent)]
     Control(#[from] strongroom_control::Error),
+    /// The KMS gateway.
+    #[error(transparent)]
+    Kms(#[from] strongroom_kms::Error),
+    /// The cluster refuses the KMS gateway's PIN.
+    #[error("the KMS user's login: {0}")]
+    KmsPin(strongroom_client::Error),
     /// The HSM refused a request on port 2224.
     #[error("the HSM refuses: {0}")]
     Refused(String),

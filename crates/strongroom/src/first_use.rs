@@ -60,7 +60,7 @@ pub(crate) fn start(region: &Region, module: &Path) -> Result<(), Error> {
 pub(crate) fn run(region: &Region) -> Result<(), Error> {
     let mut steps = Steps::begin();
     let credentials = region.credentials()?.ok_or_else(|| Error::NoRegion(region.dir().into()))?;
-    if !first_users::crypto_user_exists(region, &credentials)? {
+    if !first_users::user_exists(region, &credentials.crypto_user.user)? {
         steps.done("no first signature: the region's crypto user was deleted");
         return Ok(());
     }

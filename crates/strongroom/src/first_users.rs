@@ -59,16 +59,7 @@ pub(crate) fn make(region: &Region, steps: &mut Steps) -> Result<(), Error> {
     }
     let admin = &credentials.admin;
     client.login(&admin.user, Role::Admin, admin.password.as_bytes())?;
-    if !region.is_set_up() && !has_crypto_user(&client, &credentials)? {
-        client.call(
-            0,
-            Operation::CreateUser(CreateUser {
-                user: credentials.crypto_user.user.clone(),
-                role: Role::CryptoUser.into(),
-                password: credentials.crypto_user.password.as_bytes().to_vec(),
-                key: None,
-            }),
-        )?;
+    if !region.is_set_up() && create(&client, &credentials.crypto_user)? {
         steps.done(format_args!("crypto user `{CRYPTO_USER}` created"));
     }
     client.logout()?;
@@ -80,25 +71,50 @@ pub(crate) fn make(region: &Region, steps: &mut Steps) -> Result<(), Error> {
 /// # Errors
 /// If there is no admin, or the cluster refuses.
 pub(crate) fn install_certificate(region: &Region, certificate: String) -> Result<(), Error> {
-    let credentials = region.credentials()?.ok_or_else(|| Error::NoRegion(region.dir().into()))?;
-    let client = Client::open(crate::client_config::read(region)?, PROGRAM)?;
-    let admin = &credentials.admin;
-    client.login(&admin.user, Role::Admin, admin.password.as_bytes())?;
+    let client = as_admin(region)?;
     let install = InstallClusterCertificate { signed_certificate: certificate };
     client.call(0, Operation::InstallClusterCertificate(install))?;
     client.logout()?;
     Ok(())
 }
 
-/// Whether the crypto user that `up` made is still there.
-///
-/// # Errors
-/// If no HSM answers.
-pub(crate) fn crypto_user_exists(
-    region: &Region,
-    credentials: &Credentials,
-) -> Result<bool, Error> {
-    has_crypto_user(&Client::open(crate::client_config::read(region)?, PROGRAM)?, credentials)
+/// Makes one more crypto user, unless it exists.
+pub(crate) fn add_crypto_user(region: &Region, login: &Login) -> Result<(), Error> {
+    let client = as_admin(region)?;
+    let created = create(&client, login);
+    client.logout()?;
+    created.map(drop)
+}
+
+/// Whether the cluster has a user of this name.
+pub(crate) fn user_exists(region: &Region, name: &str) -> Result<bool, Error> {
+    has_user(&Client::open(crate::client_config::read(region)?, PROGRAM)?, name)
+}
+
+fn as_admin(region: &Region) -> Result<Client, Error> {
+    let credentials = region.credentials()?.ok_or_else(|| Error::NoRegion(region.dir().into()))?;
+    let client = Client::open(crate::client_config::read(region)?, PROGRAM)?;
+    let admin = &credentials.admin;
+    client.login(&admin.user, Role::Admin, admin.password.as_bytes())?;
+    Ok(client)
+}
+
+/// Returns whether the crypto user is new.
+fn create(client: &Client, login: &Login) -> Result<bool, Error> {
+    if has_user(client, &login.user)? {
+        return Ok(false);
+    }
+    let (user, password) = (login.user.clone(), login.password.as_bytes().to_vec());
+    client.call(
+        0,
+        Operation::CreateUser(CreateUser {
+            user,
+            role: Role::CryptoUser.into(),
+            password,
+            key: None,
+        }),
+    )?;
+    Ok(true)
 }
 
 /// New passwords would be wrong ones, and would lock the users out.
@@ -108,11 +124,11 @@ fn missing(region: &Region) -> Error {
     )
 }
 
-fn has_crypto_user(client: &Client, credentials: &Credentials) -> Result<bool, Error> {
+fn has_user(client: &Client, name: &str) -> Result<bool, Error> {
     let Some(Outcome::Users(users)) = client.call(0, Operation::ListUsers(ListUsers {}))? else {
         return Ok(false);
     };
-    Ok(users.users.iter().any(|user| user.user == credentials.crypto_user.user))
+    Ok(users.users.iter().any(|user| user.user == name))
 }
 
 fn credentials(password: impl Fn() -> Result<String, Error>) -> Result<Credentials, Error> {
@@ -122,7 +138,7 @@ fn credentials(password: impl Fn() -> Result<String, Error>) -> Result<Credentia
     Ok(Credentials { admin: login(ADMIN)?, crypto_user, pin })
 }
 
-fn new_password() -> Result<String, Error> {
+pub(crate) fn new_password() -> Result<String, Error> {
     const SIGNS: &[u8; 62] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
     let mut password = String::with_capacity(PASSWORD_CHARS);
     while password.len() < PASSWORD_CHARS {

@@ -47,6 +47,17 @@ impl Signals {
     }
 }
 
+/// A stream that has a byte when this process is told to stop.
+pub(crate) fn stop_signals() -> Result<UnixStream, Error> {
+    let failed = "waiting for signals";
+    let (told, teller) = UnixStream::pair().map_err(Error::io(failed))?;
+    for signal in [SIGTERM, SIGINT] {
+        let teller = teller.try_clone().map_err(Error::io(failed))?;
+        signal_hook::low_level::pipe::register(signal, teller).map_err(Error::io(failed))?;
+    }
+    Ok(told)
+}
+
 /// Waits until the HSMs have ended. One that ends by itself is reported; the others go on.
 ///
 /// # Errors

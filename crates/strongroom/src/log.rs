@@ -15,6 +15,7 @@ pub(crate) fn start(command: &Command) {
     let default = match command {
         // openraft logs every lost message as an error. The cluster crate reports the ones that matter.
         Command::Hsm(_) | Command::Control(_) => "info,openraft=off",
+        Command::Kms(options) if options.command.is_none() => "info",
         Command::Host(crate::host::HostCommand::Run(_)) => "info",
         // Its report has the warnings of its client.
         Command::Doctor(_) => "warn,strongroom_client=error",

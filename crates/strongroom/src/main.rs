@@ -29,6 +29,7 @@ mod health;
 mod host;
 mod hsm;
 mod import;
+mod kms;
 mod leave;
 mod libraries;
 mod log;
@@ -117,6 +118,7 @@ fn main() -> ExitCode {
         Command::Backup(command) => backup::run(&command),
         Command::Hsm(options) => hsm::run(&options),
         Command::Control(options) => control::run(&options),
+        Command::Kms(options) => kms::run(&options),
         Command::Host(command) => host::run(&command),
         Command::FirstUse { dir } => first_use::run(&region::Region::at(&dir)),
         Command::Version => {
@@ -136,6 +138,7 @@ fn main() -> ExitCode {
                 error::Error::Hsm(strongroom_hsm::Error::Zeroised { .. }) => {
                     ExitCode::from(strongroom_hsm::EXIT_ZEROISED)
                 }
+                error::Error::KmsPin(_) => ExitCode::from(kms::EXIT_WRONG_PIN),
                 _ => ExitCode::FAILURE,
             }
         }

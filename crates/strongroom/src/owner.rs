@@ -3,11 +3,12 @@
 //! On a cluster for real use the owner does this elsewhere, with a CA whose key no HSM host sees;
 //! `docs/spec/wire.md` has the `openssl` commands.
 
+use std::net::IpAddr;
 use std::path::Path;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose,
-    PublicKeyData, SigningKey,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, PublicKeyData, SanType, SigningKey,
 };
 use rustls::pki_types::CertificateDer;
 use strongroom_control::request::{ClusterRequest, P256PublicKey, distinguished_name};
@@ -41,6 +42,27 @@ pub(crate) fn make_identity(files: &KeyFiles, common_name: &str) -> Result<(), E
     let mut params = named(common_name);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     make(files, "certificate of a process", &params)
+}
+
+/// Makes a TLS server's certificate for an address, in place of an older one. It is self-signed: a key under customerCA
+/// could pose as a cluster.
+pub(crate) fn make_server(
+    files: &KeyFiles,
+    common_name: &str,
+    address: IpAddr,
+) -> Result<(), Error> {
+    const WHAT: &str = "TLS certificate";
+    let mut params = named(common_name);
+    params.subject_alt_names = vec![
+        SanType::IpAddress(address),
+        SanType::DnsName("localhost".try_into().map_err(making(WHAT))?),
+    ];
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    if files.certificate.exists() {
+        std::fs::remove_file(&files.certificate).map_err(Error::file(&files.certificate))?;
+    }
+    make(files, WHAT, &params)
 }
 
 /// Makes customerCA, if it is missing.

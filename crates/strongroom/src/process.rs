@@ -65,6 +65,19 @@ impl Process {
         self.signal(Signal::KILL)
     }
 
+    /// Stops a server, and waits while it finishes its answers.
+    pub(crate) fn stop(&self, program: &'static str) -> Result<(), Error> {
+        const PATIENCE: Duration = Duration::from_secs(15);
+        self.terminate()?;
+        if self.ends_within(PATIENCE)? {
+            return Ok(());
+        }
+        Err(Error::Program {
+            program,
+            problem: format!("it has not stopped within {} s", PATIENCE.as_secs()),
+        })
+    }
+
     fn signal(&self, signal: Signal) -> Result<(), Error> {
         match pidfd_send_signal(&self.descriptor, signal) {
             Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),

@@ -12,6 +12,7 @@
 //! DIR/first-signature/      the file that `up` signs, with what verifies it
 //! DIR/fleet/                the key by which the region's HSMs restore one another's backups
 //! DIR/control/              the control plane's: its region file, state, log, hosts, and clusters it has made
+//! DIR/kms/                  the KMS gateway's password, certificate, log and events
 //! DIR/recovery.statement    what the recovery keys sign, where a majority is lost
 //! DIR/lib/                  the client libraries, where there are none beside the program
 //! DIR/upgrade.lock          locked while HSMs are restarted one after the other

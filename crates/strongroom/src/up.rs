@@ -16,7 +16,8 @@ use crate::region::{Description, HsmDescription, Leaving, Region};
 use crate::running::Running;
 use crate::steps::{Steps, say};
 use crate::{
-    control, first_use, first_users, fleet, foreground, libraries, moving, owner, private_folder,
+    control, first_use, first_users, fleet, foreground, kms, libraries, moving, owner,
+    private_folder,
 };
 
 /// How often `up` begins again because an HSM has ended meanwhile.
@@ -59,6 +60,9 @@ pub(crate) fn run(options: &UpOptions) -> Result<(), Error> {
     let stays = options.foreground && was_set_up;
     if done.is_ok() || stays {
         control::start_beside(&region, &description, options.foreground, &mut steps);
+        if !options.no_kms {
+            kms::beside::start(&region, &description, options.foreground, &mut steps);
+        }
     }
     if done.is_ok() {
         say_what_next(&region, description.seal, &steps);
@@ -74,6 +78,7 @@ pub(crate) fn run(options: &UpOptions) -> Result<(), Error> {
     let Some(signals) = signals else { return Ok(()) };
     let ended = foreground::stay(&region, running.children, signals);
     control::stop(&region)?;
+    kms::beside::stop(&region)?;
     ended
 }
 

@@ -9,7 +9,7 @@ use crate::administration::Administration;
 use crate::error::Error;
 use crate::region::{Description, HsmDescription, Region};
 use crate::steps::{Steps, say};
-use crate::{control, fleet, members};
+use crate::{control, fleet, kms, members};
 
 /// The time for HSMs to report their new software's level.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -32,6 +32,9 @@ pub(crate) fn run(region: &Region, raise: bool) -> Result<(), Error> {
         fleet::check_seal(description.seal)?;
         if control::stop(region)? {
             control::start_beside(region, description, false, &mut steps);
+        }
+        if kms::beside::stop(region)? {
+            kms::beside::start(region, description, false, &mut steps);
         }
     }
     for (cluster, description) in &clusters {

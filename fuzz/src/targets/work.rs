@@ -168,6 +168,28 @@ fn work() -> Vec<Operation> {
         Operation::InsertMasked(InsertMasked { masked: vec![1; 64] }),
         Operation::SetSecurityDomain(SetSecurityDomain { holders: vec![vec![1]; 2], threshold: 2 }),
         Operation::SecurityDomain(SecurityDomain {}),
+        Operation::ReadRecords(ReadRecords {
+            prefix: "key/".into(),
+            max: 2,
+            ..ReadRecords::default()
+        }),
+        Operation::WriteRecords(WriteRecords {
+            puts: vec![PutRecord { name: "a".into(), ..PutRecord::default() }],
+            deletes: vec!["b".into()],
+        }),
+        Operation::SaltedEncrypt(SaltedEncrypt {
+            handle: AES,
+            aad: vec![1],
+            data: vec![2],
+            random_bytes: 0,
+            pair: None,
+            reveal: true,
+        }),
+        Operation::SaltedDecrypt(SaltedDecrypt {
+            handle: AES,
+            aad: vec![1],
+            ciphertext: vec![2; 48],
+        }),
         Operation::KeyInfo(KeyInfo { handle: RSA_PRIVATE }),
         Operation::ShareKey(ShareKey {
             handle: RSA_PRIVATE,

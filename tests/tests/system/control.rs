@@ -13,9 +13,12 @@ static COUNT: AtomicU32 = AtomicU32::new(0);
 /// A Python with AWS's CLI and SDK.
 pub(crate) fn python() -> &'static Path {
     static PYTHON: OnceLock<PathBuf> = OnceLock::new();
-    PYTHON.get_or_init(|| {
-        python_with(&kept("awscli-1.45.11"), &["awscli==1.45.11", "boto3==1.43.11"])
-    })
+    PYTHON.get_or_init(|| python_and(&[]))
+}
+
+/// The same Python, with more packages.
+pub(crate) fn python_and(more: &[&str]) -> PathBuf {
+    python_with(&kept("awscli-1.45.11"), &[&["awscli==1.45.11", "boto3==1.43.11"], more].concat())
 }
 
 /// Where the clients of these tests lie.
@@ -74,7 +77,7 @@ fn subnets(region: &Region) -> Vec<String> {
 }
 
 /// Nothing of the person's own AWS set-up.
-fn without_aws(program: Program) -> Program {
+pub(crate) fn without_aws(program: Program) -> Program {
     let mut program =
         program.env("AWS_CONFIG_FILE", "/dev/null").env("AWS_EC2_METADATA_DISABLED", "true");
     program = program.env("AWS_SHARED_CREDENTIALS_FILE", "/dev/null");
@@ -161,9 +164,7 @@ fn a_backup_comes_to_another_region_once_and_is_restored_only_as_it_was_made() {
 
 #[test]
 fn backups_lie_in_s3_and_come_from_there_where_the_disk_has_lost_them() {
-    let s3 =
-        python_with(&kept("moto-5.2.7"), &["moto[s3]==5.2.7", "flask==3.1.3", "flask-cors==6.0.5"]);
-    let server = s3.with_file_name("moto_server");
+    let server = strongroom_tests::moto_server();
     assert!(run_with("s3", |program| program.env("S3", &server)).contains("s3: done"));
 }
 

@@ -38,6 +38,7 @@ mod jce;
 mod jce_tools;
 mod jce_vectors;
 mod key_storage;
+mod kms;
 mod local;
 mod manual;
 mod model;

@@ -32,6 +32,7 @@ fn the_commands_of_all_other_pages_work() {
         .args(["--but", "install", "terraform"])
         .args(ON_THE_API)
         .args(ON_CLUSTERS)
+        .args(crate::kms::PAGES)
         .ok();
 }
 
@@ -50,7 +51,7 @@ fn terraform() -> Program {
 }
 
 /// A folder with the AWS provider: conda-forge's build if micromamba is installed, or else the one that Terraform fetches.
-fn providers() -> PathBuf {
+pub(crate) fn providers() -> PathBuf {
     let folder = kept("terraform-provider-aws");
     let _alone = alone_in(&folder);
     let (prefix, plugins) = (folder.join("prefix"), folder.join("prefix/plugins"));

@@ -7,7 +7,7 @@ use strongroom_tests::{Region, program};
 
 #[test]
 fn a_region_comes_up_signs_and_comes_up_again_with_all_keys() {
-    let region = Region::up("newcomer");
+    let region = Region::with_kms("newcomer", 1);
     let before = labels(&region);
     assert!(before.len() >= 5, "an AES key and two pairs: {before:?}");
 
@@ -38,7 +38,7 @@ fn a_new_region_has_three_hsms_unless_asked_otherwise() {
 
 #[test]
 fn a_region_moves_to_another_address_while_it_is_down() {
-    let region = Region::up("moved");
+    let region = Region::with_kms("moved", 1);
     let keys = labels(&region);
     // The second number of a region's address is never 5.
     let (_, rest) = region.address["127.".len()..].split_once('.').expect("four numbers");

@@ -188,7 +188,12 @@ fn pin(environment: &str) -> &str {
 fn the_services_are_fenced_in() {
     let scratch = Scratch::new("units");
     program("dpkg-deb").arg("--extract").arg(made(".deb")).arg(scratch.path()).ok();
-    for unit in ["strongroom.service", "strongroom-control.service", "strongroom-host.service"] {
+    for unit in [
+        "strongroom.service",
+        "strongroom-control.service",
+        "strongroom-host.service",
+        "strongroom-kms.service",
+    ] {
         let unit = scratch.file("usr/lib/systemd/system").join(unit);
         program("systemd-analyze")
             .args(["security", "--no-pager", "--offline=true", "--threshold", EXPOSURE_MAX])

@@ -57,7 +57,8 @@ fn hsms_of_the_release_and_of_today_are_one_cluster_both_ways() {
     let old = programs.join("bin/strongroom");
     let old = old.to_str().expect("a path");
     // As those are whose HSMs get newer software.
-    let region = Region::made_by(old, "released", 3);
+    let mut region = Region::made_by(old, "released", 3);
+    region.has_kms = true;
     let serial_number = region.id_of(0);
     let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
     let report = Load::on(&module).run(|load| {
@@ -68,7 +69,13 @@ fn hsms_of_the_release_and_of_today_are_one_cluster_both_ways() {
                 if back {
                     region.start_with(program(old));
                 } else {
-                    region.start();
+                    assert!(region.start().contains("it needs `strongroom upgrade --raise"));
+                    let init = region.program("strongroom").args(["kms", "init"]);
+                    assert!(
+                        init.env("STRONGROOM_KMS_PIN", region.variable("CLOUDHSM_PIN"))
+                            .fails()
+                            .contains("--raise")
+                    );
                 }
                 let runs = std::fs::read_link(format!("/proc/{}/exe", region.process_of(hsm)));
                 assert_eq!(runs.expect("a program").starts_with(programs), back);
@@ -83,12 +90,16 @@ fn hsms_of_the_release_and_of_today_are_one_cluster_both_ways() {
     let upgraded = region.strongroom("upgrade").arg("--raise").text();
     assert!(upgraded.contains("the log is at level 1"), "{upgraded}");
     region.strongroom("replace").arg(&serial_number).ok();
-    assert!(region.start().contains("Verified OK"));
+    let started = region.start();
+    assert!(
+        started.contains("Verified OK") && started.contains("the KMS API listens"),
+        "{started}"
+    );
     let tokens = region.pkcs11_tool().arg("--list-token-slots").text();
     assert!(tokens.contains(&serial_number), "{tokens}");
     let refused = program(old).args(["up", "--dir"]).arg(region.dir());
     stop(region.process_of(0));
     let refused = refused.fails();
-    assert!(refused.contains("level"), "{refused}");
+    assert!(refused.contains("newer software"), "{refused}");
     region.start();
 }

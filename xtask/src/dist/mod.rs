@@ -29,6 +29,7 @@ const TAKEN: &[(&str, &str)] = &[
     ("deploy/systemd/strongroom.service", "lib/systemd/system"),
     ("deploy/systemd/strongroom-control.service", "lib/systemd/system"),
     ("deploy/systemd/strongroom-host.service", "lib/systemd/system"),
+    ("deploy/systemd/strongroom-kms.service", "lib/systemd/system"),
     ("README.md", DOCUMENTS),
     ("ARCHITECTURE.md", DOCUMENTS),
     ("SECURITY.md", DOCUMENTS),

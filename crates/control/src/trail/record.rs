@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 use strongroom_aws::document::Document;
-use strongroom_pki::calendar::date;
+use strongroom_pki::calendar::extended_time;
 
 use super::Called;
 use crate::api_error::{self, ApiError};
@@ -169,13 +169,5 @@ fn kind_of(text: &str) -> Option<(&'static str, &str)> {
 
 /// Milliseconds since 1970 as CloudTrail has times: `2026-12-18T15:00:00Z`.
 pub(super) fn time(ms: u64) -> String {
-    let seconds = ms / 1000;
-    let (year, month, day) = date(seconds / 86_400);
-    let of_day = seconds % 86_400;
-    format!(
-        "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z",
-        of_day / 3600,
-        of_day / 60 % 60,
-        of_day % 60
-    )
+    extended_time(ms / 1000)
 }

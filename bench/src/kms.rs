@@ -1,0 +1,277 @@
+//! The KMS gateway beside moto's server and the same uses by PKCS#11, and the external key store while HSMs are killed.
+//!
+//! A caller signs its request once and repeats it, as a load generator does. The gateway checks every signature, and
+//! writes an event for every call.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::{Duration, UNIX_EPOCH};
+
+use serde_json::{Value, json};
+use strongroom_aws::sigv4::Signer;
+use strongroom_tests::{
+    ByHand, Program, Region, free_port, kill_hard, moto_server, plain, program,
+};
+use strongroom_wire::vendor::CKM_CLOUDHSM_AES_GCM;
+
+use crate::Work;
+use crate::measure::{Step, measure, summary};
+use crate::module::{LoggedIn, text};
+use crate::report::{budget, median};
+
+const ROWS: [(&str, usize); 5] =
+    [("Encrypt", 1), ("Encrypt", 32), ("Decrypt", 32), ("GenerateDataKey", 32), ("Sign", 32)];
+const ROUNDS: usize = 3;
+const ROUND: Duration = Duration::from_millis(1500);
+const KILLS: usize = 4;
+/// 32 bytes in Base64.
+const DATA: &str = "BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc=";
+
+pub(crate) fn run() -> Result<Value, String> {
+    let region = Region::with_kms("bench-kms", 3);
+    let ours = Endpoint {
+        address: region.variable("AWS_ENDPOINT_URL_KMS").trim_start_matches("http://"),
+        key: [region.variable("AWS_ACCESS_KEY_ID"), region.variable("AWS_SECRET_ACCESS_KEY")],
+        region: region.variable("AWS_REGION"),
+        service: "kms",
+    };
+    Ok(json!({ "rates": rates(&region, ours)?, "xks": xks_under_kills(&region, ours)? }))
+}
+
+fn rates(region: &Region, ours: Endpoint<'_>) -> Result<Value, String> {
+    let port = free_port().to_string();
+    let moto = Endpoint { address: &format!("127.0.0.1:{port}"), region: "us-east-1", ..ours };
+    let _moto = start(program(&moto_server().to_string_lossy()).args(["-p", &port]), moto.address)?;
+    println!(
+        "KMS on 3 HSMs, 32 bytes, P-256: calls/s (p50 in µs)\n{:22}{:>20}{:>20}{:>20}",
+        "", "gateway", "moto", "PKCS#11"
+    );
+    let mut rows = Vec::new();
+    for (operation, threads) in ROWS {
+        let mut rounds = Vec::new();
+        for _ in 0..ROUNDS {
+            let child = region.program(&crate::report::me()?.to_string_lossy());
+            let by_module = child.args(["--kms-by-module", operation, &threads.to_string()]).ok();
+            let by_module = serde_json::from_slice(&by_module).map_err(|e| e.to_string())?;
+            rounds.push([
+                ours.measure(operation, threads)?,
+                moto.measure(operation, threads)?,
+                by_module,
+            ]);
+        }
+        let figure = |side: usize, name| {
+            median(
+                &rounds.iter().filter_map(|round| round[side][name].as_f64()).collect::<Vec<_>>(),
+            )
+        };
+        let [a, b, c] = [0, 1, 2].map(|side| {
+            format!("{:.0} ({:.0})", figure(side, "operations_per_second"), figure(side, "p50_us"))
+        });
+        println!("  {:20}{a:>20}{b:>20}{c:>20}", format!("{operation}, {threads}"));
+        match (operation, threads) {
+            ("Encrypt", 1) => {
+                budget("p50 of one caller ≤ 500 µs", figure(0, "p50_us"), |us| us <= 500.0)
+            }
+            ("Encrypt", _) => {
+                budget("Encrypt ≥ 10,000/s", figure(0, "operations_per_second"), |rate| {
+                    rate >= 10_000.0
+                })
+            }
+            _ => {}
+        }
+        rows.push(json!({ "operation": operation, "rounds": rounds }));
+    }
+    Ok(rows.into())
+}
+
+/// In a process of its own, which has the region's environment. Arguments: OPERATION THREADS.
+pub(crate) fn by_module(arguments: &[String]) -> Result<(), String> {
+    let [operation, threads] = arguments else { return Err("OPERATION THREADS".to_owned()) };
+    let threads = threads.parse().map_err(|e| format!("{threads}: {e}"))?;
+    let variable = |name| std::env::var(name).map_err(|e| format!("{name}: {e}"));
+    let user =
+        LoggedIn::open(Path::new(&variable("STRONGROOM_PKCS11")?), &variable("CLOUDHSM_PIN")?)?;
+    let (module, aes, signer) = (&user.module, user.key(Work::Gcm1K)?, user.key(Work::P256)?);
+    let latencies = measure(threads, ROUND, || {
+        let session = module.session().map_err(text)?;
+        let (mut data, mut out) = ([7; 32], [0; 64]);
+        let sealed =
+            module.encrypt_by(session, plain(CKM_CLOUDHSM_AES_GCM), aes, &data).map_err(text)?;
+        Ok(match operation.as_str() {
+            "Sign" => user.step(Work::P256, signer)?,
+            "Decrypt" => Box::new(move || {
+                module
+                    .decrypt_by(session, plain(CKM_CLOUDHSM_AES_GCM), aes, &sealed)
+                    .map(drop)
+                    .map_err(text)
+            }),
+            _ => Box::new(move || {
+                if operation == "GenerateDataKey" {
+                    module.random(session, &mut data).map_err(text)?;
+                }
+                module.encrypt_gcm(session, aes, &data, &mut out).map(drop).map_err(text)
+            }),
+        })
+    })?;
+    println!("{}", summary(latencies.concat(), threads, ROUND));
+    user.close()
+}
+
+/// Eight connections encrypt without a pause. Every second kill hits the leader. Any failed call ends the run.
+fn xks_under_kills(region: &Region, ours: Endpoint<'_>) -> Result<Value, String> {
+    let generate = "key generate-symmetric aes --label bench --key-length-bytes 32 --attributes encrypt=true decrypt=true";
+    region
+        .program("cloudhsm-cli")
+        .env("CLOUDHSM_PIN", region.variable("STRONGROOM_KMS_PIN"))
+        .args(generate.split(' '))
+        .ok();
+    let made = region.program("strongroom").args(["kms", "xks", "create", "--key", "bench"]).ok();
+    let made: Value = serde_json::from_slice(&made).map_err(|e| e.to_string())?;
+    let key = ["AccessKeyId", "RawSecretAccessKey"]
+        .map(|name| made["XksProxyAuthenticationCredential"][name].as_str().unwrap_or_default());
+    let proxy = Endpoint {
+        address: &format!("127.0.0.1:{}", free_port()),
+        key,
+        service: "kms-xks-proxy",
+        ..ours
+    };
+    let _proxy =
+        start(region.program("strongroom").args(["kms", "--xks", proxy.address]), proxy.address)?;
+    let body = json!({
+        "requestMetadata": { "awsPrincipalArn": "arn", "kmsKeyArn": "arn", "kmsOperation": "Encrypt", "kmsRequestId": "1" },
+        "plaintext": DATA,
+        "encryptionAlgorithm": "AES_GCM",
+        "ciphertextDataIntegrityValueAlgorithm": "SHA_256",
+    });
+    let request = proxy.request("/kms/xks/v1/keys/bench/encrypt", ("accept", "*/*"), &body);
+    let mut latencies = Vec::new();
+    for kill in 0..KILLS {
+        let victim = region.process_of((region.leader() + kill % 2) % 3);
+        latencies.extend(std::thread::scope(|scope| {
+            scope.spawn(|| {
+                std::thread::sleep(ROUND);
+                kill_hard(victim);
+            });
+            measure(8, 2 * ROUND, || Ok(proxy.repeating(&request)))
+        })?);
+        region.start();
+    }
+    let latencies = latencies.concat();
+    let longest_ms = latencies.iter().max().map_or(f64::NAN, |ns| *ns as f64 / 1e6);
+    println!("external key store, {KILLS} HSMs killed: {} calls, none failed", latencies.len());
+    budget("longest answer ≤ 250 ms", longest_ms, |ms| ms <= 250.0);
+    Ok(json!({ "calls": latencies.len(), "longest_ms": longest_ms }))
+}
+
+/// Starts a server, and waits until it listens.
+fn start(server: Program, address: &str) -> Result<ByHand, String> {
+    let child = server.into_command().stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+    let mut server = ByHand(child.map_err(|e| e.to_string())?);
+    while TcpStream::connect(address).is_err() {
+        if !matches!(server.0.try_wait(), Ok(None)) {
+            return Err(format!("the server for {address} has ended"));
+        }
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    Ok(server)
+}
+
+#[derive(Clone, Copy)]
+struct Endpoint<'a> {
+    address: &'a str,
+    /// Id and secret.
+    key: [&'a str; 2],
+    region: &'a str,
+    service: &'a str,
+}
+
+impl<'a> Endpoint<'a> {
+    fn measure(self, operation: &str, threads: usize) -> Result<Value, String> {
+        let request = |name: &str, body| {
+            self.request("/", ("x-amz-target", &format!("TrentService.{name}")), &body)
+        };
+        let call = |name, body| {
+            let answer =
+                self.exchange(&mut None, &request(name, body)).map_err(|e| e.to_string())?;
+            serde_json::from_slice::<Value>(&answer).map_err(|e| e.to_string())
+        };
+        let kind = if operation == "Sign" {
+            json!({ "KeySpec": "ECC_NIST_P256", "KeyUsage": "SIGN_VERIFY" })
+        } else {
+            json!({})
+        };
+        let key = &call("CreateKey", kind)?["KeyMetadata"]["Arn"];
+        let encrypt = json!({ "KeyId": key, "Plaintext": DATA });
+        let body = match operation {
+            "Encrypt" => encrypt,
+            "Decrypt" => json!({ "CiphertextBlob": call("Encrypt", encrypt)?["CiphertextBlob"] }),
+            "Sign" => {
+                json!({ "KeyId": key, "Message": DATA, "MessageType": "DIGEST", "SigningAlgorithm": "ECDSA_SHA_256" })
+            }
+            _ => json!({ "KeyId": key, "KeySpec": "AES_256" }),
+        };
+        let request = request(operation, body);
+        Ok(summary(
+            measure(threads, ROUND, || Ok(self.repeating(&request)))?.concat(),
+            threads,
+            ROUND,
+        ))
+    }
+
+    fn request(self, path: &str, header: (&str, &str), body: &Value) -> Vec<u8> {
+        let Self { address, key: [key, secret], region, service } = self;
+        let signer = Signer {
+            key,
+            secret,
+            region,
+            service,
+            time: UNIX_EPOCH.elapsed().unwrap_or_default().as_secs(),
+            unsigned: &[],
+        };
+        let headers = [("host", address), ("content-type", "application/x-amz-json-1.1"), header];
+        let signed = signer.sign(path, &headers, body.to_string().as_bytes());
+        let mut request =
+            format!("POST {path} HTTP/1.1\r\ncontent-length: {}\r\n", signed.body.len())
+                .into_bytes();
+        for (name, value) in signed.headers {
+            request.extend([name.as_bytes(), b": ", &value, b"\r\n"].concat());
+        }
+        [&request, &b"\r\n"[..], &signed.body].concat()
+    }
+
+    fn repeating(self, request: &'a [u8]) -> Step<'a> {
+        let mut connection = None;
+        Box::new(move || {
+            self.exchange(&mut connection, request).map(drop).map_err(|e| e.to_string())
+        })
+    }
+
+    /// Returns the body of a successful answer. moto closes the connection after each.
+    fn exchange(
+        self,
+        connection: &mut Option<BufReader<TcpStream>>,
+        request: &[u8],
+    ) -> std::io::Result<Vec<u8>> {
+        let mut stream = connection
+            .take()
+            .map_or_else(|| TcpStream::connect(self.address).map(BufReader::new), Ok)?;
+        stream.get_mut().write_all(request)?;
+        let mut head = String::with_capacity(512);
+        while stream.read_line(&mut head)? > "\r\n".len() {}
+        head.make_ascii_lowercase();
+        let mut body = vec![
+            0;
+            head.lines()
+                .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok())
+                .unwrap_or(0)
+        ];
+        stream.read_exact(&mut body)?;
+        if !head.starts_with("http/1.1 200") {
+            return Err(std::io::Error::other(head + &String::from_utf8_lossy(&body)));
+        }
+        *connection = Some(stream).filter(|_| !head.contains("connection: close"));
+        Ok(body)
+    }
+}

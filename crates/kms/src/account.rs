@@ -1,0 +1,214 @@
+//! The account, which is one crypto user, and what its owner does with that user's password.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use prost::Message;
+use strongroom_aws::document::Members;
+use strongroom_aws::sigv4::Secret;
+use strongroom_wire::message::RecordContent;
+use zeroize::Zeroizing;
+
+use crate::call::{Call, Caller};
+use crate::cluster::{Cluster, Source, Value, View};
+use crate::credential::{self, AccessKey, Door, Rights};
+use crate::error::{self, ApiError, Error};
+use crate::events::Event;
+use crate::key::Alias;
+use crate::{operations, policy, xks};
+
+const ACCOUNT: &str = "account";
+
+/// The record `account`. It never changes, because users store ARNs.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Account {
+    #[prost(string, tag = "1")]
+    pub(crate) id: String,
+    #[prost(string, tag = "2")]
+    pub(crate) region: String,
+}
+
+impl Value for Account {
+    type Derived = ();
+}
+
+impl Account {
+    pub(crate) fn read(view: &View<'_>) -> error::Result<Self> {
+        let missing = || {
+            ApiError::not_found(
+                "this crypto user has no KMS account: `strongroom kms init` makes one",
+            )
+        };
+        Ok(view.get::<Self>(ACCOUNT)?.ok_or_else(missing)?.value.clone())
+    }
+
+    /// The ARN of `key/…` or `alias/…`.
+    pub(crate) fn arn(&self, resource: &str) -> String {
+        ["arn:aws:kms:", &self.region, ":", &self.id, ":", resource].concat()
+    }
+
+    /// The ARN of `root`, `user/…` or `role/…`.
+    pub(crate) fn principal(&self, name: &str) -> String {
+        ["arn:aws:iam::", &self.id, ":", name].concat()
+    }
+}
+
+/// A login as the account's crypto user. No key policy binds it. Each method fails with a message for that person.
+pub struct Owner(pub(crate) Cluster);
+
+impl Owner {
+    /// Logs in.
+    pub fn open(
+        config: strongroom_client::Config,
+        pin: Zeroizing<String>,
+    ) -> Result<Self, strongroom_client::Error> {
+        Cluster::open(config, pin).map(Self)
+    }
+
+    /// Makes the crypto user an account, unless it is this one already.
+    pub fn init(&self, id: &str, region: &str) -> Result<(), Error> {
+        if id.len() != 12 || !id.bytes().all(|byte| byte.is_ascii_digit()) {
+            return Err(Error("an account id has 12 digits".to_owned()));
+        }
+        if !is_word(region, 32, "-") || region != region.to_lowercase() {
+            return Err(Error(
+                "a region's name has lower-case letters, digits and hyphens: eu-central-1"
+                    .to_owned(),
+            ));
+        }
+        let wanted = Account { id: id.to_owned(), region: region.to_owned() };
+        Ok(self.0.run(Source::Fresh, |view| match view.get::<Account>(ACCOUNT)? {
+            None => view.put(wanted.put(ACCOUNT, RecordContent::default())),
+            Some(known) if known.value == wanted => Ok(()),
+            Some(known) => Err(ApiError::invalid(format!(
+                "this crypto user is account {} in {}, and ARNs never change: use another crypto user",
+                known.value.id, known.value.region
+            ))),
+        })?)
+    }
+
+    /// Makes an account with an access key of full rights and a first key, in one step. Does nothing if there is an
+    /// account: what you have deleted stays deleted.
+    pub fn init_with_example(
+        &self,
+        id: &str,
+        region: &str,
+        access: (&str, &str),
+        alias: &str,
+    ) -> Result<(), Error> {
+        let account = Account { id: id.to_owned(), region: region.to_owned() };
+        let admin = AccessKey {
+            user: "admin".to_owned(),
+            rights: Rights::Full.into(),
+            ..AccessKey::default()
+        };
+        let input =
+            Members::default().text("Description", "A first key, made by strongroom up").done();
+        let (caller, event) = (Caller::root(&account), Event::begin());
+        Ok(self.0.run(Source::Fresh, |view| {
+            if view.get::<Account>(ACCOUNT)?.is_some() {
+                return Ok(());
+            }
+            let (key, put) = operations::new_key(&Call::new(
+                view,
+                &account,
+                &caller,
+                "CreateKey",
+                &input,
+                &event,
+            ))?;
+            let puts = vec![
+                account.put(ACCOUNT, RecordContent::default()),
+                admin.with_secret(
+                    view,
+                    &[Door::Kms.prefix(), access.0].concat(),
+                    &Secret::of(access.1),
+                )?,
+                put,
+                Alias { created_ms: event.time_ms, updated_ms: event.time_ms }
+                    .put(alias, key.record.child()),
+            ];
+            view.write(puts, Vec::new())
+        })?)
+    }
+
+    /// Makes an access key, and returns its id and secret.
+    pub fn create_access_key(
+        &self,
+        door: Door,
+        settings: &AccessKey,
+    ) -> Result<(String, Secret), Error> {
+        const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
+        let random = crate::random::<16>()?.map(|byte| char::from(BASE32[usize::from(byte % 32)]));
+        let id: String = "AKIA".chars().chain(random).collect();
+        let bytes = Zeroizing::new(crate::random::<36>()?);
+        // AWS wants 40 characters for the one, and 43 to 64 for the other.
+        let secret = Secret::from(STANDARD.encode(if door == Door::Kms {
+            &bytes[..30]
+        } else {
+            &bytes[..]
+        }));
+        self.run(|view| {
+            check(view, door, settings)?;
+            view.put(settings.with_secret(view, &[door.prefix(), &id].concat(), &secret)?)
+        })?;
+        Ok((id, secret))
+    }
+
+    /// Replaces an access key's settings, or with `None` deletes it. Every gateway obeys that at once.
+    pub fn change_access_key(
+        &self,
+        door: Door,
+        id: &str,
+        settings: Option<&AccessKey>,
+    ) -> Result<(), Error> {
+        self.run(|view| {
+            let record = view
+                .get::<AccessKey>(&[door.prefix(), id].concat())?
+                .filter(|_| credential::is_id(id));
+            let record = record.ok_or_else(|| {
+                ApiError::not_found("no access key has this id: `list` shows them")
+            })?;
+            let Some(settings) = settings else { return view.delete(&record.name) };
+            check(view, door, settings)?;
+            let sealed_secret = record.value.sealed_secret.clone();
+            view.put(
+                record.changed(|value, _| *value = AccessKey { sealed_secret, ..settings.clone() }),
+            )
+        })
+    }
+
+    /// The ids and settings of all access keys.
+    pub fn access_keys(&self, door: Door) -> Result<Vec<(String, AccessKey)>, Error> {
+        let all = self.run(|view| view.all::<AccessKey>(door.prefix()))?;
+        Ok(all.into_iter().map(|record| (record.id().to_owned(), record.value)).collect())
+    }
+
+    /// Gives a key the default policy again: the way back if its policy locks everyone out.
+    pub fn reset_policy(&self, key: &str) -> Result<(), Error> {
+        let (input, event) = (Members::default().done(), Event::begin());
+        self.run(|view| {
+            let account = Account::read(view)?;
+            let key =
+                Call::new(view, &account, &Caller::root(&account), "PutKeyPolicy", &input, &event)
+                    .find(key)?;
+            view.put(key.record.changed(|value, _| value.policy = policy::default(&account)))
+        })
+    }
+
+    fn run<T>(&self, work: impl Fn(&View<'_>) -> error::Result<T>) -> Result<T, Error> {
+        Ok(self.0.run(Source::Fresh, |view| Account::read(view).and_then(|_| work(view)))?)
+    }
+}
+
+fn check(view: &View<'_>, door: Door, settings: &AccessKey) -> error::Result<()> {
+    if door == Door::Kms && !is_word(&settings.user, 64, "+=,.@_-") {
+        return Err(ApiError::invalid("a user's name has 1 to 64 letters, digits and +=,.@_-"));
+    }
+    settings.keys.iter().chain(&settings.disabled).try_for_each(|label| xks::check_key(view, label))
+}
+
+/// Whether a text has 1 to `max` letters, digits and characters of `also`.
+pub(crate) fn is_word(text: &str, max: usize, also: &str) -> bool {
+    (1..=max).contains(&text.len())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || also.contains(c))
+}

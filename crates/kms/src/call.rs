@@ -1,0 +1,240 @@
+//! One call of an operation: how it finds a key, and whether its caller may do this with it.
+
+use strongroom_aws::document::Document;
+use strongroom_aws::error::shown;
+use strongroom_aws::input::{Input, missing};
+
+use crate::account::Account;
+use crate::ciphertext::{Context, KeyId};
+use crate::cluster::View;
+use crate::credential::Rights;
+use crate::error::{ApiError, Code, DRY_RUN, INVALID_ARN, INVALID_KEY_USAGE, Result, refuse};
+use crate::events::Event;
+use crate::grant::Grant;
+use crate::key::{ALIASES, Alias, KEYS, Key};
+use crate::operations;
+use crate::policy::{Question, Verdict};
+use crate::spec::{Algorithm, SYMMETRIC_DEFAULT, Usage};
+
+/// A principal of the account.
+pub(crate) struct Caller {
+    pub(crate) arn: String,
+    pub(crate) rights: Rights,
+}
+
+impl Caller {
+    pub(crate) fn root(account: &Account) -> Self {
+        Self { arn: account.principal("root"), rights: Rights::Full }
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Call<'a> {
+    pub(crate) view: &'a View<'a>,
+    pub(crate) account: &'a Account,
+    pub(crate) caller: &'a Caller,
+    /// As policies and grants name it: the operation, but for ReEncrypt's two halves.
+    pub(crate) action: &'a str,
+    /// Whether the caller's own rights include the operation.
+    has_right: bool,
+    pub(crate) input: Input<'a>,
+    pub(crate) event: &'a Event,
+}
+
+impl<'a> Call<'a> {
+    pub(crate) fn new(
+        view: &'a View<'a>,
+        account: &'a Account,
+        caller: &'a Caller,
+        operation: &'a str,
+        input: &'a Document,
+        event: &'a Event,
+    ) -> Self {
+        let has_right = operations::find(operation).is_ok_and(|row| caller.rights >= row.needs);
+        Self { view, account, caller, action: operation, has_right, input: Input::of(input), event }
+    }
+
+    /// The same call, asking for another permission.
+    pub(crate) fn as_action(self, action: &'a str) -> Self {
+        Self { action, ..self }
+    }
+
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.event.time_ms
+    }
+
+    /// The key that a member names by id, ARN, alias or alias ARN. The caller is not yet authorised.
+    pub(crate) fn named(&self, member: &str) -> Result<Key> {
+        self.find(self.input.sized(member, 1..=2048)?.ok_or_else(|| missing(member))?)
+    }
+
+    /// The same for operations that take no alias.
+    pub(crate) fn named_by_id(&self, member: &str) -> Result<Key> {
+        let name = self.input.must_text(member)?;
+        if name.starts_with(ALIASES) || name.contains(":alias/") {
+            let code = if member == "KeyId" { INVALID_ARN } else { Code::InvalidRequest };
+            return refuse(
+                code,
+                "Key Aliases are not supported for this operation. DescribeKey gives an alias's key id.",
+            );
+        }
+        self.named(member)
+    }
+
+    /// The key of a management operation, if the caller may do that.
+    pub(crate) fn managed(&self) -> Result<Key> {
+        let key = self.named_by_id("KeyId")?;
+        self.authorise(&key, None)?;
+        Ok(key)
+    }
+
+    pub(crate) fn find(&self, name: &str) -> Result<Key> {
+        let own = self.account.arn("");
+        let resource = name.strip_prefix(&own);
+        if resource.is_none() && name.starts_with("arn:") {
+            return Err(ApiError::not_found(format!(
+                "Invalid arn {}: this account's ARNs begin with {own}",
+                shown(name)
+            )));
+        }
+        let id = match (resource, resource.unwrap_or(name)) {
+            (_, alias) if alias.starts_with(ALIASES) => {
+                let found = self.view.get::<Alias>(alias)?.ok_or_else(|| self.no_alias(alias))?;
+                found.content.parent.strip_prefix(KEYS).and_then(KeyId::parse)
+            }
+            (Some(resource), _) => resource.strip_prefix(KEYS).and_then(KeyId::parse),
+            (None, id) => KeyId::parse(id),
+        };
+        self.key(id.ok_or_else(|| ApiError::not_found(format!("Invalid keyId '{}'", shown(name))))?)
+    }
+
+    pub(crate) fn key(&self, id: KeyId) -> Result<Key> {
+        let name = format!("{KEYS}{id}");
+        let missing =
+            || ApiError::not_found(format!("Key '{}' does not exist", self.account.arn(&name)));
+        let key =
+            Key::new(self.view.get(&name)?.ok_or_else(missing)?, self.account, self.now_ms())?;
+        self.event.touches(&key.arn);
+        Ok(key)
+    }
+
+    pub(crate) fn no_alias(&self, name: &str) -> ApiError {
+        ApiError::not_found(format!("Alias {} is not found.", self.account.arn(&shown(name))))
+    }
+
+    /// Checks an operation that no key's policy decides.
+    pub(crate) fn authorise_in_account(&self) -> Result<()> {
+        if self.has_right {
+            Ok(())
+        } else {
+            Err(self.denied("*", "because the access key's rights do not include it"))
+        }
+    }
+
+    /// Checks an operation on a key. `context` is `None` if the operation has none.
+    pub(crate) fn authorise(&self, key: &Key, context: Option<&Context<'_>>) -> Result<()> {
+        self.authorise_with(key, context, |grant| {
+            context.is_none_or(|context| grant.admits(context))
+        })
+    }
+
+    /// The same, where a grant that lists the action counts only if it `suffices`.
+    pub(crate) fn authorise_with(
+        &self,
+        key: &Key,
+        context: Option<&Context<'_>>,
+        suffices: impl Fn(&Grant) -> bool,
+    ) -> Result<()> {
+        match key.policy()?.decide(&self.question(key, context)) {
+            Verdict::Allow => return Ok(()),
+            Verdict::Deny => {
+                return Err(
+                    self.denied(&key.arn, "with an explicit deny in a resource-based policy")
+                );
+            }
+            Verdict::Silent => {}
+        }
+        for grantee in self.principals() {
+            let fits = |grant: &Grant| {
+                grant.grantee == grantee && grant.lists(self.action) && suffices(grant)
+            };
+            if self.view.any(&Grant::prefix(key.id, &grantee), fits)? {
+                return Ok(());
+            }
+        }
+        Err(self.denied(&key.arn, "because no key policy or grant allows it"))
+    }
+
+    /// The ARNs under which a grant can name the caller.
+    pub(crate) fn principals(&self) -> impl Iterator<Item = String> {
+        [self.caller.arn.clone()]
+            .into_iter()
+            .chain(self.has_right.then(|| self.account.principal("root")))
+    }
+
+    pub(crate) fn question<'q>(
+        &'q self,
+        key: &'q Key,
+        context: Option<&'q Context<'q>>,
+    ) -> Question<'q> {
+        Question {
+            account: &self.account.id,
+            caller: &self.caller.arn,
+            has_right: self.has_right,
+            action: self.action,
+            resource: &key.arn,
+            key: key.value(),
+            context,
+        }
+    }
+
+    /// Checks permission, state and usage for a use of a key. Returns the algorithm that `member` names.
+    pub(crate) fn allow_use(
+        &self,
+        key: &Key,
+        usage: Usage,
+        member: &str,
+        context: Option<&Context<'_>>,
+    ) -> Result<&'static Algorithm> {
+        let name = self.input.one_of(member, &usage.algorithm_names())?;
+        let name = name
+            .or((usage == Usage::Encrypt).then_some(SYMMETRIC_DEFAULT))
+            .ok_or_else(|| missing(member))?;
+        self.authorise(key, context)?;
+        key.check_state(&[])?;
+        if key.usage != usage {
+            let words = format!(
+                "{} key usage is {} which is not valid for {}.",
+                key.arn,
+                key.usage.name(),
+                self.action
+            );
+            return refuse(INVALID_KEY_USAGE, words);
+        }
+        key.spec.algorithms(usage).find(|algorithm| algorithm.name == name).ok_or_else(|| {
+            ApiError::new(
+                INVALID_KEY_USAGE,
+                format!("Algorithm {name} is incompatible with key spec {}.", key.value().spec),
+            )
+        })
+    }
+
+    /// Ends a call that would succeed, if it is a dry run.
+    pub(crate) fn stop_dry_run(&self) -> Result<()> {
+        if self.input.truth("DryRun")? == Some(true) {
+            return refuse(
+                DRY_RUN,
+                "The request would have succeeded, but the DryRun option is set.",
+            );
+        }
+        Ok(())
+    }
+
+    pub(crate) fn denied(&self, resource: &str, reason: &str) -> ApiError {
+        let (caller, action) = (&self.caller.arn, self.action);
+        let words = format!(
+            "User: {caller} is not authorized to perform: kms:{action} on resource: {resource} {reason}"
+        );
+        ApiError::new(Code::AccessDenied, words)
+    }
+}

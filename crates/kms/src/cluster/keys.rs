@@ -1,0 +1,170 @@
+//! Making and using keys in the HSM. A new key is a session key until a record takes it.
+
+use cryptoki_sys::*;
+use strongroom_wire::message::{
+    Attribute, Decrypt, Encrypt, GenerateKeyPair, GetAttributes, HeldKey, Mechanism, Operation,
+    Outcome, SaltedDecrypt, SaltedEncrypt, SaltedReply, Sign, Template,
+};
+use strongroom_wire::wipe::Wiped;
+
+use super::{View, unexpected};
+use crate::error::{self, Result};
+
+/// A template, attribute by attribute.
+#[derive(Default)]
+pub(crate) struct Attributes(Vec<Attribute>);
+
+impl Attributes {
+    /// A session key that allows `uses` and nothing else, and that never leaves the HSM.
+    pub(crate) fn key(class: u64, key_type: u64, label: &str, uses: &[u64]) -> Self {
+        let mut all = Self::default().number(CKA_CLASS, class).number(CKA_KEY_TYPE, key_type);
+        all = all.bytes(CKA_LABEL, label).flag(CKA_TOKEN, false).flag(CKA_PRIVATE, true);
+        let mut possible = Vec::new();
+        if class != CKO_PUBLIC_KEY {
+            all = all.flag(CKA_SENSITIVE, true).flag(CKA_EXTRACTABLE, false);
+            possible.extend([CKA_DECRYPT, CKA_SIGN, CKA_UNWRAP, CKA_DERIVE]);
+        }
+        if class != CKO_PRIVATE_KEY {
+            possible.extend([CKA_ENCRYPT, CKA_VERIFY, CKA_WRAP]);
+        }
+        possible.into_iter().fold(all, |all, kind| all.flag(kind, uses.contains(&kind)))
+    }
+
+    pub(crate) fn bytes(mut self, kind: u64, value: impl Into<Vec<u8>>) -> Self {
+        self.0.push(Attribute { kind, value: value.into() });
+        self
+    }
+
+    pub(crate) fn number(self, kind: u64, value: u64) -> Self {
+        self.bytes(kind, value.to_le_bytes())
+    }
+
+    pub(crate) fn flag(self, kind: u64, value: bool) -> Self {
+        self.bytes(kind, [u8::from(value)])
+    }
+
+    pub(crate) fn template(self) -> Option<Template> {
+        Some(Template { attributes: self.0 })
+    }
+}
+
+/// What [`View::salted_encrypt`] encrypts.
+pub(crate) enum Plaintext<'a> {
+    Given(&'a [u8]),
+    /// This many bytes, made in the HSM.
+    Random(usize),
+    /// A new private key, made in the HSM.
+    PrivateKey(GenerateKeyPair),
+}
+
+/// A session key for a record to hold under this number.
+pub(crate) fn held(number: u32, handle: u64) -> HeldKey {
+    HeldKey { number, handle, ..HeldKey::default() }
+}
+
+impl View<'_> {
+    /// Runs an operation that makes session keys. Returns the key, and the public key if it is a pair.
+    pub(crate) fn make(&self, operation: Operation) -> Result<(u64, Option<u64>)> {
+        self.open_session();
+        match self.call(operation)? {
+            Some(Outcome::Object(made)) => Ok((made.handle, None)),
+            Some(Outcome::Pair(made)) => Ok((made.private_handle, Some(made.public_handle))),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Runs an operation whose answer is bytes.
+    pub(crate) fn bytes(&self, operation: Operation) -> Result<Vec<u8>> {
+        match self.call(operation)? {
+            Some(Outcome::Data(mut reply) | Outcome::Signature(mut reply)) => {
+                Ok(std::mem::take(&mut reply.data))
+            }
+            Some(Outcome::Encrypted(reply)) => Ok(reply.data),
+            _ => Err(unexpected()),
+        }
+    }
+
+    pub(crate) fn attribute(&self, handle: u64, kind: u64) -> Result<Vec<u8>> {
+        let request = Operation::GetAttributes(GetAttributes { handle, kinds: vec![kind] });
+        let Some(Outcome::Attributes(reply)) = self.call(request)? else {
+            return Err(unexpected());
+        };
+        let known = reply.attributes.first().filter(|attribute| attribute.status == CKR_OK);
+        known.map(|attribute| attribute.value.clone()).ok_or_else(unexpected)
+    }
+
+    /// The value of an extractable session key.
+    pub(crate) fn value(&self, handle: u64) -> Result<Wiped> {
+        self.cluster.client.key_value(self.open_session(), handle).map_err(|e| error::of_hsm(&e))
+    }
+
+    pub(crate) fn sign(
+        &self,
+        handle: u64,
+        mechanism: Mechanism,
+        data: Vec<u8>,
+        prehashed: bool,
+    ) -> Result<Vec<u8>> {
+        self.bytes(Operation::Sign(Sign { handle, mechanism: Some(mechanism), data, prehashed }))
+    }
+
+    pub(crate) fn encrypt(
+        &self,
+        handle: u64,
+        mechanism: Mechanism,
+        data: &[u8],
+    ) -> Result<Vec<u8>> {
+        self.bytes(Operation::Encrypt(Encrypt {
+            handle,
+            mechanism: Some(mechanism),
+            data: data.to_vec(),
+        }))
+    }
+
+    pub(crate) fn decrypt(
+        &self,
+        handle: u64,
+        mechanism: Mechanism,
+        data: &[u8],
+    ) -> Result<Vec<u8>> {
+        self.bytes(Operation::Decrypt(Decrypt {
+            handle,
+            mechanism: Some(mechanism),
+            data: data.to_vec(),
+        }))
+    }
+
+    /// With `reveal`, the answer has the plaintext too.
+    pub(crate) fn salted_encrypt(
+        &self,
+        handle: u64,
+        aad: Vec<u8>,
+        plaintext: Plaintext<'_>,
+        reveal: bool,
+    ) -> Result<SaltedReply> {
+        let mut request =
+            SaltedEncrypt { handle, aad, data: Vec::new(), random_bytes: 0, pair: None, reveal };
+        match plaintext {
+            Plaintext::Given(data) => request.data = data.to_vec(),
+            Plaintext::Random(bytes) => request.random_bytes = bytes as u32,
+            Plaintext::PrivateKey(pair) => request.pair = Some(pair),
+        }
+        match self.call(Operation::SaltedEncrypt(request))? {
+            Some(Outcome::Salted(reply)) => Ok(reply),
+            _ => Err(unexpected()),
+        }
+    }
+
+    pub(crate) fn salted_decrypt(
+        &self,
+        handle: u64,
+        aad: Vec<u8>,
+        ciphertext: &[u8],
+    ) -> Result<Vec<u8>> {
+        self.bytes(Operation::SaltedDecrypt(SaltedDecrypt {
+            handle,
+            aad,
+            ciphertext: ciphertext.to_vec(),
+        }))
+    }
+}

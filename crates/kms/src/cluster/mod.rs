@@ -1,0 +1,204 @@
+//! The way to the HSMs, and why a cache of records can't give a wrong answer.
+//!
+//! A request runs as a function of a [`View`], which notes the version of each record that it hands out. Every call to
+//! an HSM names those versions, and the HSM refuses if one has changed. The function then runs again on fresh records.
+//! It also runs again if it ends on cached records that no HSM has confirmed, as a refusal does.
+
+mod cache;
+mod keys;
+mod records;
+
+use std::cell::{Cell, RefCell};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use cryptoki_sys::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED};
+use strongroom_client::{Beside, Client};
+use strongroom_wire::message::{CloseSession, Operation, Outcome, RecordVersion};
+use strongroom_wire::vendor::CKR_STRONGROOM_RECORD_CHANGED;
+use zeroize::Zeroizing;
+
+use crate::error::{self, Code, Result, refuse};
+use cache::Cache;
+pub(crate) use keys::{Attributes, Plaintext, held};
+pub(crate) use records::{Listing, Record, Value};
+
+const PROGRAM: &str = concat!("strongroom kms ", env!("CARGO_PKG_VERSION"));
+/// How often a request may lose against other writers.
+const ATTEMPTS_MAX: u64 = 64;
+
+/// One crypto user's login to a cluster.
+pub(crate) struct Cluster {
+    pub(crate) client: Client,
+    /// For a new login. It is dropped when the cluster refuses it: more attempts would lock the user.
+    pin: Mutex<Option<Zeroizing<String>>>,
+    cache: Cache,
+    sessions: AtomicU64,
+    /// How many attempts have session keys now.
+    open_sessions: AtomicU64,
+    /// Whether a key was used since the last [`Cluster::wipe_connections`].
+    used: AtomicBool,
+}
+
+/// Where a request's first attempt gets its records.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// From the cache if possible. For requests that end in the use of a key.
+    Cached,
+    /// From an HSM that has all that the cluster has committed.
+    Fresh,
+}
+
+impl Cluster {
+    pub(crate) fn open(
+        config: strongroom_client::Config,
+        pin: Zeroizing<String>,
+    ) -> std::result::Result<Self, strongroom_client::Error> {
+        let client = Client::open(config, PROGRAM)?;
+        client.login_with_pin(pin.as_bytes())?;
+        Ok(Self {
+            client,
+            pin: Mutex::new(Some(pin)),
+            cache: Cache::default(),
+            sessions: AtomicU64::new(1),
+            open_sessions: AtomicU64::new(0),
+            used: AtomicBool::new(false),
+        })
+    }
+
+    /// Runs `request` until its result rests on current records. A write must be its last call to an HSM.
+    pub(crate) fn run<T>(
+        &self,
+        mut source: Source,
+        mut request: impl FnMut(&View<'_>) -> Result<T>,
+    ) -> Result<T> {
+        for attempt in 0..ATTEMPTS_MAX {
+            let standing = Cell::new(Standing::Final);
+            let view = View {
+                cluster: self,
+                source,
+                read: RefCell::default(),
+                standing,
+                session: Cell::new(0),
+            };
+            let result = request(&view);
+            if view.standing.get() == Standing::Final {
+                return result;
+            }
+            source = Source::Fresh;
+            // Writers that meet again and again spread out.
+            let [jitter] = crate::random()?;
+            std::thread::sleep(Duration::from_micros(attempt * 8 * u64::from(jitter)));
+        }
+        refuse(Code::Throttling, "Others keep changing this resource. Try again.")
+    }
+
+    /// rustls decrypts in place, so a connection holds its last answer. Closing it has the allocator wipe that.
+    pub(crate) fn wipe_connections(&self) {
+        // An HSM drops the session keys of a client without connections.
+        if self.open_sessions.load(Ordering::Relaxed) == 0
+            && self.used.swap(false, Ordering::Relaxed)
+        {
+            self.client.close_idle_connections();
+        }
+    }
+
+    /// Logs in again if the login has ended, as it does when a cluster is recovered.
+    pub(crate) fn keep_login(&self) {
+        let mut kept = self.pin.lock().unwrap_or_else(PoisonError::into_inner);
+        if let (None, Some(pin)) = (self.client.logged_in(), &*kept)
+            && let Err(e) = self.client.login_with_pin(pin.as_bytes())
+            && [CKR_PIN_INCORRECT, CKR_PIN_LOCKED].contains(&e.ckr())
+        {
+            tracing::error!(
+                "the cluster no longer takes this PIN: {e}. Restart the gateway with the new one"
+            );
+            *kept = None;
+        }
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        self.client.log_out_at_once();
+    }
+}
+
+/// One attempt at a request.
+pub(crate) struct View<'a> {
+    cluster: &'a Cluster,
+    source: Source,
+    read: RefCell<Vec<RecordVersion>>,
+    standing: Cell<Standing>,
+    /// The session of the keys that this attempt has made; 0 if none.
+    session: Cell<u64>,
+}
+
+/// Whether an attempt's result may be given to the caller.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    Final,
+    /// It has read a record that may be old.
+    Unconfirmed,
+    /// An HSM has said that a record has changed.
+    Stale,
+}
+
+impl View<'_> {
+    /// Asks an HSM, on the condition that no record read so far has changed.
+    pub(crate) fn call(&self, operation: Operation) -> Result<Option<Outcome>> {
+        let beside = Beside { conditions: self.read.borrow().clone(), ..Beside::default() };
+        let is_use = !matches!(operation, Operation::ReadRecords(_) | Operation::FindObjects(_));
+        let result = self.cluster.client.call_with(self.session.get(), operation, beside);
+        self.cluster.used.fetch_or(is_use, Ordering::Relaxed);
+        let is_stale = result.as_ref().is_err_and(|e| e.ckr() == CKR_STRONGROOM_RECORD_CHANGED);
+        self.set(if is_stale { Standing::Stale } else { Standing::Final });
+        result.map_err(|e| error::of_hsm(&e))
+    }
+
+    /// Says that the refusal that follows does not depend on records.
+    pub(crate) fn settle(&self) {
+        self.set(Standing::Final);
+    }
+
+    /// Notes that the attempt has used something that may be old. Returns false if it must not do that.
+    pub(crate) fn use_cache(&self) -> bool {
+        if self.source == Source::Cached {
+            self.set(Standing::Unconfirmed);
+        }
+        self.source == Source::Cached
+    }
+
+    fn set(&self, standing: Standing) {
+        if self.standing.get() != Standing::Stale {
+            self.standing.set(standing);
+        }
+    }
+
+    /// The session in which this attempt makes keys. They vanish with it, or with a killed gateway.
+    fn open_session(&self) -> u64 {
+        if self.session.get() == 0 {
+            self.cluster.open_sessions.fetch_add(1, Ordering::Relaxed);
+            self.session.set(self.cluster.sessions.fetch_add(1, Ordering::Relaxed));
+        }
+        self.session.get()
+    }
+}
+
+impl Drop for View<'_> {
+    fn drop(&mut self) {
+        if self.session.get() != 0 {
+            // If this fails, the client closes the session when it reaches the HSM again.
+            let _ = self
+                .cluster
+                .client
+                .call(self.session.get(), Operation::CloseSession(CloseSession {}));
+            self.cluster.open_sessions.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+}
+
+fn unexpected() -> error::ApiError {
+    error::internal("the HSM's answer does not fit the request")
+}

@@ -1,0 +1,181 @@
+//! Reading and writing the crypto user's records as typed values.
+
+use std::sync::{Arc, OnceLock};
+
+use strongroom_wire::message::{
+    HeldKey, Operation, Outcome, PutRecord, ReadRecords, RecordContent, RecordVersion,
+    RecordsReply, UserRecord, WriteRecords,
+};
+
+use super::{Source, View, unexpected};
+use crate::error::{Result, internal};
+
+/// The first byte of a value. A gateway refuses values of a later format, whose new fields it would ignore.
+const FORMAT: u8 = 1;
+const PAGE_RECORDS: u32 = 256;
+
+/// The value of one kind of record (docs/spec/kms.md).
+pub(crate) trait Value: prost::Message + Default + Clone + 'static {
+    /// What is worth computing only once for each version.
+    type Derived: Send + Sync;
+
+    /// The write of a new record with this value.
+    fn put(&self, name: impl Into<String>, content: RecordContent) -> PutRecord {
+        let value = [&[FORMAT], &self.encode_to_vec()[..]].concat();
+        PutRecord {
+            name: name.into(),
+            content: Some(RecordContent { value, ..content }),
+            ..PutRecord::default()
+        }
+    }
+}
+
+/// One version of a record.
+pub(crate) struct Record<T: Value> {
+    pub(crate) name: String,
+    pub(crate) version: u64,
+    pub(crate) value: T,
+    /// Parent and schedule.
+    pub(crate) content: RecordContent,
+    pub(crate) keys: Vec<HeldKey>,
+    pub(crate) derived: OnceLock<T::Derived>,
+}
+
+impl<T: Value> Record<T> {
+    fn decode(UserRecord { name, version, content, keys }: UserRecord) -> Result<Self> {
+        let mut content = content.unwrap_or_default();
+        let bytes = std::mem::take(&mut content.value);
+        let value = bytes.strip_prefix(&[FORMAT]).and_then(|bytes| T::decode(bytes).ok());
+        let value = value
+            .ok_or_else(|| internal(format!("A newer gateway wrote {name}: upgrade this one.")))?;
+        Ok(Self { name, version, value, content, keys, derived: OnceLock::new() })
+    }
+
+    /// The last part of the name.
+    pub(crate) fn id(&self) -> &str {
+        self.name.rsplit('/').next().unwrap_or_default()
+    }
+
+    pub(crate) fn key(&self, number: u32) -> Option<&HeldKey> {
+        self.keys.iter().rfind(|key| key.number == number)
+    }
+
+    /// The write of this record with a change.
+    pub(crate) fn changed(&self, change: impl FnOnce(&mut T, &mut RecordContent)) -> PutRecord {
+        let (mut value, mut content) = (self.value.clone(), self.content.clone());
+        change(&mut value, &mut content);
+        value.put(&self.name, content)
+    }
+
+    /// The content of a record that ends with this one.
+    pub(crate) fn child(&self) -> RecordContent {
+        RecordContent { parent: self.name.clone(), ..RecordContent::default() }
+    }
+}
+
+/// Which records to list. An empty part restricts nothing.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Listing<'a> {
+    pub(crate) prefix: &'a str,
+    pub(crate) parent: &'a str,
+    pub(crate) after: &'a str,
+}
+
+impl View<'_> {
+    /// Reads a record. From now on the attempt depends on its version, or on its absence.
+    pub(crate) fn get<T: Value>(&self, name: &str) -> Result<Option<Arc<Record<T>>>> {
+        let cache = &self.cluster.cache;
+        let mut found = cache.get(name).filter(|_| self.use_cache());
+        if found.is_none() {
+            let first = self.read(Listing { prefix: name, ..Listing::default() }, 1)?.records.pop();
+            match first.filter(|record| record.name == name) {
+                Some(record) => found = Some(cache.put(Record::decode(record)?)),
+                None => cache.remove(name),
+            }
+        }
+        self.depend_on(name, found.as_ref().map_or(0, |record| record.version));
+        Ok(found)
+    }
+
+    /// Whether a record with this prefix fits. If one does, the attempt depends on it.
+    pub(crate) fn any<T: Value>(&self, prefix: &str, fits: impl Fn(&T) -> bool) -> Result<bool> {
+        let cache = &self.cluster.cache;
+        let mut known = cache.with_prefix::<T>(prefix);
+        if !self.use_cache() {
+            let current = self.all(prefix)?;
+            known.iter().for_each(|record| cache.remove(&record.name));
+            known = current.into_iter().map(|record| cache.put(record)).collect();
+        }
+        let found = known.iter().find(|record| fits(&record.value));
+        Ok(found.inspect(|record| self.depend_on(&record.name, record.version)).is_some())
+    }
+
+    /// All records with this prefix.
+    pub(crate) fn all<T: Value>(&self, prefix: &str) -> Result<Vec<Record<T>>> {
+        self.list(Listing { prefix, ..Listing::default() }, usize::MAX, |_| true)
+    }
+
+    /// The first `max` records that fit, in the order of their names. The attempt does not depend on them.
+    pub(crate) fn list<T: Value>(
+        &self,
+        listing: Listing<'_>,
+        max: usize,
+        fits: impl Fn(&Record<T>) -> bool,
+    ) -> Result<Vec<Record<T>>> {
+        let (mut found, mut after) = (Vec::new(), listing.after.to_owned());
+        loop {
+            let page = self.read(Listing { after: &after, ..listing }, PAGE_RECORDS)?;
+            for record in page.records {
+                after.clone_from(&record.name);
+                found.extend(Some(Record::decode(record)?).filter(&fits));
+            }
+            if !page.more || found.len() >= max {
+                found.truncate(max);
+                return Ok(found);
+            }
+        }
+    }
+
+    /// Writes records and deletes others, in one log entry.
+    pub(crate) fn write(&self, puts: Vec<PutRecord>, deletes: Vec<String>) -> Result<()> {
+        let names: Vec<String> =
+            puts.iter().map(|put| &put.name).chain(&deletes).cloned().collect();
+        self.call(Operation::WriteRecords(WriteRecords { puts, deletes }))?;
+        // The attempt's own change is no reason to run it again.
+        self.read.borrow_mut().clear();
+        names.iter().for_each(|name| self.cluster.cache.remove(name));
+        Ok(())
+    }
+
+    pub(crate) fn put(&self, put: PutRecord) -> Result<()> {
+        self.write(vec![put], Vec::new())
+    }
+
+    pub(crate) fn delete(&self, name: &str) -> Result<()> {
+        self.write(Vec::new(), vec![name.to_owned()])
+    }
+
+    fn read(
+        &self,
+        Listing { prefix, parent, after }: Listing<'_>,
+        max: u32,
+    ) -> Result<RecordsReply> {
+        let [prefix, parent, after] = [prefix, parent, after].map(str::to_owned);
+        let request =
+            ReadRecords { prefix, after, parent, max, fresh: self.source == Source::Fresh };
+        let Some(Outcome::Records(reply)) = self.call(Operation::ReadRecords(request))? else {
+            return Err(unexpected());
+        };
+        // Unless it was asked for fresh records, the HSM may be behind.
+        self.use_cache();
+        Ok(reply)
+    }
+
+    fn depend_on(&self, name: &str, version: u64) {
+        let condition = RecordVersion { name: name.to_owned(), version };
+        let mut read = self.read.borrow_mut();
+        if !read.contains(&condition) {
+            read.push(condition);
+        }
+    }
+}

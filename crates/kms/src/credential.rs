@@ -1,0 +1,150 @@
+//! Access keys. They belong to the crypto user, and each secret is encrypted under a key that its record holds.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use prost::Message;
+use strongroom_aws::sigv4::{self, Request, Secret};
+use strongroom_aws::throttle::Throttle;
+use strongroom_wire::message::{PutRecord, RecordContent};
+
+use crate::cluster::{Plaintext, Record, Value, View, held};
+use crate::error::{Code, Result, internal, refuse};
+use crate::events::Event;
+use crate::spec::{Spec, Usage};
+
+/// The listener at which an access key counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Door {
+    /// The KMS API.
+    Kms,
+    /// The external key store proxy.
+    Xks,
+}
+
+impl Door {
+    /// The start of its access keys' record names.
+    pub(crate) fn prefix(self) -> &'static str {
+        match self {
+            Self::Kms => "access/",
+            Self::Xks => "xks/",
+        }
+    }
+}
+
+/// What a user may do with keys whose policy trusts the account. At AWS, an IAM policy says this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub enum Rights {
+    /// Only what a key policy or a grant allows this very user.
+    None = 0,
+    /// Describe and list.
+    ReadOnly = 1,
+    /// Also use keys.
+    Use = 2,
+    /// Also make, change and delete them.
+    Full = 3,
+}
+
+/// An access key's settings: the record `access/ID` or `xks/ID`.
+#[derive(Clone, PartialEq, Message)]
+pub struct AccessKey {
+    /// The secret, encrypted.
+    #[prost(bytes = "vec", tag = "1")]
+    pub sealed_secret: Vec<u8>,
+    /// KMS: the principal is `arn:aws:iam::ACCOUNT:user/` and this name.
+    #[prost(string, tag = "2")]
+    pub user: String,
+    /// KMS: that user's rights.
+    #[prost(enumeration = "Rights", tag = "3")]
+    pub rights: i32,
+    /// XKS: the labels of the keys that it can use.
+    #[prost(string, repeated, tag = "4")]
+    pub keys: Vec<String>,
+    /// XKS: the labels of keys that it sees as disabled.
+    #[prost(string, repeated, tag = "5")]
+    pub disabled: Vec<String>,
+    /// XKS: patterns of the AWS principals for which KMS may call. Without any, it may for all.
+    #[prost(string, repeated, tag = "6")]
+    pub principals: Vec<String>,
+}
+
+impl Value for AccessKey {
+    type Derived = Secret;
+}
+
+impl AccessKey {
+    /// The write of a new record with these settings and this secret.
+    pub(crate) fn with_secret(
+        &self,
+        view: &View<'_>,
+        name: &str,
+        secret: &Secret,
+    ) -> Result<PutRecord> {
+        let (key, _) =
+            view.make(Spec::Aes.generate(&format!("kms:{name}"), Usage::Encrypt.uses()))?;
+        let sealed =
+            view.salted_encrypt(key, name.into(), Plaintext::Given(secret.bytes()), false)?;
+        let value = Self { sealed_secret: sealed.ciphertext.clone(), ..self.clone() };
+        Ok(PutRecord { add: vec![held(1, key)], ..value.put(name, RecordContent::default()) })
+    }
+}
+
+impl Record<AccessKey> {
+    /// Has an HSM decrypt the secret.
+    pub(crate) fn unseal(&self, view: &View<'_>) -> Result<Secret> {
+        let key = self.key(1).ok_or_else(|| internal("an access key's record holds no key"))?;
+        let bytes =
+            view.salted_decrypt(key.handle, self.name.clone().into(), &self.value.sealed_secret)?;
+        String::from_utf8(bytes)
+            .map(Secret::from)
+            .map_err(|_| internal("an access key's secret is not text"))
+    }
+}
+
+/// Checks the signatures and rates of one listener's callers.
+pub(crate) struct Doorkeeper {
+    pub(crate) door: Door,
+    pub(crate) throttle: Mutex<Throttle>,
+}
+
+impl Doorkeeper {
+    /// Returns the access key that signed a request, and notes it in the event.
+    pub(crate) fn admit(
+        &self,
+        view: &View<'_>,
+        request: &Request<'_>,
+        region: &str,
+        event: &Event,
+    ) -> Result<Arc<Record<AccessKey>>> {
+        let record = match sigv4::claimed_key(request).filter(|id| is_id(id)) {
+            Some(id) => view.get::<AccessKey>(&[self.door.prefix(), id].concat())?,
+            None => None,
+        };
+        if let Some(record) = record.as_ref().filter(|record| record.derived.get().is_none()) {
+            let _ = record.derived.set(record.unseal(view)?);
+        }
+        let service = match self.door {
+            Door::Kms => "kms",
+            Door::Xks => "kms-xks-proxy",
+        };
+        let id = sigv4::verify(request, region, service, event.time_ms / 1000, |_| {
+            record.as_ref()?.derived.get()
+        })?;
+        // A request counts once, however often it is attempted.
+        if event.access_key.set(id.clone()).is_ok()
+            && !self
+                .throttle
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .admits(&id, event.time_ms)
+        {
+            view.settle();
+            return refuse(Code::Throttling, "Rate exceeded");
+        }
+        record.ok_or_else(|| internal("a signature verified without a secret"))
+    }
+}
+
+pub(crate) fn is_id(id: &str) -> bool {
+    (16..=128).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_alphanumeric())
+}

@@ -1,0 +1,89 @@
+//! KMS's errors, and which of them a refusal of the HSM becomes.
+
+use std::fmt::Display;
+
+use cryptoki_sys::*;
+pub(crate) use strongroom_aws::error::{ApiError, Code};
+
+pub(crate) type Result<T> = std::result::Result<T, ApiError>;
+
+/// Why the gateway does not start, or an owner's command fails.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Error(pub(crate) String);
+
+impl From<ApiError> for Error {
+    fn from(error: ApiError) -> Self {
+        Self(error.message)
+    }
+}
+
+pub(crate) const ALREADY_EXISTS: Code = Code::Other("AlreadyExistsException", 400);
+pub(crate) const CONFLICT: Code = Code::Other("ConflictException", 400);
+pub(crate) const DEPENDENCY_TIMEOUT: Code = Code::Other("DependencyTimeoutException", 500);
+pub(crate) const DISABLED: Code = Code::Other("DisabledException", 400);
+pub(crate) const DRY_RUN: Code = Code::Other("DryRunOperationException", 400);
+pub(crate) const EXPIRED_IMPORT_TOKEN: Code = Code::Other("ExpiredImportTokenException", 400);
+pub(crate) const INCORRECT_KEY: Code = Code::Other("IncorrectKeyException", 400);
+pub(crate) const INCORRECT_MATERIAL: Code = Code::Other("IncorrectKeyMaterialException", 400);
+pub(crate) const INTERNAL: Code = Code::Other("KMSInternalException", 500);
+pub(crate) const INVALID_ALIAS_NAME: Code = Code::Other("InvalidAliasNameException", 400);
+pub(crate) const INVALID_ARN: Code = Code::Other("InvalidArnException", 400);
+pub(crate) const INVALID_CIPHERTEXT: Code = Code::Other("InvalidCiphertextException", 400);
+pub(crate) const INVALID_GRANT_ID: Code = Code::Other("InvalidGrantIdException", 400);
+pub(crate) const INVALID_GRANT_TOKEN: Code = Code::Other("InvalidGrantTokenException", 400);
+pub(crate) const INVALID_IMPORT_TOKEN: Code = Code::Other("InvalidImportTokenException", 400);
+pub(crate) const INVALID_KEY_USAGE: Code = Code::Other("InvalidKeyUsageException", 400);
+pub(crate) const INVALID_MAC: Code = Code::Other("KMSInvalidMacException", 400);
+pub(crate) const INVALID_MARKER: Code = Code::Other("InvalidMarkerException", 400);
+pub(crate) const INVALID_SIGNATURE: Code = Code::Other("KMSInvalidSignatureException", 400);
+pub(crate) const INVALID_STATE: Code = Code::Other("KMSInvalidStateException", 400);
+pub(crate) const KEY_UNAVAILABLE: Code = Code::Other("KeyUnavailableException", 500);
+pub(crate) const MALFORMED_POLICY: Code = Code::Other("MalformedPolicyDocumentException", 400);
+pub(crate) const UNSUPPORTED: Code = Code::Other("UnsupportedOperationException", 400);
+
+/// Fails with this error.
+pub(crate) fn refuse<T>(code: Code, message: impl Into<String>) -> Result<T> {
+    Err(ApiError::new(code, message))
+}
+
+/// A fault of the gateway or the cluster.
+pub(crate) fn internal(cause: impl Display) -> ApiError {
+    ApiError::new(INTERNAL, cause.to_string())
+}
+
+pub(crate) fn invalid_ciphertext() -> ApiError {
+    ApiError::new(
+        INVALID_CIPHERTEXT,
+        "The ciphertext is damaged, or was made with another key or encryption context.",
+    )
+}
+
+pub(crate) fn of_hsm(error: &strongroom_client::Error) -> ApiError {
+    let code = match error.ckr() {
+        // One text for all: the kind of damage must not show.
+        CKR_ENCRYPTED_DATA_INVALID
+        | CKR_ENCRYPTED_DATA_LEN_RANGE
+        | CKR_WRAPPED_KEY_INVALID
+        | CKR_WRAPPED_KEY_LEN_RANGE => return invalid_ciphertext(),
+        CKR_SIGNATURE_INVALID | CKR_SIGNATURE_LEN_RANGE => INVALID_SIGNATURE,
+        CKR_DATA_LEN_RANGE | CKR_MECHANISM_PARAM_INVALID => Code::InvalidRequest,
+        CKR_KEY_FUNCTION_NOT_PERMITTED | CKR_KEY_SIZE_RANGE => INVALID_KEY_USAGE,
+        CKR_MECHANISM_INVALID | CKR_CURVE_NOT_SUPPORTED => UNSUPPORTED,
+        CKR_DEVICE_MEMORY => Code::ResourceLimitExceeded,
+        CKR_KEY_HANDLE_INVALID | CKR_OBJECT_HANDLE_INVALID => KEY_UNAVAILABLE,
+        CKR_DEVICE_ERROR => DEPENDENCY_TIMEOUT,
+        CKR_USER_NOT_LOGGED_IN => {
+            let words = "The gateway's login has ended. If its password has changed, restart it with the new one.";
+            return ApiError::new(DEPENDENCY_TIMEOUT, words);
+        }
+        // The gateway's own requests are well-formed, so this is an HSM that does not know them.
+        CKR_ARGUMENTS_BAD => {
+            return internal(format!(
+                "{error}. If an HSM has version 0.1.0, run `strongroom upgrade --raise`."
+            ));
+        }
+        _ => INTERNAL,
+    };
+    ApiError::new(code, error.to_string())
+}

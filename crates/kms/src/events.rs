@@ -1,0 +1,232 @@
+//! Events of key use, one line each in CloudTrail's form, in files of the owner's.
+//!
+//! An event has only the members of [`SHOWN`], so no plaintext can reach a file. The HSMs' audit log is the signed
+//! record of each use; events add who asked, and with which context.
+
+use std::cell::{OnceCell, RefCell};
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
+use std::time::Instant;
+
+use strongroom_aws::document::{Document, Members};
+use strongroom_aws::encoding::uuid;
+use strongroom_aws::json;
+use strongroom_pki::calendar::{basic_time, extended_time};
+
+use crate::account::Account;
+
+const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
+const HOUR_MS: u64 = 3_600_000;
+
+/// The members of requests and answers that events show, by the ends of their names.
+const SHOWN: [&str; 19] = [
+    "KeyId",
+    "MaterialId",
+    "GrantId",
+    "Name",
+    "Context",
+    "Algorithm",
+    "Spec",
+    "KeyUsage",
+    "Origin",
+    "Type",
+    "Principal",
+    "Operations",
+    "Constraints",
+    "Policy",
+    "InDays",
+    "NumberOfBytes",
+    "DryRun",
+    "DeletionDate",
+    "requestMetadata",
+];
+
+/// One request, as far as it is known.
+pub(crate) struct Event {
+    pub(crate) id: String,
+    pub(crate) time_ms: u64,
+    pub(crate) began: Instant,
+    /// The operation; empty if the request names none.
+    pub(crate) name: &'static str,
+    pub(crate) read_only: bool,
+    pub(crate) input: Document,
+    pub(crate) source: String,
+    pub(crate) agent: String,
+    /// Set once the signature has verified.
+    pub(crate) access_key: OnceCell<String>,
+    /// Only requests with a principal are written: strangers must not fill the disk.
+    pub(crate) principal: OnceCell<String>,
+    pub(crate) resources: RefCell<Vec<String>>,
+}
+
+impl Event {
+    pub(crate) fn begin() -> Self {
+        Self {
+            id: uuid(crate::random().unwrap_or_default()),
+            time_ms: crate::now_ms(),
+            began: Instant::now(),
+            name: "",
+            read_only: true,
+            input: Document::Null,
+            source: String::new(),
+            agent: String::new(),
+            access_key: OnceCell::new(),
+            principal: OnceCell::new(),
+            resources: RefCell::default(),
+        }
+    }
+
+    pub(crate) fn touches(&self, key: &str) {
+        let mut resources = self.resources.borrow_mut();
+        if !resources.iter().any(|known| known == key) {
+            resources.push(key.to_owned());
+        }
+    }
+
+    /// The line for an output, or for an error's name and message.
+    pub(crate) fn line(
+        &self,
+        account: &Account,
+        front: &str,
+        result: Result<&Document, (&str, &str)>,
+    ) -> Option<Vec<u8>> {
+        let principal = self.principal.get()?;
+        let identity = Members::default()
+            .text("type", if principal.contains(":user/") { "IAMUser" } else { "Role" })
+            .text("arn", principal)
+            .text_if("accountId", principal.split(':').nth(4))
+            .text_if("accessKeyId", self.access_key.get());
+        let resource = |arn: &String| {
+            Members::default()
+                .text("accountId", &account.id)
+                .text("type", "AWS::KMS::Key")
+                .text("ARN", arn)
+                .done()
+        };
+        let event = Members::default()
+            .text("eventVersion", "1.08")
+            .with("userIdentity", identity.done())
+            .text("eventTime", extended_time(self.time_ms / 1000))
+            .text("eventSource", if front == "kms" { "kms.amazonaws.com" } else { front })
+            .text("eventName", self.name)
+            .text("awsRegion", &account.region)
+            .text("sourceIPAddress", &self.source)
+            .text("userAgent", &self.agent)
+            .text_if("errorCode", result.err().map(|(name, _)| name))
+            .text_if("errorMessage", result.err().map(|(_, message)| message))
+            .with("requestParameters", shown(&self.input))
+            .with(
+                "responseElements",
+                result.ok().filter(|_| !self.read_only).map_or(Document::Null, shown),
+            )
+            .text("requestID", &self.id)
+            .text("eventID", &self.id)
+            .with("readOnly", Document::Bool(self.read_only))
+            .list("resources", self.resources.borrow().iter().map(resource))
+            .text("eventType", "AwsApiCall")
+            .text("recipientAccountId", &account.id);
+        let mut line = json::encode(&event.done());
+        line.push(b'\n');
+        Some(line)
+    }
+}
+
+fn shown(document: &Document) -> Document {
+    let Document::Map(members) = document else { return Document::Null };
+    let shown = members.iter().filter(|(name, _)| SHOWN.iter().any(|end| name.ends_with(end)));
+    Document::Map(
+        shown.map(|(name, value)| (strongroom_aws::input::camel(name), value.clone())).collect(),
+    )
+}
+
+/// A folder of event files. Each gateway writes its own, and starts a new one every hour or 16 MiB.
+pub struct EventFiles {
+    folder: PathBuf,
+    bytes_max: Option<u64>,
+    open: Mutex<Option<OpenFile>>,
+}
+
+struct OpenFile {
+    file: File,
+    hour: u64,
+    bytes: u64,
+}
+
+impl EventFiles {
+    /// Makes the folder. With `bytes_max`, the oldest files are deleted when all together have more.
+    ///
+    /// # Errors
+    /// If no file can be made there.
+    pub fn open(folder: PathBuf, bytes_max: Option<u64>) -> io::Result<Self> {
+        DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
+        let files =
+            Self { folder: std::path::absolute(folder)?, bytes_max, open: Mutex::new(None) };
+        files.append(&[], crate::now_ms())?;
+        Ok(files)
+    }
+
+    /// Writes a line before its request is answered, so that a killed gateway loses none.
+    pub(crate) fn append(&self, line: &[u8], now_ms: u64) -> io::Result<()> {
+        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = match &mut *open {
+            Some(open) if open.hour >= now_ms / HOUR_MS && open.bytes < FILE_BYTES_MAX => open,
+            other => other.insert(self.next_file(now_ms)?),
+        };
+        // On a full disk, no half line stays behind.
+        open.file.write_all(line).inspect_err(|_| drop(open.file.set_len(open.bytes)))?;
+        open.bytes += line.len() as u64;
+        Ok(())
+    }
+
+    fn next_file(&self, now_ms: u64) -> io::Result<OpenFile> {
+        if let Some(bytes_max) = self.bytes_max {
+            self.prune(bytes_max)?;
+        }
+        let own = strongroom_files::hex(&crate::random::<4>().unwrap_or_default());
+        let path = self.folder.join(format!("kms-{}-{own}.jsonl", basic_time(now_ms / 1000)));
+        let file = OpenOptions::new().append(true).create_new(true).mode(0o600).open(path)?;
+        Ok(OpenFile { file, hour: now_ms / HOUR_MS, bytes: 0 })
+    }
+
+    fn prune(&self, bytes_max: u64) -> io::Result<()> {
+        let is_ours = |name: &str| name.starts_with("kms-") && name.ends_with(".jsonl");
+        let mut files: Vec<_> = fs::read_dir(&self.folder)?
+            .flatten()
+            .filter(|it| it.file_name().to_str().is_some_and(is_ours))
+            .collect();
+        files.sort_by_key(fs::DirEntry::file_name);
+        let mut bytes = 0;
+        for file in files.iter().rev() {
+            bytes += file.metadata().map_or(0, |it| it.len());
+            if bytes > bytes_max {
+                // Another gateway may have deleted it.
+                let _ = fs::remove_file(file.path());
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_event_files_go_and_other_files_stay() {
+        let folder = tempfile::tempdir().unwrap();
+        fs::write(folder.path().join("a-note"), "of the owner").unwrap();
+        let files = EventFiles::open(folder.path().to_owned(), Some(6)).unwrap();
+        for (hour, line) in (1..).zip(["one\n", "two\n", "six\n"]) {
+            files.append(line.as_bytes(), crate::now_ms() + hour * HOUR_MS).unwrap();
+        }
+        let left = fs::read_dir(folder.path())
+            .unwrap()
+            .map(|file| fs::read_to_string(file.unwrap().path()).unwrap());
+        let mut left: Vec<String> = left.collect();
+        left.sort();
+        assert_eq!(left, ["of the owner", "six\n", "two\n"]);
+    }
+}

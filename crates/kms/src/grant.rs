@@ -1,0 +1,111 @@
+//! A grant: it allows one principal some operations with one key.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use prost::Message;
+use strongroom_crypto::Hash;
+use strongroom_files::{from_hex, hex};
+
+use crate::ciphertext::{Context, KeyId};
+use crate::cluster::Value;
+use crate::error::{ApiError, INVALID_GRANT_TOKEN, Result};
+
+pub(crate) const GRANTS: &str = "grant/";
+
+/// The record `grant/KEY/ID`. Its parent is its key.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Grant {
+    #[prost(string, tag = "1")]
+    pub(crate) grantee: String,
+    #[prost(string, tag = "2")]
+    pub(crate) retiring: String,
+    #[prost(string, tag = "3")]
+    pub(crate) name: String,
+    #[prost(string, repeated, tag = "4")]
+    pub(crate) operations: Vec<String>,
+    /// The encryption context must be just this.
+    #[prost(message, optional, tag = "5")]
+    pub(crate) equals: Option<Pairs>,
+    /// The encryption context must contain this.
+    #[prost(message, optional, tag = "6")]
+    pub(crate) subset: Option<Pairs>,
+    #[prost(uint64, tag = "7")]
+    pub(crate) created_ms: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Pairs {
+    #[prost(btree_map = "string, string", tag = "1")]
+    pub(crate) pairs: BTreeMap<String, String>,
+}
+
+impl Value for Grant {
+    type Derived = ();
+}
+
+impl Grant {
+    /// The start of the names of a grantee's grants for a key. An id begins with a hash of the grantee, so that a
+    /// request reads only its caller's grants.
+    pub(crate) fn prefix(key: KeyId, grantee: &str) -> String {
+        format!("{GRANTS}{key}/{}", hex(&Hash::Sha256.digest(grantee.as_bytes())[..8]))
+    }
+
+    /// The record's name. Grants with the same name and parameters get the same one.
+    pub(crate) fn record_name(&self, key: KeyId) -> Result<String> {
+        let salt = if self.name.is_empty() { crate::random()? } else { key.0 };
+        let parameters = Self { created_ms: 0, ..self.clone() }.encode_to_vec();
+        Ok(Self::prefix(key, &self.grantee)
+            + &hex(&Hash::Sha256.digest(&[&salt, &parameters[..]].concat())[..24]))
+    }
+
+    pub(crate) fn lists(&self, operation: &str) -> bool {
+        self.operations.iter().any(|listed| listed == operation)
+    }
+
+    /// Whether a context meets the constraints.
+    pub(crate) fn admits(&self, context: &Context<'_>) -> bool {
+        let contained = |wanted: &Pairs| {
+            wanted
+                .pairs
+                .iter()
+                .all(|(key, value)| context.get(key.as_str()) == Some(&value.as_str()))
+        };
+        self.subset.as_ref().is_none_or(contained)
+            && self
+                .equals
+                .as_ref()
+                .is_none_or(|wanted| wanted.pairs.len() == context.len() && contained(wanted))
+    }
+
+    /// Whether `child` allows nothing that this grant does not allow.
+    pub(crate) fn covers(&self, child: &Self) -> bool {
+        let least =
+            child.equals.as_ref().or(child.subset.as_ref()).into_iter().flat_map(|it| &it.pairs);
+        child.operations.iter().all(|operation| self.lists(operation))
+            && (self.equals.is_none() || child.equals.is_some())
+            && self.admits(&least.map(|(key, value)| (key.as_str(), value.as_str())).collect())
+    }
+}
+
+/// A new token that names a grant. It is no secret and gives no right: grants hold at once without it.
+pub(crate) fn token(record_name: &str) -> Result<String> {
+    Ok(URL_SAFE_NO_PAD.encode(format!("{record_name}/{}", hex(&crate::random::<8>()?))))
+}
+
+/// The key and the grant id that a token names.
+pub(crate) fn open_token(token: &str) -> Result<(KeyId, String)> {
+    let open = || {
+        let text = String::from_utf8(URL_SAFE_NO_PAD.decode(token).ok()?).ok()?;
+        let mut parts = text.strip_prefix(GRANTS)?.split('/');
+        Some((KeyId::parse(parts.next()?)?, parts.next().filter(|id| is_id(id))?.to_owned()))
+    };
+    open().ok_or_else(|| {
+        ApiError::new(INVALID_GRANT_TOKEN, "This is no token that CreateGrant has returned.")
+    })
+}
+
+pub(crate) fn is_id(text: &str) -> bool {
+    from_hex::<[u8; 32]>(text).is_some()
+}

@@ -1,0 +1,217 @@
+//! A KMS key: its record, its state and its materials.
+//!
+//! The record holds the key's materials under the numbers from 1 on, and a pair's public key under 0. The deletion date
+//! and the rotation are the record's schedule, which the leading HSM carries out.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use prost::Message;
+use strongroom_crypto::Hash;
+use strongroom_files::hex;
+use strongroom_wire::message::HeldKey;
+
+use crate::account::Account;
+use crate::ciphertext::KeyId;
+use crate::cluster::{Record, Value};
+use crate::error::{ApiError, DISABLED, INVALID_STATE, KEY_UNAVAILABLE, Result, internal, refuse};
+use crate::policy::Policy;
+use crate::spec::{Spec, Usage};
+
+pub(crate) const KEYS: &str = "key/";
+pub(crate) const ALIASES: &str = "alias/";
+/// The number of a pair's public key.
+pub(crate) const PUBLIC: u32 = 0;
+
+/// The record `key/ID`.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct KeyValue {
+    #[prost(string, tag = "1")]
+    pub(crate) spec: String,
+    #[prost(string, tag = "2")]
+    pub(crate) usage: String,
+    #[prost(uint64, tag = "3")]
+    pub(crate) created_ms: u64,
+    #[prost(string, tag = "4")]
+    pub(crate) description: String,
+    #[prost(bool, tag = "5")]
+    pub(crate) disabled: bool,
+    /// As the caller sent it.
+    #[prost(string, tag = "6")]
+    pub(crate) policy: String,
+    #[prost(btree_map = "string, string", tag = "7")]
+    pub(crate) tags: BTreeMap<String, String>,
+    /// A pair's SubjectPublicKeyInfo.
+    #[prost(bytes = "vec", tag = "8")]
+    pub(crate) public_key: Vec<u8>,
+    /// 0 if automatic rotation is off.
+    #[prost(uint64, tag = "9")]
+    pub(crate) rotation_days: u64,
+    /// Whether its material is imported.
+    #[prost(bool, tag = "10")]
+    pub(crate) external: bool,
+    /// The materials from number 1 on, also those that are deleted now.
+    #[prost(message, repeated, tag = "11")]
+    pub(crate) imported: Vec<Imported>,
+}
+
+impl Value for KeyValue {
+    type Derived = Result<Policy>;
+}
+
+/// One imported material.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Imported {
+    /// A fingerprint, by which the same material is known again.
+    #[prost(string, tag = "1")]
+    pub(crate) id: String,
+    #[prost(string, tag = "2")]
+    pub(crate) description: String,
+    /// It waits for RotateKeyOnDemand.
+    #[prost(bool, tag = "3")]
+    pub(crate) pending: bool,
+    #[prost(uint64, tag = "4")]
+    pub(crate) rotated_ms: u64,
+}
+
+/// The record `alias/NAME`. Its parent is its key.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Alias {
+    #[prost(uint64, tag = "1")]
+    pub(crate) created_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) updated_ms: u64,
+}
+
+impl Value for Alias {
+    type Derived = ();
+}
+
+/// KMS's `KeyState`, under the same names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    Enabled,
+    Disabled,
+    PendingDeletion,
+    PendingImport,
+}
+
+/// A key at the time of one request.
+pub(crate) struct Key {
+    pub(crate) record: Arc<Record<KeyValue>>,
+    pub(crate) id: KeyId,
+    pub(crate) arn: String,
+    pub(crate) spec: Spec,
+    pub(crate) usage: Usage,
+    now_ms: u64,
+}
+
+impl Key {
+    pub(crate) fn new(
+        record: Arc<Record<KeyValue>>,
+        account: &Account,
+        now_ms: u64,
+    ) -> Result<Self> {
+        let value = &record.value;
+        let (Some(id), Some(spec), Some(usage)) =
+            (KeyId::parse(record.id()), Spec::named(&value.spec), Usage::named(&value.usage))
+        else {
+            return Err(internal(format!(
+                "A newer gateway made {}: upgrade this one.",
+                record.name
+            )));
+        };
+        Ok(Self { arn: account.arn(&record.name), record, id, spec, usage, now_ms })
+    }
+
+    pub(crate) fn value(&self) -> &KeyValue {
+        &self.record.value
+    }
+
+    /// The label of its objects in the HSM. With the colon, the external key store can't name them.
+    pub(crate) fn label(&self) -> String {
+        format!("kms:{}", self.id)
+    }
+
+    pub(crate) fn origin(&self) -> &'static str {
+        if self.value().external { "EXTERNAL" } else { "AWS_KMS" }
+    }
+
+    pub(crate) fn policy(&self) -> Result<&Policy> {
+        self.record
+            .derived
+            .get_or_init(|| Policy::parse(&self.value().policy))
+            .as_ref()
+            .map_err(Clone::clone)
+    }
+
+    pub(crate) fn state(&self) -> State {
+        if self.record.content.ends_ms != 0 {
+            State::PendingDeletion
+        } else if self.value().external
+            && (1..=self.current()).any(|number| self.material(number).is_none())
+        {
+            State::PendingImport
+        } else if self.value().disabled {
+            State::Disabled
+        } else {
+            State::Enabled
+        }
+    }
+
+    /// Refuses unless the key is enabled or in one of the states `also`. Terraform looks for these words.
+    pub(crate) fn check_state(&self, also: &[State]) -> Result<()> {
+        let arn = &self.arn;
+        match self.state() {
+            State::Enabled => Ok(()),
+            state if also.contains(&state) => Ok(()),
+            State::Disabled => refuse(DISABLED, format!("{arn} is disabled.")),
+            State::PendingDeletion => refuse(INVALID_STATE, format!("{arn} is pending deletion.")),
+            State::PendingImport => refuse(INVALID_STATE, format!("{arn} is pending import.")),
+        }
+    }
+
+    pub(crate) fn check_not_pending_deletion(&self) -> Result<()> {
+        self.check_state(&[State::Disabled, State::PendingImport])
+    }
+
+    /// The number of the material that encrypts or signs.
+    pub(crate) fn current(&self) -> u32 {
+        if self.value().external {
+            self.value().imported.iter().filter(|material| !material.pending).count().max(1) as u32
+        } else {
+            self.record.keys.last().map_or(1, |key| key.number)
+        }
+    }
+
+    /// A material that the HSMs have, and that has not expired.
+    pub(crate) fn material(&self, number: u32) -> Option<&HeldKey> {
+        self.record.key(number).filter(|key| key.ends_ms == 0 || key.ends_ms > self.now_ms)
+    }
+
+    pub(crate) fn handle(&self, number: u32) -> Result<u64> {
+        let missing =
+            || ApiError::new(KEY_UNAVAILABLE, format!("{} lacks its key material.", self.arn));
+        self.material(number).map(|key| key.handle).ok_or_else(missing)
+    }
+
+    pub(crate) fn imported(&self, number: u32) -> Option<&Imported> {
+        self.value().imported.get((number as usize).checked_sub(1)?)
+    }
+
+    /// KMS's `KeyMaterialId`, which only symmetric encryption keys have.
+    pub(crate) fn material_id(&self, number: u32) -> Option<String> {
+        match (self.spec, self.imported(number)) {
+            (Spec::Aes, Some(imported)) => Some(imported.id.clone()),
+            (Spec::Aes, None) => {
+                Some(self.fingerprint(&self.record.key(number)?.handle.to_be_bytes()))
+            }
+            _ => None,
+        }
+    }
+
+    /// 64 digits for something that only one material of this key has.
+    pub(crate) fn fingerprint(&self, mark: &[u8]) -> String {
+        hex(&Hash::Sha256.digest(&[&self.id.0, mark].concat()))
+    }
+}

@@ -1,0 +1,51 @@
+//! The KMS gateway: AWS's KMS API, its external key store proxy and Kubernetes' KMS plugin, on a cluster's keys.
+//!
+//! In: requests of those three protocols. Out: requests of one crypto user to the HSMs. The gateway has no state. All
+//! that it knows is in that user's records, and an HSM checks their versions with each use of a key.
+//!
+//! It must never see a KMS key, answer from a record that no HSM has confirmed, or write a plaintext anywhere but into
+//! the answer.
+//!
+//! A request goes from `server` through `front` (who calls?) to its row in `operations`. There `call` finds the key
+//! and asks `policy`, and `cluster` talks to the HSMs. `xks` and `kubernetes` are the other two fronts.
+
+#![forbid(unsafe_code)]
+
+mod account;
+mod call;
+mod ciphertext;
+mod cluster;
+mod credential;
+mod error;
+mod events;
+mod front;
+mod grant;
+mod key;
+mod kubernetes;
+mod metrics;
+mod operations;
+mod policy;
+mod server;
+mod spec;
+mod xks;
+
+pub use account::Owner;
+pub use credential::{AccessKey, Door, Rights};
+pub use error::Error;
+pub use events::EventFiles;
+pub use server::{Config, Listening};
+pub use strongroom_aws::sigv4::Secret;
+pub use xks::XKS_PATH;
+
+/// This machine's time, in milliseconds since 1970.
+fn now_ms() -> u64 {
+    std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+}
+
+fn random<const N: usize>() -> error::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    strongroom_crypto::random(&mut bytes).map_err(error::internal)?;
+    Ok(bytes)
+}
+
+const DAY_MS: u64 = 86_400_000;

@@ -1,0 +1,265 @@
+//! Encryption, data keys and shared secrets.
+
+use cryptoki_sys::*;
+use strongroom_aws::document::Members;
+use strongroom_aws::input::missing;
+use strongroom_wire::message::{
+    DeriveKey, EcdhParameter, Mechanism, Operation, Parameter, Random, SaltedReply,
+};
+
+use super::keys::spec_name;
+use crate::call::Call;
+use crate::ciphertext::{Context, Header, context};
+use crate::cluster::{Attributes, Plaintext};
+use crate::error::{
+    ApiError, Code, INCORRECT_KEY, INVALID_CIPHERTEXT, INVALID_KEY_USAGE, Result,
+    invalid_ciphertext, refuse,
+};
+use crate::key::{Key, PUBLIC};
+use crate::spec::{Algorithm, Form, SYMMETRIC_DEFAULT, Spec, Usage};
+
+const PLAINTEXT_BYTES_MAX: usize = 4096;
+const CIPHERTEXT_BYTES_MAX: usize = 6144;
+const RANDOM_BYTES_MAX: i64 = 1024;
+
+/// The members that name a key, a context and an algorithm.
+type Names = [&'static str; 3];
+const USUAL: Names = ["KeyId", "EncryptionContext", "EncryptionAlgorithm"];
+const SOURCE: Names = ["SourceKeyId", "SourceEncryptionContext", "SourceEncryptionAlgorithm"];
+const DESTINATION: Names =
+    ["DestinationKeyId", "DestinationEncryptionContext", "DestinationEncryptionAlgorithm"];
+
+pub(super) fn encrypt(call: &Call<'_>) -> Result<Members> {
+    let plaintext = call.input.must_blob("Plaintext", 1..=PLAINTEXT_BYTES_MAX)?;
+    let cipher = Cipher::for_encryption(call)?;
+    Ok(cipher
+        .output()
+        .blob("CiphertextBlob", &cipher.encrypt(&plaintext)?)
+        .text(USUAL[2], cipher.algorithm.name))
+}
+
+pub(super) fn decrypt(call: &Call<'_>) -> Result<Members> {
+    let (cipher, ciphertext) = source(call, USUAL)?;
+    let Some(ciphertext) = ciphertext else { return Ok(Members::default()) };
+    let (plaintext, material) = cipher.decrypt(&ciphertext)?;
+    Ok(cipher
+        .output()
+        .blob("Plaintext", &plaintext)
+        .text(USUAL[2], cipher.algorithm.name)
+        .text_if("KeyMaterialId", cipher.key.material_id(material)))
+}
+
+pub(super) fn re_encrypt(call: &Call<'_>) -> Result<Members> {
+    let (from, ciphertext) = source(&call.as_action("ReEncryptFrom"), SOURCE)?;
+    let to = Cipher::new(&call.as_action("ReEncryptTo"), call.named(DESTINATION[0])?, DESTINATION)?;
+    let Some(ciphertext) = ciphertext else { return Ok(Members::default()) };
+    let (plaintext, material) = from.decrypt(&ciphertext)?;
+    Ok(to
+        .output()
+        .blob("CiphertextBlob", &to.encrypt(&plaintext)?)
+        .text(SOURCE[0], &from.key.arn)
+        .text(SOURCE[2], from.algorithm.name)
+        .text(DESTINATION[2], to.algorithm.name)
+        .text_if("SourceKeyMaterialId", from.key.material_id(material))
+        .text_if("DestinationKeyMaterialId", to.material_id()))
+}
+
+pub(super) fn data_key(call: &Call<'_>, reveal: bool) -> Result<Members> {
+    let spec = call.input.one_of("KeySpec", &["AES_256", "AES_128"])?;
+    let bytes = match (spec, call.input.count("NumberOfBytes", RANDOM_BYTES_MAX)?) {
+        (Some("AES_128"), None) => 16,
+        (Some(_), None) => 32,
+        (None, Some(bytes)) => bytes,
+        _ => return Err(ApiError::invalid("Please specify either number of bytes or key spec.")),
+    };
+    let cipher = Cipher::for_encryption(call)?;
+    let made = cipher.seal(Plaintext::Random(bytes), reveal)?;
+    let output = cipher
+        .output()
+        .blob("CiphertextBlob", &made.ciphertext)
+        .text_if("KeyMaterialId", cipher.material_id());
+    Ok(if reveal { output.blob("Plaintext", &made.plaintext) } else { output })
+}
+
+pub(super) fn data_key_pair(call: &Call<'_>, reveal: bool) -> Result<Members> {
+    let name = spec_name(call.input, "KeyPairSpec")?.ok_or_else(|| missing("KeyPairSpec"))?;
+    let Some(spec @ (Spec::Rsa(_) | Spec::Ec(_) | Spec::Ed25519)) = Spec::named(name) else {
+        return Err(ApiError::invalid("KeyPairSpec must name an RSA or ECC key."));
+    };
+    let cipher = Cipher::for_encryption(call)?;
+    let made = cipher.seal(Plaintext::PrivateKey(spec.generate_pair("", &[])), reveal)?;
+    let output = cipher
+        .output()
+        .blob("PrivateKeyCiphertextBlob", &made.ciphertext)
+        .blob("PublicKey", &made.public_key)
+        .text("KeyPairSpec", name)
+        .text_if("KeyMaterialId", cipher.material_id());
+    Ok(if reveal { output.blob("PrivateKeyPlaintext", &made.plaintext) } else { output })
+}
+
+pub(super) fn random(call: &Call<'_>) -> Result<Members> {
+    let bytes = call
+        .input
+        .count("NumberOfBytes", RANDOM_BYTES_MAX)?
+        .ok_or_else(|| missing("NumberOfBytes"))?;
+    call.authorise_in_account()?;
+    Ok(Members::default()
+        .blob("Plaintext", &call.view.bytes(Operation::Random(Random { bytes: bytes as u32 }))?))
+}
+
+pub(super) fn shared_secret(call: &Call<'_>) -> Result<Members> {
+    let peer = call.input.must_blob("PublicKey", 1..=8192)?;
+    let key = call.named("KeyId")?;
+    let algorithm = call.allow_use(&key, Usage::Agree, Usage::Agree.member(), None)?;
+    let peer = strongroom_crypto::Key::from_spki(&peer)
+        .ok()
+        .filter(|peer| Spec::of(peer) == Some(key.spec));
+    let (Spec::Ec(curve), Some(public_data)) = (key.spec, peer.and_then(|peer| peer.ec_point()))
+    else {
+        return Err(ApiError::invalid(
+            "PublicKey must be a DER SubjectPublicKeyInfo on the curve of the KMS key.",
+        ));
+    };
+    let parameter =
+        Parameter::Ecdh(EcdhParameter { kdf: CKD_NULL, shared_data: Vec::new(), public_data });
+    let secret = Attributes::default()
+        .number(CKA_CLASS, CKO_SECRET_KEY)
+        .number(CKA_KEY_TYPE, CKK_GENERIC_SECRET)
+        .number(CKA_VALUE_LEN, curve.field_bytes() as u64);
+    let (secret, _) = call.view.make(Operation::DeriveKey(DeriveKey {
+        handle: key.handle(key.current())?,
+        mechanism: Some(Mechanism { parameter: Some(parameter), ..algorithm.mechanism() }),
+        template: secret.flag(CKA_TOKEN, false).flag(CKA_EXTRACTABLE, true).template(),
+    }))?;
+    Ok(Members::default()
+        .text("KeyId", &key.arn)
+        .blob("SharedSecret", &call.view.value(secret)?)
+        .text(Usage::Agree.member(), algorithm.name)
+        .text("KeyOrigin", key.origin()))
+}
+
+/// The cipher for a request's ciphertext, and that ciphertext unless a dry run ignores it.
+fn source<'a>(call: &Call<'a>, names: Names) -> Result<(Cipher<'a>, Option<Vec<u8>>)> {
+    let [key_member, _, algorithm_member] = names;
+    let modifiers = call.input.texts("DryRunModifiers", 0..=1)?.unwrap_or_default();
+    if modifiers == ["IGNORE_CIPHERTEXT"] && call.input.truth("DryRun")? == Some(true) {
+        return Ok((Cipher::new(call, call.named(key_member)?, names)?, None));
+    }
+    let ciphertext = call.input.must_blob("CiphertextBlob", 1..=CIPHERTEXT_BYTES_MAX)?;
+    let is_symmetric =
+        call.input.text(algorithm_member)?.is_none_or(|name| name == SYMMETRIC_DEFAULT);
+    let key = if is_symmetric && !call.input.has(key_member) {
+        key_of(call, &ciphertext)?
+    } else {
+        call.named(key_member)?
+    };
+    Ok((Cipher::new(call, key, names)?, Some(ciphertext)))
+}
+
+/// The key that a symmetric ciphertext names.
+fn key_of(call: &Call<'_>, ciphertext: &[u8]) -> Result<Key> {
+    call.key(Header::split(ciphertext)?.0.key).map_err(|error| match error.code {
+        Code::ResourceNotFound => ApiError::new(
+            INVALID_CIPHERTEXT,
+            "The ciphertext's key is deleted, or belongs to another account or to AWS.",
+        ),
+        _ => error,
+    })
+}
+
+/// A key, a context and an algorithm that the caller may use.
+pub(crate) struct Cipher<'a> {
+    call: Call<'a>,
+    pub(crate) key: Key,
+    context: Context<'a>,
+    algorithm: &'static Algorithm,
+}
+
+impl<'a> Cipher<'a> {
+    pub(crate) fn for_encryption(call: &Call<'a>) -> Result<Self> {
+        Self::new(call, call.named(USUAL[0])?, USUAL)
+    }
+
+    pub(crate) fn for_ciphertext(call: &Call<'a>, ciphertext: &[u8]) -> Result<Self> {
+        Self::new(call, key_of(call, ciphertext)?, USUAL)
+    }
+
+    fn new(
+        call: &Call<'a>,
+        key: Key,
+        [_, context_member, algorithm_member]: Names,
+    ) -> Result<Self> {
+        let context = context(call.input, context_member)?;
+        let algorithm = call.allow_use(&key, Usage::Encrypt, algorithm_member, Some(&context))?;
+        if key.spec != Spec::Aes && !context.is_empty() {
+            return Err(ApiError::invalid(
+                "An encryption context is not supported with asymmetric keys.",
+            ));
+        }
+        Ok(Self { call: *call, key, context, algorithm })
+    }
+
+    pub(crate) fn encrypt(&self, plaintext: &[u8]) -> Result<Vec<u8>> {
+        let (Spec::Rsa(bits), Form::Oaep(hash)) = (self.key.spec, self.algorithm.form) else {
+            return Ok(std::mem::take(
+                &mut self.seal(Plaintext::Given(plaintext), false)?.ciphertext,
+            ));
+        };
+        // RFC 8017, 7.1.1.
+        let bytes_max = u64::from(bits) / 8 - 2 * hash.bytes - 2;
+        if plaintext.len() as u64 > bytes_max {
+            return Err(ApiError::invalid(format!(
+                "Algorithm {} and key spec RSA_{bits} cannot encrypt data larger than {bytes_max} bytes.",
+                self.algorithm.name
+            )));
+        }
+        self.call.view.encrypt(self.key.handle(PUBLIC)?, self.algorithm.mechanism(), plaintext)
+    }
+
+    /// Returns the plaintext, and the number of the material that opened it.
+    pub(crate) fn decrypt(&self, ciphertext: &[u8]) -> Result<(Vec<u8>, u32)> {
+        let (view, key) = (self.call.view, &self.key);
+        if key.spec != Spec::Aes {
+            return Ok((view.decrypt(key.handle(1)?, self.algorithm.mechanism(), ciphertext)?, 1));
+        }
+        let (header, sealed) = Header::split(ciphertext)?;
+        if header.key != key.id {
+            return refuse(
+                INCORRECT_KEY,
+                "The key ID in the request does not identify a CMK that can perform this operation.",
+            );
+        }
+        let material = key
+            .material(header.material)
+            .filter(|it| it.number <= key.current())
+            .ok_or_else(invalid_ciphertext)?;
+        Ok((
+            view.salted_decrypt(material.handle, header.associated_data(&self.context), sealed)?,
+            header.material,
+        ))
+    }
+
+    /// Encrypts under a symmetric key. The reply's ciphertext is the whole `CiphertextBlob`.
+    fn seal(&self, plaintext: Plaintext<'_>, reveal: bool) -> Result<SaltedReply> {
+        if self.key.spec != Spec::Aes {
+            return refuse(
+                INVALID_KEY_USAGE,
+                "You cannot generate a data key with an asymmetric key.",
+            );
+        }
+        let header = Header { key: self.key.id, material: self.key.current() };
+        let (handle, aad) =
+            (self.key.handle(header.material)?, header.associated_data(&self.context));
+        let mut reply = self.call.view.salted_encrypt(handle, aad, plaintext, reveal)?;
+        reply.ciphertext = header.join(&reply.ciphertext);
+        Ok(reply)
+    }
+
+    pub(crate) fn material_id(&self) -> Option<String> {
+        self.key.material_id(self.key.current())
+    }
+
+    fn output(&self) -> Members {
+        Members::default().text("KeyId", &self.key.arn)
+    }
+}

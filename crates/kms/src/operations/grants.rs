@@ -1,0 +1,215 @@
+//! Making, ending and listing grants.
+
+use std::sync::Arc;
+
+use strongroom_aws::document::{Document, Members};
+use strongroom_aws::input::{Input, missing};
+
+use super::nothing;
+use super::page::Page;
+use crate::account::is_word;
+use crate::call::Call;
+use crate::cluster::{Listing, Record, Value as _};
+use crate::error::{ApiError, Code, INVALID_ARN, INVALID_GRANT_ID, Result, refuse};
+use crate::grant::{self, GRANTS, Grant, Pairs};
+use crate::key::Key;
+use crate::spec::{Spec, Usage};
+
+/// A request may have to look at all of them.
+const PER_GRANTEE_MAX: usize = 500;
+const CONSTRAINTS: [&str; 2] = ["EncryptionContextEquals", "EncryptionContextSubset"];
+
+pub(super) fn create(call: &Call<'_>) -> Result<Members> {
+    let grant = requested(call)?;
+    let key = call.named_by_id("KeyId")?;
+    call.authorise_with(&key, None, |parent| parent.covers(&grant))?;
+    key.check_state(&[])?;
+    if let Some(operation) =
+        grant.operations.iter().find(|operation| !can_be_granted(&key, operation))
+    {
+        let operation = strongroom_aws::error::shown(operation);
+        return Err(ApiError::invalid(format!(
+            "{operation} is no grant operation for this kind of key."
+        )));
+    }
+    if key.spec != Spec::Aes && (grant.equals.is_some() || grant.subset.is_some()) {
+        return Err(ApiError::invalid(
+            "Only symmetric encryption keys have an encryption context to constrain.",
+        ));
+    }
+    let name = grant.record_name(key.id)?;
+    let is_new = call.view.get::<Grant>(&name)?.is_none();
+    if is_new
+        && call.view.all::<Grant>(&Grant::prefix(key.id, &grant.grantee))?.len() >= PER_GRANTEE_MAX
+    {
+        return refuse(
+            Code::ResourceLimitExceeded,
+            format!("A grantee has at most {PER_GRANTEE_MAX} grants for a key."),
+        );
+    }
+    call.stop_dry_run()?;
+    if is_new {
+        call.view.put(grant.put(&name, key.record.child()))?;
+    }
+    Ok(Members::default()
+        .text("GrantToken", grant::token(&name)?)
+        .text_if("GrantId", name.rsplit('/').next()))
+}
+
+/// The grant decides who may retire it, not the key's policy.
+pub(super) fn retire(call: &Call<'_>) -> Result<Members> {
+    let (key, id) = match call.input.text("GrantToken")?.map(grant::open_token).transpose()? {
+        Some((key, id)) => (call.key(key)?, id),
+        None => (call.named_by_id("KeyId")?, call.input.must_text("GrantId")?.to_owned()),
+    };
+    let record = existing(call, &key, &id)?;
+    let (grant, issuer) = (&record.value, call.account.principal("root"));
+    let may = |arn: String| {
+        arn == issuer || arn == grant.retiring || (arn == grant.grantee && grant.lists(call.action))
+    };
+    if !call.principals().any(may) {
+        return Err(
+            call.denied(&key.arn, "because the grant does not let this principal retire it")
+        );
+    }
+    call.stop_dry_run()?;
+    call.view.delete(&record.name).map(nothing)
+}
+
+pub(super) fn revoke(call: &Call<'_>) -> Result<Members> {
+    let record = existing(call, &call.managed()?, call.input.must_text("GrantId")?)?;
+    call.stop_dry_run()?;
+    call.view.delete(&record.name).map(nothing)
+}
+
+pub(super) fn list(call: &Call<'_>) -> Result<Members> {
+    let key = call.managed()?;
+    let (id, grantee) = (
+        call.input.text("GrantId")?.map(checked_id).transpose()?,
+        call.input.text("GranteePrincipal")?,
+    );
+    let prefix = format!("{GRANTS}{}/{}", key.id, id.unwrap_or_default());
+    page(call, &prefix, |grant| grantee.is_none_or(|grantee| grant.grantee == grantee))
+}
+
+pub(super) fn list_retirable(call: &Call<'_>) -> Result<Members> {
+    call.authorise_in_account()?;
+    let retiring =
+        principal(call.input, "RetiringPrincipal")?.ok_or_else(|| missing("RetiringPrincipal"))?;
+    page(call, GRANTS, |grant| grant.retiring == retiring)
+}
+
+fn page(call: &Call<'_>, prefix: &str, fits: impl Fn(&Grant) -> bool) -> Result<Members> {
+    let show = |record: &Record<Grant>| {
+        let Grant { grantee, retiring, name, operations, equals, subset, created_ms } =
+            &record.value;
+        let map = |it: &Pairs| {
+            it.pairs
+                .iter()
+                .fold(Members::default(), |all, (key, value)| all.text(key, value))
+                .done()
+        };
+        let constraints = Members::default()
+            .with_if(CONSTRAINTS[0], equals.as_ref().map(map))
+            .with_if(CONSTRAINTS[1], subset.as_ref().map(map));
+        Members::default()
+            .text("KeyId", call.account.arn(&record.content.parent))
+            .text("GrantId", record.id())
+            .text("Name", name)
+            .with("CreationDate", Document::Time(*created_ms))
+            .text("GranteePrincipal", grantee)
+            .text_if("RetiringPrincipal", Some(retiring).filter(|arn| !arn.is_empty()))
+            .text("IssuingAccount", call.account.principal("root"))
+            .list("Operations", operations.iter().map(Document::text))
+            .with_if(
+                "Constraints",
+                (equals.is_some() || subset.is_some()).then(|| constraints.done()),
+            )
+    };
+    Page::of_records(
+        call,
+        "Grants",
+        Listing { prefix, ..Listing::default() },
+        |record| fits(&record.value),
+        show,
+    )
+}
+
+fn requested(call: &Call<'_>) -> Result<Grant> {
+    let input = call.input;
+    let operations = input.texts("Operations", 1..=32)?.ok_or_else(|| missing("Operations"))?;
+    let constraints = input.structure("Constraints")?;
+    // An ignored constraint would allow more than the caller meant.
+    if constraints.is_some_and(|given| given.names().any(|name| !CONSTRAINTS.contains(&name))) {
+        return Err(ApiError::invalid(format!(
+            "The only constraints are {}.",
+            CONSTRAINTS.join(" and ")
+        )));
+    }
+    let [equals, subset] =
+        CONSTRAINTS.map(|name| constraints.map_or(Ok(None), |given| pairs(given, name)));
+    let name =
+        input.matching("Name", "^[a-zA-Z0-9:/_-]{1,256}$", |name| is_word(name, 256, ":/_-"))?;
+    Ok(Grant {
+        grantee: principal(input, "GranteePrincipal")?
+            .ok_or_else(|| missing("GranteePrincipal"))?,
+        retiring: principal(input, "RetiringPrincipal")?.unwrap_or_default(),
+        name: name.unwrap_or_default().to_owned(),
+        operations: operations.into_iter().map(str::to_owned).collect(),
+        equals: equals?,
+        subset: subset?,
+        created_ms: call.now_ms(),
+    })
+}
+
+fn pairs(constraints: Input<'_>, name: &str) -> Result<Option<Pairs>> {
+    let Some(given) = constraints.map(name)? else { return Ok(None) };
+    if given.len() > 8
+        || given.iter().any(|(key, value)| key.chars().count().max(value.chars().count()) > 384)
+    {
+        return Err(ApiError::invalid(format!(
+            "{name} has at most 8 pairs of up to 384 characters."
+        )));
+    }
+    Ok(Some(Pairs {
+        pairs: given.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+    }))
+}
+
+fn principal(input: Input<'_>, member: &str) -> Result<Option<String>> {
+    match input.text(member)? {
+        Some(arn) if !arn.starts_with("arn:") || !is_word(arn, 256, "_+=,.@:/-") => {
+            refuse(INVALID_ARN, format!("{member} must be an ARN: arn:aws:iam::ACCOUNT:user/NAME."))
+        }
+        arn => Ok(arn.map(str::to_owned)),
+    }
+}
+
+fn can_be_granted(key: &Key, operation: &str) -> bool {
+    match operation {
+        "CreateGrant" | "RetireGrant" | "DescribeKey" => true,
+        "GetPublicKey" => key.spec.secret_bytes().is_none(),
+        "Encrypt" | "Decrypt" | "ReEncryptFrom" | "ReEncryptTo" => key.usage == Usage::Encrypt,
+        "GenerateDataKey"
+        | "GenerateDataKeyWithoutPlaintext"
+        | "GenerateDataKeyPair"
+        | "GenerateDataKeyPairWithoutPlaintext" => key.spec == Spec::Aes,
+        "Sign" | "Verify" => key.usage == Usage::Sign,
+        "GenerateMac" | "VerifyMac" => key.usage == Usage::Mac,
+        "DeriveSharedSecret" => key.usage == Usage::Agree,
+        _ => false,
+    }
+}
+
+fn existing(call: &Call<'_>, key: &Key, id: &str) -> Result<Arc<Record<Grant>>> {
+    let record = call.view.get(&format!("{GRANTS}{}/{}", key.id, checked_id(id)?))?;
+    record.ok_or_else(|| ApiError::not_found(format!("Grant ID {id} not found")))
+}
+
+fn checked_id(id: &str) -> Result<&str> {
+    if grant::is_id(id) {
+        Ok(id)
+    } else {
+        refuse(INVALID_GRANT_ID, "A grant id has 64 hexadecimal digits.")
+    }
+}

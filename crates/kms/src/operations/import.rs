@@ -1,0 +1,275 @@
+//! Imported key material. It comes wrapped under a key that an HSM made, so the gateway never sees it.
+
+use cryptoki_sys::*;
+use prost::Message;
+use strongroom_aws::document::{Document, Members};
+use strongroom_aws::input::missing;
+use strongroom_crypto::Curve;
+use strongroom_files::hex;
+use strongroom_wire::message::{
+    HeldKey, Mechanism, Operation, Parameter, PutRecord, RecordContent, RsaAesParameter, UnwrapKey,
+};
+
+use super::time;
+use crate::DAY_MS;
+use crate::call::Call;
+use crate::cluster::{Value, held};
+use crate::error::{
+    ApiError, EXPIRED_IMPORT_TOKEN, INCORRECT_MATERIAL, INVALID_IMPORT_TOKEN, INVALID_STATE,
+    Result, UNSUPPORTED, refuse,
+};
+use crate::key::{Imported, Key, PUBLIC, State};
+use crate::spec::{SHA_1, SHA_256, Spec, plain};
+
+const ALGORITHMS: [&str; 4] = [
+    "RSAES_OAEP_SHA_1",
+    "RSAES_OAEP_SHA_256",
+    "RSA_AES_KEY_WRAP_SHA_1",
+    "RSA_AES_KEY_WRAP_SHA_256",
+];
+const EXPIRES: &str = "KEY_MATERIAL_EXPIRES";
+const DOES_NOT_EXPIRE: &str = "KEY_MATERIAL_DOES_NOT_EXPIRE";
+
+/// The record `import/TOKEN`. It holds the unwrapping key, and ends after a day.
+#[derive(Clone, PartialEq, Message)]
+struct Parameters {
+    #[prost(string, tag = "1")]
+    algorithm: String,
+}
+
+impl Value for Parameters {
+    type Derived = ();
+}
+
+pub(super) fn parameters(call: &Call<'_>) -> Result<Members> {
+    let algorithm = call
+        .input
+        .one_of("WrappingAlgorithm", &ALGORITHMS)?
+        .ok_or_else(|| missing("WrappingAlgorithm"))?;
+    let wrapping = call.input.one_of("WrappingKeySpec", &["RSA_2048", "RSA_3072", "RSA_4096"])?;
+    let wrapping = wrapping.and_then(Spec::named).ok_or_else(|| missing("WrappingKeySpec"))?;
+    let key = external(call)?;
+    key.check_not_pending_deletion()?;
+    if is_oaep(algorithm)
+        && matches!(
+            (key.spec, wrapping),
+            (Spec::Rsa(_), _) | (Spec::Ec(Curve::P521), Spec::Rsa(2048))
+        )
+    {
+        return Err(ApiError::invalid(
+            "Such a key is too long for RSAES_OAEP: use RSA_AES_KEY_WRAP_SHA_256.",
+        ));
+    }
+    let (private, _) =
+        call.view.make(wrapping.generate(&format!("{}:import", key.label()), &[CKA_UNWRAP]))?;
+    let public_key = call.view.attribute(private, CKA_PUBLIC_KEY_INFO)?;
+    let ends_ms = call.now_ms() + DAY_MS;
+    // With its key and end, so that an expired token is known as one when its record is gone.
+    let token = [&key.id.0[..], &ends_ms.to_be_bytes(), &crate::random::<8>()?].concat();
+    let content = RecordContent { ends_ms, ..key.record.child() };
+    let put = Parameters { algorithm: algorithm.to_owned() }.put(record_name(&token), content);
+    call.view.put(PutRecord { add: vec![held(1, private)], ..put })?;
+    Ok(Members::default()
+        .text("KeyId", &key.arn)
+        .blob("ImportToken", &token)
+        .blob("PublicKey", &public_key)
+        .with("ParametersValidTo", Document::Time(ends_ms)))
+}
+
+pub(super) fn import(call: &Call<'_>) -> Result<Members> {
+    let (ends_ms, description) =
+        (requested_end(call)?, call.input.sized("KeyMaterialDescription", 0..=256)?);
+    let key = external(call)?;
+    key.check_not_pending_deletion()?;
+    let material = unwrap(call, &key)?;
+    let (mark, public) = examine(call, &key, material)?;
+    let id = key.fingerprint(&mark);
+    let number = number_for(call, &key, &id)?;
+    let mut put = key.record.changed(|value, _| {
+        if key.imported(number).is_none() {
+            value.imported.push(Imported {
+                id: id.clone(),
+                pending: number > 1,
+                ..Imported::default()
+            });
+        }
+        if let (Some(text), Some(imported)) =
+            (description, value.imported.iter_mut().find(|it| it.id == id))
+        {
+            imported.description = text.to_owned();
+        }
+        if public.is_some() {
+            value.public_key = mark;
+        }
+        value.disabled &= key.state() != State::PendingImport;
+    });
+    let new = [held(number, material)].into_iter().chain(public.map(|public| held(PUBLIC, public)));
+    (put.add, put.destroy) =
+        (new.map(|key| HeldKey { ends_ms, ..key }).collect(), objects_of(&key, number));
+    call.view.put(put)?;
+    Ok(Members::default()
+        .text("KeyId", &key.arn)
+        .text_if("KeyMaterialId", (key.spec == Spec::Aes).then_some(id)))
+}
+
+pub(super) fn delete(call: &Call<'_>) -> Result<Members> {
+    let key = external(call)?;
+    let number = match call.input.text("KeyMaterialId")? {
+        Some(id) => known_number(&key, id)
+            .ok_or_else(|| ApiError::not_found("The key has no material with this id."))?,
+        None => key.current(),
+    };
+    // Material that was never current has encrypted nothing, so the key forgets it.
+    let put = key
+        .record
+        .changed(|value, _| value.imported.retain(|it| !it.pending || number <= key.current()));
+    call.view.put(PutRecord { destroy: objects_of(&key, number), ..put })?;
+    Ok(Members::default().text("KeyId", &key.arn).text_if("KeyMaterialId", key.material_id(number)))
+}
+
+/// Adds an imported material's `ExpirationModel` and `ValidTo`.
+pub(super) fn with_expiry(members: Members, material: Option<&HeldKey>) -> Members {
+    let Some(material) = material else { return members };
+    let model = if material.ends_ms == 0 { DOES_NOT_EXPIRE } else { EXPIRES };
+    members.text("ExpirationModel", model).with_if("ValidTo", time(material.ends_ms))
+}
+
+fn external(call: &Call<'_>) -> Result<Key> {
+    let key = call.managed()?;
+    if !key.value().external {
+        return refuse(
+            UNSUPPORTED,
+            format!("{} origin is AWS_KMS which is not valid for this operation.", key.arn),
+        );
+    }
+    Ok(key)
+}
+
+/// When the material expires; 0 for never.
+fn requested_end(call: &Call<'_>) -> Result<u64> {
+    let model =
+        call.input.one_of("ExpirationModel", &[EXPIRES, DOES_NOT_EXPIRE])?.unwrap_or(EXPIRES);
+    match (model, call.input.time("ValidTo")?) {
+        (DOES_NOT_EXPIRE, None) => Ok(0),
+        (EXPIRES, Some(end)) if end > call.now_ms() && end <= call.now_ms() + 365 * DAY_MS => {
+            Ok(end)
+        }
+        _ => Err(ApiError::invalid(format!(
+            "Specify either a ValidTo within the next 365 days, or {DOES_NOT_EXPIRE}."
+        ))),
+    }
+}
+
+/// Unwraps the request's material into a session key.
+fn unwrap(call: &Call<'_>, key: &Key) -> Result<u64> {
+    let token = call.input.must_blob("ImportToken", 1..=6144)?;
+    let wrapped = call.input.must_blob("EncryptedKeyMaterial", 1..=6144)?;
+    let invalid = || {
+        ApiError::new(
+            INVALID_IMPORT_TOKEN,
+            "GetParametersForImport did not return this token for this key.",
+        )
+    };
+    let end =
+        token.strip_prefix(&key.id.0).and_then(|rest| rest.first_chunk()).ok_or_else(invalid)?;
+    if u64::from_be_bytes(*end) <= call.now_ms() {
+        return refuse(
+            EXPIRED_IMPORT_TOKEN,
+            "The import token has expired: call GetParametersForImport again.",
+        );
+    }
+    let parameters = call.view.get::<Parameters>(&record_name(&token))?.ok_or_else(invalid)?;
+    let algorithm = &parameters.value.algorithm;
+    let oaep = if algorithm.ends_with("SHA_1") { SHA_1 } else { SHA_256 }.oaep();
+    let (kind, parameter) = match is_oaep(algorithm) {
+        true => (CKM_RSA_PKCS_OAEP, Parameter::Oaep(oaep)),
+        false => (
+            CKM_RSA_AES_KEY_WRAP,
+            Parameter::RsaAes(RsaAesParameter { aes_bits: 256, oaep: Some(oaep) }),
+        ),
+    };
+    let unwrap = UnwrapKey {
+        wrapping_handle: parameters.key(1).ok_or_else(invalid)?.handle,
+        mechanism: Some(Mechanism { kind, parameter: Some(parameter) }),
+        wrapped,
+        template: key.spec.attributes(&key.label(), key.usage.uses()).template(),
+    };
+    Ok(call.view.make(Operation::UnwrapKey(unwrap))?.0)
+}
+
+/// Checks that material has the key's spec. Returns bytes that only this material gives, and for a private key a new
+/// object of its public key. The bytes are then that public key.
+fn examine(call: &Call<'_>, key: &Key, material: u64) -> Result<(Vec<u8>, Option<u64>)> {
+    let view = call.view;
+    let unfit = || {
+        ApiError::new(
+            INCORRECT_MATERIAL,
+            format!("The key material is not of KeySpec {}.", key.value().spec),
+        )
+    };
+    let Some(least) = key.spec.secret_bytes() else {
+        let info = view.attribute(material, CKA_PUBLIC_KEY_INFO)?;
+        let public = strongroom_crypto::Key::from_spki(&info).map_err(|_| unfit())?;
+        let create =
+            key.spec.create_public(&public, &key.label(), key.usage.uses()).ok_or_else(unfit)?;
+        return Ok((info, Some(view.make(create)?.0)));
+    };
+    let length = view.attribute(material, CKA_VALUE_LEN)?.try_into().map_or(0, u64::from_le_bytes);
+    let algorithm = key
+        .spec
+        .algorithms(key.usage)
+        .next()
+        .filter(|_| (least..=128).contains(&length))
+        .ok_or_else(unfit)?;
+    let mark = match key.spec {
+        Spec::Aes => view.encrypt(material, plain(CKM_AES_ECB), &key.id.0)?,
+        _ => view.sign(material, algorithm.mechanism(), key.id.0.into(), false)?,
+    };
+    Ok((mark, None))
+}
+
+/// The number that material with this id gets, if the request may import it.
+fn number_for(call: &Call<'_>, key: &Key, id: &str) -> Result<u32> {
+    let before = &key.value().imported;
+    let kind = call.input.one_of("ImportType", &["NEW_KEY_MATERIAL", "EXISTING_KEY_MATERIAL"])?;
+    let is_new = kind.map_or(before.is_empty(), |kind| kind == "NEW_KEY_MATERIAL");
+    let is_named = call.input.text("KeyMaterialId")?.is_none_or(|named| named == id);
+    match (is_new, known_number(key, id)) {
+        (false, Some(number)) if is_named => Ok(number),
+        (false, _) => {
+            refuse(INCORRECT_MATERIAL, "The key material is not the one that was imported before.")
+        }
+        (true, Some(_)) => refuse(
+            INCORRECT_MATERIAL,
+            "The key had this material before: use EXISTING_KEY_MATERIAL.",
+        ),
+        (true, None) if key.spec != Spec::Aes && !before.is_empty() => {
+            refuse(UNSUPPORTED, "Only a symmetric encryption key can have a second material.")
+        }
+        (true, None) if before.iter().any(|material| material.pending) => refuse(
+            INVALID_STATE,
+            "Other key material is pending rotation: rotate the key, or delete that material.",
+        ),
+        (true, None) => Ok(before.len() as u32 + 1),
+    }
+}
+
+fn known_number(key: &Key, id: &str) -> Option<u32> {
+    (1..)
+        .zip(&key.value().imported)
+        .find(|(_, material)| material.id == id)
+        .map(|(number, _)| number)
+}
+
+/// The numbers under which the record holds a material and its public key.
+fn objects_of(key: &Key, number: u32) -> Vec<u32> {
+    [PUBLIC, number].into_iter().filter(|number| key.record.key(*number).is_some()).collect()
+}
+
+fn record_name(token: &[u8]) -> String {
+    format!("import/{}", hex(token))
+}
+
+fn is_oaep(algorithm: &str) -> bool {
+    algorithm.starts_with("RSAES")
+}

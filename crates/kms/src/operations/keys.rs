@@ -1,0 +1,224 @@
+//! A key's life: making, describing, disabling and deleting it.
+
+use std::sync::{Arc, OnceLock};
+
+use cryptoki_sys::CKA_PUBLIC_KEY_INFO;
+use strongroom_aws::document::{Document, Members};
+use strongroom_aws::encoding::uuid;
+use strongroom_aws::input::{Input, missing, tag_error};
+use strongroom_wire::message::{PutRecord, RecordContent};
+
+use super::page::Page;
+use super::{import, nothing, policies, rotation, tags, time, unsupported};
+use crate::call::Call;
+use crate::ciphertext::KeyId;
+use crate::cluster::{Listing, Record, held};
+use crate::error::{ALREADY_EXISTS, ApiError, INVALID_STATE, Result, UNSUPPORTED, refuse};
+use crate::key::{KEYS, Key, KeyValue, PUBLIC, State};
+use crate::spec::{SPECS, SYMMETRIC_DEFAULT, Spec, Usage};
+use crate::{DAY_MS, policy};
+
+const DESCRIPTION_CHARS_MAX: usize = 8192;
+/// The tag that chooses a new key's id, for test fixtures. LocalStack has the same one.
+const CUSTOM_ID: &str = "_custom_id_";
+
+pub(super) fn create(call: &Call<'_>) -> Result<Members> {
+    let (key, put) = new_key(call)?;
+    call.view.put(put)?;
+    // The material's id is known only now. If that read fails, the key exists all the same.
+    Ok(metadata(call, &call.key(key.id).unwrap_or(key)))
+}
+
+/// Checks a CreateKey request and generates the material. Returns the key, and the write that stores it.
+pub(crate) fn new_key(call: &Call<'_>) -> Result<(Key, PutRecord)> {
+    call.authorise_in_account()?;
+    let value = requested(call)?;
+    let id = match value.tags.get(CUSTOM_ID) {
+        Some(id) => KeyId::parse(id)
+            .ok_or_else(|| tag_error("_custom_id_ must be a UUID in lower case."))?
+            .to_string(),
+        None => uuid(crate::random()?),
+    };
+    let name = format!("{KEYS}{id}");
+    if call.view.get::<KeyValue>(&name)?.is_some() {
+        return refuse(ALREADY_EXISTS, format!("A key with the id {id} already exists."));
+    }
+    let content = RecordContent::default();
+    let record =
+        Record { name, version: 0, value, content, keys: Vec::new(), derived: OnceLock::new() };
+    let key = Key::new(Arc::new(record), call.account, call.now_ms())?;
+    if key.spec.algorithms(key.usage).next().is_none() {
+        let KeyValue { spec, usage, .. } = key.value();
+        return Err(ApiError::invalid(format!(
+            "KeyUsage {usage} is not compatible with KeySpec {spec}."
+        )));
+    }
+    policies::check(call, &key, &key.value().policy)?;
+    let (mut add, mut public_key) = (Vec::new(), Vec::new());
+    if !key.value().external {
+        let (material, public) =
+            call.view.make(key.spec.generate(&key.label(), key.usage.uses()))?;
+        add.push(held(1, material));
+        if let Some(public) = public {
+            public_key = call.view.attribute(public, CKA_PUBLIC_KEY_INFO)?;
+            add.push(held(PUBLIC, public));
+        }
+    } else if matches!(key.spec, Spec::MlDsa(_)) {
+        return unsupported("importing ML-DSA keys");
+    }
+    let put = PutRecord { add, ..key.record.changed(|value, _| value.public_key = public_key) };
+    Ok((key, put))
+}
+
+fn requested(call: &Call<'_>) -> Result<KeyValue> {
+    let input = call.input;
+    if input.truth("MultiRegion")? == Some(true) {
+        return unsupported("multi-Region keys");
+    }
+    let external = match input
+        .one_of("Origin", &["AWS_KMS", "EXTERNAL", "AWS_CLOUDHSM", "EXTERNAL_KEY_STORE"])?
+    {
+        None | Some("AWS_KMS") => false,
+        Some("EXTERNAL") => true,
+        Some(_) => return unsupported("custom key stores: every key is in your HSMs already"),
+    };
+    let spec = match (spec_name(input, "KeySpec")?, spec_name(input, "CustomerMasterKeySpec")?) {
+        (Some(_), Some(_)) => {
+            return Err(ApiError::invalid("Specify KeySpec or CustomerMasterKeySpec, not both."));
+        }
+        (new, old) => new.or(old).unwrap_or(SYMMETRIC_DEFAULT),
+    };
+    let usage = input.one_of("KeyUsage", &Usage::ALL.map(Usage::name))?;
+    let usage = usage.or((spec == SYMMETRIC_DEFAULT).then_some(Usage::Encrypt.name())).ok_or_else(|| {
+        ApiError::invalid("You must specify a KeyUsage value for all KMS keys except for symmetric encryption keys.")
+    })?;
+    Ok(KeyValue {
+        spec: spec.to_owned(),
+        usage: usage.to_owned(),
+        created_ms: call.now_ms(),
+        description: input
+            .sized("Description", 0..=DESCRIPTION_CHARS_MAX)?
+            .unwrap_or_default()
+            .to_owned(),
+        policy: input.text("Policy")?.map_or_else(|| policy::default(call.account), str::to_owned),
+        tags: tags::added(input, Default::default())?,
+        external,
+        ..KeyValue::default()
+    })
+}
+
+pub(super) fn spec_name<'a>(input: Input<'a>, member: &str) -> Result<Option<&'a str>> {
+    match input.text(member)? {
+        Some(name @ ("SM2" | "ML_KEM_512" | "ML_KEM_768" | "ML_KEM_1024")) => unsupported(name),
+        _ => input.one_of(member, &SPECS.map(|(name, _)| name)),
+    }
+}
+
+pub(super) fn describe(call: &Call<'_>) -> Result<Members> {
+    let key = call.named("KeyId")?;
+    call.authorise(&key, None)?;
+    Ok(metadata(call, &key))
+}
+
+pub(super) fn public_key(call: &Call<'_>) -> Result<Members> {
+    let key = call.named("KeyId")?;
+    call.authorise(&key, None)?;
+    key.check_state(&[])?;
+    if key.spec.secret_bytes().is_some() {
+        return refuse(UNSUPPORTED, format!("{} is symmetric, so it has no public key.", key.arn));
+    }
+    Ok(with_kind(
+        Members::default().text("KeyId", &key.arn).blob("PublicKey", &key.value().public_key),
+        &key,
+    ))
+}
+
+pub(super) fn list(call: &Call<'_>) -> Result<Members> {
+    call.authorise_in_account()?;
+    let show = |key: &Record<KeyValue>| {
+        Members::default().text("KeyId", key.id()).text("KeyArn", call.account.arn(&key.name))
+    };
+    Page::of_records(call, "Keys", Listing { prefix: KEYS, ..Listing::default() }, |_| true, show)
+}
+
+pub(super) fn update_description(call: &Call<'_>) -> Result<Members> {
+    let description = call
+        .input
+        .sized("Description", 0..=DESCRIPTION_CHARS_MAX)?
+        .ok_or_else(|| missing("Description"))?;
+    let key = call.managed()?;
+    key.check_not_pending_deletion()?;
+    call.view
+        .put(key.record.changed(|value, _| value.description = description.to_owned()))
+        .map(nothing)
+}
+
+pub(super) fn set_disabled(call: &Call<'_>, disabled: bool) -> Result<Members> {
+    let key = call.managed()?;
+    key.check_state(&[State::Disabled])?;
+    call.view.put(switched(&key, disabled, 0)).map(nothing)
+}
+
+pub(super) fn schedule_deletion(call: &Call<'_>) -> Result<Members> {
+    let days = call.input.natural("PendingWindowInDays")?.unwrap_or(30);
+    if !(7..=30).contains(&days) {
+        return Err(ApiError::invalid("PendingWindowInDays must be between 7 and 30."));
+    }
+    let key = call.managed()?;
+    key.check_not_pending_deletion()?;
+    let ends_ms = call.now_ms() + days * DAY_MS;
+    call.view.put(switched(&key, true, ends_ms))?;
+    Ok(Members::default()
+        .text("KeyId", &key.arn)
+        .with("DeletionDate", Document::Time(ends_ms))
+        .text("KeyState", "PendingDeletion")
+        .with("PendingWindowInDays", Document::Integer(days as i64)))
+}
+
+pub(super) fn cancel_deletion(call: &Call<'_>) -> Result<Members> {
+    let key = call.managed()?;
+    if key.state() != State::PendingDeletion {
+        return refuse(INVALID_STATE, format!("{} is not pending deletion.", key.arn));
+    }
+    call.view.put(switched(&key, true, 0))?;
+    Ok(Members::default().text("KeyId", &key.arn))
+}
+
+fn switched(key: &Key, disabled: bool, ends_ms: u64) -> PutRecord {
+    key.record.changed(|value, content| {
+        (value.disabled, content.ends_ms) = (disabled, ends_ms);
+        content.rotate_every_ms = rotation::period_ms(value);
+    })
+}
+
+fn metadata(call: &Call<'_>, key: &Key) -> Members {
+    let all = Members::default()
+        .text("AWSAccountId", &call.account.id)
+        .text("KeyId", key.id.to_string())
+        .text("Arn", &key.arn)
+        .with("CreationDate", Document::Time(key.value().created_ms))
+        .with("Enabled", Document::Bool(key.state() == State::Enabled))
+        .text("Description", &key.value().description)
+        .text("KeyState", format!("{:?}", key.state()))
+        .with_if("DeletionDate", time(key.record.content.ends_ms))
+        .text("Origin", key.origin())
+        .text("KeyManager", "CUSTOMER")
+        .with("MultiRegion", Document::Bool(false))
+        .text_if("CurrentKeyMaterialId", key.material_id(key.current()));
+    // The key is of no use once any of its materials expires.
+    let imported = (1..=key.current())
+        .filter(|_| key.value().external)
+        .filter_map(|number| key.material(number));
+    let first_to_end = imported.min_by_key(|material| (material.ends_ms == 0, material.ends_ms));
+    Members::default()
+        .with("KeyMetadata", import::with_expiry(with_kind(all, key), first_to_end).done())
+}
+
+fn with_kind(members: Members, key: &Key) -> Members {
+    let algorithms = key.spec.algorithms(key.usage).map(|algorithm| Document::text(algorithm.name));
+    members
+        .text("CustomerMasterKeySpec", &key.value().spec)
+        .text("KeySpec", &key.value().spec)
+        .text("KeyUsage", key.usage.name())
+        .list(&format!("{}s", key.usage.member()), algorithms)
+}

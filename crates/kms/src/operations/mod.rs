@@ -1,0 +1,146 @@
+//! KMS's operations. A new one is a row in [`OPERATIONS`] and a function.
+//!
+//! A function may run several times for one request (see `cluster`). It authorises its caller through [`Call`], and
+//! writes at most once, at its end.
+
+mod aliases;
+pub(crate) mod encryption;
+mod grants;
+mod import;
+mod keys;
+mod page;
+mod policies;
+mod rotation;
+mod signing;
+mod tags;
+
+use strongroom_aws::document::{Document, Members};
+use strongroom_aws::error::shown;
+
+use crate::call::Call;
+use crate::cluster::Source;
+use crate::credential::Rights::{self, Full, ReadOnly, Use};
+use crate::error::{Code, Result, UNSUPPORTED, refuse};
+use crate::grant;
+pub(crate) use keys::new_key;
+
+const OPERATIONS: &[Operation] = &[
+    row("Encrypt", Use, encryption::encrypt),
+    row("Decrypt", Use, encryption::decrypt),
+    row("ReEncrypt", Use, encryption::re_encrypt),
+    row("GenerateDataKey", Use, |call| encryption::data_key(call, true)),
+    row("GenerateDataKeyWithoutPlaintext", Use, |call| encryption::data_key(call, false)),
+    row("GenerateDataKeyPair", Use, |call| encryption::data_key_pair(call, true)),
+    row("GenerateDataKeyPairWithoutPlaintext", Use, |call| encryption::data_key_pair(call, false)),
+    row("GenerateRandom", Use, encryption::random),
+    row("DeriveSharedSecret", Use, encryption::shared_secret),
+    row("Sign", Use, signing::sign),
+    row("Verify", Use, signing::verify),
+    row("GenerateMac", Use, signing::generate_mac),
+    row("VerifyMac", Use, signing::verify_mac),
+    row("CreateKey", Full, keys::create),
+    row("DescribeKey", ReadOnly, keys::describe),
+    row("GetPublicKey", ReadOnly, keys::public_key),
+    row("ListKeys", ReadOnly, keys::list),
+    row("UpdateKeyDescription", Full, keys::update_description),
+    row("EnableKey", Full, |call| keys::set_disabled(call, false)),
+    row("DisableKey", Full, |call| keys::set_disabled(call, true)),
+    row("ScheduleKeyDeletion", Full, keys::schedule_deletion),
+    row("CancelKeyDeletion", Full, keys::cancel_deletion),
+    row("CreateAlias", Full, aliases::create),
+    row("UpdateAlias", Full, aliases::update),
+    row("DeleteAlias", Full, aliases::delete),
+    row("ListAliases", ReadOnly, aliases::list),
+    row("GetKeyPolicy", ReadOnly, policies::get),
+    row("PutKeyPolicy", Full, policies::put),
+    row("ListKeyPolicies", ReadOnly, policies::list),
+    row("TagResource", Full, tags::tag),
+    row("UntagResource", Full, tags::untag),
+    row("ListResourceTags", ReadOnly, tags::list),
+    row("GetKeyRotationStatus", ReadOnly, rotation::status),
+    row("EnableKeyRotation", Full, rotation::enable),
+    row("DisableKeyRotation", Full, rotation::disable),
+    row("RotateKeyOnDemand", Full, rotation::on_demand),
+    row("ListKeyRotations", ReadOnly, rotation::list),
+    row("GetParametersForImport", Full, import::parameters),
+    row("ImportKeyMaterial", Full, import::import),
+    row("DeleteImportedKeyMaterial", Full, import::delete),
+    row("CreateGrant", Full, grants::create),
+    row("RetireGrant", Full, grants::retire),
+    row("RevokeGrant", Full, grants::revoke),
+    row("ListGrants", ReadOnly, grants::list),
+    row("ListRetirableGrants", ReadOnly, grants::list_retirable),
+];
+
+/// AWS has these, and Strongroom does not.
+const LEFT_OUT: [&str; 11] = [
+    "ConnectCustomKeyStore",
+    "CreateCustomKeyStore",
+    "DeleteCustomKeyStore",
+    "DescribeCustomKeyStores",
+    "DisconnectCustomKeyStore",
+    "UpdateCustomKeyStore",
+    "ReplicateKey",
+    "UpdatePrimaryRegion",
+    "GetKeyLastUsage",
+    "Encapsulate",
+    "Decapsulate",
+];
+
+type Function = fn(&Call<'_>) -> Result<Members>;
+
+pub(crate) struct Operation {
+    pub(crate) name: &'static str,
+    /// The least rights that include it.
+    pub(crate) needs: Rights,
+    function: Function,
+}
+
+const fn row(name: &'static str, needs: Rights, function: Function) -> Operation {
+    Operation { name, needs, function }
+}
+
+pub(crate) fn find(name: &str) -> Result<&'static Operation> {
+    match OPERATIONS.iter().find(|row| row.name == name) {
+        Some(row) => Ok(row),
+        None if LEFT_OUT.contains(&name) => unsupported(name),
+        None => refuse(Code::UnknownOperation, format!("KMS has no operation '{}'.", shown(name))),
+    }
+}
+
+impl Operation {
+    pub(crate) fn source(&self) -> Source {
+        if self.needs == Use { Source::Cached } else { Source::Fresh }
+    }
+
+    pub(crate) fn run(&self, call: &Call<'_>) -> Result<Document> {
+        if let Some(member) =
+            ["Recipient", "CustomKeyStoreId", "XksKeyId"].into_iter().find(|it| call.input.has(it))
+        {
+            return unsupported(member);
+        }
+        for token in call.input.texts("GrantTokens", 0..=10)?.unwrap_or_default() {
+            grant::open_token(token)?;
+        }
+        let output = (self.function)(call)?;
+        if self.needs == Use {
+            // Only the use itself shows whether a ciphertext or a signature is good.
+            call.stop_dry_run()?;
+        }
+        Ok(output.done())
+    }
+}
+
+fn unsupported<T>(what: &str) -> Result<T> {
+    refuse(UNSUPPORTED, format!("Strongroom does not support {what}."))
+}
+
+/// The output of an operation that has none.
+fn nothing((): ()) -> Members {
+    Members::default()
+}
+
+/// A time, unless it is 0.
+fn time(ms: u64) -> Option<Document> {
+    (ms != 0).then_some(Document::Time(ms))
+}

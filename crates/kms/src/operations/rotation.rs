@@ -1,0 +1,144 @@
+//! New material for a symmetric key. The old materials stay, so that old ciphertexts open.
+
+use strongroom_aws::document::{Document, Members};
+use strongroom_wire::message::PutRecord;
+
+use super::page::Page;
+use super::{import, nothing, time};
+use crate::DAY_MS;
+use crate::call::Call;
+use crate::cluster::held;
+use crate::error::{ApiError, CONFLICT, Code, INVALID_STATE, Result, UNSUPPORTED, refuse};
+use crate::key::{Key, KeyValue, State};
+use crate::spec::Spec;
+
+const ON_DEMAND_MAX: usize = 25;
+/// No rotation on demand this shortly before an automatic one.
+const CONFLICT_MS: u64 = 20 * 60_000;
+
+/// The period for the record's schedule. A disabled key is not rotated.
+pub(super) fn period_ms(value: &KeyValue) -> u64 {
+    if value.disabled { 0 } else { value.rotation_days * DAY_MS }
+}
+
+pub(super) fn status(call: &Call<'_>) -> Result<Members> {
+    let key = call.managed()?;
+    let days = Some(key.value().rotation_days)
+        .filter(|days| *days != 0 && key.state() != State::PendingDeletion);
+    Ok(Members::default()
+        .with("KeyRotationEnabled", Document::Bool(days.is_some()))
+        .text("KeyId", &key.arn)
+        .with_if("RotationPeriodInDays", days.map(|days| Document::Integer(days as i64)))
+        .with_if("NextRotationDate", days.and(time(key.record.content.rotate_at_ms))))
+}
+
+pub(super) fn enable(call: &Call<'_>) -> Result<Members> {
+    let days = call.input.natural("RotationPeriodInDays")?.unwrap_or(365);
+    if !(90..=2560).contains(&days) {
+        return Err(ApiError::invalid("RotationPeriodInDays must be between 90 and 2560."));
+    }
+    schedule(call, days)
+}
+
+pub(super) fn disable(call: &Call<'_>) -> Result<Members> {
+    schedule(call, 0)
+}
+
+fn schedule(call: &Call<'_>, days: u64) -> Result<Members> {
+    let key = symmetric(call)?;
+    if key.value().external {
+        return refuse(
+            UNSUPPORTED,
+            format!("{} origin is EXTERNAL which is not valid for this operation.", key.arn),
+        );
+    }
+    key.check_state(&[])?;
+    let put = key.record.changed(|value, content| {
+        // A script that enables rotation every day must not put it off.
+        let since_ms = match value.rotation_days {
+            0 => call.now_ms(),
+            before => content.rotate_at_ms.saturating_sub(before * DAY_MS),
+        };
+        value.rotation_days = days;
+        content.rotate_every_ms = period_ms(value);
+        content.rotate_at_ms = if days == 0 { 0 } else { since_ms + days * DAY_MS };
+    });
+    call.view.put(put).map(nothing)
+}
+
+pub(super) fn on_demand(call: &Call<'_>) -> Result<Members> {
+    let key = symmetric(call)?;
+    key.check_state(&[])?;
+    let next = key.current() + 1;
+    if key.record.keys.iter().filter(|it| (2..next).contains(&it.number) && !it.scheduled).count()
+        >= ON_DEMAND_MAX
+    {
+        return refuse(
+            Code::ResourceLimitExceeded,
+            format!("A key has at most {ON_DEMAND_MAX} rotations on demand."),
+        );
+    }
+    if (1..call.now_ms() + CONFLICT_MS).contains(&key.record.content.rotate_at_ms) {
+        return refuse(CONFLICT, "An automatic rotation of this key is due within 20 minutes.");
+    }
+    let put = if !key.value().external {
+        let (material, _) = call.view.make(key.spec.generate(&key.label(), key.usage.uses()))?;
+        PutRecord { add: vec![held(next, material)], ..key.record.changed(|_, _| {}) }
+    } else if key.material(next).is_some() {
+        key.record.changed(|value, _| {
+            for material in value.imported.iter_mut().filter(|material| material.pending) {
+                (material.pending, material.rotated_ms) = (false, call.now_ms());
+            }
+        })
+    } else {
+        return refuse(
+            INVALID_STATE,
+            "No key material is pending rotation: import one as NEW_KEY_MATERIAL first.",
+        );
+    };
+    call.view.put(put)?;
+    Ok(Members::default().text("KeyId", &key.arn))
+}
+
+pub(super) fn list(call: &Call<'_>) -> Result<Members> {
+    let wanted =
+        call.input.one_of("IncludeKeyMaterial", &["ALL_KEY_MATERIAL", "ROTATIONS_ONLY"])?;
+    let key = if wanted.is_some() { symmetric(call)? } else { call.managed()? };
+    let last = if key.value().external { key.value().imported.len() as u32 } else { key.current() };
+    let numbers = if wanted == Some("ALL_KEY_MATERIAL") { 1..=last } else { 2..=key.current() };
+    Ok(Page::of(call)?
+        .cut("Rotations", numbers.map(|number| (format!("{number:010}"), entry(&key, number)))))
+}
+
+fn entry(key: &Key, number: u32) -> Members {
+    let (held, imported) = (key.material(number), key.imported(number));
+    let state = match number.cmp(&key.current()) {
+        std::cmp::Ordering::Less => "NON_CURRENT",
+        std::cmp::Ordering::Equal => "CURRENT",
+        std::cmp::Ordering::Greater => "PENDING_ROTATION",
+    };
+    let rotated_ms = imported.map(|it| it.rotated_ms).or(held.map(|it| it.added_ms));
+    let rotated = rotated_ms.filter(|_| number > 1).and_then(time);
+    let kind = if held.is_some_and(|it| it.scheduled) { "AUTOMATIC" } else { "ON_DEMAND" };
+    let all = Members::default()
+        .text("KeyId", &key.arn)
+        .text_if("KeyMaterialId", key.material_id(number))
+        .text("KeyMaterialState", state)
+        .text_if("RotationType", rotated.as_ref().map(|_| kind))
+        .with_if("RotationDate", rotated);
+    let Some(imported) = imported else { return all };
+    import::with_expiry(all, held)
+        .text("ImportState", if held.is_some() { "IMPORTED" } else { "PENDING_IMPORT" })
+        .text("KeyMaterialDescription", &imported.description)
+}
+
+fn symmetric(call: &Call<'_>) -> Result<Key> {
+    let key = call.managed()?;
+    if key.spec != Spec::Aes {
+        return refuse(
+            UNSUPPORTED,
+            format!("{} is no symmetric encryption key, so it can't be rotated.", key.arn),
+        );
+    }
+    Ok(key)
+}

@@ -1,0 +1,296 @@
+//! The running gateway: its listeners, its threads, and what all fronts share.
+
+use std::net::{SocketAddr, TcpListener};
+use std::os::unix::net::UnixListener;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use http_body_util::Full;
+use hyper::body::{Bytes, Incoming};
+use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
+use hyper::{Method, Request, Response, StatusCode};
+use strongroom_aws::document::Document;
+use strongroom_aws::http::{self, Server};
+use strongroom_aws::throttle::{Rate, Throttle};
+use strongroom_aws::{json, sigv4};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::account::{Account, Owner};
+use crate::cluster::{Cluster, Source};
+use crate::credential::{Door, Doorkeeper};
+use crate::error::{self, ApiError, Error};
+use crate::events::{Event, EventFiles};
+use crate::front::KMS;
+use crate::kubernetes;
+use crate::metrics::Metrics;
+use crate::xks::{self, XKS};
+
+/// A policy of 32 KiB, escaped for JSON, with tags and a description.
+const BODY_BYTES_MAX: usize = 256 * 1024;
+const CONNECTIONS_MAX: u32 = 4096;
+/// Requests that wait for HSMs at one time. Each has a thread, and a connection to an HSM.
+const WORKERS_MAX: usize = 64;
+const HOUSEKEEPING: Duration = Duration::from_secs(1);
+const ROUNDS_PER_WIPE: u64 = 10;
+
+type Tls = Option<Arc<rustls::ServerConfig>>;
+
+/// What a gateway serves. A listener without TLS speaks plain HTTP.
+pub struct Config {
+    /// The listeners of the KMS API.
+    pub kms: Vec<(SocketAddr, Tls)>,
+    /// The listener of the external key store proxy.
+    pub xks: Option<(SocketAddr, Tls)>,
+    /// What its paths have before `/kms/xks/v1`.
+    pub xks_prefix: String,
+    /// The socket of the Kubernetes plugin, and its key.
+    pub kubernetes: Option<(PathBuf, String)>,
+    /// The listener for Prometheus.
+    pub metrics: Option<SocketAddr>,
+    /// Where events go.
+    pub events: Option<EventFiles>,
+    /// Requests a second for each access key.
+    pub rate: u32,
+}
+
+/// A gateway that has its account and its sockets.
+pub struct Listening {
+    gateway: Arc<Gateway>,
+    /// Without a front, a port serves metrics.
+    ports: Vec<(TcpListener, Tls, Option<&'static Front>)>,
+    kubernetes: Option<(UnixListener, String)>,
+}
+
+impl Listening {
+    /// Reads the account, and binds the sockets.
+    ///
+    /// # Errors
+    /// If there is no account, the Kubernetes key can't encrypt, or an address is taken.
+    pub fn bind(Owner(cluster): Owner, config: Config) -> Result<Self, Error> {
+        let rate = Rate { per_second: config.rate, burst: config.rate };
+        let doorkeeper = |door| Doorkeeper { door, throttle: Mutex::new(Throttle::new(rate)) };
+        let gateway = Arc::new(Gateway {
+            account: cluster.run(Source::Fresh, Account::read)?,
+            cluster,
+            kms: doorkeeper(Door::Kms),
+            xks: config
+                .xks
+                .is_some()
+                .then(|| xks::Proxy::new(doorkeeper(Door::Xks), &config.xks_prefix)),
+            events: config.events,
+            metrics: Mutex::default(),
+            healthy: AtomicBool::new(true),
+        });
+        let kms = config.kms.into_iter().map(|(address, tls)| (address, tls, Some(&KMS)));
+        let xks = config.xks.map(|(address, tls)| (address, tls, Some(&XKS)));
+        let ports = kms.chain(xks).chain(config.metrics.map(|address| (address, None, None))).map(
+            |(address, tls, front)| {
+                let listener = TcpListener::bind(address)
+                    .map_err(|e| Error(format!("can't listen on {address}: {e}")))?;
+                Ok((listener, tls, front))
+            },
+        );
+        let ports = ports.collect::<Result<_, Error>>()?;
+        let kubernetes = config
+            .kubernetes
+            .map(|(path, key)| Ok::<_, Error>((kubernetes::bind(&gateway, &path, &key)?, key)));
+        Ok(Self { kubernetes: kubernetes.transpose()?, gateway, ports })
+    }
+
+    /// Serves until `wait` returns, and then finishes the requests under way.
+    ///
+    /// # Errors
+    /// If the system gives no threads.
+    pub fn serve(self, wait: impl FnOnce()) -> std::io::Result<()> {
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .enable_all()
+            .max_blocking_threads(WORKERS_MAX)
+            .build()?;
+        let _entered = runtime.enter();
+        let (stopper, stop) = watch::channel(false);
+        let mut servers = JoinSet::new();
+        for (listener, tls, front) in self.ports {
+            listener.set_nonblocking(true)?;
+            let server = Server {
+                listener: listener.try_into()?,
+                tls: tls.map(Into::into),
+                connections_max: CONNECTIONS_MAX,
+            };
+            let gateway = Arc::clone(&self.gateway);
+            servers.spawn(server.serve(
+                move |request, from| Arc::clone(&gateway).handle(front, request, from),
+                stop.clone(),
+            ));
+        }
+        if let Some((listener, key)) = self.kubernetes {
+            listener.set_nonblocking(true)?;
+            servers.spawn(kubernetes::serve(
+                Arc::clone(&self.gateway),
+                listener.try_into()?,
+                key.into(),
+                stop,
+            ));
+        }
+        let gateway = Arc::downgrade(&self.gateway);
+        std::thread::Builder::new()
+            .name("housekeeping".to_owned())
+            .spawn(move || housekeeping(&gateway))?;
+        wait();
+        drop(stopper);
+        runtime.block_on(servers.join_all());
+        Ok(())
+    }
+}
+
+/// One of the two protocols over HTTP.
+pub(crate) struct Front {
+    pub(crate) name: &'static str,
+    pub(crate) content_type: &'static str,
+    pub(crate) answer: fn(&Gateway, &sigv4::Request<'_>, &mut Event) -> error::Result<Document>,
+    /// An error's name, status and body.
+    pub(crate) refusal: fn(&ApiError) -> (&'static str, u16, Document),
+}
+
+pub(crate) struct Gateway {
+    pub(crate) cluster: Cluster,
+    pub(crate) account: Account,
+    pub(crate) kms: Doorkeeper,
+    pub(crate) xks: Option<xks::Proxy>,
+    events: Option<EventFiles>,
+    metrics: Mutex<Metrics>,
+    /// Whether an HSM answered at the last housekeeping.
+    healthy: AtomicBool,
+}
+
+impl Gateway {
+    async fn handle(
+        self: Arc<Self>,
+        front: Option<&'static Front>,
+        request: Request<Incoming>,
+        from: SocketAddr,
+    ) -> Response<Full<Bytes>> {
+        let (head, body) = request.into_parts();
+        let front = match (front, head.method == Method::GET, head.uri.path()) {
+            (_, true, "/ping") if self.healthy.load(Ordering::Relaxed) => {
+                return text(200, "pong\n".to_owned());
+            }
+            (_, true, "/ping") => return text(503, "no HSM serves this gateway\n".to_owned()),
+            (Some(front), ..) => front,
+            (None, true, "/metrics") => return text(200, self.metrics().to_string()),
+            (None, ..) => return text(404, "this port has /metrics and /ping\n".to_owned()),
+        };
+        let mut event = Event { source: from.ip().to_string(), ..Event::begin() };
+        let body = match http::read_body(body, BODY_BYTES_MAX).await {
+            Ok(body) => body,
+            Err(error) => {
+                let mut response = self.respond(front, &event, Err(error));
+                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                return response;
+            }
+        };
+        let answered = tokio::task::spawn_blocking(move || {
+            let request = sigv4::Request {
+                method: head.method.as_str(),
+                path: head.uri.path(),
+                query: head.uri.query().unwrap_or_default(),
+                headers: &http::headers(&head.headers),
+                body: &body,
+            };
+            event.agent =
+                request.text("user-agent").unwrap_or_default().chars().take(256).collect();
+            let result = (front.answer)(&self, &request, &mut event);
+            self.respond(front, &event, result)
+        });
+        answered
+            .await
+            .unwrap_or_else(|_| text(500, "the gateway has a bug; its log has more\n".to_owned()))
+    }
+
+    fn respond(
+        &self,
+        front: &Front,
+        event: &Event,
+        result: error::Result<Document>,
+    ) -> Response<Full<Bytes>> {
+        let (status, body) = match result {
+            Ok(output) => {
+                self.record(front.name, event, Ok(&output));
+                (200, output)
+            }
+            Err(error) => {
+                let (name, status, body) = (front.refusal)(&error);
+                self.record(front.name, event, Err((name, &error.message)));
+                (status, body)
+            }
+        };
+        let mut response = response(status, front.content_type, json::encode(&body));
+        if let Ok(id) = HeaderValue::from_str(&event.id) {
+            response.headers_mut().insert("x-amzn-requestid", id);
+        }
+        response
+    }
+
+    /// Writes a request's event, and counts it. An error is its name and message.
+    pub(crate) fn record(
+        &self,
+        front: &'static str,
+        event: &Event,
+        result: Result<&Document, (&'static str, &str)>,
+    ) {
+        let written = self.events.as_ref().and_then(|files| {
+            Some(files.append(&event.line(&self.account, front, result)?, event.time_ms))
+        });
+        let mut metrics = self.metrics();
+        metrics.count(
+            [front, event.name, result.err().map_or("ok", |(name, _)| name)],
+            event.began.elapsed(),
+        );
+        if let Some(Err(e)) = written {
+            metrics.events_lost += 1;
+            if metrics.events_lost.is_power_of_two() {
+                tracing::error!(lost = metrics.events_lost, "an event can't be written: {e}");
+            }
+        }
+    }
+
+    fn metrics(&self) -> MutexGuard<'_, Metrics> {
+        self.metrics.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Keeps the login, the health and the external key store's handles current, until the gateway ends.
+fn housekeeping(gateway: &Weak<Gateway>) {
+    for round in 1.. {
+        let Some(gateway) = gateway.upgrade() else { return };
+        if round % ROUNDS_PER_WIPE == 0 {
+            gateway.cluster.wipe_connections();
+        }
+        gateway.cluster.keep_login();
+        let result = gateway.cluster.run(Source::Fresh, |view| match &gateway.xks {
+            Some(proxy) => proxy.refresh(view),
+            None => Account::read(view).map(drop),
+        });
+        match (gateway.healthy.swap(result.is_ok(), Ordering::Relaxed), result) {
+            (true, Err(error)) => tracing::error!("no HSM serves this gateway: {}", error.message),
+            (false, Ok(())) => tracing::info!("the HSMs serve this gateway again"),
+            _ => {}
+        }
+        drop(gateway);
+        std::thread::sleep(HOUSEKEEPING);
+    }
+}
+
+fn text(status: u16, text: String) -> Response<Full<Bytes>> {
+    response(status, "text/plain; version=0.0.4; charset=utf-8", text.into())
+}
+
+fn response(status: u16, content_type: &'static str, body: Vec<u8>) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::from(body));
+    *response.status_mut() =
+        StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}

@@ -1,0 +1,311 @@
+//! The one table of KMS's key specs and algorithms, and what each is in PKCS#11.
+
+use cryptoki_sys::*;
+use strongroom_crypto::{Curve, KeyKind, Scheme};
+use strongroom_wire::message::{
+    CreateObject, EddsaParameter, GenerateKey, GenerateKeyPair, Mechanism, OaepParameter,
+    Operation, Parameter, PssParameter,
+};
+
+use crate::cluster::Attributes;
+
+pub(crate) const SYMMETRIC_DEFAULT: &str = "SYMMETRIC_DEFAULT";
+
+pub(crate) const SPECS: [(&str, Spec); 16] = [
+    (SYMMETRIC_DEFAULT, Spec::Aes),
+    ("RSA_2048", Spec::Rsa(2048)),
+    ("RSA_3072", Spec::Rsa(3072)),
+    ("RSA_4096", Spec::Rsa(4096)),
+    ("ECC_NIST_P256", Spec::Ec(Curve::P256)),
+    ("ECC_NIST_P384", Spec::Ec(Curve::P384)),
+    ("ECC_NIST_P521", Spec::Ec(Curve::P521)),
+    ("ECC_SECG_P256K1", Spec::Ec(Curve::Secp256k1)),
+    ("ECC_NIST_EDWARDS25519", Spec::Ed25519),
+    ("ML_DSA_44", Spec::MlDsa(CKP_ML_DSA_44)),
+    ("ML_DSA_65", Spec::MlDsa(CKP_ML_DSA_65)),
+    ("ML_DSA_87", Spec::MlDsa(CKP_ML_DSA_87)),
+    ("HMAC_224", Spec::Hmac(28)),
+    ("HMAC_256", Spec::Hmac(32)),
+    ("HMAC_384", Spec::Hmac(48)),
+    ("HMAC_512", Spec::Hmac(64)),
+];
+
+/// In the order of DescribeKey: cosign takes the first.
+const ALGORITHMS: [Algorithm; 20] = {
+    use Usage::{Agree, Encrypt, Mac, Sign};
+    const RSA: fn(Spec) -> bool = |spec| matches!(spec, Spec::Rsa(_));
+    const fn row(
+        name: &'static str,
+        usage: Usage,
+        fits: fn(Spec) -> bool,
+        kind: u64,
+        form: Form,
+    ) -> Algorithm {
+        Algorithm { name, usage, fits, kind, form }
+    }
+    [
+        row(SYMMETRIC_DEFAULT, Encrypt, |spec| spec == Spec::Aes, CKM_AES_GCM, Form::Plain),
+        row("RSAES_OAEP_SHA_1", Encrypt, RSA, CKM_RSA_PKCS_OAEP, Form::Oaep(SHA_1)),
+        row("RSAES_OAEP_SHA_256", Encrypt, RSA, CKM_RSA_PKCS_OAEP, Form::Oaep(SHA_256)),
+        row("RSASSA_PKCS1_V1_5_SHA_256", Sign, RSA, CKM_SHA256_RSA_PKCS, Form::Plain),
+        row("RSASSA_PKCS1_V1_5_SHA_384", Sign, RSA, CKM_SHA384_RSA_PKCS, Form::Plain),
+        row("RSASSA_PKCS1_V1_5_SHA_512", Sign, RSA, CKM_SHA512_RSA_PKCS, Form::Plain),
+        row("RSASSA_PSS_SHA_256", Sign, RSA, CKM_SHA256_RSA_PKCS_PSS, Form::Pss(SHA_256)),
+        row("RSASSA_PSS_SHA_384", Sign, RSA, CKM_SHA384_RSA_PKCS_PSS, Form::Pss(SHA_384)),
+        row("RSASSA_PSS_SHA_512", Sign, RSA, CKM_SHA512_RSA_PKCS_PSS, Form::Pss(SHA_512)),
+        row("ECDSA_SHA_256", Sign, |spec| spec.has_curve_of(256), CKM_ECDSA_SHA256, Form::Plain),
+        row("ECDSA_SHA_384", Sign, |spec| spec.has_curve_of(384), CKM_ECDSA_SHA384, Form::Plain),
+        row("ECDSA_SHA_512", Sign, |spec| spec.has_curve_of(521), CKM_ECDSA_SHA512, Form::Plain),
+        row("ED25519_SHA_512", Sign, |spec| spec == Spec::Ed25519, CKM_EDDSA, Form::Plain),
+        row("ED25519_PH_SHA_512", Sign, |spec| spec == Spec::Ed25519, CKM_EDDSA, Form::Prehash),
+        row(
+            "ML_DSA_SHAKE_256",
+            Sign,
+            |spec| matches!(spec, Spec::MlDsa(_)),
+            CKM_ML_DSA,
+            Form::Plain,
+        ),
+        row("HMAC_SHA_224", Mac, |spec| spec == Spec::Hmac(28), CKM_SHA224_HMAC, Form::Plain),
+        row("HMAC_SHA_256", Mac, |spec| spec == Spec::Hmac(32), CKM_SHA256_HMAC, Form::Plain),
+        row("HMAC_SHA_384", Mac, |spec| spec == Spec::Hmac(48), CKM_SHA384_HMAC, Form::Plain),
+        row("HMAC_SHA_512", Mac, |spec| spec == Spec::Hmac(64), CKM_SHA512_HMAC, Form::Plain),
+        row(
+            "ECDH",
+            Agree,
+            |spec| matches!(spec, Spec::Ec(curve) if curve != Curve::Secp256k1),
+            CKM_ECDH1_DERIVE,
+            Form::Plain,
+        ),
+    ]
+};
+
+/// A key's type and size.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Spec {
+    Aes,
+    /// The key's bytes.
+    Hmac(u64),
+    /// The modulus's bits.
+    Rsa(u32),
+    Ec(Curve),
+    Ed25519,
+    /// `CKP_ML_DSA_…`
+    MlDsa(u64),
+}
+
+impl Spec {
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        SPECS.iter().find(|(known, _)| *known == name).map(|(_, spec)| *spec)
+    }
+
+    /// The spec of a public key.
+    pub(crate) fn of(key: &strongroom_crypto::Key) -> Option<Self> {
+        match key.kind() {
+            KeyKind::RsaPublic => Some(Self::Rsa(key.size_bits())),
+            KeyKind::EcPublic(curve) => Some(Self::Ec(curve)),
+            KeyKind::SchemePublic(Scheme::Ed25519) => Some(Self::Ed25519),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn algorithms(self, usage: Usage) -> impl Iterator<Item = &'static Algorithm> {
+        ALGORITHMS
+            .iter()
+            .filter(move |algorithm| algorithm.usage == usage && (algorithm.fits)(self))
+    }
+
+    /// The length of a secret key; `None` for a pair.
+    pub(crate) fn secret_bytes(self) -> Option<u64> {
+        match self {
+            Self::Aes => Some(32),
+            Self::Hmac(bytes) => Some(bytes),
+            Self::Rsa(_) | Self::Ec(_) | Self::Ed25519 | Self::MlDsa(_) => None,
+        }
+    }
+
+    /// The template of the secret or private key.
+    pub(crate) fn attributes(self, label: &str, uses: &[u64]) -> Attributes {
+        let class = if self.secret_bytes().is_some() { CKO_SECRET_KEY } else { CKO_PRIVATE_KEY };
+        Attributes::key(class, self.type_and_generator().0, label, uses)
+    }
+
+    /// The request that generates such a key or pair.
+    pub(crate) fn generate(self, label: &str, uses: &[u64]) -> Operation {
+        let Some(bytes) = self.secret_bytes() else {
+            return Operation::GenerateKeyPair(self.generate_pair(label, uses));
+        };
+        Operation::GenerateKey(GenerateKey {
+            mechanism: Some(plain(self.type_and_generator().1)),
+            template: self.attributes(label, uses).number(CKA_VALUE_LEN, bytes).template(),
+        })
+    }
+
+    pub(crate) fn generate_pair(self, label: &str, uses: &[u64]) -> GenerateKeyPair {
+        let mut public = self.public_attributes(label, uses);
+        if let Self::Rsa(bits) = self {
+            public =
+                public.number(CKA_MODULUS_BITS, bits.into()).bytes(CKA_PUBLIC_EXPONENT, [1, 0, 1]);
+        }
+        GenerateKeyPair {
+            mechanism: Some(plain(self.type_and_generator().1)),
+            public_template: public.template(),
+            private_template: self.attributes(label, uses).template(),
+        }
+    }
+
+    /// The request that makes an object of a public key; `None` if the key has another spec.
+    pub(crate) fn create_public(
+        self,
+        key: &strongroom_crypto::Key,
+        label: &str,
+        uses: &[u64],
+    ) -> Option<Operation> {
+        let public = self.public_attributes(label, uses);
+        let public = match Self::of(key).filter(|spec| *spec == self)? {
+            Self::Rsa(_) => public
+                .bytes(CKA_MODULUS, key.rsa_modulus()?)
+                .bytes(CKA_PUBLIC_EXPONENT, key.rsa_public_exponent()?),
+            Self::Ec(_) => public.bytes(CKA_EC_POINT, key.ec_point()?),
+            _ => public.bytes(CKA_EC_POINT, key.scheme_public()?),
+        };
+        Some(Operation::CreateObject(CreateObject { template: public.template() }))
+    }
+
+    fn public_attributes(self, label: &str, uses: &[u64]) -> Attributes {
+        let public = Attributes::key(CKO_PUBLIC_KEY, self.type_and_generator().0, label, uses);
+        match self {
+            Self::Ec(curve) => public.bytes(CKA_EC_PARAMS, curve.params()),
+            Self::Ed25519 => {
+                public.bytes(CKA_EC_PARAMS, Scheme::Ed25519.params().unwrap_or_default())
+            }
+            Self::MlDsa(set) => public.number(CKA_PARAMETER_SET, set),
+            Self::Aes | Self::Hmac(_) | Self::Rsa(_) => public,
+        }
+    }
+
+    fn type_and_generator(self) -> (u64, u64) {
+        match self {
+            Self::Aes => (CKK_AES, CKM_AES_KEY_GEN),
+            Self::Hmac(_) => (CKK_GENERIC_SECRET, CKM_GENERIC_SECRET_KEY_GEN),
+            Self::Rsa(_) => (CKK_RSA, CKM_RSA_PKCS_KEY_PAIR_GEN),
+            Self::Ec(_) => (CKK_EC, CKM_EC_KEY_PAIR_GEN),
+            Self::Ed25519 => (CKK_EC_EDWARDS, CKM_EC_EDWARDS_KEY_PAIR_GEN),
+            Self::MlDsa(_) => (CKK_ML_DSA, CKM_ML_DSA_KEY_PAIR_GEN),
+        }
+    }
+
+    fn has_curve_of(self, bits: u32) -> bool {
+        matches!(self, Self::Ec(curve) if curve.bits() == bits)
+    }
+}
+
+/// KMS's `KeyUsage`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Usage {
+    Encrypt,
+    Sign,
+    Mac,
+    Agree,
+}
+
+impl Usage {
+    pub(crate) const ALL: [Self; 4] = [Self::Encrypt, Self::Sign, Self::Mac, Self::Agree];
+
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|usage| usage.name() == name)
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Encrypt => "ENCRYPT_DECRYPT",
+            Self::Sign => "SIGN_VERIFY",
+            Self::Mac => "GENERATE_VERIFY_MAC",
+            Self::Agree => "KEY_AGREEMENT",
+        }
+    }
+
+    /// The member of a request that names an algorithm of this usage.
+    pub(crate) fn member(self) -> &'static str {
+        match self {
+            Self::Encrypt => "EncryptionAlgorithm",
+            Self::Sign => "SigningAlgorithm",
+            Self::Mac => "MacAlgorithm",
+            Self::Agree => "KeyAgreementAlgorithm",
+        }
+    }
+
+    /// The attributes that allow it.
+    pub(crate) fn uses(self) -> &'static [u64] {
+        match self {
+            Self::Encrypt => &[CKA_ENCRYPT, CKA_DECRYPT],
+            Self::Sign | Self::Mac => &[CKA_SIGN, CKA_VERIFY],
+            Self::Agree => &[CKA_DERIVE],
+        }
+    }
+
+    pub(crate) fn algorithm_names(self) -> Vec<&'static str> {
+        ALGORITHMS
+            .iter()
+            .filter(|algorithm| algorithm.usage == self)
+            .map(|algorithm| algorithm.name)
+            .collect()
+    }
+}
+
+pub(crate) struct Algorithm {
+    pub(crate) name: &'static str,
+    usage: Usage,
+    fits: fn(Spec) -> bool,
+    /// `CKM_…`
+    kind: u64,
+    pub(crate) form: Form,
+}
+
+impl Algorithm {
+    pub(crate) fn mechanism(&self) -> Mechanism {
+        let parameter = match self.form {
+            Form::Plain => None,
+            Form::Oaep(hash) => Some(Parameter::Oaep(hash.oaep())),
+            Form::Pss(Hash { kind, mgf, bytes }) => {
+                Some(Parameter::Pss(PssParameter { hash: kind, mgf, salt_length: bytes }))
+            }
+            Form::Prehash => {
+                Some(Parameter::Eddsa(EddsaParameter { prehash: true, context: Vec::new() }))
+            }
+        };
+        Mechanism { kind: self.kind, parameter }
+    }
+}
+
+/// The parameter of an algorithm's mechanism.
+#[derive(Clone, Copy)]
+pub(crate) enum Form {
+    Plain,
+    Oaep(Hash),
+    Pss(Hash),
+    /// Ed25519ph.
+    Prehash,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Hash {
+    kind: u64,
+    mgf: u64,
+    pub(crate) bytes: u64,
+}
+
+impl Hash {
+    pub(crate) fn oaep(self) -> OaepParameter {
+        OaepParameter { hash: self.kind, mgf: self.mgf, label: Vec::new() }
+    }
+}
+
+pub(crate) const SHA_1: Hash = Hash { kind: CKM_SHA_1, mgf: CKG_MGF1_SHA1, bytes: 20 };
+pub(crate) const SHA_256: Hash = Hash { kind: CKM_SHA256, mgf: CKG_MGF1_SHA256, bytes: 32 };
+const SHA_384: Hash = Hash { kind: CKM_SHA384, mgf: CKG_MGF1_SHA384, bytes: 48 };
+const SHA_512: Hash = Hash { kind: CKM_SHA512, mgf: CKG_MGF1_SHA512, bytes: 64 };
+
+/// A mechanism without a parameter.
+pub(crate) fn plain(kind: u64) -> Mechanism {
+    Mechanism { kind, parameter: None }
+}

@@ -1,0 +1,87 @@
+//! From an external key's label to the handles of its versions.
+//!
+//! A search waits while the cluster elects a leader, which takes longer than the 250 ms that AWS allows. So
+//! housekeeping searches ahead, and requests use what it found.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, PoisonError, RwLock};
+
+use cryptoki_sys::*;
+use strongroom_wire::limits::FIND_HANDLES_MAX;
+use strongroom_wire::message::{FindObjects, Known, Operation, Outcome};
+use strongroom_wire::vendor::CKA_STRONGROOM_VERSION;
+
+use crate::cluster::{Attributes, View};
+use crate::error::{ApiError, DEPENDENCY_TIMEOUT, Result, internal};
+
+/// The versions that `cloudhsm-cli key rotate` has made of one key.
+pub(super) struct Versions {
+    /// Number and handle.
+    pub(super) newest: (u32, u64),
+    pub(super) handles: BTreeMap<u32, u64>,
+}
+
+#[derive(Default)]
+pub(super) struct Handles(RwLock<BTreeMap<String, Arc<Versions>>>);
+
+impl Handles {
+    pub(super) fn get(&self, view: &View<'_>, label: &str) -> Result<Arc<Versions>> {
+        let known = self.0.read().unwrap_or_else(PoisonError::into_inner).get(label).cloned();
+        if let Some(known) = known.filter(|_| view.use_cache()) {
+            return Ok(known);
+        }
+        let found = find(view, label).map(Arc::new);
+        let mut known = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        match &found {
+            Ok(found) => drop(known.insert(label.to_owned(), Arc::clone(found))),
+            Err(error) if error.code == DEPENDENCY_TIMEOUT => {}
+            Err(_) => drop(known.remove(label)),
+        }
+        found
+    }
+
+    /// Looks these labels up again, and forgets all others.
+    pub(super) fn refresh(&self, view: &View<'_>, labels: BTreeSet<String>) {
+        self.0
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .retain(|label, _| labels.contains(label));
+        for label in labels {
+            // A request for this key gets the error.
+            let _ = self.get(view, &label);
+        }
+    }
+}
+
+/// Checks that a label can be an external key's id, and names one key.
+pub(crate) fn check_key(view: &View<'_>, label: &str) -> Result<()> {
+    super::check_label(label)?;
+    find(view, label).map(drop)
+}
+
+fn find(view: &View<'_>, label: &str) -> Result<Versions> {
+    let wanted = Attributes::default()
+        .number(CKA_KEY_TYPE, CKK_AES)
+        .number(CKA_VALUE_LEN, 32)
+        .bytes(CKA_LABEL, label)
+        .bytes(CKA_STRONGROOM_VERSION, []);
+    let kinds = vec![CKA_STRONGROOM_VERSION];
+    let search =
+        FindObjects { template: wanted.template(), after: 0, max: FIND_HANDLES_MAX as u32, kinds };
+    let Some(Outcome::Found(found)) = view.call(Operation::FindObjects(search))? else {
+        return Err(internal("the HSM's answer is no search result"));
+    };
+    let numbers = found.objects.iter().map(|object| match object.at(0) {
+        Known::Value(&[a, b, c, d, ..]) => u32::from_le_bytes([a, b, c, d]),
+        _ => 1,
+    });
+    let handles: BTreeMap<u32, u64> = numbers.zip(found.handles.iter().copied()).collect();
+    if found.more || handles.len() < found.handles.len() {
+        return Err(internal(format!("Several keys have the label {label}: rename all but one.")));
+    }
+    let missing = || {
+        ApiError::not_found(format!("The crypto user has no AES-256 key with the label {label}."))
+    };
+    let (&number, &handle) = handles.last_key_value().ok_or_else(missing)?;
+    Ok(Versions { newest: (number, handle), handles })
+}

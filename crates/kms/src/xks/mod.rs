@@ -1,0 +1,210 @@
+//! The external key store proxy: AWS KMS calls it, and the key stays in your HSMs.
+//!
+//! It follows AWS's "External Key Store Proxy API Specification" 1.0.3. An external key is an ordinary AES-256 key of the
+//! crypto user, and its id is its label.
+
+mod cipher;
+mod keys;
+
+use cryptoki_sys::{CKA_DECRYPT, CKA_ENCRYPT};
+use strongroom_aws::document::{Document, Members};
+use strongroom_aws::input::{Input, missing};
+use strongroom_aws::sigv4::{self, Request};
+
+use crate::account::is_word;
+use crate::cluster::{Source, View};
+use crate::credential::{AccessKey, Door, Doorkeeper};
+use crate::error::{
+    ApiError, Code, DEPENDENCY_TIMEOUT, INVALID_CIPHERTEXT, INVALID_KEY_USAGE, INVALID_STATE,
+    KEY_UNAVAILABLE, Result, UNSUPPORTED, internal, refuse,
+};
+use crate::events::Event;
+use crate::front::decode;
+use crate::policy::matches;
+use crate::server::{Front, Gateway};
+pub(crate) use keys::check_key;
+use keys::{Handles, Versions};
+
+/// The end of `XksProxyUriPath`.
+pub const XKS_PATH: &str = "/kms/xks/v1";
+pub(crate) const XKS: Front =
+    Front { name: "xks", content_type: "application/json", answer, refusal };
+
+const INVALID_PATH: Code = Code::Other("InvalidUriPathException", 404);
+const WRONG_METHOD: Code = Code::Other("ValidationException", 405);
+
+pub(crate) struct Proxy {
+    doorkeeper: Doorkeeper,
+    path: String,
+    handles: Handles,
+}
+
+/// The calls that name a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Metadata,
+    Encrypt,
+    Decrypt,
+}
+
+fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut Event) -> Result<Document> {
+    let proxy = gateway.xks.as_ref().ok_or_else(|| internal("the proxy is off"))?;
+    let parts: Vec<&str> =
+        request.path.strip_prefix(&proxy.path).unwrap_or_default().split('/').collect();
+    let on_key;
+    (event.name, on_key) = match parts[..] {
+        ["", "health"] => ("GetHealthStatus", None),
+        ["", "keys", label, "metadata"] => ("GetKeyMetadata", Some((label, Action::Metadata))),
+        ["", "keys", label, "encrypt"] => ("Encrypt", Some((label, Action::Encrypt))),
+        ["", "keys", label, "decrypt"] => ("Decrypt", Some((label, Action::Decrypt))),
+        _ => {
+            return refuse(
+                INVALID_PATH,
+                "The path is not this proxy's XksProxyUriPath with one of the four calls.",
+            );
+        }
+    };
+    if request.method != "POST" {
+        return refuse(WRONG_METHOD, "The proxy takes only POST.");
+    }
+    event.input = decode(request.body)?;
+    // The calling KMS signs with its own region, whichever that is.
+    let region = sigv4::claimed_region(request).unwrap_or_default();
+    let output = gateway.cluster.run(Source::Cached, |view| {
+        let access = proxy.doorkeeper.admit(view, request, region, event)?;
+        let about = Input::of(&event.input)
+            .structure("requestMetadata")?
+            .ok_or_else(|| missing("requestMetadata"))?;
+        about.must_text("kmsRequestId").and(about.must_text("kmsOperation"))?;
+        let Some((label, action)) = on_key else {
+            // The test key is the access key's own.
+            return access.unseal(view).map(|_| health(gateway));
+        };
+        let principal =
+            about.sized("awsPrincipalArn", 1..=2048)?.ok_or_else(|| missing("awsPrincipalArn"))?;
+        if action != Action::Metadata {
+            about.must_text("kmsKeyArn")?;
+        }
+        event.principal.get_or_init(|| principal.to_owned());
+        check_label(label)?;
+        event.touches(label);
+        let enabled = authorise(&access.value, principal, label)?;
+        proxy.act(view, action, label, enabled, Input::of(&event.input))
+    });
+    output.map(Members::done)
+}
+
+impl Proxy {
+    pub(crate) fn new(doorkeeper: Doorkeeper, prefix: &str) -> Self {
+        Self { doorkeeper, path: [prefix, XKS_PATH].concat(), handles: Handles::default() }
+    }
+
+    /// Looks up the keys that any access key names.
+    pub(crate) fn refresh(&self, view: &View<'_>) -> Result<()> {
+        let all = view.all::<AccessKey>(Door::Xks.prefix())?;
+        self.handles.refresh(view, all.into_iter().flat_map(|access| access.value.keys).collect());
+        Ok(())
+    }
+
+    fn act(
+        &self,
+        view: &View<'_>,
+        action: Action,
+        label: &str,
+        enabled: bool,
+        input: Input<'_>,
+    ) -> Result<Members> {
+        let versions = self.handles.get(view, label)?;
+        let result = match action {
+            Action::Metadata => metadata(view, &versions, enabled),
+            _ if !enabled => refuse(INVALID_STATE, "The key's owner has disabled it."),
+            Action::Encrypt => cipher::encrypt(view, &versions, input),
+            Action::Decrypt => cipher::decrypt(view, &versions, input),
+        };
+        if result.as_ref().is_err_and(|error| error.code == KEY_UNAVAILABLE) {
+            // The label may have another key by now: try again without the cache.
+            view.use_cache();
+        }
+        result
+    }
+}
+
+/// Checks that an access key reaches a key, and returns whether that is enabled.
+fn authorise(access: &AccessKey, principal: &str, label: &str) -> Result<bool> {
+    if !access.principals.is_empty()
+        && !access.principals.iter().any(|pattern| matches(pattern, principal))
+    {
+        return refuse(Code::AccessDenied, "The key's owner has not allowed this AWS principal.");
+    }
+    match [&access.disabled, &access.keys].map(|labels| labels.iter().any(|named| named == label)) {
+        // The same answer whether or not the HSMs have such a key.
+        [false, false] => {
+            Err(ApiError::not_found("No key with this id is named for this access key."))
+        }
+        [disabled, _] => Ok(!disabled),
+    }
+}
+
+fn check_label(label: &str) -> Result<()> {
+    match is_word(label, 128, "._-") {
+        true => Ok(()),
+        false => {
+            Err(ApiError::invalid("An external key's id has 1 to 128 letters, digits and ._-"))
+        }
+    }
+}
+
+fn metadata(view: &View<'_>, versions: &Versions, enabled: bool) -> Result<Members> {
+    let mut usage = Vec::new();
+    for (name, attribute) in [("ENCRYPT", CKA_ENCRYPT), ("DECRYPT", CKA_DECRYPT)] {
+        if view.attribute(versions.newest.1, attribute)? == [1] {
+            usage.push(Document::text(name));
+        }
+    }
+    let status = if enabled { "ENABLED" } else { "DISABLED" };
+    Ok(Members::default()
+        .text("keySpec", "AES_256")
+        .list("keyUsage", usage)
+        .text("keyStatus", status))
+}
+
+fn health(gateway: &Gateway) -> Members {
+    let model = concat!("Strongroom ", env!("CARGO_PKG_VERSION"));
+    let cluster = Members::default()
+        .text("id", gateway.cluster.client.info().cluster_id)
+        .text("model", model);
+    Members::default()
+        // Gateways don't know of one another.
+        .with("xksProxyFleetSize", Document::Integer(1))
+        .text("xksProxyVendor", "Strongroom")
+        .text("xksProxyModel", model)
+        .text("ekmVendor", "Strongroom")
+        .list("ekmFleetDetails", [cluster.text("healthStatus", "ACTIVE").done()])
+}
+
+fn refusal(error: &ApiError) -> (&'static str, u16, Document) {
+    let (name, status) = match error.code {
+        Code::InvalidRequest
+        | Code::Serialization
+        | Code::MalformedHttpRequest
+        | Code::RequestTimeout => ("ValidationException", 400),
+        Code::IncompleteSignature
+        | Code::InvalidSignature
+        | Code::MissingAuthenticationToken
+        | Code::UnrecognizedClient => ("AuthenticationFailedException", 401),
+        Code::ResourceNotFound | KEY_UNAVAILABLE => ("KeyNotFoundException", 404),
+        Code::Throttling => ("ThrottlingException", 429),
+        Code::RequestEntityTooLarge | UNSUPPORTED => ("UnsupportedOperationException", 501),
+        INVALID_STATE => ("InvalidStateException", 400),
+        DEPENDENCY_TIMEOUT => ("DependencyTimeoutException", 503),
+        Code::AccessDenied
+        | INVALID_CIPHERTEXT
+        | INVALID_KEY_USAGE
+        | INVALID_PATH
+        | WRONG_METHOD => error.code.common(),
+        _ => ("InternalException", 500),
+    };
+    let message: String =
+        error.message.chars().filter(|c| (' '..='~').contains(c)).take(511).collect();
+    (name, status, Members::default().text("errorName", name).text("errorMessage", message).done())
+}

@@ -1,0 +1,186 @@
+//! The command line of `strongroom kms`.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueEnum};
+
+const AFTER_HELP: &str = "Without a command it runs a gateway. It finds the HSMs as other clients do (STRONGROOM_CONFIG), \
+and logs in with STRONGROOM_KMS_PIN=user:password, or with the systemd credential strongroom-kms-pin.";
+
+#[derive(Args)]
+#[command(after_help = AFTER_HELP, args_conflicts_with_subcommands = true)]
+pub(crate) struct KmsOptions {
+    #[command(subcommand)]
+    pub(crate) command: Option<KmsCommand>,
+    #[command(flatten)]
+    pub(super) gateway: GatewayOptions,
+    /// Use the HSMs and the KMS user of this region of `up`
+    #[arg(long, global = true, value_name = "DIR")]
+    pub(super) dir: Option<PathBuf>,
+}
+
+#[derive(Args)]
+pub(super) struct GatewayOptions {
+    /// Serve the KMS API over plain HTTP [default: 127.0.0.1:8551, if you ask for nothing else]
+    #[arg(long, value_name = "IP:PORT")]
+    pub(super) listen: Option<SocketAddr>,
+    /// Serve the KMS API over TLS
+    #[arg(long, value_name = "IP:PORT", requires = "certificate")]
+    pub(super) listen_tls: Option<SocketAddr>,
+    /// Serve AWS KMS as an external key store proxy, over TLS if there is a certificate
+    #[arg(long, value_name = "IP:PORT")]
+    pub(super) xks: Option<SocketAddr>,
+    /// The part of the proxy's paths before /kms/xks/v1
+    #[arg(long, value_name = "PATH", requires = "xks", value_parser = prefix)]
+    pub(super) xks_prefix: Option<String>,
+    /// The TLS certificate, followed by its chain
+    #[arg(long, value_name = "FILE", requires = "private_key")]
+    pub(super) certificate: Option<PathBuf>,
+    /// The certificate's private key
+    #[arg(long, value_name = "FILE", requires = "certificate")]
+    pub(super) private_key: Option<PathBuf>,
+    /// Allow plain HTTP beyond loopback. Anyone on the way can then read plaintexts and data keys
+    #[arg(long)]
+    pub(super) allow_plain_http: bool,
+    /// Serve Kubernetes as a KMS v2 plugin
+    #[arg(long, value_name = "unix:///PATH", value_parser = socket)]
+    pub(super) kubernetes: Option<PathBuf>,
+    /// The key that encrypts for Kubernetes: an alias, id or ARN
+    #[arg(long, value_name = "KEY", default_value = "alias/kubernetes")]
+    pub(super) kubernetes_key: String,
+    /// Write an event for each call to files in this folder
+    #[arg(long, value_name = "DIR")]
+    pub(super) events: Option<PathBuf>,
+    /// Delete the oldest event files beyond this size [default: keep all]
+    #[arg(long, value_name = "MIB", requires = "events")]
+    pub(super) events_max_mib: Option<u32>,
+    /// Serve /metrics for Prometheus
+    #[arg(long, value_name = "IP:PORT")]
+    pub(super) metrics: Option<SocketAddr>,
+    /// Requests a second for each access key
+    #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(super) rate: u32,
+    #[arg(long, hide = true)]
+    pub(super) detached: bool,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum KmsCommand {
+    /// Make the crypto user a KMS account. Its id and region are in every ARN, and never change
+    Init {
+        /// The account's id: 12 digits
+        #[arg(long, value_name = "ID", default_value = crate::control::ACCOUNT)]
+        account: String,
+        /// The region that clients must name
+        #[arg(long, value_name = "NAME", default_value = crate::control::REGION)]
+        region: String,
+    },
+    /// Create, list or delete the access keys of the KMS API
+    #[command(subcommand)]
+    AccessKey(AccessKeyCommand),
+    /// Create, change, list or delete the access keys of the external key store
+    #[command(subcommand)]
+    Xks(XksCommand),
+    /// Give a key the default policy again, if its own locks everyone out
+    ResetPolicy {
+        /// An alias, id or ARN
+        key: String,
+    },
+}
+
+#[derive(Subcommand)]
+pub(crate) enum AccessKeyCommand {
+    /// Create an access key, and print its secret this once
+    Create {
+        /// Policies and grants name it as arn:aws:iam::ACCOUNT:user/NAME
+        #[arg(long, value_name = "NAME")]
+        user: String,
+        /// What it may do with keys whose policy trusts the account
+        #[arg(long, value_enum)]
+        rights: RightsArgument,
+    },
+    #[command(flatten)]
+    Shared(SharedCommand),
+}
+
+#[derive(Subcommand)]
+pub(crate) enum XksCommand {
+    /// Create an access key, and print the file that AWS's console takes
+    Create {
+        #[command(flatten)]
+        reach: Reach,
+        /// The gateway's --xks-prefix, for that file
+        #[arg(long, value_name = "PATH", value_parser = prefix)]
+        xks_prefix: Option<String>,
+    },
+    /// Replace the keys and principals of an access key
+    Set {
+        /// The access key's id
+        id: String,
+        #[command(flatten)]
+        reach: Reach,
+    },
+    #[command(flatten)]
+    Shared(SharedCommand),
+}
+
+#[derive(Subcommand)]
+pub(crate) enum SharedCommand {
+    /// List the access keys, without their secrets
+    List,
+    /// Delete an access key. Running gateways refuse it at once
+    Delete {
+        /// The access key's id
+        id: String,
+    },
+}
+
+#[derive(Args)]
+pub(crate) struct Reach {
+    /// The label of an AES-256 key that it can use. Repeat it for more
+    #[arg(long, value_name = "LABEL", required_unless_present = "disabled_key")]
+    pub(super) key: Vec<String>,
+    /// The label of a key that AWS sees as disabled
+    #[arg(long, value_name = "LABEL")]
+    pub(super) disabled_key: Vec<String>,
+    /// Serve only this AWS principal; * is a wildcard [default: all]
+    #[arg(long, value_name = "ARN")]
+    pub(super) principal: Vec<String>,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum RightsArgument {
+    /// Only what a key policy or a grant allows this very user
+    None,
+    /// Describe and list
+    ReadOnly,
+    /// Also encrypt, decrypt, sign and verify
+    Use,
+    /// Also make, change and delete keys
+    Full,
+}
+
+fn prefix(text: &str) -> Result<String, &'static str> {
+    match text
+        .trim_end_matches('/')
+        .trim_end_matches(strongroom_kms::XKS_PATH)
+        .trim_start_matches('/')
+    {
+        "" => Ok(String::new()),
+        path if path.len() <= 116
+            && path.chars().all(|c| c.is_ascii_alphanumeric() || "/_-".contains(c)) =>
+        {
+            Ok(format!("/{path}"))
+        }
+        _ => Err("a prefix has at most 116 letters, digits and /_-"),
+    }
+}
+
+fn socket(text: &str) -> Result<PathBuf, &'static str> {
+    let path = text
+        .strip_prefix("unix://")
+        .filter(|path| path.starts_with('/') && !path.starts_with("/@"));
+    path.map(PathBuf::from)
+        .ok_or("give a file's absolute path, as in unix:///run/strongroom-kms/kms.sock")
+}

@@ -1,0 +1,184 @@
+//! The gateway that `up` starts beside its HSMs, on the three ports after the control plane's.
+//!
+//! ```text
+//! DIR/kms/gateway.json     its crypto user's password, and how far its set-up has come
+//! DIR/kms/tls.crt, .key    its TLS certificate
+//! DIR/kms/events/          the newest events
+//! DIR/kms/kms.log          its log
+//! ```
+
+use std::ffi::OsString;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+use strongroom_control::Access;
+use strongroom_hsm::{Log, start_detached};
+use strongroom_kms::Owner;
+use zeroize::Zeroizing;
+
+use super::PIN_VARIABLE;
+use crate::error::Error;
+use crate::process::Process;
+use crate::region::{Description, KeyFiles, Login, Region, read_json, write_json};
+use crate::steps::Steps;
+use crate::{client_config, control, first_users, members, owner, private_folder};
+
+/// Not `kmsuser`: scripts that follow AWS's guide create that one themselves.
+const USER: &str = "kms_gateway";
+const EXAMPLE: &str = "alias/example";
+/// Events share their disk with the HSMs.
+const EVENTS_MAX_MIB: &str = "256";
+
+/// `gateway.json`.
+#[derive(Serialize, Deserialize)]
+struct Notes {
+    login: Login,
+    /// The address in the certificate. It is set last, once the user and the account exist.
+    address: Option<IpAddr>,
+}
+
+impl Notes {
+    fn pin(&self) -> Zeroizing<String> {
+        Zeroizing::new(format!("{}:{}", self.login.user, self.login.password))
+    }
+}
+
+/// Starts the gateway unless it runs. The region works without it, so a failure is only reported.
+pub(crate) fn start(
+    region: &Region,
+    description: &Description,
+    foreground: bool,
+    steps: &mut Steps,
+) {
+    let Some([plain, tls, metrics]) = ports(description) else { return };
+    let start = || {
+        if Process::holding(&process_lock(region)).is_some() {
+            return Ok(());
+        }
+        set_up(region, description, plain.ip())?;
+        let (files, log) = (tls_files(region), folder(region).join("kms.log"));
+        let options: [(&str, OsString); 8] = [
+            ("--dir", region.dir().into()),
+            ("--listen", plain.to_string().into()),
+            ("--listen-tls", tls.to_string().into()),
+            ("--metrics", metrics.to_string().into()),
+            ("--certificate", files.certificate.into()),
+            ("--private-key", files.key.into()),
+            ("--events", folder(region).join("events").into()),
+            ("--events-max-mib", EVENTS_MAX_MIB.into()),
+        ];
+        let arguments = ["kms".into()]
+            .into_iter()
+            .chain(options.into_iter().flat_map(|(name, value)| [name.into(), value]));
+        start_detached(arguments, None, if foreground { Log::Inherited } else { Log::File(&log) })?;
+        Ok::<_, Error>(())
+    };
+    match start() {
+        Ok(()) => {
+            steps.done(format_args!("the KMS API listens on http://{plain} and https://{tls}"))
+        }
+        Err(e) => steps.done(format_args!("! the KMS API does not start: {e}")),
+    }
+}
+
+/// Stops the gateway, and returns whether it ran.
+pub(crate) fn stop(region: &Region) -> Result<bool, Error> {
+    Process::holding(&process_lock(region))
+        .map_or(Ok(false), |process| process.stop("the KMS gateway").map(|()| true))
+}
+
+/// The gateway's part of `strongroom env`.
+pub(crate) fn variables(region: &Region) -> Result<Vec<(&'static str, String)>, Error> {
+    let notes = read_json::<Notes>(&notes_file(region))?.filter(|notes| notes.address.is_some());
+    let (Some(notes), Some([plain, tls, _])) = (notes, region.find()?.as_ref().and_then(ports))
+    else {
+        return Ok(Vec::new());
+    };
+    Ok(vec![
+        ("AWS_ENDPOINT_URL_KMS", format!("http://{plain}")),
+        ("STRONGROOM_KMS_TLS", tls.to_string()),
+        ("STRONGROOM_KMS_CA_FILE", tls_files(region).certificate.display().to_string()),
+        (PIN_VARIABLE, notes.pin().to_string()),
+    ])
+}
+
+pub(super) fn log_in(region: &Region) -> Result<Owner, Error> {
+    let missing = || {
+        Error::Usage(format!(
+            "this region has no KMS user: `strongroom up{}` makes one",
+            region.option()
+        ))
+    };
+    let notes: Notes = read_json(&notes_file(region))?.ok_or_else(missing)?;
+    Ok(Owner::open(client_config::read(region)?, notes.pin())?)
+}
+
+pub(super) fn process_lock(region: &Region) -> PathBuf {
+    folder(region).join("process")
+}
+
+/// Makes the user, the account and the certificate. The next `up` finishes what a killed one began.
+fn set_up(region: &Region, description: &Description, address: IpAddr) -> Result<(), Error> {
+    let file = notes_file(region);
+    let mut notes = match read_json(&file)? {
+        Some(notes) => notes,
+        None => first_notes(region, description)?,
+    };
+    if notes.address.is_none() {
+        first_users::add_crypto_user(region, &notes.login)?;
+        // Only here does an access key of the region file count: its operator is the owner.
+        let access = Access::read(&control::file(region))?;
+        let key = access
+            .keys()
+            .next()
+            .ok_or_else(|| Error::Usage("the region file has no access key".to_owned()))?;
+        log_in(region)?.init_with_example(control::ACCOUNT, access.region(), key, EXAMPLE)?;
+    }
+    if notes.address != Some(address) {
+        owner::make_server(&tls_files(region), "Strongroom KMS", address)?;
+        notes.address = Some(address);
+        write_json(&file, &notes)?;
+    }
+    Ok(())
+}
+
+/// The password is on disk before an HSM hears of it.
+fn first_notes(region: &Region, description: &Description) -> Result<Notes, Error> {
+    if members::speaker(region, &description.serving())?.1.level == 0 {
+        return Err(Error::Usage(format!(
+            "it needs `strongroom upgrade --raise{}`, and then `up` again",
+            region.option()
+        )));
+    }
+    if first_users::user_exists(region, USER)? {
+        return Err(Error::file(&notes_file(region))(format!(
+            "it is missing, and has the password of {USER}: put it back"
+        )));
+    }
+    let notes = Notes {
+        login: Login { user: USER.to_owned(), password: first_users::new_password()? },
+        address: None,
+    };
+    private_folder::make(&folder(region))?;
+    write_json(&notes_file(region), &notes)?;
+    Ok(notes)
+}
+
+/// Plain HTTP, TLS and metrics.
+fn ports(description: &Description) -> Option<[SocketAddr; 3]> {
+    let control = description.control.filter(|control| control.port() <= u16::MAX - 3)?;
+    Some([1, 2, 3].map(|step| SocketAddr::new(control.ip(), control.port() + step)))
+}
+
+fn folder(region: &Region) -> PathBuf {
+    region.dir().join("kms")
+}
+
+fn notes_file(region: &Region) -> PathBuf {
+    folder(region).join("gateway.json")
+}
+
+fn tls_files(region: &Region) -> KeyFiles {
+    KeyFiles::new(&folder(region), "tls")
+}

@@ -1,0 +1,164 @@
+//! `strongroom kms`: a KMS gateway in this process, or one of its owner's commands.
+
+mod arguments;
+pub(crate) mod beside;
+mod commands;
+
+use std::io::Read as _;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::pki_types::PrivatePkcs8KeyDer;
+use strongroom_client::pkcs11::CKR_PIN_INCORRECT;
+use strongroom_files::{key, pem, read, text};
+use strongroom_hsm::Starter;
+use strongroom_kms::{Config, EventFiles, Listening, Owner};
+use zeroize::Zeroizing;
+
+use crate::error::Error;
+use crate::foreground;
+use crate::region::Region;
+use arguments::GatewayOptions;
+pub(crate) use arguments::KmsOptions;
+
+/// EX_NOPERM. A service manager must not try a wrong PIN again.
+pub(crate) const EXIT_WRONG_PIN: u8 = 77;
+const PORT: u16 = 8551;
+const PIN_VARIABLE: &str = "STRONGROOM_KMS_PIN";
+const PIN_CREDENTIAL: &str = "strongroom-kms-pin";
+const CHAIN_MAX: usize = 8;
+
+/// Runs the command, or a gateway until it is told to stop.
+pub(crate) fn run(options: &KmsOptions) -> Result<(), Error> {
+    let is_locked = strongroom_crypto::memory::protect_plaintext()
+        .map_err(Error::io("protecting this process"))?;
+    let region = options.dir.as_deref().map(Region::at);
+    if let Some(command) = &options.command {
+        return commands::run(&log_in(region.as_ref())?, command);
+    }
+    if !is_locked {
+        tracing::warn!(
+            "memory is not locked, so plaintext can reach swap: set LimitMEMLOCK=infinity, or turn swap off"
+        );
+    }
+    let starter = options.gateway.detached.then(Starter::leave_session);
+    let started = start(&options.gateway, region.as_ref());
+    if let Some(starter) = starter {
+        starter.announce(started.as_ref().map(drop).map_err(|e| e as &dyn std::fmt::Display));
+    }
+    let (gateway, mut told) = started?;
+    gateway.serve(|| drop(told.read_exact(&mut [0]))).map_err(Error::io("serving"))?;
+    tracing::info!("stopped");
+    Ok(())
+}
+
+fn start(
+    options: &GatewayOptions,
+    region: Option<&Region>,
+) -> Result<(Listening, UnixStream), Error> {
+    let told = foreground::stop_signals()?;
+    let config = config(options)?;
+    let urls = config.kms.iter().chain(&config.xks);
+    let urls = urls
+        .map(|(address, tls)| format!("http{}://{address}", if tls.is_some() { "s" } else { "" }));
+    let urls: Vec<String> = urls
+        .chain(options.kubernetes.iter().map(|path| format!("unix://{}", path.display())))
+        .collect();
+    let gateway = Listening::bind(log_in(region)?, config)?;
+    if let Some(region) = region.filter(|_| options.detached) {
+        strongroom_hsm::hold_process_lock(&beside::process_lock(region))?;
+    }
+    tracing::info!("serving on {}", urls.join(", "));
+    Ok((gateway, told))
+}
+
+fn config(options: &GatewayOptions) -> Result<Config, Error> {
+    let files = options.certificate.as_ref().zip(options.private_key.as_ref());
+    let tls = files.map(|(certificate, key)| tls(certificate, key)).transpose()?;
+    let has_tls_port = options.listen_tls.or(options.xks).is_some();
+    if tls.is_some() && !has_tls_port {
+        return Err(Error::Usage(
+            "--certificate needs --listen-tls or --xks: --listen is plain HTTP".to_owned(),
+        ));
+    }
+    let default = (!has_tls_port && options.kubernetes.is_none())
+        .then_some(SocketAddr::from((Ipv4Addr::LOCALHOST, PORT)));
+    let plain = options.listen.or(default).map(|address| (address, None));
+    let kms: Vec<_> =
+        plain.into_iter().chain(options.listen_tls.map(|address| (address, tls.clone()))).collect();
+    let xks = options.xks.map(|address| (address, tls));
+    if let Some((address, _)) =
+        kms.iter().chain(&xks).find(|(address, tls)| tls.is_none() && !address.ip().is_loopback())
+        && !options.allow_plain_http
+    {
+        return Err(Error::Usage(format!(
+            "plain HTTP on {address} would show plaintexts to the network: use TLS (--certificate), or --allow-plain-http"
+        )));
+    }
+    let bytes_max = options.events_max_mib.map(|mib| u64::from(mib) << 20);
+    let events = options
+        .events
+        .as_ref()
+        .map(|folder| EventFiles::open(folder.clone(), bytes_max).map_err(Error::file(folder)));
+    Ok(Config {
+        kms,
+        xks,
+        xks_prefix: options.xks_prefix.clone().unwrap_or_default(),
+        kubernetes: options.kubernetes.clone().map(|path| (path, options.kubernetes_key.clone())),
+        metrics: options.metrics,
+        events: events.transpose()?,
+        rate: options.rate,
+    })
+}
+
+fn tls(certificate: &Path, private_key: &Path) -> Result<Arc<rustls::ServerConfig>, Error> {
+    let chain = read(certificate, |file| pem::certificates(file, CHAIN_MAX))
+        .map_err(Error::file(certificate))?;
+    let key = PrivatePkcs8KeyDer::from(
+        read(private_key, key::private).map_err(Error::file(private_key))?.to_vec(),
+    );
+    let config = rustls::ServerConfig::builder_with_provider(
+        rustls::crypto::aws_lc_rs::default_provider().into(),
+    )
+    .with_safe_default_protocol_versions()
+    .map_err(Error::file(certificate))?
+    .with_no_client_auth();
+    let config = config.with_single_cert(chain.into_iter().map(Into::into).collect(), key.into());
+    let unfit = |e| {
+        Error::file(private_key)(format!(
+            "it does not fit the first certificate of {}: {e}",
+            certificate.display()
+        ))
+    };
+    config.map(Arc::new).map_err(unfit)
+}
+
+fn log_in(region: Option<&Region>) -> Result<Owner, Error> {
+    match region {
+        Some(region) => beside::log_in(region),
+        None => {
+            let pin = pin()?;
+            Owner::open(strongroom_client::Config::load()?, pin).map_err(|e| match e.ckr() {
+                CKR_PIN_INCORRECT => Error::KmsPin(e),
+                _ => e.into(),
+            })
+        }
+    }
+}
+
+fn pin() -> Result<Zeroizing<String>, Error> {
+    let credential = std::env::var_os("CREDENTIALS_DIRECTORY")
+        .map(|folder| Path::new(&folder).join(PIN_CREDENTIAL));
+    if let Some(file) = credential.filter(|file| file.exists()) {
+        let text = read(&file, text::decode).map_err(Error::file(&file))?;
+        return Ok(Zeroizing::new(text.trim_end_matches('\n').to_owned()));
+    }
+    std::env::var(PIN_VARIABLE).map(Zeroizing::new).map_err(|_| {
+        Error::Usage(format!(
+            "set {PIN_VARIABLE}=user:password for the crypto user who owns the KMS keys. For a region of `up`, \
+             `eval \"$(strongroom env)\"` does that"
+        ))
+    })
+}

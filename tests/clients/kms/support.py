@@ -1,0 +1,218 @@
+"""What the tests of the KMS gateway share. They run where `strongroom env` was evaluated, in a folder of their own."""
+
+import base64
+import contextlib
+import hashlib
+import http.client
+import itertools
+import json
+import os
+import signal
+import subprocess
+import time
+import uuid
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import boto3
+import pytest
+from botocore.auth import SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.config import Config
+from botocore.credentials import Credentials
+from botocore.exceptions import ClientError
+from cryptography.hazmat.primitives import hashes, keywrap, serialization
+from cryptography.hazmat.primitives.asymmetric import padding
+
+HERE = Path(__file__).resolve().parent
+VECTORS = json.loads((HERE.parents[2] / "docs/spec/vectors/kms.json").read_text())
+REGION_DIR = Path(os.environ["STRONGROOM_DIR"])
+ENDPOINT = os.environ["AWS_ENDPOINT_URL_KMS"]
+HOST = urlsplit(ENDPOINT).hostname
+ARN = "arn:aws:kms:sr-central-1:111122223333:"
+IAM = "arn:aws:iam::111122223333:"
+EXAMPLE = "alias/example"
+COMMON_ERRORS = {"AccessDeniedException", "ValidationException", "UnrecognizedClientException", "InvalidSignatureException",
+                 "ThrottlingException", "RequestEntityTooLargeException", "UnsupportedOperationException"}
+SUCCEEDED = set()
+PORTS = itertools.count(8600)
+
+
+def fits(shape, value):
+    """boto3 passes over a member or a value that the model lacks. Stricter SDKs don't."""
+    kinds = {"structure": dict, "map": dict, "list": list, "boolean": bool, "integer": int, "timestamp": (int, float)}
+    assert isinstance(value, kinds.get(shape.type_name, str)), shape
+    if shape.type_name == "structure":
+        for name, member in value.items():
+            fits(shape.members[name], member)
+    elif shape.type_name == "list":
+        for item in value:
+            fits(shape.member, item)
+    # That one repeats KeySpec, and the model no longer adds values to it.
+    elif shape.type_name == "string" and shape.name != "CustomerMasterKeySpec":
+        assert not shape.enum or value in shape.enum
+
+
+def check_against_model(http_response, parsed, model, **_):
+    if "Error" in parsed:
+        allowed = COMMON_ERRORS | {shape.name for shape in model.error_shapes}
+        assert parsed["Error"]["Code"] in allowed or model.name == "CreateKey", (model.name, parsed)
+        return
+    SUCCEEDED.add(model.name)
+    if model.output_shape:
+        fits(model.output_shape, json.loads(http_response.content))
+
+
+def client(endpoint=ENDPOINT, key=None, **options):
+    """It never retries, and leaves all checks of input to the gateway."""
+    if key:
+        options.update(aws_access_key_id=key["AccessKeyId"], aws_secret_access_key=key["SecretAccessKey"])
+    config = Config(retries={"total_max_attempts": 1}, parameter_validation=False)
+    made = boto3.client("kms", endpoint_url=endpoint, config=config, **options)
+    made.meta.events.register("after-call", check_against_model)
+    return made
+
+
+kms = client()
+
+
+def run(*words, env={}, ok=True, stdin=None):
+    done = subprocess.run([str(word) for word in words], env={**os.environ, **env}, input=stdin, capture_output=True,
+                          text=True, timeout=600)
+    assert (done.returncode == 0) == ok, (words, done.stdout, done.stderr)
+    return done.stdout if ok else done.stderr
+
+
+def owner(*words, **options):
+    return json.loads(run("strongroom", "kms", *words, **options) or "null")
+
+
+def cli(*words):
+    """cloudhsm-cli as the gateway's crypto user."""
+    return json.loads(run("cloudhsm-cli", *words, env={"CLOUDHSM_PIN": os.environ["STRONGROOM_KMS_PIN"]}))["data"]
+
+
+def hsm_labels():
+    return sorted(key["attributes"]["label"] for key in cli("key", "list", "--max-items", 10000)["matched_keys"])
+
+
+def access_key(user, rights, **options):
+    return owner("access-key", "create", "--user", user, "--rights", rights, **options)
+
+
+def refused(error, operation, **members):
+    """Returns the error's message."""
+    with pytest.raises(ClientError) as caught:
+        operation(**members)
+    assert caught.value.response["Error"]["Code"] == error + "Exception", caught.value
+    return caught.value.response["Error"]["Message"]
+
+
+def new_key(spec="SYMMETRIC_DEFAULT", usage="ENCRYPT_DECRYPT", **members):
+    return kms.create_key(KeySpec=spec, KeyUsage=usage, **members)["KeyMetadata"]["Arn"]
+
+
+def new_alias(key):
+    name = f"alias/{uuid.uuid4()}"
+    kms.create_alias(AliasName=name, TargetKeyId=key)
+    return name
+
+
+def described(key):
+    return kms.describe_key(KeyId=key)["KeyMetadata"]
+
+
+def encrypted(key, plaintext=b"secret", by=kms, **members):
+    return by.encrypt(KeyId=key, Plaintext=plaintext, **members)["CiphertextBlob"]
+
+
+def decrypted(blob, by=kms, **members):
+    return by.decrypt(CiphertextBlob=blob, **members)["Plaintext"]
+
+
+def public_key(key):
+    return serialization.load_der_public_key(kms.get_public_key(KeyId=key)["PublicKey"])
+
+
+def wrapped(key, material, algorithm="RSAES_OAEP_SHA_256"):
+    """The members of an ImportKeyMaterial request."""
+    given = kms.get_parameters_for_import(KeyId=key, WrappingAlgorithm=algorithm, WrappingKeySpec="RSA_2048")
+    digest = hashes.SHA1() if algorithm.endswith("_1") else hashes.SHA256()
+    rsa = serialization.load_der_public_key(given["PublicKey"])
+    oaep = lambda data: rsa.encrypt(data, padding.OAEP(padding.MGF1(digest), digest, None))
+    aes = os.urandom(32)
+    blob = oaep(material) if "OAEP" in algorithm else oaep(aes) + keywrap.aes_key_wrap_with_padding(aes, material)
+    return {"KeyId": key, "ImportToken": given["ImportToken"], "EncryptedKeyMaterial": blob}
+
+
+def bring(key, material, algorithm="RSAES_OAEP_SHA_256", **members):
+    return kms.import_key_material(**wrapped(key, material, algorithm), ExpirationModel="KEY_MATERIAL_DOES_NOT_EXPIRE", **members)
+
+
+def until(is_so):
+    deadline = time.monotonic() + 120
+    while not (result := is_so()):
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
+    return result
+
+
+def send(url, body=b"", headers={}, key=None, service="kms", method="POST"):
+    """One raw request, signed if there is a key. Returns status and body."""
+    request = AWSRequest(method, url, data=body, headers=headers)
+    if key:
+        SigV4Auth(Credentials(*key), service, "sr-central-1" if service == "kms" else "eu-west-1").add_auth(request)
+    with contextlib.closing(http.client.HTTPConnection(urlsplit(url).netloc, timeout=120)) as connection:
+        connection.request(method, urlsplit(url).path, body, dict(request.headers))
+        answer = connection.getresponse()
+        return answer.status, answer.read().decode()
+
+
+def free_address():
+    return f"{HOST}:{next(PORTS)}"
+
+
+@contextlib.contextmanager
+def running(*words, env={}):
+    log = Path(f"{uuid.uuid4()}.log")
+    with log.open("w") as out:
+        process = subprocess.Popen([str(word) for word in words], env={**os.environ, **env}, stdout=out, stderr=out)
+    process.log = log
+    try:
+        yield process
+    finally:
+        process.kill()
+        process.wait()
+        print(log.read_text()[-2000:])
+
+
+@contextlib.contextmanager
+def gateway(*options, env={}):
+    """One more gateway; its KMS API is at `url`."""
+    address = free_address()
+    with running("strongroom", "kms", "--listen", address, *options, env=env) as process:
+        until(lambda: process.poll() is not None or "serving on" in process.log.read_text())
+        assert process.poll() is None
+        process.url = f"http://{address}"
+        yield process
+
+
+def hsms():
+    return json.loads(subprocess.run(["strongroom", "status", "--json"], capture_output=True).stdout)["hsms"]
+
+
+def kill_leader():
+    leader, = until(lambda: [hsm for hsm in hsms() if hsm["role"] == "leader"][:1])
+    os.kill(leader["process-id"], signal.SIGKILL)
+
+
+def events(folder):
+    return [json.loads(line) for file in sorted(Path(folder).iterdir()) for line in file.read_text().splitlines()]
+
+
+def b64(data):
+    return base64.b64encode(data).decode()
+
+
+def sha256(data):
+    return hashlib.sha256(data).digest()

@@ -1,0 +1,142 @@
+"""Several gateways on three HSMs, clients other than boto3, kills, and what a gateway leaves behind."""
+
+import re
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import aws_encryption_sdk
+from botocore.exceptions import BotoCoreError
+from support import *
+
+
+def test_ten_writers_on_two_gateways_lose_no_update():
+    shared, keys = new_key(), [new_key() for _ in range(10)]
+    with gateway() as second, ThreadPoolExecutor(10) as pool:
+        writers = [kms, client(second.url)] * 5
+
+        def create(writer, key):
+            with contextlib.suppress(writer.exceptions.AlreadyExistsException):
+                return writer.create_alias(AliasName="alias/contested", TargetKeyId=key) and key
+
+        def write(writer, key):
+            for turn in range(5):
+                writer.update_alias(AliasName="alias/contested", TargetKeyId=key)
+                writer.tag_resource(KeyId=shared, Tags=[{"TagKey": f"{key[-36:]} {turn}", "TagValue": ""}])
+                assert decrypted(encrypted("alias/contested", by=writer), by=writer) == b"secret"
+
+        winner, = filter(None, pool.map(create, writers, keys))
+        assert described("alias/contested")["Arn"] == winner
+        list(pool.map(write, writers, keys))
+        assert len(kms.list_resource_tags(KeyId=shared)["Tags"]) == 50
+        holder, = [key for key in keys if kms.list_aliases(KeyId=key)["Aliases"]]
+        assert {writer.describe_key(KeyId="alias/contested")["KeyMetadata"]["Arn"] for writer in writers} == {holder}
+
+
+def test_a_gateways_cache_never_outlives_a_change_by_another():
+    key, other = new_key(), new_key()
+    alias = new_alias(key)
+    with gateway() as process:
+        second = client(process.url)
+        # Waits until the HSM of the second gateway has the change, and reads no key or alias.
+        catch_up = lambda: second.list_retirable_grants(RetiringPrincipal=IAM + "root")
+        blob = encrypted(alias, by=second)
+        kms.disable_key(KeyId=key)
+        catch_up()
+        refused("Disabled", decrypted, blob=blob, by=second)
+        kms.enable_key(KeyId=key)
+        assert decrypted(blob, by=second) == b"secret"
+        kms.rotate_key_on_demand(KeyId=key)
+        assert decrypted(encrypted(key), by=second) == b"secret"
+        kms.update_alias(AliasName=alias, TargetKeyId=other)
+        catch_up()
+        assert second.encrypt(KeyId=alias, Plaintext=b"x")["KeyId"] == other
+
+
+def test_a_gateway_that_is_killed_at_work_leaves_whole_keys_and_no_stray_material():
+    made = []
+
+    def work(by):
+        with contextlib.suppress(BotoCoreError):
+            while True:
+                made.append(by.create_key()["KeyMetadata"]["KeyId"])
+                by.rotate_key_on_demand(KeyId=by.create_key()["KeyMetadata"]["KeyId"])
+                by.create_key(KeySpec="ECC_NIST_P256", KeyUsage="SIGN_VERIFY")
+
+    for more in range(1, 5):
+        with ThreadPoolExecutor(6) as pool, gateway() as process:
+            enough = len(made) + 2 * more
+            workers = pool.map(work, [client(process.url)] * 6)
+            until(lambda: len(made) >= enough)
+        list(workers)
+
+    def is_whole():
+        expected = []
+        for key in kms.list_keys(Limit=1000)["Keys"]:
+            is_pair = described(key["KeyId"])["KeySpec"] != "SYMMETRIC_DEFAULT"
+            expected += [f"kms:{key['KeyId']}"] * (1 + is_pair + len(kms.list_key_rotations(KeyId=key["KeyId"])["Rotations"]))
+        return expected == [label for label in hsm_labels() if re.fullmatch("kms:[-0-9a-f]+", label)]
+
+    # The last gateway's changes may still be on their way.
+    until(is_whole)
+    assert all(decrypted(encrypted(key)) == b"secret" for key in made)
+
+
+def test_events_and_the_audit_log_have_each_use_and_nothing_keeps_a_plaintext():
+    canary, key, metrics = os.urandom(300), new_key(), free_address()
+    with gateway("--events", "events", "--metrics", metrics) as process:
+        def memory():
+            with open(f"/proc/{process.pid}/mem", "rb", 0) as mem:
+                for start, end in re.findall(r"^(\w+)-(\w+) rw", Path(f"/proc/{process.pid}/maps").read_text(), re.M):
+                    with contextlib.suppress(OSError):
+                        mem.seek(int(start, 16))
+                        yield mem.read(int(end, 16) - int(start, 16))
+
+        # An open connection's buffer holds its last request.
+        by = client(process.url)
+        by.meta.events.register("before-send", lambda request, **_: request.headers.update(Connection="close"))
+        blob = encrypted(key, canary, by=by, EncryptionContext={"patient": "7"})
+        assert decrypted(blob, by=by, EncryptionContext={"patient": "7"}) == canary
+        refused("InvalidCiphertext", decrypted, blob=blob, by=by)
+        traces = [canary[99:132], b64(canary[99:132]).encode()]
+        assert any(key[-36:].encode() in part for part in memory())
+        until(lambda: not any(trace in part for part in memory() for trace in traces))
+        is_locked = not re.search(r"VmLck:\s+0 kB", Path(f"/proc/{process.pid}/status").read_text())
+        assert is_locked != ("memory is not locked" in process.log.read_text())
+        assert re.search(r"core file size +0 +0", Path(f"/proc/{process.pid}/limits").read_text())
+        assert '_count{front="kms",operation="Decrypt",result="ok"} 1' in send(f"http://{metrics}/metrics", method="GET")[1]
+
+    first, _, last = events("events")
+    assert (first["eventName"], first["userIdentity"]["arn"], first["resources"][0]["ARN"]) == ("Encrypt", IAM + "user/admin", key)
+    assert first["requestParameters"] == {"keyId": key, "encryptionContext": {"patient": "7"}}
+    assert last["errorCode"] == "InvalidCiphertextException"
+    assert not any(trace in file.read_bytes() for file in [process.log, *Path("events").iterdir()] for trace in traces)
+    assert not any(key[-36:].encode() in file.read_bytes() for file in (REGION_DIR / "control").glob("*.db"))
+    handle = cli("key", "list", "--filter", f"attr.label=kms:{key[-36:]}")["matched_keys"][0]["key-reference"]
+    uses = lambda hsm: run("strongroom", "audit", "query", "--hsm", hsm["hsm-id"], "--key", handle, "--command", "decrypt")
+    until(lambda: sum(len(uses(hsm).splitlines()) for hsm in hsms()) == 2)
+
+
+def test_awss_cli_and_encryption_sdk_work_over_tls_while_the_leader_is_killed(monkeypatch):
+    monkeypatch.setenv("AWS_ENDPOINT_URL_KMS", "https://" + os.environ["STRONGROOM_KMS_TLS"])
+    monkeypatch.setenv("AWS_CA_BUNDLE", os.environ["STRONGROOM_KMS_CA_FILE"])
+    monkeypatch.setenv("AWS_MAX_ATTEMPTS", "1")
+    keys, sdk = [new_key(), new_key()], aws_encryption_sdk.EncryptionSDKClient()
+    both, second = (aws_encryption_sdk.StrictAwsKmsMasterKeyProvider(key_ids=ids) for ids in [keys, keys[1:]])
+    stop, rounds = threading.Event(), []
+
+    def work():
+        while not stop.wait(0.01):
+            message, _ = sdk.encrypt(source=b"a record", key_provider=both, encryption_context={"patient": "7"})
+            rounds.append(sdk.decrypt(source=message, key_provider=second)[0])
+
+    with ThreadPoolExecutor(1) as pool:
+        worker = pool.submit(work)
+        try:
+            until(lambda: rounds or worker.done())
+            kill_leader()
+            key = json.loads(run("aws", "kms", "create-key"))["KeyMetadata"]["KeyId"]
+            made = json.loads(run("aws", "kms", "generate-data-key", "--key-id", key, "--key-spec", "AES_256"))
+        finally:
+            stop.set()
+        worker.result()
+    assert set(rounds) == {b"a record"} and b64(decrypted(base64.b64decode(made["CiphertextBlob"]))) == made["Plaintext"]

@@ -1,0 +1,104 @@
+"""Other accounts, restores, and the days that pass while no gateway runs."""
+
+import sys
+from datetime import UTC, datetime, timedelta
+
+from support import *
+
+sys.path.append(str(HERE.parent / "control"))
+import forms  # noqa: E402
+
+DAY = 86400
+
+
+def test_a_gateway_that_cannot_start_names_the_cure():
+    assert "kms init" in run("strongroom", "kms", env={"STRONGROOM_KMS_PIN": os.environ["CLOUDHSM_PIN"]}, ok=False)
+    assert "--allow-plain-http" in run("strongroom", "kms", "--listen", "192.0.2.1:1", ok=False)
+    assert "alias/kubernetes" in run("strongroom", "kms", "--kubernetes", f"unix://{os.getcwd()}/s", ok=False)
+    assert "never change" in run("strongroom", "kms", "init", "--region", "eu-west-1", ok=False)
+    assert "does not fit" in run("strongroom", "kms", "--listen-tls", free_address(), "--certificate", REGION_DIR / "kms/tls.crt",
+                                 "--private-key", REGION_DIR / "customerCA.key", ok=False)
+
+
+def test_the_pin_and_the_certificate_are_read_as_people_save_them():
+    texts = {name: (REGION_DIR / "kms" / name).read_text() for name in ["tls.crt", "tls.key"]}
+    saved = {name: forms.text(text) for name, text in {**texts, "strongroom-kms-pin": os.environ["STRONGROOM_KMS_PIN"] + "\n"}.items()}
+    for form in saved["strongroom-kms-pin"]:
+        for name in saved:
+            Path(name).write_bytes(saved[name][form])
+        address = free_address()
+        with gateway("--listen-tls", address, "--certificate", "tls.crt", "--private-key", "tls.key",
+                     env={"CREDENTIALS_DIRECTORY": ".", "STRONGROOM_KMS_PIN": ""}):
+            assert encrypted(EXAMPLE, by=client(f"https://{address}", verify=os.environ["STRONGROOM_KMS_CA_FILE"]))
+
+
+def test_each_crypto_user_is_an_account_and_a_changed_password_locks_nobody_out():
+    admin = {"CLOUDHSM_ROLE": "admin", "CLOUDHSM_PIN": "admin:" + json.loads((REGION_DIR / "dev-credentials").read_text())["admin"]["password"]}
+    user = ["--username", "kmsuser", "--role", "crypto-user", "--password"]
+    run("cloudhsm-cli", "user", "create", *user, "first-password", env=admin)
+    env = {"STRONGROOM_KMS_PIN": "kmsuser:first-password"}
+    owner("init", env=env)
+    with gateway(env=env) as process:
+        other = client(process.url, access_key("admin", "full", env=env))
+        refused("UnrecognizedClient", client(process.url).list_keys)
+        assert other.list_keys()["Keys"] == []
+        refused("InvalidCiphertext", decrypted, blob=encrypted(EXAMPLE), by=other)
+        run("cloudhsm-cli", "user", "change-password", *user, "second-password", env=admin)
+        until(lambda: "no longer takes this PIN" in process.log.read_text())
+        assert "restart it" in refused("DependencyTimeout", other.list_keys)
+        until(lambda: send(process.url + "/ping", method="GET")[0] == 503)
+    assert subprocess.run(["strongroom", "kms"], env={**os.environ, **env}).returncode == 77
+    assert owner("access-key", "list", env={"STRONGROOM_KMS_PIN": "kmsuser:second-password"})
+
+
+def test_a_backup_restored_on_another_cluster_opens_yesterdays_ciphertexts():
+    tags = [{"TagKey": f"{number:0128}", "TagValue": "v" * 256} for number in range(50)]
+    key = new_key(Tags=tags, Description="d" * 8192, Policy=kms.get_key_policy(KeyId=new_key())["Policy"].ljust(32768))
+    alias, old = new_alias(key), encrypted(key)
+    kms.rotate_key_on_demand(KeyId=key)
+    new = encrypted(key)
+    run("strongroom", "backup", "create")
+    api = boto3.client("cloudhsmv2")
+    backup = max(api.describe_backups()["Backups"], key=lambda it: it["CreateTimestamp"])["BackupId"]
+    subnet = json.loads((REGION_DIR / "control/region.json").read_text())["accounts"][0]["vpcs"][0]["subnets"][1]
+    clone = api.create_cluster(HsmType="hsm2m.medium", SubnetIds=[subnet["id"]], SourceBackupId=backup)["Cluster"]["ClusterId"]
+    cluster = lambda: api.describe_clusters(Filters={"clusterIds": [clone]})["Clusters"][0]
+    until(lambda: cluster()["State"] == "ACTIVE")
+    api.create_hsm(ClusterId=clone, AvailabilityZone=subnet["zone"])
+    hsm, = until(lambda: [it for it in cluster()["Hsms"] if it["State"] == "ACTIVE"])
+    env = {"STRONGROOM_CONFIG": os.path.abspath("clone.json")}
+    run("configure-cli", "-a", hsm["EniIp"], "--hsm-ca-cert", os.environ["HSM_CA_FILE"], env=env)
+    kms.disable_key(KeyId=key)
+    with gateway(env=env) as process:
+        assert [decrypted(blob, by=client(process.url), KeyId=alias) for blob in [old, new]] == [b"secret"] * 2
+
+
+def test_the_leader_rotates_expires_and_deletes_while_no_gateway_runs(monkeypatch):
+    rotating, paused, ending, expiring = new_key(), new_key(), new_key(), new_key(Origin="EXTERNAL")
+    for key in [rotating, paused]:
+        kms.enable_key_rotation(KeyId=key, RotationPeriodInDays=90)
+    kms.disable_key(KeyId=paused)
+    material = wrapped(expiring, os.urandom(32))
+    kms.import_key_material(**material, ValidTo=time.time() + DAY)
+    old, alias = encrypted(rotating), new_alias(ending)
+    kms.schedule_key_deletion(KeyId=ending)
+    kms.delete_alias(AliasName=EXAMPLE)
+    run("strongroom", "down")
+
+    run("cc", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", "clock.so", HERE.parent / "control/clock.c", "-ldl")
+    monkeypatch.setenv("LD_PRELOAD", os.path.abspath("clock.so"))
+    monkeypatch.setenv("CLOCK_SECONDS", str(91 * DAY))
+    monkeypatch.setattr("botocore.auth.get_current_datetime", lambda: datetime.now(UTC) + timedelta(days=91))
+    try:
+        run("strongroom", "up", "--no-kms")
+        count = lambda labels: [sum(key[-36:] in label for label in labels) for key in [rotating, paused, ending, expiring]]
+        until(lambda: count(hsm_labels()) == [2, 1, 0, 0])
+        run("strongroom", "up")
+        assert [it["RotationType"] for it in kms.list_key_rotations(KeyId=rotating)["Rotations"]] == ["AUTOMATIC"]
+        assert decrypted(old) == decrypted(encrypted(rotating)) == b"secret"
+        assert described(expiring)["KeyState"] == "PendingImport"
+        refused("ExpiredImportToken", kms.import_key_material, **material, ExpirationModel="KEY_MATERIAL_DOES_NOT_EXPIRE")
+        refused("NotFound", described, key=ending)
+        assert not {alias, EXAMPLE} & {it["AliasName"] for it in kms.list_aliases()["Aliases"]}
+    finally:
+        run("strongroom", "down")

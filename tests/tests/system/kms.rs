@@ -1,0 +1,124 @@
+//! The KMS gateway, driven by AWS's clients, gRPC's and the manual's. The tests are in `tests/clients/kms`.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use strongroom_tests::{
+    ByHand, LocalToken, Program, Region, Scratch, USER_PIN, conda, free_port, jars, moto_server,
+    program, release,
+};
+
+use crate::control::{python_and, without_aws};
+use crate::manual::{pages, providers};
+
+/// The pages whose commands run here.
+pub(crate) const PAGES: [&str; 5] = ["kms", "envelope", "xks", "kms-clients", "kubernetes"];
+
+#[test]
+fn boto3_finds_every_operation_and_algorithm_as_at_aws() {
+    pytest(&Region::with_kms("kms", 1), &["cryptography", "management"]);
+}
+
+#[test]
+fn gateways_work_side_by_side_while_they_and_an_hsm_are_killed() {
+    pytest(&Region::with_kms("gateways", 3), &["gateways"]);
+}
+
+#[test]
+fn kubernetes_and_awss_kms_are_served_while_hsms_are_killed() {
+    pytest(&Region::with_kms("xks", 3), &["kubernetes", "xks"]);
+}
+
+#[test]
+fn accounts_outlast_restores_and_months_without_a_gateway() {
+    pytest(&Region::with_kms("accounts", 1), &["operating"]);
+}
+
+#[test]
+fn a_gateway_on_a_local_token_has_every_algorithm() {
+    let token = LocalToken::initialised("kms-token");
+    let kms = || token.program("strongroom").env("STRONGROOM_KMS_PIN", USER_PIN).arg("kms");
+    kms().arg("init").ok();
+    let key = kms().args(["access-key", "create", "--user", "admin", "--rights", "full"]).ok();
+    let key: serde_json::Value = serde_json::from_slice(&key).expect("JSON");
+    let address = format!("127.0.0.1:{}", free_port());
+    let _gateway =
+        ByHand(kms().args(["--listen", &address]).into_command().spawn().expect("a gateway"));
+    let endpoint = format!("http://{address}");
+    program("curl")
+        .args(["-sf", "--retry", "6", "--retry-connrefused", &format!("{endpoint}/ping")])
+        .ok();
+    let python = token
+        .program(python().to_str().expect("a path"))
+        .env("AWS_ENDPOINT_URL_KMS", endpoint)
+        .env("AWS_DEFAULT_REGION", "sr-central-1")
+        .env("AWS_ACCESS_KEY_ID", key["AccessKeyId"].as_str().expect("an id"))
+        .env("AWS_SECRET_ACCESS_KEY", key["SecretAccessKey"].as_str().expect("a secret"));
+    run_pytest(python, &["cryptography"]);
+}
+
+#[test]
+fn the_commands_of_the_pages_on_kms_work() {
+    // The pages' Python needs the Encryption SDK.
+    python();
+    pages(&Scratch::new("pages")).args(&PAGES[..3]).env("PATH", path_with(&[moto_server()])).ok();
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn sops_cosign_terraform_java_and_kubernetes_work_as_the_manual_says() {
+    let packages = [
+        "go-sops=3.13.1",
+        "cosign=3.0.4",
+        "kubernetes-server=1.34.3",
+        "kubernetes-client",
+        "etcd",
+        "terraform",
+    ];
+    let Some(programs) = conda("kms-clients", &packages) else {
+        return eprintln!("not run: micromamba is not installed");
+    };
+    pages(&Scratch::new("pages"))
+        .args(&PAGES[3..])
+        .env("PATH", path_with(&[moto_server(), programs.join("bin/sops")]))
+        .env("PROVIDERS", providers())
+        .env("JARS", jars("s3-encryption-client-4.0.0", &clients().join("pom.xml")))
+        .ok();
+}
+
+fn pytest(region: &Region, names: &[&str]) {
+    run_pytest(region.program(python().to_str().expect("a path")), names);
+}
+
+fn run_pytest(python_program: Program, names: &[&str]) {
+    let scratch = Scratch::new("pytest");
+    without_aws(python_program)
+        .without("STRONGROOM_NO_KMS")
+        .env("PATH", path_with(&[release().join("strongroom"), python()]))
+        .env("PYTHONDONTWRITEBYTECODE", "1")
+        .dir(scratch.path())
+        .args(["-m", "pytest", "-xq", "--tb=short", "-p", "no:cacheprovider"])
+        .args(names.iter().map(|name| clients().join(format!("test_{name}.py"))))
+        .ok();
+}
+
+fn python() -> PathBuf {
+    python_and(&[
+        "pytest==9.2.0",
+        "cryptography==50.0.2",
+        "aws-encryption-sdk==4.0.7",
+        "grpcio==1.86.1",
+        "protobuf==7.37.1",
+    ])
+}
+
+/// `PATH` with the folders of these programs first.
+fn path_with(programs: &[PathBuf]) -> OsString {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let folders = programs.iter().filter_map(|program| program.parent()).map(Path::to_owned);
+    std::env::join_paths(folders.chain(std::env::split_paths(&path))).expect("folders")
+}
+
+fn clients() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/kms")
+}
