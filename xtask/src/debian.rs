@@ -47,6 +47,7 @@ const PACKAGES: &[(&str, &str)] = &[
     ("python3-cryptography", "an audit log verified apart from Strongroom"),
     ("python3-venv", "suites that others wrote in Python"),
     ("golang-go", "suites that others wrote in Go"),
+    ("chromium-headless-shell", "the console in a browser"),
     ("nodejs", "a program on graphene-pk11"),
     ("npm", "graphene-pk11 and pkcs11js"),
 ];

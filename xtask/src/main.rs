@@ -37,6 +37,7 @@ cargo xtask COMMAND
   verify             format, lints, dependencies, docs, tidiness; writes nothing
   fix                what of that can be mended by a machine
   bench [NAME]       ratios against the raw library and peers of the same run; writes JSON
+  bench console      the console's answer times with 28 HSMs and 1,000 backups
   fuzz [--seconds N] [--blind] [TARGET…]
                      fuzz every decoder for N seconds (default 60), guided by coverage where a C++
                      compiler is there

@@ -82,6 +82,12 @@ pub(crate) fn test(arguments: &[String]) -> Result {
 
 /// The benchmarks, in one process that starts what it compares.
 pub(crate) fn bench(names: &[String]) -> Result {
+    if names == ["console"] {
+        run(&mut cargo(&["build", "--release"]))?;
+        return run(Command::new("python3")
+            .arg(root().join("bench/console.py"))
+            .arg(release().join("strongroom")));
+    }
     debian::ensure(false)?;
     build::all()?;
     run(&mut cargo(&["build", "--release", "--workspace", "--bin", "strongroom-bench"]))?;

@@ -6,12 +6,14 @@ use crate::run::{Result, answers, cargo, root, run};
 use crate::tidy;
 
 const RUFF_VERSION: &str = "0.17.8";
+const OXLINT_VERSION: &str = "1.99.0";
 const CLIPPY: &[&str] = &["clippy", "--release", "--workspace", "--all-targets"];
 
 /// Format, lints, dependencies, docs, tidiness.
 pub(crate) fn verify() -> Result {
     tidy::check()?;
     run(&mut ruff()?)?;
+    run(&mut oxlint()?)?;
     run(&mut cargo(&["fmt", "--all", "--check"]))?;
     run(cargo(CLIPPY).args(["--", "-D", "warnings"]))?;
     run(cargo(&["doc", "--release", "--workspace", "--no-deps"])
@@ -37,6 +39,22 @@ fn ruff() -> Result<Command> {
     let mut ruff = Command::new(folder.join("bin/ruff"));
     ruff.args(["check", "--no-cache"]).current_dir(root());
     Ok(ruff)
+}
+
+/// `oxlint` on the console's JavaScript. The first call installs it from npm into `target`.
+fn oxlint() -> Result<Command> {
+    let folder = root().join(format!("target/suites/oxlint-{OXLINT_VERSION}"));
+    let program = folder.join("node_modules/.bin/oxlint");
+    if !program.exists() {
+        let install = ["install", "--silent", "--no-audit", "--ignore-scripts", "--prefix"];
+        run(Command::new("npm")
+            .args(install)
+            .arg(&folder)
+            .arg(format!("oxlint@{OXLINT_VERSION}")))?;
+    }
+    let mut oxlint = Command::new(program);
+    oxlint.args(["--deny-warnings", "assets"]).current_dir(root().join("crates/console"));
+    Ok(oxlint)
 }
 
 /// Licences, bans and sources of every dependency. Advisories need a database from the network, so they are checked if

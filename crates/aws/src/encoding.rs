@@ -13,6 +13,28 @@ pub fn percent(text: &str, also: &[u8]) -> String {
     encoded
 }
 
+/// Decodes a name or value of a form.
+///
+/// # Errors
+/// An escape is malformed, or the result is not UTF-8.
+pub fn form_value(text: &str) -> Result<String, String> {
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut rest = text.bytes();
+    while let Some(byte) = rest.next() {
+        bytes.push(match byte {
+            b'+' => b' ',
+            b'%' => {
+                let digit = |byte: Option<u8>| char::from(byte?).to_digit(16);
+                let (high, low) = (digit(rest.next()), digit(rest.next()));
+                let byte = high.zip(low).map(|(high, low)| (high << 4 | low) as u8);
+                byte.ok_or("an escape is not two digits")?
+            }
+            byte => byte,
+        });
+    }
+    String::from_utf8(bytes).map_err(|_| "a value is not UTF-8".to_owned())
+}
+
 /// A UUID of version 4.
 pub fn uuid(mut random: [u8; 16]) -> String {
     random[6] = random[6] & 0x0f | 0x40;

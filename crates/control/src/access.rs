@@ -29,6 +29,13 @@ impl Access {
         })
     }
 
+    /// The access keys with this user's name or this id, as id and secret.
+    pub fn keys_named(&self, name: &str) -> impl Iterator<Item = (&str, &str)> {
+        let keys = self.0.accounts.iter().flat_map(|account| &account.access_keys);
+        keys.filter(move |key| key.user == name || key.id == name)
+            .map(|key| (key.id.as_str(), key.secret.text()))
+    }
+
     /// The folder for backups, if the file names one.
     #[must_use]
     pub fn backups_folder(&self) -> Option<PathBuf> {

@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 
 use strongroom_aws::document::{DEPTH_MAX, Document};
+use strongroom_aws::encoding::form_value;
 use strongroom_aws::sigv4::seconds;
 
 use crate::front::Service;
@@ -33,7 +34,7 @@ pub(crate) fn decode(body: &[u8]) -> Result<Document, String> {
     let mut document = Document::Map(Vec::new());
     for pair in text.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').ok_or("a part is not name=value")?;
-        let (name, value) = (unescaped(name)?, unescaped(value)?);
+        let (name, value) = (form_value(name)?, form_value(value)?);
         if name != "Action" && name != "Version" {
             put(&mut document, &name, value, 0)?;
         }
@@ -103,24 +104,6 @@ fn time(text: &str) -> Option<u64> {
     let seconds = seconds(&format!("{basic}Z"))?;
     let ms = format!("{fraction:0<3}").get(..3)?.parse::<u64>().ok()?;
     Some(seconds * 1000 + ms)
-}
-
-fn unescaped(text: &str) -> Result<String, String> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'+' => b' ',
-            b'%' => {
-                let digit = |byte: Option<u8>| char::from(byte?).to_digit(16);
-                let (high, low) = (digit(rest.next()), digit(rest.next()));
-                let byte = high.zip(low).map(|(high, low)| (high << 4 | low) as u8);
-                byte.ok_or("an escape is not two digits")?
-            }
-            byte => byte,
-        });
-    }
-    String::from_utf8(bytes).map_err(|_| "a value is not UTF-8".to_owned())
 }
 
 /// An operation's output.

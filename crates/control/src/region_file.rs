@@ -70,6 +70,8 @@ pub(crate) struct RegionFile {
     /// A collector for the HSMs' metrics.
     #[serde(default)]
     pub(crate) otlp: Option<OtlpSettings>,
+    #[serde(default)]
+    pub(crate) console: strongroom_console::Settings,
 }
 
 /// The join policy of a new cluster.
@@ -316,6 +318,7 @@ impl RegionFile {
             ids::is_region(&self.region),
             format!("`{}` is not a region name such as sr-central-1", self.region),
         )?;
+        self.console.check().map_err(|problem| format!("console: {problem}"))?;
         let mut seen = BTreeSet::new();
         let mut once = |id: &str| match seen.insert(id.to_owned()) {
             true => Ok(()),

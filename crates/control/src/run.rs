@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use strongroom_console::{Console, Inspector, Port};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
@@ -56,6 +57,7 @@ pub struct Control {
     runtime: Runtime,
     listener: tokio::net::TcpListener,
     front: Arc<Front>,
+    console: Option<(Port, Console)>,
     work: Arc<Work>,
     gatherer: Arc<Gatherer>,
     /// The folder's lock.
@@ -68,9 +70,9 @@ impl Control {
     ///
     /// # Errors
     /// If a file does not read, or the port is taken.
-    pub fn start(
+    pub fn start<P: Provisioner + Inspector + 'static>(
         config: &Config,
-        provisioner: impl FnOnce(HsmSettings) -> Arc<dyn Provisioner>,
+        provisioner: impl FnOnce(HsmSettings) -> Arc<P>,
     ) -> Result<Self, Error> {
         let lock = lock(&config.folder.join(LOCK))?;
         let file = Arc::new(RegionFile::read(&config.region_file)?);
@@ -108,7 +110,13 @@ impl Control {
         let state = Arc::new(State::open(&database, file.database.as_ref(), &file.region)?);
         let identity = Arc::new(Identity::open(&config.folder.join(IDENTITY))?);
         let wake = Wake::default();
-        let api = Api { state, file: Arc::clone(&file), identity, provisioner, shelf, wake };
+        // The API must start even if another program has the console's port.
+        let port = runtime.block_on(Port::open(&file.console, config.listen));
+        let port = port.inspect_err(|why| tracing::error!("the console does not start: {why}"));
+        let console = port.as_ref().map(Port::sessions).map_err(Clone::clone);
+        let inspector = Arc::clone(&provisioner);
+        let api =
+            Api { state, file: Arc::clone(&file), identity, provisioner, shelf, wake, console };
         let work = Arc::new(Work::new(&api, now_ms));
         if let Err(e) = work.mark_parked() {
             tracing::warn!("`status` may report a deleted HSM as failed: {}", e.words());
@@ -143,15 +151,28 @@ impl Control {
         let state = Arc::clone(&api.state);
         let records = Records { state, file, history, delivery };
         let front = Arc::new(Front::new(api, records, trail, scrapes, now_ms));
-        Ok(Self { runtime, listener, front, work, gatherer: Arc::new(gatherer), lock })
+        let console = port.ok().map(|port| {
+            let console = Console::new(Arc::clone(&front) as _, inspector, port.sessions());
+            (port, console)
+        });
+        Ok(Self { runtime, listener, front, console, work, gatherer: Arc::new(gatherer), lock })
+    }
+
+    /// The console's address, unless it has failed to start.
+    pub fn console_url(&self) -> Option<String> {
+        self.console.as_ref().map(|(port, _)| port.url())
     }
 
     /// Serves until `wait_for_stop` returns. Tasks that are under way are done by the next process.
     pub fn serve(self, wait_for_stop: impl FnOnce()) {
-        let Self { runtime, listener, front, work, gatherer, lock: _lock } = self;
+        let Self { runtime, listener, front, console, work, gatherer, lock: _lock } = self;
         let (stop, stopped) = watch::channel(false);
         Arc::clone(&work).start();
         let gathering = Arc::clone(&gatherer).start();
+        if let Some((port, console)) = console {
+            // Live pages never finish, so nothing waits for this task. It ends with the runtime.
+            runtime.spawn(port.serve(console, stopped.clone()));
+        }
         let serving = runtime.spawn(serve(listener, front, stopped));
         wait_for_stop();
         work.stop();

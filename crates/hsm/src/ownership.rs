@@ -48,6 +48,9 @@ impl Ownership {
             (state.generation(), state.cluster_id().to_owned())
         };
         let key = cluster_key(&self.secrets, generation)?;
+        // The owner compares this with the request that the control plane hands them.
+        let fingerprint = strongroom_audit::key_sha256(&key.public_key());
+        tracing::info!("cluster key fingerprint {}", strongroom_files::hex(&fingerprint));
         Ok(ClusterRequest { pem: cluster_request(&key, &cluster_id)?, generation })
     }
 

@@ -27,6 +27,8 @@ pub(crate) struct Api {
     pub(crate) listen: SocketAddr,
     /// Absolute. The note has it relative to the region's folder if it is inside, so that the folder can move.
     pub(crate) region_file: PathBuf,
+    /// The console's URL, if it has started.
+    pub(crate) console: Option<String>,
 }
 
 impl Api {
@@ -36,7 +38,8 @@ impl Api {
         let noted = read_json(&note(&region))?
             .map(|api: Self| Self { region_file: region.dir().join(api.region_file), ..api });
         let of_up = region.find()?.and_then(|description| description.control);
-        let of_up = of_up.map(|listen| Self { listen, region_file: control::file(&region) });
+        let of_up =
+            of_up.map(|listen| Self { listen, region_file: control::file(&region), console: None });
         Ok(noted.or(of_up.filter(|api| api.region_file.exists())))
     }
 

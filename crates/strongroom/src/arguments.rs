@@ -40,6 +40,8 @@ pub(crate) enum Command {
         #[arg(long)]
         ready: bool,
     },
+    /// Print a link that signs you in to the web console
+    Console(crate::console::ConsoleOptions),
     /// Restart the HSMs one by one with the installed program. Applications keep running
     Upgrade {
         #[command(flatten)]

@@ -24,6 +24,7 @@ use zeroize::Zeroizing;
 use crate::api::Api;
 use crate::arguments::ControlOptions;
 use crate::clusters;
+use crate::console;
 use crate::error::Error;
 use crate::fleet;
 use crate::machine::Machine;
@@ -58,6 +59,9 @@ pub(crate) fn run(options: &ControlOptions) -> Result<(), Error> {
         None => {}
     }
     let (control, told) = started?;
+    if let Some(url) = control.console_url().filter(|_| !options.detached) {
+        say(format_args!("The console is on {url}; `strongroom console` signs you in"));
+    }
     control.serve(move || wait(told));
     tracing::info!("stopped");
     Ok(())
@@ -75,11 +79,11 @@ fn start(options: &ControlOptions) -> Result<(Control, UnixStream), Error> {
         listen: options.listen,
     };
     fleet::check_seal(options.seal)?;
-    let machine = |settings| Arc::new(Machine::new(&region, settings, options.seal)) as _;
+    let machine = |settings| Arc::new(Machine::new(&region, settings, options.seal));
     let control = Control::start(&config, machine)?;
     let region_file =
         std::path::absolute(&config.region_file).map_err(Error::file(&config.region_file))?;
-    Api { listen: config.listen, region_file }.note(&region)?;
+    Api { listen: config.listen, region_file, console: control.console_url() }.note(&region)?;
     strongroom_hsm::hold_process_lock(&region.control().join("process"))?;
     write_atomically(&pid_file(&region), std::process::id().to_string().as_bytes())?;
     Ok((control, told))
@@ -129,7 +133,7 @@ pub(crate) fn start_beside(
     let Some(listen) = description.control else { return };
     if process(region).is_some() {
         steps.done(format_args!("the region's API runs already on http://{listen}"));
-        return;
+        return console::announce(region, steps);
     }
     let (owned, description) = (region.clone(), description.clone());
     let start = move || {
@@ -150,7 +154,10 @@ pub(crate) fn start_beside(
         Ok::<_, Error>(start_detached(arguments, None, log)?)
     };
     match start() {
-        Ok(_) => steps.done(format_args!("the region's API listens on http://{listen}")),
+        Ok(_) => {
+            steps.done(format_args!("the region's API listens on http://{listen}"));
+            console::announce(region, steps);
+        }
         Err(e) => {
             steps.done(format_args!("! the region's API does not start: {e}"));
             // A service outlasts a database that is late at boot. The HSMs run, so systemd restarts nothing.

@@ -16,6 +16,7 @@ mod audit;
 mod backup;
 mod client_config;
 mod clusters;
+mod console;
 mod control;
 mod doctor;
 mod down;
@@ -111,6 +112,7 @@ fn main() -> ExitCode {
         Command::Recover(options) => recover::run(&options),
         Command::Salvage(options) => salvage::run(&options),
         Command::Renew(options) => renew::run(&options),
+        Command::Console(options) => console::run(&options),
         Command::Doctor(options) => doctor::run(&options),
         Command::Env { region, json } => env::run(&region.region(), json),
         Command::Audit(command) => audit::run(&command),

@@ -14,6 +14,8 @@
 //! DIR/control/              the control plane's: its region file, state, log, hosts, and clusters it has made
 //! DIR/kms/                  the KMS gateway's password, certificate, log and events
 //! DIR/recovery.statement    what the recovery keys sign, where a majority is lost
+//! DIR/last-drill.json       the outcome of the last `backup drill`, for the console
+//! DIR/shared-audit/         exported audit logs that the console's viewers may download
 //! DIR/lib/                  the client libraries, where there are none beside the program
 //! DIR/upgrade.lock          locked while HSMs are restarted one after the other
 //! ```
@@ -234,6 +236,14 @@ impl Region {
 
     pub(crate) fn first_signature(&self) -> PathBuf {
         self.dir.join("first-signature")
+    }
+
+    pub(crate) fn last_drill(&self) -> PathBuf {
+        self.dir.join("last-drill.json")
+    }
+
+    pub(crate) fn shared_audit(&self) -> PathBuf {
+        self.dir.join("shared-audit")
     }
 
     pub(crate) fn recovery_statement(&self) -> PathBuf {

@@ -266,6 +266,7 @@ fn say_what_next(region: &Region, seal: SealArgument, steps: &Steps) {
          Next:\n  \
          eval \"$({program} env{option})\"\n  \
          pkcs11-tool --module $STRONGROOM_PKCS11 --login --pin $CLOUDHSM_PIN --list-objects\n  \
+         {program} console{option}\n  \
          {program} status{option}\n  \
          {program} down{option}"
     ));

@@ -23,6 +23,7 @@ mod cluster_suites;
 mod cluster_tamper;
 mod cluster_witness;
 mod code_signing;
+mod console;
 mod control;
 mod crash;
 mod dns;

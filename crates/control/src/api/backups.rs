@@ -133,7 +133,7 @@ pub(super) fn describe(
         let time = if ascending { backup.created_ms } else { u64::MAX - backup.created_ms };
         format!("{time:020}{}", backup.id)
     };
-    backups.sort_by_key(name);
+    backups.sort_by_cached_key(name);
     let (backups, out) = page.cut(backups, name, Members::default());
     let backups = backups.iter().map(|backup| shape(api, state, backup));
     Ok(out.with("Backups", Document::List(backups.collect::<Result<_>>()?)).done())

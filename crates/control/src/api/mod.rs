@@ -1,10 +1,11 @@
-//! The 18 operations of `cloudhsmv2`, and one that AWS lacks, with their permissions.
+//! The 18 operations of `cloudhsmv2`, and two that AWS lacks, with their permissions.
 //!
 //! In: a caller whose signature has been checked, an operation's name and its input. Everything in the input is checked
 //! before anything happens. Out: the operation's output, or AWS's error. Slow work goes into the journal.
 
 pub(crate) mod backups;
 mod clusters;
+mod console;
 mod hsms;
 mod page;
 pub(crate) mod records;
@@ -18,6 +19,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use strongroom_aws::document::Document;
 use strongroom_aws::error::shown;
 use strongroom_aws::input::Input;
+use strongroom_console::Sessions;
 
 use crate::api_error::{ApiError, Code};
 use crate::backups::Shelf;
@@ -40,6 +42,8 @@ pub(crate) struct Api {
     /// `None` if the region makes no backups.
     pub(crate) shelf: Option<Arc<Shelf>>,
     pub(crate) wake: Wake,
+    /// The console's sessions, or why it does not run.
+    pub(crate) console: std::result::Result<Arc<Sessions>, String>,
 }
 
 /// An authenticated caller.
@@ -86,9 +90,10 @@ enum Operation {
     Changes(Changing),
 }
 
-/// The operations of the model, and CreateBackup.
-const OPERATIONS: [(&str, Operation); 19] = [
+/// The operations of the model, CreateBackup and CreateConsoleLink.
+const OPERATIONS: [(&str, Operation); 20] = [
     ("CreateBackup", Operation::Changes(backups::create)),
+    ("CreateConsoleLink", Operation::Reads(console::create_link)),
     ("CopyBackupToRegion", Operation::Changes(backups::copy)),
     ("CreateCluster", Operation::Changes(clusters::create)),
     ("CreateHsm", Operation::Changes(hsms::create)),

@@ -54,7 +54,8 @@ impl World {
             Arc::new(shelf.reaching(settings, &|_| None).unwrap())
         });
         let wake = Wake::default();
-        let api = Api { state, file, identity, provisioner, shelf, wake };
+        let api =
+            Api { state, file, identity, provisioner, shelf, wake, console: Err(String::new()) };
         let work = Arc::new(Work::new(&api, clock));
         Self { api, work, fake, _folder: folder }
     }

@@ -1,6 +1,7 @@
 //! The front: HTTP, signatures, protocols and rates. The layers behind it see only authenticated callers, and documents
 //! of bounded size and depth.
 
+mod console;
 pub(crate) mod operation;
 mod scrapes;
 mod server;
@@ -198,17 +199,21 @@ impl Front {
                     .or_else(|| arrived.text("aws-sdk-invocation-id")),
                 now_ms,
             };
-            match service {
-                Service::CloudHsm => self.api.call(&call),
-                Service::CloudTrail | Service::Logs | Service::CloudWatch | Service::Sts => {
-                    self.records.call(service, &call)
-                }
-            }
+            self.dispatch(service, &call)
         };
         match effect {
             Effect::Changes => self.trail.changing(&called, answer),
             Effect::Reads => self.trail.reading(&called, answer),
             Effect::Unrecorded => answer(),
+        }
+    }
+
+    fn dispatch(&self, service: Service, call: &Call<'_>) -> Result<Document, ApiError> {
+        match service {
+            Service::CloudHsm => self.api.call(call),
+            Service::CloudTrail | Service::Logs | Service::CloudWatch | Service::Sts => {
+                self.records.call(service, call)
+            }
         }
     }
 

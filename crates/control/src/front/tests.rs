@@ -44,7 +44,8 @@ fn front(file: &str) -> Arc<Front> {
     latest.note("cluster-abcdefghijk", "hsm-abcdefghijk", Some(Readings::default()), NOW * 1_000);
     let scrapes = Scrapes::open(&folder.path().join("token"), latest).unwrap();
     let wake = Wake::default();
-    let api = Api { state, file, identity, provisioner, shelf: None, wake };
+    let api =
+        Api { state, file, identity, provisioner, shelf: None, wake, console: Err(String::new()) };
     Arc::new(Front::new(api, records, trail, scrapes, || NOW * 1_000))
 }
 

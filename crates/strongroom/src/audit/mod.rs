@@ -18,6 +18,7 @@ use strongroom_wire::message::Role;
 use zeroize::Zeroizing;
 
 pub(crate) use arguments::AuditCommand;
+pub(crate) use verify::verify_export;
 
 use crate::error::Error;
 use crate::region::Region;

@@ -8,6 +8,7 @@ use strongroom_audit::{Finding, Record, Report, Trust, Verifier, compare};
 use super::arguments::{TrustOptions, VerifyOptions};
 use super::source;
 use crate::error::Error;
+use crate::region::Region;
 use crate::steps::say;
 
 /// Checks the files, one by one and against one another, and says what they prove.
@@ -58,9 +59,31 @@ pub(crate) fn run(options: &VerifyOptions) -> Result<(), Error> {
 pub(crate) fn file(
     options: &TrustOptions,
     path: &Path,
+    each: impl FnMut(&Record),
+) -> Result<(Report, Header), Error> {
+    file_under(trust(options)?, path, each)
+}
+
+/// Checks that a file is a log of this cluster, under its customerCA.
+pub(crate) fn verify_export(region: &Region, path: &Path) -> Result<Report, Error> {
+    let ca = region.customer_ca().certificate;
+    let trust = Trust::under(&crate::owner::read_certificate(&ca)?).map_err(Error::file(&ca))?;
+    let (report, _) = file_under(trust, path, |_| {})?;
+    if report.cluster_id != region.description()?.cluster_id {
+        return Err(Error::file(path)(format!("it is a log of {}", report.cluster_id)));
+    }
+    match report.findings.iter().find(|finding| matches!(finding, Finding::TailMissing { .. })) {
+        Some(missing) => Err(Error::file(path)(missing)),
+        None => Ok(report),
+    }
+}
+
+fn file_under(
+    trust: Trust,
+    path: &Path,
     mut each: impl FnMut(&Record),
 ) -> Result<(Report, Header), Error> {
-    let mut trust = Some(trust(options)?);
+    let mut trust = Some(trust);
     let mut verifier: Option<Verifier> = None;
     let mut header = None;
     let fault = |e: strongroom_audit::Fault| Error::file(path)(e);

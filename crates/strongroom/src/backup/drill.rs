@@ -4,7 +4,9 @@ use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use strongroom_console::Drill;
 use strongroom_hsm::{describe_backup, new_hsm_id};
+use strongroom_pki::calendar;
 use strongroom_wire::admin::HsmState;
 use strongroom_wire::backup::BackupContents;
 use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS, PORT_PEERS};
@@ -12,7 +14,7 @@ use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS, PORT_PEERS};
 use super::{age, hsm_error};
 use crate::administration::Administration;
 use crate::error::Error;
-use crate::region::{Description, HsmDescription, Region};
+use crate::region::{Description, HsmDescription, Region, write_json};
 use crate::steps::{Steps, say};
 use crate::{fleet, members, owner, private_folder};
 
@@ -20,11 +22,18 @@ use crate::{fleet, members, owner, private_folder};
 const SERVES: Duration = Duration::from_secs(20);
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Restores a backup into a throw-away cluster and reports the result.
+/// Restores a backup into a throw-away cluster. Prints the outcome, and notes it for the console.
 ///
 /// # Errors
 /// If it does not restore, or is not the same afterwards: then the region could not be restored either.
 pub(super) fn run(region: &Region, file: &Path) -> Result<(), Error> {
+    let outcome = rehearse(region, file);
+    let drill =
+        Drill { time: calendar::now(), failure: outcome.as_ref().err().map(Error::to_string) };
+    outcome.and(write_json(&region.last_drill(), &drill))
+}
+
+fn rehearse(region: &Region, file: &Path) -> Result<(), Error> {
     let mut steps = Steps::begin();
     let description = region.description()?;
     let told = describe_backup(file).map_err(hsm_error)?;

@@ -41,14 +41,7 @@ fn try_one(cluster: &Cluster, server: &Server) -> Vec<Finding> {
         Ok(hello) => hello,
         Err(error) => return refusal(error),
     };
-    let mut findings = vec![
-        Finding::good("certificate chain", format!("{} of {}", hello.hsm_id, hello.cluster_id)),
-        clock(&hello),
-        Finding::good(
-            "version",
-            format!("HSM {}, this program {}", hello.version, env!("CARGO_PKG_VERSION")),
-        ),
-    ];
+    let mut findings = greeting(&hello);
     let ca = owner::parse_certificate(&cluster.hsm_ca_file).ok();
     let shown = identify(cluster, server)
         .ok()
@@ -62,6 +55,22 @@ fn try_one(cluster: &Cluster, server: &Server) -> Vec<Finding> {
         findings.push(Finding::failed("login", what, "run `cloudhsm-cli cluster activate`"));
     }
     findings
+}
+
+/// The checks that one connection allows. Unlike [`try_each`], it leaves no broken handshake in the HSM's log.
+pub(super) fn greet_once(cluster: &Cluster, server: &Server) -> Vec<Finding> {
+    greet(cluster, server, PROGRAM).map_or_else(refusal, |hello| greeting(&hello))
+}
+
+fn greeting(hello: &HelloReply) -> Vec<Finding> {
+    vec![
+        Finding::good("certificate chain", format!("{} of {}", hello.hsm_id, hello.cluster_id)),
+        clock(hello),
+        Finding::good(
+            "version",
+            format!("HSM {}, this program {}", hello.version, env!("CARGO_PKG_VERSION")),
+        ),
+    ]
 }
 
 fn clock(hello: &HelloReply) -> Finding {

@@ -23,6 +23,7 @@ use strongroom_client::config::{Cluster, Config, Environment, Server, Target, ha
 
 use crate::arguments::RegionOptions;
 use crate::error::Error;
+pub(crate) use region::check_hsm;
 use report::{Finding, Report};
 
 const PROGRAM: &str = concat!("strongroom doctor ", env!("CARGO_PKG_VERSION"));

@@ -2,14 +2,16 @@
 
 use std::path::Path;
 
-use strongroom_client::config::{Cluster, Config};
+use strongroom_client::config::{Cluster, Config, Target};
 use strongroom_hsm::SETUP_WARNINGS;
 use strongroom_wire::admin::{HsmState, StatusReply};
 
 use super::report::{Finding, Report};
-use super::{DoctorOptions, IGNORED};
+use super::{DoctorOptions, IGNORED, hsms};
+use crate::administration::Administration;
 use crate::api::Api;
-use crate::region::{Description, Region};
+use crate::error::Error;
+use crate::region::{Description, HsmDescription, Region};
 use crate::{client_config, clusters, members, trouble};
 
 /// Reads the region file as the control plane does.
@@ -58,6 +60,39 @@ pub(super) fn check_hsms(
             ));
         }
     }
+}
+
+/// The checks of one HSM that need neither a login nor a client's configuration, for the console.
+pub(crate) fn check_hsm(region: &Region, hsm: &HsmDescription) -> Vec<strongroom_console::Finding> {
+    let mut report = Report::default();
+    match Administration::connect(region, hsm).and_then(|mut hsm| hsm.status()) {
+        Err(error @ Error::NotRunning(_)) => {
+            let what = format!("{error}; {}", crate::control::how_to_start(region));
+            report.add(Finding::failed("ports", what, "read in its log why it stopped"));
+        }
+        Err(error) => report.add(Finding::failed(
+            "ports",
+            error.to_string(),
+            "read the HSM's log, and check its host",
+        )),
+        Ok(status) => {
+            report.add(Finding::good("ports", format!("it answers on {}", hsm.administration())));
+            let config = client_config::read(region)
+                .unwrap_or_else(|_| Config::cluster(region.customer_ca().certificate, Vec::new()));
+            if let Target::Cluster(cluster) = &config.target
+                && !hsm.witness
+            {
+                // Only warnings: a security group or mTLS may keep this machine out on purpose.
+                for finding in hsms::greet_once(cluster, &client_config::server(hsm)) {
+                    report.add(finding.at_most_a_warning());
+                }
+            }
+            for what in faults(region, &status) {
+                report.add(Finding::warning("key availability", what, ""));
+            }
+        }
+    }
+    report.for_console()
 }
 
 fn faults(region: &Region, status: &StatusReply) -> Vec<String> {

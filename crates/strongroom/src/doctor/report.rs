@@ -1,6 +1,7 @@
 //! The report: a line for each part, with a remedy for each failure.
 
 use serde_json::json;
+use strongroom_console::Tone;
 
 use crate::error::Error;
 use crate::steps::say;
@@ -115,6 +116,18 @@ impl Report {
                 say(format_args!("      → {}", found.remedy));
             }
         }
+    }
+
+    pub(super) fn for_console(self) -> Vec<strongroom_console::Finding> {
+        let shown = |Finding { part, verdict, what, remedy }| {
+            let tone = match verdict {
+                Verdict::Good => Tone::Good,
+                Verdict::Warning => Tone::Warning,
+                Verdict::Failed => Tone::Bad,
+            };
+            strongroom_console::Finding { part, tone, what, remedy }
+        };
+        self.0.into_iter().map(shown).collect()
     }
 
     /// # Errors

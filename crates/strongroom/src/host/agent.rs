@@ -154,6 +154,10 @@ impl Agent {
                 check(&hsm)?;
                 self.papers(&hsm, Process::of(&self.region, &hsm).is_some())
             }
+            Request::Report(hsm) => {
+                check(&hsm)?;
+                crate::console::host_report(&self.region, &hsm).map(Reply::Report)
+            }
             Request::Stop(hsm) => {
                 check(&hsm)?;
                 let ran = self.end(&hsm, Process::terminate)?;

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use strongroom_console::HostReport;
 use strongroom_seal::write_atomically;
 
 use super::messages::{HsmPapers, Reply, Request};
@@ -78,6 +79,22 @@ pub(crate) fn erase(region: &Region, hsm: &HsmDescription, host: &str) -> Result
     }
 }
 
+/// Asks for an HSM's disk and the end of its log.
+pub(crate) fn report(
+    region: &Region,
+    hsm: &HsmDescription,
+    host: &str,
+) -> Result<HostReport, Error> {
+    match region.hosts().ask(host, &Request::Report(hsm.clone()))? {
+        Reply::Report(report) => Ok(report),
+        _ => Err(unexpected_reply(host)),
+    }
+}
+
+fn unexpected_reply(host: &str) -> Error {
+    Error::Host { host: host.to_owned(), problem: "its answer does not fit the request".to_owned() }
+}
+
 fn ask(
     region: &Region,
     hsm: &HsmDescription,
@@ -85,8 +102,7 @@ fn ask(
     request: &Request,
 ) -> Result<HsmPapers, Error> {
     let Reply::Hsm(papers) = region.hosts().ask(host, request)? else {
-        let problem = "its answer is another question's".to_owned();
-        return Err(Error::Host { host: host.to_owned(), problem });
+        return Err(unexpected_reply(host));
     };
     private_folder::make(&region.hsm_folder(hsm))?;
     let certificate = papers.device_certificate.as_ref().map(|pem| pem.as_bytes());

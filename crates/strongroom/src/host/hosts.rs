@@ -113,7 +113,7 @@ impl Hosts {
         owner::make_identity(&own, "Strongroom control plane")?;
         let tls = pinned::client(host.fingerprint.clone(), &own)?;
         let patience = match request {
-            Request::Enrol(_) | Request::Offer | Request::Look(_) => TELLING,
+            Request::Enrol(_) | Request::Offer | Request::Look(_) | Request::Report(_) => TELLING,
             Request::Start { .. } | Request::Stop(_) | Request::Erase(_) => WORKING,
         };
         let away = |e: std::io::Error| Error::HostAway {

@@ -4,6 +4,7 @@
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
+use strongroom_console::HostReport;
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
 use crate::region::{Description, HsmDescription};
@@ -31,6 +32,8 @@ pub(crate) enum Request {
     },
     /// Asks for an HSM's state.
     Look(HsmDescription),
+    /// Asks for an HSM's disk and the end of its log.
+    Report(HsmDescription),
     /// Stops an HSM cleanly, and keeps its data.
     Stop(HsmDescription),
     /// Ends an HSM, and removes its data.
@@ -42,6 +45,8 @@ pub(crate) enum Request {
 pub(crate) enum Reply {
     /// To [`Request::Enrol`] and [`Request::Offer`].
     Offer(Offer),
+    /// To [`Request::Report`].
+    Report(HostReport),
     /// To all others.
     Hsm(HsmPapers),
     /// It was not done, and why.

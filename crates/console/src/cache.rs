@@ -1,0 +1,68 @@
+//! Slow answers, computed in the background so that no page waits for them.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::{Duration, Instant};
+
+use crate::lock;
+
+/// How long a page waits for a new answer.
+const PATIENCE: Duration = Duration::from_millis(20);
+const FORGOTTEN: Duration = Duration::from_secs(10 * 60);
+
+/// The last answer for each key. At most one thread works on a key.
+pub(crate) struct Cache<T>(Arc<Mutex<HashMap<String, Slot<T>>>>);
+
+struct Slot<T> {
+    answer: Option<Answer<T>>,
+    is_busy: bool,
+    asked: Instant,
+}
+
+/// A value, and the version of the question that it answers.
+#[derive(Clone)]
+pub(crate) struct Answer<T> {
+    pub(crate) version: u64,
+    pub(crate) value: T,
+}
+
+impl<T: Clone + Send + 'static> Cache<T> {
+    pub(crate) fn new() -> Self {
+        Self(Arc::default())
+    }
+
+    /// The newest answer, which may be to another version. In that case `compute` starts.
+    pub(crate) fn get(
+        &self,
+        key: &str,
+        version: u64,
+        compute: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<Answer<T>> {
+        let mut slots = lock(&self.0);
+        slots.retain(|_, slot| slot.is_busy || slot.asked.elapsed() < FORGOTTEN);
+        let is_idle = slots.values().all(|slot| !slot.is_busy);
+        let asked = Instant::now();
+        let slot =
+            slots.entry(key.to_owned()).or_insert(Slot { answer: None, is_busy: false, asked });
+        slot.asked = asked;
+        let known = slot.answer.clone();
+        if slot.is_busy || known.as_ref().is_some_and(|known| known.version == version) {
+            return known;
+        }
+        let (sender, receiver) = mpsc::channel();
+        let (shared, key) = (Arc::clone(&self.0), key.to_owned());
+        let work = move || {
+            let answer = Answer { version, value: compute() };
+            lock(&shared).insert(
+                key,
+                Slot { answer: Some(answer.clone()), is_busy: false, asked: Instant::now() },
+            );
+            // The page may have stopped waiting.
+            let _ = sender.send(answer);
+        };
+        slot.is_busy = std::thread::Builder::new().spawn(work).is_ok();
+        drop(slots);
+        // A page with many slow questions waits only for the first.
+        receiver.recv_timeout(if is_idle { PATIENCE } else { Duration::ZERO }).ok().or(known)
+    }
+}

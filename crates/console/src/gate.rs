@@ -1,0 +1,184 @@
+//! The checks that every request passes, in this order: Host, Origin, session, form token.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use hyper::header::{ACCEPT, COOKIE, HOST, HeaderName, ORIGIN};
+use hyper::http::request::Parts;
+use hyper::{Method, StatusCode};
+use strongroom_pki::calendar;
+
+use crate::form::Form;
+use crate::inspector::Tone;
+use crate::pages::{self, Content};
+use crate::reply::{Problem, Reply, Result};
+use crate::sessions::Session;
+use crate::view::layout;
+use crate::visit::Visit;
+use crate::{Console, actions, lock};
+
+/// Path, content type and text.
+const ASSETS: [(&str, &str, &str); 3] = [
+    ("/console.css", "text/css; charset=utf-8", include_str!("../assets/console.css")),
+    ("/console.js", "text/javascript; charset=utf-8", include_str!("../assets/console.js")),
+    ("/logo.svg", "image/svg+xml", include_str!("../assets/logo.svg")),
+];
+
+/// A request that has arrived whole.
+pub(crate) struct Request {
+    pub(crate) from: IpAddr,
+    pub(crate) head: Parts,
+    pub(crate) query: Form,
+    pub(crate) form: Form,
+}
+
+impl Request {
+    /// Whether a page's script asks for live updates.
+    fn is_live(&self) -> bool {
+        self.head.method == Method::GET && self.header(ACCEPT) == "text/event-stream"
+    }
+
+    fn header(&self, name: HeaderName) -> &str {
+        self.head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+    }
+}
+
+impl Console {
+    pub(crate) fn answer(&self, request: &Request) -> Result<Reply> {
+        self.check_sender(request)?;
+        let (path, now) = (request.head.uri.path(), calendar::now());
+        let is_post = request.head.method == Method::POST;
+        if let Some((_, content_type, text)) = ASSETS.into_iter().find(|(known, ..)| *known == path)
+        {
+            return Ok(Reply::Asset { content_type, text });
+        }
+        if path == "/sign-in" && is_post {
+            return self.sign_in(request, now);
+        }
+        if path == "/sign-in" {
+            return Ok(Reply::Html(
+                StatusCode::OK,
+                pages::door::sign_in(request.query.filled("code")),
+            ));
+        }
+        let session = self.session(request, now)?;
+        let visit = Visit {
+            console: self,
+            session: &session,
+            from: request.from,
+            query: &request.query,
+            now,
+        };
+        if !is_post {
+            return show(&visit, request, None);
+        }
+        if !session.form_token.is(request.form.text("token")) {
+            return Err(Problem::new(
+                StatusCode::FORBIDDEN,
+                "This form is not from your session. Reload its page and try again.",
+            ));
+        }
+        if path == "/sign-out" {
+            self.sessions.sign_out(&session);
+            return Ok(Reply::Redirect {
+                to: "/sign-in".to_owned(),
+                set_cookie: Some(self.cookie("") + "; Max-Age=0"),
+            });
+        }
+        match actions::run(&visit, &request.form) {
+            Ok(done) => {
+                *lock(&session.notice) = done.notice;
+                let to = done.next.unwrap_or_else(|| format!("{}{path}", self.sessions.url));
+                Ok(Reply::Redirect { to, set_cookie: None })
+            }
+            Err(refusal) => show(&visit, request, Some(refusal)),
+        }
+    }
+
+    /// Another site can point its own name at our address (DNS rebinding), or post a form to us.
+    fn check_sender(&self, request: &Request) -> Result<()> {
+        let url = &self.sessions.url;
+        if !request.header(HOST).eq_ignore_ascii_case(&url.host) {
+            let message = format!(
+                "This console answers only at {url}. To use another name, set console.url in the region file."
+            );
+            return Err(Problem::new(StatusCode::MISDIRECTED_REQUEST, message));
+        }
+        match request.head.method {
+            Method::GET | Method::HEAD => Ok(()),
+            Method::POST if request.header(ORIGIN) == url.to_string() => Ok(()),
+            Method::POST => Err(Problem::new(
+                StatusCode::FORBIDDEN,
+                "This form came from another site. Nothing was changed.",
+            )),
+            _ => Err(Problem::new(
+                StatusCode::NOT_IMPLEMENTED,
+                "The console takes only GET and POST.",
+            )),
+        }
+    }
+
+    fn sign_in(&self, request: &Request, now: u64) -> Result<Reply> {
+        let spent = || {
+            Problem::new(StatusCode::UNAUTHORIZED, "This link has expired, or was already used.")
+        };
+        let session = self.sessions.sign_in(request.form.text("code"), now).ok_or_else(spent)?;
+        tracing::info!(
+            account = session.viewer.account,
+            user = session.viewer.user,
+            "signed in to the console"
+        );
+        Visit { console: self, session: &session, from: request.from, query: &request.query, now }
+            .start_watching();
+        Ok(Reply::Redirect {
+            to: "/".to_owned(),
+            set_cookie: Some(self.cookie(session.cookie.text())),
+        })
+    }
+
+    fn session(&self, request: &Request, now: u64) -> Result<Arc<Session>> {
+        let name = self.cookie_name();
+        // Other servers on this host may have set cookies that are not ASCII.
+        let header = request
+            .head
+            .headers
+            .get(COOKIE)
+            .map(|value| String::from_utf8_lossy(value.as_bytes()))
+            .unwrap_or_default();
+        let cookie =
+            header.split(';').find_map(|pair| pair.trim().strip_prefix(&name)?.strip_prefix('='));
+        let session = cookie.and_then(|cookie| self.sessions.find(cookie, !request.is_live(), now));
+        let message =
+            if cookie.is_some() { "Your session has ended." } else { "You are not signed in." };
+        session.ok_or_else(|| Problem::new(StatusCode::UNAUTHORIZED, message))
+    }
+
+    /// Browsers share cookies between ports, so the name keeps two regions of one machine apart.
+    fn cookie_name(&self) -> String {
+        let url = &self.sessions.url;
+        let prefix = if url.is_tls { "__Host-" } else { "" };
+        format!("{prefix}strongroom-{}", url.host.replace([':', '[', ']'], "-"))
+    }
+
+    fn cookie(&self, value: &str) -> String {
+        let secure = if self.sessions.url.is_tls { "; Secure" } else { "" };
+        format!("{}={value}; Path=/; HttpOnly; SameSite=Strict{secure}", self.cookie_name())
+    }
+}
+
+/// The page at the request's path. Forms post to their own page, so a refusal appears above the form.
+fn show(visit: &Visit<'_>, request: &Request, refusal: Option<Problem>) -> Result<Reply> {
+    Ok(match (pages::route(visit, request.head.uri.path())?, refusal) {
+        (Content::Page(page), Some(Problem { status, message })) => {
+            Reply::Html(status, layout::frame(visit, &page, Some((Tone::Bad, &message))))
+        }
+        (_, Some(refusal)) => return Err(refusal),
+        (Content::Page(page), None) if request.is_live() => Reply::Update(page),
+        (Content::Page(page), None) => {
+            let notice = lock(&visit.session.notice).take().map(|notice| (Tone::Good, notice));
+            Reply::Html(StatusCode::OK, layout::frame(visit, &page, notice))
+        }
+        (Content::Download(download), None) => Reply::Download(download),
+        (Content::Redirect(to), None) => Reply::Redirect { to, set_cookie: None },
+    })
+}

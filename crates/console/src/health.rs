@@ -1,0 +1,325 @@
+//! A cluster's health, from its HSMs' samples: who leads, who lags, and what one more failure would stop.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
+use strongroom_wire::message::{JoinPolicy, MemberRole};
+
+use crate::inspector::{Sample, Silence, Tone};
+use crate::monitor::{History, Monitor, Reading};
+use crate::shapes::{Cluster, Hsm};
+use crate::view::text::counted;
+
+/// A member is alive if the leader has heard it this recently, even if the control plane can't reach it.
+const HEARD_MS: u64 = 1000;
+
+/// A cluster's HSMs, and its witness if it has one.
+pub(crate) struct Health {
+    pub(crate) nodes: Vec<Node>,
+    /// The leader's sample, or else that of the HSM with the most of the log.
+    best: Option<Arc<Sample>>,
+}
+
+/// One HSM from three sides.
+pub(crate) struct Node {
+    /// What the API says.
+    pub(crate) hsm: Hsm,
+    /// What it says itself.
+    pub(crate) reading: Reading,
+    /// What the cluster says.
+    pub(crate) member: Option<MemberStatus>,
+}
+
+/// The answer to "is it well?".
+pub(crate) struct Verdict {
+    pub(crate) tone: Tone,
+    pub(crate) headline: String,
+    pub(crate) detail: String,
+}
+
+impl Health {
+    pub(crate) fn of(cluster: &Cluster, monitor: &Monitor) -> Self {
+        let mut hsms = cluster.hsms.clone();
+        let mut readings = monitor.read(&cluster.id, hsms.iter().map(|hsm| &hsm.id));
+        let samples = readings.iter().filter_map(|reading| reading.sample.as_ref().ok());
+        let best = samples
+            .max_by_key(|it| (leads(&it.status), it.status.term, it.status.applied))
+            .cloned();
+        let members = best.as_ref().map_or(&[][..], |best| &best.status.members);
+        // The API lists neither witnesses nor HSMs that were started by hand, but their votes count.
+        let unlisted =
+            members.iter().filter(|member| cluster.hsms.iter().all(|hsm| hsm.id != member.hsm_id));
+        readings.extend(monitor.read(&cluster.id, unlisted.clone().map(|member| &member.hsm_id)));
+        hsms.extend(unlisted.map(|member| Hsm {
+            id: member.hsm_id.clone(),
+            zone: member.zone.clone(),
+            address: member.address.clone(),
+            ..Hsm::default()
+        }));
+        let node = |(hsm, reading): (Hsm, Reading)| {
+            let member = members.iter().find(|member| member.hsm_id == hsm.id).cloned();
+            Node { hsm, reading, member }
+        };
+        Self { nodes: hsms.into_iter().zip(readings).map(node).collect(), best }
+    }
+
+    /// The best-informed HSM's view of the cluster.
+    pub(crate) fn status(&self) -> Option<&StatusReply> {
+        self.best.as_ref().map(|best| &best.status)
+    }
+
+    pub(crate) fn samples(&self) -> impl Iterator<Item = &Sample> {
+        self.nodes.iter().filter_map(Node::sample)
+    }
+
+    /// The rates of all HSMs together.
+    pub(crate) fn history(&self) -> History {
+        let mut sum = History::new();
+        for (second, rates) in self.nodes.iter().flat_map(|node| &node.reading.history) {
+            *sum.entry(*second).or_default() += *rates;
+        }
+        sum
+    }
+
+    /// The HSMs' warnings, each once.
+    pub(crate) fn warnings(&self) -> BTreeSet<&String> {
+        self.samples()
+            .flat_map(|sample| sample.status.warnings.iter().chain(&sample.trouble))
+            .collect()
+    }
+
+    /// The HSMs that run, but are not members yet.
+    pub(crate) fn newcomers(&self) -> impl Iterator<Item = &Sample> {
+        self.samples().filter(|sample| sample.status.state() == HsmState::Waiting)
+    }
+
+    pub(crate) fn awaits_approval(&self) -> bool {
+        self.status().is_some_and(|status| {
+            let owner_decides =
+                status.join_policy.is_some_and(|rule| rule.policy() == JoinPolicy::Owner);
+            !status.waiting.is_empty() || owner_decides && self.newcomers().next().is_some()
+        })
+    }
+
+    pub(crate) fn verdict(&self) -> Verdict {
+        let count = |test: fn(&Node) -> bool| self.nodes.iter().filter(|node| test(node)).count();
+        let (voters, votes, serving) =
+            (count(Node::is_voter), count(Node::votes), count(Node::serves));
+        let needed = voters / 2 + 1;
+        let tally = format!(
+            "A change to keys or users needs {needed} of {voters} votes, and can get {votes}."
+        );
+        let verdict = |tone, headline: &str, detail: &str| Verdict {
+            tone,
+            headline: headline.to_owned(),
+            detail: detail.to_owned(),
+        };
+        if self.nodes.iter().all(|node| node.is_joining() && node.member.is_none()) {
+            return verdict(
+                Tone::Neutral,
+                "No HSM runs yet",
+                "Programs can use this cluster once it has an HSM.",
+            );
+        }
+        if serving == 0 {
+            return verdict(
+                Tone::Bad,
+                "No HSM serves",
+                "The control plane reaches no HSM that can use keys.",
+            );
+        }
+        if votes < needed {
+            let detail =
+                format!("{tally} Existing keys work for as long as the cut-off policy allows.");
+            return verdict(Tone::Bad, "Changes have stopped", &detail);
+        }
+        if !self.nodes.iter().any(Node::leads) {
+            return verdict(
+                Tone::Warning,
+                "Changes wait for a leader",
+                "The HSMs hold an election. Existing keys still work.",
+            );
+        }
+        match (votes - needed).min(serving - 1) {
+            0 if serving == 1 => verdict(
+                Tone::Warning,
+                "Everything stops if one HSM fails",
+                "Only one HSM serves the keys. Run three to survive a failure.",
+            ),
+            0 => verdict(
+                Tone::Warning,
+                "Changes stop if one more HSM fails",
+                &format!("{tally} Existing keys would still work."),
+            ),
+            spare => {
+                let tally = match self.zone_with_more_votes_than(votes - needed) {
+                    Some(zone) => format!("{tally} Changes stop if all of zone {zone} fails."),
+                    None => tally,
+                };
+                let margin =
+                    format!("{} can fail, and nothing stops", counted(spare as u64, "HSM"));
+                match count(|node| matches!(node.condition().0, Tone::Bad | Tone::Warning)) {
+                    0 => verdict(Tone::Good, &format!("Healthy: {margin}"), &tally),
+                    unwell => verdict(
+                        Tone::Warning,
+                        &format!("Check {}", counted(unwell as u64, "HSM")),
+                        &format!("Another {margin}. {tally}"),
+                    ),
+                }
+            }
+        }
+    }
+
+    fn zone_with_more_votes_than(&self, spare: usize) -> Option<&str> {
+        let zones =
+            || self.nodes.iter().filter(|node| node.votes()).map(|node| node.hsm.zone.as_str());
+        zones().find(|zone| zones().filter(|other| other == zone).count() > spare)
+    }
+}
+
+impl Node {
+    pub(crate) fn sample(&self) -> Option<&Sample> {
+        self.reading.sample.as_deref().ok()
+    }
+
+    pub(crate) fn leads(&self) -> bool {
+        self.sample().is_some_and(|sample| leads(&sample.status))
+    }
+
+    pub(crate) fn role(&self) -> &'static str {
+        match &self.member {
+            _ if self.leads() => "Leader",
+            Some(member) if member.witness => "Witness",
+            Some(_) if self.is_voter() => "Voter",
+            Some(_) => "Learner",
+            None => "No role",
+        }
+    }
+
+    /// How many log entries it lacks. Only a leader knows.
+    pub(crate) fn lag(&self) -> Option<u64> {
+        if self.leads() { Some(0) } else { self.member.as_ref()?.lag }
+    }
+
+    pub(crate) fn condition(&self) -> (Tone, &'static str) {
+        match &self.reading.sample {
+            _ if self.hsm.state == "DELETE_IN_PROGRESS" => (Tone::Neutral, "Leaving"),
+            Err(_) if self.is_joining() => (Tone::Neutral, "Starting"),
+            Err(_) if self.is_heard() => (Tone::Warning, "Only its peers reach it"),
+            Err(Silence::Stopped) => (Tone::Bad, "Down"),
+            Err(Silence::NoAnswer) => (Tone::Bad, "No answer"),
+            Ok(sample) if sample.status.disk_full => (Tone::Bad, "Disk full"),
+            Ok(sample) if sample.trouble.is_some() => (Tone::Bad, "Needs repair"),
+            Ok(sample) => match sample.status.state() {
+                HsmState::Serving if sample.status.witness => (Tone::Good, "Voting"),
+                HsmState::Serving => (Tone::Good, "Serving"),
+                HsmState::Waiting => (Tone::Neutral, "Waiting to join"),
+                HsmState::CatchingUp => (Tone::Warning, "Catching up"),
+                HsmState::CutOff => (Tone::Warning, "Cut off"),
+                HsmState::Retired => (Tone::Bad, "Retired"),
+            },
+        }
+    }
+
+    fn is_joining(&self) -> bool {
+        self.hsm.state == "CREATE_IN_PROGRESS"
+    }
+
+    fn is_voter(&self) -> bool {
+        self.member.as_ref().is_some_and(|member| member.role() != MemberRole::Learner)
+    }
+
+    fn is_heard(&self) -> bool {
+        let contact_ms = self.member.as_ref().and_then(|member| member.last_contact_ms);
+        matches!(self.reading.sample, Err(Silence::NoAnswer))
+            && contact_ms.is_some_and(|ms| ms < HEARD_MS)
+    }
+
+    fn votes(&self) -> bool {
+        let can_vote = |sample: &Sample| {
+            sample.trouble.is_none()
+                && matches!(sample.status.state(), HsmState::Serving | HsmState::CatchingUp)
+        };
+        self.is_voter() && (self.is_heard() || self.sample().is_some_and(can_vote))
+    }
+
+    fn serves(&self) -> bool {
+        let uses_keys = |sample: &Sample| {
+            (sample.trouble.is_none() || sample.status.disk_full)
+                && matches!(sample.status.state(), HsmState::Serving | HsmState::CutOff)
+        };
+        let has_keys = self.member.as_ref().is_some_and(|member| !member.witness);
+        has_keys && (self.is_heard() || self.sample().is_some_and(uses_keys))
+    }
+}
+
+fn leads(status: &StatusReply) -> bool {
+    status.role() == MemberRole::Leader && status.cut_off_ms == 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `L` leads, `v` votes, `l` learns, `w` is a witness. Of voters, `x` is down, `f` has a full disk, and only the leader hears `h`.
+    fn node(letter: char) -> Node {
+        let role = match letter {
+            'L' => MemberRole::Leader,
+            'l' => MemberRole::Learner,
+            _ => MemberRole::Voter,
+        } as i32;
+        let status = StatusReply { role, disk_full: letter == 'f', ..StatusReply::default() };
+        let sample = match letter {
+            'x' => Err(Silence::Stopped),
+            'h' => Err(Silence::NoAnswer),
+            _ => Ok(Arc::new(Sample {
+                trouble: status.disk_full.then(String::new),
+                status,
+                ..Sample::default()
+            })),
+        };
+        let member = MemberStatus {
+            role,
+            witness: letter == 'w',
+            last_contact_ms: Some(0),
+            ..MemberStatus::default()
+        };
+        Node {
+            hsm: Hsm::default(),
+            reading: Reading { sample, history: History::new() },
+            member: Some(member),
+        }
+    }
+
+    #[test]
+    fn the_verdict_names_a_zone_that_the_majority_depends_on() {
+        for (zones, is_named) in [("abc", false), ("abb", true)] {
+            let mut health = Health { nodes: "Lvv".chars().map(node).collect(), best: None };
+            for (node, zone) in health.nodes.iter_mut().zip(zones.chars()) {
+                node.hsm.zone = zone.into();
+            }
+            assert_eq!(health.verdict().detail.contains("zone b"), is_named);
+        }
+    }
+
+    #[test]
+    fn the_verdict_says_what_one_more_failure_would_stop() {
+        for (clusters, headline) in [
+            ("", "No HSM runs yet"),
+            ("L Lxw", "Everything stops if one HSM fails"),
+            ("Lv Lvx Lvf Lvxl Lvvxx", "Changes stop if one more HSM fails"),
+            ("Lvv Lvw Lvvl", "Healthy: 1 HSM can fail, and nothing stops"),
+            ("Lvvvvll", "Healthy: 2 HSMs can fail, and nothing stops"),
+            ("Lvvvx Lvh", "Check 1 HSM"),
+            ("xvv", "Changes wait for a leader"),
+            ("Lx Lxx vxxl f", "Changes have stopped"),
+            ("x xxw", "No HSM serves"),
+        ] {
+            for letters in clusters.split(' ') {
+                let health = Health { nodes: letters.chars().map(node).collect(), best: None };
+                assert_eq!(health.verdict().headline, headline, "{letters}");
+            }
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! What AWS's API has no words for: who leads, how busy an HSM is, and what its host knows.
+
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use strongroom_wire::admin::{LoadReply, StatusReply};
+
+/// Looks at clusters, and changes nothing. The console passes only ids that the API has shown to the viewer.
+pub trait Inspector: Send + Sync {
+    /// A probe for one HSM. It connects at its first sample.
+    fn probe(&self, cluster_id: &str, hsm_id: &str) -> Box<dyn Probe>;
+
+    /// Runs doctor's checks on one HSM, and asks its host. This may take long.
+    fn check_up(&self, cluster_id: &str, hsm_id: &str) -> Checkup;
+
+    /// Reads the cluster's folder on the control plane's machine.
+    fn folder(&self, cluster_id: &str) -> ClusterFolder;
+
+    /// Verifies an exported audit log, as `strongroom audit verify` does. This may take long.
+    ///
+    /// # Errors
+    /// The first fault, with its position.
+    fn verify(&self, cluster_id: &str, export: &Path) -> Result<Verified, String>;
+}
+
+/// A lasting connection to one HSM.
+pub trait Probe: Send {
+    /// Asks the HSM how it is. This blocks while the HSM hangs.
+    ///
+    /// # Errors
+    /// The HSM gave no answer.
+    fn sample(&mut self) -> Result<Sample, Silence>;
+}
+
+/// One answer of an HSM.
+#[derive(Debug, Default)]
+pub struct Sample {
+    /// Its state, and its view of the cluster.
+    pub status: StatusReply,
+    /// Its counters; all zero if it serves no clients.
+    pub load: LoadReply,
+    /// SHA-256 of its device key.
+    pub fingerprint: [u8; 32],
+    /// Trouble that keeps it from voting, with the cure.
+    pub trouble: Option<String>,
+}
+
+/// Why there is no sample.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Silence {
+    /// Nothing listens on the HSM's port.
+    Stopped,
+    /// The HSM hangs, or the control plane can't reach it.
+    NoAnswer,
+}
+
+/// The slow part of an HSM's page.
+#[derive(Clone, Debug)]
+pub struct Checkup {
+    /// Doctor's findings.
+    pub findings: Vec<Finding>,
+    /// The enrolled host that runs the HSM; `None` for the control plane's machine.
+    pub host: Option<String>,
+    /// That machine's answer, or why it gave none.
+    pub report: Result<HostReport, String>,
+}
+
+/// One line of `strongroom doctor`.
+#[derive(Clone, Debug)]
+pub struct Finding {
+    /// What was checked.
+    pub part: &'static str,
+    /// The verdict.
+    pub tone: Tone,
+    /// What was found.
+    pub what: String,
+    /// What to do; empty if all is well.
+    pub remedy: String,
+}
+
+/// How good a piece of news is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tone {
+    /// All is well.
+    Good,
+    /// Neither good nor bad.
+    Neutral,
+    /// It works, but needs attention.
+    Warning,
+    /// It is broken.
+    Bad,
+}
+
+/// An HSM's disk and log, as its host sees them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct HostReport {
+    /// The size of the file system with the HSM's data.
+    pub disk_bytes: u64,
+    /// How much of it the HSM can still use.
+    pub disk_free_bytes: u64,
+    /// The log's path on the host, quoted for a shell.
+    pub log_file: String,
+    /// The log's last lines; empty if the HSM logs elsewhere.
+    pub log_tail: String,
+}
+
+/// A cluster's files on the control plane's machine.
+#[derive(Debug)]
+pub struct ClusterFolder {
+    /// The folder, quoted for a shell.
+    pub dir: String,
+    /// `strongroom up` manages its HSMs, so the API can't add or delete any.
+    pub is_managed_by_up: bool,
+    /// The owner's certificate. The file is missing until the cluster is initialised.
+    pub customer_ca: PathBuf,
+    /// The last `strongroom backup drill`.
+    pub drill: Option<Drill>,
+    /// The folder for audit logs that an admin shares with the console's viewers, quoted for a shell.
+    pub exports_dir: String,
+    /// The audit logs in it.
+    pub exports: Vec<Export>,
+}
+
+/// The outcome of a trial restore.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Drill {
+    /// When it ended, in seconds since 1970.
+    pub time: u64,
+    /// Why it failed, if it did.
+    pub failure: Option<String>,
+}
+
+/// A file from `strongroom audit export`.
+#[derive(Debug)]
+pub struct Export {
+    /// The file's name.
+    pub name: String,
+    /// Its path.
+    pub path: PathBuf,
+    /// Its length.
+    pub bytes: u64,
+    /// A number that changes whenever the file does.
+    pub version: u64,
+}
+
+/// How far an exported log is whole and signed.
+#[derive(Clone, Debug)]
+pub struct Verified {
+    /// The last record.
+    pub last: u64,
+    /// When the HSM signed it, in seconds since 1970.
+    pub time: u64,
+    /// Gaps that the log itself admits, such as pruned records.
+    pub remarks: Vec<String>,
+}

@@ -1,0 +1,78 @@
+//! The web console: pages that show a region, rendered on the server.
+//!
+//! In: a browser's requests. Out: HTML, and calls of the region's [`Api`] with the viewer's rights. The console stores
+//! nothing, and must never ask for a password or a key.
+//!
+//! ```text
+//! server ─▶ gate ──┬─ GET ──▶ pages ───┬─▶ visit ─▶ Api         what the viewer may see and do
+//! HTTP      Host,  └─ POST ─▶ actions ─┘     └────▶ Inspector   how those HSMs are, through `monitor` and `cache`
+//!           session, Origin, token
+//! ```
+//!
+//! A live page is an ordinary page: `server` renders it again twice a second, and `assets/console.js` merges the result.
+
+#![forbid(unsafe_code)]
+
+mod actions;
+mod api;
+mod cache;
+mod csv;
+mod form;
+mod gate;
+mod health;
+mod inspector;
+mod monitor;
+mod pages;
+mod reply;
+mod server;
+mod sessions;
+mod settings;
+mod shapes;
+mod view;
+mod visit;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+pub use api::{Api, Catalogue, Service, Subnet, Viewer};
+pub use inspector::{
+    Checkup, ClusterFolder, Drill, Export, Finding, HostReport, Inspector, Probe, Sample, Silence,
+    Tone, Verified,
+};
+pub use server::Port;
+pub use sessions::Sessions;
+pub use settings::Settings;
+
+use crate::cache::Cache;
+use crate::monitor::Monitor;
+
+/// What all requests share.
+pub struct Console {
+    api: Arc<dyn Api>,
+    inspector: Arc<dyn Inspector>,
+    sessions: Arc<Sessions>,
+    monitor: Monitor,
+    /// By HSM.
+    checkups: Cache<Checkup>,
+    /// By exported file.
+    verifications: Cache<Result<Verified, String>>,
+}
+
+impl Console {
+    /// A console for [`Port::serve`]. It asks no HSM until somebody signs in.
+    pub fn new(api: Arc<dyn Api>, inspector: Arc<dyn Inspector>, sessions: Arc<Sessions>) -> Self {
+        let monitor = Monitor::new(Arc::clone(&inspector));
+        Self {
+            api,
+            inspector,
+            sessions,
+            monitor,
+            checkups: Cache::new(),
+            verifications: Cache::new(),
+        }
+    }
+}
+
+/// A panic in one request must not stop the others.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

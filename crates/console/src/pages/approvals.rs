@@ -1,0 +1,114 @@
+//! HSMs that wait to join, and the commands that approve them. The console has no user's login, so it approves nothing.
+
+use maud::{Markup, html};
+use strongroom_files::hex;
+use strongroom_wire::message::{JoinPolicy, JoinRequestInfo};
+
+use crate::inspector::{Sample, Tone};
+use crate::reply::Result;
+use crate::shapes::Cluster;
+use crate::view::layout::{Page, Section};
+use crate::view::widgets::{badge, banner, commands, fingerprint, heading};
+use crate::visit::Visit;
+
+pub(super) fn page(visit: &Visit<'_>) -> Result<Page> {
+    let cards: Vec<_> =
+        visit.clusters()?.iter().flat_map(|cluster| waiting_hsms(visit, cluster)).collect();
+    let body = html! {
+        (heading("Approvals", "You approve in a terminal, because the console has no HSM user's login."))
+        @if cards.is_empty() {
+            (banner(Tone::Good, "No HSM waits to join", "A new HSM appears here if it needs the owner's or the admins' approval."))
+        }
+        @for card in cards { (card) }
+        (quorum_tokens())
+    };
+    Ok(Page::live(Section::Approvals, "Approvals", body))
+}
+
+fn waiting_hsms(visit: &Visit<'_>, cluster: &Cluster) -> Vec<Markup> {
+    let health = visit.health(cluster);
+    let Some((status, rule)) =
+        health.status().and_then(|status| Some((status, status.join_policy?)))
+    else {
+        return Vec::new();
+    };
+    match rule.policy() {
+        JoinPolicy::Automatic => Vec::new(),
+        JoinPolicy::Quorum => status
+            .waiting
+            .iter()
+            .map(|request| by_admins(visit, cluster, request, rule.approvals))
+            .collect(),
+        JoinPolicy::Owner => {
+            let how = by_owner(visit, cluster);
+            let card = |it: &Sample| {
+                card(cluster, &it.status.hsm_id, &it.fingerprint, "Needs the owner", &how)
+            };
+            health.newcomers().map(card).collect()
+        }
+    }
+}
+
+fn card(cluster: &Cluster, hsm_id: &str, device_key: &[u8], state: &str, how: &Markup) -> Markup {
+    html! {
+        section.card.stack id={ "join-" (hex(device_key)) } {
+            div.spread { h2 { (hsm_id) " waits to join " (cluster.name()) } (badge(Tone::Warning, state)) }
+            p { "It will get all keys. First compare this fingerprint with the one in the HSM's log, on its host:" }
+            (fingerprint(device_key))
+            (how)
+        }
+    }
+}
+
+fn by_admins(
+    visit: &Visit<'_>,
+    cluster: &Cluster,
+    request: &JoinRequestInfo,
+    needed: u32,
+) -> Markup {
+    let how = html! {
+        p { "Then each admin runs this, with " code { "CLOUDHSM_ROLE=admin" } " and their " code { "CLOUDHSM_PIN" } ":" }
+        (commands(&[&format!("cloudhsm-cli cluster join approve --fingerprint {}", hex(&request.fingerprint))]))
+        @if visit.folder(cluster).is_managed_by_up { p { "After the last approval, run " code { "strongroom up" } " again." } }
+        @if !request.approved_by.is_empty() { p.hint { "Approved by " (request.approved_by.join(", ")) } }
+    };
+    let state = format!("{} of {needed} approvals", request.approved_by.len());
+    card(cluster, &request.hsm_id, &request.fingerprint, &state, &how)
+}
+
+fn by_owner(visit: &Visit<'_>, cluster: &Cluster) -> Markup {
+    html! {
+        p {
+            "Then run this in the folder with " code { "customerCA.key" } ". It enrols the control plane's machine for a year. \
+            That machine can then add any HSM, so its operator could read the keys."
+        }
+        (commands(&[
+            r"printf 'basicConstraints=critical,CA:TRUE\nkeyUsage=critical,keyCertSign\n' > ca.ext",
+            "test -e join.key || openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out join.key",
+            "openssl req -new -key join.key -subj '/CN=Strongroom join key' |",
+            "    openssl x509 -req -CA customerCA.crt -CAkey customerCA.key -days 3652 -extfile ca.ext -out join.crt",
+            "openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -keyout host.key -subj /CN=host |",
+            "    openssl x509 -req -CA join.crt -CAkey join.key -days 365 -extfile ca.ext | cat join.crt - > host.crt",
+        ]))
+        p { "Bring the two files to that machine, and install them as the control plane's user:" }
+        (commands(&[&format!("install -m 600 host.key host.crt {}", visit.folder(cluster).dir)]))
+    }
+}
+
+fn quorum_tokens() -> Markup {
+    html! {
+        section #quorum .card.stack {
+            h2 { "Quorum tokens" }
+            p { "Under a quorum, several users sign a token before one of them acts. Only a user can list the open tokens:" }
+            (commands(&["cloudhsm-cli quorum token-sign list"]))
+            p { "To approve a token file, sign it with your registered key:" }
+            (commands(&[
+                "jq -r .token request.token | base64 -d |",
+                "    openssl pkeyutl -sign -inkey approver.key -pkeyopt digest:sha256 | base64 -w0",
+            ]))
+            p.hint {
+                "The requester adds your signature to the file, and runs the command with " code { "--approval request.token" } "."
+            }
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! The HSMs' audit logs: the control plane's copy of the management records, and signed exports.
+//!
+//! The signed log names every use of a key, so only an admin can export it. The console verifies and offers the files that an
+//! admin has put into the cluster's shared folder.
+
+use std::fs::File;
+
+use hyper::StatusCode;
+use maud::{Markup, html};
+use serde_json::{Value, json};
+use strongroom_aws::encoding::percent;
+
+use super::records::{self, BATCH, Batch, Record};
+use crate::api::Service;
+use crate::inspector::{ClusterFolder, Tone};
+use crate::reply::{Download, Problem, Result};
+use crate::shapes::Cluster;
+use crate::view::layout::{Page, Section};
+use crate::view::text;
+use crate::view::widgets::{badge, commands, heading, waiting};
+use crate::visit::Visit;
+
+const VERIFIER: &str = "audit-verify.py";
+const CUSTOMER_CA: &str = "customerCA.crt";
+
+pub(super) fn page(visit: &Visit<'_>) -> Result<Page> {
+    let clusters = visit.clusters()?;
+    let title =
+        heading("Audit", "Each HSM logs every change and every use of a key, and signs its log.");
+    let Some((cluster, hsm_id)) = chosen(visit, &clusters) else {
+        return Ok(Page::still(
+            Section::Audit,
+            "Audit",
+            html! { (title) p.card.empty { "There is no HSM to show a log of." } },
+        ));
+    };
+    let filter = html! {
+        label {
+            "HSM"
+            select name="hsm" {
+                @for cluster in &clusters {
+                    optgroup label=(cluster.name()) { @for hsm in &cluster.hsms { option selected[hsm.id == hsm_id] { (hsm.id) } } }
+                }
+            }
+        }
+    };
+    let (exports, is_verifying) = exports(visit, cluster);
+    let body = html! {
+        (title)
+        (exports)
+        div {
+            h2 { "Management records" }
+            p.hint { "The control plane's unsigned copy: logins, and changes to users, keys and members." }
+        }
+        (records::list(visit, "/audit.csv", &filter, |token| fetch(visit, cluster, hsm_id, token))?)
+    };
+    // Otherwise the list stands still, so that you can read it.
+    Ok(Page { is_live: is_verifying, ..Page::still(Section::Audit, "Audit", body) })
+}
+
+pub(super) fn csv(visit: &Visit<'_>) -> Result<Download> {
+    let clusters = visit.clusters()?;
+    let (cluster, hsm_id) = chosen(visit, &clusters).ok_or_else(|| Problem::not_found("HSM"))?;
+    records::export(visit, &format!("{hsm_id}.csv"), |token| fetch(visit, cluster, hsm_id, token))
+}
+
+/// One of the files that the page lists. The name is only compared, and never becomes a path.
+pub(super) fn file(visit: &Visit<'_>, cluster: &Cluster, name: &str) -> Result<Download> {
+    let folder = visit.folder(cluster);
+    let path = match name {
+        VERIFIER => {
+            return Ok(Download::text(
+                name,
+                include_str!("../../../../docs/spec/audit-verify.py").to_owned(),
+            ));
+        }
+        CUSTOMER_CA => return customer_ca(&folder),
+        _ => folder
+            .exports
+            .iter()
+            .find(|export| percent(&export.name, b"") == name)
+            .map(|export| &export.path),
+    };
+    let file =
+        File::open(path.ok_or_else(|| Problem::not_found("file"))?).map_err(Problem::internal)?;
+    let bytes = file.metadata().map_err(Problem::internal)?.len();
+    Ok(Download { name: name.to_owned(), bytes, content: Box::new(file) })
+}
+
+/// Only the certificate: people keep keys in the same file.
+fn customer_ca(folder: &ClusterFolder) -> Result<Download> {
+    let pem =
+        strongroom_files::read(&folder.customer_ca, strongroom_files::pem::strict_certificates);
+    Ok(Download::text(CUSTOMER_CA, pem.map_err(|_| Problem::not_found("certificate"))?))
+}
+
+/// The HSM that the query names, or the first if it names none.
+fn chosen<'a>(visit: &Visit<'_>, clusters: &'a [Cluster]) -> Option<(&'a Cluster, &'a str)> {
+    let mut hsms = clusters
+        .iter()
+        .flat_map(|cluster| cluster.hsms.iter().map(move |hsm| (cluster, hsm.id.as_str())));
+    hsms.find(|(_, id)| visit.query.filled("hsm").is_none_or(|wanted| wanted == *id))
+}
+
+/// The card of signed logs, and whether one is still being verified.
+fn exports(visit: &Visit<'_>, cluster: &Cluster) -> (Markup, bool) {
+    let folder = visit.folder(cluster);
+    let verifications: Vec<_> =
+        folder.exports.iter().map(|export| visit.verification(cluster, export)).collect();
+    let link = |name: &str| html! { a download href={ (cluster.path()) "/audit/" (percent(name, b"")) } { (name) } };
+    let card = html! {
+        section #exports .card.stack {
+            h2 { "Signed logs of " (cluster.name()) }
+            @for (export, verification) in folder.exports.iter().zip(&verifications) {
+                div.spread {
+                    span { (link(&export.name)) " " small { (text::bytes(export.bytes)) } }
+                    @match verification {
+                        None => (waiting("Verifying…")),
+                        Some(Err(fault)) => (badge(Tone::Bad, html! { "Not valid: " (fault) })),
+                        Some(Ok(verified)) => div {
+                            (badge(Tone::Good, html! {
+                                "Verified up to record " (text::number(verified.last)) ", " (text::time(verified.time)) " UTC"
+                            }))
+                            @for remark in &verified.remarks { p.hint { (remark) } }
+                        },
+                    }
+                }
+            }
+            @if folder.exports.is_empty() {
+                p { (badge(Tone::Neutral, "Nothing is verified yet.")) }
+                (how_to_share(&folder))
+            } @else {
+                p {
+                    "To verify them offline, download the logs and " (link(VERIFIER)) ". Use your own copy of "
+                    (link(CUSTOMER_CA)) " if you have one."
+                }
+                (commands(&["python3 audit-verify.py customerCA.crt *.audit"]))
+                details { summary { "Share newer logs" } (how_to_share(&folder)) }
+            }
+        }
+    };
+    (card, verifications.iter().any(Option::is_none))
+}
+
+fn how_to_share(folder: &ClusterFolder) -> Markup {
+    html! {
+        div.stack {
+            p {
+                "Only an admin can export the signed logs. To share them with every viewer of this account, run this on the \
+                 control plane's machine, and reload."
+                @if !folder.is_managed_by_up {
+                    " First set " code { "STRONGROOM_CONFIG" } ", " code { "CLOUDHSM_ROLE=admin" } " and " code { "CLOUDHSM_PIN" } "."
+                }
+            }
+            (commands(&[&format!("strongroom audit export --dir {} \\", folder.dir), &format!("    --out {}", folder.exports_dir)]))
+        }
+    }
+}
+
+fn fetch(visit: &Visit<'_>, cluster: &Cluster, hsm_id: &str, token: Option<&str>) -> Result<Batch> {
+    let group = format!("/aws/cloudhsm/{}", cluster.id);
+    let input = json!({ "logGroupName": group, "logStreamName": hsm_id, "limit": BATCH, "nextToken": token });
+    let found: Value = match visit.call(Service::Logs, "GetLogEvents", &input) {
+        // A new HSM has no stream for some seconds.
+        Err(problem) if problem.status == StatusCode::NOT_FOUND => return Ok(Batch::default()),
+        found => found?,
+    };
+    let records: Vec<_> =
+        found["events"].as_array().into_iter().flatten().rev().map(record).collect();
+    let older = found["nextBackwardToken"].as_str().filter(|_| records.len() == BATCH);
+    Ok(Batch { records, older: older.map(str::to_owned) })
+}
+
+/// Reads CloudHSM's text form, whose lines are `Name : value`.
+fn record(event: &Value) -> Record {
+    let text = event["message"].as_str().unwrap_or_default().trim_end();
+    let field =
+        |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(" : "));
+    let opcode = field("Opcode").and_then(|opcode| opcode.split(' ').next()).unwrap_or_default();
+    // Other records name the user who was changed, not the one who acted.
+    let (actor, target) = match opcode {
+        "CN_LOGIN" | "CN_LOGOUT" => (field("User Name"), None),
+        _ => (None, field("User Name")),
+    };
+    let key = field("Priv/Secret Key Handle").map(|handle| format!("key {handle}"));
+    Record {
+        time: event["timestamp"].as_u64().unwrap_or_default() / 1000,
+        what: opcode.to_owned(),
+        user: actor.unwrap_or_default().to_owned(),
+        about: target.map(|name| format!("user {name}")).or(key).unwrap_or_default(),
+        error: field("Response").filter(|response| !response.starts_with("0:")).map(str::to_owned),
+        text: text.to_owned(),
+    }
+}

@@ -1,0 +1,135 @@
+//! Backups: their age, each cluster's last drill, and the forms that copy, restore and delete one.
+
+use maud::{Markup, html};
+use serde_json::json;
+
+use crate::inspector::{Drill, Tone};
+use crate::reply::{Problem, Result};
+use crate::shapes::{Backup, Cluster};
+use crate::view::layout::{Page, Section};
+use crate::view::widgets::{badge, banner, commands, fact, heading, waiting};
+use crate::view::{forms, text};
+use crate::visit::Visit;
+
+/// A drill that is older than this shows red.
+const DRILL_DAYS: u64 = 30;
+
+pub(super) fn list(visit: &Visit<'_>) -> Result<Page> {
+    let clusters = visit.clusters()?;
+    let listed = visit.backups(&json!({ "NextToken": visit.query.filled("older") }))?;
+    let body = html! {
+        (heading("Backups", "A backup holds a cluster's keys and users, sealed. Open one to restore or copy it."))
+        @if visit.catalogue().makes_backups {
+            div.columns { @for cluster in clusters.iter().filter(|cluster| !cluster.needs_setup()) { (summary(visit, cluster)?) } }
+        } @else {
+            (banner(Tone::Bad, "This region makes no backups", "Ask the operator to add “backups” to the region file."))
+        }
+        div.card.rows {
+            div.row.titles aria-hidden="true" { @for column in ["Time (UTC)", "Backup", "Age", "Cluster", "State"] { span { (column) } } }
+            @for backup in &listed.backups { (row(backup, &clusters, visit.now)) }
+            @if listed.backups.is_empty() { p.empty { "There is no backup yet." } }
+        }
+        @if let Some(token) = &listed.next_token { p { a.button href=(visit.query.link_with("older", token)) { "Older backups" } } }
+    };
+    Ok(Page::live(Section::Backups, "Backups", body))
+}
+
+pub(super) fn page(visit: &Visit<'_>, id: &str) -> Result<Page> {
+    let found = visit.backups(&json!({ "Filters": { "backupIds": [id] } }))?.backups.pop();
+    let backup = found.ok_or_else(|| Problem::not_found("backup"))?;
+    let body = html! {
+        (heading(id, html! {
+            "Made " (text::ago(backup.create_timestamp as u64, visit.now)) " from " (backup.cluster_id)
+            @if let Some(region) = &backup.source_region { " in " (region) }
+        }))
+        @if let Some(end) = backup.delete_timestamp {
+            (banner(Tone::Warning, "This backup will be deleted", html! { "You can keep it until " (text::time(end as u64)) " UTC." }))
+            (forms::change(visit, "RestoreBackup", &[("backup", id)], html! { button.primary { "Keep this backup" } }))
+        } @else if backup.state == "READY" {
+            div.columns {
+                section.card.stack {
+                    h2 { "Restore" }
+                    p { "You get a new cluster with the backup's keys, users and passwords. The original does not change." }
+                    (forms::new_cluster(visit, Some(&backup)))
+                }
+                (copy(visit, id))
+            }
+            (forms::delete(visit, "DeleteBackup", &[("backup", id)], id, "You can undo this for seven days."))
+        } @else {
+            (waiting("An HSM is writing this backup…"))
+        }
+    };
+    Ok(Page::live(Section::Backups, id, body))
+}
+
+fn summary(visit: &Visit<'_>, cluster: &Cluster) -> Result<Markup> {
+    let input =
+        json!({ "Filters": { "clusterIds": [cluster.id], "states": ["READY"] }, "MaxResults": 1 });
+    let (newest, folder) = (visit.backups(&input)?.backups.pop(), visit.folder(cluster));
+    Ok(html! {
+        section.card.stack id=(cluster.id) {
+            div.spread {
+                h2 { (cluster.name()) }
+                (forms::change(visit, "CreateBackup", &[("cluster", &cluster.id)], html! { button { "Back up now" } }))
+            }
+            dl.facts {
+                @match newest {
+                    Some(backup) => (fact("Newest backup", text::ago(backup.create_timestamp as u64, visit.now))),
+                    None => (fact("Newest backup", badge(Tone::Bad, "None"))),
+                }
+                (fact("Last drill", drill(folder.drill.as_ref(), visit.now)))
+            }
+            p.hint {
+                "A drill proves that the newest backup restores. Run one every " (DRILL_DAYS) " days, on the control plane's machine:"
+            }
+            (commands(&[&format!("strongroom backup drill --dir {}", folder.dir)]))
+        }
+    })
+}
+
+fn drill(drill: Option<&Drill>, now: u64) -> Markup {
+    let Some(Drill { time, failure }) = drill else { return badge(Tone::Bad, "Never") };
+    let when = text::ago(*time, now);
+    match failure {
+        Some(why) => badge(Tone::Bad, format!("Failed {when}: {why}")),
+        None if now.saturating_sub(*time) > DRILL_DAYS * text::DAY_SECONDS => {
+            badge(Tone::Bad, format!("Overdue: {when}"))
+        }
+        None => badge(Tone::Good, format!("Passed {when}")),
+    }
+}
+
+fn row(backup: &Backup, clusters: &[Cluster], now: u64) -> Markup {
+    let cluster = clusters.iter().find(|cluster| cluster.id == backup.cluster_id);
+    html! {
+        a.row id=(backup.id) href={ "/backups/" (backup.id) } {
+            span.hint { (text::time(backup.create_timestamp as u64)) }
+            strong { (backup.id) }
+            span { (text::ago(backup.create_timestamp as u64, now)) }
+            span.hint { (cluster.map_or(backup.cluster_id.as_str(), Cluster::name)) }
+            @match backup.state.as_str() {
+                "READY" => (badge(Tone::Good, "Ready")),
+                "CREATE_IN_PROGRESS" => (badge(Tone::Neutral, "Writing")),
+                _ => (badge(Tone::Warning, "Deleting")),
+            }
+        }
+    }
+}
+
+fn copy(visit: &Visit<'_>, id: &str) -> Markup {
+    let regions = visit.catalogue().other_regions;
+    html! {
+        section.card.stack {
+            h2 { "Copy to another region" }
+            p { "A copy elsewhere survives the loss of this region." }
+            @if regions.is_empty() {
+                p.hint { "No other region is set up. The operator lists them under " code { "backups.regions" } " in the region file." }
+            } @else {
+                (forms::change(visit, "CopyBackupToRegion", &[("backup", id)], html! {
+                    (forms::select("Region", "region", "", regions.iter().map(|name| (name.as_str(), name.as_str()))))
+                    button { "Copy the backup" }
+                }))
+            }
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! One cluster, live: its verdict, its HSMs by zone, its load and its certificates.
+
+use std::collections::BTreeSet;
+
+use maud::{Markup, html};
+use strongroom_pki::Certificate;
+
+use crate::health::{Health, Node};
+use crate::inspector::{ClusterFolder, Silence, Tone};
+use crate::shapes::Cluster;
+use crate::view::chart::{LATENCY, OPERATIONS};
+use crate::view::layout::{Page, Section};
+use crate::view::widgets::{badge, banner, commands, fact, heading};
+use crate::view::{forms, text};
+use crate::visit::Visit;
+
+/// The control plane restarts a dead HSM within a second, which is easy to miss. Its tile says so for this long.
+const JUST_STARTED_SECONDS: u64 = 60;
+
+pub(super) fn page(visit: &Visit<'_>, cluster: &Cluster) -> Page {
+    let (health, folder) = (visit.health(cluster), visit.folder(cluster));
+    let (verdict, history) = (health.verdict(), health.history());
+    let body = html! {
+        (heading(cluster.name(), html! {
+            @if cluster.name() != cluster.id { (cluster.id) " · " }
+            (text::kind(&cluster.hsm_type, &cluster.mode))
+            @for tag in cluster.tag_list.iter().filter(|tag| tag.key != "Name") { " · " (tag.key) ": " (tag.value) }
+        }))
+        @if cluster.needs_setup() {
+            (banner(Tone::Neutral, "Setup is not finished", html! {
+                "Programs can't use this cluster yet. " a href={ (cluster.path()) "/setup" } { "Continue the setup" }
+            }))
+        } @else {
+            (banner(verdict.tone, &verdict.headline, &verdict.detail))
+        }
+        @if health.awaits_approval() {
+            p #approval { (badge(Tone::Warning, html! { "An HSM waits to join. " a href="/approvals" { "Approve it" } })) }
+        }
+        (zones(visit, cluster, &health, &folder))
+        div.columns {
+            (OPERATIONS.card(&history, visit.now))
+            (LATENCY.card(&history, visit.now))
+            (facts(&health, &folder, visit.now))
+        }
+        (advice(&health, &folder))
+        @if cluster.hsms.is_empty() && !folder.is_managed_by_up {
+            (forms::delete(visit, "DeleteCluster", &[("cluster", &cluster.id)], cluster.name(),
+                "This destroys the cluster's keys and users. Only a backup can bring them back."))
+        }
+    };
+    Page::live(Section::Clusters, cluster.name(), body)
+}
+
+fn zones(visit: &Visit<'_>, cluster: &Cluster, health: &Health, folder: &ClusterFolder) -> Markup {
+    let in_use = health.nodes.iter().map(|node| &node.hsm.zone);
+    let zones: BTreeSet<_> = cluster.subnet_mapping.keys().chain(in_use).collect();
+    let can_grow = !folder.is_managed_by_up
+        && !cluster.needs_setup()
+        && !cluster.state.ends_with("_IN_PROGRESS");
+    html! {
+        div.columns {
+            @for zone in zones {
+                section.zone {
+                    h2 { "Zone " (zone) }
+                    @for node in health.nodes.iter().filter(|node| node.hsm.zone == *zone) { (tile(cluster, node, visit.now)) }
+                    @if can_grow && cluster.subnet_mapping.contains_key(zone) {
+                        (forms::change(visit, "CreateHsm", &[("cluster", &cluster.id), ("zone", zone)], html! {
+                            button.quiet aria-label={ "Add an HSM in " (zone) } { "+ Add an HSM" }
+                        }))
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn tile(cluster: &Cluster, node: &Node, now: u64) -> Markup {
+    let (tone, condition) = node.condition();
+    let status = node.sample().map(|sample| &sample.status);
+    let figure = |value: Option<u64>| value.map_or_else(|| "–".to_owned(), text::number);
+    html! {
+        a.card.hsm.(tone) id=(node.hsm.id) href={ (cluster.path()) "/hsms/" (node.hsm.id) } {
+            div.spread { (badge(tone, condition)) span.role.leader[node.leads()] { (node.role()) } }
+            div.device {
+                svg viewBox="0 0 40 40" aria-hidden="true" {
+                    rect x="2" y="2" width="36" height="36" rx="8" {}
+                    path d="M17 21.2a6 6 0 1 1 6 0L25 30H15z" {}
+                }
+                div {
+                    h3 { (node.hsm.id) }
+                    p.hint {
+                        (node.hsm.address)
+                        @if status.is_some_and(|it| it.uptime_seconds < JUST_STARTED_SECONDS) { " · just started" }
+                    }
+                }
+            }
+            dl.figures {
+                (fact("Operations/s", OPERATIONS.latest(&node.reading.history, now)))
+                (fact("Connections", figure(status.map(|it| it.connections))))
+                (fact("Log lag", figure(node.lag())))
+            }
+        }
+    }
+}
+
+fn facts(health: &Health, folder: &ClusterFolder, now: u64) -> Markup {
+    let customer_ca =
+        strongroom_files::read(&folder.customer_ca, strongroom_files::pem::certificate);
+    html! {
+        dl.card.facts {
+            (fact("Connections", text::number(health.samples().map(|it| it.status.connections).sum())))
+            @if let Some(status) = health.status() {
+                (fact("Holds", html! { (text::counted(status.objects, "object")) ", " (text::counted(status.users, "user")) }))
+                (expiry("Cluster certificate", &status.cluster_certificate, now))
+            }
+            (expiry("CA certificate", &customer_ca.unwrap_or_default(), now))
+        }
+    }
+}
+
+/// Empty until the cluster has the certificate.
+fn expiry(name: &str, der: &[u8], now: u64) -> Markup {
+    let Ok(certificate) = Certificate::from_der(der) else { return html! {} };
+    let Some(warning) = certificate.expiry_warning(now) else {
+        return fact(name, format!("until {}", text::date(certificate.expires())));
+    };
+    let tone = if certificate.expires() < now { Tone::Bad } else { Tone::Warning };
+    fact(name, badge(tone, html! { (warning) ". Run " code { "strongroom renew" } }))
+}
+
+fn advice(health: &Health, folder: &ClusterFolder) -> Markup {
+    let warnings = health.warnings();
+    let is_any_down =
+        health.nodes.iter().any(|node| matches!(node.reading.sample, Err(Silence::Stopped)));
+    html! {
+        @if folder.is_managed_by_up && is_any_down {
+            section #restart .card.stack {
+                h2 { "Start the stopped HSMs again" }
+                (commands(&[&format!("strongroom up --dir {}", folder.dir)]))
+            }
+        }
+        @if !warnings.is_empty() || folder.is_managed_by_up {
+            section #notes .card.stack {
+                h2 { "Good to know" }
+                ul {
+                    @for warning in warnings { li { (warning) } }
+                    @if folder.is_managed_by_up { li { code { "strongroom up --hsms N" } " adds or removes HSMs" } }
+                }
+            }
+        }
+    }
+}

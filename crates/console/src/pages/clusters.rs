@@ -1,0 +1,36 @@
+//! The account's clusters.
+
+use maud::html;
+
+use crate::inspector::Tone;
+use crate::reply::Result;
+use crate::view::layout::{Page, Section};
+use crate::view::text::{counted, kind};
+use crate::view::widgets::{badge, heading};
+use crate::visit::Visit;
+
+pub(super) fn page(visit: &Visit<'_>) -> Result<Page> {
+    let clusters = visit.clusters()?;
+    let body = html! {
+        div.spread {
+            (heading("Clusters", "A cluster is a group of HSMs that hold the same keys and users."))
+            @if visit.session.viewer.may_change { a.button.primary href="/clusters/new" { "Create a cluster" } }
+        }
+        @if clusters.is_empty() { p.card.empty { "Your account has no cluster yet." } }
+        @for cluster in &clusters {
+            a.card.spread id=(cluster.id) href=(cluster.path()) {
+                div {
+                    h2 { (cluster.name()) }
+                    p.hint { (counted(cluster.hsms.len() as u64, "HSM")) " · " (kind(&cluster.hsm_type, &cluster.mode)) }
+                }
+                @if cluster.needs_setup() {
+                    (badge(Tone::Neutral, "Setup is not finished"))
+                } @else {
+                    @let verdict = visit.health(cluster).verdict();
+                    (badge(verdict.tone, verdict.headline))
+                }
+            }
+        }
+    };
+    Ok(Page::live(Section::Clusters, "Clusters", body))
+}

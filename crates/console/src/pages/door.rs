@@ -1,0 +1,40 @@
+//! The pages that need no session: signing in, and errors.
+
+use hyper::StatusCode;
+use maud::{Markup, html};
+
+use crate::reply::Problem;
+use crate::view::layout::bare;
+use crate::view::widgets::commands;
+
+/// Opening the link spends nothing, so a program that previews links does no harm.
+pub(crate) fn sign_in(code: Option<&str>) -> Markup {
+    let content = html! {
+        @if let Some(code) = code {
+            p { "This link opens the console with the rights of the access key that made it." }
+            form method="post" action="/sign-in" {
+                input type="hidden" name="code" value=(code);
+                button.primary autofocus { "Sign in" }
+            }
+        } @else {
+            (how_to_sign_in())
+        }
+    };
+    bare("Sign in", &content)
+}
+
+pub(crate) fn problem(problem: &Problem) -> Markup {
+    if problem.status == StatusCode::UNAUTHORIZED {
+        return bare("Sign in", &html! { p { strong { (problem.message) } } (how_to_sign_in()) });
+    }
+    let title = problem.status.canonical_reason().unwrap_or("Error");
+    bare(title, &html! { p { (problem.message) } a.button href="/" { "Back to the console" } })
+}
+
+fn how_to_sign_in() -> Markup {
+    html! {
+        p { "Run this on the control plane's machine, and open the link that it prints:" }
+        (commands(&["strongroom console"]))
+        p.hint { "A link works once, for one minute. The console never asks for a password." }
+    }
+}

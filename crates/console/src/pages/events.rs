@@ -1,0 +1,64 @@
+//! The account's events, from CloudTrail's LookupEvents.
+
+use maud::html;
+use serde_json::{Value, json};
+
+use super::records::{self, BATCH, Batch, Record};
+use crate::api::Service;
+use crate::reply::{Download, Result};
+use crate::view::forms;
+use crate::view::layout::{Page, Section};
+use crate::view::widgets::heading;
+use crate::visit::Visit;
+
+pub(super) fn page(visit: &Visit<'_>) -> Result<Page> {
+    let filter = forms::select(
+        "Show",
+        "show",
+        visit.query.text("show"),
+        [("", "Changes"), ("all", "Changes and reads")],
+    );
+    let body = html! {
+        (heading("Events", "Who did what to your clusters, backups and HSM users. Open a row to see its whole record."))
+        (records::list(visit, "/events.csv", &filter, |token| fetch(visit, token))?)
+    };
+    Ok(Page::still(Section::Events, "Events", body))
+}
+
+pub(super) fn csv(visit: &Visit<'_>) -> Result<Download> {
+    records::export(visit, "events.csv", |token| fetch(visit, token))
+}
+
+fn fetch(visit: &Visit<'_>, token: Option<&str>) -> Result<Batch> {
+    let mut input = json!({ "MaxResults": BATCH, "NextToken": token });
+    if visit.query.text("show") != "all" {
+        input["LookupAttributes"] =
+            json!([{ "AttributeKey": "ReadOnly", "AttributeValue": "false" }]);
+    }
+    let found: Value = visit.call(Service::CloudTrail, "LookupEvents", &input)?;
+    let records = found["Events"].as_array().into_iter().flatten().map(record).collect();
+    Ok(Batch { records, older: text(&found["NextToken"]) })
+}
+
+fn record(event: &Value) -> Record {
+    let whole: Value = serde_json::from_str(event["CloudTrailEvent"].as_str().unwrap_or_default())
+        .unwrap_or_default();
+    let hsm_user =
+        || text(&whole["serviceEventDetails"]["user"]["name"]).map(|name| name + " (HSM user)");
+    let resources = event["Resources"].as_array().into_iter().flatten();
+    Record {
+        time: event["EventTime"].as_f64().unwrap_or_default() as u64,
+        what: text(&event["EventName"]).unwrap_or_default(),
+        user: text(&event["Username"]).or_else(hsm_user).unwrap_or_default(),
+        about: resources
+            .filter_map(|resource| resource["ResourceName"].as_str())
+            .collect::<Vec<_>>()
+            .join(", "),
+        error: text(&whole["errorMessage"]),
+        text: format!("{whole:#}"),
+    }
+}
+
+fn text(value: &Value) -> Option<String> {
+    value.as_str().map(str::to_owned)
+}

@@ -1,0 +1,55 @@
+//! The pages and downloads, by path. None of them changes anything.
+
+mod approvals;
+mod audit;
+mod backups;
+mod cluster;
+mod clusters;
+pub(crate) mod door;
+mod events;
+mod hsm;
+mod records;
+mod setup;
+
+use crate::reply::{Download, Problem, Result};
+use crate::view::layout::Page;
+use crate::visit::Visit;
+
+/// What a path leads to.
+pub(crate) enum Content {
+    Page(Page),
+    Download(Download),
+    Redirect(String),
+}
+
+pub(crate) fn route(visit: &Visit<'_>, path: &str) -> Result<Content> {
+    use Content::{Download, Page, Redirect};
+    let segments: Vec<_> = path.split('/').filter(|segment| !segment.is_empty()).collect();
+    Ok(match segments[..] {
+        [] => Redirect(home(visit)?),
+        ["clusters"] => Page(clusters::page(visit)?),
+        ["clusters", "new"] => Page(setup::first_page(visit)),
+        ["clusters", id] => Page(cluster::page(visit, &visit.cluster(id)?)),
+        ["clusters", id, "setup"] => Page(setup::page(visit, &visit.cluster(id)?)?),
+        ["clusters", id, "cluster.csr"] => Download(setup::request(visit.cluster(id)?)?),
+        ["clusters", id, "hsms", hsm_id] => Page(hsm::page(visit, &visit.cluster(id)?, hsm_id)?),
+        ["clusters", id, "audit", name] => Download(audit::file(visit, &visit.cluster(id)?, name)?),
+        ["events"] => Page(events::page(visit)?),
+        ["events.csv"] => Download(events::csv(visit)?),
+        ["audit"] => Page(audit::page(visit)?),
+        ["audit.csv"] => Download(audit::csv(visit)?),
+        ["backups"] => Page(backups::list(visit)?),
+        ["backups", id] => Page(backups::page(visit, id)?),
+        ["approvals"] => Page(approvals::page(visit)?),
+        _ => return Err(Problem::not_found("page")),
+    })
+}
+
+/// The most useful page to begin with.
+fn home(visit: &Visit<'_>) -> Result<String> {
+    Ok(match &visit.clusters()?[..] {
+        [] if visit.session.viewer.may_change => "/clusters/new".to_owned(),
+        [only] => only.path(),
+        _ => "/clusters".to_owned(),
+    })
+}

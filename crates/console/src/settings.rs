@@ -1,0 +1,150 @@
+//! Member `console` of the region file: where the console listens, and under which name browsers reach it.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::num::NonZeroU64;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::ServerConfig;
+use rustls::pki_types::PrivateKeyDer;
+use serde::Deserialize;
+use strongroom_files::{key, pem, read};
+use tokio_rustls::TlsAcceptor;
+
+/// The ports in between are the KMS gateway's.
+const PORTS_ABOVE_API: u16 = 4;
+const IDLE_SECONDS: u64 = 30 * 60;
+const CHAIN_MAX: usize = 8;
+
+/// The console's settings. `docs/manual/console.md` explains them.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Settings {
+    listen: Option<SocketAddr>,
+    url: Option<Url>,
+    tls: Option<Tls>,
+    idle_seconds: Option<NonZeroU64>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Tls {
+    certificate: PathBuf,
+    key: PathBuf,
+}
+
+impl Settings {
+    /// Checks that the members fit together.
+    ///
+    /// # Errors
+    /// The problem and its cure.
+    pub fn check(&self) -> Result<(), &'static str> {
+        let is_public = self.listen.is_some_and(|listen| !listen.ip().is_loopback());
+        match &self.url {
+            None if is_public => Err(
+                "`listen` is not a loopback address, so set `url` to the address that browsers use",
+            ),
+            Some(url) if self.tls.is_some() && !url.is_tls => {
+                Err("with `tls`, `url` must begin with https://")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The default is on loopback, even if the API is not.
+    pub(crate) fn listen(&self, api: SocketAddr) -> SocketAddr {
+        let address = if api.ip().is_loopback() { api.ip() } else { Ipv4Addr::LOCALHOST.into() };
+        self.listen.unwrap_or(SocketAddr::new(address, api.port().saturating_add(PORTS_ABOVE_API)))
+    }
+
+    pub(crate) fn url(&self, listen: SocketAddr) -> Url {
+        self.url.clone().unwrap_or_else(|| Url::new(self.tls.is_some(), &listen.to_string()))
+    }
+
+    pub(crate) fn idle_seconds(&self) -> u64 {
+        self.idle_seconds.map_or(IDLE_SECONDS, NonZeroU64::get)
+    }
+
+    pub(crate) fn acceptor(&self) -> Result<Option<TlsAcceptor>, String> {
+        let Some(tls) = &self.tls else { return Ok(None) };
+        let unreadable = |path: &Path, e| format!("{}: {e}", path.display());
+        let chain = read(&tls.certificate, |file| pem::certificates(file, CHAIN_MAX));
+        let chain = chain
+            .map_err(|e| unreadable(&tls.certificate, e))?
+            .into_iter()
+            .map(Into::into)
+            .collect();
+        let key = read(&tls.key, key::private).map_err(|e| unreadable(&tls.key, e))?;
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let config = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(|e| e.to_string())?
+            .with_no_client_auth()
+            .with_single_cert(chain, PrivateKeyDer::Pkcs8(key.to_vec().into()))
+            .map_err(|e| format!("`tls` needs an X.509 v3 certificate and its key: {e}"))?;
+        Ok(Some(Arc::new(config).into()))
+    }
+}
+
+/// The console's origin, written as browsers write it.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct Url {
+    pub(crate) is_tls: bool,
+    /// As in the Host header.
+    pub(crate) host: String,
+}
+
+impl Url {
+    pub(crate) fn new(is_tls: bool, host: &str) -> Self {
+        let host = host.strip_suffix(if is_tls { ":443" } else { ":80" }).unwrap_or(host);
+        Self { is_tls, host: host.to_ascii_lowercase() }
+    }
+}
+
+impl TryFrom<String> for Url {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let is_host =
+            |host: &str| host.chars().all(|c| c.is_ascii_alphanumeric() || ".-:[]".contains(c));
+        match text.trim_end_matches('/').split_once("://") {
+            Some((scheme @ ("http" | "https"), host)) if is_host(host) => {
+                Ok(Self::new(scheme == "https", host))
+            }
+            _ => Err(format!(
+                "`{text}` is not a URL without a path, such as https://hsm.example:8554"
+            )),
+        }
+    }
+}
+
+impl std::fmt::Display for Url {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "{}://{}", if self.is_tls { "https" } else { "http" }, self.host)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_console_stays_on_loopback_when_the_api_does_not() {
+        let listen = |api: &str| Settings::default().listen(api.parse().unwrap()).to_string();
+        assert_eq!(listen("0.0.0.0:8550"), "127.0.0.1:8554");
+        assert_eq!(listen("127.9.1.10:8650"), "127.9.1.10:8654");
+        let public: Settings = serde_json::from_str(r#"{ "listen": "0.0.0.0:8554" }"#).unwrap();
+        assert!(public.check().is_err());
+    }
+
+    #[test]
+    fn a_url_is_read_as_a_browser_would_send_it() {
+        let url = |text: &str| Url::try_from(text.to_owned()).map(|url| url.to_string());
+        assert_eq!(url("https://HSM.example:443/").unwrap(), "https://hsm.example");
+        for wrong in ["hsm.example", "https://", "ftp://hsm.example", "https://hsm.example/console"]
+        {
+            assert!(url(wrong).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! The frame around every page.
+
+use maud::{DOCTYPE, Markup, html};
+
+use super::widgets::badge;
+use crate::inspector::Tone;
+use crate::visit::Visit;
+
+/// A page without its frame.
+pub(crate) struct Page {
+    pub(crate) section: Section,
+    pub(crate) title: String,
+    pub(crate) body: Markup,
+    /// Whether the browser keeps it up to date.
+    pub(crate) is_live: bool,
+}
+
+impl Page {
+    pub(crate) fn live(section: Section, title: &str, body: Markup) -> Self {
+        Self { section, title: title.to_owned(), body, is_live: true }
+    }
+
+    pub(crate) fn still(section: Section, title: &str, body: Markup) -> Self {
+        Self { is_live: false, ..Self::live(section, title, body) }
+    }
+}
+
+/// An entry of the navigation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Section {
+    Clusters,
+    Events,
+    Audit,
+    Backups,
+    Approvals,
+}
+
+const NAVIGATION: [(Section, &str, &str); 5] = [
+    (Section::Clusters, "/clusters", "Clusters"),
+    (Section::Events, "/events", "Events"),
+    (Section::Audit, "/audit", "Audit"),
+    (Section::Backups, "/backups", "Backups"),
+    (Section::Approvals, "/approvals", "Approvals"),
+];
+
+/// A page for a signed-in viewer, with the result of their last change.
+pub(crate) fn frame(visit: &Visit<'_>, page: &Page, notice: Option<(Tone, &str)>) -> Markup {
+    let viewer = &visit.session.viewer;
+    let body = html! {
+        header {
+            a.skip href="#page" { "Skip to the content" }
+            a.brand href="/" { (brand()) }
+            nav {
+                @for (section, path, name) in NAVIGATION {
+                    a href=(path) aria-current=[(section == page.section).then_some("true")] { (name) }
+                }
+            }
+            @if page.is_live { button #live .needs-script type="button" title="Pause or resume updates" { "Live" } }
+            form method="post" action="/sign-out" {
+                input type="hidden" name="token" value=(visit.session.form_token.text());
+                button { "Sign out" }
+            }
+        }
+        main {
+            p #offline .notice.warning role="alert" hidden {
+                (badge(Tone::Warning, "The control plane does not answer, so this page is out of date. Clusters run without it."))
+            }
+            @if !viewer.may_change { p.notice.neutral { "Your access key is read-only. You can look, but not change anything." } }
+            @if let Some((tone, text)) = notice { p.notice.(tone) role="alert" { (badge(tone, text)) } }
+            div #page { (page.body) }
+        }
+        footer {
+            span { (viewer.user) " · account " (viewer.account) " · " (viewer.region) }
+            span { "Strongroom " (env!("CARGO_PKG_VERSION")) " · software, not FIPS-validated" }
+        }
+    };
+    document(&page.title, &body)
+}
+
+/// A page with one card and no navigation.
+pub(crate) fn bare(title: &str, content: &Markup) -> Markup {
+    document(
+        title,
+        &html! { main.bare { p.brand { (brand()) } div.card.stack { h1 { (title) } (content) } } },
+    )
+}
+
+fn brand() -> Markup {
+    html! { img src="/logo.svg" alt="" width="26" height="26"; "Strongroom" }
+}
+
+fn document(title: &str, body: &Markup) -> Markup {
+    html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (title) " · Strongroom" }
+                link rel="icon" href="/logo.svg";
+                link rel="stylesheet" href="/console.css";
+                script type="module" src="/console.js" {}
+            }
+            body { (body) }
+        }
+    }
+}

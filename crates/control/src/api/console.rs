@@ -1,0 +1,32 @@
+//! CreateConsoleLink, which AWS does not have.
+
+use strongroom_aws::document::{Document, Members};
+use strongroom_aws::input::Input;
+use strongroom_console::Viewer;
+
+use super::{Api, Call, Result};
+use crate::api_error::ApiError;
+use crate::region_file::Policy;
+use crate::state::Transaction;
+
+/// A link that signs the caller in. It must count as a read: every key may ask, and neither the state nor an event may keep
+/// the answer.
+pub(super) fn create_link(
+    api: &Api,
+    _: &Transaction<'_>,
+    call: &Call<'_>,
+    _: Input<'_>,
+) -> Result<Document> {
+    let sessions = api
+        .console
+        .as_ref()
+        .map_err(|why| ApiError::invalid(format!("The console does not run: {why}.")))?;
+    let viewer = Viewer {
+        access_key: call.caller.access_key.clone(),
+        user: call.caller.user.clone(),
+        account: call.caller.account.clone(),
+        region: api.file.region.clone(),
+        may_change: call.caller.policy == Policy::Full,
+    };
+    Ok(Members::default().text("Link", sessions.invite(viewer, call.now_ms / 1000)?).done())
+}

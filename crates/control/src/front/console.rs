@@ -1,0 +1,91 @@
+//! The console's way into the API: the same operations and policies as for a signed request.
+
+use std::net::IpAddr;
+use std::sync::PoisonError;
+
+use serde_json::Value;
+use strongroom_aws::json;
+use strongroom_console::{self as console, Catalogue, Subnet, Viewer};
+
+use super::operation::Protocol;
+use super::{Front, Service, new_request_id};
+use crate::api::Call;
+use crate::api::records::{Effect, effect};
+use crate::api_error::{ApiError, Code};
+use crate::trail::Called;
+
+/// The user agent in events.
+const AGENT: &str = "strongroom-console";
+
+impl console::Api for Front {
+    fn call(
+        &self,
+        viewer: &Viewer,
+        from: IpAddr,
+        service: console::Service,
+        operation: &str,
+        input: &Value,
+    ) -> Result<Value, ApiError> {
+        let service = match service {
+            console::Service::CloudHsm => Service::CloudHsm,
+            console::Service::CloudTrail => Service::CloudTrail,
+            console::Service::Logs => Service::Logs,
+        };
+        let gone = || ApiError::new(Code::UnrecognizedClient, "The access key is gone.");
+        let caller = &self.caller(&viewer.access_key).ok_or_else(gone)?;
+        let (body, now_ms) = (&input.to_string().into_bytes(), (self.clock)());
+        let input = &Protocol::Json.decode(body)?;
+        let answer = || {
+            self.dispatch(
+                service,
+                &Call { caller, operation, input, body, invocation: None, now_ms },
+            )
+        };
+        // A live page reads twice a second. That must neither push other events out nor use up the key's rate.
+        if effect(service, operation) != Effect::Changes {
+            return Ok(json::value(&answer()?));
+        }
+        if !self
+            .throttle
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .admits(&caller.access_key, now_ms)
+        {
+            return Err(ApiError::new(Code::Throttling, "Rate exceeded. Try again in a moment."));
+        }
+        let request_id = &new_request_id();
+        let called = Called {
+            service,
+            operation,
+            caller,
+            is_proved: true,
+            input: Some(input),
+            from,
+            agent: Some(AGENT),
+            request_id,
+            now_ms,
+        };
+        Ok(json::value(&self.trail.changing(&called, answer)?))
+    }
+
+    fn catalogue(&self, viewer: &Viewer) -> Catalogue {
+        let account = self.file.accounts.iter().filter(|account| account.id == viewer.account);
+        let subnets = account.flat_map(|account| &account.vpcs).flat_map(|vpc| {
+            vpc.subnets.iter().map(|it| Subnet {
+                id: it.id.clone(),
+                vpc_id: vpc.id.clone(),
+                zone: it.zone.clone(),
+            })
+        });
+        let types = self.file.hsm_types.iter().filter(|it| it.creatable);
+        let regions = self.file.backups.iter().flat_map(|backups| &backups.regions);
+        Catalogue {
+            subnets: subnets.collect(),
+            kinds: types
+                .flat_map(|it| it.modes.iter().map(|mode| (it.name.clone(), mode.name())))
+                .collect(),
+            makes_backups: self.file.backups.is_some(),
+            other_regions: regions.map(|region| region.name.clone()).collect(),
+        }
+    }
+}

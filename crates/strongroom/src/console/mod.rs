@@ -1,0 +1,57 @@
+//! `strongroom console`: prints a link that signs you in. The control plane serves the pages.
+
+mod inspector;
+
+use clap::Args;
+use strongroom_cli::ControlPlane;
+
+pub(crate) use self::inspector::host_report;
+use crate::api::Api;
+use crate::arguments::RegionOptions;
+use crate::control;
+use crate::error::Error;
+use crate::region::Region;
+use crate::steps::{Steps, say};
+
+#[derive(Args)]
+pub(crate) struct ConsoleOptions {
+    #[command(flatten)]
+    region: RegionOptions,
+    /// Sign in as this user of the region file, or with this access key's id [default: the key of `strongroom env`]
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+}
+
+/// Prints only the link on standard output, so that you can hand it to a browser.
+pub(crate) fn run(options: &ConsoleOptions) -> Result<(), Error> {
+    let api = control::running_api(&options.region.region())?;
+    let access = api.access()?;
+    let keys: Vec<_> = match &options.user {
+        Some(name) => access.keys_named(name).collect(),
+        None => access.keys().take(1).collect(),
+    };
+    let [(access_key_id, secret_access_key)] = keys[..] else {
+        let (file, count) = (api.region_file.display(), keys.len());
+        return Err(Error::Usage(format!(
+            "{file} has {count} access keys for this user; give --user the id of one key"
+        )));
+    };
+    let control = ControlPlane {
+        endpoint: &api.endpoint(),
+        region: access.region(),
+        access_key_id,
+        secret_access_key,
+    };
+    let answer = control.call("CreateConsoleLink", &serde_json::json!({})).map_err(Error::Usage)?;
+    eprintln!("Open this link within a minute. It works once.");
+    say(answer["Link"].as_str().unwrap_or_default());
+    Ok(())
+}
+
+/// Tells the user of `up` where the running control plane has its console.
+pub(crate) fn announce(region: &Region, steps: &mut Steps) {
+    match Api::of(region).ok().flatten().and_then(|api| api.console) {
+        Some(url) => steps.done(format_args!("the console is on {url}")),
+        None => steps.done("! the console does not run; `strongroom console` says why"),
+    }
+}

@@ -1,0 +1,37 @@
+//! The console in headless Chromium. The scripts are in `tests/clients/console`.
+
+use std::path::Path;
+
+use strongroom_tests::{Scratch, kept, node_with, program, python_with, release};
+
+fn run(script: &str) {
+    let (folder, scratch) = (kept("playwright-1.66.1"), Scratch::new("console"));
+    let python = python_with(&folder, &["playwright==1.66.1", "boto3==1.43.11"]);
+    let axe = node_with(&kept("axe-core-4.14.1"), &["axe-core@4.14.1"]).join("axe-core/axe.min.js");
+    let clients = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients");
+    let said = crate::control::without_aws(program(python.to_str().expect("a path")))
+        .arg(clients.join("console").join(script))
+        .env("PYTHONPATH", clients.join("control"))
+        .env("AXE", axe)
+        .env("STRONGROOM", release().join("strongroom"))
+        .env("REGION_DIR", scratch.path())
+        // Each script has a network of its own.
+        .env("SUBNETS", "127.0.0.0/24,127.0.2.0/24,127.0.3.0/24")
+        .text();
+    print!("{said}");
+}
+
+#[test]
+fn a_person_gets_from_an_empty_region_to_a_signature() {
+    run("first_start.py");
+}
+
+#[test]
+fn an_open_page_shows_load_and_hsms_that_die_or_hang() {
+    run("live.py");
+}
+
+#[test]
+fn only_a_signed_in_viewer_acts_and_only_with_their_keys_rights() {
+    run("access.py");
+}
