@@ -125,7 +125,7 @@ class Trust:
         return True
 
 
-def verify(anchor, path):
+def verify(anchor, path, earlier):
     """Verifies a file. Returns (hsm, chain), its last record, signed hashes, and heads of chains."""
     trust, heads, signed = Trust(anchor), [], {}
     with open(path, encoding="utf-8") as file:
@@ -146,6 +146,13 @@ def verify(anchor, path):
         chain = bytes(32) if number == 0 else bytes.fromhex(header["before"])
         before, pruned, unsigned = chain, number == 0, first
         allowance = 0 if number == 0 else None
+        run = earlier.get(own)
+        if run and run["last"] < number:
+            raise Fault(f"records {run['last'] + 1} to {number} are missing")
+        if run and run["last"] == number:
+            if run["hash"] != before:
+                raise Fault(f"record {number} was changed, or one before it")
+            pruned, first, signed, heads = True, run["first"], run["signed"], run["heads"] + heads
         for line in file:
             sequence, kind, digest, body = line.rstrip("\n").split(" ")
             sequence, kind = int(sequence), int(kind)
@@ -186,7 +193,7 @@ def verify(anchor, path):
         raise Fault("record 1 is missing")
     if unsigned <= number or not signed:
         raise Fault(f"the records from {unsigned} on are not signed")
-    return {"own": own, "first": first, "last": number, "signed": signed, "heads": heads}
+    return {"own": own, "first": first, "last": number, "hash": chain, "signed": signed, "heads": heads}
 
 
 def main():
@@ -196,7 +203,7 @@ def main():
     good = True
     for path in sys.argv[2:]:
         try:
-            report = verify(anchor, path)
+            report = verify(anchor, path, files)
         except (Fault, KeyError, ValueError, IndexError) as fault:
             print(f"{path}: {fault}")
             good = False

@@ -9,6 +9,7 @@
 //!
 //! - [`Chain`], [`Record`]: the hash chain.
 //! - [`records`]: the records' bodies.
+//! - [`inventory`]: records that list keys, users and HSMs.
 //! - [`uses`]: blocks of key-use records.
 //! - [`Checkpoint`]: the HSM's signature over its chain.
 //! - [`mod@file`]: an exported log.
@@ -21,6 +22,7 @@
 mod chain;
 mod checkpoint;
 pub mod file;
+pub mod inventory;
 mod opcodes;
 pub mod records;
 pub mod show;
@@ -31,4 +33,4 @@ mod verify;
 pub use chain::{Chain, Kind, Record};
 pub use checkpoint::{Checkpoint, KeyError, SigningKey, Trust, Untrusted, key_sha256};
 pub use opcodes::{Opcode, is_management};
-pub use verify::{Fault, Finding, Head, Report, Verifier, compare};
+pub use verify::{Fault, Finding, Head, Report, Verifier, compare, join};

@@ -13,7 +13,8 @@ pub struct Opcode {
 }
 
 /// Commands that are the cluster's own housekeeping, or steps of another command.
-const NOT_MANAGEMENT: [&str; 10] = [
+const NOT_MANAGEMENT: [&str; 11] = [
+    crate::inventory::COMMAND,
     "charge-login",
     "refund-login",
     "see-logins",

@@ -64,6 +64,12 @@ pub struct ChangeRecord {
     /// For an event: the client's address.
     #[prost(string, tag = "19")]
     pub peer: String,
+    /// The users whose signatures approved it. Empty if it was refused, because the signatures may be false.
+    #[prost(string, repeated, tag = "20")]
+    pub approvers: Vec<String>,
+    /// The content of an `inventory` event.
+    #[prost(message, optional, boxed, tag = "21")]
+    pub inventory: Option<Box<crate::inventory::Page>>,
     /// Handles of the keys that ended with a user's record, or by its schedule.
     #[prost(uint64, repeated, tag = "30")]
     pub destroyed: Vec<u64>,

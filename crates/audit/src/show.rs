@@ -119,6 +119,8 @@ fn of_change(change: &ChangeRecord) -> Value {
     put("destroyed-keys", !change.destroyed.is_empty(), json!(destroyed.collect::<Vec<_>>()));
     put("target_hsms", !change.target_hsms.is_empty(), json!(change.target_hsms));
     put("peer", !change.peer.is_empty(), json!(change.peer));
+    put("approvers", !change.approvers.is_empty(), json!(change.approvers));
+    put("inventory", change.inventory.is_some(), json!(change.inventory));
     let opcode = json!(text::opcode(change).name);
     put("opcode", change.management.is_some(), opcode);
     put("management_number", change.management.is_some(), json!(change.management));

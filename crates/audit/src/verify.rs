@@ -184,6 +184,10 @@ pub struct Report {
     pub first: u64,
     /// The last record.
     pub last: u64,
+    /// The chain at the last record.
+    pub end: Chain,
+    /// Whether the records begin with the chain, or where the HSM says that it was pruned.
+    pub has_beginning: bool,
     /// When the last checkpoint was signed, milliseconds since 1970.
     pub signed_ms: u64,
     /// Checkpoints.
@@ -198,6 +202,16 @@ pub struct Report {
     pub heads: Vec<Head>,
     /// The chain's hashes at checkpoints, by number.
     signed: HashMap<u64, [u8; 32]>,
+    /// The chain before the first record.
+    before: Chain,
+}
+
+impl Report {
+    /// Whether it has this chain up to `sequence`, so that a file that begins after that record continues it.
+    #[must_use]
+    pub fn reaches(&self, hsm_id: &str, chain_id: &[u8], sequence: u64) -> bool {
+        self.hsm_id == hsm_id && self.chain_id == chain_id && sequence <= self.last
+    }
 }
 
 /// Checks one file, record by record.
@@ -209,8 +223,6 @@ pub struct Verifier {
     unsigned: u64,
     /// The current allowance, if known.
     allowance: Option<u64>,
-    /// A record confirms that everything before the file was pruned.
-    pruned: bool,
     report: Report,
 }
 
@@ -245,6 +257,9 @@ impl Verifier {
             chain_id: header.chain_id.to_vec(),
             first,
             last: header.before.sequence,
+            end: header.before,
+            before: header.before,
+            has_beginning: first == 1,
             signed_ms: 0,
             checkpoints: 0,
             changes: 0,
@@ -258,7 +273,6 @@ impl Verifier {
             chain: if from_the_start { Chain::default() } else { header.before },
             unsigned: first,
             allowance: from_the_start.then_some(0),
-            pruned: from_the_start,
             trust,
             header,
             report,
@@ -297,6 +311,7 @@ impl Verifier {
         let before = self.chain;
         self.chain = record.chain();
         self.report.last = position;
+        self.report.end = self.chain;
         let body = record.body.as_slice();
         let malformed = |why: &str| Fault::Malformed { position, why: why.to_owned() };
         let unread = |_| malformed("its body does not decode");
@@ -324,7 +339,7 @@ impl Verifier {
             Kind::Install => self.report.findings.push(Finding::ByOthers { position }),
             Kind::Pruned => {
                 let pruned = PrunedRecord::decode(body).map_err(unread)?;
-                self.pruned |= pruned.sequence == self.header.before.sequence
+                self.report.has_beginning |= pruned.sequence == self.header.before.sequence
                     && pruned.hash == self.header.before.hash;
             }
         }
@@ -389,15 +404,23 @@ impl Verifier {
     ///
     /// # Errors
     /// If records are left that no checkpoint signs, or the beginning is missing and no record says that it was pruned.
-    pub fn finish(mut self) -> Result<Report, Fault> {
-        if !self.pruned {
+    pub fn finish(self) -> Result<Report, Fault> {
+        if !self.report.has_beginning {
             return Err(Fault::Missing { position: 1 });
         }
+        self.finish_part()
+    }
+
+    /// The end of a file that may continue another. [`join`] them, and then check [`Report::has_beginning`].
+    ///
+    /// # Errors
+    /// No checkpoint signs the last records.
+    pub fn finish_part(mut self) -> Result<Report, Fault> {
         // A checkpoint is signed by the next one; here it only ends the file.
         if self.unsigned <= self.chain.sequence || self.report.checkpoints == 0 {
             return Err(Fault::Unsigned { position: self.unsigned });
         }
-        if self.report.first > 1 {
+        if self.report.first > 1 && self.report.has_beginning {
             self.report.findings.insert(0, Finding::Begins { position: self.report.first });
         }
         let heads = self.report.heads.clone();
@@ -409,6 +432,42 @@ impl Verifier {
     }
 }
 
+/// Adds a file to the last unbroken run of records, or begins a new run. Give the files of a chain in the order of
+/// their first records. A run keeps the counts of its first file.
+///
+/// # Errors
+/// [`Fault::Changed`] if the file tells another history than the run.
+pub fn join(runs: &mut Vec<Report>, next: Report) -> Result<(), Fault> {
+    let Some(run) = runs
+        .last_mut()
+        .filter(|run| run.reaches(&next.hsm_id, &next.chain_id, next.before.sequence))
+    else {
+        runs.push(next);
+        return Ok(());
+    };
+    // Both end with a checkpoint, so an overlap has one in it.
+    let shared = run.last.min(next.last).saturating_sub(1);
+    let fits = if next.first > run.last {
+        next.before == run.end
+    } else {
+        run.signed.get(&shared) == next.signed.get(&shared)
+    };
+    if !fits {
+        return Err(Fault::Changed { position: shared + 1 });
+    }
+    if next.last > run.last {
+        (run.last, run.end, run.signed_ms) = (next.last, next.end, next.signed_ms);
+    }
+    run.signed.extend(next.signed);
+    next.heads.into_iter().for_each(|head| put_head(&mut run.heads, head));
+    for finding in next.findings {
+        if !matches!(finding, Finding::Begins { .. }) && !run.findings.contains(&finding) {
+            run.findings.push(finding);
+        }
+    }
+    Ok(())
+}
+
 /// Cross-checks several HSMs' files by the heads that each knows of the others. Returns missing records and missing
 /// files.
 ///
@@ -417,14 +476,24 @@ impl Verifier {
 pub fn compare(reports: &[Report]) -> Result<Vec<Finding>, Fault> {
     let mut newest = Vec::new();
     for head in reports.iter().flat_map(|report| &report.heads) {
-        if let Some(report) = reports.iter().find(|report| head.is_of(report)) {
+        for report in reports.iter().filter(|report| head.is_of(report)) {
             check_head(report, head)?;
         }
         put_head(&mut newest, head.clone());
     }
     let mut findings = Vec::new();
+    for (run, next) in reports.iter().zip(reports.iter().skip(1)) {
+        let before = Head {
+            hsm_id: next.hsm_id.clone(),
+            chain_id: next.chain_id.clone(),
+            chain: next.before,
+        };
+        if before.is_of(run) {
+            tail(&mut findings, &before, run.last);
+        }
+    }
     for head in &newest {
-        match reports.iter().find(|report| head.is_of(report)) {
+        match reports.iter().filter(|report| head.is_of(report)).max_by_key(|report| report.last) {
             Some(report) => tail(&mut findings, head, report.last),
             None => findings
                 .push(Finding::NoFile { hsm_id: head.hsm_id.clone(), to: head.chain.sequence }),

@@ -45,6 +45,7 @@ mod words;
 
 pub use configure::ControlPlane;
 pub use program::{EnvironmentLogin, environment_login};
+pub use times::{period as parse_period, time as parse_time};
 
 use std::ffi::OsString;
 use std::path::Path;

@@ -5,7 +5,7 @@ use strongroom_pki::calendar;
 const DAY_SECONDS: u64 = 86_400;
 
 /// Parses a UTC date or time into milliseconds since 1970; `none` is 0.
-pub(crate) fn time(text: &str) -> Result<u64, String> {
+pub fn time(text: &str) -> Result<u64, String> {
     if text == "none" {
         return Ok(0);
     }
@@ -48,7 +48,7 @@ pub(crate) fn shown(ms: u64) -> String {
 }
 
 /// Seconds out of a number and its unit: `45s`, `30m`, `12h`, `90d`; `none` is 0.
-pub(crate) fn period(text: &str) -> Result<u64, String> {
+pub fn period(text: &str) -> Result<u64, String> {
     if text == "none" {
         return Ok(0);
     }

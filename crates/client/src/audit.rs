@@ -30,7 +30,24 @@ impl Client {
     /// # Errors
     /// If the HSM refuses or does not answer.
     pub fn audit_status(&self, hsm_id: &str, sign: bool) -> Result<AuditStatusReply, Error> {
-        let request = AuditStatus { hsm_id: hsm_id.to_owned(), sign };
+        self.ask_status(AuditStatus { hsm_id: hsm_id.to_owned(), sign, ..AuditStatus::default() })
+    }
+
+    /// Has an HSM record an inventory in its log. False if the HSM is too old for that, or its log is full.
+    ///
+    /// # Errors
+    /// As [`Client::audit_status`].
+    pub fn record_inventory(&self, hsm_id: &str, with_keys: bool) -> Result<bool, Error> {
+        let request = AuditStatus {
+            hsm_id: hsm_id.to_owned(),
+            sign: true,
+            inventory: true,
+            inventory_keys: with_keys,
+        };
+        Ok(self.ask_status(request)?.inventory)
+    }
+
+    fn ask_status(&self, request: AuditStatus) -> Result<AuditStatusReply, Error> {
         match self.call(NO_SESSION, Operation::AuditStatus(request))? {
             Some(Outcome::AuditStatus(status)) => Ok(status),
             _ => Err(unexpected()),

@@ -39,6 +39,7 @@ pub(crate) fn before(state: &State, index: LogIndex, entry: &Entry) -> ChangeRec
         classes,
         generated,
         head: head(&entry.command),
+        approvers: approvers(&entry.command),
         ..ChangeRecord::default()
     }
 }
@@ -84,6 +85,11 @@ fn target_role(state: &State, command: &Command) -> u32 {
     role.map_or(0, |role| role as u32)
 }
 
+fn approvers(command: &Command) -> Vec<String> {
+    let Command::Approved { approval, .. } = command else { return Vec::new() };
+    approval.signatures.iter().map(|(name, _)| cut(name).to_ascii_lowercase()).collect()
+}
+
 /// The head of an audit chain that a command commits.
 fn head(command: &Command) -> Option<HeadRecord> {
     let Command::CommitAuditHead { head, .. } = command else { return None };
@@ -108,7 +114,10 @@ pub(crate) fn after(
     match result {
         Ok(Outcome::Created(handles)) => record.handles = handles.iter().map(|h| h.0).collect(),
         Ok(_) => {}
-        Err(refusal) => record.result = refusal.ckr,
+        Err(refusal) => {
+            record.result = refusal.ckr;
+            record.approvers.clear();
+        }
     }
 }
 

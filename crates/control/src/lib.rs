@@ -50,7 +50,7 @@ mod xml;
 
 pub use access::Access;
 pub use backups::{BackupFacts, Backups};
-pub use bucket::ENV_CALLER;
+pub use bucket::{Bucket, ENV_CALLER};
 pub use error::Error;
 pub use observer::{Heard, Latency, LogPage, Observer, Readings};
 pub use provisioner::{

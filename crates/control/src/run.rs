@@ -98,7 +98,8 @@ impl Control {
         let shelf = backups.map(|backups| {
             let folder = backups.folder.clone().unwrap_or_else(|| config.folder.join(BACKUPS));
             let opened = Shelf::open(&folder);
-            let reaching = opened.and_then(|shelf| shelf.reaching(backups, &environment(&file)));
+            let reaching =
+                opened.and_then(|shelf| shelf.reaching(backups, &environment(Some(&file))));
             reaching.map(Arc::new).map_err(Error::io(folder.display().to_string()))
         });
         let shelf = shelf.transpose()?;
@@ -125,8 +126,11 @@ impl Control {
         work.watch();
         let history = Arc::new(History::open(&config.folder.join(HISTORY))?);
         let trail = Trail::new(Arc::clone(&history), &file.region)?;
-        let bucket =
-            file.trail_bucket.as_ref().map(|it| Bucket::open(it, &environment(&file))).transpose();
+        let bucket = file
+            .trail_bucket
+            .as_ref()
+            .map(|it| Bucket::open(it, &environment(Some(&file))))
+            .transpose();
         let delivery = Arc::new(Delivery::new(
             Arc::clone(&history),
             &file.region,

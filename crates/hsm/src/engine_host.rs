@@ -16,6 +16,7 @@ pub(crate) struct EngineHost {
     pub(crate) node: Arc<Node>,
     pub(crate) ownership: Ownership,
     pub(crate) audit: Arc<AuditLog>,
+    pub(crate) seal: &'static str,
 }
 
 impl Host for EngineHost {
@@ -44,6 +45,10 @@ impl Host for EngineHost {
             lag: member.lag.unwrap_or(0),
         };
         members.iter().map(standing).collect()
+    }
+
+    fn seal(&self) -> &'static str {
+        self.seal
     }
 
     fn audit_standing(&self, sign: bool) -> Result<AuditStanding, String> {

@@ -377,7 +377,12 @@ impl Hsm {
         let audit =
             AuditLog::new(Arc::clone(node), Arc::clone(&self.secrets), self.audit_bytes_max);
         let audit = Arc::new(audit?);
-        let host = EngineHost { node: Arc::clone(node), ownership, audit: Arc::clone(&audit) };
+        let host = EngineHost {
+            node: Arc::clone(node),
+            ownership,
+            audit: Arc::clone(&audit),
+            seal: self.seal,
+        };
         let options = Options {
             host: Arc::new(host),
             local_counters: Some(Arc::new(Counters::new(&self.path, &self.secrets)?)),

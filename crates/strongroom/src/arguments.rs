@@ -106,6 +106,8 @@ pub(crate) enum Command {
     /// Export, verify and search the audit logs of HSMs
     #[command(subcommand)]
     Audit(crate::audit::AuditCommand),
+    /// Make a report for a PCI DSS or HIPAA review from exported audit logs
+    Report(crate::report::ReportOptions),
     /// Import keys and certificates from SoftHSM2, from files or from AWS CloudHSM
     Import(crate::import::ImportOptions),
     /// Create, inspect and test backups, and restore them with their key holders

@@ -50,6 +50,7 @@ mod remembered;
 mod removal;
 mod renew;
 mod replace;
+mod report;
 mod running;
 mod salvage;
 mod signature;
@@ -116,6 +117,7 @@ fn main() -> ExitCode {
         Command::Doctor(options) => doctor::run(&options),
         Command::Env { region, json } => env::run(&region.region(), json),
         Command::Audit(command) => audit::run(&command),
+        Command::Report(options) => report::run(&options),
         Command::Import(options) => import::run(&options),
         Command::Backup(command) => backup::run(&command),
         Command::Hsm(options) => hsm::run(&options),

@@ -79,7 +79,7 @@ def passes(page, folder):
         return True
     folder.mkdir()
     (folder / "page.sh").write_text(text)
-    environment = {name: os.environ[name] for name in ["JARS", "JAVA_HOME", "PROVIDERS"] if name in os.environ}
+    environment = {name: os.environ[name] for name in ["JARS", "JAVA_HOME", "PROVIDERS", "S3"] if name in os.environ}
     path = [ROOT / "target/release", Path(sys.executable).parent, os.environ["PATH"], "/usr/sbin"]
     environment.update(PATH=":".join(map(str, path)), ROOT=ROOT, PAGE=page, HOME=folder, TMPDIR=folder)
     apart = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use strongroom_tests::{Program, Scratch, alone_in, kept, manual_blocks, program};
+use strongroom_tests::{Program, Scratch, alone_in, kept, manual_blocks, program, python_with};
 
 use crate::control::python;
 
@@ -25,11 +25,25 @@ fn the_commands_of_the_pages_on_clusters_work() {
     pages(&Scratch::new("pages")).args(ON_CLUSTERS).ok();
 }
 
+#[test]
+fn the_commands_of_the_page_on_importing_work() {
+    pages(&Scratch::new("pages")).arg("import").ok();
+}
+
+#[test]
+fn an_archive_in_a_folder_and_a_bucket_gives_a_report_of_what_happened() {
+    let python = python_with(&kept("moto-5.2.7"), &["moto[server,s3]==5.2.7"]);
+    pages(&Scratch::new("pages"))
+        .arg("report")
+        .env("S3", python.with_file_name("moto_server"))
+        .ok();
+}
+
 /// `packages` runs the page on installing.
 #[test]
 fn the_commands_of_all_other_pages_work() {
     pages(&Scratch::new("pages"))
-        .args(["--but", "install", "terraform"])
+        .args(["--but", "report", "import", "install", "terraform"])
         .args(ON_THE_API)
         .args(ON_CLUSTERS)
         .args(crate::kms::PAGES)

@@ -357,3 +357,25 @@ fn heads_of_the_first_line_count_where_they_are_signed() {
     let header = Header { heads: vec![forged], ..log.header() };
     assert_eq!(verify(log.trust(), &header, &log.records[..whole]).unwrap().findings, []);
 }
+
+#[test]
+fn files_join_only_if_they_tell_one_history() {
+    // A file has the records after `from`. `a_log` has checkpoints at 11, 21 and 31.
+    let file = |log: &Log, from: usize, to: usize| {
+        let before = log.records[..from].last().map(Record::chain).unwrap_or_default();
+        let mut verifier =
+            Verifier::new(log.trust(), &Header { before, ..log.header() }.to_line()).unwrap();
+        log.records[from..to].iter().for_each(|record| verifier.record(record).unwrap());
+        verifier.finish_part().unwrap()
+    };
+    let (log, other) = (a_log(), a_log());
+    for (from, to) in [(21, 31), (11, 31), (11, 21)] {
+        let mut runs = vec![file(&log, 0, 21)];
+        assert_eq!(
+            strongroom_audit::join(&mut runs, file(&other, from, to)),
+            Err(Fault::Changed { position: 21 })
+        );
+        strongroom_audit::join(&mut runs, file(&log, from, to)).unwrap();
+        assert_eq!((runs.len(), runs[0].last), (1, to as u64));
+    }
+}

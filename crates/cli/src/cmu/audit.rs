@@ -30,7 +30,7 @@ pub(super) fn get_logs(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
 /// Writes an HSM's management records, and returns their number.
 fn write(session: &mut Session, hsm_id: &str, path: &Path) -> Result<u64, Error> {
     let hsm_id = hsm_id.to_owned();
-    let status = AuditStatus { hsm_id: hsm_id.clone(), sign: false };
+    let status = AuditStatus { hsm_id: hsm_id.clone(), ..AuditStatus::default() };
     let Some(Outcome::AuditStatus(status)) = session.call(Operation::AuditStatus(status))? else {
         return Err(Error::Answer("AuditStatus"));
     };

@@ -12,18 +12,21 @@ pub const ENV_CALLER: &str = "STRONGROOM_API_CALLER";
 pub(crate) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// This process's environment.
-pub(crate) fn environment(file: &RegionFile) -> impl Fn(&str) -> Option<String> {
-    |name| foreign(name, file, &|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+pub(crate) fn environment(file: Option<&RegionFile>) -> impl Fn(&str) -> Option<String> {
+    move |name| {
+        foreign(name, file, &|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+    }
 }
 
-fn foreign(name: &str, file: &RegionFile, variable: Environment<'_>) -> Option<String> {
+fn foreign(name: &str, file: Option<&RegionFile>, variable: Environment<'_>) -> Option<String> {
     let value = variable(name)?;
     let Some(api) = variable("AWS_ENDPOINT_URL_CLOUDHSM_V2") else { return Some(value) };
     let caller = variable(ENV_CALLER).unwrap_or_default();
-    let (key, region) = caller.split_once('@').unwrap_or(("", &file.region));
+    let (key, region) =
+        caller.split_once('@').unwrap_or(("", file.map_or("", |file| &file.region)));
     let is_ours = match name {
         "AWS_ACCESS_KEY_ID" | "AWS_SECRET_ACCESS_KEY" => variable("AWS_ACCESS_KEY_ID")
-            .is_some_and(|id| id == key || file.access_key(&id).is_some()),
+            .is_some_and(|id| id == key || file.is_some_and(|file| file.access_key(&id).is_some())),
         "AWS_REGION" | "AWS_DEFAULT_REGION" => value == region,
         _ => value == api,
     };
@@ -54,7 +57,7 @@ mod tests {
                 (ENV_CALLER, "AKIAOFANOTHERREGION@sr-west-1"),
                 (name, value),
             ]);
-            let seen = foreign(name, &file, &|name| set.get(name).map(|it| (*it).to_owned()));
+            let seen = foreign(name, Some(&file), &|name| set.get(name).map(|it| (*it).to_owned()));
             assert_eq!(seen.is_some(), is_seen, "{name}={value}");
         }
     }

@@ -25,7 +25,7 @@ use request::{Asked, Service};
 const PIECE_BYTES: u64 = 8 << 20;
 
 /// A bucket's location and credentials.
-#[derive(Clone, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct BucketSettings {
     pub(crate) name: String,
@@ -74,13 +74,30 @@ impl std::fmt::Debug for BucketSettings {
 }
 
 /// A bucket's client.
-pub(crate) struct Bucket {
+pub struct Bucket {
     service: Service,
     name: String,
     prefix: String,
 }
 
 impl Bucket {
+    /// The bucket at `s3://NAME/PREFIX`, with region, endpoint and credentials from AWS's variables.
+    ///
+    /// # Errors
+    /// The address or a variable is invalid.
+    pub fn at(url: &str) -> io::Result<Self> {
+        let path = url
+            .strip_prefix("s3://")
+            .ok_or_else(|| io::Error::other("give a bucket as s3://NAME/PREFIX"))?;
+        let (name, prefix) = path.split_once('/').unwrap_or((path, ""));
+        let settings = BucketSettings {
+            name: name.into(),
+            prefix: prefix.into(),
+            ..BucketSettings::default()
+        };
+        Self::open(&settings, &environment(None))
+    }
+
     /// Sends no request yet. The settings win over the environment.
     ///
     /// # Errors
@@ -118,7 +135,7 @@ impl Bucket {
     }
 
     /// Uploads a file, replacing any object of that name.
-    pub(crate) fn put(&self, name: &str, file: &Path) -> io::Result<()> {
+    pub fn put(&self, name: &str, file: &Path) -> io::Result<()> {
         let (mut file, key) = (File::open(file)?, self.key(name));
         if file.metadata()?.len() <= PIECE_BYTES {
             return self.write(name, next_piece(&mut file)?);
@@ -178,7 +195,7 @@ impl Bucket {
     }
 
     /// Writes an object into a file, and the file to the disk.
-    pub(crate) fn get(&self, name: &str, to: &Path) -> io::Result<()> {
+    pub fn get(&self, name: &str, to: &Path) -> io::Result<()> {
         let key = self.key(name);
         let mut file = File::create(to)?;
         let size = self.service.ask(&Asked::head(&key))?.length;
@@ -208,7 +225,7 @@ impl Bucket {
     }
 
     /// The objects in a folder: their relative names and sizes.
-    pub(crate) fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
+    pub fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
         let folder = format!("{}/", self.key(folder));
         let mut found = Vec::new();
         let mut next = None;

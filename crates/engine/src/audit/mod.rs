@@ -1,5 +1,6 @@
 //! The audit log: recording key uses, and reading and pruning it.
 
+pub(crate) mod inventory;
 pub(crate) mod reading;
 pub(crate) mod uses;
 

@@ -19,6 +19,10 @@ impl Connection {
     /// The log's status.
     pub(crate) fn audit_status(&mut self, request: &AuditStatus) -> Result<Outcome, Error> {
         self.may_audit(&request.hsm_id)?;
+        let inventory = request.inventory && !self.engine.log_is_full();
+        if inventory {
+            self.record_inventory(request.inventory_keys)?;
+        }
         let standing = self.engine.host.audit_standing(request.sign).map_err(refused)?;
         let hsm_id = self.engine.identity.hsm_id.clone();
         let reply = self.glance(|state| AuditStatusReply {
@@ -55,6 +59,7 @@ impl Connection {
                 })
                 .collect(),
             key: standing.key,
+            inventory,
         });
         Ok(Outcome::AuditStatus(reply))
     }
@@ -142,6 +147,6 @@ pub struct AuditStanding {
 }
 
 /// Wraps the host's message.
-fn refused(why: String) -> Error {
+pub(crate) fn refused(why: String) -> Error {
     Error::caller(cryptoki_sys::CKR_FUNCTION_FAILED, why)
 }

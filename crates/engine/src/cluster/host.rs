@@ -38,6 +38,11 @@ pub trait Host: Send + Sync {
     /// Each member's Raft role, as this HSM knows it.
     fn standings(&self) -> Vec<Standing>;
 
+    /// The name of the seal that keeps this HSM's secrets on disk.
+    fn seal(&self) -> &'static str {
+        "none"
+    }
+
     /// The status of this HSM's audit log. With `sign`, it first signs the new records.
     ///
     /// # Errors

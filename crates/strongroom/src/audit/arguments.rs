@@ -9,7 +9,7 @@ use crate::arguments::RegionOptions;
 #[derive(Subcommand)]
 pub(crate) enum AuditCommand {
     /// Show the length of each HSM's log, and how much of it the cluster has agreed on
-    Status(ExportOptions),
+    Status(StatusOptions),
     /// Write each HSM's log to a signed file
     Export(ExportOptions),
     /// Check exported files. You need only them and the owner's certificate
@@ -25,15 +25,36 @@ pub(crate) enum AuditCommand {
 }
 
 #[derive(Args)]
-pub(crate) struct ExportOptions {
+pub(crate) struct StatusOptions {
     #[command(flatten)]
     pub(crate) region: RegionOptions,
+    /// Only these HSMs' logs
+    #[arg(long = "hsm", value_name = "hsm-…")]
+    pub(crate) hsms: Vec<String>,
+    /// Has no effect; accepted for scripts that give it
+    #[arg(long = "out", value_name = "OUT")]
+    _out: Option<PathBuf>,
+}
+
+#[derive(Args)]
+pub(crate) struct ExportOptions {
+    #[command(flatten)]
+    pub(crate) trust: TrustOptions,
     /// Only these HSMs' logs
     #[arg(long = "hsm", value_name = "hsm-…")]
     pub(crate) hsms: Vec<String>,
     /// Where the files go: OUT/hsm-….audit [default: audit in the region's folder]
     #[arg(long, value_name = "OUT")]
     pub(crate) out: Option<PathBuf>,
+    /// Record an inventory, then verify the new records and add them to this folder or s3://BUCKET/PREFIX
+    #[arg(long, value_name = "PLACE", conflicts_with = "out")]
+    pub(crate) archive: Option<String>,
+    /// Keep running, and export this often: 30m, 1h, 1d
+    #[arg(long, value_name = "PERIOD", requires = "archive", value_parser = strongroom_cli::parse_period)]
+    pub(crate) every: Option<u64>,
+    /// Delete the archived records from the HSMs
+    #[arg(long, requires = "archive")]
+    pub(crate) prune: bool,
 }
 
 #[derive(Args)]
@@ -70,7 +91,7 @@ pub(crate) struct TrustOptions {
 pub(crate) struct VerifyOptions {
     #[command(flatten)]
     pub(crate) trust: TrustOptions,
-    /// Exported logs. Together they show which records of a lost HSM are missing
+    /// Exported logs, or folders of them. Together they show which records of a lost HSM are missing
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
 }
@@ -122,6 +143,9 @@ pub(crate) struct QueryOptions {
 /// A record must match all filters.
 #[derive(Args, Default)]
 pub(crate) struct FilterOptions {
+    /// The record with this number
+    #[arg(long, value_name = "N")]
+    pub(crate) record: Option<u64>,
     /// Records about this key: a handle, 0x… or decimal
     #[arg(long, value_name = "HANDLE")]
     pub(crate) key: Option<String>,

@@ -12,7 +12,7 @@ use strongroom_wire::message::{
     AuditStatusReply, AuditUses, Operation, PruneAudit, SetAuditPolicy,
 };
 
-use super::arguments::{ExportOptions, PolicyOptions, PruneOptions, UsesArgument};
+use super::arguments::{ExportOptions, PolicyOptions, PruneOptions, StatusOptions, UsesArgument};
 use super::{connect, source, verify};
 use crate::error::Error;
 use crate::private_folder;
@@ -25,7 +25,7 @@ const ROUNDS_MAX: usize = 64;
 ///
 /// # Errors
 /// If an HSM does not answer.
-pub(crate) fn status(options: &ExportOptions) -> Result<(), Error> {
+pub(crate) fn status(options: &StatusOptions) -> Result<(), Error> {
     let client = connect(&options.region.region())?;
     for hsm_id in hsms(&client, &options.hsms)? {
         let status = client.audit_status(&hsm_id, false)?;
@@ -56,7 +56,7 @@ pub(crate) fn status(options: &ExportOptions) -> Result<(), Error> {
 /// # Errors
 /// If an HSM does not answer, or a file cannot be written.
 pub(crate) fn run(options: &ExportOptions) -> Result<(), Error> {
-    let region = options.region.region();
+    let region = options.trust.region.region();
     let client = connect(&region)?;
     let out = match &options.out {
         Some(out) => out.clone(),
@@ -67,7 +67,7 @@ pub(crate) fn run(options: &ExportOptions) -> Result<(), Error> {
     let hsms = hsms(&client, &options.hsms)?;
     for (hsm_id, status) in hsms.iter().zip(signed_together(&client, &hsms)) {
         // A dead HSM must not keep the others' logs from being saved.
-        match status.and_then(|status| export(&client, hsm_id, status, &out)) {
+        match status.and_then(|status| export(&client, status, &out)) {
             Ok((file, status)) => say(format_args!(
                 "{}: records {} to {} of {}",
                 file.display(),
@@ -83,7 +83,10 @@ pub(crate) fn run(options: &ExportOptions) -> Result<(), Error> {
 
 /// Tells all HSMs to sign their logs. Asks again if one knows of a later end of another's log than that one has named:
 /// `verify` would take the difference for missing records.
-fn signed_together(client: &Client, hsms: &[String]) -> Vec<Result<AuditStatusReply, Error>> {
+pub(super) fn signed_together(
+    client: &Client,
+    hsms: &[String],
+) -> Vec<Result<AuditStatusReply, Error>> {
     let sign = |hsm_id: &String| Ok(client.audit_status(hsm_id, true)?);
     let mut statuses: Vec<_> = hsms.iter().map(sign).collect();
     for _ in 0..ROUNDS_MAX {
@@ -101,9 +104,9 @@ fn signed_together(client: &Client, hsms: &[String]) -> Vec<Result<AuditStatusRe
     statuses
 }
 
-fn export(
+/// Writes the signed records from `status.first` on. The returned status names the last of them.
+pub(super) fn export(
     client: &Client,
-    hsm_id: &str,
     mut status: AuditStatusReply,
     out: &Path,
 ) -> Result<(PathBuf, AuditStatusReply), Error> {
@@ -116,7 +119,8 @@ fn export(
         writeln!(file, "{line}").map(|()| bytes).map_err(Error::file(&half))
     };
     let mut signed_bytes = line(source::header(&status)?.to_line())?;
-    source::each_record(client, hsm_id, status.first, status.last, |record| {
+    let end = std::mem::replace(&mut status.last, status.first.saturating_sub(1));
+    source::each_record(client, &status.hsm_id, status.first, end, |record| {
         let bytes = line(record.to_line())?;
         if record.kind == Kind::Checkpoint {
             (signed_bytes, status.last) = (bytes, record.sequence);
@@ -156,17 +160,14 @@ pub(crate) fn policy(options: &PolicyOptions) -> Result<(), Error> {
 /// If a file does not verify, or its HSM refuses.
 pub(crate) fn prune(options: &PruneOptions) -> Result<(), Error> {
     let client = connect(&options.trust.region.region())?;
+    let trust = verify::trust(&options.trust)?;
     for path in &options.files {
-        let mut last = None;
-        let (report, header) = verify::file(&options.trust, path, |record| {
-            if record.kind == Kind::Checkpoint {
-                last = Some(record.chain());
-            }
-        })?;
-        let Some(last) = last else { continue };
+        let report = verify::part(&trust, path, |_| {})?;
+        verify::check_beginning(&report, path)?;
+        let last = report.end;
         client.prune_audit(PruneAudit {
             hsm_id: report.hsm_id.clone(),
-            chain_id: header.chain_id.to_vec(),
+            chain_id: report.chain_id,
             sequence: last.sequence,
             hash: last.hash.to_vec(),
         })?;
@@ -181,7 +182,7 @@ pub(crate) fn prune(options: &PruneOptions) -> Result<(), Error> {
 }
 
 /// The named HSMs, else all of the cluster, or the local one.
-fn hsms(client: &Client, named: &[String]) -> Result<Vec<String>, Error> {
+pub(super) fn hsms(client: &Client, named: &[String]) -> Result<Vec<String>, Error> {
     if !named.is_empty() {
         return Ok(named.to_vec());
     }

@@ -7,17 +7,18 @@
 //! prune    a file that verifies ── its HSM forgets what the file has
 //! ```
 
+mod archive;
 mod arguments;
 mod export;
 mod query;
 mod source;
-mod verify;
+pub(crate) mod verify;
 
 use strongroom_client::{Client, Config};
 use strongroom_wire::message::Role;
 use zeroize::Zeroizing;
 
-pub(crate) use arguments::AuditCommand;
+pub(crate) use arguments::{AuditCommand, TrustOptions};
 pub(crate) use verify::verify_export;
 
 use crate::error::Error;
@@ -32,7 +33,10 @@ const PROGRAM: &str = concat!("strongroom ", env!("CARGO_PKG_VERSION"));
 pub(crate) fn run(command: &AuditCommand) -> Result<(), Error> {
     match command {
         AuditCommand::Status(options) => export::status(options),
-        AuditCommand::Export(options) => export::run(options),
+        AuditCommand::Export(options) => match &options.archive {
+            Some(place) => archive::run(options, place),
+            None => export::run(options),
+        },
         AuditCommand::Policy(options) => export::policy(options),
         AuditCommand::Prune(options) => export::prune(options),
         AuditCommand::Verify(options) => verify::run(options),

@@ -80,6 +80,7 @@ fn print(record: &Record, filter: &Filter, as_text: bool) -> Result<(), Error> {
 
 /// The filters, in the records' JSON form.
 struct Filter {
+    record: Option<u64>,
     key: Option<String>,
     user: Option<String>,
     command: Option<String>,
@@ -101,6 +102,7 @@ impl Filter {
                 .map_err(|_| Error::Usage("--key takes a handle, 0x… or decimal".to_owned()))
         });
         Ok(Self {
+            record: options.record,
             key: key.transpose()?,
             user: options.user.clone(),
             command: options.command.clone(),
@@ -127,6 +129,7 @@ impl Filter {
         // Times of this form sort as text does.
         let time = value["time"].as_str().unwrap_or_default();
         self.key.as_ref().is_none_or(has_key)
+            && self.record.is_none_or(|number| value["record"] == number)
             && any(&["user", "user_name", "target_user"], &self.user)
             && any(&["command", "opcode", "function"], &self.command)
             && any(&["kind"], &self.kind)

@@ -35,6 +35,18 @@ pub(crate) fn each_line(
     }
 }
 
+/// A file's header, not yet verified.
+pub(crate) fn first_line(path: &Path) -> Result<Header, Error> {
+    let (file, mut line) = (File::open(path).map_err(Error::file(path))?, String::new());
+    BufReader::new(file.take(LINE_BYTES_MAX as u64))
+        .read_line(&mut line)
+        .map_err(Error::file(path))?;
+    if line.is_empty() {
+        return Err(Error::file(path)("it is empty"));
+    }
+    Header::from_line(line.trim_end()).map_err(Error::file(path))
+}
+
 /// Calls `with` for each record of an HSM's log from `from` to `last`.
 ///
 /// # Errors

@@ -1,9 +1,9 @@
 //! Verify: files and the owner's certificate, and nothing else.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use strongroom_audit::file::Header;
-use strongroom_audit::{Finding, Record, Report, Trust, Verifier, compare};
+use strongroom_audit::{Fault, Finding, Record, Report, Trust, Verifier, compare, join};
 
 use super::arguments::{TrustOptions, VerifyOptions};
 use super::source;
@@ -17,8 +17,13 @@ use crate::steps::say;
 /// If one is not its HSM's log, or records are missing that the cluster knows of.
 pub(crate) fn run(options: &VerifyOptions) -> Result<(), Error> {
     let mut reports = Vec::new();
-    for path in &options.files {
-        let (report, _) = file(&options.trust, path, |_| {})?;
+    let trust = trust(&options.trust)?;
+    for (path, _) in &in_order(&options.files)? {
+        let report = part(&trust, path, |_| {})?;
+        // After an earlier file of the chain, `compare` names exactly what is missing.
+        if reports.last().is_none_or(|run: &Report| run.chain_id != report.chain_id) {
+            check_beginning(&report, path)?;
+        }
         say(format_args!(
             "{}: good: {} of {}, records {} to {}, {} changes, {} uses of keys, signed by {} \
              checkpoints up to {}",
@@ -35,11 +40,11 @@ pub(crate) fn run(options: &VerifyOptions) -> Result<(), Error> {
         for finding in &report.findings {
             say(format_args!("  {finding}"));
         }
-        reports.push(report);
+        join(&mut reports, report).map_err(Error::file(path))?;
     }
     let found = compare(&reports).map_err(|fault| Error::Broken(vec![fault.to_string()]))?;
     let mut missing = Vec::new();
-    for finding in found.iter().chain(reports.iter().flat_map(|report| &report.findings)) {
+    for finding in &found {
         match finding {
             Finding::TailMissing { .. } => missing.push(finding.to_string()),
             Finding::NoFile { .. } => say(finding),
@@ -52,23 +57,46 @@ pub(crate) fn run(options: &VerifyOptions) -> Result<(), Error> {
     if missing.is_empty() { Ok(()) } else { Err(Error::Broken(missing)) }
 }
 
-/// Checks one file, and hands each record on. Returns the result and the file's first line.
-///
-/// # Errors
-/// The first fault, with its position.
-pub(crate) fn file(
-    options: &TrustOptions,
-    path: &Path,
-    each: impl FnMut(&Record),
-) -> Result<(Report, Header), Error> {
-    file_under(trust(options)?, path, each)
+/// These files and the `.audit` files below these folders, by HSM, chain and first record. A pipe can be read
+/// only once, so it gets no header, and keeps its place among pipes.
+pub(crate) fn in_order(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Option<Header>)>, Error> {
+    let (mut left, mut files) = (paths.to_vec(), Vec::new());
+    while let Some(path) = left.pop() {
+        if !path.is_dir() {
+            let is_pipe = path.exists() && !path.is_file();
+            files.push((path.clone(), (!is_pipe).then(|| source::first_line(&path)).transpose()?));
+            continue;
+        }
+        for entry in path.read_dir().map_err(Error::file(&path))? {
+            let entry = entry.map_err(Error::file(&path))?;
+            let name = entry.file_name().display().to_string();
+            if !name.starts_with('.')
+                && (name.ends_with(".audit") || entry.file_type().is_ok_and(|kind| kind.is_dir()))
+            {
+                left.push(entry.path());
+            }
+        }
+    }
+    if files.is_empty() {
+        return Err(Error::Usage(
+            "there is no .audit file: `strongroom audit export` writes them".into(),
+        ));
+    }
+    files.reverse();
+    files.sort_by_cached_key(|(_, header)| {
+        header
+            .as_ref()
+            .map(|header| (header.hsm_id.clone(), header.chain_id, header.before.sequence))
+    });
+    Ok(files)
 }
 
 /// Checks that a file is a log of this cluster, under its customerCA.
 pub(crate) fn verify_export(region: &Region, path: &Path) -> Result<Report, Error> {
     let ca = region.customer_ca().certificate;
     let trust = Trust::under(&crate::owner::read_certificate(&ca)?).map_err(Error::file(&ca))?;
-    let (report, _) = file_under(trust, path, |_| {})?;
+    let report = part(&trust, path, |_| {})?;
+    check_beginning(&report, path)?;
     if report.cluster_id != region.description()?.cluster_id {
         return Err(Error::file(path)(format!("it is a log of {}", report.cluster_id)));
     }
@@ -78,32 +106,38 @@ pub(crate) fn verify_export(region: &Region, path: &Path) -> Result<Report, Erro
     }
 }
 
-fn file_under(
-    trust: Trust,
+/// Checks one file, which may continue another, and passes each record to `each`.
+///
+/// # Errors
+/// The first fault, with its position. Discard what `each` has seen.
+pub(crate) fn part(
+    trust: &Trust,
     path: &Path,
     mut each: impl FnMut(&Record),
-) -> Result<(Report, Header), Error> {
-    let mut trust = Some(trust);
+) -> Result<Report, Error> {
     let mut verifier: Option<Verifier> = None;
-    let mut header = None;
-    let fault = |e: strongroom_audit::Fault| Error::file(path)(e);
+    let fault = |fault: Fault| Error::file(path)(fault);
     source::each_line(path, |line| {
-        match (&mut verifier, trust.take()) {
-            (Some(verifier), _) => each(&verifier.line(line).map_err(fault)?),
-            (None, Some(trust)) => {
-                verifier = Some(Verifier::new(trust, line).map_err(fault)?);
-                header = Header::from_line(line).ok();
-            }
-            (None, None) => {}
+        match &mut verifier {
+            Some(verifier) => each(&verifier.line(line).map_err(fault)?),
+            None => verifier = Some(Verifier::new(trust.clone(), line).map_err(fault)?),
         }
         Ok(())
     })?;
-    let empty = || Error::file(path)("it is empty");
-    let report = verifier.ok_or_else(empty)?.finish().map_err(fault)?;
-    Ok((report, header.ok_or_else(empty)?))
+    verifier.ok_or_else(|| Error::file(path)("it is empty"))?.finish_part().map_err(fault)
 }
 
-fn trust(options: &TrustOptions) -> Result<Trust, Error> {
+pub(super) fn check_beginning(report: &Report, path: &Path) -> Result<(), Error> {
+    if report.has_beginning {
+        return Ok(());
+    }
+    Err(Error::file(path)(format!(
+        "{}: this file continues an earlier one",
+        Fault::Missing { position: 1 }
+    )))
+}
+
+pub(crate) fn trust(options: &TrustOptions) -> Result<Trust, Error> {
     let mut trust = Trust::default();
     let region = options.region.region();
     let ca = options.ca.clone().or_else(|| {

@@ -11,6 +11,12 @@ pub struct AuditStatus {
     /// Sign the new records first: the log then ends with a checkpoint.
     #[prost(bool, tag = "2")]
     pub sign: bool,
+    /// First record the cluster's settings, members and users in the log, unless it is full.
+    #[prost(bool, tag = "150")]
+    pub inventory: bool,
+    /// With `inventory`: record the keys too.
+    #[prost(bool, tag = "151")]
+    pub inventory_keys: bool,
 }
 
 /// Answer to [`AuditStatus`].
@@ -55,6 +61,9 @@ pub struct AuditStatusReply {
     /// The audit key: SubjectPublicKeyInfo, DER.
     #[prost(bytes = "vec", tag = "13")]
     pub key: Vec<u8>,
+    /// The HSM has recorded the inventory. Older ones ignore the request for it.
+    #[prost(bool, tag = "150")]
+    pub inventory: bool,
 }
 
 /// An audit certificate and its issuer's, DER.

@@ -82,6 +82,16 @@ fn admins_change_users_together_from_the_day_that_they_set_a_quorum() {
     session.run(&format!("{count} --approval {path}"));
     assert!(audit(&["status"]).text().contains("counted"));
 
+    // The report names the approvers.
+    let archive = region.scratch.file("archive");
+    audit(&["export"]).arg("--archive").arg(&archive).ok();
+    let report = region.strongroom("report").arg(&archive).arg("--json").ok();
+    let approved = r#"[.sections[].rows[] | select(.approved_by[0]) | [.command, .by, .approved_by[]] | join(" ")] | unique | join(", ")"#;
+    assert_eq!(
+        strongroom_tests::program("jq").args(["-j", approved]).input(report).text(),
+        "create-user admin admin admin2, set-audit-policy admin admin admin2"
+    );
+
     // The HSM that made the token dies: the token is the cluster's.
     session.run(&format!("quorum token-sign generate --service user --token {path}"));
     second.approve(&region, &token);

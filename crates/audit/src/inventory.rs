@@ -1,0 +1,158 @@
+//! What a cluster holds, as an HSM writes it into its audit log on request.
+//!
+//! Changes name keys by handle alone, and a pruned log has lost their beginning. An inventory puts the rest under the
+//! HSM's signature. It is a series of events, so readers that don't know it still verify the log. Tags never change.
+
+use prost::Message;
+use serde::Serialize;
+
+/// The command of an inventory's events.
+pub const COMMAND: &str = "inventory";
+
+/// One event of an inventory.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct Page {
+    /// Random, and the same on all pages of one inventory.
+    #[prost(uint32, tag = "1")]
+    pub id: u32,
+    /// Only on the first page.
+    #[prost(message, optional, tag = "2")]
+    pub cluster: Option<Cluster>,
+    /// The next token keys, by handle.
+    #[prost(message, repeated, tag = "3")]
+    pub keys: Vec<Key>,
+    /// With this page, the inventory has listed all keys.
+    #[prost(bool, tag = "4")]
+    pub is_last: bool,
+}
+
+/// Settings, members and users.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct Cluster {
+    /// `cluster-…`.
+    #[prost(string, tag = "1")]
+    pub cluster_id: String,
+    /// The software of the HSM that writes this.
+    #[prost(string, tag = "2")]
+    pub version: String,
+    /// That HSM's seal.
+    #[prost(string, tag = "3")]
+    pub seal: String,
+    /// Whether the rules of FIPS mode hold.
+    #[prost(bool, tag = "4")]
+    pub fips_mode: bool,
+    /// `automatic`, `owner` or `quorum of N`.
+    #[prost(string, tag = "5")]
+    pub join_policy: String,
+    /// The admins that it takes to manage users.
+    #[prost(uint32, tag = "6")]
+    pub user_quorum: u32,
+    /// The admins that it takes to change these numbers.
+    #[prost(uint32, tag = "7")]
+    pub quorum_quorum: u32,
+    /// The admins that it takes to change the cluster's policies.
+    #[prost(uint32, tag = "8")]
+    pub cluster_quorum: u32,
+    /// Whether clients need a certificate.
+    #[prost(bool, tag = "9")]
+    pub mtls_enforced: bool,
+    /// The security domain's holders; 0 without one.
+    #[prost(uint32, tag = "10")]
+    pub key_holders: u32,
+    /// How many of them can restore a backup.
+    #[prost(uint32, tag = "11")]
+    pub key_holders_needed: u32,
+    /// The members.
+    #[prost(message, repeated, tag = "12")]
+    pub hsms: Vec<Hsm>,
+    /// All users.
+    #[prost(message, repeated, tag = "13")]
+    pub users: Vec<User>,
+}
+
+/// A member of the cluster.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct Hsm {
+    /// `hsm-…`.
+    #[prost(string, tag = "1")]
+    pub hsm_id: String,
+    /// Its availability zone.
+    #[prost(string, tag = "2")]
+    pub zone: String,
+    /// Its IP address.
+    #[prost(string, tag = "3")]
+    pub address: String,
+    /// A witness holds no keys.
+    #[prost(bool, tag = "4")]
+    pub witness: bool,
+}
+
+/// A user of the cluster.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct User {
+    /// The number by which records of key use name the user.
+    #[prost(uint32, tag = "1")]
+    pub id: u32,
+    /// The name.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// As in a change's `user_role`.
+    #[prost(uint32, tag = "3")]
+    pub role: u32,
+    /// The user has a password and is not locked.
+    #[prost(bool, tag = "4")]
+    pub can_log_in: bool,
+    /// A login needs a second factor.
+    #[prost(bool, tag = "5")]
+    pub mfa: bool,
+    /// The user has registered a key for quorum approvals.
+    #[prost(bool, tag = "6")]
+    pub approver: bool,
+}
+
+/// A token key, without any part of its value.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct Key {
+    /// Its key reference.
+    #[prost(uint64, tag = "1")]
+    pub handle: u64,
+    /// CKA_LABEL.
+    #[prost(string, tag = "2")]
+    pub label: String,
+    /// CKA_ID, in hexadecimal.
+    #[prost(string, tag = "3")]
+    pub id: String,
+    /// `private`, `public` or `secret`.
+    #[prost(string, tag = "4")]
+    pub class: String,
+    /// As in `RSA-2048` or `secp384r1`.
+    #[prost(string, tag = "5")]
+    pub algorithm: String,
+    /// The boolean attributes that are true, by their names in `cloudhsm-cli`.
+    #[prost(string, repeated, tag = "6")]
+    pub flags: Vec<String>,
+    /// Empty if the user was deleted.
+    #[prost(string, tag = "7")]
+    pub owner: String,
+    /// Other users who may use it.
+    #[prost(string, repeated, tag = "8")]
+    pub shared_with: Vec<String>,
+    /// Approvals for a use; below 2, none.
+    #[prost(uint32, tag = "9")]
+    pub use_quorum: u32,
+    /// Approvals for a change; below 2, none.
+    #[prost(uint32, tag = "10")]
+    pub manage_quorum: u32,
+    /// From 1.
+    #[prost(uint32, tag = "11")]
+    pub version: u32,
+    /// A newer version was made.
+    #[prost(bool, tag = "12")]
+    pub replaced: bool,
+    /// When the next version is due; 0 without a schedule.
+    #[prost(uint64, tag = "13")]
+    pub rotate_at_ms: u64,
+    /// When it stops protecting new data; 0 for never.
+    #[prost(uint64, tag = "14")]
+    pub expires_ms: u64,
+}

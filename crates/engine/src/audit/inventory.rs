@@ -1,0 +1,165 @@
+//! Writes the cluster's inventory into this HSM's audit log.
+
+use cryptoki_sys::*;
+use strongroom_audit::inventory::{COMMAND, Cluster, Hsm, Key, Page, User};
+use strongroom_audit::records::ChangeRecord;
+use strongroom_crypto::KeyKind;
+use strongroom_vault::attributes::table::{Place, TABLE};
+use strongroom_vault::limits::LOGIN_FAILURES_MAX;
+use strongroom_vault::{Flags, Handle, JoinPolicy, Object, Personality, State, UserId};
+
+use crate::audit::reading::refused;
+use crate::connection::Connection;
+use crate::error::Error;
+use crate::keys::objects::Seen;
+
+/// With the longest labels and ids, a page still fits into one reply.
+const PAGE_OBJECTS: usize = 64;
+/// After this many pages we wait for the disk, so that a million keys don't queue up in memory.
+const QUEUED_PAGES_MAX: usize = 128;
+
+impl Connection {
+    /// It locks the state for one page at a time, so changes go on meanwhile.
+    pub(crate) fn record_inventory(&mut self, with_keys: bool) -> Result<(), Error> {
+        let mut id = [0; 4];
+        strongroom_crypto::random(&mut id)?;
+        let id = u32::from_le_bytes(id);
+        let (seal, fips_mode) =
+            (self.engine.host.seal().to_owned(), self.engine.identity.fips_mode);
+        let cluster = Cluster { seal, fips_mode, ..self.glance(cluster) };
+        self.record_page(Page { id, cluster: Some(cluster), ..Page::default() });
+        let (mut next, mut pages) = (with_keys.then_some(Handle(0)), 0_usize);
+        while let Some(after) = next {
+            let objects: Vec<_> = self.glance(|state| {
+                state
+                    .objects_after(after)
+                    .take(PAGE_OBJECTS)
+                    .map(|object| (object.clone(), key(state, object)))
+                    .collect()
+            });
+            next = objects.get(PAGE_OBJECTS - 1).map(|(last, _)| last.handle);
+            let keys = objects
+                .into_iter()
+                .filter_map(|(object, key)| {
+                    key.map(|key| Key { algorithm: self.algorithm(object), ..key })
+                })
+                .collect();
+            self.record_page(Page { id, cluster: None, keys, is_last: next.is_none() });
+            pages += 1;
+            if pages.is_multiple_of(QUEUED_PAGES_MAX) {
+                self.engine.host.audit_standing(true).map_err(refused)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn record_page(&mut self, page: Page) {
+        self.event(ChangeRecord {
+            command: COMMAND.to_owned(),
+            inventory: Some(Box::new(page)),
+            ..ChangeRecord::default()
+        });
+    }
+
+    fn algorithm(&mut self, object: Object) -> String {
+        let bits = object.meta.size_bits;
+        match object.meta.key_type {
+            Some(CKK_RSA) => format!("RSA-{bits}"),
+            Some(CKK_AES) => format!("AES-{bits}"),
+            Some(CKK_DES2 | CKK_DES3) => "3DES".to_owned(),
+            Some(CKK_CHACHA20) => "ChaCha20".to_owned(),
+            Some(CKK_AES_XTS) => format!("AES-XTS-{bits}"),
+            _ if object.meta.class == CKO_SECRET_KEY => format!("generic-{bits}"),
+            // Only the key itself knows its curve or parameter set. It may have been destroyed just now.
+            _ => match Seen::Token(Box::new(object))
+                .content(self)
+                .and_then(|content| Ok(content.key()?.kind()))
+            {
+                Ok(KeyKind::EcPrivate(curve) | KeyKind::EcPublic(curve)) => curve.name().to_owned(),
+                Ok(KeyKind::SchemePrivate(scheme) | KeyKind::SchemePublic(scheme)) => {
+                    scheme.name().to_owned()
+                }
+                _ => "unreadable".to_owned(),
+            },
+        }
+    }
+}
+
+pub(crate) fn join_policy(state: &State) -> String {
+    match state.join_policy() {
+        JoinPolicy::Automatic => "automatic".to_owned(),
+        JoinPolicy::Owner => "owner".to_owned(),
+        JoinPolicy::Quorum { approvals } => format!("quorum of {approvals}"),
+    }
+}
+
+fn cluster(state: &State) -> Cluster {
+    let (quorum, domain) = (state.quorum_values(), state.security_domain());
+    let hsms = state.members().map(|member| Hsm {
+        hsm_id: member.hsm_id.clone(),
+        zone: member.zone.clone(),
+        address: member.address.clone(),
+        witness: member.witness,
+    });
+    let users = state.users().map(|user| User {
+        id: user.id.0,
+        name: user.name.clone(),
+        role: user.role as u32,
+        can_log_in: user.verifier.is_some() && user.failures < LOGIN_FAILURES_MAX,
+        mfa: user.has_mfa(),
+        approver: user.approver().is_some(),
+    });
+    Cluster {
+        cluster_id: state.cluster_id().to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        join_policy: join_policy(state),
+        user_quorum: quorum.user,
+        quorum_quorum: quorum.quorum,
+        cluster_quorum: quorum.cluster,
+        mtls_enforced: state.mtls_enforced(),
+        key_holders: domain.map_or(0, |domain| domain.holders.len() as u32),
+        key_holders_needed: domain.map_or(0, |domain| domain.threshold),
+        hsms: hsms.collect(),
+        users: users.collect(),
+        ..Cluster::default()
+    }
+}
+
+/// All but the algorithm; `None` for certificates and data.
+fn key(state: &State, Object { handle, owner, meta, .. }: &Object) -> Option<Key> {
+    let class = match meta.class {
+        CKO_PRIVATE_KEY => "private",
+        CKO_PUBLIC_KEY => "public",
+        CKO_SECRET_KEY => "secret",
+        _ => return None,
+    };
+    // A token's SO reads the audit log, and PKCS#11 hides private objects from the SO.
+    let is_hidden =
+        state.personality() == Personality::Token && meta.flags.contains(Flags::PRIVATE);
+    let (label, id): (&[u8], &[u8]) =
+        if is_hidden { (&[], &[]) } else { (&meta.label, &meta.cka_id) };
+    let name = |id: &UserId| state.user(*id).map(|user| user.name.clone());
+    let flags = TABLE.iter().filter(|row| {
+        !row.cli_name.is_empty()
+            && matches!(row.place, Place::Flag(flag) if meta.flags.contains(flag))
+    });
+    let (access, rules) =
+        (state.access(*handle).cloned().unwrap_or_default(), state.rules(*handle));
+    let ends = rules.iter().flat_map(|rules| [rules.policy.expires_ms, rules.policy.not_after_ms]);
+    Some(Key {
+        handle: handle.0,
+        label: String::from_utf8_lossy(label).into_owned(),
+        id: strongroom_files::hex(id),
+        class: class.to_owned(),
+        algorithm: String::new(),
+        flags: flags.map(|row| row.cli_name.to_owned()).collect(),
+        owner: name(owner).unwrap_or_default(),
+        shared_with: access.shared.iter().filter_map(name).collect(),
+        use_quorum: access.use_quorum,
+        manage_quorum: access.manage_quorum,
+        version: state.version(*handle),
+        replaced: rules.and_then(|rules| rules.version).is_some_and(|version| version.replaced),
+        rotate_at_ms: rules.map_or(0, |rules| rules.rotate_at_ms),
+        expires_ms: ends.filter(|&end| end > 0).min().unwrap_or_default(),
+    })
+}

@@ -1,0 +1,221 @@
+//! `audit export --archive`: adds each HSM's new records to a folder or a bucket, once or on a schedule.
+//!
+//! The archive's file names are the only state, so a run can be killed at any moment. It never deletes a file.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use strongroom_audit::{Report, Trust};
+use strongroom_client::Client;
+use strongroom_control::Bucket;
+use strongroom_files::hex;
+use strongroom_pki::calendar::{self, DAY_SECONDS};
+use strongroom_wire::message::{AuditStatusReply, PruneAudit};
+
+use super::arguments::ExportOptions;
+use super::{connect, export, verify};
+use crate::error::Error;
+use crate::private_folder;
+use crate::steps::say;
+
+/// A file's name has this many bytes of the chain's id and of its last hash.
+const NAME_BYTES: usize = 4;
+
+pub(super) fn run(options: &ExportOptions, place: &str) -> Result<(), Error> {
+    let bucket =
+        place.contains("://").then(|| Bucket::at(place)).transpose().map_err(Error::io(place))?;
+    let mut archive = Archive {
+        place,
+        bucket,
+        trust: verify::trust(&options.trust)?,
+        options,
+        inventory_day: None,
+    };
+    loop {
+        let began = Instant::now();
+        let result = match connect(&options.trust.region.region()) {
+            Ok(client) => {
+                let result = archive.round(&client);
+                client.log_out_at_once();
+                result
+            }
+            // Repeating a wrong password would lock the user out.
+            Err(Error::Client(error))
+                if error.ckr() == strongroom_client::pkcs11::CKR_DEVICE_ERROR =>
+            {
+                Err(error.into())
+            }
+            Err(error) => return Err(error),
+        };
+        let Some(seconds) = options.every.filter(|&seconds| seconds > 0) else { return result };
+        if let Err(error) = result {
+            tracing::error!("{error}; the next export tries again");
+        }
+        std::thread::sleep(Duration::from_secs(seconds).saturating_sub(began.elapsed()));
+    }
+}
+
+struct Archive<'a> {
+    place: &'a str,
+    bucket: Option<Bucket>,
+    trust: Trust,
+    options: &'a ExportOptions,
+    /// The day on which this process last had the keys listed.
+    inventory_day: Option<u64>,
+}
+
+impl Archive<'_> {
+    fn round(&mut self, client: &Client) -> Result<(), Error> {
+        let cluster = client.info().cluster_id;
+        let names = self.names(&cluster)?;
+        let hsms = export::hsms(client, &self.options.hsms)?;
+        let today = Some(calendar::now() / DAY_SECONDS);
+        if self.inventory_day != today {
+            // Each HSM describes itself, and one lists the keys. One that is down is reported below.
+            for hsm in &hsms {
+                if client.record_inventory(hsm, self.inventory_day != today).unwrap_or(false) {
+                    self.inventory_day = today;
+                }
+            }
+        }
+        let mut failed = Vec::new();
+        for (hsm, status) in hsms.iter().zip(export::signed_together(client, &hsms)) {
+            if let Err(error) = status.and_then(|status| self.add(client, &cluster, &names, status))
+            {
+                failed.push(format!("{hsm}: {error}"));
+            }
+        }
+        if failed.is_empty() { Ok(()) } else { Err(Error::Broken(failed)) }
+    }
+
+    fn names(&self, cluster: &str) -> Result<Vec<String>, Error> {
+        let names: std::io::Result<Vec<String>> = match &self.bucket {
+            Some(bucket) => {
+                bucket.list(cluster).map(|files| files.into_iter().map(|(name, _)| name).collect())
+            }
+            None => {
+                let folder = Path::new(self.place).join(cluster);
+                fs::create_dir_all(&folder).and_then(|()| {
+                    folder
+                        .read_dir()?
+                        .map(|file| Ok(file?.file_name().display().to_string()))
+                        .collect()
+                })
+            }
+        };
+        let mut names = names.map_err(Error::io(self.place))?;
+        names.sort();
+        Ok(names)
+    }
+
+    fn add(
+        &self,
+        client: &Client,
+        cluster: &str,
+        names: &[String],
+        mut status: AuditStatusReply,
+    ) -> Result<(), Error> {
+        let prefix = format!("{}_{}_", status.hsm_id, short(&status.chain_id));
+        skip_archived(
+            client,
+            names.iter().filter_map(|name| name.strip_prefix(&prefix)),
+            &mut status,
+        )?;
+        let scratch = Scratch::below(&if self.bucket.is_some() {
+            std::env::temp_dir()
+        } else {
+            self.place.into()
+        })?;
+        let (file, status) = export::export(client, status, &scratch.0)?;
+        if status.last < status.first {
+            return Ok(());
+        }
+        let report = verify::part(&self.trust, &file, |_| {})?;
+        let name = format!(
+            "{cluster}/{prefix}{:012}_{:012}_{}.audit",
+            report.first,
+            report.last,
+            short(&report.end.hash)
+        );
+        self.store(&file, &name, &report)?;
+        say(format_args!("{}/{name}: verified", self.place.trim_end_matches('/')));
+        if self.options.prune {
+            let Report { hsm_id, chain_id, end, .. } = report;
+            client.prune_audit(PruneAudit {
+                hsm_id,
+                chain_id,
+                sequence: end.sequence,
+                hash: end.hash.to_vec(),
+            })?;
+        }
+        Ok(())
+    }
+
+    fn store(&self, file: &Path, name: &str, report: &Report) -> Result<(), Error> {
+        let path = Path::new(self.place).join(name);
+        let Some(bucket) = &self.bucket else {
+            let sync_folders = |()| {
+                path.ancestors()
+                    .skip(1)
+                    .take(2)
+                    .try_for_each(|folder| File::open(folder)?.sync_all())
+            };
+            return fs::rename(file, &path).and_then(sync_folders).map_err(Error::file(&path));
+        };
+        bucket.put(name, file).and_then(|()| bucket.get(name, file)).map_err(Error::file(&path))?;
+        match verify::part(&self.trust, file, |_| {}) {
+            Ok(stored) if stored == *report => Ok(()),
+            _ => Err(Error::file(&path)(
+                "the bucket returns other bytes than it got: delete this object",
+            )),
+        }
+    }
+}
+
+/// Moves the start of the export past the records that the archive has without a gap. `parts` are the sorted ends of
+/// this chain's file names.
+fn skip_archived<'a>(
+    client: &Client,
+    parts: impl Iterator<Item = &'a str>,
+    status: &mut AuditStatusReply,
+) -> Result<(), Error> {
+    let parse = |part: &'a str| match part.strip_suffix(".audit")?.split('_').collect::<Vec<_>>()[..]
+    {
+        [first, last, hash] => Some((first.parse::<u64>().ok()?, last.parse::<u64>().ok()?, hash)),
+        _ => None,
+    };
+    let mut end = None;
+    for (first, last, hash) in parts.filter_map(parse) {
+        if (first..=last).contains(&status.first) {
+            (status.first, end) = (last.saturating_add(1), Some((last, hash)));
+        }
+    }
+    let Some((last, hash)) = end else { return Ok(()) };
+    let record = client.audit_records(&status.hsm_id, last)?.into_iter().next();
+    let record = record.filter(|record| short(&record.hash) == hash).ok_or_else(|| {
+        Error::Usage(format!("its record {last} is not the archived one: does it run from an older copy of its disk? Keep this archive, and begin a new one"))
+    })?;
+    status.before_hash = record.hash;
+    Ok(())
+}
+
+fn short(bytes: &[u8]) -> String {
+    hex(bytes.get(..NAME_BYTES).unwrap_or(bytes))
+}
+
+/// A hidden folder for a file that is not verified yet.
+struct Scratch(PathBuf);
+
+impl Scratch {
+    fn below(parent: &Path) -> Result<Self, Error> {
+        let path = parent.join(format!(".strongroom-audit-{}", std::process::id()));
+        private_folder::make(&path).map(|()| Self(path))
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}

@@ -1,0 +1,191 @@
+//! The sections on what happened in the period, and on the logs themselves.
+
+use serde_json::{Value, json};
+use strongroom_audit::records::{ActorKind, ChangeRecord};
+use strongroom_audit::show::time;
+use strongroom_audit::{Finding, compare};
+use strongroom_files::hex;
+
+use super::facts::{Facts, Place, Tally};
+use super::holdings::places;
+use super::{DAY_MS, Section, reference};
+use crate::error::Error;
+
+pub(super) fn sections(facts: &Facts) -> [Section; 5] {
+    [mechanisms(facts), changes(facts), uses(facts), failed_logins(facts), logs(facts)]
+}
+
+/// What the logs can't tell. `from` and `to` are the ends of the period that the user has named.
+pub(super) fn gaps(facts: &Facts, from: Option<u64>, to: Option<u64>) -> Result<Section, Error> {
+    let mut rows = Vec::new();
+    let mut add = |gap: String, at: Option<Place>| rows.push(json!({ "gap": gap, "record": at }));
+    let members = facts.inventory.iter().flat_map(|inventory| &inventory.cluster.hsms);
+    let members: Vec<_> = members.filter(|hsm| !hsm.witness).map(|hsm| &hsm.hsm_id).collect();
+    for (number, log) in (1..).zip(&facts.logs) {
+        let at = |record| Some(Place { time_ms: 0, log: number, record });
+        let hsm = &log.hsm_id;
+        if log.first > 1 {
+            add(
+                format!("{hsm}: records before {} are not in these files", log.first),
+                at(log.first),
+            );
+        }
+        for finding in &log.findings {
+            match finding {
+                Finding::UsesLost { position, .. } => {
+                    add(format!("{hsm}: {finding}"), at(*position))
+                }
+                Finding::Salvaged { .. } => add(format!("{hsm}: {finding}"), at(log.first)),
+                // Other logs have a snapshot's changes, and `compare` names what is missing of those.
+                _ => {}
+            }
+        }
+        let is_newest =
+            !facts.logs.iter().any(|other| other.hsm_id == *hsm && other.signed_ms > log.signed_ms);
+        if is_newest && Some(log.signed_ms) < to && (members.is_empty() || members.contains(&hsm)) {
+            add(
+                format!("{hsm}: its log ends at {}, before the period does", time(log.signed_ms)),
+                at(log.last),
+            );
+        }
+    }
+    let missing = compare(&facts.logs).map_err(|fault| Error::Broken(vec![fault.to_string()]))?;
+    missing.iter().for_each(|finding| add(finding.to_string(), None));
+    let inventory = facts.inventory.as_ref().map(|inventory| inventory.at);
+    for hsm in members.iter().filter(|&&hsm| facts.logs.iter().all(|log| log.hsm_id != *hsm)) {
+        add(format!("{hsm} is a member, and these files have no record of it"), inventory);
+    }
+    if from.is_some_and(|from| from < facts.first_ms) {
+        add(format!("The logs begin at {}, after the period does", time(facts.first_ms)), None);
+    }
+    match inventory.map(|at| at.time_ms.abs_diff(to.unwrap_or(facts.last_ms())) / DAY_MS) {
+        None => add("The logs have no inventory of keys, users and HSMs. `audit export --archive` records one".into(), None),
+        Some(days @ 2..) => add(format!("The nearest inventory is {days} days from the period's end"), inventory),
+        Some(_) => {}
+    }
+    Ok(Section {
+        id: "gaps",
+        title: "Gaps in the logs",
+        requirements: "PCI DSS 10.3.4; HIPAA 164.312(b)",
+        note: "Every record in the files has passed the check of its hash chain and signature. This table covers all files, also outside the period.",
+        rows,
+    })
+}
+
+fn mechanisms(facts: &Facts) -> Section {
+    let rows = facts.mechanisms.iter().map(|(&number, tally)| {
+        let name = strongroom_crypto::mechanism::find(number)
+            .map_or(format!("{number:#x}"), |known| known.name.to_owned());
+        with_tally(json!({ "mechanism": name, "uses": tally.count }), tally)
+    });
+    Section {
+        id: "mechanisms",
+        title: "Mechanisms in use",
+        requirements: "PCI DSS 12.3.3",
+        note: "A sum names its first and last record.",
+        rows: rows.collect(),
+    }
+}
+
+fn changes(facts: &Facts) -> Section {
+    let key = |handle: &u64| match facts.labels.get(handle) {
+        Some(label) => format!("{} ({label})", reference(*handle)),
+        None => reference(*handle),
+    };
+    let row = |(at, change): &(Place, ChangeRecord)| {
+        let mut about: Vec<_> = change.handles.iter().map(key).collect();
+        about.extend(change.destroyed.iter().map(|handle| format!("destroyed {}", key(handle))));
+        about.extend(
+            change
+                .target_hsms
+                .iter()
+                .chain([&change.target_user])
+                .filter(|name| !name.is_empty())
+                .cloned(),
+        );
+        let by = match change.actor() {
+            ActorKind::Login => &change.user_name,
+            ActorKind::System => "(HSM or operator)",
+            ActorKind::Anonymous | ActorKind::Unspecified => "(no login)",
+        };
+        json!({
+            "time": time(at.time_ms),
+            "by": by,
+            "command": change.command,
+            "about": about,
+            "approved_by": change.approvers,
+            "result": if change.result == 0 { "done".to_owned() } else { format!("refused ({:#x})", change.result) },
+            "record": at,
+        })
+    };
+    Section {
+        id: "changes",
+        title: "Changes",
+        requirements: "PCI DSS 10.2.1.2, 10.2.1.5, 10.2.1.7; HIPAA 164.308(a)(1)(ii)(D)",
+        note: "Changes of keys, users, HSMs and policies, with backups and exports of keys. HSMs of release 0.1.0 did not record approvers.",
+        rows: facts.changes.values().map(row).collect(),
+    }
+}
+
+fn uses(facts: &Facts) -> Section {
+    let rows = facts.uses.iter().map(|((key, user, function), tally)| {
+        let row = json!({
+            "key": key.map_or("session keys".to_owned(), reference),
+            "label": key.and_then(|key| facts.labels.get(&key)),
+            "user": facts.user_names.get(user).cloned().unwrap_or_else(|| format!("number {user}")),
+            "function": function.name(),
+            "uses": tally.count,
+        });
+        with_tally(row, tally)
+    });
+    Section {
+        id: "uses",
+        title: "Uses by key",
+        requirements: "HIPAA 164.312(b)",
+        note: "The sums of all HSMs.",
+        rows: rows.collect(),
+    }
+}
+
+fn failed_logins(facts: &Facts) -> Section {
+    let rows = facts.failed_logins.iter().map(|((user, client), tally)| {
+        with_tally(json!({ "user": user, "client": client }), tally)
+    });
+    Section {
+        id: "failed_logins",
+        title: "Failed logins",
+        requirements: "PCI DSS 10.2.1.4; HIPAA 164.308(a)(5)(ii)(C)",
+        note: "The names are those that clients gave, and need not exist.",
+        rows: rows.collect(),
+    }
+}
+
+fn logs(facts: &Facts) -> Section {
+    let rows = (1..).zip(&facts.logs).map(|(number, log): (u32, _)| {
+        json!({
+            "log": format!("L{number}"),
+            "hsm": log.hsm_id,
+            "chain": hex(&log.chain_id),
+            "first": log.first,
+            "last": log.last,
+            "signed_until": time(log.signed_ms),
+            "last_hash": hex(&log.end.hash),
+        })
+    });
+    Section {
+        id: "logs",
+        title: "Sources",
+        requirements: "",
+        note: "L1:17 is record 17 of log L1. To read it, run `strongroom audit query --record 17` on that HSM's files.",
+        rows: rows.collect(),
+    }
+}
+
+fn with_tally(mut row: Value, tally: &Tally) -> Value {
+    let first = tally.first.unwrap_or(tally.last);
+    row["refused"] = json!(tally.refused);
+    row["first"] = json!(time(first.time_ms));
+    row["last"] = json!(time(tally.last.time_ms));
+    row["records"] = places(&first, Some(&tally.last));
+    row
+}

@@ -1,0 +1,236 @@
+//! One pass over verified logs. It counts uses and logins, and keeps the period's changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::path::PathBuf;
+
+use prost::Message as _;
+use serde::{Serialize, Serializer};
+use strongroom_audit::inventory::{Cluster, Key, Page};
+use strongroom_audit::records::ChangeRecord;
+use strongroom_audit::uses::{self, Function};
+use strongroom_audit::{Kind, Record, Report, is_management, join};
+use strongroom_vault::Handle;
+
+use crate::audit::{TrustOptions, verify};
+use crate::error::Error;
+
+/// Where and when something was recorded. It prints as `L2:17`: record 17 of the report's second log.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place {
+    pub(super) time_ms: u64,
+    pub(super) log: usize,
+    pub(super) record: u64,
+}
+
+impl Serialize for Place {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&format_args!("L{}:{}", self.log, self.record))
+    }
+}
+
+/// How often something happened.
+#[derive(Default)]
+pub(super) struct Tally {
+    pub(super) count: u64,
+    pub(super) refused: u64,
+    pub(super) first: Option<Place>,
+    pub(super) last: Place,
+}
+
+impl Tally {
+    fn add(&mut self, at: Place, count: u64, is_refused: bool) {
+        let sum = if is_refused { &mut self.refused } else { &mut self.count };
+        *sum = sum.saturating_add(count);
+        self.first = Some(self.first.map_or(at, |first| first.min(at)));
+        self.last = self.last.max(at);
+    }
+}
+
+pub(super) struct Inventory {
+    pub(super) at: Place,
+    pub(super) cluster: Cluster,
+    pub(super) keys: BTreeMap<u64, (Place, Key)>,
+}
+
+#[derive(Default)]
+pub(super) struct Facts {
+    period: Range<u64>,
+    pub(super) cluster_id: String,
+    pub(super) first_ms: u64,
+    /// Unbroken runs of records. [`Place::log`] counts them from 1.
+    pub(super) logs: Vec<Report>,
+    /// The complete inventory that is nearest to the period's end.
+    pub(super) inventory: Option<Inventory>,
+    unfinished: BTreeMap<u32, Inventory>,
+    /// Each HSM's description of itself that is nearest to the period's end.
+    pub(super) hsms: BTreeMap<String, (Place, Cluster)>,
+    /// From all inventories, so that destroyed keys and deleted users have names too.
+    pub(super) labels: BTreeMap<u64, String>,
+    pub(super) user_names: BTreeMap<u32, String>,
+    pub(super) created: BTreeMap<u64, Place>,
+    pub(super) last_logins: BTreeMap<String, Place>,
+    /// By time and log index, because every HSM records each change. An event has no index, and keeps its place.
+    pub(super) changes: BTreeMap<(u64, u64, Option<Place>), (Place, ChangeRecord)>,
+    /// By key, user and function. Session keys count as one key, `None`.
+    pub(super) uses: BTreeMap<(Option<u64>, u32, Function), Tally>,
+    pub(super) mechanisms: BTreeMap<u64, Tally>,
+    /// By user name and client address.
+    pub(super) failed_logins: BTreeMap<(String, String), Tally>,
+    /// Time and log index of the attempts on locked users, which every HSM records.
+    locked_out: BTreeSet<(u64, u64)>,
+}
+
+impl Facts {
+    pub(super) fn read(
+        trust: &TrustOptions,
+        paths: &[PathBuf],
+        period: Range<u64>,
+    ) -> Result<Self, Error> {
+        let trust = verify::trust(trust)?;
+        let mut facts = Self { period, first_ms: u64::MAX, ..Self::default() };
+        for (path, header) in verify::in_order(paths)? {
+            let header =
+                header.ok_or_else(|| Error::file(&path)("a report needs files, not pipes"))?;
+            if !facts.logs.is_empty() && facts.cluster_id != header.cluster_id {
+                return Err(Error::file(&path)(
+                    "it is another cluster's log: give one cluster's folder",
+                ));
+            }
+            facts.cluster_id.clone_from(&header.cluster_id);
+            // Exports may overlap, and a record must count once.
+            let known = facts
+                .logs
+                .last()
+                .filter(|log| log.reaches(&header.hsm_id, &header.chain_id, header.before.sequence))
+                .map(|log| log.last);
+            let log = facts.logs.len() + usize::from(known.is_none());
+            let report = verify::part(&trust, &path, |record| {
+                if Some(record.sequence) > known {
+                    facts.record(
+                        &header.hsm_id,
+                        Place { time_ms: 0, log, record: record.sequence },
+                        record,
+                    );
+                }
+            })?;
+            join(&mut facts.logs, report).map_err(Error::file(&path))?;
+        }
+        // A file's first line is not signed, and an inventory is.
+        if facts.hsms.values().any(|(_, cluster)| cluster.cluster_id != facts.cluster_id) {
+            return Err(Error::Usage(
+                "a file's first line names another cluster than its records do".into(),
+            ));
+        }
+        facts.first_ms = facts.first_ms.min(facts.last_ms());
+        Ok(facts)
+    }
+
+    pub(super) fn last_ms(&self) -> u64 {
+        self.logs.iter().map(|log| log.signed_ms).max().unwrap_or_default()
+    }
+
+    fn record(&mut self, hsm: &str, at: Place, record: &Record) {
+        match record.kind {
+            Kind::Uses => {
+                let uses = uses::decode(&record.body).unwrap_or_default();
+                for one in uses.iter().filter(|one| self.period.contains(&one.time_ms)) {
+                    let at = Place { time_ms: one.last_ms, ..at };
+                    let key = Some(one.handle).filter(|&handle| !Handle(handle).is_session());
+                    self.uses.entry((key, one.user, one.function)).or_default().add(
+                        at,
+                        one.count,
+                        one.status != 0,
+                    );
+                    // A wrap has a second record, for the key that leaves.
+                    if one.function != Function::Export {
+                        self.mechanisms.entry(one.mechanism).or_default().add(
+                            at,
+                            one.count,
+                            one.status != 0,
+                        );
+                    }
+                }
+            }
+            Kind::Change | Kind::Event => {
+                // The verifier has decoded it already.
+                let Ok(mut change) = ChangeRecord::decode(record.body.as_slice()) else { return };
+                let at = Place { time_ms: change.time_ms, ..at };
+                self.first_ms = self.first_ms.min(at.time_ms);
+                match change.inventory.take() {
+                    Some(page) => self.page(hsm, at, *page),
+                    None => self.change(at, change),
+                }
+            }
+            Kind::Start | Kind::Install | Kind::Checkpoint | Kind::Allowance | Kind::Pruned => {}
+        }
+    }
+
+    fn change(&mut self, at: Place, change: ChangeRecord) {
+        let is_done = change.result == 0;
+        if !change.user_name.is_empty() {
+            self.user_names.insert(change.user, change.user_name.clone());
+        }
+        if is_done && !change.classes.is_empty() {
+            self.created.extend(change.handles.iter().map(|&handle| (handle, at)));
+        }
+        match change.command.as_str() {
+            "open-login" | "adopt-login" if is_done && at.time_ms < self.period.end => {
+                let last = self.last_logins.entry(change.target_user).or_default();
+                *last = at.max(*last);
+            }
+            _ if !self.period.contains(&at.time_ms) => {}
+            "login" => {
+                let address = change
+                    .peer
+                    .parse::<std::net::SocketAddr>()
+                    .map_or(change.peer.clone(), |peer| peer.ip().to_string());
+                self.failed_logins
+                    .entry((change.target_user, address))
+                    .or_default()
+                    .add(at, 1, true);
+            }
+            "charge-login" if !is_done && self.locked_out.insert((at.time_ms, change.index)) => {
+                self.failed_logins
+                    .entry((change.target_user, "(any, while locked)".into()))
+                    .or_default()
+                    .add(at, 1, true);
+            }
+            // ECDH exports a session key for each exchange. Those count as uses.
+            "wrap-key" if change.handles.iter().all(|&handle| Handle(handle).is_session()) => {}
+            "close-logins" => {}
+            command if is_management(command) || command == "recovered" => {
+                self.changes
+                    .entry((at.time_ms, change.index, (change.index == 0).then_some(at)))
+                    .or_insert((at, change));
+            }
+            _ => {}
+        }
+    }
+
+    fn page(&mut self, hsm: &str, at: Place, page: Page) {
+        let end = self.period.end;
+        let is_nearer =
+            |new: Place, old: Place| new.time_ms.abs_diff(end) <= old.time_ms.abs_diff(end);
+        if let Some(cluster) = page.cluster {
+            self.user_names.extend(cluster.users.iter().map(|user| (user.id, user.name.clone())));
+            if self.hsms.get(hsm).is_none_or(|(old, _)| is_nearer(at, *old)) {
+                self.hsms.insert(hsm.to_owned(), (at, cluster.clone()));
+            }
+            self.unfinished.insert(page.id, Inventory { at, cluster, keys: BTreeMap::new() });
+        }
+        self.labels.extend(page.keys.iter().map(|key| (key.handle, key.label.clone())));
+        // After a gap, pages may be missing.
+        let Some(mut inventory) =
+            self.unfinished.remove(&page.id).filter(|inventory| inventory.at.log == at.log)
+        else {
+            return;
+        };
+        inventory.keys.extend(page.keys.into_iter().map(|key| (key.handle, (at, key))));
+        if !page.is_last {
+            self.unfinished.insert(page.id, inventory);
+        } else if self.inventory.as_ref().is_none_or(|old| is_nearer(inventory.at, old.at)) {
+            self.inventory = Some(inventory);
+        }
+    }
+}

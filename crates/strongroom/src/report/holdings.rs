@@ -1,0 +1,247 @@
+//! The sections on what the cluster holds: controls, HSMs, users, keys and their algorithms.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use strongroom_audit::inventory::{Key, User};
+use strongroom_audit::show::time;
+use strongroom_vault::Role;
+
+use super::facts::{Facts, Inventory, Place};
+use super::{DAY_MS, Section, reference};
+
+const USES: [&str; 9] = [
+    "sign",
+    "verify",
+    "encrypt",
+    "decrypt",
+    "wrap",
+    "unwrap",
+    "derive",
+    "encapsulate",
+    "decapsulate",
+];
+
+pub(super) fn sections(facts: &Facts, inventory: &Inventory) -> [Section; 6] {
+    [
+        duties(facts, inventory),
+        hsms(facts, inventory),
+        users(facts, inventory),
+        keys(inventory),
+        ages(facts, inventory),
+        algorithms(inventory),
+    ]
+}
+
+fn duties(facts: &Facts, Inventory { at, cluster, .. }: &Inventory) -> Section {
+    let row = |control: &str, in_place: bool, setting: String| json!({ "control": control, "in_place": in_place, "setting": setting, "record": at });
+    // An admin who can lower the quorum, or make more admins, is not bound by it.
+    let weakest = cluster.user_quorum.min(cluster.quorum_quorum);
+    let quorums = format!(
+        "quorum values: user {}, quorum {}, cluster {}",
+        cluster.user_quorum, cluster.quorum_quorum, cluster.cluster_quorum
+    );
+    let admins: Vec<_> =
+        cluster.users.iter().filter(|user| user.role == Role::Admin as u32).collect();
+    let with_mfa = admins.iter().filter(|admin| admin.mfa).count();
+    let mut rows = vec![
+        row(
+            "No single admin can make users or reset a key owner's password",
+            weakest > 1,
+            quorums.clone(),
+        ),
+        row(
+            "No single admin can change the cluster's policies",
+            weakest.min(cluster.cluster_quorum) > 1,
+            quorums,
+        ),
+        row(
+            "Admins need a second factor",
+            with_mfa == admins.len(),
+            format!("{with_mfa} of {} have one", admins.len()),
+        ),
+        row(
+            "The operator can't add an HSM alone",
+            cluster.join_policy != "automatic",
+            format!("join policy: {}", cluster.join_policy),
+        ),
+        row(
+            "A recovery key for backups is split among holders",
+            cluster.key_holders_needed > 1,
+            format!("{} of {} holders", cluster.key_holders_needed, cluster.key_holders),
+        ),
+        row(
+            "Clients need a certificate",
+            cluster.mtls_enforced,
+            format!("mTLS enforced: {}", cluster.mtls_enforced),
+        ),
+    ];
+    for (hsm, (at, own)) in
+        cluster.hsms.iter().filter_map(|hsm| facts.hsms.get_key_value(&hsm.hsm_id))
+    {
+        let mut seal = row(
+            &format!("A copy of the folder of {hsm} does not reveal keys"),
+            own.seal != "file",
+            format!("seal: {}", own.seal),
+        );
+        seal["record"] = json!(at);
+        rows.push(seal);
+    }
+    Section {
+        id: "duties",
+        title: "Separation of duties",
+        requirements: "PCI DSS 3.6.1, 3.7.6",
+        note: "Admins manage users and can't use private keys; crypto users use keys and can't manage users. The logs can't show whether two accounts belong to one person, or whether the operator's key opens backups too.",
+        rows,
+    }
+}
+
+fn hsms(facts: &Facts, Inventory { at, cluster, .. }: &Inventory) -> Section {
+    let rows = cluster.hsms.iter().map(|hsm| {
+        let own = facts.hsms.get(&hsm.hsm_id);
+        json!({
+            "hsm": hsm.hsm_id,
+            "type": if hsm.witness { "witness, without keys" } else { "software HSM" },
+            "zone": hsm.zone,
+            "address": hsm.address,
+            "version": own.map(|(_, own)| &own.version),
+            "seal": own.map(|(_, own)| &own.seal),
+            "mode": strongroom_hsm::mode_name(cluster.fips_mode),
+            "record": own.map_or(at, |(at, _)| at),
+        })
+    });
+    Section {
+        id: "hsms",
+        title: "HSMs",
+        requirements: "PCI DSS 3.6.1.1",
+        note: "Each HSM holds all keys.",
+        rows: rows.collect(),
+    }
+}
+
+fn users(facts: &Facts, inventory: &Inventory) -> Section {
+    let mut counts: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
+    for (_, key) in inventory.keys.values() {
+        counts.entry(&key.owner).or_default().0 += 1;
+        key.shared_with.iter().for_each(|user| counts.entry(user).or_default().1 += 1);
+    }
+    let row = |user: &User| {
+        let (role, may) = match user.role {
+            role if role == Role::CryptoUser as u32 => {
+                ("crypto-user", "make keys; use own and shared keys")
+            }
+            role if role == Role::ApplianceUser as u32 => {
+                ("appliance-user", "read and prune the audit log")
+            }
+            _ => ("admin", "manage users and policies; read and prune the audit log"),
+        };
+        let (owned, shared) = counts.get(user.name.as_str()).copied().unwrap_or_default();
+        let login = facts.last_logins.get(&user.name);
+        json!({
+            "user": user.name,
+            "role": role,
+            "may": may,
+            "can_log_in": user.can_log_in,
+            "second_factor": user.mfa,
+            "approver": user.approver,
+            "own_keys": owned,
+            "shared_keys": shared,
+            "last_login": login.map(|at| time(at.time_ms)),
+            "records": places(&inventory.at, login),
+        })
+    };
+    Section {
+        id: "users",
+        title: "Who can do what",
+        requirements: "PCI DSS 7.2.4; HIPAA 164.312(a)(1)",
+        note: "The next table names the users of each key.",
+        rows: inventory.cluster.users.iter().map(row).collect(),
+    }
+}
+
+fn keys(inventory: &Inventory) -> Section {
+    let row = |(at, key): &(Place, Key)| {
+        let has = |flag: &str| key.flags.iter().any(|own| own == flag);
+        let can_leave = match (has("extractable"), has("sensitive"), has("wrap-with-trusted")) {
+            _ if key.class == "public" => "public",
+            (false, ..) => "no",
+            (true, false, _) => "in plaintext",
+            (true, true, false) => "wrapped",
+            (true, true, true) => "under a trusted key",
+        };
+        let quorums = [(key.use_quorum, "use"), (key.manage_quorum, "manage")];
+        let quorums = quorums
+            .iter()
+            .filter(|(count, _)| *count > 1)
+            .map(|(count, what)| format!("{count} to {what}"));
+        json!({
+            "key": reference(key.handle),
+            "label": key.label,
+            "algorithm": key.algorithm,
+            "class": key.class,
+            "may": USES.into_iter().filter(|flag| has(flag)).collect::<Vec<_>>(),
+            "made_inside": has("local"),
+            "can_leave": can_leave,
+            "owner": key.owner,
+            "shared_with": key.shared_with,
+            "approvals": quorums.collect::<Vec<_>>(),
+            "record": at,
+        })
+    };
+    Section {
+        id: "keys",
+        title: "Keys",
+        requirements: "PCI DSS 3.6.1.1; HIPAA 164.312(a)(2)(iv)",
+        note: "All stored keys at the time of the inventory. Made inside is CKA_LOCAL, which imported and unwrapped keys lack.",
+        rows: inventory.keys.values().map(row).collect(),
+    }
+}
+
+fn ages(facts: &Facts, inventory: &Inventory) -> Section {
+    let if_set = |time_ms| (time_ms > 0).then(|| time(time_ms));
+    let row = |(at, key): &(Place, Key)| {
+        let created = facts.created.get(&key.handle);
+        json!({
+            "key": reference(key.handle),
+            "label": key.label,
+            "created": created.map(|created| time(created.time_ms)),
+            "age_in_days": created.map(|created| at.time_ms.saturating_sub(created.time_ms) / DAY_MS),
+            "version": key.version,
+            "replaced": key.replaced,
+            "next_rotation": if_set(key.rotate_at_ms),
+            "expires": if_set(key.expires_ms),
+            "records": places(at, created),
+        })
+    };
+    Section {
+        id: "ages",
+        title: "Age and rotation",
+        requirements: "PCI DSS 3.7.4, 3.7.5",
+        note: "Private and secret keys. An imported key's age counts from its import. A key has no age if these logs lack its creation.",
+        rows: inventory.keys.values().filter(|(_, key)| key.class != "public").map(row).collect(),
+    }
+}
+
+fn algorithms(inventory: &Inventory) -> Section {
+    let mut found: BTreeMap<_, Vec<&Place>> = BTreeMap::new();
+    for (at, key) in inventory.keys.values() {
+        found.entry((&key.algorithm, &key.class)).or_default().push(at);
+    }
+    let rows = found.iter().map(|((algorithm, class), at)| {
+        json!({ "algorithm": algorithm, "class": class, "keys": at.len(), "records": places(at[0], at.last().copied()) })
+    });
+    Section {
+        id: "algorithms",
+        title: "Algorithms of stored keys",
+        requirements: "PCI DSS 12.3.3",
+        note: "",
+        rows: rows.collect(),
+    }
+}
+
+pub(super) fn places(first: &Place, second: Option<&Place>) -> Value {
+    match second.filter(|second| (second.log, second.record) != (first.log, first.record)) {
+        Some(second) => json!([first, second]),
+        None => json!([first]),
+    }
+}
