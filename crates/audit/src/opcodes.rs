@@ -74,6 +74,7 @@ const TABLE: &[(&str, &str, u32)] = &[
     ("rotate-keys", "SR_ROTATE_KEYS", 0x9111),
     ("write-records", "SR_WRITE_RECORDS", 0x9140),
     ("run-schedule", "SR_RUN_SCHEDULE", 0x9141),
+    ("attest-key", "SR_ATTEST_KEY", 0x9150),
     ("set-security-domain", "SR_SET_SECURITY_DOMAIN", 0x9082),
     ("make-backup", "CN_BACKUP_BEGIN", 0x9083),
     ("restore-backup", "CN_RESTORE_BEGIN", 0x9084),

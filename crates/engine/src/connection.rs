@@ -289,6 +289,7 @@ impl Connection {
             Operation::PruneAudit(m) => self.prune_audit(&m).map(|()| None),
             Operation::SetAuditPolicy(m) => self.set_audit_policy(m).map(|()| None),
             Operation::ShareKey(m) => self.share_key(&m).map(|()| None),
+            Operation::AttestKey(m) => self.attest_key(&m).map(Some),
             Operation::KeyInfo(m) => self.key_info(&m).map(Some),
             Operation::SetKeyRules(m) => self.set_key_rules(m).map(|()| None),
             Operation::RotateKey(m) => self.rotate_key(m).map(Some),

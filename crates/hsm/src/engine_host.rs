@@ -51,6 +51,10 @@ impl Host for EngineHost {
         self.seal
     }
 
+    fn attest(&self, claims: strongroom_attestation::Claims) -> Result<Vec<u8>, String> {
+        self.ownership.attest(claims).map_err(|e| e.to_string())
+    }
+
     fn audit_standing(&self, sign: bool) -> Result<AuditStanding, String> {
         self.audit.standing(sign).map_err(|e| e.to_string())
     }

@@ -10,7 +10,7 @@ use strongroom_vault::{Command, Replicator, State};
 
 use crate::Error;
 use crate::administration::propose;
-use crate::certificates::{CertificateError, P256Key, check_renewal, cluster_request};
+use crate::certificates::{CertificateError, Leaf, P256Key, check_renewal, cluster_request};
 use crate::trust::cluster_key;
 
 /// Handles the owner's certificates.
@@ -28,6 +28,22 @@ pub(crate) struct ClusterRequest {
 impl Ownership {
     pub(crate) fn new(replicator: Arc<dyn Replicator>, secrets: Arc<Secrets>) -> Self {
         Self { replicator, secrets }
+    }
+
+    /// Signs claims under the cluster's certificate.
+    pub(crate) fn attest(&self, claims: strongroom_attestation::Claims) -> Result<Vec<u8>, Error> {
+        let state = self.replicator.state().read();
+        let no_owner = || {
+            Error::Configuration(
+                "a local token has no owner's certificate, so it can't attest keys".into(),
+            )
+        };
+        let certificate = state.cluster_certificate().ok_or_else(no_owner)?.to_vec();
+        let (generation, cluster_id) =
+            (state.certified_generation(), state.cluster_id().to_owned());
+        drop(state);
+        let leaf = Leaf { cluster_id, hsm_id: self.secrets.hsm_id.clone(), addresses: Vec::new() };
+        Ok(leaf.attest(&cluster_key(&self.secrets, generation)?, &certificate, claims)?)
     }
 
     /// The newest cluster key.

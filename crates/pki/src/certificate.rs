@@ -84,6 +84,8 @@ pub struct Certificate {
     pub for_servers: bool,
     /// Whether extendedKeyUsage has clientAuth; `None` if there is none.
     pub for_clients: Option<bool>,
+    /// All purposes in extendedKeyUsage.
+    pub extended_key_usage: Vec<ObjectIdentifier>,
     /// The URIs of subjectAltName.
     pub uris: Vec<String>,
     der: Vec<u8>,
@@ -125,6 +127,7 @@ impl Certificate {
             may_sign_data: None,
             for_servers: false,
             for_clients: None,
+            extended_key_usage: Vec::new(),
             uris: Vec::new(),
             der: der.to_vec(),
             common_names: common_names(tbs),
@@ -164,6 +167,7 @@ impl Certificate {
                 let usage = ExtendedKeyUsage::from_der(value)?.0;
                 self.for_servers = usage.contains(&SERVER_AUTH);
                 self.for_clients = Some(usage.contains(&CLIENT_AUTH));
+                self.extended_key_usage = usage;
             }
             SUBJECT_ALT_NAME => {
                 for name in SubjectAltName::from_der(value)?.0 {

@@ -108,6 +108,9 @@ pub(crate) enum Command {
     Audit(crate::audit::AuditCommand),
     /// Make a report for a PCI DSS or HIPAA review from exported audit logs
     Report(crate::report::ReportOptions),
+    /// Check a key's attestation
+    #[command(subcommand)]
+    Attest(crate::attest::AttestCommand),
     /// Import keys and certificates from SoftHSM2, from files or from AWS CloudHSM
     Import(crate::import::ImportOptions),
     /// Create, inspect and test backups, and restore them with their key holders

@@ -12,6 +12,7 @@
 mod administration;
 mod api;
 mod arguments;
+mod attest;
 mod audit;
 mod backup;
 mod client_config;
@@ -118,6 +119,7 @@ fn main() -> ExitCode {
         Command::Env { region, json } => env::run(&region.region(), json),
         Command::Audit(command) => audit::run(&command),
         Command::Report(options) => report::run(&options),
+        Command::Attest(command) => attest::run(&command),
         Command::Import(options) => import::run(&options),
         Command::Backup(command) => backup::run(&command),
         Command::Hsm(options) => hsm::run(&options),

@@ -42,6 +42,8 @@ pub const SESSION_OBJECTS_MAX: usize = 16_384;
 pub const SESSION_OBJECT_BLOBS_BYTES_MAX: usize = DATA_BYTES_MAX + 32 * 1024;
 /// Handles in one reply to a search.
 pub const FIND_HANDLES_MAX: usize = 4096;
+/// The length of an attestation's nonce, in bytes.
+pub const ATTESTATION_NONCE_BYTES: std::ops::RangeInclusive<usize> = 8..=64;
 /// Attributes that a search brings of each object.
 pub const FOUND_KINDS_MAX: usize = 64;
 /// One value that a search brings, in bytes; a longer one is asked for by itself.

@@ -37,6 +37,9 @@ block() {
         sub(start, "") && index($0, words) { printf "%s", $0; found = 1; exit } END { exit !found }' "$PAGE"
 }
 
+# fails WORDS COMMAND…: the command fails, and says these words.
+fails() { if "${@:2}" > ~/page.said 2>&1 || ! grep -e "$1" ~/page.said; then cat ~/page.said; echo "expected: $1"; exit 1; fi; }
+
 # await CONDITION
 await() {
     for _ in $(seq 300); do

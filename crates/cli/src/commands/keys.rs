@@ -13,7 +13,7 @@ use strongroom_wire::message::{
     Template,
 };
 
-use super::{Session, rules};
+use super::{Session, attest, rules};
 use crate::attributes::{self, ulong};
 use crate::error::Error;
 use crate::filter::{Criterion, Filter};
@@ -57,6 +57,7 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value, 
             share(session, args, false)?;
             Ok(json!({ "message": "Key unshared successfully" }))
         }
+        KeyCommand::Attest(args) => attest::run(session, args),
         KeyCommand::SetPolicy(args) => rules::set_policy(session, args),
         KeyCommand::Tag(args) => rules::tag(session, args),
         KeyCommand::Untag(args) => rules::untag(session, args),

@@ -1,6 +1,7 @@
 //! The commands. Each asks the HSM through a [`Backend`] and answers with the `data` of the output. Passwords come from
 //! a [`Prompt`].
 
+mod attest;
 mod cluster;
 mod crypto;
 pub(crate) mod files;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use strongroom_wire::message::KeyAccess;
 
-use super::rules::{PolicyArgs, RotateArgs, RotationArgs, TagArgs, UntagArgs};
+use super::rules::{AttestArgs, PolicyArgs, RotateArgs, RotationArgs, TagArgs, UntagArgs};
 use super::values::{Encoding, PublicKeyTypeClass, curve_parser, ml_dsa_parser};
 use super::wrapping::{UnwrapCommand, WrapCommand};
 use super::{ApprovalArg, BetweenArgs, UserArg};
@@ -72,6 +72,8 @@ pub(crate) enum KeyCommand {
     Rotate(RotateArgs),
     /// Set how often a key rotates automatically.
     SetRotation(RotationArgs),
+    /// Get signed evidence about one private key.
+    Attest(AttestArgs),
     /// Replicate a key from a source to a destination cluster.
     Replicate {
         /// Which key of the source cluster: key-reference=0x… or

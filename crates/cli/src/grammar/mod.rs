@@ -33,7 +33,7 @@ pub(crate) use quorum::{
     ChangeMfaArgs, ChangeMfaCommand, ChangeQuorumCommand, QuorumCommand, RegisterCommand, Scope,
     TimeoutArgs, TokenCommand,
 };
-pub(crate) use rules::{PolicyArgs, RotateArgs, RotationArgs, TagArgs, UntagArgs};
+pub(crate) use rules::{AttestArgs, PolicyArgs, RotateArgs, RotationArgs, TagArgs, UntagArgs};
 pub(crate) use security_domain::SecurityDomainCommand;
 pub(crate) use values::{
     Base64, DataType, Encoding, KeyTypeClass, MlDsaData, Password, PublicKeyTypeClass, Role,

@@ -3,6 +3,7 @@
 use clap::{ArgGroup, Args};
 
 use super::ApprovalArg;
+use super::values::Hex;
 use crate::filter::Criterion;
 use crate::times;
 
@@ -36,6 +37,20 @@ pub(crate) struct PolicyArgs {
     pub(crate) max_rate: Option<(u64, u64)>,
     #[command(flatten)]
     pub(crate) approval: ApprovalArg,
+}
+
+/// `key attest`
+#[derive(Args)]
+pub(crate) struct AttestArgs {
+    /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
+    #[arg(long, num_args = 1.., required = true)]
+    pub(crate) filter: Vec<Criterion>,
+    /// The verifier's nonce: 8 to 64 bytes, in hexadecimal.
+    #[arg(long)]
+    pub(crate) nonce: Hex,
+    /// File for the evidence; then the output does not have it.
+    #[arg(long)]
+    pub(crate) path: Option<std::path::PathBuf>,
 }
 
 /// `key tag`

@@ -43,6 +43,14 @@ pub trait Host: Send + Sync {
         "none"
     }
 
+    /// Signs claims under the cluster's certificate, and returns the evidence as DER.
+    ///
+    /// # Errors
+    /// The reason, for the user.
+    fn attest(&self, _claims: strongroom_attestation::Claims) -> Result<Vec<u8>, String> {
+        Err("this HSM has no key to sign evidence with".to_owned())
+    }
+
     /// The status of this HSM's audit log. With `sign`, it first signs the new records.
     ///
     /// # Errors

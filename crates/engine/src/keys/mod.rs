@@ -1,5 +1,6 @@
 //! Objects: how they are made, found, restricted, rotated and replicated.
 
+mod attest;
 pub(crate) mod copy;
 pub(crate) mod create;
 pub(crate) mod der;

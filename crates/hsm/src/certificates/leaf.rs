@@ -13,6 +13,7 @@ use der::{Decode, Encode, Sequence};
 use rcgen::SigningKey as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::sign::CertifiedKey;
+use strongroom_attestation::{ATTESTATION_KEY_USAGE, Claim, Claims};
 use strongroom_pki::HsmName;
 use x509_cert::Certificate;
 use x509_cert::certificate::Version;
@@ -151,17 +152,49 @@ impl Leaf {
         cluster_certificate: &[u8],
         audit_key: &[u8],
     ) -> Result<Vec<u8>, CertificateError> {
+        let extensions = self.signer_extensions("audit").map_err(making)?;
+        self.issue_lasting(cluster_key, cluster_certificate, audit_key, extensions)
+    }
+
+    /// Evidence, as DER. A one-time key signs it, so the cluster's key never signs what a user has chosen.
+    pub(crate) fn attest(
+        &self,
+        cluster_key: &P256Key,
+        cluster_certificate: &[u8],
+        mut claims: Claims,
+    ) -> Result<Vec<u8>, CertificateError> {
+        let key = P256Key::generate("attestation key")?;
+        let mut extensions = self.signer_extensions("attestation").map_err(making)?;
+        extensions.push(
+            extension("2.5.29.37", true, &ExtendedKeyUsage(vec![ATTESTATION_KEY_USAGE]))
+                .map_err(making)?,
+        );
+        let certificate =
+            self.issue_lasting(cluster_key, cluster_certificate, &key.public_key(), extensions)?;
+        claims.public_key(Claim::AK_SPKI, &key.public_key());
+        let claims = claims.to_der().map_err(making)?;
+        let signature = key.sign(&claims).map_err(making)?;
+        strongroom_attestation::assemble(&claims, &signature, &certificate, cluster_certificate)
+            .map_err(making)
+    }
+
+    fn issue_lasting(
+        &self,
+        cluster_key: &P256Key,
+        cluster_certificate: &[u8],
+        key: &[u8],
+        extensions: Extensions,
+    ) -> Result<Vec<u8>, CertificateError> {
         let issuer = Certificate::from_der(cluster_certificate).map_err(making)?;
         let issuer = issuer.tbs_certificate().subject().clone();
-        let key = SubjectPublicKeyInfoOwned::from_der(audit_key).map_err(making)?;
+        let key = SubjectPublicKeyInfoOwned::from_der(key).map_err(making)?;
         let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-        let extensions = self.audit_extensions().map_err(making)?;
         let validity = (at(AUDIT_FROM_SECONDS), at(AUDIT_UNTIL_SECONDS));
         sign(cluster_key, self.tbs(issuer, key, validity, extensions).map_err(making)?)
     }
 
-    fn audit_extensions(&self) -> Result<Extensions, der::Error> {
-        let uri = Ia5String::new(&format!("{}/audit", self.name()))?;
+    fn signer_extensions(&self, purpose: &str) -> Result<Extensions, der::Error> {
+        let uri = Ia5String::new(&format!("{}/{purpose}", self.name()))?;
         let names = SubjectAltName(vec![GeneralName::UniformResourceIdentifier(uri)]);
         let constraints = BasicConstraints { ca: false, path_len_constraint: None };
         let usage = KeyUsage(KeyUsages::DigitalSignature.into());

@@ -91,7 +91,7 @@ pub struct Request {
     /// The operation.
     #[prost(
         oneof = "Operation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143, 150"
     )]
     pub operation: Option<Operation>,
 }
@@ -330,6 +330,9 @@ pub enum Operation {
     /// Decrypts such a message.
     #[prost(message, tag = "143")]
     SaltedDecrypt(SaltedDecrypt),
+    /// Signed evidence about a private key.
+    #[prost(message, tag = "150")]
+    AttestKey(AttestKey),
 }
 
 impl Operation {
@@ -409,6 +412,7 @@ impl Operation {
             | Self::MfaChallenge(_)
             | Self::TrustAnchors(_)
             | Self::KeyInfo(_)
+            | Self::AttestKey(_)
             | Self::MaskingKeys(_)
             | Self::ExtractMasked(_)
             | Self::ReadRecords(_)

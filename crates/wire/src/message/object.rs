@@ -56,6 +56,17 @@ pub struct DestroyObject {
     pub handle: u64,
 }
 
+/// Asks for signed evidence about a private key. The answer is `Data`, in DER.
+#[derive(Clone, PartialEq, Message)]
+pub struct AttestKey {
+    /// The key.
+    #[prost(uint64, tag = "1")]
+    pub handle: u64,
+    /// The verifier's nonce; see [`crate::limits::ATTESTATION_NONCE_BYTES`].
+    #[prost(bytes = "vec", tag = "2")]
+    pub nonce: Vec<u8>,
+}
+
 /// C_GetAttributeValue.
 #[derive(PartialEq, Message)]
 pub struct GetAttributes {

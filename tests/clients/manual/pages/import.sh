@@ -16,7 +16,7 @@ openssl ecparam -genkey -name prime256v1 | openssl ec -aes128 -passout file:pass
 certutil -N -d nssdb --empty-password
 certutil -S -d nssdb -n mail -s CN=mail -x -t u,, -z old.key
 keytool -genkeypair -keyalg EC -dname CN=app -storetype jks -keystore app.jks -storepass changeit -keypass changeit
-refused() { { strongroom import cloudhsm "$1" --unwrap-with transfer --apply 2>&1 || true; } | grep "$2"; }
+refused() { fails "$2" strongroom import cloudhsm $1 --unwrap-with transfer --apply; }
 @ pin.txt --apply
 run > report
 diff <(block text EXPOSED) <(head -n -1 report)

@@ -3,7 +3,6 @@ means 2027-01-01 $(date -u +%F -d yesterday)
 means 2027-03-31 $(date -u +%F -d tomorrow)
 # holds SECTION CONDITION: jq's condition is true of the section's rows.
 holds() { jq ".sections[] | select(.id == \"$1\") | .rows" report.json > rows; jq -e "$2" rows || { cat rows; exit 1; }; }
-fails() { if "${@:2}" > said 2>&1; then exit 1; fi; grep "$1" said; }
 sign() { cloudhsm-cli crypto sign ecdsa --key-filter attr.label=signer --hash-function sha256 --data-path file; }
 add_user alice
 key generate-asymmetric-pair ec --curve secp256k1 --public-label public --private-label signer --private-attributes sign=true

@@ -9,7 +9,8 @@ use super::shape::assert_shape;
 
 static TYPED: Typed = Typed::none();
 /// Commands that other tests run, because they need two clusters, a second factor, or a session that goes on.
-const ELSEWHERE: [(&str, &str); 6] = [
+const ELSEWHERE: [(&str, &str); 7] = [
+    ("key attest", "../clients/manual/pages/attestation.sh"),
     ("cluster join approve", "system/cluster_joining.rs"),
     ("key replicate", "../clients/control/clones.py"),
     ("login mfa-token-sign", "system/people/mfa.rs"),

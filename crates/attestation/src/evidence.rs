@@ -1,0 +1,137 @@
+//! The envelope, and its check: attestation key ← cluster ← customerCA.
+
+use der::asn1::{Any, GeneralizedTime, ObjectIdentifier, OctetString};
+use der::{Decode as _, Encode as _, Sequence};
+use serde_json::Value;
+use strongroom_pki::{CA_EXTENSIONS, Certificate, LEAF_EXTENSIONS, Malformed, verify_message};
+
+use crate::{Claim, Claims};
+
+/// The label of evidence in PEM.
+pub const PEM_LABEL: &str = "EVIDENCE";
+/// id-kp-attestationKey, as in the draft's samples.
+pub const ATTESTATION_KEY_USAGE: ObjectIdentifier =
+    ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.999");
+const ECDSA_SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.4.3.2");
+
+/// Why evidence proves nothing.
+#[derive(Debug, thiserror::Error)]
+pub enum Invalid {
+    /// It does not parse.
+    #[error("it is damaged, or not what `cloudhsm-cli key attest` writes: {0}")]
+    Form(#[from] der::Error),
+    /// A certificate does not parse.
+    #[error("a certificate is damaged: {0}")]
+    Certificate(#[from] Malformed),
+    /// A claim that the check needs is missing.
+    #[error("it lacks the claim {0}")]
+    Lacks(&'static str),
+    /// A check failed.
+    #[error("{0}")]
+    Refused(&'static str),
+}
+
+/// Evidence from the signed claims, their ECDSA signature, and the certificates of the signer and the cluster. All are DER.
+///
+/// # Errors
+/// A part is not DER.
+pub fn assemble(
+    claims: &[u8],
+    signature: &[u8],
+    signer: &[u8],
+    cluster: &[u8],
+) -> der::Result<Vec<u8>> {
+    let block = SignatureBlock {
+        signer: SignerIdentifier { certificate: Any::from_der(signer)? },
+        algorithm: vec![ECDSA_SHA256],
+        signature: OctetString::new(signature)?,
+    };
+    Evidence {
+        tbs: Any::from_der(claims)?,
+        signatures: vec![block],
+        intermediates: vec![Any::from_der(cluster)?],
+    }
+    .to_der()
+}
+
+/// Checks evidence under the owner's certificate, both DER, and returns its claims. The caller compares nonce and key.
+///
+/// # Errors
+/// The first check that fails.
+pub fn verify(evidence: &[u8], owner: &[u8]) -> Result<Value, Invalid> {
+    let require =
+        |holds: bool, otherwise| if holds { Ok(()) } else { Err(Invalid::Refused(otherwise)) };
+    let is_under = |subject: &Certificate, issuer: &Certificate| {
+        let may_issue = issuer.is_ca != Some(false)
+            && issuer.may_sign_certificates != Some(false)
+            && issuer.critical_extension_beyond(CA_EXTENSIONS).is_none();
+        may_issue && subject.issuer == issuer.subject && subject.check_signed_by(issuer).is_ok()
+    };
+    let Evidence { tbs, signatures, intermediates } = Evidence::from_der(evidence)?;
+    let ([block], [cluster]) = (&signatures[..], &intermediates[..]) else {
+        return Err(Invalid::Refused("it must have one signature and one cluster's certificate"));
+    };
+    let (tbs, owner) = (tbs.to_der()?, Certificate::from_der(owner)?);
+    let cluster = Certificate::from_der(&cluster.to_der()?)?;
+    let signer = Certificate::from_der(&block.signer.certificate.to_der()?)?;
+
+    require(
+        is_under(&cluster, &owner),
+        "its cluster's certificate is not under this CA: give that cluster's customerCA.crt",
+    )?;
+    require(is_under(&signer, &cluster), "the cluster has not certified its signer")?;
+    let attests = signer.may_sign_data == Some(true)
+        && signer.extended_key_usage.contains(&ATTESTATION_KEY_USAGE);
+    require(
+        attests && signer.critical_extension_beyond(LEAF_EXTENSIONS).is_none(),
+        "its signer is not an attestation key",
+    )?;
+    let is_signed = verify_message(&signer.public_key, &tbs, block.signature.as_bytes()).is_ok();
+    require(
+        is_signed && block.algorithm == [ECDSA_SHA256],
+        "its signature is wrong: it was changed",
+    )?;
+
+    let claims = Claims::from_der(&tbs)?;
+    require(
+        claims.get(Claim::AK_SPKI)?.to_der()? == signer.public_key,
+        "it names another attestation key",
+    )?;
+    // The owner may sign clients' certificates too, and X.509 v1 does not say what a certificate is for.
+    let name: String = claims.get(Claim::CLUSTER)?.decode_as()?;
+    require(
+        name.starts_with("cluster-") && cluster.has_common_name(&name),
+        "its certificate is not that of the cluster that it names",
+    )?;
+    let time = claims.get(Claim::TIMESTAMP)?.decode_as::<GeneralizedTime>()?.to_unix_duration();
+    require(
+        cluster.check_time(time.as_secs()).is_ok(),
+        "the cluster's certificate was not valid at its time",
+    )?;
+
+    let mut shown = claims.to_json()?;
+    shown["cluster-key-sha256"] = strongroom_files::hex(&cluster.public_key_sha256()).into();
+    Ok(shown)
+}
+
+/// The draft's Evidence, narrowed to signers with certificates.
+#[derive(Sequence)]
+struct Evidence {
+    tbs: Any,
+    signatures: Vec<SignatureBlock>,
+    #[asn1(context_specific = "0", tag_mode = "EXPLICIT")]
+    intermediates: Vec<Any>,
+}
+
+#[derive(Sequence)]
+struct SignatureBlock {
+    signer: SignerIdentifier,
+    algorithm: Vec<ObjectIdentifier>,
+    signature: OctetString,
+}
+
+#[derive(Sequence)]
+struct SignerIdentifier {
+    #[asn1(context_specific = "2", tag_mode = "EXPLICIT")]
+    certificate: Any,
+}

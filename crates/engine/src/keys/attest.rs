@@ -1,0 +1,84 @@
+//! What an attestation says about a key. The host adds its signature.
+
+use cryptoki_sys::CKO_PRIVATE_KEY;
+use strongroom_attestation::{Claim, Claims, NOTICE, Purpose};
+use strongroom_audit::records::ChangeRecord;
+use strongroom_vault::{Flags, Handle, Refusal};
+use strongroom_wire::limits::ATTESTATION_NONCE_BYTES;
+use strongroom_wire::message::{AttestKey, Data, Outcome};
+
+use crate::audit::inventory::join_policy;
+use crate::audit::reading::refused;
+use crate::connection::Connection;
+use crate::error::Error;
+
+const FLAGS: [(Claim, Flags); 4] = [
+    (Claim::EXTRACTABLE, Flags::EXTRACTABLE),
+    (Claim::SENSITIVE, Flags::SENSITIVE),
+    (Claim::NEVER_EXTRACTABLE, Flags::NEVER_EXTRACTABLE),
+    (Claim::LOCAL, Flags::LOCAL),
+];
+const PURPOSES: [(Purpose, Flags); 5] = [
+    (Purpose::Decrypt, Flags::DECRYPT),
+    (Purpose::Unwrap, Flags::UNWRAP),
+    (Purpose::Sign, Flags::SIGN),
+    (Purpose::SignRecover, Flags::SIGN_RECOVER),
+    (Purpose::Derive, Flags::DERIVE),
+];
+
+impl Connection {
+    /// Any user who sees the key may ask: the key itself is not used.
+    pub(crate) fn attest_key(&mut self, request: &AttestKey) -> Result<Outcome, Error> {
+        self.login().ok_or_else(Refusal::not_logged_in)?;
+        if !ATTESTATION_NONCE_BYTES.contains(&request.nonce.len()) {
+            return Err(Error::arguments("the nonce must have 8 to 64 bytes"));
+        }
+        // The attributes must not be older than the nonce.
+        self.engine.read_barrier(self.call.seen)?;
+        if self.engine.is_cut_off() {
+            return Err(self.engine.no_change());
+        }
+        let object = self.object(Handle(request.handle))?;
+        let (handle, meta) = (object.record().handle.0, object.meta());
+        // A public key object says nothing about its private half, and a secret key has nothing to recognise it by.
+        if meta.class != CKO_PRIVATE_KEY {
+            return Err(Error::arguments(
+                "only a private key can be attested: add attr.class=private-key to the filter",
+            ));
+        }
+        let spki = object.content(self)?.key()?.to_spki().ok_or(Error::Bug("no public half"))?;
+        let (cluster_id, join_policy) =
+            self.glance(|state| (state.cluster_id().to_owned(), join_policy(state)));
+
+        let mut claims = Claims::default();
+        claims.bytes(Claim::NONCE, &request.nonce);
+        claims.timestamp((self.engine.clock)() / 1000);
+        claims.text(Claim::SOFTWARE_NAME, "Strongroom");
+        claims.text(Claim::SOFTWARE_VERSION, env!("CARGO_PKG_VERSION"));
+        claims.text(Claim::CLUSTER, &cluster_id);
+        claims.text(Claim::HSM, &self.engine.identity.hsm_id);
+        claims.text(Claim::SEAL, self.engine.host.seal());
+        claims.text(Claim::JOIN_POLICY, &join_policy);
+        claims.text(Claim::NOTICE, NOTICE);
+        claims.text(Claim::IDENTIFIER, &format!("{handle:#018x}"));
+        claims.public_key(Claim::SPKI, &spki);
+        for (claim, flag) in FLAGS {
+            claims.flag(claim, meta.flags.contains(flag));
+        }
+        claims.purposes(
+            PURPOSES
+                .into_iter()
+                .filter_map(|(purpose, flag)| meta.flags.contains(flag).then_some(purpose)),
+        );
+        claims.text(Claim::LABEL, &String::from_utf8_lossy(&meta.label));
+        claims.bytes(Claim::ID, &meta.cka_id);
+
+        let data = self.engine.host.attest(claims).map_err(refused)?;
+        self.event(ChangeRecord {
+            command: "attest-key".to_owned(),
+            handles: vec![handle],
+            ..ChangeRecord::default()
+        });
+        Ok(Outcome::Data(Data { data }))
+    }
+}

@@ -1,0 +1,65 @@
+//! `strongroom attest verify`: checks a key's attestation offline.
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+use strongroom_attestation::{PEM_LABEL, verify};
+use strongroom_files::{hex, key, pem, read};
+
+use crate::error::Error;
+use crate::steps::say;
+
+#[derive(Subcommand)]
+pub(crate) enum AttestCommand {
+    /// Check what `cloudhsm-cli key attest` wrote, and print its claims as JSON
+    Verify {
+        /// The evidence
+        file: PathBuf,
+        /// The certificate of the cluster's owner, customerCA
+        #[arg(long, value_name = "FILE")]
+        ca: PathBuf,
+        /// Fail unless the evidence has this nonce
+        #[arg(long, value_name = "HEX", value_parser = crate::arguments::hex_bytes)]
+        nonce: Option<Box<[u8]>>,
+        /// Fail unless the evidence is about this public key
+        #[arg(long, value_name = "FILE")]
+        public_key: Option<PathBuf>,
+        /// Fail unless the key was made in an HSM and was never extractable
+        #[arg(long)]
+        made_inside: bool,
+    },
+}
+
+pub(crate) fn run(
+    AttestCommand::Verify { file, ca, nonce, public_key, made_inside }: &AttestCommand,
+) -> Result<(), Error> {
+    let evidence = read(file, |bytes| pem::one(bytes, &[PEM_LABEL])).map_err(Error::file(file))?;
+    let claims =
+        verify(&evidence, &crate::owner::read_certificate(ca)?).map_err(Error::file(file))?;
+    let require = |holds: bool, otherwise: &str| {
+        if holds { Ok(()) } else { Err(Error::file(file)(otherwise)) }
+    };
+    match nonce {
+        Some(nonce) => require(
+            claims["transaction"]["nonce"] == hex(nonce),
+            "it has another nonce: ask for new evidence",
+        )?,
+        None => eprintln!("warning: without --nonce, the evidence may be old"),
+    }
+    if let Some(path) = public_key {
+        let expected = read(path, key::public).map_err(Error::file(path))?;
+        require(
+            claims["key"]["spki"] == pem::encode("PUBLIC KEY", &expected),
+            "it is about another key",
+        )?;
+    }
+    if *made_inside {
+        require(claims["key"]["local"] == true, "the key was imported, not made in an HSM")?;
+        require(
+            claims["key"]["never-extractable"] == true,
+            "the key is or was extractable, so copies may exist",
+        )?;
+    }
+    say(format_args!("{claims:#}"));
+    Ok(())
+}
