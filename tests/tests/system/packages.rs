@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use strongroom_tests::{LocalToken, Network, Program, Scratch, program, release};
+use strongroom_tests::{
+    LocalToken, Network, Program, Scratch, kept, program, python_with, release,
+};
 
 /// The end of the container image's name.
 const IMAGE: &str =
@@ -57,6 +59,28 @@ fn what_is_unpacked_runs_a_region_wherever_it_lies() {
             assert!(tree.join(file).exists(), "{name} lacks {file}");
         }
     }
+}
+
+#[test]
+fn each_package_has_an_sbom_that_agrees_with_cargo_lock() {
+    let scratch = Scratch::new("sbom");
+    let unpack = "own() { tar -xO --wildcards '*/sbom.cdx.json' \"$@\"; }
+        dpkg-deb --fsys-tarfile $1 | own > deb; own -f $2 > archive
+        tar -xf $3; own -f $(ls -S blobs/sha256/* | head -1) > image";
+    program("sh")
+        .args(["-ec", unpack, "sh"])
+        .args([".deb", ".tar.gz", IMAGE].map(made))
+        .dir(scratch.path())
+        .ok();
+    let python = python_with(
+        &kept("cyclonedx-11.12.0"),
+        &["cyclonedx-python-lib==11.12.0", "jsonschema==4.26.0"],
+    );
+    program(python.to_str().expect("a path"))
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/sbom.py"))
+        .arg(release().join("strongroom"))
+        .args(["deb", "archive", "image"].map(|name| scratch.file(name)))
+        .ok();
 }
 
 #[test]

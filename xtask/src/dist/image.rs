@@ -9,7 +9,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{DOCUMENTS, VERSION, at, make, write};
+use super::{DOCUMENTS, VERSION, at, make, sbom, write};
 use crate::build::LINKS;
 use crate::run::{Result, release, run, said};
 
@@ -126,6 +126,10 @@ fn lay_out(root: &Path, copyright: &str) -> Result {
     let users = format!("root:x:0:0::/:/\nstrongroom:x:{USER}:{USER}::/{REGION}:/\n");
     write(&make(&root.join("etc"))?.join("passwd"), &users)?;
     write(&make(&root.join("usr").join(DOCUMENTS))?.join("copyright"), copyright)?;
+    write(
+        &root.join("usr").join(DOCUMENTS).join(sbom::FILE),
+        &sbom::text(&["--package", "strongroom"])?,
+    )?;
     run(Command::new("chmod").args(["-R", "u=rwX,go=rX"]).arg(root))?;
     run(Command::new("chmod").arg("0700").arg(root.join(REGION)))?;
     run(Command::new("chmod").arg("1777").arg(root.join("tmp")))

@@ -6,6 +6,7 @@
 mod image;
 mod licences;
 mod manual;
+mod sbom;
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -37,6 +38,9 @@ const TAKEN: &[(&str, &str)] = &[
     ("docs", DOCUMENTS),
     ("proto", DOCUMENTS),
 ];
+
+/// What the Debian package and the archive are built from, for `cargo tree`.
+const PACKAGES: &[&str] = &["--package", "strongroom", "--package", "strongroom-jce"];
 
 const DOCUMENTS: &str = "share/doc/strongroom";
 
@@ -70,7 +74,7 @@ pub(crate) fn pack(image: bool) -> Result {
     }
     let name = format!("strongroom-{VERSION}");
     let tree = folder.join(&name);
-    let copyright = licences::text(&["--package", "strongroom", "--package", "strongroom-jce"])?;
+    let copyright = licences::text(PACKAGES)?;
     lay_out(&tree, &copyright)?;
     let time = time()?;
     if image {
@@ -97,10 +101,9 @@ fn pack_for_windows() -> Result {
         run(Command::new("x86_64-w64-mingw32-strip").arg("-o").arg(tree.join(file)).arg(from))?;
     }
     run(Command::new("cp").arg(root().join("docs/manual/cng.md")).arg(&tree))?;
-    write(
-        &tree.join("copyright"),
-        &licences::text(&["--package", "strongroom-ksp", "--target", WINDOWS])?,
-    )?;
+    let packages = ["--package", "strongroom-ksp", "--target", WINDOWS];
+    write(&tree.join("copyright"), &licences::text(&packages)?)?;
+    write(&tree.join(sbom::FILE), &sbom::text(&packages)?)?;
     let date = format!("--date=@{}", time()?);
     run(Command::new("find").arg(&tree).args(["-exec", "touch", &date, "{}", "+"]))?;
     let archive = format!("{name}.zip");
@@ -131,6 +134,7 @@ fn lay_out(tree: &Path, copyright: &str) -> Result {
         symlink("strongroom", &link).map_err(at(&link))?;
     }
     write(&tree.join(DOCUMENTS).join("copyright"), copyright)?;
+    write(&tree.join(DOCUMENTS).join(sbom::FILE), &sbom::text(PACKAGES)?)?;
     let pages = make(&tree.join("share/man/man1"))?;
     write(&pages.join("strongroom.1"), &manual::page(&release().join("strongroom"))?)?;
     run(Command::new("gzip").arg("-9n").arg(pages.join("strongroom.1")))?;
