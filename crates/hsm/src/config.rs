@@ -130,6 +130,8 @@ pub enum SealKind {
     File,
     /// Under a passphrase that is given at each start.
     Passphrase(PassphraseSource),
+    /// Under a key in another PKCS#11 token. The passphrase is read only to convert a folder that has one.
+    Token(crate::SealToken, PassphraseSource),
 }
 
 /// Where a passphrase comes from: never an argument or the environment, which others can read.

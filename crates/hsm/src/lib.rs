@@ -62,6 +62,7 @@ mod status;
 mod stop;
 mod tamper;
 mod tls;
+mod token_seal;
 mod trust;
 
 pub use backup::BACKUP_KEY_FILE;
@@ -79,3 +80,4 @@ pub use salvage::examine_store;
 pub use status::SETUP_WARNINGS;
 pub use strongroom_store::Reserve;
 pub use tamper::{EXIT_ZEROISED, ZEROISED_FILE, is_zeroised_record};
+pub use token_seal::SealToken;

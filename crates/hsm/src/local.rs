@@ -58,7 +58,8 @@ pub fn start_local(
     std::fs::set_permissions(&path, Permissions::from_mode(0o700))
         .map_err(|e| Error::folder(&path, e.to_string()))?;
     let inherited = match config.seal {
-        SealKind::Passphrase(PassphraseSource::Descriptor(descriptor)) => Some(descriptor),
+        SealKind::Passphrase(PassphraseSource::Descriptor(descriptor))
+        | SealKind::Token(_, PassphraseSource::Descriptor(descriptor)) => Some(descriptor),
         _ => None,
     };
     start_detached(arguments, inherited, Log::File(&path.join(LOG_FILE)))?;

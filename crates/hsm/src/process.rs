@@ -17,7 +17,7 @@ use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
 use strongroom_crypto::memory;
 use strongroom_files::hex;
-use strongroom_seal::{FileSeal, PassphraseSeal, Seal};
+use strongroom_seal::{FileSeal, PassphraseSeal, Seal, TokenSeal};
 use strongroom_store::{ClusterSecrets, Folder, Reserve, Secrets};
 use strongroom_vault::Replicator;
 use tokio::runtime::{Builder, Runtime};
@@ -35,6 +35,7 @@ use crate::membership::Membership;
 use crate::site::{Doors, Site};
 use crate::stop::StopRequest;
 use crate::tamper::{TamperInput, refuse_zeroised};
+use crate::token_seal::NEEDS_TOKEN;
 use crate::{Config, Endpoint, Error, SealKind, backup, confine, folder, passphrase, rejoin, stop};
 
 /// Threads for port 2225 and consensus. Clients have their own.
@@ -311,6 +312,9 @@ fn open_seal(config: &Config, folder: &Folder) -> Result<Arc<dyn Seal>, Error> {
     Ok(match &config.seal {
         SealKind::File => {
             let key = folder.path().join(SEAL_KEY_FILE);
+            if matches!(TokenSeal::wrapped_key(&Secrets::file(folder)), Ok(Some(_))) {
+                return Err(Error::folder(folder.path(), NEEDS_TOKEN));
+            }
             if Secrets::exist(folder) && !key.exists() {
                 return Err(Error::SealKeyMissing(key));
             }
@@ -320,11 +324,19 @@ fn open_seal(config: &Config, folder: &Folder) -> Result<Arc<dyn Seal>, Error> {
             let new = !Secrets::exist(folder) || folder.path().join(SEAL_KEY_FILE).exists();
             Arc::new(PassphraseSeal::new(passphrase::read(source, new)?)?)
         }
+        SealKind::Token(token, _) => {
+            let cluster_id =
+                Membership::load(folder.path())?.map(|membership| membership.cluster_id);
+            Arc::new(token.open(
+                TokenSeal::wrapped_key(&Secrets::file(folder))?,
+                &cluster_id.unwrap_or_default(),
+            )?)
+        }
     })
 }
 
-/// Loads a folder's secrets. To switch from a key file to a passphrase, it reseals them and then deletes the file.
-/// After a crash in between, the next start finishes that.
+/// Loads the secrets, and reseals them if a weaker seal has them. The key file goes last, so after a crash the next
+/// start finishes the change.
 fn load_secrets(
     config: &Config,
     folder: &Folder,
@@ -337,13 +349,20 @@ fn load_secrets(
     }
     let key_file = folder.path().join(SEAL_KEY_FILE);
     let loaded = match loaded {
-        Err(Sealed(strongroom_seal::Error::OtherSeal { .. })) if key_file.exists() => {
-            let by_file = FileSeal::open_or_create(&key_file)?;
-            let secrets = Secrets::load(folder, Arc::new(by_file))?;
+        Err(Sealed(strongroom_seal::Error::OtherSeal { ref found, .. })) => {
+            let weaker: Arc<dyn Seal> = match (found.as_str(), &config.seal) {
+                ("file", _) if key_file.exists() => Arc::new(FileSeal::open_or_create(&key_file)?),
+                ("passphrase", SealKind::Token(_, source)) => {
+                    Arc::new(PassphraseSeal::new(passphrase::read(source, false)?)?)
+                }
+                _ => return Ok(loaded?),
+            };
+            let secrets = Secrets::load(folder, weaker)?;
             if let Some(secrets) = &secrets {
                 secrets.save(folder, Arc::clone(seal))?;
                 tracing::warn!(
-                    "sealed with the passphrase from now on; copies of the folder are not"
+                    "the seal is now `{}`; older copies of the folder keep the old one",
+                    seal.name()
                 );
             }
             secrets

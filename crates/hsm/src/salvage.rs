@@ -3,19 +3,24 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use strongroom_seal::{FileSeal, PassphraseSeal, Seal};
+use strongroom_seal::{FileSeal, PassphraseSeal, Seal, TokenSeal};
 use strongroom_store::{Salvage, Secrets};
 
 use crate::folder::{self, SEAL_KEY_FILE};
 use crate::membership::Membership;
 use crate::tamper::refuse_zeroised;
-use crate::{Error, PassphraseSource, passphrase, process};
+use crate::token_seal::NEEDS_TOKEN;
+use crate::{Error, PassphraseSource, SealToken, passphrase, process};
 
 /// Finds what can be saved of a lone HSM's store. Returns `None` if the store is intact.
 ///
 /// # Errors
 /// If the HSM runs or has peers, its seal does not open, or nothing is safe to keep.
-pub fn examine_store(path: &Path, source: &PassphraseSource) -> Result<Option<Salvage>, Error> {
+pub fn examine_store(
+    path: &Path,
+    source: &PassphraseSource,
+    token: Option<SealToken>,
+) -> Result<Option<Salvage>, Error> {
     process::harden()?;
     refuse_zeroised(path)?;
     let no_store =
@@ -41,7 +46,11 @@ pub fn examine_store(path: &Path, source: &PassphraseSource) -> Result<Option<Sa
         other => other,
     })?;
     let key_file = folder.path().join(SEAL_KEY_FILE);
-    let seal: Arc<dyn Seal> = if key_file.exists() {
+    let seal: Arc<dyn Seal> = if let Some(wrapped) =
+        TokenSeal::wrapped_key(&Secrets::file(&folder))?
+    {
+        Arc::new(token.ok_or_else(|| Error::folder(path, NEEDS_TOKEN))?.open(Some(wrapped), "")?)
+    } else if key_file.exists() {
         Arc::new(FileSeal::open_or_create(&key_file)?)
     } else {
         Arc::new(PassphraseSeal::new(passphrase::read(source, false)?)?)

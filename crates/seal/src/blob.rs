@@ -25,6 +25,7 @@ const NONCE: [u8; 12] = [0; 12];
 pub(crate) enum Kind {
     File = 1,
     Passphrase = 2,
+    Token = 3,
 }
 
 impl Kind {
@@ -32,11 +33,12 @@ impl Kind {
         match self {
             Self::File => "file",
             Self::Passphrase => "passphrase",
+            Self::Token => "pkcs11",
         }
     }
 
     fn from_byte(byte: u8) -> Option<Self> {
-        [Self::File, Self::Passphrase].into_iter().find(|kind| *kind as u8 == byte)
+        [Self::File, Self::Passphrase, Self::Token].into_iter().find(|kind| *kind as u8 == byte)
     }
 }
 

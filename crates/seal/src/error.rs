@@ -15,6 +15,9 @@ pub enum Error {
     /// The operator's fault: the key file is not the one that it was sealed with.
     #[error("the key file is not the one that this was sealed with")]
     WrongKey,
+    /// The token has decrypted something else than the seal's key.
+    #[error("the token's key is not the one that sealed this")]
+    WrongToken,
     /// The operator's fault: sealed in another way.
     #[error("this was sealed with seal {found}, not {expected}")]
     OtherSeal {

@@ -7,6 +7,7 @@
 //! - [`Seal`]: the interface of all seals.
 //! - [`FileSeal`]: a key in a file. For development: whoever reads the folder reads the keys.
 //! - [`PassphraseSeal`]: an operator's passphrase, by Argon2id.
+//! - [`TokenSeal`]: a key that another PKCS#11 token decrypts.
 //! - [`keep`], [`fetch`], [`destroy`]: a secret in a sealed file.
 
 #![forbid(unsafe_code)]
@@ -17,6 +18,7 @@ mod file;
 #[doc(hidden)]
 pub mod fuzzing;
 mod passphrase;
+mod token;
 #[cfg(test)]
 mod vectors;
 mod write;
@@ -28,11 +30,12 @@ use strongroom_crypto::SecretBytes;
 pub use error::Error;
 pub use file::FileSeal;
 pub use passphrase::PassphraseSeal;
+pub use token::{TokenSeal, WrappedKey};
 pub use write::{destroy, write_atomically};
 
 /// A way of sealing a secret to something that an HSM, or only its operator, has.
 pub trait Seal: Send + Sync {
-    /// Its name on the command line and in `status`: `file`, `passphrase`.
+    /// Its name on the command line and in `status`: `file`, `passphrase`, `pkcs11`.
     fn name(&self) -> &'static str;
 
     /// Seals a secret.

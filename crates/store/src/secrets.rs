@@ -90,6 +90,12 @@ impl Secrets {
         Self { cluster: RwLock::new(Some(Arc::new(cluster))), ..self }
     }
 
+    /// The sealed file in a data folder.
+    #[must_use]
+    pub fn file(folder: &Folder) -> std::path::PathBuf {
+        folder.path().join(FILE)
+    }
+
     /// Whether a folder has secrets, before a seal is there to open them.
     #[must_use]
     pub fn exist(folder: &Folder) -> bool {

@@ -4,9 +4,9 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use serde::{Deserialize, Serialize};
 
 use crate::region::Region;
+use crate::seal::{KeyUri, SealArgument};
 
 /// Strongroom, an open CloudHSM.
 #[derive(Parser)]
@@ -127,6 +127,9 @@ pub(crate) enum Command {
     Host(crate::host::HostCommand),
     /// Print the version
     Version,
+    /// Asks a token for an HSM's seal key
+    #[command(hide = true)]
+    SealHelper { uri: KeyUri, cluster_id: String },
     /// The part of `up` that uses the region as a program does: keys and a signature, by PKCS#11
     #[command(hide = true)]
     FirstUse {
@@ -178,9 +181,9 @@ pub(crate) struct UpOptions {
     /// address, else 127.0.1.10]
     #[arg(long, value_name = "IP")]
     pub(crate) address: Option<IpAddr>,
-    /// How the HSMs keep their root secrets from their next start on. The passphrase comes from the service manager:
-    /// $CREDENTIALS_DIRECTORY/strongroom-passphrase [default: unchanged; file for a new region]
-    #[arg(long, value_enum, value_name = "SEAL")]
+    /// The HSMs' seal from their next start on: file, passphrase, or the pkcs11: URI of a key in another token. The
+    /// passphrase comes from $CREDENTIALS_DIRECTORY/strongroom-passphrase [default: unchanged; file for a new region]
+    #[arg(long, value_name = "SEAL")]
     pub(crate) seal: Option<SealArgument>,
     /// The mode of a new region's cluster. You can't change it later [default: NON_FIPS]
     #[arg(long, value_enum, value_name = "MODE", ignore_case = true)]
@@ -217,8 +220,9 @@ pub(crate) struct ControlOptions {
     /// DIR/control/region.json]
     #[arg(long, value_name = "FILE")]
     pub(crate) region_file: Option<PathBuf>,
-    /// How the HSMs of this machine keep their root secrets, as with `up`
-    #[arg(long, value_enum, value_name = "SEAL", default_value_t)]
+    /// What protects an HSM's secrets on this machine's disk: file, passphrase, or the pkcs11: URI of a key in another
+    /// token. A service gets its passphrase from $CREDENTIALS_DIRECTORY/strongroom-passphrase
+    #[arg(long, value_name = "SEAL", default_value = "file")]
     pub(crate) seal: SealArgument,
     /// The address on which the API listens
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:8550")]
@@ -257,8 +261,9 @@ pub(crate) struct HsmOptions {
     /// The mode of the cluster that this HSM creates. You can't change it later [default: NON_FIPS]
     #[arg(long, value_enum, value_name = "MODE", ignore_case = true)]
     pub(crate) mode: Option<ModeArgument>,
-    /// The seal of the root secret. `passphrase` also converts a folder that a key file has sealed
-    #[arg(long, value_enum, default_value_t)]
+    /// What protects an HSM's secrets on this machine's disk: file, passphrase, or the pkcs11: URI of a key in another
+    /// token. A service gets its passphrase from $CREDENTIALS_DIRECTORY/strongroom-passphrase
+    #[arg(long, value_name = "SEAL", default_value = "file")]
     pub(crate) seal: SealArgument,
     /// With --seal passphrase: read it from this open descriptor instead of asking
     #[arg(long, value_name = "N")]
@@ -329,26 +334,6 @@ pub(crate) enum JoinPolicyArgument {
     Automatic,
     /// The owner, by a certificate under its join key
     Owner,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum SealArgument {
-    /// A key file beside the data: for development
-    #[default]
-    File,
-    /// A passphrase given at each start
-    Passphrase,
-}
-
-impl SealArgument {
-    /// As on the command line.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::File => "file",
-            Self::Passphrase => "passphrase",
-        }
-    }
 }
 
 /// Parses bytes as tools print them: `0a1b`, `0x0a1b` or `0A:1B`.

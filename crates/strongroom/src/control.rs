@@ -78,8 +78,8 @@ fn start(options: &ControlOptions) -> Result<(Control, UnixStream), Error> {
         folder: region.control(),
         listen: options.listen,
     };
-    fleet::check_seal(options.seal)?;
-    let machine = |settings| Arc::new(Machine::new(&region, settings, options.seal));
+    fleet::check_seal(&options.seal)?;
+    let machine = |settings| Arc::new(Machine::new(&region, settings, options.seal.clone()));
     let control = Control::start(&config, machine)?;
     let region_file =
         std::path::absolute(&config.region_file).map_err(Error::file(&config.region_file))?;

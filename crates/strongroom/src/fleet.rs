@@ -10,13 +10,13 @@ use strongroom_hsm::{Log, Reserve, mode_name, passphrase_credential, start_detac
 use strongroom_seal::write_atomically;
 
 use crate::administration::Administration;
-use crate::arguments::SealArgument;
 use crate::error::Error;
 use crate::host::errands;
 use crate::private_folder;
 use crate::process::{Process, is_locked};
 use crate::region::{Description, HsmDescription, Region};
 use crate::remembered;
+use crate::seal::SealArgument;
 
 /// How long to wait for a silent HSM that may be starting or ending, and for a stopping HSM to finish.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -75,9 +75,9 @@ pub(crate) fn side_by_side<T: Send>(
 ///
 /// # Errors
 /// If they need a passphrase, and there is none in this process's reach.
-pub(crate) fn check_seal(seal: SealArgument) -> Result<(), Error> {
+pub(crate) fn check_seal(seal: &SealArgument) -> Result<(), Error> {
     let is_given = || passphrase_credential().is_some_and(|credential| credential.exists());
-    if seal == SealArgument::File || is_given() {
+    if *seal != SealArgument::Passphrase || is_given() {
         return Ok(());
     }
     Err(Error::Usage(
@@ -107,7 +107,7 @@ fn start_one(
         errands::start(region, description, hsm, host)?;
         return Ok(Started::Elsewhere);
     }
-    check_seal(description.seal)?;
+    check_seal(&description.seal)?;
     let log = region.hsm_log(hsm);
     let log = if foreground { Log::Inherited } else { Log::File(&log) };
     launch(region, description, hsm, &region.provisioner().certificate, log).map(Started::Now)

@@ -7,11 +7,10 @@ use std::time::Duration;
 use strongroom_hsm::{Config, Endpoint, FirstJoinPolicy, Notes, PassphraseSource, SealKind};
 use strongroom_vault::Personality;
 
-use crate::arguments::{
-    HsmOptions, JoinPolicyArgument, ModeArgument, PersonalityArgument, SealArgument,
-};
+use crate::arguments::{HsmOptions, JoinPolicyArgument, ModeArgument, PersonalityArgument};
 use crate::error::Error;
 use crate::remembered;
+use crate::seal::SealArgument;
 
 /// Runs an HSM until it is told to stop. With `--local`: until it listens, in the background.
 ///
@@ -32,17 +31,16 @@ fn config(options: &HsmOptions) -> Result<Config, Error> {
         (Some(PersonalityArgument::Token), _) | (None, true) => Personality::Token,
         (Some(PersonalityArgument::Cloudhsm), _) | (None, false) => Personality::CloudHsm,
     };
-    let seal = match (options.seal, options.passphrase_fd) {
-        (SealArgument::File, None) => SealKind::File,
-        (SealArgument::File, Some(_)) => {
+    let passphrase = options
+        .passphrase_fd
+        .map_or(PassphraseSource::CredentialOrPrompt, PassphraseSource::Descriptor);
+    let seal = match &options.seal {
+        SealArgument::File if options.passphrase_fd.is_some() => {
             return Err(Error::Usage("--passphrase-fd goes with --seal passphrase".to_owned()));
         }
-        (SealArgument::Passphrase, Some(descriptor)) => {
-            SealKind::Passphrase(PassphraseSource::Descriptor(descriptor))
-        }
-        (SealArgument::Passphrase, None) => {
-            SealKind::Passphrase(PassphraseSource::CredentialOrPrompt)
-        }
+        SealArgument::File => SealKind::File,
+        SealArgument::Passphrase => SealKind::Passphrase(passphrase),
+        SealArgument::Token(uri) => SealKind::Token(uri.token(), passphrase),
     };
     Ok(Config {
         folder: options.dir.clone(),

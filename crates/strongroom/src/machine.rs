@@ -24,11 +24,11 @@ use strongroom_wire::message::ClusterPhase;
 use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS, PORT_PEERS};
 
 use crate::administration::Administration;
-use crate::arguments::SealArgument;
 use crate::error::Error;
 use crate::host::{HostWatch, errands, place_on};
 use crate::region::{Description, HsmDescription, Leaving, Region};
 use crate::running::Running;
+use crate::seal::SealArgument;
 use crate::steps::Steps;
 use crate::{clusters, fleet, members, owner, private_folder, remembered};
 
@@ -40,7 +40,7 @@ pub(crate) struct Machine {
     region: Region,
     port_offset: u16,
     /// Where the region's backup key is, if its HSMs have one.
-    fleet: Option<PathBuf>,
+    pub(crate) fleet: Option<PathBuf>,
     /// The seal of this machine's HSMs.
     seal: SealArgument,
     /// How many HSMs may run on this machine.
@@ -70,14 +70,14 @@ pub(crate) fn later(error: Error) -> Failure {
     }
 }
 
-/// Switches existing HSMs to a passphrase seal from their next start, if configured.
-fn seal_with(region: &Region, seal: SealArgument) -> std::result::Result<(), Error> {
-    if seal == SealArgument::File {
+/// Gives existing HSMs this seal from their next start on.
+fn seal_with(region: &Region, seal: &SealArgument) -> std::result::Result<(), Error> {
+    if *seal == SealArgument::File {
         return Ok(());
     }
     let clusters = region.made_clusters()?.into_iter();
-    for (cluster, description) in clusters.filter(|(_, description)| description.seal != seal) {
-        cluster.describe(&Description { seal, ..description })?;
+    for (cluster, description) in clusters.filter(|(_, description)| description.seal != *seal) {
+        cluster.describe(&Description { seal: seal.clone(), ..description })?;
     }
     Ok(())
 }
@@ -87,8 +87,8 @@ impl Machine {
         let HsmSettings { port_offset, fleet, here_max, host_lost } = settings;
         let hosts = HostWatch::start(region.hosts(), host_lost);
         let (region, children) = (region.clone(), Mutex::default());
-        if let Err(e) = seal_with(&region, seal) {
-            tracing::error!("HSMs are not sealed with the passphrase at their next start: {e}");
+        if let Err(e) = seal_with(&region, &seal) {
+            tracing::error!("existing HSMs keep their old seal: {e}");
         }
         Self {
             region,
@@ -235,7 +235,7 @@ impl Provisioner for Machine {
             private_folder::make(region.dir())?;
             owner::make_provisioner(&region.provisioner())?;
             if region.find()?.is_none() {
-                let (cluster_id, seal) = (cluster_id.to_owned(), self.seal);
+                let (cluster_id, seal) = (cluster_id.to_owned(), self.seal.clone());
                 region.describe(&Description {
                     cluster_id,
                     fips,

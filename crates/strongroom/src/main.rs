@@ -54,6 +54,7 @@ mod replace;
 mod report;
 mod running;
 mod salvage;
+mod seal;
 mod signature;
 mod status;
 mod steps;
@@ -126,6 +127,7 @@ fn main() -> ExitCode {
         Command::Control(options) => control::run(&options),
         Command::Kms(options) => kms::run(&options),
         Command::Host(command) => host::run(&command),
+        Command::SealHelper { uri, cluster_id } => seal::helper::run(&uri, &cluster_id),
         Command::FirstUse { dir } => first_use::run(&region::Region::at(&dir)),
         Command::Version => {
             steps::say(concat!(

@@ -29,9 +29,9 @@ use strongroom_seal::write_atomically;
 use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS};
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
-use crate::arguments::SealArgument;
 use crate::error::Error;
 use crate::host::Hosts;
+use crate::seal::SealArgument;
 
 /// A region's folder, which may not exist yet.
 #[derive(Clone, Debug)]

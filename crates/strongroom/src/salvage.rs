@@ -7,6 +7,7 @@ use strongroom_hsm::PassphraseSource;
 
 use crate::error::Error;
 use crate::region::Region;
+use crate::seal::KeyUri;
 use crate::steps::say;
 
 #[derive(Args)]
@@ -20,6 +21,9 @@ pub(crate) struct SalvageOptions {
     /// Read the seal's passphrase from this open descriptor instead of asking
     #[arg(long, value_name = "N")]
     passphrase_fd: Option<u32>,
+    /// The URI of the key, if another token seals the folder
+    #[arg(long, value_name = "pkcs11:…")]
+    seal: Option<KeyUri>,
 }
 
 /// Lists the losses, then replaces the store.
@@ -31,7 +35,12 @@ pub(crate) fn run(options: &SalvageOptions) -> Result<(), Error> {
     let passphrase = options
         .passphrase_fd
         .map_or(PassphraseSource::CredentialOrPrompt, PassphraseSource::Descriptor);
-    let Some(salvage) = strongroom_hsm::examine_store(&folder, &passphrase)? else {
+    let Some(salvage) = strongroom_hsm::examine_store(
+        &folder,
+        &passphrase,
+        options.seal.as_ref().map(KeyUri::token),
+    )?
+    else {
         say("The store is intact. Nothing was changed.");
         return Ok(());
     };

@@ -8,12 +8,13 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use strongroom_hsm::{mode_name, new_hsm_id};
 
-use crate::arguments::{ModeArgument, SealArgument, UpOptions};
+use crate::arguments::{ModeArgument, UpOptions};
 use crate::error::Error;
 use crate::places::{Place, place};
 use crate::process::Process;
 use crate::region::{Description, HsmDescription, Leaving, Region};
 use crate::running::Running;
+use crate::seal::SealArgument;
 use crate::steps::{Steps, say};
 use crate::{
     control, first_use, first_users, fleet, foreground, kms, libraries, moving, owner,
@@ -65,7 +66,7 @@ pub(crate) fn run(options: &UpOptions) -> Result<(), Error> {
         }
     }
     if done.is_ok() {
-        say_what_next(&region, description.seal, &steps);
+        say_what_next(&region, &description.seal, &steps);
     }
     let outcome = match (running.check(), done) {
         (Err(cause), Err(e)) => Err(Error::Broken(vec![cause.to_string(), e.to_string()])),
@@ -116,13 +117,10 @@ fn describe(region: &Region, options: &UpOptions, steps: &mut Steps) -> Result<D
         )));
     }
     let before = description.clone();
-    if let Some(seal) = options.seal {
-        if seal == SealArgument::File && description.seal != seal {
-            let words = "an HSM that a passphrase has sealed is not sealed by a file again";
-            return Err(Error::Usage(words.to_owned()));
-        }
+    if let Some(seal) = &options.seal {
+        description.seal.check_change_to(seal, &description.cluster_id)?;
         fleet::check_seal(seal)?;
-        description.seal = seal;
+        description.seal = seal.clone();
     }
     let count = options.hsms.map_or_else(
         || if before.hsms.is_empty() { HSMS } else { before.serving().len() },
@@ -252,13 +250,15 @@ fn new_cluster_id() -> Result<String, Error> {
     Ok(format!("cluster-{}", id.trim_start_matches("hsm-")))
 }
 
-fn say_what_next(region: &Region, seal: SealArgument, steps: &Steps) {
+fn say_what_next(region: &Region, seal: &SealArgument, steps: &Steps) {
     let program = std::env::args().next().unwrap_or_else(|| "strongroom".to_owned());
     let option = region.option();
     let (dir, ms) = (region.dir().display(), steps.total_ms());
     let reads = match seal {
         SealArgument::File => format!("its seal is a file: anyone who reads {dir} has the keys"),
-        SealArgument::Passphrase => format!("anyone who reads {dir} has its users' passwords"),
+        SealArgument::Passphrase | SealArgument::Token(_) => {
+            format!("anyone who reads {dir} has its users' passwords")
+        }
     };
     say(format_args!(
         "Ready after {ms} ms.\n\

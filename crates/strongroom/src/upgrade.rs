@@ -29,7 +29,7 @@ pub(crate) fn run(region: &Region, raise: bool) -> Result<(), Error> {
     let _one_at_a_time = begin(region)?;
     let mut steps = Steps::begin();
     if let Some((_, description)) = &own {
-        fleet::check_seal(description.seal)?;
+        fleet::check_seal(&description.seal)?;
         if control::stop(region)? {
             control::start_beside(region, description, false, &mut steps);
         }
@@ -90,7 +90,7 @@ fn restart(
         // The control plane may have been as quick: then the second look finds it running.
         let started = start().or_else(|_| start());
         // If only the control plane has the passphrase, it restarts the HSM.
-        if fleet::check_seal(description.seal).is_ok() {
+        if fleet::check_seal(&description.seal).is_ok() {
             started?;
         }
         let deadline = Instant::now() + PATIENCE;

@@ -31,6 +31,11 @@ fn the_commands_of_the_page_on_importing_work() {
 }
 
 #[test]
+fn another_token_seals_hsms_and_key_holders_recover_from_its_loss() {
+    pages(&Scratch::new("pages")).arg("seal").ok();
+}
+
+#[test]
 fn an_archive_in_a_folder_and_a_bucket_gives_a_report_of_what_happened() {
     let python = python_with(&kept("moto-5.2.7"), &["moto[server,s3]==5.2.7"]);
     pages(&Scratch::new("pages"))
@@ -43,7 +48,7 @@ fn an_archive_in_a_folder_and_a_bucket_gives_a_report_of_what_happened() {
 #[test]
 fn the_commands_of_all_other_pages_work() {
     pages(&Scratch::new("pages"))
-        .args(["--but", "report", "import", "install", "terraform"])
+        .args(["--but", "seal", "report", "import", "install", "terraform"])
         .args(ON_THE_API)
         .args(ON_CLUSTERS)
         .args(crate::kms::PAGES)

@@ -17,7 +17,8 @@ impl Backups for Machine {
     fn back_up(&self, cluster_id: &str, file: &Path) -> Result<()> {
         let region = self.any_folder(cluster_id);
         let (mut hsm, _) = self.one_of(&region)?;
-        let fleet = region.description().map_err(later)?.fleet.is_some();
+        // `up` gives its HSMs a backup key in any case. The region file decides whether it opens backups.
+        let fleet = self.fleet.is_some() && region.description().map_err(later)?.fleet.is_some();
         hsm.back_up(file, fleet).map_err(failure)
     }
 

@@ -23,10 +23,10 @@ use strongroom_seal::write_atomically;
 use super::HostOptions;
 use super::messages::{HsmPapers, LINE_BYTES_MAX, Offer, Reply, Request};
 use super::token::redeem;
-use crate::arguments::SealArgument;
 use crate::error::Error;
 use crate::process::Process;
 use crate::region::{Description, HsmDescription, KeyFiles, Region, read_json, write_json};
+use crate::seal::SealArgument;
 use crate::steps::say;
 use crate::{fleet, owner, pinned, private_folder, remembered};
 
@@ -69,7 +69,7 @@ pub(super) fn run(options: &HostOptions) -> Result<(), Error> {
         addresses: options.addresses.clone(),
         hsms_max: options.hsms_max.unwrap_or(options.addresses.len()),
     };
-    let (fleet, seal) = (options.fleet.clone(), options.seal);
+    let (fleet, seal) = (options.fleet.clone(), options.seal.clone());
     let agent = Arc::new(Agent { region, offer, fleet, seal, children: Mutex::default() });
     say(format_args!("This host's agent listens on {}", options.listen));
     loop {
@@ -203,7 +203,7 @@ impl Agent {
             remembered::merge(&self.region, hsm, &told)?;
         }
         let fleet = cluster.fleet.and(self.fleet.clone());
-        let cluster = Description { fleet, seal: self.seal, ..cluster };
+        let cluster = Description { fleet, seal: self.seal.clone(), ..cluster };
         let folder = self.region.hsm_folder(hsm);
         private_folder::make(&folder)?;
         let certificate = folder.join("provisioner.crt");

@@ -21,9 +21,10 @@ pub(crate) use self::hosts::Hosts;
 use self::messages::{Offer, Reply, Request, Secret};
 use self::token::Token;
 pub(crate) use self::watch::{HostWatch, place_on};
-use crate::arguments::{RegionOptions, SealArgument};
+use crate::arguments::RegionOptions;
 use crate::error::Error;
 use crate::region::{HsmDescription, Region};
+use crate::seal::SealArgument;
 use crate::steps::say;
 
 #[derive(Subcommand)]
@@ -77,9 +78,9 @@ pub(crate) struct HostOptions {
     /// How many HSMs may run here [default: as many as there are addresses]
     #[arg(long, value_name = "N")]
     pub(crate) hsms_max: Option<usize>,
-    /// How the HSMs keep their root secrets: with a passphrase from the service manager, in
-    /// $CREDENTIALS_DIRECTORY/strongroom-passphrase, or by a file
-    #[arg(long, value_enum, value_name = "SEAL", default_value_t)]
+    /// What protects an HSM's secrets on this machine's disk: file, passphrase, or the pkcs11: URI of a key in another
+    /// token. A service gets its passphrase from $CREDENTIALS_DIRECTORY/strongroom-passphrase
+    #[arg(long, value_name = "SEAL", default_value = "file")]
     pub(crate) seal: SealArgument,
     /// The folder with the region's backup key, copied from the control plane's machine
     #[arg(long, value_name = "DIR")]

@@ -8,7 +8,9 @@ add_user alice
 key generate-asymmetric-pair ec --curve secp256k1 --public-label public --private-label signer --private-attributes sign=true
 key share --filter attr.label=signer --username alice --role crypto-user
 # More keys than one page of an inventory has.
-for n in $(seq 70); do echo "key generate-symmetric aes --label bulk-$n --key-length-bytes 24"; done | cloudhsm-cli interactive > bulk
+session cloudhsm-cli interactive
+enter 'login --username crypto_user --role crypto-user' test-password 'key generate-symmetric aes --key-length-bytes 24 --label bulk-'{1..70}
+hang_up
 aes_key '<script>'
 aes_key payroll
 key rotate --filter attr.label=payroll

@@ -1,0 +1,86 @@
+//! Asks another PKCS#11 token for the seal's key, through the helper process `strongroom seal-helper`.
+//!
+//! A vendor's module is foreign code with threads and files of its own, so it never enters the HSM's process. The
+//! helper's standard input is a socket, because modules print to standard output. It gets the wrapped key, or nothing
+//! if it is to make a new one. It answers with a zero byte, the key and the wrapped key, or else with an error's text.
+
+use std::io::{self, Read as _, Write as _};
+use std::net::Shutdown;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use strongroom_crypto::memory::LockedBytes;
+use strongroom_seal::{TokenSeal, WrappedKey};
+
+use crate::Error;
+
+/// A machine's HSMs take turns at one token, which may be a slow card.
+const PATIENCE: Duration = Duration::from_secs(120);
+const ERROR_BYTES_MAX: u64 = 4096;
+pub(crate) const NEEDS_TOKEN: &str = "a token seals it: give --seal with the URI of its key";
+
+/// An RSA key in another token.
+#[derive(Clone, Debug)]
+pub struct SealToken {
+    /// Its PKCS#11 URI.
+    pub uri: String,
+    /// Variables for the token's module.
+    pub environment: Vec<(String, String)>,
+}
+
+impl SealToken {
+    /// Has the token decrypt `wrapped`, or a new key. The token must not be the cluster `cluster_id` itself.
+    ///
+    /// # Errors
+    /// The helper's message, or that it did not answer.
+    pub fn open(&self, wrapped: Option<WrappedKey>, cluster_id: &str) -> Result<TokenSeal, Error> {
+        self.ask(wrapped, cluster_id).map_err(|error| {
+            Error::Configuration(match error.kind() {
+                io::ErrorKind::WouldBlock => {
+                    "the seal's token has not answered for two minutes".into()
+                }
+                io::ErrorKind::UnexpectedEof => "the module of the seal's token has crashed".into(),
+                _ => format!("the seal's token: {error}"),
+            })
+        })
+    }
+
+    fn ask(&self, wrapped: Option<WrappedKey>, cluster_id: &str) -> io::Result<TokenSeal> {
+        let (mut ours, theirs) = UnixStream::pair()?;
+        ours.set_read_timeout(Some(PATIENCE))?;
+        ours.write_all(wrapped.as_slice().as_flattened())?;
+        ours.shutdown(Shutdown::Write)?;
+        // `strongroom env` points to the cluster that is being sealed.
+        let inherited = std::env::vars_os()
+            .filter(|(name, _)| !name.as_encoded_bytes().starts_with(b"STRONGROOM_"));
+        let mut helper = Command::new(std::env::current_exe()?)
+            .args(["seal-helper", &self.uri, cluster_id])
+            .env_clear()
+            .envs(inherited)
+            .envs(self.environment.iter().cloned())
+            .stdin(OwnedFd::from(theirs))
+            .stdout(Stdio::null())
+            .spawn()?;
+        let seal = read_answer(ours);
+        // It answers after it has closed the token, so this cuts nothing short.
+        let _ = helper.kill();
+        helper.wait()?;
+        seal
+    }
+}
+
+fn read_answer(mut socket: UnixStream) -> io::Result<TokenSeal> {
+    let mut text = vec![0];
+    socket.read_exact(&mut text)?;
+    if text != [0] {
+        socket.take(ERROR_BYTES_MAX).read_to_end(&mut text)?;
+        return Err(io::Error::other(String::from_utf8_lossy(&text)));
+    }
+    let (mut key, mut wrapped) =
+        (LockedBytes::zeroed(TokenSeal::KEY_BYTES)?, [0; size_of::<WrappedKey>()]);
+    socket.read_exact(key.as_mut_bytes())?;
+    socket.read_exact(&mut wrapped)?;
+    Ok(TokenSeal::new(key, wrapped))
+}

@@ -1,0 +1,199 @@
+//! `strongroom seal-helper`: loads a token's module, has it decrypt the seal's key, and ends. The HSM's `token_seal`
+//! describes the exchange.
+
+use std::fmt::Display;
+use std::fs::File;
+use std::io::{self, Read as _, Write as _};
+use std::os::fd::AsFd as _;
+use std::os::unix::net::UnixStream;
+
+use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
+use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsOaepParams, PkcsOaepSource};
+use cryptoki::mechanism::{Mechanism, MechanismType};
+use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
+use cryptoki::session::{Session, UserType};
+use cryptoki::slot::TokenInfo;
+use cryptoki::types::AuthPin;
+use strongroom_client::{Client, Config};
+use strongroom_crypto::{Hash, Key, Params, SecretBytes, mechanism, memory};
+use strongroom_seal::{TokenSeal, WrappedKey};
+
+use super::KeyUri;
+use crate::error::Error;
+
+/// OAEP's hashes, best first: SoftHSM2 has only SHA-1. A wrapped key's first byte is the index.
+const HASHES: [(Hash, MechanismType, PkcsMgfType); 2] = [
+    (Hash::Sha256, MechanismType::SHA256, PkcsMgfType::MGF1_SHA256),
+    (Hash::Sha1, MechanismType::SHA1, PkcsMgfType::MGF1_SHA1),
+];
+
+type Answer = Result<(SecretBytes, WrappedKey), String>;
+
+pub(crate) fn run(uri: &KeyUri, cluster_id: &str) -> Result<(), Error> {
+    let serve = || -> io::Result<()> {
+        memory::harden_process()?;
+        let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+        let mut request = Vec::new();
+        (&socket).take(size_of::<WrappedKey>() as u64).read_to_end(&mut request)?;
+        match answer(uri, cluster_id, request.try_into().ok()) {
+            Ok((key, wrapped)) => [&[0], key.as_bytes(), &wrapped]
+                .iter()
+                .try_for_each(|part| socket.write_all(part))?,
+            Err(problem) => socket.write_all(problem.as_bytes())?,
+        }
+        socket.shutdown(std::net::Shutdown::Write)
+    };
+    serve().map_err(Error::io("answering the HSM"))
+}
+
+fn answer(uri: &KeyUri, cluster_id: &str, wrapped: Option<WrappedKey>) -> Answer {
+    // HSMs that start together take turns, so that each sees how many tries the PIN has left.
+    let turn = File::open(&uri.pin_file).map_err(failed(uri.pin_file.display()))?;
+    turn.lock().map_err(failed(uri.pin_file.display()))?;
+    let module = Pkcs11::new(&uri.module).map_err(failed(uri.module.display()))?;
+    module
+        .initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
+        .map_err(failed("C_Initialize"))?;
+    let answer = log_in(&module, uri, cluster_id).and_then(|session| {
+        let key = TokenKey::find(session, uri)?;
+        let Some(wrapped) = wrapped else { return key.wrap_new() };
+        Ok((
+            key.decrypt(&wrapped).map_err(failed(
+                "its key does not open this HSM, so another key may have sealed it",
+            ))?,
+            wrapped,
+        ))
+    });
+    let _ = module.finalize();
+    answer
+}
+
+fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, String> {
+    let slots = module.get_slots_with_initialized_token().map_err(failed("listing tokens"))?;
+    let tokens: Vec<_> = slots
+        .into_iter()
+        .filter_map(|slot| Some((slot, module.get_token_info(slot).ok()?)))
+        .collect();
+    let is_named = |token: &TokenInfo| {
+        [
+            ("token", token.label()),
+            ("serial", token.serial_number()),
+            ("manufacturer", token.manufacturer_id()),
+            ("model", token.model()),
+        ]
+        .iter()
+        .all(|(name, value)| uri.path.get(*name).is_none_or(|wanted| wanted == value.as_bytes()))
+    };
+    let [(slot, token)] =
+        tokens.iter().filter(|(_, token)| is_named(token)).collect::<Vec<_>>()[..]
+    else {
+        let labels: Vec<_> = tokens.iter().map(|(_, token)| token.label()).collect();
+        return Err(format!("the URI must match exactly one token, and the module has {labels:?}"));
+    };
+    if token.manufacturer_id() == "Strongroom" && is_configured(cluster_id) {
+        return Err("the module is configured for the cluster that you are sealing, which could then never start again. Name another with x-env=STRONGROOM_CONFIG=FILE".into());
+    }
+    if token.user_pin_final_try() {
+        return Err("its PIN has one try left, which Strongroom won't spend. Correct the PIN file, and log in once by hand".into());
+    }
+    let pin = strongroom_files::read(&uri.pin_file, strongroom_files::text::decode)
+        .map_err(failed(uri.pin_file.display()))?;
+    let pin = pin.lines().find(|line| !line.is_empty()).ok_or("its PIN file is empty")?;
+    let session = module.open_ro_session(*slot).map_err(failed("C_OpenSession"))?;
+    session
+        .login(UserType::User, Some(&AuthPin::from(pin)))
+        .map_err(failed("it refuses the PIN"))?;
+    Ok(session)
+}
+
+/// Whether one of our own module's slots is this cluster.
+fn is_configured(cluster_id: &str) -> bool {
+    let mut clients = Config::load_slots()
+        .into_iter()
+        .flatten()
+        .flat_map(|slot| Client::open(slot, "seal-helper"));
+    clients.any(|client| client.info().cluster_id == cluster_id)
+}
+
+struct TokenKey {
+    session: Session,
+    handle: ObjectHandle,
+    public: Key,
+}
+
+impl TokenKey {
+    fn find(session: Session, uri: &KeyUri) -> Result<Self, String> {
+        let mut template =
+            vec![Attribute::Class(ObjectClass::PRIVATE_KEY), Attribute::KeyType(KeyType::RSA)];
+        template.extend(uri.path.get("object").cloned().map(Attribute::Label));
+        template.extend(uri.path.get("id").cloned().map(Attribute::Id));
+        let found = session.find_objects(&template).map_err(failed("C_FindObjects"))?;
+        let [handle] = found[..] else {
+            return Err(format!(
+                "the URI must match exactly one RSA private key, and matches {}",
+                found.len()
+            ));
+        };
+        let numbers = session
+            .get_attributes(handle, &[AttributeType::Modulus, AttributeType::PublicExponent]);
+        let public = match &numbers.map_err(failed("C_GetAttributeValue"))?[..] {
+            [Attribute::Modulus(modulus), Attribute::PublicExponent(exponent)] => {
+                Key::from_rsa_public(modulus, exponent).ok()
+            }
+            _ => None,
+        };
+        let public = public.filter(|key| key.size_bits() >= mechanism::RSA_BITS_MIN);
+        Ok(Self {
+            session,
+            handle,
+            public: public.ok_or(
+                "its key must have 2048 to 4096 bits, and show its modulus and public exponent",
+            )?,
+        })
+    }
+
+    /// A new key, once the token has shown that it can decrypt it.
+    fn wrap_new(&self) -> Answer {
+        let mut key = SecretBytes::zeroed(TokenSeal::KEY_BYTES);
+        strongroom_crypto::random(key.as_mut_bytes()).map_err(failed("making a key"))?;
+        let oaep =
+            mechanism::find(*MechanismType::RSA_PKCS_OAEP).ok_or("this build lacks RSA-OAEP")?;
+        let mut problem = "it returns other bytes".to_owned();
+        for (index, (hash, ..)) in (0..).zip(HASHES) {
+            let params = Params::Oaep { hash, mgf: hash, label: &[] };
+            let encrypted = strongroom_crypto::encrypt(&self.public, oaep, &params, key.as_bytes())
+                .map_err(failed("RSA-OAEP"))?;
+            let mut wrapped = [0; size_of::<WrappedKey>()];
+            wrapped[0] = index;
+            wrapped[self.ciphertext_start()..].copy_from_slice(&encrypted);
+            match self.decrypt(&wrapped) {
+                Ok(decrypted) if decrypted.ct_eq(key.as_bytes()) => return Ok((key, wrapped)),
+                Ok(_) => {}
+                Err(refusal) => problem = refusal,
+            }
+        }
+        Err(format!("its key must be allowed to decrypt with CKM_RSA_PKCS_OAEP: {problem}"))
+    }
+
+    fn decrypt(&self, wrapped: &WrappedKey) -> Result<SecretBytes, String> {
+        let &(_, hash, mgf) =
+            HASHES.get(usize::from(wrapped[0])).ok_or("the sealed file names an unknown hash")?;
+        let oaep = Mechanism::RsaPkcsOaep(PkcsOaepParams::new(hash, mgf, PkcsOaepSource::empty()));
+        let key = self
+            .session
+            .decrypt(&oaep, self.handle, &wrapped[self.ciphertext_start()..])
+            .map_err(|error| error.to_string())?;
+        Some(SecretBytes::new(key))
+            .filter(|key| key.len() == TokenSeal::KEY_BYTES)
+            .ok_or_else(|| "it returns other bytes".into())
+    }
+
+    /// `Key` takes no modulus above 4,096 bits, so this is at least 1.
+    fn ciphertext_start(&self) -> usize {
+        size_of::<WrappedKey>() - self.public.size_bits().div_ceil(8) as usize
+    }
+}
+
+fn failed<E: Display>(what: impl Display) -> impl FnOnce(E) -> String {
+    move |error| format!("{what}: {error}")
+}

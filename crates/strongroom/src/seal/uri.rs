@@ -1,0 +1,76 @@
+//! The PKCS#11 URI (RFC 7512) of a seal's key.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use strongroom_hsm::SealToken;
+
+const FORM: &str =
+    "write 'pkcs11:token=LABEL;object=LABEL?module-path=/FILE&pin-source=/FILE', in quotes";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct KeyUri {
+    pub(super) text: String,
+    /// The attributes that select token and key.
+    pub(super) path: BTreeMap<String, Vec<u8>>,
+    pub(super) module: PathBuf,
+    pub(super) pin_file: PathBuf,
+    environment: Vec<(String, String)>,
+}
+
+impl KeyUri {
+    pub(crate) fn token(&self) -> SealToken {
+        SealToken { uri: self.text.clone(), environment: self.environment.clone() }
+    }
+}
+
+impl FromStr for KeyUri {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (path, query) =
+            text.strip_prefix("pkcs11:").and_then(|rest| rest.split_once('?')).ok_or(FORM)?;
+        let mut uri = Self { text: text.to_owned(), ..Self::default() };
+        for attribute in path.split(';').chain(query.split('&')).filter(|part| !part.is_empty()) {
+            let (name, value) = attribute.split_once('=').ok_or(FORM)?;
+            let value = percent_decoded(value)
+                .ok_or_else(|| format!("{name} has a % without two hexadecimal digits"))?;
+            let words = String::from_utf8_lossy(&value).into_owned();
+            match name {
+                "token" | "serial" | "manufacturer" | "model" | "object" | "id" => {
+                    if uri.path.insert(name.to_owned(), value).is_some() {
+                        return Err(format!("it has {name} twice"));
+                    }
+                }
+                "type" if words == "private" => {}
+                "module-path" => uri.module = words.into(),
+                "pin-source" => uri.pin_file = words.trim_start_matches("file:").into(),
+                "x-env" => {
+                    let (name, value) = words.split_once('=').ok_or("write x-env=NAME=VALUE")?;
+                    uri.environment.push((name.to_owned(), value.to_owned()));
+                }
+                "pin-value" => return Err("other users can read a command line: put the PIN into a file, and give pin-source".into()),
+                _ => return Err(format!("the attribute {name} is not supported here: {FORM}")),
+            }
+        }
+        if !uri.module.is_absolute() || !uri.pin_file.is_absolute() {
+            return Err(format!("module-path and pin-source must be absolute paths: {FORM}"));
+        }
+        if !uri.path.contains_key("object") && !uri.path.contains_key("id") {
+            return Err(format!("name the key by object or id: {FORM}"));
+        }
+        Ok(uri)
+    }
+}
+
+fn percent_decoded(text: &str) -> Option<Vec<u8>> {
+    let mut pieces = text.split('%');
+    let mut bytes = pieces.next()?.as_bytes().to_vec();
+    for piece in pieces {
+        let (digits, rest) = piece.split_at_checked(2)?;
+        bytes.extend(strongroom_files::from_hex::<[u8; 1]>(digits)?);
+        bytes.extend(rest.bytes());
+    }
+    Some(bytes)
+}
