@@ -24,7 +24,7 @@ def watch_load(page):
     see(page, "Healthy: 1 HSM can fail")
     expect(page.locator(".zone:has(.hsm.good)")).to_have_count(3)
     with signing():
-        expect(page.locator(".chart strong")).to_have_text([re.compile("^[1-9]"), re.compile("[µm]s$")])
+        expect(page.locator(".chart strong")).to_have_text([re.compile("^[0-9,]{2}"), re.compile("[µm]s$")])
     review(page, "cluster")
     # By keyboard: an update must not take the focus away.
     until("a tile's focus", lambda: page.keyboard.press("Tab") or page.locator(".hsm:focus").count())
