@@ -434,14 +434,15 @@ impl Disk for VirtualDisk {
         position: Position,
         members: &[u8],
         secrets: &[u8],
-        chunks: Spooled,
+        chunks: &Spooled,
     ) -> Result<(), Error> {
         let Spooled::Memory(chunks) = chunks else {
             return Err(Error::Snapshot("its chunks are not in memory"));
         };
         self.transact(|image| {
             let (members, secrets) = (members.to_vec(), secrets.to_vec());
-            image.kept = Some(Kept { position, members: members.clone(), secrets, chunks });
+            image.kept =
+                Some(Kept { position, members: members.clone(), secrets, chunks: chunks.clone() });
             image.applied.position = Some(position);
             image.applied.members = Some(members);
             image.follow(position);

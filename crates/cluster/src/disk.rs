@@ -81,7 +81,7 @@ pub trait Disk: Send {
         position: Position,
         members: &[u8],
         secrets: &[u8],
-        chunks: Spooled,
+        chunks: &Spooled,
     ) -> Result<(), Error>;
 
     /// The audit chain's extent, and its newest checkpoint since the start. A simulated disk keeps none.
@@ -296,7 +296,7 @@ impl Disk for StoreDisk {
         position: Position,
         members: &[u8],
         secrets: &[u8],
-        chunks: Spooled,
+        chunks: &Spooled,
     ) -> Result<(), Error> {
         self.reserve.make_room();
         match chunks {

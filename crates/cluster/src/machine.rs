@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use openraft::storage::RaftStateMachine;
 use openraft::{AnyError, EntryPayload, RaftSnapshotBuilder, StorageIOError};
 use strongroom_store::Applied;
+use strongroom_store::Error as DiskError;
 use strongroom_vault::{Change, Command, Committed, LogIndex, NodeId, State};
 
 use crate::disk::Chunks;
@@ -39,7 +40,7 @@ struct Left {
 }
 
 impl Machine {
-    fn apply_all(&mut self, entries: impl Iterator<Item = Entry>) -> Result<usize, Error> {
+    async fn apply_all(&mut self, entries: impl Iterator<Item = Entry>) -> Result<usize, Error> {
         let mut left = Left::default();
         let mut count = 0;
         let mut members = None;
@@ -49,7 +50,7 @@ impl Machine {
             last = Some(entry.log_id);
             match entry.payload {
                 EntryPayload::Blank => {}
-                EntryPayload::Normal(payload) => self.apply_batch(&payload, &mut left)?,
+                EntryPayload::Normal(payload) => self.apply_batch(&payload, &mut left).await?,
                 EntryPayload::Membership(membership) => {
                     let is_in = |of: &Membership| of.get_node(&self.shared.node).is_some();
                     if is_in(self.members.membership()) && !is_in(&membership) {
@@ -80,7 +81,7 @@ impl Machine {
         Ok(count)
     }
 
-    fn apply_batch(&self, payload: &Payload, left: &mut Left) -> Result<(), Error> {
+    async fn apply_batch(&self, payload: &Payload, left: &mut Left) -> Result<(), Error> {
         let Some(keys) = &self.shared.keys else {
             // A witness stores entries without applying them.
             return Ok(());
@@ -110,7 +111,7 @@ impl Machine {
             drop(changes);
             if result.is_ok() {
                 if let Some((epoch, sealed)) = rotation {
-                    self.take_rotation(epoch, &sealed)?;
+                    self.when_there_is_room(|| self.take_rotation(epoch, &sealed)).await?;
                 }
                 left.topology |= topology;
             }
@@ -119,6 +120,21 @@ impl Machine {
             }
         }
         Ok(())
+    }
+
+    /// Repeats a write of secrets until the disk takes it. No later entry is applied meanwhile.
+    async fn when_there_is_room(&self, write: impl Fn() -> Result<(), Error>) -> Result<(), Error> {
+        loop {
+            match write() {
+                Err(Error::Store(DiskError::Full)) => self.shared.storage.found_full(),
+                written => return written,
+            }
+            self.shared.storage.is_open().map_err(|_| Error::Stopped)?;
+            // Key uses wait until what they have read is published.
+            let applied = self.shared.state.read().applied();
+            self.shared.state.publish(applied);
+            tokio::time::sleep(std::time::Duration::from_millis(250)).await;
+        }
     }
 
     /// Opens this node's copy of new secrets. A node that rejoined no longer knows its old number, so it tries each
@@ -131,7 +147,10 @@ impl Machine {
         let Some(keys) = &self.shared.keys else { return Ok(()) };
         if keys.secrets.cluster()?.epoch() < epoch {
             // If none opens, the next sealed entry reports the error.
-            let _ = sealed.iter().any(|(_, copy)| self.rotate(epoch, copy).is_ok());
+            let mut tries = sealed.iter().map(|(_, copy)| self.rotate(epoch, copy));
+            return tries
+                .find(|tried| matches!(tried, Ok(()) | Err(Error::Store(DiskError::Full))))
+                .unwrap_or(Ok(()));
         }
         Ok(())
     }
@@ -162,7 +181,7 @@ impl Machine {
             self.shared.overlay.reset();
             check_level(&state, self.shared.level)?;
             let index = state.applied();
-            self.catch_up_secrets(&state)?;
+            self.when_there_is_room(|| self.catch_up_secrets(&state)).await?;
             *self.shared.state.write() = state;
             self.shared.state.publish(index);
             if let Some(observer) = &self.shared.observer {
@@ -227,7 +246,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
-        let applied = self.apply_all(entries.into_iter());
+        let applied = self.apply_all(entries.into_iter()).await;
         let count = applied.map_err(|error| self.failed(error))?;
         Ok(vec![(); count])
     }

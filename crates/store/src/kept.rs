@@ -72,7 +72,7 @@ impl Store {
         position: Position,
         membership: &[u8],
         secrets: &[u8],
-        received: Received,
+        received: &Received,
     ) -> Result<(), Error> {
         if self.head.applied.is_some_and(|applied| applied.index > position.index) {
             return Err(Error::Snapshot("it is older than what is applied"));
@@ -93,13 +93,18 @@ impl Store {
             secrets: kept.secrets.clone(),
         };
         let row = row.encode();
-        self.transact(false, |writer| {
+        let written = self.transact(false, |writer| {
             writer.membership(&kept.membership)?;
             writer.kept(&row)?;
             writer.forget_log_up_to(position)?;
             writer.stands_at(position);
             Ok(())
-        })?;
+        });
+        if matches!(written, Err(Error::Full)) {
+            // For the next attempt.
+            std::fs::rename(&kept.path, received.path()).map_err(Error::io(&kept.path))?;
+        }
+        written?;
         self.membership = Some(kept.membership.clone());
         self.kept = Some(kept);
         if version > 1 {

@@ -234,7 +234,14 @@ impl Secrets {
     /// First on disk, then in memory.
     fn put(&self, kept: &Option<Kept>, cluster: ClusterSecrets) -> Result<(), Error> {
         if let Some(Kept { path, seal }) = kept {
-            keep(&**seal, path, self.bytes_with(Some(&cluster)).as_bytes())?;
+            match keep(&**seal, path, self.bytes_with(Some(&cluster)).as_bytes()) {
+                Err(strongroom_seal::Error::Io { source, .. })
+                    if source.kind() == std::io::ErrorKind::StorageFull =>
+                {
+                    return Err(Error::Full);
+                }
+                written => written?,
+            }
         }
         *self.cluster.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(cluster));
         Ok(())

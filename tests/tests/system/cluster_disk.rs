@@ -1,8 +1,10 @@
 //! A full disk: keys go on, changes are refused by name, and all comes back when there is room.
 
 use std::fs;
+use std::sync::Arc;
 
 use cryptoki_sys::CKM_ECDSA;
+use strongroom_store::{Error, Folder, Position, Rotation, Secrets, Store};
 use strongroom_tests::{Load, Region, SmallDisk, logged_in, program, stop};
 
 #[test]
@@ -114,6 +116,30 @@ fn up_does_not_give_up_an_hsm_for_its_read_only_disk() {
     assert!(said.contains("its disk is read-only") && !said.contains("replace"), "{said}");
     program("mount").args(["-o", "remount,rw"]).arg(disk.path()).ok();
     region.start();
+}
+
+#[test]
+fn new_secrets_and_a_witnesss_snapshot_can_be_written_again_when_there_is_room() {
+    let scratch = strongroom_tests::Scratch::new("no-reserve");
+    let disk = SmallDisk::mounted(&scratch, 4);
+    let folder = Folder::open(&disk.path().join("hsm")).expect("a folder");
+    let secrets = Arc::new(Secrets::generate().expect("secrets"));
+    let seal = strongroom_seal::FileSeal::open_or_create(&scratch.file("seal")).expect("a seal");
+    secrets.save(&folder, Arc::new(seal)).expect("room");
+    let (mut store, ..) = Store::open(folder, secrets.clone()).expect("a store");
+    let mut incoming = store.inbox().begin().expect("room");
+    incoming.push(b"sealed").expect("room");
+    let received = incoming.finish().expect("room");
+    let mut keep =
+        || store.keep(Position { index: 5, term: 1, leader: 1 }, b"members", b"", &received);
+    let rotate = || secrets.add_epoch(secrets.cluster()?.next(Rotation::Routine)?);
+
+    let filler = disk.fill();
+    assert!(matches!(keep(), Err(Error::Full)));
+    assert!(matches!(rotate(), Err(Error::Full)));
+    fs::remove_file(filler).expect("room again");
+    keep().expect("the same snapshot");
+    assert!(rotate().expect("new secrets"));
 }
 
 fn describe_clusters(region: &Region) -> String {

@@ -218,25 +218,24 @@ impl Owner {
 
 /// Reads or installs a snapshot. The work stays in place if the disk is full.
 fn work_alone(disk: &mut dyn Disk, work: &mut Option<Work>) -> Result<(), DiskError> {
-    let (installed, done) = match work.take() {
-        Some(Work::Snapshot(done)) => {
-            let _ = done.send(disk.snapshot()?);
-            return Ok(());
+    let installed = match work {
+        Some(Work::Install(position, Incoming::Install(read), _)) => {
+            read().and_then(|mut chunks| disk.install(*position, &mut chunks)).map(Some)
         }
-        Some(Work::Install(position, Incoming::Install(read), done)) => {
-            match read().and_then(|mut chunks| disk.install(position, &mut chunks)) {
-                Err(DiskError::Full) => {
-                    *work = Some(Work::Install(position, Incoming::Install(read), done));
-                    return Err(DiskError::Full);
-                }
-                installed => (installed.map(Some), done),
-            }
+        Some(Work::Install(position, Incoming::Keep { members, secrets, chunks }, _)) => {
+            disk.keep(*position, members, secrets, chunks).map(|()| None)
         }
-        Some(Work::Install(position, Incoming::Keep { members, secrets, chunks }, done)) => {
-            (disk.keep(position, &members, &secrets, chunks).map(|()| None), done)
-        }
-        _ => return Ok(()),
+        _ => Ok(None),
     };
-    let _ = done.send(installed.map(|state| (state, disk.log_state())));
+    if matches!(installed, Err(DiskError::Full)) {
+        return Err(DiskError::Full);
+    }
+    match work.take() {
+        Some(Work::Snapshot(done)) => drop(done.send(disk.snapshot()?)),
+        Some(Work::Install(_, _, done)) => {
+            drop(done.send(installed.map(|state| (state, disk.log_state()))))
+        }
+        _ => {}
+    }
     Ok(())
 }

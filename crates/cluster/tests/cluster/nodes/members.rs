@@ -252,3 +252,18 @@ fn a_witness_gives_an_hsm_the_secrets_that_were_made_while_it_was_away() {
     assert_eq!(cluster.node(2).state().read().secrets_epoch(), 2);
     cluster.eventually("the HSM leads", |cluster| cluster.node(2).leads());
 }
+
+#[test]
+fn new_secrets_wait_for_room_on_a_full_disk() {
+    let (cluster, owner) = with_witness();
+    cluster.lead(1);
+    *cluster.hsms[&2].watch.full.lock().unwrap() = true;
+    cluster.rotate(1);
+    cluster.eventually("its disk is full, and readers do not wait", |cluster| {
+        let (node, state) = (cluster.node(2), cluster.node(2).state());
+        node.disk_is_full() && state.durable() == state.read().applied()
+    });
+    cluster.create(1, owner, "meanwhile");
+    *cluster.hsms[&2].watch.full.lock().unwrap() = false;
+    cluster.eventually("it goes on", |cluster| cluster.node(2).state().read().object_count() == 1);
+}

@@ -111,11 +111,16 @@ pub(crate) fn peer(number: u64) -> Peer {
 /// Notes why a node ended, and takes new secrets, which are not sealed in these tests.
 pub(crate) struct Watch {
     pub(crate) ended: Mutex<Option<Ended>>,
+    /// New secrets find no room.
+    pub(crate) full: Mutex<bool>,
     secrets: Arc<Secrets>,
 }
 
 impl Observer for Watch {
     fn secrets_rotated(&self, _: u64, copy: &[u8]) -> Result<(), Error> {
+        if *self.full.lock().unwrap() {
+            return Err(strongroom_store::Error::Full.into());
+        }
         self.secrets.add_epoch(ClusterSecrets::from_bytes(copy)?)?;
         Ok(())
     }
@@ -214,7 +219,8 @@ impl Cluster {
         let seal = FileSeal::open_or_create(&path.with_extension("seal")).unwrap();
         secrets.save(&folder, Arc::new(seal)).unwrap();
         let secrets = Arc::new(secrets);
-        let watch = Watch { ended: Mutex::default(), secrets: secrets.clone() };
+        let watch =
+            Watch { full: Mutex::default(), ended: Mutex::default(), secrets: secrets.clone() };
         let hsm = Hsm {
             node: None,
             path,
