@@ -29,8 +29,8 @@ use crate::{
     objects::Objects,
     pin,
     pkcs11::{
-        CKR_DEVICE_ERROR, CKR_USER_ALREADY_LOGGED_IN, CKR_USER_ANOTHER_ALREADY_LOGGED_IN,
-        CKR_USER_NOT_LOGGED_IN,
+        CKR_ARGUMENTS_BAD, CKR_DEVICE_ERROR, CKR_USER_ALREADY_LOGGED_IN,
+        CKR_USER_ANOTHER_ALREADY_LOGGED_IN, CKR_USER_NOT_LOGGED_IN,
     },
     pool::Pool,
     seen::Seen,
@@ -318,6 +318,30 @@ impl Client {
             Error::caller(CKR_USER_NOT_LOGGED_IN, "the shared login is malformed")
         })?;
         inner.go_on_with(login)
+    }
+
+    /// After [`Client::resume`]: trades the parent's ticket for one that only this process can use, and that
+    /// can't end the parent's login. A cluster at the level of 0.1.0 gives none, and the parent's ticket stays.
+    ///
+    /// # Errors
+    /// CKR_USER_NOT_LOGGED_IN, or as [`Client::call`].
+    pub fn take_own_ticket(&self) -> Result<(), Error> {
+        let inner = &*self.0;
+        let _turn = inner.login_turn();
+        let (_, Some(parent)) = inner.logins.current() else {
+            return Err(Error::caller(CKR_USER_NOT_LOGGED_IN, "nobody is logged in"));
+        };
+        let key = ProofKey::generate()?;
+        let ask = Operation::ChildTicket(parent.endorse(&inner.client_id, &key));
+        match inner.request(0, ask, Beside::default()) {
+            Ok(Some(Outcome::Login(reply))) => {
+                tracing::debug!("this process has a ticket of its own");
+                inner.go_on_with(Login::new(reply.role(), reply.ticket, key))
+            }
+            Ok(_) => Err(Error::Protocol("no ticket for a child".into())),
+            Err(Error::Hsm { status: CKR_ARGUMENTS_BAD, .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Ends the login at the HSM. The local login ends even if that fails.

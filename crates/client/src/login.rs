@@ -11,8 +11,8 @@ use std::sync::{
 use aws_lc_rs::encoding::AsBigEndian as _;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use strongroom_wire::{
-    attach_statement,
-    message::{Attach, Role},
+    attach_statement, child_statement,
+    message::{Attach, ChildTicket, Role},
 };
 use zeroize::Zeroizing;
 
@@ -46,6 +46,13 @@ pub(crate) struct Login {
 impl Login {
     pub(crate) fn new(role: Role, ticket: Vec<u8>, key: ProofKey) -> Self {
         Self { role, ticket: Zeroizing::new(ticket), key }
+    }
+
+    /// Asks for a ticket under this login that only `client_id` can use, with `key`.
+    pub(crate) fn endorse(&self, client_id: &[u8; 16], key: &ProofKey) -> ChildTicket {
+        let public_key = key.public_key();
+        let endorsement = self.key.0.sign(&child_statement(client_id, &public_key));
+        ChildTicket { public_key, endorsement: endorsement.as_ref().to_vec() }
     }
 
     /// For another process of the same program: the role, the key's seed, the ticket.

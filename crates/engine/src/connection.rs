@@ -21,6 +21,7 @@ use crate::cluster::governance::UNKNOWN_TOPOLOGY;
 use crate::engine::Engine;
 use crate::error::Error;
 use crate::masking::cache::HotObjects;
+use crate::people::ticket::Claim;
 use crate::sessions::clients::{ClientContext, LoginContext};
 
 /// A connection's transport.
@@ -55,6 +56,8 @@ pub struct Connection {
     pub(crate) personality: Personality,
     pub(crate) client: Option<Arc<ClientContext>>,
     pub(crate) login: Option<Arc<LoginContext>>,
+    /// The ticket that the connection attached with.
+    pub(crate) claim: Option<Claim>,
     uses: Arc<UseBuffer>,
     pub(crate) hot: HotObjects,
     /// The actor that `hot`'s authorisations are for.
@@ -90,6 +93,7 @@ impl Connection {
             personality: Personality::CloudHsm,
             client: None,
             login: None,
+            claim: None,
             uses,
             hot: HotObjects::default(),
             hot_actor: Actor::Anonymous,
@@ -268,6 +272,7 @@ impl Connection {
                 Ok(None)
             }
             Operation::Logout(_) => self.log_out().map(|()| None),
+            Operation::ChildTicket(m) => self.child_ticket(&m).map(Some),
             Operation::CreateUser(mut m) => self.create_user(&mut m).map(|()| None),
             Operation::DeleteUser(m) => self.delete_user(&m).map(|()| None),
             Operation::ChangePassword(m) => self.change_password(&m).map(|()| None),

@@ -26,6 +26,7 @@ const SESSION_HANDLE: u64 = Handle::SESSION_BIT | 5;
 #[must_use]
 pub fn ticket(client_public_key: &[u8; 32]) -> Vec<u8> {
     let claim = Claim {
+        child: None,
         login: LoginId(9),
         user: UserId(3),
         role: Role::CryptoUser,

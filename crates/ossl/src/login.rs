@@ -1,9 +1,10 @@
-//! The login of a program, which all its processes share.
+//! The login of a program, and the tickets of its children.
 //!
 //! A server reads the names of its keys, gives up its rights and forks, some for each connection
 //! (PostgreSQL). A password costs an HSM some 60 ms of its processor, and each login is one of the cluster's
 //! until it has rested for a day. So the first process that logs in leaves the login where its children find
-//! it; they prove it on connections of their own. The last process that uses it logs out.
+//! it; each child proves its ticket and gets one of its own. Only the parent logs out, and only if no child is
+//! left: a daemon's parent ends first.
 //!
 //! The PIN stays in memory, as it does in the environment that it came from: a login may have ended.
 
@@ -28,6 +29,8 @@ pub(crate) struct Logins {
     refused: &'static AtomicBool,
     /// The login with this PIN.
     shared: &'static Note,
+    /// The process that loaded the provider.
+    parent: u32,
 }
 
 impl Logins {
@@ -36,7 +39,7 @@ impl Logins {
         let pin = PIN_VARIABLES.iter().find_map(|name| std::env::var(name).ok());
         let pin = pin.filter(|pin| !pin.is_empty()).map(|pin| Zeroizing::new(pin.into_bytes()));
         let pin = pin.map_or_else(OnceLock::new, OnceLock::from);
-        Self { pin, refused: shared::flag(), shared: shared::note() }
+        Self { pin, refused: shared::flag(), shared: shared::note(), parent: std::process::id() }
     }
 
     /// Whether there is a PIN, so that nobody has to be asked.
@@ -55,7 +58,14 @@ impl Logins {
         };
         if let Some((login, held)) = self.shared.take() {
             match client.resume(&login) {
-                Ok(()) => return Ok(Some(held)),
+                Ok(()) => {
+                    if self.is_child()
+                        && let Err(error) = client.take_own_ticket()
+                    {
+                        tracing::warn!("this process got no ticket of its own: {error}");
+                    }
+                    return Ok(Some(held));
+                }
                 Err(error) => {
                     self.shared.leave(held, false);
                     if error.ckr() != CKR_USER_NOT_LOGGED_IN {
@@ -91,11 +101,15 @@ impl Logins {
         self.shared.write(&client.login_to_share()?)
     }
 
-    /// Releases the login. The last process logs out.
+    fn is_child(&self) -> bool {
+        std::process::id() != self.parent
+    }
+
+    /// The process no longer uses the login.
     pub(crate) fn leave(&self, client: Option<&Client>, held: Option<Held>) {
-        // Without a client there is no connection to log out on, and a new one might take its time. A child
-        // may still want the login.
-        let last = held.is_none_or(|held| self.shared.leave(held, client.is_some()));
+        // A child leaves the login for the next child. Without a client there is no connection to log out on.
+        let may_end = client.is_some() && !self.is_child();
+        let last = held.is_none_or(|held| self.shared.leave(held, may_end) && may_end);
         if let Some(client) = client.filter(|_| last) {
             client.log_out_at_once();
         }

@@ -255,6 +255,10 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::CreateUser(create_user),
         Operation::TokenInfo(TokenInfo {}),
         Operation::DestroyObject(DestroyObject { handle: 0x68_0001 }),
+        Operation::ChildTicket(strongroom_wire::message::ChildTicket {
+            public_key: vec![1; 32],
+            endorsement: vec![2; 64],
+        }),
         Operation::Logout(Logout {}),
     ]
 }

@@ -197,7 +197,10 @@ fn postgresql(site: &Site) {
     let text = fs::read_to_string(&configuration).expect("made by initdb") + &more;
     fs::write(configuration, text).expect("ours");
     let before = logins(&site.region);
-    let server = start(site, as_its_user(site.server("setpriv"), "postgres"), port, "postgresql");
+    let postgres =
+        || as_its_user(site.server("setpriv"), "postgres").env("STRONGROOM_LOG", "debug");
+    let server = start(site, postgres(), port, "postgresql");
+    let log = || fs::read_to_string(site.folder.file("postgresql.log")).expect("its log");
     let target = format!("host=127.0.0.1 port={port} user={DATABASE_USER} sslmode=require");
     let ask = || {
         program("psql").args([
@@ -210,13 +213,24 @@ fn postgresql(site: &Site) {
         assert_eq!(ask().text(), "t\n");
     }
     assert_eq!(logins(&site.region) - before, 1, "for {CONNECTIONS} connections");
+    assert_eq!(log().matches("has a ticket of its own").count(), CONNECTIONS);
 
     // It prints nothing of an error but the reason.
     site.region.strongroom("down").ok();
     ask().fails();
-    let said = fs::read_to_string(site.folder.file("postgresql.log")).expect("its log");
+    let said = log();
     assert!(said.contains("could not accept SSL connection: no HSM answers"), "{said}");
     site.region.start();
     assert_eq!(ask().text(), "t\n");
     drop(server);
+
+    // It starts without an HSM. Then its first child logs in for all later ones.
+    site.region.strongroom("down").ok();
+    let _server = start(site, postgres(), port, "postgresql");
+    site.region.start();
+    let before = logins(&site.region);
+    for _ in 0..3 {
+        assert_eq!(ask().text(), "t\n");
+    }
+    assert_eq!(logins(&site.region) - before, 1);
 }

@@ -10,14 +10,16 @@ use cryptoki_sys::*;
 use strongroom_audit::records::ChangeRecord;
 use strongroom_vault::{Actor, Command, LoginId, Outcome, Personality, Phase, Role, User};
 use strongroom_wire::limits;
-use strongroom_wire::message::{self, Login, LoginReply, MfaProof};
+use strongroom_wire::message::{self, ChildTicket, Login, LoginReply, MfaProof};
 
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::people::ticket::Claim;
+use crate::people::ticket::{Child, Claim};
 
 /// The message for every failed login.
 pub(crate) const WRONG: &str = "user name, role or password is wrong";
+/// The first level at which every HSM accepts a child's ticket.
+const CHILD_TICKETS: u32 = 1;
 
 impl Connection {
     /// C_Login: proves a password, gives a ticket. The connection itself does not change: the client attaches with the
@@ -53,11 +55,25 @@ impl Connection {
         user: &User,
         client_key: [u8; 32],
     ) -> Result<message::Outcome, Error> {
-        let claim = Claim { login, user: user.id, role: user.role, client_key };
+        self.issue(Claim { login, user: user.id, role: user.role, client_key, child: None })
+    }
+
+    /// Gives a client that has proved its parent's ticket one of its own. Nothing is written.
+    pub(crate) fn child_ticket(&mut self, asked: &ChildTicket) -> Result<message::Outcome, Error> {
+        let parent = self.login().and(self.claim).ok_or_else(Error::not_logged_in)?;
+        if self.glance(strongroom_vault::State::level) < CHILD_TICKETS {
+            return Err(Error::arguments("tickets for children need `strongroom upgrade --raise`"));
+        }
+        let child = Child::endorsed(asked, &parent.client_key, self.client()?.id)
+            .map_err(|error| Error::caller(CKR_SIGNATURE_INVALID, error.to_string()))?;
+        self.issue(Claim { child: Some(child), ..parent })
+    }
+
+    fn issue(&mut self, claim: Claim) -> Result<message::Outcome, Error> {
         let domain = self.glance(strongroom_vault::State::masking_domain);
         let ticket = self.engine.tickets.issue(claim, &domain)?;
-        let role = wire_role(user.role).into();
-        Ok(message::Outcome::Login(LoginReply { ticket, user_id: user.id.0, role }))
+        let role = wire_role(claim.role).into();
+        Ok(message::Outcome::Login(LoginReply { ticket, user_id: claim.user.0, role }))
     }
 
     /// A missing second factor is refused before the password is checked, so the attempt is not counted and reveals
@@ -153,15 +169,20 @@ impl Connection {
 
     /// C_Logout: ends the login on all of the client's connections, and the private session objects
     /// that were made under it ("any of the application's private session objects are destroyed",
-    /// PKCS#11 2.40, 5.6).
+    /// PKCS#11 2.40, 5.6). A child only leaves the login, which is its parent's.
     pub(crate) fn log_out(&mut self) -> Result<(), Error> {
         let login = Arc::clone(self.login().ok_or_else(Error::not_logged_in)?);
-        // End it locally first, whatever becomes of the proposal.
-        login.end();
+        let is_child = self.claim.is_some_and(|claim| claim.child.is_some());
+        if is_child {
+            self.leave_login();
+        } else {
+            // End it locally first, whatever becomes of the proposal.
+            login.end();
+        }
         self.hot.clear();
         let objects = &self.client()?.objects;
         objects.destroy_where(|o| o.is_private() && o.login == Some(login.id));
-        if self.engine.apart.end(login.id) {
+        if is_child || self.engine.apart.end(login.id) {
             return Ok(());
         }
         let close = Command::CloseLogins { logins: vec![login.id] };

@@ -7,12 +7,16 @@
 //!
 //! If the epoch's key is gone or has not arrived yet, the HSM skips the HMAC. The state has all of the claims, and
 //! decides alone.
+//!
+//! A child process gets a ticket of its own under its parent's login. That ticket names the child's key, which the
+//! login's key has endorsed for one client id. So it needs no change of the state, and a ticket key can't forge it.
 
 use std::sync::Arc;
 
 use prost::Message;
 use strongroom_crypto::{SecretBytes, ed25519, symmetric};
 use strongroom_vault::{ClientId, LoginId, Role, UserId};
+use strongroom_wire::message::ChildTicket;
 
 use crate::error::Error;
 use crate::masking::secrets::EpochSecrets;
@@ -24,7 +28,7 @@ const MAC_BYTES: usize = 32;
 const TICKET_BYTES_MAX: usize = 512;
 
 /// A ticket's content.
-#[derive(Clone, PartialEq, Message)]
+#[derive(PartialEq, Message)]
 struct Claims {
     #[prost(uint64, tag = "1")]
     login: u64,
@@ -37,6 +41,8 @@ struct Claims {
     /// The masking domain: a restored clone keeps it, and gets a new ticket key instead.
     #[prost(bytes = "vec", tag = "5")]
     domain: Vec<u8>,
+    #[prost(message, optional, tag = "6")]
+    child: Option<ChildTicket>,
 }
 
 /// A login as a ticket names it.
@@ -47,6 +53,33 @@ pub(crate) struct Claim {
     pub(crate) role: Role,
     /// The state has this key too, so a forged ticket does not match.
     pub(crate) client_key: [u8; 32],
+    pub(crate) child: Option<Child>,
+}
+
+/// The key that proves a child's ticket, in place of the login's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Child {
+    key: [u8; 32],
+    endorsement: [u8; 64],
+}
+
+impl Child {
+    /// Checks that the login's key has endorsed this key for this client.
+    pub(crate) fn endorsed(
+        given: &ChildTicket,
+        login_key: &[u8; 32],
+        client: ClientId,
+    ) -> Result<Self, TicketError> {
+        let statement = strongroom_wire::child_statement(&client.0, &given.public_key);
+        match (given.public_key[..].try_into(), given.endorsement[..].try_into()) {
+            (Ok(key), Ok(endorsement))
+                if ed25519::verify(login_key, &statement, &given.endorsement) =>
+            {
+                Ok(Self { key, endorsement })
+            }
+            _ => Err(TicketError::NotEndorsed),
+        }
+    }
 }
 
 /// Why a ticket or its proof is not accepted. The caller sees one code for all.
@@ -56,6 +89,8 @@ pub(crate) enum TicketError {
     Forged,
     #[error("the ticket's key did not sign this connection")]
     WrongProof,
+    #[error("the login's key did not endorse this client and its key")]
+    NotEndorsed,
 }
 
 /// Makes and checks tickets.
@@ -80,6 +115,10 @@ impl Tickets {
             role: claim.role as u32,
             client_public_key: claim.client_key.to_vec(),
             domain: domain.to_vec(),
+            child: claim.child.map(|child| ChildTicket {
+                public_key: child.key.to_vec(),
+                endorsement: child.endorsement.to_vec(),
+            }),
         };
         let mut signed = vec![FORMAT];
         signed.extend_from_slice(&self.0.epoch().to_be_bytes());
@@ -116,10 +155,17 @@ impl Tickets {
         let key: [u8; 32] = claims.client_public_key.try_into().map_err(|_| TicketError::Forged)?;
         let role = role(claims.role).ok_or(TicketError::Forged)?;
         let statement = strongroom_wire::attach_statement(binding, &client.0);
-        if !ed25519::verify(&key, &statement, proof) {
+        let child = claims.child.map(|child| Child::endorsed(&child, &key, client)).transpose()?;
+        if !ed25519::verify(&child.map_or(key, |child| child.key), &statement, proof) {
             return Err(TicketError::WrongProof);
         }
-        Ok(Claim { login: LoginId(claims.login), user: UserId(claims.user), role, client_key: key })
+        Ok(Claim {
+            login: LoginId(claims.login),
+            user: UserId(claims.user),
+            role,
+            client_key: key,
+            child,
+        })
     }
 
     fn open(&self, ticket: &[u8], domain: &[u8; 16]) -> Option<Claims> {
@@ -169,6 +215,7 @@ mod tests {
             user: UserId(3),
             role: Role::CryptoUser,
             client_key: pair.public_key().as_ref().try_into().unwrap(),
+            child: None,
         }
     }
 

@@ -104,6 +104,7 @@ impl Connection {
                 Error::caller(CKR_USER_NOT_LOGGED_IN, "the client has logged out")
             })?);
         }
+        self.claim = claim;
         self.client = Some(self.engine.clients.attach(client));
         Ok(())
     }
@@ -144,13 +145,18 @@ impl Connection {
         })
     }
 
-    pub(crate) fn detach(&mut self) {
-        let now_ms = (self.engine.clock)();
+    /// The connection acts for nobody from now on. The login stays open.
+    pub(crate) fn leave_login(&mut self) {
+        self.claim = None;
         if let Some(login) = self.login.take() {
-            self.engine.clients.leave_login(login.id, now_ms);
+            self.engine.clients.leave_login(login.id, (self.engine.clock)());
         }
+    }
+
+    pub(crate) fn detach(&mut self) {
+        self.leave_login();
         if let Some(client) = self.client.take() {
-            self.engine.clients.detach(&client, now_ms);
+            self.engine.clients.detach(&client, (self.engine.clock)());
         }
         self.hot.clear();
     }

@@ -10,7 +10,7 @@ use strongroom_wire::message::{
 use crate::follower::*;
 use crate::support::*;
 
-fn member(number: u8, witness: bool) -> Member {
+pub(crate) fn member(number: u8, witness: bool) -> Member {
     Member {
         node: NodeId(0),
         hsm_id: if number == 1 { "hsm-2345abcdefg".to_owned() } else { format!("hsm-{number}") },

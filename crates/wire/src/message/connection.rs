@@ -112,6 +112,17 @@ pub struct Attach {
     pub proof: Vec<u8>,
 }
 
+/// Get a ticket for this client alone, on a connection that has attached with its parent's.
+#[derive(PartialEq, Message)]
+pub struct ChildTicket {
+    /// The Ed25519 key that will prove the new ticket.
+    #[prost(bytes = "vec", tag = "1")]
+    pub public_key: Vec<u8>,
+    /// Signature of [`crate::child_statement`] by the key of the parent's ticket.
+    #[prost(bytes = "vec", tag = "2")]
+    pub endorsement: Vec<u8>,
+}
+
 /// End the client's login.
 #[derive(PartialEq, Message)]
 pub struct Logout {}

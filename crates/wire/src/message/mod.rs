@@ -91,7 +91,7 @@ pub struct Request {
     /// The operation.
     #[prost(
         oneof = "Operation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143, 150"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143, 150, 160"
     )]
     pub operation: Option<Operation>,
 }
@@ -114,6 +114,9 @@ pub enum Operation {
     /// End the client's login on all its connections.
     #[prost(message, tag = "20")]
     Logout(Logout),
+    /// Trade a parent process's ticket for one of this client's own.
+    #[prost(message, tag = "160")]
+    ChildTicket(ChildTicket),
     /// Random bytes.
     #[prost(message, tag = "21")]
     Random(Random),
@@ -384,6 +387,7 @@ impl Operation {
             | Self::Login(_)
             | Self::Attach(_)
             | Self::Logout(_)
+            | Self::ChildTicket(_)
             | Self::Random(_)
             | Self::GetAttributes(_)
             | Self::FindObjects(_)
@@ -461,7 +465,7 @@ pub enum Outcome {
     /// To [`Hello`].
     #[prost(message, tag = "17")]
     Hello(HelloReply),
-    /// To [`Login`].
+    /// To [`Login`], [`ChildTicket`].
     #[prost(message, tag = "18")]
     Login(LoginReply),
     /// To [`Random`], [`Decrypt`], [`MacPart`], [`VerifyRecover`], [`WrapKey`].
