@@ -66,7 +66,7 @@ pub struct Readings {
     pub latencies: Vec<Latency>,
     /// Uses of keys.
     pub key_uses: u64,
-    /// Until customerCA's or the cluster's certificate expires; `None` before initialisation.
+    /// Until the first of the cluster's certificates expires; `None` before initialisation.
     pub certificate_seconds_left: Option<u64>,
 }
 

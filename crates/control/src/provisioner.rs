@@ -194,6 +194,8 @@ pub struct Look {
     pub hsms: Vec<(String, Health)>,
     /// Whether an HSM says that the cluster is active: it has an admin.
     pub active: bool,
+    /// The cluster's certificate as its leader has it, DER.
+    pub certificate: Option<Vec<u8>>,
 }
 
 /// An HSM's health.

@@ -32,6 +32,10 @@ impl ClientAnchors {
         Self { anchors: anchors.collect(), enforced: state.mtls_enforced() }
     }
 
+    pub(crate) fn to_der(&self) -> Vec<Vec<u8>> {
+        self.anchors.iter().map(|(_, _, anchor)| anchor.der().to_vec()).collect()
+    }
+
     /// Whether the state still has just these.
     pub(crate) fn is_of(&self, state: &State) -> bool {
         let same =

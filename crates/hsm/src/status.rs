@@ -10,6 +10,7 @@ use strongroom_wire::message::{
     SetJoinPolicy,
 };
 
+use crate::client_certificates::ClientAnchors;
 use crate::engine_host::role;
 use crate::hsm::{Hsm, Member, Part};
 use crate::ownership;
@@ -124,6 +125,7 @@ fn describe_state(state: &State, reply: &mut StatusReply) {
     reply.secrets_epoch = state.secrets_epoch();
     reply.level = state.level();
     reply.cluster_certificate = state.cluster_certificate().unwrap_or_default().to_vec();
+    reply.trust_anchors = ClientAnchors::of(state).to_der();
     let (policy, approvals) = match state.join_policy() {
         JoinPolicy::Automatic => (WireJoinPolicy::Automatic, 0),
         JoinPolicy::Owner => (WireJoinPolicy::Owner, 0),

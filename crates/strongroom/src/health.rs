@@ -1,7 +1,10 @@
 //! Health as clients see it, for `status`, `doctor` and the metrics: whether a client accepts each HSM, its clock's
 //! offset, and when the certificates expire.
 
+use std::path::Path;
+
 use strongroom_client::config::{Config, Target};
+use strongroom_files::pem;
 use strongroom_pki::{Certificate, calendar};
 use strongroom_wire::admin::{HsmState, StatusReply};
 use strongroom_wire::message::ClusterPhase;
@@ -36,6 +39,9 @@ impl ClientView {
             format!("{what}: run `strongroom renew --key customerCA.key{}`", region.option())
         };
         view.warnings.extend(expiring.map(cure));
+        view.warnings.extend(
+            admission_warnings(region, status).map(|(what, cure)| format!("{what}: {cure}")),
+        );
 
         let serves = matches!(status.state(), HsmState::Serving | HsmState::CutOff)
             && matches!(status.phase(), ClusterPhase::Initialized | ClusterPhase::Active);
@@ -89,9 +95,49 @@ pub(crate) fn expiry(name: &str, certificate: &Certificate) -> Option<String> {
     certificate.expiry_warning(calendar::now()).map(|when| format!("{name} {when}"))
 }
 
-/// Seconds until the first of customerCA's and the cluster's certificates expires; 0 afterwards.
+/// Warnings, each with its cure, about the certificates that admit clients and new HSMs.
+pub(crate) fn admission_warnings(
+    region: &Region,
+    status: &StatusReply,
+) -> impl Iterator<Item = (String, &'static str)> {
+    admitting(region, status).filter_map(|((kind, cure), one)| {
+        let name = format!("{kind} \"{}\"", one.common_name().unwrap_or_default());
+        Some((expiry(&name, &one)?, cure))
+    })
+}
+
+/// Seconds until the first certificate expires; 0 afterwards.
 pub(crate) fn certificate_seconds_left(region: &Region, status: &StatusReply) -> Option<u64> {
-    certificates(region, status).map(|(_, one)| one.expires().saturating_sub(calendar::now())).min()
+    let own = certificates(region, status).map(|(_, one)| one);
+    let all = own.chain(admitting(region, status).map(|(_, one)| one));
+    all.map(|one| one.expires().saturating_sub(calendar::now())).min()
+}
+
+/// The certificates in a file; none if it can't be read.
+pub(crate) fn chain_in(file: &Path) -> Vec<Certificate> {
+    let chain = strongroom_files::read(file, |file| pem::certificates(file, usize::MAX));
+    chain.iter().flatten().filter_map(|der| Certificate::from_der(der).ok()).collect()
+}
+
+/// What a certificate is for, and how to replace it.
+type Purpose = (&'static str, &'static str);
+const ANCHOR: Purpose = (
+    "the mTLS trust anchor",
+    "register its successor with `cloudhsm-cli cluster mtls register-trust-anchor`, move the clients to it, \
+     and deregister this one",
+);
+const JOIN: Purpose = (
+    "the join certificate",
+    "have the owner sign it again, and replace host.crt in the cluster's folder",
+);
+
+fn admitting(
+    region: &Region,
+    status: &StatusReply,
+) -> impl Iterator<Item = (Purpose, Certificate)> {
+    let anchors = status.trust_anchors.iter().filter_map(|der| Certificate::from_der(der).ok());
+    let joining = chain_in(&region.host().certificate).into_iter();
+    anchors.map(|one| (ANCHOR, one)).chain(joining.map(|one| (JOIN, one)))
 }
 
 fn certificates(

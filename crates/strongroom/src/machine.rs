@@ -423,6 +423,9 @@ impl Provisioner for Machine {
                 Ok(status) => {
                     remembered::note(&region, hsm, &status);
                     look.active |= status.phase() == ClusterPhase::Active;
+                    if status.leader == status.hsm_id && !status.cluster_certificate.is_empty() {
+                        look.certificate = Some(status.cluster_certificate.clone());
+                    }
                     match status.state() {
                         HsmState::Retired | HsmState::Waiting => Health::Lost(format!(
                             "{} is {}",

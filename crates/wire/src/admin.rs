@@ -600,6 +600,9 @@ pub struct StatusReply {
     /// Of the two with one identity, this one is fenced.
     #[prost(bool, tag = "40")]
     pub is_copy: bool,
+    /// The registered mTLS trust anchors, DER.
+    #[prost(bytes = "vec", repeated, tag = "160")]
+    pub trust_anchors: Vec<Vec<u8>>,
 }
 
 /// An HSM's state.

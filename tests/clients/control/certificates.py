@@ -120,6 +120,8 @@ try:
     openssl("x509 -in customerCA.crt -signkey customerCA.key -days 7000 -out renewed.crt")
     openssl("x509 -req -in cluster.csr -CA renewed.crt -CAkey customerCA.key -days 7000 -out cluster.crt")
     assert renew("--certificate", "renewed.crt", "cluster.crt")[1].count("renewed until") == 3
+    until("the API's copy", lambda: region.describe(api, cluster)["Certificates"]["ClusterCertificate"]
+          == Path("cluster.crt").read_text())
     for form, content in forms.pem(Path("customerCA.key").read_text()).items():
         Path("saved.key").write_bytes(content)
         assert renew("--key", "saved.key")[1].count("unchanged") == 3, form
@@ -128,6 +130,20 @@ try:
     Path("both.pem").write_text(both)
     has(renew("--key", "both.pem", "--ca", "both.pem")[1], "more than the certificate")
     assert Path("both.pem").read_text() == both
+
+    # The certificates that admit clients and new HSMs.
+    for name, text in region.enrolled_host("customerCA").items():
+        Path("region/control/clusters", cluster, name).write_text(text)
+    until("the join certificate's metric", lambda: max(seconds_left()) <= 30 * 86400)
+    openssl("req -x509 -key other.key -subj /CN=clients -days 9 -out clients.crt")
+    openssl("x509 -req -in host.csr -CA clients.crt -CAkey other.key -days 5 -out client.crt")
+    region.tool("cloudhsm-cli", "cluster", "mtls", "register-trust-anchor", "--path", "clients.crt",
+                pin="admin:admin-password", role="admin")
+    until("the anchor's metric", lambda: max(seconds_left()) <= 9 * 86400)
+    region.tool("configure-cli", "--client-cert-hsm-tls-file", "client.crt", "--client-key-hsm-tls-file", "host.key")
+    expiring = ['trust anchor "clients" expires', 'certificate "host-1" expires', '"Strongroom join key" expires']
+    has(status().stdout, *expiring)
+    has(run_tool("doctor", "--dir", "region").stdout, *expiring, "this client's mTLS certificate expires")
 finally:
     control.kill()
     region.end_all()

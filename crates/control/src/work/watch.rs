@@ -3,6 +3,8 @@
 
 use std::sync::PoisonError;
 
+use strongroom_files::pem;
+
 use super::Work;
 use super::tasks::message;
 use crate::ids;
@@ -107,7 +109,22 @@ impl Work {
         }
         self.give_up_restarting(cluster)?;
         self.wake.wake();
-        Ok(())
+        look.certificate.map_or(Ok(()), |der| self.note_certificate(cluster, &der))
+    }
+
+    /// `strongroom renew` and admins replace the cluster's certificate without the API.
+    fn note_certificate(&self, cluster: &Cluster, der: &[u8]) -> state::Result<()> {
+        let known = cluster.cluster_certificate.as_deref().unwrap_or_default();
+        if pem::certificate(known.as_bytes()).is_ok_and(|known| known == der) {
+            return Ok(());
+        }
+        self.state.change(|state| match Cluster::find(state, &cluster.id)? {
+            Some(now) if now.state == cluster.state => {
+                Cluster { cluster_certificate: Some(pem::encode("CERTIFICATE", der)), ..now }
+                    .update(state)
+            }
+            _ => Ok(()),
+        })
     }
 
     /// Restores the state of an HSM whose host is back.

@@ -50,6 +50,13 @@ fn try_one(cluster: &Cluster, server: &Server) -> Vec<Finding> {
         let expiry = certificate.and_then(|certificate| health::expiry(name, &certificate));
         findings.extend(expiry.map(|what| Finding::warning("certificate chain", what, RENEW)));
     }
+    for own in
+        cluster.client_certificate.iter().flat_map(|own| health::chain_in(&own.certificate_file))
+    {
+        let cure = "get a new one, and run `configure-cli --client-cert-hsm-tls-file FILE`";
+        let expiry = health::expiry("this client's mTLS certificate", &own);
+        findings.extend(expiry.map(|what| Finding::warning("certificate chain", what, cure)));
+    }
     if hello.phase() != ClusterPhase::Active {
         let what = "the cluster is not active: it has no admin yet";
         findings.push(Finding::failed("login", what, "run `cloudhsm-cli cluster activate`"));

@@ -12,7 +12,7 @@ use crate::administration::Administration;
 use crate::api::Api;
 use crate::error::Error;
 use crate::region::{Description, HsmDescription, Region};
-use crate::{client_config, clusters, members, trouble};
+use crate::{client_config, clusters, health, members, trouble};
 
 /// Reads the region file as the control plane does.
 pub(super) fn check_file(options: &DoctorOptions, report: &mut Report) {
@@ -49,7 +49,13 @@ pub(super) fn check_hsms(
     };
     let mut clusters = regions.flat_map(|region| clusters::all(&region).unwrap_or_default());
     let Some((region, description)) = clusters.find(is_configured) else { return };
-    for status in members::statuses(&region, &description.staying()) {
+    let statuses = members::statuses(&region, &description.staying());
+    if let Some(status) = statuses.iter().flatten().max_by_key(|status| status.log_index) {
+        for (what, cure) in health::admission_warnings(&region, status) {
+            report.add(Finding::warning("certificate chain", what, cure));
+        }
+    }
+    for status in statuses {
         for what in
             status.map_or_else(|error| vec![error.to_string()], |status| faults(&region, &status))
         {
