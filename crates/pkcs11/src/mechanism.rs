@@ -70,6 +70,9 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<Parsed> {
         }
         Form::Eddsa => {
             let (prehash, context) = given.eddsa()?;
+            if !prehash && context.len() == 0 {
+                tell_of_empty_context();
+            }
             Some(Parameter::Eddsa(EddsaParameter { prehash, context: signed_context(context)? }))
         }
         Form::SigningContext => {
@@ -265,6 +268,18 @@ fn oaep(given: &Mechanism<'_>) -> Result<OaepParameter> {
 /// A context of a signature: at most 255 bytes (RFC 8032, 5.1; FIPS 204, 5.2).
 fn signed_context(context: Input<'_>) -> Result<Vec<u8>> {
     context.at_most(u8::MAX.into(), CKR_MECHANISM_PARAM_INVALID).map(<[u8]>::to_vec)
+}
+
+/// PKCS#11 calls this parameter Ed25519ctx, which RFC 8032 (5.1) advises against and aws-lc lacks. Programs written
+/// for SoftHSM2 mean plain Ed25519. They get that, and one line at the default log level.
+fn tell_of_empty_context() {
+    use std::sync::atomic::{AtomicBool, Ordering};
+    static TOLD: AtomicBool = AtomicBool::new(false);
+    if !TOLD.swap(true, Ordering::Relaxed) {
+        tracing::error!(
+            "CK_EDDSA_PARAMS has no context, so this is plain Ed25519: give a context for Ed25519ctx, or no parameter"
+        );
+    }
 }
 
 fn ecdh(given: &Mechanism<'_>) -> Result<EcdhParameter> {
