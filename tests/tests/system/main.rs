@@ -54,6 +54,7 @@ mod openssl_provider;
 mod openssl_servers;
 mod packages;
 mod people;
+mod pkcs11_provider;
 mod power_loss;
 mod region_folder;
 mod released;

@@ -74,7 +74,10 @@ impl<'a> Mechanism<'a> {
     pub(crate) fn hkdf(&self) -> Result<Hkdf<'a>> {
         // SAFETY: a C structure of integers and pointers.
         let raw: CK_HKDF_PARAMS = unsafe { self.parameter()?.as_structure()? };
-        let salt = match raw.ulSaltType {
+        // A step that does not run has no input: pkcs11-provider leaves the salt's type 0 when it only expands.
+        let salt_type = if raw.bExtract == CK_FALSE { CKF_HKDF_SALT_NULL } else { raw.ulSaltType };
+        let info_length = if raw.bExpand == CK_FALSE { 0 } else { raw.ulInfoLen };
+        let salt = match salt_type {
             // SAFETY: null with no length.
             CKF_HKDF_SALT_NULL => unsafe { pointed(std::ptr::null(), 0)? },
             // SAFETY: readable for its length by the constructor's contract.
@@ -87,7 +90,7 @@ impl<'a> Mechanism<'a> {
             hash: raw.prfHashMechanism,
             salt,
             // SAFETY: readable for its length by the constructor's contract.
-            info: unsafe { pointed(raw.pInfo.cast_const(), raw.ulInfoLen)? },
+            info: unsafe { pointed(raw.pInfo.cast_const(), info_length)? },
         })
     }
 

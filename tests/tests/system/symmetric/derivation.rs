@@ -138,9 +138,9 @@ fn hkdf_gives_the_standards_answer() {
         hex("3cb25f25faacd57a90434f64d0362f2a2d2d0a90cf1a5a4c5db02d56ecc4c5bf34007208d5b887185865");
     let mut both = params(CK_TRUE, CK_TRUE);
     assert_eq!(derived(with_parameter(CKM_HKDF_DERIVE, &mut both), base, 42).as_ref(), Ok(&okm));
-    let mut extract = params(CK_TRUE, CK_FALSE);
+    let mut extract = CK_HKDF_PARAMS { ulInfoLen: !0, ..params(CK_TRUE, CK_FALSE) };
     let prk = derived(with_parameter(CKM_HKDF_DERIVE, &mut extract), base, 32).expect("a key");
-    let mut expand = params(CK_FALSE, CK_TRUE);
+    let mut expand = CK_HKDF_PARAMS { ulSaltType: 0, ..params(CK_FALSE, CK_TRUE) };
     let prk = secret(CKK_GENERIC_SECRET, &prk);
     assert_eq!(derived(with_parameter(CKM_HKDF_DERIVE, &mut expand), prk, 42).as_ref(), Ok(&okm));
     let mut of_a_key = CK_HKDF_PARAMS { ulSaltType: CKF_HKDF_SALT_KEY, ..params(1, 1) };
