@@ -69,6 +69,8 @@ pub(crate) fn stay(
 ) -> Result<(), Error> {
     let mut problems = Vec::new();
     let mut asked = false;
+    // Reported after the ends of the HSMs that did stop.
+    let mut not_stopped: Vec<String> = Vec::new();
     loop {
         let mut left = Vec::new();
         for (hsm, mut child) in children {
@@ -96,11 +98,12 @@ pub(crate) fn stay(
         if signals.told.load(Ordering::Relaxed) && !asked {
             asked = true;
             let others = crate::down::stop_api_here(region);
-            for result in fleet::stop(region, &hsms) {
-                result?;
-            }
-            others?;
+            let own = fleet::stop(region, &hsms).into_iter().filter_map(Result::err);
+            not_stopped = own.chain(others.err()).map(|e| e.to_string()).collect();
             continue;
+        }
+        if !not_stopped.is_empty() {
+            break;
         }
         // The end of a process that another one has started is not signalled.
         let patience = (children.len() < hsms.len()).then_some(LOOK_AGAIN);
@@ -110,6 +113,7 @@ pub(crate) fn stay(
             _ => {}
         }
     }
+    problems.extend(not_stopped);
     if problems.is_empty() { Ok(()) } else { Err(Error::Broken(problems)) }
 }
 

@@ -171,7 +171,7 @@ fn the_security_group_keeps_strangers_from_every_port_of_every_hsm() {
 fn up_killed_after(region: &Region, hsms: usize, lines: usize) {
     let up = region.strongroom("up").args(["--hsms", &hsms.to_string()]);
     let mut child =
-        up.into_command().stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("up");
+        up.into_command().stdout(Stdio::piped()).stderr(Stdio::inherit()).spawn().expect("up");
     let mut output = BufReader::new(child.stdout.take().expect("a pipe")).lines();
     for _ in 0..lines {
         let _ = output.next();
