@@ -58,6 +58,15 @@ pub(crate) fn is_made_by_api(folder: &Region) -> bool {
     above(folder).is_some()
 }
 
+/// Tells the operator how a lost HSM gets a successor.
+pub(crate) fn how_to_replace(folder: &Region, hsm_id: &str) -> String {
+    if is_made_by_api(folder) {
+        "The control plane replaces a lost HSM if another one has the keys".to_owned()
+    } else {
+        format!("`strongroom replace {hsm_id}{}` replaces a lost HSM", folder.option())
+    }
+}
+
 /// The region whose API made this cluster, or else the folder itself.
 pub(crate) fn region_of(folder: &Region) -> Region {
     above(folder).map_or_else(|| folder.clone(), Region::at)

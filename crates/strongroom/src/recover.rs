@@ -52,10 +52,10 @@ pub(crate) fn run(options: &RecoverOptions) -> Result<(), Error> {
     }
     administration.recover(statement, signatures)?;
     say(format_args!(
-        "The cluster goes on with {} of {} HSMs. `strongroom replace HSM-ID{option}` makes new ones \
-         for those that are lost; `strongroom status{option}` lists the remaining steps.",
+        "The cluster goes on with {} of {} HSMs. {}; `strongroom status{option}` lists the remaining steps.",
         survivors.len(),
         description.hsms.len(),
+        crate::clusters::how_to_replace(&region, "HSM-ID"),
         option = region.option(),
     ));
     Ok(())

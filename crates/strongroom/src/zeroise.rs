@@ -23,10 +23,9 @@ pub(crate) fn run(region: &Region, hsm_id: &str, force: bool) -> Result<(), Erro
     }
     Administration::connect(region, hsm)?.zeroise(&region.zeroised_record(hsm))?;
     say(format_args!(
-        "{hsm_id} has destroyed its secrets; its signed receipt is in {}\n\
-         `strongroom replace {hsm_id}{}` makes a new one in its place",
+        "{hsm_id} has destroyed its secrets; its signed receipt is in {}\n{}",
         region.zeroised_record(hsm).display(),
-        region.option(),
+        crate::clusters::how_to_replace(region, hsm_id),
     ));
     Ok(())
 }

@@ -52,10 +52,32 @@ def service():
     assert control.process.wait() == 0 and not hsm_processes()
     assert not status(SERVICE, is_well=False)["api"]["running"]
     assert "`strongroom control`" in attempt(SERVICE, "backup", "create").stderr
-    Control()
+    control = Control()
     until_hsms(api, cluster, 3)
     until("a leader", lambda: status(SERVICE)["clusters"][0]["leader"])
     assert keys() == ["one"]
+
+    # The control plane replaces an HSM that has destroyed its secrets.
+    def until_replaced(*lost):
+        until("successors", lambda: not set(lost) & set(states(api, cluster)))
+        tool("configure-cli", "-a", until_hsms(api, cluster, 3)[0]["EniIp"])
+
+    *_, lost = states(api, cluster)
+    assert "The control plane" in strongroom("zeroise", lost, "--dir", SERVICE)
+    until_replaced(lost)
+
+    # It can't replace two of three until the owner has agreed to go on without them.
+    control.stop()
+    for hsm in (lost := list(hsm_processes())[1:]):
+        strongroom("zeroise", hsm, "--dir", SERVICE)
+    Control()
+    until("their loss", lambda: list(states(api, cluster).values()).count("ACTIVE") < 2)
+    until("a statement", lambda: attempt(SERVICE, "recover").returncode == 0)
+    said = strongroom("recover", "--sign-with", os.path.join(DIR, "customerCA.key"), "--dir", SERVICE)
+    assert "goes on with 1 of" in said and "The control plane" in said, said
+    until_replaced(*lost)
+    make_key("two")
+    assert keys() == ["one", "two"]
 
     old, *_ = states(api, cluster)
     strongroom("replace", old, "--dir", SERVICE)

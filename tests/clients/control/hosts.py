@@ -120,6 +120,14 @@ try:
     two.start()
     control = Control()
 
+    # `down` reaches the other machines, and the next control plane starts their HSMs again.
+    assert strongroom("down", "--dir", os.path.join(DIR, "region")).count("its keys are kept") == 3
+    assert control.process.wait() == 0 and not hsm_processes()
+    control = Control()
+    until("their start", lambda: len(hsm_processes()) == 3)
+    until_hsms(api, made, 3)
+    sign()
+
     # An HSM whose process ends is started again where it was.
     (hsm, process), = two.hsms().items()
     os.kill(process, signal.SIGKILL)
