@@ -55,7 +55,11 @@ const PACKAGES: &[(&str, &str)] = &[
 ];
 
 /// Extra packages for the long forms.
-const LONG_FORMS: &[(&str, &str)] = &[("debootstrap", "a clean Debian to install the package in")];
+const LONG_FORMS: &[(&str, &str)] = &[
+    ("debootstrap", "a clean Debian to install the package in"),
+    ("php-cli", "a program on the API"),
+    ("php-async-aws-core", "its SDK"),
+];
 
 /// Packages to build and test the key storage provider.
 const FOR_WINDOWS: &[(&str, &str)] = &[

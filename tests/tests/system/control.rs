@@ -54,17 +54,15 @@ fn go_program() -> PathBuf {
     let folder = kept("aws-sdk-go-v2-cloudhsmv2-1.35.0");
     let _alone = alone_in(&folder);
     let built = folder.join("control");
-    if !built.exists() {
-        program("go")
-            .env("GOPATH", folder.join("go"))
-            .env("GOCACHE", folder.join("cache"))
-            .env("GOFLAGS", "-mod=readonly")
-            .dir(&clients().join("go"))
-            .args(["build", "-o"])
-            .arg(&built)
-            .arg(".")
-            .ok();
-    }
+    program("go")
+        .env("GOPATH", folder.join("go"))
+        .env("GOCACHE", folder.join("cache"))
+        .env("GOFLAGS", "-mod=readonly")
+        .dir(&clients().join("go"))
+        .args(["build", "-o"])
+        .arg(&built)
+        .arg(".")
+        .ok();
     built
 }
 
@@ -235,7 +233,15 @@ fn the_sdk_of_awss_terraform_provider_applies_plans_and_destroys() {
     let built = go_program();
     let said =
         without_aws(region.program(built.to_str().expect("a path"))).args(subnets(&region)).text();
-    assert!(said.contains("applied, planned, destroyed"), "{said}");
+    assert!(said.contains("applied, planned, destroyed\nmetrics in CBOR"), "{said}");
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn an_sdk_for_php_finds_the_cluster() {
+    let region = Region::up("php-sdk");
+    let said = without_aws(region.program("php")).arg(clients().join("php/calls.php")).text();
+    assert_eq!(said.trim(), region.variable("CLUSTER_ID"));
 }
 
 #[test]

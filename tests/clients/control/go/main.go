@@ -127,4 +127,5 @@ func main() {
 	must(api.DeleteCluster(ctx, &cloudhsmv2.DeleteClusterInput{ClusterId: aws.String(id)}))
 	await(api, id, func(c *types.Cluster) bool { return c == nil })
 	fmt.Println("applied, planned, destroyed")
+	readMetrics()
 }
