@@ -26,6 +26,8 @@ ROOT = HERE.parents[2]
 PROMPT = re.compile(r"^(\$ |aws-cloudhsm ?> |Command: +)((?:.*\\\n)*.*)", re.M)
 # Their blocks without prompts are synopses. tests/system/tools/coverage.rs checks that each such command is typed.
 REFERENCES = ["cloudhsm-cli-commands", "cloudhsm_mgmt_util", "key_mgmt_util"]
+PASSED_ON = ["CARGO_HOME", "JARS", "JAVA_HOME", "JSIGN", "PROVIDERS", "RUSTUP_HOME", "S3", "STRONGROOM_FULL",
+             "WINDOWS_PROGRAM"]
 
 
 def blocks(page):
@@ -79,7 +81,7 @@ def passes(page, folder):
         return True
     folder.mkdir()
     (folder / "page.sh").write_text(text)
-    environment = {name: os.environ[name] for name in ["JARS", "JAVA_HOME", "PROVIDERS", "S3"] if name in os.environ}
+    environment = {name: os.environ[name] for name in PASSED_ON if name in os.environ}
     path = [ROOT / "target/release", Path(sys.executable).parent, os.environ["PATH"], "/usr/sbin"]
     environment.update(PATH=":".join(map(str, path)), ROOT=ROOT, PAGE=page, HOME=folder, TMPDIR=folder)
     apart = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]

@@ -25,12 +25,6 @@ run() {
 # skip REASON
 skip() { echo "not run: ${COMMAND%%$'\n'*}: $1" > ~/page.step; }
 
-# elsewhere FILE WORDS: that test takes the block with these words from the page, and runs it.
-elsewhere() {
-    grep -qF "manual(\"sh\", \"$2\")" "$ROOT/tests/tests/system/$1"
-    echo "run by $1: $2" > ~/page.step
-}
-
 # block LANGUAGE WORDS: prints the page's block that has these words.
 block() {
     awk -v start="^$1\n" -v words="$2" 'BEGIN { RS = "```" }
@@ -63,6 +57,31 @@ add_user() { as_admin cloudhsm-cli user create --username "$1" --role "${2:-cryp
 aes_key() { key generate-symmetric aes --label "$1" --key-length-bytes 32; }
 hsm() { strongroom status --json | jq -r ".hsms[$1][\"${2:-hsm-id}\"]"; }
 writable() { for folder; do mount -t tmpfs -o mode=755 tmpfs "$folder"; done; }
+
+# overlay FOLDER…: the page may change them, and nobody else sees it.
+overlay() {
+    for folder; do
+        local layer=$(mktemp -d)
+        mkdir $layer/{upper,work}
+        mount -t overlay -o "lowerdir=$folder,upperdir=$layer/upper,workdir=$layer/work" overlay "$folder"
+    done
+}
+
+# No systemd runs here. As in a chroot, systemctl can enable a unit and ignores a reload. start_unit NAME replaces `--now`.
+without_systemd() { writable /run; export SYSTEMD_OFFLINE=1; means 'enable --now' enable; }
+start_unit() {
+    local unit=/etc/systemd/system/multi-user.target.wants/$1.service
+    systemctl is-enabled $1
+    (set +u; [ ! -e /etc/default/$1 ] || . /etc/default/$1; eval "$(sed -n 's|^ExecStart=/usr/bin/||p' $unit)") &
+}
+
+# Runs a command of cargo's on a private view of the repository. It may compile, so it is a long form.
+run_cargo() {
+    if [ "${STRONGROOM_FULL:-}" != 1 ]; then skip "a long form"; return; fi
+    overlay "$ROOT" "$CARGO_HOME"
+    (cd "$ROOT" && CARGO_NET_OFFLINE=true run)
+    umount "$ROOT" "$CARGO_HOME"
+}
 
 # key_pairs NAME…: NAME.pem and NAME.pub
 key_pairs() {

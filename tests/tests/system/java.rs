@@ -169,10 +169,8 @@ impl<T: Token> Java<T> {
 
     /// By the manual's line.
     fn jsign(&self, alias: &str) {
-        let pom = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/jsign/pom.xml");
-        let jar = jars("jsign-7.1", &pom).join("jsign-7.1.jar");
         let sign = self.token.manual("sh", "jsign.jar");
-        let sign = sign.replace("jsign.jar", &jar.display().to_string());
+        let sign = sign.replace("jsign.jar", &jsign_jar().display().to_string());
         let signed = self.token.scratch().write("program.exe", smallest_program());
         let sign = sign.replace("--alias signer", &format!("--alias {alias}"));
         self.token.shell(&sign).env("PIN", self.token.pin()).ok();
@@ -180,6 +178,11 @@ impl<T: Token> Java<T> {
         let verified = verified.arg("-in").arg(&signed).text();
         assert!(verified.contains("Signature verification: ok"), "{verified}");
     }
+}
+
+pub(crate) fn jsign_jar() -> PathBuf {
+    let pom = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/jsign/pom.xml");
+    jars("jsign-7.1", &pom).join("jsign-7.1.jar")
 }
 
 const P256: [&str; 4] = ["-keyalg", "EC", "-groupname", "secp256r1"];

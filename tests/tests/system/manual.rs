@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use strongroom_tests::{Program, Scratch, alone_in, kept, manual_blocks, program, python_with};
+use strongroom_tests::{Program, Scratch, alone_in, kept, manual_blocks, program};
 
 use crate::control::python;
 
@@ -26,6 +26,17 @@ fn the_commands_of_the_pages_on_clusters_work() {
 }
 
 #[test]
+fn the_commands_of_the_page_on_programs_work() {
+    let scratch = Scratch::new("pages");
+    let unsigned = scratch.write("program.exe", crate::code_signing::smallest_program());
+    pages(&scratch)
+        .arg("clients")
+        .env("JSIGN", crate::java::jsign_jar())
+        .env("WINDOWS_PROGRAM", unsigned)
+        .ok();
+}
+
+#[test]
 fn the_commands_of_the_page_on_importing_work() {
     pages(&Scratch::new("pages")).arg("import").ok();
 }
@@ -37,18 +48,14 @@ fn another_token_seals_hsms_and_key_holders_recover_from_its_loss() {
 
 #[test]
 fn an_archive_in_a_folder_and_a_bucket_gives_a_report_of_what_happened() {
-    let python = python_with(&kept("moto-5.2.7"), &["moto[server,s3]==5.2.7"]);
-    pages(&Scratch::new("pages"))
-        .arg("report")
-        .env("S3", python.with_file_name("moto_server"))
-        .ok();
+    pages(&Scratch::new("pages")).arg("report").env("S3", strongroom_tests::moto_server()).ok();
 }
 
 /// `packages` runs the page on installing.
 #[test]
 fn the_commands_of_all_other_pages_work() {
     pages(&Scratch::new("pages"))
-        .args(["--but", "seal", "report", "import", "install", "terraform"])
+        .args(["--but", "clients", "seal", "report", "import", "install", "terraform"])
         .args(ON_THE_API)
         .args(ON_CLUSTERS)
         .args(crate::kms::PAGES)

@@ -1,2 +1,2 @@
-@ cargo test
-skip "these tests are part of the same run"
+@ cargo xtask
+run_cargo

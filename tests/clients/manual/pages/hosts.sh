@@ -1,11 +1,12 @@
-writable /etc/default /var/lib
+writable /etc/default /etc/systemd/system /var/lib
+without_systemd
+cp $ROOT/deploy/systemd/strongroom-host.service /etc/systemd/system
 ip link add eth0 type veth peer name switch
 ip address add 10.0.1.9/24 dev eth0
 ip link set eth0 up
 @ systemctl
-skip "needs systemd; the unit's command runs in its place"
-. /etc/default/strongroom-host
-eval "$(sed -n 's|^ExecStart=/usr/bin/||p' $ROOT/deploy/systemd/strongroom-host.service) &"
+run
+start_unit strongroom-host
 strongroom control --dir /var/lib/strongroom-control --region-file region/control/region.json --listen 127.0.0.2:8550 &
 await 'strongroom status --dir /var/lib/strongroom-control && ss -Hltn | grep :2226'
 @ host token

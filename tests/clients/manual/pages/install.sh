@@ -1,14 +1,22 @@
 means 'sudo -u strongroom ' ''
-writable /var/lib
+overlay /etc /usr /var
+without_systemd
 @ apt install
-skip "changes the machine; a long form of packages.rs installs the package in a clean Debian"
+cp $ROOT/target/dist/*.deb .
+means amd64 $(dpkg --print-architecture)
+# Neither the archive's lists nor an index of manual pages is needed.
+rm -rf /var/lib/apt/lists/* /var/lib/man-db/auto-update
+run
+hash -p /usr/bin/strongroom strongroom
 @@ /opt/cloudhsm
 writable /opt
 run
 umount /opt
 @ systemctl enable
-skip "needs systemd"
-strongroom up --dir /var/lib/strongroom --hsms 1 --address 127.0.9.10
+echo 'UP_OPTIONS="--hsms 1 --address 127.0.9.10"' > /etc/default/strongroom
+run
+start_unit strongroom > service.log
+await 'grep "Ready after" service.log'
 @@ systemd-creds
 # swtpm stands in for the machine's TPM, and this script for systemd.
 for port in 2321 2331; do
@@ -17,7 +25,6 @@ for port in 2321 2331; do
         --flags not-need-init,startup-clear --daemon
 done
 systemd-creds() { command systemd-creds --with-key=tpm2 --tpm2-device=swtpm:host=127.0.0.1,port=${TPM:-2321} "$@"; }
-systemctl() { :; }
 means ' /etc/' ' etc/'
 run
 mkdir credentials
