@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use strongroom_tests::{
-    GoSuite, LocalToken, PythonSuite, SO_PIN, USER_PIN, alone_in, kept, newer_python_with,
-    node_with, program, python_with, release, skipped,
+    GoSuite, LocalToken, PythonSuite, Region, SO_PIN, Token, USER_PIN, alone_in, kept,
+    newer_python_with, node_with, program, python_with, release, skipped,
 };
 
 fn module() -> PathBuf {
@@ -43,18 +43,27 @@ fn pykcs11_passes_its_tests() {
     assert!(passed >= 70, "{passed}");
 }
 
-/// Needs Python 3.12 or `micromamba`.
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
-fn pkcs11_check_finds_only_the_known_differences() {
+fn pkcs11_check_finds_only_the_known_differences_on_a_token() {
+    pkcs11_check(&LocalToken::initialised("pkcs11-check"), "pkcs11-check-token.skip", 3650);
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn pkcs11_check_finds_only_the_known_differences_on_a_cluster() {
+    pkcs11_check(&Region::cluster("pkcs11-check", 3), "pkcs11-check.skip", 3450);
+}
+
+/// Needs Python 3.12 or `micromamba`.
+fn pkcs11_check(token: &dyn Token, differences: &str, passed_min: usize) {
     let python = newer_python_with(&kept("pkcs11-check-0.2.3"), &["pkcs11-check==0.2.3"]);
-    let token = LocalToken::initialised("pkcs11-check");
     let output = token
         .program(python.to_str().expect("a path"))
         .args(["-m", "pkcs11_check", "test", "--skip-slow", "--isolation", "none", "--module"])
         .arg(module())
-        .env("P11TEST_PIN", USER_PIN)
-        .dir(&token.scratch.file(""))
+        .env("P11TEST_PIN", token.pin())
+        .dir(token.scratch().path())
         .output();
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     let failed: BTreeSet<String> = said
@@ -62,13 +71,13 @@ fn pkcs11_check_finds_only_the_known_differences() {
         .filter_map(|line| line.strip_prefix("FAILED ").or_else(|| line.strip_prefix("ERROR ")))
         .filter_map(|line| Some(line.split(' ').next()?.rsplit("testcases/").next()?.to_owned()))
         .collect();
-    let known = skipped("pkcs11-check-token.skip").into_iter().collect();
+    let known = skipped(differences).into_iter().collect();
     let changed: Vec<_> = failed.symmetric_difference(&known).collect();
     assert!(changed.is_empty(), "{said}\nnew or gone: {changed:#?}");
     let counts = said.lines().rfind(|line| line.contains(" passed, ")).expect("a summary");
     println!("pkcs11-check: {counts}");
     let passed = counts.split(", ").find_map(|part| part.strip_suffix(" passed")?.parse().ok());
-    assert!(passed >= Some(3650), "{counts}");
+    assert!(passed >= Some(passed_min), "{counts}");
 }
 
 #[test]
