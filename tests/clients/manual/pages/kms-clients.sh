@@ -13,7 +13,10 @@ terraform plan -detailed-exitcode
 @ terraform destroy
 run <<< yes
 @ java -cp
-moto_server -p 9000 2> moto.log &
+# Without this change moto's server sends "100 Continue" twice.
+"$(dirname "$(command -v moto_server)")/python" -c 'import http.server, moto.server
+http.server.BaseHTTPRequestHandler.handle_expect_100 = lambda self: True
+moto.server.main(["-p", "9000"])' 2> moto.log &
 printf '[profile storage]\naws_access_key_id = trial\naws_secret_access_key = trial\n' > aws.config
 s3() { aws --endpoint-url http://127.0.0.1:9000 --region us-east-1 s3 "$@"; }
 await 's3 mb s3://records'
