@@ -60,3 +60,12 @@ pub fn compile_with(name: &str, others: &[&str], scratch: &Scratch) -> PathBuf {
         .ok();
     target
 }
+
+/// Compiles the library that gives a program another clock by `LD_PRELOAD`.
+#[must_use]
+pub fn clock_library(scratch: &Scratch) -> PathBuf {
+    let (source, library) =
+        (concat!(env!("CARGO_MANIFEST_DIR"), "/clients/control/clock.c"), scratch.file("clock.so"));
+    program("cc").args(["-D_GNU_SOURCE", "-shared", "-fPIC", source, "-o"]).arg(&library).ok();
+    library
+}

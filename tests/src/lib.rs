@@ -24,7 +24,7 @@ mod token;
 mod told;
 
 pub use any_token::Token;
-pub use c_program::{compile, compile_for_windows, compile_with};
+pub use c_program::{clock_library, compile, compile_for_windows, compile_with};
 pub use calls::{code, with_parameter};
 pub use cluster::SmallDisk;
 pub use java::{Java, jars};

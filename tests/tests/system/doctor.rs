@@ -26,9 +26,7 @@ fn has(text: &str, expected: &str) {
 fn an_hsm_whose_clock_is_a_day_ahead_is_named() {
     let region = Region::cluster("doctor-clock", 3);
     assert_eq!(findings(region.program("strongroom")), "");
-    let clock = region.scratch.file("clock.so");
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/control/clock.c");
-    program("cc").args(["-D_GNU_SOURCE", "-shared", "-fPIC", source, "-o"]).arg(&clock).ok();
+    let clock = strongroom_tests::clock_library(&region.scratch);
     let (id, process) = (region.id_of(2), region.process_of(2));
     let words = strongroom_tests::command_line(process);
     stop(process);

@@ -33,6 +33,7 @@ mod garbage;
 mod gnupg;
 mod gnutls;
 mod hsm_ivs;
+mod idle_logins;
 mod import;
 mod java;
 mod jce;

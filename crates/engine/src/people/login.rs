@@ -42,10 +42,19 @@ impl Connection {
             user => user?,
         };
         let open = Command::OpenLogin { user: user.id, epoch: user.epoch, client_key: public_key };
-        let Outcome::LoginOpened(id) = self.step(Actor::Anonymous, open)? else {
-            return Err(Error::Bug("login"));
-        };
-        self.give_ticket(id, &user, public_key)
+        match self.step(Actor::Anonymous, open) {
+            Ok(Outcome::LoginOpened(id)) => self.give_ticket(id, &user, public_key),
+            Ok(_) => Err(Error::Bug("login")),
+            // The password was right, so a full table of logins must not lock the user.
+            Err(refused @ Error::Refused(_)) => {
+                self.step(
+                    Actor::Anonymous,
+                    Command::RefundLogin { user: user.id, epoch: user.epoch },
+                )?;
+                Err(refused)
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// The ticket of a login that was opened.
