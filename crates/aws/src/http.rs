@@ -27,6 +27,8 @@ const HEAD_BYTES_MAX: usize = 32 * 1024;
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
 /// How long a caller may go on sending a request that was refused.
 const LINGER: Duration = Duration::from_secs(2);
+/// How much of such a request is read and thrown away.
+const LINGER_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// One listening port.
 pub struct Server {
@@ -119,6 +121,7 @@ async fn connection<F, B>(
         return tracing::debug!("a connection ends: {e}");
     }
     // Closing with unread data resets the connection: a caller who sends too much would never see the refusal.
+    let mut stream = stream.take(LINGER_BYTES_MAX);
     let mut unread = vec![0; HEAD_BYTES_MAX];
     let _ =
         timeout(LINGER, async { while matches!(stream.read(&mut unread).await, Ok(1..)) {} }).await;
