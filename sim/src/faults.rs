@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use strongroom_cluster::Ended;
+use strongroom_vault::Command;
 use tokio::time::sleep;
 
 use crate::cluster;
 use crate::copies;
 use crate::dice::Dice;
 use crate::disasters;
-use crate::disk::{Health, Image};
+use crate::disk::Health;
 use crate::hsm::Hsm;
 use crate::network::{FIRST_CLIENT, Machine};
 use crate::world::World;
@@ -73,8 +74,6 @@ pub struct Faults {
     world: Arc<World>,
     dice: Dice,
     kinds: Vec<Fault>,
-    /// An older copy of a disk.
-    old: Option<(Machine, Image)>,
     next_machine: Machine,
     size: usize,
     /// The machine whose clock is sometimes wrong.
@@ -90,7 +89,6 @@ impl Faults {
             world: Arc::clone(world),
             dice: world.dice(7),
             kinds: kinds.to_vec(),
-            old: None,
             next_machine: hsms.last().map_or(1, |hsm| hsm.machine + 1),
             size: hsms.len(),
             wrong_clock: None,
@@ -160,7 +158,6 @@ impl Faults {
             // A second mishap before the first is over may cost the majority, and then a person has to decide.
             Fault::Snapshot | Fault::Copy | Fault::Repair | Fault::AcceptLoss
                 if !self.comes_to_rest().await => {}
-            Fault::OldDisk if self.old.is_some() && !self.comes_to_rest().await => {}
             Fault::Snapshot => {
                 copies::put_snapshot_back(&self.world, &mut self.dice).await;
                 self.restart_all().await;
@@ -301,20 +298,23 @@ impl Faults {
         }
     }
 
-    /// Keeps a copy of a disk at first, and puts it back the next time.
+    /// Puts an older copy of a disk back while the others run. They have seen more of that HSM, so it must find out.
     async fn old_disk(&mut self) {
-        match self.old.take() {
-            None => {
-                let Some(hsm) = self.some_hsm() else { return };
-                self.old = Some((hsm.machine, hsm.platter.copy()));
-            }
-            Some((machine, image)) => {
-                let Some(hsm) = self.world.hsm(machine) else { return };
-                hsm.crash(&self.world);
-                hsm.platter.put_back(image);
-                hsm.start(&self.world).await;
-                self.pass(500, 3000).await;
-            }
+        let Some(hsm) = self.some_hsm() else { return };
+        let (node, image) = (hsm.node_id(), hsm.platter.copy());
+        let command = Command::SeeLogins { logins: Vec::new() };
+        let has_changed = disasters::change(&hsm, &command, 3000).await.is_some();
+        // Time for the leader to hear that it has the change.
+        self.pass(500, 1500).await;
+        if !has_changed || hsm.node_id() != node || !self.comes_to_rest().await {
+            return;
+        }
+        hsm.crash(&self.world);
+        hsm.platter.put_back(image);
+        hsm.start(&self.world).await;
+        self.pass(2000, 3000).await;
+        if hsm.node_id() == node && hsm.ended() != Some(Ended::RolledBack) {
+            self.world.history.problem(format!("{} goes on with an older disk", hsm.machine));
         }
     }
 
@@ -329,9 +329,6 @@ impl Faults {
                 hsm.crash(&self.world);
             }
             hsm.platter.wipe();
-            if self.old.as_ref().is_some_and(|(machine, _)| *machine == hsm.machine) {
-                self.old = None;
-            }
             cluster::join(&self.world, &hsm, Some(was)).await;
         }
     }
