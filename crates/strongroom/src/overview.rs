@@ -8,7 +8,7 @@ use crate::api::Api;
 use crate::error::Error;
 use crate::region::Region;
 use crate::steps::say;
-use crate::{clusters, control, status};
+use crate::{clusters, control, kms, status, up};
 
 /// Prints the state. Succeeds if every HSM answers, and, in a folder without a cluster of `up`, the API runs. With
 /// `ready`, the clusters that the API made don't count, and `up` must have finished.
@@ -31,7 +31,7 @@ pub(crate) fn run(
             say("  no HSM; `aws cloudhsmv2 create-hsm` starts one");
         }
         if folder.dir() == region.dir() {
-            is_well = answers && (!ready || region.is_set_up());
+            is_well = answers && (!ready || (region.is_set_up() && !up::is_under_way(region)));
             whole = report;
         } else {
             is_well &= answers || ready;
@@ -39,17 +39,26 @@ pub(crate) fn run(
         }
     }
     let endpoint = Api::of(region)?.map(|api| api.endpoint());
+    let kms = kms::beside::status(region);
     if as_json {
         whole["api"] = json!({ "endpoint": endpoint, "running": api_runs });
+        if let Some((address, runs)) = kms {
+            whole["kms"] = json!({ "endpoint": format!("http://{address}"), "running": runs });
+        }
         whole["clusters"] = Value::Array(made);
         say(format_args!("{whole:#}"));
     } else if let Some(endpoint) = endpoint {
-        let state = if api_runs {
-            "running".to_owned()
-        } else {
-            format!("stopped; {}", control::how_to_start(region))
+        let state = |runs| {
+            if runs {
+                "running".to_owned()
+            } else {
+                format!("stopped; {}", control::how_to_start(region))
+            }
         };
-        say(format_args!("API on {endpoint}: {state}"));
+        say(format_args!("API on {endpoint}: {}", state(api_runs)));
+        if let Some((address, runs)) = kms {
+            say(format_args!("KMS API on http://{address}: {}", state(runs)));
+        }
     }
     Ok(if is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -4,6 +4,7 @@
 //! Each step first checks whether it is done. So the next `up` finishes an interrupted one, and on a finished region it
 //! only starts and signs.
 
+use std::fs::{File, TryLockError};
 use std::net::{IpAddr, Ipv4Addr};
 
 use strongroom_hsm::{mode_name, new_hsm_id};
@@ -41,6 +42,7 @@ pub(crate) fn run(options: &UpOptions) -> Result<(), Error> {
     if options.test_credentials {
         first_users::expect_test_password(&region)?;
     }
+    let under_way = File::open(region.dir()).ok().filter(|folder| folder.lock_shared().is_ok());
     let was_set_up = region.is_set_up();
     let mut running = Running::default();
     // From here on a signal stops the HSMs cleanly, once `up` has finished.
@@ -65,6 +67,7 @@ pub(crate) fn run(options: &UpOptions) -> Result<(), Error> {
             kms::beside::start(&region, &description, options.foreground, &mut steps);
         }
     }
+    drop(under_way);
     if done.is_ok() {
         say_what_next(&region, &description.seal, &steps);
     }
@@ -81,6 +84,12 @@ pub(crate) fn run(options: &UpOptions) -> Result<(), Error> {
     control::stop(&region)?;
     kms::beside::stop(&region)?;
     ended
+}
+
+/// Whether an `up` is still starting HSMs or the APIs.
+pub(crate) fn is_under_way(region: &Region) -> bool {
+    File::open(region.dir())
+        .is_ok_and(|folder| matches!(folder.try_lock(), Err(TryLockError::WouldBlock)))
 }
 
 /// The region's folder and description, made if they are missing.

@@ -91,6 +91,7 @@ def test_the_leader_rotates_expires_and_deletes_while_no_gateway_runs(monkeypatc
     monkeypatch.setattr("botocore.auth.get_current_datetime", lambda: datetime.now(UTC) + timedelta(days=91))
     try:
         run("strongroom", "up", "--no-kms")
+        assert f"KMS API on {ENDPOINT}: stopped" in run("strongroom", "status", "--ready")
         count = lambda labels: [sum(key[-36:] in label for label in labels) for key in [rotating, paused, ending, expiring]]
         until(lambda: count(hsm_labels()) == [2, 1, 0, 0])
         run("strongroom", "up")

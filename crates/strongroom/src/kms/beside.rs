@@ -88,6 +88,12 @@ pub(crate) fn stop(region: &Region) -> Result<bool, Error> {
         .map_or(Ok(false), |process| process.stop("the KMS gateway").map(|()| true))
 }
 
+/// The address of the region's gateway, if it has one, and whether it runs.
+pub(crate) fn status(region: &Region) -> Option<(SocketAddr, bool)> {
+    let [plain, ..] = ports(&region.find().ok()??).filter(|_| notes_file(region).exists())?;
+    Some((plain, Process::holding(&process_lock(region)).is_some()))
+}
+
 /// The gateway's part of `strongroom env`.
 pub(crate) fn variables(region: &Region) -> Result<Vec<(&'static str, String)>, Error> {
     let notes = read_json::<Notes>(&notes_file(region))?.filter(|notes| notes.address.is_some());
