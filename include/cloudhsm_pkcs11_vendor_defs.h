@@ -1,11 +1,10 @@
 /*
  * AWS CloudHSM's own PKCS#11 names, for programs that are written against its header.
  *
- * Names and numbers are those that AWS has published. AWS publishes no numbers for what stands in the
- * section "numbers of ours": there they are the standard's with the vendor's bit, and each can be defined
- * otherwise before this file is included. A program that is compiled against this header works here; one
- * that was compiled against AWS's has AWS's numbers for those names, and must be compiled again.
- * Include the standard's header first, or let this one include "pkcs11.h".
+ * Names and numbers are those that AWS has published. AWS publishes none for the section "numbers of ours". Those are
+ * the standard's with the vendor bit, and you can define each differently before you include this file. A program that
+ * is compiled against this header works here; one that was compiled against AWS's has AWS's numbers for those names,
+ * and must be compiled again. Include the standard's header first, or let this one include "pkcs11.h".
  *
  * Copyright the Strongroom authors. SPDX-License-Identifier: Apache-2.0
  */
@@ -29,7 +28,7 @@
 
 /* ---- Numbers of ours ---- */
 
-/* Ed25519: no parameter, or a CK_EDDSA_PARAMS (Ed25519ph where its phFlag is true). */
+/* Ed25519: no parameter, or a CK_EDDSA_PARAMS (Ed25519ph if its phFlag is true). */
 #ifndef CKM_CLOUDHSM_EDDSA
 #define CKM_CLOUDHSM_EDDSA (CKM_VENDOR_DEFINED | 0x00001057UL)
 #endif
@@ -65,7 +64,7 @@ typedef CK_ULONG CK_CLOUDHSM_ML_DSA_PARAMETER_SET_TYPE;
 
 /* ---- Published numbers ---- */
 
-/* Of Client SDK 3. */
+/* A name from Client SDK 3. */
 #define CKM_DES3_NIST_WRAP (CKM_VENDOR_DEFINED | 0x00008000UL)
 
 /* SP 800-108 in counter mode; the parameter is a CK_SP800_108_KDF_PARAMS. */
@@ -82,7 +81,7 @@ typedef CK_ULONG CK_CLOUDHSM_ML_DSA_PARAMETER_SET_TYPE;
 #define SP800_108_DKM_LENGTH_SUM_OF_KEYS 1
 #define SP800_108_DKM_LENGTH_SUM_OF_SEGMENTS 2
 
-/* PKCS#11 3.0 has what follows, under the same names; headers of 2.40 do not. */
+/* PKCS#11 3.0 has the following under the same names; headers of 2.40 do not. */
 #ifndef CK_SP800_108_ITERATION_VARIABLE
 
 /* CloudHSM's number under the standard's name; in headers of 3.0 the name means the standard's. */

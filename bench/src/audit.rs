@@ -1,6 +1,5 @@
-//! The audit log's cost: P-256 signatures of one engine whose uses are recorded on disk, each by itself or counted,
-//! against the same engine without a log, in turn in one process. Without a network around it a signature is as short
-//! as it can be, and the log's share as large.
+//! The audit log's cost. One engine makes P-256 signatures with each use recorded on disk, with uses counted, and
+//! without a log, in turn in one process. There is no network, so this shows the log's largest possible share.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -60,7 +59,7 @@ pub(crate) fn run() -> Result<Value, String> {
         set_policy(&**node, &login, AuditPolicy::Counted)?;
         counted.push(signatures(&with, &login, handle)?);
     }
-    // Each round against its own neighbour: what slows the machine slows both.
+    // Compare neighbouring rounds: a slow machine slows both.
     let share = |side: &[f64]| {
         let ratios: Vec<f64> =
             side.iter().zip(&none).map(|(with, without)| with / without).collect();
@@ -75,7 +74,7 @@ pub(crate) fn run() -> Result<Value, String> {
     Ok(json!({ "without": none, "each": each, "counted": counted }))
 }
 
-/// Signatures a second, with the second's housekeeping that an HSM does.
+/// Signatures a second, with an HSM's housekeeping once a second.
 fn signatures(engine: &Arc<Engine>, login: &Login, handle: u64) -> Result<f64, String> {
     let (done, stop) = (AtomicU64::new(0), AtomicBool::new(false));
     let began = Instant::now();
@@ -240,7 +239,7 @@ impl UseLog for NoLog {
     fn append(&self, _block: Vec<u8>) {}
 }
 
-/// As an HSM has it.
+/// Sends use records to the node, as an HSM does.
 struct NodeLog(Arc<Node>);
 
 impl UseLog for NodeLog {
@@ -304,7 +303,7 @@ impl Drop for Alone {
     }
 }
 
-/// There are no others.
+/// The transport of a node without peers.
 struct Nobody;
 
 impl Transport for Nobody {

@@ -26,10 +26,10 @@ const SIMULATED_THREADS: usize = 168;
 const KILLS: usize = 12;
 /// Each thread's pause between rounds, if the machine should have spare capacity.
 const REST: Duration = Duration::from_millis(2);
-/// Programs that try passwords at once, and how many guesses each has: more than the time is for.
+/// The number of guessing programs. Each has more guesses than it has time for.
 const GUESSERS: usize = 24;
 const GUESSES: usize = 100_000;
-/// With and without logins: more rounds than elsewhere, since a tenth has to show.
+/// With and without logins: more rounds than elsewhere, to resolve a difference of 10 %.
 const LOGIN_ROUNDS: usize = 21;
 /// Keys that a new HSM has to get.
 const KEYS: usize = 100_000;
@@ -39,7 +39,7 @@ const HSMS_MAX: usize = 28;
 /// One part: what it measured, as JSON.
 type Part = fn() -> Result<Value, String>;
 
-/// The parts, by the names that they are asked for by.
+/// The parts, by their names on the command line.
 const PARTS: [(&str, Part); 7] = [
     ("cluster-scale", scale),
     ("cluster-durable-keys", durable_keys),
@@ -50,7 +50,7 @@ const PARTS: [(&str, Part); 7] = [
     ("cluster-28-hsms", many),
 ];
 
-/// The parts that are wanted; what was measured, as JSON by part.
+/// Runs the selected parts and returns their results as JSON.
 ///
 /// # Errors
 /// If a part does not run.
@@ -60,7 +60,7 @@ pub(crate) fn run(wanted: impl Fn(&str) -> bool) -> Result<Value, String> {
     Ok(Value::Object(measured.collect::<Result<_, String>>()?))
 }
 
-/// Signatures a second, each HSM on a core of its own as far as there are any.
+/// Signatures a second, each HSM on a core of its own while cores last.
 fn scale() -> Result<Value, String> {
     println!(
         "signatures a second, {THREADS} threads; HSM n pinned to core n, the application to none"
@@ -154,8 +154,7 @@ fn durable_keys() -> Result<Value, String> {
     Ok(json!({ "per_second": rates, "fsyncs_per_key": syncs_per_key }))
 }
 
-/// The longest calls while HSMs are killed one after another: of applications that take all that the
-/// machine has, where a call also waits for its turn on a core, and of ones that leave it room.
+/// The longest calls while HSMs are killed in turn, under full load (calls also wait for a core) and under light load.
 fn failover() -> Result<Value, String> {
     println!("kill -9 of {KILLS} HSMs, one after another; the machine saturated:");
     let saturated = stalls(&kills(Duration::ZERO)?);
@@ -284,7 +283,7 @@ fn logins() -> Result<Value, String> {
     }))
 }
 
-/// Programs that try one wrong password after another, each with the file that it is answered in.
+/// Programs that try one wrong password after another, each with its output file.
 struct Guessers(Vec<(Child, PathBuf)>);
 
 impl Guessers {
@@ -299,7 +298,7 @@ impl Guessers {
             let mut command = region.program("cloudhsm-cli").arg("interactive").into_command();
             let guesser =
                 command.stdin(script).stdout(output).spawn().map_err(|e| e.to_string())?;
-            // Elsewhere they have machines of their own: here they take what the others leave.
+            // Real guessers have their own machines, so these get only spare processor time.
             let process = guesser.id().to_string();
             let gives_way = Command::new("renice").args(["-n", "19", "-p", &process]).output();
             gives_way.map_err(|e| format!("renice: {e}"))?;
@@ -308,7 +307,7 @@ impl Guessers {
         (0..GUESSERS).map(begin).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Lets them guess, or holds them where they are.
+    /// Resumes or pauses the guessers.
     fn go_on(&self, guess: bool) {
         for (guesser, _) in &self.0 {
             signal(guesser.id(), if guess { "-CONT" } else { "-STOP" });

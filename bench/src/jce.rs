@@ -9,7 +9,7 @@ use crate::Work;
 use crate::report::{budget, me, median};
 
 const ROUNDS: usize = 5;
-/// A round of JMH: until Java has compiled what is measured, then once.
+/// A JMH round: warm up until Java has compiled the code, then measure once.
 const ROUND: &str = "-f 1 -wi 2 -w 1 -i 1 -r 1 -v SILENT -jvmArgs -Xmx256m -rf json -rff";
 
 /// Both sides in turn, round after round.

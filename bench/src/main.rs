@@ -34,8 +34,8 @@ pub(crate) enum Work {
     Gcm1K,
     /// CKM_AES_GCM encryption of 16 KiB, AES-256.
     Gcm16K,
-    /// CKM_AES_ECB encryption of 1 KiB, AES-256: what p11-kit 0.24 passes on of AES (it refuses the
-    /// parameters of GCM and CBC), so the only AES that its server can be compared at.
+    /// CKM_AES_ECB encryption of 1 KiB, AES-256. p11-kit 0.24 refuses the parameters of GCM and CBC, so its server can
+    /// be compared only in this mode.
     Ecb1K,
     /// C_GenerateRandom of one byte: a round trip with next to nothing in it.
     Empty,

@@ -37,9 +37,9 @@ pub(crate) fn child(arguments: &[String]) -> Result<(), String> {
     Ok(())
 }
 
-/// Steps before those that are measured, at most: connections, caches, first use.
+/// The most warm-up steps, which open connections and fill caches.
 const WARM_UP: usize = 20;
-/// The same of steps that take long.
+/// The warm-up's time limit, for slow steps.
 const WARM_UP_TIME: Duration = Duration::from_millis(20);
 
 /// Runs `threads` steps side by side and gives each call's time in nanoseconds, thread by thread.
@@ -54,7 +54,7 @@ pub(crate) fn measure<'a>(
             .map(|_| {
                 scope.spawn(|| {
                     let mut step = step();
-                    // Before the others are waited for.
+                    // Warm up before waiting for the other threads.
                     let warmed = match &mut step {
                         Ok(step) => warm_up(step),
                         Err(e) => Err(e.clone()),

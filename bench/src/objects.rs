@@ -1,5 +1,5 @@
-//! A million token objects in one HSM: how long searches take at the client, what the HSM's process
-//! needs of memory, how soon it serves again after a stop, and how long a second HSM takes to join.
+//! A million token objects in one HSM: how long searches take at the client, how much memory the HSM needs, how soon it
+//! serves again after a stop, and how long a second HSM takes to join.
 //!
 //! The objects are made as any application makes them, by C_GenerateKey and C_GenerateKeyPair from many threads: each
 //! is authorised, masked, agreed on, and on disk. `STRONGROOM_BENCH_OBJECTS` says how many, if a million is too many
@@ -20,7 +20,7 @@ use crate::report::{budget, me};
 
 /// As many as a cluster may have, less some room for what a test adds.
 const OBJECTS: u64 = 999_000;
-/// The P-256 pairs among them: few among many, as a search by class and key type would want them.
+/// The P-256 pairs among them: few, so that a search by class and key type is selective.
 const PAIRS: u64 = 50;
 const THREADS: usize = 16;
 /// Searches of one kind.
@@ -31,10 +31,10 @@ const LISTED: u64 = 10_000;
 /// One part: what it measured, as JSON.
 type Part = fn() -> Result<Value, String>;
 
-/// The parts, by the names that they are asked for by.
+/// The parts, by their names on the command line.
 const PARTS: [(&str, Part); 2] = [("objects", objects), ("listing", listing)];
 
-/// The parts that are wanted; what was measured, as JSON by part.
+/// Runs the selected parts and returns their results as JSON.
 ///
 /// # Errors
 /// If a part does not run.
@@ -44,7 +44,7 @@ pub(crate) fn run(wanted: impl Fn(&str) -> bool) -> Result<Value, String> {
     Ok(Value::Object(measured.collect::<Result<_, String>>()?))
 }
 
-/// How many objects are asked for.
+/// The requested number of objects.
 fn count() -> Result<u64, String> {
     match std::env::var("STRONGROOM_BENCH_OBJECTS") {
         Ok(count) => count.parse().map_err(|e| format!("STRONGROOM_BENCH_OBJECTS: {e}")),
@@ -142,7 +142,7 @@ fn listing() -> Result<Value, String> {
     Ok(json!({ "objects": LISTED, "pkcs11_tool_seconds": tool, "program": own }))
 }
 
-/// Runs a child of this program that loads the module, and gives what it printed.
+/// Runs a child of this program that loads the module, and returns its output.
 fn child(region: &Region, what: &str, count: u64) -> Result<String, String> {
     let output = Command::new(me()?)
         .envs(&region.environment)
@@ -332,7 +332,7 @@ fn list(logged_in: &LoggedIn) -> Result<Value, String> {
     let found = module.find_all(session, &[]).map_err(text)?;
     for object in &found {
         for kind in READ {
-            // A value that an object lacks is asked for too.
+            // Ask for absent attributes too.
             let _ = black_box(module.value(session, *object, kind));
         }
     }

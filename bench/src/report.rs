@@ -151,8 +151,7 @@ fn one(field: &Field, side: Side, work: Work, threads: usize) -> Result<(Figure,
     Ok((figure, value))
 }
 
-/// Says of each budget of one HSM whether this run met it. The ratios are what counts; a noisy
-/// machine moves all sides.
+/// Reports whether this run met each single-HSM budget. The ratios are what counts; a noisy machine moves all sides.
 fn budgets(figures: &Figures) {
     let get = |work: Work, threads: usize, side: Side| {
         figures.get(&(work.name(), threads, side.name())).copied()
@@ -222,7 +221,7 @@ pub(crate) fn median(values: &[f64]) -> f64 {
     sorted.get(sorted.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-/// The day, as a table has it.
+/// Today's date, for a table.
 pub(crate) fn today() -> String {
     let output = Command::new("date").arg("+%-d %B %Y").output();
     output.map_or_else(|_| "today".to_owned(), |o| String::from_utf8_lossy(&o.stdout).trim().into())

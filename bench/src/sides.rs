@@ -80,7 +80,7 @@ impl Field {
         if Side::Kryoptic.is_there() {
             kryoptic_token(&scratch);
         }
-        // In the foreground: a daemon would keep the pipe that its words are read from.
+        // In the foreground: a daemon would keep its output pipe open.
         let socket = scratch.file("p11-kit.sock");
         let server = program("p11-kit")
             .env("SOFTHSM2_CONF", scratch.file("softhsm2.conf"))

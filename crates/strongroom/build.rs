@@ -10,7 +10,7 @@ fn main() {
     println!("cargo:rerun-if-changed=build.rs");
     let out = PathBuf::from(std::env::var_os("OUT_DIR").expect("cargo sets it"));
     for library in ["libstrongroom_pkcs11.so", "libstrongroom_ossl.so"] {
-        // One that is there is left alone, whoever is just writing it.
+        // Leave an existing file alone: another process may be writing it.
         let _ = OpenOptions::new()
             .write(true)
             .create_new(true)

@@ -1,5 +1,5 @@
-//! The little DER and PEM with which certificates are taken apart, signed again, and wrapped: behind a
-//! signature that is always right, a mutation reaches what is checked after it.
+//! Just enough DER and PEM to split, re-sign and wrap certificates. A valid signature lets a mutation reach the later
+//! checks.
 
 use std::sync::OnceLock;
 
@@ -16,13 +16,13 @@ const ECDSA_SHA256: [u8; 12] = [SEQUENCE, 10, 6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d
 /// A P-256 key that signs certificates.
 pub(crate) struct Signer(EcdsaKeyPair);
 
-/// The customerCA's.
+/// The customerCA's signer.
 pub(crate) fn ca() -> &'static Signer {
     static CA: OnceLock<Signer> = OnceLock::new();
     CA.get_or_init(|| Signer::new(fixed::CA_KEY))
 }
 
-/// The cluster's.
+/// The cluster's signer.
 pub(crate) fn cluster() -> &'static Signer {
     static CLUSTER: OnceLock<Signer> = OnceLock::new();
     CLUSTER.get_or_init(|| Signer::new(fixed::CLUSTER_KEY))

@@ -12,7 +12,7 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// Writes what one entry changed.
+    /// Writes one entry's changes.
     pub(crate) fn write(&mut self, changes: Vec<Change>) {
         for change in changes {
             match change {
@@ -28,7 +28,7 @@ impl Disk {
     /// The state that a restart finds.
     ///
     /// # Panics
-    /// If the records do not load: changes must never leave such.
+    /// If the records do not load, which no change may cause.
     pub(crate) fn load(&self) -> State {
         let mut state = State::new();
         for (key, value) in &self.records {

@@ -1,7 +1,7 @@
 //! Two HSMs without disk and network, one of each personality, from which every case begins afresh.
 //!
-//! They are made once in a process, by real logins, which cost a password hash each. Key values, ids
-//! and times are fixed, so that a case does in every process what it did in the one that found it.
+//! They are made once in a process, by real logins, which cost a password hash each. Key values, ids and times are
+//! fixed, so that a case behaves the same in every process.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -22,7 +22,7 @@ use strongroom_wire::message::{
 use crate::disk::Disk;
 use crate::fixed;
 
-/// The password of everybody who has one.
+/// Every user's password.
 pub(crate) const PASSWORD: &[u8] = b"correct horse";
 /// The client of every case.
 pub(crate) const CLIENT: [u8; 16] = [2; 16];
@@ -201,8 +201,7 @@ impl Scene {
     }
 }
 
-/// The scenes: of each personality the user with keys, the admin or SO, and nobody; an HSM that is not
-/// in use yet.
+/// The scenes. Each personality has a user with keys, an admin or SO, no login, and a fresh HSM.
 pub(crate) fn scenes() -> &'static [Scene] {
     static SCENES: OnceLock<Vec<Scene>> = OnceLock::new();
     SCENES.get_or_init(|| {
@@ -261,7 +260,7 @@ fn in_use(mut hsm: Hsm, admin: &str, user: &str) -> Vec<Scene> {
     vec![scene(users), scene(admins), scene(Vec::new())]
 }
 
-/// A template as the wire has it.
+/// A template in wire format.
 pub(crate) fn wire(template: &[Given]) -> Template {
     let attributes = template
         .iter()

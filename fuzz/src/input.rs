@@ -1,7 +1,7 @@
-//! How the targets take their bytes apart: always somehow, so that no mutation is wasted on a length.
+//! Splits a target's input. Any bytes parse, so no mutation is wasted on a length.
 
-/// The pieces of a stream that frames cut: four bytes of length, big-endian, then the piece. A length
-/// that goes beyond the end means all that is left.
+/// Splits a stream into frames: four bytes of length, big-endian, then the piece. A length that goes beyond the end
+/// means all that is left.
 pub(crate) fn frames(mut stream: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (length, rest) = stream.split_first_chunk::<4>()?;
@@ -12,7 +12,7 @@ pub(crate) fn frames(mut stream: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// The stream of some pieces.
+/// Joins pieces into a framed stream.
 pub(crate) fn framed<T: AsRef<[u8]>>(pieces: impl IntoIterator<Item = T>) -> Vec<u8> {
     let mut stream = Vec::new();
     for piece in pieces {
@@ -23,7 +23,7 @@ pub(crate) fn framed<T: AsRef<[u8]>>(pieces: impl IntoIterator<Item = T>) -> Vec
     stream
 }
 
-/// Reads fields from the front; what is not there reads as zeros, or as empty.
+/// Reads fields from the front. Missing fields read as zero or empty.
 pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Fields<'a> {
@@ -35,13 +35,13 @@ impl<'a> Fields<'a> {
         u64::from_be_bytes(self.array())
     }
 
-    /// Bytes behind one byte of length.
+    /// Reads bytes with a one-byte length prefix.
     pub(crate) fn short(&mut self) -> &'a [u8] {
         let length = usize::from(self.byte());
         self.take(length)
     }
 
-    /// Bytes behind two bytes of length, big-endian.
+    /// Reads bytes with a two-byte big-endian length prefix.
     pub(crate) fn long(&mut self) -> &'a [u8] {
         let length = u16::from_be_bytes(self.array());
         self.take(length.into())
@@ -65,12 +65,12 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Writes what [`Fields::short`] reads. The bytes are at most 255.
+/// Writes what [`Fields::short`] reads. The limit is 255 bytes.
 pub(crate) fn short(bytes: &[u8]) -> Vec<u8> {
     [&[u8::try_from(bytes.len()).expect("a short field")], bytes].concat()
 }
 
-/// Writes what [`Fields::long`] reads. The bytes are at most 65,535.
+/// Writes what [`Fields::long`] reads. The limit is 65,535 bytes.
 pub(crate) fn long(bytes: &[u8]) -> Vec<u8> {
     let length = u16::try_from(bytes.len()).expect("a long field");
     [&length.to_be_bytes()[..], bytes].concat()

@@ -24,7 +24,7 @@ use std::path::Path;
 /// keeping, in the order of their names.
 ///
 /// # Panics
-/// If a kept case does not read.
+/// If a stored case can't be read.
 #[must_use]
 pub fn corpus(target: &Target) -> Vec<Vec<u8>> {
     let mut cases = (target.seeds)();

@@ -6,7 +6,7 @@ pub struct Mutator {
     state: u64,
 }
 
-/// Values that lengths and counts go wrong at.
+/// Edge values for lengths and counts.
 const EDGES: [u8; 8] = [0, 1, 2, 0x7f, 0x80, 0x81, 0xfe, 0xff];
 
 impl Mutator {

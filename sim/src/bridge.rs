@@ -1,9 +1,9 @@
 //! Threads in lockstep with the runtime.
 //!
-//! The engine is synchronous and blocks if it waits for the cluster. So each of its connections, and each client, runs
-//! on an operating system thread of its own, of which exactly one runs at any time, and the runtime not at all
-//! meanwhile: virtual time stands still while a thread computes. A thread that would block hands a future to the
-//! runtime instead ([`block_on`]) and sleeps until that is done. So only the runtime decides which thread runs when.
+//! The engine is synchronous and blocks if it waits for the cluster. So each connection and each client has its own
+//! operating system thread. Only one thread runs at a time, and the runtime waits meanwhile, so virtual time stands
+//! still. A thread that would block hands a future to the runtime instead ([`block_on`]) and sleeps until that is done.
+//! So only the runtime decides which thread runs when.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -19,8 +19,8 @@ use strongroom_vault::gate::{self, Scheduler};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
-/// Real time after which a thread that neither ends nor hands over is taken for hung: it waits for
-/// something by the operating system, which the simulation can't see.
+/// A thread counts as hung after this much real time without ending or yielding. It is blocked in the operating system,
+/// which the simulation can't see.
 const HUNG: Duration = Duration::from_secs(60);
 
 /// A thread's message when it stops running.
@@ -45,7 +45,7 @@ struct Abandoned;
 /// Runs `work` on a thread of its own, in lockstep. If the future is dropped, the thread unwinds at its next wait.
 ///
 /// # Panics
-/// With the thread's own panic, or if it hangs.
+/// If the thread panics or hangs.
 pub async fn run<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
@@ -60,7 +60,7 @@ pub async fn run<T: Send + 'static>(
     });
     assert!(thread.is_ok(), "the simulation has a thread for {name}");
     loop {
-        // A thread that is gone shows itself below.
+        // The code below detects a dead thread.
         let _ = go.send(());
         match steps.recv_timeout(HUNG) {
             Ok(Step::Await(future)) => future.await,

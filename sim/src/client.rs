@@ -25,7 +25,7 @@ use crate::world::{Answer, Line, World};
 
 /// A client gives a request up after this long without any HSM that serves it.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// A connection that can't be made in this time is not made.
+/// The time limit for connecting.
 const CONNECT: Duration = Duration::from_millis(500);
 /// An HSM's port for clients.
 const PORT: u16 = 2223;
@@ -36,7 +36,7 @@ const OK: u64 = 0;
 pub struct Attempt {
     /// When it was sent.
     pub from: Moment,
-    /// When its answer came, and what it was: status, and whether the HSM was cut off.
+    /// The answer's time and status, and whether the HSM was cut off.
     pub answer: Option<(Moment, u64, bool)>,
 }
 
@@ -46,7 +46,7 @@ pub struct Called {
     pub from: Moment,
     /// When its answer came.
     pub until: Moment,
-    /// All that were sent.
+    /// Every attempt.
     pub attempts: Vec<Attempt>,
     /// The last answer; `None` if the client gave up.
     pub reply: Option<Reply>,
@@ -61,7 +61,7 @@ impl Called {
         self.reply.as_ref().map(|reply| reply.status)
     }
 
-    /// When the attempt was sent that was answered.
+    /// When the answered attempt was sent.
     #[must_use]
     pub fn last_sent(&self) -> Moment {
         self.attempts.last().map_or(self.from, |attempt| attempt.from)
@@ -96,9 +96,9 @@ pub struct Client {
     seen: Seen,
     /// The HSM's answer count when the current request was sent.
     answers: u32,
-    /// The client's luck.
+    /// The client's source of randomness.
     pub dice: Dice,
-    /// When it asked for its last change that was done: what it reads is no older.
+    /// When it requested its last successful change. Its reads are never older.
     pub wrote: Moment,
 }
 
@@ -385,7 +385,7 @@ impl Client {
         Ok(answer)
     }
 
-    /// Logs in, with all that this takes. The status.
+    /// Runs a whole login. Returns the status.
     pub fn log_in(&mut self, user: &str, role: Role, password: &str) -> Called {
         let public_key = self.key.public_key().as_ref().to_vec();
         let (user, password) = (user.to_owned(), password.to_owned());

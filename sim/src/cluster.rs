@@ -1,4 +1,4 @@
-//! Making a cluster, and changing who belongs to it.
+//! Creates a cluster and changes its members.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +39,7 @@ pub fn machine(world: &World, machine: Machine, witness: bool) -> Arc<Hsm> {
     hsm
 }
 
-/// A cluster of this many HSMs with an admin and users, in working order; with a witness, if one is wanted.
+/// Creates a working cluster with an admin, users and optionally a witness.
 ///
 /// # Panics
 /// If the cluster does not form on a fault-free network.
@@ -138,7 +138,7 @@ fn may_ask(other: &Hsm, about: &Hsm) -> bool {
 /// Asks any running HSM to admit a machine, and returns whether that worked. A new machine gets that HSM's secrets.
 ///
 /// # Panics
-/// If secrets are not taken.
+/// If the machine rejects the secrets.
 pub async fn join(world: &Arc<World>, hsm: &Arc<Hsm>, replaces: Option<NodeId>) -> bool {
     for other in world.hsms() {
         let Some(running) = other.running().filter(|_| may_ask(&other, hsm)) else {
@@ -203,7 +203,7 @@ pub async fn settle(world: &World) {
     }
 }
 
-/// Whether all HSMs that run have one leader and the same log applied, and those vote that should.
+/// Whether all HSMs that run have one leader and the same log applied, and the right members vote.
 #[must_use]
 pub fn is_settled(world: &World) -> bool {
     let statuses: Vec<_> = world.hsms().iter().filter_map(|hsm| hsm.status()).collect();
@@ -225,7 +225,7 @@ pub fn is_settled(world: &World) -> bool {
         })
 }
 
-/// How the HSMs stand, for a failure's report.
+/// The HSMs' states, for a failure's report.
 #[must_use]
 pub fn describe(world: &World) -> String {
     let mut text = String::new();

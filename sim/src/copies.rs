@@ -17,15 +17,15 @@ use crate::world::World;
 
 /// The machine on which a copy runs.
 const SPARE: Machine = 90;
-/// A copy knows what it is within this time, also if only its peers can tell it.
+/// A copy detects that it is one within this time, even if only its peers can tell it.
 const FOUND_OUT: Duration = Duration::from_secs(6);
 /// More than a leader sends at once, so that a new member knows only the first members for a while.
 const ENTRIES_MIN: u64 = 520;
 /// A majority takes a change within this time.
 const CHANGE_MS_MAX: u64 = 10_000;
 
-/// A snapshot of any HSM is put back. Another HSM sleeps through what it lacks, and any others are down when it starts.
-/// All of them restart, so that none remembers what it saw.
+/// A snapshot of any HSM is put back. Another HSM misses the same changes, and any others are down when it starts. All
+/// of them restart, so that none remembers what it saw.
 pub async fn put_snapshot_back(world: &Arc<World>, dice: &mut Dice) {
     let hsms = shuffled(world, dice);
     let [victim, sleeper, ..] = &hsms[..] else { return };
@@ -82,7 +82,7 @@ pub async fn repair(world: &Arc<World>, dice: &mut Dice) {
 }
 
 /// Of three HSMs, two go on from older disks; a person has accepted that, or the notes were put back too. The third
-/// returns with what they lack, and must keep it until a person gives it up.
+/// returns with the changes that they lack, and must keep them until a person gives it up.
 pub async fn go_on_from_older_disks(world: &Arc<World>, dice: &mut Dice) {
     let [newer, victim, sleeper] = &shuffled(world, dice)[..] else { return };
     let command = Command::SeeLogins { logins: Vec::new() };
@@ -91,7 +91,7 @@ pub async fn go_on_from_older_disks(world: &Arc<World>, dice: &mut Dice) {
     for _ in 0..dice.between(1, 8) {
         change(newer, &command, CHANGE_MS_MAX).await;
     }
-    // Until its disk knows that they are committed.
+    // Wait until its disk has them as committed.
     pass(dice, 300, 400).await;
     let committed = newer.status().map_or(0, |status| status.committed);
     newer.crash(world);
@@ -116,7 +116,7 @@ pub async fn go_on_from_older_disks(world: &Arc<World>, dice: &mut Dice) {
 
 async fn rejoin(world: &Arc<World>, hsm: &Arc<Hsm>) {
     hsm.crash(world);
-    // Until the others have a leader.
+    // Wait until the others have a leader.
     sleep(Duration::from_secs(1)).await;
     hsm.platter.wipe();
     if !cluster::join(world, hsm, Some(hsm.node_id())).await {

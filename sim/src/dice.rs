@@ -1,6 +1,6 @@
 //! All of a run's randomness, from one seed.
 
-/// A stream of chance. SplitMix64: short, and good enough to choose faults by.
+/// A stream of random numbers. SplitMix64: short, and good enough to choose faults by.
 #[derive(Clone, Debug)]
 pub struct Dice(u64);
 
@@ -11,7 +11,7 @@ impl Dice {
         Self(seed ^ 0x5374_726f_6e67_726d)
     }
 
-    /// A stream of its own for one part of the world: what that part draws changes nothing elsewhere.
+    /// A separate stream for one part of the world, so that its draws affect no other part.
     #[must_use]
     pub fn fork(&self, part: u64) -> Self {
         let mut fork = Self(self.0 ^ part.wrapping_mul(0xd1b5_4a32_d192_ed03));
@@ -38,12 +38,12 @@ impl Dice {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
-    /// True this many times of a thousand.
+    /// True with a probability of `per_mille` in 1,000.
     pub fn chance(&mut self, per_mille: u64) -> bool {
         self.below(1000) < per_mille
     }
 
-    /// One of several; `None` of none.
+    /// A random element; `None` if the slice is empty.
     pub fn pick<'a, T>(&mut self, among: &'a [T]) -> Option<&'a T> {
         let at = usize::try_from(self.below(among.len() as u64)).unwrap_or(0);
         among.get(at)

@@ -1,8 +1,7 @@
 //! Rare disasters: an HSM is stolen, the leader is lost while only a witness has what it acknowledged, a majority is
 //! lost for ever, all get newer software.
 //!
-//! Each causes its trouble, lets time pass, and sees that the cluster comes out of it as it should; the history checks
-//! the clients' view.
+//! Each causes its trouble, lets time pass, and checks that the cluster recovers; the history checks the clients' view.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,9 +27,9 @@ const BROUGHT_UP_MS_MAX: u64 = 3_000;
 const RECOVERED_MS_MAX: u64 = 20_000;
 /// An HSM that was given up or removed finds that out, or is found out, in this time.
 const FOUND_OUT: Duration = Duration::from_secs(3);
-/// A level is agreed on in this time, once all HSMs have said what they know.
+/// A level is agreed on in this time, once all HSMs have reported theirs.
 const RAISED_MS_MAX: u64 = 10_000;
-/// Tries to have a member removed while the others elect a leader.
+/// The attempts to remove a member while the others elect a leader.
 const TRIES: u32 = 10;
 
 pub(crate) async fn pass(dice: &mut Dice, low_ms: u64, high_ms: u64) {
@@ -172,8 +171,8 @@ pub async fn leave_behind(world: &Arc<World>, dice: &mut Dice) {
     pass(dice, 100, 2_000).await;
 }
 
-/// A majority is lost, as it seems for ever. The survivor that has come furthest goes on by decision of
-/// those who may decide that; then the old majority comes back, and is fenced.
+/// A majority seems lost for ever. The recovery's signers let the survivor with the newest log go on. Then the old
+/// majority returns and is fenced.
 ///
 /// Entries that the survivors lack are lost, as the signed statement says. Here they have everything: clients are kept
 /// away until the cluster is at rest, so that the history can hold the recovered cluster to every acknowledgement.
@@ -197,7 +196,7 @@ pub async fn lose_majority(world: &Arc<World>, dice: &mut Dice) {
     recover(world).await;
     pass(dice, 200, 2_000).await;
 
-    // The old majority comes back, at first perhaps where nobody hears of it.
+    // The old majority comes back, at first perhaps behind a partition.
     let rest = [machines(&world.hsms()), clients()].concat();
     if dice.chance(500) {
         world.network.part(&machines(&lost), &rest);
@@ -250,8 +249,8 @@ async fn recover(world: &Arc<World>) {
     }
 }
 
-/// The HSMs get newer software, one after the other; some get the older one again. Then somebody says that the log may
-/// have what is new. An HSM that gets the older one after that does not go on with it.
+/// The HSMs get newer software, one after the other; some get the older one again. Then the log level is raised. After
+/// that, an HSM refuses to run with the older software.
 pub async fn upgrade(world: &Arc<World>, dice: &mut Dice) {
     let hsms = world.hsms();
     let older = hsms.iter().map(|hsm| hsm.software()).max().unwrap_or_default();

@@ -1,9 +1,8 @@
-//! The virtual disk: what was not synced when its machine lost power is gone.
+//! The virtual disk. A power cut loses unsynced writes.
 //!
-//! It keeps what SQLite promises: a transaction happened whole or not at all, and happened before
-//! [`Disk::commit`] returns. Chance decides, when a machine crashes in the middle of one, which of both
-//! it was. A disk may be slow, full or broken, may be put back to an older copy of itself; and may be
-//! told to lie: then it says that a transaction is safe before it is (a mutant, which must be caught).
+//! It keeps what SQLite promises: a transaction happened whole or not at all, and happened before [`Disk::commit`]
+//! returns. A crash during a transaction picks one outcome at random. A disk may be slow, full, broken or rolled back.
+//! As a mutant that must be caught, it may also report a transaction as durable too early.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -21,7 +20,7 @@ use crate::dice::Dice;
 
 /// Bytes of a snapshot's chunk: small, so that small states have several.
 const CHUNK_BYTES: usize = 2048;
-/// A disk that lies syncs one transaction of this many.
+/// A disk that lies syncs one transaction in this many.
 const LIAR_SYNCS: u64 = 8;
 
 /// All that a disk holds.
@@ -51,7 +50,7 @@ struct Kept {
 }
 
 impl Image {
-    /// The log after a snapshot up to `position`: what follows that entry stays, if the log has it.
+    /// Trims the log after a snapshot up to `position`. Later entries stay if the log has that entry.
     fn follow(&mut self, position: Position) {
         let agrees = self.log.get(&position.index).is_some_and(|row| row.position() == position);
         let after = self.log.split_off(&(position.index + 1));
@@ -130,10 +129,10 @@ impl Image {
     }
 }
 
-/// How a disk is.
+/// A disk's condition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Health {
-    /// As it should be.
+    /// It works.
     #[default]
     Good,
     /// Each transaction takes this many milliseconds more.
@@ -142,7 +141,7 @@ pub enum Health {
     Full,
     /// Each write fails.
     Broken,
-    /// It says that transactions are safe which are not (a mutant).
+    /// It reports transactions as durable too early (a mutant).
     Lies,
     /// It does not keep votes (a mutant).
     ForgetsVotes,
@@ -150,7 +149,7 @@ pub enum Health {
     ForgetsReplies,
 }
 
-/// A machine's disk, which outlives its processes. Clones are the same one.
+/// A machine's disk, which outlives its processes. Clones share it.
 #[derive(Clone)]
 pub struct Platter(Arc<Mutex<Inner>>);
 
@@ -193,7 +192,7 @@ impl Platter {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// All is well with it again; a mutant stays one.
+    /// Repairs the disk, unless it is a mutant.
     pub fn mend(&self) {
         let mut inner = self.lock();
         if matches!(inner.health, Health::Slow(_) | Health::Full | Health::Broken) {
@@ -201,7 +200,7 @@ impl Platter {
         }
     }
 
-    /// Changes how the disk is; a mutant stays one.
+    /// Sets the disk's condition, unless it is a mutant.
     pub fn set_health(&self, health: Health) {
         let mut inner = self.lock();
         if !matches!(inner.health, Health::Good | Health::Slow(_) | Health::Full | Health::Broken) {
@@ -212,7 +211,7 @@ impl Platter {
         inner.health = health;
     }
 
-    /// How the disk is.
+    /// The disk's condition.
     #[must_use]
     pub fn health(&self) -> Health {
         self.lock().health
@@ -233,7 +232,7 @@ impl Platter {
         }
     }
 
-    /// A copy of all that is on it.
+    /// A copy of its content.
     #[must_use]
     pub fn copy(&self) -> Image {
         self.lock().seen.clone()
@@ -253,13 +252,13 @@ impl Platter {
         self.lock().old
     }
 
-    /// Everything is gone.
+    /// Erases the disk.
     pub fn wipe(&self) {
         self.put_back(Image::default());
         self.lock().old = false;
     }
 
-    /// A process opens the disk: its side, and the state that is there.
+    /// Opens the disk for a process, and returns its handle and the stored state.
     ///
     /// # Errors
     /// If the records make no state.
@@ -285,7 +284,7 @@ impl Platter {
         Ok((VirtualDisk { platter: self.clone(), life, boot }, state))
     }
 
-    /// How long a transaction takes, which begins now.
+    /// Begins a transaction and returns its duration.
     #[must_use]
     pub fn begin(&self, batch: &Batch) -> Duration {
         let mut inner = self.lock();

@@ -21,13 +21,13 @@ use crate::world::World;
 pub enum Fault {
     /// A process is killed, and starts again after a while.
     Crash,
-    /// The leader's process is.
+    /// The leader's process is killed.
     CrashLeader,
-    /// All processes are, at once.
+    /// All processes are killed at once.
     PowerCut,
     /// A process stands still for a while.
     Pause,
-    /// The leader's does.
+    /// The leader's process stands still.
     PauseLeader,
     /// The network falls apart in two, clients on either side.
     Part,
@@ -43,13 +43,13 @@ pub enum Fault {
     FullDisk,
     /// A disk fails: its process ends, and starts again when the disk is mended.
     BrokenDisk,
-    /// A snapshot is put back while those that know better are down.
+    /// A snapshot is put back while the HSMs with newer logs are down.
     Snapshot,
     /// A copy of an HSM starts beside it.
     Copy,
     /// An HSM rejoins with an empty disk.
     Repair,
-    /// Two HSMs go on without what the third has.
+    /// Two HSMs go on without the third's newest changes.
     AcceptLoss,
     /// A clock is set wrong, or runs wrong.
     Clock,
@@ -59,9 +59,9 @@ pub enum Fault {
     Join,
     /// An HSM is removed.
     Remove,
-    /// An HSM is removed that goes on running.
+    /// An HSM is removed but keeps running.
     Steal,
-    /// A leader is lost, and what it has acknowledged is on a witness alone.
+    /// A leader is lost, and only a witness has its last acknowledged changes.
     LeaveBehind,
     /// A majority is lost, the rest goes on, and the majority returns. Once in a run.
     LoseMajority,
@@ -175,8 +175,8 @@ impl Faults {
             Fault::Clock => {
                 let leader = self.leader().filter(|_| self.dice.chance(500));
                 let Some(hsm) = leader.or_else(|| self.some_hsm()) else { return };
-                // Of three clocks one may be wrong. A leader goes by what it heard last, so one that has
-                // just been set right may still count as wrong: it is the same one all the time.
+                // Of three clocks one may be wrong. It is always the same one: a leader uses the last report, so a
+                // clock that was just corrected may still count as wrong.
                 let machine = *self.wrong_clock.get_or_insert(hsm.machine);
                 let Some(hsm) = self.world.hsm(machine) else { return };
                 let offset = i64::try_from(self.dice.below(40_000)).unwrap_or(0) - 20_000;
@@ -344,7 +344,7 @@ impl Faults {
         }
     }
 
-    /// One that has not caught up may know none of the members but those that go.
+    /// An HSM that has not caught up may know only the members that are leaving.
     fn may_lose_one(&self) -> bool {
         self.world.hsms().len() > self.size && cluster::is_settled(&self.world)
     }
@@ -360,7 +360,7 @@ impl Faults {
         }
     }
 
-    /// All is well again, and stopped HSMs start.
+    /// Ends all faults and starts the stopped HSMs.
     async fn mend(&mut self) {
         self.world.network.heal();
         for hsm in self.world.hsms() {

@@ -18,7 +18,7 @@ pub fn moments(ms: u64) -> Moment {
     ms << ORDER_BITS
 }
 
-/// The history of a run. Clones are the same one.
+/// The history of a run. Clones share it.
 #[derive(Clone)]
 pub struct History {
     trace: Trace,
@@ -54,7 +54,7 @@ pub struct Totals {
 }
 
 impl History {
-    /// An empty one.
+    /// An empty history.
     #[must_use]
     pub fn new(trace: Trace) -> Self {
         Self { trace, inner: Arc::default() }
@@ -64,7 +64,7 @@ impl History {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A moment after all that were given before.
+    /// A moment later than all earlier ones.
     #[must_use]
     pub fn moment(&self) -> Moment {
         let now = moments(self.trace.now_ms());
@@ -73,7 +73,7 @@ impl History {
         inner.last
     }
 
-    /// Something was done with a key.
+    /// Records an operation on a key.
     pub fn key(&self, label: &str, call: Call<KeyOperation>) {
         let mut inner = self.lock();
         if let Some(until) = call.until {
@@ -83,30 +83,30 @@ impl History {
                     inner.changes += 1;
                     inner.slowest_change_ms = inner.slowest_change_ms.max(took_ms);
                 }
-                // Its interval is longer than it took, by what it may be behind.
+                // Its interval includes the allowed staleness, so it is not a duration.
                 _ => inner.uses += 1,
             }
         }
         inner.keys.entry(label.to_owned()).or_default().push(call);
     }
 
-    /// Something was done with a user.
+    /// Records an operation on a user.
     pub fn user(&self, name: &str, call: Call<UserOperation>) {
         self.lock().users.entry(name.to_owned()).or_default().push(call);
     }
 
-    /// A use of a key took this long.
+    /// Records the duration of a key use.
     pub fn took(&self, ms: u64) {
         let mut inner = self.lock();
         inner.slowest_use_ms = inner.slowest_use_ms.max(ms);
     }
 
-    /// A client gave a request up.
+    /// Counts a request that a client gave up.
     pub fn gave_up(&self) {
         self.lock().given_up += 1;
     }
 
-    /// Something is wrong, whatever the rest of the history says.
+    /// Records a failure that does not depend on the rest of the history.
     pub fn problem(&self, what: impl Into<String>) {
         let what = what.into();
         let known = self.lock().problems.contains(&what);
@@ -116,7 +116,7 @@ impl History {
         }
     }
 
-    /// How much was done.
+    /// The totals so far.
     #[must_use]
     pub fn totals(&self) -> Totals {
         let inner = self.lock();
@@ -129,8 +129,7 @@ impl History {
         }
     }
 
-    /// All that is wrong: what was noted on the way, and each key and each user whose history can't
-    /// have happened in an order.
+    /// All failures: the recorded problems, and each key or user whose history is not linearizable.
     #[must_use]
     pub fn check(&self) -> Vec<String> {
         let inner = self.lock();

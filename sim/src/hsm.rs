@@ -76,13 +76,13 @@ pub struct Hsm {
     pub machine: Machine,
     /// The machine whose identity it has: its own, unless it runs on a copy.
     identity: Machine,
-    /// Whether it votes and no more.
+    /// Whether it only votes.
     pub witness: bool,
     /// Its disk.
     pub platter: Platter,
     /// Its clock.
     pub clock: MachineClock,
-    /// Its own and the cluster's, which an HSM keeps apart from its store: they survive its processes.
+    /// Its own and the cluster's secrets. They are kept outside the store and survive its processes.
     pub secrets: Arc<Secrets>,
     inner: Mutex<Inner>,
     starts: AtomicU64,
@@ -95,7 +95,7 @@ struct Inner {
     running: Option<Running>,
     ended: Option<Ended>,
     failures: Vec<LocalFailures>,
-    /// How far its disk had come when its last process ended.
+    /// Its disk's position when its last process ended.
     noted: Option<DiskPosition>,
     welcomed_by: Vec<(NodeId, Peer)>,
 }
@@ -145,7 +145,7 @@ impl Hsm {
         self.member().fingerprint()
     }
 
-    /// As the vault keeps it.
+    /// Its record in the vault.
     #[must_use]
     pub fn member(&self) -> Member {
         Member {
@@ -162,7 +162,7 @@ impl Hsm {
         }
     }
 
-    /// As Raft's membership has it.
+    /// Its entry in Raft's membership.
     #[must_use]
     pub fn peer(&self) -> Peer {
         Peer {
@@ -242,13 +242,13 @@ impl Hsm {
         };
         let mut opened = self.open(world, life, starts, &clock).await;
         if let Err(Error::Outdated { level, .. }) = &opened {
-            // Its operator does what it says.
+            // The operator installs the software that the error asks for.
             self.install(*level);
             opened = self.open(world, life, starts, &clock).await;
         }
         let node = match opened {
             Ok(node) => node,
-            // Its log may have what is sealed with secrets that were made without it.
+            // Its log may have entries sealed with secrets that were made without it.
             Err(error) if world.gone().iter().any(|gone| gone.machine == self.machine) => {
                 world.trace.note(format_args!("{} does not open: {error}", self.machine));
                 return;
@@ -276,7 +276,7 @@ impl Hsm {
         });
     }
 
-    /// Its node, on what its disk has.
+    /// Opens its node from its disk.
     async fn open(
         self: &Arc<Self>,
         world: &Arc<World>,
@@ -355,8 +355,7 @@ impl Hsm {
             if status.older_than.is_none() {
                 self.lock().noted = Some(status.disk);
             }
-            // The network and the disk know that it is gone: what it does while its tasks end reaches
-            // nobody.
+            // The network and the disk know that it is gone, so its remaining tasks have no effect.
             tokio::spawn(async move { running.node.shutdown().await });
         }
     }
@@ -389,7 +388,7 @@ impl House {
         }
     }
 
-    /// Its software may be another since it last said so.
+    /// Reports its log level, because its software may have changed.
     fn say_what_it_knows(&self) {
         let Member { address, address_v6, port_offset, zone, level, .. } = self.hsm.member();
         let node = self.hsm.node_id();
@@ -402,7 +401,7 @@ impl House {
     }
 }
 
-/// The keys that the engine asks for: the present ones, of whatever epoch that is.
+/// The current epoch's keys, for the engine.
 struct EngineKeys(Arc<Secrets>);
 
 impl EngineKeys {
@@ -436,14 +435,14 @@ impl UseLog for Uses {
     }
 }
 
-/// The node, as the engine has it; mutants break what it promises.
+/// The engine's view of the node. Mutants break its guarantees here.
 struct Breakable {
     node: Arc<Node>,
     world: Arc<World>,
 }
 
 impl Breakable {
-    /// Makes a change, on the strength of another login if its own has ended.
+    /// Makes a change, under another login if its own has ended.
     fn propose_anyway(&self, entry: Entry, owner: UserId) -> Result<Committed, ReplicationError> {
         let committed = self.node.propose(entry.clone())?;
         let ended = |refusal: &Refusal| refusal.ckr == cryptoki_sys::CKR_USER_NOT_LOGGED_IN;

@@ -1,6 +1,6 @@
 //! The whole cluster under virtual time, network and disk, from a seed.
 //!
-//! In: a scenario and a seed. Out: a trace, the same for the same seed, and what was found wrong. It runs the shipped
+//! In: a scenario and a seed. Out: a trace, the same for the same seed, and the problems found. It runs the shipped
 //! vault, cluster, engine and the client's choice of HSMs. Time, network and disks are virtual. It must never use real
 //! time, real randomness or the order of a hash map for anything that a trace shows.
 //!

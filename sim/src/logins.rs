@@ -1,5 +1,4 @@
-//! Logins that end: a user's password changes over and over, and nothing may be done on the strength of
-//! a login that ended before it was asked for.
+//! Logins that end. A user's password keeps changing, and no request may succeed under a login that has already ended.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -40,7 +39,7 @@ impl LoginBook {
         self.lock().password
     }
 
-    /// A login was opened; its name in the history.
+    /// Records a new login and returns its name in the history.
     #[must_use]
     pub fn opened(&self, world: &World, machine: Machine, called: &Called) -> String {
         let mut inner = self.lock();

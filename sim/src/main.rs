@@ -14,7 +14,7 @@ use strongroom_sim::throughput;
 struct Arguments {
     scenarios: Vec<Scenario>,
     from: u64,
-    /// The first that is not run any more.
+    /// The end of the seed range, exclusive.
     until: Option<u64>,
     seeds: u64,
     /// The distance between the seeds that are run.
@@ -32,7 +32,7 @@ struct Arguments {
 /// With more seeds than this only those that fail are shown.
 const SHOWN_SEEDS_MAX: u64 = 20;
 
-/// Within this many seeds it must be noticed that changes are acknowledged before a majority has them.
+/// The checks must catch an acknowledgement without a majority within this many seeds.
 const EARLY_ACK_SEEDS: u64 = 20;
 
 const USAGE: &str = "strongroom-sim [--seeds N] [--from S] [--until S] [--step N] [--scenario NAME] [--trace] [--twice] \
@@ -127,7 +127,7 @@ fn main() -> ExitCode {
     let mut seed = arguments.from;
     let until = arguments.until.unwrap_or(arguments.from + arguments.seeds);
     while seed < until {
-        // A seed runs one scenario, unless one was asked for: in turn.
+        // Seeds take the scenarios in turn, unless one is named.
         let count = arguments.scenarios.len() as u64;
         let at = usize::try_from(seed % count).unwrap_or(0);
         let scenario = arguments.scenarios[at];
@@ -139,8 +139,8 @@ fn main() -> ExitCode {
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Breaks each thing in turn: all must be noticed within their seeds. A build that acknowledges early is
-/// broken as it stands, and has that to notice alone.
+/// Breaks each thing in turn: all must be noticed within their seeds. A build that acknowledges early is already
+/// broken, so it checks only that bug.
 fn mutants() -> ExitCode {
     let noticed = if cfg!(feature = "early-ack") {
         notices("EarlyAck", None, "network", EARLY_ACK_SEEDS)

@@ -1,8 +1,8 @@
 //! Mutants: ways to break the cluster on purpose, each of which the simulation must notice.
 //!
 //! They live in the virtual parts (a disk that lies, peers that forget) and in the thin layer between engine and node,
-//! so the product has no trace of them. One is a feature of the cluster crate, for nothing outside of it can play it:
-//! `early-ack`, a build of its own that is broken as it stands.
+//! so the product has no trace of them. The exception is `early-ack`. It can't be injected from outside, so it is a
+//! feature of the cluster crate and needs its own build.
 
 use crate::disk::Health;
 use crate::scenario;
@@ -15,7 +15,7 @@ pub enum Mutant {
     SkippedFsync,
     /// Disks do not keep the vote that was given.
     LostVote,
-    /// A restart forgets what clients were answered, so a retry runs twice.
+    /// A restart forgets the replies to clients, so a retry runs twice.
     ForgottenReplies,
     /// A miss is answered without asking whether this HSM is behind.
     NoBarrier,
@@ -27,7 +27,7 @@ pub enum Mutant {
     StaleTicket,
     /// A creation is proposed twice, the second time under no idempotency key.
     DoubleProposal,
-    /// A voter that returns is told by all that they saw nothing of it.
+    /// All peers tell a returning voter that they saw nothing of it.
     ForgetfulPeers,
     /// A leader does not learn that its clock is wrong.
     WildClock,
@@ -39,7 +39,7 @@ pub enum Mutant {
     LyingWitness,
     /// An HSM that was given up in a recovery is not told.
     NoFence,
-    /// Nothing outside a disk remembers how far it had come.
+    /// No note outside a disk records its position.
     NoNotes,
     /// An HSM does not know its address, so it never looks for its original.
     NoAddress,
@@ -77,8 +77,7 @@ pub fn named(name: &str) -> Option<Mutant> {
     MUTANTS.iter().map(|(mutant, ..)| *mutant).find(|mutant| format!("{mutant:?}") == name)
 }
 
-/// Runs a scenario with a mutant, if any, until something is noticed: the seed that did, and what was
-/// found.
+/// Runs a scenario with a mutant, if any, until a check fails. Returns the seed and the problem.
 #[must_use]
 pub fn noticed(
     mutant: Option<Mutant>,
@@ -94,7 +93,7 @@ pub fn noticed(
 }
 
 impl Mutant {
-    /// Breaks it.
+    /// Activates the mutant.
     pub fn plant(self, world: &World) {
         let all = |health| world.hsms().iter().for_each(|hsm| hsm.platter.set_health(health));
         match self {
@@ -111,7 +110,7 @@ impl Mutant {
             | Self::NoFence
             | Self::OldMembers
             | Self::NoComparison => world.network.plant(self),
-            // Looked for where it matters.
+            // The affected code checks for these itself.
             Self::NoBarrier
             | Self::UnchargedGuess
             | Self::NoSecondAuthorise

@@ -25,30 +25,30 @@ pub type Machine = u8;
 /// Clients' machines have numbers from here on.
 pub const FIRST_CLIENT: Machine = 100;
 
-/// A connection sends what was lost again after this long.
+/// A connection retransmits after this long.
 const RESENT: Duration = Duration::from_millis(200);
-/// A connection over a cut way breaks after this long.
+/// A connection over a cut link breaks after this long.
 const STREAM_PATIENCE: Duration = Duration::from_secs(15);
-/// How often what is held up looks whether it may go on.
+/// How often a held message checks whether it may go on.
 const HELD: Duration = Duration::from_millis(5);
 
-/// How the network is.
+/// The network's condition.
 #[derive(Clone, Copy, Debug)]
 pub struct Weather {
     /// Milliseconds that a message takes, at least and at most.
     pub delay_ms: (u64, u64),
-    /// Messages of a thousand that are lost.
+    /// Lost messages per thousand.
     pub lost: u64,
-    /// Messages of a thousand that take ten times as long.
+    /// Messages per thousand that take ten times as long.
     pub late: u64,
-    /// Messages of a thousand between HSMs that arrive twice.
+    /// Messages per thousand between HSMs that arrive twice.
     pub twice: u64,
 }
 
 impl Weather {
     /// A good local network.
     pub const FAIR: Self = Self { delay_ms: (0, 2), lost: 0, late: 5, twice: 0 };
-    /// One that does whatever a network may do.
+    /// A network with every kind of fault.
     pub const FOUL: Self = Self { delay_ms: (0, 12), lost: 20, late: 30, twice: 20 };
 }
 
@@ -62,7 +62,7 @@ pub trait Host: Send + Sync {
     ) -> Pin<Box<dyn Future<Output = PeerReply> + Send>>;
 }
 
-/// The network. Clones are the same one.
+/// The network. Clones share it.
 #[derive(Clone)]
 pub struct Network {
     trace: Trace,
@@ -72,7 +72,7 @@ pub struct Network {
 struct Inner {
     dice: Dice,
     weather: Weather,
-    /// From whom to whom nothing gets through.
+    /// The blocked links, as (sender, receiver).
     cut: BTreeSet<(Machine, Machine)>,
     machines: BTreeMap<Machine, Place>,
     mutant: Option<Mutant>,
@@ -97,7 +97,7 @@ struct Way {
 /// Why a message did not arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lost {
-    /// Nothing is heard of it.
+    /// The sender hears nothing.
     Silently,
     /// The machine says that nobody listens.
     Refused,
@@ -116,7 +116,7 @@ impl Network {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A process starts on a machine; its life's number.
+    /// Starts a process on a machine and returns its life's number.
     pub fn start(&self, machine: Machine, host: Arc<dyn Host>) -> u64 {
         let mut inner = self.lock();
         let place = inner.machines.entry(machine).or_default();
@@ -147,7 +147,7 @@ impl Network {
         place.paused = false;
     }
 
-    /// Holds a machine's process up, or lets it go on: what it would send or get waits.
+    /// Pauses or resumes a machine's process. Its messages wait meanwhile.
     pub fn pause(&self, machine: Machine, paused: bool) {
         self.lock().machines.entry(machine).or_default().paused = paused;
     }
@@ -170,17 +170,17 @@ impl Network {
         self.lock().machines.get(&machine).is_some_and(|place| place.host.is_some())
     }
 
-    /// Breaks what HSMs answer one another.
+    /// Applies a mutant to the replies between HSMs.
     pub fn plant(&self, mutant: Mutant) {
         self.lock().mutant = Some(mutant);
     }
 
-    /// Changes how the network is.
+    /// Sets the network's condition.
     pub fn set_weather(&self, weather: Weather) {
         self.lock().weather = weather;
     }
 
-    /// From now on nothing gets from one machine to another; the other way is as it was.
+    /// Blocks one direction between two machines.
     pub fn cut(&self, from: Machine, to: Machine) {
         self.lock().cut.insert((from, to));
     }
@@ -196,7 +196,7 @@ impl Network {
         }
     }
 
-    /// Every way is open again.
+    /// Restores every link.
     pub fn heal(&self) {
         self.lock().cut.clear();
     }
@@ -215,8 +215,7 @@ impl Network {
         ((!gone).then(|| Duration::from_millis(delay)), twice)
     }
 
-    /// Takes a message of a connection (TCP) from a process of one machine to another machine: what
-    /// is lost is sent again, and a cut way is waited for, for [`STREAM_PATIENCE`].
+    /// Delivers a message as TCP does: it retransmits, and waits up to [`STREAM_PATIENCE`] for a cut link.
     ///
     /// # Errors
     /// If the connection is gone.
@@ -332,7 +331,7 @@ pub fn machine_at(address: &str) -> Option<Machine> {
     address.strip_prefix("10.0.0.")?.split(':').next()?.parse().ok()
 }
 
-/// The way of one HSM's process to the others.
+/// An HSM process's transport to its peers.
 pub struct Port {
     network: Network,
     machine: Machine,
@@ -365,7 +364,7 @@ impl Transport for Port {
                     let again = network.clone().exchange(way, key, request.clone(), delay * 3);
                     tokio::spawn(again);
                 }
-                // On its own: a caller that stops waiting does not take back what is under way.
+                // A separate task, so that the message travels on if the caller stops waiting.
                 tokio::spawn(async move {
                     let _ = answer.send(network.exchange(way, key, request, delay).await);
                 });

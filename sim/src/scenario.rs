@@ -32,7 +32,7 @@ pub struct Scenario {
     hsms: u8,
     /// Whether a witness votes with them.
     witness: bool,
-    /// Whether HSMs note outside their disks how far these have come.
+    /// Whether HSMs note their disks' positions outside the disks.
     notes: bool,
     weather: Weather,
     faults: &'static [Fault],
@@ -44,7 +44,7 @@ pub struct Scenario {
     unsettled: u8,
     /// How long faults are caused, in milliseconds of virtual time.
     troubled_ms: u64,
-    /// The leader is killed so often, one after the other, instead of all else.
+    /// Kills the leader this many times, instead of all other faults.
     leaders_killed: u32,
 }
 
@@ -259,7 +259,7 @@ pub struct Report {
 const CLOCK_AHEAD_MS_MAX: u64 = 10_000 + 1_000;
 /// After a leader's loss changes go on within this time.
 const STALL_MS_MAX: u64 = 1_000;
-/// Final checks, which clients make on a cluster that is well again, take no longer.
+/// The time limit for the clients' final checks on the healed cluster.
 const FINAL_MS: u64 = 60_000;
 
 impl Scenario {
@@ -460,8 +460,8 @@ async fn kill_leaders(world: &Arc<World>, times: u32) -> Vec<u64> {
     stalls_ms
 }
 
-/// The checks after all faults have healed: every HSM has the same state, in memory and on disk, and what clients find
-/// is what they made and did not destroy.
+/// The checks after all faults have healed: every HSM has the same state, in memory and on disk, and clients find
+/// exactly the keys that they made and did not destroy.
 async fn final_checks(world: &Arc<World>, pool: &Pool) {
     cluster::settle(world).await;
     let given_up = world.history.totals().given_up;

@@ -1,10 +1,9 @@
 //! Signatures a second by number of HSMs, and how evenly they are used: a model, not a measurement.
 //!
-//! In: how long one HSM takes for one signature, as it was measured, and how many threads sign. Out: for
-//! each size of a cluster what all HSMs together give, and what each of them. Each HSM is a queue with one
-//! server, and the network takes its time; which HSM a thread uses, and when it chooses again, is decided
-//! by the shipped [`strongroom_client::fleet`]. So it shows what the choice of HSMs costs, and nothing
-//! of what a real machine would do to it. It must never be shown as measured.
+//! In: how long one HSM takes for one signature, as it was measured, and how many threads sign. Out: the total and
+//! per-HSM rates for each cluster size. Each HSM is a queue with one server, and the network adds a delay. The shipped
+//! [`strongroom_client::fleet`] assigns threads to HSMs. So the model shows the routing's cost, not the effects of real
+//! machines. It must never be shown as measured.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -18,14 +17,14 @@ use crate::dice::Dice;
 
 /// Sizes of clusters that are modelled.
 pub const SIZES: [usize; 6] = [1, 2, 3, 6, 12, 28];
-/// HSMs and programs stand in this many zones in turn.
+/// HSMs and programs are spread over this many zones.
 pub const ZONES: usize = 3;
 
-/// A message's way, there or back.
+/// The one-way network delay.
 const NETWORK: Duration = Duration::from_micros(50);
 /// Time for threads to find their HSMs, before signatures count.
 const WARM: Duration = Duration::from_secs(8);
-/// Time in which they count.
+/// The measured time.
 const COUNTED: Duration = Duration::from_secs(10);
 const PATIENCE: Duration = Duration::from_secs(10);
 const PORT: u16 = 2223;
@@ -39,7 +38,7 @@ pub struct Simulated {
     pub hsms: usize,
     /// Signatures a second of all HSMs together.
     pub per_second: f64,
-    /// Those of the busiest HSM over those of the idlest.
+    /// The busiest HSM's rate divided by the idlest's.
     pub spread: f64,
 }
 

@@ -1,7 +1,7 @@
 //! A run's trace, line by line: the same seed must give the same lines.
 //!
-//! A line holds virtual time, who, and what; never random bytes, sizes that depend on them, or an
-//! address of memory.
+//! A line holds virtual time, actor and event. It never holds random bytes, sizes that depend on them, or memory
+//! addresses.
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;

@@ -85,7 +85,7 @@ impl Pool {
         self.lock().entry(self.user.clone()).or_default().insert(label.to_owned(), shared);
     }
 
-    /// A key that is known by its handle, rather a new one than an old one.
+    /// Picks a key with a known handle, preferring new ones.
     fn pick(&self, dice: &mut Dice) -> Option<(String, u64)> {
         let keys = self.lock();
         let known: Vec<_> =
@@ -126,7 +126,7 @@ pub struct KeyUser {
 }
 
 impl KeyUser {
-    /// A program of a user's.
+    /// A user's program.
     #[must_use]
     pub fn new(
         world: &Arc<World>,
@@ -168,7 +168,7 @@ impl KeyUser {
                     self.login = book.map(|book| book.opened(&self.world, self.machine, &called));
                 }
                 None => {}
-                // It has just changed, or changed while the login was on its way.
+                // The password has just changed, or changed while the login was on its way.
                 Some(_) if self.book.is_some() => pass(Duration::from_millis(50)),
                 Some(status) => {
                     self.world.history.problem(format!("a right password gets {status:x}"));
@@ -216,7 +216,7 @@ impl KeyUser {
                 self.used_login(called.from, called.until);
                 Some(called.until)
             }
-            // It may be there all the same.
+            // The key may exist anyway.
             (_, None) => {
                 self.pool.add(&label, 0);
                 None
@@ -264,7 +264,7 @@ impl KeyUser {
         self.read(label, &called, operation);
     }
 
-    /// A key stays the key that it was.
+    /// Checks that the key's value never changes.
     fn compare(&self, label: &str, cipher: &[u8]) {
         let mut keys = self.pool.lock();
         let shared = keys.get_mut(&self.user).and_then(|keys| keys.get_mut(label));
@@ -352,7 +352,7 @@ impl KeyUser {
         self.world.history.key(label, Call { from, until: Some(called.until), operation });
     }
 
-    /// A change was made, or something read, on the strength of the login.
+    /// Records a change or read under the login.
     fn used_login(&self, from: Moment, until: Moment) {
         if let Some(login) = &self.login {
             let until = Some(until);
@@ -386,7 +386,7 @@ impl Accounts {
     }
 }
 
-/// Passwords that were never anybody's have numbers from here on.
+/// Passwords from this number on are always wrong.
 const WRONG: u64 = 1_000_000;
 
 const NAMES: [&str; 3] = ["ann", "ben", "cleo"];
@@ -491,7 +491,7 @@ pub struct Guesser {
 }
 
 impl Guesser {
-    /// Somebody at a client's machine.
+    /// A guesser on a client's machine.
     #[must_use]
     pub fn new(world: &Arc<World>, machine: Machine, accounts: &Accounts) -> Self {
         Self { world: Arc::clone(world), machine, accounts: accounts.clone() }
@@ -505,7 +505,7 @@ impl Guesser {
             pass(Duration::from_millis(client.dice.between(1, 250)));
             let Some(&name) = client.dice.pick(&NAMES) else { continue };
             let right = self.accounts.lock().get(name).copied().unwrap_or(0);
-            // One of them is guessed at by those alone who do not know the password.
+            // One account gets only wrong guesses.
             let knows = name != NAMES[0] && client.dice.chance(400);
             let guess = if knows { right } else { right + WRONG };
             let called = client.log_in(name, Role::CryptoUser, &password(guess));
@@ -518,7 +518,7 @@ impl Guesser {
         }
     }
 
-    /// Logs out, and now and then tries whether the ticket is still good for something.
+    /// Logs out, and sometimes checks whether the ticket still works.
     fn log_out(&self, client: &mut Client) {
         let called = client.call(&|| Operation::Logout(message::Logout {}));
         if called.status() == Some(CKR_OK) && !called.cut_off && client.dice.chance(300) {
@@ -534,10 +534,10 @@ impl Guesser {
 
     fn note(&self, name: &str, guess: u64, attempt: &crate::client::Attempt) {
         let (until, operation) = match attempt.answer {
-            // Judged apart; what it counted is added later, or never.
+            // A cut-off HSM decided. Its count is added later, or never.
             Some((_, _, true)) => (None, UserOperation::LoginLost(guess)),
             Some((until, CKR_OK, _)) => (Some(until), UserOperation::LoggedIn(guess)),
-            // Right when it was charged, perhaps, and changed before the login was opened.
+            // The password may have changed between the charge and the login's opening.
             Some((until, CKR_PIN_INCORRECT, _)) if guess < WRONG => {
                 (Some(until), UserOperation::LoginLost(guess))
             }

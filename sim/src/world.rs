@@ -17,7 +17,7 @@ use crate::mutant::Mutant;
 use crate::network::{Lost, Machine, Network, Weather};
 use crate::trace::Trace;
 
-/// Everything.
+/// All parts of one run.
 pub struct World {
     /// The run's trace.
     pub trace: Trace,
@@ -28,14 +28,14 @@ pub struct World {
     luck: Dice,
     mutant: Mutex<Option<Mutant>>,
     hsms: Mutex<BTreeMap<Machine, Arc<Hsm>>>,
-    /// Machines that are members no more, and may run on.
+    /// Former members, which may still run.
     gone: Mutex<BTreeMap<Machine, Arc<Hsm>>>,
     recovered: AtomicBool,
     notes: AtomicBool,
     lost_entries: AtomicBool,
 }
 
-/// A reply, and how the HSM stood that gave it.
+/// A reply, and the state of the HSM that gave it.
 pub struct Answer {
     /// The reply.
     pub reply: Reply,
@@ -77,7 +77,7 @@ impl World {
         })
     }
 
-    /// Luck for one part of the world.
+    /// Randomness for one part of the world.
     #[must_use]
     pub fn dice(&self, part: u64) -> Dice {
         self.luck.fork(part)
@@ -115,14 +115,14 @@ impl World {
         self.lock().remove(&machine)
     }
 
-    /// An HSM is a member no more; its machine stays, and its process may run on.
+    /// Ends an HSM's membership. Its machine stays, and its process may run on.
     pub fn expel(&self, machine: Machine) {
         if let Some(hsm) = self.remove(machine) {
             self.gone.lock().unwrap_or_else(PoisonError::into_inner).insert(machine, hsm);
         }
     }
 
-    /// Those that were expelled.
+    /// The expelled HSMs.
     #[must_use]
     pub fn gone(&self) -> Vec<Arc<Hsm>> {
         self.gone.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
@@ -139,12 +139,12 @@ impl World {
         self.recovered.load(Ordering::Relaxed)
     }
 
-    /// Says whether HSMs have notes outside their disks.
+    /// Sets whether HSMs have notes outside their disks.
     pub fn keep_notes(&self, notes: bool) {
         self.notes.store(notes, Ordering::Relaxed);
     }
 
-    /// Whether they have.
+    /// Whether HSMs have notes outside their disks.
     #[must_use]
     pub fn keeps_notes(&self) -> bool {
         self.notes.load(Ordering::Relaxed)
@@ -155,7 +155,7 @@ impl World {
         self.lost_entries.store(true, Ordering::Relaxed);
     }
 
-    /// Whether it does.
+    /// Whether the cluster lacks committed entries.
     #[must_use]
     pub fn has_lost_entries(&self) -> bool {
         self.lost_entries.load(Ordering::Relaxed)
@@ -174,7 +174,7 @@ impl World {
         servers.map(|hsm| hsm.machine).collect()
     }
 
-    /// One machine, of a member or of one that was.
+    /// The machine of a current or former member.
     #[must_use]
     pub fn hsm(&self, machine: Machine) -> Option<Arc<Hsm>> {
         let member = self.lock().get(&machine).cloned();
@@ -227,13 +227,13 @@ impl World {
 }
 
 impl Line {
-    /// Whether the HSM's process has not closed it.
+    /// Whether the HSM's end is still open.
     #[must_use]
     pub fn is_open(&self) -> bool {
         !self.requests.is_closed()
     }
 
-    /// Sends a request; its answer comes, or the news that the connection is gone.
+    /// Sends a request, which yields an answer or a lost connection.
     #[must_use]
     pub fn send(
         &self,

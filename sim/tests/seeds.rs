@@ -1,4 +1,4 @@
-//! A fixed set of seeds, and that what is broken on purpose is noticed. `cargo xtask sim` runs more.
+//! Runs a fixed set of seeds, and checks that mutants are caught. `cargo xtask sim` runs more.
 #![cfg(not(feature = "early-ack"))]
 
 use strongroom_sim::mutant::{self, Mutant};
@@ -124,7 +124,7 @@ fn a_hundred_leaders_in_a_row_are_replaced_within_a_second_each() {
 
 #[test]
 fn what_is_broken_on_purpose_is_noticed() {
-    // Those that are noticed at once; `cargo xtask sim --mutants` has all.
+    // The mutants that are caught at once; `cargo xtask sim --mutants` has all.
     for (mutant, scenario) in [
         (Mutant::SkippedFsync, "crashes"),
         (Mutant::ForgottenReplies, "crashes"),

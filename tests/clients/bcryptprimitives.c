@@ -1,4 +1,4 @@
-/* Windows 10's bcryptprimitives.dll, as far as Rust's library asks for it. Wine 8 has none; it lies beside
+/* Windows 10's bcryptprimitives.dll, as far as Rust's library needs it. Wine 8 has none, so it goes beside
  * the test's program there. */
 #include <windows.h>
 #include <ntsecapi.h>

@@ -51,7 +51,7 @@ static Keys find_keys(CK_SESSION_HANDLE session)
     };
 }
 
-/* One signature and one encryption, checked by their opposites where `check` says so. */
+/* One signature and one encryption, verified and decrypted if `check` is set. */
 static void work(const Keys *keys, unsigned round, bool check)
 {
     CK_BYTE digest[32], signature[64], iv[12], data[100], sealed[sizeof data + GCM_TAG];
@@ -107,7 +107,7 @@ static void end(void)
     EXPECT(p11->C_Finalize(NULL), CKR_CRYPTOKI_NOT_INITIALIZED);
 }
 
-/* What a child does. */
+/* A child's task. */
 enum { SIGNS, SIGNS_WITH_THREADS, HAS_A_CHILD, ONLY_EXITS, CALLS_AND_EXITS, IS_KILLED, EXECUTES, KINDS };
 
 static void must_end_well(pid_t child, int status, int kind)
@@ -181,7 +181,7 @@ __attribute__((noreturn)) static void be_child(int kind, CK_SESSION_HANDLE of_th
     default:
         fail("no kind %d", kind);
     }
-    /* With all that runs at the end of a program. */
+    /* exit() also runs the exit handlers. */
     exit(0);
 }
 
@@ -244,7 +244,7 @@ static void churn(uint32_t seed)
         int kind;
     } children[CHILDREN_AT_ONCE] = { 0 };
     for (unsigned number = 0; number < CHILDREN; number++) {
-        /* Not a wait for something: the moment of the fork is to differ each time. */
+        /* The sleep only varies the moment of the fork. */
         sleep_us(next_random(&seed) % 4000);
         size_t place = number % CHILDREN_AT_ONCE;
         if (children[place].process != 0)
@@ -271,7 +271,7 @@ static void churn(uint32_t seed)
 
 #define SOCKETS_MAX 16
 
-/* The process' sockets, and what has gone through them. */
+/* The process's sockets and their traffic. */
 typedef struct {
     size_t count;
     struct {
@@ -340,7 +340,7 @@ static void fresh(void)
     end();
 }
 
-/* What the child needs to connect its parent has read, and it can't. */
+/* The child can't read the files that it needs to connect, but its parent has read them. */
 static void jailed(const char *folder)
 {
     CK_SESSION_HANDLE session = set_up().session;

@@ -1,7 +1,7 @@
 /* A program that uses the key storage provider through its table, as ncrypt.dll does.
  *
  *   key_storage LIBRARY walk FOLDER   every function, good and bad; signatures go to FOLDER, for others
- *   key_storage LIBRARY load          for each number that it reads: so many signatures by each of 4 threads
+ *   key_storage LIBRARY load          for each number that it reads: that many signatures by each of 4 threads
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -334,7 +334,7 @@ static void elliptic_curves(const char *folder)
     }
 }
 
-/* A secret with somebody whose X and Y are in FOLDER/peer.xy; openssl looks at what comes of it. */
+/* Agrees on a secret with the point in FOLDER/peer.xy. openssl checks the result. */
 static void agreement(const char *folder)
 {
     BYTE blob[72] = "ECK1\x20", own[72], secret[32], turned[32], hashed[32];

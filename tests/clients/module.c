@@ -54,7 +54,7 @@ static void *sign_and_end(void *own)
     return NULL;
 }
 
-/* Ends after the module was unloaded: what it left in the thread must not run then. */
+/* Ends after the module was unloaded, when its thread-local destructors must not run. */
 static void *sign_and_stay(void *own)
 {
     sign(own, open_session(p11));
@@ -155,7 +155,7 @@ static void twice(const char *copy)
 
 static Login shared;
 
-/* Calls of every kind until the module is gone; the code that said so. */
+/* Makes calls of every kind until the module is gone, and returns the last code. */
 static void *call_until_gone(void *argument)
 {
     CK_SESSION_HANDLE session = *(CK_SESSION_HANDLE *)argument, another;
@@ -207,7 +207,7 @@ static void finalize(uint32_t seed)
             sessions[i] = open_session(p11);
             CHECK(pthread_create(&threads[i], NULL, call_until_gone, &sessions[i]) == 0);
         }
-        /* Not a wait for something: the moment is to differ each time. */
+        /* The sleep only varies the moment. */
         sleep_us(next_random(&seed) % 8000);
         MUST(p11->C_Finalize(NULL));
         for (int i = 0; i < THREADS; i++)
@@ -286,7 +286,7 @@ static void restless(uint32_t seed)
 
 /* --- cycles --- */
 
-/* Bytes that a hundred cycles may leave on the heap: none is ever seen where malloc keeps no cache
+/* Bytes that a hundred cycles may leave on the heap: none is ever seen if malloc keeps no cache
  * for threads, which counts as in use (GLIBC_TUNABLES=glibc.malloc.tcache_count=0). */
 #define HEAP_GROWTH_MAX 1000
 

@@ -1,4 +1,4 @@
-/* What ncrypt.dll does between a program and a key storage provider: the functions of Microsoft's public API,
+/* A stand-in for ncrypt.dll between a program and a key storage provider: the functions of Microsoft's public API,
  * each by the provider's table. KEY_STORAGE_PROVIDER names its library; Windows has that in its registry. */
 #include <stdlib.h>
 
@@ -19,7 +19,7 @@ static void *interface_of(const char *path)
 }
 #endif
 
-/* What a program's handle stands for. */
+/* The object behind a program's handle. */
 typedef struct {
     enum { FREED, PROVIDER, KEY, SECRET } kind;
     H provider, own;

@@ -1,4 +1,4 @@
-/* What a key storage provider gives to ncrypt.dll: the table of Microsoft's ncrypt_provider.h, which mingw
+/* A key storage provider's interface to ncrypt.dll: the table of Microsoft's ncrypt_provider.h, which mingw
  * does not have. */
 #ifndef NCRYPT_PROVIDER_H
 #define NCRYPT_PROVIDER_H

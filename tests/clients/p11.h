@@ -1,6 +1,6 @@
 /*
- * What the C test programs share: a PKCS#11 module by dlopen, and calls that end the program, with
- * a word on stderr, where they do not give what they must.
+ * Helpers for the C test programs: they load a PKCS#11 module with dlopen, and exit with a message on stderr if a call
+ * returns the wrong code.
  *
  * A program finds the module in $STRONGROOM_PKCS11 and the PIN in $CLOUDHSM_PIN. Nothing here is
  * buffered or locked, so that all of it may be used in a child of a program with threads.
@@ -56,7 +56,7 @@ __attribute__((format(printf, 1, 2), noreturn)) static inline void fail(const ch
             fail("%s:%d: %s gives 0x%lx, not %s", __FILE__, __LINE__, #call, rv_, #code); \
     } while (0)
 
-/* A module: what dlopen gave, and its functions. */
+/* A module's dlopen handle and functions. */
 typedef struct {
     void *library;
     CK_FUNCTION_LIST_PTR functions;
@@ -129,7 +129,7 @@ find(CK_FUNCTION_LIST_PTR p11, CK_SESSION_HANDLE session, CK_OBJECT_CLASS class,
     return found[0];
 }
 
-/* A P-256 pair for signatures; token objects where `label` names them. */
+/* A P-256 pair for signatures; token objects if `label` names them. */
 static inline void
 generate_p256(CK_FUNCTION_LIST_PTR p11, CK_SESSION_HANDLE session, const char *label,
               CK_OBJECT_HANDLE *public_key, CK_OBJECT_HANDLE *private_key)
@@ -155,7 +155,7 @@ generate_p256(CK_FUNCTION_LIST_PTR p11, CK_SESSION_HANDLE session, const char *l
                                 private_key));
 }
 
-/* An AES-256 key for encryption; a token object where `label` names it. */
+/* An AES-256 key for encryption; a token object if `label` names it. */
 static inline CK_OBJECT_HANDLE
 generate_aes(CK_FUNCTION_LIST_PTR p11, CK_SESSION_HANDLE session, const char *label)
 {
@@ -196,8 +196,8 @@ static inline CK_RV verify_p256(CK_FUNCTION_LIST_PTR p11, CK_SESSION_HANDLE sess
 }
 
 /*
- * CKM_AES_GCM; `sealed` takes `length` bytes and the tag. The IV is zeroed first: both kinds of token
- * take that, and it is what the HSM used afterwards.
+ * CKM_AES_GCM; `sealed` takes `length` bytes and the tag. Both kinds of token accept a zeroed IV. Afterwards the buffer
+ * holds the IV that the HSM used.
  */
 static inline CK_RV encrypt_gcm(CK_FUNCTION_LIST_PTR p11, CK_SESSION_HANDLE session,
                                 CK_OBJECT_HANDLE key, CK_BYTE iv[12], CK_BYTE *data,

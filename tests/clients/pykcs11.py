@@ -98,7 +98,7 @@ def main(module, pin):
         sealed = session.encrypt(key, b"some data", mechanism)
         assert bytes(session.decrypt(key, sealed, mechanism)) == b"some data"
 
-    # In parts, into the room that each question is answered with.
+    # In parts, with buffers of the size that the module asks for.
     data = bytes(range(250)) * 4
     for mechanism, tag in [
         (PyKCS11.AES_GCM_Mechanism(bytes(range(12)), b"header", 128), 16),

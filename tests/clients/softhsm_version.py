@@ -1,4 +1,4 @@
-"""For pytest: PyKCS11's tests ask the module's version for what SoftHSM of that version can do."""
+"""For pytest: PyKCS11's tests infer SoftHSM's features from the module's version."""
 
 import PyKCS11
 

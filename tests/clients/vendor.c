@@ -8,7 +8,7 @@
  * Copyright the Strongroom authors. SPDX-License-Identifier: Apache-2.0
  */
 
-/* First, so that it is seen to include all that it needs. */
+/* Included first, to prove that it is self-contained. */
 #include "cloudhsm_pkcs11_vendor_defs.h"
 
 #include "p11.h"

@@ -18,8 +18,8 @@ static CK_SESSION_HANDLE session;
 static CK_BBOOL yes = CK_TRUE, no = CK_FALSE;
 static CK_BYTE message[] = "what the HSM signs";
 
-/* A pair that signs and verifies; `what` says what of, in the public key's template and in the private
-   one's where AWS's samples say it there, too. */
+/* A pair that signs and verifies; `what` gives its kind, in the public key's template and in the private
+   one's if AWS's samples put it there, too. */
 static void pair(CK_MECHANISM_TYPE kind, CK_ATTRIBUTE what, bool in_both, CK_OBJECT_HANDLE *public,
                  CK_OBJECT_HANDLE *private)
 {

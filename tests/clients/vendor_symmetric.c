@@ -12,7 +12,7 @@
 
 #include "p11.h"
 
-/* Where the foreign pkcs11.h is one of 3.0, its structures are the standard's: these are AWS's. */
+/* A pkcs11.h of version 3.0 has the standard's structures. These are AWS's. */
 typedef struct {
     CK_MECHANISM_TYPE prftype;
     CK_ULONG ulNumberOfDataParams;
@@ -138,7 +138,7 @@ static void triple_des(void)
     CHECK(length == sizeof message && memcmp(opened, message, length) == 0);
 }
 
-/* "C_EncryptUpdate and C_DecryptUpdate with GCM: CKR_MECHANISM_INVALID"; the IV is the HSM's to make. */
+/* "C_EncryptUpdate and C_DecryptUpdate with GCM: CKR_MECHANISM_INVALID"; the HSM makes the IV. */
 static void gcm_rules(void)
 {
     CK_MECHANISM generate = { CKM_AES_KEY_GEN, NULL, 0 };

@@ -10,7 +10,7 @@ const PKCS11_H: &str = "/usr/include/p11-kit-1/p11-kit";
 /// Compiles `tests/clients/NAME.c` for Windows, a program or (`.dll`) a library.
 ///
 /// # Panics
-/// If it does not compile, with what the compiler says.
+/// If it does not compile, with the compiler's output.
 #[must_use]
 pub fn compile_for_windows(name: &str, end: &str, scratch: &Scratch) -> PathBuf {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(name);
@@ -29,13 +29,13 @@ pub fn compile_for_windows(name: &str, end: &str, scratch: &Scratch) -> PathBuf 
 /// Compiles `tests/clients/NAME.c` with all warnings as errors; gives the program's path.
 ///
 /// # Panics
-/// If it does not compile, with what the compiler says.
+/// If it does not compile, with the compiler's output.
 #[must_use]
 pub fn compile(name: &str, scratch: &Scratch) -> PathBuf {
     compile_with(name, &[], scratch)
 }
 
-/// The same of a program that has other files of that folder beside it.
+/// The same for a program with further source files in that folder.
 ///
 /// # Panics
 /// As [`compile`].

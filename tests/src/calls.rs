@@ -1,5 +1,4 @@
-//! Calls of a PKCS#11 module with any mechanism, template and attribute: what tests of single
-//! mechanisms need beside the ordinary programs' calls.
+//! Calls of a PKCS#11 module with any mechanism, template and attribute, for tests of single mechanisms.
 
 use std::cell::RefCell;
 use std::ptr;
@@ -30,7 +29,7 @@ const ROOM: usize = 64 * 1024;
 
 /// A function's output, given a buffer and a length pointer.
 fn output(function: impl FnOnce(*mut CK_BYTE, &mut CK_ULONG) -> Called) -> Called<Vec<u8>> {
-    // Kept from call to call: the benchmarks would measure how fast it is filled with zeros.
+    // Reused between calls, or the benchmarks would measure zeroing it.
     thread_local!(static OUT: RefCell<Vec<u8>> = RefCell::new(vec![0; ROOM]));
     OUT.with_borrow_mut(|out| {
         let mut length = out.len() as CK_ULONG;
@@ -39,7 +38,7 @@ fn output(function: impl FnOnce(*mut CK_BYTE, &mut CK_ULONG) -> Called) -> Calle
     })
 }
 
-/// The same as programs do it: they ask for the length, and take that much room, which is none if they are told 0.
+/// The same in two calls, as programs do it: ask for the length, then allocate exactly that, even 0.
 fn asked_for(mut function: impl FnMut(*mut CK_BYTE, &mut CK_ULONG) -> Called) -> Called<Vec<u8>> {
     let mut length = 0;
     function(ptr::null_mut(), &mut length)?;
@@ -53,7 +52,7 @@ impl Module {
     /// C_CreateObject.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn create(
         &self,
         session: CK_SESSION_HANDLE,
@@ -68,7 +67,7 @@ impl Module {
     /// C_GenerateKey.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn generate(
         &self,
         session: CK_SESSION_HANDLE,
@@ -105,7 +104,7 @@ impl Module {
     /// C_CopyObject.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn copy(
         &self,
         session: CK_SESSION_HANDLE,
@@ -121,7 +120,7 @@ impl Module {
     /// C_SetAttributeValue.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn set(
         &self,
         session: CK_SESSION_HANDLE,
@@ -135,7 +134,7 @@ impl Module {
     /// C_FindObjectsInit and C_FindObjectsFinal: whether a template can be searched by.
     ///
     /// # Errors
-    /// The code of either.
+    /// The failed call's return code.
     pub fn find_by(&self, session: CK_SESSION_HANDLE, template: &[CK_ATTRIBUTE]) -> Called {
         let (start, count) = (template.as_ptr().cast_mut(), template.len() as CK_ULONG);
         call!(self, C_FindObjectsInit(session, start, count))?;
@@ -145,7 +144,7 @@ impl Module {
     /// C_GetMechanismList and C_GetMechanismInfo: each mechanism with its flags.
     ///
     /// # Errors
-    /// The code of either.
+    /// The failed call's return code.
     pub fn mechanisms(&self) -> Called<Vec<(CK_MECHANISM_TYPE, CK_FLAGS)>> {
         let mut kinds = [0; 1024];
         let mut count = kinds.len() as CK_ULONG;
@@ -162,7 +161,7 @@ impl Module {
     /// C_DeriveKey.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn derive(
         &self,
         session: CK_SESSION_HANDLE,
@@ -179,7 +178,7 @@ impl Module {
     /// C_WrapKey.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn wrap(
         &self,
         session: CK_SESSION_HANDLE,
@@ -195,7 +194,7 @@ impl Module {
     /// C_UnwrapKey.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn unwrap(
         &self,
         session: CK_SESSION_HANDLE,
@@ -224,7 +223,7 @@ impl Module {
     /// C_SignInit and C_Sign.
     ///
     /// # Errors
-    /// The code of either.
+    /// The failed call's return code.
     pub fn sign_by(
         &self,
         session: CK_SESSION_HANDLE,
@@ -240,7 +239,7 @@ impl Module {
     /// C_VerifyInit and C_Verify.
     ///
     /// # Errors
-    /// The code of either.
+    /// The failed call's return code.
     pub fn verify_by(
         &self,
         session: CK_SESSION_HANDLE,
@@ -258,7 +257,7 @@ impl Module {
     /// C_EncryptInit and C_Encrypt.
     ///
     /// # Errors
-    /// The code of either.
+    /// The failed call's return code.
     pub fn encrypt_by(
         &self,
         session: CK_SESSION_HANDLE,
@@ -274,7 +273,7 @@ impl Module {
     /// C_DecryptInit and C_Decrypt.
     ///
     /// # Errors
-    /// The code of either.
+    /// The failed call's return code.
     pub fn decrypt_by(
         &self,
         session: CK_SESSION_HANDLE,
@@ -305,7 +304,7 @@ impl Module {
         let mut mechanism = crate::plain(kind);
         let mut call = |out: *mut CK_BYTE, length: &mut CK_ULONG, key: *mut CK_OBJECT_HANDLE| {
             let (start, count) = (template.as_ptr().cast_mut(), template.len() as CK_ULONG);
-            // SAFETY: what the arguments point to lives through the call and has the length beside it.
+            // SAFETY: each pointer is valid for its length throughout the call.
             let code = unsafe {
                 function(session, &mut mechanism, public, start, count, out, length, key)
             };
@@ -342,7 +341,7 @@ impl Module {
         let function = self.functions_3_2()?.C_DecapsulateKey.expect("C_DecapsulateKey");
         let mut mechanism = crate::plain(kind);
         let mut key = 0;
-        // SAFETY: what the arguments point to lives through the call and has the length beside it.
+        // SAFETY: each pointer is valid for its length throughout the call.
         let code = unsafe {
             function(
                 session,
@@ -380,7 +379,7 @@ impl Module {
     /// C_EncryptInit, C_EncryptUpdate for each piece, C_EncryptFinal.
     ///
     /// # Errors
-    /// The code of any.
+    /// The failed call's return code.
     pub fn encrypt_in_parts(
         &self,
         session: CK_SESSION_HANDLE,
@@ -403,7 +402,7 @@ impl Module {
     /// C_DecryptInit, C_DecryptUpdate for each piece, C_DecryptFinal.
     ///
     /// # Errors
-    /// The code of any.
+    /// The failed call's return code.
     pub fn decrypt_in_parts(
         &self,
         session: CK_SESSION_HANDLE,

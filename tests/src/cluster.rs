@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::{Program, Region, Scratch, hsm_process, program, stop};
 
-/// For what a busy machine may need minutes for: a failure, not a measurement.
+/// A time-out that allows for a busy machine. It detects failures and measures nothing.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The HSMs of a region, by number from 0 in the order of their making.
@@ -48,7 +48,7 @@ impl Region {
     /// Each HSM's entry in `status`.
     ///
     /// # Panics
-    /// If it says nothing of them.
+    /// If `status` has no list of HSMs.
     #[must_use]
     pub fn hsms(&self) -> Vec<Value> {
         self.status()["hsms"].as_array().expect("a list of HSMs").clone()
@@ -57,7 +57,7 @@ impl Region {
     /// The number of the HSM that leads, once one does.
     ///
     /// # Panics
-    /// If none comes to lead.
+    /// If no HSM becomes leader.
     #[must_use]
     pub fn leader(&self) -> usize {
         let mut leader = None;
@@ -97,8 +97,8 @@ impl Region {
         hsm_process(&folder).unwrap_or_else(|| panic!("{} is not served", folder.display()))
     }
 
-    /// The region's configuration for clients that wait longer than by default: the disk of a busy
-    /// machine may take many seconds for what a start writes.
+    /// The region's configuration for clients that wait longer than by default: the disk of a busy machine may take
+    /// many seconds for an HSM's writes at its start.
     ///
     /// # Panics
     /// If the region has none.
@@ -129,9 +129,8 @@ impl Region {
         self.scratch.write("one.json", config.to_string())
     }
 
-    /// Waits until all HSMs run, one leads, as many vote as will (or the loss of one may be the loss of
-    /// the majority), and all have applied the same entries to the same state. A witness, which has
-    /// none, runs too.
+    /// Waits until all HSMs run, one leads, the voters are complete (otherwise one loss could cost the majority), and
+    /// all have applied the same entries to the same state. A witness has no state, and only has to run.
     ///
     /// # Panics
     /// If that does not happen.
@@ -165,7 +164,7 @@ impl Region {
     /// Waits until no HSM has a leader.
     ///
     /// # Panics
-    /// If one keeps it.
+    /// If an HSM keeps its leader.
     pub fn wait_until_cut_off(&self) {
         self.wait_until("all HSMs are cut off", |hsms| {
             hsms.iter().all(|hsm| hsm["cut-off"] == true)
@@ -244,7 +243,7 @@ impl SmallDisk {
         &self.0
     }
 
-    /// Fills it to the last byte with a file, whose path is given.
+    /// Fills it to the last byte with a file, and returns its path.
     ///
     /// # Panics
     /// If the disk never is full.

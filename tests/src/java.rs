@@ -12,7 +12,7 @@ fn sources() -> PathBuf {
 /// The jars that a `pom.xml` names, fetched once, in a folder that is kept under this name.
 ///
 /// # Panics
-/// If Maven Central does not give them.
+/// If the download from Maven Central fails.
 #[must_use]
 pub fn jars(name: &str, pom: &Path) -> PathBuf {
     let folder = kept(name);
@@ -30,7 +30,7 @@ pub fn jars(name: &str, pom: &Path) -> PathBuf {
     folder
 }
 
-/// Compiled Java classes, and what they run with.
+/// Compiled Java classes and their class path.
 #[derive(Debug)]
 pub struct Java {
     class_path: String,
@@ -69,7 +69,7 @@ impl Java {
             .args(arguments)
     }
 
-    /// Runs the JUnit tests of these classes, or with none named all that were compiled; how many passed.
+    /// Runs the JUnit tests of these classes, or all if none is named. Returns how many passed.
     ///
     /// # Panics
     /// If one fails, or there is none.

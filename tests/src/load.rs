@@ -2,8 +2,7 @@
 //! search, keep session keys, and a program that logs in again and again.
 //!
 //! Every call must succeed: the client's own retries are all the help that there is. Acknowledged creations and
-//! deletions are kept, and compared with the cluster at the end. How long each call took is kept too, for reports of
-//! stalls; nothing here is decided by it.
+//! deletions are kept, and compared with the cluster at the end. Call durations are kept only to report stalls.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -40,10 +39,10 @@ impl Report {
         self.times.get(kind).and_then(|times| times.iter().max()).copied().unwrap_or_default()
     }
 
-    /// Whether no call failed.
+    /// Asserts that no call failed.
     ///
     /// # Panics
-    /// If one did, with all that did.
+    /// If a call failed. The message lists them all.
     pub fn assert_nobody_noticed(&self) {
         assert!(self.failed_uses.is_empty(), "uses of keys failed: {:?}", self.failed_uses);
         assert!(self.failed_changes.is_empty(), "changes failed: {:?}", self.failed_changes);
@@ -100,11 +99,10 @@ impl<'a> Load<'a> {
         self
     }
 
-    /// Runs the load while `disturb` does its worst, then compares what applications were told with
-    /// what is there.
+    /// Runs the load while `disturb` does its worst, then compares the acknowledged changes with the cluster's keys.
     ///
     /// # Panics
-    /// If a key that was acknowledged is lost, a deleted one is back, one is half there, or nobody was told of it.
+    /// If a key is lost, back after deletion, incomplete, or was never acknowledged.
     pub fn run(self, disturb: impl FnOnce(&Self)) -> Report {
         let keys: Vec<_> = (0..2).map(|n| self.pair(&format!("load-{n}"))).collect();
         std::thread::scope(|scope| {
@@ -131,7 +129,7 @@ impl<'a> Load<'a> {
         self.check()
     }
 
-    /// Waits until each thread has done something more: what happened is behind it.
+    /// Waits until each thread has made progress since the disturbance.
     ///
     /// # Panics
     /// If one does not within two minutes.
@@ -181,7 +179,7 @@ impl<'a> Load<'a> {
         }
     }
 
-    /// Makes key pairs, finds them, deletes every other one, and does not find that any more.
+    /// Makes key pairs, finds them, deletes every other one, and checks that it is gone.
     fn make(&self, number: usize) {
         let session = self.module.session().expect("a session");
         let mut count = 0;

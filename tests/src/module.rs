@@ -40,8 +40,8 @@ unsafe impl Send for Module {}
 /// Calls a function of the list, giving its name and code if it fails.
 macro_rules! call {
     ($module:expr, $function:ident($($argument:expr),* $(,)?)) => {{
-        // SAFETY: the list comes from C_GetFunctionList of a library that is still loaded; what the
-        // arguments point to lives through the call and has the type that PKCS#11 names.
+        // SAFETY: the list comes from C_GetFunctionList of a library that is still loaded; each pointer is valid
+        // throughout the call and has the type that PKCS#11 names.
         let code = unsafe {
             match (*$module.functions()).$function {
                 Some(function) => function($($argument),*),
@@ -62,7 +62,7 @@ impl Module {
     /// Loads and initialises a module and takes its first slot with a token.
     ///
     /// # Panics
-    /// If the file is no PKCS#11 module.
+    /// If the file is not a PKCS#11 module.
     ///
     /// # Errors
     /// The code of C_Initialize or C_GetSlotList.
@@ -137,7 +137,7 @@ impl Module {
     /// C_Initialize for several threads.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn initialize(&self) -> Called {
         let mut arguments =
             CK_C_INITIALIZE_ARGS { flags: CKF_OS_LOCKING_OK, ..CK_C_INITIALIZE_ARGS::default() };
@@ -147,7 +147,7 @@ impl Module {
     /// C_Finalize.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn finalize(&self) -> Called {
         call!(self, C_Finalize(ptr::null_mut()))
     }
@@ -155,7 +155,7 @@ impl Module {
     /// C_OpenSession, read and write.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn session(&self) -> Called<CK_SESSION_HANDLE> {
         let mut session = 0;
         let flags = CKF_SERIAL_SESSION | CKF_RW_SESSION;
@@ -166,7 +166,7 @@ impl Module {
     /// C_Login as CKU_USER.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn login(&self, session: CK_SESSION_HANDLE, pin: &str) -> Called {
         let mut pin = pin.as_bytes().to_vec();
         call!(self, C_Login(session, CKU_USER, pin.as_mut_ptr(), pin.len() as CK_ULONG))
@@ -175,7 +175,7 @@ impl Module {
     /// C_Logout.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn logout(&self, session: CK_SESSION_HANDLE) -> Called {
         call!(self, C_Logout(session))
     }
@@ -183,7 +183,7 @@ impl Module {
     /// C_CloseSession.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn close(&self, session: CK_SESSION_HANDLE) -> Called {
         call!(self, C_CloseSession(session))
     }
@@ -191,7 +191,7 @@ impl Module {
     /// C_GenerateKeyPair of RSA-2048 for signatures; the private key's handle last.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn rsa_pair(&self, session: CK_SESSION_HANDLE) -> Called<CK_OBJECT_HANDLE> {
         let bits: CK_ULONG = 2048;
         let public = [
@@ -206,7 +206,7 @@ impl Module {
     /// C_GenerateKeyPair of P-256 for signatures, as token objects if `label` names them.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn p256_pair(
         &self,
         session: CK_SESSION_HANDLE,
@@ -229,7 +229,7 @@ impl Module {
     /// C_GenerateKeyPair: the public and the private key.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn pair(
         &self,
         session: CK_SESSION_HANDLE,
@@ -259,7 +259,7 @@ impl Module {
     /// C_GenerateKey of an AES-256 key that encrypts.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn aes_key(&self, session: CK_SESSION_HANDLE, token: bool) -> Called<CK_OBJECT_HANDLE> {
         let mut mechanism = plain(CKM_AES_KEY_GEN);
         let length: CK_ULONG = 32;
@@ -287,7 +287,7 @@ impl Module {
     /// C_SignInit and C_Sign with a mechanism without a parameter; the signature into `out`.
     ///
     /// # Errors
-    /// The code of either.
+    /// The failed call's return code.
     pub fn sign(
         &self,
         session: CK_SESSION_HANDLE,
@@ -315,7 +315,7 @@ impl Module {
     /// C_VerifyInit and C_Verify with a mechanism without a parameter.
     ///
     /// # Errors
-    /// The code of either.
+    /// The failed call's return code.
     pub fn verify(
         &self,
         session: CK_SESSION_HANDLE,
@@ -342,7 +342,7 @@ impl Module {
     /// by CloudHSM's rule the HSM draws one, others use it as it is.
     ///
     /// # Errors
-    /// The code of either.
+    /// The failed call's return code.
     pub fn encrypt_gcm(
         &self,
         session: CK_SESSION_HANDLE,
@@ -370,7 +370,7 @@ impl Module {
     /// C_EncryptInit and C_Encrypt.
     ///
     /// # Errors
-    /// The code of either.
+    /// The failed call's return code.
     pub fn encrypt(
         &self,
         session: CK_SESSION_HANDLE,
@@ -397,7 +397,7 @@ impl Module {
     /// C_GenerateRandom.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn random(&self, session: CK_SESSION_HANDLE, out: &mut [u8]) -> Called {
         call!(self, C_GenerateRandom(session, out.as_mut_ptr(), out.len() as CK_ULONG))
     }
@@ -405,7 +405,7 @@ impl Module {
     /// C_DestroyObject.
     ///
     /// # Errors
-    /// Its code.
+    /// The call's return code.
     pub fn destroy(&self, session: CK_SESSION_HANDLE, object: CK_OBJECT_HANDLE) -> Called {
         call!(self, C_DestroyObject(session, object))
     }

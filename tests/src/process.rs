@@ -90,7 +90,7 @@ fn end(process: u32, signal: &str) {
     }
 }
 
-/// Whether a process is there and not only waits to be reaped.
+/// Whether a process exists and is not a zombie.
 fn alive(process: u32) -> bool {
     let Ok(stat) = std::fs::read_to_string(format!("/proc/{process}/stat")) else { return false };
     // "PID (NAME) STATE …": the name may hold anything but ends at the last parenthesis.

@@ -1,11 +1,11 @@
-//! Foreign and own programs, run to their end, with all they said in the failure message.
+//! Runs programs to their end, and puts their output in the failure message.
 
 use std::ffi::OsStr;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-/// Where the built files lie: `target/release` of the repository.
+/// The build's output folder: `target/release` of the repository.
 #[must_use]
 pub fn release() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the repository").join("target/release")
@@ -90,7 +90,7 @@ impl Program {
         self.command
     }
 
-    /// Runs to the end, whatever that is.
+    /// Runs to the end, whatever the exit status.
     ///
     /// # Panics
     /// If the program can't be started.
@@ -117,7 +117,7 @@ impl Program {
     /// Runs to the end and expects success; gives standard output.
     ///
     /// # Panics
-    /// If the program fails, with all that it said.
+    /// If the program fails, with its output.
     pub fn ok(self) -> Vec<u8> {
         let shown = format!("{:?}", self.command);
         let output = self.output();
@@ -133,7 +133,7 @@ impl Program {
         String::from_utf8_lossy(&self.ok()).into_owned()
     }
 
-    /// Runs to the end and expects failure; gives all that the program said.
+    /// Runs to the end and expects failure; returns the program's output.
     ///
     /// # Panics
     /// If the program succeeds.

@@ -111,7 +111,7 @@ impl Region {
         self.scratch.file("region")
     }
 
-    /// `strongroom up` on this region, again or for the first time; gives what it printed.
+    /// `strongroom up` on this region, again or for the first time; returns its output.
     ///
     /// # Panics
     /// If it fails.

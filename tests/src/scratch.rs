@@ -1,4 +1,4 @@
-//! A folder that is gone when its owner is.
+//! A folder that is removed when dropped.
 
 use std::fs;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -25,7 +25,7 @@ impl Scratch {
         Self(path)
     }
 
-    /// Where it is.
+    /// The folder's path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.0

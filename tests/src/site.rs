@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 
 use crate::{Program, Region, Scratch, provider_configuration, release};
 
-/// A region, and a folder with a server's files. Those that say where the HSMs are belong to whoever runs the
-/// test alone: a server reads them before it gives up its rights.
+/// A region, and a folder with a server's files. Only the test's user can read the client configuration: a server reads
+/// it before it drops its privileges.
 #[derive(Debug)]
 pub struct Site {
-    /// Where the keys are.
+    /// The region that holds the keys.
     pub region: Region,
     /// A world-readable folder.
     pub folder: Scratch,
@@ -37,7 +37,7 @@ impl Site {
         for file in ["client.json", "customerCA.crt"] {
             site.allow(file, 0o600);
         }
-        // A server's user may not get to where the provider was built.
+        // A server's user may not be able to read the build folder.
         let provider = site.folder.file("cloudhsm.so");
         fs::copy(release().join("cloudhsm.so"), provider).expect("the provider");
         let configuration = provider_configuration(site.folder.path());
@@ -54,7 +54,7 @@ impl Site {
         fs::set_permissions(self.folder.file(file), fs::Permissions::from_mode(mode)).expect(file);
     }
 
-    /// A key in the HSM with a certificate that it has signed itself: their files.
+    /// Makes a key in the HSM and a self-signed certificate, and returns their files.
     #[must_use]
     pub fn certified(&self, label: &str, kind: &str) -> (PathBuf, PathBuf) {
         let key = self.region.key_file(label, kind);
@@ -70,7 +70,7 @@ impl Site {
         (key, certificate)
     }
 
-    /// A server's program, with what it needs of the environment when it starts.
+    /// A server's program, with the environment that it needs.
     #[must_use]
     pub fn server(&self, name: &str) -> Program {
         self.region

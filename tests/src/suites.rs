@@ -17,8 +17,7 @@ pub fn kept(name: &str) -> PathBuf {
     path
 }
 
-/// Keeps other tests' processes out of a kept folder while this one looks what is in there and adds what is
-/// missing; until it is dropped.
+/// Locks a cache folder against other test processes until the file is dropped.
 ///
 /// # Panics
 /// If the folder can't be written.
@@ -29,7 +28,7 @@ pub fn alone_in(folder: &Path) -> File {
     lock
 }
 
-/// The names in a list of `tests/suites`; what begins with `#` is a reason.
+/// The names in a list of `tests/suites`; a line that begins with `#` is a reason.
 ///
 /// # Panics
 /// If there is no such list.
@@ -44,7 +43,7 @@ pub fn skipped(list: &str) -> Vec<String> {
 /// A Python of its own with these packages of PyPI's, in `folder`; its `bin/python`.
 ///
 /// # Panics
-/// If PyPI does not give them.
+/// If the download from PyPI fails.
 #[must_use]
 pub fn python_with(folder: &Path, packages: &[&str]) -> PathBuf {
     environment_with(folder, packages, || program("python3"))
@@ -78,7 +77,7 @@ fn environment_with(folder: &Path, packages: &[&str], base: impl FnOnce() -> Pro
     if !ready.exists() {
         base().args(["-m", "venv"]).arg(folder.join("venv")).ok();
     }
-    // Tests that share a folder may want more of it than the one that came first.
+    // A test may need more packages than the first user of the folder did.
     let mut there = std::fs::read_to_string(&ready).unwrap_or_default();
     let missing: Vec<&&str> =
         packages.iter().filter(|package| !there.lines().any(|line| line == **package)).collect();
@@ -103,7 +102,7 @@ pub fn moto_server() -> PathBuf {
 /// Installs programs from conda-forge, and returns their prefix; `None` without `micromamba`.
 ///
 /// # Panics
-/// If conda-forge does not give them.
+/// If the download from conda-forge fails.
 #[must_use]
 pub fn conda(name: &str, packages: &[&str]) -> Option<PathBuf> {
     program("micromamba").arg("--version").into_command().output().ok()?;
@@ -122,7 +121,7 @@ pub fn conda(name: &str, packages: &[&str]) -> Option<PathBuf> {
 /// These packages of npm's, in `folder`, without running their scripts; its `node_modules`.
 ///
 /// # Panics
-/// If npm does not give them.
+/// If the download from npm fails.
 #[must_use]
 pub fn node_with(folder: &Path, packages: &[&str]) -> PathBuf {
     let _alone = alone_in(folder);
@@ -151,9 +150,9 @@ pub struct PythonSuite {
     folder: PathBuf,
     python: PathBuf,
     name: &'static str,
-    /// Where its sources have the tests.
+    /// The tests' folder in its sources.
     tests: &'static str,
-    /// For pytest, beside what all have.
+    /// Extra options for pytest.
     options: &'static [&'static str],
 }
 
@@ -161,7 +160,7 @@ impl PythonSuite {
     /// python-pkcs11.
     ///
     /// # Panics
-    /// If PyPI does not give it.
+    /// If the download from PyPI fails.
     #[must_use]
     pub fn python_pkcs11() -> Self {
         Self::installed("python-pkcs11", "0.10.1", "tests", &["parameterized==0.9.0"])
@@ -170,7 +169,7 @@ impl PythonSuite {
     /// PyKCS11, whose tests leave out most if the module's version is below that of today's SoftHSM2.
     ///
     /// # Panics
-    /// If PyPI does not give it.
+    /// If the download from PyPI fails.
     #[must_use]
     pub fn pykcs11() -> Self {
         let suite = Self::installed("pykcs11", "1.5.20", "test", &["asn1crypto==1.5.1"]);
@@ -208,11 +207,11 @@ impl PythonSuite {
         Self { folder, python, name, tests, options: &[] }
     }
 
-    /// Runs all tests but those of the list `skip`, by a program that `start` makes of a name and that
-    /// has the variables of the module and its token; how many passed.
+    /// Runs all tests except those in the list `skip`, and returns how many passed. `start` makes a program with the
+    /// variables of the module and its token.
     ///
     /// # Panics
-    /// If one fails, or leaves itself out without being on the list.
+    /// If one fails, or is skipped without being on the list.
     pub fn run(&self, start: impl FnOnce(&str) -> Program, skip: &str) -> usize {
         let mut suite = start(self.python.to_str().expect("a path"))
             .env("OPENSSL_PATH", "/usr/bin")
@@ -247,7 +246,7 @@ impl GoSuite {
     /// Built from the Go module proxy.
     ///
     /// # Panics
-    /// If the proxy does not give it, or it does not build.
+    /// If the download or the build fails.
     #[must_use]
     pub fn built(name: &'static str, module: &str, version: &str) -> Self {
         let folder = kept(&format!("{name}-{version}"));
@@ -273,7 +272,7 @@ impl GoSuite {
         Self { sources, name, program: suite }
     }
 
-    /// Runs all tests and examples but those of the list `skip`; how many passed, which are all.
+    /// Runs all tests and examples except those in the list `skip`, and returns their number.
     ///
     /// # Panics
     /// If one does not pass.

@@ -1,4 +1,4 @@
-//! TLS servers of others' making, and clients that shake hands with them.
+//! Third-party TLS servers, and clients for them.
 
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::process::CommandExt as _;
@@ -30,7 +30,7 @@ impl TlsServer {
     /// `openssl s_server`, by a program that is `openssl`.
     ///
     /// # Panics
-    /// If it does not come to listen.
+    /// If it does not start listening.
     #[must_use]
     pub fn openssl(program: Program, key: &Path, certificate: &Path) -> Self {
         let port = free_port();
@@ -43,10 +43,10 @@ impl TlsServer {
         Self::listening(command.stdout(Stdio::null()), port, &certificate.with_extension("log"))
     }
 
-    /// A command that is to listen on a port, and what it says goes to this file.
+    /// Starts a command that listens on a port, and sends its output to this file.
     ///
     /// # Panics
-    /// If it does not come to listen.
+    /// If it does not start listening.
     #[must_use]
     pub fn listening(command: &mut Command, port: u16, log: &Path) -> Self {
         let said = std::fs::File::create(log).expect("a log");
@@ -69,7 +69,7 @@ impl TlsServer {
         signal(self.child.id(), name);
     }
 
-    /// Whether a client comes to speak with it.
+    /// Whether a handshake succeeds.
     #[must_use]
     pub fn shakes_hands(&self) -> bool {
         let client = program("openssl").args(["s_client", "-brief", "-connect", &self.address()]);

@@ -6,12 +6,12 @@ use cryptoki_sys::{CKM_ECDSA, CKO_PRIVATE_KEY, CKO_PUBLIC_KEY};
 
 use crate::Module;
 
-/// The labels of P-256 pairs, by what their applications were told.
+/// The labels of P-256 pairs, by the result that their applications got.
 #[derive(Default)]
 pub struct Told {
-    /// Also those that were deleted later.
+    /// The pairs that were made, including those deleted later.
     pub made: BTreeSet<String>,
-    /// Those of them that were deleted.
+    /// The pairs that were deleted.
     pub deleted: BTreeSet<String>,
     /// Calls that ended in an error: done or not, but not half done.
     pub unknown: BTreeSet<String>,

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use crate::java;
 use crate::run::{Result, cargo, member, messages, release, root, run, said};
 
-/// Names under which the one binary answers, beside `strongroom`.
+/// The binary's other names.
 pub(crate) const LINKS: [&str; 9] = [
     "cloudhsm-cli",
     "cloudhsm_mgmt_util",
@@ -25,13 +25,13 @@ pub(crate) const LINKS: [&str; 9] = [
 
 /// The PKCS#11 module's file.
 pub(crate) const MODULE: &str = "libstrongroom_pkcs11.so";
-/// The OpenSSL provider's: OpenSSL looks for a provider by its bare name.
+/// The OpenSSL provider's file: OpenSSL looks for a provider by its bare name.
 pub(crate) const PROVIDER: &str = "cloudhsm.so";
 
-/// How often a build that nobody watches on a terminal says how far it is.
+/// How often a build without a terminal reports progress.
 const NEWS_EVERY: Duration = Duration::from_secs(20);
 
-/// Builds what a region runs with, and the Java provider.
+/// Builds a region's programs, and the Java provider.
 pub(crate) fn all() -> Result {
     programs()?;
     // With the others, so that dependencies get the same features as without it.
@@ -61,8 +61,8 @@ pub(crate) fn programs() -> Result {
     Ok(())
 }
 
-/// The workspace's default members, which are what users take. Cargo's own bar shows on a terminal how far it is;
-/// elsewhere a line now and then does.
+/// Builds the workspace's default members: the shipped product. On a terminal cargo shows the progress; elsewhere this
+/// prints an occasional line.
 fn product() -> Result {
     let mut build = cargo(&["build", "--release"]);
     if std::io::stderr().is_terminal() {
@@ -98,16 +98,16 @@ pub(crate) fn packages() -> Result<HashSet<String>> {
 pub(crate) const FOR_WINDOWS: [&str; 4] =
     ["strongroom_ksp.dll", "ksp_config.exe", "configure-ksp.exe", "set_cloudhsm_credentials.exe"];
 
-/// Rust's name for what they are built for.
+/// Rust's target for Windows.
 pub(crate) const WINDOWS: &str = "x86_64-pc-windows-gnu";
 
-/// Where they are built.
+/// The Windows build's output folder.
 pub(crate) fn windows_release() -> PathBuf {
     root().join("target/windows").join(WINDOWS).join("release")
 }
 
-/// Builds them. The standard library for Windows is built too, since nothing but `rustup` has it ready:
-/// by Debian's compiler, which comes with that library's source.
+/// Builds the files for Windows. Only `rustup` ships the standard library for Windows, so Debian's compiler builds it
+/// from source.
 pub(crate) fn windows() -> Result {
     run(cargo(&["build", "--release", "-p", "strongroom-ksp", "--features", "tools"])
         .args(["-Zbuild-std=std,panic_unwind", "--target", WINDOWS])

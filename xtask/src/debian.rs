@@ -81,7 +81,7 @@ const INSTEAD: &[(&str, &[&str])] = &[
     ("python3-cryptography", &["python3", "-c", "import cryptography"]),
 ];
 
-/// Installs what is missing if it may, and otherwise names it and fails.
+/// Installs missing packages if it may, and otherwise lists them and fails.
 pub(crate) fn ensure(full: bool) -> Result {
     if full {
         install(&[PACKAGES, LONG_FORMS, FOR_WINDOWS, WINE].concat())
@@ -90,7 +90,7 @@ pub(crate) fn ensure(full: bool) -> Result {
     }
 }
 
-/// The same for what is built for Windows.
+/// The same for the Windows build.
 pub(crate) fn ensure_for_windows() -> Result {
     install(FOR_WINDOWS)
 }

@@ -72,7 +72,7 @@ fn main() -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {
-            // One that is empty has been said.
+            // An empty message means that the error is already printed.
             if !message.is_empty() {
                 eprintln!("xtask: {message}");
             }

@@ -1,4 +1,4 @@
-//! Calling other programs, saying what is called and how long it took.
+//! Runs other programs, and prints each command and its duration.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ pub(crate) fn root() -> PathBuf {
     here.parent().unwrap_or(here).to_path_buf()
 }
 
-/// Where the built files that users take lie: `target/release`.
+/// The product's output folder: `target/release`.
 pub(crate) fn release() -> PathBuf {
     root().join("target/release")
 }
@@ -36,8 +36,8 @@ pub(crate) fn run(command: &mut Command) -> Result {
     if status.success() { Ok(()) } else { Err(format!("{shown}: {status}")) }
 }
 
-/// Runs a cargo command that builds, as [`run`] does, and hands over each message that it has for programs: a line of
-/// JSON, of which [`member`] reads a part.
+/// Runs a cargo command that builds, as [`run`] does, and passes on each JSON message, of which [`member`] reads a
+/// part.
 pub(crate) fn messages(command: &mut Command, mut each: impl FnMut(&str)) -> Result {
     let shown = shown(command);
     eprintln!("+ {shown}");
@@ -53,7 +53,7 @@ pub(crate) fn messages(command: &mut Command, mut each: impl FnMut(&str)) -> Res
     if status.success() { Ok(()) } else { Err(format!("{shown}: {status}")) }
 }
 
-/// The text that a message of cargo's has by this name.
+/// A string member of a cargo message.
 pub(crate) fn member<'a>(message: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = message.split_once(&format!("\"{name}\":\""))?;
     rest.split('"').next()

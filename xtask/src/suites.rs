@@ -11,7 +11,8 @@ use crate::times::Times;
 use crate::verify;
 use crate::wanted::Wanted;
 
-/// Released states and programs, beside the repository: `tests/tests/system/released.rs` holds today's against them.
+/// Released states and programs, beside the repository: `tests/tests/system/released.rs` tests the current build
+/// against them.
 const RELEASED: &str = "../shared/released";
 
 /// Builds, then `strongroom up` with the same flags.
@@ -99,7 +100,7 @@ const COVERAGE: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-l
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
     -Cllvm-args=-sanitizer-coverage-trace-compares -Ccodegen-units=1 -Cdebug-assertions";
 
-/// A million random calls of the module, held against the tests' reference model of it.
+/// A million random calls of the module, checked against the tests' reference model of it.
 fn model() -> Result {
     build::all()?;
     let steps = std::env::var("STRONGROOM_MODEL_STEPS").unwrap_or_else(|_| "1000000".into());
@@ -157,7 +158,7 @@ pub(crate) fn fuzz(arguments: &[String]) -> Result {
         names = folders(&seeds)?;
     }
     for name in names {
-        // New cases go to target/fuzz/found; what is worth keeping is copied to fuzz/corpus by hand.
+        // New cases go to target/fuzz/found; copy useful ones to fuzz/corpus by hand.
         let found = folder.join("found").join(&name);
         let artifacts = root().join("fuzz/artifacts").join(&name);
         for wanted in [&found, &artifacts] {
@@ -174,7 +175,7 @@ pub(crate) fn fuzz(arguments: &[String]) -> Result {
     Ok(())
 }
 
-/// The triple that rustc builds for by itself.
+/// rustc's default target triple.
 fn host_triple() -> Result<String> {
     let output =
         Command::new("rustc").arg("-vV").output().map_err(|e| format!("rustc -vV: {e}"))?;

@@ -12,7 +12,7 @@ use crate::build;
 use crate::run::{Result, cargo, member, messages, root};
 use crate::wanted::Wanted;
 
-/// After this long, in seconds, a process is ended: it hangs. The long forms have no such limit.
+/// A process counts as hung and is killed after this many seconds. The long forms have no such limit.
 const LIMIT_S: &str = "900";
 
 /// How many processes run for each core: most tests wait for others for half of their time.
@@ -29,7 +29,7 @@ const APART: [&str; 2] = [SYSTEM, "seeds"];
 /// The longest tests begin first, or the cores would wait for them in the end.
 const LONG: [&str; 1] = ["strongroom_crypto"];
 
-/// How many of the slowest are named in the end.
+/// The number of slowest tests in the summary.
 const SLOWEST: usize = 15;
 
 /// One of cargo's test programs.
@@ -58,16 +58,15 @@ struct Outcome {
 /// The result of all tests.
 pub(crate) struct Summary {
     pub(crate) passed: usize,
-    /// Those that failed twice.
+    /// Tests that failed twice.
     pub(crate) failed: BTreeSet<String>,
-    /// Those that failed once, and passed with nothing beside them: a fault to be looked for, since users'
-    /// machines are busy too.
+    /// Tests that failed once and then passed alone. Investigate them: users' machines are busy too.
     pub(crate) unsteady: BTreeSet<String>,
     /// The longest first.
     pub(crate) slowest: Vec<(f64, String)>,
 }
 
-/// Builds the test programs, and says where the tests are that are wanted.
+/// Builds the test programs and finds the selected tests.
 ///
 /// # Errors
 /// If something does not build.
@@ -105,7 +104,7 @@ pub(crate) struct Tests {
 }
 
 impl Tests {
-    /// Runs them all. One that fails runs once more, with nothing beside it.
+    /// Runs them all. A failed test runs once more, alone.
     pub(crate) fn run(self, full: bool) -> Summary {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let waiting = Mutex::new(VecDeque::from(self.groups));
@@ -152,11 +151,11 @@ impl Tests {
 impl Program {
     fn name(&self) -> String {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
-        // Without the hash that cargo puts behind.
+        // Drop cargo's hash suffix.
         name.rsplit_once('-').map_or(name.as_ref(), |(name, _)| name).to_owned()
     }
 
-    /// Its tests, as far as they are wanted, by the processes that run them.
+    /// Its selected tests, grouped by process.
     fn groups(&self, wanted: &Wanted, full: bool) -> Result<Vec<Group>> {
         let list = |more: &[&str]| {
             let mut list = Command::new(&self.path);
@@ -164,7 +163,7 @@ impl Program {
             crate::run::said(&mut list)
         };
         let listed = list(&[])?;
-        // Those that are marked as long forms.
+        // The tests marked as long forms.
         let left_out = if full { String::new() } else { list(&["--ignored"])? };
         let left_out: HashSet<&str> = left_out.lines().collect();
         let program = self.name();
@@ -197,7 +196,7 @@ impl Program {
 }
 
 impl Group {
-    /// Runs it to its end, and prints a line; if something fails, all that it said.
+    /// Runs the group. Prints one line, or the whole output on failure.
     fn run(&self, full: bool) -> Outcome {
         let begin = Instant::now();
         // Two programs may have one name; their files differ by cargo's hash.
@@ -247,14 +246,14 @@ impl Group {
     }
 }
 
-/// The name and version of another project's library that a message of cargo's says was compiled just now.
+/// The name and version of the third-party library that a cargo message reports as just compiled.
 fn library_built(message: &str) -> Option<String> {
     let package = member(message, "package_id")?.strip_prefix("registry+")?.rsplit('#').next()?;
     let built = message.contains("\"fresh\":false") && message.contains("\"kind\":[\"lib\"]");
     built.then(|| package.to_owned())
 }
 
-/// A test program out of a message of cargo's; most name none.
+/// The test program that a cargo message names, if any.
 fn program(message: &str) -> Option<Program> {
     let path = PathBuf::from(member(message, "executable")?);
     let folder = Path::new(member(message, "manifest_path")?).parent()?.to_path_buf();

@@ -86,7 +86,7 @@ fn check_rust(name: &str, text: &str, findings: &mut Vec<String>) {
             findings.push(format!("{name}: holds {promise:?}: do it, or leave it out"));
         }
     }
-    // The one word that a test may be left out with: `--full` runs it.
+    // Only this marker may skip a test, and `--full` still runs it.
     if text.replace(LONG_FORM, "").contains(concat!("#[ign", "ore")) {
         findings.push(format!("{name}: leaves a test out, and not as {LONG_FORM}"));
     }

@@ -1,4 +1,4 @@
-//! Where the time of a long command went.
+//! The time that each part of a long command took.
 
 use std::time::Instant;
 

@@ -1,7 +1,7 @@
 //! Selects the tests to run, and the parts of the workspace to build.
 //!
-//! Compiling is most of what a test costs while one works on it, so `cargo xtask test WORD` looks in the sources for
-//! the tests that the word is in, and has cargo build no others.
+//! Compiling dominates a test's cost, so `cargo xtask test WORD` searches the sources for matching tests and builds
+//! only those.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,7 +17,7 @@ pub(crate) struct Wanted {
     selection: Vec<String>,
     /// Whether the built product is needed.
     pub(crate) product: bool,
-    /// Whether its packages are.
+    /// Whether the product's packages are needed.
     pub(crate) packages: bool,
 }
 
@@ -59,7 +59,7 @@ impl Wanted {
         Ok(this)
     }
 
-    /// For cargo.
+    /// Cargo's arguments for the build.
     pub(crate) fn selection(&self) -> &[String] {
         &self.selection
     }
@@ -123,7 +123,7 @@ impl Place {
     }
 }
 
-/// The names of a source's tests, with the module that they are in by custom.
+/// The names of a source's tests, with their conventional module.
 fn tests(text: &str) -> impl Iterator<Item = String> {
     let mut inside = "";
     let mut is_test = false;

@@ -36,11 +36,11 @@ struct Pair {
     public: Option<Key>,
 }
 
-/// Keys by what they are, made when they are first wanted.
+/// Keys by kind, made on first use.
 #[derive(Default)]
 pub(super) struct Keys(RefCell<HashMap<Subject, Arc<Pair>>>);
 
-/// A mechanism with what it is timed with.
+/// A mechanism and the inputs to time it with.
 pub(super) struct Prepared {
     mechanism: &'static Mechanism,
     pair: Option<Arc<Pair>>,

@@ -6,8 +6,8 @@
 //! (generation, derivation, encapsulation) destroys it again on the PKCS#11 sides, which is a second call; the
 //! library's side just drops it.
 //!
-//! The result is the best of some short rounds, sides in turn: a machine that does something else beside only slows a
-//! round down. `STRONGROOM_BENCH_MECHANISMS` names, by a part of the name, which ones are measured.
+//! The result is the best of some short rounds, sides in turn: other load can only slow a round down.
+//! `STRONGROOM_BENCH_MECHANISMS` selects mechanisms by a part of their name.
 
 mod library;
 mod parameters;
@@ -181,7 +181,7 @@ pub(crate) fn child(side: &[String]) -> Result<(), String> {
     Ok(())
 }
 
-/// The mechanisms that are asked for.
+/// The selected mechanisms.
 fn wanted() -> impl Iterator<Item = &'static Mechanism> {
     let part = std::env::var("STRONGROOM_BENCH_MECHANISMS").unwrap_or_default();
     MECHANISMS.iter().filter(move |mechanism| mechanism.name.contains(&part))
@@ -198,8 +198,8 @@ fn rates(mut measured: impl FnMut(&'static Mechanism) -> Result<f64, String>) ->
     Value::Object(each.collect())
 }
 
-/// Operations a second of all threads together: of each, by its own time, since some take longer than the
-/// whole measurement.
+/// The sum of the threads' rates. Each thread uses its own elapsed time, because one operation may outlast the
+/// measurement.
 fn rate<'a>(
     time: Duration,
     step: impl Fn() -> Result<Step<'a>, String> + Sync,
@@ -242,7 +242,7 @@ pub(crate) fn run() -> Result<Value, String> {
     Ok(table(&sides, &measured, &reasons))
 }
 
-/// Prints the table as the documentation has it.
+/// Prints the table in the documentation's format.
 fn table(
     sides: &[Side],
     measured: &BTreeMap<(&'static str, &'static str), Vec<f64>>,

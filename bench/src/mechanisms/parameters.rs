@@ -17,7 +17,7 @@ const DATA: [u8; 32] = [0; 32];
 const FIXED: [u8; 13] = *b"label\0context";
 const ITERATIONS: u32 = 1000;
 
-/// The parameter as the library takes it. `peer` is another's public key.
+/// The parameter as the library takes it. `peer` is the other party's public key.
 pub(super) fn params<'a>(mechanism: &Mechanism, peer: &'a [u8]) -> Params<'a> {
     let hash = hash_of(mechanism);
     let aead = |tag_bits| Params::Gcm { iv: &NONCE, aad: &[], tag_bits };
@@ -68,7 +68,7 @@ pub(super) fn params<'a>(mechanism: &Mechanism, peer: &'a [u8]) -> Params<'a> {
     }
 }
 
-/// The mask's hash: of those that have no number for it, SHA-256.
+/// The mask's hash; SHA-256 if the hash has no MGF number.
 fn mgf(hash: Hash) -> Hash {
     if hash.mgf().is_some() { hash } else { Hash::Sha256 }
 }

@@ -14,18 +14,18 @@ use super::{SECRET_BYTES, Subject, THREADS, Use, derived_bytes, input_bytes, par
 use crate::measure::Step;
 use crate::module::{LoggedIn, text};
 
-/// A token with the keys that were wanted of it.
+/// A token and the keys made on it so far.
 pub(super) struct Token {
     logged_in: LoggedIn,
     /// The session that owns the keys.
     session: CK_SESSION_HANDLE,
-    /// One for each thread: mechanism by mechanism, there would be more than a module opens.
+    /// One for each thread. New sessions for each mechanism would exceed a module's limit.
     sessions: Vec<CK_SESSION_HANDLE>,
     /// Public and private half, twice the same if there is one key.
     keys: RefCell<HashMap<(Subject, CK_ATTRIBUTE_TYPE), (CK_OBJECT_HANDLE, CK_OBJECT_HANDLE)>>,
 }
 
-/// A mechanism with what it is timed with.
+/// A mechanism and the inputs to time it with.
 pub(super) struct Prepared<'a> {
     module: &'a Module,
     sessions: &'a [CK_SESSION_HANDLE],
@@ -34,7 +34,7 @@ pub(super) struct Prepared<'a> {
     mechanism: &'static Mechanism,
     public: CK_OBJECT_HANDLE,
     private: CK_OBJECT_HANDLE,
-    /// To be wrapped.
+    /// The key to wrap.
     other: CK_OBJECT_HANDLE,
     peer: Vec<u8>,
 }

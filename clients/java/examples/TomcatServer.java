@@ -49,7 +49,7 @@ public final class TomcatServer {
         tomcat.start();
         System.out.println("port " + connector.getLocalPort());
         while (System.in.read() >= 0) {
-            // Until whoever started it has gone.
+            // Run until the parent process has gone.
         }
         tomcat.stop();
     }

@@ -34,7 +34,7 @@ public final class WrappedKeys {
         wrap("RSA/ECB/OAEPWithSHA-256ANDMGF1Padding", pair.getPublic(), pair.getPrivate(), travels);
         wrap("RSAAESWrap/ECB/OAEPWithSHA-256ANDMGF1Padding", pair.getPublic(), pair.getPrivate(), travels);
 
-        // With GCM the HSM makes the IV, which the way back needs.
+        // With GCM the HSM makes the IV, which unwrapping needs.
         Cipher gcm = Cipher.getInstance("AES/GCM/NoPadding", "CloudHSM");
         gcm.init(Cipher.WRAP_MODE, wrapping, new GCMParameterSpec(128, new byte[0]));
         byte[] wrapped = gcm.wrap(travels);

@@ -104,7 +104,7 @@ impl Checkpoint {
         Some(Chain { sequence: self.sequence, hash: self.hash.as_slice().try_into().ok()? })
     }
 
-    /// From its encoded form; `None` if it is malformed.
+    /// Decodes it; `None` if it is malformed.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         Self::decode(bytes).ok()
@@ -132,7 +132,7 @@ pub struct SigningKey {
 pub struct KeyError;
 
 impl SigningKey {
-    /// From PKCS#8, DER.
+    /// Parses PKCS#8, DER.
     ///
     /// # Errors
     /// [`KeyError`].

@@ -92,7 +92,7 @@ impl Header {
         .to_string()
     }
 
-    /// From the line.
+    /// Parses the line.
     ///
     /// # Errors
     /// [`Malformed`].
@@ -143,7 +143,7 @@ impl Record {
         format!("{} {} {} {body}", self.sequence, self.kind as u8, hex(&self.hash))
     }
 
-    /// From a line.
+    /// Parses a line.
     ///
     /// # Errors
     /// [`Malformed`].

@@ -1,8 +1,8 @@
 //! The audit log's form, as HSMs write it and anybody may check it. Specified in `docs/spec/audit.md`.
 //!
 //! In: records, or an exported file and the certificate of the cluster's owner. Out: the chain's next hash, a
-//! checkpoint's signature, the file's lines, and a report on a file: which records it has, up to where they are signed,
-//! what may be missing. No disk, no network, no clock: a verifier needs no HSM.
+//! checkpoint's signature, the file's lines, and a report on a file: its records, how far they are signed, and possible
+//! gaps. No disk, no network, no clock: a verifier needs no HSM.
 //!
 //! It must never panic on a file, never accept an unchained or unsigned record, and never show a key or password:
 //! records have none.

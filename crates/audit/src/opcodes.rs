@@ -1,4 +1,4 @@
-//! The one table of management commands: what CloudHSM's audit log calls each.
+//! The one table of management commands, with their names in CloudHSM's audit log.
 //!
 //! Numbers below 0x8000 are AWS's. If AWS has published a name and no number, it is one of ours from 0x8000 on; if it
 //! has no such command, name (`SR_…`) and number are ours, from 0x9000 on.

@@ -47,17 +47,17 @@ pub enum Function {
     Verify = 2,
     Encrypt = 3,
     Decrypt = 4,
-    /// As the wrapping key.
+    /// Used as the wrapping key.
     Wrap = 5,
-    /// As the unwrapping key.
+    /// Used as the unwrapping key.
     Unwrap = 6,
     /// The key left the HSM, wrapped.
     Export = 7,
-    /// As the base key.
+    /// Used as the base key.
     Derive = 8,
-    /// As the public key.
+    /// Used as the public key.
     Encapsulate = 9,
-    /// As the private key.
+    /// Used as the private key.
     Decapsulate = 10,
 }
 
@@ -123,7 +123,7 @@ pub struct Use {
 }
 
 impl Use {
-    /// As one record of a block of form 1.
+    /// Encodes it as one record of a block of form 1.
     #[must_use]
     pub fn encode(&self) -> [u8; RECORD_BYTES] {
         let mut record = [0; RECORD_BYTES];
@@ -138,7 +138,7 @@ impl Use {
         record
     }
 
-    /// As one record of a block of form 2.
+    /// Encodes it as one record of a block of form 2.
     #[must_use]
     pub fn encode_count(&self) -> [u8; COUNT_BYTES] {
         let mut record = [0; COUNT_BYTES];

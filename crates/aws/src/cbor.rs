@@ -1,6 +1,6 @@
 //! Smithy RPC v2: documents as CBOR (RFC 8949), as much as the protocol uses.
 //!
-//! Nothing is reserved for a length that is only claimed, and nesting is bounded.
+//! The decoder never allocates for a claimed length, and it limits nesting.
 
 use crate::document::{DEPTH_MAX, Document};
 
@@ -15,10 +15,10 @@ const SIMPLE: u8 = 7;
 const TAG_TIME: u64 = 1;
 const BREAK: u8 = 0xff;
 
-/// Reads a request's body; an empty one says nothing.
+/// Decodes a request's body. An empty body has no members.
 ///
 /// # Errors
-/// The reason why it is malformed.
+/// The body is malformed.
 pub fn decode(bytes: &[u8]) -> Result<Document, String> {
     if bytes.is_empty() {
         return Ok(Document::Map(Vec::new()));

@@ -1,6 +1,6 @@
-//! Bytes as text, as requests, their signatures and names want it.
+//! Text encodings for requests, signatures and names.
 
-/// Each byte but letters, digits, `-._~` (RFC 3986) and those of `also` as %XX.
+/// Encodes each byte as %XX, except letters, digits, `-._~` (RFC 3986) and those in `also`.
 pub fn percent(text: &str, also: &[u8]) -> String {
     let mut encoded = String::with_capacity(text.len());
     for byte in text.bytes() {

@@ -102,7 +102,7 @@ async fn connection<F, B>(
         async move { Ok::<_, Infallible>(response.await) }
     });
     let mut builder = http1::Builder::new();
-    // A client that has said everything and closed its half still gets its answer.
+    // A client that has sent its request and closed its half still gets its answer.
     builder.half_close(true);
     builder.timer(TokioTimer::new()).header_read_timeout(PATIENCE).max_buf_size(HEAD_BYTES_MAX);
     let ended = {

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::document::{DEPTH_MAX, Document};
 
-/// Reads a request's body; an empty one says nothing.
+/// Decodes a request's body. An empty body has no members.
 ///
 /// # Errors
 /// The reason why it is malformed.
@@ -44,7 +44,7 @@ fn document(value: Value, depth: usize) -> Result<Document, String> {
 
 /// A reply's body. Times are seconds, with a fraction: strict SDKs take nothing else.
 pub fn encode(document: &Document) -> Vec<u8> {
-    // Only a key that is no string could fail.
+    // Only a key that is not a string could fail.
     serde_json::to_vec(document).unwrap_or_default()
 }
 

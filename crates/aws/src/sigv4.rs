@@ -36,7 +36,7 @@ pub struct Request<'a> {
     pub path: &'a str,
     /// As it was sent, without the question mark.
     pub query: &'a str,
-    /// Names in lower case; a name may stand several times.
+    /// Names in lower case; a name may appear several times.
     pub headers: &'a [(String, Vec<u8>)],
     /// The whole body.
     pub body: &'a [u8],
@@ -171,7 +171,7 @@ impl<'a> Authorization<'a> {
         Ok(Self { access_key, date, region, service, signed_headers, signature })
     }
 
-    /// The scope, if it is of this service, region and day.
+    /// The scope, if it matches this service, region and day.
     fn scope(&self, region: &str, service: &str, date: &str) -> Result<String, ApiError> {
         if self.service != service {
             return Err(invalid(&format!(
@@ -219,7 +219,7 @@ fn check_signed_headers(request: &Request<'_>, signed: &[&str]) -> Result<(), Ap
             )));
         }
     }
-    // One that appears twice could be read once here and once elsewhere.
+    // Two readers could pick different values of a repeated header.
     let twice = signed.iter().find(|name| {
         (decides(name) || ["host", "content-type"].contains(name))
             && request.headers.iter().filter(|(known, _)| known == *name).count() > 1
@@ -273,7 +273,7 @@ pub fn signing_key(secret: &Secret, date: &str, region: &str, service: &str) -> 
     key
 }
 
-/// Seconds since 1970 of `20261124T150000Z`.
+/// Converts a time such as `20261124T150000Z` to seconds since 1970.
 pub fn seconds(date: &str) -> Option<u64> {
     let bytes = date.as_bytes();
     if bytes.len() != 16 || bytes[8] != b'T' || bytes[15] != b'Z' {

@@ -1,4 +1,4 @@
-//! How often an access key may call: a bucket of requests for each, refilled at a rate.
+//! Rate limits: one token bucket for each access key.
 
 use std::collections::HashMap;
 
@@ -8,9 +8,9 @@ use serde::Deserialize;
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Rate {
-    /// In the long run.
+    /// The sustained rate.
     pub per_second: u32,
-    /// At once, after a pause.
+    /// The largest burst after a pause.
     pub burst: u32,
 }
 
@@ -20,7 +20,7 @@ impl Default for Rate {
     }
 }
 
-/// The buckets. Only proved access keys come here, so there are not many.
+/// The buckets. Only authenticated access keys come here, so there are not many.
 pub struct Throttle {
     rate: Rate,
     buckets: HashMap<String, Bucket>,
@@ -38,7 +38,7 @@ impl Throttle {
         Self { rate, buckets: HashMap::new() }
     }
 
-    /// Whether a request may go on now; it counts then.
+    /// Admits and counts a request, if the rate allows it.
     pub fn admits(&mut self, access_key: &str, now_ms: u64) -> bool {
         let full = u64::from(self.rate.burst) * 1_000;
         let bucket = self
@@ -70,7 +70,7 @@ mod tests {
         assert_eq!([499, 500, 501].map(|now| admitted(&mut throttle, now)), [false, true, false]);
         // A clock that goes back gives nothing.
         assert!(!admitted(&mut throttle, 0));
-        // Not more than the burst is saved up.
+        // The bucket holds at most the burst.
         let later = [1_000_000; 4].map(|now| admitted(&mut throttle, now));
         assert_eq!(later, [true, true, true, false]);
     }

@@ -37,7 +37,7 @@ pub(crate) enum Shape {
     Computed,
 }
 
-/// Which kind of key an attribute is sent for.
+/// The kind of key that an attribute is sent for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// An AES key.
@@ -246,9 +246,9 @@ pub(crate) fn change(name: &str, value: &str) -> Result<Attribute, Error> {
     Ok(attribute(template, Template { attributes }.encode_to_vec()))
 }
 
-/// The template of a new key: the defaults of its kind, its label, then what the caller set, which
-/// wins. A usage that the kind does not know (as `verify` of a private key) and that is set to
-/// `false` is left out: it is false already, and the HSM would refuse the name.
+/// The template of a new key: the defaults of its kind, its label, then the caller's attributes, which win. A usage
+/// that the kind does not know (as `verify` of a private key) and that is set to `false` is left out: it is false
+/// already, and the HSM would refuse the name.
 pub(crate) fn template(
     kind: Kind,
     label: &str,

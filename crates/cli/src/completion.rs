@@ -5,7 +5,7 @@ use clap::{Arg, Command};
 /// The start of the last word, and its completions.
 pub(crate) type Candidates = (usize, Vec<String>);
 
-/// For a line of `cloudhsm-cli`, up to the cursor.
+/// Completes a line of `cloudhsm-cli`, up to the cursor.
 pub(crate) fn of_grammar(root: &Command, line: &str) -> Candidates {
     let (start, begun) = last_word(line);
     let mut command = root;
@@ -39,7 +39,7 @@ pub(crate) fn of_grammar(root: &Command, line: &str) -> Candidates {
     (start, beginning(names.chain(options).collect(), begun))
 }
 
-/// For a line of a tool whose commands have these names.
+/// Completes a line of a tool whose commands have these names.
 pub(crate) fn of_names(names: &[&str], line: &str) -> Candidates {
     let (start, begun) = last_word(line);
     if !line[..start].trim().is_empty() {

@@ -30,7 +30,7 @@ pub(crate) struct Editor {
 }
 
 impl Editor {
-    /// On this process's terminal.
+    /// An editor on this process's terminal.
     pub(crate) fn new(complete: Complete, is_open: IsOpen) -> Result<Self, Error> {
         let config = Config::builder()
             .completion_type(CompletionType::List)

@@ -84,7 +84,7 @@ impl Filter {
                     if filter.reference.replace(*handle).is_some_and(|other| other != *handle) {
                         return Err(Error::usage("A filter can name one key reference only"));
                     }
-                    // Whatever version it is.
+                    // Match any version.
                     filter.search.push(attributes::attribute(CKA_STRONGROOM_VERSION, Vec::new()));
                 }
                 Criterion::Attribute(row, value) if searchable(row, value) => {

@@ -102,7 +102,7 @@ fn rsa_private_key(modulus: &[u8], exponent: &[u8], d: &[u8], rest: [&[u8]; 5]) 
     der::sequence(&[&der::integer(&[]), &n, &e, &d, &p, &q, &dp, &dq, &qinv])
 }
 
-/// ECPrivateKey (RFC 5915, section 3) without the parameters, which stand in the PKCS#8 algorithm.
+/// ECPrivateKey (RFC 5915, section 3) without the parameters, which are in the PKCS#8 algorithm.
 fn ec_private_key(scalar: &[u8], point: &[u8]) -> Vec<u8> {
     der::sequence(&[
         &der::integer(&[1]),

@@ -54,7 +54,7 @@ use std::process::ExitCode;
 /// This program's name in the audit log.
 pub(crate) const CLIENT_NAME: &str = concat!("cloudhsm-cli ", env!("CARGO_PKG_VERSION"));
 
-/// The programs of this crate: what the binary answers to by its own name or as a subcommand.
+/// The programs of this crate. The binary runs each under that name or as a subcommand.
 pub const PROGRAMS: &[&str] = &[
     "cloudhsm-cli",
     "cloudhsm_mgmt_util",

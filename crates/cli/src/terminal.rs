@@ -1,4 +1,4 @@
-//! Where lines and passwords come from: a terminal, or a pipe that stands for one.
+//! The source of lines and passwords: a terminal or a pipe.
 //!
 //! On a terminal a prompt is shown, a line can be edited, and a password is read without echo. From a pipe both are
 //! just the next line, which is what scripts and tests need. Every buffer here is wiped. See `editor` for the history.
@@ -294,7 +294,7 @@ mod tests {
         assert_eq!(&**terminal.read_hidden().ok().unwrap(), b"hunter2");
         drop(quiet);
         assert!(tcgetattr(&side).unwrap().local_modes.contains(LocalModes::ECHO));
-        // All that reached the person's side is what is written now: the password was not shown.
+        // The terminal received only this write, so the password was not echoed.
         rustix::io::write(&side, b"done").unwrap();
         let mut shown = [0; 64];
         let length = rustix::io::read(&person, &mut shown).unwrap();

@@ -42,7 +42,7 @@ fn parse(text: &str) -> Option<u64> {
     Some(days * DAY_SECONDS + hour * 3600 + minute * 60 + second)
 }
 
-/// How [`time`] is shown.
+/// Formats a [`time`].
 pub(crate) fn shown(ms: u64) -> String {
     calendar::extended_time(ms / 1000)
 }

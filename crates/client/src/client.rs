@@ -220,7 +220,7 @@ impl Client {
         self.prove(user, role, password, |_| Ok(None))
     }
 
-    /// As [`Client::login`], for a user with a second factor: `sign` gets what the user's key has to sign
+    /// As [`Client::login`], for a user with a second factor: `sign` gets the bytes that the user's key has to sign
     /// (RSASSA-PKCS1-v1_5 with SHA-256), and gives the signature.
     ///
     /// # Errors

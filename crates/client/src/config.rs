@@ -64,7 +64,7 @@ pub const SLOTS_MAX: usize = 16;
 pub struct Config {
     /// The file that it was read from; `None` if there is none.
     pub source: Option<PathBuf>,
-    /// What to connect to.
+    /// The cluster or local HSM to connect to.
     pub target: Target,
     /// The personality that the HSM must have; `None` takes the HSM's own.
     pub personality: Option<Personality>,
@@ -86,7 +86,7 @@ pub struct Config {
     pub ignored: Vec<String>,
 }
 
-/// What to connect to.
+/// The cluster or local HSM to connect to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Target {
@@ -152,7 +152,7 @@ pub struct HsmOptions {
     pub clear_key_extraction: bool,
 }
 
-/// What happens to a request whose connection failed after it was sent.
+/// The policy for a request whose connection failed after it was sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RetryMode {
     /// It fails.

@@ -47,7 +47,7 @@ impl Haste {
     }
 }
 
-/// What a client connects to.
+/// A client's destination.
 pub(crate) enum Endpoint {
     Cluster(Tls),
     Local(Local),

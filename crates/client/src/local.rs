@@ -183,7 +183,7 @@ fn socket_paths(dir: &Path) -> impl Iterator<Item = PathBuf> {
 /// The `strongroom` program: `$STRONGROOM_BIN`; beside this library; beside the running program;
 /// in `$PATH`; in `/usr/local/bin` or `/usr/bin`.
 fn find_binary(library_dir: Option<&Path>) -> Result<PathBuf, Error> {
-    // A program with more rights than its caller doesn't run what the caller names.
+    // A program with more rights than its caller doesn't run a program that the caller names.
     let variable = |name| env::var_os(name).filter(|_| !has_more_rights_than_its_caller());
     if let Some(named) = variable("STRONGROOM_BIN").filter(|named| !named.is_empty()) {
         let named = PathBuf::from(named);

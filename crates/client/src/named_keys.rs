@@ -1,4 +1,4 @@
-//! Files that name HSM keys on one machine, since labels need not be unique. They lie in the folder `keys` beside the
+//! Files that name HSM keys on one machine, since labels need not be unique. They are in the folder `keys` beside the
 //! configuration, and the file's name is the key's. `cloudhsm-cli key generate-file` writes them; the CNG key storage
 //! provider reads them.
 

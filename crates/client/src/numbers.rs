@@ -25,7 +25,7 @@ pub(crate) struct Numbers {
 /// Changes whose answers the HSM must still remember.
 #[derive(Default)]
 struct Changes {
-    /// Without an answer.
+    /// The unanswered sequences.
     open: BTreeSet<u64>,
     /// Answered, but begun after one that is open: the HSM keeps these answers too, as long as
     /// `lowest` stays where it is.

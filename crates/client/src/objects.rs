@@ -58,7 +58,7 @@ struct Object {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gone {
     pub(crate) session: u64,
-    /// Which object; `None` for all of the session's.
+    /// The object; `None` for all of the session's.
     pub(crate) handle: Option<u64>,
     /// The change that made it. An HSM that is behind that never had it.
     made: u64,
@@ -88,7 +88,7 @@ impl Progress {
 
 /// The updates that one HSM needs.
 pub(crate) struct Lack {
-    /// To be destroyed first.
+    /// The objects to destroy first.
     pub(crate) gone: Vec<Gone>,
     /// Objects to restore, one request each.
     pub(crate) restore: Vec<RestoreObjects>,

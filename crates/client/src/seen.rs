@@ -1,9 +1,9 @@
 //! The log indices that a client has seen. Each request tells the HSM how new a state it needs.
 //!
-//! A process sees its own changes on whatever HSM. Most requests therefore ask for a state that is no older than the
-//! newest one seen. A key use needs only this client's last change to that key, and to users and policies. When a
-//! leader dies, the others learn of its last commits only after an election. Signatures must not wait for that because
-//! another thread has just made a key.
+//! A process sees its own changes on any HSM. Most requests therefore ask for a state that is no older than the newest
+//! one seen. A key use needs only this client's last change to that key, and to users and policies. When a leader dies,
+//! the others learn of its last commits only after an election. Signatures must not wait for that because another
+//! thread has just made a key.
 //!
 //! A new key is safe too: an HSM applies all committed entries before it says that something does not exist.
 //!
@@ -34,7 +34,7 @@ pub struct Asked {
     changes: Changes,
 }
 
-/// What a request changes, if it is done.
+/// The effect of a successful request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Changes {
     /// Nothing that affects a key use.

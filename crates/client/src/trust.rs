@@ -53,7 +53,7 @@ pub struct Identity {
     pub cluster_id: String,
     /// `hsm-…`.
     pub hsm_id: String,
-    /// SHA-256 of the cluster key's SubjectPublicKeyInfo: what `cluster_key` pins.
+    /// SHA-256 of the cluster key's SubjectPublicKeyInfo, which `cluster_key` pins.
     pub cluster_key: [u8; 32],
     /// The cluster's certificate, in DER.
     pub cluster_certificate: Vec<u8>,

@@ -22,7 +22,7 @@ impl Client {
     /// A secret key's bytes, or a private key's PKCS#8, if its owner may take the key out of the HSM.
     ///
     /// # Errors
-    /// Those of a request: CKR_KEY_UNEXTRACTABLE or CKR_KEY_NOT_WRAPPABLE if the user may not.
+    /// Any request's errors, and CKR_KEY_UNEXTRACTABLE or CKR_KEY_NOT_WRAPPABLE if the user may not.
     pub fn key_value(&self, session: u64, handle: u64) -> Result<Wiped, Error> {
         let mut known = Wiped::from(vec![0; AES_KEY_BYTES]);
         rand::fill(&mut known).map_err(failed)?;

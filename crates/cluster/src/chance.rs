@@ -11,7 +11,7 @@ pub(crate) struct Chance {
 }
 
 impl Chance {
-    /// From a seed, or from the system.
+    /// Uses the seed, or else the system's randomness.
     ///
     /// # Errors
     /// If the system has no randomness.

@@ -6,7 +6,7 @@
 //! | it finds | it does |
 //! |---|---|
 //! | its identity answers at another address | ends as [`Ended::Copy`] |
-//! | it has committed entries that a led cluster lacks | ends as [`Ended::Ahead`], and keeps its disk |
+//! | it has committed entries that a cluster with a leader lacks | ends as [`Ended::Ahead`], and keeps its disk |
 //! | a peer saw more of it than its disk has | ends as [`Ended::RolledBack`], and rejoins |
 //! | the note outside its disk says more | the same, but only once the others have a majority without it |
 //! | none of these, by a majority and the leader | takes part |
@@ -192,7 +192,8 @@ impl Clearance {
         })
     }
 
-    /// The voters of this node's log, and newer members: one of those may lead. Not this HSM under another number.
+    /// The voters of this node's log, and newer members: one of those may lead. It excludes this HSM under another
+    /// number.
     fn peers(&self, metrics: &Metrics) -> BTreeMap<u64, Peer> {
         let own = self.listed(metrics).map(|(_, own)| own.device_key);
         let mut peers = self.shared.contacts.introduced();

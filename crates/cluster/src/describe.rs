@@ -101,7 +101,7 @@ fn head(command: &Command) -> Option<HeadRecord> {
     })
 }
 
-/// Adds what came of it.
+/// Adds the result.
 pub(crate) fn after(
     record: &mut ChangeRecord,
     result: &Result<Outcome, Refusal>,

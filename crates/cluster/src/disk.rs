@@ -45,7 +45,7 @@ pub trait Disk: Send {
     /// Writes a batch in one transaction. When it returns, the batch is on disk.
     ///
     /// # Errors
-    /// After [`Error::Full`] nothing has changed. Any other error is final: what the disk holds is unknown.
+    /// After [`Error::Full`] nothing has changed. Any other error is final: the disk's content is unknown.
     fn commit(&mut self, batch: &Batch) -> Result<(), Error>;
 
     /// Frees a piece of the space that is set aside for a full disk. Returns whether there was one.
@@ -61,8 +61,8 @@ pub trait Disk: Send {
     /// If the disk fails.
     fn snapshot(&mut self) -> Result<Option<SnapshotSource>, Error>;
 
-    /// Replaces the state by a snapshot, in one transaction, and gives the new one. The log keeps what follows the
-    /// snapshot's entry if it has that entry, and else nothing.
+    /// Replaces the state by a snapshot, in one transaction, and gives the new one. The log keeps later entries only if
+    /// it has the snapshot's entry.
     ///
     /// # Errors
     /// If the snapshot is inconsistent (then nothing has changed), or the disk fails.
@@ -95,11 +95,11 @@ pub trait Disk: Send {
     /// Closes the disk cleanly.
     ///
     /// # Errors
-    /// If the disk fails. What was committed is safe all the same.
+    /// If the disk fails. Committed data is still safe.
     fn close(self: Box<Self>) -> Result<(), Error>;
 }
 
-/// The readers' side: any thread, beside the writer, seeing what is committed.
+/// The readers' side: any thread, beside the writer, seeing committed data.
 pub trait DiskReader: Send + Sync {
     /// Consecutive log rows of `range`, up to `bytes_max` bytes but at least one.
     ///

@@ -25,7 +25,7 @@ pub enum Error {
         /// The highest level that this node knows.
         known: u32,
     },
-    /// A peer's fault: what it sent makes no sense.
+    /// A peer's fault: its message makes no sense.
     #[error("peer: {0}")]
     Peer(&'static str),
     /// The network's fault, or a peer's.

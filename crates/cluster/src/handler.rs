@@ -167,7 +167,7 @@ impl Handler {
         Ok(PeerResult::Append(to_append_reply(&response)))
     }
 
-    /// Ends this node if a leader lacks what was committed before its term. Raft would panic, or drop the entries.
+    /// Ends this node if a leader lacks entries committed before its term. Raft would panic, or drop the entries.
     fn check_history(&self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Error> {
         let ids = request.entries.iter().map(|entry| entry.log_id);
         if let Some(first) = self.log.contradicted_by(request.prev_log_id.into_iter().chain(ids))

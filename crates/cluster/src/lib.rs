@@ -8,8 +8,8 @@
 //!   one voter.
 //! - [`disk`]: the disk interface. [`Transport`]: the network to each [`Peer`]. [`Observer`]: callbacks for events.
 //! - [`Custodian`]: new secrets for the cluster when a member has gone.
-//! - [`sealing`]: the vault's entries as they lie in a log, a snapshot or a witness: ciphertext. Specified
-//!   in `docs/spec/log.md`.
+//! - [`sealing`]: the vault's entries as stored in a log, a snapshot or a witness: ciphertext. Specified in
+//!   `docs/spec/log.md`.
 //!
 //! openraft implements Raft. We add the rest: `log`, `storage`, `machine` and `snapshot` are its disk; `network`,
 //! `handler` and `convert` its network; `elections` its clock; `clearance` checks a disk before it votes; `proposals`

@@ -101,8 +101,8 @@ async fn append(
     Ok(response)
 }
 
-/// A mutant for the simulation to catch: a peer is believed to have what was only sent, so that a change
-/// is answered before a majority has it.
+/// A mutant for the simulation to catch: a peer is believed to have entries that were only sent, so that a change is
+/// answered before a majority has it.
 #[cfg(feature = "early-ack")]
 async fn early_ack(
     shared: Arc<Shared>,

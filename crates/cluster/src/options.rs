@@ -16,7 +16,7 @@ pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
 /// How long a transaction takes: see [`StorageExecutor::Task`].
 pub type Latency = Arc<dyn Fn(&Batch) -> Duration + Send + Sync>;
 
-/// Where transactions of the disk run.
+/// The executor of disk transactions.
 #[derive(Clone)]
 pub enum StorageExecutor {
     /// On a thread of their own, as long as the disk takes.
@@ -105,12 +105,12 @@ pub struct Options {
     pub timing: Timing,
     /// The seed of all randomness; `None` uses the system's.
     pub seed: Option<u64>,
-    /// Called when the store failed or an applied entry can't be opened. It must end the process: what
-    /// the disk holds is not known any more.
+    /// Called when the store failed or an applied entry can't be opened. It must end the process: the disk's content is
+    /// unknown.
     pub fatal: Box<dyn Fn(&Error) + Send + Sync>,
     /// Receives events. Required if secrets may be rotated.
     pub observer: Option<Arc<dyn Observer>>,
-    /// Where transactions run.
+    /// The executor of transactions.
     pub storage: StorageExecutor,
     /// Raft entries that the log keeps after they are applied.
     pub log_entries_kept: u64,

@@ -131,7 +131,7 @@ impl Gatherer {
             .write()
             .and_then(|()| delivery.deliver(account, now_s))
             .and_then(|()| delivery.sign(account, now_s, ends));
-        // Also while a bucket is away.
+        // Do this even while a bucket is unreachable.
         delivery.forget(account, now_s, DAYS)?;
         let before_ms = (now_s * 1000).saturating_sub(DAYS * DAY_MS);
         self.history.change(|db| Event::forget(db, account, before_ms, EVENTS_MAX))?;

@@ -118,7 +118,7 @@ pub(crate) fn new_uuid() -> Result<String, Error> {
 /// Random bytes.
 ///
 /// # Errors
-/// If the system gives none.
+/// If the system's random generator fails.
 pub(crate) fn random<const N: usize>() -> Result<[u8; N], Error> {
     let mut bytes = [0; N];
     aws_lc_rs::rand::fill(&mut bytes).map_err(|_| Error::Random)?;

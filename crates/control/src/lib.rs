@@ -10,7 +10,7 @@
 //! - `front`: HTTP, signatures, the two protocols, rates.
 //! - `api`: the operations; in `api::records` those of the history services.
 //! - `state`: rows and journal, in SQLite.
-//! - `backups`: where backups are stored, and what makes them.
+//! - `backups`: making and storing backups.
 //! - `bucket`: a bucket of S3, for them and for events.
 //! - `work`: the journal's tasks, and the watch over running HSMs.
 //! - `history`: events, logs and metrics, in a separate database.

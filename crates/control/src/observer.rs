@@ -58,7 +58,7 @@ pub struct Readings {
     pub cpu_ms: u64,
     /// Requests that were answered.
     pub requests: u64,
-    /// Those of them that failed.
+    /// The requests that failed.
     pub refused: u64,
     /// Their total time.
     pub microseconds: u64,
@@ -66,7 +66,7 @@ pub struct Readings {
     pub latencies: Vec<Latency>,
     /// Uses of keys.
     pub key_uses: u64,
-    /// Until the first of the cluster's certificates expires; `None` before initialisation.
+    /// The time until the first of the cluster's certificates expires; `None` before initialisation.
     pub certificate_seconds_left: Option<u64>,
 }
 

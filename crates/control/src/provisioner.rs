@@ -92,7 +92,7 @@ pub trait Provisioner: Backups + Observer {
     /// Finds an address for a new HSM. It must not block: a request is waiting.
     ///
     /// # Errors
-    /// Why there is none.
+    /// No place is available.
     fn find_place(&self, search: &Search<'_>) -> Result<IpAddr, NoPlace>;
 
     /// Clusters that somebody else has made here and keeps running.
@@ -140,12 +140,12 @@ pub enum NoPlace {
     Elsewhere(String),
 }
 
-/// Where an HSM is to run.
+/// An HSM's assigned place.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HsmPlace {
     /// `hsm-…`
     pub hsm_id: String,
-    /// Where it listens.
+    /// The address that it listens on.
     pub address: IpAddr,
     /// Its IPv6 address, in a DUALSTACK cluster.
     pub address_v6: Option<Ipv6Addr>,
@@ -161,7 +161,7 @@ pub struct HsmPlace {
 pub struct Quota {
     /// Keys; both halves of a pair count.
     pub keys: u32,
-    /// Those of them that are halves of a pair.
+    /// The keys that are halves of a pair.
     pub asymmetric_keys: u32,
     /// Users, the HSMs' own among them.
     pub users: u32,

@@ -38,7 +38,7 @@ pub(crate) struct RegionFile {
     /// A warning for each member that has no effect.
     #[serde(skip)]
     pub(crate) ignored: Vec<String>,
-    /// As in `us-east-1`.
+    /// The region's name, such as `us-east-1`.
     pub(crate) region: String,
     /// The join policy of a new cluster.
     #[serde(default)]
@@ -58,7 +58,7 @@ pub(crate) struct RegionFile {
     pub(crate) hsm_types: Vec<HsmType>,
     #[serde(default)]
     pub(crate) rate: Rate,
-    /// Where the state is, instead of in a file.
+    /// A database for the state, instead of a file.
     #[serde(default)]
     pub(crate) database: Option<PostgresSettings>,
     /// Without it the region makes no backups.
@@ -125,11 +125,11 @@ pub(crate) struct Vpc {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Subnet {
     pub(crate) id: String,
-    /// As in `us-east-1a`.
+    /// The availability zone, such as `us-east-1a`.
     pub(crate) zone: String,
-    /// As in `10.0.1.0/24`.
+    /// The IPv4 range, such as `10.0.1.0/24`.
     pub(crate) addresses: Range,
-    /// As in `fd00:0:0:1::/64`. DUALSTACK clusters need it.
+    /// The IPv6 prefix, such as `fd00:0:0:1::/64`. DUALSTACK clusters need it.
     #[serde(default)]
     pub(crate) addresses_v6: Option<Prefix>,
 }
@@ -243,7 +243,7 @@ impl Default for Quotas {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct HsmType {
-    /// As in `hsm2m.medium`.
+    /// The type's name, such as `hsm2m.medium`.
     pub(crate) name: String,
     /// The first is the default.
     pub(crate) modes: Vec<Mode>,

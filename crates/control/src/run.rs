@@ -122,7 +122,7 @@ impl Control {
         if let Err(e) = work.mark_parked() {
             tracing::warn!("`status` may report a deleted HSM as failed: {}", e.words());
         }
-        // So that the first answer knows the clusters of `up`.
+        // Watch once now, so that the first answer knows the clusters of `up`.
         work.watch();
         let history = Arc::new(History::open(&config.folder.join(HISTORY))?);
         let trail = Trail::new(Arc::clone(&history), &file.region)?;

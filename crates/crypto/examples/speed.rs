@@ -21,7 +21,7 @@ fn named(kind: u64) -> &'static Mechanism {
 
 /// Runs `operation` on `threads` threads until `duration` is over.
 fn measure(name: &str, duration: Duration, threads: usize, operation: impl Fn() + Sync) {
-    operation(); // what is made at first use doesn't count
+    operation(); // don't time the set-up at first use
     let stop = AtomicBool::new(false);
     let start = Instant::now();
     let count: u64 = std::thread::scope(|scope| {

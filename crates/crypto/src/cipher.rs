@@ -205,9 +205,9 @@ fn is_cipher(operation: Kind) -> bool {
 /// The accepted CCM tag lengths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tags {
-    /// Those too long to guess.
+    /// Only tags that are too long to guess.
     Strong,
-    /// All that SP 800-38C has: to decrypt what others made.
+    /// Every length in SP 800-38C, to decrypt others' ciphertexts.
     All,
 }
 
@@ -233,8 +233,8 @@ impl Mechanism {
     }
 }
 
-/// CCM with its parameter checked. SP 800-38C, A.1: the data's length must fit into what the nonce
-/// leaves of a block, 15 bytes less the nonce.
+/// CCM with its parameter checked. SP 800-38C, A.1: the data's length must fit into the rest of a block: 15 bytes less
+/// the nonce.
 fn ccm<'a>(
     key: &'a SecretKey,
     mechanism: &Mechanism,

@@ -14,19 +14,19 @@ pub enum Error {
     /// The caller's input has a right length and a wrong value.
     #[error("the data is not valid for the mechanism")]
     DataInvalid,
-    /// A ciphertext doesn't decrypt: it was altered, or is of another key or parameter.
+    /// A ciphertext doesn't decrypt: it was altered, or made with another key or parameter.
     #[error("the encrypted data is not valid")]
     EncryptedDataInvalid,
     /// A ciphertext has a length that no encryption gives.
     #[error("the encrypted data's length is not possible for the mechanism and key")]
     EncryptedDataLength,
-    /// A wrapped key doesn't unwrap: it was altered, or is of another key or parameter.
+    /// A wrapped key doesn't unwrap: it was altered, or made with another key or parameter.
     #[error("the wrapped key is not valid")]
     WrappedKeyInvalid,
     /// A wrapped key has a length that no wrapping gives.
     #[error("the wrapped key's length is not possible for the mechanism and key")]
     WrappedKeyLength,
-    /// The signature is of the right length and doesn't verify.
+    /// The signature has the right length but doesn't verify.
     #[error("the signature does not verify")]
     SignatureInvalid,
     /// The signature has a length that no signature of this key has.
@@ -35,7 +35,7 @@ pub enum Error {
     /// The key is of a type or class that the mechanism doesn't take.
     #[error("the key has the wrong type for this mechanism")]
     KeyType,
-    /// The key's size is outside of what is supported.
+    /// The key's size is not supported.
     #[error("the key size is not supported")]
     KeySize,
     /// Key material is malformed or inconsistent: a point off its curve, factors that don't

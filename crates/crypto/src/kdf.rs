@@ -28,7 +28,7 @@ pub struct NumberField {
 }
 
 impl NumberField {
-    /// `number` as it stands in the input; `None` if it doesn't fit.
+    /// Encodes `number` for the input; `None` if it doesn't fit.
     fn bytes(&self, number: u64) -> Option<Vec<u8>> {
         let width = self.bits as usize / 8;
         if !self.bits.is_multiple_of(8) || !(1..=8).contains(&width) {
@@ -69,7 +69,7 @@ pub struct CounterKdf<'a> {
 pub struct Hkdf<'a> {
     /// Whether it extracts; without, the key is a pseudorandom key already.
     pub extract: bool,
-    /// Whether it expands; without, the pseudorandom key is what comes out.
+    /// Whether it expands. If not, the output is the pseudorandom key.
     pub expand: bool,
     /// The hash of its HMAC.
     pub hash: Hash,

@@ -28,7 +28,7 @@ impl Mechanism {
         self.kind.is_mac()
     }
 
-    /// Whether it is of triple-DES.
+    /// Whether it uses triple-DES.
     fn is_des3(&self) -> bool {
         self.key_type == Some(ck::CKK_DES3)
     }
@@ -38,7 +38,7 @@ impl Mechanism {
 /// `state`) or goes on from the state that the last one gave; gives the next state.
 ///
 /// # Errors
-/// [`Error::DataLength`] for other lengths, [`Error::DataInvalid`] for a state that is of another key or mechanism,
+/// [`Error::DataLength`] for other lengths, [`Error::DataInvalid`] for a state from another key or mechanism,
 /// [`Error::MechanismInvalid`] if it is not a MAC.
 pub fn mac_update(
     key: &Key,
@@ -76,7 +76,7 @@ pub fn mac_update(
     Ok([&nonce[..], &sealed].concat())
 }
 
-/// A part of an HMAC, by whatever shows the hash's state.
+/// A part of an HMAC, using an implementation that exposes the hash's state.
 fn hmac_part(
     hash: Hash,
     key: &[u8],

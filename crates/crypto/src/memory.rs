@@ -18,9 +18,9 @@ pub fn harden_process() -> io::Result<()> {
     check(unsafe { libc::prctl(libc::PR_SET_DUMPABLE, 0, 0, 0, 0) })
 }
 
-/// Keeps all of this process's memory out of swap: what is mapped now, and, if the limit of locked memory is or can be
-/// made infinite, what is mapped later, each page as it is touched. The caller should only warn about an error;
-/// [`LockedBytes`] locks its own pages in any case.
+/// Keeps all of this process's memory out of swap: current mappings, and, if the limit of locked memory is or can be
+/// made infinite, future ones, each page as it is touched. The caller should only warn about an error; [`LockedBytes`]
+/// locks its own pages in any case.
 pub fn lock_all() -> io::Result<()> {
     // With a finite limit, locking future pages would make later allocations fail, so that isn't
     // asked for.

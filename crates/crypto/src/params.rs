@@ -12,8 +12,9 @@ pub enum Params<'a> {
     /// little-endian block counter, then the 12-byte nonce. CTR: the 16-byte initial counter block, counting
     /// over its full 128 bits. AES key wrap: the 8-byte initial value (or use [`Params::None`]).
     Iv(&'a [u8]),
-    /// An authenticated cipher: AES-GCM, AES-CCM, ChaCha20-Poly1305; AES-GMAC. GCM's `iv` is 1 byte or longer (12 is what to use); for CKM_CLOUDHSM_AES_GCM it is
-    /// empty, because the IV is made here and travels in front of the ciphertext.
+    /// An authenticated cipher: AES-GCM, AES-CCM, ChaCha20-Poly1305; AES-GMAC. GCM's `iv` is 1 byte or longer (12 is
+    /// recommended); for CKM_CLOUDHSM_AES_GCM it is empty, because the IV is made here and travels in front of the
+    /// ciphertext.
     Gcm {
         /// Initialisation vector.
         iv: &'a [u8],

@@ -88,7 +88,7 @@ impl Gmac {
         let (first, rest) = data.split_first_chunk::<BLOCK>().ok_or(Error::DataLength)?;
         let subkey = encrypt_block(aes, &[0; BLOCK]).map_err(Error::backend("AES-GMAC"))?;
         let mut hash = GHash::new(&subkey.into());
-        // Each block is added to the hash before it (6.4), so what came before goes in with the first.
+        // Each block is added to the hash before it (6.4), so the earlier state is added to the first block.
         let first: [u8; BLOCK] = std::array::from_fn(|at| first[at] ^ self.hash[at]);
         hash.update(&[first.into()]);
         hash.update_padded(rest);

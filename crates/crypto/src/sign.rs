@@ -66,8 +66,8 @@ pub fn sign(
     }
 }
 
-/// The data that a signature holds, if its mechanism lets it be read out: what stands behind the padding of
-/// CKM_RSA_PKCS, or the modulus's length of bytes of CKM_RSA_X_509.
+/// The data that a signature holds, if its mechanism lets it be read out: the bytes after the padding of CKM_RSA_PKCS,
+/// or the modulus's length of bytes of CKM_RSA_X_509.
 pub fn recover(
     key: &Key,
     mechanism: &Mechanism,

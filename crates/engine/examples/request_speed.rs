@@ -180,7 +180,7 @@ fn main() {
 
 const ROUNDS: u32 = 100;
 
-/// The best of many short rounds: what the machine's other work did not disturb.
+/// The best of many short rounds, which other load disturbed least.
 fn measure(what: &str, times: u32, mut once: impl FnMut()) {
     let mut best = f64::MAX;
     for _ in 0..ROUNDS {

@@ -474,7 +474,7 @@ impl Connection {
             client: client.unwrap_or_default(),
             handle,
             mechanism,
-            // CKR_ values are of 32 bits (CKR_VENDOR_DEFINED is the top one).
+            // CKR_ values have 32 bits (CKR_VENDOR_DEFINED is the top one).
             status: result.err().map_or(CKR_OK, Error::ckr) as u32,
             function,
         };

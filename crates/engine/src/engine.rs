@@ -343,6 +343,6 @@ fn first_session_handle(now_ms: u64) -> Handle {
         // The time of the start serves as well: 2^20 handles for each millisecond.
         Err(_) => now_ms << 20,
     };
-    // With room above, so that handles rise.
+    // Leave room above, so that handles can rise.
     Handle(Handle::SESSION_BIT | (place >> 2))
 }

@@ -117,7 +117,7 @@ pub fn octet_string(content: &[u8]) -> Vec<u8> {
     crate::keys::der::octet_string(content)
 }
 
-/// What a stored password verifier would cost to check, in KiB of memory times passes; `None` if it is damaged.
+/// The cost of checking a stored password verifier, in KiB of memory times passes; `None` if it is damaged.
 #[must_use]
 pub fn verifier_cost(verifier: &[u8]) -> Option<u64> {
     Stored::parse(&PasswordVerifier(verifier.to_vec())).ok().map(|stored| stored.cost())

@@ -12,7 +12,7 @@
 //!
 //! | module | what it is about |
 //! |---|---|
-//! | `engine`, `options` | What all connections share, and what the HSM gives its engine. |
+//! | `engine`, `options` | The state that all connections share, and the engine's options. |
 //! | `connection` | One connection, and the dispatch of its requests. Start here. |
 //! | `sessions` | Clients, their connections, and session objects that outlive an HSM. |
 //! | `people` | Users, passwords, logins and quorums. |

@@ -17,7 +17,7 @@ pub struct Options {
     pub password_cost: PasswordCost,
     /// The HSM's part in the cluster; by default it is alone.
     pub host: Arc<dyn Host>,
-    /// Where failed logins are counted while the HSM is cut off. Without it nobody logs in then.
+    /// Counts failed logins while the HSM is cut off. Without it nobody logs in then.
     pub local_counters: Option<Arc<dyn LocalCounters>>,
 }
 

@@ -25,7 +25,7 @@ pub(crate) fn decode_lossy(file: &[u8]) -> Zeroizing<String> {
 
 /// The text, and the offset of the first character that had to be replaced.
 fn transcode(file: &[u8]) -> (Zeroizing<String>, Option<usize>) {
-    // The worst case at once: a buffer that grows leaves copies behind.
+    // Allocate for the worst case: a buffer that grows leaves copies behind.
     let mut text = Zeroizing::new(String::with_capacity(file.len() * 3));
     let mut first_bad = None;
     let mut push = |character: Option<char>| {

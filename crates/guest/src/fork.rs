@@ -2,7 +2,7 @@
 //!
 //! A fork copies memory with locks that threads of the parent hold, and sockets that the parent goes on using. So
 //! nothing of the parent's state is touched in the child: the handler that `fork` calls only raises a counter, and the
-//! next call finds that its state is of another generation, leaks it, and starts with fresh state. To the child the
+//! next call finds that its state is from another generation, leaks it, and starts with fresh state. To the child the
 //! PKCS#11 module is then uninitialised (PKCS#11 2.40, section 5.4, C_Initialize: "the child must call C_Initialize");
 //! the OpenSSL provider connects and logs in again.
 

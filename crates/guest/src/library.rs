@@ -1,4 +1,4 @@
-//! Where this shared object was loaded from.
+//! The path of this shared object.
 
 use std::ffi::{CStr, OsStr};
 use std::os::unix::ffi::OsStrExt;
@@ -10,7 +10,7 @@ pub fn folder() -> Option<PathBuf> {
     let here: fn() -> Option<PathBuf> = folder;
     // SAFETY: `info` is a place for the answer; the address is one of our own functions.
     let found = unsafe { libc::dladdr(here as *const libc::c_void, info.as_mut_ptr()) };
-    // SAFETY: zeroed is a value of this C structure, and dladdr may have filled it.
+    // SAFETY: all zeros is a valid value of this C structure, and dladdr may have filled it.
     let info = unsafe { info.assume_init() };
     if found == 0 || info.dli_fname.is_null() {
         return None;

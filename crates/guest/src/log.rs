@@ -183,7 +183,7 @@ fn append(file: &Path, line: &[u8]) -> std::io::Result<()> {
     options.append(true).create(true).open(file)?.write_all(line)
 }
 
-/// To standard error. A short or failed write is not repaired: there is nobody to tell.
+/// Writes to standard error. A short or failed write is not repaired: there is nobody to tell.
 fn say(line: &str) {
     #[cfg(unix)]
     // SAFETY: the pointer and length are those of one live string.
@@ -216,7 +216,7 @@ fn set_aside(file: &Path, rotation: LogRotation, now: u64) {
     }
 }
 
-/// Since 1970.
+/// Seconds since 1970.
 fn seconds(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }

@@ -14,7 +14,7 @@ const HOLDERS: u64 = 0xffff;
 
 /// A flag, lowered, that any of the processes raises for all.
 pub fn flag() -> &'static AtomicBool {
-    // SAFETY: a flag of zeroes is a lowered one.
+    // SAFETY: all zeros is a valid, lowered flag.
     unsafe { place() }
 }
 
@@ -32,7 +32,7 @@ pub struct Note {
     bytes: [AtomicU8; NOTE_BYTES_MAX],
 }
 
-/// Which note a process holds.
+/// Identifies the note that a process holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Held(u64);
 
@@ -105,7 +105,7 @@ unsafe fn place<T: Sync>() -> &'static T {
         // SAFETY: this function's contract.
         return Box::leak(Box::new(unsafe { std::mem::zeroed() }));
     }
-    // SAFETY: the mapping made just above. Where it fails, a core dump has one secret more.
+    // SAFETY: the mapping made just above. If it fails, a core dump has one secret more.
     unsafe { libc::madvise(place, length, libc::MADV_DONTDUMP) };
     // SAFETY: the mapping is page-aligned, zeroed, of this size at least, and stays.
     unsafe { &*place.cast::<T>() }

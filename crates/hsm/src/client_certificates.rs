@@ -50,7 +50,7 @@ impl ClientAnchors {
     /// The anchor that a client's chain leads to.
     ///
     /// # Errors
-    /// Why there is none, for the log.
+    /// No anchor fits. The reason is for the log.
     pub(crate) fn anchor_of(&self, chain: &[CertificateDer<'_>], now: u64) -> Result<u32, String> {
         let (leaf, others) = chain.split_first().ok_or("it has no certificate")?;
         if others.len() > CHAIN_MAX {

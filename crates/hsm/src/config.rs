@@ -34,7 +34,7 @@ pub struct Config {
     pub witness: bool,
     /// The join policy of the cluster that it makes. Counts at the first start; later admins change it.
     pub join_policy: FirstJoinPolicy,
-    /// The folder with the region's backup key, if this HSM is to restore backups of other clusters and let others
+    /// The folder with the region's backup key, if this HSM should restore backups of other clusters and let others
     /// restore its own.
     pub fleet: Option<PathBuf>,
     /// A file, a GPIO's value or a switch that reads `1` when the HSM's case is opened: then it destroys
@@ -42,7 +42,7 @@ pub struct Config {
     pub tamper_input: Option<PathBuf>,
     /// The audit log's size limit. With a full log the HSM serves nobody until you export and prune it.
     pub audit_bytes_max: u64,
-    /// Where it notes how far its disk has come.
+    /// The notes of its disk's position.
     pub notes: Option<crate::Notes>,
     /// Started by [`crate::start_detached`]: own session, and one line on standard output when
     /// ready.
@@ -64,7 +64,7 @@ pub fn mode_name(fips: bool) -> &'static str {
     if fips { "FIPS" } else { "NON_FIPS" }
 }
 
-/// Where an HSM listens.
+/// An HSM's listening address.
 #[derive(Clone, Debug)]
 pub enum Endpoint {
     /// TLS on an address of this host.
@@ -86,19 +86,19 @@ pub enum Endpoint {
 }
 
 impl Endpoint {
-    /// Where clients connect; `None` for a UNIX socket, or a port beyond 65535.
+    /// The address for clients; `None` for a UNIX socket, or a port beyond 65535.
     #[must_use]
     pub fn clients(&self) -> Option<SocketAddr> {
         self.port(PORT_CLIENTS)
     }
 
-    /// Where the provisioner connects, as with [`Endpoint::clients`].
+    /// The address for the provisioner, as with [`Endpoint::clients`].
     #[must_use]
     pub fn administration(&self) -> Option<SocketAddr> {
         self.port(PORT_ADMINISTRATION)
     }
 
-    /// Where other HSMs connect, as with [`Endpoint::clients`].
+    /// The address for other HSMs, as with [`Endpoint::clients`].
     #[must_use]
     pub fn peers(&self) -> Option<SocketAddr> {
         self.port(PORT_PEERS)
@@ -134,7 +134,7 @@ pub enum SealKind {
     Token(crate::SealToken, PassphraseSource),
 }
 
-/// Where a passphrase comes from: never an argument or the environment, which others can read.
+/// A passphrase's source: never an argument or the environment, which others can read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PassphraseSource {
     /// An open file descriptor of this process; its first line.

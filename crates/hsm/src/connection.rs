@@ -57,8 +57,8 @@ impl From<io::Error> for Ending {
     }
 }
 
-/// Serves a connection until it ends. `received` is what came with the handshake; the first
-/// request must be whole by `deadline`.
+/// Serves a connection until it ends. `received` holds the bytes that came with the handshake; the first request must
+/// be whole by `deadline`.
 pub(crate) fn serve<S: Service>(
     link: &mut impl Link,
     service: &mut S,

@@ -22,7 +22,7 @@ const READY: &str = "ready";
 const FAILED: &str = "failed ";
 const LOST: &str = "lost ";
 
-/// Where a detached HSM logs.
+/// A detached HSM's log destination.
 #[derive(Clone, Copy, Debug)]
 pub enum Log<'a> {
     /// Appended to a file, which is made with mode 0600.

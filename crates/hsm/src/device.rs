@@ -29,7 +29,7 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// Where clients are served.
+    /// The addresses that serve clients.
     pub(crate) fn addresses(&self) -> Vec<IpAddr> {
         let v6 = self.address_v6.map(IpAddr::V6);
         [Some(self.address), v6].into_iter().flatten().collect()
@@ -79,7 +79,7 @@ impl Device {
         Ok(Self { hsm_id, place, witness, key, certificate, certified, identity, sealing_key })
     }
 
-    /// For TLS of port 2224.
+    /// The TLS certificate and key for port 2224.
     pub(crate) fn certified(&self) -> CertifiedKey {
         self.certified.clone()
     }
@@ -121,7 +121,7 @@ impl Device {
     }
 }
 
-/// Where other HSMs connect to a member; `None` if its address is invalid.
+/// A member's address for other HSMs; `None` if its address is invalid.
 pub(crate) fn peer_address(member: &Member) -> Option<SocketAddr> {
     let port = PORT_PEERS.checked_add(member.port_offset)?;
     Some(SocketAddr::new(member.address.parse().ok()?, port))

@@ -10,7 +10,7 @@ use strongroom_store::Folder;
 
 use crate::Error;
 
-/// The device's self-signed certificate, PEM, in the data folder: what port 2224 shows.
+/// The device's self-signed certificate, PEM, in the data folder. Port 2224 presents it.
 pub const DEVICE_CERTIFICATE_FILE: &str = "device.crt";
 /// The log of a detached HSM, in the data folder.
 pub const LOG_FILE: &str = "hsm.log";

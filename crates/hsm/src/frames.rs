@@ -19,7 +19,7 @@ impl FrameBuffer {
         Self { bytes: Wiped::with_capacity(4096) }
     }
 
-    /// Appends what was received.
+    /// Appends received bytes.
     pub(crate) fn extend(&mut self, plaintext: &[u8]) {
         self.reserve(plaintext.len());
         self.bytes.extend_from_slice(plaintext);

@@ -64,7 +64,7 @@ pub fn backup_of(parts: &[&[u8]]) -> Vec<u8> {
 pub struct Issuer(P256Key);
 
 impl Issuer {
-    /// With the cluster's key, PKCS#8 DER.
+    /// Takes the cluster's key, PKCS#8 DER.
     ///
     /// # Errors
     /// If it is malformed.

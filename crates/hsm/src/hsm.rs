@@ -65,7 +65,7 @@ pub(crate) struct Hsm {
     audit_bytes_max: u64,
     /// Locked while a position is noted, so that an older one never follows a newer.
     notes: Mutex<Option<Notes>>,
-    /// To the other HSMs; `None` for a local one.
+    /// The transport to the other HSMs; `None` for a local one.
     pub(crate) transport: Option<Arc<PeerTransport>>,
     path: PathBuf,
     /// The data folder's lock, until the store has it. Held while the part changes.

@@ -245,7 +245,7 @@ impl Link for UnixLink {
     fn close(&mut self) {}
 }
 
-/// Bounds the next read by what is left until `deadline`. Without one the socket is left alone, so that a round trip
+/// Bounds the next read by the time left until `deadline`. Without one the socket is left alone, so that a round trip
 /// costs no further system call.
 fn set_patience(socket: &Socket, deadline: Option<Instant>, timed: &mut bool) -> io::Result<()> {
     match deadline {

@@ -34,8 +34,8 @@ pub(crate) fn read(source: &PassphraseSource, new: bool) -> Result<SecretBytes, 
     }
 }
 
-/// Where the service manager puts the passphrase for this process and those that it starts; `None` if it gives no
-/// credentials.
+/// The file in which the service manager puts the passphrase for this process and those that it starts; `None` if it
+/// gives no credentials.
 #[must_use]
 pub fn passphrase_credential() -> Option<PathBuf> {
     std::env::var_os("CREDENTIALS_DIRECTORY").map(|folder| PathBuf::from(folder).join(CREDENTIAL))
@@ -100,7 +100,7 @@ fn ask(terminal: &mut File, question: &str) -> Result<SecretBytes, Error> {
     answer
 }
 
-/// A terminal that does not show what is typed, until this is dropped.
+/// A terminal without echo, until this is dropped.
 struct Echo {
     terminal: File,
     before: Termios,

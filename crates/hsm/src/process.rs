@@ -2,8 +2,8 @@
 //!
 //! 1. Harden the process, take the data folder, open the seal.
 //! 2. Bind the listeners, then confine the process: before the first thread, so that all of them are confined.
-//! 3. Open the store, start replication and the engine; at the first start, create the cluster. An
-//!    HSM that is to join one has neither yet: it waits for a member's welcome.
+//! 3. Open the store, start replication and the engine; at the first start, create the cluster. A joining HSM has
+//!    neither yet: it waits for a member's welcome.
 //! 4. Say that it is ready, and accept until it is told to stop.
 //! 5. Let another HSM lead, let requests in progress end, write what is left, close the store.
 //!
@@ -148,7 +148,7 @@ fn start(config: &Config) -> Result<Option<Running>, Error> {
     }
     let reserve = Reserve::of(&path);
     if !reserve.refill() && reserve.disk_is_full() {
-        // For the store's write-ahead log, and for its index.
+        // Make room for the store's write-ahead log, and for its index.
         reserve.spend();
         reserve.spend();
     }

@@ -30,7 +30,7 @@ pub(crate) fn open(
 ) -> Result<Arc<Node>, Error> {
     let (store, state, blobs) = Store::open(folder, Arc::clone(secrets))?;
     if membership.took_part() && store.log_state().last.is_none() && store.applied().0.is_none() {
-        // Under its old number it would vote without what it has promised.
+        // Under its old number it would vote after forgetting its promises.
         return Err(Error::Store(strongroom_store::Error::Tampered {
             table: "database",
             id: "store.db".to_owned(),

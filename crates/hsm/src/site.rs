@@ -19,7 +19,7 @@ use crate::{Config, Endpoint, Error, tls};
 /// The resources that the process must acquire before it is confined.
 pub(crate) enum Site {
     Network {
-        /// For clients, the provisioner and other HSMs, on each address.
+        /// The listeners for clients, the provisioner and other HSMs, on each address.
         listeners: Vec<[TcpListener; 3]>,
         /// The provisioner's certificate, DER.
         provisioner: Vec<u8>,
@@ -41,7 +41,7 @@ pub(crate) struct Doors {
 }
 
 impl Site {
-    /// Binds, and reads what is outside the data folder.
+    /// Binds, and reads the files outside the data folder.
     ///
     /// # Errors
     /// If a port is taken, or the provisioner's certificate does not read.

@@ -14,7 +14,7 @@ use crate::Error;
 #[derive(Clone)]
 pub(crate) struct Stop(Arc<UnixStream>);
 
-/// Readable when the process is to stop.
+/// Readable when the process must stop.
 pub(crate) struct StopRequest(UnixStream);
 
 impl Stop {

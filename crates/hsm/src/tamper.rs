@@ -21,8 +21,7 @@ use strongroom_store::Secrets;
 use crate::certificates::P256Key;
 use crate::{Error, clock};
 
-/// The exit status of a process that has destroyed its secrets, and of one that is started on what is
-/// left of them.
+/// The exit status of a process that has destroyed its secrets, and of one that is started in its folder afterwards.
 pub const EXIT_ZEROISED: u8 = 3;
 /// The record, in the data folder.
 pub const ZEROISED_FILE: &str = "zeroised";
@@ -260,7 +259,7 @@ mod tests {
             assert!(!read_input(&path).unwrap(), "{quiet:?}");
         }
         let input = watch(&path).unwrap();
-        // One that goes away is no reason to destroy anything.
+        // A missing input is no reason to destroy anything.
         std::fs::remove_file(&path).unwrap();
         std::fs::write(&path, "1\n").unwrap();
         assert!(trip.recv().unwrap().ends_with("reads 1"));

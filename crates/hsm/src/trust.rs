@@ -36,7 +36,7 @@ impl ClientTrust {
         Self { secrets, addresses, current: RwLock::new(None) }
     }
 
-    /// For a new connection, with the trust anchors of its client; `None` before initialisation.
+    /// The TLS configuration for a new connection, with the trust anchors of its client; `None` before initialisation.
     pub(crate) fn config(&self) -> Option<(Arc<ServerConfig>, Arc<ClientAnchors>)> {
         let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
         let current = current.as_ref()?;

@@ -27,7 +27,7 @@ static HSMS: RwLock<Hsms> = RwLock::new(Hsms { last: 0, open: BTreeMap::new() })
 /// `jar_dir` is the folder of the jar.
 ///
 /// # Errors
-/// Those of [`Client::open_with`].
+/// The errors of [`Client::open_with`].
 pub(crate) fn open(described: Option<&str>, jar_dir: Option<String>) -> Result<i64, Fault> {
     static LOG: Once = Once::new();
     LOG.call_once(|| log::start("strongroom-jce"));

@@ -24,7 +24,7 @@ pub(crate) struct Algorithm {
     pub(crate) name: &'static str,
     /// NCRYPT_…_ALGORITHM_GROUP.
     pub(crate) group: &'static str,
-    /// Which interface it belongs to.
+    /// The interface that it belongs to.
     pub(crate) class: u32,
     /// NCRYPT_…_OPERATION flags.
     pub(crate) operations: u32,

@@ -1,5 +1,4 @@
-//! The HSM behind the provider: one client of one cluster for the whole process, whatever number of
-//! handles it has been opened by.
+//! The HSM behind the provider: one client of one cluster for the whole process, however many handles are open.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};

@@ -31,7 +31,7 @@ pub(crate) struct Key {
 }
 
 enum State {
-    /// Until NCryptFinalizeKey.
+    /// The state until NCryptFinalizeKey.
     Draft(Draft),
     /// While the HSM makes it.
     Making,
@@ -117,7 +117,7 @@ impl Key {
     /// NCryptImportKey, of a public key: it is in the HSM when it is used.
     ///
     /// # Errors
-    /// Those of [`PublicKey::read`].
+    /// The errors of [`PublicKey::read`].
     pub(crate) fn import(hsm: Arc<Hsm>, blob: &[u8]) -> Result<Self> {
         let (algorithm, public) = PublicKey::read(blob)?;
         Ok(Self::of(hsm, Pair { algorithm, name: None, public, private: None }))
@@ -138,7 +138,7 @@ impl Key {
         }
     }
 
-    /// Changes or reads what the key will be, until it is made.
+    /// Reads or changes the key's draft, until the key is made.
     ///
     /// # Errors
     /// NTE_BAD_KEY_STATE afterwards.
@@ -177,7 +177,7 @@ impl Key {
     /// NCryptDeleteKey.
     ///
     /// # Errors
-    /// Those of the HSM; the key still exists.
+    /// The HSM's errors; the key still exists.
     pub(crate) fn delete(&self) -> Result {
         // A draft has nothing in the HSM.
         let Ok(pair) = self.made() else { return Ok(()) };

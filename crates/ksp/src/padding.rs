@@ -56,7 +56,7 @@ impl Hash {
     }
 }
 
-/// BCRYPT_PAD_… with what its structure says.
+/// BCRYPT_PAD_… with its parameters.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Padding {
     Absent,

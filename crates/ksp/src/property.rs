@@ -16,7 +16,7 @@ pub(crate) const ALLOW_DECRYPT: u32 = 1;
 pub(crate) const ALLOW_SIGNING: u32 = 2;
 /// NCRYPT_ALLOW_KEY_AGREEMENT_FLAG.
 pub(crate) const ALLOW_AGREEMENT: u32 = 4;
-/// NCRYPT_ALLOW_ALL_USAGES: whatever the algorithm can.
+/// NCRYPT_ALLOW_ALL_USAGES: every use that the algorithm has.
 const ALLOW_ALL: u32 = 0x00ff_ffff;
 /// NCRYPT_ALLOW_EXPORT_FLAG: another key may wrap it. In plaintext it never leaves.
 const ALLOW_EXPORT: u32 = 1;
@@ -148,7 +148,7 @@ fn security_descriptor() -> Vec<u8> {
     const ADMINISTRATORS: &[u8] = &[1, 2, 0, 0, 0, 0, 0, 5, 32, 0, 0, 0, 0x20, 2, 0, 0];
     // Revision 1, SE_DACL_PRESENT and SE_SELF_RELATIVE, then where owner, group, SACL and DACL are.
     const HEAD: &[u8] = &[1, 0, 4, 0x80, 72, 0, 0, 0, 84, 0, 0, 0, 0, 0, 0, 0, 20, 0, 0, 0];
-    // An ACL of 52 bytes with two entries: ACCESS_ALLOWED, its size, GENERIC_ALL, and for whom.
+    // An ACL of 52 bytes with two entries: ACCESS_ALLOWED, its size, GENERIC_ALL, and the trustee.
     const LIST: &[u8] = &[2, 0, 52, 0, 2, 0, 0, 0];
     const ALLOWED: fn(u8) -> [u8; 8] = |size| [0, 0, size, 0, 0, 0, 0, 0x10];
     let entries = [&ALLOWED(20)[..], SYSTEM, &ALLOWED(24), ADMINISTRATORS].concat();

@@ -25,8 +25,7 @@ pub(crate) fn stay_loaded() {
     let flags = GET_MODULE_HANDLE_EX_FLAG_FROM_ADDRESS | GET_MODULE_HANDLE_EX_FLAG_PIN;
     let own = stay_loaded as fn() as *const u16;
     let mut module = null_mut();
-    // SAFETY: with the first flag the name is an address within the module. A failure leaves it as loaded
-    // as it is.
+    // SAFETY: with the first flag the name is an address within the module. A failure changes nothing.
     unsafe { GetModuleHandleExW(flags, own, &raw mut module) };
 }
 
@@ -54,7 +53,7 @@ pub(crate) fn credentials(name: &str) -> Option<Credentials> {
     };
     let mut user = Vec::new();
     if !stored.UserName.is_null() {
-        // SAFETY: a text with a zero at its end, which is not read over.
+        // SAFETY: the string ends with a zero, and reading stops there.
         while let unit @ 1.. = unsafe { *stored.UserName.add(user.len()) } {
             user.push(unit);
         }

@@ -195,7 +195,7 @@ impl Key {
         })
     }
 
-    /// As OpenSSL counts them (SP 800-57, part 1, table 2).
+    /// The security strength, as OpenSSL counts it (SP 800-57, part 1, table 2).
     fn security_bits(&self) -> i64 {
         let bits = self.public.size_bits();
         match (self.family, bits) {

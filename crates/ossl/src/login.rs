@@ -34,7 +34,7 @@ pub(crate) struct Logins {
 }
 
 impl Logins {
-    /// With the PIN of the environment, if there is one.
+    /// Starts with the PIN of the environment, if there is one.
     pub(crate) fn new() -> Self {
         let pin = PIN_VARIABLES.iter().find_map(|name| std::env::var(name).ok());
         let pin = pin.filter(|pin| !pin.is_empty()).map(|pin| Zeroizing::new(pin.into_bytes()));

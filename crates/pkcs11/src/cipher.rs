@@ -1,8 +1,7 @@
 //! One encryption or decryption under way, whole or in parts.
 //!
-//! The HSM only knows single shots: parts of CBC and CTR are shots whose IV or counter is carried
-//! on here, so that an operation survives the loss of an HSM. What can't be cut (GCM, RSA) is
-//! gathered and sent at the end.
+//! The HSM only knows single shots: parts of CBC and CTR are shots whose IV or counter is carried on here, so that an
+//! operation survives the loss of an HSM. Data that can't be split (GCM, RSA) is gathered and sent at the end.
 //!
 //! PKCS#11 2.40, section 5.8: how much output a part gives is the library's choice. Whole blocks
 //! are given as soon as they are there; a decryption with padding holds the last block back.

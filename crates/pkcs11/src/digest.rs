@@ -17,7 +17,7 @@ use crate::session::Session;
 /// A digest under way.
 pub(crate) struct Digest {
     hash: Hash,
-    /// From the first C_DigestUpdate on.
+    /// Set from the first C_DigestUpdate on.
     hasher: Option<Hasher>,
 }
 

@@ -1,4 +1,4 @@
-//! An HSM in memory, for tests: a few keys, real cryptography, and a record of what it was asked.
+//! An HSM in memory, for tests: a few keys, real cryptography, and a record of requests.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

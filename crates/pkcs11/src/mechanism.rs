@@ -111,7 +111,7 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<Parsed> {
                 iv_place = gcm.iv_place;
             }
             if entry.kind == Kind::AesGcmWithIv {
-                // Zeros are as good as none: the IV stands in front of the ciphertext.
+                // Zeros are as good as none: the IV is in front of the ciphertext.
                 if !iv.iter().all(|&byte| byte == 0) {
                     return Err(Ckr(CKR_MECHANISM_PARAM_INVALID));
                 }

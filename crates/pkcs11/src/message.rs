@@ -62,7 +62,7 @@ fn place(operations: &mut Operations, direction: Direction) -> &mut Option<Messa
     }
 }
 
-/// The cipher of the process, which says what its messages' parameters are.
+/// The cipher of the process, which decides the form of its messages' parameters.
 pub(crate) fn operation(session: &Session, direction: Direction) -> Result<Kind> {
     let mut operations = session.operations();
     let messages = place(&mut operations, direction).as_ref();

@@ -174,8 +174,8 @@ fn attributes(
     Ok(answers)
 }
 
-/// Which entries failed, and what the call returns for that: "If more than one case applies to the call … then the call
-/// may return any of the error codes" (section 5.7). Permanent errors win over a short buffer.
+/// The failed entries, and the call's return code: "If more than one case applies to the call … then the call may
+/// return any of the error codes" (section 5.7). Permanent errors win over a short buffer.
 #[derive(Default)]
 struct Failures {
     sensitive: bool,

@@ -145,7 +145,7 @@ impl Operations {
     }
 }
 
-/// What a successful step did to its operation.
+/// A successful step's effect on its operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Progress {
     /// More may come.

@@ -247,7 +247,7 @@ mod tests {
         assert_eq!(after.0, Err(Ckr(CKR_OPERATION_NOT_INITIALIZED)));
     }
 
-    /// One request takes 1 MiB: what is longer goes in parts, whose state the HSM has sealed.
+    /// One request takes 1 MiB: longer data goes in parts, whose state the HSM has sealed.
     #[test]
     fn a_mac_of_any_length_is_the_same_in_parts_of_any_size() {
         use strongroom_crypto::mechanism::find;

@@ -31,7 +31,7 @@ const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
 
 /// The extensions that a check of a CA's certificate looks at.
 pub const CA_EXTENSIONS: &[ObjectIdentifier] = &[BASIC_CONSTRAINTS, KEY_USAGE];
-/// Those that a check of an HSM's own certificate looks at.
+/// The extensions that a check of an HSM's own certificate looks at.
 pub const LEAF_EXTENSIONS: &[ObjectIdentifier] =
     &[BASIC_CONSTRAINTS, KEY_USAGE, EXTENDED_KEY_USAGE, SUBJECT_ALT_NAME];
 
@@ -55,9 +55,9 @@ impl From<der::Error> for Malformed {
 /// A time outside a certificate's validity, with the date of its start or end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OutOfTime {
-    /// Before it.
+    /// The validity period has not begun.
     NotYet(String),
-    /// After it.
+    /// The validity period has ended.
     Expired(String),
 }
 
@@ -68,7 +68,7 @@ pub struct Certificate {
     pub version: u8,
     /// DER: names are compared byte by byte.
     pub issuer: Vec<u8>,
-    /// As `issuer`.
+    /// In the same form as `issuer`.
     pub subject: Vec<u8>,
     /// SubjectPublicKeyInfo, DER.
     pub public_key: Vec<u8>,
@@ -306,7 +306,7 @@ mod tests {
 
     use super::*;
 
-    /// What `openssl req -x509` makes with these options.
+    /// The certificate that `openssl req -x509` makes with these options.
     fn openssl(options: &[&str]) -> Certificate {
         let folder = tempfile::tempdir().unwrap();
         let output = Command::new("openssl")

@@ -53,7 +53,7 @@ struct RsaPrivateKey<'a> {
     coefficient: UintRef<'a>,
 }
 
-/// ECPrivateKey (RFC 5915, section 3). The curve stands in the PKCS#8 algorithm.
+/// ECPrivateKey (RFC 5915, section 3). The curve is in the PKCS#8 algorithm.
 #[derive(Sequence)]
 struct EcPrivateKey<'a> {
     version: u8,

@@ -80,7 +80,7 @@ macro_rules! handshake_signatures {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            // By the raw key, because rustls's own parser refuses X.509 v1.
+            // Verify with the raw key, because rustls's own parser refuses X.509 v1.
             let key = parse(certificate)?.public_key.into();
             verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
         }

@@ -1,12 +1,11 @@
-//! The sealed blob: what all seals that end in a key have in common.
+//! The sealed blob, common to all seals that yield a key.
 //!
 //! ```text
 //! "SRSEAL" | format 1 | kind | parameters (by kind) | salt[32] | check[32] | ciphertext | tag[16]
 //! ```
-//! From the seal's key and the salt come a check value and an AES-256-GCM key. The check tells a
-//! wrong passphrase from a damaged file, and commits to the key: no blob opens under two. The key
-//! is used for this one blob, so that its nonce is zero. All that is before the ciphertext is the
-//! associated data.
+//! The seal's key and the salt yield a check value and an AES-256-GCM key. The check tells a wrong passphrase from a
+//! damaged file, and commits to the key: no blob opens under two. The key is used for this one blob, so that its nonce
+//! is zero. All that is before the ciphertext is the associated data.
 
 use strongroom_crypto::symmetric::{self, AeadKey};
 use strongroom_crypto::{SecretBytes, random};
@@ -20,7 +19,7 @@ pub(crate) const SALT_BYTES: usize = 32;
 const CHECK_BYTES: usize = 32;
 const NONCE: [u8; 12] = [0; 12];
 
-/// Which seal made a blob.
+/// The kind of seal that made a blob.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     File = 1,

@@ -13,8 +13,8 @@ use crate::{Error, Seal};
 
 const KEY_BYTES: usize = 32;
 
-/// Seals under a key that lies in a file. **It protects nothing from anyone who reads the folder**: it is for
-/// development and tests, and says so whenever it is opened.
+/// Seals under a key in a file. **It protects nothing from anyone who reads the folder**: it is for development and
+/// tests, and says so whenever it is opened.
 pub struct FileSeal {
     path: PathBuf,
     key: SecretBytes,

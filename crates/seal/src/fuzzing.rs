@@ -14,7 +14,7 @@ pub fn cheap_blob(passphrase: &[u8], secret: &[u8]) -> Result<Vec<u8>, Error> {
     PassphraseSeal::at_cost(SecretBytes::new(passphrase.to_vec()), cost)?.seal(secret)
 }
 
-/// What a blob would cost to open, in KiB of memory times passes.
+/// The cost of opening a blob, in KiB of memory times passes.
 ///
 /// # Errors
 /// The errors that opening finds before it hashes.

@@ -5,7 +5,7 @@
 //! is: the HSM stays locked, nothing is destroyed.
 //!
 //! - [`Seal`]: the interface of all seals.
-//! - [`FileSeal`]: a key in a file. For development: whoever reads the folder reads the keys.
+//! - [`FileSeal`]: a key in a file. For development: anyone who can read the folder can read the keys.
 //! - [`PassphraseSeal`]: an operator's passphrase, by Argon2id.
 //! - [`TokenSeal`]: a key that another PKCS#11 token decrypts.
 //! - [`keep`], [`fetch`], [`destroy`]: a secret in a sealed file.

@@ -1,7 +1,6 @@
 //! The seal that an operator opens: a passphrase, stretched by Argon2id.
 //!
-//! The parameters and the salt are in each blob, so that they can be raised without losing what was
-//! sealed before.
+//! The parameters and the salt are in each blob, so that they can be raised without losing older blobs.
 
 use argon2::{Algorithm, Argon2, Block, Params, Version};
 use strongroom_crypto::SecretBytes;

@@ -30,7 +30,7 @@ pub fn write_atomically(path: &Path, contents: &[u8]) -> Result<(), Error> {
 /// old blocks all the same: a sealed file's true end is that of its seal's key.
 ///
 /// # Errors
-/// If the file system fails; a file that is missing is no failure.
+/// If the file system fails; a missing file is not an error.
 pub fn destroy(path: &Path) -> Result<(), Error> {
     let mut file = match OpenOptions::new().write(true).open(path) {
         Ok(file) => file,

@@ -168,7 +168,7 @@ impl ClusterSecrets {
             .map(|key| key.pkcs8.as_bytes())
     }
 
-    /// As bytes, to be sealed.
+    /// Encodes them for sealing.
     #[must_use]
     pub fn to_bytes(&self) -> SecretBytes {
         // encode_to_vec reserves the exact length: no copy is left behind by growing.

@@ -37,7 +37,7 @@ pub(crate) fn open_writer(path: &Path) -> Result<Connection, Error> {
     )?;
     // The folder is locked, so a busy database is an error and not worth a wait.
     connection.busy_timeout(Duration::ZERO)?;
-    // journal_mode answers with a row, and says what it became.
+    // journal_mode answers with a row that names the resulting mode.
     let mode: String = connection.query_row("PRAGMA journal_mode = WAL", [], |row| row.get(0))?;
     if mode != "wal" {
         return Err(Error::Bug("the store's file system does not allow a write-ahead log"));

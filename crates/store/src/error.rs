@@ -38,7 +38,7 @@ pub enum Error {
         table: &'static str,
         /// The row, as far as its name is not secret.
         id: String,
-        /// Which check failed.
+        /// The check that failed.
         reason: &'static str,
     },
     /// The damage leaves nothing that is safe to keep. The store is unchanged.
@@ -67,7 +67,7 @@ pub enum Error {
     /// The machine's fault: no space is left. The store is as it was, and takes the same write later.
     #[error("the disk is full: free some space")]
     Full,
-    /// The store failed before; what is on disk is not known any more.
+    /// The store failed before; the disk's content is unknown.
     #[error("the store failed earlier and accepts no more changes: restart the HSM")]
     Failed,
     /// The store has been closed.

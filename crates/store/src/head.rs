@@ -22,7 +22,7 @@ pub(crate) const RECORD_KEY_BYTES: usize = 16;
 pub(crate) struct Head {
     /// The vault's last entry that the rows reflect.
     pub(crate) index: LogIndex,
-    /// The log entry up to which all is applied: what follows in the log is applied later, or again.
+    /// The last applied log entry. Later entries are applied later, or again.
     pub(crate) applied: Option<Position>,
     pub(crate) log: LogState,
     pub(crate) committed: Option<Position>,
@@ -118,7 +118,7 @@ impl Head {
         }
     }
 
-    /// Where the head is kept.
+    /// The head's place.
     pub(crate) fn place() -> Place<'static> {
         Place { table: Table::Meta, key: NAME.as_bytes(), version: 0 }
     }

@@ -65,7 +65,7 @@ impl Store {
     /// A witness's [`Store::install`]: replaces the kept snapshot, and purges the log that it covers.
     ///
     /// # Errors
-    /// [`Error::Snapshot`] if it is older than what is applied, and [`Error::Io`] if the file system fails: the store
+    /// [`Error::Snapshot`] if it is older than the applied state, and [`Error::Io`] if the file system fails: the store
     /// is as it was. Any other error is final, as with [`Store::commit`].
     pub fn keep(
         &mut self,
@@ -122,7 +122,7 @@ impl Store {
     }
 }
 
-/// Where the row is kept.
+/// The row's place.
 pub(crate) fn place(version: u64) -> Place<'static> {
     Place { table: Table::Meta, key: NAME.as_bytes(), version }
 }

@@ -95,7 +95,7 @@ impl LogRow {
     }
 }
 
-/// Where a row is kept; `key` is its index, big-endian.
+/// A row's place; `key` is its index, big-endian.
 pub(crate) fn place(key: &[u8; 8]) -> Place<'_> {
     Place { table: Table::Log, key, version: 0 }
 }

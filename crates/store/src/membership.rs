@@ -12,7 +12,7 @@ use crate::sealing::{Opener, Place, Table};
 /// Its row's name.
 pub(crate) const NAME: &str = "membership";
 
-/// Where it is kept.
+/// The row's place.
 pub(crate) fn place(version: u64) -> Place<'static> {
     Place { table: Table::Meta, key: NAME.as_bytes(), version }
 }

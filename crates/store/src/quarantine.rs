@@ -65,8 +65,8 @@ pub(crate) fn discard(database: &Path) -> Result<(), Error> {
     [WAL, SHARED_MEMORY, ""].iter().try_for_each(|suffix| remove(&beside(database, suffix)))
 }
 
-/// Finishes what a power loss may have interrupted: the database moves first, then its write-ahead log,
-/// which must never be taken for that of a new database.
+/// Finishes a move that a power loss may have interrupted: the database moves first, then its write-ahead log, which
+/// must never be taken for that of a new database.
 pub(crate) fn finish(folder: &Folder) -> Result<(), Error> {
     let path = folder.path().join(database::FILE);
     if path.exists() {

@@ -11,7 +11,7 @@ use crate::{Error, database};
 /// Connections open at a time. Reads are short: more would only take memory.
 const CONNECTIONS_MAX: usize = 8;
 
-/// A pool of connections that read what is committed. A thread borrows one for one read.
+/// A pool of connections that read committed data. A thread borrows one for one read.
 pub(crate) struct Readers {
     path: PathBuf,
     opener: Arc<Opener>,

@@ -179,7 +179,7 @@ impl Damaged {
         connection.execute_batch(
             "PRAGMA writable_schema = ON; PRAGMA trusted_schema = OFF; PRAGMA cell_size_check = ON;",
         )?;
-        // Rolled back: only the check of the format is wanted.
+        // Roll back: this only checks the format.
         if database::prepare(&*connection.unchecked_transaction()?)? == database::Existing::No {
             return Err(Error::Unsalvageable("the store is empty"));
         }

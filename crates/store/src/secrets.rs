@@ -43,7 +43,7 @@ pub struct Secrets {
     kept: Mutex<Option<Kept>>,
 }
 
-/// Where secrets are kept.
+/// The secrets' storage.
 struct Kept {
     path: PathBuf,
     seal: Arc<dyn Seal>,
@@ -66,7 +66,7 @@ impl Secrets {
         Ok(Self::generate_alone(hsm_id)?.with_cluster(ClusterSecrets::generate()?))
     }
 
-    /// An HSM's own secrets, without a cluster's: for one that is to join, and for a witness.
+    /// An HSM's own secrets, without a cluster's: for a joining HSM, and for a witness.
     ///
     /// # Errors
     /// If the backend fails.
@@ -105,8 +105,8 @@ impl Secrets {
     /// The secrets of a folder; `None` if it has none yet.
     ///
     /// # Errors
-    /// If the seal does not open, or what it holds is not secrets of a known format. [`Error::Tampered`] if a store is
-    /// there and its secrets are not: new ones would not open it.
+    /// If the seal does not open, or its content has an unknown format. [`Error::Tampered`] if a store is there and its
+    /// secrets are not: new ones would not open it.
     pub fn load(folder: &Folder, seal: Arc<dyn Seal>) -> Result<Option<Self>, Error> {
         let path = folder.path().join(FILE);
         let Some(bytes) = fetch(&*seal, &path)? else {
@@ -251,7 +251,7 @@ impl Secrets {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// As bytes, for a seal.
+    /// Encodes them for sealing.
     #[must_use]
     pub fn to_bytes(&self) -> SecretBytes {
         self.bytes_with(self.cluster().ok().as_deref())
@@ -404,7 +404,7 @@ mod tests {
         let (root, folder, seal) = folder();
         let secrets = Secrets::load_or_generate(&folder, seal).unwrap();
         let next = secrets.cluster().unwrap().next(Rotation::Routine).unwrap();
-        // Where the temporary file would be.
+        // Block the temporary file's path.
         std::fs::create_dir(root.path().join("secrets.sealed.new")).unwrap();
         assert!(secrets.add_epoch(next).is_err());
         assert_eq!(secrets.cluster().unwrap().epoch(), 1);

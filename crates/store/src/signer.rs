@@ -13,7 +13,7 @@ pub(crate) struct AuditSigner {
 }
 
 impl AuditSigner {
-    /// With the audit key of these secrets.
+    /// Uses the audit key of these secrets.
     pub(crate) fn new(secrets: &Secrets, boot: Boot) -> Result<Self, Error> {
         let key = SigningKey::from_pkcs8(secrets.audit_key.as_bytes())
             .map_err(|_| Error::tampered("secrets.sealed", "audit key", "it is malformed"))?;

@@ -100,7 +100,7 @@ impl Store {
         LogReader::new(Readers::new(self.path.clone(), self.opener.clone()))
     }
 
-    /// Where snapshots from peers come in, for other threads.
+    /// The inbox for peers' snapshots, for other threads.
     #[must_use]
     pub fn inbox(&self) -> Inbox {
         self.inbox.clone()
@@ -148,7 +148,7 @@ impl Store {
     /// Notes that the HSM stopped cleanly, moves all into the main file and unlocks the folder.
     ///
     /// # Errors
-    /// If the disk fails. What was committed is safe all the same.
+    /// If the disk fails. Committed data is still safe.
     pub fn close(mut self) -> Result<(), Error> {
         self.transact(true, |_| Ok(()))?;
         self.connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(()))?;

@@ -328,7 +328,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// The log after a snapshot: what follows its entry, if the log has that entry; else nothing.
+    /// Trims the log after a snapshot. Later entries stay only if the log has the snapshot's entry.
     pub(crate) fn forget_log_up_to(&mut self, snapshot: Position) -> Result<(), Error> {
         let LogState { purged, last } = self.head.log;
         let (first, next) = (self.head.log.first_index(), self.head.log.next_index());

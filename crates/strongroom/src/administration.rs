@@ -240,7 +240,7 @@ impl Administration {
     /// The management part of its audit log, from a record on.
     ///
     /// # Errors
-    /// If it is no member, or does not answer.
+    /// If it is not a member, or does not answer.
     pub(crate) fn management_log(&mut self, from: u64) -> Result<ManagementLogReply, Error> {
         let reply = self.ask(AdminOperation::ManagementLog(ManagementLog { from }))?;
         reply.management_log.ok_or_else(|| self.says_nothing())

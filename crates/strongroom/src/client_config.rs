@@ -159,7 +159,7 @@ fn wait_until_shown(key: &[u8; 32], cluster: &Cluster) {
     }
 }
 
-/// Where a client on this machine reaches the HSM.
+/// The HSM's address for a client on this machine.
 pub(crate) fn server(hsm: &HsmDescription) -> Server {
     // An HSM that listens on all addresses, as in a container, is reachable on loopback, also through a published port.
     let address = match hsm.address {

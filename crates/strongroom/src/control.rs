@@ -247,7 +247,7 @@ pub(crate) fn running_api(folder: &Region) -> Result<Api, Error> {
     })
 }
 
-/// Tells the user how to start what is stopped in this folder.
+/// Tells the user how to start the stopped parts in this folder.
 pub(crate) fn how_to_start(folder: &Region) -> String {
     let region = clusters::region_of(folder);
     if clusters::is_made_by_api(folder) && runs(&region) {

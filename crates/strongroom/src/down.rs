@@ -9,7 +9,7 @@ use crate::{clusters, control, kms};
 /// Stops the region.
 ///
 /// # Errors
-/// If there is none, or an HSM does not stop; the others have.
+/// If there is no region, or an HSM does not stop. The other HSMs are stopped anyway.
 pub(crate) fn run(region: &Region) -> Result<(), Error> {
     let mut steps = Steps::begin();
     // Stop it first, or it would treat the HSMs as failed.
@@ -42,7 +42,7 @@ pub(crate) fn run(region: &Region) -> Result<(), Error> {
     failed.map_or(Ok(()), Err)
 }
 
-/// Stops the control plane and the HSMs that it runs on this machine. Those of other hosts outlive a service's restart.
+/// Stops the control plane and the HSMs that it runs on this machine. HSMs on other hosts outlive a service's restart.
 pub(crate) fn stop_api_here(region: &Region) -> Result<(), Error> {
     control::stop(region)?;
     kms::beside::stop(region)?;

@@ -1,4 +1,4 @@
-//! `strongroom env`: what a shell needs to use a region.
+//! `strongroom env`: the variables that a shell needs to use a region.
 
 use crate::api::Api;
 use crate::clusters;

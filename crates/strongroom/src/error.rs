@@ -56,7 +56,7 @@ pub(crate) enum Error {
         host: String,
         problem: String,
     },
-    /// The agent of an enrolled host does not do what it was asked.
+    /// The agent of an enrolled host refused or failed a request.
     #[error("the host {host}: {problem}")]
     Host {
         /// Its name.
@@ -81,7 +81,7 @@ pub(crate) enum Error {
     Pkcs11 {
         /// The failed action.
         what: String,
-        /// What the module answered.
+        /// The module's answer.
         problem: String,
     },
     /// A certificate of the owner or the provisioner could not be made.
@@ -111,7 +111,7 @@ impl Error {
         move |source| Self::Io { what, source: source.into() }
     }
 
-    /// For `map_err`: a file that does not read.
+    /// For `map_err`: a file that can't be read.
     pub(crate) fn file<E: std::fmt::Display>(file: &Path) -> impl FnOnce(E) -> Self {
         let file = file.to_owned();
         move |problem| Self::File { file, problem: problem.to_string() }

@@ -139,7 +139,7 @@ pub(crate) fn launch(
     Ok(child)
 }
 
-/// What is wrong with the disk of an HSM on this machine. Neither trouble harms its data.
+/// Describes a problem with the disk of an HSM on this machine. Neither trouble harms its data.
 pub(crate) fn disk_trouble(region: &Region, hsm: &HsmDescription) -> Option<&'static str> {
     let folder = region.hsm_folder(hsm);
     let disk = rustix::fs::statvfs(&folder).ok().filter(|_| hsm.host.is_none())?;
@@ -265,7 +265,7 @@ fn stop_one(region: &Region, hsm: &HsmDescription) -> Result<Stopped, Error> {
     Ok(Stopped::Now)
 }
 
-/// Removes the data of an HSM that is no member: nobody can use it, and it takes room.
+/// Removes the data of an HSM that is not a member: nobody can use it, and it takes room.
 ///
 /// # Errors
 /// If that fails. A host that does not answer does it when it is back.
@@ -276,7 +276,7 @@ pub(crate) fn erase(region: &Region, hsm: &HsmDescription) -> Result<(), Error> 
     erase_here(region, hsm)
 }
 
-/// Removes what this machine has of an HSM.
+/// Removes an HSM's files from this machine.
 ///
 /// # Errors
 /// If a process still holds its folder: it would go on serving from memory.
@@ -296,7 +296,7 @@ pub(crate) fn erase_here(region: &Region, hsm: &HsmDescription) -> Result<(), Er
     Ok(())
 }
 
-/// Ends an HSM that is no member any more, whatever it takes.
+/// Ends an HSM that is no longer a member, by force if needed.
 ///
 /// # Errors
 /// If the system refuses.

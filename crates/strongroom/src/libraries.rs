@@ -1,4 +1,4 @@
-//! The client libraries: those that stand beside this program, else the ones that it carries.
+//! The client libraries: those beside this program, else the ones that it carries.
 //!
 //! One file is the product. Copied alone to another machine, or made by `cargo install`, the program has no
 //! libraries beside it; it then writes its own into the region's folder, and programs load them from there.
@@ -47,7 +47,7 @@ fn unpack(folder: &Path, program: &Path) -> Result<PathBuf, Error> {
         if fs::read(&place).is_ok_and(|present| present == library) {
             continue;
         }
-        // By renaming, so that a running program keeps the one that it has mapped.
+        // Replace it by renaming, so that a running program keeps the one that it has mapped.
         let fresh = folder.join(format!("{name}.{}", std::process::id()));
         fs::write(&fresh, library)
             .and_then(|()| fs::rename(&fresh, &place))

@@ -9,8 +9,8 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::arguments::Command;
 
-/// Begins to log. `STRONGROOM_LOG` says how much: a level, or several `target=level` with commas between them.
-/// An HSM says more by itself than a command, whose output is for people.
+/// Begins to log. `STRONGROOM_LOG` says how much: a level, or several `target=level` with commas between them. An HSM
+/// logs more by default than a command, whose output is for people.
 pub(crate) fn start(command: &Command) {
     let default = match command {
         // openraft logs every lost message as an error. The cluster crate reports the ones that matter.

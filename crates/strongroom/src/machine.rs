@@ -39,7 +39,7 @@ const HEARD_LATELY_MS: u64 = 10_000;
 pub(crate) struct Machine {
     region: Region,
     port_offset: u16,
-    /// Where the region's backup key is, if its HSMs have one.
+    /// The folder of the region's backup key, if its HSMs have one.
     pub(crate) fleet: Option<PathBuf>,
     /// The seal of this machine's HSMs.
     seal: SealArgument,
@@ -124,7 +124,7 @@ impl Machine {
         description.owner_admits = policy == JoinPolicy::Owner;
         description.fleet.clone_from(&self.fleet);
         match description.hsms.iter_mut().find(|hsm| hsm.hsm_id == place.hsm_id) {
-            // One that was parked comes back, perhaps elsewhere; or an attempt is repeated.
+            // A parked HSM comes back, perhaps elsewhere; or an attempt is repeated.
             Some(hsm) => {
                 hsm.address = place.address;
                 hsm.address_v6 = place.address_v6;
@@ -413,7 +413,7 @@ impl Provisioner for Machine {
                 Err(_) if away.is_some() => {
                     let words = away.map(|e| e.to_string()).unwrap_or_default();
                     let is_lost = self.hosts.has_lost(hsm.host.as_deref());
-                    // Where the others hear it, only the way from here is broken.
+                    // If the others hear it, only our route to it is broken.
                     if is_lost && !heard.contains(&hsm.hsm_id) {
                         Health::Stranded(words)
                     } else {

@@ -381,7 +381,7 @@ fn gone(
     Ok(true)
 }
 
-/// The last of those that are to leave.
+/// The last of the HSMs that must leave.
 fn next_to_leave(description: &Description) -> Option<(usize, HsmDescription, Leaving)> {
     let at = description.hsms.iter().rposition(|hsm| hsm.leaving.is_some())?;
     let hsm = description.hsms[at].clone();

@@ -18,7 +18,7 @@ pub(crate) fn fingerprint(certificate: &[u8]) -> String {
     hex(digest(&SHA256, certificate).as_ref())
 }
 
-/// For a client that shows `own`, and takes the one server with this certificate.
+/// The configuration of a client that shows `own`, and takes the one server with this certificate.
 ///
 /// # Errors
 /// If a file does not read.
@@ -36,8 +36,8 @@ pub(crate) fn client(server: String, own: &KeyFiles) -> Result<Arc<ClientConfig>
     Ok(Arc::new(config))
 }
 
-/// For a server that shows `own`, and accepts any client that proves its certificate's key. The
-/// server must check afterwards whose certificate it is.
+/// The configuration of a server that shows `own`, and accepts any client that proves its certificate's key. The server
+/// must check afterwards whose certificate it is.
 ///
 /// # Errors
 /// If a file does not read.

@@ -1,4 +1,4 @@
-//! Where the HSMs of a region listen: one address each, spread over three zones.
+//! The addresses of a region's HSMs: one each, spread over three zones.
 //!
 //! HSM n of a region whose first one listens on 127.x.y.z has 127.x.(y + n mod 3).(z + n div 3), so
 //! that each zone is a subnet. All have the same port offset: an HSM's process can reach no other

@@ -57,7 +57,7 @@ impl Process {
         self.signal(Signal::TERM)
     }
 
-    /// Ends it now. What it has acknowledged is on disk.
+    /// Ends it now. Its acknowledged changes are on disk.
     ///
     /// # Errors
     /// If the system refuses.

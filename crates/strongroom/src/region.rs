@@ -1,4 +1,4 @@
-//! The region folder: which files it has, and what `region.json` says.
+//! The region folder: its files, and the content of `region.json`.
 //!
 //! ```text
 //! DIR/region.json           which HSMs there are and where
@@ -59,7 +59,7 @@ pub(crate) struct Description {
     /// How those of its HSMs that run here keep their root secrets.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) seal: SealArgument,
-    /// Where the region's backup key is, with which its HSMs restore one another's backups.
+    /// The folder of the region's backup key, with which its HSMs restore one another's backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) fleet: Option<PathBuf>,
 }
@@ -110,7 +110,7 @@ impl Description {
         self.hsms.iter().filter(|hsm| hsm.leaving.is_none()).cloned().collect()
     }
 
-    /// Those of them that have the keys.
+    /// The HSMs that have the keys.
     pub(crate) fn serving(&self) -> Vec<HsmDescription> {
         self.staying().into_iter().filter(|hsm| !hsm.witness).collect()
     }
@@ -353,7 +353,7 @@ fn non_empty(variable: &str) -> Option<PathBuf> {
 /// A JSON file; `None` if there is none.
 ///
 /// # Errors
-/// If it does not read.
+/// If it can't be read.
 pub(crate) fn read_json<T: for<'a> Deserialize<'a>>(path: &Path) -> Result<Option<T>, Error> {
     match strongroom_files::read(path, strongroom_files::json::parse) {
         Ok((parsed, ignored)) => {

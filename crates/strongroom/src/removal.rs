@@ -13,7 +13,7 @@ use crate::{clusters, control, leave, replace};
 const PATIENCE: Duration = Duration::from_secs(120);
 const ASK_AGAIN: Duration = Duration::from_millis(250);
 
-/// What happens to the HSM's place.
+/// The effect on the HSM's place.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Removal {
     Leave,

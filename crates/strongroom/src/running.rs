@@ -16,7 +16,7 @@ use crate::{client_config, first_users, fleet, members, owner, trouble};
 /// A region's running HSMs.
 #[derive(Default)]
 pub(crate) struct Running {
-    /// Those that this process has started.
+    /// The HSMs that this process has started.
     pub(crate) children: Vec<(HsmDescription, Child)>,
     /// The problem of each HSM that takes no part, by id.
     broken: BTreeMap<String, String>,
@@ -82,7 +82,7 @@ impl Running {
     /// Whether all HSMs have started.
     ///
     /// # Errors
-    /// What is wrong with the others.
+    /// Some HSMs did not start.
     pub(crate) fn check(&self) -> Result<(), Error> {
         if self.broken.is_empty() {
             Ok(())

@@ -4,8 +4,8 @@ use strongroom_wire::admin::StatusReply;
 
 use crate::region::Region;
 
-/// Why a running HSM takes no part, with the cure. Such an HSM may hold what no other has, so nothing replaces it
-/// automatically.
+/// Why a running HSM takes no part, with the cure. Such an HSM may hold changes that no other has, so nothing replaces
+/// it automatically.
 pub(crate) fn of(region: &Region, hsm: &StatusReply) -> Option<String> {
     let (id, option) = (&hsm.hsm_id, region.option());
     if let Some(entries) = hsm.older_by {

@@ -32,7 +32,7 @@ const HSMS: usize = 3;
 /// Sets the region up and runs it.
 ///
 /// # Errors
-/// The step that failed; what came before stays.
+/// A step failed. Earlier steps stay done.
 pub(crate) fn run(options: &UpOptions) -> Result<(), Error> {
     let region = options.region.region();
     let mut steps = Steps::begin();
@@ -227,7 +227,7 @@ fn moved(
             (hsm.address, hsm.port_offset) = (place.address, port_offset);
             place.zone.clone_into(&mut hsm.zone);
         } else if hsm.zone.is_empty() {
-            // From before there were zones.
+            // The region predates zones.
             place.zone.clone_into(&mut hsm.zone);
         }
     }

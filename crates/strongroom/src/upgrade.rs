@@ -16,7 +16,7 @@ const PATIENCE: Duration = Duration::from_secs(15);
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 /// Restarts the region's control plane, if `up` has started it, and all HSMs, those of the control plane's clusters
-/// too; with `raise`, their logs then use what is new in this version.
+/// too; with `raise`, their logs then use this version's new features.
 ///
 /// # Errors
 /// If there are none, or one does not come back: the others go on as they were.
@@ -53,7 +53,7 @@ pub(crate) fn run(region: &Region, raise: bool) -> Result<(), Error> {
 /// Takes the lock that marks a running upgrade.
 ///
 /// # Errors
-/// If another one is.
+/// If another upgrade is running.
 fn begin(region: &Region) -> Result<File, Error> {
     let path = region.dir().join("upgrade.lock");
     let file = File::create(&path).map_err(Error::file(&path))?;
@@ -104,7 +104,7 @@ fn restart(
     Ok(())
 }
 
-/// Says whether the cluster's log could use what is new in this version; with `raise`, it does.
+/// Says whether the cluster's log could use this version's new features; with `raise`, it does.
 fn agree(
     region: &Region,
     hsms: &[HsmDescription],

@@ -138,12 +138,12 @@ pub enum Command {
         /// As in `OpenLogin`.
         client_key: [u8; 32],
     },
-    /// The clients of these logins are connected to an HSM (`System`). Unknown ones are passed over.
+    /// The clients of these logins are connected to an HSM (`System`). Unknown ones are skipped.
     SeeLogins {
         /// At most [`crate::limits::SEEN_LOGINS_MAX`].
         logins: Vec<LoginId>,
     },
-    /// The hash was right, and no login is wanted (C_SetPIN, C_InitToken): gives the charges back.
+    /// The hash was right, and no login is needed (C_SetPIN, C_InitToken): gives the charges back.
     RefundLogin {
         /// The user.
         user: UserId,
@@ -256,7 +256,7 @@ pub enum Command {
         /// The new secrets, sealed to each member: to all that hold secrets, and to no other.
         sealed: Vec<(NodeId, Vec<u8>)>,
     },
-    /// Objects masked under the newest masking key (`System`). One that is gone is passed over.
+    /// Objects masked under the newest masking key (`System`). Objects that are gone are skipped.
     Remask {
         /// Handle, identity, and new blob.
         objects: Vec<(Handle, ObjectId, Vec<u8>)>,
@@ -429,7 +429,7 @@ pub enum Command {
         /// The conditions and the changes.
         transaction: Transaction,
     },
-    /// Carries out what is due for a user's record (`System`).
+    /// Carries out the actions that are due for a user's record (`System`).
     RunSchedule {
         /// The record's id.
         record: Handle,
@@ -456,24 +456,24 @@ pub struct NewObject {
 pub enum Outcome {
     /// Done, and nothing to say.
     Done,
-    /// From `CreateObjects`, `RotateKeys` and `InsertObject`, in order.
+    /// The result of `CreateObjects`, `RotateKeys` and `InsertObject`, in order.
     Created(Vec<Handle>),
-    /// From `ChargeLogin`: the user to check, or `None` for an unknown name.
+    /// The result of `ChargeLogin`: the user to check, or `None` for an unknown name.
     LoginCharged {
         /// The user as charged.
         user: Option<User>,
     },
-    /// From `OpenLogin`.
+    /// The result of `OpenLogin`.
     LoginOpened(LoginId),
-    /// From `CreateUser`.
+    /// The result of `CreateUser`.
     UserCreated(UserId),
-    /// From `AddMember`.
+    /// The result of `AddMember`.
     MemberAdded(NodeId),
-    /// From `GenerateToken`: the approval data.
+    /// The result of `GenerateToken`: the approval data.
     TokenGenerated(Vec<u8>),
-    /// From `RegisterTrustAnchor`.
+    /// The result of `RegisterTrustAnchor`.
     TrustAnchorRegistered(u32),
-    /// From `LeaseUses`.
+    /// The result of `LeaseUses`.
     Leased {
         /// How many; 0 if none is left.
         uses: u64,

@@ -28,7 +28,7 @@ pub enum Guard {
     OneWay,
     /// A key inherits protection from a trusted unwrapping key, or from a base key that only trusted keys may wrap.
     Inheritance,
-    /// Keys are their owner's.
+    /// Keys belong to their owner.
     Ownership,
     /// A wrapping mechanism that could serve to decrypt needs a key that may decrypt.
     Oracles,

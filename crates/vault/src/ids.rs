@@ -94,7 +94,7 @@ impl Handle {
         (handle.unique_id().as_bytes() == id).then_some(handle)
     }
 
-    /// Whether the handle is of a session object.
+    /// Whether the handle belongs to a session object.
     #[must_use]
     pub fn is_session(self) -> bool {
         self.0 & Self::SESSION_BIT != 0

@@ -10,7 +10,7 @@ use crate::{Member, Refusal, State};
 /// A new command, field, record or rule of `apply` needs a new level. Use it only once [`State::level`] has reached
 /// that: an older HSM would stop or diverge.
 ///
-/// | level | what it has beside |
+/// | level | additions |
 /// |---|---|
 /// | 0 | version 0.1.0 |
 /// | 1 | the token keeps its serial number when its first HSM is gone; the audit policy needs the cluster's quorum; users' records |

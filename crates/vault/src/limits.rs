@@ -1,7 +1,7 @@
 //! The one table of the vault's limits. Every HSM enforces them in the same way.
 //!
-//! Limits that the wire has too have the same number there; they are repeated because the vault
-//! must hold them whoever proposes, and depends on no other crate of ours.
+//! Some limits repeat the wire's numbers. The vault must enforce them for every proposer, and it depends on no other
+//! crate of ours.
 
 /// Label (CKA_LABEL), in bytes.
 pub const LABEL_BYTES_MAX: usize = 1024;

@@ -88,7 +88,7 @@ fn is_address(text: &str) -> bool {
         && text.parse::<IpAddr>().is_ok_and(|address| address.to_string() == text)
 }
 
-/// Whose approval an HSM needs to join.
+/// The approval that an HSM needs to join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum JoinPolicy {
     /// The provisioner alone: anyone who runs the control plane can add an HSM and so read keys.
@@ -97,7 +97,7 @@ pub enum JoinPolicy {
     Owner,
     /// This many admins must approve the HSM's fingerprint.
     Quorum {
-        /// How many, 1 at least.
+        /// The number of approvals, at least 1.
         approvals: u32,
     },
 }

@@ -11,8 +11,8 @@
 //! | 4 | 4 | the token's number |
 //! | 8 | 8 | the key's handle, 0 for none |
 //! | 16 | 16 | random |
-//! | 32 | 32 | who asked: the user's name, then zeros |
-//! | 64 | 8 | when, in seconds since 1970 |
+//! | 32 | 32 | the requesting user's name, then zeros |
+//! | 64 | 8 | the time, in seconds since 1970 |
 //! | 72 | 8 | zeros |
 
 use aws_lc_rs::rsa::PublicEncryptingKey;
@@ -32,7 +32,7 @@ pub const TOKEN_SECONDS_MAX: u32 = 86_400;
 /// A token's purpose. The numbers are in the token's bytes and on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Service {
-    /// Users: create, delete, password or MFA of another.
+    /// Creating or deleting a user, or changing another user's password or MFA.
     User = 3,
     /// Quorum values.
     Quorum = 4,
@@ -42,7 +42,7 @@ pub enum Service {
     KeyManagement = 6,
     /// The cluster: trust anchors, enforcement, policies.
     Cluster = 7,
-    /// Proof that one has the private half of a key that one registers.
+    /// Proof that you hold the private half of the key that you register.
     Registration = 8,
     /// A second factor at login. Such data is the engine's and never in the state.
     Login = 9,
@@ -92,10 +92,10 @@ impl Service {
 /// The tokens' lifetimes, in seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TokenTimeouts {
-    /// From its making until it is approved.
+    /// The time from its creation to its approval.
     pub generated: u32,
-    /// From its approval until it is used. Approvals come with the command that uses the token, so this
-    /// never runs out.
+    /// The time from its approval to its use. Approvals come with the command that uses the token, so this never runs
+    /// out.
     pub approved: u32,
 }
 
@@ -205,7 +205,7 @@ pub enum SignerChange {
     Register {
         /// The key.
         key: SignerKey,
-        /// For logins too.
+        /// Whether logins need the key too.
         mfa: bool,
     },
     /// Drops it for approvals, and with `mfa` for logins too.

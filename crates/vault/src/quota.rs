@@ -10,7 +10,7 @@ use crate::{Meta, Refusal, State};
 pub struct Quota {
     /// Keys on the token; both halves of a pair count.
     pub keys: u32,
-    /// Those of them that are halves of a pair.
+    /// The keys that are halves of a pair.
     pub asymmetric_keys: u32,
     /// Users, the HSMs' own among them.
     pub users: u32,

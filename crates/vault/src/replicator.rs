@@ -44,7 +44,7 @@ pub enum Contact {
     Connected,
     /// No such contact.
     CutOff {
-        /// Since the last contact.
+        /// The time since the last contact.
         for_: Duration,
     },
 }
@@ -91,7 +91,7 @@ pub trait Replicator: Send + Sync {
     fn damaged(&self, _what: &str) {}
 }
 
-/// The applied state, with an index that tells readers without a lock what is durable.
+/// The applied state, with an index that tells readers without a lock how far it is durable.
 ///
 /// The replicator applies a batch under the write lock, commits it to disk without the lock, then publishes. A reader
 /// may therefore see an entry that is not on disk yet; it must [`SharedState::wait`] for the index that it saw before

@@ -28,7 +28,7 @@ pub struct Difference {
 }
 
 impl State {
-    /// Makes this the first state of a cluster of `first` alone, whose secrets are of `secrets_epoch`.
+    /// Makes this the first state of a cluster of `first` alone, whose secrets are from `secrets_epoch`.
     pub fn restore_to(&mut self, first: Member, secrets_epoch: u64) {
         // Programs know the token by it, whatever HSMs it is on.
         let serial_number = self.serial_number().map(str::to_owned);
@@ -56,8 +56,8 @@ impl State {
         }
     }
 
-    /// SHA-256 over what a restore keeps as it is: users, objects, who may use them, quorum values, trust
-    /// anchors, the security domain.
+    /// SHA-256 over the parts that a restore keeps unchanged: users, objects, sharing, quorum values, trust anchors,
+    /// the security domain.
     #[must_use]
     pub fn lasting_digest(&self) -> [u8; 32] {
         let mut context = Context::new(&SHA256);

@@ -56,12 +56,12 @@ pub struct Rules {
     pub rotate_at_ms: u64,
 }
 
-/// Which version of a key this is.
+/// A key's version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Version {
     /// The handle that the first version has, or had.
     pub first: Handle,
-    /// From 1.
+    /// Counted from 1.
     pub number: u32,
     /// There is, or was, a newer one: a search by name does not find this one any more.
     pub replaced: bool,

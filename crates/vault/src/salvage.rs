@@ -1,4 +1,4 @@
-//! Decides what is safe to keep of a state that has lost records.
+//! Decides which parts of a state are safe to keep after it has lost records.
 //!
 //! Many records restrict something, so their loss must never read as "no restriction". A key goes with its
 //! owner, rules, use counter and quorum. A user goes with the record that holds password and lock-out.
@@ -37,7 +37,7 @@ pub struct Unsalvageable(pub &'static str);
 /// The items to remove.
 #[derive(Default)]
 struct Casualties {
-    /// With the reason.
+    /// The lost users, each with the reason.
     users: BTreeMap<UserId, &'static str>,
     objects: BTreeMap<Handle, &'static str>,
     others: BTreeSet<&'static str>,

@@ -68,7 +68,7 @@ pub struct Signer {
     pub public_key: Vec<u8>,
     /// Logins need its signature.
     pub mfa: bool,
-    /// It approves.
+    /// Whether the key can approve.
     pub quorum: bool,
 }
 

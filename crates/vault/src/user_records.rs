@@ -21,7 +21,7 @@ pub struct UserRecord {
     pub version: LogIndex,
     /// The part that the owner writes.
     pub content: Content,
-    /// By rising number.
+    /// Its keys, by rising number.
     pub keys: Vec<HeldKey>,
 }
 

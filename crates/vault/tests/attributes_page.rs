@@ -1,4 +1,4 @@
-//! `docs/manual/attributes.md` says what the table of attributes says.
+//! `docs/manual/attributes.md` must match the table of attributes.
 //!
 //! The page is derived from the table. `STRONGROOM_BLESS=1 cargo test -p strongroom-vault` writes it again after a
 //! change.

@@ -46,7 +46,7 @@ pub enum AdminOperation {
     /// Report this HSM's identity.
     #[prost(message, tag = "20")]
     DeviceInfo(DeviceInfo),
-    /// To an HSM that waits for a cluster: whose welcome to take.
+    /// To an HSM that waits for a cluster: the members whose welcome it may accept.
     #[prost(message, tag = "21")]
     Join(Join),
     /// To a member: let another HSM in.
@@ -105,7 +105,7 @@ pub enum AdminOperation {
 /// Report the HSM's state.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct Status {
-    /// With [`StatusReply::state_digest`].
+    /// Whether to include [`StatusReply::state_digest`].
     #[prost(bool, tag = "1")]
     pub digest: bool,
 }
@@ -127,7 +127,7 @@ pub struct SetQuota {
     /// Keys on the token; both halves of a pair count.
     #[prost(uint32, tag = "1")]
     pub keys: u32,
-    /// Those of them that are halves of a pair.
+    /// The keys that are halves of a pair.
     #[prost(uint32, tag = "2")]
     pub asymmetric_keys: u32,
     /// Users, the HSMs' own among them.
@@ -329,7 +329,7 @@ pub struct Recover {
     /// As [`RecoveryStatementReply`] gave it.
     #[prost(bytes = "vec", tag = "1")]
     pub statement: Vec<u8>,
-    /// By different keys.
+    /// Signatures by different keys.
     #[prost(message, repeated, tag = "2")]
     pub signatures: Vec<RecoverySignature>,
 }
@@ -382,7 +382,7 @@ pub struct ManagementLogReply {
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct Load {}
 
-/// To [`Load`]. Counters begin with the process.
+/// Answer to [`Load`]. Counters begin with the process.
 #[derive(Clone, PartialEq, Message)]
 pub struct LoadReply {
     /// Processor time, in milliseconds.
@@ -440,31 +440,31 @@ pub struct AdminReply {
     /// The cluster's certificate signing request, PEM, if it was asked for.
     #[prost(string, tag = "3")]
     pub cluster_csr: String,
-    /// To [`DeviceInfo`].
+    /// Answer to [`DeviceInfo`].
     #[prost(message, optional, tag = "4")]
     pub device: Option<SignedDevice>,
-    /// To [`AddHsm`].
+    /// Answer to [`AddHsm`].
     #[prost(message, optional, tag = "5")]
     pub added: Option<AddHsmReply>,
-    /// To [`RemoveHsm`] and [`Leave`].
+    /// Answer to [`RemoveHsm`] and [`Leave`].
     #[prost(message, optional, tag = "6")]
     pub removed: Option<RemovalReply>,
-    /// To [`RecoveryStatement`].
+    /// Answer to [`RecoveryStatement`].
     #[prost(message, optional, tag = "7")]
     pub recovery: Option<RecoveryStatementReply>,
-    /// To [`ManagementLog`].
+    /// Answer to [`ManagementLog`].
     #[prost(message, optional, tag = "170")]
     pub management_log: Option<ManagementLogReply>,
-    /// To [`Load`].
+    /// Answer to [`Load`].
     #[prost(message, optional, tag = "171")]
     pub load: Option<LoadReply>,
-    /// To [`MakeBackup`] and [`NextBackupPart`].
+    /// Answer to [`MakeBackup`] and [`NextBackupPart`].
     #[prost(message, optional, tag = "130")]
     pub backup: Option<BackupPart>,
-    /// To the last [`GiveBackupPart`].
+    /// Answer to the last [`GiveBackupPart`].
     #[prost(message, optional, tag = "131")]
     pub contents: Option<BackupContents>,
-    /// To [`DomainKey`] and [`GiveShare`].
+    /// Answer to [`DomainKey`] and [`GiveShare`].
     #[prost(message, optional, tag = "132")]
     pub shares: Option<ShareStanding>,
 }
@@ -529,8 +529,8 @@ pub struct StatusReply {
     /// The last one that its state shows.
     #[prost(uint64, tag = "19")]
     pub applied: u64,
-    /// For how long it has had no contact with the leader or, as the leader, with a majority, in
-    /// milliseconds; 0 while it is connected.
+    /// How long it has had no contact with the leader or, as the leader, with a majority, in milliseconds; 0 while it
+    /// is connected.
     #[prost(uint64, tag = "20")]
     pub cut_off_ms: u64,
     /// All members, as this HSM knows them.
@@ -648,7 +648,7 @@ pub struct MemberStatus {
     /// Raft entries that it lacks; only the leader knows.
     #[prost(uint64, optional, tag = "8")]
     pub lag: Option<u64>,
-    /// Since it last answered, in milliseconds; only the leader knows.
+    /// The time since it last answered, in milliseconds; only the leader knows.
     #[prost(uint64, optional, tag = "9")]
     pub last_contact_ms: Option<u64>,
     /// Its binary's version, if the two have spoken.

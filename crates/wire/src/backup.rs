@@ -23,7 +23,7 @@ pub struct BackupPart {
     /// Sealed.
     #[prost(bytes = "vec", tag = "1")]
     pub bytes: Vec<u8>,
-    /// Whether none follows.
+    /// Whether this is the last part.
     #[prost(bool, tag = "2")]
     pub last: bool,
 }
@@ -31,7 +31,7 @@ pub struct BackupPart {
 /// A part of a backup on its way in. With the last one the HSM checks it all, and then restores or compares it.
 #[derive(Clone, PartialEq, Message)]
 pub struct GiveBackupPart {
-    /// As it was made.
+    /// The part, unchanged.
     #[prost(message, optional, tag = "1")]
     pub part: Option<BackupPart>,
     /// Whether a waiting HSM restores the backup. Otherwise a member compares it with its state.

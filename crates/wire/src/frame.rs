@@ -42,7 +42,7 @@ pub fn payload_length(header: [u8; HEADER_BYTES], limit: usize) -> Result<usize,
     Ok(bytes)
 }
 
-/// Encodes `message` into `buffer` as one frame, replacing what was there.
+/// Encodes `message` into `buffer` as one frame, replacing its content.
 ///
 /// # Errors
 /// [`FrameError::TooLong`] if the message is over `limit`.
@@ -112,7 +112,7 @@ pub fn write<M: prost::Message>(
     })
 }
 
-/// Reads one frame's payload into `buffer`, replacing what was there.
+/// Reads one frame's payload into `buffer`, replacing its content.
 ///
 /// # Errors
 /// [`FrameError::Closed`] if the stream ends before a frame begins, [`FrameError::TooLong`] before any memory is taken

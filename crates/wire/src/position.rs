@@ -1,11 +1,11 @@
-//! How far an HSM's disk has come.
+//! The position of an HSM's disk, to detect rollbacks.
 //!
 //! A disk's position never goes back. A disk that opens at an earlier position than one that was noted is a copy
 //! that someone has put back: its HSM has forgotten what it voted for and what it acknowledged.
 
 use prost::Message;
 
-/// How far an HSM's disk has come.
+/// The position of an HSM's disk, to detect rollbacks.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct DiskPosition {
     /// The member's number. An HSM that rejoins gets a higher one, and an empty disk.

@@ -15,11 +15,11 @@ pub const CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD: CK_MECHANISM_TYPE = VENDOR | 0x216
 /// SP 800-108's counter mode, with numbers of its own for the parts of its parameter.
 pub const CKM_CLOUDHSM_SP800_108_COUNTER_KDF: CK_MECHANISM_TYPE = VENDOR | 1;
 
-/// Ours: the name of the user who owns the object, in UTF-8. Read only, and in no template: for
-/// tools that show whose a key is.
+/// Ours: the name of the user who owns the object, in UTF-8. Read only, and in no template: for tools that show a key's
+/// owner.
 pub const CKA_STRONGROOM_OWNER: CK_ATTRIBUTE_TYPE = VENDOR | 0x5352_0001;
-/// Ours: which version of a key it is (CK_ULONG, from 1). Read only. In a search it finds just this version,
-/// and with an empty value all of them; a search without it finds the newest.
+/// Ours: a key's version (CK_ULONG, from 1). Read only. In a search it finds just this version, and with an empty value
+/// all of them; a search without it finds the newest.
 pub const CKA_STRONGROOM_VERSION: CK_ATTRIBUTE_TYPE = VENDOR | 0x5352_0002;
 /// Ours, for searches alone: keys with a tag, `NAME=VALUE`, or `NAME` whatever its value.
 pub const CKA_STRONGROOM_TAG: CK_ATTRIBUTE_TYPE = VENDOR | 0x5352_0003;

@@ -5,7 +5,7 @@ use std::mem;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{Ordering, compiler_fence};
 
-/// Overwrites bytes with zeros, whatever becomes of them then.
+/// Overwrites bytes with zeros, even if nothing reads them again.
 ///
 /// A fill of memory that is freed next has no reader, so the compiler might leave it out. Here it has
 /// one: [`black_box`] hands the address to something that, for all that the optimiser can know,
@@ -111,7 +111,7 @@ mod tests {
 
     const CANARY: u8 = 0xc5;
     const BYTES: usize = 16 * 1024;
-    /// At the begin of freed memory the allocator keeps pointers, whose bytes may be any.
+    /// The allocator keeps pointers at the start of freed memory, and they may contain any byte.
     const ALLOCATORS_BYTES: usize = 64;
 
     /// Looks at memory that may be freed already.
@@ -125,7 +125,7 @@ mod tests {
             Self { file: File::open("/proc/self/mem").unwrap(), seen: vec![0; BYTES] }
         }
 
-        /// How many canary bytes there are where `value` has `bytes`, once `free` has had it.
+        /// Passes `value` to `free`, then counts the canary bytes left at the address of its `bytes`.
         fn canaries<T>(
             &mut self,
             value: T,

@@ -1,4 +1,4 @@
-//! `proto/strongroom.proto`, for other languages, says what the Rust messages say.
+//! `proto/strongroom.proto`, for other languages, must match the Rust messages.
 //!
 //! The file is derived from the sources. `STRONGROOM_BLESS=1 cargo test -p strongroom-wire` writes it again after a
 //! change of a message.
@@ -64,7 +64,7 @@ fn translate(rust: &str, text: &mut String) {
                 if let Some(oneof) = field.attribute("oneof") {
                     writeln!(text, "  oneof {} {{", field.name).expect("a string");
                     let lines = &oneofs.iter().find(|(name, _)| *name == oneof).expect("a oneof").1;
-                    // A decoder skips what is not on its list.
+                    // A decoder skips tags that are not on its list.
                     let tags = field.attribute("tags").expect("a list of tags");
                     let mut tags: Vec<&str> = tags.split(", ").collect();
                     let mut used: Vec<&str> =

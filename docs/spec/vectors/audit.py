@@ -2,7 +2,7 @@
 """Makes audit.json: the formats of audit.md, implemented apart from Strongroom.
 
 Needs the package `cryptography`. Run it in this folder: ./audit.py > audit.json
-The signature is another one each time; the rest stays.
+The signature differs each time; the rest stays.
 """
 
 import hashlib

@@ -15,8 +15,8 @@ use strongroom_wire::message::*;
 use super::wire::operations;
 use crate::input::{Fields, framed, frames};
 
-/// A byte, then replies in frames. If the byte is 0, a reply gets the number of its request, and the client takes what
-/// is in it; else all that follows is sent at once, and then nothing more.
+/// A byte, then replies in frames. If the byte is 0, each reply gets its request's number, so the client reads its
+/// content. Otherwise the rest is sent at once.
 pub(super) fn answers(data: &[u8]) -> bool {
     let mut fields = Fields(data);
     let numbered = fields.byte() == 0;
@@ -30,7 +30,7 @@ pub(super) fn answers(data: &[u8]) -> bool {
     // A connection that ends is tried again for this long.
     config.patience = std::time::Duration::from_nanos(1);
     let Ok(client) = Client::open(config, "fuzz") else { return false };
-    // Every result will do: it is the HSM's.
+    // Any result is fine: the HSM chooses it.
     let _ = client.login("alice", Role::CryptoUser, b"password");
     for operation in operations() {
         if script().replies.is_empty() {

@@ -78,7 +78,7 @@ pub(super) fn file_seeds() -> Vec<Vec<u8>> {
 
 const HSM: &str = "hsm-abcdefghijk";
 
-/// The same in every run: inputs that were kept stay what they were.
+/// A fixed key, so that stored inputs stay valid.
 fn signing_key() -> SigningKey {
     SigningKey::from_pkcs8(include_bytes!("../fixed/ca.p8")).expect("a P-256 key")
 }

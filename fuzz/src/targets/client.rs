@@ -70,7 +70,7 @@ pub(super) fn open_anchor(pem: &str) -> Result<Anchor, Error> {
     }
 }
 
-/// A file of this process's own.
+/// Writes a file that only this process uses.
 fn written(name: &str, content: &[u8]) -> PathBuf {
     static FOLDER: OnceLock<tempfile::TempDir> = OnceLock::new();
     let folder = FOLDER.get_or_init(|| tempfile::tempdir().expect("a temporary folder"));
@@ -81,8 +81,7 @@ fn written(name: &str, content: &[u8]) -> PathBuf {
     path
 }
 
-/// An anchor: 0, a file's content; 1, what stands in it as PEM; 2, the signed part, which customerCA
-/// signs itself.
+/// An anchor: 0, a file's content; 1, the DER inside its PEM; 2, the signed part, which customerCA signs itself.
 pub(super) fn anchor_file(data: &[u8]) -> bool {
     let mut fields = Fields(data);
     let kind = fields.byte();
@@ -93,7 +92,7 @@ pub(super) fn anchor_file(data: &[u8]) -> bool {
         _ => String::from_utf8_lossy(rest).into_owned(),
     };
     let Ok(anchor) = open_anchor(&text) else { return false };
-    // Whether the chain is its own depends on what has become of it.
+    // The mutated anchor may or may not match the chain.
     let _ = anchor.check(fixed::LEAF, &[fixed::CLUSTER], fixed::NOW);
     true
 }

@@ -1,7 +1,7 @@
 //! A whole connection: requests of a client that is logged in, or is not, to an engine with its vault.
 //!
-//! Each gets one reply, whose status is one that PKCS#11 has and blames nobody but the caller; and what
-//! is on disk afterwards is what a restart can read.
+//! Each request must get one reply, with a PKCS#11 status that blames only the caller. Afterwards a restart must be
+//! able to read the disk.
 
 use cryptoki_sys::*;
 use prost::Message as _;
@@ -13,7 +13,7 @@ use strongroom_wire::message::*;
 use crate::hsm::{PASSWORD, scenes};
 use crate::input::{Fields, frames};
 
-/// Requests of one case: more would say nothing that two cases do not.
+/// The most requests in a case. Longer cases would add nothing.
 const REQUESTS_MAX: usize = 64;
 /// Password hashes of one case, some 20 ms each.
 const HASHES_MAX: usize = 2;
@@ -37,7 +37,7 @@ fn play(data: &[u8], mut hashes: usize) -> bool {
     let mut case = Case { passwords: vec![PASSWORD.to_vec()], made: Vec::new() };
     for frame in frames(fields.rest()).take(REQUESTS_MAX) {
         let Ok(mut request) = Request::decode(frame) else { continue };
-        // A client that has seen more than this HSM has waits for it, two seconds long.
+        // A request that is ahead of this HSM would wait two seconds.
         request.seen_index = request.seen_index.min(hsm.memory.durable());
         let Some(operation) = &mut request.operation else { continue };
         for_handles(operation, |handle| case.name(handle));
@@ -109,8 +109,8 @@ fn check(reply: &Reply, sequence: u64) {
     assert!(!reply.message.contains("backend failed"), "{}", reply.message);
 }
 
-/// The codes that blame the caller, or what the caller wants. CKR_GENERAL_ERROR and CKR_DEVICE_ERROR
-/// are not among them: no request may bring an HSM to those.
+/// The codes that blame the caller or the request. CKR_GENERAL_ERROR and CKR_DEVICE_ERROR are not among them: no
+/// request may bring an HSM to those.
 const STATUSES: [u64; 51] = [
     CKR_ACTION_PROHIBITED,
     CKR_ARGUMENTS_BAD,
@@ -165,7 +165,7 @@ const STATUSES: [u64; 51] = [
     CKR_WRAPPING_KEY_TYPE_INCONSISTENT,
 ];
 
-/// Making an RSA key takes from a tenth of a second on. A size that is refused takes none.
+/// Making an RSA key takes at least 0.1 s. A size that is refused takes none.
 fn makes_rsa_key(operation: &Operation) -> bool {
     let Operation::GenerateKeyPair(generate) = operation else { return false };
     let kind = generate.mechanism.as_ref().map(|mechanism| mechanism.kind);

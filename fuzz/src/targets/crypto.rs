@@ -47,8 +47,8 @@ fn keys() -> &'static [Key] {
     })
 }
 
-/// The forms that key material comes in: a byte that says which, then the bytes. A key that is taken
-/// can be used, and is written as something that is taken again.
+/// The forms that key material comes in: a byte that says which, then the bytes. An accepted key must be usable, and
+/// must survive a round trip.
 pub(super) fn key(data: &[u8]) -> bool {
     let mut fields = Fields(data);
     let form = usize::from(fields.byte()) % (KINDS.len() + 2);
@@ -111,7 +111,7 @@ fn exercise(key: &Key) {
     assert!(again.to_stored().ct_eq(stored.as_bytes()));
     if let Ok(pkcs8) = key.to_pkcs8() {
         let again = Key::from_pkcs8(pkcs8.as_bytes());
-        // A stored SLH-DSA key is taken with its root as it is, a wrapped one only with the right root.
+        // A stored SLH-DSA key's root is not checked; a wrapped key's root is.
         let unchecked = matches!(key.kind(), KeyKind::SchemePrivate(Scheme::SlhDsa(_)));
         if !unchecked || again.is_ok() {
             let again = again.expect("a key as it is wrapped");
@@ -260,7 +260,7 @@ impl Case<'_> {
     }
 }
 
-/// A right use of each mechanism with each key that it takes.
+/// A valid use of each mechanism with each key that it takes.
 pub(super) fn operation_seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for (number, mechanism) in mechanism::MECHANISMS.iter().enumerate() {
@@ -344,7 +344,7 @@ fn uses_of(number: usize, mechanism: &Mechanism, place: usize, key: &Key) -> Vec
     seeds
 }
 
-/// The place of the key that undoes what a key does: the other half of a pair, or itself.
+/// The index of the inverse key: the other half of a pair, or the key itself.
 fn counterpart(kind: KeyKind) -> Option<usize> {
     let kind = match kind {
         KeyKind::Secret(_) => return None,

@@ -1,4 +1,4 @@
-//! Lives of two clusters, one of each personality, with a command of every kind. They seed the vault's targets.
+//! Histories of two clusters, one of each personality, with a command of every kind. They seed the vault's targets.
 
 use cryptoki_sys::*;
 use strongroom_vault::attributes::{self, Attribute, Origin};
@@ -9,7 +9,7 @@ use strongroom_vault::{
 
 use crate::disk::Disk;
 
-/// The entries, and what they lead to.
+/// The entries and their resulting state.
 #[derive(Default)]
 pub(super) struct History {
     pub(super) entries: Vec<Entry>,
@@ -17,7 +17,7 @@ pub(super) struct History {
     pub(super) disk: Disk,
 }
 
-/// Both.
+/// Both histories.
 pub(super) fn all() -> [History; 2] {
     [cloudhsm(), token()]
 }

@@ -17,7 +17,7 @@ use crate::input::{Fields, framed, frames};
 /// same as DER; 2, the cluster certificate's signed part, which customerCA signs; 3, the anchor's,
 /// which signs itself.
 ///
-/// With what an HSM takes, its leaf must pass with every client: the owner's certificates are for ever.
+/// If an HSM accepts them, every client must accept its leaf: the owner's certificates are permanent.
 pub(super) fn owner(data: &[u8]) -> bool {
     let mut fields = Fields(data);
     let kind = fields.byte();
@@ -87,7 +87,7 @@ pub(super) fn provisioner(data: &[u8]) -> bool {
     let kind = fields.byte();
     let rest = fields.rest();
     let text = if kind == 1 { pem(rest) } else { String::from_utf8_lossy(rest).into_owned() };
-    // Its subject may be any: so may that of a leaf's issuer.
+    // Its subject is arbitrary, and so is the leaf's issuer.
     let _ = issuer().leaf(rest, now());
     fuzzing::provisioner(&text).is_ok()
 }
@@ -100,7 +100,7 @@ pub(super) fn provisioner_seeds() -> Vec<Vec<u8>> {
     ]
 }
 
-/// A stream that arrives in pieces, of a first byte's length, is cut as one that is there at once.
+/// A stream must yield the same frames whole or in pieces. The first byte sets the pieces' length.
 pub(super) fn received(data: &[u8]) -> bool {
     let mut fields = Fields(data);
     let step = usize::from(fields.byte());
@@ -120,7 +120,7 @@ pub(super) fn received_seeds() -> Vec<Vec<u8>> {
 }
 
 /// A new HSM's self-description: the statement and its signature in frames. First a byte: 0, as they stand; else the
-/// statement is signed by the device's key, so that what is behind the signature is reached.
+/// statement is signed by the device's key, to reach the checks after the signature.
 pub(super) fn newcomer(data: &[u8]) -> bool {
     let mut fields = Fields(data);
     let kind = fields.byte();
@@ -143,7 +143,7 @@ pub(super) fn newcomer_seeds() -> Vec<Vec<u8>> {
     ]
 }
 
-/// A backup under a key that is there: its beginning, and its parts.
+/// A backup under a known key: its head and its parts.
 pub(super) fn backup(data: &[u8]) -> bool {
     fuzzing::backup(data)
 }

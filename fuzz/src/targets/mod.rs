@@ -23,7 +23,7 @@ pub struct Target {
     pub name: &'static str,
     /// Valid inputs, made by the code that writes them: they follow every change of a format.
     pub seeds: fn() -> Vec<Vec<u8>>,
-    /// Takes any bytes and returns: whether they were accepted, as some of the seeds are.
+    /// Takes any bytes, and returns whether it accepted them. Some seeds must be accepted.
     pub run: fn(&[u8]) -> bool,
     /// Mutations in the ordinary test run: fewer if one takes long, so that each target has about half a second, and
     /// all of them less than twenty on a busy machine.

@@ -9,7 +9,7 @@ use strongroom_wire::peer::{
 
 use super::wire::stable;
 
-/// A request, and what an append says.
+/// A request, including an append's entries.
 pub(super) fn request(data: &[u8]) -> bool {
     let Ok(request) = PeerRequest::parse(data) else { return false };
     assert!(stable::<PeerRequest>(data));

@@ -1,4 +1,4 @@
-//! Sealed blobs, as they lie on a disk before any key was checked.
+//! Sealed blobs, as read from disk before authentication.
 
 use std::sync::OnceLock;
 

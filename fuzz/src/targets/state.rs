@@ -1,4 +1,4 @@
-//! The state machine: any log can be applied, and what it leaves on disk is what is in memory.
+//! The state machine: any log can be applied, and the disk then matches memory.
 
 use strongroom_vault::codec::{decode_entry, encode_entry};
 use strongroom_vault::{Command, Entry, LogIndex, Outcome, Refusal, State};
@@ -45,8 +45,8 @@ pub(super) fn log_seeds() -> Vec<Vec<u8>> {
     history::all().iter().map(|history| framed(history.entries.iter().map(encode_entry))).collect()
 }
 
-/// The records of a store, a key behind a byte of length and a value in each frame, in any combination. If they belong
-/// together, the state that they make goes on.
+/// The records of a store, a key behind a byte of length and a value in each frame, in any combination. If they are
+/// consistent, the resulting state must accept further entries.
 pub(super) fn load(data: &[u8]) -> bool {
     let mut state = State::new();
     for frame in frames(data) {
@@ -61,7 +61,7 @@ pub(super) fn load(data: &[u8]) -> bool {
     let mut disk = Disk { records: state.records().collect(), ..Disk::default() };
     disk.check(&state);
     for entry in history::all().into_iter().flat_map(|history| history.entries) {
-        // The last number is for ever: a log does not come near it.
+        // No real log comes near the highest index.
         let Some(index) = state.applied().0.checked_add(1) else { return true };
         let (_, changes) = state.apply(LogIndex(index), entry);
         disk.write(changes);

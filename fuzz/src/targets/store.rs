@@ -57,8 +57,8 @@ pub(super) fn secrets_file_seeds() -> Vec<Vec<u8>> {
 
 const TABLES: [Table; 5] = [Table::Meta, Table::Log, Table::Records, Table::Blobs, Table::Audit];
 
-/// A row where it lies: table, version, key, then what is sealed. Only what was sealed opens, and
-/// only there.
+/// A row and its place: table, version, key, then the sealed bytes. Only a genuine row opens, and only in its own
+/// place.
 pub(super) fn row(data: &[u8]) -> bool {
     let mut fields = Fields(data);
     let table = TABLES[usize::from(fields.byte()) % TABLES.len()];
@@ -221,7 +221,7 @@ pub(super) fn snapshot_seeds() -> Vec<Vec<u8>> {
     history::all().iter().map(|history| snapshot_of(&history.entries)).collect()
 }
 
-/// The snapshot of what these entries leave.
+/// The snapshot after these entries.
 fn snapshot_of(entries: &[Entry]) -> Vec<u8> {
     let (mut state, mut disk) = (State::new(), Disk::default());
     for (index, entry) in (1..).zip(entries) {
@@ -241,7 +241,7 @@ fn snapshot_of(entries: &[Entry]) -> Vec<u8> {
     Snapshot { header, records, blobs }.write().expect("a snapshot")
 }
 
-/// A log entry as it is sealed. Only what was sealed opens.
+/// A log entry as it is sealed. Only a genuine entry opens.
 pub(super) fn sealed_entry(data: &[u8]) -> bool {
     static KEYS: OnceLock<Mutex<KeyRing>> = OnceLock::new();
     let keys =

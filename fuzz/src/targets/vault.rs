@@ -108,7 +108,7 @@ pub(super) fn record(data: &[u8]) -> bool {
     if state.load(key, value).is_err() {
         return false;
     }
-    // One record alone is seldom consistent; what is looked for is made in any case.
+    // One record alone is seldom consistent; the indexes are built anyway.
     let _ = state.finish_load();
     let written = state.records().find(|(other, _)| other == key);
     let (_, written) = written.expect("the state has the record that it loaded");
@@ -144,7 +144,7 @@ const IMPLIED: [Implied; 5] = [
     (Some(CKO_PRIVATE_KEY), Some(CKK_RSA), Some(CKM_RSA_PKCS_KEY_PAIR_GEN)),
 ];
 
-/// A template: origin, personality and what is implied in a byte each, then the template as the wire has it. The
+/// A template: one byte each for origin, personality and implied attributes, then the template in wire format. The
 /// resulting object can be kept and read.
 pub(super) fn template(data: &[u8]) -> bool {
     let mut fields = Fields(data);

@@ -54,7 +54,7 @@ pub(super) fn joining(data: &[u8]) -> bool {
     }
 }
 
-/// Whether bytes decode; then what they decode to encodes to something that decodes to the same.
+/// Whether the bytes decode. If they do, the value must survive a round trip.
 pub(super) fn stable<M: prost::Message + Default + PartialEq>(data: &[u8]) -> bool {
     let Ok(message) = M::decode(data) else { return false };
     let again = M::decode(message.encode_to_vec().as_slice());

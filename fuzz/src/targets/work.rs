@@ -55,7 +55,7 @@ fn mechanism(kind: u64, parameter: Option<Parameter>) -> Option<Mechanism> {
     Some(Mechanism { kind, parameter })
 }
 
-/// Uses of the keys that are there.
+/// Uses of the existing keys.
 fn work() -> Vec<Operation> {
     let iv = || Some(Parameter::Iv(vec![9; 16]));
     let gcm =
@@ -203,7 +203,7 @@ fn work() -> Vec<Operation> {
     ]
 }
 
-/// Keys that are made, changed, found, and destroyed: of the session, and of the token.
+/// Makes, changes, finds and destroys session and token keys.
 fn keys() -> Vec<Operation> {
     let session = |number: u64| Handle::SESSION_BIT | number;
     let flag = Given::boolean;
@@ -294,7 +294,7 @@ pub(super) fn passwords_seeds() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Scenes 0 to 2 are of a CloudHSM in use, 3 to 5 of a token; then one of each that is fresh.
+/// Scenes 0 to 2 are an active CloudHSM and 3 to 5 a token. A fresh one of each follows.
 fn personality_of(scene: u8) -> Personality {
     match scene {
         0..=2 | 6 => Personality::CloudHsm,

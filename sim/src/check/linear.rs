@@ -13,22 +13,22 @@ use std::hash::Hash;
 pub trait Model {
     /// The object's state.
     type State: Clone + Eq + Hash;
-    /// An operation with what came of it.
+    /// An operation with its result.
     type Operation: PartialEq;
 
     /// The state before the first operation.
     fn initial(&self) -> Self::State;
 
-    /// The states that an operation with this reply may leave; none if the reply can't be.
+    /// The states that an operation with this reply may leave; none if the reply is impossible.
     fn step(&self, state: &Self::State, operation: &Self::Operation) -> Vec<Self::State>;
 }
 
 /// One operation of a history.
 #[derive(Clone, Debug)]
 pub struct Call<O> {
-    /// When it may have taken effect first.
+    /// The earliest moment of its effect.
     pub from: u64,
-    /// When it had taken effect; `None`: perhaps later, perhaps never.
+    /// The latest moment of its effect; `None` for any time or never.
     pub until: Option<u64>,
     /// The operation and its result.
     pub operation: O,
@@ -40,11 +40,11 @@ const CONFIGURATIONS_MAX: usize = 2_000_000;
 /// A check's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It could have happened in an order.
+    /// A valid order exists.
     Linearizable,
-    /// It could not.
+    /// No valid order exists.
     Impossible,
-    /// The search was too long to say.
+    /// The search hit its limit.
     Unknown,
 }
 
@@ -52,7 +52,7 @@ pub enum Verdict {
 pub fn check<M: Model>(model: &M, mut calls: Vec<Call<M::Operation>>) -> Verdict {
     calls.sort_by_key(|call| (call.from, call.until.unwrap_or(u64::MAX)));
     let has_reply = |at: &usize| calls[*at].until.is_some();
-    // Those behind the last with a reply need not have happened.
+    // Operations after the last answered one need not have happened.
     let answered = (0..calls.len()).rfind(has_reply).map_or(0, |last| last + 1);
     let mut seen = HashSet::new();
     let mut open = vec![(Vec::new(), 0, model.initial())];
@@ -67,7 +67,7 @@ pub fn check<M: Model>(model: &M, mut calls: Vec<Call<M::Operation>>) -> Verdict
         if seen.len() > CONFIGURATIONS_MAX {
             return Verdict::Unknown;
         }
-        // Whatever comes next must begin before the first of those left ends.
+        // The next operation must begin before any remaining one ends.
         let left = skipped.iter().copied().chain(next..calls.len());
         let mut bound = u64::MAX;
         for at in left {
@@ -95,7 +95,7 @@ pub fn check<M: Model>(model: &M, mut calls: Vec<Call<M::Operation>>) -> Verdict
             }
             for after in model.step(&state, &calls[at].operation) {
                 if lost && after == state {
-                    // As if it never happened, which it need not.
+                    // It may never have happened.
                     continue;
                 }
                 let mut skipped: Vec<usize> = skipped

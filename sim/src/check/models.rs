@@ -2,7 +2,7 @@
 
 use super::linear::Model;
 
-/// One token key, named by a label that nobody else gives; or one login, which is made, used and ended.
+/// One token key, named by a unique label; or one login, which is made, used and ended.
 pub struct Key;
 
 /// A key's state, and how many keys carry its label.
@@ -10,7 +10,7 @@ pub struct Key;
 pub enum Life {
     /// Not made yet.
     Never,
-    /// There.
+    /// It exists.
     Present,
     /// Destroyed.
     Gone,
@@ -44,7 +44,7 @@ impl Model for Key {
     fn step(&self, life: &Life, operation: &KeyOperation) -> Vec<Life> {
         use KeyOperation as K;
         match (operation, life) {
-            // A second run of a creation, and a key that comes back, have no place here.
+            // A key is never created twice, and never comes back.
             (K::Created, Life::Never) => vec![Life::Present],
             (K::Found(1) | K::Used, Life::Present) => vec![Life::Present],
             (K::Found(0) | K::Missing, Life::Never | Life::Gone) => vec![*life],
@@ -60,8 +60,8 @@ impl Model for Key {
 pub struct User {
     /// Failed logins in a row that lock.
     pub failures_max: u32,
-    /// Logins that may be on their way at the same time: each is charged before it is known to be
-    /// right, so others may find the user locked so much earlier.
+    /// The most concurrent logins. Each is charged before it is checked, so the user may seem locked that many failures
+    /// early.
     pub at_once: u32,
 }
 
@@ -91,7 +91,7 @@ pub enum UserOperation {
     Locked,
     /// A login had no answer.
     LoginLost(u64),
-    /// It was said that there is such a user already.
+    /// The HSM said that the user exists already.
     Exists,
     /// The HSM said that there is no such user.
     Absent,
@@ -121,7 +121,7 @@ impl Model for User {
             U::Deleted if password.is_some() => vec![Account { password: None, failures: 0 }],
             U::LoggedIn(given) if password == Some(given) && open => vec![refunded],
             U::Refused(_) if password.is_none() => vec![*account],
-            // Charged first and compared then: the password may have been changed in between.
+            // The HSM charges first and compares later, so the password may have changed in between.
             U::Refused(given) if password != Some(given) && open => vec![charged],
             U::Locked if failures + self.at_once > self.failures_max => vec![*account],
             // Perhaps never charged; perhaps charged, and given back or not.

@@ -1,4 +1,4 @@
-"""AWS's CLI, whose own code runs in this process: its start would take longer than all that it does."""
+"""AWS's CLI, run in this process, because starting it would take longer than its work."""
 
 import contextlib
 import io

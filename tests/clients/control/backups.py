@@ -1,4 +1,4 @@
-"""Backups as AWS's users know them: made by themselves, restored by `create-cluster --source-backup-id`; and
+"""Backups as AWS's users know them: made automatically, restored by `create-cluster --source-backup-id`; and
 control planes that end at every step of that."""
 
 import sys
@@ -24,7 +24,7 @@ try:
     api = client()
     old = begin_cluster(api)
 
-    # The activation makes the first one, an HSM that comes another.
+    # Activation makes the first backup, and a new HSM makes another.
     until_backups(api, old, 1)
     make_key("one")
     control.kill()

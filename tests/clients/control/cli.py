@@ -1,4 +1,4 @@
-"""All 18 operations by AWS's CLI, as a person types them; and each error that they declare, as it tells it."""
+"""All 18 operations and each declared error, through AWS's CLI."""
 
 from aws import run
 from region import *

@@ -62,7 +62,7 @@ try:
         here = run(old, "key", "list", "--verbose", "--filter", f"attr.label={label}", who=zoe)["matched_keys"][0]
         assert moved["key"]["attributes"] == here["attributes"], (moved, here)
         assert moved["key"]["key-info"] == here["key-info"], (moved, here)
-    # What one cluster signs, the other verifies.
+    # Each cluster verifies the other's signatures.
     for signer, verifier in [(old, new), (new, old)]:
         signed = run(signer, "crypto", "sign", "ecdsa", "--key-filter", "attr.label=private", *data, who=zoe)
         run(verifier, "crypto", "verify", "ecdsa", "--key-filter", "attr.label=public", *data,

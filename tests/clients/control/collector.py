@@ -1,4 +1,4 @@
-"""What is measured of HSMs, told to a collector of OpenTelemetry's, which takes nothing but what its protocol has.
+"""The HSMs' metrics, sent to an OpenTelemetry collector that checks the protocol strictly.
 
 Environment, beside that of region.py: OTLP, a Python with the protocol's messages.
 """

@@ -82,7 +82,7 @@ try:
     assert len(west.describe_backups()["Backups"]) == 1
     assert sorted(os.listdir(SHELVES["west"])) == sorted(["arrivals", copy["BackupId"]])
 
-    # An HSM that is to begin from it takes none but the one that was made.
+    # A restoring HSM accepts only the genuine backup.
     file = os.path.join(SHELVES["west"], copy["BackupId"])
     with open(file, "rb") as sound, open(os.path.join(SHELVES["east"], ids[1]), "rb") as other:
         sound, other = sound.read(), other.read()

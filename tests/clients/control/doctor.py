@@ -32,7 +32,7 @@ def doctor(*words, cluster={}, **variables):
 
 
 def fails(part, reason, *words, **changes):
-    """One part fails, for this reason, and no other; and there is something to do."""
+    """One part fails, for this reason, and no other; and the report names a cure."""
     parts = doctor(*words, **changes)
     at = PARTS.index(part)
     assert parts[at]["verdict"] == "FAIL" and reason in parts[at]["what"] and parts[at]["remedy"], parts
@@ -60,7 +60,7 @@ def servers(name):
 
 def newer_hsm():
     """Speaks TLS as an HSM of some cluster, and refuses the first request as one does that speaks newer
-    message sets only; gives what a configuration has for it."""
+    message sets only; returns its configuration."""
     key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc"
     openssl(f"req -new -x509 {key} -keyout new-ca.key -out new-ca.crt -subj /CN=customerCA")
     with open(os.path.join(DIR, "new-hsm.ext"), "w") as out:
@@ -95,7 +95,7 @@ def newer_hsm():
     return {**servers("127.0.0.1"), "hsm_ca_file": os.path.join(DIR, "new-ca.crt")}
 
 
-# A network of its own: what is started from here on is inside, with a firewall.
+# A network namespace with a firewall, for everything started from here on.
 CLONE_NEWNET = 0x40000000
 assert ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
 subprocess.run(["ip", "link", "set", "lo", "up"], check=True)

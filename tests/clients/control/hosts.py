@@ -112,7 +112,7 @@ try:
          "--private-label", "signer", "--private-attributes", "sign=true", pin="alice:alice-password")
     until_backups(api, made, 1)
 
-    # Neither the control plane nor the agents are needed for what runs.
+    # Running HSMs need neither the control plane nor the agents.
     control.kill()
     two.kill_agent()
     sign()

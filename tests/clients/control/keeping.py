@@ -1,7 +1,7 @@
 """How backups are kept: one every day and one before an HSM goes, each for as long as its cluster's policy says;
 deleted and taken back; shared with another account.
 
-Days pass in runs of this file whose clock is ahead, the control plane's with it. The HSMs run on by theirs.
+To let days pass, this file and the control plane run with a clock that is ahead. The HSMs keep their own.
 """
 
 import sys
@@ -66,7 +66,7 @@ def today():
     until_hsms(api, cluster, 1)
     share(api, until_backups(api, cluster, 3)[0])
 
-    # Deleted and taken back; and one that is to stay while the others are kept for a week.
+    # Delete and restore one backup. Keep another for ever, and the rest for a week.
     gone = api.delete_backup(BackupId=first)["Backup"]
     assert gone["BackupState"] == "PENDING_DELETION" and (gone["DeleteTimestamp"] - gone["CreateTimestamp"]).days == 7
     refused("CloudHsmInvalidRequestException", api.create_cluster, HsmType="hsm2m.medium", SubnetIds=SUBNET_IDS[:2],
@@ -82,7 +82,7 @@ def a_day_later(api, cluster):
 
 
 def nine_days_later(api, cluster):
-    # The new one lets the old ones go, but that which never expires.
+    # The new backup lets the old ones expire, except the one that never does.
     old = ["READY"] + 3 * ["PENDING_DELETION"]
     until("the end of old backups", lambda: states(api, cluster) == old + ["READY"])
     back = api.describe_backups(Filters={"clusterIds": [cluster]}, SortAscending=True)["Backups"][1]["BackupId"]
@@ -90,7 +90,7 @@ def nine_days_later(api, cluster):
 
 
 def seventeen_days_later(api, cluster):
-    # Those that were deleted a week ago are gone, and their files; what was taken back is not.
+    # Backups deleted a week ago are gone with their files. The restored one stays.
     kept = ["READY", "READY", "PENDING_DELETION", "READY"]
     until("the last of old backups", lambda: states(api, cluster) == kept)
     known = lambda: {one["BackupId"] for api in (client(), client("other")) for one in api.describe_backups()["Backups"]}

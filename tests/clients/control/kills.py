@@ -7,7 +7,7 @@ from region import *
 
 
 def killed(points, change, goal):
-    """For each point: a control plane that ends there, the change asked of it, and another one."""
+    """For each point: request the change from a control plane that dies there, then start another."""
     for point in points:
         control = Control(end_at=point)
         try:

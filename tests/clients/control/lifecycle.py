@@ -36,8 +36,7 @@ try:
     until("its restart", lambda: hsm_processes().get(first["HsmId"], before) != before)
     until_hsms(api, made, 3)
 
-    # They go on with newer software, one after the other, and with the seal that is wanted now: the passphrase
-    # is the control plane's alone.
+    # They are upgraded in turn and switch to the configured seal. Only the control plane has the passphrase.
     before = set(hsm_processes().values())
     strongroom("upgrade", "--dir", os.path.join(DIR, "region"))
     assert len(before | set(hsm_processes().values())) == 6
@@ -59,7 +58,7 @@ try:
     assert successor["EniIp"] == first["EniIp"] and successor["AvailabilityZone"] == first["AvailabilityZone"]
     assert keys() == ["one", "two"]
 
-    # To none, and back.
+    # Shrink to no HSM, and grow again.
     for hsm in describe(api, made)["Hsms"]:
         api.delete_hsm(ClusterId=made, HsmId=hsm["HsmId"])
     until("no HSM", lambda: describe(api, made)["Hsms"] == [])

@@ -14,7 +14,7 @@ def leave_network():
 
 
 def machine():
-    """A process that holds the network of another machine, and what a command begins with that runs there."""
+    """Returns a process that holds another machine's network, and the prefix that runs a command there."""
     holder = subprocess.Popen(["sleep", "infinity"], preexec_fn=leave_network)
     return holder, ["nsenter", f"--net=/proc/{holder.pid}/ns/net"]
 

@@ -1,4 +1,4 @@
-"""A cluster of two networks, used from a machine that has IPv6 alone; and what its HSM type lets it hold."""
+"""A dual-stack cluster used from an IPv6-only machine, and its HSM type's quota."""
 
 import os
 
@@ -49,7 +49,7 @@ try:
     activate(hsms)
     until_state(api, made, "ACTIVE")
 
-    # Named one HSM by its IPv6 address, a client finds the others by theirs: it has no other way to them.
+    # Given one HSM's IPv6 address, a client must find the others over IPv6.
     os.remove(os.path.join(DIR, "client.json"))
     tool("configure-cli", "-a", hsms[0]["EniIpV6"], "--hsm-ca-cert", os.path.join(DIR, "customerCA.crt"), inside=inside)
     assert make("one").returncode == 0

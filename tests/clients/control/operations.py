@@ -1,5 +1,5 @@
-"""All operations of the model, with what each gives and each error that it declares, held against the
-model that boto3 has: members, types, patterns and enums of what comes back, and CBOR beside JSON."""
+"""All operations of the model, with their results and declared errors, checked against the
+model that boto3 has: members, types, patterns and enums of the replies, and CBOR beside JSON."""
 
 import json
 import re
@@ -23,7 +23,7 @@ def note(response_dict, operation_model, **_):
 
 
 def check(shape, value, path):
-    """Whether what was sent is what the model has there."""
+    """Checks a value against the model's shape."""
     kind = shape.type_name
     if kind == "structure":
         assert isinstance(value, dict), path
@@ -81,7 +81,7 @@ def fails(api, code, name, **input):
 
 
 def by_cbor(api, operation, **input):
-    """A call as SDKs make it that have chosen RPC v2."""
+    """A call over RPC v2, as SDKs make it."""
     model = api.meta.service_model.operation_model(operation)
     request = botocore.serialize.create_serializer("smithy-rpc-v2-cbor").serialize_to_request(input, model)
     url = f"http://{LISTEN}{request['url_path']}"

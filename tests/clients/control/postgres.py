@@ -96,7 +96,7 @@ try:
     assert [found["ClusterId"] for found in before] == [cluster], before
     assert not os.path.exists(os.path.join(DIR, "region", "control", "control.db"))
 
-    # A server that is gone is missed, and found again when it is back: nothing else has stopped.
+    # The control plane notices a lost server and reconnects. Nothing else stops.
     server.kill()
     server.wait()
     assert answers() is None

@@ -24,7 +24,7 @@ ACCOUNT = KEYS["admin"][3]
 
 
 def aws(*words, user="admin", fails=False):
-    """The CLI, to this region; gives its output, or if it is to fail, what it says."""
+    """Runs the CLI against this region. Returns its output, or its error if it should fail."""
     key, secret, _, _ = KEYS[user]
     endpoint = f"http://{LISTEN}"
     services = ["CLOUDHSM_V2", "CLOUDTRAIL", "CLOUDWATCH", "CLOUDWATCH_LOGS"]
@@ -157,7 +157,7 @@ def logs(cluster, hsm):
         r"Session Handle : 0x[0-9a-f]+\nResponse : 0:HSM Return: SUCCESS\n"
         r"Log type : MGMT_USER_DETAILS_LOG \(2\)\nUser Name : alice\nUser Type : CN_CRYPTO_USER \(1\)", user), user
 
-    # From both ends, in pages; the end's token leads on to what comes.
+    # From both ends, in pages; the end's token leads on to later events.
     names = {"logGroupName": group, "logStreamName": stream}
     for head, token in [(True, "nextForwardToken"), (False, "nextBackwardToken")]:
         page, paged = api.get_log_events(**names, limit=4, startFromHead=head), []
@@ -195,7 +195,7 @@ def logs(cluster, hsm):
 
 
 def spoken(protocol, operation, **input):
-    """A call to CloudWatch as SDKs make it that speak another protocol than today's boto3."""
+    """A call to CloudWatch in a protocol that today's boto3 does not use."""
     model = service("cloudwatch").meta.service_model.operation_model(operation)
     request = botocore.serialize.create_serializer(protocol).serialize_to_request(input, model)
     body = request["body"]
@@ -246,7 +246,7 @@ def metrics(cluster, hsm):
     # All but the admin, the appliance user and alice.
     assert data[0]["Values"] == [1021.0] and data[0]["StatusCode"] == "Complete", data
 
-    # Older and other SDKs speak otherwise, and get the same.
+    # Older and other SDKs use other protocols, and get the same result.
     asked = {**metric, **span, "Period": 1800, "Statistics": ["Minimum"]}
     for protocol in ["query", "smithy-rpc-v2-cbor", "json"]:
         said = spoken(protocol, "GetMetricStatistics", **asked)

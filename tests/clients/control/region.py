@@ -101,7 +101,7 @@ def add_to_region_file(folder, **members):
 
 
 def ended(point, change, goal, **where):
-    """A control plane that ends at this point of a change, and one that goes on: it, and what it comes to."""
+    """Lets a control plane die at this point of a change. Returns its successor and the result."""
     control = Control(end_at=point, **where)
     try:
         change()
@@ -242,7 +242,7 @@ def owner_signs(request):
 
 
 def run_tool(name, *arguments, pin=None, role="crypto-user", inside=()):
-    """One of the client tools, on this test's configuration; `inside` is what its command begins with."""
+    """One of the client tools, on this test's configuration; `inside` is a command prefix."""
     environment = {**os.environ, "STRONGROOM_CONFIG": os.path.join(DIR, "client.json")}
     if pin:
         environment.update(CLOUDHSM_PIN=pin, CLOUDHSM_ROLE=role)

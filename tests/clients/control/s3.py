@@ -1,5 +1,5 @@
-"""Backups and events in S3: two regions that reach each other's buckets alone, on a server that speaks S3's API. What a
-control plane has lost on its disk comes from there, and AWS's CLI checks the events where they lie.
+"""Backups and events in S3: two regions that reach each other's buckets alone, on a server that speaks S3's API. A
+control plane fetches lost files from there, and AWS's CLI checks the events in the bucket.
 
 Environment, beside that of region.py: S3, the command that starts the server.
 """

@@ -1,4 +1,4 @@
-"""What the importer's tests share. They run in a scratch folder, with the target's variables set."""
+"""Helpers for the importer's tests. They run in a scratch folder, with the target's variables set."""
 
 import json
 import os

@@ -50,7 +50,7 @@ struct Abuser<'a> {
     functions: &'a CK_FUNCTION_LIST,
     slot: CK_SLOT_ID,
     state: u64,
-    /// Handles that were once given, to be right by chance.
+    /// Handles seen earlier, so that some calls get a valid one.
     sessions: Vec<CK_SESSION_HANDLE>,
     objects: Vec<CK_OBJECT_HANDLE>,
     buffer: Vec<u8>,
@@ -352,7 +352,7 @@ impl<'a> Abuser<'a> {
         self.objects[place]
     }
 
-    /// Lengths that arithmetic goes wrong at.
+    /// Lengths at the edges of integer arithmetic.
     fn edge(&mut self) -> CK_ULONG {
         const EDGES: [CK_ULONG; 8] = [0, 1, 7, 16, 32, 0x7fff_ffff, 0xffff_ffff, CK_ULONG::MAX];
         EDGES[self.below(EDGES.len())]

@@ -13,7 +13,7 @@ use strongroom_tests::{
 /// Debian's user without rights: Apache serves as anybody but root.
 const NOBODY: &str = "65534";
 
-/// A folder of nobody's with the module, the HSM's program and a token.
+/// A folder of the user `nobody`, with the module, the HSM's program and a token.
 struct Host {
     scratch: Scratch,
     as_root: bool,

@@ -10,7 +10,7 @@ use strongroom_tests::{Region, program};
 fn under_policy_owner_only_an_hsm_of_a_host_that_the_owner_has_enrolled_joins() {
     let mut region = Region::up("enrolled");
     region.admin("cluster join-policy set --policy owner").ok();
-    // The owner's key is where no host of an HSM sees it.
+    // Move the owner's key off the HSMs' host.
     let away = region.scratch.file("away");
     fs::create_dir(&away).expect("a folder");
     let owner = Ca { certificate: region.dir().join("customerCA.crt"), key: away.join("ca.key") };

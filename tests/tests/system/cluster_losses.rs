@@ -1,4 +1,4 @@
-//! HSMs that are lost: replaced by new ones, or, if the majority is lost, gone on without.
+//! Lost HSMs: replacement, and recovery from a lost majority.
 
 use std::fs;
 

@@ -4,7 +4,7 @@ use strongroom_tests::{Load, Network, Region, logged_in};
 
 #[test]
 fn whoever_is_cut_off_serves_keys_and_takes_no_change() {
-    // First: what this thread starts from here on is inside.
+    // This comes first, so that everything that this thread starts is in the namespace.
     let network = Network::of_its_own();
     let region = Region::cluster("partition", 3);
     let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
@@ -16,7 +16,7 @@ fn whoever_is_cut_off_serves_keys_and_takes_no_change() {
             let others: Vec<usize> = (0..3).filter(|hsm| *hsm != alone).collect();
             for other in &others {
                 network.cut(&region.address_of(alone), &region.address_of(*other));
-                // The last round is deaf only: what it says still arrives.
+                // In the last round the HSM can send but not receive.
                 if round < 2 {
                     network.cut(&region.address_of(*other), &region.address_of(alone));
                 }

@@ -229,7 +229,7 @@ fn hsms_are_sealed_with_a_passphrase_from_the_next_start_on() {
     assert_eq!(labels(&region), keys);
 }
 
-/// Starts a region that is down, and gives what runs it and what that says from then on.
+/// Starts a region that is down, and returns its process and further output.
 fn up_in_foreground(region: &Region) -> (Child, Lines<BufReader<ChildStdout>>) {
     let up = region.strongroom("up").arg("--foreground");
     let mut child =

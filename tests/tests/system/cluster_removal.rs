@@ -52,7 +52,7 @@ fn an_hsm_destroys_its_secrets_on_its_provisioners_word_and_on_no_others() {
 fn an_old_copy_of_an_hsm_that_has_left_destroys_itself_where_the_cluster_hears_of_it() {
     let mut region = Region::cluster("stolen", 3);
     region.wait_until_equal();
-    // Not the last alone leaves.
+    // Any HSM can leave, not only the last.
     let leaver = 1;
     let (id, folder) = (region.id_of(leaver), region.folder_of(leaver));
     let command = command_line(region.process_of(leaver));

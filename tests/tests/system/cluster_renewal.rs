@@ -56,7 +56,7 @@ fn programs_go_on_over_a_new_key_of_the_cluster_and_refuse_the_lost_hsm() {
     sign().expect("the HSMs are back");
 }
 
-/// A busy machine may take many seconds for what a start writes.
+/// A busy machine may take many seconds for an HSM's writes at its start.
 fn be_patient(config: &Path) {
     let text = std::fs::read(config).expect("client.json");
     let mut value: Value = serde_json::from_slice(&text).expect("JSON");

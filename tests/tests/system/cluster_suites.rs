@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use strongroom_tests::{GoSuite, Program, PythonSuite, Region, StopAtEnd, kill_hard, program};
 
-/// Between two kills at least.
+/// The shortest pause between two kills.
 const PAUSE: Duration = Duration::from_secs(2);
 
 #[test]
@@ -31,7 +31,7 @@ fn programs_of_others_do_not_notice_that_hsms_are_killed() {
     region.wait_until_equal();
 }
 
-/// Does `work` while one HSM after another is killed and started again; how many were.
+/// Does `work` while one HSM after another is killed and started again. Returns the number of kills.
 fn while_hsms_are_killed(region: &Region, work: impl FnOnce()) -> usize {
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -70,8 +70,8 @@ fn crypto11(region: &Region) -> GoSuite {
         "Path": region.variable("STRONGROOM_PKCS11"),
         "TokenLabel": "hsm1",
         "Pin": region.variable("CLOUDHSM_PIN"),
-        // By default it opens as many as the token allows, which are then too many by those of a
-        // context that one of the tests never closes.
+        // By default it opens as many sessions as the token allows. That is too many, because one test never closes its
+        // context.
         "MaxSessions": 512,
     });
     std::fs::write(suite.sources.join("config"), configuration.to_string())

@@ -68,7 +68,7 @@ fn an_hsm_whose_store_is_damaged_serves_nothing_of_it_and_fetches_everything_ane
     assert!(aside.count() > 0, "what was damaged is kept for whoever looks into it");
 }
 
-/// Turns a bit in each 512 bytes after the first page, which keeps the file a database.
+/// Flips a bit in each 512 bytes after the first page, which keeps the file a database.
 fn damage(path: &Path) {
     let Ok(mut bytes) = std::fs::read(path) else { return };
     for at in (4096..bytes.len()).step_by(512) {
@@ -83,7 +83,7 @@ fn start(command: &[String], input: &Path) -> Child {
     spawn(&[command, &input].concat())
 }
 
-/// Turns a bit in the newest two objects, as the files of a running HSM have them.
+/// Flips a bit in the newest two objects, as the files of a running HSM have them.
 fn flip_newest_objects(region: &Region, folder: &Path) {
     const FILES: [&str; 2] = ["store.db", "store.db-wal"];
     let copy = region.scratch.file("copy");
@@ -153,7 +153,7 @@ fn an_hsm_that_finds_a_damaged_record_leaves_service_and_fetches_everything_anew
     let random = ["--generate-random".into(), "8".into(), "--output-file".into(), random];
     region.pkcs11_tool().env("STRONGROOM_CONFIG", &there).args(random).ok();
     region.wait_until_equal();
-    // Another HSM serves this one's clients. A program on a busy machine may be so from the beginning.
+    // Another HSM serves this one's clients. On a busy machine a program may use another HSM from the start.
     region.wait_until("it has begun again", |hsms| {
         sign(&region, "80").env("STRONGROOM_CONFIG", &there).ok();
         hsms[victim]["node"] != node

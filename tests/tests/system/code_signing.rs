@@ -41,7 +41,7 @@ fn fsverity_signs_with_a_key_that_a_region_begins_with() {
         .args(["req", "-x509", "-new", "-subj", "/CN=files", "-days", "30", "-out", "files.pem"])
         .args(["-key", "pkcs11:object=example-rsa-2048;type=private"])
         .ok();
-    // The engine's question for the PIN is answered by a file, which it reads 31 characters of.
+    // The engine reads the PIN from a file, up to 31 characters.
     let pin = scratch.write("pin", region.pin());
     let key = format!("\"pkcs11:id=%02;type=private;pin-source={}\"", pin.display());
     let sign = region.manual("sh", "fsverity sign");

@@ -21,7 +21,7 @@ pub(crate) fn python_and(more: &[&str]) -> PathBuf {
     python_with(&kept("awscli-1.45.11"), &[&["awscli==1.45.11", "boto3==1.43.11"], more].concat())
 }
 
-/// Where the clients of these tests lie.
+/// The folder of these tests' clients.
 fn clients() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/control")
 }
@@ -31,7 +31,7 @@ fn run(name: &str) -> String {
     run_with(name, |program| program)
 }
 
-/// The same, with what else the program needs.
+/// The same, with extra settings for the program.
 fn run_with(name: &str, more: impl FnOnce(Program) -> Program) -> String {
     let scratch = Scratch::new(name);
     let process = std::process::id();
@@ -205,7 +205,7 @@ fn awss_getting_started_guide_works_with_its_cli_on_a_region_of_up() {
         without_aws(region.program(aws)).arg("cloudhsmv2").args(line.split(' ')).text()
     };
 
-    // At once, with what `env` gives, there is the cluster of `up`.
+    // The variables of `env` are enough to see the cluster of `up`.
     let seen: serde_json::Value = serde_json::from_str(&ask("describe-clusters")).expect("JSON");
     let found = &seen["Clusters"][0];
     assert_eq!(found["ClusterId"], cluster);

@@ -37,7 +37,7 @@ fn a_hundred_kills_lose_nothing_that_was_acknowledged() {
                 wait_for_a_key(&told);
             }
             let process = wait_for_hsm(&token);
-            // Not a wait for something: the moment of the kill is to differ each time.
+            // The sleep only varies the moment of the kill.
             std::thread::sleep(Duration::from_micros(500 + 7919 * kill as u64 % 40_000));
             kill_hard(process);
         }

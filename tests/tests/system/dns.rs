@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use strongroom_tests::{LocalToken, Program, Region, TlsServer, Token, free_port, program};
 
-/// A zone's file; its name is the server's to say.
+/// A zone file. The server supplies the zone's name.
 const ZONE: &str = "$TTL 3600\n@ SOA ns hostmaster 1 3600 600 86400 60\n@ NS ns\nns A 127.0.0.1\nwww A 192.0.2.1\n";
 
 #[test]
@@ -88,7 +88,7 @@ fn knot(token: &dyn Token) {
     is_signed(token, "example.com", port);
 }
 
-/// Asks a server for what is there and what is not, and trusts the one key that signs its zone's keys.
+/// Asks a server for existing and missing names, and trusts the one key that signs its zone's keys.
 fn is_signed(token: &dyn Token, zone: &str, port: u16) {
     let port = port.to_string();
     // A server listens before it has signed, and answers afterwards.

@@ -88,7 +88,7 @@ fn churn(program: Program, connections: &dyn Fn() -> usize) {
         assert!((1..=CONNECTIONS_MAX).contains(&own), "the parent has {own} connections");
         wait_until(connections, own);
     }
-    // Its sign to end.
+    // Closing its input tells it to end.
     drop(child.stdin.take());
     let mut said = String::new();
     let mut stderr = child.stderr.take().expect("a pipe");
@@ -98,7 +98,7 @@ fn churn(program: Program, connections: &dyn Fn() -> usize) {
     wait_until(connections, 0);
 }
 
-/// Success, and not a word: the module warns when a connection fails and it tries again.
+/// Expects success without warnings: the module warns when a connection fails and it tries again.
 fn unbroken(output: &std::process::Output) {
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && said.is_empty(), "{}\n{said}", output.status);

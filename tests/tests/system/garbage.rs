@@ -104,7 +104,7 @@ fn replace(value: &mut serde_json::Value, key: &str, with: &str) {
     }
 }
 
-/// Sends bytes and gives what comes back until the HSM closes or says no more.
+/// Sends bytes and returns the answer until the HSM closes or falls silent.
 fn send(address: &str, port: u16, payload: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect((address, port)).expect("a port");
     stream.set_read_timeout(Some(Duration::from_secs(15))).expect("a time-out");

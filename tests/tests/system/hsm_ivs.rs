@@ -1,4 +1,4 @@
-//! IVs that the HSM of a CloudHSM program makes: they come back with what was sealed under them, and only then.
+//! IVs that the HSM of a CloudHSM program makes: they come back with their ciphertext, and only then.
 
 use std::ptr;
 
@@ -48,7 +48,7 @@ fn the_hsms_iv_comes_with_what_it_sealed_and_needs_a_place() {
     let mechanism = with_parameter(CKM_AES_GCM, &mut params);
     module.unwrap(session, mechanism, wrapping, &wrapped, &template).expect("the key again");
 
-    // Without a place of its length, nobody would ever decrypt.
+    // Without room for the IV, nobody could ever decrypt.
     for length in [0, 8, 16] {
         let mut none = vec![0; length];
         let mut params = gcm(&mut none);

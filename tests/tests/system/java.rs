@@ -167,7 +167,7 @@ impl<T: Token> Java<T> {
         }
     }
 
-    /// By the manual's line.
+    /// Runs the manual's command.
     fn jsign(&self, alias: &str) {
         let sign = self.token.manual("sh", "jsign.jar");
         let sign = sign.replace("jsign.jar", &jsign_jar().display().to_string());

@@ -55,7 +55,7 @@ fn keytool_and_jarsigner_and_tls_servers_have_their_keys_in_the_hsm() {
         assert!(listed.contains(&format!("{alias}, ")), "{listed}");
     }
     assert!(listed.contains("PrivateKeyEntry"), "{listed}");
-    // Made there, and not brought in.
+    // The key was generated in the HSM, not imported.
     let keys = store.region.program("cloudhsm-cli").args(["key", "list", "--verbose"]).text();
     assert!(!keys.contains("\"local\": false"), "{keys}");
 

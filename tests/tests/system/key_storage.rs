@@ -1,7 +1,7 @@
 //! The CNG key storage provider on a cluster of three HSMs, through the table that ncrypt.dll uses.
 //!
-//! Only credentials and registration need Windows, so the usual form of the test runs the provider as built
-//! for Linux. The long form runs what is shipped, the DLL, under wine.
+//! Only credentials and registration need Windows, so the usual form of the test runs the provider as built for Linux.
+//! The long form runs the shipped DLL under wine.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
@@ -33,7 +33,7 @@ impl Place {
         Self { client, cng, library: release().join("deps/libstrongroom_ksp.so"), prefix: None }
     }
 
-    /// Wine with what is shipped, as `cargo xtask test --full` builds it.
+    /// Wine with the shipped files, as `cargo xtask test --full` builds them.
     fn windows(scratch: &Scratch) -> Self {
         let client = compile_for_windows("key_storage", ".exe", scratch);
         let cng = compile_for_windows("cng", ".exe", scratch);
@@ -58,7 +58,7 @@ impl Place {
         wine(program("wine"), prefix).dir(region.scratch.path()).arg(region.scratch.file(name))
     }
 
-    /// Ends what wine has left running.
+    /// Ends wine's remaining processes.
     fn stop(&self) {
         let prefix = self.prefix.as_deref().expect("a Windows");
         wine(program("wineserver"), prefix).arg("--kill").output();
@@ -82,7 +82,7 @@ impl Place {
     }
 }
 
-/// As wine shows a file of this machine.
+/// A local file's path under wine.
 fn windows_path(path: &Path) -> String {
     format!("Z:{}", path.display().to_string().replace('/', "\\"))
 }
@@ -94,7 +94,7 @@ fn wine(program: Program, prefix: &Path) -> Program {
         .env("WINEDLLOVERRIDES", "mscoree=;mshtml=;ncrypt=n,b")
 }
 
-/// Every function of the table, then what others say of the signatures, then the loss of an HSM.
+/// Every function of the table, then outside checks of the signatures, then the loss of an HSM.
 fn exercise(region: &Region, place: &Place) {
     for id in ["71", "72"] {
         let kind = ["--keypairgen", "--key-type", "EC:prime256v1"];
@@ -148,7 +148,7 @@ fn public_key(region: &Region, key: &str, file: &str) -> PathBuf {
     public
 }
 
-/// By openssl.
+/// Verifies with openssl.
 fn verify(region: &Region, key: &str, file: &str, options: &[&str]) {
     let public = public_key(region, key, file);
     let said = program("openssl")

@@ -1,5 +1,5 @@
-//! The local HSM that the module starts on demand: whose it is, who shares it, when it ends, and when
-//! it must not be started at all.
+//! The local HSM that the module starts on demand: its owner, its users, its lifetime, and when it must not be started
+//! at all.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -78,7 +78,7 @@ fn each_slot_that_is_asked_for_is_a_token_of_its_own() {
     assert!(!first.contains("its-own"), "{first}");
     let listed = tool().arg("-L").text();
     assert!(listed.contains("first") && listed.contains("second"), "{listed}");
-    // One slot is what there is without the variable, the same as before.
+    // Without the variable there is one slot, the same as before.
     let listed = token.tool().arg("-L").text();
     assert!(listed.contains("first") && !listed.contains("second"), "{listed}");
 }
@@ -217,7 +217,7 @@ fn a_passphrase_opens_all_keys_and_nothing_else_does() {
     signs(&token, &public);
 }
 
-/// `pkcs11-tool` on a token of which nothing but the folder is told.
+/// `pkcs11-tool` on a token, given only its folder.
 fn tool(dir: &Path) -> Program {
     program("pkcs11-tool").env("STRONGROOM_DIR", dir).arg("--module").arg(module())
 }
@@ -238,7 +238,7 @@ fn public_key(token: &LocalToken) -> Vec<u8> {
     token.logged_in().args(["--read-object", "--type", "pubkey", "--id", "01"]).ok()
 }
 
-/// The pair's private key signs what the public key verifies, by `openssl`.
+/// Signs with the pair's private key, and verifies with `openssl`.
 fn signs(token: &LocalToken, public: &[u8]) {
     let key = token.scratch.write("public.der", public);
     let data = token.scratch.write("data", "signed");

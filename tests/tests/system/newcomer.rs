@@ -52,7 +52,7 @@ fn a_region_moves_to_another_address_while_it_is_down() {
     assert_eq!(labels(&region), keys);
     assert!(region.strongroom("status").text().contains(&other));
 
-    // A place that is taken is said to be, and another `up` gets out of it.
+    // `up` reports an address that is taken, and another `up` recovers.
     let taken = Region::up("taken");
     region.strongroom("down").ok();
     let refused = region.strongroom("up").args(["--address", &taken.address]).fails();

@@ -45,7 +45,7 @@ fn logins(region: &Region) -> usize {
     query.args(["--user", "crypto_user", "--command", "open-login"]).text().lines().count()
 }
 
-/// Some clients come, and the server has logged in so often for them.
+/// Connects some clients, and returns how often the server logged in.
 fn serves(site: &Site, server: &TlsServer, protocol: &[&str], logins_before: usize) -> usize {
     let address = format!("127.0.0.1:{}", server.port);
     for _ in 0..3 {
@@ -103,7 +103,7 @@ fn haproxy(site: &Site) {
 }
 
 fn postfix(site: &Site) {
-    /// Ends what `postfix start-fg` has started, which does not end with that.
+    /// Stops the processes that outlive `postfix start-fg`.
     struct Postfix(PathBuf);
     impl Drop for Postfix {
         fn drop(&mut self) {

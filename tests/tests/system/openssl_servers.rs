@@ -14,7 +14,7 @@ use strongroom_tests::{
 /// one HSM after another is killed.
 fn disturbed(site: &Site, server: &TlsServer, reload: &str) -> u64 {
     let seconds = if full() { 30 } else { 6 };
-    // Its workers are there, so it has learned what signals mean.
+    // Its workers are there, so its signal handlers are installed.
     assert!(server.shakes_hands());
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {

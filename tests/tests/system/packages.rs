@@ -249,7 +249,7 @@ fn the_package_installs_on_a_clean_debian_serves_as_its_own_user_and_goes() {
         test -e /var/lib/strongroom/region.json
         echo all of it
     "#;
-    // Namespaces of its own: what is mounted or started in there ends with it.
+    // Namespaces of its own: its mounts and processes end with it.
     let said = program("unshare")
         .args(["--mount", "--net", "--pid", "--fork", "--kill-child", "sh", "-ec"])
         .arg("ip link set lo up; mount -t proc proc \"$0/proc\"; exec chroot \"$0\" sh -ec \"$1\"")

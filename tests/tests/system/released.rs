@@ -17,7 +17,7 @@ fn released() -> Option<PathBuf> {
     folder.join(RELEASE).exists().then(|| folder.canonicalize().expect("a folder"))
 }
 
-/// One of the release's own checks, with what it wants from PyPI.
+/// One of the release's own checks, with its packages from PyPI.
 fn check(script: &str, folder: &Path) -> Program {
     let python = python_with(&kept("pykcs11-1.5.20"), &["PyKCS11==1.5.20"]);
     program(python.to_str().expect("a path"))

@@ -64,7 +64,7 @@ fn work(module: &Module, keys: Keys, done: &AtomicU64, stop: &AtomicBool) {
     }
 }
 
-/// Waits until each thread has done something more: its connection to the killed HSM is behind it.
+/// Waits until each thread has made progress since the kill.
 fn all_go_on(rounds: &[AtomicU64]) {
     let now = || rounds.iter().map(|done| done.load(Ordering::Relaxed));
     let before: Vec<u64> = now().collect();

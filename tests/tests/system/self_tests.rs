@@ -1,4 +1,4 @@
-//! A known answer that does not come out, in a whole process.
+//! A failed known-answer test, in a whole process.
 //!
 //! There is no switch in the product that breaks one. The test flips a bit of the answer in a copy of the
 //! program.

@@ -148,7 +148,7 @@ fn node_modules() -> PathBuf {
     let native = packages.join("pkcs11js");
     if !native.join("build/Release/pkcs11.node").exists() {
         let mut build = program("npx").args(["--yes", "node-gyp@11.5.0", "rebuild"]).dir(&native);
-        // Debian's headers, if they are; else node-gyp fetches those of this version of node.
+        // Use Debian's headers if they exist. Otherwise node-gyp fetches them.
         if Path::new("/usr/include/node").exists() {
             build = build.arg("--nodedir=/usr");
         }

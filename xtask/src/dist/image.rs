@@ -135,7 +135,7 @@ fn lay_out(root: &Path, copyright: &str) -> Result {
     run(Command::new("chmod").arg("1777").arg(root.join("tmp")))
 }
 
-/// The libraries that programs want to be loaded, and their loader, by path.
+/// The paths of the programs' shared libraries and loader.
 fn linked(programs: &[&Path]) -> Result<BTreeSet<PathBuf>> {
     let said = said(Command::new("ldd").args(programs))?;
     let paths =
@@ -143,7 +143,7 @@ fn linked(programs: &[&Path]) -> Result<BTreeSet<PathBuf>> {
     Ok(paths.map(PathBuf::from).collect())
 }
 
-/// A text among the blobs: its digest and size.
+/// Stores a text as a blob, and returns its digest and size.
 fn blob(blobs: &Path, folder: &Path, text: &str) -> Result<(String, u64)> {
     let file = folder.join("blob");
     write(&file, text)?;

@@ -1,5 +1,5 @@
-//! The licences of all that is linked into a program, whose texts go with it. The PKCS#11 module has nothing
-//! that `strongroom` has not.
+//! The licence texts of everything linked into a program. The PKCS#11 module links nothing beyond what `strongroom`
+//! links.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -35,7 +35,7 @@ fn commands(help: &str) -> impl Iterator<Item = &str> {
 fn as_it_is(text: &str) -> String {
     let mut shown = String::from(".nf\n");
     for line in text.lines() {
-        // A point or an apostrophe at a line's beginning would be a request.
+        // troff reads a leading dot or apostrophe as a request.
         shown += "\\&";
         shown += &line.replace('\\', "\\e").replace('-', "\\-");
         shown.push('\n');

@@ -47,7 +47,7 @@ const DOCUMENTS: &str = "share/doc/strongroom";
 /// A link that has too common a name for a system's `bin`: `strongroom configure` does the same.
 const NOT_ON_PATH: &str = "configure";
 
-/// Builds, then packs; with `--image` a container image too, and with `--windows` what Windows gets.
+/// Builds and packs. `--image` adds a container image, and `--windows` the files for Windows.
 pub(crate) fn dist(arguments: &[String]) -> Result {
     if let Some(other) =
         arguments.iter().find(|option| !["--image", "--windows"].contains(&option.as_str()))
@@ -66,7 +66,7 @@ pub(crate) fn dist(arguments: &[String]) -> Result {
     Ok(())
 }
 
-/// Packs what is built; `image` says whether into a container image too.
+/// Packs the built files, into a container image too if `image` is set.
 pub(crate) fn pack(image: bool) -> Result {
     let folder = root().join("target/dist");
     if folder.exists() {
@@ -114,14 +114,14 @@ fn pack_for_windows() -> Result {
     fs::remove_dir_all(&tree).map_err(at(&tree))
 }
 
-/// The folder that becomes `/usr`, or lies anywhere.
+/// Lays out the folder that becomes `/usr`. It works in any other place too.
 fn lay_out(tree: &Path, copyright: &str) -> Result {
     for (file, place) in BUILT {
-        // With the names of functions, for reports of crashes; line tables are not built.
+        // Keep function names for crash reports; line tables are not built.
         let target = make(&tree.join(place))?.join(file);
         run(Command::new("cp").arg(release().join(file)).arg(target))?;
     }
-    // Without a JDK there is none, and the build has said so.
+    // Without a JDK there is no jar, and the build has said so.
     let jar = release().join(JAR);
     if jar.exists() {
         run(Command::new("cp").arg(jar).arg(make(&tree.join("share/java"))?))?;
@@ -138,7 +138,7 @@ fn lay_out(tree: &Path, copyright: &str) -> Result {
     let pages = make(&tree.join("share/man/man1"))?;
     write(&pages.join("strongroom.1"), &manual::page(&release().join("strongroom"))?)?;
     run(Command::new("gzip").arg("-9n").arg(pages.join("strongroom.1")))?;
-    // Whatever the umask is here.
+    // Don't depend on the umask.
     run(Command::new("chmod").args(["-R", "u=rwX,go=rX"]).arg(tree))
 }
 
@@ -175,7 +175,7 @@ fn pack_for_debian(folder: &Path, tree: &Path, time: &str) -> Result {
     fs::remove_dir_all(&package).map_err(at(&package))
 }
 
-/// The newest version of the C library that a symbol is wanted of.
+/// The newest glibc version that any symbol needs.
 fn newest_glibc(tree: &Path) -> Result<String> {
     const MARK: &[u8] = b"GLIBC_2.";
     let mut newest = 0;

@@ -160,7 +160,7 @@ fn tampering() -> impl Strategy<Value = Tampering> {
     ]
 }
 
-/// Does it, and says at which record it shows first; `None` if nothing was changed.
+/// Tampers, and returns the first record at which it shows; `None` if nothing changed.
 fn tamper(records: &mut Vec<Record>, tampering: &Tampering) -> Option<u64> {
     match tampering {
         Tampering::Delete(at) => {
@@ -178,7 +178,7 @@ fn tamper(records: &mut Vec<Record>, tampering: &Tampering) -> Option<u64> {
         Tampering::Insert(at, what) => {
             let (at, what) = (at.index(records.len() + 1), what.index(records.len()));
             let record = records[what].clone();
-            // The same record before itself is one before itself.
+            // A copy inserted before its original shows one record later.
             let shows = if at == what { at + 1 } else { at };
             records.insert(at, record);
             Some(shows as u64 + 1)

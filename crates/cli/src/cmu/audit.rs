@@ -1,4 +1,4 @@
-//! `getAuditLogs`: what CloudWatch shows of each HSM.
+//! `getAuditLogs`: each HSM's log, as CloudWatch shows it.
 
 use std::io::{BufWriter, Write as _};
 use std::path::Path;

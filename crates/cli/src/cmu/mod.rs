@@ -1,6 +1,6 @@
 //! `cloudhsm_mgmt_util`: the management tool of CloudHSM's Client SDK 3.
 //!
-//! In: lines, typed or from a pipe. Out: what the guide shows for each, server by server. A command is sent to the
+//! In: lines, typed or from a pipe. Out: the guide's output for each, server by server. A command is sent to the
 //! cluster once: all HSMs have it, or none. The confirmation prompt says so, and there is nothing to synchronise, to
 //! retry or to roll back.
 
@@ -122,7 +122,7 @@ impl Cmu {
         Self::new(session, Some(config), nodes, asks, out)
     }
 
-    /// With the servers that were found.
+    /// Starts with the servers that were found.
     pub(crate) fn new(
         session: Session,
         config: Option<Config>,

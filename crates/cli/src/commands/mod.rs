@@ -31,11 +31,11 @@ use crate::grammar::{
     QuorumCommand, Role, UserArg, UserCommand,
 };
 
-/// Where passwords come from.
+/// A source of passwords.
 pub(crate) trait Prompt {
     /// Asks for one line, which is not shown.
     fn password(&mut self, prompt: &str) -> Result<Password, Error>;
-    /// Asks for one line that is no secret.
+    /// Asks for one line that is not a secret.
     fn line(&mut self, prompt: &str) -> Result<String, Error>;
 }
 

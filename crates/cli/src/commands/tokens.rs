@@ -107,7 +107,7 @@ pub(super) fn read_registration(path: &Path, public_key: Vec<u8>) -> Result<Sign
     })
 }
 
-/// The signature of a second factor; an error if the file is of another token.
+/// The signature of a second factor; an error if the file belongs to another token.
 pub(super) fn read_factor(path: &Path, approval_data: &[u8]) -> Result<Vec<u8>, Error> {
     let file = read(path)?;
     let token = only_token(path, &file)?;

@@ -32,7 +32,7 @@ pub(super) struct Question<'a> {
     pub(super) endpoint: Option<&'a str>,
 }
 
-/// Where a cluster's HSMs are.
+/// The addresses of a cluster's HSMs.
 pub(super) struct Found {
     /// Their addresses, with the port of clients.
     pub(super) servers: Vec<Server>,

@@ -381,7 +381,7 @@ mod tests {
     fn clusters_are_added_and_removed_each_with_its_pins() {
         let folder = Folder::new("several");
         let met = |document: &Document, server: &Server| {
-            // The id that is wanted is in the document by now: the certificate is held against it.
+            // The document has the requested id by now, and the certificate is checked against it.
             let key = u8::from(server.hostname == "127.0.2.10") + 1;
             assert!(document.to_json().contains(&format!("cluster-{key}")) || key == 1);
             Ok(identity(key))

@@ -1,4 +1,4 @@
-//! Which file to write: the one that clients of the same environment will read.
+//! The file to write: the one that clients of the same environment will read.
 
 use std::path::PathBuf;
 

@@ -18,7 +18,7 @@ const SETTLED: [([&str; 2], &str); 3] = [
     ),
 ];
 
-/// Those that were given.
+/// The options that were given.
 #[derive(Default)]
 pub(super) struct Settled(Vec<(&'static str, &'static str)>);
 

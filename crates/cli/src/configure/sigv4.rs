@@ -21,7 +21,7 @@ pub(super) struct Credentials {
 }
 
 impl Credentials {
-    /// Out of `AWS_ACCESS_KEY_ID` and its like, else the profile of the shared credentials file.
+    /// Reads `AWS_ACCESS_KEY_ID` and the related variables, else the profile of the shared credentials file.
     pub(super) fn find() -> Option<Self> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         if let (Some(access_key_id), Some(secret)) =

@@ -1,4 +1,4 @@
-//! `cluster …`: the HSMs of the cluster, and what its admins decide for it.
+//! `cluster …`: the HSMs of the cluster, and its policies.
 
 use std::path::PathBuf;
 

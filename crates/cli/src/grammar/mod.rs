@@ -2,8 +2,8 @@
 //! manual follow from it.
 
 //!
-//! Here: the two modes and the users. In `cluster`, `key` and `crypto` the commands of those names,
-//! in `values` what their options take.
+//! Here: the two modes and the users. `cluster`, `key` and `crypto` have the commands of those names, and `values` has
+//! their options' values.
 
 mod cluster;
 mod crypto;

@@ -1,4 +1,4 @@
-//! `quorum …`, and what users do with keys of their own: `user change-quorum`, `user change-mfa`.
+//! `quorum …`, and the commands for users' own signing keys: `user change-quorum`, `user change-mfa`.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `key set-policy`, `key tag`, `key rotate` and their like: what CloudHSM's keys do not have.
+//! `key set-policy`, `key tag`, `key rotate` and their like: features that CloudHSM lacks.
 
 use clap::{ArgGroup, Args};
 

@@ -1,4 +1,4 @@
-//! `cluster security-domain …`: who together can open the cluster's backups.
+//! `cluster security-domain …`: the key holders who together can open the cluster's backups.
 
 use std::path::PathBuf;
 

@@ -1,9 +1,8 @@
 //! `key_mgmt_util`: the key tool of CloudHSM's Client SDK 3.
 //!
-//! In: lines at a prompt, or one command after `singlecmd`. Out: what the guide shows:
-//! `Cfm3… returned: 0x00 : HSM Return: SUCCESS`, and the state of each node. Keys that are exported come
-//! out of the HSM under a key that this process makes for it, and go into a file of mode 0600; nothing
-//! else holds them in the clear.
+//! In: lines at a prompt, or one command after `singlecmd`. Out: the guide's output:
+//! `Cfm3… returned: 0x00 : HSM Return: SUCCESS`, and the state of each node. Keys that are exported come out of the HSM
+//! under a key that this process makes for it, and go into a file of mode 0600; nothing else holds them in the clear.
 
 mod files;
 mod generate;

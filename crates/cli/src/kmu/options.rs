@@ -1,7 +1,7 @@
 //! Parses a command's options according to its usage.
 //!
 //! A usage is `-k <key-handle> [-m <mechanism>] [-sess]`: an option takes a value if one in angle brackets follows it,
-//! and may be left out if it stands in square ones.
+//! and may be left out if it is in square ones.
 
 use crate::error::Error;
 use crate::legacy::keys::handle;
@@ -78,7 +78,7 @@ fn option(usage: &str, name: &str) -> Option<bool> {
     None
 }
 
-/// The options of a usage that do not stand in brackets.
+/// The options of a usage that are not in brackets.
 fn required(usage: &str) -> impl Iterator<Item = &str> {
     usage.split_whitespace().filter(|word| word.starts_with('-'))
 }

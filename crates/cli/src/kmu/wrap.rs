@@ -120,7 +120,7 @@ pub(super) fn unwrap(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
     kmu.cluster_status()
 }
 
-/// Class, type, and what follows.
+/// Returns class, type and the remaining bytes.
 fn header(file: &[u8]) -> Option<(u64, u64, &[u8])> {
     let rest = file.strip_prefix(&MAGIC[..])?;
     let (class, rest) = rest.split_first_chunk::<4>()?;

@@ -1,4 +1,4 @@
-//! `cluster …`: what is asked of the HSM, and what is shown.
+//! `cluster …`: requests and output.
 
 use std::path::PathBuf;
 

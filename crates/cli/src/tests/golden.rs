@@ -186,7 +186,7 @@ fn an_rsa_pair_is_shown_with_its_numbers() {
     }
 }
 
-/// Twelve AES keys, `test_label_1` to `test_label_12`, and one object that is no key.
+/// Twelve AES keys, `test_label_1` to `test_label_12`, and one object that is not a key.
 fn twelve_keys() -> Fake {
     let fake = Fake::new();
     for number in 1..=12_u64 {

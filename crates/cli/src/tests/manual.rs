@@ -1,4 +1,4 @@
-//! The manual's pages of commands say what the tables of commands say.
+//! The manual's pages of commands must match the tables of commands.
 //!
 //! `STRONGROOM_BLESS=1 cargo test -p strongroom-cli` writes them again after a change.
 
@@ -174,7 +174,7 @@ fn section(command: &Command, name: &str, text: &mut String) {
     text.push('\n');
 }
 
-/// With its full stop, which the grammar's texts are shown without.
+/// Adds the full stop that the grammar's texts lack.
 fn sentence(text: &str) -> String {
     if text.ends_with(['.', ')']) { text.to_owned() } else { format!("{text}.") }
 }

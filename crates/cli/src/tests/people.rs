@@ -1,4 +1,4 @@
-//! Quorum, second factors, shared keys and trust anchors: what is printed, and what is asked for.
+//! Quorum, second factors, shared keys and trust anchors: requests and output.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;

@@ -1,4 +1,4 @@
-//! From one cluster to another: who must be logged in where, and what is printed.
+//! Replication between clusters: the logins that it needs, and its output.
 
 use std::io::Write as _;
 

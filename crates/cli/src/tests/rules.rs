@@ -1,4 +1,4 @@
-//! Policies, tags and versions of keys: what is asked for, and how a key shows them.
+//! Policies, tags and versions of keys: requests and output.
 
 use serde_json::{Value, json};
 use strongroom_wire::message::{KeyRules, Operation, SetKeyRules, UseRate};

@@ -1,4 +1,4 @@
-//! The older tools against an HSM in memory: what a running cluster can't be brought to show easily.
+//! The older tools against an HSM in memory, for cases that are hard to cause in a real cluster.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

@@ -19,7 +19,7 @@ use crate::{Error, system::new_public_file};
 pub struct Document {
     path: PathBuf,
     root: Value,
-    /// Which of the clusters is edited.
+    /// The index of the cluster being edited.
     at: usize,
 }
 
@@ -65,7 +65,7 @@ impl Document {
         Self { path: path.into(), root: json!({}), at: 0 }
     }
 
-    /// Where it will be saved.
+    /// The path that it will be saved to.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -215,7 +215,7 @@ impl Document {
         object(self.cluster().entry("options")).insert(key.into(), on.into());
     }
 
-    /// What happens to a request whose connection failed (`--default-retry-mode`).
+    /// Sets the policy for a request whose connection failed (`--default-retry-mode`).
     pub fn set_retry_mode(&mut self, mode: RetryMode) {
         let name = match mode {
             RetryMode::Off => "off",

@@ -164,7 +164,7 @@ fn find(environment: &Environment) -> Result<Config, Error> {
     }
 }
 
-/// Where the configuration is.
+/// The configuration's location.
 enum Place {
     /// In a file.
     File(PathBuf),

@@ -34,7 +34,7 @@ pub enum Setback {
     Again,
 }
 
-/// What to do with the request.
+/// A request's next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Send it to this HSM. Begin the request on [`Fleet::load`] before you unlock the fleet, so that the next choice
@@ -101,7 +101,7 @@ impl Journey {
         self.first_setback.is_none()
     }
 
-    /// What to do next. `current` is the HSM that the caller's thread was on.
+    /// Decides the next step. `current` is the HSM that the caller's thread was on.
     pub fn next(
         &mut self,
         fleet: &mut Fleet,

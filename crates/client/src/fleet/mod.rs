@@ -5,7 +5,7 @@
 //! programs and in the simulation.
 //!
 //! - [`Fleet`]: the HSMs. One for each client, behind a lock that no request takes while all is well.
-//! - [`Load`]: what threads see of one HSM without that lock.
+//! - [`Load`]: the state of one HSM that threads read without that lock.
 //! - [`Watch`]: for one request that waits: when to ping, when to leave.
 //! - [`Journey`]: for one request that met trouble: where to go next, when to give up.
 //!
@@ -121,7 +121,7 @@ enum Health {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Probe {
     at: Moment,
-    /// Before jitter.
+    /// The pause before jitter.
     pause: Duration,
 }
 
@@ -170,7 +170,7 @@ impl Fleet {
         self.hsms.keys().copied()
     }
 
-    /// Where to connect to next; `None` for the local HSM, and for one that is gone.
+    /// The next address to try; `None` for the local HSM, and for one that is gone.
     #[must_use]
     pub fn address(&self, key: HsmKey) -> Option<Server> {
         self.hsms.get(&key)?.addresses.first().cloned()
@@ -283,7 +283,7 @@ impl Fleet {
     }
 
     /// Chooses an HSM outside `avoid`: own zone first, then fewest requests under way. A request that is on `current`
-    /// stays there unless another HSM is clearly better. `None` if all are to be avoided.
+    /// stays there unless another HSM is clearly better. `None` if `avoid` has them all.
     pub fn choose(
         &self,
         now: Moment,

@@ -1,4 +1,4 @@
-//! Scenarios by value, and random ones for what must always hold.
+//! Scenarios by value, and random ones for the invariants.
 
 use proptest::{collection::vec, prelude::*};
 use strongroom_wire::message::TopologyHsm;

@@ -18,7 +18,7 @@ const OF_ITS_TIME: u32 = 4;
 /// The check interval while another thread waits for the pong.
 const RECHECK: Duration = Duration::from_millis(10);
 
-/// What to do about a request that waits.
+/// The next step for a waiting request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Look {
     /// Wait this long, then look again.
@@ -45,7 +45,7 @@ impl Watch {
         Self { begun: now, quiet_since: now, answers }
     }
 
-    /// What to do now.
+    /// Decides the next step.
     pub fn look(&mut self, fleet: &mut Fleet, key: HsmKey, now: Moment) -> Look {
         if !fleet.has_alternative(key, now) {
             return Look::Wait(OVERDUE);

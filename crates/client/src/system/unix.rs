@@ -14,7 +14,7 @@ pub(crate) fn configuration() -> PathBuf {
     "/etc/strongroom/client.json".into()
 }
 
-/// Where a user's configuration and data lie, if the XDG variables don't say otherwise.
+/// A user's configuration and data folders, unless the XDG variables say otherwise.
 pub(crate) fn homes() -> (Option<PathBuf>, Option<PathBuf>) {
     let home = env::var_os("HOME").filter(|home| !home.is_empty()).map(PathBuf::from);
     let under = |folder: &str| home.as_ref().map(|home| home.join(folder));
@@ -32,7 +32,7 @@ pub(crate) fn open_to_all(metadata: &fs::Metadata) -> Option<&'static str> {
     (metadata.mode() & OTHERS_WRITE != 0).then_some("chmod o-w it")
 }
 
-/// For a new file that everybody may read.
+/// Options for a new file that everybody may read.
 pub(crate) fn new_public_file() -> fs::OpenOptions {
     let mut options = fs::OpenOptions::new();
     options.write(true).create_new(true).mode(0o644);
@@ -70,7 +70,7 @@ impl Standpoint {
         let root = fs::metadata("/").ok().map(|root| (root.dev(), root.ino()));
         Self { root, user: rustix::process::geteuid() }
     }
-    /// One that no process has.
+    /// A standpoint that no process has.
     #[cfg(test)]
     pub(crate) fn without_root() -> Self {
         Self { root: None, ..Self::now() }

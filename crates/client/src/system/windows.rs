@@ -9,7 +9,7 @@ pub(crate) fn configuration() -> PathBuf {
     PathBuf::from(data.unwrap_or_else(|| r"C:\ProgramData".into())).join(r"Strongroom\client.json")
 }
 
-/// Where a user's configuration and data lie.
+/// A user's configuration and data folders.
 pub(crate) fn homes() -> (Option<PathBuf>, Option<PathBuf>) {
     let folder = |name| env::var_os(name).filter(|folder| !folder.is_empty()).map(PathBuf::from);
     (folder("APPDATA"), folder("LOCALAPPDATA"))
@@ -25,7 +25,7 @@ pub(crate) fn open_to_all(_: &fs::Metadata) -> Option<&'static str> {
     None
 }
 
-/// For a new file, under its folder's access list.
+/// Options for a new file, under its folder's access list.
 pub(crate) fn new_public_file() -> fs::OpenOptions {
     let mut options = fs::OpenOptions::new();
     options.write(true).create_new(true);

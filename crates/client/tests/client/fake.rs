@@ -1,5 +1,5 @@
-//! An HSM that keeps no keys: it answers the first requests as an HSM does, checks tickets and their
-//! proofs, notes every request, and does with the others what a test wants.
+//! An HSM that keeps no keys: it answers the first requests as an HSM does, checks tickets and their proofs, notes
+//! every request, and answers the rest by the test's script.
 
 use std::{
     collections::HashMap,
@@ -65,7 +65,7 @@ type Script = dyn Fn(&Seen, &Operation) -> Action + Send + Sync;
 /// The running fake.
 pub(crate) struct FakeHsm {
     shared: Arc<Shared>,
-    /// While it lives.
+    /// `None` while the fake is dead.
     listener: Mutex<Option<OwnedFd>>,
     address: Option<SocketAddr>,
     config: Option<Arc<ServerConfig>>,
@@ -114,7 +114,7 @@ struct State {
 pub(crate) enum End {
     /// With TLS's close_notify, or a UNIX socket's end.
     Closed,
-    /// Without.
+    /// Without an orderly close.
     Broken,
 }
 

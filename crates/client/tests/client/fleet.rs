@@ -1,5 +1,4 @@
-//! Three HSMs of one cluster: what becomes of requests when some die, freeze, are slow, are added or
-//! removed.
+//! Three HSMs of one cluster: requests when some die, freeze, are slow, are added or removed.
 
 use std::{
     sync::{
@@ -89,7 +88,7 @@ impl Cluster {
             Server::new(address.ip().to_string(), address.port())
         });
         let mut config = Config::cluster(pki().file("ca"), servers.collect());
-        // Long, so that nothing but what a test waits for ends it.
+        // Long, so that the time-out never ends a test's wait.
         config.patience = Duration::from_secs(120);
         config
     }
@@ -229,13 +228,13 @@ fn a_slow_operation_is_not_taken_for_death() {
         willing(operation)
     });
     let mut config = cluster.config(&[0]);
-    // For a machine that is slow itself.
+    // The test machine may be slow too.
     config.ping_timeout = Duration::from_secs(30);
     let client = Client::open(config, "test").unwrap();
     thread::scope(|scope| {
         let caller = scope.spawn(|| client.call(0, generate()));
         let home = begun.recv().unwrap();
-        // It was asked again and again whether it is there, and said so.
+        // It answered repeated pings.
         cluster.hsms[home].wait_for("Ping", 3);
         release.send(()).unwrap();
         caller.join().unwrap().unwrap();
@@ -327,7 +326,7 @@ fn an_hsm_that_was_removed_gets_nothing_more_and_one_that_was_added_does() {
     cluster.say(1, &[0, 1]);
     let client = cluster.open();
     cluster.say(2, &[1, 2]);
-    // The reply to this says that there is news.
+    // This reply announces a new topology.
     client.call(0, random()).unwrap();
     let before = cluster.counts("Random");
     for _ in 0..5 {

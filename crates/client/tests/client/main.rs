@@ -1,5 +1,4 @@
-//! The client against HSMs that are played by the tests: whom it trusts, what it sends again after a
-//! lost connection, how it logs in, where it goes when an HSM dies, and how it starts a local HSM.
+//! The client against fake HSMs: trust, retries, logins, failover, and starting a local HSM.
 
 mod fake;
 mod fleet;

@@ -16,7 +16,7 @@ use crate::{
 struct Generations {
     pki: Pki,
     hsms: [FakeHsm; 2],
-    /// As `client.json` has them.
+    /// The pins in the format of `client.json`.
     pins: [String; 2],
 }
 

@@ -1,4 +1,4 @@
-//! Session objects outlive the HSM that they were made on, and what was destroyed stays so.
+//! Session objects outlive the HSM that they were made on, and destroyed ones stay destroyed.
 
 use std::{
     collections::{BTreeMap, HashMap},

@@ -25,7 +25,7 @@ use crate::{
     tls::{server_config, server_config_with_key},
 };
 
-/// An HSM that gives its certificates and listens: all application bytes that it gets.
+/// An HSM that presents its certificates and records all application bytes that it gets.
 struct Listener {
     address: SocketAddr,
     received: JoinHandle<Vec<u8>>,

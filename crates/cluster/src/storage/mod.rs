@@ -1,7 +1,7 @@
 //! The one owner of the disk. All pending work goes into one transaction, so that one fsync serves many.
 //!
-//! [`Storage`] is the handle by which the node adds work. `queue` has the rules of what is written when, `transaction`
-//! puts work together, and `owner` writes it.
+//! [`Storage`] is the handle by which the node adds work. `queue` schedules the writes, `transaction` puts work
+//! together, and `owner` writes it.
 
 mod owner;
 mod queue;
@@ -146,12 +146,12 @@ impl Storage {
         flushed
     }
 
-    /// Notes what is committed, soon.
+    /// Queues a write of the commit position.
     pub(crate) fn committed(&self, position: Position) {
         self.owner.add(Work::Committed(position));
     }
 
-    /// Writes the rows of what was applied, soon.
+    /// Queues the rows of applied entries.
     pub(crate) fn applied(
         &self,
         entries: Vec<Applied>,

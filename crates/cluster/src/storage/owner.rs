@@ -1,4 +1,4 @@
-//! The thread, or the simulation's task, that writes what the queue gives it.
+//! The thread, or the simulation's task, that writes the queued work.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

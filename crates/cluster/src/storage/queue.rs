@@ -1,4 +1,4 @@
-//! The rules of what is written when. There is no disk, thread or clock here.
+//! The rules that schedule writes. There is no disk, thread or clock here.
 //!
 //! The log and the vote are urgent and small, so they go at once, and alone. Applied rows are spread over all tables.
 //! They wait for a moment and go together with the records of key use: the log has the former, and a crash may lose half
@@ -34,7 +34,7 @@ const WAITING_MAX: usize = 100_000;
 pub(super) enum Next {
     Write(Box<Transaction>),
     LookForRoom,
-    /// Until then, or until work arrives.
+    /// Wait until then, or until work arrives.
     Wait(Option<Instant>),
     End,
 }

@@ -1,8 +1,8 @@
 //! Processes that die: by SIGKILL at any moment, and by themselves when the disk is full. Every acknowledged change
-//! must be there afterwards, and nothing half.
+//! must be there afterwards, and none may be partial.
 //!
-//! The dying process is this test's own binary, run again for one test with a folder in its
-//! environment. It says on its standard output what has been answered.
+//! The dying process is this test's own binary, run again for one test with a folder in its environment. It prints each
+//! acknowledged change on standard output.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -29,7 +29,7 @@ fn start(path: &Path) -> Alone {
     Alone::open(folder, secrets, Options::default()).unwrap()
 }
 
-/// Not a test by itself: what the tests below run as a process.
+/// Not a test: the tests below run it as a process.
 #[test]
 fn the_process_that_writes_until_it_dies() {
     let (Ok(folder), Ok(owner)) = (std::env::var(FOLDER), std::env::var(OWNER)) else { return };
@@ -103,7 +103,7 @@ impl Said {
             ["destroyed", digits] => {
                 self.destroyed.insert(handle(digits));
             }
-            // The test harness speaks too.
+            // The test harness prints lines too.
             _ => {}
         }
     }

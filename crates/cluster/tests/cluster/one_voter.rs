@@ -1,4 +1,4 @@
-//! A cluster of one: what is answered is durable, readable and recorded.
+//! A cluster of one: an acknowledged change is durable, readable and recorded.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -255,7 +255,7 @@ fn a_failed_commit_is_fatal_and_nobody_hears_of_success() {
     assert_eq!(reasons.lock().unwrap().len(), 1);
     assert_eq!(voter.state().durable(), durable);
 
-    // Also not when the disk would take writes again.
+    // It stays so even when the disk works again.
     other.execute_batch("ROLLBACK").unwrap();
     let answer = voter.propose(entry(owner.actor(), new_key(owner, "three")));
     assert!(matches!(answer, Err(ReplicationError::Storage(_))));

@@ -1,4 +1,4 @@
-//! How fast one voter is, printed: the number is the bench's to judge.
+//! Prints one voter's speed. The benchmarks judge it.
 
 use crate::alone::Alone;
 use crate::common::{entry, new_key, set_up};

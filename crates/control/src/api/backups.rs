@@ -30,8 +30,7 @@ pub(super) fn of_account(state: &Transaction<'_>, call: &Call<'_>, id: &str) -> 
     found.filter(|backup| backup.account == call.caller.account).ok_or_else(|| not_found(id))
 }
 
-/// The backup that a cluster is to begin from: the caller's own, or one that is shared with them, which
-/// they name by its ARN.
+/// The backup to restore: the caller's own, or a shared one named by its ARN.
 pub(super) fn to_restore(
     api: &Api,
     state: &Transaction<'_>,
@@ -284,7 +283,7 @@ pub(super) fn undelete(
     }
     backup.state = BackupState::Ready;
     backup.delete_ms = None;
-    // Or it would be deleted again at once.
+    // Otherwise it would be deleted again at once.
     backup.never_expires |= backup.source.is_none() && backup.is_old(state, call.now_ms)?;
     backup.put(state)?;
     reply(api, state, &backup)

@@ -118,7 +118,7 @@ impl World {
         text(&out, &["Hsm", "HsmId"])
     }
 
-    /// With an HSM, initialised and activated.
+    /// A cluster with an HSM, initialised and activated.
     fn active(&self) -> (String, String) {
         let cluster = self.cluster();
         let hsm = self.hsm(&cluster);

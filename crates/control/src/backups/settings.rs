@@ -40,7 +40,7 @@ fn hours() -> u64 {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct OtherRegion {
-    /// As in `sr-west-1`.
+    /// The region's name, such as `sr-west-1`.
     pub(crate) name: String,
     /// That region's backup folder as this machine sees it; or else its bucket.
     #[serde(default)]

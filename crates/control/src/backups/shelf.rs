@@ -73,7 +73,7 @@ impl Shelf {
         })
     }
 
-    /// With the bucket, and the other regions, of these settings.
+    /// Adds the bucket and the other regions of these settings.
     ///
     /// # Errors
     /// If a bucket's settings are invalid.
@@ -113,7 +113,7 @@ impl Shelf {
         Ok(file)
     }
 
-    /// Where a backup is written while it is made.
+    /// The path of an unfinished backup.
     pub(crate) fn partial(&self, backup_id: &str) -> PathBuf {
         self.file(backup_id).with_extension(PARTIAL)
     }

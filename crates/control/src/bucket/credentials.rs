@@ -47,7 +47,7 @@ enum Source {
 pub(super) struct Provider {
     /// `None` for permanent credentials.
     source: Option<Source>,
-    /// With the second since 1970 until which they are used.
+    /// Cached credentials and their expiry, in seconds since 1970.
     kept: Mutex<Option<(Arc<Credentials>, u64)>>,
     agent: Agent,
 }

@@ -32,7 +32,7 @@ pub(crate) struct BucketSettings {
     /// The prefix of its objects' names.
     #[serde(default)]
     pub(crate) prefix: String,
-    /// As in `eu-central-1`.
+    /// The bucket's region, such as `eu-central-1`.
     #[serde(default)]
     region: Option<String>,
     /// The URL of a server other than AWS's.
@@ -216,7 +216,7 @@ impl Bucket {
         file.sync_all()
     }
 
-    /// Deletes an object. A missing one is no error.
+    /// Deletes an object. A missing one is not an error.
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
         match self.service.ask(&Asked::delete(&self.key(name), &[])) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),

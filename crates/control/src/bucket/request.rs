@@ -59,7 +59,7 @@ impl<'a> Asked<'a> {
         Self { method: "POST", ..Self::put(key, query, body) }
     }
 
-    /// With headers: names in lower case, and values.
+    /// Adds headers: names in lower case, and values.
     pub(super) fn with(self, headers: &'a [(String, String)]) -> Self {
         Self { headers, ..self }
     }
@@ -86,7 +86,7 @@ pub(super) struct Service {
     origin: String,
     /// `Host`.
     host: String,
-    /// Before an object's name.
+    /// The path before an object's name.
     path: String,
     region: String,
     provider: Provider,

@@ -35,7 +35,7 @@ impl Service {
         if is_sts || action.starts_with("AssumeRole") { Self::Sts } else { Self::CloudWatch }
     }
 
-    /// Which version of AWS JSON it speaks.
+    /// The version of AWS JSON that it speaks.
     pub(super) fn json(self) -> Protocol {
         match self {
             Self::CloudWatch => Protocol::Json10,

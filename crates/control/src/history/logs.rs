@@ -78,7 +78,7 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
-    /// Those of an account's clusters, in the order of their names.
+    /// The streams of an account's clusters, in the order of their names.
     pub(crate) fn of_account(db: &Connection, account: &str) -> rusqlite::Result<Vec<Self>> {
         let mut query = db.prepare_cached(
             "SELECT s.cluster_id, s.hsm_id, s.created_ms, coalesce(sum(length(message)), 0), \

@@ -34,7 +34,7 @@ impl History {
     /// Opens the database, made if it is missing.
     ///
     /// # Errors
-    /// If it does not open, or is of a newer program.
+    /// If it does not open, or a newer version wrote it.
     pub(crate) fn open(path: &Path) -> Result<Self, Error> {
         let writer = prepare(Connection::open(path)?)?;
         let reader = Connection::open(path)?;

@@ -29,7 +29,7 @@ const CUMULATIVE: u32 = 2;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct OtlpSettings {
-    /// As in `http://127.0.0.1:4318`: the collector takes metrics at `/v1/metrics` below it.
+    /// A URL such as `http://127.0.0.1:4318`: the collector takes metrics at `/v1/metrics` below it.
     endpoint: String,
     /// Sent with each request, as for its authorization.
     #[serde(default)]

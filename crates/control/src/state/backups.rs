@@ -1,4 +1,4 @@
-//! Rows of backups, of clusters that begin from one, and of copies that are to go to other regions.
+//! Rows of backups, restores, and pending copies to other regions.
 
 use super::Cluster;
 use super::database::{Result, Row, Transaction, values};
@@ -149,7 +149,7 @@ impl Backup {
         db.rows(&query, values![], Self::of)
     }
 
-    /// Those of a cluster, the oldest first.
+    /// A cluster's backups, the oldest first.
     pub(crate) fn of_cluster(db: &Transaction<'_>, cluster_id: &str) -> Result<Vec<Self>> {
         let query = format!(
             "SELECT {COLUMNS} FROM backups WHERE cluster_id = ?1 ORDER BY created_ms, backup_id"
@@ -230,7 +230,7 @@ impl Restore {
         db.has(query, values![backup_id])
     }
 
-    /// A new cluster is to begin from a backup.
+    /// Records that a new cluster starts from a backup.
     pub(crate) fn begin(db: &Transaction<'_>, cluster_id: &str, backup_id: &str) -> Result<()> {
         let row = "INSERT INTO restores (cluster_id, backup_id) VALUES (?1, ?2)";
         db.execute(row, values![cluster_id, backup_id])
@@ -242,7 +242,7 @@ impl Restore {
     }
 }
 
-/// A copy of a backup that is to go to another region.
+/// A pending copy of a backup to another region.
 pub(crate) struct Copy {
     pub(crate) backup_id: String,
     pub(crate) region: String,

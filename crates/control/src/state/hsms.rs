@@ -75,7 +75,7 @@ impl Hsm {
         db.rows(&query, values![], Self::of)
     }
 
-    /// Those of a cluster.
+    /// A cluster's HSMs.
     pub(crate) fn of_cluster(db: &Transaction<'_>, cluster_id: &str) -> Result<Vec<Self>> {
         let query =
             format!("SELECT {COLUMNS} FROM hsms WHERE cluster_id = ?1 ORDER BY created_ms, hsm_id");

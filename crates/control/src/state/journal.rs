@@ -94,7 +94,7 @@ impl Task {
         )
     }
 
-    /// The first task of each cluster: those after it wait for it. With when each is due.
+    /// The first task of each cluster: those after it wait for it. Each comes with its due time.
     pub(crate) fn firsts(db: &Transaction<'_>) -> Result<Vec<(Self, u64)>> {
         let query = format!(
             "SELECT {COLUMNS}, due_ms FROM journal \
@@ -121,7 +121,7 @@ impl Task {
         )
     }
 
-    /// It is done.
+    /// Removes the finished task.
     pub(crate) fn remove(&self, db: &Transaction<'_>) -> Result<()> {
         db.execute("DELETE FROM journal WHERE task = ?1", values![self.number])
     }

@@ -40,7 +40,7 @@ impl State {
     /// server once.
     ///
     /// # Errors
-    /// If it does not open, is of a newer program, or of another region.
+    /// If it does not open, a newer version wrote it, or it belongs to another region.
     pub(crate) fn open(
         file: &Path,
         server: Option<&PostgresSettings>,

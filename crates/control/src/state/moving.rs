@@ -87,7 +87,7 @@ mod tests {
         let file = dir.path().join("control.db");
         let mut other = in_file(&dir.path().join("other.db")).unwrap();
         let key = *State::open(&file, None, "sr-central-1").unwrap().token_key();
-        // What follows is the same wherever the rows go to.
+        // The rest is the same for every destination.
         for _ in 0..2 {
             move_in(&mut other, &file).unwrap();
             assert!(!file.exists());

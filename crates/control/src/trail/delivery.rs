@@ -276,7 +276,7 @@ fn day(now_s: u64) -> String {
     format!("{year:04}/{month:02}/{day:02}")
 }
 
-/// As CloudTrail has times: to the second.
+/// Formats a time as CloudTrail does, to the second.
 fn seconds(now_s: u64) -> String {
     time(now_s * 1000)
 }

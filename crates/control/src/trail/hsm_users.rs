@@ -91,7 +91,7 @@ pub(crate) fn of_change(origin: &Origin<'_>, change: &ChangeRecord) -> Option<Ev
 fn event_id(cluster_id: &str, change: &ChangeRecord) -> String {
     let named = format!("{cluster_id} {} {} {}", change.index, change.time_ms, change.command);
     let digits = hex(digest(&SHA256, named.as_bytes()).as_ref());
-    // Version 8: made by a rule of one's own (RFC 9562, 5.8).
+    // Version 8: a custom format (RFC 9562, 5.8).
     let parts = [&digits[..8], &digits[8..12], &digits[13..16], &digits[17..20], &digits[20..32]];
     format!("{}-{}-8{}-8{}-{}", parts[0], parts[1], parts[2], parts[3], parts[4])
 }

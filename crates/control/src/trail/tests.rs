@@ -61,7 +61,7 @@ fn an_event_is_as_in_awss_guide() {
     let output = Members::default().with("Hsm", hsm).done();
     trail.changing(&called(&caller, "CreateHsm", &input), || Ok(output)).unwrap();
     let event = events(&history).remove(0);
-    // "get-api-logs-using-cloudtrail": small first letters, what was asked and what was answered.
+    // "get-api-logs-using-cloudtrail": lower-case first letters, with request and response.
     let record = &event.record;
     assert_eq!(record["eventSource"], "cloudhsm.amazonaws.com");
     assert_eq!(record["eventTime"], "2026-11-24T15:00:00Z");

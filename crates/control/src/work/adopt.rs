@@ -57,7 +57,7 @@ fn cluster(
     Ok(Cluster {
         id: found.cluster_id.clone(),
         account: account.to_owned(),
-        // Until an HSM says that it is active.
+        // It stays so until an HSM says that it is active.
         state: ClusterState::Initialized,
         message: None,
         hsm_type: hsm_type.name.clone(),

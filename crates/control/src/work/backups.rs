@@ -31,7 +31,7 @@ impl Work {
             return self.end(task, |_| Ok(()));
         };
         let (file, partial) = (shelf.file(&backup.id), shelf.partial(&backup.id));
-        // One that was whole when a control plane died is not made again.
+        // A backup that was complete when a control plane died is not made again.
         let made = match file.exists() {
             true => Ok(()),
             false => self.provisioner.back_up(&cluster.id, &partial),
@@ -77,7 +77,7 @@ impl Work {
         pauses.get(cluster_id).is_some_and(|until| *until > (self.clock)())
     }
 
-    /// The backup that a cluster's first HSM is to begin from.
+    /// The backup that a cluster's first HSM must restore.
     pub(super) fn to_restore(&self, cluster: &Cluster) -> Result<Option<Backup>, Failure> {
         Ok(self.state.read(|state| {
             let restore = Restore::find(state, &cluster.id)?.filter(|restore| !restore.done);

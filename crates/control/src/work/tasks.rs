@@ -51,9 +51,9 @@ impl Work {
                 self.provisioner.create_cluster(&cluster.id, fips)?;
                 self.end(task, |state| {
                     change(state, &cluster.id, |now| {
-                        // Unless it is to be deleted already.
+                        // Skip this if its deletion is already requested.
                         if now.state == ClusterState::CreateInProgress {
-                            // One that begins from a backup has its owner and its users.
+                            // A restored cluster already has its owner and users.
                             now.state = match now.cluster_certificate {
                                 Some(_) => ClusterState::Active,
                                 None => ClusterState::Uninitialized,
@@ -162,7 +162,7 @@ impl Work {
                     ClusterState::RollbackInProgress => None,
                     _ => Some((before, until_ms)),
                 };
-                // Unless it is to be deleted already.
+                // Skip this if its deletion is already requested.
                 if now.state != ClusterState::DeleteInProgress {
                     now.state = ClusterState::Active;
                     now.message = None;
@@ -286,7 +286,7 @@ fn change(
     now.update(state)
 }
 
-/// For a StateMessage.
+/// Formats a StateMessage.
 pub(super) fn message(words: &str) -> String {
     words.chars().take(MESSAGE_CHARS_MAX).collect()
 }

@@ -185,7 +185,7 @@ impl Work {
                     let provisioner = &*self.provisioner;
                     match placing::elsewhere(state, provisioner, &self.file, cluster, &failed)? {
                         Some(moved) => moved.update(state).and_then(|()| replaced()),
-                        // Until there is room, or the host is back.
+                        // Wait until there is room, or the host is back.
                         None => Ok(()),
                     }
                 }

@@ -139,7 +139,7 @@ impl Ccm<'_> {
         let mut out = vec![0; plaintext.len() + self.tag_bytes];
         let (front, tag) = out.split_at_mut(plaintext.len());
         Self::pass(&context, plaintext, front)?;
-        // SAFETY: the context has made a tag of this length, which is the room.
+        // SAFETY: the context has made a tag of this length, which fills the buffer.
         ok(unsafe {
             sys::EVP_CIPHER_CTX_ctrl(
                 context.as_ptr(),

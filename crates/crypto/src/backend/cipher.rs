@@ -193,7 +193,7 @@ impl Schedule {
 
 impl Drop for Schedule {
     fn drop(&mut self) {
-        // SAFETY: the structure is exclusively ours, and zeros are a value of it.
+        // SAFETY: the structure is exclusively ours, and all zeros is a valid value.
         unsafe { sys::OPENSSL_cleanse((&raw mut *self.0).cast(), size_of::<sys::AES_KEY>()) }
     }
 }

@@ -72,7 +72,7 @@ impl Context {
 
     pub(crate) fn new(hash: Hash) -> Self {
         let new = Self::empty(hash);
-        // SAFETY: the context is valid and ours, the description static, the engine none.
+        // SAFETY: the context is valid and ours, the description static, the engine null.
         must(unsafe {
             sys::EVP_DigestInit_ex(new.context.as_ptr(), description(hash), ptr::null_mut())
         });
@@ -324,7 +324,7 @@ pub(crate) fn hkdf_sha256(key: &[u8], info: &[u8], out: &mut [u8]) -> Result<(),
 pub(crate) fn hkdf_extract(hash: Hash, salt: &[u8], key: &[u8]) -> Result<SecretBytes, Failed> {
     let mut out = SecretBytes::zeroed(hash.len());
     let mut length = out.len();
-    // SAFETY: salt and key are read by their lengths; the hash's length is written, which is the room.
+    // SAFETY: salt and key are read by their lengths; the hash's length is written, which fills the buffer.
     ok(unsafe {
         sys::HKDF_extract(
             out.as_mut_bytes().as_mut_ptr(),
@@ -347,7 +347,7 @@ pub(crate) fn hkdf_expand(
     length: usize,
 ) -> Result<SecretBytes, Failed> {
     let mut out = SecretBytes::zeroed(length);
-    // SAFETY: key and info are read by their lengths, and the output has the length that is said.
+    // SAFETY: key and info are read by their lengths, and the output has the stated length.
     ok(unsafe {
         sys::HKDF_expand(
             out.as_mut_bytes().as_mut_ptr(),
@@ -370,7 +370,7 @@ pub(crate) fn one_step_kdf(
     length: usize,
 ) -> Result<SecretBytes, Failed> {
     let mut out = SecretBytes::zeroed(length);
-    // SAFETY: secret and info are read by their lengths, and the output has the length that is said.
+    // SAFETY: secret and info are read by their lengths, and the output has the stated length.
     ok(unsafe {
         sys::SSKDF_digest(
             out.as_mut_bytes().as_mut_ptr(),
@@ -394,7 +394,7 @@ pub(crate) fn pbkdf2(
     length: usize,
 ) -> Result<SecretBytes, Failed> {
     let mut out = SecretBytes::zeroed(length);
-    // SAFETY: password and salt are read by their lengths, and the output has the length that is said.
+    // SAFETY: password and salt are read by their lengths, and the output has the stated length.
     ok(unsafe {
         sys::PKCS5_PBKDF2_HMAC(
             password.as_ptr().cast(),
@@ -431,8 +431,8 @@ pub(crate) fn shake256(data: &[u8], length: usize) -> SecretBytes {
 /// `length` is the hash's own, or any if it is extendable.
 fn keccak(description: *const sys::EVP_MD, parts: &[&[u8]], length: usize) -> SecretBytes {
     let mut out = SecretBytes::zeroed(length);
-    // SAFETY: a fresh context is ours and initialised with a static description; the parts are read
-    // by their lengths; the output has the hash's length, or the one that is said to FinalXOF.
+    // SAFETY: a fresh context is ours and initialised with a static description; the parts are read by their lengths;
+    // the output has the hash's length, or the one passed to FinalXOF.
     unsafe {
         let context = Owned::new(sys::EVP_MD_CTX_new()).expect("hashing failed: out of memory");
         must(sys::EVP_DigestInit_ex(context.as_ptr(), description, ptr::null_mut()));

@@ -72,8 +72,7 @@ impl MlKem {
         let (mut secret, mut ciphertext) =
             (SecretBytes::zeroed(SECRET_BYTES), [0; CIPHERTEXT_BYTES]);
         let (mut secret_length, mut ciphertext_length) = (secret.len(), ciphertext.len());
-        // SAFETY: the context takes its own reference to the key; both outputs have the lengths that
-        // are said.
+        // SAFETY: the context takes its own reference to the key; both outputs have the stated lengths.
         unsafe {
             let context = Owned::new(sys::EVP_PKEY_CTX_new(self.0.as_ptr(), ptr::null_mut()))?;
             ok(sys::EVP_PKEY_encapsulate(
@@ -99,8 +98,8 @@ impl MlKem {
     ) -> Result<SecretBytes, Failed> {
         let mut secret = SecretBytes::zeroed(SECRET_BYTES);
         let mut length = secret.len();
-        // SAFETY: the context takes its own reference to the key; the ciphertext is read by its
-        // length, and the output has the length that is said.
+        // SAFETY: the context takes its own reference to the key; the ciphertext is read by its length, and the output
+        // has the stated length.
         unsafe {
             let context = Owned::new(sys::EVP_PKEY_CTX_new(self.0.as_ptr(), ptr::null_mut()))?;
             ok(sys::EVP_PKEY_decapsulate(

@@ -46,7 +46,7 @@ pub(crate) fn unwrap(key: &[u8], wrapped: &[u8]) -> Result<SecretBytes, Failed> 
     Ok(out)
 }
 
-/// RFC 5649. `material` is of any length but 0.
+/// RFC 5649. `material` may have any length but 0.
 pub(crate) fn wrap_padded(key: &[u8], material: &[u8]) -> Result<Vec<u8>, Failed> {
     let schedule = Schedule::new(key, Direction::Encrypt)?;
     let room = material.len() + 15;

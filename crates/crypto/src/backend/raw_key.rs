@@ -167,9 +167,9 @@ impl RawKey {
         Ok(Self { key: Holder::AwsLc(key), scheme })
     }
 
-    /// Takes over a key that was parsed, if it is of one of our schemes.
+    /// Takes over a key that was parsed, if it belongs to one of our schemes.
     pub(super) fn adopt(key: Owned<sys::EVP_PKEY>) -> Result<Self, Failed> {
-        // SAFETY: the key is valid, and each function is asked of keys of its own type.
+        // SAFETY: the key is valid, and each function is called only on keys of its own type.
         let kind = unsafe {
             match sys::EVP_PKEY_id(key.as_ptr()) {
                 sys::EVP_PKEY_PQDSA => sys::EVP_PKEY_pqdsa_get_type(key.as_ptr()),
@@ -355,8 +355,7 @@ impl RawKey {
         let room = self.scheme.ciphertext_bytes();
         let mut secret = SecretBytes::zeroed(SHARED_BYTES);
         let (mut secret_length, mut length) = (secret.len(), room);
-        // SAFETY: the context is ours and keeps its own reference to the key; both outputs have the
-        // lengths that are said.
+        // SAFETY: the context is ours and keeps its own reference to the key; both outputs have the stated lengths.
         let ciphertext = unsafe {
             let context = Owned::new(sys::EVP_PKEY_CTX_new(self.aws_lc()?, ptr::null_mut()))?;
             let secret = secret.as_mut_bytes().as_mut_ptr();
@@ -386,8 +385,8 @@ impl RawKey {
         }
         let mut secret = SecretBytes::zeroed(SHARED_BYTES);
         let mut length = secret.len();
-        // SAFETY: the context is ours and keeps its own reference to the key; the ciphertext is read
-        // by its length, and the output has the length that is said.
+        // SAFETY: the context is ours and keeps its own reference to the key; the ciphertext is read by its length, and
+        // the output has the stated length.
         unsafe {
             let context = Owned::new(sys::EVP_PKEY_CTX_new(self.aws_lc()?, ptr::null_mut()))?;
             ok(sys::EVP_PKEY_decapsulate(

@@ -61,7 +61,7 @@ impl RsaKey {
     /// Generates a key with exponent 65537 by FIPS 186-5's algorithm, pairwise test included.
     pub(crate) fn generate_fips(bits: u32) -> Result<Self, Failed> {
         let bits = c_int::try_from(bits).map_err(|_| Failed)?;
-        // SAFETY: the new object is ours; a null callback is none.
+        // SAFETY: the new object is ours; the callback may be null.
         unsafe {
             let rsa = Owned::new(sys::RSA_new())?;
             ok(sys::RSA_generate_key_fips(rsa.as_ptr(), bits, ptr::null_mut()))?;
@@ -76,7 +76,7 @@ impl RsaKey {
         let bits = c_int::try_from(bits).map_err(|_| Failed)?;
         let small = exponent.len() <= 2;
         let exponent = bn::number(exponent)?;
-        // SAFETY: the new object is ours, the exponent valid; a null callback is none.
+        // SAFETY: the new object is ours, the exponent valid; the callback may be null.
         let key = unsafe {
             let rsa = Owned::new(sys::RSA_new())?;
             ok(sys::RSA_generate_key_ex(rsa.as_ptr(), bits, exponent.as_ptr(), ptr::null_mut()))?;

@@ -55,7 +55,7 @@ fn crt(d: &Number, p: &Number, q: &Number) -> Result<[Number; 3], Failed> {
     let scratch = bn::scratch()?;
     let reduced = |prime: &Number| -> Result<Number, Failed> {
         let (less_one, out) = (bn::zero()?, bn::zero()?);
-        // SAFETY: all numbers are valid, those written to are ours; a null quotient is none.
+        // SAFETY: all numbers are valid, those written to are ours; the quotient may be null.
         unsafe {
             ok(sys::BN_sub(less_one.as_ptr(), prime.as_ptr(), sys::BN_value_one()))?;
             ok(sys::BN_div(

@@ -15,7 +15,7 @@ use super::Failed;
 pub(crate) struct Signer(SigningKey);
 
 impl Signer {
-    /// From the scalar (32 bytes, 1 to order - 1).
+    /// Makes a signer from the scalar (32 bytes, 1 to order - 1).
     pub(crate) fn new(scalar: &[u8]) -> Result<Self, Failed> {
         SigningKey::from_slice(scalar).map(Self).map_err(|_| Failed)
     }

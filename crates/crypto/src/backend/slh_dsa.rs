@@ -220,7 +220,7 @@ impl SlhDsaKey {
         [&spki_front(self.set)[..], &self.public].concat()
     }
 
-    /// A private key from what [`SlhDsaKey::to_pkcs8`] gives.
+    /// A private key from the output of [`SlhDsaKey::to_pkcs8`].
     pub(crate) fn from_pkcs8(der: &[u8]) -> Result<(SlhDsaSet, Self), Failed> {
         SlhDsaSet::ALL
             .into_iter()
@@ -229,7 +229,7 @@ impl SlhDsaKey {
             .and_then(|(set, private)| Ok((set, Self::from_private(set, private)?)))
     }
 
-    /// A public key from what [`SlhDsaKey::to_spki`] gives.
+    /// A public key from the output of [`SlhDsaKey::to_spki`].
     pub(crate) fn from_spki(der: &[u8]) -> Result<(SlhDsaSet, Self), Failed> {
         SlhDsaSet::ALL
             .into_iter()

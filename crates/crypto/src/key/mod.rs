@@ -1,7 +1,7 @@
 //! Parsed keys: made by generation, import or unwrapping, kept in caches, used from many threads.
 //!
-//! Key material comes in and goes out through the constructors and [`Key::to_stored`] here; what
-//! is done with keys is in the crate's `sign`, `cipher` and `wrap` modules.
+//! Key material comes in and goes out through the constructors and [`Key::to_stored`] here; operations with keys are in
+//! the crate's `sign`, `cipher` and `wrap` modules.
 
 mod ec;
 mod generate;
@@ -144,11 +144,10 @@ impl Key {
         }
     }
 
-    /// CKA_CHECK_VALUE by CloudHSM's rule. A secret key: "first 3 bytes of the result of
-    /// encrypting a zero-block with the key". A key pair: "first 3 bytes of the SHA-1 hash of the
-    /// public key", the same for both halves; what is hashed is the content of
-    /// `subjectPublicKey`, as RFC 5280 (4.2.1.2, method 1) has it for key identifiers, because
-    /// AWS leaves that open. `None` for a generic secret ("KCV for HMAC keys is not supported").
+    /// CKA_CHECK_VALUE by CloudHSM's rule. A secret key: "first 3 bytes of the result of encrypting a zero-block with
+    /// the key". A key pair: "first 3 bytes of the SHA-1 hash of the public key", the same for both halves; we hash the
+    /// content of `subjectPublicKey`, as RFC 5280 (4.2.1.2, method 1) has it for key identifiers, because AWS leaves
+    /// that open. `None` for a generic secret ("KCV for HMAC keys is not supported").
     pub fn check_value(&self) -> Option<[u8; 3]> {
         let bytes = match self {
             Self::Secret(key) => return key.check_value(),

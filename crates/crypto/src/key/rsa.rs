@@ -1,4 +1,4 @@
-//! RSA keys: what is accepted from outside, and in what form they are written.
+//! RSA keys: checks on import, and output formats.
 
 use std::sync::OnceLock;
 

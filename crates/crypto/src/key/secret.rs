@@ -33,7 +33,7 @@ impl SecretKey {
         let parts_differ = match key_type {
             // SP 800-38E by way of IEEE 1619: equal halves make the tweak's encryption known.
             ck::CKK_AES_XTS => !bool::from(bytes.as_bytes()[..32].ct_eq(&bytes.as_bytes()[32..])),
-            // Two equal neighbours cancel out: what is left is single DES.
+            // Two equal neighbours cancel out, which leaves single DES.
             ck::CKK_DES3 => {
                 let [one, two, three] = [0, 8, 16].map(|at| &bytes.as_bytes()[at..at + 8]);
                 !(same_des_key(one, two) | same_des_key(two, three))

@@ -26,8 +26,8 @@ struct Counter {
 }
 
 impl Chain {
-    /// The beginning, with the IV of the mechanism's parameter: empty if it has none. Of a counter block the last
-    /// `counter_bits` count, 1 to 128.
+    /// The initial state, with the IV of the mechanism's parameter: empty if it has none. The counter is the block's
+    /// last `counter_bits` bits, 1 to 128.
     ///
     /// `None` if the IV has no room for the mechanism's counter.
     pub fn new(mechanism: &Mechanism, iv: Vec<u8>, counter_bits: u32) -> Option<Self> {

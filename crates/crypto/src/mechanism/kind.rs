@@ -21,8 +21,8 @@ pub enum Kind {
     GenerateRsa,
     /// [`crate::generate_ec`].
     GenerateEc,
-    /// RSASSA-PKCS1-v1_5 and RSAES-PKCS1-v1_5 (RFC 8017). Without a hash: the data is what is
-    /// padded (a DigestInfo, mostly).
+    /// RSASSA-PKCS1-v1_5 and RSAES-PKCS1-v1_5 (RFC 8017). Without a hash: the data itself is padded (a DigestInfo,
+    /// mostly).
     RsaPkcs,
     /// The bare RSA function (X.509), without any padding.
     RsaRaw,
@@ -209,9 +209,9 @@ pub enum Form {
 /// How the data of an encryption can be cut into requests that run separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cut {
-    /// Not at all.
+    /// The data can't be split.
     Whole,
-    /// Not at all; encryption adds the tag, and this many bytes of IV in front.
+    /// The data can't be split; encryption adds the tag, and this many bytes of IV in front.
     Sealed(usize),
     /// Into whole blocks of this many bytes, each on its own.
     Blocks(usize),

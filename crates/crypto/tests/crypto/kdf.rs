@@ -12,7 +12,7 @@ fn named(kind: u64) -> &'static Mechanism {
     mechanism::find(kind).expect("in the table")
 }
 
-/// The bytes that `text` says in hex.
+/// Decodes hexadecimal text.
 fn hex(text: &str) -> Vec<u8> {
     let digits: Vec<u32> = text.chars().filter_map(|digit| digit.to_digit(16)).collect();
     digits.chunks(2).map(|pair| (pair[0] * 16 + pair[1]) as u8).collect()

@@ -156,7 +156,7 @@ fn published_cmacs_come_out_and_verify_cut_too() {
     }
 }
 
-/// RFC 4231, test case 2, in each way to say it.
+/// RFC 4231, test case 2, in each form.
 #[test]
 fn a_cut_hmac_is_the_front_of_the_whole() {
     let key = Key::from_secret(ck::CKK_GENERIC_SECRET, b"Jefe".to_vec()).expect("a key");

@@ -1,4 +1,4 @@
-//! `docs/manual/mechanisms.md` says what the table of mechanisms says.
+//! `docs/manual/mechanisms.md` must match the table of mechanisms.
 //!
 //! The page is derived from the table. `STRONGROOM_BLESS=1 cargo test -p strongroom-crypto` writes it again after a
 //! change.

@@ -28,7 +28,7 @@ pub trait UseLog: Send + Sync {
     /// come faster than they can be kept.
     fn append(&self, block: Vec<u8>);
 
-    /// How many uses are durably recorded, since the start. One that keeps all at once, or none, says
+    /// How many uses are durably recorded, since the start. An implementation that keeps all at once, or none, returns
     /// `u64::MAX`.
     fn kept(&self) -> u64 {
         u64::MAX

@@ -23,7 +23,7 @@ pub trait Host: Send + Sync {
     /// A message for the admin.
     fn check_certificate(&self, pem: &str) -> Result<(Vec<u8>, u64), String>;
 
-    /// Checks a public key (SubjectPublicKeyInfo, DER) that is to sign recoveries.
+    /// Checks a public key (SubjectPublicKeyInfo, DER) for signing recoveries.
     ///
     /// # Errors
     /// If the key is unsuitable.

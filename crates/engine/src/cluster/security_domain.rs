@@ -41,7 +41,7 @@ impl DomainShare {
         strongroom_crypto::encrypt(key, oaep()?, &PARAMETER, plain.as_bytes())
     }
 
-    /// Opens what was sealed to this key.
+    /// Opens data sealed to this key.
     ///
     /// # Errors
     /// If it is not a share, or sealed to another key.

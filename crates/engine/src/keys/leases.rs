@@ -165,7 +165,7 @@ impl Lease {
         }
     }
 
-    /// Gives back what is left of the block.
+    /// Gives back the rest of the block.
     fn give_back(&self, engine: &Engine) -> Result<(), Error> {
         let Some(_turn) = self.turn() else { return Ok(()) };
         let unused = self.left.swap(0, Ordering::AcqRel);

@@ -256,8 +256,8 @@ pub(crate) fn cut_to_length(
     Ok(())
 }
 
-/// The type that a secret key has as key material: CKK_SHA256_HMAC and its like are generic secrets
-/// that say what they are for.
+/// The type that a secret key has as key material: CKK_SHA256_HMAC and similar types are generic secrets with a stated
+/// purpose.
 pub(crate) fn stored_type(key_type: u64) -> u64 {
     match key_type {
         CKK_AES | CKK_DES2 | CKK_DES3 | CKK_CHACHA20 | CKK_AES_XTS => key_type,

@@ -65,7 +65,7 @@ struct Body {
 struct KeyBody {
     #[prost(bytes = "vec", tag = "1")]
     id: Vec<u8>,
-    /// As the vault encodes it.
+    /// The metadata in the vault's encoding.
     #[prost(bytes = "vec", tag = "2")]
     meta: Vec<u8>,
     #[prost(message, optional, tag = "3")]

@@ -14,7 +14,7 @@ pub struct Opener {
 }
 
 impl Opener {
-    /// With the masking keys of a cluster, and its masking domain.
+    /// Takes the masking keys of a cluster, and its masking domain.
     #[must_use]
     pub fn new(secrets: Arc<dyn EpochSecrets>, domain: [u8; 16]) -> Self {
         Self { masking: Masking::new(secrets), domain }

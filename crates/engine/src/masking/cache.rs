@@ -84,7 +84,7 @@ impl Contents {
 #[derive(Clone)]
 pub(crate) struct Hot {
     content: Weak<Content>,
-    /// As authorised.
+    /// The metadata that was authorised.
     pub(crate) meta: Arc<Meta>,
     /// Functions that the vault allowed.
     allowed: Flags,

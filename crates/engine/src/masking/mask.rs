@@ -189,7 +189,7 @@ impl Masking {
     }
 }
 
-/// The epoch that a blob was sealed in, and what follows it.
+/// The epoch that a blob was sealed in, and the remaining bytes.
 fn epoch_of(blob: &[u8]) -> Option<(u64, &[u8])> {
     let (epoch, rest) = blob.strip_prefix(&[FORMAT])?.split_first_chunk::<EPOCH_BYTES>()?;
     Some((u64::from_be_bytes(*epoch), rest))

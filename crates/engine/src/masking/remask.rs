@@ -29,7 +29,7 @@ struct Progress {
     /// The newest epoch, and when it was first seen here.
     epoch: u64,
     since_ms: u64,
-    /// Where the present pass goes on; the first handle is above 0.
+    /// The current pass continues after this handle; the first handle is above 0.
     after: Handle,
     pass_began_ms: u64,
     /// No pass begins before this.
@@ -61,7 +61,7 @@ impl Engine {
         }
     }
 
-    /// Looks at the next objects and, on the leader, re-masks those whose blob is of an older epoch. Called by
+    /// Looks at the next objects and, on the leader, re-masks those whose blob is from an older epoch. Called by
     /// housekeeping alone.
     pub(crate) fn remask_step(&self, looks_max: usize) -> Result<(), Error> {
         let epoch = self.masking.newest_epoch();

@@ -345,7 +345,7 @@ fn check_input(
     prehashed: bool,
 ) -> Result<(), Error> {
     check_length(data, CKR_DATA_LEN_RANGE)?;
-    // Ed25519ph's digest is of one length, which the mechanism checks.
+    // Ed25519ph's digest has a fixed length, which the mechanism checks.
     if !prehashed || matches!(params, Params::Eddsa { prehash: true, .. }) {
         return Ok(());
     }

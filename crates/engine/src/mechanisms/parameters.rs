@@ -38,7 +38,7 @@ pub(crate) type FreshIv = [u8; GCM_IV_BYTES];
 /// The parameter as the mechanism takes it.
 ///
 /// # Errors
-/// CKR_MECHANISM_PARAM_INVALID if it is of another form, or out of range.
+/// CKR_MECHANISM_PARAM_INVALID if it has another form, or is out of range.
 pub(crate) fn read<'a>(
     mechanism: &Mechanism,
     parameter: Option<&'a Parameter>,

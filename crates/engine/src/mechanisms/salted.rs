@@ -1,4 +1,4 @@
-//! AES-256-GCM under a key of each message's own (docs/spec/kms.md).
+//! AES-256-GCM with a separate key for each message (docs/spec/kms.md).
 //!
 //! Random nonces allow 2^32 messages under one key (SP 800-38D, 8.3): five days at 10,000 a second. So each message
 //! gets a key that is derived from a random salt.

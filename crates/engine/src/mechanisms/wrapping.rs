@@ -179,7 +179,7 @@ fn tells_of_altered(operation: Kind) -> bool {
     )
 }
 
-/// The template with what the unwrapping key adds.
+/// The template with the unwrapping key's additions.
 fn with_unwrap_template(
     unwrapping: &Meta,
     given: Vec<attributes::Attribute>,

@@ -25,8 +25,8 @@ const SALT_BYTES: usize = 16;
 const HASH_BYTES: usize = 32;
 /// Hashes that run at the same time on one HSM.
 const HASHES_AT_ONCE: usize = 1;
-/// How much nicer than signatures a hash is. Under full load it gets about a tenth of a core: a storm of
-/// logins costs no more than that, and a login takes part of a second and not for ever.
+/// The nice value of password hashing, relative to signatures. Under full load it gets about a tenth of a core: a storm
+/// of logins costs no more than that, and a login takes part of a second and not for ever.
 const NICE: i32 = 10;
 /// How long a login waits for its turn.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -172,7 +172,7 @@ impl Turn<'_> {
 /// A password hash function with its cost.
 enum Function {
     Argon2id(Params),
-    /// With HMAC-SHA-512.
+    /// PBKDF2 with HMAC-SHA-512.
     Pbkdf2 {
         iterations: u32,
     },

@@ -416,7 +416,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether the connection is to be closed after its answer.
+    /// Whether the connection must close after its answer.
     #[must_use]
     pub fn is_turned_away(&self) -> bool {
         self.turned_away

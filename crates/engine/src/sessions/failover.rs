@@ -55,7 +55,7 @@ impl Connection {
             let given = self.hand_out(&kept);
             let bytes: usize = self.handed_out.iter().map(|object| object.blob.len()).sum();
             if given.is_err() || bytes > room {
-                // With the next reply that has room.
+                // Send it with the next reply that has room.
                 self.handed_out.truncate(before);
                 return;
             }

@@ -112,7 +112,7 @@ impl Keeping {
         Ok(message::SessionObject { handle: handle.0, session: kept.session(), version, blob })
     }
 
-    /// Opens what a client gives back.
+    /// Opens a blob that a client gives back.
     ///
     /// # Errors
     /// CKR_OBJECT_HANDLE_INVALID if it is not this client's and login's, or was altered.

@@ -19,7 +19,7 @@ const OBJECTS_OF_ALL_MAX: usize = 16 * limits::SESSION_OBJECTS_MAX;
 
 /// A session object.
 pub(crate) struct SessionObject {
-    /// As a token object would be. Its id is unused.
+    /// The same form as a token object's. Its id is unused.
     pub(crate) object: Object,
     /// The application's session that it belongs to.
     pub(crate) session: u64,

@@ -1,4 +1,4 @@
-//! Many connections at once: what was told holds for all of them, at once.
+//! Concurrent connections: an acknowledged change applies to all of them at once.
 
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -1,4 +1,4 @@
-//! C_CopyObject: what a copy is, what it can't be made, and who may copy.
+//! C_CopyObject: a copy's attributes, its limits, and permissions.
 
 use cryptoki_sys::*;
 use strongroom_wire::message::{Operation, Outcome, Parameter, Reply, Role, SetKeyRules};
@@ -178,7 +178,7 @@ fn a_private_object_is_copied_by_the_user_alone() {
         let copied = other.object(copy(public, &[]));
         assert!(!other.boolean(copied, CKA_PRIVATE));
     }
-    // Session objects are one application's, whoever is logged in to another.
+    // Session objects belong to one application, even if the same user is logged in to another.
     assert_eq!(hsm.user().refused(copy(of_session, &[])), CKR_OBJECT_HANDLE_INVALID);
     let copied = user.object(copy(public, &[(CKA_PRIVATE, TRUE)]));
     assert_eq!(hsm.client().attribute(copied, CKA_LABEL), Err(CKR_OBJECT_HANDLE_INVALID));

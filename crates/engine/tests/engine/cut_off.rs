@@ -220,8 +220,8 @@ fn a_login_may_ask_for_an_hsm_that_is_in_touch() {
     assert_eq!(log_in(vec![7; 32]).status, CKR_OK);
 }
 
-/// An HSM that was cut off for a moment gave a login, and its client went on to another HSM before the
-/// cluster knew of it: that one said that the login had ended.
+/// A briefly cut-off HSM grants a login, and its client moves on before the cluster knows of it. The next HSM must not
+/// say that the login has ended.
 #[test]
 fn a_login_that_is_about_to_be_the_clusters_is_waited_for() {
     let hsm = Hsm::active();

@@ -1,4 +1,4 @@
-//! An HSM beside the leader: it applies what the leader has when it must, and can be cut off.
+//! A follower that applies the leader's entries on demand, and can be cut off.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -33,7 +33,7 @@ impl Follower {
         self.barriers.load(Ordering::Relaxed)
     }
 
-    /// Applies what the leader has.
+    /// Applies the leader's entries.
     pub(crate) fn catch_up(&self) -> LogIndex {
         let mut state = self.shared.write();
         let log = self.leader.log.lock().unwrap();

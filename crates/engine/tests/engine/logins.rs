@@ -1,4 +1,4 @@
-//! Proving who one is: passwords, tickets, lock-out, logout.
+//! Authentication: passwords, tickets, lock-out, logout.
 
 use cryptoki_sys::*;
 use strongroom_engine::Channel;

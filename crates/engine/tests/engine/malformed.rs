@@ -80,7 +80,7 @@ fn decoded() -> impl Strategy<Value = Request> {
         "no request",
         |(operation, sequence, lowest, session)| {
             let mut request = Request::decode(operation.as_slice()).ok()?;
-            // Each costs a hash: another test has them.
+            // Each costs a hash, so another test covers them.
             let slow = matches!(
                 request.operation,
                 Some(

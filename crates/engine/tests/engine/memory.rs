@@ -38,7 +38,7 @@ impl Epochs {
         self.newest.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Forgets what is older than this.
+    /// Forgets the secrets of earlier epochs.
     pub(crate) fn forget_before(&self, epoch: u64) {
         self.oldest.store(epoch, Ordering::Relaxed);
     }

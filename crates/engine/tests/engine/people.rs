@@ -1,4 +1,4 @@
-//! Shared keys, quorum and second factors as requests: what an approval opens, and for how often.
+//! Shared keys, quorum and second factors as requests: what an approval allows, and how often.
 
 use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::rand::SystemRandom;
@@ -28,7 +28,7 @@ impl Signer {
         signature
     }
 
-    /// The proof of having it, for a login.
+    /// A proof of possession for this login.
     fn proof(&self, client: &mut Client) -> SignerKey {
         let approval_data = token(client, QuorumService::Registration, 0);
         let signature = self.sign(&approval_data);
@@ -168,7 +168,7 @@ fn of_connections_that_race_on_one_token_one_signs() {
     assert_eq!(signed, 1);
 }
 
-/// A login with a second factor: the challenge may be of another client, or the signer another's.
+/// A login with a second factor. The challenge or the signer may be someone else's.
 fn log_in_signed(
     client: &mut Client,
     password: &[u8],
@@ -214,7 +214,7 @@ fn with_a_second_factor_a_password_alone_opens_nothing() {
     let listed = users.users.iter().find(|user| user.user == "alice").expect("alice");
     assert!(listed.mfa && listed.quorum);
 
-    // Nothing is counted, and right or wrong sounds the same.
+    // Nothing is counted, and right and wrong passwords get the same answer.
     for password in [PASSWORD, b"wrong password"] {
         for _ in 0..6 {
             client.log_in("alice", Role::CryptoUser, password).unwrap_err();

@@ -1,4 +1,4 @@
-//! Who may see and use whose keys.
+//! Permissions to see and use keys.
 
 use cryptoki_sys::*;
 
@@ -17,7 +17,7 @@ fn another_crypto_user_neither_sees_nor_uses_a_private_key() {
     assert_eq!(bob.set(private, template(&[(CKA_LABEL, b"x")])), Err(CKR_OBJECT_HANDLE_INVALID));
     assert_eq!(bob.refused(destroy(private)), CKR_OBJECT_HANDLE_INVALID);
     assert!(!bob.find(template(&[]), 100).contains(&private));
-    // Public keys are everybody's to use, and nobody else's to change.
+    // Everybody can use a public key, but only its owner can change it.
     bob.done(verify(public, mechanism(CKM_ECDSA_SHA256), b"data", &signature));
     assert!(bob.set(public, template(&[(CKA_LABEL, b"x")])).is_err());
     assert!(bob.refused(destroy(public)) != CKR_OK);

@@ -50,7 +50,7 @@ fn a_key_arrives_with_all_that_was_said_of_it() {
     here.done(Operation::SetKeyRules(rules));
     let mac = here.bytes(sign(handle, mechanism(CKM_AES_CMAC), b"data"));
     let insert = extracted(&mut here, &mut there, key(handle)).unwrap();
-    // A retry finds what came of it.
+    // A retry gets the first result.
     there.sequence += 1;
     let sequence = there.sequence;
     let replies = [0; 2].map(|_| there.send(sequence, insert_again(&insert)));

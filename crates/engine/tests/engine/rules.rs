@@ -92,7 +92,7 @@ fn tags_are_found_and_shown() {
     assert_eq!(info(&mut alice, other).rules, None);
 }
 
-/// Uses a key until it is refused; how often it was not.
+/// Uses a key until it is refused, and returns the number of successful uses.
 fn spend(client: &mut Client, handle: u64) -> u64 {
     let mut uses = 0;
     loop {
@@ -122,7 +122,7 @@ fn uses_are_never_more_than_the_limit_on_all_hsms_together() {
     assert_eq!(spend(&mut here, handle), 0);
     let rules = info(&mut here, handle).rules.unwrap();
     assert_eq!((rules.uses_max, rules.uses_taken), (100, 100));
-    // Set again, the limit is of uses from then on, on connections that were refused before, too.
+    // A new limit counts from now on, also on connections that were refused before.
     here.done(set(handle, SetKeyRules { uses_max: Some(3), ..Default::default() }));
     assert_eq!(spend(&mut there, handle) + spend(&mut here, handle), 3);
     here.done(set(handle, SetKeyRules { uses_max: Some(0), ..Default::default() }));
@@ -201,7 +201,7 @@ fn programs_with_an_old_handle_and_with_a_new_one_read_each_other() {
     let (class, key_type) = (number(CKO_SECRET_KEY), number(CKK_AES));
     let attributes: [(u64, &[u8]); 2] = [(CKA_CLASS, &class), (CKA_KEY_TYPE, &key_type)];
     alice.object(unwrap(new, mechanism(CKM_AES_KEY_WRAP), &wrapped, &attributes));
-    // Once: the newest is what is rotated.
+    // Only the newest version can be rotated.
     let again = Operation::RotateKey(RotateKey { handle: old });
     assert_eq!(alice.refused(again), CKR_FUNCTION_FAILED);
 }

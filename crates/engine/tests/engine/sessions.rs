@@ -1,4 +1,4 @@
-//! Session objects: whose they are, and how they end.
+//! Session objects: ownership and lifetime.
 
 use cryptoki_sys::*;
 use strongroom_wire::message::{CloseSession, Operation, Outcome, Role, SetAttributes};

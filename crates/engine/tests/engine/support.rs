@@ -134,7 +134,7 @@ impl Hsm {
         self.memory.fails.store(cut_off, Ordering::Relaxed);
     }
 
-    /// Makes the disk slow: what is applied from now on becomes durable when that ends.
+    /// Makes the disk lag: applied entries become durable only when the lag ends.
     pub(crate) fn lag(&self, lags: bool) {
         self.memory.lags.store(lags, Ordering::Relaxed);
         if !lags {
@@ -174,7 +174,7 @@ impl Hsm {
         client
     }
 
-    /// Whether bytes are anywhere in what a disk would hold.
+    /// Whether bytes are anywhere on the disk.
     pub(crate) fn disk_holds(&self, needle: &[u8]) -> bool {
         let holds = |bytes: &[u8]| bytes.windows(needle.len()).any(|window| window == needle);
         self.memory.log.lock().unwrap().iter().any(|entry| holds(entry))
@@ -338,7 +338,7 @@ impl Client {
         reply
     }
 
-    /// A request that succeeds with nothing to say.
+    /// A request that succeeds without a result.
     pub(crate) fn done(&mut self, operation: Operation) {
         match self.call(operation) {
             Ok(None) => {}

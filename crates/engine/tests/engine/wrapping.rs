@@ -10,7 +10,7 @@ fn wrapping_key(client: &mut Client) -> u64 {
     client.object(aes(&[(CKA_WRAP, TRUE), (CKA_UNWRAP, TRUE)]))
 }
 
-/// A key that can be compared: what it encrypts.
+/// Identifies a key by a ciphertext.
 fn fingerprint(client: &mut Client, key: u64) -> Vec<u8> {
     let ctr = with(CKM_AES_CTR, Parameter::Iv(vec![0; 16]));
     client.bytes(encrypt(key, ctr, &[0; 32]))

@@ -31,7 +31,7 @@ struct Node<'a> {
 }
 
 impl<'a> Node<'a> {
-    /// Visits the value; of an object, only the members that are `wanted`.
+    /// Visits the value. In an object, it visits only the `wanted` members.
     fn visit<V: Visitor<'a>>(
         &self,
         visitor: V,

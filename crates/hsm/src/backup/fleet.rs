@@ -1,9 +1,9 @@
 //! The region's backup key: all HSMs of a region have it, so that any of them restores any cluster's
 //! backup, also when none of the cluster's HSMs is left.
 //!
-//! It lies in a folder that HSMs are given at their start, and that the control plane never opens; an operator copies
-//! the folder to other hosts, and to other regions whose HSMs are to restore the same backups. Anyone who can read it
-//! and a backup can read the keys in it: so it is used only if a region asks for it.
+//! HSMs get its folder at their start, and the control plane never opens it. An operator copies the folder to other
+//! hosts and regions that must restore the same backups. Anyone who can read it and a backup can read the keys in it:
+//! so it is used only if a region asks for it.
 
 use std::fs::{DirBuilder, File};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};

@@ -122,7 +122,7 @@ pub struct BackupDescription {
     /// The holders who can open it with their shares.
     #[prost(message, optional, tag = "10")]
     pub domain: Option<DomainDescription>,
-    /// Whether the region's HSMs can.
+    /// Whether the region's HSMs can open it.
     #[prost(bool, tag = "11")]
     pub fleet: bool,
     /// Random: no two backups have one description.

@@ -3,7 +3,7 @@
 //! In and out: sealed parts, by way of the provisioner on port 2224, who can read none of them. A backup has the state
 //! as a snapshot has it, and the cluster's secrets, under a key of its own; that key is sealed to each recipient:
 //!
-//! - the cluster itself, which compares it with what it has now;
+//! - the cluster itself, which compares it with its current state;
 //! - the region's HSMs ([`fleet`]), if the region asks for that;
 //! - the cluster's security domain: a threshold of key holders ([`shares`]).
 //!

@@ -1,4 +1,4 @@
-//! Shares of a security domain, given to an HSM that is to restore a backup.
+//! Shares of a security domain, given to an HSM that restores a backup.
 //!
 //! The HSM makes an RSA key that lasts for this process. Each holder decrypts their share from the backup and seals it
 //! to that key at once. With enough shares, the HSM has the domain's key until the restore ends.

@@ -42,7 +42,7 @@ fn a_backup_reads_as_the_specification_has_it() {
     let secrets = ClusterSecrets::from_bytes(&wanted[0]).unwrap();
     let own = keys::own_copy(&secrets, &header.recipients[0], &header.hash).unwrap();
     assert!(own.ct_eq(key().as_bytes()));
-    // And what is written is what is read.
+    // The writer's output reads back.
     let mut seals = PartKey::new(&key(), header.hash).unwrap();
     let parts = wanted.iter().enumerate().map(|(at, part)| seals.seal(part, at == 2));
     assert!(backup.ends_with(&parts.collect::<Vec<_>>().concat()));

@@ -12,7 +12,7 @@ pub(crate) struct P256Key {
 }
 
 impl P256Key {
-    /// From the secrets; `what` names it in the error.
+    /// Parses a key from the secrets; `what` names it in the error.
     ///
     /// # Errors
     /// If it is not a P-256 key.

@@ -1,4 +1,4 @@
-//! The leaf certificate of one start: what clients see on port 2223.
+//! The leaf certificate of one start, which clients see on port 2223.
 //!
 //! It is encoded here rather than by rcgen because the issuer's name must be the cluster
 //! certificate's subject byte for byte, however the owner's CA chose to encode that.
@@ -50,12 +50,12 @@ pub(crate) struct Leaf {
     pub(crate) cluster_id: String,
     /// `hsm-…`.
     pub(crate) hsm_id: String,
-    /// Where the HSM listens; an audit certificate has none of them.
+    /// The HSM's addresses; an audit certificate has none.
     pub(crate) addresses: Vec<IpAddr>,
 }
 
 impl Leaf {
-    /// When a leaf issued at `now` is to be replaced.
+    /// The renewal time of a leaf issued at `now`.
     pub(crate) fn renewal(now: SystemTime) -> SystemTime {
         now + VALIDITY / 2
     }

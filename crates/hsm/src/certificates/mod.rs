@@ -41,7 +41,7 @@ pub fn check_owner_certificates(
     check_owner(cluster_public_key, cluster_id, signed_certificate, trust_anchor, now).map(drop)
 }
 
-/// Which certificate is at fault.
+/// The certificate at fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Which {
     /// The owner's CA.
@@ -65,7 +65,7 @@ impl std::fmt::Display for Which {
     }
 }
 
-/// Which check a certificate failed, and what the owner can do.
+/// The check that a certificate failed, and what the owner can do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CertificateError {
@@ -118,7 +118,7 @@ pub enum CertificateError {
     Expired {
         /// The certificate at fault.
         which: Which,
-        /// As `from`.
+        /// In the same format as `from`.
         until: String,
     },
     /// It certifies a different key than the request's.
@@ -135,7 +135,7 @@ pub enum CertificateError {
     NotForThis {
         /// The certificate at fault.
         which: Which,
-        /// Which rule of RFC 5280 says so.
+        /// The rule of RFC 5280 that it breaks.
         problem: String,
     },
     /// The cluster already has its owner.
@@ -171,7 +171,7 @@ pub(crate) fn pem_certificate(which: Which, pem: &str) -> Result<Vec<u8>, Certif
         .map_err(|not_pem| CertificateError::NotPem { which, problem: not_pem.to_string() })
 }
 
-/// The SubjectPublicKeyInfo of a peer's certificate, DER: what a pin compares.
+/// The SubjectPublicKeyInfo of a peer's certificate, DER, which a pin compares.
 ///
 /// # Errors
 /// [`CertificateError::Malformed`].

@@ -6,7 +6,7 @@ use strongroom_cluster::{Call, Peer, Transport, TransportError};
 use strongroom_vault::NodeId;
 use strongroom_wire::peer::PeerRequest;
 
-/// Reaches nobody: a local HSM's.
+/// A local HSM's transport, which reaches nobody.
 pub(crate) struct NoTransport;
 
 impl Transport for NoTransport {

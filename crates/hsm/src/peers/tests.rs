@@ -137,7 +137,7 @@ async fn a_connection_lasts_while_a_request_is_under_way() {
     let (transport, at) = (transport(&a), peer(&b, address));
     let end = asks(7, PeerOperation::SnapshotEnd(SnapshotEnd::default()));
     let answered = async { ask(&transport, &at, end).await };
-    // As the installation of a large snapshot would take.
+    // Simulates the slow installation of a large snapshot.
     let opened = async {
         tokio::time::sleep(20 * IDLE).await;
         gate.notify_one();

@@ -32,7 +32,7 @@ pub(crate) struct DeviceIdentity {
 }
 
 impl DeviceIdentity {
-    /// From the device's certificate with its key.
+    /// Takes the device's certificate and key.
     ///
     /// # Errors
     /// If it is not a certificate.
@@ -47,7 +47,7 @@ impl DeviceIdentity {
         &self.key
     }
 
-    /// For connections that come in.
+    /// The configuration for incoming connections.
     ///
     /// # Errors
     /// If rustls does not take the configuration.
@@ -55,7 +55,7 @@ impl DeviceIdentity {
         tls::for_peers(devices(|_| true), Arc::clone(&self.certified))
     }
 
-    /// For a connection to the HSM of this key, and no other.
+    /// The configuration for a connection to the HSM of this key, and no other.
     ///
     /// # Errors
     /// If rustls does not take the configuration.

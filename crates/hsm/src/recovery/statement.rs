@@ -54,13 +54,13 @@ pub(crate) struct Survivor {
     /// The last of the vault's entries that it has applied.
     #[prost(uint64, tag = "5")]
     pub(crate) applied: u64,
-    /// When that was stamped, in milliseconds since 1970.
+    /// That entry's time, in milliseconds since 1970.
     #[prost(uint64, tag = "6")]
     pub(crate) applied_ms: u64,
     /// The newest of the vault's entries that a client said it had seen.
     #[prost(uint64, tag = "7")]
     pub(crate) seen: u64,
-    /// For how long it had been without a majority, in milliseconds.
+    /// How long it had been without a majority, in milliseconds.
     #[prost(uint64, tag = "8")]
     pub(crate) cut_off_ms: u64,
 }
@@ -168,7 +168,7 @@ impl Statement {
         lines
     }
 
-    /// Which changes could be missing afterwards.
+    /// The changes that could be missing afterwards.
     fn missing(&self) -> Vec<String> {
         let Some(newest) = self.survivors.first() else { return Vec::new() };
         let next = newest.applied.saturating_add(1);

@@ -14,7 +14,7 @@ use crate::status::{Result, Status};
 const OVERWRITE: u32 = 0x80;
 /// NCRYPT_NO_KEY_VALIDATION.
 const NO_VALIDATION: u32 = 0x08;
-/// NCRYPT_PERSIST_FLAG and NCRYPT_PERSIST_ONLY_FLAG: what is set for a key stays in the HSM anyway.
+/// NCRYPT_PERSIST_FLAG and NCRYPT_PERSIST_ONLY_FLAG: a key's properties stay in the HSM anyway.
 const PERSIST: u32 = 0xc000_0000;
 
 /// The type of NCryptExportKey.
@@ -153,7 +153,7 @@ pub(super) unsafe extern "system" fn get_property(
         let key = handles::key(provider, key)?;
         // SAFETY: the caller's promise.
         let (name, output) = unsafe { (required(name)?, Output::new(buffer, size, count)?) };
-        // The flags of a security descriptor say which part is wanted, and are passed over.
+        // A security descriptor's flags select a part. The provider ignores them.
         if name != "Security Descr" {
             only(flags, SILENT | PERSIST)?;
         }

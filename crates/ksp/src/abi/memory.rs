@@ -124,7 +124,7 @@ impl Output {
         }
     }
 
-    /// Gives the bytes, or their number if that is all that is wanted.
+    /// Returns the bytes, or only their length if the caller asks for that.
     ///
     /// # Errors
     /// NTE_BUFFER_TOO_SMALL.
@@ -186,21 +186,21 @@ pub(super) unsafe fn padding(info: *const c_void, flags: u32) -> Result<Padding>
         PAD_PKCS1 => {
             // SAFETY: the flag says which structure it is, and the caller promised that it is there.
             let Pkcs1 { hash } = unsafe { info.cast::<Pkcs1>().read_unaligned() };
-            // SAFETY: a text of the caller's.
+            // SAFETY: the caller's string.
             let hash = unsafe { text(hash) }?;
             Ok(Padding::Pkcs1(hash.as_deref().map(Hash::named).transpose()?))
         }
         PAD_PSS => {
             // SAFETY: as above.
             let Pss { hash, salt_bytes } = unsafe { info.cast::<Pss>().read_unaligned() };
-            // SAFETY: a text of the caller's.
+            // SAFETY: the caller's string.
             let hash = Hash::named(&unsafe { required(hash) }?)?;
             Ok(Padding::Pss { hash, salt_bytes })
         }
         _ => {
             // SAFETY: as above.
             let oaep = unsafe { info.cast::<Oaep>().read_unaligned() };
-            // SAFETY: a text of the caller's.
+            // SAFETY: the caller's string.
             let hash = Hash::named(&unsafe { required(oaep.hash) }?)?;
             // SAFETY: the caller's bytes.
             let label = unsafe { input(oaep.label, oaep.label_bytes) }?.to_vec();

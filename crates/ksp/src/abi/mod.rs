@@ -3,7 +3,7 @@
 //! - `table`: NCRYPT_KEY_STORAGE_FUNCTION_TABLE, and the one function that the library exports.
 //! - `providers`, `keys`, `uses`, `secrets`: its functions. Each checks its pointers, finds its objects, and calls
 //!   safe code.
-//! - `memory`: reading and writing what callers point to. `buffers`: what is given to callers to free.
+//! - `memory`: reading and writing callers' memory. `buffers`: memory that callers free.
 
 mod buffers;
 mod keys;

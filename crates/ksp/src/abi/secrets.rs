@@ -58,7 +58,7 @@ unsafe fn buffers<'a>(list: *const BufferList) -> Result<Vec<(u32, &'a [u8])>> {
     }
     (0..count as usize)
         .map(|at| {
-            // SAFETY: one of `count` buffers of the caller's.
+            // SAFETY: one of the caller's `count` buffers.
             let Buffer { length, kind, data } = unsafe { buffers.add(at).read_unaligned() };
             // SAFETY: the caller's promise.
             Ok((kind, unsafe { input(data.cast(), length) }?))

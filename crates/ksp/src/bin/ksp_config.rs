@@ -14,7 +14,7 @@ use windows_sys::Win32::Security::Cryptography::{
     CRYPT_PRIORITY_BOTTOM, CRYPT_PROVIDER_REG, NCRYPT_KEY_STORAGE_INTERFACE,
 };
 
-/// As Windows looks for it in its system folder.
+/// The name that Windows looks for in its system folder.
 const LIBRARY: &str = "strongroom_ksp.dll";
 /// NCRYPT_KEY_STORAGE_ALGORITHM.
 const FUNCTION: &str = "KEY_STORAGE";
@@ -90,7 +90,7 @@ fn register(name: &str) -> Result<(), String> {
 
 fn unregister(name: &str) -> Result<(), String> {
     let (provider, function) = (wide(name), wide(FUNCTION));
-    // SAFETY: both texts end with a zero. Where it is in no list, there is nothing to take out.
+    // SAFETY: both texts end with a zero. If it is in no list, there is nothing to remove.
     unsafe {
         BCryptRemoveContextFunctionProvider(
             CRYPT_LOCAL,

@@ -1,6 +1,6 @@
 //! `set_cloudhsm_credentials`: stores the crypto user by which this account uses the HSM.
 //!
-//! Each account has its own. For a service that runs as SYSTEM, it is run as SYSTEM.
+//! Each account has its own. For a service that runs as SYSTEM, run this as SYSTEM.
 
 use std::io::{BufRead as _, IsTerminal as _, Write as _, stdin};
 use std::process::ExitCode;

@@ -15,7 +15,7 @@ pub(super) struct Context<T> {
 }
 
 impl<T: Clone> Context<T> {
-    /// For OpenSSL to hold, until it frees it.
+    /// Hands the state to OpenSSL, which holds it until it frees it.
     ///
     /// # Safety
     /// `provider` is the provider's context.

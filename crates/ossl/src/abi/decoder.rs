@@ -64,7 +64,7 @@ unsafe extern "C" fn decode(
         let key =
             Key::referred(&reference).ok_or("the key file refers to a key of an unknown kind")?;
         hsm::prepare();
-        // SAFETY: OpenSSL's own function, with what it gave for it. What it makes of the key it knows.
+        // SAFETY: OpenSSL's own function, with the argument that it supplied. OpenSSL decides what to do with the key.
         unsafe { keymgmt::pass(key, callback, argument) };
         Ok(())
     })

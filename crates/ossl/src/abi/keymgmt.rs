@@ -24,18 +24,18 @@ type Types = unsafe extern "C" fn(c_int) -> *const Param;
 type Export = unsafe extern "C" fn(*mut c_void, c_int, Callback, *mut c_void) -> c_int;
 type Dup = unsafe extern "C" fn(*const c_void, c_int) -> *mut c_void;
 
-/// Which parts of a key are meant (OSSL_KEYMGMT_SELECT_…).
+/// Flags that select a key's parts (OSSL_KEYMGMT_SELECT_…).
 const PRIVATE: c_int = 1;
 const PUBLIC: c_int = 2;
 
-/// A key that OpenSSL holds; none yet if it is to be imported.
+/// A key that OpenSSL holds; empty before an import.
 pub(super) struct Held {
     family: Family,
     key: Option<Arc<Key>>,
 }
 
 impl Held {
-    /// For OpenSSL to hold, until it frees it.
+    /// Hands the state to OpenSSL, which holds it until it frees it.
     fn hand_over(key: Key) -> *mut c_void {
         let held = Self { family: key.family(), key: Some(Arc::new(key)) };
         Box::into_raw(Box::new(held)).cast()
@@ -146,7 +146,7 @@ unsafe extern "C" fn load(reference: *const c_void, size: usize) -> *mut c_void 
     if reference.is_null() || size != size_of::<*mut c_void>() {
         return std::ptr::null_mut();
     }
-    // SAFETY: a reference of ours is the place of one pointer, which `pass` lets be taken out.
+    // SAFETY: our reference is the address of one pointer, and `pass` allows taking that pointer.
     unsafe { std::ptr::replace(reference.cast::<*mut c_void>().cast_mut(), std::ptr::null_mut()) }
 }
 
@@ -245,7 +245,7 @@ unsafe extern "C" fn export(
         // SAFETY: a key of ours.
         match unsafe { Held::key(held) } {
             Some(key) if selection & PRIVATE == 0 || !key.has_private() => {
-                // SAFETY: OpenSSL's own function, with what it gave for it.
+                // SAFETY: OpenSSL's own function, with the argument that it supplied.
                 with_values(&key.public_parts(), |params| unsafe { callback(params, argument) })
             }
             _ => 0,

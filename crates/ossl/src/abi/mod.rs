@@ -55,7 +55,7 @@ impl<F: Copy> Slot<F> {
         Dispatch { id: self.0, function: unsafe { std::mem::transmute_copy(&function) } }
     }
 
-    /// The function in a table of OpenSSL's.
+    /// Finds the function in an OpenSSL table.
     ///
     /// # Safety
     /// `table` is a table with an end, whose functions have the types of their numbers.
@@ -120,7 +120,7 @@ unsafe fn text<'a>(text: *const c_char) -> Option<&'a str> {
     unsafe { CStr::from_ptr(text) }.to_str().ok()
 }
 
-/// A buffer of OpenSSL's for an answer, with a place for the answer's length.
+/// An OpenSSL output buffer, with a pointer for the output's length.
 struct Output {
     buffer: *mut u8,
     size: usize,
@@ -134,7 +134,7 @@ impl Output {
         Self { buffer, size, length }
     }
 
-    /// Writes what `make` makes. Without a buffer nothing is made, and the length is `most`.
+    /// Writes the output of `make`. Without a buffer nothing is made, and the length is `most`.
     fn fill(self, most: usize, make: impl FnOnce() -> Result<Vec<u8>>) -> Result<()> {
         let length = if self.buffer.is_null() {
             most

@@ -25,7 +25,7 @@ pub(crate) struct Param {
     return_size: usize,
 }
 
-// SAFETY: shared are only descriptions, which point to nothing but constant names.
+// SAFETY: only descriptions are shared, and they point only to constant names.
 unsafe impl Sync for Param {}
 
 impl Param {
@@ -210,7 +210,7 @@ impl Param {
             (TEXT_POINTER, Value::Text(text)) => {
                 self.return_size = text.to_bytes().len();
                 if !self.data.is_null() {
-                    // SAFETY: the place is one for an address.
+                    // SAFETY: the destination holds a pointer.
                     unsafe { self.data.cast::<*const c_char>().write_unaligned(text.as_ptr()) };
                 }
                 true
@@ -232,14 +232,14 @@ impl Param {
         // SAFETY: the place has `data_size` bytes, which is enough, and is not ours.
         unsafe { std::ptr::copy_nonoverlapping(bytes.as_ptr(), place, bytes.len()) };
         if text && bytes.len() < self.data_size {
-            // SAFETY: one more byte is there.
+            // SAFETY: the buffer has one more byte.
             unsafe { place.add(bytes.len()).write(0) };
         }
         true
     }
 }
 
-/// From the machine's order of bytes to big-endian, or back.
+/// Converts between native and big-endian byte order.
 fn turned(bytes: &[u8]) -> Vec<u8> {
     let mut turned = bytes.to_vec();
     if cfg!(target_endian = "little") {

@@ -151,7 +151,7 @@ pub(super) unsafe extern "C" fn OSSL_provider_init(
         hsm::start();
         // SAFETY: as OpenSSL gives them.
         let core = Box::new(unsafe { Core::new(handle, from_core) });
-        // SAFETY: places for both answers.
+        // SAFETY: both output pointers are valid.
         unsafe {
             context.write(Box::into_raw(core).cast());
             to_core.write(PROVIDER.as_ptr());
@@ -163,7 +163,7 @@ pub(super) unsafe extern "C" fn OSSL_provider_init(
 /// The functions of OpenSSL that a provider's context stands for.
 ///
 /// # Safety
-/// `context` is what [`OSSL_provider_init`] gave.
+/// `context` came from [`OSSL_provider_init`].
 pub(super) unsafe fn core(context: *mut c_void) -> Core {
     // SAFETY: this function's contract; the context is freed last of all.
     unsafe { *context.cast::<Core>() }
@@ -208,7 +208,7 @@ unsafe extern "C" fn query_operation(
     no_cache: *mut c_int,
 ) -> *const Algorithm {
     if !no_cache.is_null() {
-        // SAFETY: a place for a number.
+        // SAFETY: the pointer is valid for writing a number.
         unsafe { no_cache.write(0) };
     }
     let algorithms: &'static [Algorithm] = match operation {

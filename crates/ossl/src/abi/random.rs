@@ -48,7 +48,7 @@ unsafe extern "C" fn new(
     provider
 }
 
-/// Freeing and unlocking what was neither made nor locked.
+/// A no-op for freeing and unlocking: nothing was allocated or locked.
 unsafe extern "C" fn nothing(_context: *mut c_void) {}
 
 unsafe extern "C" fn instantiate(

@@ -83,7 +83,7 @@ unsafe extern "C" fn load(
                 // After a failure, report the end. OpenSSL keeps asking until then, and each call would be another PIN
                 // attempt.
                 let objects = none.insert(VecDeque::new());
-                // SAFETY: OpenSSL's own function, with what it gave for it.
+                // SAFETY: OpenSSL's own function, with the argument that it supplied.
                 log_in(uri, || unsafe { typed(ask?, ask_argument) })?;
                 objects.extend(objects::named(uri)?);
                 objects
@@ -94,7 +94,7 @@ unsafe extern "C" fn load(
                 let words = "the HSM has no such object, or it is another user's";
                 return Err(Fault::new(Reason::NoKey, words));
             }
-            // SAFETY: OpenSSL's own function, with what it gave for it.
+            // SAFETY: OpenSSL's own function, with the argument that it supplied.
             Some(Object::Key(key)) => unsafe { keymgmt::pass(key, callback, argument) },
             Some(Object::Certificate(der)) => {
                 /// OSSL_OBJECT_CERT.

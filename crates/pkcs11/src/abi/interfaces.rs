@@ -221,7 +221,7 @@ mod tests {
         let mut version = version;
         let version = version.as_mut().map_or(std::ptr::null_mut(), std::ptr::from_mut);
         let name = if name.is_empty() { std::ptr::null_mut() } else { name.as_ptr().cast_mut() };
-        // SAFETY: live places and a name with its end.
+        // SAFETY: valid pointers and a terminated name.
         let code = unsafe { C_GetInterface(name, version, &raw mut found, flags) };
         if code != CKR_OK {
             return (code, CK_VERSION { major: 0, minor: 0 });

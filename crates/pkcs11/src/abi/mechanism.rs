@@ -322,7 +322,7 @@ impl<'a> Mechanism<'a> {
         if !is_message {
             return Ok(None);
         }
-        // SAFETY: what the structure points to can be read and written by the constructor's contract.
+        // SAFETY: the memory that the structure points to can be read and written by the constructor's contract.
         unsafe { MessageParams::read(operation, parameter) }.map(Some)
     }
 

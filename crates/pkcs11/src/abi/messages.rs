@@ -50,7 +50,7 @@ impl<'a> MessageParams<'a> {
     /// The same, from a checked input.
     ///
     /// # Safety
-    /// What it points to can be read and written during the call.
+    /// The memory that it points to can be read and written during the call.
     pub(super) unsafe fn read(operation: Kind, given: Input<'a>) -> Result<Self> {
         // SAFETY: C structures of integers and pointers.
         let (nonce, nonce_bytes, fixed_bits, generator, tag, tag_bytes, data_bytes) = unsafe {

@@ -62,8 +62,7 @@ impl Template<'_> {
 
     fn attribute(self, index: usize) -> CK_ATTRIBUTE {
         debug_assert!(index < self.count);
-        // SAFETY: `index` is below `count`, and so many attributes are readable by the
-        // constructor's contract.
+        // SAFETY: `index` is below `count`, and that many attributes are readable by the constructor's contract.
         unsafe { self.pointer.add(index).read_unaligned() }
     }
 }
@@ -190,8 +189,7 @@ impl Wanted<'_> {
 
     fn attribute(&self, index: usize) -> CK_ATTRIBUTE {
         assert!(index < self.count, "an entry of the template");
-        // SAFETY: `index` is below `count`, and so many attributes are readable by the
-        // constructor's contract.
+        // SAFETY: `index` is below `count`, and that many attributes are readable by the constructor's contract.
         unsafe { self.pointer.add(index).read_unaligned() }
     }
 

@@ -13,14 +13,13 @@ use crate::{Error, Position, Store, database};
 
 impl Store {
     /// Replaces records, blobs, position and members by a snapshot's, in one transaction, and returns the new state.
-    /// The log keeps what follows the snapshot's entry if it has that entry, and else nothing; the vote and the audit
-    /// chain stay.
+    /// The log keeps later entries only if it has the snapshot's entry; the vote and the audit chain stay.
     ///
     /// The snapshot must be at `position`, which the sender announced.
     ///
     /// # Errors
-    /// [`Error::Snapshot`] if the chunks are not a snapshot, or one of another position or older than what is applied,
-    /// and [`Error::Io`] if `chunks` gives it: the store is as it was. Any other error is final, as with
+    /// [`Error::Snapshot`] if the chunks are not a snapshot, or one of another position or older than the applied
+    /// state, and [`Error::Io`] if `chunks` gives it: the store is as it was. Any other error is final, as with
     /// [`Store::commit`].
     pub fn install(
         &mut self,

@@ -39,7 +39,7 @@ enum Stage {
 }
 
 impl Store {
-    /// A snapshot of what is committed; `None` if nothing was applied yet.
+    /// A snapshot of the committed state; `None` if nothing was applied yet.
     ///
     /// # Errors
     /// [`Error::Tampered`] if the head does not open, or a database error.

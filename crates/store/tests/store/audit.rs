@@ -1,4 +1,4 @@
-//! The store's audit chain: signed, shortened, and what a crash may have lost of it.
+//! The store's audit chain: signing, pruning, and losses in a crash.
 
 use std::path::{Path, PathBuf};
 
@@ -134,7 +134,7 @@ fn a_chain_without_its_beginning_says_so_and_checks_from_there() {
     let pruned = PrunedRecord::decode(last.body.as_slice()).unwrap();
     assert_eq!((last.kind, pruned.sequence), (Kind::Pruned, up_to.sequence));
     assert_eq!(pruned.hash, up_to.hash);
-    // Again, or beyond the end, is nothing.
+    // Pruning again, or beyond the end, does nothing.
     prune(&mut hsm, up_to);
     let end = hsm.store.audit_extent().end;
     prune(&mut hsm, end);

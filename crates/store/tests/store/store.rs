@@ -1,4 +1,4 @@
-//! A store keeps what it was given, and tells when it was given something else.
+//! A store keeps its data and detects tampering.
 
 use std::path::{Path, PathBuf};
 

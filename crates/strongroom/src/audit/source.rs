@@ -1,4 +1,4 @@
-//! Where records come from: an exported file, or an HSM.
+//! The source of records: an exported file, or an HSM.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};

@@ -1,4 +1,4 @@
-//! Backups between an HSM and a file, over port 2224. What passes is sealed.
+//! Backups between an HSM and a file, over port 2224. The data is sealed in transit.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};

@@ -97,7 +97,7 @@ pub(super) fn run(options: &HostOptions) -> Result<(), Error> {
 struct Agent {
     region: Region,
     offer: Offer,
-    /// Where the region's backup key is, on this machine.
+    /// The folder of the region's backup key on this machine.
     fleet: Option<PathBuf>,
     /// This machine's seal, which may differ from the control plane's.
     seal: SealArgument,
@@ -295,7 +295,7 @@ impl Write for Timed {
     }
 }
 
-/// For `--listen`: beside the HSMs' ports.
+/// The default of `--listen`, beside the HSMs' ports.
 pub(super) const DEFAULT_LISTEN: &str = "127.0.0.1:2226";
 
 #[cfg(test)]

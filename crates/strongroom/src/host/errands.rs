@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::private_folder;
 use crate::region::{Description, HsmDescription, Region};
 
-/// For an HSM that runs already, and may be about to listen.
+/// The wait for an HSM that runs already, and may be about to listen.
 const PATIENCE: Duration = Duration::from_secs(15);
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 

@@ -43,7 +43,7 @@ pub(crate) enum Request {
 /// An answer.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Reply {
-    /// To [`Request::Enrol`] and [`Request::Offer`].
+    /// Answer to [`Request::Enrol`] and [`Request::Offer`].
     Offer(Offer),
     /// To [`Request::Report`].
     Report(HostReport),
@@ -58,7 +58,7 @@ pub(crate) enum Reply {
 pub(crate) struct Offer {
     /// Availability zone.
     pub(crate) zone: String,
-    /// Where they can listen.
+    /// The addresses that they can listen on.
     pub(crate) addresses: Vec<IpAddr>,
     /// How many can run.
     pub(crate) hsms_max: usize,

@@ -1,4 +1,4 @@
-//! The passphrase of a seal, and what of it is found afterwards.
+//! A seal's passphrase, and whether it leaves traces.
 
 use std::io::Write;
 use std::os::fd::AsRawFd;

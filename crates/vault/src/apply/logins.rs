@@ -293,7 +293,7 @@ mod tests {
         assert!(world.state.principal(bob).is_ok());
         world.must(Actor::System, close.clone());
         assert!(world.state.principal(alice).is_err());
-        // Logins that are gone are passed over.
+        // Logins that are gone are skipped.
         world.must(Actor::System, close);
         world.check();
     }

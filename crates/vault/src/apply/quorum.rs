@@ -1,4 +1,4 @@
-//! Quorum: who must approve which command, tokens, and the keys that approve.
+//! Quorum: the approvals that each command needs, tokens, and the keys that approve.
 
 use std::collections::BTreeSet;
 

@@ -173,7 +173,7 @@ impl State {
         Ok(())
     }
 
-    /// Takes back the rest of a block, and leases another if one is wanted.
+    /// Takes back the rest of a block, and leases another on request.
     pub(super) fn lease_uses(
         &mut self,
         who: &Principal,

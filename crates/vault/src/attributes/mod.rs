@@ -4,7 +4,7 @@
 //! PKCS#11 asks for. Key material passes through [`Draft::given`] on its way to an engine and stays
 //! in no metadata.
 //!
-//! - [`table`]: which attributes there are, what they are, who may give and change them.
+//! - [`table`]: the attributes, their types, and the rules for setting and changing them.
 //! - [`draft`]: a template and an operation's defaults become the metadata of a new object.
 //! - [`read`], [`matches()`]: an object's attribute values, for those who may see it.
 //! - [`change`]: new metadata out of old, by the rules of one-way attributes.

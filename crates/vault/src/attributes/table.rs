@@ -1,4 +1,4 @@
-//! The one table of attributes: what each is, which objects have it, who gives and who changes it.
+//! The one table of attributes: their types, their objects, and the rules for setting and changing them.
 //!
 //! Columns are one letter for each sort of object, in the order that AWS's guide has them (CloudHSM User Guide,
 //! "Interpreting key attributes"), so that a row can be compared with its row there. If a program that works with other
@@ -6,7 +6,7 @@
 //!
 //! | letter | a template … |
 //! |---|---|
-//! | `-` | must not name it: objects of this sort don't have it (`CK_FALSE` for a boolean is passed over) |
+//! | `-` | must not name it: objects of this sort don't have it (`CK_FALSE` for a boolean is ignored) |
 //! | `M` | must give it |
 //! | `y` | may give it; without: false, zero, empty |
 //! | `Y` | may give it; without: true |
@@ -23,7 +23,7 @@ pub use super::uses::{Rule, Uses};
 pub use super::value::Form;
 use crate::{Flags, Personality};
 
-/// Where an attribute is kept, and so how it is read.
+/// An attribute's storage place, which decides how it is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
     /// [`crate::Meta::class`].
@@ -60,7 +60,7 @@ pub enum Place {
 pub enum Changing {
     /// Not at all.
     Never,
-    /// In any way.
+    /// It may change freely.
     Free,
     /// In any way until the key is trusted, then by an admin only: else an owner could make a
     /// trusted wrapping key decrypt what it wrapped.
@@ -69,7 +69,7 @@ pub enum Changing {
     OnlyOn,
     /// From true to false.
     OnlyOff,
-    /// By an admin.
+    /// Only an admin may change it.
     ByAdmin,
 }
 
@@ -183,8 +183,8 @@ use Place::{
 };
 
 // Each row: number, CLI's name, form, place, changing, then [pair generate create unwrap derive] for `cloudhsm`, and
-// for `token` if it differs. SoftHSM2's defaults stand in the second: usages true, CKA_DERIVE false, CKA_SENSITIVE
-// true, CKA_EXTRACTABLE false but for unwrapped keys, where the standard has it true (PKCS#11 v3.1, 5.18.4).
+// for `token` if it differs. SoftHSM2's defaults are in the second: usages true, CKA_DERIVE false, CKA_SENSITIVE true,
+// CKA_EXTRACTABLE false but for unwrapped keys, where the standard has it true (PKCS#11 v3.1, 5.18.4).
 table! {
     CKA_CLASS "class" Number Class, Never,
         [b"yyyyyy" b"yy" b"MMMMMMMMMM" b"MMMMM" b"MM"];

@@ -10,7 +10,7 @@ use crate::guard::{Guard, stands};
 use crate::limits::{META_VALUE_BYTES_MAX, NESTED_TEMPLATE_ATTRIBUTES_MAX};
 use crate::{Flags, Meta, Refusal};
 
-/// As the wire has it: the same tags as its `Template`.
+/// It has the same tags as the wire's `Template`.
 #[derive(PartialEq, Message)]
 struct TemplateMessage {
     #[prost(message, repeated, tag = "1")]
@@ -91,7 +91,7 @@ pub fn inherited(origin: Origin, from: &Meta) -> Vec<Attribute> {
     [CKA_SENSITIVE, CKA_WRAP_WITH_TRUSTED].map(|kind| Attribute::new(kind, [1])).to_vec()
 }
 
-/// The caller's template with what another key adds: its CKA_UNWRAP_TEMPLATE, or what is [`inherited`].
+/// The caller's template with another key's additions: its CKA_UNWRAP_TEMPLATE, or the [`inherited`] attributes.
 ///
 /// CloudHSM adds silently what the caller's template lacks; PKCS#11 v3.1, section 4.8, would have the caller's applied
 /// after the key's, which is the same if they don't contradict each other.

@@ -1,4 +1,4 @@
-//! Who may do what.
+//! Permissions.
 //!
 //! [`State::authorise`] runs when a change is proposed or a key is used, and again inside [`State::apply`] on the
 //! entry's actor, so a change fails if its permission has ended in between. It looks at roles, ownership and an
@@ -141,10 +141,9 @@ impl State {
     /// Whether `who` may do `action` in the present state.
     ///
     /// # Errors
-    /// With the CKR_ code that PKCS#11 has for the case: CKR_USER_NOT_LOGGED_IN,
-    /// CKR_OBJECT_HANDLE_INVALID or CKR_KEY_HANDLE_INVALID for what `who` may not see,
-    /// CKR_KEY_FUNCTION_NOT_PERMITTED, CKR_KEY_UNEXTRACTABLE, CKR_KEY_NOT_WRAPPABLE,
-    /// CKR_ACTION_PROHIBITED, CKR_ATTRIBUTE_READ_ONLY.
+    /// With the CKR_ code that PKCS#11 has for the case: CKR_USER_NOT_LOGGED_IN, CKR_OBJECT_HANDLE_INVALID or
+    /// CKR_KEY_HANDLE_INVALID for objects that `who` may not see, CKR_KEY_FUNCTION_NOT_PERMITTED,
+    /// CKR_KEY_UNEXTRACTABLE, CKR_KEY_NOT_WRAPPABLE, CKR_ACTION_PROHIBITED, CKR_ATTRIBUTE_READ_ONLY.
     pub fn authorise(&self, who: &Principal, action: &Action<'_>) -> Result<(), Refusal> {
         match action {
             Action::Create { meta } => self.may_create(who, meta),

@@ -1,4 +1,4 @@
-//! Who may do what, asked of a vault in use.
+//! Tests of permissions on an active vault.
 
 use cryptoki_sys::*;
 

@@ -6,7 +6,7 @@ use super::{Error, messages, open_format, seal_format};
 use crate::limits::RECORD_BYTES_MAX;
 use crate::{Flags, Meta};
 
-/// Metadata as bytes, deterministic: what an engine binds into a session object's blob.
+/// Metadata as deterministic bytes. An engine binds them into a session object's blob.
 #[must_use]
 pub fn encode_meta(meta: &Meta) -> Vec<u8> {
     seal_format(&to_message(meta))

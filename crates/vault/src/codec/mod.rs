@@ -30,10 +30,10 @@
 //! | 20 | – | quorum values, and the number of the next token |
 //! | 21 | token, 4 bytes | a quorum token |
 //! | 22 | – | trust anchors of client certificates, and whether clients must have one |
-//! | 23 | handle, 8 bytes | who may use a key beside its owner, and the key's quorum values |
+//! | 23 | handle, 8 bytes | a key's other users, and its quorum values |
 //! | 110 | handle, 8 bytes | a key's policy, tags and version |
 //! | 111 | handle, 8 bytes | how often a limited key was used |
-//! | 130 | – | the security domain: who can open backups |
+//! | 130 | – | the security domain: the holders who can open backups |
 //! | 140 | id, 8 bytes | a crypto user's record |
 
 mod audit;

@@ -78,7 +78,7 @@ impl Key {
         })
     }
 
-    /// As the store keeps it.
+    /// Encodes it for the store.
     pub(crate) fn to_bytes(self) -> Vec<u8> {
         match self {
             Self::Progress => vec![0],

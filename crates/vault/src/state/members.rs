@@ -137,7 +137,7 @@ impl State {
         self.topology.as_ref().map_or(JoinPolicy::Owner, |topology| topology.join_policy)
     }
 
-    /// For how long an HSM that is cut off from the majority uses keys; `u64::MAX` is for ever.
+    /// How long an HSM that is cut off from the majority uses keys; `u64::MAX` is for ever.
     #[must_use]
     pub fn cut_off_seconds(&self) -> u64 {
         let topology = self.topology.as_ref();
@@ -188,8 +188,8 @@ impl State {
             .map(|(&(epoch, _), sealed)| (epoch, sealed.as_slice()))
     }
 
-    /// The generation of the cluster key that is to be in use, from 1. It rises when a member goes
-    /// that may still have the key.
+    /// The generation of the cluster key that should be in use, from 1. It rises when a member goes that may still have
+    /// the key.
     #[must_use]
     pub fn generation(&self) -> u64 {
         self.topology.as_ref().map_or(1, |topology| topology.generation)

@@ -200,7 +200,7 @@ impl State {
         self.logins.values()
     }
 
-    /// A token object, whoever may see it.
+    /// A token object, without a permission check.
     #[must_use]
     pub fn object(&self, handle: Handle) -> Option<&Object> {
         self.objects.get(handle)
@@ -212,7 +212,7 @@ impl State {
         self.objects.len()
     }
 
-    /// The token objects above `after`, whoever may see them, by rising handle.
+    /// The token objects above `after`, without a permission check, by rising handle.
     pub fn objects_after(&self, after: Handle) -> impl Iterator<Item = &Object> {
         self.objects.looks(&[], after).filter_map(object_of)
     }

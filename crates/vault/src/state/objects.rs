@@ -75,7 +75,7 @@ impl Objects {
         self.owned.get(&user).copied().unwrap_or(0)
     }
 
-    /// How many objects are of classes that count.
+    /// The number of objects in the classes that `counts` selects.
     pub(crate) fn count(&self, counts: impl Fn(u64) -> bool) -> usize {
         self.classes.iter().filter(|(class, _)| counts(**class)).map(|(_, count)| count).sum()
     }

@@ -116,7 +116,7 @@ impl State {
         check(self.cluster.is_some() || empty, "cluster")
     }
 
-    /// All records: what a store holds when it has written every change.
+    /// All records, as a store holds them after writing every change.
     pub fn records(&self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
         let progress = (Key::Progress, codec::encode_progress(&self.progress));
         let cluster = self.cluster.iter();

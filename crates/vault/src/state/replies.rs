@@ -118,7 +118,7 @@ impl Replies {
         client.record.used = index;
         client.record.used_ms = time_ms;
         client.replies.insert(sequence, reply);
-        // A client cannot have seen the answer to what it asks now.
+        // A client cannot have seen the answer to its current request.
         let forgotten = client.forget(lowest_unanswered.min(sequence));
         gone.replies.extend(forgotten.into_iter().map(|sequence| (id, sequence)));
         gone
@@ -129,7 +129,7 @@ impl Replies {
         self.clients.get(&client).map(|client| &client.record)
     }
 
-    /// All clients with what is remembered of them.
+    /// All clients with their remembered state.
     pub(crate) fn iter(
         &self,
     ) -> impl Iterator<Item = (ClientId, &ClientRecord, &BTreeMap<u64, Reply>)> {
@@ -360,8 +360,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever numbers come in whatever order with whatever is said to be answered: one that
-        /// ran never counts as new.
+        /// A sequence that ran never counts as new, for any order of numbers and acknowledgements.
         #[test]
         fn a_sequence_runs_once(requests in vec((1..2000_u64, 1..2000_u64), 0..600)) {
             let mut replies = Replies::default();

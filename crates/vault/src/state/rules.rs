@@ -91,7 +91,7 @@ impl State {
         self.rulebook.ledger(handle)
     }
 
-    /// Which version of a key this is, from 1.
+    /// A key's version number, from 1.
     #[must_use]
     pub fn version(&self, handle: Handle) -> u32 {
         self.rules(handle).and_then(|rules| rules.version).map_or(1, |version| version.number)

@@ -19,7 +19,7 @@ pub(crate) fn member(number: u8) -> Member {
     }
 }
 
-/// One that only votes.
+/// A member that only votes.
 pub(crate) fn witness(number: u8) -> Member {
     Member { witness: true, sealing_key: Vec::new(), ..member(number) }
 }

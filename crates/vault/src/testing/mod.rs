@@ -114,7 +114,7 @@ impl World {
         self.apply_and_store(entry).0
     }
 
-    /// Applies a command, and gives what the store was told too.
+    /// Applies a command, and also returns the store's changes.
     pub(crate) fn changes(
         &mut self,
         actor: Actor,
@@ -245,7 +245,7 @@ pub(crate) fn init_token(so_epoch: u64) -> Command {
     Command::InitToken { label: vec![b' '; 32], so_verifier: verifier("so"), so_epoch }
 }
 
-/// An AES token key as the personality makes it when asked for no more.
+/// An AES token key with the personality's defaults.
 pub(crate) fn aes(personality: Personality) -> Meta {
     aes_with(personality, &[])
 }

@@ -10,7 +10,7 @@ use super::{World, aes, create_user, verifier};
 use crate::limits::LOGIN_FAILURES_MAX;
 use crate::{Actor, Command, Flags, Handle, LoginId, Outcome, Personality, Role};
 
-/// What happens, by small numbers: which user, which of the open logins, which of all objects.
+/// One step. Small numbers select the user, the open login and the object.
 #[derive(Clone, Debug)]
 enum Step {
     CreateUser { by: usize, name: usize, role: Role },

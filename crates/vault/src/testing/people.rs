@@ -73,7 +73,7 @@ impl People {
         people
     }
 
-    /// Which key is whose.
+    /// The index of a person's key.
     fn number(name: &str) -> usize {
         match name {
             "admin" | "alice" => 0,

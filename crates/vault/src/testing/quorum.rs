@@ -134,7 +134,7 @@ fn a_key_is_registered_by_who_has_its_private_half() {
     assert_eq!(ckr(by_another), CKR_SIGNATURE_INVALID);
     let no_key = SignerKey { public_key: vec![0x30; 40], ..by(3, &approval_data) };
     assert_eq!(ckr(register("mallory", "mallory", no_key, false)), CKR_ARGUMENTS_BAD);
-    // The proof is of the login that asked.
+    // The proof is bound to the login that asked.
     register("bob", "bob", by(3, &approval_data), false).expect_err("Mallory's token");
     register("mallory", "bob", by(3, &approval_data), true).expect_err("Bob's own");
     register("mallory", "mallory", by(3, &approval_data), false).expect("hers");

@@ -1,4 +1,4 @@
-//! Shared keys: what those who share one may do, and what is their owner's alone.
+//! Shared keys: the rights of their users and of their owner.
 
 use cryptoki_sys::*;
 

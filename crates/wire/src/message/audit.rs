@@ -128,7 +128,7 @@ pub struct AuditRecord {
     /// The chain's hash including this record.
     #[prost(bytes = "vec", tag = "3")]
     pub hash: Vec<u8>,
-    /// By kind.
+    /// Its form depends on the kind.
     #[prost(bytes = "vec", tag = "4")]
     pub body: Vec<u8>,
 }
@@ -150,7 +150,7 @@ pub struct PruneAudit {
     pub hash: Vec<u8>,
 }
 
-/// How key uses are recorded, from now on. By an admin.
+/// How key uses are recorded, from now on. Needs an admin.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct SetAuditPolicy {
     /// The policy.

@@ -2,8 +2,8 @@
 
 use prost::{Enumeration, Message};
 
-/// Which HSMs does the cluster have? Answered before a login too: an application has to know where
-/// else to go when it can't log in here.
+/// Asks for the cluster's HSMs. Answered before a login too: an application has to know where else to go when it can't
+/// log in here.
 #[derive(PartialEq, Message)]
 pub struct Topology {}
 
@@ -18,7 +18,7 @@ pub struct TopologyReply {
     pub hsms: Vec<TopologyHsm>,
 }
 
-/// Where clients find one HSM.
+/// One HSM's address for clients.
 #[derive(Clone, PartialEq, Message)]
 pub struct TopologyHsm {
     /// `hsm-…`.
@@ -59,7 +59,7 @@ pub struct SessionObject {
 /// Puts session objects onto this HSM, in place of older versions of them.
 #[derive(Clone, PartialEq, Message)]
 pub struct RestoreObjects {
-    /// As replies gave them.
+    /// The objects, as replies gave them.
     #[prost(message, repeated, tag = "1")]
     pub objects: Vec<SessionObject>,
 }
@@ -95,7 +95,7 @@ pub struct ClusterInfoReply {
     /// The networks that may reach the HSMs.
     #[prost(message, optional, tag = "8")]
     pub security_group: Option<SetSecurityGroup>,
-    /// For how long this HSM has been cut off from the majority, in milliseconds; 0 while it is not.
+    /// How long this HSM has been cut off from the majority, in milliseconds; 0 while it is not.
     #[prost(uint64, tag = "170")]
     pub cut_off_ms: u64,
 }
@@ -161,7 +161,7 @@ pub struct JoinRequestInfo {
     pub approved_by: Vec<String>,
 }
 
-/// Sets the join policy. By an admin.
+/// Sets the join policy. Needs an admin.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct SetJoinPolicy {
     /// The policy.
@@ -192,7 +192,7 @@ pub struct ApproveJoin {
     pub fingerprint: Vec<u8>,
 }
 
-/// How long an HSM that is cut off from the majority goes on using keys. By an admin.
+/// How long an HSM that is cut off from the majority goes on using keys. Needs an admin.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct SetCutOffPolicy {
     /// Seconds; 0 for not at all, `u64::MAX` for ever. 3,600 by default.
@@ -209,14 +209,14 @@ pub struct SetSecurityGroup {
     pub networks: Vec<String>,
 }
 
-/// Sets the keys that can recover a cluster that has lost its majority. By an admin. Without such keys customerCA's key
-/// signs.
+/// Sets the keys that can recover a cluster that has lost its majority. Needs an admin. Without such keys customerCA's
+/// key signs.
 #[derive(Clone, PartialEq, Message)]
 pub struct SetRecoveryKeys {
     /// SubjectPublicKeyInfo, DER, of the keys that may sign: P-256, P-384 or RSA from 2048 bits.
     #[prost(bytes = "vec", repeated, tag = "1")]
     pub keys: Vec<Vec<u8>>,
-    /// How many of them must.
+    /// How many of them must sign.
     #[prost(uint32, tag = "2")]
     pub threshold: u32,
 }
@@ -236,7 +236,7 @@ pub struct ClusterCsrReply {
     pub generation: u64,
 }
 
-/// The owner's certificate for the cluster's newest key. By an admin.
+/// The owner's certificate for the cluster's newest key. Needs an admin.
 #[derive(Clone, PartialEq, Message)]
 pub struct InstallClusterCertificate {
     /// PEM, signed by the trust anchor.

@@ -4,7 +4,7 @@
 //! travel as they are. Attribute values travel in PKCS#11's own form with a CK_ULONG as eight bytes,
 //! little-endian, and a CK_BBOOL as one byte; a nested template is an encoded [`Template`].
 //!
-//! The same definitions stand in `proto/strongroom.proto` for other languages.
+//! The same definitions are in `proto/strongroom.proto` for other languages.
 
 use prost::{Enumeration, Message, Oneof};
 
@@ -198,7 +198,7 @@ pub enum Operation {
     /// C_CopyObject (personality `token`).
     #[prost(message, tag = "47")]
     CopyObject(CopyObject),
-    /// Which HSMs the cluster has.
+    /// Lists the cluster's HSMs.
     #[prost(message, tag = "48")]
     Topology(Topology),
     /// Session objects that another HSM of the cluster made for this login.
@@ -306,7 +306,7 @@ pub enum Operation {
     /// A new version of a key.
     #[prost(message, tag = "111")]
     RotateKey(RotateKey),
-    /// Which masking keys the cluster has.
+    /// Lists the cluster's masking keys.
     #[prost(message, tag = "112")]
     MaskingKeys(MaskingKeys),
     /// A key or a user for a clone of the cluster.
@@ -462,92 +462,92 @@ pub struct Reply {
 /// The answers that carry something.
 #[derive(PartialEq, Oneof)]
 pub enum Outcome {
-    /// To [`Hello`].
+    /// Answer to [`Hello`].
     #[prost(message, tag = "17")]
     Hello(HelloReply),
-    /// To [`Login`], [`ChildTicket`].
+    /// Answer to [`Login`], [`ChildTicket`].
     #[prost(message, tag = "18")]
     Login(LoginReply),
-    /// To [`Random`], [`Decrypt`], [`MacPart`], [`VerifyRecover`], [`WrapKey`].
+    /// Answer to [`Random`], [`Decrypt`], [`MacPart`], [`VerifyRecover`], [`WrapKey`].
     #[prost(message, tag = "21")]
     Data(Data),
-    /// To [`GenerateKey`], [`CreateObject`], [`CopyObject`], [`UnwrapKey`], [`DeriveKey`],
-    /// [`DecapsulateKey`], [`RotateKey`], [`InsertMasked`].
+    /// Answer to [`GenerateKey`], [`CreateObject`], [`CopyObject`], [`UnwrapKey`], [`DeriveKey`], [`DecapsulateKey`],
+    /// [`RotateKey`], [`InsertMasked`].
     #[prost(message, tag = "22")]
     Object(ObjectReply),
-    /// To [`GenerateKeyPair`], [`RotateKey`].
+    /// Answer to [`GenerateKeyPair`], [`RotateKey`].
     #[prost(message, tag = "23")]
     Pair(PairReply),
-    /// To [`GetAttributes`].
+    /// Answer to [`GetAttributes`].
     #[prost(message, tag = "26")]
     Attributes(AttributesReply),
-    /// To [`FindObjects`].
+    /// Answer to [`FindObjects`].
     #[prost(message, tag = "28")]
     Found(FoundReply),
-    /// To [`Sign`].
+    /// Answer to [`Sign`].
     #[prost(message, tag = "29")]
     Signature(Data),
-    /// To [`Encrypt`].
+    /// Answer to [`Encrypt`].
     #[prost(message, tag = "31")]
     Encrypted(EncryptedReply),
-    /// To [`HsmInfo`].
+    /// Answer to [`HsmInfo`].
     #[prost(message, tag = "37")]
     HsmInfo(HsmInfoReply),
-    /// To [`ListUsers`].
+    /// Answer to [`ListUsers`].
     #[prost(message, tag = "38")]
     Users(UsersReply),
-    /// To [`TokenInfo`].
+    /// Answer to [`TokenInfo`].
     #[prost(message, tag = "45")]
     Token(TokenInfoReply),
-    /// To [`ListMechanisms`].
+    /// Answer to [`ListMechanisms`].
     #[prost(message, tag = "46")]
     Mechanisms(MechanismsReply),
-    /// To [`Topology`].
+    /// Answer to [`Topology`].
     #[prost(message, tag = "48")]
     Topology(TopologyReply),
-    /// To [`ClusterInfo`].
+    /// Answer to [`ClusterInfo`].
     #[prost(message, tag = "50")]
     ClusterInfo(ClusterInfoReply),
-    /// To [`ClusterCsr`].
+    /// Answer to [`ClusterCsr`].
     #[prost(message, tag = "55")]
     ClusterCsr(ClusterCsrReply),
-    /// To [`EncapsulateKey`].
+    /// Answer to [`EncapsulateKey`].
     #[prost(message, tag = "60")]
     Encapsulated(EncapsulatedReply),
-    /// To [`AuditStatus`].
+    /// Answer to [`AuditStatus`].
     #[prost(message, tag = "100")]
     AuditStatus(AuditStatusReply),
-    /// To [`ReadAudit`].
+    /// Answer to [`ReadAudit`].
     #[prost(message, tag = "101")]
     AuditPage(AuditPage),
-    /// To [`KeyInfo`].
+    /// Answer to [`KeyInfo`].
     #[prost(message, tag = "80")]
     KeyInfo(KeyInfoReply),
-    /// To [`GenerateQuorumToken`], [`MfaChallenge`].
+    /// Answer to [`GenerateQuorumToken`], [`MfaChallenge`].
     #[prost(message, tag = "81")]
     QuorumToken(QuorumTokenReply),
-    /// To [`ListQuorumTokens`].
+    /// Answer to [`ListQuorumTokens`].
     #[prost(message, tag = "82")]
     QuorumTokens(QuorumTokensReply),
-    /// To [`QuorumValues`].
+    /// Answer to [`QuorumValues`].
     #[prost(message, tag = "84")]
     QuorumValues(QuorumValuesReply),
-    /// To [`TrustAnchors`], [`RegisterTrustAnchor`].
+    /// Answer to [`TrustAnchors`], [`RegisterTrustAnchor`].
     #[prost(message, tag = "91")]
     TrustAnchors(TrustAnchorsReply),
-    /// To [`MaskingKeys`].
+    /// Answer to [`MaskingKeys`].
     #[prost(message, tag = "112")]
     MaskingKeys(MaskingKeysReply),
-    /// To [`ExtractMasked`].
+    /// Answer to [`ExtractMasked`].
     #[prost(message, tag = "113")]
     Masked(MaskedReply),
-    /// To [`SecurityDomain`].
+    /// Answer to [`SecurityDomain`].
     #[prost(message, tag = "131")]
     SecurityDomain(SecurityDomainReply),
-    /// To [`ReadRecords`].
+    /// Answer to [`ReadRecords`].
     #[prost(message, tag = "140")]
     Records(RecordsReply),
-    /// To [`SaltedEncrypt`].
+    /// Answer to [`SaltedEncrypt`].
     #[prost(message, tag = "142")]
     Salted(SaltedReply),
 }

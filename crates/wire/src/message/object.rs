@@ -73,7 +73,7 @@ pub struct GetAttributes {
     /// The object.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
-    /// Which attributes, CKA_ numbers.
+    /// The attributes' CKA_ numbers.
     #[prost(uint64, repeated, tag = "2")]
     pub kinds: Vec<u64>,
 }
@@ -178,7 +178,7 @@ pub struct FoundAttributes {
 /// An attribute's value or status, as a search returns it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Known<'a> {
-    /// Nothing.
+    /// The reply left it out.
     Unsaid,
     /// The object has no such attribute.
     Invalid,
@@ -220,7 +220,7 @@ impl FoundAttributes {
         }
     }
 
-    /// About how much it takes of a reply.
+    /// Its approximate size in a reply.
     #[must_use]
     pub fn size_bytes(&self) -> usize {
         2 * self.lengths.len() + self.values.len() + 16

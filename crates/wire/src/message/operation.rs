@@ -51,7 +51,7 @@ pub struct Verify {
     pub signature: Vec<u8>,
 }
 
-/// C_SignRecover: a signature that its data can be read out of. Answered as [`Sign`].
+/// C_SignRecover: a signature from which the data can be recovered. Answered as [`Sign`].
 #[derive(PartialEq, Message)]
 #[prost(skip_debug)]
 pub struct SignRecover {
@@ -81,8 +81,8 @@ pub struct VerifyRecover {
     pub signature: Vec<u8>,
 }
 
-/// A part of a MAC whose data is longer than one request. Between two parts the client keeps its state,
-/// sealed by the HSM, so that another one can go on.
+/// A part of a MAC whose data is longer than one request. Between two parts the client keeps its state, sealed by the
+/// HSM, so that another HSM can continue.
 #[derive(PartialEq, Message)]
 #[prost(skip_debug)]
 pub struct MacPart {

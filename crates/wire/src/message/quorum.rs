@@ -8,9 +8,9 @@ use super::{KeyRules, Role, secret_messages};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum QuorumService {
-    /// Not said.
+    /// Not set.
     Unspecified = 0,
-    /// Users: create, delete, password or MFA of another.
+    /// Creating or deleting a user, or changing another user's password or MFA.
     User = 3,
     /// Quorum values.
     Quorum = 4,
@@ -20,7 +20,7 @@ pub enum QuorumService {
     KeyManagement = 6,
     /// The cluster: trust anchors, enforcement, policies.
     Cluster = 7,
-    /// Proof that one has the private half of a key that one registers.
+    /// Proof that you hold the private half of the key that you register.
     Registration = 8,
     /// A second factor at login.
     Login = 9,
@@ -62,19 +62,19 @@ pub struct KeyAccess {
     pub use_quorum: u32,
 }
 
-/// Lets a crypto user use a key, or no longer. By the key's owner.
+/// Shares a key with a crypto user, or unshares it. Only the key's owner may.
 #[derive(Clone, PartialEq, Message)]
 pub struct ShareKey {
     /// The key.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
-    /// With whom.
+    /// The user's name.
     #[prost(string, tag = "2")]
     pub user: String,
     /// The user's role.
     #[prost(enumeration = "Role", tag = "3")]
     pub role: i32,
-    /// Whether to share, or to take back.
+    /// True to share, false to unshare.
     #[prost(bool, tag = "4")]
     pub share: bool,
 }
@@ -127,7 +127,7 @@ pub struct ListQuorumTokens {}
 /// Answer to [`ListQuorumTokens`].
 #[derive(Clone, PartialEq, Message)]
 pub struct QuorumTokensReply {
-    /// By number.
+    /// Sorted by number.
     #[prost(message, repeated, tag = "1")]
     pub tokens: Vec<QuorumTokenInfo>,
 }
@@ -147,7 +147,7 @@ pub struct QuorumTokenInfo {
     /// How many must approve.
     #[prost(uint32, tag = "4")]
     pub approvals_required: u32,
-    /// For how long it holds, in seconds.
+    /// Its remaining lifetime.
     #[prost(uint32, tag = "5")]
     pub seconds_left: u32,
     /// Its number.
@@ -155,10 +155,10 @@ pub struct QuorumTokenInfo {
     pub id: u32,
 }
 
-/// Deletes one's own tokens, or as an admin all.
+/// Deletes your own tokens. An admin can delete everyone's.
 #[derive(Clone, PartialEq, Message)]
 pub struct DeleteQuorumTokens {
-    /// All users'.
+    /// Whether to delete all users' tokens.
     #[prost(bool, tag = "1")]
     pub all: bool,
 }
@@ -179,7 +179,7 @@ pub struct QuorumValuesReply {
     /// Service `cluster`.
     #[prost(uint32, tag = "3")]
     pub cluster: u32,
-    /// For how long tokens hold.
+    /// The tokens' lifetimes.
     #[prost(message, optional, tag = "650")]
     pub timeouts: Option<SetTokenTimeouts>,
 }
@@ -187,15 +187,15 @@ pub struct QuorumValuesReply {
 /// The lifetimes of quorum tokens, in seconds. An admin sets them; 0 keeps a value.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct SetTokenTimeouts {
-    /// From a token's making until it is approved.
+    /// The time from a token's creation to its approval.
     #[prost(uint32, tag = "1")]
     pub generated: u32,
-    /// From its approval until it is used, which is the same moment: approvals come with the operation.
+    /// The time from approval to use. Approvals come with the operation, so none passes.
     #[prost(uint32, tag = "2")]
     pub approved: u32,
 }
 
-/// Sets one of [`QuorumValuesReply`]. By an admin.
+/// Sets one of [`QuorumValuesReply`]. Needs an admin.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct SetQuorumValue {
     /// One of `user`, `quorum`, `cluster`.
@@ -206,7 +206,7 @@ pub struct SetQuorumValue {
     pub value: u32,
 }
 
-/// A public key with the proof that one has its private half.
+/// A public key with the proof that the sender holds its private half.
 #[derive(Clone, PartialEq, Message)]
 pub struct SignerKey {
     /// RSA-2048, SubjectPublicKeyInfo, DER.
@@ -215,12 +215,12 @@ pub struct SignerKey {
     /// The bytes of your own token of service `registration`.
     #[prost(bytes = "vec", tag = "2")]
     pub approval_data: Vec<u8>,
-    /// Over the approval data, by the key.
+    /// The key's signature over the approval data.
     #[prost(bytes = "vec", tag = "3")]
     pub signature: Vec<u8>,
 }
 
-/// Registers one's own key for approvals.
+/// Registers your own key for approvals.
 #[derive(Clone, PartialEq, Message)]
 pub struct RegisterQuorumKey {
     /// The key.
@@ -228,7 +228,7 @@ pub struct RegisterQuorumKey {
     pub key: Option<SignerKey>,
 }
 
-/// Makes a user's logins want a signature beside the password, or no longer.
+/// Sets whether a user's logins need a signature as well as the password.
 #[derive(PartialEq, Message)]
 #[prost(skip_debug)]
 pub struct ChangeMfa {
@@ -238,7 +238,7 @@ pub struct ChangeMfa {
     /// The user's role.
     #[prost(enumeration = "Role", tag = "2")]
     pub role: i32,
-    /// The key; without one MFA goes, and the registration for quorum with it.
+    /// The key. `None` removes MFA and the quorum registration.
     #[prost(message, optional, tag = "3")]
     pub key: Option<SignerKey>,
     /// A new password; empty for none. Wiped when dropped.
@@ -263,12 +263,12 @@ pub struct MfaProof {
     /// As [`QuorumTokenReply`] gave it.
     #[prost(bytes = "vec", tag = "1")]
     pub approval_data: Vec<u8>,
-    /// By the user's registered key.
+    /// A signature by the user's registered key.
     #[prost(bytes = "vec", tag = "2")]
     pub signature: Vec<u8>,
 }
 
-/// Registers a CA for client certificates. By an admin.
+/// Registers a CA for client certificates. Needs an admin.
 #[derive(Clone, PartialEq, Message)]
 pub struct RegisterTrustAnchor {
     /// PEM: a root, or an intermediate with its chain up to the root.
@@ -276,7 +276,7 @@ pub struct RegisterTrustAnchor {
     pub certificate: String,
 }
 
-/// Takes a trust anchor out; connections under it end. By an admin.
+/// Removes a trust anchor and ends the connections under it. Needs an admin.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct DeregisterTrustAnchor {
     /// Its number.
@@ -284,14 +284,14 @@ pub struct DeregisterTrustAnchor {
     pub reference: u32,
 }
 
-/// Which trust anchors are registered, and what is enforced? Needs no login.
+/// Asks for the trust anchors, and whether mTLS is enforced. Needs no login.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct TrustAnchors {}
 
 /// Answer to [`TrustAnchors`] and [`RegisterTrustAnchor`].
 #[derive(Clone, PartialEq, Message)]
 pub struct TrustAnchorsReply {
-    /// By number.
+    /// Sorted by number.
     #[prost(message, repeated, tag = "1")]
     pub anchors: Vec<TrustAnchor>,
     /// Whether clients without a certificate are turned away.
@@ -310,10 +310,10 @@ pub struct TrustAnchor {
     pub certificate: String,
 }
 
-/// Whether clients must have a certificate. By the user `admin`, over a connection that has one.
+/// Sets whether clients must have a certificate. Only the user `admin` may, over a connection that has one.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct SetMtlsEnforcement {
-    /// Whether they must.
+    /// True to require one.
     #[prost(bool, tag = "1")]
     pub enforced: bool,
 }

@@ -1,11 +1,10 @@
-//! Keys and users from one cluster to another that has the same masking keys: a clone of it. The carrier sees masked
-//! bytes only.
+//! Copying keys and users to a clone: a cluster with the same masking keys. The carrier sees masked bytes only.
 
 use prost::Message;
 
 use super::Role;
 
-/// Which masking keys does the cluster have?
+/// Asks for the fingerprints of the cluster's masking keys.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct MaskingKeys {}
 
@@ -20,8 +19,7 @@ pub struct MaskingKeysReply {
     pub cluster_id: String,
 }
 
-/// Gives out a key or a user, masked for another cluster. A key by its owner or an admin, a user by an
-/// admin.
+/// Exports a key or a user, masked for another cluster. A key needs its owner or an admin; a user needs an admin.
 #[derive(Clone, PartialEq, Message)]
 pub struct ExtractMasked {
     /// The key; 0 for a user.
@@ -33,7 +31,7 @@ pub struct ExtractMasked {
     /// The user's role.
     #[prost(enumeration = "Role", tag = "3")]
     pub role: i32,
-    /// The only cluster that is to take it.
+    /// The only cluster that may import it.
     #[prost(string, tag = "4")]
     pub cluster_id: String,
     /// That cluster's [`MaskingKeysReply::fingerprints`].
@@ -49,7 +47,7 @@ pub struct MaskedReply {
     pub masked: Vec<u8>,
 }
 
-/// Imports a key or user from another cluster. A key by its owner or an admin, a user by an admin. The answer is
+/// Imports a key or user from another cluster. A key needs its owner or an admin; a user needs an admin. The answer is
 /// [`super::ObjectReply`] for a key.
 #[derive(Clone, PartialEq, Message)]
 pub struct InsertMasked {

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 
-/// Changes a key's rules. Absent fields keep their values. By the key's owner.
+/// Changes a key's rules. Absent fields keep their values. Only the key's owner may.
 #[derive(Clone, PartialEq, Message)]
 pub struct SetKeyRules {
     /// The key.
     #[prost(uint64, tag = "1")]
     pub handle: u64,
-    /// Mechanisms that it may be used with (CKM_…); none names all.
+    /// The allowed mechanisms (CKM_…). Empty means all.
     #[prost(message, optional, tag = "2")]
     pub mechanisms: Option<MechanismList>,
     /// No use before this time, in milliseconds since 1970; 0 for no such limit.
@@ -25,19 +25,19 @@ pub struct SetKeyRules {
     /// The networks that clients may be in. Empty means all.
     #[prost(message, optional, tag = "6")]
     pub networks: Option<NetworkList>,
-    /// Uses altogether, from now on; 0 for no such limit.
+    /// The limit on total uses from now on; 0 for no limit.
     #[prost(uint64, optional, tag = "7")]
     pub uses_max: Option<u64>,
     /// Uses in each period.
     #[prost(message, optional, tag = "8")]
     pub rate: Option<UseRate>,
-    /// A new version after this many seconds, again and again; 0 for none by itself.
+    /// The interval of automatic rotation; 0 turns it off.
     #[prost(uint64, optional, tag = "9")]
     pub rotate_every_s: Option<u64>,
     /// Tags to set.
     #[prost(btree_map = "string, string", tag = "10")]
     pub tags: BTreeMap<String, String>,
-    /// Names of tags to take away.
+    /// Names of tags to remove.
     #[prost(string, repeated, tag = "11")]
     pub untag: Vec<String>,
 }
@@ -53,7 +53,7 @@ pub struct MechanismList {
 /// Networks, as `10.0.0.0/8`.
 #[derive(Clone, PartialEq, Message)]
 pub struct NetworkList {
-    /// An address, a slash, and how many of its bits count; an address alone is itself.
+    /// CIDR notation. A bare address means that one host.
     #[prost(string, repeated, tag = "1")]
     pub networks: Vec<String>,
 }
@@ -90,16 +90,16 @@ pub struct KeyRules {
     /// As [`SetKeyRules::uses_max`].
     #[prost(uint64, tag = "6")]
     pub uses_max: u64,
-    /// Uses that HSMs have taken of it, a block at a time.
+    /// The uses that HSMs have reserved, in blocks.
     #[prost(uint64, tag = "7")]
     pub uses_taken: u64,
     /// As [`SetKeyRules::rate`].
     #[prost(message, optional, tag = "8")]
     pub rate: Option<UseRate>,
-    /// By name.
+    /// The tags, by name.
     #[prost(btree_map = "string, string", tag = "9")]
     pub tags: BTreeMap<String, String>,
-    /// Which version of its key it is; 0 if there has only been one.
+    /// The key's version; 0 if there has only been one.
     #[prost(uint32, tag = "10")]
     pub version: u32,
     /// A newer version replaces it in searches by name.
@@ -113,8 +113,8 @@ pub struct KeyRules {
     pub rotate_at_ms: u64,
 }
 
-/// Makes the next version of a secret key, or of a pair by its private half. By the key's owner. The
-/// answer is [`super::ObjectReply`] or [`super::PairReply`].
+/// Makes the next version of a secret key, or of a pair by its private half. Only the key's owner may. The answer is
+/// [`super::ObjectReply`] or [`super::PairReply`].
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct RotateKey {
     /// The newest version.

@@ -1,4 +1,4 @@
-//! AES-256-GCM under a key of each message's own (docs/spec/kms.md).
+//! AES-256-GCM with a separate key for each message (docs/spec/kms.md).
 
 use prost::Message;
 

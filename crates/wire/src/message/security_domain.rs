@@ -2,12 +2,11 @@
 
 use prost::Message;
 
-/// Makes a security domain: new backups are sealed to it. By an admin. Its key is made in the HSM, split
-/// among the holders, and forgotten.
+/// Makes a security domain: new backups are sealed to it. Needs an admin. Its key is made in the HSM, split among the
+/// holders, and forgotten.
 #[derive(Clone, PartialEq, Message)]
 pub struct SetSecurityDomain {
-    /// SubjectPublicKeyInfo, DER, of each holder's RSA key of 2048 to 4096 bits. Without any, the cluster
-    /// has no domain any more.
+    /// SubjectPublicKeyInfo, DER, of each holder's RSA key of 2048 to 4096 bits. An empty list removes the domain.
     #[prost(bytes = "vec", repeated, tag = "1")]
     pub holders: Vec<Vec<u8>>,
     /// How many holders it takes to open a backup.
@@ -15,7 +14,7 @@ pub struct SetSecurityDomain {
     pub threshold: u32,
 }
 
-/// Which security domain does the cluster have? By an admin.
+/// Asks for the cluster's security domain. Needs an admin.
 #[derive(Clone, PartialEq, Message)]
 pub struct SecurityDomain {}
 

@@ -63,7 +63,7 @@ pub enum Parameter {
     /// CK_KEY_DERIVATION_STRING_DATA and CK_AES_CBC_ENCRYPT_DATA_PARAMS: data that is encrypted.
     #[prost(message, tag = "22")]
     EncryptData(EncryptDataParameter),
-    /// CK_MAC_GENERAL_PARAMS: the length of a MAC that is cut, in bytes.
+    /// CK_MAC_GENERAL_PARAMS: the length of a truncated MAC, in bytes.
     #[prost(uint64, tag = "7")]
     MacLength(u64),
     /// CK_SP800_108_KDF_PARAMS.
@@ -172,7 +172,7 @@ pub struct SigningContextParameter {
     pub hash: u64,
 }
 
-/// CK_SP800_108_KDF_PARAMS of counter mode, as one string with places in it.
+/// CK_SP800_108_KDF_PARAMS of counter mode, as one string with offsets into it.
 #[derive(Clone, PartialEq, Message)]
 pub struct CounterKdfParameter {
     /// CKM_SHA256_HMAC, …, CKM_AES_CMAC.

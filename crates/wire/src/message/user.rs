@@ -56,7 +56,7 @@ pub struct UserReply {
     /// Failed logins since the last good one.
     #[prost(uint32, tag = "5")]
     pub failures: u32,
-    /// Whether logins want a signature beside the password.
+    /// Whether logins need a signature as well as the password.
     #[prost(bool, tag = "6")]
     pub mfa: bool,
     /// Whether a key for approvals is registered.
@@ -85,7 +85,7 @@ pub struct CreateUser {
     /// Password; wiped when dropped.
     #[prost(bytes = "vec", tag = "3")]
     pub password: Vec<u8>,
-    /// A second factor that the user's logins want from the first one on.
+    /// An MFA key that applies from the user's first login.
     #[prost(message, optional, tag = "4")]
     pub key: Option<SignerKey>,
 }
@@ -101,7 +101,7 @@ pub struct DeleteUser {
     pub role: i32,
 }
 
-/// A new password, one's own or, for an admin, another user's.
+/// Changes your password. An admin can change another user's.
 #[derive(PartialEq, Message)]
 #[prost(skip_debug)]
 pub struct ChangePassword {
@@ -117,10 +117,10 @@ pub struct ChangePassword {
     /// The old password, checked if given (C_SetPIN gives it); wiped when dropped.
     #[prost(bytes = "vec", optional, tag = "4")]
     pub old_password: Option<Vec<u8>>,
-    /// No second factor from now on.
+    /// Removes the second factor.
     #[prost(bool, tag = "5")]
     pub deregister_mfa: bool,
-    /// No approvals by this user from now on.
+    /// Removes the key for approvals.
     #[prost(bool, tag = "6")]
     pub deregister_quorum: bool,
 }

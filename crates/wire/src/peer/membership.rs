@@ -4,7 +4,7 @@ use prost::Message;
 
 use super::{Ballot, PeerMember, Place};
 
-/// From a leader that gives up its place.
+/// A leader that steps down asks the receiver to stand for election.
 #[derive(Clone, PartialEq, Message)]
 pub struct Stand {
     /// The leader's vote, which the receiver must know.
@@ -19,7 +19,7 @@ pub struct Stand {
 #[derive(Clone, PartialEq, Message)]
 pub struct Standing {}
 
-/// The receiver is of a newer life of the cluster.
+/// The receiver has been through a newer recovery than the sender.
 #[derive(Clone, PartialEq, Message)]
 pub struct Fenced {
     /// Its fence.
@@ -59,7 +59,7 @@ pub struct LeaveReply {
     pub reply: Vec<u8>,
 }
 
-/// Asks a survivor how far it has come.
+/// Asks a survivor for its log position.
 #[derive(Clone, PartialEq, Message)]
 pub struct Survey {}
 
@@ -72,19 +72,19 @@ pub struct SurveyReply {
     /// The last of the vault's entries that it has applied.
     #[prost(uint64, tag = "2")]
     pub applied: u64,
-    /// When that was stamped, in milliseconds since 1970.
+    /// That entry's time, in milliseconds since 1970.
     #[prost(uint64, tag = "3")]
     pub applied_ms: u64,
     /// The newest of the vault's entries that a client said it had seen.
     #[prost(uint64, tag = "4")]
     pub seen: u64,
-    /// For how long it has been without a majority, in milliseconds; 0 if it is not.
+    /// Its time without a majority; 0 if it has one.
     #[prost(uint64, tag = "5")]
     pub cut_off_ms: u64,
 }
 
-/// From an HSM whose disk is damaged, rolled back, or from before a recovery. Its device key proves which member it
-/// was.
+/// The request of an HSM whose disk is damaged, rolled back, or from before a recovery. Its device key proves which
+/// member it was.
 #[derive(Clone, PartialEq, Message)]
 pub struct Rejoin {}
 

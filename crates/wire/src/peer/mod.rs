@@ -1,11 +1,10 @@
 //! Requests and replies of port 2225: between the HSMs of one cluster, and no one else.
 //!
-//! The connection is mutual TLS with device certificates, so each side knows who the other is; these
-//! messages say nothing secret by themselves, since the log's entries and the snapshot's chunks are
-//! sealed before they get here. A witness handles all of them without the cluster's keys.
+//! The connection is mutual TLS with device certificates, so each side knows the other. These messages reveal no
+//! secret, because the log's entries and the snapshot's chunks are sealed before they get here. A witness handles all
+//! of them without the cluster's keys.
 //!
-//! [`PeerRequest::parse`] and [`PeerReply::parse`] are the only ways in: what they give is within
-//! [`crate::limits`].
+//! [`PeerRequest::parse`] and [`PeerReply::parse`] are the only decoders, and they enforce [`crate::limits`].
 
 mod membership;
 mod snapshot;
@@ -31,7 +30,7 @@ pub struct PeerRequest {
     /// The sender's node number; 0 if it has none yet.
     #[prost(uint64, tag = "2")]
     pub from: u64,
-    /// For which node it is meant. Another one does not answer: an address may have a new tenant.
+    /// The intended receiver. Any other node does not answer, because addresses get reused.
     #[prost(uint64, tag = "3")]
     pub to: u64,
     /// The operation.
@@ -48,16 +47,16 @@ pub enum PeerOperation {
     /// Entries of the log, or a heartbeat: from the leader.
     #[prost(message, tag = "10")]
     Append(Append),
-    /// Vote for me.
+    /// Asks for a vote.
     #[prost(message, tag = "11")]
     Vote(RequestVote),
-    /// Would you vote for me?
+    /// Asks whether the receiver would grant a vote.
     #[prost(message, tag = "12")]
     PreVote(PreVote),
-    /// What have you seen of me?
+    /// Asks what the receiver remembers of the sender.
     #[prost(message, tag = "13")]
     Seen(Seen),
-    /// Propose these for me: to the leader.
+    /// Forwards proposals to the leader.
     #[prost(message, tag = "14")]
     Forward(Forward),
     /// Asks the leader for the confirmed commit index.
@@ -66,25 +65,25 @@ pub enum PeerOperation {
     /// A snapshot follows: from the leader.
     #[prost(message, tag = "16")]
     SnapshotBegin(SnapshotBegin),
-    /// A piece of it.
+    /// A piece of the snapshot.
     #[prost(message, tag = "17")]
     SnapshotChunk(SnapshotChunk),
-    /// That was all: install it.
+    /// Ends the snapshot, so that the receiver installs it.
     #[prost(message, tag = "18")]
     SnapshotEnd(SnapshotEnd),
-    /// Stand for election now: from a leader that gives up its place.
+    /// A leader that steps down asks the receiver to stand for election.
     #[prost(message, tag = "19")]
     Stand(Stand),
     /// Asks to join, or for the state of that request.
     #[prost(message, tag = "20")]
     Welcome(Welcome),
-    /// Leave the cluster: from a member whose provisioner says so.
+    /// Passes on the provisioner's order to leave the cluster.
     #[prost(message, tag = "21")]
     Leave(Leave),
-    /// How far have you come? Before a recovery, from another survivor.
+    /// Asks for the receiver's log position. A survivor sends it before a recovery.
     #[prost(message, tag = "22")]
     Survey(Survey),
-    /// I have lost what I had: let me begin again under another number.
+    /// The sender has lost its state, and asks for a new node number.
     #[prost(message, tag = "23")]
     Rejoin(Rejoin),
 }
@@ -109,7 +108,7 @@ pub struct PeerReply {
 /// The result of a [`PeerOperation`].
 #[derive(Clone, PartialEq, Oneof)]
 pub enum PeerResult {
-    /// Not done.
+    /// The receiver refused.
     #[prost(message, tag = "9")]
     Refused(PeerRefusal),
     /// Answer to [`Append`].
@@ -139,7 +138,7 @@ pub enum PeerResult {
     /// Answer to [`Stand`].
     #[prost(message, tag = "18")]
     Standing(Standing),
-    /// The sender's fence is too low: it is of a majority that was given up.
+    /// The sender's fence is too low: a recovery gave it up.
     #[prost(message, tag = "19")]
     Fenced(Fenced),
     /// Answer to [`Welcome`].
@@ -162,7 +161,7 @@ pub enum PeerResult {
 /// Why a request was not done.
 #[derive(Clone, PartialEq, Message)]
 pub struct PeerRefusal {
-    /// In words, for a log.
+    /// The reason, for a log.
     #[prost(string, tag = "1")]
     pub reason: String,
     /// Ask this node instead: the leader. 0: not known.
@@ -222,7 +221,7 @@ impl std::fmt::Debug for LogEntry {
 /// Entries of the log; without any, a heartbeat.
 #[derive(Clone, PartialEq, Message)]
 pub struct Append {
-    /// The leader's.
+    /// The leader's vote.
     #[prost(message, optional, tag = "1")]
     pub vote: Option<Ballot>,
     /// The entry before the first of these.
@@ -247,7 +246,7 @@ pub struct Append {
 /// Answer to [`Append`].
 #[derive(Clone, PartialEq, Message)]
 pub struct AppendReply {
-    /// Set: the receiver knows a newer vote, and has taken nothing.
+    /// If set, the receiver knows a newer vote, and has taken nothing.
     #[prost(message, optional, tag = "1")]
     pub higher: Option<Ballot>,
     /// The receiver has another entry, or none, at `previous`.
@@ -280,7 +279,7 @@ pub struct VoteReply {
     pub last: Option<Place>,
 }
 
-/// Asked before a term is used up by an election that nobody needs.
+/// A trial vote, so that a needless election does not use up a term.
 #[derive(Clone, PartialEq, Message)]
 pub struct PreVote {
     /// The term that the candidate would stand in.
@@ -305,10 +304,10 @@ pub struct PreVoteReply {
     pub last: Option<Place>,
 }
 
-/// Asked by a node that has started, before it votes; and by one that hears no leader.
+/// A node sends this after its start, before it votes, and whenever it hears no leader.
 #[derive(Clone, PartialEq, Message)]
 pub struct Seen {
-    /// The number of the sender's start.
+    /// The sender's boot number.
     #[prost(uint64, tag = "1")]
     pub boot: u64,
     /// The sender's last entry.
@@ -339,7 +338,7 @@ pub struct EntryDigest {
 /// Answer to [`Seen`]: what the receiver remembers of the sender.
 #[derive(Clone, PartialEq, Message)]
 pub struct SeenReply {
-    /// The newest number of a start.
+    /// The sender's newest boot number.
     #[prost(uint64, tag = "1")]
     pub boot: u64,
     /// The newest vote that it gave or asked for.
@@ -357,8 +356,8 @@ pub struct SeenReply {
     /// The members as the receiver knows them.
     #[prost(message, repeated, tag = "6")]
     pub members: Vec<PeerMember>,
-    /// The term of the leader to whom it acknowledged that. A leader of a later term may have had it take
-    /// the entry back. 0: not known.
+    /// The term of the leader that got this acknowledgement. A leader of a later term may have truncated the entry. 0:
+    /// not known.
     #[prost(uint64, tag = "7")]
     pub acknowledged_term: u64,
     /// The receiver is out of touch with the majority.
@@ -413,7 +412,7 @@ pub struct ForwardedProposal {
     /// The proposer's count; with the sender's node and boot it names the proposal.
     #[prost(uint64, tag = "1")]
     pub counter: u64,
-    /// The proposer's start.
+    /// The proposer's boot number.
     #[prost(uint64, tag = "2")]
     pub boot: u64,
     /// The entry, sealed by the proposer under the cluster's log key. The leader opens it, stamps the time and seals it
@@ -435,7 +434,7 @@ impl std::fmt::Debug for ForwardedProposal {
 #[derive(Clone, PartialEq, Message)]
 pub struct ForwardReply {}
 
-/// Asked for a read that must not be stale.
+/// Asks for the commit position, for a read that must not be stale.
 #[derive(Clone, PartialEq, Message)]
 pub struct ReadIndex {}
 
@@ -472,7 +471,7 @@ impl PeerRequest {
         Ok(request)
     }
 
-    /// Over which connection it goes.
+    /// Selects the request's connection.
     #[must_use]
     pub fn purpose(&self) -> Purpose {
         match &self.operation {

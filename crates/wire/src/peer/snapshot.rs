@@ -92,7 +92,7 @@ pub struct SnapshotEnd {
     pub chunks: u64,
 }
 
-/// The receiver has it.
+/// Acknowledges a snapshot's head or chunk.
 #[derive(Clone, PartialEq, Message)]
 pub struct Received {}
 

@@ -1,5 +1,5 @@
-// What Terraform's AWS provider does for a cluster with two HSMs: apply, plan, destroy; with the SDK that it
-// is made of, whose parser takes nothing that is not the model's.
+// Imitates Terraform's AWS provider for a cluster with two HSMs: apply, plan, destroy. It uses the provider's SDK,
+// whose parser follows the model strictly.
 package main
 
 import (
@@ -99,7 +99,7 @@ func main() {
 	}
 	expect(aws.ToString(cluster.Certificates.ClusterCsr) != "", "no request")
 
-	// Plan: nothing is other than it was applied.
+	// Plan: nothing differs from the applied state.
 	for range 3 {
 		again := find(api, id)
 		expect(again.State == types.ClusterStateUninitialized && again.Mode == types.ClusterModeNonFips, "%+v", again)
@@ -111,7 +111,7 @@ func main() {
 		expect(len(tags) == 1 && aws.ToString(tags[0].Value) == "terraform", "%v", tags)
 	}
 
-	// What it does not find, and may not do, are errors of their own types.
+	// Missing resources and forbidden calls have their own error types.
 	_, err := api.DeleteCluster(ctx, &cloudhsmv2.DeleteClusterInput{ClusterId: aws.String("cluster-abcdefghijk")})
 	var absent *types.CloudHsmResourceNotFoundException
 	expect(errors.As(err, &absent) && absent.ErrorMessage() != "", "%v", err)

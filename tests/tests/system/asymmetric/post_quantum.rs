@@ -46,7 +46,7 @@ fn ml_dsa_signs_in_a_context_with_every_parameter_set() {
             let mut mechanism = in_context;
             let (start, count) = (made.as_ptr().cast_mut(), made.len() as CK_ULONG);
             let (data, data_length) = (data.as_ptr().cast_mut(), data.len() as CK_ULONG);
-            // SAFETY: what the arguments point to lives through the calls, with the lengths beside.
+            // SAFETY: each pointer is valid for its length throughout the calls.
             let codes = unsafe {
                 [
                     functions.C_VerifySignatureInit.expect("3.2")(

@@ -87,7 +87,7 @@ fn recover(
     let mut out = vec![0; room];
     let mut length = room as CK_ULONG;
     let (start, count) = (data.as_ptr().cast_mut(), data.len() as CK_ULONG);
-    // SAFETY: what the arguments point to lives through the calls, with the lengths beside.
+    // SAFETY: each pointer is valid for its length throughout the calls.
     let code = unsafe {
         match init.expect("a function")(session, &mut plain(kind), key) {
             CKR_OK => {
@@ -139,7 +139,7 @@ fn what_was_signed_with_recovery_is_read_out_of_the_signature() {
     bent[9] ^= 1;
     assert_eq!(recover(false, CKM_RSA_PKCS, public, &bent, 256).0, CKR_SIGNATURE_INVALID);
     assert_eq!(recover(true, CKM_RSA_PKCS, private, &[1; 246], 256).0, CKR_DATA_LEN_RANGE);
-    // Nobody signs so by a key that has only CKA_SIGN, nor by a mechanism that hashes.
+    // It refuses a key that has only CKA_SIGN, and a mechanism that hashes.
     let (other_public, other) = shared_pair();
     let refused = CKR_KEY_FUNCTION_NOT_PERMITTED;
     assert_eq!(recover(true, CKM_RSA_PKCS, other, b"abcdef", 256).0, refused);
@@ -257,6 +257,6 @@ fn generating_an_rsa_key_does_not_keep_others_from_signing() {
             during += 1;
         }
     });
-    // Were they made one after the other, there would be one or two.
+    // If signatures waited for the generation, there would be one or two.
     assert!(during > 20, "{during} signatures during three generations");
 }

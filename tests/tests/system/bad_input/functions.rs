@@ -1,5 +1,5 @@
-//! Every function of the newest function list, with what its arguments are: the one table that the
-//! tests of pointers, lengths and states go through.
+//! Every function of the newest function list, with the kinds of its arguments: the one table that the tests of
+//! pointers, lengths and states go through.
 
 use std::ffi::c_void;
 use std::ptr;
@@ -19,7 +19,7 @@ pub(crate) enum Argument {
     Place,
     /// A pointer to data and its length.
     Data,
-    /// As `Data`, of which null is refused even without a length: a PIN.
+    /// Like `Data`, but null is refused even with length 0: a PIN.
     Pin,
     /// A pointer to room for output, which may be null, and to its length, which may not.
     Output,
@@ -75,8 +75,8 @@ pub(crate) struct Call<'a> {
 }
 
 impl Function {
-    /// A call with nothing wrong in its pointers and lengths. Its data, template and mechanism are
-    /// there, which is all that can be said of them.
+    /// A call with nothing wrong in its pointers and lengths. Its data, template and mechanism exist, but need not make
+    /// sense.
     pub(crate) fn call(&self, session: CK_SESSION_HANDLE, slot: CK_SLOT_ID) -> Call<'_> {
         let mut call =
             Call { function: self, words: Vec::new(), starts: Vec::new(), _memory: Vec::new() };
@@ -180,8 +180,8 @@ impl Call<'_> {
     }
 }
 
-/// The table, of the functions of `list`: all but those that begin and end everything, and those that
-/// hand out lists, which work in every state.
+/// The table for `list`. It omits the functions that begin and end everything, and those that return function lists,
+/// which work in every state.
 pub(crate) fn functions(list: &CK_FUNCTION_LIST_3_2) -> Vec<Function> {
     macro_rules! table {
         ($($name:ident $needs:ident [$($argument:ident)*];)+) => {

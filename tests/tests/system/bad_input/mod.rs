@@ -38,7 +38,7 @@ fn subject() -> MutexGuard<'static, Subject> {
         Mutex::new(Subject { module, _token: token })
     });
     let subject = subject.lock().unwrap_or_else(PoisonError::into_inner);
-    // Whatever the test before has left.
+    // Clear the previous test's state.
     let _ = subject.module.finalize();
     subject.module.initialize().expect("C_Initialize");
     subject
@@ -56,7 +56,7 @@ impl Subject {
         session
     }
 
-    /// Those that the module does not have, whatever is given to them: their names.
+    /// The names of the functions that the module does not support.
     fn missing(&self, session: CK_SESSION_HANDLE) -> Vec<&'static str> {
         let functions = self.functions();
         let candidates =
@@ -73,7 +73,7 @@ impl Subject {
 /// The functions that may answer CKR_FUNCTION_NOT_SUPPORTED: docs/manual/functions.md says why.
 const MAY_BE_MISSING: &[&str] = &["C_AsyncComplete", "C_AsyncGetID", "C_AsyncJoin"];
 
-/// The codes of what is wrong, gathered so that one run shows all of it.
+/// Collects wrong codes, so that one run shows them all.
 #[derive(Default)]
 struct Findings(Vec<String>);
 

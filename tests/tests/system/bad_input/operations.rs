@@ -1,12 +1,12 @@
-//! Operations under way: begun twice, gone on with by another's functions, ended by an error, kept over
-//! a buffer that is too small.
+//! Operations under way: begun twice, continued with another operation's functions, ended by an error, kept over a
+//! buffer that is too small.
 
 use super::*;
 
-/// One kind of operation: how it begins, and what goes on with it.
+/// One kind of operation, with the calls that begin and continue it.
 struct Operation {
     begin: &'static str,
-    /// The calls that go on with it.
+    /// The calls that continue it.
     calls: &'static [&'static str],
     mechanism: CK_MECHANISM_TYPE,
 }

@@ -1,5 +1,5 @@
-//! Templates: every attribute twice, of a wrong size, and where it has no place; what is unknown, what
-//! is missing, what contradicts itself.
+//! Templates: every attribute twice, of a wrong size, and where it has no place; unknown, missing and contradictory
+//! attributes.
 
 use super::*;
 use strongroom_tests::{attribute, bytes, code, plain};

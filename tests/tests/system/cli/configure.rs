@@ -38,7 +38,7 @@ fn an_address_and_the_ca_make_a_configuration_that_works_and_pins_the_cluster() 
 
     under_all_of_its_names(&region);
 
-    // The pin of this cluster, met by another one whose CA is trusted, is refused.
+    // Another cluster is refused under this pin, even though its CA is trusted.
     let other = Region::up("cli-configure-other");
     let moved = written
         .replace(&region.address, &other.address)
@@ -49,7 +49,7 @@ fn an_address_and_the_ca_make_a_configuration_that_works_and_pins_the_cluster() 
     assert!(said.contains("pinned key"), "{said}");
 }
 
-/// Scripts for AWS's tools go on: with each tool, and with the options that have nothing to do here.
+/// Scripts for AWS's tools keep working with each tool, even with options that have no effect here.
 fn under_all_of_its_names(region: &Region) {
     for name in ["configure-pkcs11", "configure-jce", "configure-dyn", "configure-openssl-provider"]
     {
@@ -91,7 +91,7 @@ fn nothing_is_written_for_an_hsm_that_is_not_the_owners() {
     configure(&region.address, &[]).fails();
     assert!(!file.exists(), "nothing was written");
 
-    // The key that the owner knows is met.
+    // The cluster's key matches the one that the owner knows.
     let key = cluster_key(&region);
     configure(&region.address, &["--hsm-ca-cert", ca, "--cluster-key", &key]).ok();
     assert!(file.exists());
@@ -151,7 +151,7 @@ fn two_clusters_are_configured_by_their_ids_and_told_apart_by_each_program() {
             .args(["--login", "--pin", region.variable("CLOUDHSM_PIN"), "--list-objects"]);
         assert!(keys.text().contains("Private Key Object"), "slot {slot}");
     }
-    // Logged in to both, one learns that they are not clones: nothing of a key can go from one to the other.
+    // The clusters are not clones, so no key can be replicated between them.
     let users = regions.each_ref().map(User::crypto_user);
     let [from, to] = regions.each_ref().map(|region| region.variable("CLUSTER_ID"));
     let replicate = |program: Program| {

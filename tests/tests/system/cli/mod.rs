@@ -2,7 +2,7 @@
 //!
 //! - `calling`: running a command as a user, and reading its answer; other tests do so too.
 //! - `commands`: every command on keys and signatures, in both modes, checked with `openssl` outside.
-//! - `users`: users, passwords, lock-out, and who sees what.
+//! - `users`: users, passwords, lock-out, and visibility.
 //! - `prompts`: passwords that are typed, and what another process could see of them.
 //! - `configure`: from an address to a configuration that works, and what is refused.
 

@@ -64,7 +64,7 @@ fn lines_are_completed_and_remembered_but_not_those_with_a_password() {
     let region = Region::up("cli-edits");
     let mut terminal = Terminal::start(&region, "interactive");
     terminal.until("aws-cloudhsm > ");
-    // Tab completes a command, and what it has begun is the command that runs.
+    // Tab completes a command, and the completed command runs.
     terminal.types("user li\t\r");
     terminal.until("\"users\"");
     terminal.until("aws-cloudhsm > ");
@@ -91,7 +91,7 @@ struct Terminal {
     screen: ChildStdout,
     /// All that was on the screen.
     seen: String,
-    /// Up to where [`Terminal::until`] has read.
+    /// How far [`Terminal::until`] has read.
     at: usize,
 }
 
@@ -120,7 +120,7 @@ impl Terminal {
         self.keyboard.flush().expect("a terminal");
     }
 
-    /// Waits until this is on the screen, after what was waited for before.
+    /// Waits until this is on the screen, after the previous match.
     fn until(&mut self, text: &str) {
         loop {
             if let Some(found) = self.seen[self.at..].find(text) {

@@ -1,4 +1,4 @@
-//! Users, passwords, lock-out, and who sees what.
+//! Users, passwords, lock-out, and visibility.
 
 use serde_json::{Value, json};
 use strongroom_tests::{Region, Scratch, program};
@@ -128,7 +128,7 @@ fn a_crypto_user_neither_sees_nor_uses_anothers_private_keys() {
             assert!(said.contains("matched 0 keys"), "{command}: {said}");
         }
     }
-    // It may take a public key, which is its owner's to delete.
+    // It may take a public key, which only its owner may delete.
     let public = format!(
         "key generate-file --encoding pem --path {} --filter attr.label=example-p-256 \
          attr.class=public-key",

@@ -1,5 +1,5 @@
-//! A reference model of sessions, the login, objects and operations, held against the module: random
-//! calls, whose codes and results the model knows beforehand.
+//! A reference model of sessions, the login, objects and operations, checked against the module: random calls, whose
+//! codes and results the model knows beforehand.
 //!
 //! 30,000 calls in the ordinary test run; `cargo xtask fuzz model` makes 1,000,000, or as many as
 //! `STRONGROOM_MODEL_STEPS` says, from the seed `STRONGROOM_MODEL_SEED`.
@@ -59,8 +59,7 @@ struct Run<'a> {
 macro_rules! call {
     ($run:expr, $function:ident($($argument:expr),* $(,)?)) => {{
         let function = $run.list.$function.expect(stringify!($function));
-        // SAFETY: the list is of a library that is loaded; what the arguments point to lives through
-        // the call and has the length beside it.
+        // SAFETY: the list's library is loaded, and each pointer is valid for its length throughout the call.
         unsafe { function($($argument),*) }
     }};
 }

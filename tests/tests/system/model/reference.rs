@@ -30,7 +30,7 @@ pub(crate) struct Object {
     pub(crate) label: [u8; 4],
 }
 
-/// An operation: what it was given in parts, if it was.
+/// An operation, with the parts that it has received.
 #[derive(Default)]
 pub(crate) struct Operation {
     parts: Option<Vec<u8>>,
@@ -45,7 +45,7 @@ pub(crate) struct Session {
     sign: Option<Operation>,
 }
 
-/// All there is.
+/// The whole state.
 #[derive(Default)]
 pub(crate) struct Model {
     pub(crate) sessions: BTreeMap<CK_SESSION_HANDLE, Session>,
@@ -56,7 +56,7 @@ pub(crate) struct Model {
 /// Where a session keeps an operation, and what it makes of data.
 pub(crate) type Place<'a> = (&'a mut Option<Operation>, fn(&[u8]) -> Vec<u8>);
 
-/// Which operation of a session is meant.
+/// Selects one of a session's operations.
 pub(crate) type Sort = fn(&mut Session) -> Place<'_>;
 
 /// SHA-256.
@@ -144,8 +144,8 @@ impl Model {
         if self.login.take().is_none() {
             return CKR_USER_NOT_LOGGED_IN;
         }
-        // "All private session objects from sessions belonging to the application are destroyed";
-        // what goes on may be ended, and here a signature is.
+        // "All private session objects from sessions belonging to the application are destroyed"; active operations may
+        // be ended, and here a signature is.
         self.objects.retain(|_, object| object.session.is_none() || !object.private);
         for session in self.sessions.values_mut() {
             session.sign = None;

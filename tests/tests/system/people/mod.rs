@@ -40,7 +40,7 @@ impl Person {
         Self { user, key, public }
     }
 
-    /// One whom an admin makes.
+    /// A person whose user an admin creates.
     pub(crate) fn made(region: &Region, admin: &User, name: &str, role: &'static str) -> Self {
         let user = User::new(name, role, &format!("{name}-password"));
         let create =
@@ -86,12 +86,12 @@ impl Person {
         std::fs::write(to, token.to_string()).expect("a file");
     }
 
-    /// An interactive session: the lines after the login, and who reads its output.
+    /// Starts an interactive session and logs in.
     pub(crate) fn session(&self, region: &Region) -> Interactive {
         Interactive::begin(region, &self.user)
     }
 
-    /// Registers the key for approvals: one session, since its token is of the login.
+    /// Registers the key for approvals: one session, since its token belongs to the login.
     pub(crate) fn register(&self, region: &Region) {
         let token = region.scratch.file("registration");
         let mut session = self.session(region);

@@ -164,7 +164,7 @@ fn users_of_a_key_sign_with_it_together() {
          --hash-function sha256 --data YWJj --signature {signature}"
     ));
 
-    // Sharing it with one more is for both to say, too.
+    // Sharing it with another user needs both approvals too.
     Person::made(&region, &admin, "carol", "crypto-user");
     let share =
         format!("key share --filter key-reference={reference} --username carol --role crypto-user");

@@ -55,7 +55,7 @@ fn no_user_is_inconsistent_whatever_dies_while_users_change() {
 
 #[test]
 fn no_user_is_inconsistent_when_hsms_are_cut_off_while_users_change() {
-    // First: what this thread starts from here on is inside.
+    // This comes first, so that everything that this thread starts is in the namespace.
     let network = Network::of_its_own();
     let region = Region::cluster("user-cuts", 3);
     let admin = User::admin(&region);
@@ -72,8 +72,8 @@ fn no_user_is_inconsistent_when_hsms_are_cut_off_while_users_change() {
             let create = format!(
                 "user create --username {name} --role crypto-user --password first-password"
             );
-            // A login that an HSM gave which is cut off is good there alone, where nothing changes: the
-            // program says so, and is run again.
+            // A login from a cut-off HSM works only there, and allows no change. The program reports that, and the test
+            // retries.
             loop {
                 let run = single(&region, &admin, &create).env("STRONGROOM_CONFIG", &patient);
                 let output = run.output();

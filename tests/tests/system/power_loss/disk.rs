@@ -1,5 +1,4 @@
-//! A disk in memory that forgets: what was not synced is kept apart, and a power loss drops it, whole
-//! or in parts.
+//! A disk in memory. A power loss drops some or all unsynced writes.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +8,7 @@ use super::common::model::Rng;
 const SECTOR_BYTES: usize = 512;
 const PAGE_BYTES: usize = 4096;
 
-/// Something that was done to a file and not synced.
+/// An unsynced change to a file.
 enum Unsynced {
     Write { offset: usize, bytes: Vec<u8> },
     Truncate { length: usize },
@@ -25,12 +24,12 @@ struct File {
     unsynced: Vec<Unsynced>,
 }
 
-/// How a power loss treats what was not synced.
+/// How a power loss treats unsynced writes.
 #[derive(Clone, Copy)]
 enum Loss {
-    /// Nothing of it is there.
+    /// All are lost.
     All,
-    /// All of it is: the disk was about to say so.
+    /// None is lost: the disk was about to confirm them.
     Nothing,
     /// Each write is there or not.
     Writes,
@@ -71,7 +70,7 @@ impl Disk {
         self.dead
     }
 
-    /// The power goes now, unless it has, and comes back: what was not synced is lost as chance has it.
+    /// Cuts the power if it is still on, and restores it. Unsynced writes are lost at random.
     pub(crate) fn crash(&mut self) {
         (self.power_for, self.dead) = (None, false);
         let loss = match self.rng.below(7) {
@@ -203,7 +202,7 @@ fn put(content: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
     content[offset..end].copy_from_slice(bytes);
 }
 
-/// Applies what is not lost.
+/// Applies the surviving writes.
 fn lose(rng: &mut Rng, loss: Loss, unsynced: Vec<Unsynced>, content: &mut Vec<u8>) {
     let kept = rng.below(unsynced.len() as u64 + 1) as usize;
     for (number, done) in unsynced.iter().enumerate() {

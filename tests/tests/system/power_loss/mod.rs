@@ -1,6 +1,6 @@
-//! Power losses: a store on a disk that loses what was not synced, whole, by pages or by sectors, at any moment, also
-//! while the HSM starts. An acknowledged commit is there afterwards, an unfinished one is there whole or not at all,
-//! and nothing looks tampered with.
+//! Power losses: a store on a disk that loses unsynced writes, whole, by pages or by sectors, at any moment, also while
+//! the HSM starts. An acknowledged commit is there afterwards, an unfinished one is there whole or not at all, and
+//! nothing looks tampered with.
 //!
 //! Batches and losses follow from a seed, which a failure names. The store's own keys do not, so that
 //! the same seed may write its pages in another order.
@@ -58,7 +58,7 @@ fn run(
 ) -> Result<(), String> {
     let mut maker = Maker::new(seed);
     let mut rng = Rng(!seed);
-    // What the disk must hold, and what it may hold as well.
+    // The disk may also hold the state after the unfinished batch.
     let mut under_way: Option<Model> = None;
     for _ in 0..LOSSES {
         device.disk().power_for(1 + rng.below(CHANGES_MAX));
@@ -100,7 +100,7 @@ fn open(
     Store::open(Folder::open(folder)?, secrets.clone())
 }
 
-/// Compares what a store holds with what it must.
+/// Compares a store's content with the model.
 fn settle(
     found: Model,
     state: State,
@@ -130,7 +130,7 @@ fn what_a_commit_acknowledged_outlives_every_power_loss() {
         live(seed, &secrets, &mut counts).unwrap();
     }
     println!("{counts:?}");
-    // The test is one of something: losses everywhere, and thousands of transactions.
+    // Check that the test did enough: losses everywhere, and thousands of transactions.
     assert!(counts.transactions > lives * LOSSES, "{counts:?}");
     assert!(counts.at_start > lives / 10, "{counts:?}");
     assert!(counts.under_way > lives / 8, "{counts:?}");

@@ -110,7 +110,7 @@ fn register() {
                 xAccess: Some(access),
                 xFullPathname: Some(full_path_name),
                 pNext: std::ptr::null_mut(),
-                // Chance, time and sleep are the system's.
+                // Randomness, time and sleep are the system's.
                 ..*system
             };
             ffi::sqlite3_vfs_register(Box::into_raw(Box::new(vfs)), 1)
@@ -305,7 +305,7 @@ unsafe extern "C" fn read(
     count: c_int,
     offset: ffi::sqlite3_int64,
 ) -> c_int {
-    // SAFETY: an open file, and `count` bytes for what is read.
+    // SAFETY: an open file, and `count` bytes to read into.
     let (handle, out) =
         unsafe { (handle(file), std::slice::from_raw_parts_mut(out.cast::<u8>(), count as usize)) };
     let disk = handle.device.disk();
@@ -313,7 +313,7 @@ unsafe extern "C" fn read(
     let start = content.len().min(offset as usize);
     let found = &content[start..content.len().min(start + out.len())];
     out[..found.len()].copy_from_slice(found);
-    // SQLite wants zeros where the file has ended.
+    // SQLite expects zeros past the end of the file.
     out[found.len()..].fill(0);
     if found.len() == out.len() { ffi::SQLITE_OK } else { ffi::SQLITE_IOERR_SHORT_READ }
 }

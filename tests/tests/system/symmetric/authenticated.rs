@@ -98,7 +98,7 @@ fn wrap_by(
     let mut length = out.len() as CK_ULONG;
     let (start, count) = (associated.as_ptr().cast_mut(), associated.len() as CK_ULONG);
     let (room, length_at) = (out.as_mut_ptr(), &raw mut length);
-    // SAFETY: what the arguments point to lives through the call, with the lengths beside.
+    // SAFETY: each pointer is valid for its length throughout the call.
     let code =
         unsafe { function(session, mechanism, wrapping, key, start, count, room, length_at) };
     out.truncate(length as usize);
@@ -117,7 +117,7 @@ fn unwrap_by(
     let function =
         module.functions_3_2().expect("3.2").C_UnwrapKeyAuthenticated.expect("a function");
     let mut handle = 0;
-    // SAFETY: what the arguments point to lives through the call, with the lengths beside.
+    // SAFETY: each pointer is valid for its length throughout the call.
     let code = unsafe {
         function(
             session,
@@ -353,7 +353,7 @@ fn nonces_and_tags_that_would_be_guessed_or_come_twice_are_refused() {
         let refused = aead.unwrap(&mut [0; 12], short, wrapping, &[0; 36], b"", &open());
         assert_eq!(refused, Err(weak));
     }
-    // Nothing else authenticates so.
+    // No other mechanism can do an authenticated wrap.
     let (module, session) = session();
     let function = module.functions_3_2().expect("3.2").C_WrapKeyAuthenticated.expect("a function");
     let mut length = 0;

@@ -180,7 +180,7 @@ fn keys_of_one_length_are_made_without_saying_it() {
     }
 }
 
-/// A parameter that no data could make good is refused before there is any.
+/// An invalid parameter is refused before any data arrives.
 #[test]
 fn a_wrong_parameter_is_refused_at_the_beginning() {
     let (module, session) = session();

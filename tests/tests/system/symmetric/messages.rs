@@ -36,7 +36,7 @@ fn messages_have_nonces_of_their_own_and_come_back() {
         let mut aad = *b"aad";
         let mut out = vec![0u8; data.len()];
         let mut length = out.len() as CK_ULONG;
-        // SAFETY: live places with their lengths.
+        // SAFETY: each pointer is valid for its length.
         let code = unsafe {
             function(
                 session,
@@ -104,7 +104,7 @@ fn an_error_ends_the_message_and_not_the_process() {
     assert_eq!(unsafe { init(session, &mut mechanism, key) }, CKR_OK);
     let mut part = |data: *mut CK_BYTE, room: CK_ULONG| {
         let mut length = room;
-        // SAFETY: live places with their lengths, or null, which is refused.
+        // SAFETY: each pointer is valid for its length, or is null and gets refused.
         unsafe {
             let out = out.as_mut_ptr();
             next(session, at, size, data, 4, out, &mut length, CKF_END_OF_MESSAGE)

@@ -36,7 +36,7 @@ fn session() -> (&'static Module, CK_SESSION_HANDLE) {
     (module, module.session().expect("a session"))
 }
 
-/// A key of its value that may do everything.
+/// Imports a key that may do everything.
 fn secret(key_type: CK_KEY_TYPE, value: &[u8]) -> CK_OBJECT_HANDLE {
     let (module, session) = session();
     let template = [

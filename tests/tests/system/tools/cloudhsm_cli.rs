@@ -103,7 +103,7 @@ fn rules(user: &Cli) {
     assert_eq!(found["total_key_count"], 1, "{found:#}");
     let key = &found["matched_keys"][0];
     assert_eq!(*key, rotated["key"]);
-    // The time that the old version had was its own.
+    // The new version does not inherit the old one's expiry.
     assert_shape(
         &key["policy"],
         r#"{

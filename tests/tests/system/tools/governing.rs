@@ -1,4 +1,4 @@
-//! `cloudhsm-cli`: the commands on users, on who must agree, and on the cluster.
+//! `cloudhsm-cli`: the commands on users, on quorums, and on the cluster.
 
 use serde_json::Value;
 use strongroom_tests::program;

@@ -230,7 +230,7 @@ fn wrapping(kmu: &Kmu, wrapper: u64) {
         let text = kmu.good(&format!("deleteKey -k {back}"));
         has(&text, &[&returned("Cfm3DeleteKey"), STATUS]);
     }
-    // Without a header one says what it is.
+    // Without a header you must name the key's type.
     kmu.good(&format!("wrapKey -k {payload} -w {wrapper} -out {{F}}/bare.key -noheader"));
     kmu.bad(&format!("unWrapKey -f {{F}}/bare.key -w {wrapper} -l back"), "has no header");
     let text = kmu.good(&format!(
@@ -456,7 +456,7 @@ fn signatures(kmu: &Kmu) {
     kmu.bad("genECCKeyPair -i 3 -l x", "-i 3: 2, 13, 14, 15 or 16");
 }
 
-/// An RSA pair is found by a file with its modulus, whoever wrote it.
+/// An RSA pair is found by any file with its modulus.
 fn by_modulus(kmu: &Kmu, (public, private): (u64, u64)) {
     kmu.good(&format!("getAttribute -o {public} -a 288 -out {{F}}/modulus.attribute"));
     let key = kmu.file("s.pub");

@@ -11,7 +11,7 @@ use super::shape::has;
 
 static TYPED: Typed = Typed::none();
 
-/// Runs a session of these lines; gives what it printed and whether all went well.
+/// Runs a session of these lines; returns its output and whether all went well.
 fn session(region: &Region, lines: &str) -> (String, bool) {
     TYPED.note(lines);
     let output = region.program("cloudhsm_mgmt_util").input(lines.to_owned()).output();
@@ -156,7 +156,7 @@ fn keys(region: &Region, officer: &str, servers: &[String], on_all: &dyn Fn(&str
     parts.push(format!("Nothing to synchronise: key {key} is on all servers of the cluster\n"));
     has(&text, &parts.iter().map(String::as_str).collect::<Vec<_>>());
 
-    // Only an officer says that a key is to be trusted.
+    // Only an officer can mark a key as trusted.
     let trust = format!("setAttribute {key} 134 1\ny\n");
     let (text, done) = session(region, &format!("loginHSM CU {name} {password}\n{trust}quit\n"));
     assert!(!done && text.contains("setAttribute failed: "), "{text}");
@@ -223,7 +223,7 @@ fn refusals(region: &Region, officer: &str) {
         assert!(!done, "{lines}: {text}");
         assert!(text.contains(says), "{lines}: {text}");
     }
-    // One's own user can't be deleted away from under the cluster: the last officer stays.
+    // The last officer can't be deleted.
     let (text, done) = session(
         region,
         &format!("{officer}deleteUser CO officer2\ny\ndeleteUser CO admin\ny\nquit\n"),
@@ -456,14 +456,14 @@ impl Session {
         self.types(line, |seen| seen.contains(" is not logged in\n"));
     }
 
-    /// Types a change that every node refuses, and waits for the last line of that: what is typed
-    /// next must not find a part of it.
+    /// Types a change that every node refuses, and waits for the refusal's last line, so that the next command sees
+    /// none of it.
     fn fails(&mut self, change: &str, error: &str) {
         let seen = self.types(change, |seen| seen.contains("was done on no node\n"));
         assert!(seen.contains(error), "no {error:?} after {change:?}: {seen}");
     }
 
-    /// Types lines, and gives what the screen shows from then on, as soon as that is enough.
+    /// Types lines, and returns the new output once it satisfies `enough`.
     fn types(&mut self, lines: &str, enough: impl Fn(&str) -> bool) -> String {
         TYPED.note(lines);
         writeln!(self.lines, "{lines}").expect("a session that goes on");

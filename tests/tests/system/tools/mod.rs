@@ -1,5 +1,5 @@
-//! Each command of the three command lines as a person types it, on a cluster of three HSMs, and its
-//! output held against the shape that AWS's guide documents.
+//! Each command of the three command lines as a person types it, on a cluster of three HSMs, and its output compared
+//! with the shape that AWS's guide documents.
 //!
 //! - `shape`: an output against its documented form.
 //! - `coverage`: that no command of the manual is left out.

@@ -1,5 +1,4 @@
-//! An output against the form in which the guide shows it: names, their order, and what is always the
-//! same are compared; what differs from key to key is a pattern.
+//! Compares an output with the guide's form: names, order and constant values. Patterns match the values that vary.
 
 use serde_json::Value;
 
@@ -8,7 +7,7 @@ use serde_json::Value;
 /// number.
 ///
 /// # Panics
-/// If it has not.
+/// If the form differs.
 pub(crate) fn assert_shape(actual: &Value, documented: &str) {
     let wanted: Value = serde_json::from_str(documented).expect("the documented form is JSON");
     if let Err(at) = matches(actual, &wanted, "data") {
@@ -19,7 +18,7 @@ pub(crate) fn assert_shape(actual: &Value, documented: &str) {
 /// Asserts that all parts are in the text, in this order.
 ///
 /// # Panics
-/// If one is not.
+/// If a part is missing.
 pub(crate) fn has(text: &str, parts: &[&str]) {
     let mut rest = text;
     for part in parts {

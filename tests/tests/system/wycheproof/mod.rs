@@ -15,10 +15,10 @@ pub(crate) mod counts;
 mod derivation;
 mod symmetric;
 
-/// The files, by who runs them. Each gives its own row.
+/// The files, by module. Each gives its own row.
 const FILES: &[&[File]] = &[symmetric::FILES, derivation::FILES, asymmetric::FILES];
 
-/// A file's name, and who runs it.
+/// A file's name and its test function.
 type File = (&'static str, fn(&Caller<'_>) -> Row);
 
 #[test]
@@ -56,7 +56,7 @@ struct Caller<'a> {
 }
 
 impl Caller<'_> {
-    /// A session key of its value that may do everything.
+    /// Imports a session key that may do everything.
     fn secret(&self, key_type: CK_KEY_TYPE, value: &[u8]) -> Called<CK_OBJECT_HANDLE> {
         self.module.create(
             self.session,

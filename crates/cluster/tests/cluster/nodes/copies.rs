@@ -1,4 +1,4 @@
-//! Disks that were put back from a copy: nobody counts on one, whoever else is up.
+//! Disks restored from a copy. The cluster never relies on one, whichever other nodes are up.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ fn a_disk_that_was_put_back_from_a_copy_is_found_out() {
     cluster.same_everywhere();
 }
 
-/// 3 sleeps through what 1 and 2 agree on; then 2's disk is put back from before, and 1 is down.
+/// 3 misses the changes that 1 and 2 commit; then 2's disk is put back from before, and 1 is down.
 fn forgotten_by_two() -> (Cluster, Owner) {
     let mut cluster = Cluster::of(3);
     let owner = cluster.set_up(1);

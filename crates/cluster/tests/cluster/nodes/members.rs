@@ -205,7 +205,7 @@ fn a_witness_brings_an_hsm_up_to_date_and_hands_over() {
         cluster.create(1, owner, &number.to_string());
     }
     assert_eq!(cluster.node(2).state().read().object_count(), 0);
-    // Only the witness has what was acknowledged.
+    // Only the witness has the acknowledged changes.
     cluster.stop(1);
     cluster.net.heal();
     cluster.create(2, owner, "after");
@@ -242,7 +242,7 @@ fn a_witness_gives_an_hsm_the_secrets_that_were_made_while_it_was_away() {
     cluster.eventually("the witness's log is cut", |cluster| {
         cluster.node(3).status().first_log > 1_000
     });
-    // From now on nobody is there who could open what the witness has, but for the one that was away.
+    // From now on only the node that was away can open the witness's entries.
     cluster.stop(1);
     cluster.stop(3);
     cluster.start(3);

@@ -1,4 +1,4 @@
-//! Several nodes: what a majority has is never lost, and everybody comes to see it.
+//! Several nodes: a change that a majority has is never lost, and reaches every node.
 
 mod copies;
 mod members;

@@ -144,7 +144,7 @@ pub(crate) struct Hsm {
     pub(crate) clock_apart_ms: Arc<AtomicI64>,
 }
 
-/// Nodes 1, 2, … and what they stand on.
+/// Nodes 1, 2, … and their folders, network and runtime.
 pub(crate) struct Cluster {
     pub(crate) hsms: BTreeMap<u64, Hsm>,
     pub(crate) net: Arc<Net>,
@@ -295,7 +295,7 @@ impl Cluster {
         self.hsms.iter().filter_map(|(number, hsm)| Some((*number, hsm.node.as_deref()?)))
     }
 
-    /// Waits for what must come to pass.
+    /// Waits until a condition holds.
     pub(crate) fn eventually(&self, what: &str, done: impl Fn(&Self) -> bool) {
         let patience = std::time::Instant::now() + PATIENCE;
         while !done(self) {
@@ -315,7 +315,7 @@ impl Cluster {
     pub(crate) fn lead(&self, number: u64) {
         while self.leader() != number {
             let leader = self.node(self.leader());
-            // It may be another's turn first, or somebody too far behind.
+            // The transfer may fail: another node may win, or the target may be too far behind.
             let _ = self.runtime.block_on(leader.transfer_leadership());
         }
     }
@@ -368,7 +368,7 @@ impl Cluster {
         self.apply(number, &entry(Actor::System, rotate));
     }
 
-    /// Says in the state that these are members.
+    /// Adds a member to the state.
     pub(crate) fn add_member(&self, by: u64, number: u64) -> NodeId {
         let add = Command::AddMember {
             member: member(number),

@@ -21,7 +21,7 @@ const EVENTS_MAX: i64 = 10_000;
 const EVENTS_BYTES_MAX: usize = 1024 * 1024;
 /// Records that one call looks at: with a filter that fits few, a page may be empty and have a next one.
 const LOOKED_AT_MAX: usize = 20_000;
-/// Digits of a position in a token, so that tokens are of AWS's form.
+/// Digits of a position in a token, so that tokens have AWS's form.
 const TOKEN_DIGITS: usize = 56;
 
 /// DescribeLogGroups.

@@ -10,7 +10,7 @@ pub(super) struct Pattern {
     all: Vec<String>,
     any: Vec<String>,
     none: Vec<String>,
-    /// It is for records of JSON, of which there are none.
+    /// The pattern is for JSON records, which these logs don't have.
     is_json: bool,
 }
 

@@ -202,7 +202,7 @@ fn old_backups_go_by_themselves_but_the_last_one_and_those_that_never_expire() {
     assert_eq!(states(), [gone, ready, gone, gone, ready]);
     let never = || world.backups(r#"{"Filters":{"neverExpires":["true"]}}"#).len();
     assert_eq!(never(), 1);
-    // One that is taken back stays.
+    // A restored backup stays.
     world.ok("RestoreBackup", &named(&ids[2]));
     world.work.keep_backups();
     assert_eq!(states(), [gone, ready, ready, gone, ready]);

@@ -1,7 +1,7 @@
 //! The database behind the state: SQLite in a file, or PostgreSQL by its URL.
 //!
-//! Statements are written once, in SQL that both know, with `?1`, `?2`, … for values. Numbers are of 64 bits and
-//! booleans are 0 or 1 in both.
+//! Statements are written once, in SQL that both know, with `?1`, `?2`, … for values. Numbers have 64 bits and booleans
+//! are 0 or 1 in both.
 
 mod postgres;
 mod postgres_session;

@@ -27,7 +27,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PostgresSettings {
-    /// As in `postgresql://strongroom:…@db.example:5432/region`.
+    /// The server's URL, such as `postgresql://strongroom:…@db.example:5432/region`.
     url: Secret,
     /// The PEM file of the server's CA. Without it, the server must be on this machine.
     #[serde(default)]

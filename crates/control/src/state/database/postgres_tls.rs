@@ -19,7 +19,7 @@ use tokio_rustls::TlsConnector;
 #[derive(Clone)]
 pub(super) struct Tls(pub(super) Arc<ClientConfig>);
 
-/// To one server.
+/// A connector to one server.
 pub(super) struct Connect {
     connector: TlsConnector,
     server: String,

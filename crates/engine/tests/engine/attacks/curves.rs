@@ -1,5 +1,5 @@
-//! Elliptic curves: points of other curves (Biehl, Meyer and Müller, CRYPTO 2000; Antipa and others, PKC
-//! 2003), and nonces that come again or are biased (Howgrave-Graham and Smart, 2001).
+//! Elliptic curves: points of other curves (Biehl, Meyer and Müller, CRYPTO 2000; Antipa and others, PKC 2003), and
+//! nonces that repeat or are biased (Howgrave-Graham and Smart, 2001).
 //!
 //! The guards are in the backend, so the test plays the HSM that lacks them, with arithmetic of its own.
 
@@ -153,7 +153,7 @@ fn split(signature: &[u8]) -> Signature {
     (BigUint::from_bytes_be(r), BigUint::from_bytes_be(s))
 }
 
-/// The private key out of two signatures, if they have one nonce.
+/// Recovers the private key from two signatures that share a nonce.
 fn key_of_one_nonce(
     order: &BigUint,
     one: (&BigUint, &Signature),
@@ -204,7 +204,7 @@ fn nonces_are_fair_and_never_come_twice_for_one_that_does_tells_the_key() {
         }
     }
 
-    // An HSM whose nonces come again, and are short.
+    // An HSM whose nonces repeat and are short.
     let order = hex(ORDER);
     let nonce = BigUint::from_bytes_be(&[0x31; 31]);
     let (r, _) = multiply(&nonce, &Some((hex(GX), hex(GY)))).expect("a finite point");

@@ -1,6 +1,6 @@
-//! Keys taken out by what the API offers: Clulow, "On the Security of PKCS #11" (CHES 2003); Delaune,
-//! Kremer and Steel, "Formal Analysis of PKCS#11" (CSF 2008); Bortolozzo, Centenaro, Focardi and Steel,
-//! "Attacking and Fixing PKCS#11 Security Tokens" (CCS 2010).
+//! Key extraction through the API: Clulow, "On the Security of PKCS #11" (CHES 2003); Delaune, Kremer and Steel,
+//! "Formal Analysis of PKCS#11" (CSF 2008); Bortolozzo, Centenaro, Focardi and Steel, "Attacking and Fixing PKCS#11
+//! Security Tokens" (CCS 2010).
 
 use aws_lc_rs::{digest, hmac};
 use strongroom_wire::message::{DeriveKey, EcdhParameter, GcmParameter};
@@ -59,7 +59,7 @@ fn a_key_that_wants_a_trusted_one_is_not_wrapped_and_decrypted() {
     });
 }
 
-/// As the manual says, an extractable key that does not want a trusted one is its owner's to take.
+/// As the manual says, the owner can export an extractable key unless it requires a trusted wrapping key.
 #[test]
 fn an_extractable_key_is_taken_by_its_owner() {
     let hsm = Hsm::active();

@@ -22,7 +22,7 @@ fn padding_is_right(
             client.done(destroy(handle));
             Ok(true)
         }
-        // No padding but sixteen times 16 leaves nothing.
+        // Only a block of sixteen 16s leaves an empty key.
         Err(CKR_WRAPPED_KEY_LEN_RANGE) => Ok(true),
         Err(CKR_WRAPPED_KEY_INVALID) => Ok(false),
         Err(other) => Err(other),
@@ -44,7 +44,7 @@ fn decrypt_block(client: &mut Client, key: u64, block: &[u8]) -> Result<[u8; 16]
             if !padding_is_right(client, key, iv, block)? {
                 continue;
             }
-            // A longer padding may stand there by chance: then it does not bear another byte before.
+            // A longer padding may be valid by chance. Changing the previous byte breaks it.
             if place == 15 {
                 let mut altered = iv;
                 altered[14] ^= 0xff;

@@ -2,8 +2,8 @@
 //! and others ran them against tokens (CRYPTO 2012); exponents that encrypt nothing; faults (Boneh, DeMillo
 //! and Lipton, EUROCRYPT '97).
 //!
-//! An HSM that tells of the padding is played by the test, which knows the plaintext: multiplied by the
-//! attacker's factor, it says of each question what such an HSM would.
+//! The test plays an HSM that leaks the padding. It knows the plaintext, and multiplies it by the attacker's factor to
+//! answer each query.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ fn ceil(a: &BigUint, b: &BigUint) -> BigUint {
     (a + b - 1u8) / b
 }
 
-/// A question to an HSM: the ciphertext multiplied, so that the plaintext is.
+/// An oracle query: a ciphertext whose plaintext is multiplied by `factor`.
 fn question(ciphertext: &[u8], factor: &BigUint, n: &BigUint) -> Vec<u8> {
     let factor = factor.modpow(&EXPONENT.into(), n);
     padded(&(BigUint::from_bytes_be(ciphertext) * factor % n))
@@ -111,7 +111,7 @@ fn pkcs1_padding_is_not_told_of() {
         user.bytes(decrypt(private, mechanism(CKM_RSA_X_509), ciphertext))
     };
 
-    // One that tells: the answers are those of the key, as a few questions show.
+    // The leaking oracle. A few queries show that its answers match the real key.
     let message = BigUint::from_bytes_be(&raw(&mut user, &ciphertext));
     let tells = |factor: &BigUint| padded(&(&message * factor % &n)).starts_with(&[0, 2]);
     for factor in 1..=16u8 {
@@ -122,7 +122,7 @@ fn pkcs1_padding_is_not_told_of() {
     let found = bleichenbacher(&n, tells).expect("the attack should succeed");
     assert_eq!(without_padding(&padded(&found)), CANARY);
 
-    // The product: whatever is asked, there is a message and a key.
+    // The product returns a message and a key for every query.
     let (class, kind) = (number(CKO_SECRET_KEY), number(CKK_GENERIC_SECRET));
     let given: [(u64, &[u8]); 3] = [(CKA_CLASS, &class), (CKA_KEY_TYPE, &kind), (CKA_TOKEN, FALSE)];
     let mut statuses = BTreeSet::new();

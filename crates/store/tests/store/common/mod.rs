@@ -18,7 +18,7 @@ use strongroom_vault::{
     ObjectId, Outcome, PasswordVerifier, Personality, Role, State, UserId,
 };
 
-/// Nothing of the folder may hold it.
+/// No file in the folder may contain it.
 pub(crate) const CANARY: &str = "canary_9d2f";
 
 /// A crypto user who is logged in.

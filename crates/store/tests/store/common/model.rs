@@ -8,7 +8,7 @@ use strongroom_vault::{Change, Command, Entry, Handle, LogIndex, ObjectId, Outco
 
 use super::{Owner, entry, new_object, set_up};
 
-/// Chance from a seed (splitmix64).
+/// Random numbers from a seed (splitmix64).
 pub(crate) struct Rng(pub(crate) u64);
 
 impl Rng {
@@ -168,7 +168,7 @@ fn objects(state: &State) -> Vec<(Handle, ObjectId)> {
 }
 
 impl std::fmt::Debug for Model {
-    /// Without what makes a failure unreadable.
+    /// Omits the bulk that would make a failure unreadable.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let log: Vec<_> = self.log.iter().map(|row| (row.position(), row.payload.len())).collect();
         f.debug_struct("Model")
@@ -201,7 +201,7 @@ impl Maker {
         Self { rng: Rng(seed), state, model, owner: None }
     }
 
-    /// Goes on from what a store was found to hold.
+    /// Continues from a store's actual content.
     pub(crate) fn go_on(&mut self, state: State, model: Model) {
         if state.applied() == LogIndex(0) {
             self.owner = None;
@@ -209,8 +209,8 @@ impl Maker {
         (self.state, self.model) = (state, model);
     }
 
-    /// Any batch that a replication may write, and what the store must hold after it. The state in
-    /// memory is then that of after, as it is in an HSM.
+    /// Any batch that a replication may write, and what the store must hold after it. The state in memory already
+    /// includes the batch, as in an HSM.
     pub(crate) fn batch(&mut self) -> (Batch, Model) {
         let mut batch = Batch::default();
         let mut model = self.model.clone();
@@ -297,7 +297,7 @@ impl Maker {
         let sequence = self.rng.below(5);
         let client = strongroom_vault::ClientId([self.rng.below(3) as u8; 16]);
         let entry = Entry { sequence, client, ..entry(owner.actor(), command) };
-        // Refusals, of a sequence that comes twice, are entries too.
+        // A refused duplicate sequence is an entry too.
         apply(&mut self.state, entry, applied);
     }
 }

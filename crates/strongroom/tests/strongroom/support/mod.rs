@@ -166,7 +166,7 @@ pub(crate) fn hello(stream: &mut (impl Read + Write)) -> Result<HelloReply, Stri
     }
 }
 
-/// Starts an HSM and waits until it says that it is ready; otherwise gives what it said.
+/// Starts an HSM and waits until it says that it is ready; otherwise returns its output.
 pub(crate) fn start(folder: &Path, address: IpAddr, more: &[&str]) -> Result<Child, String> {
     let log = std::fs::File::options().create(true).append(true).open(folder.join("log")).unwrap();
     let mut child = Command::new(PROGRAM)

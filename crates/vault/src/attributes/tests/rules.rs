@@ -186,7 +186,7 @@ fn what_is_not_modifiable_changes_no_more_but_may_be_trusted() {
         let renamed = change(&key, personality, &owner(), &[bytes(CKA_LABEL)]);
         assert_eq!(ckr(renamed), CKR_ACTION_PROHIBITED);
         assert!(change(&key, personality, &admin(), &[yes(CKA_TRUSTED)]).is_ok());
-        // To set what is there already changes nothing.
+        // Setting the current value changes nothing.
         assert!(change(&key, personality, &owner(), &[no(CKA_MODIFIABLE)]).is_ok());
     }
 }

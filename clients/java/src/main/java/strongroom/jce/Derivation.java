@@ -17,7 +17,7 @@ final class Derivation {
         template.add(Ck.CKA_CLASS, ObjectClassType.SECRET_KEY.number());
         template.add(Ck.CKA_KEY_TYPE, type);
         if (type == Ck.CKK_DES3) {
-            // They have one length.
+            // These keys have a fixed length.
             template.remove(Ck.CKA_VALUE_LEN);
         } else {
             template.add(Ck.CKA_VALUE_LEN, length);

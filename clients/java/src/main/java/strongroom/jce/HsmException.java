@@ -8,7 +8,7 @@ public final class HsmException extends InternalException {
 
     private final long status;
 
-    /** With PKCS#11's code for it, CKR_…, and what to do. The native half calls this. */
+    /** Takes the PKCS#11 code (CKR_…) and a message that says what to do. The native half calls this. */
     public HsmException(long status, String message) {
         super(message);
         this.status = status;

@@ -34,8 +34,8 @@ import java.util.TreeMap;
 import java.util.TreeSet;
 
 /**
- * The key store of type {@code CloudHSM}: keys are those in the HSM, by their labels; certificates lie in a
- * PKCS#12 file. A key that is set becomes one that outlives the program when the store is saved.
+ * The key store of type {@code CloudHSM}: keys are those in the HSM, by their labels; certificates are in a PKCS#12
+ * file. A key that is set becomes one that outlives the program when the store is saved.
  */
 public final class HsmKeyStore extends KeyStoreSpi {
     private final Hsm hsm;

@@ -60,7 +60,7 @@ public class HsmPrivateKey extends HsmKey implements PrivateKey {
             throw stays();
         }
 
-        /** Not what a key for RSASSA-PSS has: the JDK's provider for that looks at nothing else. */
+        /** Returns parameters that no RSASSA-PSS key has: the JDK's PSS provider checks nothing else. */
         @Override
         public AlgorithmParameterSpec getParams() {
             return InHsm.KEY;
@@ -86,9 +86,9 @@ public class HsmPrivateKey extends HsmKey implements PrivateKey {
     }
 
     /**
-     * A key of an elliptic curve that the program brought into the HSM. Programs written for CloudHSM take
-     * what a key factory gives for an {@link ECPrivateKey}. JDK 17 can't be told that its own provider is
-     * wrong for it, so for such a key a program names the provider, or gets it from the key store.
+     * A key of an elliptic curve that the program brought into the HSM. Programs written for CloudHSM cast a key
+     * factory's result to an {@link ECPrivateKey}. JDK 17 can't be told that its own provider is wrong for it, so for
+     * such a key a program names the provider, or gets it from the key store.
      */
     static final class ImportedEc extends Ec implements ECPrivateKey {
         private static final long serialVersionUID = 1L;

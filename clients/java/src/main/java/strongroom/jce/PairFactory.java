@@ -19,7 +19,7 @@ final class PairFactory extends KeyFactorySpi {
     private final long type;
     private final String algorithm;
 
-    /** For keys of the type CKK_…, with this Java name. */
+    /** A factory for keys of the type CKK_…, with this Java name. */
     PairFactory(Hsm hsm, long type, String algorithm) {
         this.hsm = hsm;
         this.type = type;

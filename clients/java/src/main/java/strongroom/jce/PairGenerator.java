@@ -27,7 +27,7 @@ final class PairGenerator extends KeyPairGeneratorSpi {
     private Template publicKey = new Template();
     private Template privateKey = new Template();
 
-    /** For keys of the type CKK_…. */
+    /** A generator for keys of the type CKK_…. */
     PairGenerator(Hsm hsm, long type) {
         this.hsm = hsm;
         this.type = type;

@@ -16,7 +16,7 @@ final class SecretKeyGenerator extends KeyGeneratorSpi {
     private int bits;
     private KeyAttributesMap said = new KeyAttributesMap();
 
-    /** For keys of the type CKK_…, of this many bits if the program doesn't say. */
+    /** A generator for keys of the type CKK_…, of this many bits if the program doesn't say. */
     SecretKeyGenerator(Hsm hsm, long type, int bits) {
         this.hsm = hsm;
         this.type = type;

@@ -28,7 +28,7 @@ import javax.crypto.spec.IvParameterSpec;
 import javax.crypto.spec.SecretKeySpec;
 import org.junit.jupiter.api.Test;
 
-/** ECDH without a key derivation, held against the JDK's, which has the other half. */
+/** ECDH without a key derivation, compared with the JDK's, which has the other half. */
 class AgreementTest implements WithCluster {
     /** A pair that agrees, and whose private key never leaves the HSM in any form. */
     private static KeyPair inside(String curve) throws Exception {
@@ -70,7 +70,7 @@ class AgreementTest implements WithCluster {
             assertEquals(wanted.length, agreement.generateSecret(output, 3));
             assertArrayEquals(wanted, Arrays.copyOfRange(output, 3, output.length));
 
-            // Without a provider's name: the one that has the key.
+            // If no provider is named, Java picks the one that has the key.
             KeyAgreement any = KeyAgreement.getInstance("ECDH");
             any.init(ours.getPrivate());
             any.doPhase(theirs.getPublic(), true);

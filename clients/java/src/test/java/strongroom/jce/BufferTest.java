@@ -24,7 +24,7 @@ import javax.crypto.spec.GCMParameterSpec;
 import javax.crypto.spec.IvParameterSpec;
 import org.junit.jupiter.api.Test;
 
-/** How much comes of a cipher when, and into which buffers: held against the JDK's ciphers under the same keys. */
+/** Compares output sizes and buffer handling with the JDK's ciphers under the same keys. */
 class BufferTest implements WithCluster {
     private static final byte[] DATA = new byte[480];
     /** The size of each update. The rest goes with the final call. */
@@ -48,7 +48,7 @@ class BufferTest implements WithCluster {
     /** Data that goes through a cipher piece by piece, each call made again until its buffer is large enough. */
     private static final class Patient {
         private final ByteArrayOutputStream result = new ByteArrayOutputStream();
-        /** The buffers that were large enough, and what came into them. */
+        /** The buffer sizes that were enough, and the output. */
         private final List<Integer> rooms = new ArrayList<>();
         private final List<Integer> lengths = new ArrayList<>();
 
@@ -80,7 +80,7 @@ class BufferTest implements WithCluster {
         }
     }
 
-    /** Both ciphers give the same at each step, and this provider's is content with the other's buffers. */
+    /** Both ciphers give the same output at each step, and ours accepts the JDK's buffer sizes. */
     private static void agree(String name, int mode, SecretKey[] keys, AlgorithmParameterSpec params, byte[] data)
             throws Exception {
         Patient theirs = new Patient(begun(name, "SunJCE", mode, keys[1], params), data);

@@ -26,7 +26,7 @@ import javax.crypto.spec.PSource;
 import javax.crypto.spec.SecretKeySpec;
 import org.junit.jupiter.api.Test;
 
-/** Ciphers, held against the JDK's under the same keys. */
+/** Ciphers, compared with the JDK's under the same keys. */
 class CipherTest implements WithCluster {
     private static final byte[] DATA = new byte[1000];
 
@@ -110,7 +110,7 @@ class CipherTest implements WithCluster {
                 new OAEPParameterSpec("SHA-256", "MGF1", MGF1ParameterSpec.SHA256, PSource.PSpecified.DEFAULT);
         Cipher outside = Cipher.getInstance("RSA/ECB/OAEPPadding", "SunJCE");
         outside.init(Cipher.ENCRYPT_MODE, pair.getPublic(), oaep);
-        // Without a provider's name: the one that has the key.
+        // If no provider is named, Java picks the one that has the key.
         Cipher inside = Cipher.getInstance("RSA/ECB/OAEPPadding");
         inside.init(Cipher.DECRYPT_MODE, pair.getPrivate(), oaep);
         assertArrayEquals(Cluster.MESSAGE, inside.doFinal(outside.doFinal(Cluster.MESSAGE)));

@@ -10,7 +10,7 @@ import java.security.KeyPairGenerator;
 import java.security.Security;
 import java.security.spec.ECGenParameterSpec;
 
-/** The cluster that the environment of the tests names, as a provider that stands last in the list. */
+/** The cluster that the environment names, as the last provider in the list. */
 final class Cluster {
     static final byte[] MESSAGE = "a message".getBytes(StandardCharsets.UTF_8);
     static final CloudHsmProvider PROVIDER = open();

@@ -33,7 +33,7 @@ import org.junit.jupiter.api.io.TempDir;
 
 /** Providers whose cluster, options and log the program describes: {@code HSM_ADDRESS} says where it is. */
 class ConfigurationTest {
-    /** With an address before it that nobody answers at. */
+    /** The first address does not answer. */
     private static CloudHsmCluster.Builder cluster() {
         return CloudHsmCluster.builder()
                 .withClusterUniqueIdentifier("described")

@@ -40,7 +40,7 @@ import javax.crypto.spec.IvParameterSpec;
 import javax.crypto.spec.SecretKeySpec;
 import org.junit.jupiter.api.Test;
 
-/** Keys that come from elsewhere, or out of others. */
+/** Imported and derived keys. */
 class FactoryTest implements WithCluster {
     /** Signs in the HSM and verifies outside. */
     private static void signs(String algorithm, PrivateKey inside, PublicKey outside) throws Exception {
@@ -82,7 +82,7 @@ class FactoryTest implements WithCluster {
                 .put(KeyAttribute.EC_POINT, point.getW())
                 .build());
         assertArrayEquals(point.getEncoded(), there.getEncoded());
-        // Programs written for CloudHSM take what comes for keys of these interfaces.
+        // Programs written for CloudHSM cast the keys to these interfaces.
         ECPrivateKey cast = (ECPrivateKey) factory.generatePrivate(
                 new ECPrivateKeySpec(secret.getS(), secret.getParams()));
         signs("SHA256withECDSA", cast, point);

@@ -29,7 +29,7 @@ import javax.crypto.SecretKey;
 import javax.security.auth.Destroyable;
 import org.junit.jupiter.api.Test;
 
-/** Keys by their labels and attributes. Certificates are the tools' test: they need a file. */
+/** Keys by their labels and attributes. The tools' test covers certificates, which need a file. */
 class KeyStoreTest implements WithCluster {
     private static SecretKey labelled(String label) throws Exception {
         KeyGenerator generator = KeyGenerator.getInstance("AES", "CloudHSM");

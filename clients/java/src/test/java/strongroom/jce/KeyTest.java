@@ -20,7 +20,7 @@ import javax.crypto.spec.GCMParameterSpec;
 import javax.security.auth.Destroyable;
 import org.junit.jupiter.api.Test;
 
-/** Symmetric keys, and what becomes of key objects. */
+/** Symmetric keys, and the lifetime of key objects. */
 class KeyTest {
     private static SecretKey aes() throws Exception {
         KeyGenerator generator = KeyGenerator.getInstance("AES", Cluster.PROVIDER);
@@ -69,7 +69,7 @@ class KeyTest {
         });
     }
 
-    /** Session keys of which no object is left go from the HSM, or a long-lived program would fill it. */
+    /** Unreferenced session keys must leave the HSM, or a long-lived program would fill it. */
     @Test
     void aDroppedSessionKeyGoesWhenAnotherIsMade() throws Exception {
         Hsm hsm = ((HsmKey) aes()).hsm();

@@ -18,7 +18,7 @@ import java.security.spec.PSSParameterSpec;
 import java.util.List;
 import org.junit.jupiter.api.Test;
 
-/** Signatures of the HSM, held against the JDK's own providers. */
+/** Signatures of the HSM, checked against the JDK's own providers. */
 class SignatureTest {
     private static final PSSParameterSpec PSS =
             new PSSParameterSpec("SHA-256", "MGF1", MGF1ParameterSpec.SHA256, 32, 1);
@@ -28,7 +28,7 @@ class SignatureTest {
             throws Exception {
         Signature signer = provider == null
                 ? Signature.getInstance(algorithm) : Signature.getInstance(algorithm, provider);
-        // The key first: it is by the key that Java chooses a provider.
+        // The key comes first, because Java chooses the provider by it.
         signer.initSign(key);
         if (pss != null) {
             signer.setParameter(pss);

@@ -118,7 +118,7 @@ public final class Vectors {
         return SecretKeyFactory.getInstance(algorithm, "CloudHSM").generateSecret(new SecretKeySpec(value, algorithm));
     }
 
-    /** A private key that is to agree on secrets. */
+    /** A private key for key agreement. */
     private static Key scalar(byte[] curve, byte[] value) throws GeneralSecurityException {
         try {
             return KeyFactory.getInstance("EC", "CloudHSM").generatePrivate(new KeyAttributesMapBuilder()
@@ -150,7 +150,7 @@ public final class Vectors {
         return mac.doFinal(bytes());
     }
 
-    /** The secret, or the key that is derived of it, which is taken out of the HSM again. */
+    /** Returns the secret, or exports the key derived from it. */
     private byte[] agree(String algorithm, PrivateKey key) throws GeneralSecurityException {
         KeyAgreement agreement = KeyAgreement.getInstance(algorithm, "CloudHSM");
         agreement.init(key);

@@ -9,7 +9,7 @@ public final class AesCmacKdfFixedInputData {
     private final byte[] suffix;
 
     /**
-     * With the counter between two byte strings.
+     * Puts the counter between two byte strings.
      *
      * @param counterWidth the counter's width in bits: 8, 16, 24 or 32
      * @param prefix the bytes before the counter, or null

@@ -37,7 +37,7 @@ public final class CloudHsmProvider extends AuthProvider implements AutoCloseabl
     private transient CallbackHandler handler;
 
     /**
-     * For the cluster of this process's configuration.
+     * A provider for the cluster of this process's configuration.
      *
      * @throws ProviderInitializationException if that is wrong, or no HSM answers
      */
@@ -46,7 +46,7 @@ public final class CloudHsmProvider extends AuthProvider implements AutoCloseabl
     }
 
     /**
-     * For the cluster that the program describes, named after its unique identifier.
+     * A provider for the cluster that the program describes, named after its unique identifier.
      *
      * @throws ProviderInitializationException if that is wrong, or no HSM answers
      */

@@ -7,18 +7,18 @@ public class KeyPairAttributesMap implements AlgorithmParameterSpec {
     private final KeyAttributesMap publicKey = new KeyAttributesMap();
     private final KeyAttributesMap privateKey = new KeyAttributesMap();
 
-    /** Those of the public key, and those of the private key. */
+    /** Takes the public key's attributes and the private key's. */
     public KeyPairAttributesMap(KeyAttributesMap publicKey, KeyAttributesMap privateKey) {
         this.publicKey.putAll(publicKey);
         this.privateKey.putAll(privateKey);
     }
 
-    /** The public key's. */
+    /** The public key's attributes. */
     public KeyAttributesMap getPublic() {
         return publicKey;
     }
 
-    /** The private key's. */
+    /** The private key's attributes. */
     public KeyAttributesMap getPrivate() {
         return privateKey;
     }
