@@ -228,11 +228,10 @@ pub(crate) fn recover(hsm: &Arc<Hsm>, member: Arc<Member>, asked: &Recover) -> R
 pub(crate) fn finish(hsm: &Hsm, member: &Member) -> Result<(), Error> {
     let path = file(hsm.path());
     let Some(statement) = kept(&path)? else { return Ok(()) };
-    let done = member.node.state().read().fence() >= statement.fence;
-    // A crash came before the fence was raised: nothing happened, and the recovery can be repeated.
-    let vain = member.node.status().fence < statement.fence;
-    if !done && !vain {
-        if !member.node.leads() {
+    if member.node.state().read().fence() < statement.fence {
+        // A node below the fence is the old one, which `recover` is about to replace, so the statement must stay. After
+        // a crash at that point, the next recovery overwrites it.
+        if member.node.status().fence < statement.fence || !member.node.leads() {
             return Ok(());
         }
         let members = {
