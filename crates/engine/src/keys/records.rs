@@ -5,7 +5,7 @@ use strongroom_vault::limits::{OBJECTS_PER_ENTRY_MAX, TRANSACTION_RECORDS_MAX};
 use strongroom_vault::user_records::{
     CKR_RECORD_CHANGED, Content, HeldKey, NewKey, Put, Transaction, UserRecord,
 };
-use strongroom_vault::{Action, Command, Flags, Handle, LogIndex, NewObject, State};
+use strongroom_vault::{Action, Command, Flags, Handle, LEVEL, LogIndex, NewObject, State};
 use strongroom_wire::limits::{FIND_HANDLES_MAX, FOUND_BYTES_ENOUGH};
 use strongroom_wire::message::{
     self, Outcome, PutRecord, ReadRecords, RecordContent, RecordsReply, WriteRecords,
@@ -35,8 +35,19 @@ impl Connection {
         })
     }
 
+    /// A local HSM has no operator who could raise its log's level, and no older peer. It raises the level when a user
+    /// first needs records: until then, version 0.1.0 can still open its folder.
+    fn raise_local_level(&mut self) -> Result<(), Error> {
+        if self.channel.local && self.glance(State::level) < LEVEL {
+            self.view(|state, who| Ok(state.authorise(who, &Action::KeepRecords)?))?;
+            self.engine.propose_own(Command::RaiseLevel { level: LEVEL })?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn read_records(&mut self, request: &ReadRecords) -> Result<Outcome, Error> {
         let ReadRecords { prefix, after, parent, max, fresh } = request;
+        self.raise_local_level()?;
         if *fresh {
             self.engine.read_barrier(self.call.seen)?;
         }
@@ -67,6 +78,7 @@ impl Connection {
         if self.already_done()? {
             return Ok(());
         }
+        self.raise_local_level()?;
         // Before the log has the command: an HSM of version 0.1.0 would stop at it.
         self.view(|state, who| Ok(state.records_owner(who)?))?;
         let keys: usize = puts.iter().map(|put| put.add.len()).sum();
