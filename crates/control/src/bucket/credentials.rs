@@ -223,6 +223,10 @@ fn send<'a>(
     for (name, value) in headers {
         request = request.header(name, value);
     }
+    if method == "PUT" {
+        // Without a length, the empty body goes in chunks, and its end may meet a closed connection.
+        request = request.header("content-length", "0");
+    }
     body(agent.run(request.body(()).map_err(io::Error::other)?).map_err(io::Error::other)?)
 }
 
