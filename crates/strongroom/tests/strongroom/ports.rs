@@ -183,7 +183,7 @@ fn other_options_than_the_first_starts_are_refused() {
     for (options, part) in [
         (["--personality", "token"], "personality"),
         (["--hsm-id", "hsm-abcdefghijk"], "lives there"),
-        (["--cluster-id", "cluster-abcdefghijk"], "is of cluster-"),
+        (["--cluster-id", "cluster-abcdefghijk"], "belongs to cluster-"),
         (["--seal", "passphrase"], "terminal"),
     ] {
         let said = start(hsm.folder.path(), hsm.address, &options).unwrap_err();
