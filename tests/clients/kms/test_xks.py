@@ -54,7 +54,8 @@ def test_the_four_calls_answer_as_the_specification_says(key):
 
 def test_our_vectors_and_other_proxies_ciphertexts_open_also_after_a_rotation(key):
     messages = [{name: bytes.fromhex(value) for name, value in it.items()} for it in VECTORS["xks"]]
-    for aad, shown, metadata, iv in [(b"aad", sha256(b"aad"), b"", 12), (b"aad", b"aad", b"", 12), (b"aad", b"aad", b"v=1", 16), (b"", b"", b"", 12)]:
+    for aad, shown, metadata, iv in [(b"aad", sha256(b"aad"), b"", 12), (b"aad", b"aad", b"", 12), (b"aad", b"aad", b"v=1", 16), (b"", b"", b"", 12),
+                                     (b"aad", b"aad", b"\1" * 20, 12)]:
         sealed = AESGCM(MATERIAL).encrypt(b"i" * iv, PLAINTEXT, bytes([0, len(aad)]) + shown + bytes([len(metadata)]) + metadata)
         messages.append(dict(additionalAuthenticatedData=aad, ciphertextMetadata=metadata, initializationVector=b"i" * iv,
                              ciphertext=sealed[:-16], authenticationTag=sealed[-16:]))
@@ -81,6 +82,18 @@ def test_credentials_reach_only_their_keys_and_change_without_a_restart(key):
     owner("xks", "delete", second[0])
     until(lambda: encrypt() == "401 AuthenticationFailedException")
     assert "no AES-256 key" in run("strongroom", "kms", "xks", "create", "--key", "mistyped", ok=False)
+
+
+def test_a_key_that_another_user_shares_under_the_same_label_is_not_used(key):
+    neighbour = lambda *words: run("cloudhsm-cli", "key", *words)
+    for label in ["payroll", "theirs"]:
+        neighbour("generate-symmetric", "aes", "--label", label, "--key-length-bytes", 32, "--attributes", "encrypt=true", "decrypt=true")
+        neighbour("rotate", "--filter", f"attr.label={label}")
+        neighbour("share", "--filter", f"attr.label={label}", "--username", "kms_gateway", "--role", "crypto-user")
+    aes_key("payroll")
+    made = call(credential("--key", "payroll"), "keys/payroll/encrypt", plaintext=b"x")
+    assert base64.b64decode(made["ciphertextMetadata"])[:4] == bytes([1, 0, 0, 1])
+    assert "owns no" in run("strongroom", "kms", "xks", "create", "--key", "theirs", ok=False)
 
 
 def test_the_other_errors_of_the_specification(key):

@@ -5,6 +5,7 @@ use strongroom_wire::message::{
     Attribute, Decrypt, Encrypt, GenerateKeyPair, GetAttributes, HeldKey, Mechanism, Operation,
     Outcome, SaltedDecrypt, SaltedEncrypt, SaltedReply, Sign, Template,
 };
+use strongroom_wire::vendor::CKA_STRONGROOM_OWNER;
 use strongroom_wire::wipe::Wiped;
 
 use super::{View, unexpected};
@@ -91,6 +92,14 @@ impl View<'_> {
         };
         let known = reply.attributes.first().filter(|attribute| attribute.status == CKR_OK);
         known.map(|attribute| attribute.value.clone()).ok_or_else(unexpected)
+    }
+
+    /// Whether a key is the crypto user's own. Any other user can share one with it, unasked.
+    pub(crate) fn owns(&self, handle: u64) -> Result<bool> {
+        match self.attribute(handle, CKA_STRONGROOM_OWNER) {
+            Err(gone) if gone.code == error::KEY_UNAVAILABLE => Ok(false),
+            owner => Ok(owner?.eq_ignore_ascii_case(self.cluster.user.as_bytes())),
+        }
     }
 
     /// The value of an extractable session key.

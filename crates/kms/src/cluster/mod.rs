@@ -14,8 +14,11 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use cryptoki_sys::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED};
+use strongroom_client::pin::{token_user, user_and_password};
 use strongroom_client::{Beside, Client};
-use strongroom_wire::message::{CloseSession, Operation, Outcome, RecordVersion};
+use strongroom_wire::message::{
+    CloseSession, Operation, Outcome, Personality, RecordVersion, Role,
+};
 use strongroom_wire::vendor::CKR_STRONGROOM_RECORD_CHANGED;
 use zeroize::Zeroizing;
 
@@ -31,6 +34,8 @@ const ATTEMPTS_MAX: u64 = 64;
 /// One crypto user's login to a cluster.
 pub(crate) struct Cluster {
     pub(crate) client: Client,
+    /// The crypto user's name.
+    user: String,
     /// For a new login. It is dropped when the cluster refuses it: more attempts would lock the user.
     pin: Mutex<Option<Zeroizing<String>>>,
     cache: Cache,
@@ -57,8 +62,13 @@ impl Cluster {
     ) -> std::result::Result<Self, strongroom_client::Error> {
         let client = Client::open(config, PROGRAM)?;
         client.login_with_pin(pin.as_bytes())?;
+        let user = match (client.info().personality, user_and_password(pin.as_bytes())) {
+            (Personality::CloudHsm, Some((user, _))) => user,
+            _ => token_user(Role::CryptoUser),
+        };
         Ok(Self {
             client,
+            user: user.to_owned(),
             pin: Mutex::new(Some(pin)),
             cache: Cache::default(),
             sessions: AtomicU64::new(1),
@@ -149,7 +159,10 @@ impl View<'_> {
     /// Asks an HSM, on the condition that no record read so far has changed.
     pub(crate) fn call(&self, operation: Operation) -> Result<Option<Outcome>> {
         let beside = Beside { conditions: self.read.borrow().clone(), ..Beside::default() };
-        let is_use = !matches!(operation, Operation::ReadRecords(_) | Operation::FindObjects(_));
+        let is_use = !matches!(
+            operation,
+            Operation::ReadRecords(_) | Operation::FindObjects(_) | Operation::GetAttributes(_)
+        );
         let result = self.cluster.client.call_with(self.session.get(), operation, beside);
         self.cluster.used.fetch_or(is_use, Ordering::Relaxed);
         let is_stale = result.as_ref().is_err_and(|e| e.ckr() == CKR_STRONGROOM_RECORD_CHANGED);

@@ -88,7 +88,15 @@ impl Message {
         Hash::Sha256.digest(&[&aad[..], metadata, iv, ciphertext, tag].concat()).to_vec()
     }
 
+    /// Another proxy's metadata can look like ours by chance.
     fn open(&self, view: &View<'_>, versions: &Versions) -> Result<Vec<u8>> {
+        match self.open_own(view, versions) {
+            Err(error) if error.code == INVALID_CIPHERTEXT => self.open_foreign(view, versions),
+            result => result,
+        }
+    }
+
+    fn open_own(&self, view: &View<'_>, versions: &Versions) -> Result<Vec<u8>> {
         let Self { aad, metadata, iv, ciphertext, tag } = self;
         match metadata.split_first_chunk() {
             Some((head @ &[FORMAT, high, middle, low], salt))
@@ -104,7 +112,7 @@ impl Message {
                     &[salt, iv, ciphertext, tag].concat(),
                 )
             }
-            _ => self.open_foreign(view, versions),
+            _ => Err(invalid_ciphertext()),
         }
     }
 

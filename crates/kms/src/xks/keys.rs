@@ -60,27 +60,43 @@ pub(crate) fn check_key(view: &View<'_>, label: &str) -> Result<()> {
 }
 
 fn find(view: &View<'_>, label: &str) -> Result<Versions> {
-    let wanted = Attributes::default()
-        .number(CKA_KEY_TYPE, CKK_AES)
-        .number(CKA_VALUE_LEN, 32)
-        .bytes(CKA_LABEL, label)
-        .bytes(CKA_STRONGROOM_VERSION, []);
-    let kinds = vec![CKA_STRONGROOM_VERSION];
-    let search =
-        FindObjects { template: wanted.template(), after: 0, max: FIND_HANDLES_MAX as u32, kinds };
-    let Some(Outcome::Found(found)) = view.call(Operation::FindObjects(search))? else {
-        return Err(internal("the HSM's answer is no search result"));
+    let wanted = || {
+        Attributes::default()
+            .number(CKA_KEY_TYPE, CKK_AES)
+            .number(CKA_VALUE_LEN, 32)
+            .bytes(CKA_LABEL, label)
+            .bytes(CKA_STRONGROOM_VERSION, [])
     };
-    let numbers = found.objects.iter().map(|object| match object.at(0) {
-        Known::Value(&[a, b, c, d, ..]) => u32::from_le_bytes([a, b, c, d]),
-        _ => 1,
-    });
-    let handles: BTreeMap<u32, u64> = numbers.zip(found.handles.iter().copied()).collect();
-    if found.more || handles.len() < found.handles.len() {
-        return Err(internal(format!("Several keys have the label {label}: rename all but one.")));
+    let (mut handles, mut after) = (BTreeMap::new(), 0);
+    loop {
+        let kinds = vec![CKA_STRONGROOM_VERSION];
+        let search = FindObjects {
+            template: wanted().template(),
+            after,
+            max: FIND_HANDLES_MAX as u32,
+            kinds,
+        };
+        let Some(Outcome::Found(found)) = view.call(Operation::FindObjects(search))? else {
+            return Err(internal("the HSM's answer is no search result"));
+        };
+        for (object, &handle) in found.objects.iter().zip(&found.handles) {
+            let number = match object.at(0) {
+                Known::Value(&[a, b, c, d, ..]) => u32::from_le_bytes([a, b, c, d]),
+                _ => 1,
+            };
+            if view.owns(handle)? && handles.insert(number, handle).is_some() {
+                return Err(internal(format!(
+                    "Several keys have the label {label}: rename all but one."
+                )));
+            }
+        }
+        match found.handles.last() {
+            Some(&last) if found.more => after = last,
+            _ => break,
+        }
     }
     let missing = || {
-        ApiError::not_found(format!("The crypto user has no AES-256 key with the label {label}."))
+        ApiError::not_found(format!("The crypto user owns no AES-256 key with the label {label}."))
     };
     let (&number, &handle) = handles.last_key_value().ok_or_else(missing)?;
     Ok(Versions { newest: (number, handle), handles })
