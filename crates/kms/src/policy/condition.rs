@@ -2,8 +2,11 @@
 
 use serde_json::Value;
 
-use super::{Question, malformed, strings};
+use super::{Question, has_variable, malformed, strings};
 use crate::error::Result;
+
+/// The only condition key that is meant to have several values.
+const CONTEXT_KEYS: &str = "kms:encryptioncontextkeys";
 
 pub(super) struct Condition {
     operator: String,
@@ -28,10 +31,11 @@ impl Condition {
         Ok(all)
     }
 
-    /// `None` if the gateway does not know the operator or the key, or if a value has a policy variable.
+    /// `None` if the gateway does not know the operator or the key, if there is a policy variable, or if the
+    /// request is ambiguous.
     pub(super) fn holds(&self, question: &Question<'_>) -> Option<bool> {
         let given = values_of(&self.key, question)?;
-        if self.values.iter().any(|value| value.contains("${")) {
+        if self.values.iter().chain([&self.key]).any(|text| has_variable(text)) {
             return None;
         }
         if self.operator == "Null" {
@@ -41,6 +45,10 @@ impl Condition {
         let (set, operator) = self.operator.split_once(':').unwrap_or(("", &self.operator));
         let (compare, negated) = comparison(operator.strip_suffix("IfExists").unwrap_or(operator))?;
         let fits = |given: &&str| self.values.iter().any(|value| compare(value, given)) != negated;
+        // `tenant=other` must not pass because `TENANT=own` stands beside it.
+        if self.key != CONTEXT_KEYS && given.iter().any(fits) && !given.iter().all(fits) {
+            return None;
+        }
         let holds = match set {
             "ForAllValues" => given.iter().all(fits),
             "ForAnyValue" => given.iter().any(fits),
@@ -84,7 +92,7 @@ fn values_of<'a>(key: &str, question: &Question<'a>) -> Option<Vec<&'a str>> {
         return Some(tags.map(|(_, value)| value.as_str()).collect());
     }
     Some(match key {
-        "kms:encryptioncontextkeys" => context.map(|(key, _)| *key).collect(),
+        CONTEXT_KEYS => context.map(|(key, _)| *key).collect(),
         "kms:calleraccount" | "aws:principalaccount" => vec![question.account],
         "aws:principalarn" => vec![question.caller],
         "kms:keyspec" => vec![&question.key.spec],

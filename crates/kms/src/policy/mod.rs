@@ -139,10 +139,15 @@ impl Statement {
                 .unwrap_or(name)
                 == question.account
         };
+        // A pattern with a variable counts in the way that denies.
+        let is_resource = |pattern: &str| match has_variable(pattern) {
+            true => self.denies != self.resources.negated,
+            false => matches(pattern, question.resource),
+        };
         self.principals.fits(|name| {
             name == "*" || name == question.caller || (account_counts && is_account(name))
         }) && self.actions.fits(|pattern| matches(pattern, action))
-            && self.resources.fits(|pattern| matches(pattern, question.resource))
+            && self.resources.fits(is_resource)
             && self
                 .conditions
                 .iter()
@@ -172,6 +177,10 @@ impl Element {
     fn fits(&self, fits: impl Fn(&str) -> bool) -> bool {
         self.values.iter().any(|value| fits(value)) != self.negated
     }
+}
+
+fn has_variable(text: &str) -> bool {
+    text.contains("${")
 }
 
 /// The AWS principals. No service or federated user ever calls here.

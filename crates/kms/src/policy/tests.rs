@@ -14,7 +14,7 @@ fn statement(changes: Value) -> Value {
     all
 }
 
-/// Alice asks to decrypt with the context `App=shop`.
+/// Alice asks to decrypt with a context that has one name in two spellings.
 fn verdict(statements: &[Value], has_right: bool) -> Verdict {
     let policy = Policy::parse(&json!({ "Statement": statements }).to_string()).unwrap();
     policy.decide(&Question {
@@ -24,7 +24,7 @@ fn verdict(statements: &[Value], has_right: bool) -> Verdict {
         action: "Decrypt",
         resource: "arn:aws:kms:r:111122223333:key/k",
         key: &KeyValue::default(),
-        context: Some(&[("App", "shop")].into()),
+        context: Some(&[("App", "shop"), ("tenant", "other"), ("TENANT", "own")].into()),
     })
 }
 
@@ -52,6 +52,8 @@ fn principals_actions_and_resources_decide() {
         (json!({ "Action": ["kms:Encrypt"] }), Silent, Silent),
         (json!({ "Action": null, "NotAction": "kms:Decrypt" }), Silent, Silent),
         (json!({ "Resource": "arn:aws:kms:*:key/other" }), Silent, Silent),
+        (json!({ "Effect": "Deny", "Resource": "*:${aws:PrincipalAccount}:*" }), Deny, Deny),
+        (json!({ "Resource": null, "NotResource": "*:${aws:PrincipalAccount}:*" }), Silent, Silent),
     ] {
         let statements = [statement(changes.clone())];
         assert_eq!(
@@ -70,7 +72,13 @@ fn a_condition_holds_or_fails_and_an_unknown_one_denies() {
         ("StringEquals", app, "Shop", Some(false)),
         ("StringEqualsIgnoreCase", app, "Shop", Some(true)),
         ("StringNotLike", app, "s*", Some(false)),
-        ("ForAllValues:StringEquals", keys, "App", Some(true)),
+        ("StringEquals", "kms:EncryptionContext:tenant", "own", None),
+        ("StringNotEquals", "kms:EncryptionContext:tenant", "own", None),
+        ("StringLike", "kms:EncryptionContext:tenant", "o*", Some(true)),
+        ("Null", "kms:EncryptionContext:${aws:username}", "true", None),
+        ("ForAllValues:StringLike", keys, "???*", Some(true)),
+        ("ForAllValues:StringEquals", keys, "App", Some(false)),
+        ("ForAnyValue:StringEquals", keys, "App", Some(true)),
         ("ForAnyValue:StringEquals", keys, "Other", Some(false)),
         ("Null", keys, "true", Some(false)),
         ("StringEquals", "kms:ViaService", "s3", Some(false)),
