@@ -2,6 +2,8 @@
 //!
 //! The decoder never allocates for a claimed length, and it limits nesting.
 
+use std::collections::BTreeSet;
+
 use crate::document::{DEPTH_MAX, Document};
 
 const UNSIGNED: u8 = 0;
@@ -131,12 +133,12 @@ impl<'a> Reader<'a> {
     }
 
     fn map(&mut self, length: Option<u64>, depth: usize) -> Result<Document, String> {
-        let mut members: Vec<(String, Document)> = Vec::new();
+        let (mut members, mut names) = (Vec::new(), BTreeSet::new());
         while self.goes_on(length, members.len()) {
             let Document::Text(name) = self.document(depth + 1)? else {
                 return Err("a member's name is not text".to_owned());
             };
-            if members.iter().any(|(known, _)| *known == name) {
+            if !names.insert(name.clone()) {
                 return Err("a member appears twice".to_owned());
             }
             members.push((name, self.document(depth + 1)?));

@@ -39,7 +39,12 @@ pub fn form_value(text: &str) -> Result<String, String> {
 pub fn uuid(mut random: [u8; 16]) -> String {
     random[6] = random[6] & 0x0f | 0x40;
     random[8] = random[8] & 0x3f | 0x80;
-    let digits = strongroom_files::hex(&random);
+    uuid_text(&random)
+}
+
+/// The usual spelling of any UUID.
+pub fn uuid_text(bytes: &[u8; 16]) -> String {
+    let digits = strongroom_files::hex(bytes);
     let parts = [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]];
     parts.join("-")
 }

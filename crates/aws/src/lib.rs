@@ -15,3 +15,4 @@ pub mod json;
 pub mod page;
 pub mod sigv4;
 pub mod throttle;
+pub mod tls;

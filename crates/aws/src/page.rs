@@ -5,7 +5,8 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use subtle::ConstantTimeEq;
 
-const TOKEN_CHARS_MAX: usize = 512;
+/// Room for a tag's key of 128 characters, each of four bytes.
+const TOKEN_CHARS_MAX: usize = 1024;
 /// The authenticator's length, enough against guessing.
 const MAC_BYTES: usize = 16;
 

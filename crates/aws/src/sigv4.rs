@@ -291,12 +291,13 @@ pub fn seconds(date: &str) -> Option<u64> {
         && hour < 24
         && minute < 60
         && second < 61;
+    if !sound {
+        return None;
+    }
     // Count from March, so that the leap day ends the year.
     let (y, m) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let days = 365 * y + y / 4 - y / 100 + y / 400 + (153 * m + 2) / 5 + day - 1;
-    sound
-        .then(|| days.checked_sub(719_468))?
-        .map(|days| days * 86_400 + hour * 3_600 + minute * 60 + second)
+    Some((days - 719_468) * 86_400 + hour * 3_600 + minute * 60 + second)
 }
 
 fn incomplete(message: &str) -> ApiError {

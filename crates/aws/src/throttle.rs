@@ -4,6 +4,9 @@ use std::collections::HashMap;
 
 use serde::Deserialize;
 
+/// A request that began this long before another may still be counted after it. Beyond that, the clock was set back.
+const LATE_MS: u64 = 30_000;
+
 /// How many requests an access key may make.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -48,7 +51,9 @@ impl Throttle {
         let since = now_ms.saturating_sub(bucket.filled_ms);
         let added = since.saturating_mul(self.rate.per_second.into());
         bucket.content = full.min(bucket.content.saturating_add(added));
-        bucket.filled_ms = now_ms;
+        if since > 0 || bucket.filled_ms - now_ms > LATE_MS {
+            bucket.filled_ms = now_ms;
+        }
         let admitted = bucket.content >= 1_000;
         if admitted {
             bucket.content -= 1_000;
@@ -68,10 +73,12 @@ mod tests {
         assert_eq!([0, 0, 0, 0].map(|now| admitted(&mut throttle, now)), [true, true, true, false]);
         assert!(throttle.admits("b", 0));
         assert_eq!([499, 500, 501].map(|now| admitted(&mut throttle, now)), [false, true, false]);
-        // A clock that goes back gives nothing.
-        assert!(!admitted(&mut throttle, 0));
+        // A slow request does not make the time since its start count again.
+        assert_eq!([0, 502].map(|now| admitted(&mut throttle, now)), [false, false]);
         // The bucket holds at most the burst.
         let later = [1_000_000; 4].map(|now| admitted(&mut throttle, now));
         assert_eq!(later, [true, true, true, false]);
+        // A clock that is set back gives nothing, and locks nobody out.
+        assert_eq!([0, 500].map(|now| admitted(&mut throttle, now)), [false, true]);
     }
 }

@@ -2,19 +2,15 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::num::NonZeroU64;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::PathBuf;
 
-use rustls::ServerConfig;
-use rustls::pki_types::PrivateKeyDer;
 use serde::Deserialize;
-use strongroom_files::{key, pem, read};
+use strongroom_aws::tls::server_tls;
 use tokio_rustls::TlsAcceptor;
 
 /// The ports in between are the KMS gateway's.
 const PORTS_ABOVE_API: u16 = 4;
 const IDLE_SECONDS: u64 = 30 * 60;
-const CHAIN_MAX: usize = 8;
 
 /// The console's settings. `docs/manual/console.md` explains them.
 #[derive(Debug, Default, Deserialize)]
@@ -67,22 +63,7 @@ impl Settings {
 
     pub(crate) fn acceptor(&self) -> Result<Option<TlsAcceptor>, String> {
         let Some(tls) = &self.tls else { return Ok(None) };
-        let unreadable = |path: &Path, e| format!("{}: {e}", path.display());
-        let chain = read(&tls.certificate, |file| pem::certificates(file, CHAIN_MAX));
-        let chain = chain
-            .map_err(|e| unreadable(&tls.certificate, e))?
-            .into_iter()
-            .map(Into::into)
-            .collect();
-        let key = read(&tls.key, key::private).map_err(|e| unreadable(&tls.key, e))?;
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let config = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|e| e.to_string())?
-            .with_no_client_auth()
-            .with_single_cert(chain, PrivateKeyDer::Pkcs8(key.to_vec().into()))
-            .map_err(|e| format!("`tls` needs an X.509 v3 certificate and its key: {e}"))?;
-        Ok(Some(Arc::new(config).into()))
+        Ok(Some(server_tls(&tls.certificate, &tls.key)?.into()))
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use strongroom_aws::encoding::uuid_text;
 use strongroom_aws::input::Input;
-use strongroom_files::{from_hex, hex};
+use strongroom_files::from_hex;
 
 use crate::error::{ApiError, Result, invalid_ciphertext};
 
@@ -39,16 +40,7 @@ impl KeyId {
 
 impl std::fmt::Display for KeyId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let digits = hex(&self.0);
-        write!(
-            f,
-            "{}-{}-{}-{}-{}",
-            &digits[..8],
-            &digits[8..12],
-            &digits[12..16],
-            &digits[16..20],
-            &digits[20..]
-        )
+        f.write_str(&uuid_text(&self.0))
     }
 }
 

@@ -22,7 +22,7 @@ const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 const HOUR_MS: u64 = 3_600_000;
 
 /// The members of requests and answers that events show, by the ends of their names.
-const SHOWN: [&str; 19] = [
+const SHOWN: [&str; 22] = [
     "KeyId",
     "MaterialId",
     "GrantId",
@@ -37,6 +37,9 @@ const SHOWN: [&str; 19] = [
     "Operations",
     "Constraints",
     "Policy",
+    "SafetyCheck",
+    "Tags",
+    "TagKeys",
     "InDays",
     "NumberOfBytes",
     "DryRun",

@@ -35,6 +35,7 @@ pub use error::Error;
 pub use events::EventFiles;
 pub use server::{Config, Listening};
 pub use strongroom_aws::sigv4::Secret;
+pub use strongroom_aws::tls::server_tls;
 pub use xks::XKS_PATH;
 
 /// This machine's time, in milliseconds since 1970.

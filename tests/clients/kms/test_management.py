@@ -66,6 +66,11 @@ def test_aliases_and_tags_have_limits_and_come_in_pages():
     kms.untag_resource(KeyId=key, TagKeys=["tag 00", "none"])
     refused("Tag", kms.tag_resource, KeyId=key, Tags=[{"TagKey": "aws:x", "TagValue": ""}])
     assert listed("list_resource_tags", "Tags", KeyId=key) == tags[1:50]
+    longest = [{"TagKey": "𠮷" * 127 + end, "TagValue": ""} for end in "ab"]
+    kms.tag_resource(KeyId=other, Tags=longest)
+    assert kms.list_resource_tags(KeyId=other, Marker=kms.list_resource_tags(KeyId=other, Limit=1)["NextMarker"])["Tags"] == longest[1:]
+    # Tags can decide who may use a key, so events show them.
+    assert {"keyId": other, "tags": longest} in [event["requestParameters"] for event in events(REGION_DIR / "kms/events")]
 
 
 def test_imported_material_can_be_deleted_brought_back_and_rotated():

@@ -183,8 +183,14 @@ fn times_survive_their_text() {
         assert_eq!(seconds(&basic_time(time)), Some(time));
     }
     assert_eq!(basic_time(1_440_938_160), "20150830T123600Z");
-    for bad in ["", "20150830T123600", "20151330T123600Z", "20150830T253600Z", "2015083éT123600Z"]
-    {
+    for bad in [
+        "",
+        "00000100T000000Z",
+        "20150830T123600",
+        "20151330T123600Z",
+        "20150830T253600Z",
+        "2015083éT123600Z",
+    ] {
         assert_eq!(seconds(bad), None, "{bad}");
     }
 }

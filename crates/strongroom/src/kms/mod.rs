@@ -8,13 +8,11 @@ use std::io::Read as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::sync::Arc;
 
-use rustls::pki_types::PrivatePkcs8KeyDer;
 use strongroom_client::pkcs11::CKR_PIN_INCORRECT;
-use strongroom_files::{key, pem, read, text};
+use strongroom_files::{read, text};
 use strongroom_hsm::Starter;
-use strongroom_kms::{Config, EventFiles, Listening, Owner};
+use strongroom_kms::{Config, EventFiles, Listening, Owner, server_tls};
 use zeroize::Zeroizing;
 
 use crate::error::Error;
@@ -28,7 +26,6 @@ pub(crate) const EXIT_WRONG_PIN: u8 = 77;
 const PORT: u16 = 8551;
 const PIN_VARIABLE: &str = "STRONGROOM_KMS_PIN";
 const PIN_CREDENTIAL: &str = "strongroom-kms-pin";
-const CHAIN_MAX: usize = 8;
 
 /// Runs the command, or a gateway until it is told to stop.
 pub(crate) fn run(options: &KmsOptions) -> Result<(), Error> {
@@ -76,7 +73,9 @@ fn start(
 
 fn config(options: &GatewayOptions) -> Result<Config, Error> {
     let files = options.certificate.as_ref().zip(options.private_key.as_ref());
-    let tls = files.map(|(certificate, key)| tls(certificate, key)).transpose()?;
+    let tls = files
+        .map(|(certificate, key)| server_tls(certificate, key).map_err(Error::Usage))
+        .transpose()?;
     let has_tls_port = options.listen_tls.or(options.xks).is_some();
     if tls.is_some() && !has_tls_port {
         return Err(Error::Usage(
@@ -111,28 +110,6 @@ fn config(options: &GatewayOptions) -> Result<Config, Error> {
         events: events.transpose()?,
         rate: options.rate,
     })
-}
-
-fn tls(certificate: &Path, private_key: &Path) -> Result<Arc<rustls::ServerConfig>, Error> {
-    let chain = read(certificate, |file| pem::certificates(file, CHAIN_MAX))
-        .map_err(Error::file(certificate))?;
-    let key = PrivatePkcs8KeyDer::from(
-        read(private_key, key::private).map_err(Error::file(private_key))?.to_vec(),
-    );
-    let config = rustls::ServerConfig::builder_with_provider(
-        rustls::crypto::aws_lc_rs::default_provider().into(),
-    )
-    .with_safe_default_protocol_versions()
-    .map_err(Error::file(certificate))?
-    .with_no_client_auth();
-    let config = config.with_single_cert(chain.into_iter().map(Into::into).collect(), key.into());
-    let unfit = |e| {
-        Error::file(private_key)(format!(
-            "it does not fit the first certificate of {}: {e}",
-            certificate.display()
-        ))
-    };
-    config.map(Arc::new).map_err(unfit)
 }
 
 fn log_in(region: Option<&Region>) -> Result<Owner, Error> {
