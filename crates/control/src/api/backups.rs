@@ -8,7 +8,8 @@ use super::{Api, Call, Result, clusters, shapes, shared, shown};
 use crate::api_error::ApiError;
 use crate::ids;
 use crate::state::{
-    self, Backup, BackupState, Cluster, ClusterState, Copy, Hsm, Restore, Transaction, tags,
+    self, Backup, BackupRange, BackupState, Cluster, ClusterState, Copy, Hsm, Restore, Transaction,
+    tags,
 };
 
 const ID_PATTERN: &str = "backup-[2-7a-zA-Z]{11,16}";
@@ -116,26 +117,54 @@ pub(super) fn describe(
     let others = input.truth("Shared")?.unwrap_or(false);
     // Newest first by default.
     let ascending = input.truth("SortAscending")?.unwrap_or(false);
-    let mut backups = Backup::all(state)?;
-    backups.retain(|backup| {
-        let is_own = backup.account == call.caller.account;
-        let is_seen = match others {
-            true => !is_own && shared::allows(backup, call.caller, "DescribeBackups"),
-            false => is_own,
+    let fits = |backup: &Backup| {
+        let is_shared = || {
+            backup.account != call.caller.account
+                && shared::allows(backup, call.caller, "DescribeBackups")
         };
-        is_seen && filters.iter().all(|(field, values)| passes(backup, field, values))
-    });
-    if !ascending {
-        backups.reverse();
-    }
-    let name = |backup: &Backup| {
-        let time = if ascending { backup.created_ms } else { u64::MAX - backup.created_ms };
-        format!("{time:020}{}", backup.id)
+        (!others || is_shared())
+            && filters.iter().all(|(field, values)| passes(backup, field, values))
     };
-    backups.sort_by_cached_key(name);
-    let (backups, out) = page.cut(backups, name, Members::default());
+    // The database applies the usual filters too, so that few rows are read.
+    let only =
+        |name: &str, prefix: &str| match filters.iter().find(|(field, _)| *field == name)?.1[..] {
+            [id] if ids::is_base32_id(id, prefix) => Some(id),
+            _ => None,
+        };
+    // A token's number rises along the list.
+    let turn = |ms: u64| if ascending { ms } else { u64::MAX - ms };
+    let after = page.after.as_ref().and_then(|name| name.split_at_checked(20));
+    let range = BackupRange {
+        account: (!others).then_some(&call.caller.account),
+        id: only("backupIds", "backup-"),
+        cluster_id: only("clusterIds", "cluster-"),
+        ascending,
+        after: after.and_then(|(time, id)| Some((turn(time.parse().ok()?), id.to_owned()))),
+        count: page.size + 1,
+    };
+    let name = |backup: &Backup| format!("{:020}{}", turn(backup.created_ms), backup.id);
+    let (backups, out) = page.end(fitting(state, range, fits)?, name, Members::default());
     let backups = backups.iter().map(|backup| shape(api, state, backup));
     Ok(out.with("Backups", Document::List(backups.collect::<Result<_>>()?)).done())
+}
+
+/// Reads ever longer ranges, until as many backups fit as the first range asks for.
+fn fitting(
+    state: &Transaction<'_>,
+    mut range: BackupRange<'_>,
+    fits: impl Fn(&Backup) -> bool,
+) -> Result<Vec<Backup>> {
+    let (wanted, mut found) = (range.count, Vec::new());
+    loop {
+        let read = Backup::range(state, &range)?;
+        let is_last = read.len() < range.count;
+        range.after = read.last().map(|last| (last.created_ms, last.id.clone()));
+        range.count *= 4;
+        found.extend(read.into_iter().filter(&fits));
+        if is_last || found.len() >= wanted {
+            return Ok(found);
+        }
+    }
 }
 
 fn passes(backup: &Backup, field: &str, values: &[&str]) -> bool {
@@ -280,6 +309,10 @@ pub(super) fn undelete(
         let message =
             format!("The backup {id} is {state}; only one in PENDING_DELETION can be restored.");
         return Err(ApiError::invalid(message));
+    }
+    // Its file may be gone already.
+    if backup.delete_ms.is_some_and(|delete_ms| delete_ms <= call.now_ms) {
+        return Err(not_found(&backup.id));
     }
     backup.state = BackupState::Ready;
     backup.delete_ms = None;

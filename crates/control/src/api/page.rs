@@ -11,9 +11,9 @@ use crate::state::State;
 /// The requested part of a list.
 pub(super) struct Page<'a> {
     tokens: Tokens<'a>,
-    size: usize,
+    pub(super) size: usize,
     /// The previous page's last item.
-    after: Option<String>,
+    pub(super) after: Option<String>,
 }
 
 impl<'a> Page<'a> {
@@ -58,7 +58,16 @@ impl<'a> Page<'a> {
         out: Members,
     ) -> (Vec<T>, Members) {
         let is_later = |item: &T| self.after.as_ref().is_none_or(|after| name(item) > *after);
-        let mut items: Vec<T> = items.into_iter().filter(is_later).collect();
+        self.end(items.into_iter().filter(is_later).collect(), name, out)
+    }
+
+    /// The same for a list that already begins after the previous page.
+    pub(super) fn end<T>(
+        &self,
+        mut items: Vec<T>,
+        name: impl Fn(&T) -> String,
+        out: Members,
+    ) -> (Vec<T>, Members) {
         let more = items.len() > self.size;
         items.truncate(self.size);
         match items.last() {

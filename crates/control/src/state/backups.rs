@@ -1,9 +1,10 @@
 //! Rows of backups, restores, and pending copies to other regions.
 
-use super::Cluster;
 use super::database::{Result, Row, Transaction, values};
 
-const DAY_MS: u64 = 24 * 3600 * 1000;
+/// Whether a row's retention has ended at the time `?1`.
+const IS_OLD: &str = "created_ms + 86400000 * coalesce((SELECT clusters.retention_days FROM clusters \
+    WHERE clusters.cluster_id = backups.cluster_id), retention_days) <= ?1";
 
 /// The tables, beside those of version 1.
 pub(super) const SCHEMA: &str = "
@@ -104,6 +105,18 @@ impl BackupState {
     }
 }
 
+/// A stretch of the backups, in the order of their times.
+pub(crate) struct BackupRange<'a> {
+    /// Only this account's; with `None`, all that have a policy.
+    pub(crate) account: Option<&'a str>,
+    pub(crate) id: Option<&'a str>,
+    pub(crate) cluster_id: Option<&'a str>,
+    pub(crate) ascending: bool,
+    /// The time and id of the backup before the stretch.
+    pub(crate) after: Option<(u64, String)>,
+    pub(crate) count: usize,
+}
+
 const COLUMNS: &str = "backup_id, account, cluster_id, state, created_ms, never_expires, \
     retention_days, hsm_type, mode, cluster_certificate, trust_anchor, delete_ms, copy_ms, \
     source_region, source_backup, arrival, policy";
@@ -143,10 +156,51 @@ impl Backup {
         db.first(&query, values![id], Self::of)
     }
 
-    /// All there are, the oldest first.
-    pub(crate) fn all(db: &Transaction<'_>) -> Result<Vec<Self>> {
-        let query = format!("SELECT {COLUMNS} FROM backups ORDER BY created_ms, backup_id");
-        db.rows(&query, values![], Self::of)
+    /// The backups of a range. The database sorts only their ids, since a row has two certificates.
+    pub(crate) fn range(db: &Transaction<'_>, range: &BackupRange<'_>) -> Result<Vec<Self>> {
+        let (beyond, order, start) =
+            if range.ascending { (">", "ASC", 0) } else { ("<", "DESC", i64::MAX as u64) };
+        let (time, id) = range.after.clone().unwrap_or((start, String::new()));
+        let query = format!(
+            "SELECT {COLUMNS} FROM backups WHERE backup_id IN (SELECT backup_id FROM backups \
+             WHERE coalesce(account = ?1, policy IS NOT NULL) AND coalesce(backup_id = ?2, TRUE) \
+             AND coalesce(cluster_id = ?3, TRUE) \
+             AND (created_ms {beyond} ?4 OR created_ms = ?4 AND backup_id > ?5) \
+             ORDER BY created_ms {order}, backup_id LIMIT ?6) ORDER BY created_ms {order}, backup_id"
+        );
+        let count = range.count as u64;
+        db.rows(
+            &query,
+            values![range.account, range.id, range.cluster_id, time, id, count],
+            Self::of,
+        )
+    }
+
+    /// Those whose deletion can no longer be undone.
+    pub(crate) fn to_delete(db: &Transaction<'_>, now_ms: u64) -> Result<Vec<Self>> {
+        let query = format!(
+            "SELECT {COLUMNS} FROM backups WHERE state = 'PENDING_DELETION' AND delete_ms <= ?1"
+        );
+        db.rows(&query, values![now_ms], Self::of)
+    }
+
+    /// Schedules the deletion of old backups. A cluster's last one stays, and so do copies and those that a restore needs.
+    pub(crate) fn expire(db: &Transaction<'_>, now_ms: u64, delete_ms: u64) -> Result<()> {
+        let statement = format!(
+            "UPDATE backups SET state = 'PENDING_DELETION', delete_ms = ?2 \
+             WHERE state = 'READY' AND never_expires = 0 AND copy_ms IS NULL AND {IS_OLD} \
+             AND backup_id NOT IN (SELECT backup_id FROM restores WHERE done = 0) \
+             AND EXISTS (SELECT 1 FROM backups AS newer WHERE newer.cluster_id = backups.cluster_id \
+             AND newer.state = 'READY' AND newer.created_ms > backups.created_ms)"
+        );
+        db.execute(&statement, values![now_ms, delete_ms])
+    }
+
+    /// When a cluster's newest backup was asked for. Copies don't count.
+    pub(crate) fn newest_ms(db: &Transaction<'_>, cluster_id: &str) -> Result<Option<u64>> {
+        let query = "SELECT created_ms FROM backups WHERE cluster_id = ?1 AND copy_ms IS NULL \
+            ORDER BY created_ms DESC LIMIT 1";
+        db.first(query, values![cluster_id], |row| row.get(0))
     }
 
     /// A cluster's backups, the oldest first.
@@ -198,9 +252,8 @@ impl Backup {
 
     /// Whether its retention has ended.
     pub(crate) fn is_old(&self, db: &Transaction<'_>, now_ms: u64) -> Result<bool> {
-        let cluster = Cluster::find(db, &self.cluster_id)?;
-        let days = cluster.map_or(self.retention_days, |cluster| cluster.retention_days);
-        Ok(self.created_ms + u64::from(days) * DAY_MS <= now_ms)
+        let query = format!("SELECT 1 FROM backups WHERE backup_id = ?2 AND {IS_OLD}");
+        db.has(&query, values![now_ms, &self.id])
     }
 
     /// Deletes the row.

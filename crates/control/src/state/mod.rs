@@ -16,7 +16,7 @@ pub(crate) mod tags;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-pub(crate) use backups::{Backup, BackupState, Copy, Restore, Source};
+pub(crate) use backups::{Backup, BackupRange, BackupState, Copy, Restore, Source};
 pub(crate) use clusters::{Cluster, ClusterState};
 pub use database::DatabaseError;
 use database::{Database, Postgres, values};
@@ -166,7 +166,7 @@ mod tests {
         drop(old);
         for _ in 0..2 {
             let state = State::open(&path, None, "sr-central-1").unwrap();
-            assert!(state.read(Backup::all).unwrap().is_empty());
+            assert!(state.read(|state| Backup::to_delete(state, 0)).unwrap().is_empty());
             assert_eq!(*state.token_key(), [7; 32]);
         }
     }

@@ -115,11 +115,9 @@ impl Work {
             }
             let scheduled = self.state.change(|state| {
                 let serves = |hsm: &Hsm| hsm.state == HsmState::Active;
-                let is_fresh = |backup: &Backup| {
-                    backup.source.is_none() && backup.created_ms.saturating_add(age_ms) > now_ms
-                };
+                let is_fresh = |created_ms: u64| created_ms.saturating_add(age_ms) > now_ms;
                 if !Hsm::of_cluster(state, &cluster.id)?.iter().any(serves)
-                    || Backup::of_cluster(state, &cluster.id)?.iter().any(is_fresh)
+                    || Backup::newest_ms(state, &cluster.id)?.is_some_and(is_fresh)
                 {
                     return Ok(false);
                 }
@@ -133,39 +131,15 @@ impl Work {
         Ok(())
     }
 
-    /// Expires old backups, which you can undelete for a week. A cluster's last backup stays, and so do copies.
+    /// Expires old backups, which you can undelete for a week, and deletes them after that.
     fn throw_away(&self, shelf: &Shelf) -> Result<(), Error> {
         let now_ms = (self.clock)();
-        let backups = self.state.read(Backup::all)?;
-        for backup in &backups {
-            if backup.delete_ms.is_some_and(|delete_ms| delete_ms <= now_ms) {
-                shelf.remove(&backup.id).map_err(Error::io(backup.id.clone()))?;
-                self.state.change(|state| backup.delete(state))?;
-                tracing::info!(cluster = backup.cluster_id, "{} is deleted", backup.id);
-                continue;
-            }
-            let is_newer = |other: &&Backup| {
-                other.cluster_id == backup.cluster_id
-                    && other.state == BackupState::Ready
-                    && other.created_ms > backup.created_ms
-            };
-            let expires = backup.state == BackupState::Ready
-                && !backup.never_expires
-                && backup.source.is_none()
-                && backups.iter().any(|other| is_newer(&other));
-            if !expires {
-                continue;
-            }
-            self.state.change(|state| {
-                if !backup.is_old(state, now_ms)? || Restore::needs(state, &backup.id)? {
-                    return Ok(());
-                }
-                let delete_ms = Some(now_ms + DELETION_MS);
-                Backup { state: BackupState::PendingDeletion, delete_ms, ..backup.clone() }
-                    .put(state)
-            })?;
+        for backup in self.state.read(|state| Backup::to_delete(state, now_ms))? {
+            shelf.remove(&backup.id).map_err(Error::io(backup.id.clone()))?;
+            self.state.change(|state| backup.delete(state))?;
+            tracing::info!(cluster = backup.cluster_id, "{} is deleted", backup.id);
         }
-        Ok(())
+        Ok(self.state.change(|state| Backup::expire(state, now_ms, now_ms + DELETION_MS))?)
     }
 
     fn send(&self, shelf: &Shelf) -> Result<(), Error> {

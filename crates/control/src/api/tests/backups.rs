@@ -168,6 +168,7 @@ fn a_deleted_backup_can_be_taken_back_for_a_week() {
     world.work.keep_backups();
     assert!(file.exists());
     passes(1);
+    assert_eq!(world.fails("RestoreBackup", &named(&backup)), Code::ResourceNotFound);
     world.work.keep_backups();
     assert!(!file.exists());
     assert_eq!(world.fails("RestoreBackup", &named(&backup)), Code::ResourceNotFound);
@@ -276,4 +277,37 @@ fn a_copy_in_another_region_is_a_backup_of_its_own() {
     std::fs::write(arrivals.join("x.json"), "{}").unwrap();
     west.work.keep_backups();
     assert_eq!(west.backups("{}").len(), 1);
+}
+
+#[test]
+fn pages_show_each_backup_once_in_both_orders_and_through_a_filter() {
+    let world = world();
+    let (cluster, _) = world.backed_up();
+    let mut kept = Vec::new();
+    for number in 0..24_u64 {
+        // Some share their time.
+        passes(u64::from(number % 8 == 0));
+        let made = world.ok("CreateBackup", &format!(r#"{{"ClusterId":"{cluster}"}}"#));
+        world.work.finish();
+        if number % 4 == 0 {
+            let id = text(&made, &["Backup", "BackupId"]);
+            world.ok(
+                "ModifyBackupAttributes",
+                &format!(r#"{{"BackupId":"{id}","NeverExpires":true}}"#),
+            );
+            kept.push((number / 8, id));
+        }
+    }
+    for ascending in [true, false] {
+        kept.sort_by_key(|(time, id)| (if ascending { *time } else { !time }, id.clone()));
+        let mut input = serde_json::json!({
+            "Filters": { "neverExpires": ["true"], "clusterIds": [cluster] }, "MaxResults": 1, "SortAscending": ascending,
+        });
+        for (_, id) in &kept {
+            let page = world.ok("DescribeBackups", &input.to_string());
+            assert_eq!(text(&list(&page, "Backups")[0], &["BackupId"]), *id);
+            input["NextToken"] = serde_json::json!(page.member("NextToken"));
+        }
+        assert!(input["NextToken"].is_null());
+    }
 }
