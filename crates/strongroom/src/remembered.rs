@@ -12,9 +12,11 @@ use strongroom_wire::position::DiskPosition;
 
 use crate::administration::Administration;
 use crate::error::Error;
-use crate::region::{HsmDescription, Region};
+use crate::region::{HsmDescription, Region, read_json};
 use crate::steps::say;
-use crate::{clusters, fleet, private_folder};
+use crate::{clusters, control, fleet, private_folder};
+
+const HAS_BACKUP_KEY: &str = "has-backup-key";
 
 /// The notes of the HSM with this data folder, if it is a region's: also when a person starts it by hand.
 pub(crate) fn beside(hsm_folder: &Path) -> Option<Notes> {
@@ -81,7 +83,7 @@ pub(crate) fn accept_loss(region: &Region, hsm_ids: &[String]) -> Result<(), Err
 /// If the region had one, and it is gone.
 pub(crate) fn check_backup_key(region: &Region, folder: &Path) -> Result<(), Error> {
     let remembered = clusters::region_of(region).remembered();
-    let mark = remembered.join("has-backup-key");
+    let mark = remembered.join(HAS_BACKUP_KEY);
     match (folder.join(BACKUP_KEY_FILE).exists(), mark.exists()) {
         (false, true) => Err(Error::Usage(format!(
             "the region's backup key is missing from {}: put that folder back. To make a new key, which opens none of \
@@ -95,6 +97,15 @@ pub(crate) fn check_backup_key(region: &Region, folder: &Path) -> Result<(), Err
         }
         _ => Ok(()),
     }
+}
+
+/// Whether the owner of a region of `up` has removed the backup key, its mark, and its member in the region file.
+pub(crate) fn is_backup_key_given_up(region: &Region, folder: &Path) -> bool {
+    let names_none = |file: serde_json::Value| file["backups"]["fleet"].is_null();
+    region.is_set_up()
+        && !folder.exists()
+        && !region.remembered().join(HAS_BACKUP_KEY).exists()
+        && read_json(&control::file(region)).ok().flatten().is_some_and(names_none)
 }
 
 fn keep(region: &Region, hsm: &HsmDescription, position: &DiskPosition) -> Result<(), Error> {

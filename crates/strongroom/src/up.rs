@@ -19,7 +19,7 @@ use crate::seal::SealArgument;
 use crate::steps::{Steps, say};
 use crate::{
     control, first_use, first_users, fleet, foreground, kms, libraries, moving, owner,
-    private_folder,
+    private_folder, remembered,
 };
 
 /// How often `up` begins again because an HSM has ended meanwhile.
@@ -137,7 +137,9 @@ fn describe(region: &Region, options: &UpOptions, steps: &mut Steps) -> Result<D
     );
     resize(&mut description, count, options)?;
     // One machine for trying out, whose operator could read the keys anyway.
-    description.fleet.get_or_insert_with(|| region.dir().join("fleet"));
+    let fleet = description.fleet.take().unwrap_or_else(|| region.dir().join("fleet"));
+    description.fleet =
+        Some(fleet).filter(|folder| !remembered::is_backup_key_given_up(region, folder));
     if description.control.is_none()
         && let Some(first) = description.hsms.first()
     {
@@ -157,9 +159,6 @@ fn resize(description: &mut Description, count: usize, options: &UpOptions) -> R
              {count}: --hsms 2 --witness"
         )));
     }
-    let stays = |hsm: &HsmDescription| {
-        hsm.leaving.as_ref().is_none_or(|leaving| leaving.successor.is_some())
-    };
     let staying = |hsm: &&mut HsmDescription| !hsm.witness && stays(hsm);
     let present = description.hsms.iter_mut().filter(staying).count();
     for hsm in description.hsms.iter_mut().filter(staying).skip(count) {
@@ -172,7 +171,7 @@ fn resize(description: &mut Description, count: usize, options: &UpOptions) -> R
     };
     let has_witness = description.hsms.iter().any(|hsm| hsm.witness && stays(hsm));
     let mut add = |witness: bool| {
-        let place = free_place(description, first)?;
+        let place = free_place(description, first, witness)?;
         description.hsms.push(HsmDescription {
             hsm_id: new_hsm_id()?,
             address: place.address,
@@ -198,12 +197,21 @@ fn resize(description: &mut Description, count: usize, options: &UpOptions) -> R
     Ok(())
 }
 
-/// The first place that no HSM has. Leaving HSMs still hold theirs. Those that have left have made room.
-fn free_place(description: &Description, first: IpAddr) -> Result<Place, Error> {
+/// Whether an HSM, or its successor, keeps its place.
+fn stays(hsm: &HsmDescription) -> bool {
+    hsm.leaving.as_ref().is_none_or(|leaving| leaving.successor.is_some())
+}
+
+/// The first place that no HSM has. Leaving HSMs still hold theirs. Those that have left have made room. A witness
+/// gets a zone of its own, or the loss of that zone would cost two of three votes.
+fn free_place(description: &Description, first: IpAddr, witness: bool) -> Result<Place, Error> {
     let mut number = 0;
     loop {
         let place = place(first, number)?;
-        if description.hsms.iter().all(|hsm| hsm.address != place.address) {
+        let is_in_the_way = |hsm: &HsmDescription| {
+            hsm.address == place.address || witness && stays(hsm) && hsm.zone == place.zone
+        };
+        if !description.hsms.iter().any(is_in_the_way) {
             return Ok(place);
         }
         number += 1;
@@ -364,5 +372,13 @@ mod tests {
         assert_eq!(resized(&three, 3), three);
         let one = resized(&three, 1);
         assert_eq!(one.hsms[1].leaving, Some(Leaving { force: true, successor: None }));
+    }
+
+    #[test]
+    fn a_witness_that_replaces_the_third_hsm_gets_the_third_zone() {
+        let mut region = resized(&Description::default(), 3);
+        resize(&mut region, 2, &options("--witness")).unwrap();
+        let zones: Vec<_> = region.staying().into_iter().map(|hsm| hsm.zone).collect();
+        assert_eq!(zones, crate::places::ZONES);
     }
 }

@@ -77,3 +77,19 @@ fn an_export_verifies_whenever_it_was_made() {
         audit("verify").args(&files).ok();
     }
 }
+
+/// Version 0.1.0 backed up such a region, so its owner may rely on that.
+#[test]
+fn ups_cluster_is_backed_up_though_the_region_file_names_no_backup_key() {
+    let region = Region::up("keyless");
+    region.strongroom("down").ok();
+    let file = region.dir().join("control/region.json");
+    let mut settings: serde_json::Value =
+        serde_json::from_slice(&fs::read(&file).expect("the file")).expect("JSON");
+    settings["backups"] = serde_json::json!({});
+    fs::write(file, settings.to_string()).expect("the file");
+    region.start();
+    for command in ["create", "drill"] {
+        program("strongroom").args(["backup", command, "--dir"]).arg(region.dir()).ok();
+    }
+}

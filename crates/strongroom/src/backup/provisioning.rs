@@ -11,14 +11,15 @@ use strongroom_wire::admin::HsmState;
 use crate::administration::Administration;
 use crate::fleet::{self, Started};
 use crate::machine::{Machine, Result, failure, later};
-use crate::members;
+use crate::{clusters, members};
 
 impl Backups for Machine {
     fn back_up(&self, cluster_id: &str, file: &Path) -> Result<()> {
         let region = self.any_folder(cluster_id);
         let (mut hsm, _) = self.one_of(&region)?;
-        // `up` gives its HSMs a backup key in any case. The region file decides whether it opens backups.
-        let fleet = self.fleet.is_some() && region.description().map_err(later)?.fleet.is_some();
+        // The cluster of `up` has a backup key of its own, even if the region file names none.
+        let is_allowed = self.fleet.is_some() || !clusters::is_made_by_api(&region);
+        let fleet = is_allowed && region.description().map_err(later)?.fleet.is_some();
         hsm.back_up(file, fleet).map_err(failure)
     }
 

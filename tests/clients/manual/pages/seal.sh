@@ -13,6 +13,7 @@ strongroom down
 rm -r region/fleet region/remembered/has-backup-key
 cat <<< "$(jq 'del(.backups.fleet)' region/control/region.json)" > region/control/region.json
 strongroom up --hsms 3
+test ! -e region/fleet
 backup=$(strongroom backup create)
 strongroom backup show $backup > shown
 test "$(grep -o 'opened by.*' shown)" = 'opened by: 2 of 2 key holders'
