@@ -76,9 +76,18 @@ impl Region {
     /// Sets up and starts a region with its KMS gateway.
     #[must_use]
     pub fn with_kms(name: &str, hsms: usize) -> Self {
-        let mut region = Self::planned(name, hsms, &[]);
-        region.has_kms = true;
-        region.started()
+        Self::planned(name, hsms, &[]).started_with_kms()
+    }
+
+    /// The same with one HSM in FIPS mode.
+    #[must_use]
+    pub fn with_kms_in_fips_mode(name: &str) -> Self {
+        Self::planned(name, 1, &["--mode", "FIPS"]).started_with_kms()
+    }
+
+    fn started_with_kms(mut self) -> Self {
+        self.has_kms = true;
+        self.started()
     }
 
     fn new(name: &str, hsms: usize, options: &'static [&'static str]) -> Self {

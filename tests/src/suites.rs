@@ -61,11 +61,7 @@ pub fn newer_python_with(folder: &Path, packages: &[&str]) -> PathBuf {
         if asked.output().status.success() {
             return program("python3");
         }
-        let prefix = folder.join("python");
-        program("micromamba")
-            .args(["create", "-qy", "-c", "conda-forge", "python=3.12", "-p"])
-            .arg(&prefix)
-            .ok();
+        let prefix = conda("python-3.12", &["python=3.12"]);
         program(prefix.join("bin/python3").to_str().expect("a path"))
     })
 }
@@ -99,23 +95,26 @@ pub fn moto_server() -> PathBuf {
     python_with(&kept("moto-5.2.7"), &packages).with_file_name("moto_server")
 }
 
-/// Installs programs from conda-forge, and returns their prefix; `None` without `micromamba`.
+/// Installs programs from conda-forge, and returns their prefix.
 ///
 /// # Panics
-/// If the download from conda-forge fails.
+/// Without `micromamba`, or if the download from conda-forge fails.
 #[must_use]
-pub fn conda(name: &str, packages: &[&str]) -> Option<PathBuf> {
-    program("micromamba").arg("--version").into_command().output().ok()?;
+pub fn conda(name: &str, packages: &[&str]) -> PathBuf {
     let folder = kept(name);
     let (_alone, prefix) = (alone_in(&folder), folder.join("prefix"));
-    if !prefix.join("bin").exists() {
+    let ready = prefix.join("ready");
+    if !ready.exists() {
+        let found = program("micromamba").arg("--version").into_command().output();
+        assert!(found.is_ok(), "install micromamba: this test needs {packages:?} from conda-forge");
         program("micromamba")
             .args(["create", "-qy", "-c", "conda-forge", "-p"])
             .arg(&prefix)
             .args(packages)
             .ok();
+        std::fs::write(ready, "").expect("a mark");
     }
-    Some(prefix)
+    prefix
 }
 
 /// These packages of npm's, in `folder`, without running their scripts; its `node_modules`.

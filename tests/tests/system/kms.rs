@@ -20,6 +20,11 @@ fn boto3_finds_every_operation_and_algorithm_as_at_aws() {
 }
 
 #[test]
+fn a_cluster_in_fips_mode_serves_all_that_the_mode_allows() {
+    pytest(&Region::with_kms_in_fips_mode("kms-fips"), &["fips"]);
+}
+
+#[test]
 fn gateways_work_side_by_side_while_they_and_an_hsm_are_killed() {
     pytest(&Region::with_kms("gateways", 3), &["gateways"]);
 }
@@ -75,9 +80,7 @@ fn sops_cosign_terraform_java_and_kubernetes_work_as_the_manual_says() {
         "etcd",
         "terraform",
     ];
-    let Some(programs) = conda("kms-clients", &packages) else {
-        return eprintln!("not run: micromamba is not installed");
-    };
+    let programs = conda("kms-clients", &packages);
     pages(&Scratch::new("pages"))
         .args(&PAGES[3..])
         .env("PATH", path_with(&[moto_server(), programs.join("bin/sops")]))
@@ -113,7 +116,7 @@ fn python() -> PathBuf {
 }
 
 /// `PATH` with the folders of these programs first.
-fn path_with(programs: &[PathBuf]) -> OsString {
+pub(crate) fn path_with(programs: &[PathBuf]) -> OsString {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let folders = programs.iter().filter_map(|program| program.parent()).map(Path::to_owned);
     std::env::join_paths(folders.chain(std::env::split_paths(&path))).expect("folders")

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use strongroom_tests::{Program, Scratch, alone_in, kept, manual_blocks, program};
+use strongroom_tests::{Program, Scratch, conda, program};
 
 use crate::control::python;
 
@@ -65,32 +65,15 @@ fn the_commands_of_all_other_pages_work() {
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn terraform_takes_a_cluster_through_its_whole_life() {
-    if terraform().arg("version").into_command().output().is_err() {
-        eprintln!("not run: terraform is not installed");
-        return;
-    }
-    pages(&Scratch::new("pages")).arg("terraform").env("PROVIDERS", providers()).ok();
+    let terraform = conda("terraform", &["terraform"]).join("bin/terraform");
+    pages(&Scratch::new("pages"))
+        .arg("terraform")
+        .env("PATH", crate::kms::path_with(&[terraform]))
+        .env("PROVIDERS", providers())
+        .ok();
 }
 
-fn terraform() -> Program {
-    program("terraform").env("CHECKPOINT_DISABLE", "1")
-}
-
-/// A folder with the AWS provider: conda-forge's build if micromamba is installed, or else the one that Terraform fetches.
+/// A folder with Terraform's AWS provider.
 pub(crate) fn providers() -> PathBuf {
-    let folder = kept("terraform-provider-aws");
-    let _alone = alone_in(&folder);
-    let (prefix, plugins) = (folder.join("prefix"), folder.join("prefix/plugins"));
-    if plugins.exists() {
-        return plugins;
-    }
-    if program("micromamba").arg("--version").into_command().output().is_ok() {
-        let create = ["create", "-qy", "-c", "conda-forge", "terraform-provider-aws=6.46.0", "-p"];
-        program("micromamba").args(create).arg(prefix).ok();
-    } else {
-        std::fs::write(folder.join("main.tf"), manual_blocks("terraform.md", "hcl").concat())
-            .expect("a file");
-        terraform().dir(&folder).args(["providers", "mirror"]).arg(&plugins).ok();
-    }
-    plugins
+    conda("terraform-provider-aws", &["terraform-provider-aws=6.46.0"]).join("plugins")
 }

@@ -91,6 +91,7 @@ fn credentials_are_for_their_owner_only() {
 #[test]
 fn env_is_what_a_shell_takes() {
     let region = Region::up("env");
+    assert!(region.variable("CLOUDHSM_PIN").len() <= 32, "libp11 takes no longer PIN");
     let shell = format!(
         "eval \"$({} env --dir {})\" && pkcs11-tool --module $STRONGROOM_PKCS11 --login --pin $CLOUDHSM_PIN -O",
         strongroom_tests::release().join("strongroom").display(),

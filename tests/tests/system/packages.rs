@@ -219,6 +219,8 @@ fn the_services_are_fenced_in() {
         "strongroom-kms.service",
     ] {
         let unit = scratch.file("usr/lib/systemd/system").join(unit);
+        let text = std::fs::read_to_string(&unit).expect("a unit");
+        assert!(text.contains("\nStartLimitIntervalSec=0\n"), "it must outlast a late database");
         program("systemd-analyze")
             .args(["security", "--no-pager", "--offline=true", "--threshold", EXPOSURE_MAX])
             .arg(unit)
