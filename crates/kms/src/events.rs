@@ -11,9 +11,9 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use strongroom_aws::document::{Document, Members};
+use serde::Serialize;
+use strongroom_aws::document::Document;
 use strongroom_aws::encoding::uuid;
-use strongroom_aws::json;
 use strongroom_pki::calendar::{basic_time, extended_time};
 
 use crate::account::Account;
@@ -97,44 +97,89 @@ impl Event {
         result: Result<&Document, (&str, &str)>,
     ) -> Option<Vec<u8>> {
         let principal = self.principal.get()?;
-        let identity = Members::default()
-            .text("type", if principal.contains(":user/") { "IAMUser" } else { "Role" })
-            .text("arn", principal)
-            .text_if("accountId", principal.split(':').nth(4))
-            .text_if("accessKeyId", self.access_key.get());
-        let resource = |arn: &String| {
-            Members::default()
-                .text("accountId", &account.id)
-                .text("type", "AWS::KMS::Key")
-                .text("ARN", arn)
-                .done()
+        let resources = self.resources.borrow();
+        let event = Line {
+            event_version: "1.08",
+            user_identity: Identity {
+                r#type: if principal.contains(":user/") { "IAMUser" } else { "Role" },
+                arn: principal,
+                account_id: principal.split(':').nth(4),
+                access_key_id: self.access_key.get(),
+            },
+            event_time: extended_time(self.time_ms / 1000),
+            event_source: if front == "kms" { "kms.amazonaws.com" } else { front },
+            event_name: self.name,
+            aws_region: &account.region,
+            source: &self.source,
+            user_agent: &self.agent,
+            error_code: result.err().map(|(name, _)| name),
+            error_message: result.err().map(|(_, message)| message),
+            request_parameters: shown(&self.input),
+            response_elements: result.ok().filter(|_| !self.read_only).map(shown),
+            request_id: &self.id,
+            event_id: &self.id,
+            read_only: self.read_only,
+            resources: resources
+                .iter()
+                .map(|arn| Resource { account_id: &account.id, r#type: "AWS::KMS::Key", arn })
+                .collect(),
+            event_type: "AwsApiCall",
+            recipient_account_id: &account.id,
         };
-        let event = Members::default()
-            .text("eventVersion", "1.08")
-            .with("userIdentity", identity.done())
-            .text("eventTime", extended_time(self.time_ms / 1000))
-            .text("eventSource", if front == "kms" { "kms.amazonaws.com" } else { front })
-            .text("eventName", self.name)
-            .text("awsRegion", &account.region)
-            .text("sourceIPAddress", &self.source)
-            .text("userAgent", &self.agent)
-            .text_if("errorCode", result.err().map(|(name, _)| name))
-            .text_if("errorMessage", result.err().map(|(_, message)| message))
-            .with("requestParameters", shown(&self.input))
-            .with(
-                "responseElements",
-                result.ok().filter(|_| !self.read_only).map_or(Document::Null, shown),
-            )
-            .text("requestID", &self.id)
-            .text("eventID", &self.id)
-            .with("readOnly", Document::Bool(self.read_only))
-            .list("resources", self.resources.borrow().iter().map(resource))
-            .text("eventType", "AwsApiCall")
-            .text("recipientAccountId", &account.id);
-        let mut line = json::encode(&event.done());
+        let mut line = Vec::with_capacity(1024);
+        serde_json::to_writer(&mut line, &event).ok()?;
         line.push(b'\n');
         Some(line)
     }
+}
+
+/// An event in CloudTrail's form. It borrows its text: a [`Document`] would allocate each name and value.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Line<'a> {
+    event_version: &'a str,
+    user_identity: Identity<'a>,
+    event_time: String,
+    event_source: &'a str,
+    event_name: &'a str,
+    aws_region: &'a str,
+    #[serde(rename = "sourceIPAddress")]
+    source: &'a str,
+    user_agent: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error_code: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error_message: Option<&'a str>,
+    request_parameters: Document,
+    response_elements: Option<Document>,
+    #[serde(rename = "requestID")]
+    request_id: &'a str,
+    #[serde(rename = "eventID")]
+    event_id: &'a str,
+    read_only: bool,
+    resources: Vec<Resource<'a>>,
+    event_type: &'a str,
+    recipient_account_id: &'a str,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Identity<'a> {
+    r#type: &'a str,
+    arn: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    account_id: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    access_key_id: Option<&'a String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Resource<'a> {
+    account_id: &'a str,
+    r#type: &'a str,
+    #[serde(rename = "ARN")]
+    arn: &'a str,
 }
 
 fn shown(document: &Document) -> Document {
