@@ -179,7 +179,7 @@ impl Client {
                     let kept = (until, status, answer.cut_off);
                     called.attempts.push(Attempt { from, answer: Some(kept) });
                     match retry {
-                        Retry::Never => {
+                        Retry::Never | Retry::Alone => {
                             self.fleet.answered(key, self.now());
                             self.current = Some(key);
                             called.cut_off = answer.cut_off;
@@ -304,7 +304,7 @@ impl Client {
             .exchange(key, 0, Operation::Attach(attach))
             .map_err(|(setback, _)| (setback, false))?;
         match answer.reply.retry() {
-            Retry::Never => {}
+            Retry::Never | Retry::Alone => {}
             Retry::Elsewhere => return Err((Setback::Elsewhere, false)),
             Retry::Again => return Err((Setback::Again, false)),
         }

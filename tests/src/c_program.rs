@@ -53,6 +53,8 @@ pub fn compile_with(name: &str, others: &[&str], scratch: &Scratch) -> PathBuf {
         .args(["-I", PKCS11_H])
         .arg("-I")
         .arg(clients.join("ncrypt"))
+        .arg("-I")
+        .arg(scratch.path())
         .arg("-o")
         .arg(&target)
         .args([name].iter().chain(others).map(source))

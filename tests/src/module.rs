@@ -28,7 +28,7 @@ pub type Called<T = ()> = Result<T, Failed>;
 pub struct Module {
     functions: *const CK_FUNCTION_LIST,
     slot: CK_SLOT_ID,
-    _library: libloading::Library,
+    library: libloading::Library,
 }
 
 // SAFETY: after C_Initialize with CKF_OS_LOCKING_OK a module's functions may be called from several
@@ -84,7 +84,7 @@ impl Module {
                 "{shown}: C_GetFunctionList: {code:#x}"
             );
         }
-        let mut module = Self { functions, slot: 0, _library: library };
+        let mut module = Self { functions, slot: 0, library };
         module.initialize()?;
         let mut slots = [0; 16];
         let mut count = slots.len() as CK_ULONG;
@@ -118,7 +118,7 @@ impl Module {
         let mut interface = ptr::null_mut();
         // SAFETY: a module of 3.0 or later exports C_GetInterface with this type (section 5.4.6).
         let get: libloading::Symbol<'_, GetInterface> =
-            unsafe { self._library.get(b"C_GetInterface") }.expect("C_GetInterface");
+            unsafe { self.library.get(b"C_GetInterface") }.expect("C_GetInterface");
         // SAFETY: the arguments point to live values, or to nothing.
         let code = unsafe { get(ptr::null_mut(), &mut version, &mut interface, 0) };
         if code != CKR_OK {
@@ -310,6 +310,48 @@ impl Module {
             )
         )?;
         Ok(length as usize)
+    }
+
+    /// SR_SignBatch: fills `signatures` with ECDSA signatures of one digest.
+    ///
+    /// # Errors
+    /// Its code.
+    pub fn sign_batch(
+        &self,
+        session: CK_SESSION_HANDLE,
+        key: CK_OBJECT_HANDLE,
+        digest: &[u8; 32],
+        signatures: &mut [[u8; 64]],
+    ) -> Called {
+        #[repr(C)]
+        struct Item(*const u8, CK_ULONG, *mut u8, CK_ULONG, CK_RV);
+        type SignBatch = unsafe extern "C" fn(
+            CK_SESSION_HANDLE,
+            *mut CK_MECHANISM,
+            CK_OBJECT_HANDLE,
+            *mut Item,
+            CK_ULONG,
+        ) -> CK_RV;
+        let mut items: Vec<Item> = signatures
+            .iter_mut()
+            .map(|room| Item(digest.as_ptr(), 32, room.as_mut_ptr(), 64, 0))
+            .collect();
+        // SAFETY: the type is that of `include/strongroom_pkcs11.h`, and all pointers outlive the call.
+        let code = unsafe {
+            self.library.get::<SignBatch>(b"SR_SignBatch").map_or(
+                CKR_FUNCTION_NOT_SUPPORTED,
+                |sign| {
+                    sign(
+                        session,
+                        &mut plain(CKM_ECDSA),
+                        key,
+                        items.as_mut_ptr(),
+                        items.len() as CK_ULONG,
+                    )
+                },
+            )
+        };
+        if code == CKR_OK { Ok(()) } else { Err(Failed { function: "SR_SignBatch", code }) }
     }
 
     /// C_VerifyInit and C_Verify with a mechanism without a parameter.

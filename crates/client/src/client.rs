@@ -84,7 +84,7 @@ pub struct Beside {
 /// After fork, the child must not use its parent's client: it calls [`Client::forget`] and opens
 /// its own.
 #[derive(Clone)]
-pub struct Client(Arc<Inner>);
+pub struct Client(pub(crate) Arc<Inner>);
 
 /// The state that clones share.
 pub(crate) struct Inner {
@@ -181,9 +181,9 @@ impl Client {
     /// As [`Client::call`].
     pub fn refresh(&self) -> Result<Info, Error> {
         let inner = &*self.0;
-        inner.persist(inner.config.patience, true, |lease, _| {
+        inner.persist(inner.config.patience, true, |connection, _| {
             if let Some(vacancy) = inner.pool.vacancy() {
-                vacancy.fill(inner.connect(lease.site.key, Haste::None)?).put_back();
+                vacancy.fill(inner.connect(connection.site.key, Haste::None)?).put_back();
             }
             Ok(())
         })?;

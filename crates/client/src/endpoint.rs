@@ -11,10 +11,11 @@ use strongroom_wire::{limits::HANDSHAKE_MS_MAX, message::HelloReply};
 use crate::{
     Config, Error,
     config::{Server, Target},
-    connection::{Connection, Failure, Tls, unsent},
+    connection::{Connection, Failure, unsent},
     fleet::Fleet,
     local::Local,
     site::Site,
+    stream::Tls,
     trust::Anchor,
 };
 

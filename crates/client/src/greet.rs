@@ -10,9 +10,10 @@ use strongroom_wire::{limits::HANDSHAKE_MS_MAX, message::HelloReply};
 use crate::{
     Error,
     config::{Cluster, Server},
-    connection::{Connection, Failure, Tls},
+    connection::{Connection, Failure},
     fleet::Fleet,
     site::Site,
+    stream::Tls,
     trust::Anchor,
 };
 

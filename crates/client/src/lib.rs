@@ -13,12 +13,13 @@
 //! - `pins`: the accepted cluster keys, which follow the file.
 //! - [`named_keys`]: files that give keys a name on one machine.
 //! - [`pkcs11`]: PKCS#11's numbers, as 64-bit values.
-//! - `requests`: sending one request, with failover.
+//! - `requests`, `waiting`: sending one request, with failover.
 //! - `endpoint`: how a connection is made.
 //! - `site`: the state for each HSM.
 //! - `kept`: cached configuration files, for a server that has given up its rights.
-//! - `connection`, `socket`: one connection: frames, TLS, the first request, attaching.
-//! - `buffer`: message buffers, wiped after use.
+//! - `connection`, `stream`, `socket`: one connection: frames, TLS, the first request, attaching.
+//! - `batch`: short requests of several threads, sent together.
+//! - `pipeline`: many requests of one thread, without waiting for each.
 //! - `pool`: one connection for each calling thread.
 //! - `numbers`: sequences, so that a change that is sent again is not done again.
 //! - `login`: the ticket and the key that proves it.
@@ -35,7 +36,7 @@
 #![forbid(unsafe_code)]
 
 mod audit;
-mod buffer;
+mod batch;
 pub mod client;
 pub mod config;
 mod connection;
@@ -53,20 +54,26 @@ mod numbers;
 mod objects;
 pub mod pin;
 mod pins;
+#[cfg(unix)]
+mod pipeline;
 pub mod pkcs11;
 mod pool;
 mod requests;
 pub mod seen;
 mod site;
 mod socket;
+mod stream;
 #[cfg_attr(unix, path = "system/unix.rs")]
 #[cfg_attr(windows, path = "system/windows.rs")]
 mod system;
 pub mod trust;
 mod value;
+mod waiting;
 
 pub use client::{Beside, Client, Info, Options};
 pub use config::Config;
-pub use connection::identify;
 pub use errors::Error;
 pub use greet::greet;
+#[cfg(unix)]
+pub use pipeline::{Answer, Pipeline};
+pub use stream::identify;

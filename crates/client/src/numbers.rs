@@ -100,12 +100,16 @@ impl Drop for Sequence<'_> {
     fn drop(&mut self) {
         if self.change {
             let mut changes = self.numbers.changes();
+            let was_full = changes.count() >= REMEMBERED_REPLIES_MAX;
             changes.open.remove(&self.number);
             changes.held.insert(self.number);
             let lowest = changes.open.first().copied().unwrap_or(u64::MAX);
             changes.held.retain(|number| *number > lowest);
             self.numbers.publish_lowest(&changes);
-            self.numbers.closed.notify_all();
+            // Waking costs a system call even if nobody sleeps.
+            if was_full {
+                self.numbers.closed.notify_all();
+            }
         }
     }
 }

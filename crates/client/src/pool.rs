@@ -52,6 +52,7 @@ pub(crate) struct Pool {
 struct Shard(Mutex<Vec<Connection>>);
 
 /// The result of [`Pool::take`].
+#[allow(clippy::large_enum_variant)] // It is matched at once, and never stored.
 pub(crate) enum Taken<'a> {
     /// A connection that was idle.
     Idle(Lease<'a>),
@@ -89,7 +90,7 @@ impl Pool {
             if !gone && connection.last_used > connection.choose_again {
                 return Err(Some(connection.site.key));
             }
-            let Some(mut connection) = idle.pop() else { return Err(last) };
+            let Some(connection) = idle.pop() else { return Err(last) };
             drop(idle);
             let stale = connection.last_used.elapsed() > LIVENESS_CHECK_AFTER;
             if !gone && (!stale || connection.is_alive()) {
@@ -112,7 +113,7 @@ impl Pool {
     fn take_any(&self, key: HsmKey) -> Taken<'_> {
         let shard = own_shard();
         loop {
-            while let Some(mut connection) = take_to(key, &mut lock(&self.shards[shard])) {
+            while let Some(connection) = take_to(key, &mut lock(&self.shards[shard])) {
                 let stale = connection.last_used.elapsed() > LIVENESS_CHECK_AFTER;
                 if !stale || connection.is_alive() {
                     return Taken::Idle(self.lease(connection));
@@ -130,9 +131,7 @@ impl Pool {
             }
             // Close a connection to another HSM to make room, or use one to this HSM that has just come back.
             let own = lock(&self.shards[shard]).pop();
-            if let Some(mut idle) =
-                own.or_else(|| self.take_from_others(shard, None, Duration::ZERO))
-            {
+            if let Some(idle) = own.or_else(|| self.take_from_others(shard, None, Duration::ZERO)) {
                 if idle.site.key == key && idle.is_alive() {
                     return Taken::Idle(self.lease(idle));
                 }
@@ -159,7 +158,7 @@ impl Pool {
         for shard in &self.shards {
             let mut idle = lock(shard);
             let before = idle.len();
-            idle.retain_mut(|connection| {
+            idle.retain(|connection| {
                 connection.site.key != key
                     || (connection.site.load.standing() != Standing::Gone && connection.is_alive())
             });
@@ -209,7 +208,7 @@ impl Pool {
                     && connection.last_used.elapsed() >= idle_for
             };
             if let Some(place) = idle.iter().position(fits) {
-                let mut connection = idle.remove(place);
+                let connection = idle.remove(place);
                 drop(idle);
                 if connection.is_alive() {
                     return Some(connection);
@@ -263,6 +262,12 @@ impl<'a> Lease<'a> {
         let pool = vacancy.0;
         std::mem::forget(vacancy);
         (pool, connection)
+    }
+
+    /// Takes the connection out of the pool, and frees its place.
+    #[cfg(unix)]
+    pub(crate) fn detach(self) -> Connection {
+        self.connection
     }
 
     /// The thread stays on this HSM for a while.

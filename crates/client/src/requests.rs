@@ -14,16 +14,18 @@ use strongroom_wire::message::{
 use crate::{
     Error,
     client::{Beside, Inner},
-    connection::{Connection, Deadline, Failure, Pong, SLICE, Wait, check_retry, check_status},
+    connection::{Connection, Deadline, Failure, Pong, check_retry, check_status},
     connection::{not_the_callers, unsent},
     endpoint::Haste,
-    fleet::{Event, HsmKey, Journey, Load, Look, Moment, Reason, Setback, Standing, Step, Watch},
+    fleet::{Event, HsmKey, Journey, Load, Reason, Setback, Standing, Step},
     login::{self, Generation, Login},
     objects::{Lack, needs_objects},
     pkcs11::{CKR_KEY_HANDLE_INVALID, CKR_OBJECT_HANDLE_INVALID, CKR_USER_NOT_LOGGED_IN},
     pool::{Lease, Taken},
+    seen::Asked,
     site::{PING_REST, Site},
     socket::{Direction, Socket},
+    waiting::Waiting,
 };
 
 /// How long a program that ends waits for an HSM's answer.
@@ -48,19 +50,19 @@ impl Inner {
             conditions: beside.conditions,
             ..Request::default()
         };
-        let reply = self
-            .persist(self.config.patience, true, |lease, answers| {
-                self.attempt(lease, &mut request, answers)
-            })
-            .inspect_err(|_| {
-                if closes_session {
-                    self.objects.closed(session, None);
-                }
-            })?;
-        match reply.status {
-            0 => Ok(reply.outcome),
-            status => Err(Error::Hsm { status, message: reply.message }),
-        }
+        let reply = self.persist_with(&mut request).inspect_err(|_| {
+            if closes_session {
+                self.objects.closed(session, None);
+            }
+        });
+        outcome(reply?)
+    }
+
+    /// Sends a request until it has a final reply, or no patience is left.
+    pub(crate) fn persist_with(&self, request: &mut Request) -> Result<Reply, Error> {
+        self.persist(self.config.patience, true, |connection, answers| {
+            self.attempt(connection, request, answers)
+        })
     }
 
     /// Tries until there is an answer, a refusal, or no patience left. With `own`, it tries this thread's connection
@@ -69,7 +71,7 @@ impl Inner {
         &self,
         patience: Duration,
         own: bool,
-        mut attempt: impl FnMut(&mut Lease<'_>, u32) -> Result<T, Failure>,
+        mut attempt: impl FnMut(&mut Connection, u32) -> Result<T, Failure>,
     ) -> Result<T, Error> {
         let mut journey = Journey::new(patience, self.config.options.retry);
         let mut troubles = Troubles::default();
@@ -129,7 +131,7 @@ impl Inner {
     fn run<T>(
         &self,
         mut lease: Lease<'_>,
-        attempt: &mut impl FnMut(&mut Lease<'_>, u32) -> Result<T, Failure>,
+        attempt: &mut impl FnMut(&mut Connection, u32) -> Result<T, Failure>,
     ) -> (HsmKey, Result<T, Failure>) {
         let key = lease.site.key;
         let answers = lease.begin();
@@ -154,7 +156,7 @@ impl Inner {
     }
 
     /// An idle connection to an HSM, or a new one.
-    fn lease(&self, key: HsmKey) -> Result<Lease<'_>, Failure> {
+    pub(crate) fn lease(&self, key: HsmKey) -> Result<Lease<'_>, Failure> {
         match self.pool.take(key) {
             Taken::Idle(lease) => Ok(lease),
             Taken::Vacancy(vacancy) => {
@@ -186,17 +188,18 @@ impl Inner {
         if let Some(load) = load.filter(|_| known != key) {
             connection.site = self.sites.find(known, || load);
         }
+        connection.site.batches.set_cores(hello.cores);
         self.heard(known);
         Ok(connection)
     }
 
     /// An HSM gave a sign of life.
-    fn heard(&self, key: HsmKey) {
+    pub(crate) fn heard(&self, key: HsmKey) {
         let event = self.fleet().answered(key, self.now());
         self.tell(event);
     }
 
-    fn tell(&self, event: Option<Event>) {
+    pub(crate) fn tell(&self, event: Option<Event>) {
         match event {
             None => {}
             Some(Event::Died(hsm)) => tracing::warn!(%hsm, "the HSM does not answer"),
@@ -204,23 +207,27 @@ impl Inner {
         }
     }
 
-    fn attach_with_login(&self, lease: &mut Lease<'_>, answers: u32) -> Result<(), Failure> {
-        if lease.attached == Some(self.logins.generation()) {
+    pub(crate) fn attach_with_login(
+        &self,
+        connection: &mut Connection,
+        answers: u32,
+    ) -> Result<(), Failure> {
+        if connection.attached == Some(self.logins.generation()) {
             return Ok(());
         }
         let (generation, login) = self.logins.current();
-        self.attach(lease, generation, login.as_deref(), answers)
+        self.attach(connection, generation, login.as_deref(), answers)
     }
 
     fn attach(
         &self,
-        lease: &mut Lease<'_>,
+        connection: &mut Connection,
         generation: Generation,
         login: Option<&Login>,
         answers: u32,
     ) -> Result<(), Failure> {
-        let attach = login::attach(&self.client_id, &lease.binding, login);
-        let reply = self.ask(lease, 0, Operation::Attach(attach), answers)?;
+        let attach = login::attach(&self.client_id, &connection.binding, login);
+        let reply = self.ask(connection, 0, Operation::Attach(attach), answers)?;
         check_retry(&reply)?;
         if reply.status == CKR_USER_NOT_LOGGED_IN && login.is_some() {
             tracing::warn!("the HSM has ended the login");
@@ -228,54 +235,66 @@ impl Inner {
             self.objects.clear();
         }
         check_status(&reply)?;
-        lease.set_attached(generation, login.is_some());
-        self.follow_topology(lease, reply.topology, answers)
+        connection.set_attached(generation, login.is_some());
+        self.follow_topology(connection, reply.topology, answers)
     }
 
     /// One attempt at an application request.
     fn attempt(
         &self,
-        lease: &mut Lease<'_>,
+        connection: &mut Connection,
         request: &mut Request,
         answers: u32,
     ) -> Result<Reply, Failure> {
         let needs_objects = request.operation.as_ref().is_some_and(needs_objects);
-        if needs_objects && self.objects.is_behind(&lease.site.objects) {
-            self.bring_objects(lease, answers)?;
+        if needs_objects && self.objects.is_behind(&connection.site.objects) {
+            self.bring_objects(connection, answers)?;
         }
-        let mut reply = self.exchange(lease, request, answers)?;
+        let mut reply = self.exchange(connection, request, answers)?;
         let missing = [CKR_OBJECT_HANDLE_INVALID, CKR_KEY_HANDLE_INVALID].contains(&reply.status);
         if missing && needs_objects {
             // The HSM may have been restarted behind connections that were idle.
-            lease.site.objects.doubt();
-            if self.objects.is_behind(&lease.site.objects) {
-                self.bring_objects(lease, answers)?;
-                reply = self.exchange(lease, request, answers)?;
+            connection.site.objects.doubt();
+            if self.objects.is_behind(&connection.site.objects) {
+                self.bring_objects(connection, answers)?;
+                reply = self.exchange(connection, request, answers)?;
             }
         }
-        if reply.status == CKR_USER_NOT_LOGGED_IN && lease.with_ticket {
-            self.check_login(lease, answers);
+        if reply.status == CKR_USER_NOT_LOGGED_IN && connection.with_ticket {
+            self.check_login(connection, answers);
         }
         check_retry(&reply)?;
-        self.keep_objects(lease, request, &mut reply);
+        self.keep_objects(connection, request, &mut reply);
         // We have the answer. If the connection fails now, the next request notices.
-        let _ = self.follow_topology(lease, reply.topology, answers);
+        let _ = self.follow_topology(connection, reply.topology, answers);
         Ok(reply)
     }
 
     fn exchange(
         &self,
-        lease: &mut Lease<'_>,
+        connection: &mut Connection,
         request: &mut Request,
         answers: u32,
     ) -> Result<Reply, Failure> {
-        request.api_level = lease.api_level;
+        let asked = self.stamp(connection, request);
+        let wait = &mut Waiting::new(self, answers);
+        let reply = if connection.short.has(request) {
+            Arc::clone(&connection.site).batches.exchange(connection, request, wait)?
+        } else {
+            connection.exchange(request, wait)?
+        };
+        connection.short.learn(request, &reply);
+        self.seen.answered(asked, &reply);
+        Ok(reply)
+    }
+
+    /// Fills in the fields that may differ from one attempt to the next.
+    pub(crate) fn stamp(&self, connection: &Connection, request: &mut Request) -> Asked {
+        request.api_level = connection.api_level;
         request.lowest_unanswered = self.numbers.lowest_unanswered();
         let asked = request.operation.as_ref().map(|o| self.seen.ask(o)).unwrap_or_default();
         (request.seen_index, request.needs_index) = (asked.seen, asked.needs);
-        let reply = lease.exchange(request, &mut Waiting { client: self, answers, watch: None })?;
-        self.seen.answered(asked, &reply);
-        Ok(reply)
+        asked
     }
 
     /// Logs out if this thread has a connection under the login, and does not wait for long.
@@ -285,20 +304,20 @@ impl Inner {
             return;
         }
         let sequence = self.numbers.begin(true);
-        let request = Request {
+        let mut request = Request {
             api_level: lease.api_level,
             sequence: sequence.number(),
             lowest_unanswered: self.numbers.lowest_unanswered(),
             operation: Some(Operation::Logout(Logout {})),
             ..Request::default()
         };
-        let _ = lease.exchange(&request, &mut Deadline(Instant::now() + LAST_PATIENCE));
+        let _ = lease.exchange(&mut request, &mut Deadline(Instant::now() + LAST_PATIENCE));
     }
 
     /// Sends an internal request, before or after the application's.
     fn ask(
         &self,
-        lease: &mut Lease<'_>,
+        connection: &mut Connection,
         session: u64,
         operation: Operation,
         answers: u32,
@@ -306,22 +325,22 @@ impl Inner {
         let sequence = if operation.is_change() { 0 } else { self.numbers.begin(false).number() };
         let mut request =
             Request { sequence, session, operation: Some(operation), ..Request::default() };
-        self.exchange(lease, &mut request, answers).map_err(not_the_callers)
+        self.exchange(connection, &mut request, answers).map_err(not_the_callers)
     }
 
     /// CKR_USER_NOT_LOGGED_IN may also mean that the login lacks a right. Attaching again shows whether the login has
     /// ended.
-    fn check_login(&self, lease: &mut Lease<'_>, answers: u32) {
+    fn check_login(&self, connection: &mut Connection, answers: u32) {
         if let (generation, Some(login)) = self.logins.current() {
             // The login's state records the result. The next request notices a lost connection.
-            let _ = self.attach(lease, generation, Some(&login), answers);
+            let _ = self.attach(connection, generation, Some(&login), answers);
         }
     }
 
     /// Asks for the topology if an HSM knows a newer one.
-    fn follow_topology(
+    pub(crate) fn follow_topology(
         &self,
-        lease: &mut Lease<'_>,
+        connection: &mut Connection,
         version: u64,
         answers: u32,
     ) -> Result<(), Failure> {
@@ -333,7 +352,7 @@ impl Inner {
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
             Err(TryLockError::WouldBlock) => return Ok(()),
         };
-        let reply = self.ask(lease, 0, Operation::Topology(Topology {}), answers)?;
+        let reply = self.ask(connection, 0, Operation::Topology(Topology {}), answers)?;
         self.set_topology(version);
         let Some(Outcome::Topology(topology)) = &reply.outcome else { return Ok(()) };
         let mut fleet = self.fleet();
@@ -348,30 +367,39 @@ impl Inner {
     }
 
     /// Sends an HSM the session objects that it lacks.
-    fn bring_objects(&self, lease: &mut Lease<'_>, answers: u32) -> Result<(), Failure> {
-        let Lack { gone, restore, change } = self.objects.lack(&lease.site.objects);
+    pub(crate) fn bring_objects(
+        &self,
+        connection: &mut Connection,
+        answers: u32,
+    ) -> Result<(), Failure> {
+        let Lack { gone, restore, change } = self.objects.lack(&connection.site.objects);
         for gone in gone {
             let operation = match gone.handle {
                 Some(handle) => Operation::DestroyObject(DestroyObject { handle }),
                 None => Operation::CloseSession(CloseSession {}),
             };
             // It is fine if the object is already gone.
-            check_retry(&self.ask(lease, gone.session, operation, answers)?)?;
+            check_retry(&self.ask(connection, gone.session, operation, answers)?)?;
         }
         for objects in restore {
-            let reply = self.ask(lease, 0, Operation::RestoreObjects(objects), answers)?;
+            let reply = self.ask(connection, 0, Operation::RestoreObjects(objects), answers)?;
             check_retry(&reply)?;
             if reply.status != 0 {
                 // The request itself shows what that means.
                 tracing::warn!(why = %reply.message, "the HSM refuses the session objects");
             }
         }
-        lease.site.objects.reached(change);
+        connection.site.objects.reached(change);
         Ok(())
     }
 
-    fn keep_objects(&self, lease: &Lease<'_>, request: &Request, reply: &mut Reply) {
-        let hsm = &lease.site.objects;
+    pub(crate) fn keep_objects(
+        &self,
+        connection: &Connection,
+        request: &Request,
+        reply: &mut Reply,
+    ) {
+        let hsm = &connection.site.objects;
         self.objects.keep(std::mem::take(&mut reply.session_objects), hsm);
         match &request.operation {
             Some(Operation::CloseSession(_)) => self.objects.closed(request.session, Some(hsm)),
@@ -383,7 +411,7 @@ impl Inner {
     }
 
     /// Housekeeping after a thread has chosen its HSM: probes a dead HSM, and keeps a ping connection to its own.
-    fn look_around(&self, key: HsmKey) {
+    pub(crate) fn look_around(&self, key: HsmKey) {
         let now = self.now();
         let (probe, alone) = {
             let mut fleet = self.fleet();
@@ -422,7 +450,7 @@ impl Inner {
     }
 
     /// Asks an HSM whether it is there, and tells the fleet. Ends early if `other` is ready.
-    fn ping(
+    pub(crate) fn ping(
         &self,
         site: &Site,
         slot: &mut Option<Connection>,
@@ -465,50 +493,11 @@ impl Drop for Chosen {
     }
 }
 
-/// A request that waits for its answer, and may move to another HSM.
-struct Waiting<'a> {
-    client: &'a Inner,
-    /// The HSM's answer count when the request began.
-    answers: u32,
-    watch: Option<(Moment, Watch)>,
-}
-
-impl Wait for Waiting<'_> {
-    fn wait(&mut self, site: &Site, socket: &Socket, direction: Direction) -> Result<(), Failure> {
-        let lost = |setback, reason| Failure::Lost { setback, sent: true, reason };
-        let client = self.client;
-        loop {
-            let now = client.now();
-            // On the first call, one slice has already passed.
-            let (asked, watch) = self.watch.get_or_insert_with(|| {
-                let asked = now.saturating_sub(SLICE);
-                (asked, Watch::new(asked, self.answers))
-            });
-            let waited = now.saturating_sub(*asked);
-            if waited >= client.config.answer_timeout {
-                let reason = format!("no answer for {} ms", waited.as_millis());
-                return Err(lost(Setback::Broken, reason));
-            }
-            let look = watch.look(&mut client.fleet(), site.key, now);
-            let patience = match look {
-                Look::Wait(patience) => patience.min(client.config.answer_timeout - waited),
-                Look::Leave => {
-                    let reason = format!("the HSM is silent for {} ms", waited.as_millis());
-                    return Err(lost(Setback::Silent, reason));
-                }
-                Look::Ping => {
-                    // If another thread is pinging, it will tell the fleet.
-                    if let Some(mut slot) = site.try_ping() {
-                        client.ping(site, &mut slot, Some((socket, direction)));
-                    }
-                    Duration::ZERO
-                }
-            };
-            let ready = Socket::wait_for(&[(socket, direction)], patience);
-            if ready.map_err(|e| lost(Setback::Broken, e.to_string()))?.is_some() {
-                return Ok(());
-            }
-        }
+/// A final reply as its caller sees it.
+pub(crate) fn outcome(reply: Reply) -> Result<Option<Outcome>, Error> {
+    match reply.status {
+        0 => Ok(reply.outcome),
+        status => Err(Error::Hsm { status, message: reply.message }),
     }
 }
 
@@ -559,7 +548,7 @@ impl Troubles {
 }
 
 /// Different in each thread and moment; not for anything secret.
-fn random() -> u64 {
+pub(crate) fn random() -> u64 {
     use std::hash::{BuildHasher, RandomState};
     RandomState::new().hash_one(0)
 }

@@ -142,9 +142,10 @@ impl Seen {
         let last = changed.entry(handle).or_default();
         *last = index.max(*last);
         if changed.len() > CHANGED_MAX
-            && let Some((oldest, at)) = changed.iter().map(|(h, at)| (*h, *at)).min_by_key(|c| c.1)
+            && let Some(at) = changed.values().copied().min()
         {
-            changed.remove(&oldest);
+            // Changes of session objects are not in the log, so many share one index.
+            changed.retain(|_, change| *change > at);
             self.floor.fetch_max(at, Ordering::AcqRel);
         }
         self.newest_changed.fetch_max(index, Ordering::AcqRel);

@@ -1,4 +1,4 @@
-//! The client's state for each HSM: its load, and an extra connection for pings.
+//! The client's state for each HSM: its load, its batches, and an extra connection for pings.
 //!
 //! The client opens that connection early. Otherwise it could not tell a lost network from a slow handshake.
 
@@ -9,6 +9,7 @@ use std::{
 };
 
 use crate::{
+    batch::Batches,
     connection::Connection,
     fleet::{HsmKey, Load},
     objects::Progress,
@@ -23,12 +24,19 @@ pub(crate) struct Site {
     pub(crate) load: Arc<Load>,
     /// How far it has the session objects.
     pub(crate) objects: Progress,
+    pub(crate) batches: Batches,
     ping: Mutex<Option<Connection>>,
 }
 
 impl Site {
     pub(crate) fn new(key: HsmKey, load: Arc<Load>) -> Self {
-        Self { key, load, objects: Progress::default(), ping: Mutex::new(None) }
+        Self {
+            key,
+            load,
+            objects: Progress::default(),
+            batches: Batches::default(),
+            ping: Mutex::new(None),
+        }
     }
 
     /// The connection for pings, for one thread at a time; `None` if another thread is asking.

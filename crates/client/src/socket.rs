@@ -56,6 +56,12 @@ impl Socket {
         Err(last)
     }
 
+    /// Whether the peer has sent something, or has closed. Does not wait.
+    pub(crate) fn is_readable(&self) -> bool {
+        let polled = poll(&mut [PollFd::new(&self.0, PollFlags::IN)], Some(&Timespec::default()));
+        !matches!(polled, Ok(0) | Err(rustix::io::Errno::INTR))
+    }
+
     /// Waits until one of `sockets` has something to read (or room to write), and says which; `None` if the time is
     /// over first.
     pub(crate) fn wait_for(

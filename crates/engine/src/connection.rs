@@ -13,7 +13,7 @@ use strongroom_vault::{
     Actor, Command, Entry, LogIndex, Personality, Principal, ReplicationError, State,
 };
 use strongroom_wire::message::{
-    KeyAccess, Operation, Outcome, RecordVersion, Reply, Request, Retry, SessionObject,
+    KeyAccess, Operation, Outcome, Pace, RecordVersion, Reply, Request, Retry, SessionObject,
 };
 
 use crate::audit::uses::{Function, Use, UseBuffer};
@@ -45,6 +45,10 @@ pub(crate) struct Call {
     pub(crate) session: u64,
     /// The newest state that the client has seen.
     pub(crate) seen: LogIndex,
+    /// Other requests wait behind it.
+    pub(crate) batched: bool,
+    /// It has turned out to be a short use of a key.
+    pub(crate) short: bool,
 }
 
 /// One client connection. Belongs to one thread.
@@ -134,11 +138,13 @@ impl Connection {
             approvals,
             access,
             conditions,
+            pace,
             operation,
         } = request;
         let seen = LogIndex(seen_index);
         let needs = needs_index.map_or(seen, |needs| LogIndex(needs).min(seen));
-        self.call = Call { sequence, lowest_unanswered, session, seen };
+        let batched = pace == i32::from(Pace::Batched);
+        self.call = Call { sequence, lowest_unanswered, session, seen, batched, short: false };
         self.saw = LogIndex(0);
         self.conditions = conditions;
         let taken = self.take_approvals(approvals, access);
@@ -174,6 +180,7 @@ impl Connection {
             retry: retry.into(),
             topology: self.topology_version(),
             session_objects,
+            short: self.call.short,
         }
     }
 
@@ -192,6 +199,9 @@ impl Connection {
         }
         if self.call.seen > self.durable() && self.attached() {
             self.engine.seen_by_client(self.call.seen);
+        }
+        if needs > self.durable() || operation.batchable_mechanism().is_none() {
+            self.leave_batch()?;
         }
         self.engine.catch_up(needs)?;
         self.check_admission()?;
@@ -330,6 +340,14 @@ impl Connection {
         }
     }
 
+    /// Call this before a key use does anything slow, or waits for the cluster.
+    ///
+    /// # Errors
+    /// [`Error::NotShort`] if other requests wait behind this one.
+    pub(crate) fn leave_batch(&self) -> Result<(), Error> {
+        if self.call.batched { Err(Error::NotShort) } else { Ok(()) }
+    }
+
     /// The token's personality.
     pub(crate) fn personality(&self) -> Personality {
         self.personality
@@ -460,7 +478,7 @@ impl Connection {
         result: Result<(), &Error>,
     ) {
         let login = self.login();
-        if login.is_none() && result.is_err() {
+        if result.is_err_and(|error| login.is_none() || matches!(error, Error::NotShort)) {
             return;
         }
         let time_ms = (self.engine.clock)();

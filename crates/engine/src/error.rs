@@ -39,6 +39,9 @@ pub(crate) enum Error {
         "this HSM's audit log is full: export it (`strongroom audit export`), then `strongroom audit prune`"
     )]
     LogFull,
+    /// The request would hold up its batch. Nothing was done.
+    #[error("this request takes too long for a batch: send it by itself")]
+    NotShort,
     /// Too many other callers are waiting.
     #[error("too many passwords are being checked; try again later")]
     Busy,
@@ -91,7 +94,7 @@ impl Error {
             | Self::Counters
             | Self::Damaged(_)
             | Self::SelfTest => CKR_DEVICE_ERROR,
-            Self::Busy => CKR_FUNCTION_FAILED,
+            Self::Busy | Self::NotShort => CKR_FUNCTION_FAILED,
             Self::Bug(_) => CKR_GENERAL_ERROR,
         }
     }
@@ -112,6 +115,7 @@ impl Error {
             | Self::Counters
             | Self::Damaged(_)
             | Self::SelfTest => Retry::Elsewhere,
+            Self::NotShort => Retry::Alone,
             // It may have happened, or the disk failed before that was known.
             Self::Replication(_) => Retry::Again,
             Self::Crypto(strongroom_crypto::Error::SelfTest(_)) => Retry::Elsewhere,

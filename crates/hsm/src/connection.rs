@@ -1,17 +1,22 @@
 //! The life of one connection: requests in, replies out, in order, on one thread.
+//!
+//! The replies to a batch leave in one write. No reply waits for a request that is not short.
 
+use std::convert::Infallible;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use prost::Message;
-use strongroom_wire::frame::{FrameError, Outgoing};
+use strongroom_wire::frame::{BYTES_KEPT, FrameError, Outgoing};
+use strongroom_wire::incoming::Incoming;
 use strongroom_wire::limits::{
     FRAME_BYTES_BEFORE_ATTACH_MAX, FRAME_BYTES_MAX, IDLE_BEFORE_LOGIN_MS_MAX,
 };
-use strongroom_wire::message::{Operation, Reply, Request};
+use strongroom_wire::message::{Operation, Outcome, Pace, Reply, Request, Retry};
+use strongroom_wire::spin::Spin;
 
-use crate::frames::{CAPACITY_KEPT_BYTES, FrameBuffer};
 use crate::link::Link;
 use crate::meter::Metered;
 
@@ -27,6 +32,11 @@ pub(crate) trait Service {
     fn patience(&self) -> Option<Duration>;
 
     fn handle(&mut self, request: Self::Request) -> Self::Reply;
+
+    /// How the peer waits for the reply.
+    fn pace(_request: &Self::Request) -> Pace {
+        Pace::Plain
+    }
 
     /// Answers a malformed payload.
     fn malformed(&self) -> Self::Reply;
@@ -62,10 +72,10 @@ impl From<io::Error> for Ending {
 pub(crate) fn serve<S: Service>(
     link: &mut impl Link,
     service: &mut S,
-    received: FrameBuffer,
+    received: Incoming,
     deadline: Instant,
 ) -> Ending {
-    let ending = run(link, service, received, deadline);
+    let Err(ending) = run(link, service, received, deadline);
     link.close();
     ending
 }
@@ -73,49 +83,58 @@ pub(crate) fn serve<S: Service>(
 fn run<S: Service>(
     link: &mut impl Link,
     service: &mut S,
-    mut received: FrameBuffer,
+    mut received: Incoming,
     deadline: Instant,
-) -> Ending {
-    let mut outgoing = Outgoing::new(CAPACITY_KEPT_BYTES);
+) -> Result<Infallible, Ending> {
+    let mut outgoing = Outgoing::default();
+    let mut spin = Spin::default();
     let mut deadline = Some(deadline);
     loop {
-        let reply = match received.payload(service.frame_bytes_max()) {
-            Err(e) => return e.into(),
-            Ok(None) => match link.receive(&mut received, deadline) {
-                Ok(true) => continue,
-                Ok(false) => return Ending::Closed,
-                Err(e) => return e.into(),
-            },
-            Ok(Some(payload)) => {
-                let length = payload.len();
-                let request = S::Request::decode(payload);
-                received.consume(length);
-                match request {
-                    Err(_) => service.malformed(),
-                    Ok(request) => {
-                        match catch_unwind(AssertUnwindSafe(|| service.handle(request))) {
-                            Ok(reply) => reply,
-                            Err(_) => return Ending::Bug,
-                        }
-                    }
+        let (reply, pace) = match received.message(service.frame_bytes_max()) {
+            Ok(None) if link.receive(&mut received, deadline)? => continue,
+            Ok(None) => return Err(Ending::Closed),
+            Ok(Some(request)) => {
+                let pace = S::pace(&request);
+                if pace != Pace::Batched {
+                    outgoing.flush(|frames| link.send(frames))?;
                 }
+                let reply = catch_unwind(AssertUnwindSafe(|| service.handle(request)));
+                (reply.map_err(|_| Ending::Bug)?, pace)
             }
+            Err(FrameError::Malformed(_)) => (service.malformed(), Pace::Plain),
+            Err(e) => return Err(e.into()),
         };
         deadline = service.patience().map(|patience| Instant::now() + patience);
-        let sent = outgoing.send(&reply, FRAME_BYTES_MAX, |bytes| link.send(bytes));
+        outgoing.push(&reply, FRAME_BYTES_MAX)?;
+        let more_of_batch = pace == Pace::Batched && !received.is_empty();
+        let holds = more_of_batch && outgoing.bytes() < BYTES_KEPT && !service.is_over();
+        let sent = if holds { Ok(()) } else { outgoing.flush(|frames| link.send(frames)) };
+        drop(reply);
         // A self-test has failed, so no result can be trusted.
         if let Some(name) = strongroom_crypto::broken() {
             tracing::error!("the {name} failed: this HSM ends");
             std::process::exit(1);
         }
-        if let Err(e) = sent {
-            return e.into();
-        }
+        sent?;
         if service.is_over() {
-            return Ending::Closed;
+            return Err(Ending::Closed);
+        }
+        // A peer with a deadline is a stranger, and gets no processor time for nothing.
+        if pace == Pace::Spinning && deadline.is_none() && received.is_empty() {
+            let begun = Instant::now();
+            if spin.pays(begun) {
+                Spin::wait(begun, || link.socket().is_readable());
+                spin.book(begun, Instant::now());
+            }
         }
     }
 }
+
+/// The cores that this process may use. Read it before confinement, which hides a container's quota.
+pub(crate) static CORES: LazyLock<u32> = LazyLock::new(|| {
+    std::thread::available_parallelism()
+        .map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(u32::MAX))
+});
 
 /// Port 2223 and the local socket: the engine.
 pub(crate) struct ClientService {
@@ -146,11 +165,18 @@ impl Service for ClientService {
         // A ping does not count as work.
         let is_work = !matches!(request.operation, Some(Operation::Ping(_)));
         let begun = Instant::now();
-        let reply = self.connection.handle(request);
-        if is_work {
+        let mut reply = self.connection.handle(request);
+        if let Some(Outcome::Hello(hello)) = &mut reply.outcome {
+            hello.cores = *CORES;
+        }
+        if is_work && reply.retry() != Retry::Alone {
             self.metered.count(begun.elapsed(), reply.status != 0);
         }
         reply
+    }
+
+    fn pace(request: &Request) -> Pace {
+        request.pace()
     }
 
     fn is_over(&self) -> bool {
@@ -201,6 +227,10 @@ mod tests {
             Reply { sequence: request.sequence, ..Reply::default() }
         }
 
+        fn pace(request: &Request) -> Pace {
+            request.pace()
+        }
+
         fn malformed(&self) -> Reply {
             Reply { status: 7, ..Reply::default() }
         }
@@ -223,7 +253,7 @@ mod tests {
         let (ours, theirs) = UnixStream::pair().unwrap();
         let peer = std::thread::spawn(move || peer(theirs));
         let mut link = UnixLink::new(Arc::new(Socket::Unix(ours)));
-        let ending = serve(&mut link, &mut service, FrameBuffer::new(), deadline);
+        let ending = serve(&mut link, &mut service, Incoming::default(), deadline);
         drop(link);
         peer.join().unwrap();
         ending
@@ -251,9 +281,26 @@ mod tests {
     }
 
     #[test]
+    fn a_batchs_replies_wait_for_each_other_and_for_nothing_else() {
+        // Request 13 never gets its reply, so the peer gets only those that did not wait for it.
+        for (last, answered) in [(Pace::Plain, true), (Pace::Batched, false)] {
+            with_peer(far(), move |mut peer| {
+                let mut frames = Outgoing::default();
+                for (sequence, pace) in [(1, Pace::Batched), (13, last)] {
+                    frames
+                        .push(&Request { sequence, pace: pace.into(), ..Request::default() }, 64)
+                        .unwrap();
+                }
+                frames.flush(|frames| peer.write_all(frames)).unwrap();
+                assert_eq!(frame::read::<Reply>(&mut peer, 64).is_ok(), answered);
+            });
+        }
+    }
+
+    #[test]
     fn what_came_with_the_handshake_is_the_first_request() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
-        let mut received = FrameBuffer::new();
+        let mut received = Incoming::default();
         received.extend(&request(5));
         let server = std::thread::spawn(move || {
             let mut link = UnixLink::new(Arc::new(Socket::Unix(ours)));

@@ -5,12 +5,12 @@ use std::time::SystemTime;
 use prost::Message as _;
 use rcgen::SigningKey as _;
 use strongroom_wire::admin::{DEVICE_CONTEXT, DeviceStatement, SignedDevice};
+use strongroom_wire::incoming::Incoming;
 
 use crate::certificates::{
     CertificateError, Leaf, P256Key, Which, check_owner, device_certificate, pem_certificate,
     public_key_of,
 };
-use crate::frames::FrameBuffer;
 use crate::joining::verified;
 
 /// As Initialize, checks the cluster's certificate and its anchor, both PEM, for a cluster's key (SubjectPublicKeyInfo)
@@ -115,7 +115,7 @@ impl Issuer {
 /// `limit` bytes, up to the first frame that is too long.
 #[must_use]
 pub fn frames(stream: &[u8], step: usize, limit: usize) -> Vec<Vec<u8>> {
-    let mut buffer = FrameBuffer::new();
+    let mut buffer = Incoming::default();
     let mut payloads = Vec::new();
     for piece in stream.chunks(step.max(1)) {
         buffer.extend(piece);

@@ -32,7 +32,6 @@ mod engine_host;
 mod error;
 mod failed_logins;
 mod folder;
-mod frames;
 #[doc(hidden)]
 pub mod fuzzing;
 mod genesis;

@@ -9,12 +9,13 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustls::ServerConnection;
 use strongroom_wire::CHANNEL_BINDING_LABEL;
+use strongroom_wire::incoming::Incoming;
 use strongroom_wire::wipe::wipe;
 
 use crate::client_certificates::ClientAnchors;
-use crate::frames::FrameBuffer;
 
 /// A TLS 1.3 record with its header and tag: 5 + 2^14 + 256 bytes (RFC 8446, section 5.2).
 const STAGING_BYTES: usize = 16 * 1024 + 512;
@@ -47,6 +48,15 @@ impl Socket {
             Self::Tcp(stream) => stream.set_read_timeout(patience),
             Self::Unix(stream) => stream.set_read_timeout(patience),
         }
+    }
+
+    /// Whether a read would return at once.
+    pub(crate) fn is_readable(&self) -> bool {
+        let polled = match self {
+            Self::Tcp(stream) => PollFd::new(stream, PollFlags::IN),
+            Self::Unix(stream) => PollFd::new(stream, PollFlags::IN),
+        };
+        poll(&mut [polled], Some(&Timespec::default())) != Ok(0)
     }
 
     /// Ends reading: a thread that waits for a request sees the end, one that works can still
@@ -100,9 +110,11 @@ impl Write for &Socket {
 
 /// Plaintext over a connection.
 pub(crate) trait Link {
+    fn socket(&self) -> &Socket;
+
     /// Waits for something to come, until `deadline` if there is one, and appends its plaintext, which may be none.
     /// `false`: the peer has closed.
-    fn receive(&mut self, into: &mut FrameBuffer, deadline: Option<Instant>) -> io::Result<bool>;
+    fn receive(&mut self, into: &mut Incoming, deadline: Option<Instant>) -> io::Result<bool>;
 
     /// Sends all of `bytes`.
     fn send(&mut self, bytes: &[u8]) -> io::Result<()>;
@@ -127,7 +139,7 @@ impl TlsLink {
     pub(crate) fn accept(
         socket: Arc<Socket>,
         config: Arc<rustls::ServerConfig>,
-        received: &mut FrameBuffer,
+        received: &mut Incoming,
         deadline: Instant,
     ) -> io::Result<Self> {
         let mut tls = ServerConnection::new(config).map_err(io::Error::other)?;
@@ -171,7 +183,11 @@ impl TlsLink {
 }
 
 impl Link for TlsLink {
-    fn receive(&mut self, into: &mut FrameBuffer, deadline: Option<Instant>) -> io::Result<bool> {
+    fn socket(&self) -> &Socket {
+        &self.socket
+    }
+
+    fn receive(&mut self, into: &mut Incoming, deadline: Option<Instant>) -> io::Result<bool> {
         set_patience(&self.socket, deadline, &mut self.timed)?;
         let received = (&mut &*self.socket).read(&mut self.staging)?;
         let mut ciphertext = &self.staging[..received];
@@ -229,7 +245,11 @@ impl UnixLink {
 }
 
 impl Link for UnixLink {
-    fn receive(&mut self, into: &mut FrameBuffer, deadline: Option<Instant>) -> io::Result<bool> {
+    fn socket(&self) -> &Socket {
+        &self.socket
+    }
+
+    fn receive(&mut self, into: &mut Incoming, deadline: Option<Instant>) -> io::Result<bool> {
         set_patience(&self.socket, deadline, &mut self.timed)?;
         let received = (&mut &*self.socket).read(&mut self.staging)?;
         into.extend(&self.staging[..received]);
@@ -325,7 +345,7 @@ mod tests {
             stream.conn.export_keying_material([0; 32], CHANNEL_BINDING_LABEL, None).unwrap()
         });
         let deadline = Instant::now() + Duration::from_secs(60);
-        let mut received = FrameBuffer::new();
+        let mut received = Incoming::default();
         let mut link = TlsLink::accept(ours, server, &mut received, deadline).unwrap();
         while received.payload(200_000).unwrap().is_none() {
             assert!(link.receive(&mut received, None).unwrap());
@@ -342,7 +362,7 @@ mod tests {
         let (server, _) = configs();
         let (ours, _theirs) = pair();
         let soon = Instant::now() + Duration::from_millis(20);
-        let error = TlsLink::accept(ours, server, &mut FrameBuffer::new(), soon).err().unwrap();
+        let error = TlsLink::accept(ours, server, &mut Incoming::default(), soon).err().unwrap();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }
 }

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant, SystemTime};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use strongroom_engine::{Channel, Engine};
 use strongroom_vault::Replicator as _;
+use strongroom_wire::incoming::Incoming;
 use strongroom_wire::limits::{CONNECTIONS_MAX, HANDSHAKE_MS_MAX};
 
 use crate::Error;
@@ -18,7 +19,6 @@ use crate::administration::Administration;
 use crate::client_certificates::ClientAnchors;
 use crate::connection::{ClientService, Ending, serve};
 use crate::connections::{Connections, Guard};
-use crate::frames::FrameBuffer;
 use crate::hsm::Hsm;
 use crate::link::{Link, Socket, TlsLink, UnixLink};
 use crate::local::LocalSocket;
@@ -255,7 +255,7 @@ impl Session {
     fn run(self, socket: Arc<Socket>, peer: &str) -> io::Result<Ending> {
         let deadline = Instant::now() + Duration::from_millis(HANDSHAKE_MS_MAX);
         socket.prepare()?;
-        let mut received = FrameBuffer::new();
+        let mut received = Incoming::default();
         match self {
             Self::Client { hsm } => {
                 let (engine, tls, anchors) = client_service(&hsm)?;
@@ -309,7 +309,7 @@ fn serve_client(
     link: &mut impl Link,
     engine: &Arc<Engine>,
     channel: Channel,
-    received: FrameBuffer,
+    received: Incoming,
     deadline: Instant,
 ) -> Ending {
     let mut service = ClientService::new(engine.connect(channel));

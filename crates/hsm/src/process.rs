@@ -168,6 +168,7 @@ fn start(config: &Config) -> Result<Option<Running>, Error> {
     let notes = config.notes.as_ref().map(crate::Notes::folder);
     let folders: Vec<&Path> =
         [Some(&*path), site.socket_folder(), notes].into_iter().flatten().collect();
+    std::sync::LazyLock::force(&crate::connection::CORES);
     confine::confine(&folders, watched, site.peer_port());
 
     // From here on there are threads, all of them confined.

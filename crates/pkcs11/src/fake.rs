@@ -334,6 +334,10 @@ impl Hsm for Fake {
         Ok(outcome)
     }
 
+    fn pipeline(&self, _session: u64) -> Result<strongroom_client::Pipeline> {
+        Err(Ckr(CKR_FUNCTION_NOT_SUPPORTED))
+    }
+
     fn login(&self, _user: &str, role: Role, password: &[u8]) -> Result<()> {
         if password != PASSWORD {
             return Err(Ckr(CKR_PIN_INCORRECT));

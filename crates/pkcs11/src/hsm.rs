@@ -4,7 +4,7 @@
 //! process behind them. The one real implementation is [`strongroom_client::Client`].
 
 use cryptoki_sys::*;
-use strongroom_client::Client;
+use strongroom_client::{Client, Pipeline};
 use strongroom_wire::message::{
     AttributeReply, Encrypt, EncryptedReply, FindObjects, FoundReply, GetAttributes, HsmInfoReply,
     MechanismReply, Operation, Outcome, Personality, Role, TokenInfoReply,
@@ -21,6 +21,8 @@ pub(crate) trait Hsm: Send + Sync {
     fn personality(&self) -> Personality;
     /// One request of session `session` (0: of none).
     fn call(&self, session: u64, operation: Operation) -> Result<Option<Outcome>>;
+    /// A way to have many requests of a session under way.
+    fn pipeline(&self, session: u64) -> Result<Pipeline>;
     /// Logs the application in.
     fn login(&self, user: &str, role: Role, password: &[u8]) -> Result<()>;
     /// Whether a password is right, without touching the application's login. Counts as an attempt.
@@ -40,6 +42,10 @@ impl Hsm for Client {
 
     fn call(&self, session: u64, operation: Operation) -> Result<Option<Outcome>> {
         Ok(Client::call(self, session, operation)?)
+    }
+
+    fn pipeline(&self, session: u64) -> Result<Pipeline> {
+        Ok(Client::pipeline(self, session)?)
     }
 
     fn login(&self, user: &str, role: Role, password: &[u8]) -> Result<()> {
@@ -91,12 +97,7 @@ impl dyn Hsm {
 
     /// A request that is answered by bytes.
     pub(crate) fn data(&self, session: u64, operation: Operation) -> Result<Vec<u8>> {
-        match self.call(session, operation)? {
-            Some(Outcome::Data(mut reply) | Outcome::Signature(mut reply)) => {
-                Ok(std::mem::take(&mut reply.data))
-            }
-            _ => Err(unexpected_reply()),
-        }
+        data_of(self.call(session, operation)?)
     }
 
     /// C_Encrypt.
@@ -165,5 +166,15 @@ pub(crate) fn key_handle(error: Ckr) -> Ckr {
     match error {
         Ckr(CKR_OBJECT_HANDLE_INVALID) => Ckr(CKR_KEY_HANDLE_INVALID),
         other => other,
+    }
+}
+
+/// The bytes of an answer.
+pub(crate) fn data_of(outcome: Option<Outcome>) -> Result<Vec<u8>> {
+    match outcome {
+        Some(Outcome::Data(mut reply) | Outcome::Signature(mut reply)) => {
+            Ok(std::mem::take(&mut reply.data))
+        }
+        _ => Err(unexpected_reply()),
     }
 }

@@ -8,7 +8,7 @@
 //!   `unsafe` code is there.
 //! - One safe module for each chapter of the standard: `general`, `slot`, `session`,
 //!   `login`, `object`, `encrypt` (with `cipher`), `digest`, `sign`, `verify`, `dual`,
-//!   `key`, `random`.
+//!   `key`, `random`. `sign_many` has our own functions.
 //! - Shared parts: `module` (the state between C_Initialize and C_Finalize), `hsm` (the HSM as a trait), `operation` (a
 //!   session's active operations), `mechanism` and `template` (from C's form to the wire's), `key_info` and `brought`
 //!   (caches of keys and search results), `error`.
@@ -42,6 +42,7 @@ mod random;
 mod recover;
 mod session;
 mod sign;
+mod sign_many;
 mod slot;
 mod state;
 mod template;

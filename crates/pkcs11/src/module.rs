@@ -29,6 +29,8 @@ pub(crate) struct Module {
     pub(crate) brought: Brought,
     personality: Personality,
     mechanisms: OnceLock<Vec<MechanismReply>>,
+    /// Each mechanism's place in that list.
+    places: OnceLock<mechanism::ByNumber<usize>>,
 }
 
 impl Module {
@@ -41,6 +43,7 @@ impl Module {
             keys: KeyCache::new(),
             brought: Brought::default(),
             mechanisms: OnceLock::new(),
+            places: OnceLock::new(),
         }
     }
 
@@ -83,10 +86,10 @@ impl Module {
 
     /// The HSM's description of a mechanism: CKR_MECHANISM_INVALID if it does not offer it.
     pub(crate) fn mechanism(&self, kind: CK_MECHANISM_TYPE) -> Result<&MechanismReply> {
-        self.mechanisms()?
-            .iter()
-            .find(|offered| offered.kind == wide(kind))
-            .ok_or(Ckr(CKR_MECHANISM_INVALID))
+        let list = self.mechanisms()?;
+        let places =
+            self.places.get_or_init(|| list.iter().map(|offered| offered.kind).zip(0..).collect());
+        places.get(&wide(kind)).map(|place| &list[*place]).ok_or(Ckr(CKR_MECHANISM_INVALID))
     }
 }
 

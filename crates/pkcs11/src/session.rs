@@ -14,6 +14,7 @@ use crate::error::{Ckr, Result};
 use crate::lock::{lock, read, write};
 use crate::module::{Module, narrow};
 use crate::operation::Operations;
+use crate::sign_many::Pipelines;
 
 /// The next session's handle: never used twice in a process, not even after C_Finalize.
 static NEXT_HANDLE: AtomicU64 = AtomicU64::new(1);
@@ -24,6 +25,7 @@ pub(crate) struct Session {
     /// CKF_RW_SESSION.
     pub(crate) read_write: bool,
     operations: Mutex<Operations>,
+    pub(crate) pipelines: Mutex<Pipelines>,
     made_objects: AtomicBool,
 }
 
@@ -119,6 +121,7 @@ pub(crate) fn open(module: &Module, flags: CK_FLAGS) -> Result<u64> {
         handle,
         read_write,
         operations: Mutex::default(),
+        pipelines: Mutex::default(),
         made_objects: AtomicBool::new(false),
     };
     table.insert(handle, Arc::new(session));

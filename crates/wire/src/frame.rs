@@ -2,10 +2,12 @@
 
 use std::io::{self, Read, Write};
 
-use crate::wipe::{Wiped, wipe};
+use crate::wipe::{Wiped, reserve_wiping, wipe};
 
 /// Bytes of a frame's header.
 pub const HEADER_BYTES: usize = 4;
+/// The capacity that a buffer keeps between frames, enough for a batch. A larger one shrinks again.
+pub const BYTES_KEPT: usize = 128 * 1024;
 
 /// Why a frame could not be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -51,48 +53,61 @@ pub fn encode<M: prost::Message>(
     buffer: &mut Vec<u8>,
     limit: usize,
 ) -> Result<(), FrameError> {
-    let bytes = message.encoded_len();
-    if bytes > limit {
-        return Err(FrameError::TooLong { bytes, limit });
-    }
     buffer.clear();
-    buffer.reserve(HEADER_BYTES + bytes);
-    let header = u32::try_from(bytes).map_err(|_| FrameError::TooLong { bytes, limit })?;
+    append(message, buffer, limit, Vec::reserve)
+}
+
+fn append<M: prost::Message>(
+    message: &M,
+    buffer: &mut Vec<u8>,
+    limit: usize,
+    reserve: impl FnOnce(&mut Vec<u8>, usize),
+) -> Result<(), FrameError> {
+    let bytes = message.encoded_len();
+    let header = u32::try_from(bytes)
+        .ok()
+        .filter(|_| bytes <= limit)
+        .ok_or(FrameError::TooLong { bytes, limit })?;
+    reserve(buffer, HEADER_BYTES + bytes);
     buffer.extend_from_slice(&header.to_be_bytes());
-    message.encode(buffer).map_err(|_| FrameError::TooLong { bytes, limit })?;
+    // `encode` would compute the length again.
+    message.encode_raw(buffer);
     Ok(())
 }
 
-/// The buffer of a connection's frames on their way out: empty and wiped between two.
+/// A connection's frames on their way out. They leave in one write, and are wiped.
+#[derive(Default)]
 pub struct Outgoing {
     bytes: Wiped,
-    bytes_kept: usize,
 }
 
 impl Outgoing {
-    /// After a large frame the buffer shrinks to `bytes_kept`.
+    /// The length of all frames that wait.
     #[must_use]
-    pub fn new(bytes_kept: usize) -> Self {
-        Self { bytes: Wiped::default(), bytes_kept }
+    pub fn bytes(&self) -> usize {
+        self.bytes.len()
     }
 
-    /// Encodes `message` as one frame, hands it to `send`, and wipes it.
+    /// Adds `message` as one frame.
     ///
     /// # Errors
-    /// [`FrameError::TooLong`], and then nothing was sent; or [`FrameError::Io`] from `send`.
-    pub fn send<M: prost::Message>(
-        &mut self,
-        message: &M,
-        limit: usize,
-        send: impl FnOnce(&[u8]) -> io::Result<()>,
-    ) -> Result<(), FrameError> {
-        // The buffer is wiped whenever it is empty, so that growing it copies nothing.
-        let sent = encode(message, &mut self.bytes, limit).and_then(|()| Ok(send(&self.bytes)?));
+    /// [`FrameError::TooLong`], and then nothing was added.
+    pub fn push<M: prost::Message>(&mut self, message: &M, limit: usize) -> Result<(), FrameError> {
+        append(message, &mut self.bytes, limit, reserve_wiping)
+    }
+
+    /// Hands the frames to `send`, if there are any, and wipes them.
+    ///
+    /// # Errors
+    /// Those of `send`.
+    pub fn flush<E>(&mut self, send: impl FnOnce(&[u8]) -> Result<(), E>) -> Result<(), E> {
+        if self.bytes.is_empty() {
+            return Ok(());
+        }
+        let sent = send(&self.bytes);
         wipe(&mut self.bytes);
         self.bytes.clear();
-        if self.bytes.capacity() > self.bytes_kept {
-            self.bytes = Wiped::with_capacity(self.bytes_kept);
-        }
+        self.bytes.shrink_to(BYTES_KEPT);
         sent
     }
 }
@@ -106,10 +121,10 @@ pub fn write<M: prost::Message>(
     message: &M,
     limit: usize,
 ) -> Result<(), FrameError> {
-    Outgoing::new(0).send(message, limit, |frame| {
-        stream.write_all(frame)?;
-        stream.flush()
-    })
+    let mut outgoing = Outgoing::default();
+    outgoing.push(message, limit)?;
+    outgoing.flush(|frame| stream.write_all(frame))?;
+    Ok(stream.flush()?)
 }
 
 /// Reads one frame's payload into `buffer`, replacing its content.
@@ -173,23 +188,20 @@ mod tests {
     }
 
     #[test]
-    fn a_sent_frame_is_overwritten_and_its_memory_used_again() {
-        let message = Data { data: vec![7; 1000] };
-        let mut outgoing = Outgoing::new(4096);
-        for _ in 0..2 {
-            let mut sent = Vec::new();
-            outgoing.send(&message, 4096, |frame| sent.write_all(frame)).unwrap();
-            assert_eq!(read::<Data>(&mut sent.as_slice(), 4096).unwrap(), message);
-            assert!(outgoing.bytes.is_empty());
-            let length = outgoing.bytes.capacity();
-            assert!((1000..=4096).contains(&length));
-        }
-        let failed = outgoing.send(&message, 4096, |_| Err(io::ErrorKind::BrokenPipe.into()));
-        assert!(matches!(failed, Err(FrameError::Io(_))));
-        let long = outgoing.send(&message, 999, |_| panic!("sent"));
-        assert!(matches!(long, Err(FrameError::TooLong { .. })));
-        outgoing.send(&Data { data: vec![7; 9000] }, 10_000, |_| Ok(())).unwrap();
-        assert!(outgoing.bytes.capacity() <= 4096);
+    fn frames_leave_in_one_write_and_large_buffers_shrink() {
+        let message = Data { data: vec![7; BYTES_KEPT] };
+        let mut outgoing = Outgoing::default();
+        outgoing.push(&message, usize::MAX).unwrap();
+        assert!(matches!(outgoing.push(&message, 999), Err(FrameError::TooLong { .. })));
+        outgoing.push(&message, usize::MAX).unwrap();
+        let sent = outgoing.flush(|mut frames| {
+            for _ in 0..2 {
+                assert_eq!(read::<Data>(&mut frames, usize::MAX).unwrap(), message);
+            }
+            Err(frames.len())
+        });
+        assert_eq!((sent, outgoing.bytes()), (Err(0), 0));
+        assert!(outgoing.bytes.capacity() <= BYTES_KEPT);
     }
 
     #[test]

@@ -4,7 +4,8 @@
 //! It must never trust a length before it has checked it against [`limits`], never panic on any
 //! input, and never keep a password or a value in memory longer than the message lives.
 //!
-//! - [`frame`]: how one message is cut out of a byte stream.
+//! - [`frame`], [`incoming`]: how messages are cut out of a byte stream.
+//! - [`spin`]: when both ends wait for a message without sleeping.
 //! - [`message`]: requests and replies of port 2223 (clients).
 //! - [`admin`]: requests and replies of port 2224 (administration).
 //! - [`backup`]: those of port 2224 about backups.
@@ -21,12 +22,14 @@ pub mod admin;
 pub mod backup;
 pub mod frame;
 pub mod greeting;
+pub mod incoming;
 pub mod joining;
 pub mod leaving;
 pub mod limits;
 pub mod message;
 pub mod peer;
 pub mod position;
+pub mod spin;
 pub mod vendor;
 pub mod wipe;
 

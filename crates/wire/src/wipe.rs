@@ -28,6 +28,15 @@ pub fn wipe_vec(bytes: &mut Vec<u8>) {
     bytes.clear();
 }
 
+/// Makes room for `more` bytes. If the content has to move, wipes the old memory.
+pub(crate) fn reserve_wiping(bytes: &mut Vec<u8>, more: usize) {
+    let needed = bytes.len() + more;
+    if needed > bytes.capacity() {
+        let old = Wiped(mem::replace(bytes, Vec::with_capacity(needed.next_power_of_two())));
+        bytes.extend_from_slice(&old);
+    }
+}
+
 /// Bytes that are wiped when they are dropped. Growing the vector inside would leave the old copy as
 /// it was: [`Wiped::append`] does not.
 #[derive(Default)]
@@ -42,17 +51,8 @@ impl Wiped {
 
     /// Adds bytes at the end, moving first if there is no room.
     pub fn append(&mut self, more: &[u8]) {
-        let needed = self.len() + more.len();
-        if needed > self.0.capacity() {
-            self.move_to(needed.next_power_of_two());
-        }
+        reserve_wiping(&mut self.0, more.len());
         self.0.extend_from_slice(more);
-    }
-
-    /// Moves the content to memory of another size, at least its own length, and wipes the old memory.
-    pub fn move_to(&mut self, capacity: usize) {
-        let old = mem::replace(self, Self::with_capacity(capacity.max(self.len())));
-        self.0.extend_from_slice(&old);
     }
 }
 
@@ -172,7 +172,7 @@ mod tests {
             Wiped(canary()),
             |wiped| wiped,
             |mut wiped| {
-                wiped.move_to(2 * BYTES);
+                wiped.append(&[CANARY; BYTES]);
                 assert!(wiped.iter().all(|byte| *byte == CANARY));
             },
         );
@@ -184,10 +184,7 @@ mod tests {
     #[test]
     fn moved_bytes_are_the_same() {
         let mut wiped = Wiped(vec![1, 2, 3]);
-        wiped.move_to(0);
-        assert_eq!((&**wiped, wiped.capacity()), (&[1, 2, 3][..], 3));
-        wiped.move_to(100);
-        assert_eq!(**wiped, [1, 2, 3]);
-        assert!(wiped.capacity() >= 100);
+        wiped.append(&[4]);
+        assert_eq!(**wiped, [1, 2, 3, 4]);
     }
 }

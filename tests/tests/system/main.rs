@@ -6,6 +6,7 @@ mod apache;
 mod asymmetric;
 mod audit;
 mod bad_input;
+mod batches;
 mod cli;
 mod cluster_copies;
 mod cluster_disk;

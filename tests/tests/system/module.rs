@@ -42,13 +42,13 @@ fn all_parts(program: &dyn Fn() -> Program, copy: &std::path::Path) {
 }
 
 #[test]
-fn it_exports_the_functions_of_the_standard_and_nothing_else() {
+fn it_exports_the_functions_of_the_standard_and_of_our_header_and_nothing_else() {
     let symbols = program("nm").args(["-D", "--defined-only"]).arg(release().join(MODULE)).text();
     let mut names: Vec<&str> =
         symbols.lines().filter_map(|line| line.split_whitespace().last()).collect();
     names.sort_unstable();
-    let foreign: Vec<_> = names.iter().filter(|name| !name.starts_with("C_")).collect();
-    assert!(foreign.is_empty(), "exported: {foreign:?}");
+    let own: Vec<_> = names.iter().filter(|name| !name.starts_with("C_")).collect();
+    assert_eq!(own, [&"SR_GetPollDescriptor", &"SR_SignBatch", &"SR_SignPoll", &"SR_SignSubmit"]);
     for name in ["C_GetFunctionList", "C_GetInterface", "C_GetInterfaceList", "C_Sign"] {
         assert!(names.binary_search(&name).is_ok(), "{name} is missing");
     }

@@ -60,6 +60,9 @@ fn hsms_of_the_release_and_of_today_are_one_cluster_both_ways() {
     let mut region = Region::made_by(old, "released", 3);
     region.has_kms = true;
     let serial_number = region.id_of(0);
+    crate::batches::signer(&region)
+        .env("STRONGROOM_PKCS11", release().join("libstrongroom_pkcs11.so"))
+        .ok();
     let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
     let report = Load::on(&module).run(|load| {
         for back in [false, true] {

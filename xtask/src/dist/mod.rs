@@ -27,6 +27,7 @@ const BUILT: &[(&str, &str)] =
 /// Files copied from the repository.
 const TAKEN: &[(&str, &str)] = &[
     ("include/cloudhsm_pkcs11_vendor_defs.h", "include/strongroom"),
+    ("include/strongroom_pkcs11.h", "include/strongroom"),
     ("deploy/systemd/strongroom.service", "lib/systemd/system"),
     ("deploy/systemd/strongroom-control.service", "lib/systemd/system"),
     ("deploy/systemd/strongroom-host.service", "lib/systemd/system"),

@@ -7,7 +7,10 @@
 use std::{
     io::{self, ErrorKind, IoSlice, Read, Write},
     net::TcpStream,
-    os::{fd::OwnedFd, unix::net::UnixStream},
+    os::{
+        fd::{AsFd, BorrowedFd, OwnedFd},
+        unix::net::UnixStream,
+    },
     path::Path,
     time::Duration,
 };
@@ -56,15 +59,11 @@ impl Socket {
         sockopt::set_socket_timeout(&self.0, Timeout::Send, Some(timeout))?;
         Ok(())
     }
+}
 
-    /// Whether the peer has closed, or has sent something that nobody asked for. Does not wait.
-    pub(crate) fn has_something_to_read(&self) -> bool {
-        let mut byte = [0];
-        let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
-        !matches!(
-            rustix::net::recv(&self.0, &mut byte, flags),
-            Err(rustix::io::Errno::AGAIN | rustix::io::Errno::INTR)
-        )
+impl AsFd for Socket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
     }
 }
 

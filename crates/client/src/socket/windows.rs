@@ -48,12 +48,6 @@ impl Socket {
         Ok(())
     }
 
-    /// Whether the peer has closed, or has sent something that nobody asked for. Does not wait.
-    pub(crate) fn has_something_to_read(&self) -> bool {
-        let peeked = recv(&self.0, &mut [0], RecvFlags::PEEK);
-        !matches!(peeked, Err(Errno::AGAIN | Errno::INTR))
-    }
-
     /// Repeats a call until it is done, or nothing has moved for the time limit.
     fn persist(
         &self,

@@ -76,3 +76,8 @@ impl Standpoint {
         Self { root: None, ..Self::now() }
     }
 }
+
+/// The core that this thread runs on.
+pub(crate) fn core() -> usize {
+    rustix::thread::sched_getcpu()
+}

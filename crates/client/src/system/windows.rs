@@ -59,3 +59,8 @@ impl Standpoint {
         Self
     }
 }
+
+/// Windows does not tell a thread's core without unsafe code, so all count as one.
+pub(crate) fn core() -> usize {
+    0
+}

@@ -19,7 +19,7 @@ use strongroom_wire::{
     CHANNEL_BINDING_LABEL, attach_statement, frame,
     limits::FRAME_BYTES_MAX,
     message::{
-        Attach, ClusterPhase, HelloReply, LoginReply, Operation, Outcome, Personality, Reply,
+        Attach, ClusterPhase, HelloReply, LoginReply, Operation, Outcome, Pace, Personality, Reply,
         Request, TopologyReply,
     },
 };
@@ -38,6 +38,7 @@ pub(crate) struct Seen {
     pub(crate) seen_index: u64,
     pub(crate) needs_index: Option<u64>,
     pub(crate) session: u64,
+    pub(crate) batched: bool,
     /// The connection's client id.
     pub(crate) client_id: Vec<u8>,
     /// Whether the connection is attached with a ticket.
@@ -370,6 +371,7 @@ impl Shared {
                 seen_index: request.seen_index,
                 needs_index: request.needs_index,
                 session: request.session,
+                batched: request.pace == i32::from(Pace::Batched),
                 client_id: client_id.clone(),
                 logged_in,
             };

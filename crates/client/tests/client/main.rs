@@ -1,5 +1,6 @@
 //! The client against fake HSMs: trust, retries, logins, failover, and starting a local HSM.
 
+mod batches;
 mod fake;
 mod fleet;
 mod folder;

@@ -6,6 +6,8 @@
 mod chain;
 mod kind;
 
+use std::collections::HashMap;
+use std::hash::BuildHasherDefault;
 use std::sync::LazyLock;
 
 use cryptoki_sys as ck;
@@ -136,8 +138,7 @@ impl Mechanism {
 
 /// The line of a mechanism number.
 pub fn find(number: u64) -> Option<&'static Mechanism> {
-    let at = BY_NUMBER.binary_search_by_key(&number, |mechanism| mechanism.number).ok()?;
-    BY_NUMBER.get(at).copied()
+    BY_NUMBER.get(&number).copied()
 }
 
 /// The mechanism of a kind that hashes with `hash` and offers `flags`, if there is one.
@@ -145,12 +146,29 @@ pub fn hashing(kind: Kind, hash: Hash, flags: u64) -> Option<&'static Mechanism>
     MECHANISMS.iter().find(|row| row.kind == kind && row.hash == Some(hash) && row.offers(flags))
 }
 
-/// The table by rising number.
-static BY_NUMBER: LazyLock<Vec<&'static Mechanism>> = LazyLock::new(|| {
-    let mut rows: Vec<_> = MECHANISMS.iter().collect();
-    rows.sort_unstable_by_key(|mechanism| mechanism.number);
-    rows
-});
+static BY_NUMBER: LazyLock<ByNumber<&'static Mechanism>> =
+    LazyLock::new(|| MECHANISMS.iter().map(|row| (row.number, row)).collect());
+
+/// A map by mechanism number, for the path of every request. Its keys are ours, so the hash needs no secret.
+pub type ByNumber<V> = HashMap<u64, V, BuildHasherDefault<NumberHasher>>;
+
+/// One multiplication for each number.
+#[derive(Default)]
+pub struct NumberHasher(u64);
+
+impl std::hash::Hasher for NumberHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|byte| self.write_u64((*byte).into()));
+    }
+
+    fn write_u64(&mut self, number: u64) {
+        self.0 = (self.0 ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(26);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
 
 /// Smallest RSA modulus of CloudHSM, and in FIPS mode, in bits.
 pub const RSA_BITS_MIN: u32 = 2048;

@@ -92,6 +92,7 @@ impl Connection {
         if let Some(found) = self.view(look)? {
             return Ok(found);
         }
+        self.leave_batch()?;
         self.engine.read_barrier(self.call.seen)?;
         self.view(look)?.ok_or_else(|| Refusal::no_such_object().into())
     }

@@ -66,6 +66,9 @@ impl Connection {
         if !is_of_another_key(mechanism, *error) {
             return (handle, first);
         }
+        if let Err(not_short) = self.leave_batch() {
+            return (handle, Err(not_short));
+        }
         for other in self.other_versions(Handle(handle)) {
             if let Ok(done) = attempt(self, other.0) {
                 return (other.0, Ok(done));

@@ -28,6 +28,11 @@ impl Terms {
         Ok(self.policy.check(&Asked { mechanism, flag, now_ms, client })?)
     }
 
+    /// Whether uses are limited, so that one may have to wait for a lease.
+    pub(crate) fn is_limited(&self) -> bool {
+        self.lease.is_some()
+    }
+
     /// Counts one use.
     pub(crate) fn count(&self, engine: &Engine) -> Result<(), Error> {
         match &self.lease {

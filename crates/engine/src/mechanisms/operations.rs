@@ -20,7 +20,7 @@ use crate::audit::uses::Function;
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::keys::objects::see_for_use;
-use crate::keys::rules::policy_of;
+use crate::keys::rules::{Terms, policy_of};
 use crate::masking::cache::Hot;
 use crate::masking::content::Content;
 use crate::mechanisms::parameters;
@@ -252,6 +252,10 @@ impl Connection {
             self.hot.get(handle, purpose.permission, index, session_changes)
         {
             check_key(purpose, mechanism, &hot.meta)?;
+            self.call.short = is_short(mechanism, &content, hot.terms.as_deref());
+            if !self.call.short {
+                self.leave_batch()?;
+            }
             if let Some(terms) = &hot.terms {
                 terms.check(&self.engine, mechanism.number, purpose.permission)?;
                 terms.count(&self.engine)?;
@@ -293,6 +297,10 @@ impl Connection {
             terms.check(&self.engine, mechanism.number, flag)?;
         }
         let content = object.content(self)?;
+        self.call.short = !quorum && is_short(mechanism, &content, terms.as_deref());
+        if !self.call.short {
+            self.leave_batch()?;
+        }
         if quorum {
             self.use_approval(service, token)?;
         }
@@ -306,6 +314,15 @@ impl Connection {
         let hot = Hot::new(&content, meta, flag, index, session_changes);
         Ok((content, Some(hot.under(terms))))
     }
+}
+
+/// Whether a use takes about as long as a round trip, or less.
+fn is_short(mechanism: &Mechanism, content: &Content, terms: Option<&Terms>) -> bool {
+    let quick = |key: &Key| match mechanism.kind {
+        Kind::Ecdsa | Kind::Eddsa => key.size_bits() == 256,
+        _ => matches!(key, Key::Secret(_)) && mechanism.key_type != Some(CKK_DES3),
+    };
+    content.key().is_ok_and(quick) && !terms.is_some_and(Terms::is_limited)
 }
 
 /// The quorum service of a key use.

@@ -60,6 +60,8 @@ impl Connection {
             zone,
             time_ms: (self.engine.clock)(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            // The process around the engine knows them.
+            cores: 0,
         }))
     }
 

@@ -209,6 +209,7 @@ pub(crate) struct Client {
     pub(crate) sequence: u64,
     pub(crate) seen_index: u64,
     pub(crate) needs_index: Option<u64>,
+    pub(crate) pace: message::Pace,
     /// For the next request.
     pub(crate) approvals: Vec<message::Approval>,
     /// For the next request.
@@ -234,6 +235,7 @@ impl Client {
             sequence: 0,
             seen_index: 0,
             needs_index: None,
+            pace: message::Pace::Plain,
             approvals: Vec::new(),
             access: None,
             shared: false,
@@ -319,6 +321,7 @@ impl Client {
     pub(crate) fn send(&mut self, sequence: u64, operation: Operation) -> Reply {
         let reply = self.connection.handle(Request {
             conditions: Vec::new(),
+            pace: self.pace.into(),
             api_level: 1,
             sequence,
             lowest_unanswered: if self.shared { 0 } else { sequence },

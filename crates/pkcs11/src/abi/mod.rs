@@ -20,6 +20,7 @@ mod message_signing;
 pub(crate) mod messages;
 pub(crate) mod objects;
 pub(crate) mod raw;
+mod sign_many;
 pub(crate) mod template;
 pub(crate) mod unsupported;
 
@@ -34,12 +35,13 @@ use crate::session::Session;
 /// Runs one function of the interface: no panic gets out, and the log tells how it ended.
 fn guarded(name: &'static str, body: impl FnOnce() -> Result<()>) -> CK_RV {
     let result = catch_unwind(AssertUnwindSafe(body)).unwrap_or(Err(Ckr(CKR_GENERAL_ERROR)));
-    let code = match result {
-        Ok(()) => CKR_OK,
-        Err(Ckr(code)) => code,
-    };
+    let code = code_of(result);
     tracing::trace!("{name} = {code:#x}");
     code
+}
+
+fn code_of(result: Result<()>) -> CK_RV {
+    result.err().map_or(CKR_OK, |Ckr(code)| code)
 }
 
 /// As [`guarded`], with the initialised library.

@@ -58,6 +58,9 @@ pub struct HelloReply {
     /// The running binary's version.
     #[prost(string, tag = "171")]
     pub version: String,
+    /// How many requests the HSM can work on at once. 0 from version 0.1.0.
+    #[prost(uint32, tag = "10")]
+    pub cores: u32,
 }
 
 /// Prove a password, get a ticket.

@@ -9,6 +9,7 @@
 use prost::{Enumeration, Message, Oneof};
 
 mod audit;
+mod batch;
 mod cluster;
 mod connection;
 mod object;
@@ -23,6 +24,7 @@ mod template;
 mod user;
 
 pub use audit::*;
+pub use batch::*;
 pub use cluster::*;
 pub use connection::*;
 pub use object::*;
@@ -88,6 +90,9 @@ pub struct Request {
     /// The records that allowed this request. The HSM refuses it if one has changed.
     #[prost(message, repeated, tag = "9")]
     pub conditions: Vec<RecordVersion>,
+    /// How the client waits for the reply.
+    #[prost(enumeration = "Pace", tag = "10")]
+    pub pace: i32,
     /// The operation.
     #[prost(
         oneof = "Operation",
@@ -457,6 +462,9 @@ pub struct Reply {
     /// Session objects as the request left them, for the client to keep.
     #[prost(message, repeated, tag = "7")]
     pub session_objects: Vec<SessionObject>,
+    /// The request was a short use of a key: others like it may be [`Pace::Batched`].
+    #[prost(bool, tag = "8")]
+    pub short: bool,
 }
 
 /// The answers that carry something.
@@ -563,6 +571,8 @@ pub enum Retry {
     /// It is not known whether the change was made: ask again, here or elsewhere, under the same
     /// client id and sequence.
     Again = 2,
+    /// The request would hold up its batch; nothing was done. Send it by itself.
+    Alone = 3,
 }
 
 /// The kind of token that programs see.

@@ -1,0 +1,391 @@
+//! [`Pipeline`]: many key uses of one thread, on all cores of all HSMs.
+//!
+//! Requests wait in a queue. A *flight* takes some of them to the least busy HSM, on a connection from the pool. Short
+//! requests fly in batches, others alone. An epoll instance watches the flights, and a timer for silent HSMs.
+//!
+//! The pipeline has no retries of its own. After any trouble, one request takes the blocking way of [`Client::call`],
+//! which finds a healthy HSM. The others then fly again under their own sequences.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    os::fd::{AsFd, BorrowedFd, OwnedFd},
+    time::{Duration, Instant},
+};
+
+use prost::Message as _;
+use rustix::{
+    event::{Timespec, epoll},
+    io::Errno,
+    time::{
+        Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create,
+        timerfd_settime,
+    },
+};
+use strongroom_wire::message::{Operation, Outcome, Pace, Reply, Request, Retry};
+
+use crate::{
+    Client, Error,
+    batch::{BATCH_BYTES_ENOUGH, BATCH_REQUESTS_MAX, REQUEST_BYTES_MAX},
+    config::RetryMode,
+    connection::{Connection, Failure, broken, check_retry},
+    fleet::{CHOSEN_FIRST_FOR, HsmKey, Moment, Setback, Standing},
+    pkcs11::{CKR_ARGUMENTS_BAD, CKR_KEY_HANDLE_INVALID, CKR_USER_NOT_LOGGED_IN},
+    requests::{outcome, random},
+    seen::Asked,
+    socket::Direction,
+    waiting::{Vigil, Waiting},
+};
+
+/// The most flights, and so connections, of one pipeline.
+const FLIGHTS_MAX: usize = 128;
+/// The timer's period while requests are open.
+const TICK: Timespec = Timespec { tv_sec: 0, tv_nsec: 5_000_000 };
+/// The timer's name in events. Flights count from 1.
+const TIMER: u64 = 0;
+
+/// A request's tag, and what [`Client::call`] would have returned.
+pub type Answer = (u64, Result<Option<Outcome>, Error>);
+
+/// Open requests of one session. Dropping it abandons them. Its descriptor is readable when [`Pipeline::poll`] has work.
+///
+/// Its methods block only to open a connection, and to fail over.
+pub struct Pipeline {
+    client: Client,
+    session: u64,
+    epoll: OwnedFd,
+    timer: OwnedFd,
+    /// Requests whose answers the caller has not taken.
+    open: usize,
+    queue: VecDeque<Entry>,
+    flights: BTreeMap<u64, Flight>,
+    answers: VecDeque<Answer>,
+    last_flight: u64,
+    /// How many flights keep the cluster busy.
+    width: usize,
+    /// When it last looked after dead HSMs and ping connections.
+    looked_around: Moment,
+}
+
+struct Entry {
+    tag: u64,
+    request: Request,
+    asked: Asked,
+    /// It is too long for a batch.
+    alone: bool,
+}
+
+struct Flight {
+    connection: Connection,
+    entries: VecDeque<Entry>,
+    /// The HSM's answer count when it left.
+    answers: u32,
+    vigil: Vigil,
+}
+
+impl Client {
+    /// Opens a pipeline for a session.
+    ///
+    /// # Errors
+    /// [`Error::Connection`] if the process has no descriptors left.
+    pub fn pipeline(&self, session: u64) -> Result<Pipeline, Error> {
+        let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).map_err(unusable)?;
+        let timer = timerfd_create(
+            TimerfdClockId::Monotonic,
+            TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK,
+        )
+        .map_err(unusable)?;
+        watch(&epoll, &timer, TIMER).map_err(unusable)?;
+        Ok(Pipeline {
+            client: self.clone(),
+            session,
+            epoll,
+            timer,
+            open: 0,
+            queue: VecDeque::new(),
+            flights: BTreeMap::new(),
+            answers: VecDeque::new(),
+            last_flight: TIMER,
+            width: 1,
+            looked_around: self.0.now(),
+        })
+    }
+}
+
+impl Pipeline {
+    /// The number of requests whose answers you have not taken.
+    #[must_use]
+    pub fn open(&self) -> usize {
+        self.open
+    }
+
+    /// Queues a key use. It leaves with the next [`Pipeline::send`] or [`Pipeline::poll`] that finds room.
+    ///
+    /// # Errors
+    /// [`Error::Caller`] for any other operation.
+    pub fn push(&mut self, tag: u64, operation: Operation) -> Result<(), Error> {
+        if operation.batchable_mechanism().is_none() {
+            return Err(Error::caller(CKR_ARGUMENTS_BAD, "a pipeline takes only uses of keys"));
+        }
+        if self.open == 0 {
+            self.set_timer(TICK)?;
+        }
+        self.open += 1;
+        let sequence = self.client.0.numbers.begin(false).number();
+        let request = Request {
+            sequence,
+            session: self.session,
+            operation: Some(operation),
+            ..Request::default()
+        };
+        let alone = request.encoded_len() > REQUEST_BYTES_MAX;
+        self.queue.push_back(Entry { tag, request, asked: Asked::default(), alone });
+        Ok(())
+    }
+
+    /// Sends queued requests while the cluster has room for them.
+    pub fn send(&mut self) {
+        while !self.queue.is_empty() && self.flights.len() < self.width {
+            let client = &self.client.0;
+            let key = client.fleet().choose(client.now(), random(), None, &[]);
+            match key.map(|key| (key, self.prepare(key))) {
+                Some((_, Ok(flight))) => self.launch(flight),
+                Some((key, Err(failure))) => self.fail_over(key, &failure),
+                None => self.call_first(),
+            }
+        }
+    }
+
+    /// Takes an answer, in any order. `None` if no request is open, or, without `wait`, if no answer has come.
+    ///
+    /// # Errors
+    /// [`Error::Connection`] if the program has closed the descriptor.
+    pub fn poll(&mut self, wait: bool) -> Result<Option<Answer>, Error> {
+        self.send();
+        while self.answers.is_empty() && self.open > 0 && self.handle_event(wait)? {
+            self.send();
+        }
+        let Some(answer) = self.answers.pop_front() else { return Ok(None) };
+        self.open -= 1;
+        if self.open == 0 {
+            self.set_timer(Timespec::default())?;
+        }
+        Ok(Some(answer))
+    }
+
+    /// An empty flight, whose connection has the login and the session objects.
+    fn prepare(&self, key: HsmKey) -> Result<Flight, Failure> {
+        let client = &*self.client.0;
+        let mut connection = client.lease(key)?.detach();
+        let answers = connection.begin();
+        client.attach_with_login(&mut connection, answers)?;
+        if client.objects.is_behind(&connection.site.objects) {
+            client.bring_objects(&mut connection, answers)?;
+        }
+        Ok(Flight {
+            connection,
+            entries: VecDeque::new(),
+            answers,
+            vigil: Vigil::new(client.now(), answers),
+        })
+    }
+
+    /// Fills a flight with its share of the open requests, and sends it.
+    fn launch(&mut self, mut flight: Flight) {
+        let client = &*self.client.0;
+        let Flight { connection, entries, answers, .. } = &mut flight;
+        // Two for each lane, so that a core has its next flight when it has answered one.
+        self.width = (2 * connection.site.batches.lanes() * client.fleet().keys().count())
+            .clamp(1, FLIGHTS_MAX);
+        let share = self.open.div_ceil(self.width).min(BATCH_REQUESTS_MAX);
+        while let Some(mut entry) = self.queue.pop_front() {
+            let short = !entry.alone && connection.short.has(&entry.request);
+            if !short && !entries.is_empty() {
+                self.queue.push_front(entry);
+                break;
+            }
+            entry.asked = client.stamp(connection, &mut entry.request);
+            entry.request.set_pace(if short { Pace::Batched } else { Pace::Plain });
+            match connection.queue(&entry.request) {
+                Ok(()) => entries.push_back(entry),
+                Err(too_long) => self.answers.push_back((entry.tag, Err(too_long))),
+            }
+            if !short || entries.len() >= share || connection.outgoing.bytes() >= BATCH_BYTES_ENOUGH
+            {
+                break;
+            }
+        }
+        self.last_flight += 1;
+        let sent = watch(&self.epoll, connection.socket(), self.last_flight)
+            .map_err(broken)
+            .and_then(|()| connection.send(&mut Waiting::new(client, *answers)));
+        self.settle(self.last_flight, flight, sent);
+    }
+
+    /// Returns whether there may be more events.
+    fn handle_event(&mut self, wait: bool) -> Result<bool, Error> {
+        let mut events = [epoll::Event {
+            flags: epoll::EventFlags::empty(),
+            data: epoll::EventData::new_u64(TIMER),
+        }];
+        match epoll::wait(&self.epoll, &mut events, (!wait).then_some(&Timespec::default())) {
+            Ok(0) => return Ok(false),
+            Err(Errno::INTR) => return Ok(true),
+            other => other.map_err(unusable)?,
+        };
+        let number = events[0].data.u64();
+        match self.flights.remove(&number) {
+            Some(mut flight) => {
+                let read = self.read(&mut flight);
+                self.settle(number, flight, read);
+            }
+            None => self.tick(),
+        }
+        Ok(true)
+    }
+
+    fn read(&mut self, flight: &mut Flight) -> Result<(), Failure> {
+        let Flight { connection, entries, answers, .. } = flight;
+        connection.read()?;
+        let mut topology = 0;
+        while let Some(entry) = entries.front()
+            && let Some(mut reply) = connection.received(entry.request.sequence)?
+        {
+            check_retry(&reply)?;
+            let client = &self.client.0;
+            client.seen.answered(entry.asked, &reply);
+            client.keep_objects(connection, &entry.request, &mut reply);
+            connection.short.learn(&entry.request, &reply);
+            topology = reply.topology;
+            if let Some(entry) = entries.pop_front() {
+                self.take_reply(entry, reply);
+            }
+        }
+        if entries.is_empty() {
+            self.client.0.follow_topology(connection, topology, *answers)?;
+        }
+        Ok(())
+    }
+
+    fn take_reply(&mut self, entry: Entry, reply: Reply) {
+        if reply.retry() == Retry::Alone {
+            self.queue.push_front(Entry { alone: true, ..entry });
+        } else if [CKR_KEY_HANDLE_INVALID, CKR_USER_NOT_LOGGED_IN].contains(&reply.status) {
+            // The HSM may have lost the session objects, or ended the login.
+            self.queue.push_front(entry);
+            self.call_first();
+        } else {
+            self.answers.push_back((entry.tag, outcome(reply)));
+        }
+    }
+
+    /// Looks after the flights whose answers are overdue.
+    fn tick(&mut self) {
+        // This only clears the timer's event.
+        let _ = rustix::io::read(&self.timer, &mut [0; 8]);
+        for number in Vec::from_iter(self.flights.keys().copied()) {
+            let Some(mut flight) = self.flights.remove(&number) else { continue };
+            let Flight { connection, vigil, .. } = &mut flight;
+            let mut look = Ok(Duration::ZERO);
+            while look.as_ref().is_ok_and(Duration::is_zero) && !connection.socket().is_readable() {
+                look = vigil.look(
+                    &self.client.0,
+                    &connection.site,
+                    (connection.socket(), Direction::Read),
+                );
+            }
+            self.settle(number, flight, look.map(drop));
+        }
+    }
+
+    /// Keeps a flight that is still under way, and ends any other.
+    fn settle(&mut self, number: u64, flight: Flight, progress: Result<(), Failure>) {
+        if progress.is_ok() && !flight.entries.is_empty() {
+            self.flights.insert(number, flight);
+            return;
+        }
+        let Flight { connection, entries, .. } = flight;
+        // It fails only if the socket was never watched.
+        let _ = epoll::delete(&self.epoll, connection.socket());
+        let Err(failure) = progress else { return self.put_back(connection) };
+        let key = connection.site.key;
+        connection.site.objects.doubt();
+        drop(connection);
+        for entry in entries.into_iter().rev() {
+            match &failure {
+                Failure::Lost { reason, .. }
+                    if self.client.config().options.retry == RetryMode::Off =>
+                {
+                    self.answers.push_back((entry.tag, Err(Error::Connection(reason.clone()))));
+                }
+                _ => self.queue.push_front(entry),
+            }
+        }
+        self.fail_over(key, &failure);
+    }
+
+    fn put_back(&mut self, mut connection: Connection) {
+        let client = &self.client.0;
+        let key = connection.site.key;
+        connection.answered();
+        connection.last_used = Instant::now();
+        if connection.site.load.standing() != Standing::Good {
+            client.heard(key);
+        }
+        if let Some(vacancy) = client.pool.vacancy() {
+            vacancy.fill(connection).put_back();
+        }
+        if client.now() > self.looked_around + CHOSEN_FIRST_FOR {
+            client.look_around(key);
+            self.looked_around = client.now();
+        }
+    }
+
+    fn fail_over(&mut self, key: HsmKey, failure: &Failure) {
+        let client = &self.client.0;
+        let setback = match failure {
+            Failure::Lost { setback, .. } | Failure::Refused { setback, .. } => *setback,
+            Failure::Distrusted(_) => Setback::Untrusted,
+            Failure::Final(_) => return self.call_first(),
+        };
+        let event = client.fleet().failed(key, client.now(), random(), setback);
+        client.tell(event);
+        client.pool.close_dead(key);
+        self.call_first();
+    }
+
+    /// Sends the first queued request the blocking way. If no HSM can serve it, all open requests fail with it: each
+    /// would use up the patience again.
+    fn call_first(&mut self) {
+        let Some(mut entry) = self.queue.pop_front() else { return };
+        let reply = self.client.0.persist_with(&mut entry.request);
+        if let Err(error) = &reply
+            && !matches!(error, Error::Caller { .. })
+        {
+            for flight in std::mem::take(&mut self.flights).into_values() {
+                let _ = epoll::delete(&self.epoll, flight.connection.socket());
+                self.queue.extend(flight.entries);
+            }
+            self.answers.extend(self.queue.drain(..).map(|entry| (entry.tag, Err(error.clone()))));
+        }
+        self.answers.push_back((entry.tag, reply.and_then(outcome)));
+    }
+
+    fn set_timer(&self, period: Timespec) -> Result<(), Error> {
+        let times = Itimerspec { it_interval: period, it_value: period };
+        timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &times).map(drop).map_err(unusable)
+    }
+}
+
+impl AsFd for Pipeline {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.epoll.as_fd()
+    }
+}
+
+fn watch(epoll: &OwnedFd, source: impl AsFd, number: u64) -> Result<(), Errno> {
+    epoll::add(epoll, source, epoll::EventData::new_u64(number), epoll::EventFlags::IN)
+}
+
+fn unusable(error: Errno) -> Error {
+    Error::Connection(format!("this process can't wait for answers: {error}"))
+}

@@ -1,0 +1,286 @@
+//! The bytes of one connection: TLS 1.3 with its handshake and checks, or a UNIX socket.
+
+use std::{
+    io::{self, BufRead, BufReader, ErrorKind, Read, Write},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use rustls::{
+    ClientConfig, ClientConnection,
+    client::Resumption,
+    crypto::{
+        CryptoProvider,
+        aws_lc_rs::{self, cipher_suite, kx_group},
+    },
+    pki_types::ServerName,
+    version::TLS13,
+};
+use strongroom_wire::{
+    CHANNEL_BINDING_LABEL, incoming::Incoming, limits::HANDSHAKE_MS_MAX, wipe::wipe,
+};
+
+use crate::{
+    Error,
+    config::{ClientCertificate, Cluster, Server},
+    connection::{Failure, SLICE, broken, unsent},
+    identity,
+    socket::{Direction, Socket},
+    trust::{self, Anchor, Distrust, Identity},
+};
+
+/// Room for two full TLS records, so that a 16 KiB answer with its header is one read.
+const READ_BYTES: usize = 34 * 1024;
+/// Ciphertext that waits for one write.
+const TLS_WRITE_BYTES: usize = 256 * 1024;
+
+pub(crate) enum Stream {
+    Tls(Box<TlsStream>),
+    /// With room for one read.
+    Unix(Socket, Vec<u8>),
+}
+
+pub(crate) struct TlsStream {
+    tls: ClientConnection,
+    socket: BufReader<Socket>,
+}
+
+/// TLS settings of a cluster: made once, shared by its connections.
+pub(crate) struct Tls {
+    config: Arc<ClientConfig>,
+    anchor: Arc<Anchor>,
+}
+
+impl Tls {
+    pub(crate) fn new(
+        anchor: Arc<Anchor>,
+        client: Option<&ClientCertificate>,
+    ) -> Result<Self, Error> {
+        let provider = CryptoProvider {
+            cipher_suites: vec![
+                cipher_suite::TLS13_AES_256_GCM_SHA384,
+                cipher_suite::TLS13_AES_128_GCM_SHA256,
+            ],
+            // The hybrid first: a password that is recorded today stays secret when X25519 falls.
+            kx_groups: vec![kx_group::X25519MLKEM768, kx_group::X25519, kx_group::SECP256R1],
+            ..aws_lc_rs::default_provider()
+        };
+        let provider = Arc::new(provider);
+        let own = client.map(|client| identity::load(client, &provider)).transpose()?;
+        let config = ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&TLS13])
+            .map_err(|e| Error::Config(format!("TLS: {e}")))?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(trust::verifier(Arc::clone(&anchor))));
+        let mut config = match own {
+            Some(own) => config.with_client_cert_resolver(own),
+            None => config.with_no_client_auth(),
+        };
+        // Every connection proves the HSM's identity again.
+        config.resumption = Resumption::disabled();
+        config.enable_sni = false;
+        Ok(Self { config: Arc::new(config), anchor })
+    }
+}
+
+/// Returns the verified identity of the HSM at an address, from a TLS handshake alone. `configure-…` tools record
+/// [`Identity::cluster_key`] as the pin.
+///
+/// # Errors
+/// [`Error::Config`], [`Error::Trust`], or [`Error::Connection`] after one attempt.
+pub fn identify(cluster: &Cluster, server: &Server) -> Result<Identity, Error> {
+    let tls = Tls::new(Arc::new(Anchor::open(cluster)?), cluster.client_certificate.as_ref())?;
+    let deadline = Instant::now() + Duration::from_millis(HANDSHAKE_MS_MAX);
+    match handshake(server, &tls, (deadline, deadline)) {
+        Ok((_, identity)) => Ok(identity),
+        Err(Failure::Final(error) | Failure::Distrusted(error)) => Err(error),
+        Err(Failure::Lost { reason, .. } | Failure::Refused { message: reason, .. }) => {
+            Err(Error::Connection(reason))
+        }
+    }
+}
+
+/// Connects and verifies the peer, each before its deadline. Errors name the address.
+pub(crate) fn handshake(
+    server: &Server,
+    tls: &Tls,
+    (connect, deadline): (Instant, Instant),
+) -> Result<(TlsStream, Identity), Failure> {
+    let at = |what: String| format!("{server}: {what}");
+    let socket = Socket::tcp(server, connect).map_err(|e| unsent(at(e.to_string())))?;
+    TlsStream::handshake(socket, tls, deadline).map_err(|failure| match failure {
+        Failure::Lost { setback, sent, reason } => {
+            Failure::Lost { setback, sent, reason: at(reason) }
+        }
+        Failure::Distrusted(Error::Trust(why)) => Failure::Distrusted(Error::Trust(at(why))),
+        other => other,
+    })
+}
+
+impl TlsStream {
+    fn handshake(
+        socket: Socket,
+        tls: &Tls,
+        deadline: Instant,
+    ) -> Result<(Self, Identity), Failure> {
+        socket.set_timeout(SLICE).map_err(unsent)?;
+        // The HSM is known by the URI in its certificate; a host name plays no part.
+        let name = ServerName::try_from("strongroom.invalid").map_err(unsent)?;
+        let config = Arc::clone(&tls.config);
+        let mut connection = ClientConnection::new(config, name).map_err(unsent)?;
+        connection.set_buffer_limit(Some(TLS_WRITE_BYTES));
+        let socket = BufReader::with_capacity(READ_BYTES, socket);
+        let mut stream = Self { tls: connection, socket };
+        while stream.tls.is_handshaking() {
+            match stream.send() {
+                Err(e) if e.kind() == ErrorKind::TimedOut && Instant::now() < deadline => continue,
+                sent => sent.map_err(unsent)?,
+            }
+            if stream.socket.buffer().is_empty() {
+                let left = deadline.saturating_duration_since(Instant::now());
+                let socket = stream.socket.get_ref();
+                if Socket::wait_for(&[(socket, Direction::Read)], left).map_err(unsent)?.is_none() {
+                    return Err(unsent("the TLS handshake takes too long"));
+                }
+            }
+            match stream.tls.read_tls(&mut stream.socket) {
+                Ok(0) => {
+                    return Err(unsent(
+                        "closed during the TLS handshake (the cluster's security group does not let \
+                         this address in, or the cluster is not initialised yet)",
+                    ));
+                }
+                Ok(_) => {}
+                Err(e) if e.kind() == ErrorKind::TimedOut => continue,
+                Err(e) => return Err(unsent(e)),
+            }
+            if let Err(error) = stream.tls.process_new_packets() {
+                // The alert tells the peer why. It need not arrive.
+                let _ = stream.send();
+                return Err(handshake_failure(error));
+            }
+        }
+        let chain = stream.tls.peer_certificates().unwrap_or_default();
+        let identity = trust::identity(&tls.anchor, chain).map_err(Failure::Distrusted)?;
+        Ok((stream, identity))
+    }
+
+    /// The channel binding that a ticket's proof signs.
+    pub(crate) fn binding(&self) -> Result<[u8; 32], Failure> {
+        self.tls.export_keying_material([0; 32], CHANNEL_BINDING_LABEL, None).map_err(unsent)
+    }
+
+    fn read(&mut self, into: &mut Incoming) -> io::Result<bool> {
+        if self.socket.fill_buf()?.is_empty() {
+            return Ok(false);
+        }
+        while !self.socket.buffer().is_empty() {
+            if self.tls.read_tls(&mut self.socket)? == 0 {
+                return Ok(false);
+            }
+            self.tls.process_new_packets().map_err(io::Error::other)?;
+            let mut reader = self.tls.reader();
+            while let Ok(plaintext @ [_, ..]) = reader.fill_buf() {
+                let length = plaintext.len();
+                into.extend(plaintext);
+                reader.consume(length);
+            }
+        }
+        // The peer may have asked for new keys.
+        self.send()?;
+        Ok(true)
+    }
+
+    fn send(&mut self) -> io::Result<()> {
+        while self.tls.wants_write() {
+            self.tls.write_tls(self.socket.get_mut())?;
+        }
+        Ok(())
+    }
+}
+
+/// Picks out the handshake errors that mean an untrusted peer.
+fn handshake_failure(error: rustls::Error) -> Failure {
+    use rustls::{CertificateError, Error as TlsError, OtherError};
+    let why = match &error {
+        TlsError::InvalidCertificate(CertificateError::Other(OtherError(inner)))
+            if inner.downcast_ref::<Distrust>().is_some() =>
+        {
+            inner.to_string()
+        }
+        TlsError::InvalidMessage(_) => {
+            "TLS: the peer does not speak TLS: check address and port".into()
+        }
+        TlsError::PeerIncompatible(_) => {
+            format!("TLS: the HSM must speak TLS 1.3, and the peer does not: {error}")
+        }
+        TlsError::AlertReceived(rustls::AlertDescription::ProtocolVersion) => {
+            "TLS: the HSM must speak TLS 1.3, and the peer does not".into()
+        }
+        TlsError::AlertReceived(_) => return unsent(error),
+        _ => format!("TLS: {error}"),
+    };
+    Failure::Distrusted(Error::Trust(why))
+}
+
+impl Stream {
+    pub(crate) fn unix(socket: Socket) -> Self {
+        Self::Unix(socket, vec![0; READ_BYTES])
+    }
+
+    pub(crate) fn socket(&self) -> &Socket {
+        match self {
+            Self::Unix(socket, _) => socket,
+            Self::Tls(stream) => stream.socket.get_ref(),
+        }
+    }
+
+    /// If nothing goes out for a [`SLICE`], `wait` decides whether to go on.
+    pub(crate) fn write(
+        &mut self,
+        mut frames: &[u8],
+        wait: &mut dyn FnMut(&Socket) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        while !frames.is_empty() {
+            let written = match self {
+                Self::Unix(socket, _) => socket.write(frames),
+                Self::Tls(stream) => stream.tls.writer().write(frames),
+            };
+            match written {
+                // TLS accepts no more until its buffer is sent.
+                Ok(taken) => frames = &frames[taken..],
+                Err(e) if e.kind() == ErrorKind::TimedOut => wait(self.socket())?,
+                Err(e) => return Err(broken(e)),
+            }
+            while let Self::Tls(stream) = self {
+                match stream.send() {
+                    Ok(()) => break,
+                    Err(e) if e.kind() == ErrorKind::TimedOut => wait(stream.socket.get_ref())?,
+                    Err(e) => return Err(broken(e)),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads from the socket once, and appends the plaintext, which may be none. `false`: the HSM has closed.
+    pub(crate) fn read(&mut self, into: &mut Incoming) -> io::Result<bool> {
+        match self {
+            Self::Tls(stream) => stream.read(into),
+            Self::Unix(socket, room) => {
+                let bytes = socket.read(room)?;
+                into.extend(&room[..bytes]);
+                wipe(&mut room[..bytes]);
+                Ok(bytes > 0)
+            }
+        }
+    }
+
+    /// Closes cleanly, as far as possible without waiting.
+    pub(crate) fn close(&mut self) {
+        if let Self::Tls(stream) = self {
+            stream.tls.send_close_notify();
+            let _ = stream.tls.write_tls(stream.socket.get_mut());
+        }
+    }
+}

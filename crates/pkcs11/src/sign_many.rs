@@ -1,0 +1,146 @@
+//! Many signatures from one thread: the functions of `include/strongroom_pkcs11.h`.
+
+use std::os::fd::{AsFd, AsRawFd, RawFd};
+
+use cryptoki_sys::*;
+use strongroom_client::{Answer, Pipeline};
+use strongroom_wire::limits::DATA_BYTES_MAX;
+
+use crate::abi::mechanism::Mechanism;
+use crate::abi::raw::{Input, Output};
+use crate::error::{Ckr, Result};
+use crate::hsm::{data_of, key_handle};
+use crate::lock::lock;
+use crate::module::Module;
+use crate::operation;
+use crate::session::Session;
+use crate::sign::Signing;
+
+/// The most open requests of a session, and of a batch.
+const OPEN_MAX: usize = 4096;
+
+/// One signature of a batch, or the reason why it has none.
+pub(crate) type Item<'a> = Result<(Input<'a>, Output<'a>)>;
+
+/// A session's open requests.
+#[derive(Default)]
+pub(crate) struct Pipelines {
+    /// Of SR_SignBatch. It is empty between two calls.
+    batch: Option<Pipeline>,
+    submitted: Option<Pipeline>,
+    /// A signature that the caller had no room for, with its tag.
+    kept: Option<(u64, Vec<u8>)>,
+}
+
+/// A key and a mechanism in a session.
+pub(crate) struct Signer<'a> {
+    module: &'a Module,
+    session: &'a Session,
+    signing: Signing,
+}
+
+impl<'a> Signer<'a> {
+    pub(crate) fn new(
+        module: &'a Module,
+        session: &'a Session,
+        given: Option<Mechanism<'_>>,
+        key: CK_OBJECT_HANDLE,
+    ) -> Result<Self> {
+        let signing = Signing::begin(
+            module,
+            session.handle,
+            &given.ok_or(Ckr(CKR_ARGUMENTS_BAD))?,
+            key,
+            CKF_SIGN,
+        )?;
+        // CKA_ALWAYS_AUTHENTICATE wants the PIN for each signature.
+        operation::pin_given(signing.waits_for_pin)?;
+        Ok(Self { module, session, signing })
+    }
+
+    /// SR_SignBatch.
+    pub(crate) fn batch(mut self, items: &mut [Item<'_>]) -> Result<()> {
+        // An error drops the pipeline, so that no answer reaches a later batch.
+        let mut place = lock(&self.session.pipelines).batch.take();
+        let pipeline = opened(&mut place, self.module, self.session)?;
+        let mut next = 0;
+        loop {
+            while next < items.len() && pipeline.open() < OPEN_MAX {
+                attempt(&mut items[next], |data, output| {
+                    let wanted = output.announce(self.signing.signature_length())?;
+                    if wanted { self.push(pipeline, next as u64, data) } else { Ok(()) }
+                });
+                next += 1;
+            }
+            let Some((index, signature)) = pipeline.poll(true)?.map(signature_of) else { break };
+            attempt(&mut items[index as usize], |_, output| output.write(&signature?).map(drop));
+        }
+        lock(&self.session.pipelines).batch = place;
+        Ok(())
+    }
+
+    /// SR_SignSubmit.
+    pub(crate) fn submit(mut self, data: Input<'_>, tag: u64) -> Result<()> {
+        let mut pipelines = lock(&self.session.pipelines);
+        let pipeline = opened(&mut pipelines.submitted, self.module, self.session)?;
+        if pipeline.open() >= OPEN_MAX {
+            tracing::debug!("the session has {OPEN_MAX} open signatures: call SR_SignPoll first");
+            return Err(Ckr(CKR_OPERATION_ACTIVE));
+        }
+        self.push(pipeline, tag, data)?;
+        pipeline.send();
+        Ok(())
+    }
+
+    fn push(&mut self, pipeline: &mut Pipeline, tag: u64, data: Input<'_>) -> Result<()> {
+        data.at_most(DATA_BYTES_MAX, CKR_DATA_LEN_RANGE)?;
+        let payload = self.signing.whole(self.module, self.session, data)?;
+        Ok(pipeline.push(tag, self.signing.request(payload, None))?)
+    }
+}
+
+/// SR_SignPoll: a request's tag and result.
+pub(crate) fn poll(session: &Session, output: &mut Output<'_>) -> Result<(u64, Result<()>)> {
+    let Pipelines { submitted, kept, .. } = &mut *lock(&session.pipelines);
+    if let (None, Some(pipeline)) = (&kept, submitted) {
+        match pipeline.poll(false)?.map(signature_of) {
+            Some((tag, Ok(signature))) => *kept = Some((tag, signature)),
+            Some((tag, Err(error))) => return Ok((tag, Err(error))),
+            None => {}
+        }
+    }
+    let &(tag, ref signature) = kept.as_ref().ok_or(Ckr(CKR_NO_EVENT))?;
+    if output.write(signature)? {
+        *kept = None;
+    }
+    Ok((tag, Ok(())))
+}
+
+/// SR_GetPollDescriptor.
+pub(crate) fn descriptor(module: &Module, session: &Session) -> Result<RawFd> {
+    Ok(opened(&mut lock(&session.pipelines).submitted, module, session)?.as_fd().as_raw_fd())
+}
+
+fn opened<'a>(
+    place: &'a mut Option<Pipeline>,
+    module: &Module,
+    session: &Session,
+) -> Result<&'a mut Pipeline> {
+    match place {
+        Some(pipeline) => Ok(pipeline),
+        None => Ok(place.insert(module.hsm.pipeline(session.handle)?)),
+    }
+}
+
+/// Takes a step with an item that has not failed.
+fn attempt(item: &mut Item<'_>, step: impl FnOnce(Input<'_>, &mut Output<'_>) -> Result<()>) {
+    if let Ok((data, output)) = item
+        && let Err(error) = step(*data, output)
+    {
+        *item = Err(error);
+    }
+}
+
+fn signature_of((tag, outcome): Answer) -> (u64, Result<Vec<u8>>) {
+    (tag, outcome.map_err(|error| key_handle(error.into())).and_then(data_of))
+}
