@@ -40,7 +40,8 @@ const HSMS_MAX: usize = 28;
 type Part = fn() -> Result<Value, String>;
 
 /// The parts, by their names on the command line.
-const PARTS: [(&str, Part); 7] = [
+const PARTS: [(&str, Part); 8] = [
+    ("cluster-pinned", pinned),
     ("cluster-scale", scale),
     ("cluster-durable-keys", durable_keys),
     ("cluster-failover", failover),
@@ -60,21 +61,40 @@ pub(crate) fn run(wanted: impl Fn(&str) -> bool) -> Result<Value, String> {
     Ok(Value::Object(measured.collect::<Result<_, String>>()?))
 }
 
+/// Pins HSM n to core n.
+fn pin(region: &Region) {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    for (number, hsm) in region.hsms().iter().enumerate() {
+        let (core, process) = ((number % cores).to_string(), hsm["process-id"].to_string());
+        program("taskset").args(["-a", "-p", "-c", &core, &process]).ok();
+    }
+}
+
+/// One HSM on one core, against aws-lc on one core.
+fn pinned() -> Result<Value, String> {
+    let region = Region::up("bench-pinned");
+    pin(&region);
+    let (mut ours, mut raw) = (Vec::new(), Vec::new());
+    for _ in 0..ROUNDS {
+        ours.push(rate(&region, Work::P256, THREADS)?.0);
+        raw.push(measured(&mut Command::new(me()?), Work::P256, 1, &["raw"])?.0);
+    }
+    println!(
+        "P-256 on one core: an HSM for {THREADS} threads {:.0}/s, aws-lc {:.0}/s",
+        median(&ours),
+        median(&raw)
+    );
+    budget("a pinned HSM: ≥ 0.8 of its core", median(&ours) / median(&raw), |ratio| ratio >= 0.8);
+    Ok(json!({ "per_second": ours, "raw": raw }))
+}
+
 /// Signatures a second, each HSM on a core of its own while cores last.
 fn scale() -> Result<Value, String> {
     println!(
         "signatures a second, {THREADS} threads; HSM n pinned to core n, the application to none"
     );
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let regions: Vec<Region> = (1..=3).map(|n| Region::cluster("bench-scale", n)).collect();
-    for region in &regions {
-        for (number, hsm) in region.hsms().iter().enumerate() {
-            let process = hsm["process-id"].as_u64().unwrap_or_default().to_string();
-            let core = (number % cores).to_string();
-            let pinned = Command::new("taskset").args(["-a", "-p", "-c", &core, &process]).output();
-            pinned.map_err(|e| format!("taskset: {e}"))?;
-        }
-    }
+    regions.iter().for_each(pin);
     let mut rows = Vec::new();
     for work in [Work::Rsa2048, Work::P256] {
         let mut rates = vec![Vec::new(); regions.len() + 1];
@@ -150,7 +170,7 @@ fn durable_keys() -> Result<Value, String> {
         median(&rates),
         median(&syncs_per_key)
     );
-    budget("durable AES keys, 3 HSMs: ≥ 1,000/s", median(&rates), |rate| rate >= 1000.0);
+    budget("durable AES keys, 3 HSMs: ≥ 1,500/s", median(&rates), |rate| rate >= 1500.0);
     Ok(json!({ "per_second": rates, "fsyncs_per_key": syncs_per_key }))
 }
 

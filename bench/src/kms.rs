@@ -9,11 +9,10 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, UNIX_EPOCH};
 
+use cryptoki_sys::{CK_GCM_PARAMS, CK_MECHANISM, CK_ULONG};
 use serde_json::{Value, json};
 use strongroom_aws::sigv4::Signer;
-use strongroom_tests::{
-    ByHand, Program, Region, free_port, kill_hard, moto_server, plain, program,
-};
+use strongroom_tests::{ByHand, Program, Region, free_port, kill_hard, moto_server, program};
 use strongroom_wire::vendor::CKM_CLOUDHSM_AES_GCM;
 
 use crate::Work;
@@ -97,13 +96,11 @@ pub(crate) fn by_module(arguments: &[String]) -> Result<(), String> {
     let latencies = measure(threads, ROUND, || {
         let session = module.session().map_err(text)?;
         let (mut data, mut out) = ([7; 32], [0; 64]);
-        let sealed =
-            module.encrypt_by(session, plain(CKM_CLOUDHSM_AES_GCM), aes, &data).map_err(text)?;
+        let sealed = with_gcm(|gcm| module.encrypt_by(session, gcm, aes, &data)).map_err(text)?;
         Ok(match operation.as_str() {
             "Sign" => user.step(Work::P256, signer)?,
             "Decrypt" => Box::new(move || {
-                module
-                    .decrypt_by(session, plain(CKM_CLOUDHSM_AES_GCM), aes, &sealed)
+                with_gcm(|gcm| module.decrypt_by(session, gcm, aes, &sealed))
                     .map(drop)
                     .map_err(text)
             }),
@@ -117,6 +114,17 @@ pub(crate) fn by_module(arguments: &[String]) -> Result<(), String> {
     })?;
     println!("{}", summary(latencies.concat(), threads, ROUND));
     user.close()
+}
+
+/// AES-GCM with the IV in front of the ciphertext.
+fn with_gcm<T>(call: impl FnOnce(CK_MECHANISM) -> T) -> T {
+    let mut parameter = CK_GCM_PARAMS { ulTagBits: 128, ..CK_GCM_PARAMS::default() };
+    let length = size_of_val(&parameter) as CK_ULONG;
+    call(CK_MECHANISM {
+        mechanism: CKM_CLOUDHSM_AES_GCM,
+        pParameter: (&raw mut parameter).cast(),
+        ulParameterLen: length,
+    })
 }
 
 /// Eight connections encrypt without a pause. Every second kill hits the leader. Any failed call ends the run.

@@ -15,6 +15,7 @@ mod measure;
 mod mechanisms;
 mod module;
 mod objects;
+mod programs;
 mod raw;
 mod report;
 mod sides;
@@ -41,10 +42,14 @@ pub(crate) enum Work {
     Empty,
     /// C_GenerateKey of an AES-256 token key: durable before it is answered.
     DurableKey,
+    /// C_GenerateKey of an AES-256 session key, and C_DestroyObject.
+    SessionKey,
+    /// As [`Work::P256`], by SR_SignBatch.
+    Batch,
 }
 
 impl Work {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Rsa2048,
         Self::P256,
         Self::Gcm1K,
@@ -52,6 +57,8 @@ impl Work {
         Self::Ecb1K,
         Self::Empty,
         Self::DurableKey,
+        Self::SessionKey,
+        Self::Batch,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -63,7 +70,14 @@ impl Work {
             Self::Ecb1K => "aes-ecb-1k",
             Self::Empty => "empty-round-trip",
             Self::DurableKey => "durable-aes-key",
+            Self::SessionKey => "session-key",
+            Self::Batch => "p-256-batch",
         }
+    }
+
+    /// The operations in one step.
+    pub(crate) fn operations(self) -> u32 {
+        if self == Self::Batch { 1000 } else { 1 }
     }
 
     pub(crate) fn find(name: &str) -> Option<Self> {

@@ -1,7 +1,7 @@
 //! The child: one side, one kind of work, some threads, a fixed time.
 
 use std::path::Path;
-use std::sync::Barrier;
+use std::sync::{Barrier, OnceLock};
 use std::time::{Duration, Instant};
 
 use crate::Work;
@@ -33,7 +33,7 @@ pub(crate) fn child(arguments: &[String]) -> Result<(), String> {
         }
         _ => return Err("a side is `raw`, or a module and a PIN".into()),
     };
-    println!("{}", summary(latencies.concat(), threads, time));
+    println!("{}", summary(latencies.concat(), threads, time / work.operations()));
     Ok(())
 }
 
@@ -49,6 +49,8 @@ pub(crate) fn measure<'a>(
     step: impl Fn() -> Result<Step<'a>, String> + Sync,
 ) -> Result<Vec<Vec<u64>>, String> {
     let barrier = Barrier::new(threads);
+    // One start for all: a thread that waits for a core must not get its time afterwards.
+    let start = OnceLock::new();
     let per_thread: Vec<Result<Vec<u64>, String>> = std::thread::scope(|scope| {
         let workers: Vec<_> = (0..threads)
             .map(|_| {
@@ -63,8 +65,8 @@ pub(crate) fn measure<'a>(
                     warmed?;
                     let mut step = step?;
                     let mut latencies = Vec::with_capacity(1 << 18);
-                    let begin = Instant::now();
-                    let mut last = begin;
+                    let begin = *start.get_or_init(Instant::now);
+                    let mut last = Instant::now();
                     while last - begin < time {
                         step()?;
                         let now = Instant::now();

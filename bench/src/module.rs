@@ -28,9 +28,11 @@ impl LoggedIn {
     pub(crate) fn key(&self, work: Work) -> Result<CK_OBJECT_HANDLE, String> {
         match work {
             Work::Rsa2048 => self.module.rsa_pair(self.session),
-            Work::P256 => self.module.p256_pair(self.session, None).map(|(_, private)| private),
+            Work::P256 | Work::Batch => {
+                self.module.p256_pair(self.session, None).map(|(_, private)| private)
+            }
             Work::Gcm1K | Work::Gcm16K | Work::Ecb1K => self.module.aes_key(self.session, false),
-            Work::Empty | Work::DurableKey => Ok(0),
+            Work::Empty | Work::DurableKey | Work::SessionKey => Ok(0),
         }
         .map_err(text)
     }
@@ -77,6 +79,18 @@ impl LoggedIn {
                 })
             }
             Work::Empty => Box::new(move || module.random(session, &mut [0; 1]).map_err(text)),
+            Work::SessionKey => Box::new(move || {
+                module
+                    .aes_key(session, false)
+                    .and_then(|key| module.destroy(session, key))
+                    .map_err(text)
+            }),
+            Work::Batch => {
+                let mut signatures = vec![[0; 64]; work.operations() as usize];
+                Box::new(move || {
+                    module.sign_batch(session, key, &[7; 32], &mut signatures).map_err(text)
+                })
+            }
             Work::DurableKey => {
                 Box::new(move || module.aes_key(session, true).map_err(text).map(drop))
             }

@@ -30,7 +30,8 @@ impl Key {
             )),
             Work::Gcm1K => Self::Gcm(Box::new(gcm()?), 1024),
             Work::Gcm16K => Self::Gcm(Box::new(gcm()?), 16 * 1024),
-            Work::Ecb1K | Work::Empty | Work::DurableKey => Self::Random,
+            Work::Ecb1K | Work::Empty | Work::DurableKey | Work::SessionKey => Self::Random,
+            Work::Batch => return Err("aws-lc has no batches".to_owned()),
         })
     }
 

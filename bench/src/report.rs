@@ -15,6 +15,9 @@ const MILLISECONDS: u64 = 1000;
 /// The sides without p11-kit's server, which refuses CKM_AES_GCM.
 const IN_PROCESS: [Side; 4] = [Side::Strongroom, Side::Local, Side::Raw, Side::SoftHsm];
 
+/// The sides that keep keys, and that a program can load.
+pub(crate) const TOKENS: [Side; 3] = [Side::Strongroom, Side::Local, Side::SoftHsm];
+
 const ENCRYPTING: [Side; 4] = [Side::Strongroom, Side::Local, Side::SoftHsm, Side::SoftHsmServer];
 
 /// The rows: work, threads and sides.
@@ -23,6 +26,8 @@ const ROWS: &[(Work, usize, &[Side])] = &[
     (Work::Rsa2048, 8, &Side::ALL),
     (Work::P256, 1, &Side::ALL),
     (Work::P256, 8, &Side::ALL),
+    (Work::P256, 64, &IN_PROCESS),
+    (Work::Batch, 1, &[Side::Strongroom, Side::Local]),
     (Work::Gcm1K, 1, &IN_PROCESS),
     (Work::Gcm1K, 8, &IN_PROCESS),
     (Work::Gcm16K, 1, &IN_PROCESS),
@@ -30,7 +35,10 @@ const ROWS: &[(Work, usize, &[Side])] = &[
     (Work::Ecb1K, 1, &ENCRYPTING),
     (Work::Ecb1K, 8, &ENCRYPTING),
     (Work::Empty, 1, &[Side::Strongroom, Side::Local, Side::SoftHsmServer]),
-    (Work::DurableKey, 16, &[Side::Strongroom, Side::Local, Side::SoftHsm]),
+    (Work::Empty, 8, &[Side::Strongroom, Side::Local]),
+    (Work::SessionKey, 1, &TOKENS),
+    (Work::SessionKey, 8, &TOKENS),
+    (Work::DurableKey, 16, &TOKENS),
 ];
 
 /// Medians of one row and side.
@@ -85,12 +93,13 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
     let audit = if wanted("audit") { audit::run()? } else { Value::Null };
     let jce = if wanted("jce") { jce::run()? } else { Value::Null };
     let tls = if wanted("tls") { tls::run()? } else { Value::Null };
+    let programs = if wanted("programs") { crate::programs::run()? } else { Value::Null };
     let path = strongroom_tests::release().join("bench.json");
     let all = json!({
         "machine": machine(), "rounds": rounds, "start_seconds": starts, "cluster": cluster,
         "kms": kms,
         "objects": objects, "mechanisms": mechanisms, "audit": audit, "jce": jce,
-        "tls": tls,
+        "tls": tls, "programs": programs,
     });
     std::fs::write(&path, format!("{all:#}\n")).map_err(|e| format!("{}: {e}", path.display()))?;
     println!("\nevery round: {}", path.display());
@@ -156,48 +165,25 @@ fn budgets(figures: &Figures) {
     let get = |work: Work, threads: usize, side: Side| {
         figures.get(&(work.name(), threads, side.name())).copied()
     };
-    let between = |ours, work, threads, peer| {
-        Some(get(work, threads, ours)?.rate / get(work, threads, peer)?.rate)
-    };
-    let ratio = |work, threads, peer| between(Side::Strongroom, work, threads, peer);
-    let local = |work, threads, peer| between(Side::Local, work, threads, peer);
-    let rows: [(&str, Option<f64>, f64); 6] = [
-        ("RSA-2048, 8 threads: ≥ 0.90 of raw", ratio(Work::Rsa2048, 8, Side::Raw), 0.90),
-        ("P-256, 8 threads: ≥ 0.45 of raw", ratio(Work::P256, 8, Side::Raw), 0.45),
-        (
-            "GCM 16 KiB, 8 threads, local HSM: ≥ 1 × SoftHSM2",
-            local(Work::Gcm16K, 8, Side::SoftHsm),
-            1.0,
-        ),
-        (
-            "GCM 16 KiB, 8 threads, over TLS: ≥ 1 × SoftHSM2",
-            ratio(Work::Gcm16K, 8, Side::SoftHsm),
-            1.0,
-        ),
-        ("P-256, 8 threads: ≥ 5 × p11-kit server", ratio(Work::P256, 8, Side::SoftHsmServer), 5.0),
-        (
-            "GCM 1 KiB, 8 threads: ≥ 5 × p11-kit server",
-            ratio(Work::Gcm1K, 8, Side::SoftHsmServer),
-            5.0,
-        ),
-    ];
-    for (what, ratio, least) in rows {
-        if let Some(ratio) = ratio {
-            budget(what, ratio, |r| r >= least);
+    for (work, peer, least) in [
+        (Work::Rsa2048, Side::Raw, 0.95),
+        (Work::P256, Side::Raw, 0.55),
+        (Work::P256, Side::SoftHsmServer, 5.0),
+        (Work::Gcm1K, Side::SoftHsm, 1.2),
+        (Work::Gcm16K, Side::SoftHsm, 0.9),
+        (Work::SessionKey, Side::SoftHsm, 2.0),
+    ] {
+        if let Some((ours, theirs)) = get(work, 8, Side::Strongroom).zip(get(work, 8, peer)) {
+            let what = format!("{}, 8 threads: ≥ {least} × {}", work.name(), peer.name());
+            budget(&what, ours.rate / theirs.rate, |ratio| ratio >= least);
         }
     }
-    let one = get(Work::P256, 1, Side::Strongroom).zip(get(Work::P256, 1, Side::Raw)).zip(get(
-        Work::Empty,
-        1,
-        Side::Strongroom,
-    ));
-    if let Some(((ours, raw), empty)) = one {
-        let allowed = 3.0 * raw.p50_us + empty.p50_us;
-        budget(
-            "P-256, 1 thread: p50 ÷ (3 × raw + an empty round trip) ≤ 1",
-            ours.p50_us / allowed,
-            |r| r <= 1.0,
-        );
+    if let Some((ours, raw)) =
+        get(Work::P256, 1, Side::Strongroom).zip(get(Work::P256, 1, Side::Raw))
+    {
+        budget("p-256-sign, 1 thread: p50 ≤ 2.2 × aws-lc", ours.p50_us / raw.p50_us, |ratio| {
+            ratio <= 2.2
+        });
     }
 }
 

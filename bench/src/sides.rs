@@ -1,5 +1,6 @@
 //! The sides of a comparison, and their set-up.
 
+use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -7,6 +8,9 @@ use std::time::{Duration, Instant};
 use strongroom_tests::{LocalToken, Region, SO_PIN, Scratch, USER_PIN, program};
 
 use crate::Work;
+
+/// Every side's token has a cluster's label.
+pub(crate) const LABEL: &str = "hsm1";
 
 /// SoftHSM2's module, as Debian installs it.
 const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
@@ -74,7 +78,7 @@ impl Field {
         );
         program("softhsm2-util")
             .env("SOFTHSM2_CONF", scratch.file("softhsm2.conf"))
-            .args(["--init-token", "--free", "--label", "peer", "--so-pin", "87654321"])
+            .args(["--init-token", "--free", "--label", LABEL, "--so-pin", "87654321"])
             .args(["--pin", USER_PIN])
             .ok();
         if Side::Kryoptic.is_there() {
@@ -86,7 +90,7 @@ impl Field {
             .env("SOFTHSM2_CONF", scratch.file("softhsm2.conf"))
             .args(["server", "--foreground", "--provider", SOFTHSM, "--name"])
             .arg(&socket)
-            .arg("pkcs11:token=peer")
+            .arg(format!("pkcs11:token={LABEL}"))
             .into_command()
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -103,7 +107,7 @@ impl Field {
         }
         Ok(Self {
             region: Region::up("bench"),
-            local: LocalToken::initialised("bench"),
+            local: LocalToken::initialised(LABEL),
             server,
             scratch,
         })
@@ -122,36 +126,46 @@ impl Field {
 
     fn child(&self, side: Side, words: &[&str]) -> Command {
         let me = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("strongroom-bench"));
-        let mut command = if side == Side::Strongroom {
-            let mut command = Command::new(me);
-            command.envs(&self.region.environment);
-            command
-        } else {
-            Command::new(me)
-        };
+        let (mut command, module, pin) = self.program(side, me);
         command.args(words);
-        match side {
-            Side::Raw => command.arg("raw"),
-            Side::Strongroom => command
-                .arg(self.region.variable("STRONGROOM_PKCS11"))
-                .arg(self.region.variable("CLOUDHSM_PIN")),
-            Side::Local => command
-                .env("STRONGROOM_DIR", self.local.dir())
-                .env("STRONGROOM_PERSONALITY", "token")
-                .arg(self.region.variable("STRONGROOM_PKCS11"))
-                .arg(USER_PIN),
-            Side::SoftHsm => command
-                .env("SOFTHSM2_CONF", self.scratch.file("softhsm2.conf"))
-                .args([SOFTHSM, USER_PIN]),
-            Side::SoftHsmServer => command
-                .env("P11_KIT_SERVER_ADDRESS", &self.server.address)
-                .args([client_module(), USER_PIN]),
-            Side::Kryoptic => command
-                .env("KRYOPTIC_CONF", self.scratch.file("kryoptic.conf"))
-                .arg(std::env::var_os(KRYOPTIC).unwrap_or_default())
-                .arg(USER_PIN),
+        if side == Side::Raw {
+            command.arg("raw")
+        } else {
+            command.args([module, pin])
         };
         command
+    }
+
+    /// A program with a side's environment, and the module and the PIN that it needs.
+    pub(crate) fn program(&self, side: Side, name: impl AsRef<OsStr>) -> (Command, String, String) {
+        let mut command = Command::new(name);
+        let (mut module, mut pin) =
+            (self.region.variable("STRONGROOM_PKCS11").to_owned(), USER_PIN);
+        match side {
+            Side::Raw => {}
+            Side::Strongroom => {
+                command.envs(&self.region.environment);
+                pin = self.region.variable("CLOUDHSM_PIN");
+            }
+            Side::Local => {
+                command
+                    .env("STRONGROOM_DIR", self.local.dir())
+                    .env("STRONGROOM_PERSONALITY", "token");
+            }
+            Side::SoftHsm => {
+                command.env("SOFTHSM2_CONF", self.scratch.file("softhsm2.conf"));
+                module = SOFTHSM.to_owned();
+            }
+            Side::SoftHsmServer => {
+                command.env("P11_KIT_SERVER_ADDRESS", &self.server.address);
+                module = client_module().to_owned();
+            }
+            Side::Kryoptic => {
+                command.env("KRYOPTIC_CONF", self.scratch.file("kryoptic.conf"));
+                module = std::env::var(KRYOPTIC).unwrap_or_default();
+            }
+        }
+        (command, module, pin.to_owned())
     }
 }
 
@@ -168,7 +182,7 @@ fn kryoptic_token(scratch: &Scratch) {
             .arg(std::env::var_os(KRYOPTIC).unwrap_or_default())
             .args(["--so-pin", SO_PIN])
     };
-    tool().args(["--init-token", "--label", "peer"]).ok();
+    tool().args(["--init-token", "--label", LABEL]).ok();
     tool().args(["--login", "--login-type", "so", "--init-pin", "--new-pin", USER_PIN]).ok();
 }
 
