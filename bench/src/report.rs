@@ -9,8 +9,9 @@ use crate::sides::{Field, Side};
 use crate::start;
 use crate::{Work, audit, cluster, jce, mechanisms, objects, tls};
 
-const ROUNDS: usize = 3;
-const MILLISECONDS: u64 = 1000;
+/// Many short rounds: a virtual machine's speed can swing by 40 % within seconds.
+const ROUNDS: usize = 9;
+const MILLISECONDS: u64 = 300;
 
 /// The sides without p11-kit's server, which refuses CKM_AES_GCM.
 const IN_PROCESS: [Side; 4] = [Side::Strongroom, Side::Local, Side::Raw, Side::SoftHsm];

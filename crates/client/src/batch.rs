@@ -31,7 +31,7 @@ use crate::{
 /// A longer request travels alone: 16 KiB of data and its parameters.
 pub(crate) const REQUEST_BYTES_MAX: usize = 17 * 1024;
 /// A batch is complete with this many requests …
-pub(crate) const BATCH_REQUESTS_MAX: usize = 32;
+pub(crate) const BATCH_REQUESTS_MAX: usize = 64;
 /// … or bytes. It must fit the sockets' buffers, because its sender reads nothing while it writes.
 pub(crate) const BATCH_BYTES_ENOUGH: usize = 64 * 1024;
 /// A batch waits no longer behind one that is stuck. This is more than a tick of the kernel: a shorter timer has to be
@@ -51,8 +51,6 @@ pub(crate) struct Batches {
     quickest_microseconds: AtomicU64,
     /// Threads that have a short request.
     calling: AtomicUsize,
-    /// Lanes in use.
-    busy: AtomicUsize,
     groups: [Group; GROUPS],
 }
 
@@ -60,7 +58,9 @@ pub(crate) struct Batches {
 #[derive(Default)]
 #[repr(align(128))]
 struct Group {
-    /// Threads whose reply has come. They will probably call again.
+    /// Threads that have a short request.
+    calling: AtomicUsize,
+    /// Those whose reply has come. They will probably call again.
     waking: AtomicUsize,
     /// Its batches under way.
     busy: AtomicUsize,
@@ -117,7 +117,6 @@ impl Batches {
     ) -> Result<Reply, Failure> {
         let calling = Counted::new(&self.calling);
         if self.calling.load(Relaxed) <= self.lanes() {
-            let _lane = Counted::new(&self.busy);
             return own.exchange(request, wait);
         }
         let reply = self.join(own, request, wait)?;
@@ -140,6 +139,7 @@ impl Batches {
     ) -> Result<Option<Reply>, Failure> {
         request.set_pace(Pace::Batched);
         let group = &self.groups[crate::system::core() % self.lanes().min(GROUPS)];
+        let _calling = Counted::new(&group.calling);
         let mut batch = lock(&group.open);
         let place = batch.sequences.len();
         if (place > 0 && batch.login != own.attached)
@@ -156,7 +156,7 @@ impl Batches {
             let waited = group.gathered.wait_timeout_while(batch, GATHER_MAX, gathers);
             batch = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
-        if is_open(&batch) && (place == 0 || self.is_full(&batch)) {
+        if is_open(&batch) && (place == 0 || self.is_full(group, &batch)) {
             if place > 0 {
                 group.gathered.notify_all();
             }
@@ -171,16 +171,25 @@ impl Batches {
         reply
     }
 
-    /// Whether the open batch should wait for the last one's threads. With lanes to spare, it does not wait for replies.
-    fn expects_more(&self, group: &Group) -> bool {
-        group.waking.load(Relaxed) > 0
-            || (group.busy.load(Relaxed) > 0 && self.busy.load(Relaxed) + 1 >= self.lanes())
+    /// A group's part of the lanes, by its part of the threads.
+    fn lanes_of(&self, group: &Group) -> usize {
+        let all = self.calling.load(Relaxed).max(1);
+        ((self.lanes() * group.calling.load(Relaxed) + all / 2) / all).max(1)
     }
 
-    /// A full batch leaves with the thread that has filled it. One core's threads may be twice a lane's share.
-    fn is_full(&self, batch: &Batch) -> bool {
-        let share = (2 * self.calling.load(Relaxed)).div_ceil(self.lanes()).min(BATCH_REQUESTS_MAX);
-        batch.sequences.len() >= share || batch.frames.bytes() >= BATCH_BYTES_ENOUGH
+    /// Whether the open batch should wait for the threads of an earlier one.
+    fn expects_more(&self, group: &Group) -> bool {
+        group.waking.load(Relaxed) > 0 || group.busy.load(Relaxed) >= self.lanes_of(group)
+    }
+
+    /// A full batch leaves with the thread that has filled it. A group with several lanes splits its threads among them.
+    fn is_full(&self, group: &Group, batch: &Batch) -> bool {
+        let share = match self.lanes_of(group) {
+            1 => usize::MAX,
+            lanes => group.calling.load(Relaxed).div_ceil(lanes),
+        };
+        batch.sequences.len() >= share.min(BATCH_REQUESTS_MAX)
+            || batch.frames.bytes() >= BATCH_BYTES_ENOUGH
     }
 
     fn carry(
@@ -198,7 +207,7 @@ impl Batches {
             to: mem::take(&mut batch.replies),
             carried: None,
         };
-        let _lane = (Counted::new(&self.busy), Counted::new(&group.busy));
+        let _lane = Counted::new(&group.busy);
         drop(batch);
         delivery.carried = Some(own.send(wait).and_then(|()| {
             let mut replies = Vec::with_capacity(sequences.len());
