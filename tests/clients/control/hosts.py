@@ -1,6 +1,8 @@
 """Three machines, each a network namespace, run a cluster's HSMs: from their enrolment to the cluster's end, over
 the death of the control plane, of the agents, of an HSM and of a machine."""
 
+import glob
+import json
 import os
 import shutil
 
@@ -12,6 +14,17 @@ from region import *
 AS_SERVICE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../as-service.sh")
 
 
+def token_seal():
+    """A key in a new SoftHSM2 token, as a value of --seal."""
+    folder, module = os.path.join(DIR, "token"), "/usr/lib/softhsm/libsofthsm2.so"
+    subprocess.run(["sh", "-ec", f"""
+        mkdir -p {folder}/store; cd {folder}; echo 1234 > pin; echo directories.tokendir = $PWD/store > conf
+        export SOFTHSM2_CONF=conf
+        softhsm2-util --init-token --free --label root --pin 1234 --so-pin 12345
+        pkcs11-tool --module {module} --login --pin 1234 --keypairgen --key-type rsa:2048 --label seal"""], check=True)
+    return f"pkcs11:token=root;object=seal?module-path={module}&pin-source={folder}/pin&x-env=SOFTHSM2_CONF={folder}/conf"
+
+
 class Host:
     """A machine with room for two HSMs, on the same wire as all others."""
 
@@ -21,6 +34,7 @@ class Host:
         self.fleet = os.path.join(DIR, f"{self.name}-fleet")
         self.address = f"10.0.{zone + 1}.9"
         self.addresses = [f"10.0.{zone + 1}.{last}" for last in (10, 11)]
+        self.seal = token_seal() if zone == 1 else "file"
         self.holder, self.inside = machine()
         ip(f"link add wire{zone} type veth peer name eth0 netns {self.holder.pid}")
         ip(f"link set wire{zone} master switch up")
@@ -33,7 +47,7 @@ class Host:
     def start(self):
         self.agent = subprocess.Popen(
             [*self.inside, AS_SERVICE, STRONGROOM, "host", "run", "--dir", self.dir,
-             "--listen", f"{self.address}:2226",
+             "--listen", f"{self.address}:2226", "--seal", self.seal,
              "--zone", self.zone, "--addresses", ",".join(self.addresses), "--fleet", self.fleet],
             stdout=subprocess.PIPE, stderr=open(os.path.join(DIR, "log"), "ab"),
         )
@@ -111,6 +125,11 @@ try:
     tool("cloudhsm-cli", "key", "generate-asymmetric-pair", "ec", "--curve", "secp256r1", "--public-label", "signer",
          "--private-label", "signer", "--private-attributes", "sign=true", pin="alice:alice-password")
     until_backups(api, made, 1)
+
+    # Each host has its own seal. The second one's HSM asks the token again at each of the starts below.
+    status = json.loads(strongroom("status", "--json", "--dir", os.path.join(DIR, "region/control/clusters", made)))
+    assert {it["zone"]: it["seal"] for it in status["hsms"]} == dict(zip(ZONES, ["file", "pkcs11", "file"])), status
+    assert [len(glob.glob(f"{host.dir}/**/seal.key", recursive=True)) for host in hosts] == [1, 0, 1]
 
     # Running HSMs need neither the control plane nor the agents.
     control.kill()

@@ -83,6 +83,10 @@ def test_the_leader_rotates_expires_and_deletes_while_no_gateway_runs(monkeypatc
     old, alias = encrypted(rotating), new_alias(ending)
     kms.schedule_key_deletion(KeyId=ending)
     kms.delete_alias(AliasName=EXAMPLE)
+    withdrawn = new_key(Origin="EXTERNAL")
+    bring(withdrawn, os.urandom(32))
+    run("strongroom", "audit", "export", "--archive", "archive")
+    kms.delete_imported_key_material(KeyId=withdrawn)
     run("strongroom", "down")
 
     run("cc", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", "clock.so", HERE.parent / "control/clock.c", "-ldl")
@@ -101,5 +105,13 @@ def test_the_leader_rotates_expires_and_deletes_while_no_gateway_runs(monkeypatc
         refused("ExpiredImportToken", kms.import_key_material, **material, ExpirationModel="KEY_MATERIAL_DOES_NOT_EXPIRE")
         refused("NotFound", described, key=ending)
         assert not {alias, EXAMPLE} & {it["AliasName"] for it in kms.list_aliases()["Aliases"]}
+
+        # The report names each key that ended, whether by the schedule or by a caller.
+        run("strongroom", "audit", "export", "--archive", "archive")
+        sections = {it["id"]: it["rows"] for it in json.loads(run("strongroom", "report", "archive", "--json"))["sections"]}
+        destroyed = [(row["by"], it) for row in sections["changes"] for it in row["about"] if it.startswith("destroyed ")]
+        ended_by = [[by for by, it in destroyed if f"(kms:{key[-36:]})" in it] for key in [rotating, ending, expiring, withdrawn]]
+        assert ended_by == [[], ["(HSM or operator)"], ["(HSM or operator)"], ["kms_gateway"]], destroyed
+        assert [it["age_in_days"] for it in sections["ages"] if rotating[-36:] in it["label"]] == [91, 0]
     finally:
         run("strongroom", "down")

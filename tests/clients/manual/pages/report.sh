@@ -69,6 +69,7 @@ for section in changes uses failed_logins; do holds $section '. == []'; done
 # The folder now has most records twice, and each must count once.
 run
 holds gaps '. == []'
+for section in $(jq -r '.sections[:-1][].id' report.json); do holds $section 'all(.record // .records[0] | test("^L[0-9]+:[0-9]+$"))'; done
 holds hsms 'map(.seal) == ["file", "file", "file"]'
 holds duties 'length == 9 and all(.in_place | not)'
 holds users 'any(.user == "alice" and .shared_keys == 1 and .last_login and (.can_log_in | not))'
