@@ -26,6 +26,7 @@ const MAY_BE_UNSAFE: &[&str] = &[
     "crates/ksp",
     "crates/ossl",
     "crates/pkcs11",
+    "fips",
     "tests",
 ];
 

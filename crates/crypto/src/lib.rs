@@ -31,6 +31,7 @@ mod mac;
 pub mod mechanism;
 #[allow(unsafe_code)]
 pub mod memory;
+pub mod module;
 mod params;
 mod pkcs1;
 mod random;

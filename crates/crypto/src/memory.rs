@@ -33,7 +33,7 @@ pub fn lock_all() -> io::Result<()> {
 /// frees, and locks all present and future pages. Returns whether the system allowed the locking.
 pub fn protect_plaintext() -> io::Result<bool> {
     harden_process()?;
-    WIPES.store(true, Ordering::Relaxed);
+    wipe_freed_blocks();
     if !raise_lock_limit()? {
         // Under a finite limit, later allocations would fail. With 0, only a process that no limit binds can lock.
         let none = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
@@ -44,7 +44,12 @@ pub fn protect_plaintext() -> io::Result<bool> {
     Ok(unsafe { libc::mlockall(libc::MCL_CURRENT | libc::MCL_FUTURE | libc::MCL_ONFAULT) } == 0)
 }
 
-/// The system's allocator. After [`protect_plaintext`] it wipes each block that is freed or moved, which covers the
+/// From now on, [`WipingAllocator`] wipes all that it frees.
+pub fn wipe_freed_blocks() {
+    WIPES.store(true, Ordering::Relaxed);
+}
+
+/// The system's allocator. After [`wipe_freed_blocks`] it wipes each block that is freed or moved, which covers the
 /// buffers of HTTP, TLS and JSON libraries too.
 pub struct WipingAllocator;
 

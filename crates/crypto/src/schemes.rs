@@ -8,6 +8,7 @@ use crate::backend::digest;
 use crate::backend::raw_key::{Eddsa, RawKey};
 use crate::backend::slh_dsa::{SlhDsaInput, SlhDsaKey};
 use crate::hash::Digest;
+use crate::module::FIPS_BUILD;
 use crate::{Error, Hash, Key, Kind, Mechanism, Params, Scheme, SecretBytes, self_test};
 
 /// The longest context of a signature, in bytes (RFC 8032, 5.1; FIPS 204, 5.2).
@@ -171,6 +172,8 @@ fn eddsa<'a>(params: &Params<'a>, data: &'a [u8], prehashed: bool) -> Result<Inp
         Params::None | Params::Eddsa { prehash: false, context: [] } if !prehashed => {
             EddsaInput::Pure(data)
         }
+        // The validated module has neither Ed25519ctx nor Ed25519ph.
+        _ if FIPS_BUILD => return Err(Error::ParameterInvalid),
         Params::Eddsa { context, .. } if context.len() > CONTEXT_BYTES_MAX => {
             return Err(Error::ParameterInvalid);
         }

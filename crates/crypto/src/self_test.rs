@@ -445,7 +445,11 @@ mod tests {
                 mechanism.kind == kind && hash.is_none_or(|hash| mechanism.hash == Some(hash))
             })
         };
-        for answer in ANSWERS {
+        let left_out = [ck::CKM_AES_CCM, ck::CKM_SHA3_256_HMAC];
+        for answer in ANSWERS
+            .iter()
+            .filter(|it| !(crate::module::FIPS_BUILD && left_out.contains(&it.mechanism)))
+        {
             assert_eq!(answer.check(), Ok(()), "{}", answer.name);
             assert!(answer.covers().iter().any(|(kind, hash)| used(*kind, *hash)));
         }

@@ -33,6 +33,8 @@ pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
         process_id: u64::from(std::process::id()),
         uptime_seconds: hsm.started.elapsed().as_secs(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
+        module: strongroom_crypto::module::name().to_owned(),
+        module_fips_mode: strongroom_crypto::module::in_fips_mode(),
         memory_bytes: memory_bytes().unwrap_or(0),
         level_known: LEVEL,
         time_seconds: Some(strongroom_pki::calendar::now()),

@@ -1,9 +1,10 @@
 //! `strongroom status`: a region's state, for people or programs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use strongroom_files::hex;
+use strongroom_hsm::mode_name;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use strongroom_wire::message::{ClusterPhase, JoinPolicy, MemberRole, SetJoinPolicy};
 
@@ -102,6 +103,27 @@ impl<'a> Cluster<'a> {
         if self.leader() == Some(hsm_id) { Some(0) } else { self.member(hsm_id)?.lag }
     }
 
+    /// The HSMs' cryptographic modules. It names the HSMs only if they differ.
+    fn modules(&self) -> String {
+        let mut modules = BTreeMap::<_, Vec<&str>>::new();
+        for status in self.found.iter().filter_map(|found| found.status.as_ref().ok()) {
+            // Version 0.1.0 does not say.
+            let name = if status.module.is_empty() { "AWS-LC" } else { &status.module };
+            let not = if status.module_fips_mode { "" } else { "not " };
+            modules
+                .entry(format!("; module {name}, {not}in FIPS mode"))
+                .or_default()
+                .push(&status.hsm_id);
+        }
+        if modules.len() == 1 {
+            return modules.into_keys().collect();
+        }
+        modules
+            .into_iter()
+            .map(|(module, hsms)| format!("{module} ({})", hsms.join(", ")))
+            .collect()
+    }
+
     /// Warnings for the operator.
     fn warnings(&self) -> Vec<String> {
         let mut warnings = BTreeSet::new();
@@ -164,6 +186,7 @@ impl<'a> Cluster<'a> {
             })).collect::<Vec<_>>(),
             "hsms": self.found.iter().map(|found| self.hsm_to_json(found)).collect::<Vec<_>>(),
             "warnings": self.warnings(),
+            "mode": mode_name(description.fips),
             "protection": SOFTWARE,
         })
     }
@@ -210,6 +233,8 @@ impl<'a> Cluster<'a> {
                 "ahead-by": status.ahead_by,
                 "twin": (!status.twin.is_empty()).then_some(&status.twin),
                 "version": status.version,
+                "module": (!status.module.is_empty()).then_some(&status.module),
+                "module-fips-mode": status.module_fips_mode,
             }),
         };
         if let (Some(object), Value::Object(more)) = (object.as_object_mut(), more) {
@@ -237,6 +262,7 @@ impl<'a> Cluster<'a> {
         for found in self.found {
             self.print_hsm(region, found);
         }
+        say(format_args!("  cluster mode {}{}", mode_name(description.fips), self.modules()));
         say(format_args!("  {SOFTWARE}"));
         for warning in self.warnings() {
             say(format_args!("  ! {warning}"));
@@ -382,6 +408,18 @@ mod tests {
         for said in ["no HSM leads", "hsm-3 does not run", "hsm-1 is cut off"] {
             assert!(warnings.contains(said), "{said} is not in: {warnings}");
         }
+    }
+
+    #[test]
+    fn hsms_with_different_modules_are_named() {
+        let mut found = cluster();
+        assert_eq!(Cluster::of(&found).modules(), "; module AWS-LC, not in FIPS mode");
+        let Ok(status) = &mut found[1].status else { panic!() };
+        (status.module, status.module_fips_mode) = ("AWS-LC FIPS 3.1.0".to_owned(), true);
+        assert_eq!(
+            Cluster::of(&found).modules(),
+            "; module AWS-LC FIPS 3.1.0, in FIPS mode (hsm-2); module AWS-LC, not in FIPS mode (hsm-1)"
+        );
     }
 
     #[test]

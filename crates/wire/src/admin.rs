@@ -600,6 +600,12 @@ pub struct StatusReply {
     /// Of the two with one identity, this one is fenced.
     #[prost(bool, tag = "40")]
     pub is_copy: bool,
+    /// The name and version of its cryptographic module.
+    #[prost(string, tag = "150")]
+    pub module: String,
+    /// That module runs in its FIPS mode.
+    #[prost(bool, tag = "151")]
+    pub module_fips_mode: bool,
     /// The registered mTLS trust anchors, DER.
     #[prost(bytes = "vec", repeated, tag = "160")]
     pub trust_anchors: Vec<Vec<u8>>,

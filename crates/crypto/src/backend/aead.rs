@@ -4,9 +4,7 @@
 use std::ffi::c_int;
 use std::ptr;
 
-use aws_lc_sys as sys;
-
-use super::{Failed, Owned, failed, ok, written};
+use super::{Failed, Owned, failed, ok, sys, written};
 use crate::SecretBytes;
 
 /// A key prepared for one algorithm and tag length.

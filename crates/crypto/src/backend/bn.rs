@@ -2,9 +2,7 @@
 
 use std::ptr;
 
-use aws_lc_sys as sys;
-
-use super::{Failed, Owned, ok};
+use super::{Failed, Owned, ok, sys};
 use crate::SecretBytes;
 
 /// An owned number.

@@ -3,9 +3,7 @@
 use std::mem::MaybeUninit;
 use std::slice;
 
-use aws_lc_sys as sys;
-
-use super::{Failed, failed, ok};
+use super::{Failed, failed, ok, sys};
 use crate::SecretBytes;
 
 /// The bytes that `write` allocates through its two out-pointers, copied, and C's copy wiped and

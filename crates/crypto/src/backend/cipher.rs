@@ -3,9 +3,7 @@
 use std::ffi::c_int;
 use std::ptr;
 
-use aws_lc_sys as sys;
-
-use super::{Failed, Owned, ok};
+use super::{Failed, Owned, ok, sys};
 use crate::SecretBytes;
 
 /// The block length of AES in bytes.

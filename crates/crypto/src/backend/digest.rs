@@ -3,9 +3,7 @@
 use std::ffi::{c_int, c_uint, c_void};
 use std::ptr;
 
-use aws_lc_sys as sys;
-
-use super::{Failed, Owned, ok};
+use super::{Failed, Owned, ok, sys};
 use crate::SecretBytes;
 use crate::hash::{Hash, LONGEST};
 

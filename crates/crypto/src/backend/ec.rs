@@ -6,10 +6,8 @@
 use std::ffi::c_int;
 use std::ptr;
 
-use aws_lc_sys as sys;
-
 use super::bn;
-use super::{Failed, Owned, failed, ok};
+use super::{Failed, Owned, failed, ok, sys};
 use crate::{Curve, SecretBytes};
 
 fn nid(curve: Curve) -> c_int {

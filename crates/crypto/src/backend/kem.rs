@@ -2,10 +2,7 @@
 
 use std::ptr;
 
-use aws_lc_sys as sys;
-
-use super::bytes::from_der;
-use super::{Failed, Owned, ok};
+use super::{Failed, Owned, ok, sys};
 use crate::SecretBytes;
 
 /// Bytes of an ML-KEM-768 seed, d || z.
@@ -16,13 +13,6 @@ pub(crate) const PUBLIC_BYTES: usize = 1184;
 pub(crate) const CIPHERTEXT_BYTES: usize = 1088;
 /// Bytes of any secret, scalar or point here.
 pub(crate) const SECRET_BYTES: usize = 32;
-
-/// PKCS#8 of an ML-KEM-768 private key by its seed (RFC 9935, section 6), up to the seed: version 0,
-/// the algorithm 2.16.840.1.101.3.4.4.2, and an octet string that holds `[0]` with 64 bytes.
-const SEED_PREFIX: [u8; 22] = [
-    0x30, 0x54, 0x02, 0x01, 0x00, 0x30, 0x0b, 0x06, 0x09, 0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04,
-    0x04, 0x02, 0x04, 0x42, 0x80, 0x40,
-];
 
 /// An ML-KEM-768 key: a pair, or its public half.
 pub(crate) struct MlKem(Owned<sys::EVP_PKEY>);
@@ -35,13 +25,16 @@ unsafe impl Sync for MlKem {}
 impl MlKem {
     /// The pair of a seed (FIPS 203, algorithm 16).
     pub(crate) fn from_seed(seed: &[u8; SEED_BYTES]) -> Result<Self, Failed> {
-        let mut der = SecretBytes::zeroed(SEED_PREFIX.len() + SEED_BYTES);
-        der.as_mut_bytes()[..SEED_PREFIX.len()].copy_from_slice(&SEED_PREFIX);
-        der.as_mut_bytes()[SEED_PREFIX.len()..].copy_from_slice(seed);
-        from_der(der.as_bytes(), |reader| {
-            // SAFETY: the reader covers `der`; a returned key is ours.
-            unsafe { Owned::new(sys::EVP_parse_private_key(reader)) }.map(Self)
-        })
+        let (mut key, mut length) = (ptr::null_mut(), seed.len());
+        // SAFETY: the context is ours; the seed is read by its length; the new key is ours.
+        unsafe {
+            let owned = Owned::new(sys::EVP_PKEY_CTX_new_id(sys::EVP_PKEY_KEM, ptr::null_mut()))?;
+            let context = owned.as_ptr();
+            ok(sys::EVP_PKEY_CTX_kem_set_params(context, sys::NID_MLKEM768))?;
+            ok(sys::EVP_PKEY_keygen_init(context))?;
+            ok(sys::EVP_PKEY_keygen_deterministic(context, &mut key, seed.as_ptr(), &mut length))?;
+            Owned::new(key).map(Self)
+        }
     }
 
     /// A public key. Its coefficients are range-checked at use.

@@ -2,10 +2,8 @@
 
 use std::ffi::c_int;
 
-use aws_lc_sys as sys;
-
 use super::cipher::{Direction, Schedule};
-use super::{Failed, failed, ok, written};
+use super::{Failed, failed, ok, sys, written};
 use crate::SecretBytes;
 
 /// RFC 3394 with its default initial value. `material` is 16 bytes or more, in whole 8-byte

@@ -20,9 +20,12 @@ pub(crate) mod rsa_import;
 pub(crate) mod secp256k1;
 pub(crate) mod slh_dsa;
 
-use std::ffi::c_int;
+use std::ffi::{CStr, c_int};
 use std::ptr::NonNull;
 
+#[cfg(feature = "fips")]
+use aws_lc_fips_sys as sys;
+#[cfg(not(feature = "fips"))]
 use aws_lc_sys as sys;
 
 /// The backend refused or failed. What it means depends on the call: its caller knows.
@@ -151,6 +154,19 @@ unsafe fn written(
 pub(crate) fn random(out: &mut [u8]) -> Result<(), Failed> {
     // SAFETY: pointer and length are those of a writable slice.
     ok(unsafe { sys::RAND_bytes(out.as_mut_ptr(), out.len()) })
+}
+
+/// The library's name and version.
+pub(crate) fn version() -> &'static str {
+    // SAFETY: it returns a static string that ends with a zero.
+    unsafe { CStr::from_ptr(sys::OpenSSL_version(sys::OPENSSL_VERSION)) }
+        .to_str()
+        .unwrap_or_default()
+}
+
+pub(crate) fn in_fips_mode() -> bool {
+    // SAFETY: takes nothing, and may run at any time.
+    unsafe { sys::FIPS_mode() == 1 }
 }
 
 /// Runs all known-answer tests.

@@ -2,14 +2,12 @@
 
 use std::ptr;
 
-use aws_lc_sys as sys;
-
 use super::bytes::{from_der, to_der};
 use super::ec::EcKey;
 use super::raw_key::RawKey;
 use super::rsa::RsaKey;
 use super::slh_dsa::SlhDsaKey;
-use super::{Failed, Owned, digest, ok};
+use super::{Failed, Owned, digest, ok, sys};
 use crate::{Hash, Scheme, SecretBytes};
 
 /// A key of a type that this crate knows.

@@ -3,11 +3,10 @@
 use std::ffi::c_int;
 use std::ptr;
 
-use aws_lc_sys as sys;
-
 use super::bytes::{from_der, to_der};
 use super::slh_dsa::SlhDsaKey;
-use super::{Failed, Owned, ok, written};
+use super::{Failed, Owned, ok, sys, written};
+use crate::module::FIPS_BUILD;
 use crate::{Scheme, SecretBytes};
 
 /// A key, private or public.
@@ -20,6 +19,8 @@ pub(crate) struct RawKey {
 enum Holder {
     AwsLc(Owned<sys::EVP_PKEY>),
     SlhDsa(SlhDsaKey),
+    /// This build lacks the scheme, so every operation fails.
+    Nobody,
 }
 
 // SAFETY: the object is owned memory without ties to a thread.
@@ -27,11 +28,12 @@ unsafe impl Send for RawKey {}
 // SAFETY: through a shared reference it is only read; its reference count is atomic.
 unsafe impl Sync for RawKey {}
 
-/// aws-lc's number of a scheme; `None` for SLH-DSA, which it lacks.
+/// aws-lc's number of a scheme; `None` if it lacks such keys.
 fn nid(scheme: Scheme) -> Option<c_int> {
     Some(match scheme {
         Scheme::Ed25519 => sys::EVP_PKEY_ED25519,
         Scheme::X25519 => sys::EVP_PKEY_X25519,
+        _ if FIPS_BUILD => return None,
         Scheme::MlDsa44 => sys::NID_MLDSA44,
         Scheme::MlDsa65 => sys::NID_MLDSA65,
         Scheme::MlDsa87 => sys::NID_MLDSA87,
@@ -122,6 +124,13 @@ impl RawKey {
         }
     }
 
+    /// The place of a stored key, if this build lacks its scheme. Such a key must still be listed, masked again and
+    /// restored, so that another build can use it later.
+    pub(crate) fn left_out(scheme: Scheme) -> Option<Self> {
+        (nid(scheme).is_none() && !scheme.is_slh_dsa())
+            .then_some(Self { key: Holder::Nobody, scheme })
+    }
+
     /// A key of SLH-DSA.
     pub(crate) fn of_slh_dsa(scheme: Scheme, key: SlhDsaKey) -> Self {
         Self { key: Holder::SlhDsa(key), scheme }
@@ -131,14 +140,14 @@ impl RawKey {
     pub(crate) fn slh_dsa(&self) -> Option<&SlhDsaKey> {
         match &self.key {
             Holder::SlhDsa(key) => Some(key),
-            Holder::AwsLc(_) => None,
+            Holder::AwsLc(_) | Holder::Nobody => None,
         }
     }
 
     fn aws_lc(&self) -> Result<*mut sys::EVP_PKEY, Failed> {
         match &self.key {
             Holder::AwsLc(key) => Ok(key.as_ptr()),
-            Holder::SlhDsa(_) => Err(Failed),
+            Holder::SlhDsa(_) | Holder::Nobody => Err(Failed),
         }
     }
 

@@ -19,11 +19,9 @@
 use std::ffi::c_int;
 use std::ptr;
 
-use aws_lc_sys as sys;
-
 use super::bn::{self, Number};
 use super::bytes::allocated;
-use super::{Failed, Owned, digest, ok, written};
+use super::{Failed, Owned, digest, ok, sys, written};
 use crate::{Hash, SecretBytes};
 
 /// An RSA key, private or public.

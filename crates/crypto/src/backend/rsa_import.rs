@@ -4,11 +4,9 @@
 //! A key without them would work in aws-lc, and be six times slower. The result is checked as a whole by
 //! `RSA_new_private_key`: n = p q, d is e's inverse, and the CRT numbers agree.
 
-use aws_lc_sys as sys;
-
 use super::bn::{self, Number};
 use super::rsa::RsaKey;
-use super::{Failed, Owned, ok};
+use super::{Failed, Owned, ok, sys};
 
 /// The numbers that a private key comes with. Its caller has checked that `modulus` and
 /// `public_exponent` are odd and of a supported size, and that nothing is longer than the modulus.

@@ -155,6 +155,8 @@ impl Key {
             Self::RsaPublic(key) => key.backend().public_der(),
             Self::EcPrivate(key) => key.backend().point(),
             Self::EcPublic(key) => key.backend().point(),
+            // This build lacks its scheme.
+            Self::SchemePrivate(key) if key.public().is_empty() => return None,
             Self::SchemePrivate(key) => Ok(key.public().to_vec()),
             Self::SchemePublic(key) => Ok(key.public().to_vec()),
         };
@@ -191,7 +193,9 @@ impl Key {
             KeyKind::SchemePrivate(scheme) => {
                 SchemePrivate::kept(scheme, bytes).map(Self::SchemePrivate)
             }
-            KeyKind::SchemePublic(scheme) => Self::from_scheme_public(scheme, bytes),
+            KeyKind::SchemePublic(scheme) => {
+                SchemePublic::kept(scheme, bytes).map(Self::SchemePublic)
+            }
         }
     }
 

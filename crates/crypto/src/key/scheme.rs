@@ -24,6 +24,9 @@ impl SchemePrivate {
 
     /// A stored key that [`SchemePrivate::from_seed`] has already checked.
     pub(super) fn kept(scheme: Scheme, seed: &[u8]) -> Result<Self, Error> {
+        if let Some(key) = RawKey::left_out(scheme) {
+            return Ok(Self { key, seed: SecretBytes::copied(seed), public: Vec::new() });
+        }
         Self::checked(RawKey::kept(scheme, seed).map_err(|_| Error::KeyInvalid)?)
     }
 
@@ -122,6 +125,14 @@ impl SchemePublic {
     /// an encapsulation finds out.
     pub(super) fn import(scheme: Scheme, public: &[u8]) -> Result<Self, Error> {
         Self::checked(RawKey::from_public(scheme, public).map_err(|_| Error::KeyInvalid)?)
+    }
+
+    /// A stored key.
+    pub(super) fn kept(scheme: Scheme, public: &[u8]) -> Result<Self, Error> {
+        match RawKey::left_out(scheme) {
+            Some(key) => Ok(Self { key, public: public.to_vec() }),
+            None => Self::import(scheme, public),
+        }
     }
 
     /// Accepts a key that the backend parsed.

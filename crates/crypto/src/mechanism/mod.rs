@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 
 use cryptoki_sys as ck;
 
-use crate::Hash;
+use crate::{Hash, module};
 
 pub use chain::Chain;
 pub use kind::{Cut, Facts, Family, Form, Keys, Kind};
@@ -219,9 +219,24 @@ const fn hashed(number: u64, name: &'static str, kind: Kind, flags: u64, hash: H
     Mechanism { hash: Some(hash), ..line(number, name, kind, flags) }
 }
 
-/// The table.
+/// The lines of the table that this build has.
+pub static MECHANISMS: &[Mechanism] = BUILT.0.split_at(BUILT.1).0;
+
+/// Those lines moved to the front, and their number.
+static BUILT: ([Mechanism; TABLE.len()], usize) = {
+    let (mut lines, mut count, mut at) = ([TABLE[0]; TABLE.len()], 0, 0);
+    while at < TABLE.len() {
+        if module::has(&TABLE[at]) {
+            lines[count] = TABLE[at];
+            count += 1;
+        }
+        at += 1;
+    }
+    (lines, count)
+};
+
 #[rustfmt::skip] // one line each
-pub static MECHANISMS: &[Mechanism] = &[
+const TABLE: &[Mechanism] = &[
     line(ck::CKM_AES_KEY_GEN, "CKM_AES_KEY_GEN", Kind::GenerateAes, GENERATE),
     line(ck::CKM_GENERIC_SECRET_KEY_GEN, "CKM_GENERIC_SECRET_KEY_GEN", Kind::GenerateGeneric, GENERATE),
     line(ck::CKM_SHA_1_KEY_GEN, "CKM_SHA_1_KEY_GEN", Kind::GenerateGeneric, GENERATE).of(ck::CKK_SHA_1_HMAC, 8, SECRET_BITS_MAX),

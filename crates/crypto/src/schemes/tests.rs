@@ -26,6 +26,12 @@ fn ed25519_signs_as_rfc_8032_says() {
     let (key, public) = ed25519("0305334e381af78f141cb666f6199f57bc3495335a256a95bd2a55bf546663f6");
     let message = hex("f726936d19c800494e3fdaff20b276a8");
     let params = Params::Eddsa { prehash: false, context: b"foo" };
+    if FIPS_BUILD {
+        return assert_eq!(
+            sign(&key, eddsa, &params, &message, false),
+            Err(Error::ParameterInvalid)
+        );
+    }
     let signature = hex("55a4cc2f70a54e04288c5f4cd1e45a7bb520b36292911876cada7323198dd87a
          8b36950b95130022907a7fb7c4e9b2d5f6cca685a587b4b21f4b888e4e7edb0d");
     assert_eq!(sign(&key, eddsa, &params, &message, false).as_ref(), Ok(&signature));
@@ -51,6 +57,14 @@ fn every_generated_key_comes_back_from_each_form() {
     let is_slow = |scheme| matches!(scheme, Scheme::SlhDsa(Shake128s | Shake192s | Shake256s));
     let full = std::env::var("STRONGROOM_FULL").is_ok_and(|value| value == "1");
     for scheme in Scheme::ALL.into_iter().filter(|scheme| full || !is_slow(*scheme)) {
+        if FIPS_BUILD && (scheme.is_ml_dsa() || scheme.is_ml_kem()) {
+            assert!(generate_scheme(scheme).is_err());
+            for kind in [KeyKind::SchemePrivate(scheme), KeyKind::SchemePublic(scheme)] {
+                let key = Key::from_stored(kind, &[7; 32]).expect("stored");
+                assert_eq!((key.kind(), key.to_stored().as_bytes()), (kind, &[7; 32][..]));
+            }
+            continue;
+        }
         let key = generate_scheme(scheme).expect("a key");
         let public = key.public_key().expect("a public key");
         assert_eq!(key.kind(), KeyKind::SchemePrivate(scheme));

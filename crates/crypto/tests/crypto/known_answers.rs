@@ -270,6 +270,9 @@ fn a_mac_in_parts_is_the_mac_of_the_whole_and_its_state_is_of_use_to_nobody_else
         (ck::CKM_AES_GMAC, &aes, gcm(128)),
         (ck::CKM_AES_GMAC, &aes, gcm(96)),
     ] {
+        if crate::is_left_out(kind) {
+            continue;
+        }
         let mechanism = named(kind);
         for length in [144, 145, 256, 511, 512, 1000] {
             let data = &data[..length];

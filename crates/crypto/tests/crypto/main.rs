@@ -6,3 +6,8 @@ mod mechanisms_page;
 mod never_panics;
 mod wycheproof;
 mod wycheproof_schemes;
+
+/// Whether this is the FIPS build, and it lacks the mechanism.
+fn is_left_out(number: u64) -> bool {
+    cfg!(feature = "fips") && strongroom_crypto::mechanism::find(number).is_none()
+}

@@ -58,6 +58,9 @@ fn authenticated_ciphers() {
         (TestName::AesCcm, ck::CKM_AES_CCM, ck::CKK_AES, 500),
         (TestName::ChaCha20Poly1305, ck::CKM_CHACHA20_POLY1305, ck::CKK_CHACHA20, 300),
     ] {
+        if crate::is_left_out(kind) {
+            continue;
+        }
         let mechanism = named(kind);
         let mut decided = 0;
         for group in TestSet::load(name).expect("a set").test_groups {
@@ -193,6 +196,9 @@ fn macs() {
         (TestName::HmacSha3_384, ck::CKM_SHA3_384_HMAC, ck::CKM_SHA3_384_HMAC_GENERAL),
         (TestName::HmacSha3_512, ck::CKM_SHA3_512_HMAC, ck::CKM_SHA3_512_HMAC_GENERAL),
     ] {
+        if crate::is_left_out(whole) {
+            continue;
+        }
         let length = named(whole).hash.map_or(16, Hash::len);
         let key_type = named(whole).key_type.expect("a key");
         for group in TestSet::load(name).expect("a set").test_groups {
@@ -218,7 +224,7 @@ fn macs() {
             }
         }
     }
-    assert!(decided > 2000, "{decided}");
+    assert!(decided > if cfg!(feature = "fips") { 1400 } else { 2000 }, "{decided}");
 }
 
 #[test]
