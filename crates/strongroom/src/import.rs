@@ -81,6 +81,7 @@ struct PasswordOptions {
 /// The source or the cluster can't be opened, or an object is refused.
 pub(crate) fn run(options: &ImportOptions) -> Result<(), Error> {
     memory::harden_process().map_err(Error::io("switching core dumps off"))?;
+    memory::wipe_freed_blocks();
     // This needs a high `ulimit -l`. The secrets that last the whole run have locked pages of their own.
     if let Err(error) = memory::lock_all() {
         tracing::info!("not all memory is locked: {error}");

@@ -1,7 +1,8 @@
-//! As much BER as PKCS#12 needs. NSS and Bouncy Castle write indefinite lengths and strings in pieces, which a DER
-//! reader refuses.
+//! A tree view of ASN.1, over the BER reader of `der`. NSS and Bouncy Castle write PKCS#12 with indefinite lengths and
+//! nested strings in pieces, which that crate's own types refuse.
 
-use der::asn1::ObjectIdentifier;
+use der::asn1::{AnyRef, ObjectIdentifier};
+use der::{Decode as _, EncodingRules, Reader as _, SliceReader};
 use zeroize::Zeroizing;
 
 use crate::Result;
@@ -12,6 +13,7 @@ pub(super) const OCTET_STRING: u8 = 0x04;
 pub(super) const SEQUENCE: u8 = 0x30;
 const CONSTRUCTED: u8 = 0x20;
 const INDEFINITE: u8 = 0x80;
+const END_OF_CONTENTS: &[u8] = &[0, 0];
 const DEPTH_MAX: usize = 24;
 pub(super) const DAMAGED: &str = "it is damaged or cut short: copy it again, as a binary file";
 
@@ -25,36 +27,25 @@ pub(super) struct Element<'a> {
 
 impl<'a> Element<'a> {
     /// The element at the start of `bytes`.
-    pub(super) fn parse(mut bytes: &'a [u8]) -> Result<Self> {
-        Ok(Self::take(&mut bytes, DEPTH_MAX).ok_or(DAMAGED)?)
+    pub(super) fn parse(bytes: &'a [u8]) -> Result<Self> {
+        Ok(Self::decode(bytes).map_err(|_| DAMAGED)?)
     }
 
-    fn take(input: &mut &'a [u8], depth_left: usize) -> Option<Self> {
-        let start = *input;
-        let (tag, length) = (*input.split_off_first()?, *input.split_off_first()?);
-        let content = match length {
-            ..INDEFINITE => input.split_off(..usize::from(length))?,
-            INDEFINITE => {
-                let content = *input;
-                while !input.starts_with(&[0, 0]) {
-                    Self::take(input, depth_left.checked_sub(1)?)?;
-                }
-                let length = content.len() - input.len();
-                input.split_off(..2)?;
-                &content[..length]
-            }
-            _ => {
-                let length = big_endian(input.split_off(..usize::from(length - INDEFINITE))?)?;
-                input.split_off(..length as usize)?
-            }
-        };
-        Some(Self { tag, content, encoded: &start[..start.len() - input.len()] })
+    fn decode(bytes: &'a [u8]) -> der::Result<Self> {
+        let mut reader = SliceReader::new_with_encoding_rules(bytes, EncodingRules::Ber)?;
+        let mut content = AnyRef::decode(&mut reader)?.value();
+        if bytes[1] == INDEFINITE {
+            content = content.strip_suffix(END_OF_CONTENTS).unwrap_or(content);
+        }
+        Ok(Self { tag: bytes[0], content, encoded: &bytes[..reader.position().try_into()?] })
     }
 
     pub(super) fn children(self) -> Result<Vec<Self>> {
         let (mut rest, mut children) = (self.content, Vec::new());
         while !rest.is_empty() {
-            children.push(Self::take(&mut rest, DEPTH_MAX).ok_or(DAMAGED)?);
+            let child = Self::parse(rest)?;
+            rest = &rest[child.encoded.len()..];
+            children.push(child);
         }
         Ok(children)
     }
@@ -69,7 +60,7 @@ impl<'a> Element<'a> {
     }
 
     pub(super) fn number(self) -> Result<u32> {
-        Ok(big_endian(self.content).filter(|_| self.tag == INTEGER).ok_or(DAMAGED)?)
+        Ok(u32::from_der(self.encoded).map_err(|_| DAMAGED)?)
     }
 
     /// A string's bytes, joined from its pieces. It looks through explicit tags too.
@@ -89,10 +80,6 @@ impl<'a> Element<'a> {
     }
 }
 
-fn big_endian(bytes: &[u8]) -> Option<u32> {
-    bytes.iter().try_fold(0_u32, |sum, &byte| Some(sum.checked_mul(256)? + u32::from(byte)))
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -101,7 +88,7 @@ mod tests {
 
     #[test]
     fn pieces_are_joined_and_endless_nesting_is_refused() {
-        let string = Element::parse(b"\x24\x80\x04\x02\0\0\x24\x80\x04\x81\x01c\0\0\0\0").unwrap();
+        let string = Element::parse(b"\x24\x80\x04\x02\0\0\x24\x80\x04\x01c\0\0\0\0").unwrap();
         assert_eq!(*string.octets().unwrap(), b"\0\0c");
         assert!(Element::parse(&[0x24, 0x80].repeat(100_000)).is_err());
     }

@@ -1,18 +1,21 @@
 //! Password-based decryption and MACs: PBES2 (RFC 8018) and PKCS#12's own schemes (RFC 7292).
 //!
 //! aws-lc's PKCS#12 reader stops at a second key and skips secret keys, and Java's key stores have both. It does not
-//! export its parts, so this file puts the schemes together from library hashes and ciphers.
+//! export its parts, so this file puts the schemes together from library key derivations and ciphers.
 
 use std::num::NonZeroU32;
 
-use aws_lc_rs::{digest, hmac, pbkdf2};
+use aws_lc_rs::{hmac, pbkdf2};
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockDecryptMut as _, InnerIvInit as _};
 use cryptoki_sys::{CKK_AES, CKK_DES3};
+use pkcs12::kdf::{Pkcs12KeyType as Purpose, derive_key};
+use sha1::Sha1;
+use sha2::{Sha256, Sha384, Sha512};
 use strongroom_crypto::SecretBytes;
 use zeroize::Zeroizing;
 
-use super::ber::{Element, SEQUENCE};
+use super::ber::{DAMAGED, Element, SEQUENCE};
 use crate::{Error, Result, decrypt_cbc};
 
 const PBES2: &str = "1.2.840.113549.1.5.13";
@@ -23,13 +26,8 @@ const SHA1_RC2_40: &str = "1.2.840.113549.1.12.1.6";
 /// NSS writes 600,000. A damaged count must not keep us busy for hours.
 const ITERATIONS_MAX: u32 = 10_000_000;
 
-/// RFC 7292, appendix B.3.
-#[derive(Clone, Copy)]
-enum Purpose {
-    Key = 1,
-    Iv = 2,
-    Mac = 3,
-}
+/// RFC 7292, appendix B.2, with one hash: password, salt, purpose, iterations, length.
+type Kdf = fn(&[u8], &[u8], Purpose, i32, usize) -> der::Result<Vec<u8>>;
 
 /// Opens an EncryptedPrivateKeyInfo (RFC 5208). A wrong password gives `None`.
 pub(super) fn decrypt_key(info: Element<'_>, password: &[u8]) -> Result<Option<SecretBytes>> {
@@ -45,18 +43,18 @@ pub(super) fn decrypt(
     let parameters = algorithm.child(1)?;
     let legacy = |purpose, length| -> Result<SecretBytes> {
         let (salt, count) = (parameters.child(0)?.content, iterations(parameters.child(1)?)?);
-        Ok(derive(&digest::SHA1_FOR_LEGACY_USE_ONLY, password, salt, count, purpose, length))
+        derive(derive_key::<Sha1>, password, salt, count, purpose, length)
     };
     let plain = match algorithm.identifier()?.as_str() {
         PBES2 => pbes2(parameters.child(0)?, parameters.child(1)?, data, password)?,
         SHA1_3DES => decrypt_cbc(
             CKK_DES3,
-            legacy(Purpose::Key, 24)?.as_bytes(),
+            legacy(Purpose::EncryptionKey, 24)?.as_bytes(),
             legacy(Purpose::Iv, 8)?.as_bytes(),
             data,
         ),
-        SHA1_RC2_128 => rc2(&legacy(Purpose::Key, 16)?, &legacy(Purpose::Iv, 8)?, data),
-        SHA1_RC2_40 => rc2(&legacy(Purpose::Key, 5)?, &legacy(Purpose::Iv, 8)?, data),
+        SHA1_RC2_128 => rc2(&legacy(Purpose::EncryptionKey, 16)?, &legacy(Purpose::Iv, 8)?, data),
+        SHA1_RC2_40 => rc2(&legacy(Purpose::EncryptionKey, 5)?, &legacy(Purpose::Iv, 8)?, data),
         other => return Err(unsupported(other)),
     };
     // One wrong password in 256 gives a valid padding.
@@ -69,16 +67,15 @@ pub(super) fn decrypt(
 /// Checks PKCS#12's MacData.
 pub(super) fn mac_matches(mac: Element<'_>, data: &[u8], password: &[u8]) -> Result<bool> {
     let (digest_info, salt) = (mac.child(0)?, mac.child(1)?.content);
-    let algorithm = match digest_info.child(0)?.identifier()?.as_str() {
-        "1.3.14.3.2.26" => hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
-        "2.16.840.1.101.3.4.2.1" => hmac::HMAC_SHA256,
-        "2.16.840.1.101.3.4.2.2" => hmac::HMAC_SHA384,
-        "2.16.840.1.101.3.4.2.3" => hmac::HMAC_SHA512,
+    let (algorithm, kdf): (_, Kdf) = match digest_info.child(0)?.identifier()?.as_str() {
+        "1.3.14.3.2.26" => (hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, derive_key::<Sha1>),
+        "2.16.840.1.101.3.4.2.1" => (hmac::HMAC_SHA256, derive_key::<Sha256>),
+        "2.16.840.1.101.3.4.2.2" => (hmac::HMAC_SHA384, derive_key::<Sha384>),
+        "2.16.840.1.101.3.4.2.3" => (hmac::HMAC_SHA512, derive_key::<Sha512>),
         other => return Err(unsupported(other)),
     };
     let count = mac.child(2).map_or(Ok(NonZeroU32::MIN), iterations)?;
-    let hash = algorithm.digest_algorithm();
-    let key = derive(hash, password, salt, count, Purpose::Mac, hash.output_len());
+    let key = derive(kdf, password, salt, count, Purpose::Mac, algorithm.tag_len())?;
     Ok(hmac::verify(
         &hmac::Key::new(algorithm, key.as_bytes()),
         data,
@@ -131,40 +128,19 @@ fn rc2(key: &SecretBytes, iv: &SecretBytes, data: &[u8]) -> Option<SecretBytes> 
     mode.decrypt_padded_mut::<Pkcs7>(buffer.as_mut_bytes()).ok().map(SecretBytes::copied)
 }
 
-/// RFC 7292, appendix B.2.
+/// The password goes in as UTF-16, as OpenSSL and Java have it. The library's own conversion refuses surrogate pairs.
 fn derive(
-    hash: &'static digest::Algorithm,
+    kdf: Kdf,
     password: &[u8],
     salt: &[u8],
     count: NonZeroU32,
     purpose: Purpose,
     length: usize,
-) -> SecretBytes {
-    let block = hash.block_len();
+) -> Result<SecretBytes> {
     let text = Zeroizing::new(String::from_utf8_lossy(password).into_owned());
     let mut utf16 = Zeroizing::new(Vec::with_capacity(2 * text.len() + 2));
     utf16.extend(text.encode_utf16().chain([0]).flat_map(u16::to_be_bytes));
-    let mut input = Zeroizing::new(Vec::with_capacity(3 * block + salt.len() + utf16.len()));
-    for part in [&[purpose as u8], salt, &utf16] {
-        input.extend(part.iter().cycle().take(part.len().next_multiple_of(block)));
-    }
-    let mut output = SecretBytes::zeroed(length);
-    for piece in output.as_mut_bytes().chunks_mut(hash.output_len()) {
-        let first = digest::digest(hash, &input);
-        let hashed = (1..count.get()).fold(first, |last, _| digest::digest(hash, last.as_ref()));
-        let hashed = hashed.as_ref();
-        piece.copy_from_slice(&hashed[..piece.len()]);
-        // Step 6C: add the repeated hash, plus 1, to each block of salt and password.
-        for number in input[block..].chunks_mut(block) {
-            let mut carry = 1;
-            for (at, byte) in number.iter_mut().enumerate().rev() {
-                let sum =
-                    u16::from(*byte) + u16::from(hashed[at % hashed.len()]) + u16::from(carry);
-                [carry, *byte] = sum.to_be_bytes();
-            }
-        }
-    }
-    output
+    Ok(kdf(&utf16, salt, purpose, count.get().cast_signed(), length).map_err(|_| DAMAGED)?.into())
 }
 
 fn iterations(count: Element<'_>) -> Result<NonZeroU32> {
