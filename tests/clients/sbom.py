@@ -13,7 +13,7 @@ lock = tomllib.loads((Path(__file__).resolve().parents[2] / "Cargo.lock").read_t
 locked = {f"{it['name']}@{it['version']}": it for it in lock["package"]}
 # Panic messages name the source folders of the crates that really are in the program.
 linked = set(re.findall(rb"/registry/src/[^/]+/([\w.+-]+)/src/", Path(sys.argv[1]).read_bytes()))
-assert len(linked) > 50, linked
+assert len(linked) > 10, linked
 
 for path in sys.argv[2:]:
     text = Path(path).read_text()

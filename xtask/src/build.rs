@@ -4,11 +4,12 @@ use std::collections::HashSet;
 use std::fs;
 use std::io::IsTerminal as _;
 use std::os::unix::fs::symlink;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::java;
-use crate::run::{Result, cargo, member, messages, release, root, run, said};
+use crate::run::{Result, answers, cargo, member, messages, release, root, run, said};
 
 /// The binary's other names.
 pub(crate) const LINKS: [&str; 9] = [
@@ -31,22 +32,64 @@ pub(crate) const PROVIDER: &str = "cloudhsm.so";
 /// How often a build without a terminal reports progress.
 const NEWS_EVERY: Duration = Duration::from_secs(20);
 
+/// `cargo xtask build [--fips]`.
+pub(crate) fn build(arguments: &[String]) -> Result {
+    match arguments {
+        [] => all(),
+        [option] if option == "--fips" => fips(),
+        _ => Err(format!("build takes --fips, and not {}", arguments.join(" "))),
+    }
+}
+
 /// Builds a region's programs, and the Java provider.
 pub(crate) fn all() -> Result {
     programs()?;
-    // With the others, so that dependencies get the same features as without it.
+    run(&mut with_java())?;
+    java::jar(&release())
+}
+
+/// Builds the same on the validated module, in a folder of its own.
+fn fips() -> Result {
+    let tools =
+        [("go", "version"), ("cmake", "--version"), ("c++", "--version"), ("perl", "--version")];
+    if let Some((tool, _)) = tools.iter().find(|(tool, question)| !answers(tool, &[question])) {
+        return Err(format!(
+            "the FIPS module's build needs {tool} (Debian: apt-get install golang-go cmake g++ perl)"
+        ));
+    }
+    run(with_java().args([
+        "--locked",
+        "--features",
+        "strongroom/fips",
+        "--target-dir",
+        "target/fips",
+    ]))?;
+    let folder = root().join("target/fips/release");
+    add_names(&folder)?;
+    java::jar(&folder)?;
+    eprintln!("The FIPS build is in {}. SECURITY.md says what is validated.", folder.display());
+    Ok(())
+}
+
+/// Cargo's build of the Java provider's library. With the others beside it, dependencies get the same features.
+fn with_java() -> Command {
     let packages = ["strongroom", "strongroom-ossl", "strongroom-pkcs11", "strongroom-jce"];
-    run(cargo(&["build", "--release"])
-        .args(packages.into_iter().flat_map(|package| ["-p", package])))?;
-    java::jar(&release().join("libstrongroom_jce.so"))
+    let mut build = cargo(&["build", "--release"]);
+    build.args(packages.into_iter().flat_map(|package| ["-p", package]));
+    build
 }
 
 /// Builds the binary, the client libraries and the links.
 pub(crate) fn programs() -> Result {
     product()?;
-    place("libstrongroom_ossl.so", PROVIDER)?;
+    add_names(&release())
+}
+
+/// Gives the built files the names that users know.
+fn add_names(folder: &Path) -> Result {
+    place(folder, "libstrongroom_ossl.so", PROVIDER)?;
     for link in LINKS {
-        let path = release().join(link);
+        let path = folder.join(link);
         if fs::read_link(&path).is_ok_and(|to| to.as_os_str() == "strongroom") {
             continue;
         }
@@ -117,10 +160,10 @@ pub(crate) fn windows() -> Result {
 }
 
 /// Puts a library beside the binary under its users' name, by rename so that a running program keeps its own copy.
-fn place(built: &str, name: &str) -> Result {
-    let built = release().join(built);
-    let place = release().join(name);
-    let fresh = release().join(format!("{name}.new"));
+fn place(folder: &Path, built: &str, name: &str) -> Result {
+    let built = folder.join(built);
+    let place = folder.join(name);
+    let fresh = folder.join(format!("{name}.new"));
     fs::copy(&built, &fresh)
         .and_then(|_| fs::rename(&fresh, &place))
         .map_err(|e| format!("{} to {}: {e}", built.display(), place.display()))

@@ -37,6 +37,7 @@ const PACKAGES: &[(&str, &str)] = &[
     ),
     ("maven", "JUnit and Tomcat, from Maven Central"),
     ("libp11-kit-dev", "a pkcs11.h to compile C programs with"),
+    ("libssl-dev", "OpenSSL's headers, for the same"),
     ("postgresql", "a region's state in it, and its TLS with a key in the HSM"),
     ("jq", "the commands of the manual"),
     ("iproute2", "network namespaces of the tests"),
@@ -57,6 +58,8 @@ const PACKAGES: &[(&str, &str)] = &[
 /// Extra packages for the long forms.
 const LONG_FORMS: &[(&str, &str)] = &[
     ("debootstrap", "a clean Debian to install the package in"),
+    ("cmake", "the build of the FIPS module"),
+    ("g++", "the same"),
     ("php-cli", "a program on the API"),
     ("php-async-aws-core", "its SDK"),
 ];

@@ -8,15 +8,18 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::SystemTime;
 
-use crate::run::{Result, answers, release, root, run};
+use crate::run::{Result, answers, root, run};
 
 /// The provider's file.
 pub(crate) const JAR: &str = "strongroom-jce.jar";
 /// The oldest Java that it runs on.
 const RELEASE: &str = "17";
+/// The time of every entry, so that two builds give the same bytes.
+const DATE: &str = "2000-01-01T00:00:00Z";
 
-/// Builds the jar around `library`, if a JDK is there.
-pub(crate) fn jar(library: &Path) -> Result {
+/// Builds the jar around the native library in `release`, if a JDK is there.
+pub(crate) fn jar(release: &Path) -> Result {
+    let library = &*release.join("libstrongroom_jce.so");
     if !answers("javac", &["--release", RELEASE, "-version"]) {
         eprintln!(
             "xtask: no JDK {RELEASE} or later, so {JAR} was NOT built (Debian: openjdk-17-jdk-headless)"
@@ -26,13 +29,14 @@ pub(crate) fn jar(library: &Path) -> Result {
     let main = root().join("clients/java/src/main");
     let mut files = Vec::new();
     walk(&main, &mut files)?;
-    let place = release().join(JAR);
+    files.sort();
+    let place = release.join(JAR);
     let newest = files.iter().map(PathBuf::as_path).chain([library]).map(changed).max();
     if changed(&place) > newest.unwrap_or(SystemTime::UNIX_EPOCH) {
         return Ok(());
     }
 
-    let folder = root().join("target/java");
+    let folder = release.with_file_name("java");
     let (classes, native) = (folder.join("classes"), folder.join("native"));
     let carried = native.join(format!("strongroom/jce/linux-{}", std::env::consts::ARCH));
     for old in [&classes, &native] {
@@ -50,7 +54,7 @@ pub(crate) fn jar(library: &Path) -> Result {
         .args(sources))?;
     let fresh = folder.join(JAR);
     run(Command::new("jar")
-        .args(["--create", "--file"])
+        .args(["--create", "--date", DATE, "--file"])
         .arg(&fresh)
         .arg("--manifest")
         .arg(root().join("clients/java/manifest"))

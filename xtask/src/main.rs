@@ -28,16 +28,19 @@ cargo xtask COMMAND
   up [FLAGS]         build, then set up and run a region; the flags of `strongroom up`
   build              build all that users take: the binary, the client libraries, the links beside them, and
                      with a JDK the Java provider
+  build --fips       the same on the validated module of AWS-LC, in target/fips/release; needs Go and CMake
   test [--full] [F]  build, verify, then all tests; installs the Debian packages that they need.
                      --full adds the long forms; F builds and runs only tests whose name contains it, or a
                      crate's (`test engine`), without verify
-  dist [--image] [--windows]
+  dist [--image] [--lambda] [--windows]
                      build, then pack: a Debian package and a tar archive, in target/dist; --image adds a
-                     container image, --windows the key storage provider for Windows, as a zip
+                     container image, --lambda a layer for AWS Lambda, --windows the key storage provider
+  reproduce          build and pack the last commit in two new folders, and compare the bytes
   verify             format, lints, dependencies, docs, tidiness; writes nothing
   fix                what of that can be mended by a machine
   bench [NAME]       ratios against the raw library and peers of the same run; writes JSON
   bench console      the console's answer times with 28 HSMs and 1,000 backups
+  bench lambda       the layer's first signature after a start and after a pause; needs root
   fuzz [--seconds N] [--blind] [TARGET…]
                      fuzz every decoder for N seconds (default 60), guided by coverage where a C++
                      compiler is there
@@ -55,7 +58,8 @@ fn main() -> ExitCode {
     };
     let result = match command {
         "up" => suites::up(rest),
-        "build" => build::all(),
+        "build" => build::build(rest),
+        "reproduce" => dist::reproduce::reproduce(),
         "dist" => dist::dist(rest),
         "test" => suites::test(rest),
         "verify" => verify::verify(),

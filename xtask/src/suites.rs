@@ -50,6 +50,7 @@ pub(crate) fn test(arguments: &[String]) -> Result {
     }
     if wanted.packages {
         dist::pack(true)?;
+        dist::lambda::pack()?;
         times.end_of("packing");
     }
     if full {
@@ -91,6 +92,12 @@ pub(crate) fn bench(names: &[String]) -> Result {
     }
     debian::ensure(false)?;
     build::all()?;
+    if names == ["lambda"] {
+        return run(Command::new("python3")
+            .arg(root().join("tests/clients/lambda/run.py"))
+            .args([release().join("strongroom"), dist::lambda::pack()?])
+            .arg("9"));
+    }
     run(&mut cargo(&["build", "--release", "--workspace", "--bin", "strongroom-bench"]))?;
     run(Command::new(release().join("strongroom-bench")).args(names).current_dir(root()))
 }

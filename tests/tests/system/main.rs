@@ -29,6 +29,7 @@ mod control;
 mod crash;
 mod dns;
 mod doctor;
+mod fips;
 mod fork;
 mod garbage;
 mod gnupg;

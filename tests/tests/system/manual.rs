@@ -51,11 +51,11 @@ fn an_archive_in_a_folder_and_a_bucket_gives_a_report_of_what_happened() {
     pages(&Scratch::new("pages")).arg("report").env("S3", strongroom_tests::moto_server()).ok();
 }
 
-/// `packages` runs the page on installing.
+/// `packages` runs the page on installing, and `fips` its own.
 #[test]
 fn the_commands_of_all_other_pages_work() {
     pages(&Scratch::new("pages"))
-        .args(["--but", "clients", "seal", "report", "import", "install", "terraform"])
+        .args(["--but", "clients", "seal", "report", "import", "install", "fips", "terraform"])
         .args(ON_THE_API)
         .args(ON_CLUSTERS)
         .args(crate::kms::PAGES)

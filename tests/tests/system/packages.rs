@@ -12,6 +12,10 @@ use strongroom_tests::{
 const IMAGE: &str =
     if cfg!(target_arch = "aarch64") { "-image-arm64.tar" } else { "-image-amd64.tar" };
 
+/// The end of the Lambda layer's name.
+const LAYER: &str =
+    if cfg!(target_arch = "aarch64") { "-lambda-aarch64.zip" } else { "-lambda-x86_64.zip" };
+
 /// The highest allowed score of `systemd-analyze security`, in tenths: 100 is a service without any fence.
 const EXPOSURE_MAX: &str = "20";
 
@@ -66,20 +70,34 @@ fn each_package_has_an_sbom_that_agrees_with_cargo_lock() {
     let scratch = Scratch::new("sbom");
     let unpack = "own() { tar -xO --wildcards '*/sbom.cdx.json' \"$@\"; }
         dpkg-deb --fsys-tarfile $1 | own > deb; own -f $2 > archive
-        tar -xf $3; own -f $(ls -S blobs/sha256/* | head -1) > image";
+        tar -xf $3; own -f $(ls -S blobs/sha256/* | head -1) > image
+        python3 -m zipfile -e $4 layer";
     program("sh")
         .args(["-ec", unpack, "sh"])
-        .args([".deb", ".tar.gz", IMAGE].map(made))
+        .args([".deb", ".tar.gz", IMAGE, LAYER].map(made))
         .dir(scratch.path())
         .ok();
     let python = python_with(
         &kept("cyclonedx-11.12.0"),
         &["cyclonedx-python-lib==11.12.0", "jsonschema==4.26.0"],
     );
-    program(python.to_str().expect("a path"))
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/sbom.py"))
-        .arg(release().join("strongroom"))
-        .args(["deb", "archive", "image"].map(|name| scratch.file(name)))
+    let check = |built: &str, sboms: &[&str]| {
+        program(python.to_str().expect("a path"))
+            .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/sbom.py"))
+            .arg(release().join(built))
+            .args(sboms.iter().map(|name| scratch.file(name)))
+            .ok()
+    };
+    check("strongroom", &["deb", "archive", "image"]);
+    check("cloudhsm.so", &["layer/share/doc/strongroom/sbom.cdx.json"]);
+}
+
+#[test]
+fn functions_on_the_lambda_layer_sign_after_their_start_and_after_their_connections_died() {
+    program("python3")
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/lambda/run.py"))
+        .args([release().join("strongroom"), made(LAYER)])
+        .arg("1")
         .ok();
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use super::entries;
 use crate::run::{Result, cargo, root, said};
 
 /// Our own licence, then each text with its crates. `linked` selects packages for `cargo tree`.
@@ -64,11 +65,4 @@ fn files(folder: &Path) -> Result<Vec<String>> {
     let read =
         |path: PathBuf| fs::read(path).map(|text| String::from_utf8_lossy(&text).into_owned());
     Ok(entries(folder)?.into_iter().filter(named).flat_map(read).collect())
-}
-
-fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(folder).map_err(|e| format!("{}: {e}", folder.display()))?;
-    let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
-    paths.sort();
-    Ok(paths)
 }

@@ -1,11 +1,13 @@
 //! The product's packages: a Debian package and a tar archive, in `target/dist`.
 //!
-//! Both are made of one folder that is laid out as `/usr` will be. The same commit, built in the same
-//! place, gives the same bytes: times are the commit's, owners and orders are fixed.
+//! Both are made of one folder that is laid out as `/usr` will be. The same commit
+//! gives the same bytes: times are the commit's, owners and orders are fixed.
 
 mod image;
+pub(crate) mod lambda;
 mod licences;
 mod manual;
+pub(crate) mod reproduce;
 mod sbom;
 
 use std::fs;
@@ -48,17 +50,18 @@ const DOCUMENTS: &str = "share/doc/strongroom";
 /// A link that has too common a name for a system's `bin`: `strongroom configure` does the same.
 const NOT_ON_PATH: &str = "configure";
 
-/// Builds and packs. `--image` adds a container image, and `--windows` the files for Windows.
+/// Builds and packs. Each option adds a package.
 pub(crate) fn dist(arguments: &[String]) -> Result {
-    if let Some(other) =
-        arguments.iter().find(|option| !["--image", "--windows"].contains(&option.as_str()))
-    {
-        return Err(format!("dist takes --image and --windows, and not {other}"));
+    let options = ["--image", "--lambda", "--windows"];
+    if let Some(other) = arguments.iter().find(|option| !options.contains(&option.as_str())) {
+        return Err(format!("dist takes {}, and not {other}", options.join(", ")));
     }
-    let [image, windows] =
-        ["--image", "--windows"].map(|option| arguments.iter().any(|a| a == option));
+    let [image, layer, windows] = options.map(|option| arguments.iter().any(|a| a == option));
     build::all()?;
     pack(image)?;
+    if layer {
+        lambda::pack()?;
+    }
     if windows {
         debian::ensure_for_windows()?;
         build::windows()?;
@@ -105,14 +108,20 @@ fn pack_for_windows() -> Result {
     let packages = ["--package", "strongroom-ksp", "--target", WINDOWS];
     write(&tree.join("copyright"), &licences::text(&packages)?)?;
     write(&tree.join(sbom::FILE), &sbom::text(&packages)?)?;
-    let date = format!("--date=@{}", time()?);
-    run(Command::new("find").arg(&tree).args(["-exec", "touch", &date, "{}", "+"]))?;
-    let archive = format!("{name}.zip");
-    run(Command::new("python3")
-        .args(["-m", "zipfile", "-c", &archive, &name])
-        .env("TZ", "UTC")
-        .current_dir(&folder))?;
+    zip(&folder.join(format!("{name}.zip")), std::slice::from_ref(&tree))?;
     fs::remove_dir_all(&tree).map_err(at(&tree))
+}
+
+/// Packs folders under their last names, with fixed times and modes.
+fn zip(archive: &Path, folders: &[PathBuf]) -> Result {
+    let date = format!("--date=@{}", time()?);
+    run(Command::new("chmod").args(["-R", "u=rwX,go=rX"]).args(folders))?;
+    run(Command::new("find").args(folders).args(["-exec", "touch", &date, "{}", "+"]))?;
+    run(Command::new("python3")
+        .args(["-m", "zipfile", "-c"])
+        .arg(archive)
+        .args(folders)
+        .env("TZ", "UTC"))
 }
 
 /// Lays out the folder that becomes `/usr`. It works in any other place too.
@@ -149,11 +158,12 @@ fn pack_for_debian(folder: &Path, tree: &Path, time: &str) -> Result {
     run(Command::new("cp").arg("-a").arg(tree).arg(make(&package)?.join("usr")))?;
     let architecture = said(Command::new("dpkg").arg("--print-architecture"))?;
     let size = said(Command::new("du").args(["-k", "-s", "--apparent-size"]).arg(&package))?;
+    let glibc = newest_glibc(BUILT.iter().map(|(file, place)| tree.join(place).join(file)))?;
     let values = [
         ("@VERSION@", VERSION.to_owned()),
         ("@ARCHITECTURE@", architecture.clone()),
         ("@SIZE@", size.split_whitespace().next().unwrap_or("0").to_owned()),
-        ("@GLIBC@", newest_glibc(tree)?),
+        ("@GLIBC@", format!("2.{glibc}")),
     ];
     let described = make(&package.join("DEBIAN"))?;
     for file in ["control", "postinst", "prerm", "postrm"] {
@@ -176,12 +186,11 @@ fn pack_for_debian(folder: &Path, tree: &Path, time: &str) -> Result {
     fs::remove_dir_all(&package).map_err(at(&package))
 }
 
-/// The newest glibc version that any symbol needs.
-fn newest_glibc(tree: &Path) -> Result<String> {
+/// The newest minor version of glibc 2 that any symbol needs.
+fn newest_glibc(files: impl IntoIterator<Item = PathBuf>) -> Result<u32> {
     const MARK: &[u8] = b"GLIBC_2.";
     let mut newest = 0;
-    for (file, place) in BUILT {
-        let path = tree.join(place).join(file);
+    for path in files {
         let bytes = fs::read(&path).map_err(at(&path))?;
         for place in bytes.windows(MARK.len()).enumerate().filter(|(_, found)| *found == MARK) {
             let digits = bytes[place.0 + MARK.len()..].iter().take_while(|b| b.is_ascii_digit());
@@ -189,7 +198,7 @@ fn newest_glibc(tree: &Path) -> Result<String> {
             newest = newest.max(minor);
         }
     }
-    Ok(format!("2.{newest}"))
+    Ok(newest)
 }
 
 /// The commit's time in seconds since 1970, or `SOURCE_DATE_EPOCH` outside a checkout.
@@ -199,6 +208,13 @@ fn time() -> Result<String> {
     }
     said(Command::new("git").args(["log", "-1", "--format=%ct"]).current_dir(root()))
         .map_err(|e| format!("{e}\nset SOURCE_DATE_EPOCH where this is no git checkout"))
+}
+
+fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(folder).map_err(|e| format!("{}: {e}", folder.display()))?;
+    let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
+    paths.sort();
+    Ok(paths)
 }
 
 fn make(folder: &Path) -> Result<PathBuf> {

@@ -1,0 +1,35 @@
+//! The build on the validated module.
+
+use strongroom_tests::{Program, Scratch, program, release};
+
+/// Tests of the crate `crypto` that need ML-DSA, ML-KEM keys or AES-CCM throughout.
+const LEFT_OUT: [&str; 6] = [
+    "ml_dsa",
+    "::ml_kem",
+    "mu_is_what",
+    "a_key_of_another_scheme",
+    "known_answers::parameters_out_of_range",
+    "the_mechanisms_page",
+];
+
+fn cargo(arguments: &str) -> Program {
+    program("cargo").args(arguments.split(' ')).dir(&release().join("../.."))
+}
+
+#[test]
+fn only_the_fips_build_compiles_the_fips_module() {
+    let tree = cargo("tree --locked --workspace --prefix none").text();
+    assert!(tree.contains("aws-lc-sys") && !tree.contains("aws-lc-fips-sys"));
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn the_fips_build_gives_the_known_answers_and_serves_as_its_page_says() {
+    cargo("xtask build --fips").ok();
+    crate::manual::pages(&Scratch::new("pages")).arg("fips").ok();
+    cargo("test --release --target-dir target/fips -p strongroom -p strongroom-crypto")
+        .args(["--features", "strongroom/fips", "--lib", "--test", "crypto", "--"])
+        .args(LEFT_OUT.into_iter().flat_map(|name| ["--skip", name]))
+        .without("STRONGROOM_FULL")
+        .ok();
+}

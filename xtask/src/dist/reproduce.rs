@@ -1,0 +1,28 @@
+//! Builds and packs the last commit from nothing in two folders, and compares the packages.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use super::at;
+use crate::run::{Result, cargo, root, run, said};
+
+/// Prints the packages' hashes, or fails and keeps both folders.
+pub(crate) fn reproduce() -> Result {
+    // Outside the repository, because cargo also reads the settings of all folders above a build.
+    let base = said(Command::new("mktemp").args(["-d", "-t", "strongroom-reproduce.XXXXXX"]))?;
+    let base = Path::new(&base);
+    let first = hashes(&base.join("one"))?;
+    let second = hashes(&base.join("another/deeper-folder"))?;
+    if first != second {
+        return Err(format!("the two builds in {} differ:\n{first}\n\n{second}", base.display()));
+    }
+    println!("{first}\nBoth builds gave these bytes.");
+    fs::remove_dir_all(base).map_err(at(base))
+}
+
+fn hashes(folder: &Path) -> Result<String> {
+    run(Command::new("git").args(["clone", "--quiet"]).arg(root()).arg(folder))?;
+    run(cargo(&["xtask", "dist", "--image", "--lambda"]).current_dir(folder))?;
+    said(Command::new("sh").args(["-c", "sha256sum *"]).current_dir(folder.join("target/dist")))
+}
