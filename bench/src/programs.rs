@@ -1,4 +1,4 @@
-//! What users run, beside SoftHSM2: Knot signs a zone, and many short programs sign once each.
+//! Users' programs beside SoftHSM2: Knot signs a zone, and many short programs sign once each.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};

@@ -25,7 +25,7 @@ const TRANSACTION: u8 = 0;
 const PLATFORM: u8 = 1;
 const KEY: u8 = 2;
 
-/// What a statement can say.
+/// The claims that a statement can make.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Claim {
     arc: &'static [u8],

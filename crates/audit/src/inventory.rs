@@ -1,4 +1,4 @@
-//! What a cluster holds, as an HSM writes it into its audit log on request.
+//! A cluster's inventory, which an HSM writes into its audit log on request.
 //!
 //! Changes name keys by handle alone, and a pruned log has lost their beginning. An inventory puts the rest under the
 //! HSM's signature. It is a series of events, so readers that don't know it still verify the log. Tags never change.

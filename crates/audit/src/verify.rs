@@ -23,7 +23,7 @@ pub enum Fault {
     Malformed {
         /// The expected record's number.
         position: u64,
-        /// What is wrong.
+        /// The problem.
         why: String,
     },
     /// A number is left out.

@@ -13,7 +13,7 @@ pub enum Error {
     Hsm {
         /// CKR_…, never CKR_OK.
         status: u64,
-        /// What was wrong and what to do.
+        /// The cause and the cure.
         message: String,
     },
     /// The caller's fault, seen before anything was sent.
@@ -21,7 +21,7 @@ pub enum Error {
     Caller {
         /// CKR_…
         status: u64,
-        /// What was wrong and what to do.
+        /// The cause and the cure.
         message: String,
     },
     /// The configuration's fault. Names the file and the key.

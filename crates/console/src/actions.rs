@@ -9,7 +9,7 @@ use crate::visit::Visit;
 
 /// A change that the API has accepted.
 pub(crate) struct Done {
-    /// What the next page says about it, if the page does not show it anyway.
+    /// The next page's notice about it, if the page does not show it anyway.
     pub(crate) notice: Option<&'static str>,
     /// The next page; `None` for the one with the form.
     pub(crate) next: Option<String>,

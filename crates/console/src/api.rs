@@ -50,7 +50,7 @@ pub struct Viewer {
     pub may_change: bool,
 }
 
-/// What the region file offers to one account.
+/// The region file's choices for one account.
 #[derive(Debug)]
 pub struct Catalogue {
     /// The account's subnets.

@@ -23,11 +23,11 @@ pub(crate) struct Health {
 
 /// One HSM from three sides.
 pub(crate) struct Node {
-    /// What the API says.
+    /// The API's view.
     pub(crate) hsm: Hsm,
-    /// What it says itself.
+    /// Its own view.
     pub(crate) reading: Reading,
-    /// What the cluster says.
+    /// The cluster's view.
     pub(crate) member: Option<MemberStatus>,
 }
 

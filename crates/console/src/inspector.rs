@@ -1,4 +1,4 @@
-//! What AWS's API has no words for: who leads, how busy an HSM is, and what its host knows.
+//! Facts that AWS's API lacks: who leads, how busy an HSM is, and what its host knows.
 
 use std::path::{Path, PathBuf};
 
@@ -68,13 +68,13 @@ pub struct Checkup {
 /// One line of `strongroom doctor`.
 #[derive(Clone, Debug)]
 pub struct Finding {
-    /// What was checked.
+    /// The check's name.
     pub part: &'static str,
     /// The verdict.
     pub tone: Tone,
-    /// What was found.
+    /// The result.
     pub what: String,
-    /// What to do; empty if all is well.
+    /// The cure; empty if all is well.
     pub remedy: String,
 }
 

@@ -45,7 +45,7 @@ pub use settings::Settings;
 use crate::cache::Cache;
 use crate::monitor::Monitor;
 
-/// What all requests share.
+/// The state that all requests share.
 pub struct Console {
     api: Arc<dyn Api>,
     inspector: Arc<dyn Inspector>,

@@ -44,7 +44,7 @@ struct Watched {
     history: History,
 }
 
-/// What the monitor knows of one HSM.
+/// The monitor's view of one HSM.
 pub(crate) struct Reading {
     pub(crate) sample: Result<Arc<Sample>, Silence>,
     pub(crate) history: History,

@@ -1,4 +1,4 @@
-//! What the console answers, before it becomes HTTP.
+//! The console's answer, before it becomes HTTP.
 
 use std::io::Read;
 

@@ -14,7 +14,7 @@ pub enum Error {
     RegionFile {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// The problem.
         problem: String,
     },
     /// The state's database.

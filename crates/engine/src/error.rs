@@ -13,7 +13,7 @@ pub(crate) enum Error {
     Caller {
         /// CKR_…
         ckr: u64,
-        /// What was wrong and what to do, without secrets.
+        /// The cause and the cure, without secrets.
         message: String,
     },
     /// The state does not allow it: permissions, attribute rules, limits of the vault.

@@ -25,7 +25,7 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 /// Room for a pipe, which has no length. A buffer that grows leaves copies of a key behind.
 const PIPE_BYTES: u64 = 16 << 10;
 
-/// What is wrong with a file's content. The caller adds the file's name.
+/// A problem with a file's content. The caller adds the file's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Unreadable(String);

@@ -104,7 +104,7 @@ fn checked(
 /// Checks a new trust anchor: a root, or an intermediate with its chain up to the root.
 ///
 /// # Errors
-/// What is wrong with it, for the admin.
+/// The problem, for the admin.
 pub(crate) fn check_trust_anchor(pem: &str, now: SystemTime) -> Result<(), String> {
     let chain = pem::certificates(pem.as_bytes(), limits::TRUST_ANCHOR_CHAIN_MAX)
         .map_err(|e| format!("the trust anchor is not a chain of certificates in PEM form: {e}"))?;

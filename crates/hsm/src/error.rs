@@ -17,7 +17,7 @@ pub enum Error {
     Folder {
         /// The folder's path.
         folder: PathBuf,
-        /// What is wrong and what to do.
+        /// The cause and the cure.
         problem: String,
     },
     /// Another process serves the folder.

@@ -1,4 +1,4 @@
-//! What a reader found in a source.
+//! The objects that a reader found in a source.
 
 use cryptoki_sys::*;
 use strongroom_crypto::memory::LockedBytes;
@@ -17,7 +17,7 @@ pub struct Inventory {
     pub(crate) transport_key: LockedBytes,
     /// If the keys came wrapped: the label of the cluster's RSA key that unwraps them.
     pub(crate) unwrap_with: Option<String>,
-    /// What the keys sign as a test. It is random, so that nobody can use the signatures.
+    /// The data that the keys sign as a test. It is random, so that nobody can use the signatures.
     pub(crate) challenge: [u8; 32],
 }
 

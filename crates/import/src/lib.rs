@@ -27,7 +27,7 @@ pub use inventory::Inventory;
 pub use passwords::Passwords;
 pub use plan::{Line, Plan, Status};
 
-/// What stops one object, or the whole import. It never quotes a secret.
+/// An error that stops one object, or the whole import. It never quotes a secret.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The source is damaged or locked, or has something that the cluster can't hold.

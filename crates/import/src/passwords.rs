@@ -42,7 +42,7 @@ impl Passwords {
         Ok(Self { known, prompt: files.is_empty().then_some(prompt) })
     }
 
-    /// What `attempt` gives for the right password. It returns `None` for a wrong one.
+    /// The result of `attempt` for the right password. It returns `None` for a wrong one.
     pub(crate) fn unlock<T>(
         &mut self,
         name: &str,

@@ -19,7 +19,7 @@ use crate::{Error, Inventory, Result, template};
 
 const WITHOUT_ITS_KEY: &str = "its private key can't be imported";
 
-/// What happens, or has happened, to an object.
+/// An object's planned or actual outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Status {
@@ -40,7 +40,7 @@ pub enum Status {
 #[derive(Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Line {
-    /// What happens to the object.
+    /// The object's outcome.
     pub status: Status,
     /// Its file, folder or token.
     pub source: String,
@@ -52,7 +52,7 @@ pub struct Line {
     pub id: String,
     /// Its handle in the cluster.
     pub key_reference: Option<String>,
-    /// What showed that the cluster has the source's key.
+    /// The test that showed that the cluster has the source's key.
     pub tested_by: Option<&'static str>,
     /// Why it is refused.
     pub reason: Option<String>,

@@ -16,7 +16,7 @@ pub(crate) enum Fault {
     Caller {
         /// CKR_…
         status: u64,
-        /// What is wrong.
+        /// The problem.
         message: &'static str,
     },
     /// The JVM failed, usually for lack of memory.

@@ -31,7 +31,7 @@ impl Door {
     }
 }
 
-/// What a user may do with keys whose policy trusts the account. At AWS, an IAM policy says this.
+/// A user's rights to keys whose policy trusts the account. At AWS, an IAM policy says this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Rights {

@@ -38,13 +38,13 @@ const ROUNDS_PER_WIPE: u64 = 10;
 
 type Tls = Option<Arc<rustls::ServerConfig>>;
 
-/// What a gateway serves. A listener without TLS speaks plain HTTP.
+/// A gateway's listeners and settings. A listener without TLS speaks plain HTTP.
 pub struct Config {
     /// The listeners of the KMS API.
     pub kms: Vec<(SocketAddr, Tls)>,
     /// The listener of the external key store proxy.
     pub xks: Option<(SocketAddr, Tls)>,
-    /// What its paths have before `/kms/xks/v1`.
+    /// The prefix of its paths, before `/kms/xks/v1`.
     pub xks_prefix: String,
     /// The socket of the Kubernetes plugin, and its key.
     pub kubernetes: Option<(PathBuf, String)>,

@@ -31,7 +31,7 @@ impl TokenSeal {
         Self { key, wrapped }
     }
 
-    /// What the token must decrypt to open this sealed file. `None` if there is no file, or it has another seal.
+    /// The wrapped key that the token must decrypt to open this sealed file. `None` if there is no file, or it has another seal.
     ///
     /// # Errors
     /// The file can't be read, or is damaged.

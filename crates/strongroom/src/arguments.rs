@@ -220,7 +220,7 @@ pub(crate) struct ControlOptions {
     /// DIR/control/region.json]
     #[arg(long, value_name = "FILE")]
     pub(crate) region_file: Option<PathBuf>,
-    /// What protects an HSM's secrets on this machine's disk: file, passphrase, or the pkcs11: URI of a key in another
+    /// The seal of an HSM's secrets on this machine's disk: file, passphrase, or the pkcs11: URI of a key in another
     /// token. A service gets its passphrase from $CREDENTIALS_DIRECTORY/strongroom-passphrase
     #[arg(long, value_name = "SEAL", default_value = "file")]
     pub(crate) seal: SealArgument,
@@ -261,7 +261,7 @@ pub(crate) struct HsmOptions {
     /// The mode of the cluster that this HSM creates. You can't change it later [default: NON_FIPS]
     #[arg(long, value_enum, value_name = "MODE", ignore_case = true)]
     pub(crate) mode: Option<ModeArgument>,
-    /// What protects an HSM's secrets on this machine's disk: file, passphrase, or the pkcs11: URI of a key in another
+    /// The seal of an HSM's secrets on this machine's disk: file, passphrase, or the pkcs11: URI of a key in another
     /// token. A service gets its passphrase from $CREDENTIALS_DIRECTORY/strongroom-passphrase
     #[arg(long, value_name = "SEAL", default_value = "file")]
     pub(crate) seal: SealArgument,

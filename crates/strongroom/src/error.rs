@@ -17,7 +17,7 @@ pub(crate) enum Error {
     #[error("{}: {problem}", file.display())]
     File {
         file: PathBuf,
-        /// What is wrong.
+        /// The problem.
         problem: String,
     },
     /// A file of the region cannot be written.

@@ -119,7 +119,7 @@ pub(crate) fn chain_in(file: &Path) -> Vec<Certificate> {
     chain.iter().flatten().filter_map(|der| Certificate::from_der(der).ok()).collect()
 }
 
-/// What a certificate is for, and how to replace it.
+/// A certificate's purpose, and how to replace it.
 type Purpose = (&'static str, &'static str);
 const ANCHOR: Purpose = (
     "the mTLS trust anchor",

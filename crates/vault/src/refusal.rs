@@ -12,7 +12,7 @@ use cryptoki_sys::*;
 pub struct Refusal {
     /// CKR_…
     pub ckr: u64,
-    /// What was wrong and what to do, without secrets.
+    /// The cause and the cure, without secrets.
     pub message: String,
 }
 

@@ -12,7 +12,7 @@ use crate::{Handle, Member, NodeId, Object, Role, State};
 /// nothing rather than another key. A cluster has at most this many keys.
 pub(crate) const HANDLES_LEFT_OUT: u64 = 1 << 20;
 
-/// What a restore would bring back, and what it would lose.
+/// The things that a restore would bring back, and those that it would lose.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Difference {
     /// Users of the old state that are gone by now.

@@ -17,7 +17,7 @@ const SEQUENCES_TRIED: u64 = 1024;
 /// Something that a salvaged store lacks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loss {
-    /// What is missing and why, in words.
+    /// Each missing thing with its reason, in words.
     pub what: String,
     /// A lost object's label, if known. Kept apart because audit logs hold no labels.
     pub label: Vec<u8>,

@@ -227,7 +227,7 @@ pub struct AddHsmReply {
     /// Raft's number of it, if it is a member.
     #[prost(uint64, tag = "2")]
     pub node: u64,
-    /// What it waits for, in words; may be empty.
+    /// The reason why it waits, in words; may be empty.
     #[prost(string, tag = "3")]
     pub message: String,
 }

@@ -69,7 +69,7 @@ pub fn attach_statement(channel_binding: &[u8; 32], client_id: &[u8; 16]) -> Vec
     [ATTACH_CONTEXT, channel_binding, client_id].concat()
 }
 
-/// What a login's key signs to let a child process, with a key of its own, act under that login.
+/// The bytes that a login's key signs to let a child process, with a key of its own, act under that login.
 #[must_use]
 pub fn child_statement(client_id: &[u8; 16], child_public_key: &[u8]) -> Vec<u8> {
     [b"strongroom child 1\0".as_slice(), client_id, child_public_key].concat()

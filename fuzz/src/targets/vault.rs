@@ -133,7 +133,7 @@ const ORIGINS: [Origin; 6] = [
     Origin::Derive,
 ];
 
-/// What a mechanism implies: class, key type, and its own number.
+/// The attributes that a mechanism implies: class, key type, and its own number.
 type Implied = (Option<u64>, Option<u64>, Option<u64>);
 
 const IMPLIED: [Implied; 5] = [

@@ -42,7 +42,7 @@ const TAKEN: &[(&str, &str)] = &[
     ("proto", DOCUMENTS),
 ];
 
-/// What the Debian package and the archive are built from, for `cargo tree`.
+/// The crates of the Debian package and the archive, for `cargo tree`.
 const PACKAGES: &[&str] = &["--package", "strongroom", "--package", "strongroom-jce"];
 
 const DOCUMENTS: &str = "share/doc/strongroom";

@@ -41,7 +41,7 @@ pub(super) struct Options {
     /// Java's getEncoded gives no private or secret key.
     #[arg(long)]
     pub(super) disable_clear_key_extraction_in_software: bool,
-    /// What happens to a request whose connection fails.
+    /// The handling of a request whose connection fails.
     #[arg(long, value_name = "RETRY MODE")]
     pub(super) default_retry_mode: Option<RetryMode>,
     /// Where messages go.

@@ -15,7 +15,7 @@ use crate::reply::{Download, Problem, Result};
 use crate::view::layout::Page;
 use crate::visit::Visit;
 
-/// What a path leads to.
+/// A path's target.
 pub(crate) enum Content {
     Page(Page),
     Download(Download),

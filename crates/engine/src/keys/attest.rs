@@ -1,4 +1,4 @@
-//! What an attestation says about a key. The host adds its signature.
+//! An attestation's claims about a key. The host adds its signature.
 
 use cryptoki_sys::CKO_PRIVATE_KEY;
 use strongroom_attestation::{Claim, Claims, NOTICE, Purpose};

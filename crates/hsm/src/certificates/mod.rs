@@ -74,7 +74,7 @@ pub enum CertificateError {
     NotPem {
         /// The certificate at fault.
         which: Which,
-        /// What is wrong with it.
+        /// The problem.
         problem: String,
     },
     /// PEM, but no X.509 certificate inside.

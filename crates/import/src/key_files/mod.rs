@@ -24,7 +24,7 @@ const EXTENSIONS: [&str; 8] = ["key", "pem", "der", "p8", "p12", "pfx", "crt", "
 const JAVA_KEY_STORES: [&[u8]; 2] = [b"\xfe\xed\xfe\xed", b"\xce\xce\xce\xce"];
 const NOTHING: &str = "it has no private key or certificate in PEM, DER or PKCS#12 form";
 
-/// What the files do not say about their keys.
+/// The attributes that key files lack.
 pub struct Options {
     /// The label of the only key.
     pub label: Option<String>,

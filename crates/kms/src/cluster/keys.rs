@@ -49,7 +49,7 @@ impl Attributes {
     }
 }
 
-/// What [`View::salted_encrypt`] encrypts.
+/// The plaintext for [`View::salted_encrypt`].
 pub(crate) enum Plaintext<'a> {
     Given(&'a [u8]),
     /// This many bytes, made in the HSM.

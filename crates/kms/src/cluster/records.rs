@@ -16,7 +16,7 @@ const PAGE_RECORDS: u32 = 256;
 
 /// The value of one kind of record (docs/spec/kms.md).
 pub(crate) trait Value: prost::Message + Default + Clone + 'static {
-    /// What is worth computing only once for each version.
+    /// A value that is computed only once for each version.
     type Derived: Send + Sync;
 
     /// The write of a new record with this value.

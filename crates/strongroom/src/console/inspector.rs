@@ -1,4 +1,4 @@
-//! What the console sees of clusters: their HSMs over port 2224, their hosts and their folders.
+//! The console's view of clusters: their HSMs over port 2224, their hosts and their folders.
 
 use std::fs::{self, File};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};

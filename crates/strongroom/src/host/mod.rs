@@ -78,7 +78,7 @@ pub(crate) struct HostOptions {
     /// How many HSMs may run here [default: as many as there are addresses]
     #[arg(long, value_name = "N")]
     pub(crate) hsms_max: Option<usize>,
-    /// What protects an HSM's secrets on this machine's disk: file, passphrase, or the pkcs11: URI of a key in another
+    /// The seal of an HSM's secrets on this machine's disk: file, passphrase, or the pkcs11: URI of a key in another
     /// token. A service gets its passphrase from $CREDENTIALS_DIRECTORY/strongroom-passphrase
     #[arg(long, value_name = "SEAL", default_value = "file")]
     pub(crate) seal: SealArgument,

@@ -96,7 +96,7 @@ pub(crate) enum AccessKeyCommand {
         /// Policies and grants name it as arn:aws:iam::ACCOUNT:user/NAME
         #[arg(long, value_name = "NAME")]
         user: String,
-        /// What it may do with keys whose policy trusts the account
+        /// Its rights to keys whose policy trusts the account
         #[arg(long, value_enum)]
         rights: RightsArgument,
     },

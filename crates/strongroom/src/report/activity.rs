@@ -15,7 +15,7 @@ pub(super) fn sections(facts: &Facts) -> [Section; 5] {
     [mechanisms(facts), changes(facts), uses(facts), failed_logins(facts), logs(facts)]
 }
 
-/// What the logs can't tell. `from` and `to` are the ends of the period that the user has named.
+/// The gaps in the logs. `from` and `to` are the ends of the period that the user has named.
 pub(super) fn gaps(facts: &Facts, from: Option<u64>, to: Option<u64>) -> Result<Section, Error> {
     let mut rows = Vec::new();
     let mut add = |gap: String, at: Option<Place>| rows.push(json!({ "gap": gap, "record": at }));

@@ -43,7 +43,7 @@ const ALL: [Sort; 10] = [
 const UNWRAPPED: [Sort; 5] =
     [Sort::EcPrivate, Sort::RsaPrivate, Sort::PqPrivate, Sort::Aes, Sort::Generic];
 
-/// What a template may do with an attribute: the letters of the columns.
+/// A template's rights over an attribute: the letters of the columns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
     /// `-`
