@@ -101,6 +101,10 @@ impl Batches {
         }
     }
 
+    pub(crate) fn quickest_round_trip(&self) -> Duration {
+        Duration::from_micros(self.quickest_microseconds.load(Relaxed))
+    }
+
     /// How many batches keep the HSM busy. Two at least: one gathers while the HSM works on the other.
     pub(crate) fn lanes(&self) -> usize {
         let distance =

@@ -35,6 +35,8 @@ use crate::{
 /// A blocked read or write calls [`Wait`] after this time. It equals the overdue time, so a prompt answer costs no
 /// extra system call.
 pub(crate) const SLICE: Duration = crate::fleet::OVERDUE;
+/// A connection that was not used for this long may have been closed by the HSM or on the way to it.
+const RESTED: Duration = Duration::from_secs(2);
 /// After a longer pause the HSM sleeps, and the kernel may wake it on the core where the caller would spin.
 const SPIN_PAUSE_MAX: Duration = Duration::from_micros(50);
 
@@ -345,6 +347,10 @@ impl Connection {
         self.receive(sequence, &mut Deadline(deadline))?;
         self.last_used = Instant::now();
         Ok(Pong::Answered)
+    }
+
+    pub(crate) fn has_rested(&self) -> bool {
+        self.last_used.elapsed() > RESTED
     }
 
     /// Whether an idle connection still looks open. Sends nothing.

@@ -177,7 +177,7 @@ impl Pipeline {
         let client = &*self.client.0;
         let mut connection = client.lease(key)?.detach();
         let answers = connection.begin();
-        client.attach_with_login(&mut connection, answers)?;
+        client.make_ready(&mut connection, answers)?;
         if client.objects.is_behind(&connection.site.objects) {
             client.bring_objects(&mut connection, answers)?;
         }

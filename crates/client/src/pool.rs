@@ -29,8 +29,6 @@ const SHARDS: usize = 64;
 const CONNECTIONS_MAX: usize = 256;
 /// A connection that was not used for this long may go to another thread.
 const LEFT_ALONE: Duration = Duration::from_secs(1);
-/// A connection that was not used for this long may have been closed by the HSM or on the way to it.
-const LIVENESS_CHECK_AFTER: Duration = Duration::from_secs(30);
 
 static NEXT_SHARD: AtomicUsize = AtomicUsize::new(0);
 
@@ -92,7 +90,7 @@ impl Pool {
             }
             let Some(connection) = idle.pop() else { return Err(last) };
             drop(idle);
-            let stale = connection.last_used.elapsed() > LIVENESS_CHECK_AFTER;
+            let stale = connection.has_rested();
             if !gone && (!stale || connection.is_alive()) {
                 return Ok(self.lease(connection));
             }
@@ -114,7 +112,7 @@ impl Pool {
         let shard = own_shard();
         loop {
             while let Some(connection) = take_to(key, &mut lock(&self.shards[shard])) {
-                let stale = connection.last_used.elapsed() > LIVENESS_CHECK_AFTER;
+                let stale = connection.has_rested();
                 if !stale || connection.is_alive() {
                     return Taken::Idle(self.lease(connection));
                 }
@@ -155,13 +153,18 @@ impl Pool {
 
     /// Closes the dead idle connections to one HSM: if one has died, others often have too.
     pub(crate) fn close_dead(&self, key: HsmKey) {
+        self.retain(|connection| {
+            connection.site.key != key
+                || (connection.site.load.standing() != Standing::Gone && connection.is_alive())
+        });
+    }
+
+    /// Closes the idle connections that `keep` does not want.
+    pub(crate) fn retain(&self, keep: impl Fn(&Connection) -> bool) {
         for shard in &self.shards {
             let mut idle = lock(shard);
             let before = idle.len();
-            idle.retain(|connection| {
-                connection.site.key != key
-                    || (connection.site.load.standing() != Standing::Gone && connection.is_alive())
-            });
+            idle.retain(&keep);
             self.gone(before - idle.len());
         }
     }

@@ -15,7 +15,7 @@ use crate::{
     Error,
     client::{Beside, Inner},
     connection::{Connection, Deadline, Failure, Pong, check_retry, check_status},
-    connection::{not_the_callers, unsent},
+    connection::{broken, not_the_callers, unsent},
     endpoint::Haste,
     fleet::{Event, HsmKey, Journey, Load, Reason, Setback, Standing, Step},
     login::{self, Generation, Login},
@@ -136,7 +136,7 @@ impl Inner {
         let key = lease.site.key;
         let answers = lease.begin();
         let result =
-            self.attach_with_login(&mut lease, answers).and_then(|()| attempt(&mut lease, answers));
+            self.make_ready(&mut lease, answers).and_then(|()| attempt(&mut lease, answers));
         let connection_is_good = match &result {
             Ok(_) | Err(Failure::Refused { .. }) => true,
             Err(Failure::Final(error)) => matches!(error, Error::Caller { .. } | Error::Hsm { .. }),
@@ -207,11 +207,29 @@ impl Inner {
         }
     }
 
-    pub(crate) fn attach_with_login(
+    /// A firewall may have forgotten a connection while its process was frozen, as in AWS Lambda. A ping shows that
+    /// sooner than TCP does. Other rested connections are then not worth a ping each.
+    fn check_rested(&self, connection: &mut Connection) -> Result<(), Failure> {
+        if !self.endpoint.is_cluster() || !connection.has_rested() {
+            return Ok(());
+        }
+        let patience = self.config.ping_timeout + connection.site.batches.quickest_round_trip();
+        if let Ok(Pong::Answered) =
+            connection.ping(self.numbers.begin(false).number(), None, patience)
+        {
+            return Ok(());
+        }
+        self.pool.retain(|other| !other.has_rested());
+        Err(not_the_callers(broken("an idle connection does not answer")))
+    }
+
+    /// Makes sure that a connection works, and has the current login.
+    pub(crate) fn make_ready(
         &self,
         connection: &mut Connection,
         answers: u32,
     ) -> Result<(), Failure> {
+        self.check_rested(connection)?;
         if connection.attached == Some(self.logins.generation()) {
             return Ok(());
         }

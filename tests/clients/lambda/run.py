@@ -21,7 +21,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 MEMORY_BYTES = 128_000_000
-PAUSE_SECONDS = 1.2
+PAUSE_SECONDS = 2.2
 DEATHS = ["reject with tcp reset", "drop"]
 VARIABLES = {"STRONGROOM_CONFIG": "/var/task/client.json", "CLOUDHSM_PIN": "crypto_user:test-password",
              "OPENSSL_CONF": "/opt/etc/strongroom/openssl.cnf", "PATH": "/usr/bin:/usr/sbin"}
