@@ -74,9 +74,12 @@ fn pin(region: &Region) {
 fn pinned() -> Result<Value, String> {
     let region = Region::up("bench-pinned");
     pin(&region);
-    let (mut ours, mut raw) = (Vec::new(), Vec::new());
+    let (mut ours, mut apart, mut raw) = (Vec::new(), Vec::new(), Vec::new());
+    let side = ["STRONGROOM_PKCS11", "CLOUDHSM_PIN"].map(|name| region.variable(name));
     for _ in 0..ROUNDS {
         ours.push(rate(&region, Work::P256, THREADS)?.0);
+        let mut elsewhere = region.program("taskset").args(["-c", "1"]).arg(me()?).into_command();
+        apart.push(measured(&mut elsewhere, Work::P256, THREADS, &side)?.0);
         raw.push(measured(&mut Command::new(me()?), Work::P256, 1, &["raw"])?.0);
     }
     println!(
@@ -85,7 +88,10 @@ fn pinned() -> Result<Value, String> {
         median(&raw)
     );
     budget("a pinned HSM: ≥ 0.8 of its core", median(&ours) / median(&raw), |ratio| ratio >= 0.8);
-    Ok(json!({ "per_second": ours, "raw": raw }))
+    budget("the same, the program on another core", median(&apart) / median(&raw), |ratio| {
+        ratio >= 0.8
+    });
+    Ok(json!({ "per_second": ours, "program_on_another_core": apart, "raw": raw }))
 }
 
 /// Signatures a second, each HSM on a core of its own while cores last.

@@ -139,6 +139,8 @@ impl Field {
     /// A program with a side's environment, and the module and the PIN that it needs.
     pub(crate) fn program(&self, side: Side, name: impl AsRef<OsStr>) -> (Command, String, String) {
         let mut command = Command::new(name);
+        // The fault benchmarks set it in this process.
+        command.env_remove("STRONGROOM_CONFIG");
         let (mut module, mut pin) =
             (self.region.variable("STRONGROOM_PKCS11").to_owned(), USER_PIN);
         match side {
