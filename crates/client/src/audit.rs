@@ -48,6 +48,7 @@ impl Client {
     }
 
     fn ask_status(&self, request: AuditStatus) -> Result<AuditStatusReply, Error> {
+        self.turn_to(&request.hsm_id);
         match self.call(NO_SESSION, Operation::AuditStatus(request))? {
             Some(Outcome::AuditStatus(status)) => Ok(status),
             _ => Err(unexpected()),
@@ -60,6 +61,7 @@ impl Client {
     /// As [`Client::audit_status`].
     pub fn audit_records(&self, hsm_id: &str, from: u64) -> Result<Vec<AuditRecord>, Error> {
         let request = ReadAudit { hsm_id: hsm_id.to_owned(), from };
+        self.turn_to(hsm_id);
         match self.call(NO_SESSION, Operation::ReadAudit(request))? {
             Some(Outcome::AuditPage(page)) => Ok(page.records),
             _ => Err(unexpected()),
@@ -71,7 +73,17 @@ impl Client {
     /// # Errors
     /// As [`Client::audit_status`].
     pub fn prune_audit(&self, request: PruneAudit) -> Result<(), Error> {
+        self.turn_to(&request.hsm_id);
         self.call(NO_SESSION, Operation::PruneAudit(request)).map(drop)
+    }
+
+    /// Sends this thread's next request to one HSM first. In a large cluster, redirections would use up the retries.
+    fn turn_to(&self, hsm_id: &str) {
+        let key = self.0.fleet().named(hsm_id);
+        // If there is no connection, the request finds that out and reports it.
+        if let Some(Ok(lease)) = key.map(|key| self.0.lease(key)) {
+            lease.put_back();
+        }
     }
 }
 

@@ -247,6 +247,10 @@ impl Fleet {
         });
     }
 
+    pub(crate) fn named(&self, hsm_id: &str) -> Option<HsmKey> {
+        self.find(|hsm| hsm.hsm_id.as_deref() == Some(hsm_id))
+    }
+
     fn find(&self, fits: impl Fn(&Hsm) -> bool) -> Option<HsmKey> {
         self.hsms.iter().find(|(_, hsm)| fits(hsm)).map(|(key, _)| *key)
     }
@@ -254,7 +258,7 @@ impl Fleet {
     /// Records the identity of the HSM that answered at [`Fleet::address`] of `key`. Returns its key from now on, which
     /// differs if two addresses lead to one HSM.
     pub fn greeted(&mut self, key: HsmKey, hsm_id: &str, zone: &str) -> HsmKey {
-        let same = self.find(|hsm| hsm.hsm_id.as_deref() == Some(hsm_id));
+        let same = self.named(hsm_id);
         let Some(hsm) = self.hsms.get_mut(&key) else { return same.unwrap_or(key) };
         match same {
             Some(same) if same != key => {

@@ -462,3 +462,13 @@ fn a_client_goes_on_from_what_a_recovered_cluster_has() {
         cluster.requests("FindObjects").iter().map(|(_, request)| request.seen_index).collect();
     assert_eq!(seen, [42, 17]);
 }
+
+#[test]
+fn an_audit_request_goes_straight_to_its_hsm() {
+    let cluster = Cluster::new(|_, _, _| answer(Some(Outcome::AuditPage(Default::default()))));
+    let client = cluster.open();
+    for _ in 0..3 {
+        HSM_IDS.iter().for_each(|id| drop(client.audit_records(id, 0).unwrap()));
+    }
+    assert!(!cluster.counts("ReadAudit").contains(&0));
+}
