@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use crate::lock;
 
-/// How long a page waits for a new answer.
-const PATIENCE: Duration = Duration::from_millis(20);
+/// How long a page waits for all its new answers together.
+const PATIENCE: Duration = Duration::from_millis(10);
 const FORGOTTEN: Duration = Duration::from_secs(10 * 60);
 
 /// The last answer for each key. At most one thread works on a key.
@@ -36,11 +36,11 @@ impl<T: Clone + Send + 'static> Cache<T> {
         &self,
         key: &str,
         version: u64,
+        page_began: Instant,
         compute: impl FnOnce() -> T + Send + 'static,
     ) -> Option<Answer<T>> {
         let mut slots = lock(&self.0);
         slots.retain(|_, slot| slot.is_busy || slot.asked.elapsed() < FORGOTTEN);
-        let is_idle = slots.values().all(|slot| !slot.is_busy);
         let asked = Instant::now();
         let slot =
             slots.entry(key.to_owned()).or_insert(Slot { answer: None, is_busy: false, asked });
@@ -62,7 +62,6 @@ impl<T: Clone + Send + 'static> Cache<T> {
         };
         slot.is_busy = std::thread::Builder::new().spawn(work).is_ok();
         drop(slots);
-        // A page with many slow questions waits only for the first.
-        receiver.recv_timeout(if is_idle { PATIENCE } else { Duration::ZERO }).ok().or(known)
+        receiver.recv_timeout(PATIENCE.saturating_sub(page_began.elapsed())).ok().or(known)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Instant;
 
 use hyper::header::{ACCEPT, COOKIE, HOST, HeaderName, ORIGIN};
 use hyper::http::request::Parts;
@@ -63,6 +64,7 @@ impl Console {
         }
         let session = self.session(request, now)?;
         let visit = Visit {
+            began: Instant::now(),
             console: self,
             session: &session,
             from: request.from,
@@ -128,8 +130,15 @@ impl Console {
             user = session.viewer.user,
             "signed in to the console"
         );
-        Visit { console: self, session: &session, from: request.from, query: &request.query, now }
-            .start_watching();
+        Visit {
+            began: Instant::now(),
+            console: self,
+            session: &session,
+            from: request.from,
+            query: &request.query,
+            now,
+        }
+        .start_watching();
         Ok(Reply::Redirect {
             to: "/".to_owned(),
             set_cookie: Some(self.cookie(session.cookie.text())),

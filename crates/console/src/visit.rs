@@ -4,6 +4,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Instant;
 
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -27,6 +28,7 @@ pub(crate) struct Visit<'a> {
     pub(crate) query: &'a Form,
     /// Seconds since 1970.
     pub(crate) now: u64,
+    pub(crate) began: Instant,
 }
 
 impl Visit<'_> {
@@ -91,7 +93,7 @@ impl Visit<'_> {
         let answer = self
             .console
             .checkups
-            .get(&key, time, move || inspector.check_up(&cluster_id, &hsm_id))?;
+            .get(&key, time, self.began, move || inspector.check_up(&cluster_id, &hsm_id))?;
         Some((answer.value, answer.version))
     }
 
@@ -107,6 +109,7 @@ impl Visit<'_> {
         let answer = self.console.verifications.get(
             &export.path.to_string_lossy(),
             export.version,
+            self.began,
             verify,
         )?;
         (answer.version == export.version).then_some(answer.value)
