@@ -63,14 +63,7 @@ impl Console {
             ));
         }
         let session = self.session(request, now)?;
-        let visit = Visit {
-            began: Instant::now(),
-            console: self,
-            session: &session,
-            from: request.from,
-            query: &request.query,
-            now,
-        };
+        let visit = self.visit(&session, request, now);
         if !is_post {
             return show(&visit, request, None);
         }
@@ -130,19 +123,22 @@ impl Console {
             user = session.viewer.user,
             "signed in to the console"
         );
-        Visit {
-            began: Instant::now(),
-            console: self,
-            session: &session,
-            from: request.from,
-            query: &request.query,
-            now,
-        }
-        .start_watching();
+        self.visit(&session, request, now).start_watching();
         Ok(Reply::Redirect {
             to: "/".to_owned(),
             set_cookie: Some(self.cookie(session.cookie.text())),
         })
+    }
+
+    fn visit<'a>(&'a self, session: &'a Session, request: &'a Request, now: u64) -> Visit<'a> {
+        Visit {
+            console: self,
+            session,
+            from: request.from,
+            query: &request.query,
+            now,
+            began: Instant::now(),
+        }
     }
 
     fn session(&self, request: &Request, now: u64) -> Result<Arc<Session>> {
