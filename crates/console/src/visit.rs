@@ -3,7 +3,7 @@
 //! Methods that use the inspector take a [`Cluster`], which only the API gives out. That keeps accounts apart.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use serde::de::DeserializeOwned;
@@ -105,7 +105,12 @@ impl Visit<'_> {
     ) -> Option<std::result::Result<Verified, String>> {
         let (inspector, cluster_id, path) =
             (Arc::clone(&self.console.inspector), cluster.id.clone(), export.path.clone());
-        let verify = move || inspector.verify(&cluster_id, &path);
+        let verify = move || {
+            // One at a time, so that many new files leave a core for the page.
+            static TURN: Mutex<()> = Mutex::new(());
+            let _turn = crate::lock(&TURN);
+            inspector.verify(&cluster_id, &path)
+        };
         let answer = self.console.verifications.get(
             &export.path.to_string_lossy(),
             export.version,
