@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use hyper::service::service_fn;
 use hyper::{HeaderMap, Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -38,6 +39,9 @@ pub struct Server {
     pub tls: Option<TlsAcceptor>,
     /// Further connections wait to be accepted.
     pub connections_max: u32,
+    /// Each permit gives a connection one of the runtime's blocking threads for itself. Its requests then reach
+    /// [`blocking`] without two thread switches. Other connections share threads.
+    pub own_threads: Option<Arc<Semaphore>>,
 }
 
 impl Server {
@@ -65,21 +69,64 @@ impl Server {
                 }
             };
             let _ = stream.set_nodelay(true);
-            let (handle, stop, tls) = (handle.clone(), stop.clone(), self.tls.clone());
-            tokio::spawn(async move {
+            let (handle, its_stop, tls) = (handle.clone(), stop.clone(), self.tls.clone());
+            let serve = move |stream| async move {
                 let handle = move |request| handle(request, from);
                 match tls {
-                    None => connection(stream, handle, stop).await,
+                    None => connection(stream, handle, its_stop).await,
                     Some(tls) => match timeout(PATIENCE, tls.accept(stream)).await {
-                        Ok(Ok(stream)) => connection(stream, handle, stop).await,
+                        Ok(Ok(stream)) => connection(stream, handle, its_stop).await,
                         Ok(Err(e)) => tracing::debug!(%from, "a TLS handshake failed: {e}"),
                         Err(_) => {}
                     },
                 }
                 drop(place);
-            });
+            };
+            let thread = self.own_threads.clone().and_then(|it| it.try_acquire_owned().ok());
+            if let Some(thread) = thread {
+                let stop = stop.clone();
+                tokio::task::spawn_blocking(move || {
+                    if let Err(e) = on_this_thread(stream, serve, stop) {
+                        tracing::warn!(%from, "a connection can't be served: {e}");
+                    }
+                    drop(thread);
+                });
+            } else {
+                tokio::spawn(serve(stream));
+            }
         }
         let _ = timeout(STOP_PATIENCE, places.acquire_many(self.connections_max)).await;
+    }
+}
+
+tokio::task_local! {
+    /// Set for a connection that has its thread for itself.
+    static OWN_THREAD: ();
+}
+
+fn on_this_thread<F: Future<Output = ()>>(
+    stream: TcpStream,
+    serve: impl FnOnce(TcpStream) -> F,
+    mut stop: watch::Receiver<bool>,
+) -> std::io::Result<()> {
+    let stream = stream.into_std()?;
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let mut served = std::pin::pin!(OWN_THREAD.scope((), serve(stream.try_into()?)));
+        tokio::select! {
+            () = &mut served => {}
+            // The process waits for this thread, so a slow caller must not keep it.
+            () = stopped(&mut stop) => drop(timeout(STOP_PATIENCE, served).await),
+        }
+        Ok(())
+    })
+}
+
+/// Runs a handler's blocking work where it holds up no other connection. `None` if it panics.
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    if OWN_THREAD.try_with(|()| ()).is_ok() {
+        catch_unwind(AssertUnwindSafe(work)).ok()
+    } else {
+        tokio::task::spawn_blocking(work).await.ok()
     }
 }
 

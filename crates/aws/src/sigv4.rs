@@ -7,7 +7,6 @@ mod secret;
 mod signer;
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac;
@@ -107,8 +106,8 @@ pub fn verify<'a>(
         .ok_or_else(|| ApiError::new(Code::UnrecognizedClient, NO_SUCH_KEY))?;
     let canonical = canonical_request(request, &authorization.signed_headers);
     let canonical = hex(digest(&SHA256, canonical.as_bytes()).as_ref());
-    let to_sign = format!("{ALGORITHM}\n{date}\n{scope}\n{canonical}");
-    let key = signing_key(secret, &date[..8], region, service);
+    let to_sign = [ALGORITHM, date, &scope, &canonical].join("\n");
+    let key = secret.signing_key(&scope);
     let given = unhex(authorization.signature).ok_or_else(mismatch)?;
     // Compares in constant time.
     hmac::verify(&key, to_sign.as_bytes(), &given).map_err(|_| mismatch())?;
@@ -189,7 +188,7 @@ impl<'a> Authorization<'a> {
                 date.get(..8).unwrap_or_default(),
             )));
         }
-        Ok(format!("{}/{}/{}/{TERMINATOR}", self.date, self.region, self.service))
+        Ok([self.date, self.region, self.service, TERMINATOR].join("/"))
     }
 }
 
@@ -244,33 +243,29 @@ fn check_window(date: &str, time: u64, now: u64) -> Result<(), ApiError> {
 }
 
 fn canonical_request(request: &Request<'_>, signed: &[&str]) -> String {
+    let mut text = String::with_capacity(512);
     // The path is encoded a second time.
-    let path = percent(request.path, b"/");
-    let mut text = format!("{}\n{path}\n{}\n", request.method, request.query);
+    text.extend([request.method, "\n", &percent(request.path, b"/"), "\n", request.query, "\n"]);
     for name in signed {
+        text.extend([name, ":"]);
         let values = request.headers.iter().filter(|(known, _)| known == name);
-        let values: Vec<String> = values.map(|(_, value)| trimmed(value)).collect();
-        let _ = writeln!(text, "{name}:{}", values.join(","));
+        for (at, (_, value)) in values.enumerate() {
+            text.extend((at > 0).then_some(','));
+            push_trimmed(&mut text, value);
+        }
+        text.push('\n');
     }
-    let body = hex(digest(&SHA256, request.body).as_ref());
-    let _ = write!(text, "\n{}\n{body}", signed.join(";"));
+    text.extend(["\n", &signed.join(";"), "\n", &hex(digest(&SHA256, request.body).as_ref())]);
     text
 }
 
-/// A header's value without spaces around it, and with one between words.
-fn trimmed(value: &[u8]) -> String {
-    let text = String::from_utf8_lossy(value);
-    text.split([' ', '\t']).filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
-}
-
-/// The key of one day, region and service.
-pub fn signing_key(secret: &Secret, date: &str, region: &str, service: &str) -> hmac::Key {
-    let first = zeroize::Zeroizing::new([b"AWS4", secret.bytes()].concat());
-    let mut key = hmac::Key::new(hmac::HMAC_SHA256, &first);
-    for part in [date, region, service, TERMINATOR] {
-        key = hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&key, part.as_bytes()).as_ref());
+/// Appends a header's value without spaces around it, and with one between words.
+fn push_trimmed(text: &mut String, value: &[u8]) {
+    let words = value.split(|byte| b" \t".contains(byte)).filter(|word| !word.is_empty());
+    for (at, word) in words.enumerate() {
+        text.extend((at > 0).then_some(' '));
+        text.push_str(&String::from_utf8_lossy(word));
     }
-    key
 }
 
 /// Converts a time such as `20261124T150000Z` to seconds since 1970.

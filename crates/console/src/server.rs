@@ -57,8 +57,12 @@ impl Port {
         };
         let listener = TcpListener::bind(listen).await.map_err(taken)?;
         let url = settings.url(listener.local_addr().map_err(taken)?);
-        let server =
-            Server { listener, tls: settings.acceptor()?, connections_max: CONNECTIONS_MAX };
+        let server = Server {
+            listener,
+            tls: settings.acceptor()?,
+            connections_max: CONNECTIONS_MAX,
+            own_threads: None,
+        };
         Ok(Self { server, sessions: Arc::new(Sessions::new(url, settings.idle_seconds())) })
     }
 

@@ -57,16 +57,19 @@ static WIPES: AtomicBool = AtomicBool::new(false);
 
 // SAFETY: every block comes from `System` and goes back to it with the same layout.
 unsafe impl GlobalAlloc for WipingAllocator {
+    #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller's contract is the same.
         unsafe { System.alloc(layout) }
     }
 
+    #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller's contract is the same.
         unsafe { System.alloc_zeroed(layout) }
     }
 
+    #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         // SAFETY: the caller owns the block, which has this layout.
         unsafe {

@@ -1,5 +1,6 @@
 //! Access keys. They belong to the crypto user, and each secret is encrypted under a key that its record holds.
 
+use std::cell::OnceCell;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use prost::Message;
@@ -116,20 +117,16 @@ impl Doorkeeper {
         region: &str,
         event: &Event,
     ) -> Result<Arc<Record<AccessKey>>> {
-        let record = match sigv4::claimed_key(request).filter(|id| is_id(id)) {
-            Some(id) => view.get::<AccessKey>(&[self.door.prefix(), id].concat())?,
-            None => None,
-        };
-        if let Some(record) = record.as_ref().filter(|record| record.derived.get().is_none()) {
-            let _ = record.derived.set(record.unseal(view)?);
-        }
         let service = match self.door {
             Door::Kms => "kms",
             Door::Xks => "kms-xks-proxy",
         };
-        let id = sigv4::verify(request, region, service, event.time_ms / 1000, |_| {
-            record.as_ref()?.derived.get()
-        })?;
+        // A malformed or expired request is refused before any HSM is asked.
+        let found = OnceCell::new();
+        let id = sigv4::verify(request, region, service, event.time_ms / 1000, |id| {
+            found.get_or_init(|| self.find(view, id)).as_ref().ok()?.as_ref()?.derived.get()
+        });
+        let (record, id) = (found.into_inner().transpose()?.flatten(), id?);
         // A request counts once, however often it is attempted.
         if event.access_key.set(id.clone()).is_ok()
             && !self
@@ -142,6 +139,18 @@ impl Doorkeeper {
             return refuse(Code::Throttling, "Rate exceeded");
         }
         record.ok_or_else(|| internal("a signature verified without a secret"))
+    }
+
+    /// An access key's record, with its secret.
+    fn find(&self, view: &View<'_>, id: &str) -> Result<Option<Arc<Record<AccessKey>>>> {
+        if !is_id(id) {
+            return Ok(None);
+        }
+        let record = view.get::<AccessKey>(&[self.door.prefix(), id].concat())?;
+        if let Some(record) = record.as_ref().filter(|record| record.derived.get().is_none()) {
+            let _ = record.derived.set(record.unseal(view)?);
+        }
+        Ok(record)
     }
 }
 

@@ -15,7 +15,7 @@ use strongroom_aws::document::Document;
 use strongroom_aws::http::{self, Server};
 use strongroom_aws::throttle::{Rate, Throttle};
 use strongroom_aws::{json, sigv4};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
 use crate::account::{Account, Owner};
@@ -31,8 +31,10 @@ use crate::xks::{self, XKS};
 /// A policy of 32 KiB, escaped for JSON, with tags and a description.
 const BODY_BYTES_MAX: usize = 256 * 1024;
 const CONNECTIONS_MAX: u32 = 4096;
-/// Requests that wait for HSMs at one time. Each has a thread, and a connection to an HSM.
-const WORKERS_MAX: usize = 64;
+/// Connections that have a thread for themselves. Each thread needs a connection to an HSM.
+const OWN_THREADS_MAX: usize = 48;
+/// Threads that are always left for the requests of all other connections.
+const SHARED_THREADS_MIN: usize = 48;
 const HOUSEKEEPING: Duration = Duration::from_secs(1);
 const ROUNDS_PER_WIPE: u64 = 10;
 
@@ -107,17 +109,19 @@ impl Listening {
     pub fn serve(self, wait: impl FnOnce()) -> std::io::Result<()> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
-            .max_blocking_threads(WORKERS_MAX)
+            .max_blocking_threads(OWN_THREADS_MAX + SHARED_THREADS_MIN)
             .build()?;
         let _entered = runtime.enter();
         let (stopper, stop) = watch::channel(false);
         let mut servers = JoinSet::new();
+        let own_threads = Arc::new(Semaphore::new(OWN_THREADS_MAX));
         for (listener, tls, front) in self.ports {
             listener.set_nonblocking(true)?;
             let server = Server {
                 listener: listener.try_into()?,
                 tls: tls.map(Into::into),
                 connections_max: CONNECTIONS_MAX,
+                own_threads: front.map(|_| Arc::clone(&own_threads)),
             };
             let gateway = Arc::clone(&self.gateway);
             servers.spawn(server.serve(
@@ -191,7 +195,7 @@ impl Gateway {
                 return response;
             }
         };
-        let answered = tokio::task::spawn_blocking(move || {
+        let answered = http::blocking(move || {
             let request = sigv4::Request {
                 method: head.method.as_str(),
                 path: head.uri.path(),
@@ -206,7 +210,7 @@ impl Gateway {
         });
         answered
             .await
-            .unwrap_or_else(|_| text(500, "the gateway has a bug; its log has more\n".to_owned()))
+            .unwrap_or_else(|| text(500, "the gateway has a bug; its log has more\n".to_owned()))
     }
 
     fn respond(

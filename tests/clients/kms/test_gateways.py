@@ -1,6 +1,7 @@
 """Several gateways on three HSMs, clients other than boto3, kills, and what a gateway leaves behind."""
 
 import re
+import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -30,6 +31,19 @@ def test_ten_writers_on_two_gateways_lose_no_update():
         assert len(kms.list_resource_tags(KeyId=shared)["Tags"]) == 50
         holder, = [key for key in keys if kms.list_aliases(KeyId=key)["Aliases"]]
         assert {writer.describe_key(KeyId="alias/contested")["KeyMetadata"]["Arn"] for writer in writers} == {holder}
+
+
+def test_idle_connections_keep_a_gateway_neither_from_serving_nor_from_stopping():
+    with gateway() as process, contextlib.ExitStack() as held:
+        early = client(process.url)
+        blob = encrypted(EXAMPLE, by=early)
+        # More than the gateway has threads.
+        for _ in range(200):
+            held.enter_context(socket.create_connection((HOST, urlsplit(process.url).port)))
+        for by in [client(process.url), early]:
+            assert decrypted(blob, by=by) == b"secret"
+        process.terminate()
+        assert process.wait(timeout=120) == 0
 
 
 def test_a_gateways_cache_never_outlives_a_change_by_another():

@@ -5,7 +5,7 @@ use aws_lc_rs::hmac;
 use strongroom_files::hex;
 use strongroom_pki::calendar::basic_time;
 
-use super::{ALGORITHM, Request, Secret, TERMINATOR, canonical_request, signing_key};
+use super::{ALGORITHM, Request, Secret, TERMINATOR, canonical_request};
 
 /// A request that can be changed after it is signed.
 #[derive(Clone)]
@@ -52,7 +52,7 @@ impl Signer<'_> {
         let canonical = hex(digest(&SHA256, canonical.as_bytes()).as_ref());
         let scope = format!("{}/{}/{}/{TERMINATOR}", &date[..8], self.region, self.service);
         let to_sign = format!("{ALGORITHM}\n{date}\n{scope}\n{canonical}");
-        let key = signing_key(&Secret::of(self.secret), &date[..8], self.region, self.service);
+        let key = Secret::of(self.secret).signing_key(&scope);
         let signature = hex(hmac::sign(&key, to_sign.as_bytes()).as_ref());
         let authorization = format!(
             "{ALGORITHM} Credential={}/{scope}, SignedHeaders={}, Signature={signature}",

@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest as _, Md5};
 use strongroom_aws::encoding::percent;
-use strongroom_aws::sigv4::{ALGORITHM, TERMINATOR, signing_key};
+use strongroom_aws::sigv4::{ALGORITHM, TERMINATOR};
 use strongroom_files::hex;
 use strongroom_pki::calendar::basic_time;
 use ureq::Agent;
@@ -236,7 +236,7 @@ impl Unsigned<'_> {
 
         let day = self.time.get(..8).unwrap_or_default();
         let scope = format!("{day}/{}/s3/{TERMINATOR}", self.region);
-        let key = signing_key(&credentials.secret, day, self.region, "s3");
+        let key = credentials.secret.signing_key(&scope);
         let to_sign = format!("{ALGORITHM}\n{}\n{scope}\n{canonical}", self.time);
         let signature = hex(hmac::sign(&key, to_sign.as_bytes()).as_ref());
         let id = &credentials.id;
