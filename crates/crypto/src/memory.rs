@@ -24,7 +24,7 @@ pub fn harden_process() -> io::Result<()> {
 pub fn lock_all() -> io::Result<()> {
     // With a finite limit, locking future pages would make later allocations fail, so that isn't
     // asked for.
-    let future = if raise_lock_limit()? { libc::MCL_FUTURE } else { 0 };
+    let future = if raise_lock_limit()?.is_none() { libc::MCL_FUTURE } else { 0 };
     // SAFETY: takes integers only.
     check(unsafe { libc::mlockall(libc::MCL_CURRENT | future | libc::MCL_ONFAULT) })
 }
@@ -34,7 +34,7 @@ pub fn lock_all() -> io::Result<()> {
 pub fn protect_plaintext() -> io::Result<bool> {
     harden_process()?;
     wipe_freed_blocks();
-    if !raise_lock_limit()? {
+    if raise_lock_limit()?.is_some() {
         // Under a finite limit, later allocations would fail. With 0, only a process that no limit binds can lock.
         let none = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
         // SAFETY: the limit is a valid structure, read by the call.
@@ -42,6 +42,46 @@ pub fn protect_plaintext() -> io::Result<bool> {
     }
     // SAFETY: takes integers only.
     Ok(unsafe { libc::mlockall(libc::MCL_CURRENT | libc::MCL_FUTURE | libc::MCL_ONFAULT) } == 0)
+}
+
+/// Runs `work` on the main thread with its heap and stack locked, and returns whether they stayed so throughout.
+///
+/// An ordinary user may lock 8 MiB, too little for [`lock_all`]. Work that needs more goes on in unlocked memory.
+pub fn with_locked_heap<T>(work: impl FnOnce() -> T) -> (T, bool) {
+    let Ok(Some(limit)) = raise_lock_limit() else {
+        let is_locked = lock_all().is_ok();
+        return (work(), is_locked);
+    };
+    // SAFETY: with 0 it changes nothing.
+    let heap_end = || unsafe { libc::sbrk(0) };
+    let locked_end = lock_heap(limit).map(|()| heap_end());
+    (work(), locked_end == Some(heap_end()))
+}
+
+/// Grows the heap to nearly the limit, and locks it and the stack.
+fn lock_heap(limit_bytes: u64) -> Option<()> {
+    /// Left for the stack, and for [`LockedBytes`].
+    const SPARE_BYTES: u64 = 2 << 20;
+    const HEAP_BYTES_MAX: u64 = 1 << 30;
+    let bytes = limit_bytes.checked_sub(SPARE_BYTES)?.min(HEAP_BYTES_MAX) as usize;
+    // SAFETY: the settings are integers, and the block is freed unused.
+    unsafe {
+        // Large blocks too come from the heap, and it never shrinks.
+        libc::mallopt(libc::M_MMAP_MAX, 0);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, -1);
+        libc::free(std::hint::black_box(libc::malloc(bytes)));
+    }
+    let maps = std::fs::read_to_string("/proc/self/maps").ok()?;
+    for line in maps.lines().filter(|line| line.ends_with("[heap]") || line.ends_with("[stack]")) {
+        let mut ends = line.split(['-', ' ']).map(|end| usize::from_str_radix(end, 16).ok());
+        let (start, end) = (ends.next()??, ends.next()??);
+        // SAFETY: locking changes no contents, and the kernel checks the range.
+        check(unsafe {
+            libc::mlock2(ptr::without_provenance(start), end - start, libc::MLOCK_ONFAULT)
+        })
+        .ok()?;
+    }
+    Some(())
 }
 
 /// From now on, [`WipingAllocator`] wipes all that it frees.
@@ -96,12 +136,12 @@ unsafe impl GlobalAlloc for WipingAllocator {
     }
 }
 
-/// Raises the limit of locked memory as far as this process may. Returns whether it is now unlimited.
-fn raise_lock_limit() -> io::Result<bool> {
+/// Raises the limit of locked memory as far as this process may. Returns it, unless it is now unlimited.
+fn raise_lock_limit() -> io::Result<Option<u64>> {
     let unlimited = libc::rlimit { rlim_cur: libc::RLIM_INFINITY, rlim_max: libc::RLIM_INFINITY };
     // SAFETY: the limit is a valid structure, read by the call.
     if unsafe { libc::setrlimit(libc::RLIMIT_MEMLOCK, &unlimited) } == 0 {
-        return Ok(true);
+        return Ok(None);
     }
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: the limit is a valid structure, written by the call.
@@ -109,7 +149,7 @@ fn raise_lock_limit() -> io::Result<bool> {
     limit.rlim_cur = limit.rlim_max;
     // SAFETY: the limit is a valid structure, read by the call.
     check(unsafe { libc::setrlimit(libc::RLIMIT_MEMLOCK, &limit) })?;
-    Ok(limit.rlim_cur == libc::RLIM_INFINITY)
+    Ok(Some(limit.rlim_cur).filter(|bytes| *bytes != libc::RLIM_INFINITY))
 }
 
 /// Secret bytes in pages of their own, which aren't swapped, dumped or inherited by a forked child, and which, if the

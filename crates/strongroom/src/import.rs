@@ -82,14 +82,17 @@ struct PasswordOptions {
 pub(crate) fn run(options: &ImportOptions) -> Result<(), Error> {
     memory::harden_process().map_err(Error::io("switching core dumps off"))?;
     memory::wipe_freed_blocks();
-    // This needs a high `ulimit -l`. The secrets that last the whole run have locked pages of their own.
-    if let Err(error) = memory::lock_all() {
-        tracing::info!("not all memory is locked: {error}");
-    }
     let pin = std::env::var("CLOUDHSM_PIN").map(Zeroizing::new).map_err(|_| {
         Error::Usage("set CLOUDHSM_PIN to user:password of the crypto user who will own the keys, or to a local token's PIN".into())
     })?;
-    let inventory = options.source.read()?;
+    // Afterwards all keys are wrapped, and the secrets that last the whole run have locked pages of their own.
+    let (inventory, was_locked) = memory::with_locked_heap(|| options.source.read());
+    if !was_locked {
+        eprintln!(
+            "strongroom: the source did not fit into locked memory, so a key may have reached swap. Raise `ulimit -l`"
+        );
+    }
+    let inventory = inventory?;
     let client = Client::open(Config::load()?, PROGRAM)?;
     client.login_with_pin(pin.as_bytes())?;
     let result = import(&client, inventory, options);

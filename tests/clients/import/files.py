@@ -2,6 +2,7 @@
 
 import os
 import pty
+import re
 from pathlib import Path
 
 import PyKCS11 as p11
@@ -88,10 +89,15 @@ expected = {"cut.p12": "cut short", "altered.p12": "damaged", "line.pem": "damag
             "brainpool.pem": "curve", "ssh": "ssh-keygen", "nothing.key": "no private key", "java.p12": "--password-file"}
 assert reasons.keys() == expected.keys() and all(words in reasons[name] for name, words in expected.items()), reasons
 
+# An ordinary user's limit of locked memory is enough. With less, it warns.
+limited = "setpriv --bounding-set -ipc_lock,-sys_resource prlimit --memlock={} strongroom import files p12/java.p12"
+for limit, warns in [(8 << 20, False), (1 << 20, True)]:
+    assert ("ulimit -l" in sh(limited.format(limit) + " --password-file java 2>&1")) == warns
+
 # At a terminal it asks without echo. By then it has locked memory, and allows no core dump.
 child, terminal = pty.fork()
 if child == 0:
-    os.execvp("strongroom", ["strongroom", "import", "files", "p12/java.p12"])
+    os.execvp("setpriv", limited.format(8 << 20).split())
 
 
 def read_until(words):
@@ -102,7 +108,9 @@ def read_until(words):
 
 
 read_until(b"java.p12: ")
-sh(f"grep -E 'VmLck:\\s+[1-9]' /proc/{child}/status; grep -E 'core file size +0 +0' /proc/{child}/limits")
+flags = re.findall(r"\[(?:heap|stack)\].*?VmFlags:(.*?)\n", Path(f"/proc/{child}/smaps").read_text(), re.S)
+assert len(flags) >= 2 and all("lo" in it.split() for it in flags), flags
+sh(f"grep -E 'core file size +0 +0' /proc/{child}/limits")
 os.write(terminal, b"changeit\n")
 assert b"changeit" not in read_until(b"0 new, 8 already present")
 assert os.waitpid(child, 0)[1] == 0
