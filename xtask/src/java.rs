@@ -12,6 +12,8 @@ use crate::run::{Result, answers, root, run};
 
 /// The provider's file.
 pub(crate) const JAR: &str = "strongroom-jce.jar";
+/// Its native half.
+pub(crate) const LIBRARY: &str = "libstrongroom_jce.so";
 /// The oldest Java that it runs on.
 const RELEASE: &str = "17";
 /// The time of every entry, so that two builds give the same bytes.
@@ -19,7 +21,7 @@ const DATE: &str = "2000-01-01T00:00:00Z";
 
 /// Builds the jar around the native library in `release`, if a JDK is there.
 pub(crate) fn jar(release: &Path) -> Result {
-    let library = &*release.join("libstrongroom_jce.so");
+    let library = &*release.join(LIBRARY);
     if !answers("javac", &["--release", RELEASE, "-version"]) {
         eprintln!(
             "xtask: no JDK {RELEASE} or later, so {JAR} was NOT built (Debian: openjdk-17-jdk-headless)"
@@ -45,29 +47,35 @@ pub(crate) fn jar(release: &Path) -> Result {
     let fault = |e: std::io::Error| format!("{}: {e}", folder.display());
     fs::create_dir_all(&classes).map_err(fault)?;
     fs::create_dir_all(&carried).map_err(fault)?;
-    fs::copy(library, carried.join(library.file_name().unwrap_or_default())).map_err(fault)?;
+    fs::copy(library, carried.join(LIBRARY)).map_err(fault)?;
 
     let sources = files.iter().filter(|file| file.extension() == Some(OsStr::new("java")));
     run(Command::new("javac")
+        // Otherwise the JVM generates code for each shape of `a + b` at each start.
+        .arg("-XDstringConcat=inline")
         .args(["--release", RELEASE, "-encoding", "UTF-8", "-Xlint:all", "-Werror", "-d"])
         .arg(&classes)
         .args(sources))?;
     let fresh = folder.join(JAR);
-    run(Command::new("jar")
-        .args(["--create", "--date", DATE, "--file"])
-        .arg(&fresh)
-        .arg("--manifest")
-        .arg(root().join("clients/java/manifest"))
-        .arg("-C")
-        .arg(&classes)
-        .arg(".")
-        .arg("-C")
-        .arg(main.join("resources"))
-        .arg(".")
-        .arg("-C")
-        .arg(&native)
-        .arg("."))?;
+    run(archiver(release, &fresh, &[]).arg("-C").arg(&native).arg("."))?;
     fs::rename(&fresh, &place).map_err(|e| format!("{}: {e}", place.display()))
+}
+
+/// Packs the built classes for a quick start: uncompressed, and without the native half.
+pub(crate) fn bare_jar(release: &Path, file: &Path) -> Result {
+    run(&mut archiver(release, file, &["--no-compress"]))
+}
+
+fn archiver(release: &Path, file: &Path, options: &[&str]) -> Command {
+    let java = root().join("clients/java");
+    let mut jar = Command::new("jar");
+    jar.args(["--create", "--date", DATE]).args(options).arg("--file").arg(file);
+    jar.arg("--manifest").arg(java.join("manifest"));
+    for folder in [release.with_file_name("java").join("classes"), java.join("src/main/resources")]
+    {
+        jar.arg("-C").arg(folder).arg(".");
+    }
+    jar
 }
 
 fn changed(file: &Path) -> SystemTime {

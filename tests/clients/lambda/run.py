@@ -26,13 +26,18 @@ DEATHS = ["reject with tcp reset", "drop"]
 VARIABLES = {"STRONGROOM_CONFIG": "/var/task/client.json", "CLOUDHSM_PIN": "crypto_user:test-password",
              "OPENSSL_CONF": "/opt/etc/strongroom/openssl.cnf", "PATH": "/usr/bin:/usr/sbin"}
 JDK = Path(shutil.which("java")).resolve().parents[1]
+JDK_25 = next(Path("/usr/lib/jvm").glob("*-25-*"), None)
 # A JVM reserves far more addresses than it uses, so it is told the limit instead. Every function's peak is checked.
+JAVA = (f"bin/java -XX:MaxRAM={MEMORY_BYTES} -XX:+UseSerialGC -XX:TieredStopAtLevel=1 "
+        "-cp /var/task/function.jar:/opt/java/lib/strongroom-jce.jar")
+JAVA_25 = f"{JDK_25}/{JAVA} --enable-native-access=ALL-UNNAMED"
 FUNCTIONS = {
     "PKCS#11": f"prlimit --as={MEMORY_BYTES} /var/task/pkcs11",
     "OpenSSL": f"prlimit --as={MEMORY_BYTES} /var/task/openssl",
-    "Java": f"{JDK}/bin/java -XX:MaxRAM={MEMORY_BYTES} -XX:+UseSerialGC -XX:TieredStopAtLevel=1 "
-            "-cp /var/task:/opt/java/lib/* Function",
+    "Java": f"{JDK}/{JAVA} Function",
 }
+if JDK_25:
+    FUNCTIONS["Java 25, AOT cache"] = f"{JAVA_25} -XX:AOTMode=on -XX:AOTCache=/var/task/function.aot Function"
 
 
 def sh(script):
@@ -58,13 +63,29 @@ def prepare(strongroom, layer):
     for name in pkcs11 openssl; do
         cc -Wall -Werror -I /usr/include/p11-kit-1/p11-kit -o root/var/task/$name {HERE}/$name.c -Wl,--as-needed -lcrypto
     done
-    javac -cp 'root/opt/java/lib/*' -d root/var/task {HERE}/Function.java
+    javac -cp 'root/opt/java/lib/*' --release 17 -d . {HERE}/*.java
+    jar -cf root/var/task/function.jar *.class
     chmod -R a+rX root
     mount --bind root root
     for folder in /usr /lib* /etc /proc /dev {JDK}; do mkdir -p root$folder; mount --bind -o ro $folder root$folder; done
-    mount -o remount,bind,ro root
     nft 'add table ip pause; add chain ip pause dead {{ type filter hook input priority 0; }}'
     """)
+    if JDK_25:
+        training = f"chroot root {JAVA_25} -XX:AOTCacheOutput=/var/task/function.aot Function"
+        subprocess.run(training.split(), env=VARIABLES, input=b"x", capture_output=True, check=True)
+    sh("mount -o remount,bind,ro root")
+
+
+def start(command):
+    return subprocess.Popen(["chroot", "--userspec=65534:65534", "root", *command.split()], env=VARIABLES,
+                            stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+
+
+def empty_java_ms():
+    begin = time.perf_counter()
+    with start(f"{JDK}/{JAVA} Empty") as java:
+        assert java.stdout.read(1) == b"\n"
+        return 1000 * (time.perf_counter() - begin)
 
 
 def invoke(function, begin):
@@ -93,13 +114,9 @@ def pause(functions, death):
 def one_round():
     """For each function: its times after the start and after each kind of pause, then its peak memory in MB."""
     figures = {}
-    for name, command in FUNCTIONS.items():
-        # Lambda has a writable /tmp. Only the jar needs it.
-        if name == "Java":
-            sh("mount -t tmpfs -o size=16m tmpfs root/tmp")
+    for command in FUNCTIONS.values():
         begin = time.perf_counter()
-        function = subprocess.Popen(["chroot", "--userspec=65534:65534", "root", *command.split()], env=VARIABLES,
-                                    stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+        function = start(command)
         figures[function] = [invoke(function, begin)]
     for death in DEATHS:
         pause(figures, death)
@@ -113,7 +130,7 @@ def one_round():
         row.append(peak / 1e6)
         function.kill()
         function.wait()
-    sh("umount root/tmp; nft flush chain ip pause dead")
+    sh("nft flush chain ip pause dead")
     return figures.values()
 
 
@@ -133,6 +150,7 @@ def main():
         for name, *rows in zip(FUNCTIONS, *(one_round() for _ in range(int(rounds)))):
             cells = [f"{statistics.median(column):.0f} ({max(column):.0f})" for column in zip(*rows)]
             print("|", " | ".join([name, str(hsms), *cells]), "|", flush=True)
+    print(f"\nAn empty Java program starts in {statistics.median(empty_java_ms() for _ in range(int(rounds))):.0f} ms.")
 
 
 main()

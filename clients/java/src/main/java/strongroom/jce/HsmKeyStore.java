@@ -16,7 +16,6 @@ import java.security.KeyStoreException;
 import java.security.KeyStoreSpi;
 import java.security.NoSuchAlgorithmException;
 import java.security.PrivateKey;
-import java.security.PublicKey;
 import java.security.UnrecoverableKeyException;
 import java.security.cert.Certificate;
 import java.security.cert.CertificateException;
@@ -53,13 +52,28 @@ public final class HsmKeyStore extends KeyStoreSpi {
 
     /** Private and secret keys of a label, or with {@code publicToo} public ones if there are no others. */
     private List<HsmKey> find(String label, boolean publicToo) {
+        List<HsmKey> found = find(label, ObjectClassType.PRIVATE_KEY, ObjectClassType.SECRET_KEY);
+        return found.isEmpty() && publicToo ? find(label, ObjectClassType.PUBLIC_KEY) : found;
+    }
+
+    private List<HsmKey> find(String label, ObjectClassType... types) {
         List<HsmKey> found = new ArrayList<>();
-        List<HsmKey> publicKeys = new ArrayList<>();
-        for (long handle : hsm.find(labelled(label).add(Ck.CKA_PRIVATE, new byte[] {1}))) {
-            HsmKey key = Keys.of(hsm, handle);
-            (key instanceof PublicKey ? publicKeys : found).add(key);
+        for (ObjectClassType type : types) {
+            found.addAll(find(labelled(label).add(Ck.CKA_CLASS, type.number())));
         }
-        return found.isEmpty() && publicToo ? publicKeys : found;
+        return found;
+    }
+
+    /** Passes over certificates and data objects, which may have a key's label or id. */
+    private List<HsmKey> find(Template search) {
+        List<HsmKey> found = new ArrayList<>();
+        for (long handle : hsm.find(search.add(Ck.CKA_PRIVATE, new byte[] {1}))) {
+            HsmKey key = Keys.of(hsm, handle);
+            if (key != null) {
+                found.add(key);
+            }
+        }
+        return found;
     }
 
     @Override
@@ -105,18 +119,12 @@ public final class HsmKeyStore extends KeyStoreSpi {
 
     /** All keys that match the attributes. */
     public List<Key> getKeys(KeyAttributesMap said) {
-        List<Key> found = new ArrayList<>();
-        List<Template> searches = new ArrayList<>(List.of(new Template(said)));
+        List<Key> found = new ArrayList<>(find(new Template(said)));
         if (said.get(KeyAttribute.KEY_TYPE) == KeyType.EC) {
             // Ed25519 has a type of its own in PKCS#11.
             Template edwards = new Template(said);
             edwards.remove(Ck.CKA_KEY_TYPE);
-            searches.add(edwards.add(Ck.CKA_KEY_TYPE, Ck.CKK_EC_EDWARDS));
-        }
-        for (Template search : searches) {
-            for (long handle : hsm.find(search.add(Ck.CKA_PRIVATE, new byte[] {1}))) {
-                found.add(Keys.of(hsm, handle));
-            }
+            found.addAll(find(edwards.add(Ck.CKA_KEY_TYPE, Ck.CKK_EC_EDWARDS)));
         }
         return found;
     }

@@ -22,9 +22,10 @@ record KeyFacts(long objectClass, long type, byte[][] values) {
     };
     static final byte[] ED25519 = {0x06, 0x03, 0x2b, 0x65, 0x70};
 
+    /** Null if the object is no key. */
     static KeyFacts read(Hsm hsm, long handle) {
         byte[][] values = hsm.read(handle, KINDS);
-        return new KeyFacts(Template.number(values[0]), Template.number(values[1]), values);
+        return values[1] == null ? null : new KeyFacts(Template.number(values[0]), Template.number(values[1]), values);
     }
 
     /** The value of an attribute, or null. */

@@ -8,21 +8,20 @@ import java.security.PublicKey;
 final class Keys {
     private static final long CKO_PUBLIC_KEY = 2;
     private static final long CKO_PRIVATE_KEY = 3;
-    private static final long CKO_SECRET_KEY = 4;
 
     private Keys() {}
 
-    /** The object of a key in the HSM. */
+    /** The object of a key in the HSM; null for a certificate or a data object. */
     static HsmKey of(Hsm hsm, long handle) {
         KeyFacts facts = KeyFacts.read(hsm, handle);
-        if (facts.objectClass() == CKO_PUBLIC_KEY) {
+        if (facts == null) {
+            return null;
+        } else if (facts.objectClass() == CKO_PUBLIC_KEY) {
             return HsmPublicKey.of(hsm, handle, facts);
         } else if (facts.objectClass() == CKO_PRIVATE_KEY) {
             return HsmPrivateKey.of(hsm, handle, facts);
-        } else if (facts.objectClass() == CKO_SECRET_KEY) {
-            return new HsmSecretKey(hsm, handle, facts);
         }
-        throw new IllegalArgumentException("not a key");
+        return new HsmSecretKey(hsm, handle, facts);
     }
 
     /**

@@ -18,12 +18,20 @@ final class Library {
     /** Where the Debian package puts the provider. */
     private static final String INSTALLED = "/usr/share/java/strongroom-jce.jar";
 
+    /** Where the Lambda layer puts the provider, and its native half: unpacking that would slow each cold start. */
+    private static final String LAYER_JARS = "/opt/java/lib";
+    private static final String LAYER_LIBRARY = "/opt/lib/libstrongroom_jce.so";
+
     private Library() {}
 
     static void load() {
         String given = System.getProperty(PROPERTY);
         if (given != null) {
             System.load(Path.of(given).toAbsolutePath().toString());
+            return;
+        }
+        if (LAYER_JARS.equals(jarDir()) && Files.exists(Path.of(LAYER_LIBRARY))) {
+            System.load(LAYER_LIBRARY);
             return;
         }
         String name = "/strongroom/jce/linux-" + architecture() + "/libstrongroom_jce.so";

@@ -8,7 +8,10 @@ import java.util.List;
 import java.util.function.Function;
 import strongroom.jce.HsmSignature.Family;
 
-/** The one table of what the provider offers: service, name, other names, and its factory. */
+/**
+ * The one table of what the provider offers: service, name, other names, and its factory. Rows share their lambdas,
+ * because the JVM generates a class for each lambda at each start.
+ */
 public final class Services {
     private final CloudHsmProvider provider;
     private final Hsm hsm;
@@ -22,10 +25,9 @@ public final class Services {
     /** All services of a provider with this HSM behind it. */
     public static List<Provider.Service> of(CloudHsmProvider provider, Hsm hsm) {
         Services all = new Services(provider, hsm);
-        all.generators();
+        all.keys();
         all.signatures();
         all.ciphers();
-        all.factories();
         all.others();
         return all.services;
     }
@@ -34,19 +36,27 @@ public final class Services {
         services.add(new Service(provider, type, algorithm, List.of(aliases), hsm, make));
     }
 
-    private void generators() {
-        String generator = "KeyGenerator";
-        add(generator, "AES", h -> new SecretKeyGenerator(h, Ck.CKK_AES, 256));
-        add(generator, "DESede", h -> new SecretKeyGenerator(h, Ck.CKK_DES3, 192), "TripleDES");
-        add(generator, "GenericSecret", h -> new SecretKeyGenerator(h, Ck.CKK_GENERIC_SECRET, 256));
+    private void secretKeys(String algorithm, long type, int bits, String... aliases) {
+        add("KeyGenerator", algorithm, h -> new SecretKeyGenerator(h, type, bits), aliases);
+        add("SecretKeyFactory", algorithm, h -> new SecretFactory(h, type), aliases);
+    }
+
+    private void keyPairs(String algorithm, long type, String... aliases) {
+        add("KeyPairGenerator", algorithm, h -> new PairGenerator(h, type), aliases);
+        add("KeyFactory", algorithm, h -> new PairFactory(h, type, algorithm), aliases);
+    }
+
+    private void keys() {
+        secretKeys("AES", Ck.CKK_AES, 256);
+        secretKeys("DESede", Ck.CKK_DES3, 192, "TripleDES");
+        secretKeys("GenericSecret", Ck.CKK_GENERIC_SECRET, 256);
         for (Hash hash : Hash.values()) {
-            add(generator, "Hmac" + hash, h -> new SecretKeyGenerator(h, Ck.CKK_GENERIC_SECRET, 8 * hash.length));
+            secretKeys("Hmac" + hash, Ck.CKK_GENERIC_SECRET, 8 * hash.length);
         }
-        String pairs = "KeyPairGenerator";
-        add(pairs, "RSA", h -> new PairGenerator(h, Ck.CKK_RSA));
-        add(pairs, "EC", h -> new PairGenerator(h, Ck.CKK_EC));
-        add(pairs, "EdDSA", h -> new PairGenerator(h, Ck.CKK_EC_EDWARDS), "Ed25519");
-        add(pairs, "ML-DSA", h -> new PairGenerator(h, Ck.CKK_ML_DSA));
+        keyPairs("RSA", Ck.CKK_RSA);
+        keyPairs("EC", Ck.CKK_EC);
+        keyPairs("EdDSA", Ck.CKK_EC_EDWARDS, "Ed25519");
+        keyPairs("ML-DSA", Ck.CKK_ML_DSA);
     }
 
     private void signature(String algorithm, Family family, Hash hash, String... aliases) {
@@ -82,52 +92,47 @@ public final class Services {
         }
     }
 
+    private void rsa(String algorithm, long mechanism, Hash hash) {
+        cipher(algorithm, h -> new RsaCipher(h, mechanism, hash));
+    }
+
+    private void keyWrap(String algorithm, long mechanism) {
+        cipher(algorithm, h -> new KeyWrapCipher(h, mechanism));
+    }
+
     private void ciphers() {
-        cipher("AES/GCM/NoPadding", GcmCipher::new);
+        cipher("AES/GCM/NoPadding", h -> new GcmCipher(h));
         block("AES/ECB", BlockCipher.Kind.AES_ECB);
         block("AES/CBC", BlockCipher.Kind.AES_CBC);
         block("AES/CTR", BlockCipher.Kind.AES_CTR);
         block("DESede/ECB", BlockCipher.Kind.DES3_ECB);
         block("DESede/CBC", BlockCipher.Kind.DES3_CBC);
-        cipher("RSA/ECB/NoPadding", h -> new RsaCipher(h, Ck.CKM_RSA_X_509, null));
-        cipher("RSA/ECB/PKCS1Padding", h -> new RsaCipher(h, Ck.CKM_RSA_PKCS, null));
+        rsa("RSA/ECB/NoPadding", Ck.CKM_RSA_X_509, null);
+        rsa("RSA/ECB/PKCS1Padding", Ck.CKM_RSA_PKCS, null);
         oaep("RSA/ECB", Ck.CKM_RSA_PKCS_OAEP);
         oaep("RSAAESWrap/ECB", Ck.CKM_RSA_AES_KEY_WRAP);
-        cipher("AESWrap/ECB/NoPadding", h -> new KeyWrapCipher(h, Ck.CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD));
-        cipher("AESWrap/ECB/PKCS5Padding", h -> new KeyWrapCipher(h, Ck.CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD));
-        cipher("AESWrap/ECB/ZeroPadding", h -> new KeyWrapCipher(h, Ck.CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD));
+        keyWrap("AESWrap/ECB/NoPadding", Ck.CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD);
+        keyWrap("AESWrap/ECB/PKCS5Padding", Ck.CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD);
+        keyWrap("AESWrap/ECB/ZeroPadding", Ck.CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD);
     }
 
     private void oaep(String algorithm, long mechanism) {
-        cipher(algorithm + "/OAEPPadding", h -> new RsaCipher(h, mechanism, Hash.SHA1));
+        rsa(algorithm + "/OAEPPadding", mechanism, Hash.SHA1);
         for (Hash hash : Hash.values()) {
-            cipher(algorithm + "/OAEPWith" + hash.algorithm + "ANDMGF1Padding", h -> new RsaCipher(h, mechanism, hash));
+            rsa(algorithm + "/OAEPWith" + hash.algorithm + "ANDMGF1Padding", mechanism, hash);
         }
-    }
-
-    private void factories() {
-        add("KeyFactory", "RSA", h -> new PairFactory(h, Ck.CKK_RSA, "RSA"));
-        add("KeyFactory", "EC", h -> new PairFactory(h, Ck.CKK_EC, "EC"));
-        add("KeyFactory", "EdDSA", h -> new PairFactory(h, Ck.CKK_EC_EDWARDS, "EdDSA"), "Ed25519");
-        add("KeyFactory", "ML-DSA", h -> new PairFactory(h, Ck.CKK_ML_DSA, "ML-DSA"));
-        add("SecretKeyFactory", "AES", h -> new SecretFactory(h, Ck.CKK_AES));
-        add("SecretKeyFactory", "DESede", h -> new SecretFactory(h, Ck.CKK_DES3), "TripleDES");
-        add("SecretKeyFactory", "GenericSecret", h -> new SecretFactory(h, Ck.CKK_GENERIC_SECRET));
-        for (Hash hash : Hash.values()) {
-            add("SecretKeyFactory", "Hmac" + hash, h -> new SecretFactory(h, Ck.CKK_GENERIC_SECRET));
-            add("KeyAgreement", "ECDHwithX963" + hash + "KDF", h -> new EcdhKeyAgreement(h, hash));
-        }
-        add("KeyAgreement", "ECDH", h -> new EcdhKeyAgreement(h, null));
     }
 
     private void others() {
         add("Mac", "AESCMAC", h -> new HsmMac(h, null));
+        add("KeyAgreement", "ECDH", h -> new EcdhKeyAgreement(h, null));
         for (Hash hash : Hash.values()) {
             add("Mac", "Hmac" + hash, h -> new HsmMac(h, hash));
+            add("KeyAgreement", "ECDHwithX963" + hash + "KDF", h -> new EcdhKeyAgreement(h, hash));
             add("MessageDigest", hash.algorithm, h -> new LocalDigest(hash));
         }
         add("KeyStore", "CloudHSM", HsmKeyStore::new);
-        add("SecureRandom", "AES-CTR-DRBG", HsmRandom::new);
+        add("SecureRandom", "AES-CTR-DRBG", h -> new HsmRandom(h));
     }
 
     /** One service. It takes keys of its own HSM, so that programs which name no provider get the right one. */

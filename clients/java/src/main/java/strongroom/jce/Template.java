@@ -55,7 +55,12 @@ final class Template {
     }
 
     long[] kinds() {
-        return values.keySet().stream().mapToLong(Long::longValue).toArray();
+        long[] kinds = new long[values.size()];
+        int at = 0;
+        for (long kind : values.keySet()) {
+            kinds[at++] = kind;
+        }
+        return kinds;
     }
 
     byte[][] bytes() {

@@ -59,6 +59,16 @@ class KeyStoreTest implements WithCluster {
     }
 
     @Test
+    void aDataObjectWithItsLabelDoesNotHideAKey() throws Exception {
+        SecretKey key = labelled("store:noted");
+        KeyAttributesMap label = new KeyAttributesMapBuilder().put(KeyAttribute.LABEL, "store:noted").build();
+        long ckoData = 0;
+        ((HsmKey) key).hsm().create(new Template(label).add(Ck.CKA_CLASS, ckoData).allow(Ck.CKA_PRIVATE));
+        assertEquals(key, store().getKey("store:noted", null));
+        assertEquals(List.of(key), store().getKeys(label));
+    }
+
+    @Test
     void keysAreFoundByAttributesAndByReference() throws Exception {
         KeyPairGenerator generator = KeyPairGenerator.getInstance("EC", "CloudHSM");
         generator.initialize(Cluster.labelled("store:pair", EcParams.EC_CURVE_SECP256));
