@@ -88,10 +88,10 @@ fn environment_with(folder: &Path, packages: &[&str], base: impl FnOnce() -> Pro
     python
 }
 
-/// moto's server, which stands in for S3.
+/// moto's server, which stands in for S3 and Lambda.
 #[must_use]
 pub fn moto_server() -> PathBuf {
-    let packages = ["moto[s3]==5.2.7", "flask==3.1.3", "flask-cors==6.0.5"];
+    let packages = ["moto[s3,awslambda]==5.2.7", "flask==3.1.3", "flask-cors==6.0.5"];
     python_with(&kept("moto-5.2.7"), &packages).with_file_name("moto_server")
 }
 

@@ -45,6 +45,8 @@ const PACKAGES: &[(&str, &str)] = &[
     ("gdb", "a dump of a client's memory, searched for secrets"),
     ("binutils", "strings and nm"),
     ("systemd", "the services of the Debian package, checked"),
+    ("podman", "the container image in an engine"),
+    ("slirp4netns", "its network"),
     ("swtpm", "a TPM for the passphrase that systemd-creds keeps"),
     ("tpm2-tools", "brings the libraries by which systemd-creds reaches it"),
     ("python3-cryptography", "an audit log verified apart from Strongroom"),

@@ -26,6 +26,8 @@ ROOT = HERE.parents[2]
 PROMPT = re.compile(r"^(\$ |aws-cloudhsm ?> |Command: +)((?:.*\\\n)*.*)", re.M)
 # Their blocks without prompts are synopses. tests/system/tools/coverage.rs checks that each such command is typed.
 REFERENCES = ["cloudhsm-cli-commands", "cloudhsm_mgmt_util", "key_mgmt_util"]
+# The long forms compile.
+LIMIT_SECONDS = "3600" if os.environ.get("STRONGROOM_FULL") == "1" else "600"
 PASSED_ON = ["CARGO_HOME", "JARS", "JAVA_HOME", "JSIGN", "PROVIDERS", "RUSTUP_HOME", "S3", "STRONGROOM_FULL",
              "WINDOWS_PROGRAM"]
 
@@ -86,7 +88,7 @@ def passes(page, folder):
     environment.update(PATH=":".join(map(str, path)), ROOT=ROOT, PAGE=page, HOME=folder, TMPDIR=folder)
     apart = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
     with open(folder / "page.log", "w") as log:
-        ran = subprocess.run(["timeout", "-sKILL", "600", *apart, "bash", "page.sh"], cwd=folder, env=environment,
+        ran = subprocess.run(["timeout", "-sKILL", LIMIT_SECONDS, *apart, "bash", "page.sh"], cwd=folder, env=environment,
                              stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
     if ran.returncode:
         print(f"{page} FAILED:\n{(folder / 'page.log').read_text(errors='replace')[-2000:]}")

@@ -75,11 +75,17 @@ start_unit() {
     (set +u; [ ! -e /etc/default/$1 ] || . /etc/default/$1; eval "$(sed -n 's|^ExecStart=/usr/bin/||p' $unit)") &
 }
 
-# Runs a command of cargo's on a private view of the repository. It may compile, so it is a long form.
+# Succeeds with `cargo xtask test --full`, and otherwise skips the command.
+is_long_form() { [ "${STRONGROOM_FULL:-}" = 1 ] || ! skip "a long form"; }
+
+# Runs a command of cargo's on a private view of the repository, and copies its packages here. It may compile, so it is a
+# long form.
 run_cargo() {
-    if [ "${STRONGROOM_FULL:-}" != 1 ]; then skip "a long form"; return; fi
+    is_long_form || return 0
     overlay "$ROOT" "$CARGO_HOME"
     (cd "$ROOT" && CARGO_NET_OFFLINE=true run)
+    mkdir -p target
+    [ ! -e "$ROOT/target/dist" ] || cp -r "$ROOT/target/dist" target
     umount "$ROOT" "$CARGO_HOME"
 }
 

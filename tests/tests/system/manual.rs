@@ -59,6 +59,7 @@ fn the_commands_of_all_other_pages_work() {
         .args(ON_THE_API)
         .args(ON_CLUSTERS)
         .args(crate::kms::PAGES)
+        .env("S3", strongroom_tests::moto_server())
         .ok();
 }
 

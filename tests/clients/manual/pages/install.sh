@@ -36,9 +36,44 @@ for start in first second; do
     rm credentials/*
 done
 @ cargo install
-skip "needs the internet; packages.rs runs the program alone"
-@@ docker load
-skip "needs a container engine; packages.rs runs the image without one"
+if is_long_form; then
+    overlay $ROOT/target $CARGO_HOME
+    means https://github.com/strongroom/strongroom file://$ROOT
+    # Offline, cargo takes only a repository that it has fetched before.
+    fails 'could not find' cargo install --git file://$ROOT nothing
+    CARGO_NET_OFFLINE=true CARGO_TARGET_DIR=$ROOT/target run
+    strongroom down
+    hash -p $CARGO_HOME/bin/strongroom strongroom
+fi
+@ docker load
+# Podman takes Docker's commands, and needs no daemon.
+# The container gets no cgroup, so the host's layout of them must not matter.
+writable /sys/fs/cgroup
+cat > containers.conf <<END
+[containers]
+cgroups = "disabled"
+netns = "slirp4netns"
+default_ulimits = []
+[engine]
+cgroup_manager = "cgroupfs"
+events_logger = "none"
+lock_type = "file"
+END
+docker() { CONTAINERS_CONF=~/containers.conf podman --root ~/containers --storage-driver vfs "$@"; }
+means ' target/dist' " $ROOT/target/dist"
+# The container publishes its port on all addresses.
+for region in ~/region ~/.local/share/strongroom/region /var/lib/strongroom; do
+    [ ! -e $region/region.json ] || strongroom down --dir $region
+done
+unset STRONGROOM_CONFIG STRONGROOM_DIR
+run
+@ docker run
+run
+await 'docker logs hsm 2>&1 | grep "Ready after"'
+@ ./libstrongroom_pkcs11.so
+run | grep 'Private Key Object'
+docker exec hsm strongroom env | grep CLOUDHSM_PIN
+docker stop hsm
 @ tar -xzf
 ln -s $ROOT/target/dist/*.tar.gz .
 means x86_64 $(uname -m)
