@@ -27,6 +27,8 @@ pub(crate) struct Logins {
     pin: OnceLock<Zeroizing<Vec<u8>>>,
     /// Raised when the PIN was refused: each further attempt would count towards the user's lock-out.
     refused: &'static AtomicBool,
+    /// Why, if this process or its parent saw it. Loading a key does not report a failed login.
+    refusal: OnceLock<String>,
     /// The login with this PIN.
     shared: &'static Note,
     /// The process that loaded the provider.
@@ -39,7 +41,13 @@ impl Logins {
         let pin = PIN_VARIABLES.iter().find_map(|name| std::env::var(name).ok());
         let pin = pin.filter(|pin| !pin.is_empty()).map(|pin| Zeroizing::new(pin.into_bytes()));
         let pin = pin.map_or_else(OnceLock::new, OnceLock::from);
-        Self { pin, refused: shared::flag(), shared: shared::note(), parent: std::process::id() }
+        Self {
+            pin,
+            refused: shared::flag(),
+            refusal: OnceLock::new(),
+            shared: shared::note(),
+            parent: std::process::id(),
+        }
     }
 
     /// Whether there is a PIN, so that nobody has to be asked.
@@ -75,12 +83,15 @@ impl Logins {
             }
         }
         if self.refused.load(Ordering::Relaxed) {
-            let words = "CLOUDHSM_PIN was refused, and is not tried again so that the user is not \
-                         locked out: restart the program with the right one";
+            let cause = self.refusal.get().map(|words| format!("{words}. ")).unwrap_or_default();
+            let words = cause
+                + "CLOUDHSM_PIN was refused, and is not tried again so that the user is not \
+                   locked out: restart the program with the right one";
             return Err(Fault::new(Reason::Login, words));
         }
         prove(client, pin).inspect_err(|fault| {
             if fault.reason == Reason::Login {
+                self.refusal.get_or_init(|| fault.words.clone());
                 self.refused.store(true, Ordering::Relaxed);
             }
         })?;

@@ -82,6 +82,9 @@ pub(crate) fn update_beside(
     operation::step(place, |cipher| {
         // CloudHSM: C_EncryptUpdate and C_DecryptUpdate with GCM are CKR_MECHANISM_INVALID.
         if target.module.is_cloudhsm() && cipher.is_gcm() {
+            tracing::error!(
+                "like CloudHSM, this HSM has no AES-GCM in parts: use C_Encrypt or C_Decrypt"
+            );
             return Err(Ckr(CKR_MECHANISM_INVALID));
         }
         operation::pin_given(cipher.waits_for_pin)?;

@@ -228,12 +228,16 @@ impl Messages {
         let start = number(&given);
         let made = match params.generator {
             // For a CloudHSM program the HSM generates the whole nonce and returns it.
-            CKG_GENERATE | CKG_GENERATE_RANDOM if self.hsm_makes(module) => {
-                return if fixed == 0 && given.len() == 12 {
-                    Ok(vec![0; 12])
-                } else {
-                    Err(INVALID)
-                };
+            CKG_GENERATE | CKG_GENERATE_RANDOM
+                if self.hsm_makes(module) && (fixed, free) == (0, 96) =>
+            {
+                return Ok(vec![0; 12]);
+            }
+            _ if self.hsm_makes(module) => {
+                tracing::error!(
+                    "this HSM makes the whole IV: use CKG_GENERATE, 12 bytes and no fixed bits"
+                );
+                return Err(INVALID);
             }
             CKG_GENERATE | CKG_GENERATE_RANDOM if free >= random_bits_min(params.generator) => {
                 let request = Operation::Random(Random { bytes: given.len() as u32 });
@@ -293,7 +297,9 @@ impl Messages {
                 let answer = module.hsm.encrypt(session.handle, request);
                 let reply = key_info::used(module, self.key, answer)?;
                 if !reply.iv.is_empty() {
-                    params.nonce_place.ok_or(INVALID)?.write(&reply.iv);
+                    // A message's last part has a parameter of its own.
+                    let place = params.nonce_place.filter(|place| place.takes(reply.iv.len()));
+                    place.ok_or(INVALID)?.write(&reply.iv);
                 }
                 let mut sealed = reply.data;
                 if sealed.len() != data.len() + params.tag.len() {
