@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use serde_json::{Value, json};
 use strongroom_tests::{
-    P256, RSA_2048, Region, TlsServer, free_port, program, provider_configuration,
+    P256, RSA_2048, Region, TlsServer, Token as _, free_port, program, provider_configuration,
 };
 
 use crate::report::median;

@@ -24,6 +24,15 @@ def in_parts(data, update, final):
     return b"".join(bytes(part) for part in [*parts, final()])
 
 
+def refused(code, function, argument):
+    try:
+        function(argument)
+    except PyKCS11Error as error:
+        assert error.value == code, error
+    else:
+        raise AssertionError(f"{function.__name__} succeeded")
+
+
 def main(module, pin):
     library = PyKCS11.PyKCS11Lib()
     library.load(module)
@@ -31,11 +40,7 @@ def main(module, pin):
     assert library.getTokenInfo(slot).manufacturerID.strip() == "Strongroom"
     assert "CKM_ECDSA" in library.getMechanismList(slot)
     session = library.openSession(slot, PyKCS11.CKF_SERIAL_SESSION | PyKCS11.CKF_RW_SESSION)
-    try:
-        session.login("wrong")
-        raise AssertionError("a wrong PIN")
-    except PyKCS11Error as error:
-        assert error.value == PyKCS11.CKR_PIN_INCORRECT, error
+    refused(PyKCS11.CKR_PIN_INCORRECT, session.login, pin[:-1] + "#")
     session.login(pin)
 
     public, private = pair(
@@ -100,11 +105,15 @@ def main(module, pin):
 
     # In parts, with buffers of the size that the module asks for.
     data = bytes(range(250)) * 4
-    for mechanism, tag in [
-        (PyKCS11.AES_GCM_Mechanism(bytes(range(12)), b"header", 128), 16),
-        (PyKCS11.AES_CTR_Mechanism(128, bytes(16)), 0),
-        (PyKCS11.Mechanism(PyKCS11.CKM_AES_CBC_PAD, bytes(16)), 8),
-    ]:
+    modes = [(PyKCS11.AES_CTR_Mechanism(128, bytes(16)), 0), (PyKCS11.Mechanism(PyKCS11.CKM_AES_CBC_PAD, bytes(16)), 8)]
+    gcm = PyKCS11.AES_GCM_Mechanism(bytes(12), b"header", 128)
+    if ":" in pin:
+        # CloudHSM has no GCM in parts, and says so.
+        session.encryptInit(gcm, key)
+        refused(PyKCS11.CKR_MECHANISM_INVALID, session.encryptUpdate, data)
+    else:
+        modes.append((gcm, 16))
+    for mechanism, tag in modes:
         session.encryptInit(mechanism, key)
         sealed = in_parts(data, session.encryptUpdate, session.encryptFinal)
         assert len(sealed) == len(data) + tag

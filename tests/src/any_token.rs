@@ -1,6 +1,32 @@
 //! A token as foreign programs meet it, whichever personality it has.
 
-use crate::{LocalToken, Program, Region, Scratch, USER_PIN, manual_blocks, release};
+use std::path::PathBuf;
+
+use crate::{LocalToken, Program, Region, Scratch, manual_blocks, provider_configuration, release};
+
+/// Makes three tests of a function that takes a [`Token`]: on three HSMs, and on a local HSM of each personality. All have
+/// the label `hsm1`.
+#[macro_export]
+macro_rules! on_every_token {
+    ($($test:ident),+ $(,)?) => {$(
+        mod $test {
+            #[test]
+            fn on_a_cluster() {
+                super::$test(&$crate::Region::cluster("three", 3));
+            }
+
+            #[test]
+            fn on_a_token() {
+                super::$test(&$crate::LocalToken::initialised("hsm1"));
+            }
+
+            #[test]
+            fn on_a_local_cloudhsm() {
+                super::$test(&$crate::LocalToken::cloudhsm("hsm1"));
+            }
+        }
+    )+};
+}
 
 /// Something that PKCS#11 programs can log in to.
 pub trait Token {
@@ -12,6 +38,49 @@ pub trait Token {
     fn pin(&self) -> &str;
     /// Files of the test.
     fn scratch(&self) -> &Scratch;
+
+    /// Whether its personality is `cloudhsm`.
+    fn is_cloudhsm(&self) -> bool {
+        self.pin().contains(':')
+    }
+
+    /// A PIN of the right form, with the wrong password.
+    fn wrong_pin(&self) -> String {
+        let (most, _) = self.pin().split_at(self.pin().len() - 1);
+        format!("{most}#")
+    }
+
+    /// `openssl` with the provider.
+    fn openssl(&self) -> Program {
+        let folder = self.scratch().path();
+        self.program("openssl")
+            .env("OPENSSL_CONF", provider_configuration(folder))
+            .env("CLOUDHSM_PIN", self.pin())
+            .dir(folder)
+    }
+
+    /// Makes a key pair in the HSM, and a file that refers to it.
+    fn key_file(&self, label: &str, kind: &str) -> PathBuf {
+        let path = self.scratch().file(&format!("{label}.key"));
+        let pin = [if self.is_cloudhsm() { "" } else { "user:" }, self.pin()].concat();
+        let cli = |line: &str| {
+            let cli = self.program("cloudhsm-cli").env("CLOUDHSM_ROLE", "crypto-user");
+            cli.env("CLOUDHSM_PIN", &pin).args(line.split(' ')).ok();
+        };
+        cli(&format!(
+            "key generate-asymmetric-pair {kind} --public-label {label} --private-label {label} \
+             --public-attributes verify=true encrypt=true --private-attributes sign=true decrypt=true"
+        ));
+        cli(&format!(
+            "key generate-file --encoding reference-pem --path {} --filter attr.class=private-key \
+             attr.label={label}",
+            path.display()
+        ));
+        path
+    }
+
+    /// Makes sure that it has the key pairs with which `up` starts a region.
+    fn add_example_keys(&self) {}
 
     /// The block of code on the manual's page on programs that has these words, with the module where it was
     /// built and the token's PIN.
@@ -63,7 +132,17 @@ impl Token for LocalToken {
     }
 
     fn pin(&self) -> &str {
-        USER_PIN
+        self.pin
+    }
+
+    fn add_example_keys(&self) {
+        let pairs =
+            [("rsa:2048", "02", "example-rsa-2048"), ("EC:prime256v1", "03", "example-p-256")];
+        for (kind, id, label) in pairs {
+            self.logged_in()
+                .args(["--keypairgen", "--key-type", kind, "--id", id, "--label", label])
+                .ok();
+        }
     }
 
     fn scratch(&self) -> &Scratch {

@@ -26,6 +26,8 @@ pub fn code<T>(called: &Called<T>) -> CK_RV {
 
 /// Longer than any output of these tests, in bytes.
 const ROOM: usize = 64 * 1024;
+/// A data object's value.
+const VALUE_BYTES_MAX: usize = 1024 * 1024;
 
 /// A function's output, given a buffer and a length pointer.
 fn output(function: impl FnOnce(*mut CK_BYTE, &mut CK_ULONG) -> Called) -> Called<Vec<u8>> {
@@ -90,7 +92,7 @@ impl Module {
         object: CK_OBJECT_HANDLE,
         kind: CK_ATTRIBUTE_TYPE,
     ) -> Called<Vec<u8>> {
-        let mut value = vec![0u8; ROOM];
+        let mut value = vec![0u8; VALUE_BYTES_MAX];
         let mut wanted = CK_ATTRIBUTE {
             type_: kind,
             pValue: value.as_mut_ptr().cast(),

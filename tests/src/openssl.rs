@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::{Program, Region, release};
+use crate::release;
 
 /// The blocks of code in a page of the manual that are marked with this language.
 ///
@@ -36,34 +36,3 @@ pub fn provider_configuration(folder: &Path) -> PathBuf {
 pub const RSA_2048: &str = "rsa --modulus-size-bits 2048 --public-exponent 65537";
 /// A pair on P-256.
 pub const P256: &str = "ec --curve prime256v1";
-
-impl Region {
-    /// `openssl` with the provider.
-    #[must_use]
-    pub fn openssl(&self) -> Program {
-        let configuration = provider_configuration(self.scratch.path());
-        self.program("openssl").env("OPENSSL_CONF", configuration).dir(self.scratch.path())
-    }
-
-    /// Makes a key pair in the HSM, and a file that refers to it.
-    ///
-    /// # Panics
-    /// If that fails.
-    #[must_use]
-    pub fn key_file(&self, label: &str, kind: &str) -> PathBuf {
-        let path = self.scratch.file(&format!("{label}.key"));
-        let cli = |line: &str| {
-            self.program("cloudhsm-cli").args(line.split(' ')).ok();
-        };
-        cli(&format!(
-            "key generate-asymmetric-pair {kind} --public-label {label} --private-label {label} \
-             --public-attributes verify=true encrypt=true --private-attributes sign=true decrypt=true"
-        ));
-        cli(&format!(
-            "key generate-file --encoding reference-pem --path {} --filter attr.class=private-key \
-             attr.label={label}",
-            path.display()
-        ));
-        path
-    }
-}

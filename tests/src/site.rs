@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use crate::{Program, Region, Scratch, provider_configuration, release};
+use crate::{Program, Region, Scratch, Token as _, provider_configuration, release};
 
 /// A region, and a folder with a server's files. Only the test's user can read the client configuration: a server reads
 /// it before it drops its privileges.

@@ -10,18 +10,42 @@ pub const SO_PIN: &str = "87654321";
 /// The user's PIN of a test token.
 pub const USER_PIN: &str = "123456";
 
-/// A token of personality `token` in a folder of its own; its HSM ends by itself.
+/// A token in a folder of its own; its HSM ends by itself.
 #[derive(Debug)]
 pub struct LocalToken {
     /// Its folder's parent, where the test may put files.
     pub scratch: Scratch,
+    personality: &'static str,
+    pub(crate) pin: &'static str,
 }
 
 impl LocalToken {
     /// A token that nobody has initialised.
     #[must_use]
     pub fn fresh(name: &str) -> Self {
-        Self { scratch: Scratch::new(name) }
+        Self { scratch: Scratch::new(name), personality: "token", pin: USER_PIN }
+    }
+
+    /// A local HSM of personality `cloudhsm`, with an admin and a crypto user.
+    #[must_use]
+    pub fn cloudhsm(name: &str) -> Self {
+        let token = Self {
+            scratch: Scratch::new(name),
+            personality: "cloudhsm",
+            pin: "crypto_user:test-password",
+        };
+        let cli = |line: &str| {
+            token
+                .program("cloudhsm-cli")
+                .args(line.split(' '))
+                .args(["--password", "test-password"])
+        };
+        cli("cluster activate").ok();
+        cli("user create --username crypto_user --role crypto-user")
+            .env("CLOUDHSM_ROLE", "admin")
+            .env("CLOUDHSM_PIN", "admin:test-password")
+            .ok();
+        token
     }
 
     /// A token with label, SO PIN and user PIN, made by pkcs11-tool as its manual says.
@@ -68,7 +92,7 @@ impl LocalToken {
     pub fn program(&self, name: &str) -> Program {
         program(name)
             .env("STRONGROOM_DIR", self.dir())
-            .env("STRONGROOM_PERSONALITY", "token")
+            .env("STRONGROOM_PERSONALITY", self.personality)
             .env("STRONGROOM_PKCS11", module())
     }
 
@@ -81,7 +105,7 @@ impl LocalToken {
     /// `pkcs11-tool` on the module, logged in as the user.
     #[must_use]
     pub fn logged_in(&self) -> Program {
-        self.tool().args(["--login", "--pin", USER_PIN])
+        self.tool().args(["--login", "--pin", self.pin])
     }
 }
 

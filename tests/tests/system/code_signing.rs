@@ -1,25 +1,28 @@
 //! osslsigncode and fsverity with their keys in the HSM, by the OpenSSL provider and by libp11's engine, as the manual
 //! has it.
 
-use strongroom_tests::{RSA_2048, Region, Token as _, program, provider_configuration};
+use strongroom_tests::{RSA_2048, Token, on_every_token, program, provider_configuration};
 
-#[test]
-fn osslsigncode_signs_by_the_provider_and_by_the_engine() {
-    let region = Region::up("osslsigncode");
-    let scratch = &region.scratch;
+on_every_token!(
+    osslsigncode_signs_by_the_provider_and_by_the_engine,
+    fsverity_signs_with_an_example_key
+);
+
+fn osslsigncode_signs_by_the_provider_and_by_the_engine(token: &dyn Token) {
+    let scratch = token.scratch();
     scratch.write("program.exe", smallest_program());
-    scratch.write("pin", region.pin());
-    let key = region.key_file("code", RSA_2048);
-    region
+    scratch.write("pin", token.pin());
+    let key = token.key_file("code", RSA_2048);
+    token
         .openssl()
         .args(["req", "-x509", "-new", "-subj", "/CN=Code", "-days", "30", "-out", "code.pem"])
         .args(["-addext", "extendedKeyUsage=codeSigning", "-key"])
         .arg(&key)
         .ok();
-    let provider = region
-        .shell(&region.manual("sh", "-key code.key"))
+    let provider = token
+        .shell(&token.manual("sh", "-key code.key"))
         .env("OPENSSL_CONF", provider_configuration(scratch.path()));
-    let engine = region.shell(&region.manual("sh", "-pkcs11engine"));
+    let engine = token.shell(&token.manual("sh", "-pkcs11engine"));
     for sign in [provider, engine] {
         sign.ok();
         let said = program("osslsigncode")
@@ -31,21 +34,20 @@ fn osslsigncode_signs_by_the_provider_and_by_the_engine() {
     }
 }
 
-#[test]
-fn fsverity_signs_with_a_key_that_a_region_begins_with() {
-    let region = Region::up("fsverity");
-    let scratch = &region.scratch;
+fn fsverity_signs_with_an_example_key(token: &dyn Token) {
+    token.add_example_keys();
+    let scratch = token.scratch();
     scratch.write("file", "measured by the kernel");
-    region
+    token
         .openssl()
         .args(["req", "-x509", "-new", "-subj", "/CN=files", "-days", "30", "-out", "files.pem"])
         .args(["-key", "pkcs11:object=example-rsa-2048;type=private"])
         .ok();
     // The engine reads the PIN from a file, up to 31 characters.
-    let pin = scratch.write("pin", region.pin());
+    let pin = scratch.write("pin", token.pin());
     let key = format!("\"pkcs11:id=%02;type=private;pin-source={}\"", pin.display());
-    let sign = region.manual("sh", "fsverity sign");
-    region.shell(&sign.replace("keyid=02", &format!("keyid={key}"))).ok();
+    let sign = token.manual("sh", "fsverity sign");
+    token.shell(&sign.replace("keyid=02", &format!("keyid={key}"))).ok();
 
     // The data that the kernel verifies: a name, the hash's number and length, the hash.
     let digest =

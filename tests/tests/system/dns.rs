@@ -3,32 +3,14 @@
 
 use std::fmt::Write as _;
 
-use strongroom_tests::{LocalToken, Program, Region, TlsServer, Token, free_port, program};
+use strongroom_tests::{Program, TlsServer, Token, free_port, on_every_token, program};
 
 /// A zone file. The server supplies the zone's name.
 const ZONE: &str = "$TTL 3600\n@ SOA ns hostmaster 1 3600 600 86400 60\n@ NS ns\nns A 127.0.0.1\nwww A 192.0.2.1\n";
 
-#[test]
-fn powerdns_signs_on_a_cluster() {
-    powerdns(&Region::cluster("powerdns", 3));
-}
+on_every_token!(powerdns_signs, knot_signs, opendnssec_makes_and_uses_keys);
 
-#[test]
-fn powerdns_signs_on_a_token() {
-    powerdns(&LocalToken::initialised("hsm1"));
-}
-
-#[test]
-fn knot_signs_on_a_cluster() {
-    knot(&Region::cluster("knot", 3));
-}
-
-#[test]
-fn knot_signs_on_a_token() {
-    knot(&LocalToken::initialised("hsm1"));
-}
-
-fn powerdns(token: &dyn Token) {
+fn powerdns_signs(token: &dyn Token) {
     let scratch = token.scratch();
     let here = scratch.path().display().to_string();
     std::fs::create_dir(scratch.file("modules")).expect("a folder");
@@ -69,7 +51,7 @@ fn with_modules(token: &dyn Token, line: &str) -> Program {
         .args(line.split(' '))
 }
 
-fn knot(token: &dyn Token) {
+fn knot_signs(token: &dyn Token) {
     let scratch = token.scratch();
     let here = scratch.path().display().to_string();
     scratch.write("example.com.zone", ZONE);
@@ -117,20 +99,19 @@ fn is_signed(token: &dyn Token, zone: &str, port: u16) {
     }
 }
 
-#[test]
-fn opendnssec_makes_and_uses_keys() {
-    let region = Region::up("opendnssec");
-    let repository = region.manual("xml", "<Repository");
-    region.scratch.write(
+fn opendnssec_makes_and_uses_keys(token: &dyn Token) {
+    token.add_example_keys();
+    let repository = token.manual("xml", "<Repository");
+    token.scratch().write(
         "conf.xml",
         format!("<Configuration><RepositoryList>\n{repository}</RepositoryList></Configuration>\n"),
     );
     let run = |commands: &str| {
-        region.shell(&commands.replace("ods-hsmutil", "ods-hsmutil -c conf.xml")).text()
+        token.shell(&commands.replace("ods-hsmutil", "ods-hsmutil -c conf.xml")).text()
     };
-    let listed = run(&region.manual("sh", "ods-hsmutil generate"));
+    let listed = run(&token.manual("sh", "ods-hsmutil generate"));
     assert_eq!(listed.matches("ECDSA/256").count(), 2, "{listed}");
-    // The region's example key, by its CKA_ID.
+    // The example key, by its CKA_ID.
     let record = run("ods-hsmutil dnskey 03 example.net 257 13");
     assert!(record.starts_with("example.net.\t3600\tIN\tDNSKEY\t257 3 13 "), "{record}");
     // It counts what the HSM refuses: RSA below 2048 bits, DSA, GOST.

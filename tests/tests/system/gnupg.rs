@@ -3,17 +3,9 @@
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::PathBuf;
 
-use strongroom_tests::{LocalToken, Program, Region, Token, provider_configuration};
+use strongroom_tests::{Program, Token, on_every_token, provider_configuration};
 
-#[test]
-fn gnupg_signs_and_decrypts_on_a_cluster() {
-    signs_and_decrypts(&Region::cluster("gnupg", 3));
-}
-
-#[test]
-fn gnupg_signs_and_decrypts_on_a_token() {
-    signs_and_decrypts(&LocalToken::initialised("gnupg"));
-}
+on_every_token!(signs_and_decrypts);
 
 fn signs_and_decrypts(token: &dyn Token) {
     let file = token.scratch().write("file", "a release");

@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::process::Stdio;
 
-use strongroom_tests::{Java, LocalToken, Program, Region, USER_PIN, kill_hard};
+use strongroom_tests::{Java, LocalToken, Program, Region, Token as _, kill_hard};
 
 #[test]
 fn java_programs_use_the_cluster_and_do_not_notice_that_an_hsm_dies() {
@@ -18,10 +18,19 @@ fn java_programs_use_the_cluster_and_do_not_notice_that_an_hsm_dies() {
 
 #[test]
 fn java_programs_use_a_token() {
-    let token = LocalToken::initialised("jce-token");
+    use_locally(&LocalToken::initialised("jce-token"));
+}
+
+#[test]
+fn java_programs_use_a_local_cloudhsm() {
+    use_locally(&LocalToken::cloudhsm("jce-local"));
+}
+
+fn use_locally(token: &LocalToken) {
     let tests = Java::compiled(&token.scratch, "src/test/java");
+    let (user, password) = token.pin().split_once(':').unwrap_or(("user", token.pin()));
     let start =
-        |name: &str| token.program(name).env("HSM_USER", "user").env("HSM_PASSWORD", USER_PIN);
+        |name: &str| token.program(name).env("HSM_USER", user).env("HSM_PASSWORD", password);
     let classes =
         ["strongroom.jce.BufferTest", "strongroom.jce.AgreementTest", "strongroom.jce.FactoryTest"];
     assert!(tests.junit(start, &classes) > 12);

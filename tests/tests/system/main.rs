@@ -1,6 +1,7 @@
 //! Whole processes and foreign clients under test: one program, whose modules `cargo xtask test` starts each in a
 //! process of its own, since a process has one PKCS#11 module with one configuration.
 
+mod abi;
 mod abuse;
 mod apache;
 mod asymmetric;
@@ -34,7 +35,6 @@ mod fork;
 mod garbage;
 mod gnupg;
 mod gnutls;
-mod hsm_ivs;
 mod idle_logins;
 mod import;
 mod java;

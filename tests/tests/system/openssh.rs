@@ -5,13 +5,13 @@ use std::path::Path;
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
-use strongroom_tests::{Region, Token as _, program};
+use strongroom_tests::{Region, Token, on_every_token, program};
 
 /// Answers every prompt with the PIN.
-fn askpass(region: &Region) -> std::path::PathBuf {
+fn askpass(token: &dyn Token) -> std::path::PathBuf {
     use std::os::unix::fs::PermissionsExt as _;
     let script = "#!/bin/sh\nprintf '%s\\n' \"$CLOUDHSM_PIN\"\n";
-    let path = region.scratch.write("askpass", script);
+    let path = token.scratch().write("askpass", script);
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o700)).expect("a mode");
     path
 }
@@ -131,18 +131,19 @@ fn ssh_logs_in_with_a_key_in_the_hsm_and_with_a_certificate_that_the_hsm_signed(
     assert_eq!(said.trim(), "certified");
 }
 
-#[test]
-fn an_agent_signs_with_the_keys_that_a_region_begins_with() {
-    let region = Region::up("ssh-agent");
-    region.scratch.write("file", "signed by way of an agent");
+on_every_token!(an_agent_signs_with_the_example_keys);
+
+fn an_agent_signs_with_the_example_keys(token: &dyn Token) {
+    token.add_example_keys();
+    token.scratch().write("file", "signed by way of an agent");
     let sign = "ssh-add -L | grep example-p-256 > key.pub
         ssh-keygen -Y sign -f key.pub -n file file
         echo \"somebody $(cat key.pub)\" > allowed
         ssh-keygen -Y verify -f allowed -I somebody -n file -s file.sig < file";
-    let manual = region.manual("sh", "ssh-add -s");
-    let said = region
+    let manual = token.manual("sh", "ssh-add -s");
+    let said = token
         .shell(&format!("trap 'kill $SSH_AGENT_PID' EXIT\n{manual}{sign}"))
-        .env("SSH_ASKPASS", askpass(&region))
+        .env("SSH_ASKPASS", askpass(token))
         .env("SSH_ASKPASS_REQUIRE", "force")
         .text();
     assert!(said.contains(" example-rsa-2048\n"), "{said}");

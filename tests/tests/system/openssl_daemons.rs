@@ -13,11 +13,8 @@ const CONNECTIONS: usize = 12;
 
 #[test]
 fn servers_with_debians_configuration_have_their_keys_in_the_hsm() {
-    if program("id").arg("-u").text().trim() != "0" {
-        println!("skipped: only root can start servers that give up its rights");
-        return;
-    }
-    let site = Site::new("ossl-daemons", 1);
+    assert_eq!(program("id").arg("-u").text(), "0\n", "only root can start these servers");
+    let site = Site::new("ossl-daemons", 3);
     let (key, certificate) = site.certified("web", P256);
     let key = fs::read(key).expect("a key file");
     site.folder.write("web.key", &key);
@@ -41,6 +38,7 @@ fn lines(site: &Site, server: &str) -> String {
 
 /// Logins of the crypto user that the HSM has recorded.
 fn logins(region: &Region) -> usize {
+    region.wait_until_equal();
     let query = program("strongroom").args(["audit", "query", "--dir"]).arg(region.dir());
     query.args(["--user", "crypto_user", "--command", "open-login"]).text().lines().count()
 }

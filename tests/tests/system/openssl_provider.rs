@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use strongroom_tests::{
-    LocalToken, P256, Program, RSA_2048, Region, TlsServer, USER_PIN, manual_blocks, program,
-    provider_configuration, release,
+    LocalToken, P256, Program, RSA_2048, Region, TlsServer, Token, USER_PIN, manual_blocks,
+    on_every_token, program, provider_configuration, release,
 };
 
 /// The keys that OpenSSL signs with, and the digest that its commands name for them.
@@ -34,21 +34,19 @@ fn the_manuals_commands_lead_from_the_installation_to_a_certificate() {
 #[test]
 fn openssls_commands_work_with_keys_in_the_hsm() {
     let region = Region::up("ossl-commands");
-    sign_what_openssl_verifies(&region);
     sign_with_ed25519(&region);
     be_an_authority_and_read_mail(&region);
     agree_on_secrets(&region);
     shake_hands_by_rsa(&region);
-    keep_private_keys(&region);
 }
 
-fn sign_what_openssl_verifies(region: &Region) {
-    let data = region.scratch.write("data", vec![7; 100_000]);
+fn signatures_verify_without_the_provider(token: &dyn Token) {
+    let data = token.scratch().write("data", vec![7; 100_000]);
     for (label, kind) in KINDS {
-        let key = region.key_file(label, kind);
-        let openssl = || region.openssl();
+        let key = token.key_file(label, kind);
+        let openssl = || token.openssl();
         let public = openssl().args(["pkey", "-pubout", "-in"]).arg(&key).ok();
-        let public = region.scratch.write("public.pem", public);
+        let public = token.scratch().write("public.pem", public);
         let mut ways: Vec<&[&str]> = vec![&["-sha256"], &["-sha384"], &["-sha3-256"]];
         if label == "rsa" {
             ways.extend::<[&[&str]; 3]>([
@@ -58,7 +56,7 @@ fn sign_what_openssl_verifies(region: &Region) {
             ]);
         }
         for way in ways {
-            let signature = region.scratch.file("signature");
+            let signature = token.scratch().file("signature");
             let sign = |program: Program| program.arg("dgst").args(way).arg("-sign").arg(&key);
             sign(openssl()).arg("-out").arg(&signature).arg(&data).ok();
             // Without the provider, and by the provider with the key that signed.
@@ -71,8 +69,8 @@ fn sign_what_openssl_verifies(region: &Region) {
         }
         // A digest that was made before.
         let digest = program("openssl").args(["dgst", "-sha256", "-binary"]).arg(&data).ok();
-        let digest = region.scratch.write("digest", digest);
-        let signature = region.scratch.file("signature");
+        let digest = token.scratch().write("digest", digest);
+        let signature = token.scratch().file("signature");
         let options = ["-pkeyopt", "digest:sha256", "-in"];
         let raw = |program: Program, words: &[&str]| {
             program.arg("pkeyutl").args(words).args(options).arg(&digest)
@@ -85,6 +83,7 @@ fn sign_what_openssl_verifies(region: &Region) {
             .arg(&signature)
             .ok();
     }
+    keep_private_keys(token);
 }
 
 /// Ed25519 takes no digest, so `dgst` has nothing for it.
@@ -246,11 +245,6 @@ fn a_local_token_agrees_on_secrets_and_is_named_by_uris() {
     assert_eq!(ours.len(), 32);
     assert_eq!(ours, derive(program("openssl").dir(folder), "b.key", "a.pub"));
 
-    // OpenSSL asks a store until it hears that nothing more comes: a wrong PIN is one guess, and an end.
-    let wrong = format!("{uri}?pin-value=99999999");
-    openssl().args(["dgst", "-sha256", "-sign", &wrong, "b.key"]).fails();
-    public(openssl(), &with_pin, "a.pub");
-
     let said = openssl().args(["pkey", "-pubout", "-in", "pkcs11:object=other"]).fails();
     assert!(said.contains("no such object"), "{said}");
 }
@@ -275,11 +269,11 @@ fn random_numbers_are_the_hsms_where_the_configuration_says_so() {
     region.start();
 }
 
-fn keep_private_keys(region: &Region) {
+fn keep_private_keys(token: &dyn Token) {
     for (label, _) in KINDS {
-        let key = region.scratch.file(&format!("{label}.key"));
-        let out = region.scratch.file("out.pem");
-        region.openssl().args(["pkey", "-in"]).arg(&key).arg("-out").arg(&out).fails();
+        let key = token.scratch().file(&format!("{label}.key"));
+        let out = token.scratch().file("out.pem");
+        token.openssl().args(["pkey", "-in"]).arg(&key).arg("-out").arg(&out).fails();
         let written = std::fs::read_to_string(&out).unwrap_or_default();
         assert!(!written.contains("PRIVATE"), "{written}");
     }
@@ -297,21 +291,39 @@ fn a_key_file_of_another_cluster_is_told_from_one_of_this() {
     assert!(said.contains("is not the one that the key file speaks of"), "{said}");
 }
 
-#[test]
-fn a_wrong_pin_does_not_lock_the_user_out() {
-    let region = Region::up("ossl-pin");
-    let key = region.key_file("tls", P256);
-    let certificate = region.scratch.file("tls.pem");
+on_every_token!(
+    a_wrong_pin_does_not_lock_the_user_out,
+    signatures_verify_without_the_provider,
+    an_errors_reason_says_what_to_look_for
+);
+
+fn a_wrong_pin_does_not_lock_the_user_out(token: &dyn Token) {
+    let key = token.key_file("tls", P256);
+    let certificate = token.scratch().file("tls.pem");
     let make = ["req", "-x509", "-new", "-subj", "/CN=localhost", "-days", "30", "-out"];
-    region.openssl().args(make).arg(&certificate).arg("-key").arg(&key).ok();
-    let (user, _) = region.variable("CLOUDHSM_PIN").split_once(':').expect("user:password");
-    let wrong = region.openssl().env("CLOUDHSM_PIN", format!("{user}:not the password"));
+    token.openssl().args(make).arg(&certificate).arg("-key").arg(&key).ok();
+    // OpenSSL asks a store until it hears that nothing more comes: a wrong PIN is one guess, and an end.
+    let pin = token.wrong_pin().replace('#', "%23");
+    let sign = |key: &str| token.openssl().args(["dgst", "-sha256", "-sign", key, "tls.pem"]);
+    sign(&format!("pkcs11:object=tls;type=private?pin-value={pin}")).fails();
+    if token.is_cloudhsm() {
+        // No password can be one of these, so they are no guesses.
+        for (pin, cause) in
+            [(format!("{}\r", token.pin()), "Windows"), ("password".into(), "user:password")]
+        {
+            for _ in 0..5 {
+                let said = sign("tls.key").env("CLOUDHSM_PIN", &pin).fails();
+                assert!(said.contains(cause), "{said}");
+            }
+        }
+    }
+    let wrong = token.openssl().env("CLOUDHSM_PIN", token.wrong_pin());
     let server = TlsServer::openssl(wrong, &key, &certificate);
     for _ in 0..8 {
         assert!(!server.shakes_hands());
     }
     drop(server);
-    let right = TlsServer::openssl(region.openssl(), &key, &certificate);
+    let right = TlsServer::openssl(token.openssl(), &key, &certificate);
     assert!(right.shakes_hands());
 }
 
@@ -342,12 +354,14 @@ fn the_first_releases_configuration_works() {
 
 #[test]
 fn a_server_starts_without_an_hsm_and_serves_when_there_is_one() {
-    let region = Region::up("ossl-early");
+    let region = Region::cluster("ossl-early", 3);
     let key = region.key_file("tls", P256);
     let certificate = region.scratch.file("tls.crt");
     let make = ["req", "-x509", "-new", "-subj", "/CN=localhost", "-days", "30", "-out"];
     region.openssl().args(make).arg(&certificate).arg("-key").arg(&key).ok();
     region.strongroom("down").ok();
+    let said = region.openssl().args(["dgst", "-sha256", "-sign", "tls.key", "tls.crt"]).fails();
+    assert!(said.contains(":no HSM answers:"), "{said}");
     let server = TlsServer::openssl(region.openssl(), &key, &certificate);
     assert!(!server.shakes_hands());
     region.start();
@@ -355,30 +369,23 @@ fn a_server_starts_without_an_hsm_and_serves_when_there_is_one() {
 }
 
 /// Many programs print the reason of an error and nothing else.
-#[test]
-fn an_errors_reason_says_what_to_look_for() {
-    let region = Region::up("ossl-reasons");
-    let key = region.key_file("one", P256);
-    let data = region.scratch.write("data", "data");
+fn an_errors_reason_says_what_to_look_for(token: &dyn Token) {
+    let key = token.key_file("one", P256);
+    let data = token.scratch().write("data", "data");
     let reason = |change: &dyn Fn(Program) -> Program| {
-        let sign = change(region.openssl().args(["dgst", "-sha256", "-sign"]).arg(&key)).arg(&data);
+        let sign = change(token.openssl().args(["dgst", "-sha256", "-sign"]).arg(&key)).arg(&data);
         let said = sign.fails();
         let error = said.lines().find(|line| line.contains(":strongroom:")).expect(&said);
         // Thread, "error", number, library, function, reason, file, line, words.
         error.split(':').nth(5).expect(&said).to_owned()
     };
-    let (user, _) = region.variable("CLOUDHSM_PIN").split_once(':').expect("user:password");
-    let wrong_pin = format!("{user}:not the password");
+    let wrong_pin = token.wrong_pin();
     let is = |words: &str, change: &dyn Fn(Program) -> Program| assert_eq!(reason(change), words);
     is("the HSM refuses the login, check CLOUDHSM_PIN", &|it| it.env("CLOUDHSM_PIN", &wrong_pin));
     is("nobody is logged in to the HSM, set CLOUDHSM_PIN", &|it| it.without("CLOUDHSM_PIN"));
     is("the configuration of the HSM's client can't be used, see STRONGROOM_CONFIG", &|it| {
         it.env("STRONGROOM_CONFIG", "/nowhere/client.json")
     });
-    let destroy = "key delete --filter attr.class=private-key attr.label=one";
-    region.program("cloudhsm-cli").args(destroy.split(' ')).ok();
+    token.tool().args(["--delete-object", "--type", "privkey", "--label", "one"]).ok();
     is("the HSM has no such key, or it is another user's", &|it| it);
-    region.strongroom("down").ok();
-    is("no HSM answers", &|it| it);
-    region.start();
 }

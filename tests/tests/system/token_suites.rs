@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use strongroom_tests::{
     GoSuite, LocalToken, PythonSuite, Region, SO_PIN, Token, USER_PIN, alone_in, kept,
-    newer_python_with, node_with, program, python_with, release, skipped,
+    newer_python_with, node_with, on_every_token, program, python_with, release, skipped,
 };
 
 fn module() -> PathBuf {
@@ -112,15 +112,15 @@ fn client(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(name)
 }
 
-#[test]
-fn an_ordinary_program_on_pykcs11_works() {
+on_every_token!(an_ordinary_program_on_pykcs11_works);
+
+fn an_ordinary_program_on_pykcs11_works(token: &dyn Token) {
     let python = python_with(&kept("pykcs11-1.5.20"), &["PyKCS11==1.5.20"]);
-    let token = LocalToken::initialised("pykcs11");
     let said = token
         .program(python.to_str().expect("a path"))
         .arg(client("pykcs11.py"))
         .arg(module())
-        .arg(USER_PIN)
+        .arg(token.pin())
         .text();
     assert!(said.ends_with("ok\n"), "{said}");
 }

@@ -7,7 +7,7 @@ const CURVES: [&str; 4] =
     ["06082a8648ce3d030107", "06052b81040022", "06052b81040023", "06052b8104000a"];
 
 fn pair(
-    module: &Module,
+    module: &crate::abi::Abi,
     session: CK_SESSION_HANDLE,
     curve: &[u8],
 ) -> (CK_OBJECT_HANDLE, CK_OBJECT_HANDLE) {
@@ -111,6 +111,7 @@ fn a_derived_aes_key_encrypts_and_is_no_safer_than_its_base() {
         attribute(CKA_CLASS, &CKO_SECRET_KEY),
         attribute(CKA_KEY_TYPE, &CKK_AES),
         attribute(CKA_VALUE_LEN, &length),
+        attribute(CKA_EXTRACTABLE, &CK_FALSE),
     ];
     let mechanism = with_parameter(CKM_ECDH1_DERIVE, &mut parameter);
     let key = module.derive(session, mechanism, base, &template).expect("a key");

@@ -93,7 +93,7 @@ fn a_generated_ed25519_pair_signs_and_is_wrapped_and_unwrapped() {
             module.sign_by(session, plain(CKM_EDDSA), private, b"data").expect("a signature");
         module.verify_by(session, plain(CKM_EDDSA), public, b"data", &made).expect("it verifies");
 
-        let wrapping = module.aes_key(session, false).expect("an AES key");
+        let wrapping = module.wrapping_key(session).expect("an AES key");
         let wrapped =
             module.wrap(session, plain(CKM_AES_KEY_WRAP_KWP), wrapping, private).expect("wrapped");
         let key_type = module.value(session, private, CKA_KEY_TYPE).expect("a type");

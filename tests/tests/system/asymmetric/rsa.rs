@@ -2,6 +2,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use std::sync::OnceLock;
+
 use super::*;
 
 fn pair(bits: CK_ULONG, exponent: &[u8]) -> Result<(CK_OBJECT_HANDLE, CK_OBJECT_HANDLE), CK_RV> {

@@ -6,7 +6,8 @@ use std::ptr;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use cryptoki_sys::*;
-use strongroom_tests::{LocalToken, Module, USER_PIN, release};
+
+use crate::abi::Abi;
 
 mod functions;
 mod mechanisms;
@@ -19,24 +20,13 @@ use functions::{Argument, Function, Needs, functions};
 /// The one token of these tests, with one session, logged in as the user. The module has one state for
 /// the process, so one test uses it at a time.
 struct Subject {
-    module: Module,
-    _token: LocalToken,
+    module: Abi,
 }
 
 static SUBJECT: OnceLock<Mutex<Subject>> = OnceLock::new();
 
 fn subject() -> MutexGuard<'static, Subject> {
-    let subject = SUBJECT.get_or_init(|| {
-        let token = LocalToken::initialised("bad-input");
-        // SAFETY: nothing else reads or writes the environment yet: every test waits for this one.
-        unsafe {
-            std::env::set_var("STRONGROOM_DIR", token.dir());
-            std::env::set_var("STRONGROOM_PERSONALITY", "token");
-            std::env::remove_var("STRONGROOM_CONFIG");
-        }
-        let module = Module::open(&release().join("libstrongroom_pkcs11.so")).expect("a module");
-        Mutex::new(Subject { module, _token: token })
-    });
+    let subject = SUBJECT.get_or_init(|| Mutex::new(Subject { module: Abi::open() }));
     let subject = subject.lock().unwrap_or_else(PoisonError::into_inner);
     // Clear the previous test's state.
     let _ = subject.module.finalize();
@@ -52,7 +42,7 @@ impl Subject {
     /// A session, logged in.
     fn logged_in(&self) -> CK_SESSION_HANDLE {
         let session = self.module.session().expect("a session");
-        self.module.login(session, USER_PIN).expect("a login");
+        self.module.login(session, &self.module.pin).expect("a login");
         session
     }
 

@@ -109,6 +109,16 @@ fn what_goes_on_with_an_operation_wants_one() {
 }
 
 #[test]
+fn an_asynchronous_session_is_refused() {
+    let subject = subject();
+    let open = subject.module.functions_3_2().expect("3.2").C_OpenSession.expect("a function");
+    let (flags, mut session) = (CKF_SERIAL_SESSION | CKF_ASYNC_SESSION, 0);
+    // SAFETY: the handle's place is valid, and there is no callback.
+    let code = unsafe { open(subject.module.slot(), flags, ptr::null_mut(), None, &mut session) };
+    assert_eq!(code, CKR_SESSION_ASYNC_NOT_SUPPORTED);
+}
+
+#[test]
 fn who_is_not_logged_in_makes_and_finds_nothing_private() {
     let subject = subject();
     let module = &subject.module;
@@ -118,7 +128,7 @@ fn who_is_not_logged_in_makes_and_finds_nothing_private() {
     let mut findings = Findings::default();
     let mut expect = |what: &str, called: CK_RV, right| findings.expect(what, called, &[right]);
     let code = |called: strongroom_tests::Called| strongroom_tests::code(&called);
-    expect("C_Login", code(module.login(session, USER_PIN)), CKR_USER_ALREADY_LOGGED_IN);
+    expect("C_Login", code(module.login(session, &module.pin)), CKR_USER_ALREADY_LOGGED_IN);
     module.logout(session).expect("C_Logout");
     expect("C_Logout", code(module.logout(session)), CKR_USER_NOT_LOGGED_IN);
     expect("C_Login", code(module.login(session, "wrong")), CKR_PIN_INCORRECT);
@@ -133,11 +143,17 @@ fn who_is_not_logged_in_makes_and_finds_nothing_private() {
     let made = module.p256_pair(session, None);
     expect("C_GenerateKeyPair", code(made.map(drop)), CKR_USER_NOT_LOGGED_IN);
     let read = module.value(session, public, CKA_LABEL);
-    expect("a public object", code(read.map(drop)), CKR_OK);
+    // CloudHSM's public keys are private objects, and it has no C_InitPIN.
+    let (readable, init_pin) = if module.is_cloudhsm() {
+        (CKR_OBJECT_HANDLE_INVALID, CKR_FUNCTION_NOT_SUPPORTED)
+    } else {
+        (CKR_OK, CKR_USER_NOT_LOGGED_IN)
+    };
+    expect("a public key", code(read.map(drop)), readable);
     for function in subject.functions().iter().filter(|function| function.name == "C_InitPIN") {
-        expect("C_InitPIN", function.call(session, module.slot()).make(), CKR_USER_NOT_LOGGED_IN);
+        expect("C_InitPIN", function.call(session, module.slot()).make(), init_pin);
     }
-    module.login(session, USER_PIN).expect("C_Login");
+    module.login(session, &module.pin).expect("C_Login");
     for object in [public, private, key] {
         module.destroy(session, object).expect("C_DestroyObject");
     }

@@ -2,7 +2,7 @@
 //! attributes.
 
 use super::*;
-use strongroom_tests::{attribute, bytes, code, plain};
+use strongroom_tests::{Module, attribute, bytes, code, plain};
 
 /// An attribute's value type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -90,7 +90,12 @@ fn makers(module: &Module, session: CK_SESSION_HANDLE) -> Vec<Maker<'_>> {
         .generate(
             session,
             plain(CKM_AES_KEY_GEN),
-            &[attribute(CKA_VALUE_LEN, &LENGTH), attribute(CKA_EXTRACTABLE, &CK_TRUE)],
+            &[
+                attribute(CKA_VALUE_LEN, &LENGTH),
+                attribute(CKA_EXTRACTABLE, &CK_TRUE),
+                attribute(CKA_WRAP, &CK_TRUE),
+                attribute(CKA_UNWRAP, &CK_TRUE),
+            ],
         )
         .expect("a key");
     let wrapped = module.wrap(session, plain(CKM_AES_KEY_WRAP), key, key).expect("a wrapped key");
@@ -242,7 +247,7 @@ fn a_search_takes_what_is_known_and_refuses_the_rest() {
 fn reading_fills_what_it_can_and_says_what_it_could_not() {
     let subject = subject();
     let session = subject.logged_in();
-    let module = &subject.module;
+    let module: &Module = &subject.module;
     let key = module.aes_key(session, false).expect("a key");
     let read = |kind| code(&module.value(session, key, kind));
     let mut findings = Findings::default();

@@ -221,7 +221,8 @@ fn a_messages_parameter_has_the_tag_beside_the_wrapped_key() {
     let (wrapping, key) = (wrapping_key(&CK_TRUE), counting(CKK_AES, 32));
     let value = |key| module.value(session, key, CKA_VALUE);
     for generator in [CKG_GENERATE, CKG_NO_GENERATE] {
-        let (mut nonce, mut tag) = ([generator as u8 + 7; 12], [0; 16]);
+        // CloudHSM takes only zeros, and writes its IV over them.
+        let (mut nonce, mut tag) = ([if module.is_cloudhsm() { 0 } else { 7 }; 12], [0; 16]);
         let mut gcm = CK_GCM_MESSAGE_PARAMS {
             pIv: nonce.as_mut_ptr(),
             ulIvLen: 12,
@@ -302,8 +303,12 @@ fn the_guards_of_c_wrap_key_stand() {
         let key = counting(CKK_AES, 32);
         // A nonce of the caller's, under which two keys would have one key stream.
         let chosen = aead.wrap(&mut [7; 12], GIVEN, only_wraps, key, b"");
-        assert_eq!(chosen, Err(CKR_KEY_FUNCTION_NOT_PERMITTED));
-        assert!(aead.wrap(&mut [7; 12], GIVEN, decrypts, key, b"").is_ok());
+        if module.is_cloudhsm() && matches!(aead, Aead::Gcm) {
+            assert_eq!(chosen, Err(CKR_MECHANISM_PARAM_INVALID));
+        } else {
+            assert_eq!(chosen, Err(CKR_KEY_FUNCTION_NOT_PERMITTED));
+            assert!(aead.wrap(&mut [7; 12], GIVEN, decrypts, key, b"").is_ok());
+        }
         let make = |more: CK_ATTRIBUTE| {
             let length = attribute(CKA_VALUE_LEN, &(32 as CK_ULONG));
             let template = [length, attribute(CKA_EXTRACTABLE, &CK_TRUE), more];

@@ -83,6 +83,22 @@ fn published_answers_come_through_the_abi() {
 }
 
 #[test]
+fn a_chacha20_poly1305_nonce_is_96_bits_or_12_bytes_long() {
+    let (module, session) = session();
+    let (key, mut nonce) = (counting(CKK_CHACHA20, 32), [7; 12]);
+    let mut seal = |length| {
+        let mut params = CK_SALSA20_CHACHA20_POLY1305_PARAMS {
+            pNonce: nonce.as_mut_ptr(),
+            ulNonceLen: length,
+            ..Default::default()
+        };
+        module.encrypt_by(session, with_parameter(CKM_CHACHA20_POLY1305, &mut params), key, b"data")
+    };
+    assert_eq!(seal(96).expect("in bits"), seal(12).expect("in bytes"));
+    assert_eq!(code(&seal(97)), CKR_MECHANISM_PARAM_INVALID);
+}
+
+#[test]
 fn a_ccm_message_is_as_long_as_its_parameter_says() {
     let (module, session) = session();
     let key = counting(CKK_AES, 16);

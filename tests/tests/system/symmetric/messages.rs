@@ -53,9 +53,17 @@ fn messages_have_nonces_of_their_own_and_come_back() {
         (code, out)
     };
     let mut seen = Vec::new();
+    let finish = functions.C_MessageEncryptFinal.expect("C_MessageEncryptFinal");
     for generator in [CKG_GENERATE, CKG_GENERATE, CKG_GENERATE_COUNTER, CKG_GENERATE_COUNTER] {
+        // SAFETY: a live mechanism.
+        let again = unsafe { [finish(session), encrypt_init(session, &mut mechanism, key)] };
+        assert_eq!(again, [CKR_OK; 2], "a new Init must not restart the nonces");
         let (mut iv, mut tag) = ([0x5a; 12], [0; 16]);
         let (code, sealed) = run(encrypt, &mut gcm(&mut iv, &mut tag, generator), b"a message");
+        if module.is_cloudhsm() && generator == CKG_GENERATE_COUNTER {
+            assert_eq!(code, CKR_MECHANISM_PARAM_INVALID, "the HSM makes the whole IV");
+            continue;
+        }
         assert_eq!(code, CKR_OK);
         assert!(!seen.contains(&iv), "no nonce comes twice");
         seen.push(iv);
@@ -79,7 +87,6 @@ fn messages_have_nonces_of_their_own_and_come_back() {
         let bent = run(decrypt, &mut gcm(&mut iv, &mut tag, CKG_NO_GENERATE), &sealed);
         assert_eq!(bent.0, CKR_AEAD_DECRYPT_FAILED);
     }
-    let finish = functions.C_MessageEncryptFinal.expect("C_MessageEncryptFinal");
     // SAFETY: takes a number.
     unsafe {
         assert_eq!(finish(session), CKR_OK);
@@ -119,6 +126,38 @@ fn an_error_ends_the_message_and_not_the_process() {
     }
     // SAFETY: takes a number.
     assert_eq!(unsafe { finish(session) }, CKR_OK);
+}
+
+#[test]
+fn a_message_in_parts_never_loses_its_generated_nonce() {
+    let (module, session) = session();
+    let functions = module.functions_3_2().expect("the newest interface");
+    let init = functions.C_MessageEncryptInit.expect("C_MessageEncryptInit");
+    let begin = functions.C_EncryptMessageBegin.expect("C_EncryptMessageBegin");
+    let next = functions.C_EncryptMessageNext.expect("C_EncryptMessageNext");
+    // SAFETY: a live mechanism.
+    assert_eq!(unsafe { init(session, &mut plain(CKM_AES_GCM), counting(CKK_AES, 32)) }, CKR_OK);
+    for room in [12, 8, 0] {
+        let (mut iv, mut tag, mut data, mut length) = ([0; 12], [0; 16], *b"data", 4);
+        let mut first = gcm(&mut iv, &mut tag, CKG_GENERATE);
+        let mut last = CK_GCM_MESSAGE_PARAMS { ulIvLen: room, ..first };
+        let (size, data) = (size_of_val(&first) as CK_ULONG, data.as_mut_ptr());
+        // SAFETY: each pointer is valid for its length.
+        let code = unsafe {
+            assert_eq!(begin(session, (&raw mut first).cast(), size, ptr::null_mut(), 0), CKR_OK);
+            next(
+                session,
+                (&raw mut last).cast(),
+                size,
+                data,
+                4,
+                data,
+                &mut length,
+                CKF_END_OF_MESSAGE,
+            )
+        };
+        assert!(if code == CKR_OK { iv != [0; 12] } else { room != 12 }, "{room}: {code:#x}");
+    }
 }
 
 type CryptMessage = unsafe extern "C" fn(

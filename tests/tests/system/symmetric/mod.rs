@@ -1,40 +1,20 @@
-//! Symmetric mechanisms through the C ABI: on a token of personality `token`, whole and in parts, against
+//! Symmetric mechanisms through the C ABI: whole and in parts, against
 //! known answers, and with parameters that must be refused.
 
-use std::sync::OnceLock;
-
 use cryptoki_sys::*;
-use strongroom_tests::{
-    Called, Failed, LocalToken, Module, USER_PIN, attribute, bytes, code, plain, release,
-    with_parameter,
-};
+use strongroom_tests::{Called, Failed, attribute, bytes, code, plain, with_parameter};
+
+use crate::abi::{hex, session};
 
 mod authenticated;
 mod ciphers;
 mod derivation;
 mod digests;
+mod ivs;
 mod macs;
 mod messages;
+mod objects;
 mod wrapping;
-
-/// A logged-in session of the one token that these tests share.
-fn session() -> (&'static Module, CK_SESSION_HANDLE) {
-    static TOKEN: OnceLock<(LocalToken, Module, CK_SESSION_HANDLE)> = OnceLock::new();
-    let (_, module, _) = TOKEN.get_or_init(|| {
-        let token = LocalToken::initialised("symmetric");
-        // SAFETY: nothing else reads or writes the environment yet: every test waits for this one.
-        unsafe {
-            std::env::set_var("STRONGROOM_DIR", token.dir());
-            std::env::set_var("STRONGROOM_PERSONALITY", "token");
-            std::env::remove_var("STRONGROOM_CONFIG");
-        }
-        let module = Module::open(&release().join("libstrongroom_pkcs11.so")).expect("a module");
-        let session = module.session().expect("a session");
-        module.login(session, USER_PIN).expect("a login");
-        (token, module, session)
-    });
-    (module, module.session().expect("a session"))
-}
 
 /// Imports a key that may do everything.
 fn secret(key_type: CK_KEY_TYPE, value: &[u8]) -> CK_OBJECT_HANDLE {
@@ -61,10 +41,4 @@ fn with_iv(kind: CK_MECHANISM_TYPE, iv: &[u8]) -> CK_MECHANISM {
         pParameter: iv.as_ptr().cast_mut().cast(),
         ulParameterLen: iv.len() as CK_ULONG,
     }
-}
-
-/// The bytes that `text` says in hex.
-fn hex(text: &str) -> Vec<u8> {
-    let digits: Vec<u32> = text.chars().filter_map(|digit| digit.to_digit(16)).collect();
-    digits.chunks(2).map(|pair| (pair[0] * 16 + pair[1]) as u8).collect()
 }

@@ -2,8 +2,7 @@
 
 use std::ptr;
 
-use cryptoki_sys::*;
-use strongroom_tests::{Module, Region, attribute, code, logged_in, plain, with_parameter};
+use super::*;
 
 /// CK_GCM_PARAMS over an IV's place.
 fn gcm(iv: &mut [u8]) -> CK_GCM_PARAMS {
@@ -17,39 +16,25 @@ fn gcm(iv: &mut [u8]) -> CK_GCM_PARAMS {
     }
 }
 
-fn key(
-    module: &Module,
-    session: CK_SESSION_HANDLE,
-    usages: [CK_ATTRIBUTE_TYPE; 2],
-) -> CK_OBJECT_HANDLE {
-    let length: CK_ULONG = 32;
-    let [one, other] = usages.map(|usage| attribute(usage, &CK_TRUE));
-    let extractable = attribute(CKA_EXTRACTABLE, &CK_TRUE);
-    let template = [attribute(CKA_VALUE_LEN, &length), one, other, extractable];
-    module.generate(session, plain(CKM_AES_KEY_GEN), &template).expect("a key")
-}
-
 #[test]
 fn the_hsms_iv_comes_with_what_it_sealed_and_needs_a_place() {
-    let region = Region::up("ivs");
-    let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
-    let session = module.session().expect("a session");
-    let wrapping = key(&module, session, [CKA_WRAP, CKA_UNWRAP]);
-    let payload = key(&module, session, [CKA_ENCRYPT, CKA_DECRYPT]);
+    let (module, session) = session();
+    let (wrapping, payload) = (counting(CKK_AES, 32), counting(CKK_AES, 16));
 
     // The question for the length comes first, and must leave the zeros that ask for an IV.
     let mut iv = [0; 12];
     let mut params = gcm(&mut iv);
     let wrapped = module.wrap(session, with_parameter(CKM_AES_GCM, &mut params), wrapping, payload);
     let wrapped = wrapped.expect("a wrapped key");
-    assert_ne!(iv, [0; 12]);
+    assert_eq!(iv != [0; 12], module.is_cloudhsm(), "`token` takes the caller's IV");
     let (class, kind) = (CKO_SECRET_KEY, CKK_AES);
     let template = [attribute(CKA_CLASS, &class), attribute(CKA_KEY_TYPE, &kind)];
     let mechanism = with_parameter(CKM_AES_GCM, &mut params);
     module.unwrap(session, mechanism, wrapping, &wrapped, &template).expect("the key again");
 
     // Without room for the IV, nobody could ever decrypt.
-    for length in [0, 8, 16] {
+    let lengths: &[usize] = if module.is_cloudhsm() { &[0, 8, 16] } else { &[0] };
+    for &length in lengths {
         let mut none = vec![0; length];
         let mut params = gcm(&mut none);
         let mut mechanism = || with_parameter(CKM_AES_GCM, &mut params);
@@ -58,5 +43,4 @@ fn the_hsms_iv_comes_with_what_it_sealed_and_needs_a_place() {
         let refused = module.wrap(session, mechanism(), wrapping, payload);
         assert_eq!(code(&refused), CKR_MECHANISM_PARAM_INVALID, "{length}");
     }
-    module.finalize().expect("C_Finalize");
 }
