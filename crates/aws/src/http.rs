@@ -1,8 +1,9 @@
 //! An HTTP/1.1 server with a limit on connections, sizes and waits.
 
+mod threads;
+
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,12 +14,13 @@ use hyper::service::service_fn;
 use hyper::{HeaderMap, Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use crate::error::{ApiError, Code};
+pub use threads::Threads;
 
 /// The longest wait for a handshake, for a request's headers, and for its body.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -39,9 +41,8 @@ pub struct Server {
     pub tls: Option<TlsAcceptor>,
     /// Further connections wait to be accepted.
     pub connections_max: u32,
-    /// Each permit gives a connection one of the runtime's blocking threads for itself. Its requests then reach
-    /// [`blocking`] without two thread switches. Other connections share threads.
-    pub own_threads: Option<Arc<Semaphore>>,
+    /// For a handler that calls [`Threads::blocking`].
+    pub threads: Option<Arc<Threads>>,
 }
 
 impl Server {
@@ -82,51 +83,12 @@ impl Server {
                 }
                 drop(place);
             };
-            let thread = self.own_threads.clone().and_then(|it| it.try_acquire_owned().ok());
-            if let Some(thread) = thread {
-                let stop = stop.clone();
-                tokio::task::spawn_blocking(move || {
-                    if let Err(e) = on_this_thread(stream, serve, stop) {
-                        tracing::warn!(%from, "a connection can't be served: {e}");
-                    }
-                    drop(thread);
-                });
-            } else {
-                tokio::spawn(serve(stream));
+            match &self.threads {
+                Some(threads) => threads.spawn(stream, serve, stop.clone()),
+                None => drop(tokio::spawn(serve(stream))),
             }
         }
         let _ = timeout(STOP_PATIENCE, places.acquire_many(self.connections_max)).await;
-    }
-}
-
-tokio::task_local! {
-    /// Set for a connection that has its thread for itself.
-    static OWN_THREAD: ();
-}
-
-fn on_this_thread<F: Future<Output = ()>>(
-    stream: TcpStream,
-    serve: impl FnOnce(TcpStream) -> F,
-    mut stop: watch::Receiver<bool>,
-) -> std::io::Result<()> {
-    let stream = stream.into_std()?;
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        let mut served = std::pin::pin!(OWN_THREAD.scope((), serve(stream.try_into()?)));
-        tokio::select! {
-            () = &mut served => {}
-            // The process waits for this thread, so a slow caller must not keep it.
-            () = stopped(&mut stop) => drop(timeout(STOP_PATIENCE, served).await),
-        }
-        Ok(())
-    })
-}
-
-/// Runs a handler's blocking work where it holds up no other connection. `None` if it panics.
-pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-    if OWN_THREAD.try_with(|()| ()).is_ok() {
-        catch_unwind(AssertUnwindSafe(work)).ok()
-    } else {
-        tokio::task::spawn_blocking(work).await.ok()
     }
 }
 

@@ -61,7 +61,7 @@ impl Port {
             listener,
             tls: settings.acceptor()?,
             connections_max: CONNECTIONS_MAX,
-            own_threads: None,
+            threads: None,
         };
         Ok(Self { server, sessions: Arc::new(Sessions::new(url, settings.idle_seconds())) })
     }

@@ -12,10 +12,10 @@ use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use strongroom_aws::document::Document;
-use strongroom_aws::http::{self, Server};
+use strongroom_aws::http::{self, Server, Threads};
 use strongroom_aws::throttle::{Rate, Throttle};
 use strongroom_aws::{json, sigv4};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::account::{Account, Owner};
@@ -32,9 +32,9 @@ use crate::xks::{self, XKS};
 const BODY_BYTES_MAX: usize = 256 * 1024;
 const CONNECTIONS_MAX: u32 = 4096;
 /// Connections that have a thread for themselves. Each thread needs a connection to an HSM.
-const OWN_THREADS_MAX: usize = 48;
+const OWN_THREADS_MAX: usize = 96;
 /// Threads that are always left for the requests of all other connections.
-const SHARED_THREADS_MIN: usize = 48;
+const SHARED_THREADS_MIN: usize = 64;
 const HOUSEKEEPING: Duration = Duration::from_secs(1);
 const ROUNDS_PER_WIPE: u64 = 10;
 
@@ -114,18 +114,20 @@ impl Listening {
         let _entered = runtime.enter();
         let (stopper, stop) = watch::channel(false);
         let mut servers = JoinSet::new();
-        let own_threads = Arc::new(Semaphore::new(OWN_THREADS_MAX));
+        let threads = Arc::new(Threads::new(runtime.handle().clone(), OWN_THREADS_MAX));
         for (listener, tls, front) in self.ports {
             listener.set_nonblocking(true)?;
             let server = Server {
                 listener: listener.try_into()?,
                 tls: tls.map(Into::into),
                 connections_max: CONNECTIONS_MAX,
-                own_threads: front.map(|_| Arc::clone(&own_threads)),
+                threads: front.map(|_| Arc::clone(&threads)),
             };
-            let gateway = Arc::clone(&self.gateway);
+            let (gateway, threads) = (Arc::clone(&self.gateway), Arc::clone(&threads));
             servers.spawn(server.serve(
-                move |request, from| Arc::clone(&gateway).handle(front, request, from),
+                move |request, from| {
+                    Arc::clone(&gateway).handle(Arc::clone(&threads), front, request, from)
+                },
                 stop.clone(),
             ));
         }
@@ -172,6 +174,7 @@ pub(crate) struct Gateway {
 impl Gateway {
     async fn handle(
         self: Arc<Self>,
+        threads: Arc<Threads>,
         front: Option<&'static Front>,
         request: Request<Incoming>,
         from: SocketAddr,
@@ -195,7 +198,7 @@ impl Gateway {
                 return response;
             }
         };
-        let answered = http::blocking(move || {
+        let answered = threads.blocking(move || {
             let request = sigv4::Request {
                 method: head.method.as_str(),
                 path: head.uri.path(),

@@ -17,8 +17,7 @@ const CONNECTIONS_MAX: u32 = 256;
 
 /// Serves until `stop` says so.
 pub(crate) async fn serve(listener: TcpListener, front: Arc<Front>, stop: watch::Receiver<bool>) {
-    let server =
-        Server { listener, tls: None, connections_max: CONNECTIONS_MAX, own_threads: None };
+    let server = Server { listener, tls: None, connections_max: CONNECTIONS_MAX, threads: None };
     server.serve(move |request, from| handle(request, from, Arc::clone(&front)), stop).await;
 }
 
