@@ -59,7 +59,9 @@ impl Custodian {
     /// If the cluster did not commit the new secrets. Try again.
     pub fn rotate_if_due(&self) -> Result<bool, Error> {
         let due = self.replicator.leads() && self.replicator.state().read().rotation_due();
-        if due { self.rotate() } else { Ok(false) }
+        // A removed HSM ends at the first entry that it can't open. If the majority still needed it, as of two HSMs, no
+        // change could ever be committed again.
+        if due && !self.replicator.counts_on_removed_member() { self.rotate() } else { Ok(false) }
     }
 
     /// Rotates the secrets; `false` if this HSM does not have the present ones yet.

@@ -614,6 +614,12 @@ impl Replicator for Node {
             && self.contact() == Contact::Connected
     }
 
+    fn counts_on_removed_member(&self) -> bool {
+        let voters = voters(&self.metrics());
+        let state = self.shared.state.read();
+        voters.into_iter().any(|voter| state.member(NodeId(voter)).is_none())
+    }
+
     fn damaged(&self, what: &str) {
         self.shared.damaged(what);
     }

@@ -87,6 +87,11 @@ pub trait Replicator: Send + Sync {
         true
     }
 
+    /// Whether a removed member still has a vote. It loses that a moment after its membership.
+    fn counts_on_removed_member(&self) -> bool {
+        false
+    }
+
     /// Reports a missing record. If other HSMs have it, this one fetches everything from them again.
     fn damaged(&self, _what: &str) {}
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use strongroom_cluster::{Ended, MemberRole, Node, Options, Timing};
+use strongroom_cluster::{Custodian, Ended, MemberRole, Node, Options, Timing};
 use strongroom_vault::{Actor, Command, Endorsement, Member, NodeId, Replicator};
 
 use super::support::{Cluster, PATIENCE, member, peer};
@@ -80,6 +80,23 @@ fn a_removed_member_takes_no_part_any_more() {
         let status = cluster.node(cluster.leader()).status();
         status.members.len() == 2 && voters(cluster).len() == 2
     });
+}
+
+#[test]
+fn secrets_rotate_only_after_a_removed_member_has_lost_its_vote() {
+    let cluster = Cluster::of(2);
+    let owner = cluster.set_up(1);
+    cluster.add_member(1, 1);
+    cluster.add_member(1, 2);
+    cluster.lead(1);
+    let remove = Command::RemoveMember { node: NodeId(2), receipt: true };
+    cluster.apply(1, &entry(Actor::System, remove));
+    let (stays, node) = (&cluster.hsms[&1], cluster.node(1));
+    let custodian = Custodian::new(stays.node.clone().unwrap(), stays.secrets.clone());
+    assert!(node.state().read().rotation_due() && !custodian.rotate_if_due().unwrap());
+    cluster.create(1, owner, "with both votes");
+    cluster.runtime.block_on(node.set_voters(&[NodeId(1)])).unwrap();
+    cluster.eventually("they may rotate", |_| !node.counts_on_removed_member());
 }
 
 #[test]

@@ -137,7 +137,7 @@ impl Observer for Watch {
 pub(crate) struct Hsm {
     pub(crate) node: Option<Arc<Node>>,
     pub(crate) path: PathBuf,
-    secrets: Arc<Secrets>,
+    pub(crate) secrets: Arc<Secrets>,
     witness: bool,
     pub(crate) watch: Arc<Watch>,
     /// Its clock against the others', in milliseconds.
