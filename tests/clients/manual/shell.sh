@@ -78,14 +78,13 @@ start_unit() {
 # Succeeds with `cargo xtask test --full`, and otherwise skips the command.
 is_long_form() { [ "${STRONGROOM_FULL:-}" = 1 ] || ! skip "a long form"; }
 
-# Runs a command of cargo's on a private view of the repository, and copies its packages here. It may compile, so it is a
-# long form.
+# Runs a command of cargo's on a private view of the repository, and copies its packages to ~/dist. It may compile, so it
+# is a long form.
 run_cargo() {
     is_long_form || return 0
     overlay "$ROOT" "$CARGO_HOME"
     (cd "$ROOT" && CARGO_NET_OFFLINE=true run)
-    mkdir -p target
-    [ ! -e "$ROOT/target/dist" ] || cp -r "$ROOT/target/dist" target
+    [ ! -e "$ROOT/target/dist" ] || cp -r "$ROOT/target/dist" ~
     umount "$ROOT" "$CARGO_HOME"
 }
 

@@ -3,7 +3,7 @@ run_cargo
 @@ ksp_config
 if is_long_form; then
     export WINEPREFIX=$HOME/wine WINEDEBUG=-all WINEDLLOVERRIDES='mscoree=;mshtml='
-    python3 -m zipfile -e target/dist/*-windows-x86_64.zip .
+    python3 -m zipfile -e dist/*-windows-x86_64.zip .
     cp strongroom-*-windows-x86_64/*.{dll,exe} .
     # Wine 8 lacks this library of Windows 10.
     x86_64-w64-mingw32-gcc -shared -o bcryptprimitives.dll $ROOT/tests/clients/bcryptprimitives.c -ladvapi32 -lbcrypt
