@@ -1,6 +1,6 @@
 //! The SQLite file: how it is opened, and its tables.
 //!
-//! WAL with synchronous=FULL: a commit returns after the fsync of the write-ahead log, and readers
+//! WAL with synchronous=EXTRA: a commit returns after the fsync of the write-ahead log, and readers
 //! go on meanwhile. Deleted rows are overwritten (secure_delete), though they were only ciphertext.
 
 use std::path::Path;
@@ -37,14 +37,16 @@ pub(crate) fn open_writer(path: &Path) -> Result<Connection, Error> {
     )?;
     // The folder is locked, so a busy database is an error and not worth a wait.
     connection.busy_timeout(Duration::ZERO)?;
+    // A new store switches to WAL through a rollback journal, which would empty the store if a power loss brought it back.
+    // EXTRA syncs its deletion, and in WAL mode equals FULL.
+    connection.pragma_update(None, "synchronous", "EXTRA")?;
     // journal_mode answers with a row that names the resulting mode.
     let mode: String = connection.query_row("PRAGMA journal_mode = WAL", [], |row| row.get(0))?;
     if mode != "wal" {
         return Err(Error::Bug("the store's file system does not allow a write-ahead log"));
     }
     connection.execute_batch(
-        "PRAGMA synchronous = FULL;
-         PRAGMA secure_delete = ON;
+        "PRAGMA secure_delete = ON;
          PRAGMA trusted_schema = OFF;
          PRAGMA cell_size_check = ON;
          PRAGMA temp_store = MEMORY;",

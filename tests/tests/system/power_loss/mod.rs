@@ -22,6 +22,8 @@ use vfs::Device;
 /// Lives of a store in the ordinary run; each has a new disk.
 const LIVES: u64 = 100;
 const FULL_LIVES: u64 = 5_000;
+/// The seed in which a new store's deleted rollback journal would come back.
+const JOURNAL_RETURNS: u64 = 645;
 /// Power losses in a life.
 const LOSSES: u64 = 16;
 /// Changes of the disk that a start of the HSM takes, and some transactions more.
@@ -126,7 +128,7 @@ fn what_a_commit_acknowledged_outlives_every_power_loss() {
     let secrets = Arc::new(Secrets::generate().unwrap());
     let lives = if strongroom_tests::full() { FULL_LIVES } else { LIVES };
     let mut counts = Counts::default();
-    for seed in 0..lives {
+    for seed in [JOURNAL_RETURNS].into_iter().chain(0..lives) {
         live(seed, &secrets, &mut counts).unwrap();
     }
     println!("{counts:?}");
