@@ -212,7 +212,7 @@ pub async fn lose_majority(world: &Arc<World>, dice: &mut Dice) {
     sleep(FOUND_OUT).await;
     world.network.heal();
     for hsm in &lost {
-        if hsm.ended() != Some(Ended::Fenced) {
+        if !matches!(hsm.ended(), Some(Ended::Fenced { .. })) {
             let (machine, ended) = (hsm.machine, hsm.ended());
             world.history.problem(format!("{machine} was given up, and is not fenced: {ended:?}"));
         }

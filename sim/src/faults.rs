@@ -321,7 +321,7 @@ impl Faults {
     /// An HSM that found out that its disk is old drops it and rejoins under a new number.
     async fn attend_ended(&mut self) {
         for hsm in self.world.hsms() {
-            if !matches!(hsm.ended(), Some(Ended::RolledBack | Ended::Fenced)) {
+            if !matches!(hsm.ended(), Some(Ended::RolledBack | Ended::Fenced { .. })) {
                 continue;
             }
             let was = hsm.node_id();

@@ -580,7 +580,7 @@ impl Observer for Watcher {
         {
             self.world.history.problem(format!("{} ends without cause: {why:?}", self.hsm.machine));
         }
-        if why == Ended::Fenced && !self.world.was_recovered() {
+        if matches!(why, Ended::Fenced { .. }) && !self.world.was_recovered() {
             let machine = self.hsm.machine;
             self.world.history.problem(format!("{machine} is fenced by nobody"));
         }

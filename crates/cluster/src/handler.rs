@@ -97,7 +97,7 @@ impl Handler {
             if newcomer {
                 self.shared.fence.raise(request.fence);
             } else {
-                self.shared.end(Ended::Fenced);
+                self.shared.end(Ended::Fenced { fence: request.fence });
             }
         }
         if request.to != self.shared.node && !by_device {

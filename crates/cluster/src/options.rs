@@ -60,7 +60,10 @@ pub enum Ended {
     /// node number.
     RolledBack,
     /// The cluster was recovered without it: the same.
-    Fenced,
+    Fenced {
+        /// The fence that the recovery set.
+        fence: u64,
+    },
     /// It was removed.
     Removed,
     /// It has committed entries that the cluster lacks: the others went on from older disks. It keeps its disk, and a

@@ -158,7 +158,7 @@ impl Shared {
                     // A newcomer has no history that a recovery could have given up.
                     self.fence.raise(fenced.fence);
                 } else if fenced.fence > self.fence.get() {
-                    self.end(Ended::Fenced);
+                    self.end(Ended::Fenced { fence: fenced.fence });
                 }
                 Err(TransportError::Unreachable("it is on the other side of a recovery".to_owned()))
             }

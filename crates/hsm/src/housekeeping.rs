@@ -32,6 +32,7 @@ impl Housekeeping {
             .name("housekeeping".to_owned())
             .spawn(move || {
                 while stopped.recv_timeout(PERIOD) == Err(RecvTimeoutError::Timeout) {
+                    recovery::fence::announce(&hsm);
                     if let Some(member) = hsm.member() {
                         keep_house(&hsm, &member);
                     }

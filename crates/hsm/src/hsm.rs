@@ -5,6 +5,7 @@
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Instant;
 
@@ -73,6 +74,8 @@ pub(crate) struct Hsm {
     part: RwLock<Part>,
     /// The receipt that it has given, once it leaves.
     pub(crate) left: Mutex<Option<Vec<u8>>>,
+    /// The fence of the last recovery that ended its membership in this process; 0 if none did.
+    pub(crate) fenced_by: AtomicU64,
 }
 
 /// An HSM's part in a cluster.
@@ -158,6 +161,7 @@ impl Hsm {
             folder: Mutex::new(Some(folder)),
             part: RwLock::new(Part::Waiting(None)),
             left: Mutex::default(),
+            fenced_by: AtomicU64::new(0),
         })
     }
 

@@ -129,8 +129,16 @@ impl Membership {
     /// # Errors
     /// If the file does not read.
     pub(crate) fn load(folder: &Path) -> Result<Option<Self>, Error> {
-        let path = folder.join(FILE);
-        let failed = |problem: String| Error::folder(folder, format!("{FILE}: {problem}"));
+        Self::load_from(folder, FILE)
+    }
+
+    /// Reads a copy that [`Membership::save_as`] wrote; `None` if there is none.
+    ///
+    /// # Errors
+    /// If the file does not read.
+    pub(crate) fn load_from(folder: &Path, name: &str) -> Result<Option<Self>, Error> {
+        let path = folder.join(name);
+        let failed = |problem: String| Error::folder(folder, format!("{name}: {problem}"));
         let metadata = match path.metadata() {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             metadata => metadata.map_err(|e| failed(e.to_string()))?,
@@ -151,9 +159,17 @@ impl Membership {
     /// # Errors
     /// If the file system fails.
     pub(crate) fn save(&self, folder: &Path) -> Result<(), Error> {
+        self.save_as(folder, FILE)
+    }
+
+    /// Durably writes a copy under another file name.
+    ///
+    /// # Errors
+    /// If the file system fails.
+    pub(crate) fn save_as(&self, folder: &Path, name: &str) -> Result<(), Error> {
         let text =
             serde_json::to_vec_pretty(self).map_err(|e| Error::folder(folder, e.to_string()))?;
-        Ok(strongroom_seal::write_atomically(&folder.join(FILE), &text)?)
+        Ok(strongroom_seal::write_atomically(&folder.join(name), &text)?)
     }
 }
 

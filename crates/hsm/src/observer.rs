@@ -11,7 +11,7 @@ use strongroom_vault::State;
 use crate::hsm::Hsm;
 use crate::membership::Membership;
 use crate::process::hand_over;
-use crate::rejoin;
+use crate::{recovery, rejoin};
 
 /// The pause between checks whether the others can do without this HSM.
 const SPARED_PAUSE: Duration = Duration::from_secs(2);
@@ -128,7 +128,11 @@ fn ended(hsm: &Arc<Hsm>, why: Ended, membership: Membership) {
         Ended::RolledBack => {
             rejoin::begin(hsm, membership, "its disk is older than what the others saw of it");
         }
-        Ended::Fenced => {
+        Ended::Fenced { fence } => {
+            if let Err(e) = recovery::fence::record_members(hsm, fence, &membership) {
+                tracing::warn!("this HSM cannot pass the recovery's fence on: {e}");
+            }
+            hsm.fenced_by.store(fence, Ordering::Release);
             rejoin::begin(hsm, membership, "the cluster was recovered without its majority");
         }
     }

@@ -3,7 +3,7 @@
 use std::fs;
 
 use serde_json::Value;
-use strongroom_tests::{Region, command_line, kill_hard, program, spawn, stop};
+use strongroom_tests::{ByHand, Region, command_line, kill_hard, program, spawn, stop};
 
 #[test]
 fn a_lost_hsm_is_replaced_by_a_new_one_in_its_place() {
@@ -143,6 +143,41 @@ fn two_survivors_of_five_go_on_on_the_owners_word_and_the_lost_majority_stays_ou
         stop(hsm.id());
         hsm.wait().expect("its end");
     }
+}
+
+#[test]
+fn a_surviving_learner_announces_the_fence_and_fenced_hsms_pass_it_on() {
+    let region = Region::cluster("learner-survives", 4);
+    region.wait_until_equal();
+    let survivor =
+        region.hsms().iter().position(|hsm| hsm["role"] == "learner").expect("a learner");
+    let commands: Vec<_> = (0..4).map(|hsm| command_line(region.process_of(hsm))).collect();
+    let lost: Vec<usize> = (0..4).filter(|hsm| *hsm != survivor).collect();
+    for hsm in &lost {
+        kill_hard(region.process_of(*hsm));
+    }
+    region.wait_until("the learner is cut off", |hsms| hsms[survivor]["cut-off"] == true);
+    region.strongroom("recover").arg("--sign-with").arg(region.dir().join("customerCA.key")).ok();
+    let start = |hsm: usize| ByHand(spawn(&commands[hsm]));
+    let is_fenced = |hsm: usize| {
+        region.wait_until("an old voter is fenced", |hsms| hsms[hsm]["condition"] == "retired");
+    };
+
+    // A lone old voter never calls a learner. The survivor must call it, also after a restart.
+    stop(region.process_of(survivor));
+    let restarted = start(survivor);
+    let _first = start(lost[0]);
+    is_fenced(lost[0]);
+
+    // The next ones can learn of the fence only from the first.
+    drop(restarted);
+    let _others = [start(lost[1]), start(lost[2])];
+    is_fenced(lost[1]);
+    is_fenced(lost[2]);
+
+    let _survivor = start(survivor);
+    region.wait_until("the survivor serves", |hsms| hsms[survivor]["condition"] == "serving");
+    make_pair(&region, "after");
 }
 
 #[test]

@@ -7,8 +7,9 @@
 //!                                      its own under a higher fence, and says so in its log (Recovered)
 //! the other survivors are fenced, set their stores aside, and join again under new numbers
 //! ```
-//! If the old majority returns, it is fenced: it keeps its data and serves nobody.
+//! If the old majority returns, it is fenced ([`fence`]): it keeps its data and serves nobody.
 
+pub(crate) mod fence;
 mod statement;
 
 use std::path::{Path, PathBuf};
@@ -195,6 +196,8 @@ pub(crate) fn recover(hsm: &Arc<Hsm>, member: Arc<Member>, asked: &Recover) -> R
     check_newest(&member, &statement).map_err(|e| e.to_string())?;
 
     tracing::error!("recovering: {}", statement.explanation().join("; "));
+    let before = member.membership.with_peers(&member.node.state().read());
+    fence::record_members(hsm, statement.fence, &before).map_err(|e| e.to_string())?;
     // Save the statement first, then raise the fence so that it can be logged.
     let path = file(hsm.path());
     strongroom_seal::write_atomically(&path, &asked.statement).map_err(|e| e.to_string())?;

@@ -184,7 +184,9 @@ fn survivors_of_a_disaster_go_on_and_the_old_majority_is_fenced() {
     cluster.start(1);
     cluster.start(2);
     cluster.eventually("both are fenced", |cluster| {
-        [1, 2].iter().all(|n| *cluster.hsms[n].watch.ended.lock().unwrap() == Some(Ended::Fenced))
+        [1, 2].iter().all(|n| {
+            *cluster.hsms[n].watch.ended.lock().unwrap() == Some(Ended::Fenced { fence: 1 })
+        })
     });
 }
 
