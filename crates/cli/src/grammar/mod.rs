@@ -61,7 +61,8 @@ pub(crate) enum Start {
 
 /// One line of an interactive session.
 #[derive(Parser)]
-#[command(name = "cloudhsm-cli", multicall = true, max_term_width = 100)]
+#[command(name = "cloudhsm-cli", no_binary_name = true, max_term_width = 100)]
+#[command(override_usage = "[OPTIONS] <COMMAND>")]
 pub(crate) struct Line {
     #[command(flatten)]
     pub(crate) cluster: ClusterArg,
@@ -290,6 +291,14 @@ mod tests {
     fn the_grammar_is_consistent() {
         Invocation::command().debug_assert();
         Line::command().debug_assert();
+    }
+
+    /// `debug_assert` checks nothing unless clap itself was built with debug assertions.
+    #[test]
+    #[should_panic(expected = "must be unique")]
+    fn clap_checks_grammars_in_this_build() {
+        let flag = |id| clap::Arg::new(id).long("same");
+        clap::Command::new("twice").args([flag("one"), flag("two")]).debug_assert();
     }
 
     #[test]
