@@ -232,7 +232,7 @@ impl<'a> Cluster<'a> {
                 "older-by": status.older_by,
                 "ahead-by": status.ahead_by,
                 "twin": (!status.twin.is_empty()).then_some(&status.twin),
-                "version": status.version,
+                "version": status.release(),
                 "module": (!status.module.is_empty()).then_some(&status.module),
                 "module-fips-mode": status.module_fips_mode,
             }),
@@ -294,7 +294,7 @@ impl<'a> Cluster<'a> {
                     status.connections,
                     status.memory_bytes / (1024 * 1024),
                     status.uptime_seconds,
-                    status.version,
+                    status.release(),
                 ));
             }
         }

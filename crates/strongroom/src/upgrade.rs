@@ -84,6 +84,7 @@ fn restart(
     let leads = |hsm: &&HsmDescription| hsm.hsm_id == status.leader;
     let following = hsms.iter().filter(|hsm| !leads(hsm));
     for hsm in following.chain(hsms.iter().filter(leads)) {
+        let before = Administration::connect(region, hsm)?.status()?;
         let stopped = fleet::stop(region, from_ref(hsm)).pop();
         stopped.transpose()?;
         let start = || fleet::start(region, description, from_ref(hsm), false).pop().transpose();
@@ -98,8 +99,9 @@ fn restart(
             thread::sleep(ASK_AGAIN);
         }
         settle(steps)?;
-        let version = Administration::connect(region, hsm)?.status()?.version;
-        steps.done(format_args!("{} restarted, version {version}", hsm.hsm_id));
+        let after = Administration::connect(region, hsm)?.status()?;
+        let (old, new) = (before.release(), after.release());
+        steps.done(format_args!("{} restarted, version {new} (was {old})", hsm.hsm_id));
     }
     Ok(())
 }

@@ -29,6 +29,7 @@ pub mod limits;
 pub mod message;
 pub mod peer;
 pub mod position;
+mod release;
 pub mod spin;
 pub mod vendor;
 pub mod wipe;

@@ -83,7 +83,7 @@ fn explanation(node: &Node) -> &str {
 
 fn details(Sample { status, load, .. }: &Sample) -> Markup {
     html! {
-        (fact("Version", &status.version))
+        (fact("Version", status.release()))
         (fact("Running for", text::duration(status.uptime_seconds)))
         (fact("Sessions", html! {
             (text::counted(status.connections, "connection")) ", " (text::counted(load.session_objects, "session object"))

@@ -75,7 +75,7 @@ fn greeting(hello: &HelloReply) -> Vec<Finding> {
         clock(hello),
         Finding::good(
             "version",
-            format!("HSM {}, this program {}", hello.version, env!("CARGO_PKG_VERSION")),
+            format!("HSM {}, this program {}", hello.release(), env!("CARGO_PKG_VERSION")),
         ),
     ]
 }

@@ -38,7 +38,7 @@ done
 @ cargo install
 if is_long_form; then
     overlay $ROOT/target $CARGO_HOME
-    means https://github.com/strongroom/strongroom file://$ROOT
+    means URL file://$ROOT
     # Offline, cargo takes only a repository that it has fetched before.
     fails 'could not find' cargo install --git file://$ROOT nothing
     CARGO_NET_OFFLINE=true CARGO_TARGET_DIR=$ROOT/target run
