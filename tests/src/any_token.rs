@@ -2,25 +2,34 @@
 
 use std::path::PathBuf;
 
-use crate::{LocalToken, Program, Region, Scratch, manual_blocks, provider_configuration, release};
+use crate::{
+    LocalToken, Program, Region, Scratch, manual_blocks, pkcs11_engine, provider_configuration,
+    release,
+};
+
+/// The path of libp11's engine that the manual prints.
+const ENGINE_IN_MANUAL: &str = "/usr/lib/x86_64-linux-gnu/engines-3/pkcs11.so";
 
 /// Makes three tests of a function that takes a [`Token`]: on three HSMs, and on a local HSM of each personality. All have
 /// the label `hsm1`.
 #[macro_export]
 macro_rules! on_every_token {
-    ($($test:ident),+ $(,)?) => {$(
+    ($($(#[$attribute:meta])* $test:ident),+ $(,)?) => {$(
         mod $test {
             #[test]
+            $(#[$attribute])*
             fn on_a_cluster() {
                 super::$test(&$crate::Region::cluster("three", 3));
             }
 
             #[test]
+            $(#[$attribute])*
             fn on_a_token() {
                 super::$test(&$crate::LocalToken::initialised("hsm1"));
             }
 
             #[test]
+            $(#[$attribute])*
             fn on_a_local_cloudhsm() {
                 super::$test(&$crate::LocalToken::cloudhsm("hsm1"));
             }
@@ -92,6 +101,7 @@ pub trait Token {
         let block = blocks.iter().find(|block| block.contains(words)).expect(words);
         block
             .replace("/usr/lib/strongroom", &release().display().to_string())
+            .replace(ENGINE_IN_MANUAL, &pkcs11_engine().display().to_string())
             .replace("crypto_user:password", self.pin())
     }
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::{Scratch, program};
+use crate::{Scratch, debian_file, program};
 
 /// Where Debian's libp11-kit-dev keeps a `pkcs11.h` that we did not write.
 const PKCS11_H: &str = "/usr/include/p11-kit-1/p11-kit";
@@ -50,7 +50,8 @@ pub fn compile_with(name: &str, others: &[&str], scratch: &Scratch) -> PathBuf {
         .args(["-Wall", "-Wextra", "-Werror"])
         .arg("-I")
         .arg(tests.join("../include"))
-        .args(["-I", PKCS11_H])
+        .arg("-I")
+        .arg(debian_file(PKCS11_H))
         .arg("-I")
         .arg(clients.join("ncrypt"))
         .arg("-I")

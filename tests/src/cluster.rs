@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::{Program, Region, Scratch, hsm_process, program, stop};
+use crate::{Program, Region, hsm_process, program, stop};
 
 /// A time-out that allows for a busy machine. It detects failures and measures nothing.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -215,54 +215,5 @@ impl Region {
         let text = std::fs::read(self.dir().join("region.json")).expect("region.json");
         let description: Value = serde_json::from_slice(&text).expect("JSON");
         description["hsms"][hsm].clone()
-    }
-}
-
-/// A file system of a few megabytes, gone when dropped. Needs root.
-pub struct SmallDisk(PathBuf);
-
-impl SmallDisk {
-    /// Mounts one of this many MiB.
-    ///
-    /// # Panics
-    /// If that is not allowed.
-    #[must_use]
-    pub fn mounted(scratch: &Scratch, mib: u32) -> Self {
-        let path = scratch.file("small-disk");
-        std::fs::create_dir(&path).expect("a folder");
-        program("mount")
-            .args(["-t", "tmpfs", "-o", &format!("size={mib}m,mode=700"), "strongroom-test"])
-            .arg(&path)
-            .ok();
-        Self(path)
-    }
-
-    /// Where it is mounted.
-    #[must_use]
-    pub fn path(&self) -> &Path {
-        &self.0
-    }
-
-    /// Fills it to the last byte with a file, and returns its path.
-    ///
-    /// # Panics
-    /// If the disk never is full.
-    #[must_use]
-    pub fn fill(&self) -> PathBuf {
-        use std::io::Write as _;
-        let path = self.0.join("filler");
-        let mut file =
-            std::fs::File::options().create(true).append(true).open(&path).expect("a file");
-        for size in [1 << 20, 1 << 12, 1] {
-            while file.write_all(&vec![0; size]).is_ok() {}
-        }
-        path
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        // Lazily: a process that dies with the test may still hold it.
-        let _ = std::process::Command::new("umount").arg("-l").arg(&self.0).status();
     }
 }

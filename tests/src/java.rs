@@ -23,6 +23,7 @@ pub fn jars(name: &str, pom: &Path) -> PathBuf {
         program("mvn")
             .args(["-B", "-q", "dependency:copy-dependencies", "-DincludeScope=test", "-f"])
             .arg(pom)
+            .arg(format!("-Dmaven.repo.local={}", kept("caches/maven").display()))
             .arg(format!("-DoutputDirectory={}", folder.display()))
             .ok();
         std::fs::write(&ready, wanted).expect("a mark");

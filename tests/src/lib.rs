@@ -8,9 +8,11 @@ mod any_token;
 mod c_program;
 mod calls;
 mod cluster;
+mod debian;
 mod java;
 mod load;
 mod module;
+mod mounts;
 mod network;
 mod openssl;
 mod process;
@@ -26,15 +28,16 @@ mod told;
 pub use any_token::Token;
 pub use c_program::{clock_library, compile, compile_for_windows, compile_with};
 pub use calls::{code, with_parameter};
-pub use cluster::SmallDisk;
+pub use debian::{debian_file, pkcs11_engine};
 pub use java::{Java, jars};
 pub use load::{Load, Report, StopAtEnd, logged_in};
 pub use module::{Called, Failed, Module, attribute, bytes, plain};
+pub use mounts::{MountNamespace, SmallDisk};
 pub use network::Network;
 pub use openssl::{P256, RSA_2048, manual_blocks, provider_configuration};
 pub use process::{ByHand, command_line, hsm_process, kill_hard, signal, spawn, stop};
 pub use program::{Program, program, release};
-pub use region::Region;
+pub use region::{Region, unused_address, unused_networks};
 pub use scratch::Scratch;
 pub use site::Site;
 pub use suites::{
@@ -44,6 +47,11 @@ pub use suites::{
 pub use tls::{TlsServer, free_port};
 pub use token::{LocalToken, SO_PIN, USER_PIN};
 pub use told::Told;
+
+/// Reports that the running test can't run here. Return from it afterwards: `cargo xtask test` counts it as skipped.
+pub fn skip(reason: &str) {
+    println!("SKIPPED: {reason}");
+}
 
 /// Whether the long forms of the tests were asked for (`cargo xtask test --full`).
 #[must_use]

@@ -24,17 +24,6 @@ impl Network {
         network
     }
 
-    /// Makes later mounts private to this thread's programs.
-    ///
-    /// # Panics
-    /// If that is not allowed.
-    pub fn and_mounts(&self) {
-        // SAFETY: as above; the thread also gets a root and a working folder of its own, the same as before.
-        let left = unsafe { libc::unshare(libc::CLONE_NEWNS) };
-        assert_eq!(left, 0, "a mount namespace: {}", std::io::Error::last_os_error());
-        program("mount").args(["--make-rprivate", "/"]).ok();
-    }
-
     /// Drops all packets from `from` to `to`.
     ///
     /// # Panics

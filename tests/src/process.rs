@@ -28,9 +28,8 @@ pub fn command_line(process: u32) -> Vec<String> {
     let line = std::fs::read(format!("/proc/{process}/cmdline")).expect("a process");
     let words = line.split(|byte| *byte == 0).filter(|word| !word.is_empty());
     let words = words.skip(1).map(|word| String::from_utf8_lossy(word).into_owned());
-    // The first word is a name, not a path.
-    let path = std::fs::read_link(format!("/proc/{process}/exe")).expect("a program");
-    let path = path.to_string_lossy().into_owned();
+    // The first word is a name, not a path, and only root may read an HSM's /proc/PID/exe.
+    let path = crate::release().join("strongroom").to_string_lossy().into_owned();
     std::iter::once(path).chain(words.filter(|word| word != "--detached")).collect()
 }
 

@@ -29,6 +29,11 @@ pub fn program(name: &str) -> Program {
         command.env_remove(variable);
     }
     command.env("XDG_CONFIG_HOME", "/nonexistent").env("LC_ALL", "C");
+    // Package managers keep their caches in `target`, not in the person's home.
+    let caches = release().with_file_name("suites").join("caches");
+    for variable in ["MAMBA_ROOT_PREFIX", "PIP_CACHE_DIR", "npm_config_cache"] {
+        command.env(variable, caches.join(variable.to_lowercase()));
+    }
     // Its set-up costs four password hashes, so only the tests that need the gateway remove this.
     command.env("STRONGROOM_NO_KMS", "1");
     Program { command, input: Vec::new() }

@@ -8,6 +8,24 @@ use crate::{Program, Scratch, hsm_process, program};
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
 
+/// The second byte of the addresses of the regions in `tests/released`.
+const RELEASED_REGIONS: u32 = 97;
+
+/// Three networks `127.x.y` on loopback, one for each zone, that no other test process uses.
+#[must_use]
+pub fn unused_networks() -> [String; 3] {
+    let process = std::process::id();
+    let x = 10 + process / 80 % 240;
+    let x = if x == RELEASED_REGIONS { 250 } else { x };
+    [1, 2, 3].map(|zone| format!("127.{x}.{}", process % 80 * 3 + zone))
+}
+
+/// An address for `up --address` that no other test uses, in this process or another.
+#[must_use]
+pub fn unused_address() -> String {
+    format!("{}.{}", unused_networks()[0], 10 + COUNT.fetch_add(1, Ordering::Relaxed) % 24 * 10)
+}
+
 /// A running region; stopped when dropped.
 #[derive(Debug)]
 pub struct Region {
@@ -102,15 +120,7 @@ impl Region {
 
     fn planned(name: &str, hsms: usize, options: &'static [&'static str]) -> Self {
         let scratch = Scratch::new(name);
-        // 127.x.y.z by process and count: tests run side by side, in one process and in several. A
-        // region has the addresses of its zones too: (y, y + 1, y + 2) and some z.
-        let process = std::process::id();
-        let address = format!(
-            "127.{}.{}.{}",
-            10 + process / 80 % 240,
-            1 + process % 80 * 3,
-            10 + COUNT.fetch_add(1, Ordering::Relaxed) % 24 * 10
-        );
+        let address = unused_address();
         Self { scratch, environment: BTreeMap::new(), address, hsms, options, has_kms: false }
     }
 

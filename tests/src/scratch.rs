@@ -1,6 +1,7 @@
 //! A folder that is removed when dropped.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -51,7 +52,23 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         if std::env::var_os("STRONGROOM_KEEP").is_none() {
-            let _ = fs::remove_dir_all(&self.0);
+            remove_up_to_mount_points(&self.0);
         }
+    }
+}
+
+/// Removes a tree, but never enters a mount point: what is mounted there may be the machine's `/dev`.
+///
+/// `rmdir` fails with EBUSY on every mount point. Device numbers would miss a bind mount of the same file system.
+fn remove_up_to_mount_points(path: &Path) {
+    match fs::remove_dir(path).map_err(|error| error.kind()) {
+        Err(ErrorKind::NotADirectory) => drop(fs::remove_file(path)),
+        Err(ErrorKind::DirectoryNotEmpty) => {
+            for entry in fs::read_dir(path).into_iter().flatten().flatten() {
+                remove_up_to_mount_points(&entry.path());
+            }
+            let _ = fs::remove_dir(path);
+        }
+        _ => {}
     }
 }

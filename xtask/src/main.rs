@@ -7,18 +7,18 @@
 
 mod build;
 mod debian;
+mod dependencies;
 mod dist;
 mod docs;
 mod java;
 mod map;
 mod run;
+mod scripts;
 mod sim;
 mod suites;
-mod tests;
+mod test;
 mod tidy;
-mod times;
 mod verify;
-mod wanted;
 
 use std::process::ExitCode;
 
@@ -29,14 +29,16 @@ cargo xtask COMMAND
   build              build all that users take: the binary, the client libraries, the links beside them, and
                      with a JDK the Java provider
   build --fips       the same on the validated module of AWS-LC, in target/fips/release; needs Go and CMake
-  test [--full] [F]  build, verify, then all tests; installs the Debian packages that they need.
-                     --full adds the long forms; F builds and runs only tests whose name contains it, or a
-                     crate's (`test engine`), without verify
+  test [--system] [--full] [F]
+                     build, verify, then all tests that need no root; fetches their tools into target/.
+                     --system, as root on a throw-away machine, installs Debian packages and adds the other
+                     tests; --full adds the long forms; F builds and runs only tests whose name contains it,
+                     or a crate's (`test engine`), without verify
   dist [--image] [--lambda] [--windows]
                      build, then pack: a Debian package and a tar archive, in target/dist; --image adds a
                      container image, --lambda a layer for AWS Lambda, --windows the key storage provider
   reproduce          build and pack the last commit in two new folders, and compare the bytes
-  verify             format, lints, dependencies, docs, tidiness; writes nothing
+  verify             format, lints, dependencies, docs, tidiness; writes nothing outside target/
   fix                what of that can be mended by a machine
   bench [NAME]       ratios against the raw library and peers of the same run; writes JSON
   bench console      the console's answer times with 28 HSMs and 1,000 backups
@@ -56,12 +58,15 @@ fn main() -> ExitCode {
         Some((command, rest)) => (command.as_str(), rest),
         None => ("help", &[][..]),
     };
+    let asks_for_help = rest.iter().any(|argument| argument == "--help" || argument == "-h");
+    // `strongroom up` has a help text of its own.
+    let command = if asks_for_help && command != "up" { "help" } else { command };
     let result = match command {
         "up" => suites::up(rest),
         "build" => build::build(rest),
         "reproduce" => dist::reproduce::reproduce(),
         "dist" => dist::dist(rest),
-        "test" => suites::test(rest),
+        "test" => test::test(rest),
         "verify" => verify::verify(),
         "fix" => verify::fix(),
         "bench" => suites::bench(rest),

@@ -19,6 +19,24 @@ pub(crate) fn release() -> PathBuf {
     root().join("target/release")
 }
 
+/// The folder of the tools that are fetched on first use.
+pub(crate) fn tools() -> PathBuf {
+    root().join("target/tools")
+}
+
+/// Turns a file's error into a message with its path.
+pub(crate) fn at(path: &Path) -> impl FnOnce(std::io::Error) -> String {
+    move |error| format!("{}: {error}", path.display())
+}
+
+/// The sorted paths in a folder.
+pub(crate) fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
+    let entries = std::fs::read_dir(folder).map_err(at(folder))?;
+    let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
+    paths.sort();
+    Ok(paths)
+}
+
 /// A cargo command in the repository's root.
 pub(crate) fn cargo(arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));

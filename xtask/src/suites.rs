@@ -6,14 +6,6 @@ use crate::build;
 use crate::debian;
 use crate::dist;
 use crate::run::{Result, answers, cargo, release, root, run};
-use crate::tests;
-use crate::times::Times;
-use crate::verify;
-use crate::wanted::Wanted;
-
-/// Released states and programs, beside the repository: `tests/tests/system/released.rs` tests the current build
-/// against them.
-const RELEASED: &str = "../shared/released";
 
 /// Builds, then `strongroom up` with the same flags.
 pub(crate) fn up(flags: &[String]) -> Result {
@@ -31,57 +23,6 @@ pub(crate) fn up(flags: &[String]) -> Result {
     }
 }
 
-/// Every test, or those of some names. Short forms by default; `--full` runs the long ones too.
-pub(crate) fn test(arguments: &[String]) -> Result {
-    let full = arguments.iter().any(|a| a == "--full");
-    let words: Vec<&str> =
-        arguments.iter().map(String::as_str).filter(|a| *a != "--full").collect();
-    let wanted = Wanted::new(&words)?;
-    let mut times = Times::begin();
-    if wanted.product {
-        debian::ensure(full)?;
-        times.end_of("Debian's packages");
-        build::all()?;
-        times.end_of("building the product");
-    }
-    if words.is_empty() {
-        verify::verify()?;
-        times.end_of("format, lints, documentation, dependencies");
-    }
-    if wanted.packages {
-        dist::pack(true)?;
-        dist::lambda::pack()?;
-        times.end_of("packing");
-    }
-    if full {
-        build::windows()?;
-        times.end_of("building for Windows");
-    }
-    let tests = tests::build(&wanted, full)?;
-    times.end_of("building the tests");
-    let summary = tests.run(full);
-    times.end_of("running them");
-
-    eprintln!("\nThe slowest:");
-    for (seconds, name) in &summary.slowest {
-        eprintln!("{seconds:7.1} s  {name}");
-    }
-    times.tell();
-    if !root().join(RELEASED).exists() {
-        eprintln!("NOT TESTED: what was released goes on working; {RELEASED} is not at hand");
-    }
-    for test in &summary.unsteady {
-        eprintln!("FAILED ONCE, and passed by itself: {test}");
-    }
-    for test in &summary.failed {
-        eprintln!("FAILED TWICE: {test}");
-    }
-    // By itself on the last line, for people and machines alike.
-    println!("{} passed, {} failed", summary.passed, summary.failed.len());
-    // The failures are listed above.
-    if summary.failed.is_empty() { Ok(()) } else { Err(String::new()) }
-}
-
 /// The benchmarks, in one process that starts what it compares.
 pub(crate) fn bench(names: &[String]) -> Result {
     if names == ["console"] {
@@ -90,7 +31,7 @@ pub(crate) fn bench(names: &[String]) -> Result {
             .arg(root().join("bench/console.py"))
             .arg(release().join("strongroom")));
     }
-    debian::ensure(false)?;
+    debian::require(debian::BENCHMARKS)?;
     build::all()?;
     if names == ["lambda"] {
         return run(Command::new("python3")

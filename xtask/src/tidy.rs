@@ -15,8 +15,11 @@ const LINES_MAX: usize = 700;
 const PROMISES: &[(&str, &str)] =
     &[("todo", "!("), ("unimplemented", "!("), ("FIX", "ME"), ("TO", "DO:"), ("dbg", "!(")];
 
-/// Marks a test that takes minutes, or compiles other people's programs.
-const LONG_FORM: &str = concat!("#[ign", "ore = \"a long form: cargo xtask test --full\"]");
+/// The attribute that leaves a test out of an ordinary run.
+const IGNORE: &str = concat!("#[ign", "ore");
+
+/// The ways to run such a test. Its reason must end in one of them.
+const IGNORE_OPTIONS: [&str; 3] = ["--full", "--system", "--full --system"];
 
 /// Crates at a C border, the only ones that may hold unsafe code.
 const MAY_BE_UNSAFE: &[&str] = &[
@@ -87,9 +90,13 @@ fn check_rust(name: &str, text: &str, findings: &mut Vec<String>) {
             findings.push(format!("{name}: holds {promise:?}: do it, or leave it out"));
         }
     }
-    // Only this marker may skip a test, and `--full` still runs it.
-    if text.replace(LONG_FORM, "").contains(concat!("#[ign", "ore")) {
-        findings.push(format!("{name}: leaves a test out, and not as {LONG_FORM}"));
+    for line in text.lines().map(str::trim).filter(|line| line.starts_with(IGNORE)) {
+        let names = |options| line.ends_with(&format!(": cargo xtask test {options}\"]"));
+        if !IGNORE_OPTIONS.into_iter().any(names) {
+            findings.push(format!(
+                "{name}: {line} must end in \": cargo xtask test\" and one of {IGNORE_OPTIONS:?}"
+            ));
+        }
     }
     let mut fences = text.lines().filter_map(|line| {
         let line = line.trim_start();

@@ -274,8 +274,7 @@ mod tests {
     fn a_terminal_does_not_echo_a_password_and_is_its_old_self_afterwards() {
         use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
         let Ok(person) = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY) else {
-            // A sandbox without pseudo-terminals.
-            return;
+            return println!("SKIPPED: this machine has no pseudo-terminals");
         };
         grantpt(&person).unwrap();
         unlockpt(&person).unwrap();

@@ -6,7 +6,7 @@ from pathlib import Path
 import PyKCS11 as p11
 from common import IS_CLUSTER, find, line, log_in, refusals, report, sh, statuses, template
 
-MODULE = "/usr/lib/softhsm/libsofthsm2.so"
+MODULE = os.environ["SOFTHSM2_MODULE"]
 P256 = bytes.fromhex("06082a8648ce3d030107")
 DATA = bytes(range(32))
 PAIRS = {"rsa": (1, p11.CKM_SHA256_RSA_PKCS), "p384": (2, p11.CKM_ECDSA), "ed": (3, p11.CKM_EDDSA)}
@@ -15,10 +15,10 @@ os.environ["SOFTHSM2_CONF"] = "softhsm2.conf"
 sh(f"""
 mkdir tokens; echo "directories.tokendir = $PWD/tokens" > softhsm2.conf
 echo 1234 > user.pin; printf '\\xef\\xbb\\xbfso-secret\\r\\n' > so.pin; echo 9999 > other.pin
-softhsm2-util --init-token --free --label app --pin 1234 --so-pin so-secret
+softhsm2-util --module {MODULE} --init-token --free --label app --pin 1234 --so-pin so-secret
 tool="pkcs11-tool --module {MODULE} --login --pin 1234"
 openssl req -x509 -newkey rsa:2048 -nodes -keyout rsa.key -subj /CN=rsa -outform DER -out rsa.der
-softhsm2-util --import rsa.key --token app --pin 1234 --label rsa --id 01
+softhsm2-util --module {MODULE} --import rsa.key --token app --pin 1234 --label rsa --id 01
 $tool --write-object rsa.der --type cert --label without-id
 $tool --write-object rsa.der --type cert --label wrong-id --id 02
 $tool --keypairgen --key-type EC:secp384r1 --label p384 --id 02
@@ -88,7 +88,7 @@ except p11.PyKCS11Error as error:
 # A second token with its own PIN and a name that is taken, and a damaged file.
 damaged = next(it for it in Path("tokens").glob("*/*.object") if b"exposed" in it.read_bytes())
 sh(f"""
-softhsm2-util --init-token --free --label other --pin 9999 --so-pin 99999
+softhsm2-util --module {MODULE} --init-token --free --label other --pin 9999 --so-pin 99999
 tool="pkcs11-tool --module {MODULE} --token-label other --login --pin 9999 --keypairgen --key-type EC:prime256v1"
 $tool --label p384 --id 02; $tool --label fresh --id 09; truncate -s -3 {damaged}
 """)

@@ -1,5 +1,5 @@
 //! Apache with its TLS key in the token, by libp11's engine: two worker processes that fork after the
-//! key was loaded. `cargo xtask test --full` runs it.
+//! key was loaded.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use strongroom_tests::{
-    Program, SO_PIN, Scratch, USER_PIN, hsm_process, program, release, signal, stop,
+    Program, SO_PIN, Scratch, USER_PIN, hsm_process, pkcs11_engine, program, release, signal, stop,
 };
 
 /// Debian's user without rights: Apache serves as anybody but root.
@@ -72,15 +72,10 @@ impl Drop for Host {
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs a system daemon: cargo xtask test --full --system"]
 fn apache_serves_tls_with_a_key_in_the_token_from_two_forked_workers() {
     let host = Host::new();
-    let libraries = ["x86_64-linux-gnu", "aarch64-linux-gnu"];
-    let engine = libraries
-        .iter()
-        .map(|machine| PathBuf::from(format!("/usr/lib/{machine}/engines-3/pkcs11.so")))
-        .find(|path| path.exists())
-        .expect("libengine-pkcs11-openssl is installed");
+    let engine = pkcs11_engine();
     host.scratch.write(
         "openssl.cnf",
         format!(

@@ -6,7 +6,9 @@ use std::process::Child;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use strongroom_tests::{Program, Region, command_line, kill_hard, program, spawn, stop};
+use strongroom_tests::{
+    Program, Region, command_line, kept, kill_hard, program, python_with, spawn, stop,
+};
 
 /// The time-out for background work. It detects a failure and measures nothing.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -254,7 +256,11 @@ fn verify(region: &Region, files: &[PathBuf]) -> Program {
 /// The verifier of `docs/spec`, which shares nothing with Strongroom.
 fn independent(region: &Region, files: &[PathBuf]) -> Program {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/spec/audit-verify.py");
-    program("python3").arg(script).arg(region.dir().join("customerCA.crt")).args(files)
+    let python = python_with(&kept("cryptography-50.0.2"), &["cryptography==50.0.2"]);
+    program(python.to_str().expect("a path"))
+        .arg(script)
+        .arg(region.dir().join("customerCA.crt"))
+        .args(files)
 }
 
 fn query(region: &Region, file: &Path, words: &[&str]) -> String {

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use cryptoki_sys::CKM_ECDSA;
 use strongroom_store::{Error, Folder, Position, Rotation, Secrets, Store};
-use strongroom_tests::{Load, Region, SmallDisk, logged_in, program, stop};
+use strongroom_tests::{Load, MountNamespace, Region, logged_in, program, stop};
 
 #[test]
+#[ignore = "needs root to mount: cargo xtask test --system"]
 fn nobody_notices_one_full_disk_of_three() {
+    let mounts = MountNamespace::enter();
     let region = Region::cluster("disk", 3);
-    let disk = SmallDisk::mounted(&region.scratch, 48);
+    let disk = mounts.small_disk(&region.scratch, 48);
     let victim = region.leader();
     region.move_folder(victim, disk.path());
     let process = region.process_of(victim);
@@ -35,18 +37,21 @@ fn nobody_notices_one_full_disk_of_three() {
 }
 
 #[test]
+#[ignore = "needs root to mount: cargo xtask test --system"]
 fn three_hsms_on_one_full_disk_use_keys_and_come_back() {
     a_region_survives_its_full_disk(3);
 }
 
 #[test]
+#[ignore = "needs root to mount: cargo xtask test --system"]
 fn a_lone_hsm_on_a_full_disk_uses_keys_and_comes_back() {
     a_region_survives_its_full_disk(1);
 }
 
 fn a_region_survives_its_full_disk(count: usize) {
+    let mounts = MountNamespace::enter();
     let scratch = strongroom_tests::Scratch::new("full-disk");
-    let disk = SmallDisk::mounted(&scratch, 48);
+    let disk = mounts.small_disk(&scratch, 48);
     let region = Region::cluster("full", count);
     region.strongroom("down").ok();
     program("mv").arg(region.dir()).arg(disk.path()).ok();
@@ -106,9 +111,11 @@ fn a_region_survives_its_full_disk(count: usize) {
 }
 
 #[test]
+#[ignore = "needs root to mount: cargo xtask test --system"]
 fn up_does_not_give_up_an_hsm_for_its_read_only_disk() {
+    let mounts = MountNamespace::enter();
     let region = Region::cluster("read-only", 3);
-    let disk = SmallDisk::mounted(&region.scratch, 48);
+    let disk = mounts.small_disk(&region.scratch, 48);
     region.move_folder(1, disk.path());
     stop(region.process_of(1));
     program("mount").args(["-o", "remount,ro"]).arg(disk.path()).ok();
@@ -119,9 +126,11 @@ fn up_does_not_give_up_an_hsm_for_its_read_only_disk() {
 }
 
 #[test]
+#[ignore = "needs root to mount: cargo xtask test --system"]
 fn new_secrets_and_a_witnesss_snapshot_can_be_written_again_when_there_is_room() {
+    let mounts = MountNamespace::enter();
     let scratch = strongroom_tests::Scratch::new("no-reserve");
-    let disk = SmallDisk::mounted(&scratch, 4);
+    let disk = mounts.small_disk(&scratch, 4);
     let folder = Folder::open(&disk.path().join("hsm")).expect("a folder");
     let secrets = Arc::new(Secrets::generate().expect("secrets"));
     let seal = strongroom_seal::FileSeal::open_or_create(&scratch.file("seal")).expect("a seal");

@@ -3,6 +3,7 @@
 use strongroom_tests::{Load, Network, Region, logged_in};
 
 #[test]
+#[ignore = "needs root for a network namespace: cargo xtask test --system"]
 fn whoever_is_cut_off_serves_keys_and_takes_no_change() {
     // This comes first, so that everything that this thread starts is in the namespace.
     let network = Network::of_its_own();

@@ -134,6 +134,7 @@ fn admins_decide_who_joins() {
 }
 
 #[test]
+#[ignore = "needs root for a network namespace: cargo xtask test --system"]
 fn the_security_group_keeps_strangers_from_every_port_of_every_hsm() {
     // In a network of the test's own a stranger can have an address that is not this machine's loopback.
     let _network = Network::of_its_own();

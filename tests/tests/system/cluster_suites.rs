@@ -9,13 +9,15 @@ use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use strongroom_tests::{GoSuite, Program, PythonSuite, Region, StopAtEnd, kill_hard, program};
+use strongroom_tests::{
+    GoSuite, Program, PythonSuite, Region, StopAtEnd, kill_hard, pkcs11_engine, program,
+};
 
 /// The shortest pause between two kills.
 const PAUSE: Duration = Duration::from_secs(2);
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs a system daemon: cargo xtask test --full --system"]
 fn programs_of_others_do_not_notice_that_hsms_are_killed() {
     // Minutes, and packages from PyPI and the Go module proxy: the long form only.
     let region = Region::cluster("suites", 3);
@@ -141,11 +143,7 @@ fn serve_tls(region: &Region) {
 
 /// libp11's engine wants `init = 1` under nginx.
 fn openssl_configuration(region: &Region) -> PathBuf {
-    let engine = ["x86_64-linux-gnu", "aarch64-linux-gnu"]
-        .iter()
-        .map(|machine| PathBuf::from(format!("/usr/lib/{machine}/engines-3/pkcs11.so")))
-        .find(|path| path.exists())
-        .expect("libengine-pkcs11-openssl is installed");
+    let engine = pkcs11_engine();
     region.scratch.write(
         "nginx-openssl.cnf",
         format!(

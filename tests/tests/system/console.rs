@@ -22,16 +22,19 @@ fn run(script: &str) {
 }
 
 #[test]
+#[ignore = "needs root for a network namespace: cargo xtask test --system"]
 fn a_person_gets_from_an_empty_region_to_a_signature() {
     run("first_start.py");
 }
 
 #[test]
+#[ignore = "needs root for a network namespace: cargo xtask test --system"]
 fn an_open_page_shows_load_and_hsms_that_die_or_hang() {
     run("live.py");
 }
 
 #[test]
+#[ignore = "needs root for a network namespace: cargo xtask test --system"]
 fn only_a_signed_in_viewer_acts_and_only_with_their_keys_rights() {
     run("access.py");
 }

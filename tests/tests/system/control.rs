@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use strongroom_tests::{
     Program, Region, Scratch, alone_in, full, jars, kept, node_with, program, python_with, release,
+    unused_networks,
 };
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
@@ -34,11 +35,8 @@ fn run(name: &str) -> String {
 /// The same, with extra settings for the program.
 fn run_with(name: &str, more: impl FnOnce(Program) -> Program) -> String {
     let scratch = Scratch::new(name);
-    let process = std::process::id();
-    // Three zones that no other test has: as `Region` by process, above its own hosts by count.
-    let (a, b) = (10 + process / 80 % 240, 1 + process % 80 * 3);
-    let c = COUNT.fetch_add(1, Ordering::Relaxed) % 16 * 16;
-    let subnets: Vec<String> = (0..3).map(|zone| format!("127.{a}.{}.{c}/28", b + zone)).collect();
+    let first = COUNT.fetch_add(1, Ordering::Relaxed) % 16 * 16;
+    let subnets = unused_networks().map(|network| format!("{network}.{first}/28"));
     more(without_aws(program(python().to_str().expect("a path"))))
         .arg(clients().join(format!("{name}.py")))
         .env("STRONGROOM", release().join("strongroom"))
@@ -126,11 +124,13 @@ fn where_the_owner_says_who_joins_an_hsm_waits_for_the_owners_word_on_its_host()
 }
 
 #[test]
+#[ignore = "needs root for a network namespace: cargo xtask test --system"]
 fn hsms_on_other_machines_outlive_control_plane_and_agents_and_a_lost_one_is_replaced() {
     assert!(run("hosts").contains("hosts: done"));
 }
 
 #[test]
+#[ignore = "needs root for a network namespace: cargo xtask test --system"]
 fn a_cluster_of_two_networks_serves_ipv6_and_holds_what_its_type_says() {
     assert!(run("networks").contains("networks: done"));
 }
@@ -141,6 +141,7 @@ fn awss_cli_finds_who_called_what_and_what_the_hsms_logged() {
 }
 
 #[test]
+#[ignore = "needs root for a network namespace: cargo xtask test --system"]
 fn the_doctor_names_the_part_that_fails_and_no_other() {
     assert!(run("doctor").contains("doctor: done"));
 }
@@ -167,6 +168,7 @@ fn backups_lie_in_s3_and_come_from_there_where_the_disk_has_lost_them() {
 }
 
 #[test]
+#[ignore = "needs a system daemon: cargo xtask test --system"]
 fn the_same_tests_pass_with_the_state_in_postgresql() {
     let also = if full() {
         "operations cli lifecycle kills owner records backups keeping copies clones"
@@ -237,7 +239,7 @@ fn the_sdk_of_awss_terraform_provider_applies_plans_and_destroys() {
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs PHP installed: cargo xtask test --full --system"]
 fn an_sdk_for_php_finds_the_cluster() {
     let region = Region::up("php-sdk");
     let said = without_aws(region.program("php")).arg(clients().join("php/calls.php")).text();

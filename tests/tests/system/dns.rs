@@ -8,7 +8,13 @@ use strongroom_tests::{Program, TlsServer, Token, free_port, on_every_token, pro
 /// A zone file. The server supplies the zone's name.
 const ZONE: &str = "$TTL 3600\n@ SOA ns hostmaster 1 3600 600 86400 60\n@ NS ns\nns A 127.0.0.1\nwww A 192.0.2.1\n";
 
-on_every_token!(powerdns_signs, knot_signs, opendnssec_makes_and_uses_keys);
+on_every_token!(
+    #[ignore = "needs a system daemon: cargo xtask test --system"]
+    powerdns_signs,
+    #[ignore = "needs a system daemon: cargo xtask test --system"]
+    knot_signs,
+    opendnssec_makes_and_uses_keys
+);
 
 fn powerdns_signs(token: &dyn Token) {
     let scratch = token.scratch();

@@ -23,7 +23,7 @@ fn only_the_fips_build_compiles_the_fips_module() {
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn the_fips_build_gives_the_known_answers_and_serves_as_its_page_says() {
     cargo("xtask build --fips").ok();
     crate::manual::pages(&Scratch::new("pages")).arg("fips").ok();

@@ -47,11 +47,8 @@ fn a_child_leaves_its_parents_connections_alone_over_tls() {
 }
 
 #[test]
+#[ignore = "needs root for chroot: cargo xtask test --system"]
 fn a_child_that_can_read_no_file_connects_with_what_its_parent_read() {
-    if strongroom_tests::program("id").arg("-u").text().trim() != "0" {
-        println!("skipped: only root can change the root folder");
-        return;
-    }
     let region = Region::up("fork-jailed");
     let program = compile("fork", &region.scratch);
     let jail = region.scratch.file("jail");

@@ -1,13 +1,16 @@
 //! GnuPG with its keys in the HSM, by gnupg-pkcs11-scd, set up as the manual says.
 
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use strongroom_tests::{Program, Token, on_every_token, provider_configuration};
+use strongroom_tests::{Program, Token, debian_file, on_every_token, provider_configuration, skip};
 
 on_every_token!(signs_and_decrypts);
 
 fn signs_and_decrypts(token: &dyn Token) {
+    if !Path::new("/usr/bin/gpg-agent").exists() {
+        return skip("GnuPG runs only where it is installed: apt-get install gnupg");
+    }
     let file = token.scratch().write("file", "a release");
     let openssl = provider_configuration(token.scratch().path());
     token
@@ -49,7 +52,10 @@ impl<'a> Home<'a> {
         );
         let mode = std::fs::Permissions::from_mode(0o700);
         std::fs::set_permissions(&pinentry, mode).expect("a mode");
-        let agent = token.manual("conf", "scdaemon-program");
+        let installed = "/usr/bin/gnupg-pkcs11-scd";
+        let agent = token
+            .manual("conf", "scdaemon-program")
+            .replace(installed, &debian_file(installed).to_string_lossy());
         let agent = format!("{agent}pinentry-program {}\n", pinentry.display());
         std::fs::write(folder.join("gpg-agent.conf"), agent).expect("a file");
         let daemon = token.manual("conf", "providers hsm");

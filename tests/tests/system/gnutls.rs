@@ -82,6 +82,7 @@ fn p11tool_initialises_a_token_and_certtool_certifies_its_keys() {
 }
 
 #[test]
+#[ignore = "needs p11-kit's server installed: cargo xtask test --system"]
 fn a_program_signs_through_p11_kits_server_in_another_process() {
     let token = LocalToken::initialised("p11-kit");
     token

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use strongroom_tests::{
-    LocalToken, Program, Region, Scratch, USER_PIN, kept, python_with, release,
+    LocalToken, Program, Region, Scratch, USER_PIN, debian_file, kept, python_with, release,
 };
 
 fn run(script: &str, in_target: impl FnOnce(&str) -> Program) {
@@ -13,11 +13,13 @@ fn run(script: &str, in_target: impl FnOnce(&str) -> Program) {
         .arg("-B")
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/import").join(script))
         .env("PATH", format!("{}:{}", release().display(), std::env::var("PATH").expect("a path")))
+        .env("SOFTHSM2_MODULE", debian_file("/usr/lib/softhsm/libsofthsm2.so"))
         .dir(scratch.path())
         .ok();
 }
 
 #[test]
+#[ignore = "needs root to read the importer's memory map: cargo xtask test --system"]
 fn a_softhsm2_store_and_key_files_move_into_three_hsms() {
     let region = Region::cluster("import", 3);
     run("files.py", |python| region.program(python));

@@ -226,7 +226,7 @@ fn keys_are_made_used_found_and_deleted_as_cng_does_it_while_hsms_die() {
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs wine installed: cargo xtask test --full --system"]
 fn the_dll_does_the_same_under_wine() {
     let region = Region::cluster("ksp-wine", 3);
     let place = Place::windows(&region.scratch);

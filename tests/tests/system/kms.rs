@@ -14,6 +14,9 @@ use crate::manual::{pages, providers};
 /// The pages whose commands run here.
 pub(crate) const PAGES: [&str; 5] = ["kms", "envelope", "xks", "kms-clients", "kubernetes"];
 
+/// Part of the name of the one test in `test_gateways.py` that needs root.
+const READS_MEMORY: &str = "nothing_keeps_a_plaintext";
+
 #[test]
 fn boto3_finds_every_operation_and_algorithm_as_at_aws() {
     pytest(&Region::with_kms("kms", 1), &["cryptography", "management"]);
@@ -26,7 +29,14 @@ fn a_cluster_in_fips_mode_serves_all_that_the_mode_allows() {
 
 #[test]
 fn gateways_work_side_by_side_while_they_and_an_hsm_are_killed() {
-    pytest(&Region::with_kms("gateways", 3), &["gateways"]);
+    let region = Region::with_kms("gateways", 3);
+    pytest_matching(&region, &["gateways"], &format!("not {READS_MEMORY}"));
+}
+
+#[test]
+#[ignore = "needs root to read the gateway's memory: cargo xtask test --system"]
+fn a_gateway_records_each_use_and_keeps_no_plaintext() {
+    pytest_matching(&Region::with_kms("gateway-memory", 3), &["gateways"], READS_MEMORY);
 }
 
 #[test]
@@ -63,6 +73,7 @@ fn a_gateway_on_a_local_token_has_every_algorithm() {
 }
 
 #[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn the_commands_of_the_pages_on_kms_work() {
     // The pages' Python needs the Encryption SDK.
     python();
@@ -70,7 +81,7 @@ fn the_commands_of_the_pages_on_kms_work() {
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn sops_cosign_terraform_java_and_kubernetes_work_as_the_manual_says() {
     let packages = [
         "go-sops=3.13.1",
@@ -91,6 +102,11 @@ fn sops_cosign_terraform_java_and_kubernetes_work_as_the_manual_says() {
 
 fn pytest(region: &Region, names: &[&str]) {
     run_pytest(region.program(python().to_str().expect("a path")), names);
+}
+
+fn pytest_matching(region: &Region, names: &[&str], expression: &str) {
+    let python = region.program(python().to_str().expect("a path"));
+    run_pytest(python.env("PYTEST_ADDOPTS", format!("-k '{expression}'")), names);
 }
 
 fn run_pytest(python_program: Program, names: &[&str]) {

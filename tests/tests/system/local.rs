@@ -115,11 +115,8 @@ fn an_hsm_that_nobody_uses_ends_and_is_started_again() {
 }
 
 #[test]
+#[ignore = "needs root to act as another user: cargo xtask test --system"]
 fn another_user_gets_nothing_from_a_local_hsm() {
-    if !is_root() {
-        println!("skipped: only root can run a process of another user");
-        return;
-    }
     // Root's HSM, and nobody as the client: the folder's mode keeps it out.
     let token = LocalToken::initialised("local-root");
     let public = Public::of(&token.scratch);
@@ -262,10 +259,6 @@ fn signs(token: &LocalToken, public: &[u8]) {
 
 fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
-}
-
-fn is_root() -> bool {
-    program("id").arg("-u").text().trim() == "0"
 }
 
 /// A folder that `nobody` can use, with the product's programs in it, since `nobody` may not enter the repository.

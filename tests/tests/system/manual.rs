@@ -16,16 +16,19 @@ pub(crate) fn pages(scratch: &Scratch) -> Program {
 }
 
 #[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn the_commands_of_the_pages_on_the_api_work() {
     pages(&Scratch::new("pages")).args(ON_THE_API).ok();
 }
 
 #[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn the_commands_of_the_pages_on_clusters_work() {
     pages(&Scratch::new("pages")).args(ON_CLUSTERS).ok();
 }
 
 #[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn the_commands_of_the_page_on_programs_work() {
     let scratch = Scratch::new("pages");
     let unsigned = scratch.write("program.exe", crate::code_signing::smallest_program());
@@ -37,22 +40,26 @@ fn the_commands_of_the_page_on_programs_work() {
 }
 
 #[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn the_commands_of_the_page_on_importing_work() {
     pages(&Scratch::new("pages")).arg("import").ok();
 }
 
 #[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn another_token_seals_hsms_and_key_holders_recover_from_its_loss() {
     pages(&Scratch::new("pages")).arg("seal").ok();
 }
 
 #[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn an_archive_in_a_folder_and_a_bucket_gives_a_report_of_what_happened() {
     pages(&Scratch::new("pages")).arg("report").env("S3", strongroom_tests::moto_server()).ok();
 }
 
 /// `packages` runs the page on installing, and `fips` its own.
 #[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn the_commands_of_all_other_pages_work() {
     pages(&Scratch::new("pages"))
         .args(["--but", "clients", "seal", "report", "import", "install", "fips", "terraform"])
@@ -64,7 +71,7 @@ fn the_commands_of_all_other_pages_work() {
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn terraform_takes_a_cluster_through_its_whole_life() {
     let terraform = conda("terraform", &["terraform"]).join("bin/terraform");
     pages(&Scratch::new("pages"))

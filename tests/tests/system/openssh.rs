@@ -72,6 +72,7 @@ impl Drop for Sshd {
 }
 
 #[test]
+#[ignore = "needs a system daemon: cargo xtask test --system"]
 fn ssh_logs_in_with_a_key_in_the_hsm_and_with_a_certificate_that_the_hsm_signed() {
     let region = Region::up("ssh");
     let scratch = &region.scratch;

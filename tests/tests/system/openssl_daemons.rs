@@ -12,8 +12,8 @@ const DATABASE_USER: &str = "postgres";
 const CONNECTIONS: usize = 12;
 
 #[test]
+#[ignore = "needs a system daemon: cargo xtask test --system"]
 fn servers_with_debians_configuration_have_their_keys_in_the_hsm() {
-    assert_eq!(program("id").arg("-u").text(), "0\n", "only root can start these servers");
     let site = Site::new("ossl-daemons", 3);
     let (key, certificate) = site.certified("web", P256);
     let key = fs::read(key).expect("a key file");

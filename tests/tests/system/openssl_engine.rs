@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use strongroom_tests::{Region, program};
+use strongroom_tests::{Region, pkcs11_engine, program};
 
 #[test]
 fn openssl_makes_a_request_and_a_certificate_with_a_key_in_the_hsm() {
@@ -46,11 +46,7 @@ fn openssl(region: &Region, configuration: &Path) -> strongroom_tests::Program {
 
 /// An openssl.cnf as the engine's documentation has it.
 fn configuration(region: &Region) -> PathBuf {
-    let engine = ["x86_64-linux-gnu", "aarch64-linux-gnu"]
-        .iter()
-        .map(|machine| PathBuf::from(format!("/usr/lib/{machine}/engines-3/pkcs11.so")))
-        .find(|path| path.exists())
-        .expect("libengine-pkcs11-openssl is installed");
+    let engine = pkcs11_engine();
     region.scratch.write(
         "openssl.cnf",
         format!(

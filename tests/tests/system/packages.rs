@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use strongroom_tests::{
-    LocalToken, Network, Program, Scratch, kept, program, python_with, release,
+    LocalToken, Network, Program, Scratch, debian_file, kept, program, python_with, release,
+    unused_address,
 };
 
 /// The end of the container image's name.
@@ -36,7 +37,6 @@ fn packed(tree: &Path, name: &str) -> Program {
 
 #[test]
 fn what_is_unpacked_runs_a_region_wherever_it_lies() {
-    let _network = Network::of_its_own();
     let scratch = Scratch::new("unpacked");
     let package = scratch.file("package");
     program("dpkg-deb").arg("--extract").arg(made(".deb")).arg(&package).ok();
@@ -45,8 +45,10 @@ fn what_is_unpacked_runs_a_region_wherever_it_lies() {
     let archive = scratch.file(&format!("strongroom-{}", env!("CARGO_PKG_VERSION")));
     for (name, tree) in [("of-package", package.join("usr")), ("of-archive", archive)] {
         let dir = scratch.file(name);
-        let said =
-            packed(&tree, "strongroom").args(["up", "--hsms", "1", "--dir"]).arg(&dir).text();
+        let said = packed(&tree, "strongroom")
+            .args(["up", "--hsms", "1", "--address", &unused_address(), "--dir"])
+            .arg(&dir)
+            .text();
         let environment = packed(&tree, "strongroom").args(["env", "--dir"]).arg(&dir).text();
         let keys = packed(&tree, "cloudhsm-cli")
             .args(["key", "list"])
@@ -93,6 +95,7 @@ fn each_package_has_an_sbom_that_agrees_with_cargo_lock() {
 }
 
 #[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn functions_on_the_lambda_layer_sign_after_their_start_and_after_their_connections_died() {
     program("python3")
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/lambda/run.py"))
@@ -102,6 +105,7 @@ fn functions_on_the_lambda_layer_sign_after_their_start_and_after_their_connecti
 }
 
 #[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn the_commands_of_the_page_on_installing_work() {
     crate::manual::pages(&Scratch::new("pages")).arg("install").ok();
 }
@@ -109,7 +113,6 @@ fn the_commands_of_the_page_on_installing_work() {
 /// One file is the product: copied alone, or made by `cargo install`, it has no libraries beside it.
 #[test]
 fn the_program_alone_runs_a_region_and_gives_programs_their_module() {
-    let _network = Network::of_its_own();
     let scratch = Scratch::new("alone");
     let alone = scratch.file("bin");
     std::fs::create_dir(&alone).expect("a folder");
@@ -118,7 +121,7 @@ fn the_program_alone_runs_a_region_and_gives_programs_their_module() {
         let program = program(alone.join("strongroom").to_str().expect("a path"));
         program.args([command, "--dir"]).arg(scratch.file("region"))
     };
-    let said = strongroom("up").text();
+    let said = strongroom("up").args(["--address", &unused_address()]).text();
     let environment = strongroom("env").text();
     let listed = program("sh")
         .arg("-ec")
@@ -134,7 +137,7 @@ fn the_program_alone_runs_a_region_and_gives_programs_their_module() {
     // In place of SoftHSM2 the module starts an HSM of its own, with the program that it came from.
     let token = LocalToken::fresh("alone");
     token
-        .program("pkcs11-tool")
+        .program(debian_file("/usr/bin/pkcs11-tool").to_str().expect("a path"))
         .env("PATH", "/usr/bin:/bin")
         .arg("--module")
         .arg(&module)
@@ -143,8 +146,9 @@ fn the_program_alone_runs_a_region_and_gives_programs_their_module() {
 }
 
 #[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn the_image_is_a_region_with_known_users_for_programs_outside() {
-    let network = Network::of_its_own();
+    let _network = Network::of_its_own();
     let scratch = Scratch::new("image");
     let (layout, root) = (scratch.file("layout"), scratch.file("root"));
     for folder in [&layout, &root] {
@@ -168,12 +172,12 @@ fn the_image_is_a_region_with_known_users_for_programs_outside() {
     for layer in manifest["layers"].as_array().expect("layers") {
         program("tar").arg("-C").arg(&root).arg("-xpzf").arg(blob(layer)).ok();
     }
-    // Every container engine adds these mounts.
-    network.and_mounts();
     for folder in ["proc", "dev"] {
         std::fs::create_dir(root.join(folder)).expect("a folder");
-        program("mount").args(["--rbind", &format!("/{folder}")]).arg(root.join(folder)).ok();
     }
+    // Every container engine adds these mounts. They exist only in the namespace of the program that is started.
+    let start =
+        r#"mount --rbind /proc "$0/proc"; mount --rbind /dev "$0/dev"; exec /usr/sbin/chroot "$@""#;
     let config = &config["config"];
     let words = |list: &Value| -> Vec<String> {
         let list = list.as_array().expect("a list").iter();
@@ -181,7 +185,9 @@ fn the_image_is_a_region_with_known_users_for_programs_outside() {
     };
     let user = config["User"].as_str().expect("a user");
     let enter = |arguments: &[String]| {
-        let mut command = program("/usr/sbin/chroot")
+        let mut command = program("/usr/bin/unshare")
+            .args(["--mount", "--propagation", "private", "/bin/sh", "-ec", start])
+            .arg(&root)
             .arg(format!("--userspec={user}"))
             .arg(&root)
             .args(arguments);
@@ -248,7 +254,7 @@ fn the_services_are_fenced_in() {
 
 /// In a Debian that has nothing but its base: the package's dependencies are all that it needs.
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs root for debootstrap: cargo xtask test --full --system"]
 fn the_package_installs_on_a_clean_debian_serves_as_its_own_user_and_goes() {
     let scratch = Scratch::new("debian");
     let root = scratch.file("root");

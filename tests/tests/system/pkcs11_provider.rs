@@ -9,13 +9,13 @@ use strongroom_tests::{
 };
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs root for debootstrap: cargo xtask test --full --system"]
 fn a_server_has_its_key_in_a_cluster() {
     serves_tls(&Region::cluster("latchset", 3), &[&[]]);
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs root for debootstrap: cargo xtask test --full --system"]
 fn a_server_has_its_key_and_its_key_schedule_in_a_token() {
     serves_tls(&LocalToken::initialised("latchset"), &[&[], &["-propquery", "?provider=pkcs11"]]);
 }

@@ -1,97 +1,53 @@
-//! Released formats go on working: stored regions and tokens open whole, no name is gone, and HSMs of the release are
-//! one cluster with today's, both ways, while programs use it.
+//! Released formats go on working: stored regions and tokens open whole, no name is gone, and HSMs of a release are one
+//! cluster with today's, both ways, while programs use it.
 //!
-//! The releases lie beside the repository, if they are at hand; `cargo xtask test` says when they are not.
+//! `tests/released` has each release's data and names. Its programs are too large to commit.
 
 use std::path::{Path, PathBuf};
 
 use strongroom_tests::{
-    Load, Network, Program, Region, Scratch, kept, logged_in, program, python_with, release, stop,
+    Load, Region, Scratch, alone_in, full, hsm_process, kept, logged_in, program, python_with,
+    release, skip, stop,
 };
 
-/// The newest of them.
-const RELEASE: &str = "0.1.0";
+const TODAY: &str = env!("CARGO_PKG_VERSION");
 
-fn released() -> Option<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/released");
-    folder.join(RELEASE).exists().then(|| folder.canonicalize().expect("a folder"))
-}
-
-/// One of the release's own checks, with its packages from PyPI.
-fn check(script: &str, folder: &Path) -> Program {
-    let python = python_with(&kept("pykcs11-1.5.20"), &["PyKCS11==1.5.20"]);
-    program(python.to_str().expect("a path"))
-        .env("PYTHONDONTWRITEBYTECODE", "1")
-        .arg(folder.join(script))
-        .arg(release())
+#[test]
+fn data_stored_by_0_1_0_opens_whole() {
+    stored_data_opens("0.1.0");
 }
 
 #[test]
-fn what_was_stored_with_the_release_opens_whole() {
-    let Some(folder) = released() else { return };
-    let check = check("check.py", &folder).arg(folder.join(RELEASE));
-    // Its region has fixed addresses.
-    let _network = Network::of_its_own();
-    let said = check.text();
-    assert!(said.contains("as stored"), "{said}");
+fn data_stored_by_0_2_0_opens_whole() {
+    stored_data_opens("0.2.0");
 }
 
 #[test]
-fn no_name_that_programs_rely_on_is_gone() {
-    let Some(folder) = released() else { return };
-    let said = check("surface.py", &folder).arg(folder.join(RELEASE).join("surface.txt")).text();
-    assert!(said.starts_with("0 of "), "{said}");
+fn no_name_of_0_1_0_is_gone() {
+    names_are_kept("0.1.0");
 }
 
 #[test]
-fn hsms_of_the_release_and_of_today_are_one_cluster_both_ways() {
-    let Some(folder) = released() else { return };
-    let unpacked = Scratch::new("released-programs");
-    let programs = unpacked.path();
-    program("tar")
-        .arg("-C")
-        .arg(programs)
-        .arg("-xJf")
-        .arg(folder.join(RELEASE).join("bin.tar.xz"))
-        .ok();
-    let old = programs.join("bin/strongroom");
-    let old = old.to_str().expect("a path");
-    // As those are whose HSMs get newer software.
-    let mut region = Region::made_by(old, "released", 3);
+fn no_name_of_0_2_0_is_gone() {
+    names_are_kept("0.2.0");
+}
+
+#[test]
+fn hsms_of_0_1_0_and_of_today_are_one_cluster_both_ways() {
+    let scratch = Scratch::new("released-programs");
+    let Some(old) = released_program("0.1.0", &scratch) else { return };
+    let mut region = Region::made_by(&old, "released", 3);
     region.has_kms = true;
     let serial_number = region.id_of(0);
-    crate::batches::signer(&region)
-        .env("STRONGROOM_PKCS11", release().join("libstrongroom_pkcs11.so"))
-        .ok();
-    let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
-    let report = Load::on(&module).run(|load| {
-        for back in [false, true] {
-            for hsm in 0..3 {
-                stop(region.process_of(hsm));
-                // `up` starts the one that does not run, with its own program, and signs.
-                if back {
-                    region.start_with(program(old));
-                } else {
-                    assert!(region.start().contains("it needs `strongroom upgrade --raise"));
-                    let init = region.program("strongroom").args(["kms", "init"]);
-                    assert!(
-                        init.env("STRONGROOM_KMS_PIN", region.variable("CLOUDHSM_PIN"))
-                            .fails()
-                            .contains("--raise")
-                    );
-                }
-                let runs = std::fs::read_link(format!("/proc/{}/exe", region.process_of(hsm)));
-                assert_eq!(runs.expect("a program").starts_with(programs), back);
-                load.everybody_goes_on();
-                region.wait_until_equal();
-            }
-        }
+    upgrade_and_roll_back(&region, &old, "0.1.0", |output| {
+        // The gateway needs level 1.
+        assert!(output.contains("it needs `strongroom upgrade --raise"), "{output}");
+        let init = region.program("strongroom").args(["kms", "init"]);
+        let refusal = init.env("STRONGROOM_KMS_PIN", region.variable("CLOUDHSM_PIN")).fails();
+        assert!(refusal.contains("--raise"), "{refusal}");
     });
-    report.assert_nobody_noticed();
-    module.finalize().expect("C_Finalize");
 
-    let upgraded = region.strongroom("upgrade").arg("--raise").text();
-    assert!(upgraded.contains("the log is at level 1"), "{upgraded}");
+    upgrade_for_good(&region, "0.1.0");
     region.strongroom("replace").arg(&serial_number).ok();
     let started = region.start();
     assert!(
@@ -100,9 +56,135 @@ fn hsms_of_the_release_and_of_today_are_one_cluster_both_ways() {
     );
     let tokens = region.pkcs11_tool().arg("--list-token-slots").text();
     assert!(tokens.contains(&serial_number), "{tokens}");
-    let refused = program(old).args(["up", "--dir"]).arg(region.dir());
+    let refused = program(&old).args(["up", "--dir"]).arg(region.dir());
     stop(region.process_of(0));
     let refused = refused.fails();
     assert!(refused.contains("newer software"), "{refused}");
     region.start();
+}
+
+#[test]
+fn hsms_of_0_2_0_and_of_today_are_one_cluster_both_ways() {
+    let scratch = Scratch::new("released-programs");
+    let Some(old) = released_program("0.2.0", &scratch) else { return };
+    let mut region = Region::made_by(&old, "released", 3);
+    region.has_kms = true;
+    upgrade_and_roll_back(&region, &old, "0.2.0", |output| {
+        assert!(output.contains("Verified OK"), "{output}");
+    });
+    upgrade_for_good(&region, "0.2.0");
+    let started = region.start();
+    assert!(
+        started.contains("Verified OK") && started.contains("the KMS API listens"),
+        "{started}"
+    );
+}
+
+fn stored_data_opens(version: &str) {
+    // The regions of all releases have the same fixed addresses.
+    let _alone = alone_in(&kept("released-addresses"));
+    let output = check("check.py", &folder().join(version));
+    assert!(output.contains("as stored"), "{output}");
+}
+
+fn names_are_kept(version: &str) {
+    let output = check("surface.py", &folder().join(version).join("surface.txt"));
+    assert!(output.starts_with("0 of "), "{output}");
+}
+
+/// Under load, restarts the HSMs one by one with today's program, then with the old one. `check_up` gets the output of
+/// each `up` of today's.
+fn upgrade_and_roll_back(region: &Region, old: &str, version: &str, check_up: impl Fn(&str)) {
+    crate::batches::signer(region)
+        .env("STRONGROOM_PKCS11", release().join("libstrongroom_pkcs11.so"))
+        .ok();
+    let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
+    let report = Load::on(&module).run(|load| {
+        let mut expected = [version; 3];
+        for target in [TODAY, version] {
+            for hsm in 0..3 {
+                stop(region.process_of(hsm));
+                // `up` starts the one that does not run, with its own program, and signs.
+                if target == TODAY {
+                    check_up(&region.start());
+                } else {
+                    region.start_with(program(old));
+                }
+                expected[hsm] = target;
+                load.everybody_goes_on();
+                region.wait_until_equal();
+                assert_versions(region, &expected);
+            }
+        }
+    });
+    report.assert_nobody_noticed();
+    module.finalize().expect("C_Finalize");
+}
+
+/// Checks that `status` and `doctor` name these versions, although the programs of 0.2.0 report 0.1.0.
+fn assert_versions(region: &Region, expected: &[&str; 3]) {
+    let shown: Vec<_> = region.hsms().iter().map(|hsm| hsm["version"].clone()).collect();
+    assert_eq!(shown, expected);
+    let doctor = region.program("strongroom").arg("doctor").output();
+    let doctor = String::from_utf8_lossy(&doctor.stdout);
+    for version in ["0.1.0", "0.2.0", TODAY] {
+        let is_named = doctor.contains(&format!("HSM {version},"));
+        assert_eq!(is_named, expected.contains(&version), "{version}: {doctor}");
+    }
+}
+
+fn upgrade_for_good(region: &Region, version: &str) {
+    let output = region.strongroom("upgrade").arg("--raise").text();
+    let restarts = output.matches(&format!("version {TODAY} (was {version})")).count();
+    assert_eq!(restarts, 3, "{output}");
+    assert!(output.contains("the log is at level 1"), "{output}");
+}
+
+fn folder() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("released")
+}
+
+/// Runs a script of `tests/released` on today's build, and returns its output.
+fn check(script: &str, released: &Path) -> String {
+    let python = python_with(&kept("pykcs11-1.5.20"), &["PyKCS11==1.5.20"]);
+    let scratch = Scratch::new("released");
+    let output = program(python.to_str().expect("a path"))
+        .env("TMPDIR", scratch.path())
+        .arg("-B")
+        .args([folder().join(script), release(), released.to_owned()])
+        .output();
+    // The local HSMs that the module started would otherwise idle for a minute.
+    while let Some(process) = hsm_process(scratch.path()) {
+        stop(process);
+    }
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// The path of a release's `strongroom`: unpacked from `../shared/released`, or built from its commit in the long form.
+/// `None` if the test is skipped.
+fn released_program(version: &str, scratch: &Scratch) -> Option<String> {
+    let repository = release().join("../..");
+    let archive = repository.join("../shared/released").join(version).join("bin.tar.xz");
+    let programs = if archive.exists() && cfg!(target_arch = "x86_64") {
+        program("tar").arg("-C").arg(scratch.path()).arg("-xJf").arg(archive).ok();
+        scratch.file("bin")
+    } else if full() {
+        build_release(version, &repository)
+    } else {
+        skip("a long form without ../shared/released: cargo xtask test --full");
+        return None;
+    };
+    Some(programs.join("strongroom").to_str().expect("a path").to_owned())
+}
+
+/// Builds a release's commit, and returns the folder of its programs.
+fn build_release(version: &str, repository: &Path) -> PathBuf {
+    let commit = std::fs::read_to_string(folder().join(version).join("commit")).expect("a commit");
+    let sources = kept(&format!("strongroom-{version}"));
+    let _alone = alone_in(&sources);
+    let archive = program("git").args(["archive", commit.trim()]).dir(repository).ok();
+    program("tar").arg("-x").dir(&sources).input(archive).ok();
+    program("cargo").args(["build", "--release", "--locked"]).dir(&sources).ok();
+    sources.join("target/release")
 }

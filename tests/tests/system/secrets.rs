@@ -112,6 +112,7 @@ const CLIENT: &str = r#"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <unistd.h>
 typedef unsigned long ul;
 static char marker[64];
@@ -130,6 +131,8 @@ int main(int argc, char **argv) {
     explicit_bzero(pin, sizeof pin);
     strcpy(marker, "a-marker-that-");
     strcat(marker, "is-in-memory");
+    /* Under Yama, as on Ubuntu, gdb may otherwise attach only to its own children. */
+    prctl(PR_SET_PTRACER, PR_SET_PTRACER_ANY);
     puts("ready");
     fflush(stdout);
     char byte;

@@ -6,6 +6,7 @@ use std::process::Stdio;
 use strongroom_tests::{ByHand, Program, Region, hsm_process, kill_hard, program, release, stop};
 
 #[test]
+#[ignore = "needs root to mount: cargo xtask test --system"]
 fn the_service_outlives_an_upgrade_and_ends_the_upgraded_hsms() {
     let (region, mut service) = upgraded_service("service");
     stop(service.0.id());
@@ -14,6 +15,7 @@ fn the_service_outlives_an_upgrade_and_ends_the_upgraded_hsms() {
 }
 
 #[test]
+#[ignore = "needs root to mount: cargo xtask test --system"]
 fn the_service_fails_when_its_upgraded_hsms_die_so_that_it_is_restarted() {
     let (region, mut service) = upgraded_service("service-fails");
     kill_hard(region.process());
@@ -21,6 +23,7 @@ fn the_service_fails_when_its_upgraded_hsms_die_so_that_it_is_restarted() {
 }
 
 #[test]
+#[ignore = "needs root to mount: cargo xtask test --system"]
 fn the_service_keeps_two_hsms_running_when_the_third_does_not_start() {
     let region = Region::cluster("service-stays", 3);
     let third = region.dir().join("hsms").join(region.id_of(2));

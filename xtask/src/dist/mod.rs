@@ -18,7 +18,7 @@ use std::process::Command;
 use crate::build::{self, FOR_WINDOWS, LINKS, MODULE, PROVIDER, WINDOWS};
 use crate::debian;
 use crate::java::JAR;
-use crate::run::{Result, release, root, run, said};
+use crate::run::{Result, at, entries, release, root, run, said};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -57,13 +57,15 @@ pub(crate) fn dist(arguments: &[String]) -> Result {
         return Err(format!("dist takes {}, and not {other}", options.join(", ")));
     }
     let [image, layer, windows] = options.map(|option| arguments.iter().any(|a| a == option));
+    if windows {
+        debian::require(debian::FOR_WINDOWS)?;
+    }
     build::all()?;
     pack(image)?;
     if layer {
         lambda::pack()?;
     }
     if windows {
-        debian::ensure_for_windows()?;
         build::windows()?;
         pack_for_windows()?;
     }
@@ -210,13 +212,6 @@ fn time() -> Result<String> {
         .map_err(|e| format!("{e}\nset SOURCE_DATE_EPOCH where this is no git checkout"))
 }
 
-fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(folder).map_err(|e| format!("{}: {e}", folder.display()))?;
-    let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
-    paths.sort();
-    Ok(paths)
-}
-
 fn make(folder: &Path) -> Result<PathBuf> {
     fs::create_dir_all(folder).map_err(at(folder))?;
     Ok(folder.to_owned())
@@ -224,8 +219,4 @@ fn make(folder: &Path) -> Result<PathBuf> {
 
 fn write(path: &Path, text: &str) -> Result {
     fs::write(path, text).map_err(at(path))
-}
-
-fn at(path: &Path) -> impl FnOnce(std::io::Error) -> String {
-    move |error| format!("{}: {error}", path.display())
 }

@@ -147,7 +147,7 @@ impl FakeHsm {
                 let number = shared.register(stream.try_clone().unwrap().into());
                 let shared = Arc::clone(&shared);
                 thread::spawn(move || {
-                    let nonce = [number as u8 + 1; 32];
+                    let nonce = [(number as u8).wrapping_add(1); 32];
                     shared.serve(number, nonce, nonce.to_vec(), stream);
                 });
             }

@@ -19,7 +19,8 @@ use strongroom_vault::{Command, Handle, LoginId, Outcome, Replicator, UserId};
 
 const FOLDER: &str = "STRONGROOM_TEST_FOLDER";
 const OWNER: &str = "STRONGROOM_TEST_OWNER";
-const WRITER: &str = "crash::the_process_that_writes_until_it_dies";
+/// The test that begins with [`write_if_asked`].
+const WRITER: &str = "crash::what_was_answered_survives_a_kill_at_any_moment";
 const THREADS: usize = 4;
 const SIGABRT: i32 = 6;
 
@@ -29,9 +30,8 @@ fn start(path: &Path) -> Alone {
     Alone::open(folder, secrets, Options::default()).unwrap()
 }
 
-/// Not a test: the tests below run it as a process.
-#[test]
-fn the_process_that_writes_until_it_dies() {
+/// In a process that [`writer`] started, writes until the process dies. Otherwise returns at once.
+fn write_if_asked() {
     let (Ok(folder), Ok(owner)) = (std::env::var(FOLDER), std::env::var(OWNER)) else { return };
     let (user, login) = owner.split_once(' ').unwrap();
     let owner =
@@ -148,6 +148,7 @@ fn prepared(path: &Path) -> Owner {
 
 #[test]
 fn what_was_answered_survives_a_kill_at_any_moment() {
+    write_if_asked();
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("hsm");
     let owner = prepared(&path);

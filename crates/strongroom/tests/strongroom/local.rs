@@ -158,8 +158,16 @@ fn a_relative_folder_counts_from_where_the_command_ran() {
     let root = tempfile::tempdir().unwrap();
     let status = command(Path::new("hsm"), &[]).current_dir(&root).status().unwrap();
     assert!(status.success());
+    stop(hello(&root.path().join("hsm/hsm.sock")).1);
+}
+
+#[test]
+#[ignore = "needs root to read an HSM's /proc entry: cargo xtask test --system"]
+fn a_detached_hsm_keeps_neither_the_folder_nor_the_streams_of_its_starter() {
+    let root = tempfile::tempdir().unwrap();
+    let status = command(Path::new("hsm"), &[]).current_dir(&root).status().unwrap();
+    assert!(status.success());
     let (_, pid) = hello(&root.path().join("hsm/hsm.sock"));
-    // It stands in nobody's way afterwards, and writes to no stream of its starter.
     let process = PathBuf::from(format!("/proc/{}", pid.as_raw_nonzero()));
     for (what, target) in [("cwd", "/"), ("fd/0", "/dev/null"), ("fd/1", "/dev/null")] {
         assert_eq!(std::fs::read_link(process.join(what)).unwrap(), Path::new(target), "{what}");

@@ -54,6 +54,7 @@ fn no_user_is_inconsistent_whatever_dies_while_users_change() {
 }
 
 #[test]
+#[ignore = "needs root for a network namespace: cargo xtask test --system"]
 fn no_user_is_inconsistent_when_hsms_are_cut_off_while_users_change() {
     // This comes first, so that everything that this thread starts is in the namespace.
     let network = Network::of_its_own();

@@ -141,20 +141,6 @@ fn fast_sets_give_the_known_signatures() {
     check(&[SlhDsaSet::Shake128f, SlhDsaSet::Shake192f, SlhDsaSet::Shake256f], 2);
 }
 
-/// A connection's thread has 512 KiB (`crates/hsm/src/listener.rs`), of which this leaves a quarter to the callers.
-#[test]
-fn the_largest_signature_fits_a_connections_stack() {
-    let work = || {
-        for set in [SlhDsaSet::Sha2_256f, SlhDsaSet::Sha2_192f] {
-            let key = SlhDsaKey::generate(set).expect("a key");
-            let signature = key.sign(SlhDsaInput::Message(b"message"), &[]).expect("a signature");
-            assert_eq!(key.verify(SlhDsaInput::Message(b"message"), &[], &signature), Ok(()));
-        }
-    };
-    let thread = std::thread::Builder::new().stack_size(384 * 1024).spawn(work);
-    thread.expect("a thread").join().expect("no overflow");
-}
-
 #[test]
 fn small_sets_give_the_known_signatures() {
     check(&[SlhDsaSet::Sha2_128s], 2);

@@ -13,8 +13,10 @@ use crate::tidy;
 /// All tests, or those whose names contain a word; a package's name, as in `engine`, stands for its tests.
 pub(crate) struct Wanted {
     words: Vec<String>,
-    /// Cargo's arguments for the build.
+    /// Cargo's arguments that select packages.
     selection: Vec<String>,
+    /// Cargo's arguments that select test programs.
+    targets: BTreeSet<Vec<String>>,
     /// Whether the built product is needed.
     pub(crate) product: bool,
     /// Whether the product's packages are needed.
@@ -28,12 +30,19 @@ impl Wanted {
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
         if words.is_empty() {
             // Without the examples, which clippy checks.
-            let selection = vec!["--workspace".to_owned(), "--tests".to_owned()];
-            return Ok(Self { words, selection, product: true, packages: true });
+            let targets =
+                ["--lib", "--bins", "--test=*"].map(|target| vec![target.to_owned()]).into();
+            let selection = vec!["--workspace".to_owned()];
+            return Ok(Self { words, selection, targets, product: true, packages: true });
         }
-        let mut this = Self { words, selection: Vec::new(), product: false, packages: false };
+        let mut this = Self {
+            words,
+            selection: Vec::new(),
+            targets: BTreeSet::new(),
+            product: false,
+            packages: false,
+        };
         let mut packages = BTreeSet::new();
-        let mut targets = BTreeSet::new();
         for file in tidy::tracked()? {
             let Some(place) = Place::of(&file) else { continue };
             let text = fs::read_to_string(root().join(&file)).unwrap_or_default();
@@ -45,7 +54,7 @@ impl Wanted {
             this.product |= ["tests", "strongroom"].contains(&place.package.as_str());
             this.packages |= place.module.starts_with("packages::");
             packages.insert(place.cargo_package());
-            targets.insert(place.target);
+            this.targets.insert(place.target);
         }
         if packages.is_empty() {
             return Err(format!("no test has a name with {} in it", this.words.join(" or ")));
@@ -55,13 +64,23 @@ impl Wanted {
         packages.insert("strongroom".to_owned());
         this.selection =
             packages.into_iter().flat_map(|package| ["-p".to_owned(), package]).collect();
-        this.selection.extend(targets.into_iter().flatten());
         Ok(this)
     }
 
-    /// Cargo's arguments for the build.
-    pub(crate) fn selection(&self) -> &[String] {
-        &self.selection
+    /// Cargo's arguments to build the unit tests, if any are wanted.
+    pub(crate) fn unit_tests(&self) -> Option<Vec<&String>> {
+        self.arguments(|target| !target.starts_with("--test"))
+    }
+
+    /// The same for the programs in `tests/` folders.
+    pub(crate) fn integration_tests(&self) -> Option<Vec<&String>> {
+        self.arguments(|target| target.starts_with("--test"))
+    }
+
+    fn arguments(&self, is_wanted: impl Fn(&str) -> bool) -> Option<Vec<&String>> {
+        let mut targets = self.targets.iter().filter(|target| is_wanted(&target[0])).peekable();
+        targets.peek()?;
+        Some(self.selection.iter().chain(targets.flatten()).collect())
     }
 
     /// Whether a test is among them.

@@ -1,0 +1,54 @@
+//! Checks the licences, bans and sources of every dependency, with cargo-deny.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use crate::run::{Result, answers, cargo, root, run, tools};
+
+const VERSION: &str = "0.19.0";
+
+/// Installs cargo-deny into `target`, unless it is there or on the `PATH`.
+pub(crate) fn install_checker() -> Result {
+    if checker().is_some() {
+        return Ok(());
+    }
+    eprintln!("Installing cargo-deny {VERSION} into {}.", prefix().display());
+    // conda-forge's build takes seconds; compiling takes minutes.
+    if answers("micromamba", &["--version"]) {
+        return run(Command::new("micromamba")
+            .args(["create", "-qy", "-c", "conda-forge", &format!("cargo-deny={VERSION}"), "-p"])
+            .arg(prefix())
+            .env("MAMBA_ROOT_PREFIX", tools().join("mamba")));
+    }
+    run(cargo(&["install", "--locked", &format!("cargo-deny@{VERSION}"), "--root"]).arg(prefix()))
+}
+
+/// Runs the checks. Advisories need a database from the network, so they are checked only if `STRONGROOM_ADVISORIES` is
+/// set. Returns a description of the checks that were skipped.
+pub(crate) fn check() -> Result<Option<&'static str>> {
+    let Some(checker) = checker() else {
+        return Ok(Some(
+            "the check of dependencies: cargo-deny is not installed (cargo install --locked cargo-deny)",
+        ));
+    };
+    let with_advisories = std::env::var_os("STRONGROOM_ADVISORIES").is_some();
+    run(Command::new(checker)
+        .args(["--log-level", "error", "check", "bans", "licenses", "sources"])
+        .args(with_advisories.then_some("advisories"))
+        .current_dir(root()))?;
+    Ok((!with_advisories).then_some(
+        "the check of advisories: set STRONGROOM_ADVISORIES where their database can be had",
+    ))
+}
+
+fn checker() -> Option<PathBuf> {
+    let own = prefix().join("bin/cargo-deny");
+    if own.exists() {
+        return Some(own);
+    }
+    answers("cargo-deny", &["--version"]).then(|| "cargo-deny".into())
+}
+
+fn prefix() -> PathBuf {
+    tools().join(format!("cargo-deny-{VERSION}"))
+}

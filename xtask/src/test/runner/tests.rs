@@ -1,0 +1,105 @@
+//! The runner on a real test program, `xtask/fixtures/misbehaving.rs`.
+
+use super::*;
+use crate::run::{root, run};
+
+const ORDINARY: Scope = Scope { full: false, system: false };
+const SYSTEM_ONLY: Scope = Scope { full: false, system: true };
+
+/// The compiled program, in a folder of its own.
+struct Fixture(Program);
+
+impl Fixture {
+    fn new(name: &str) -> Self {
+        let folder =
+            root().join("target/tmp").join(format!("runner-{name}-{}", std::process::id()));
+        fs::create_dir_all(&folder).unwrap();
+        let path = folder.join("fixture-0");
+        let source = root().join("xtask/fixtures/misbehaving.rs");
+        run(Command::new("rustc").args(["--edition=2024", "--test", "-o"]).arg(&path).arg(source))
+            .unwrap();
+        Self(Program { path, folder })
+    }
+
+    fn runner(&self, scope: Scope) -> Runner {
+        Runner::new(scope, Vec::new(), self.0.folder.join("logs"))
+    }
+
+    fn run_with(&self, runner: &Runner, tests: &[&str]) -> Summary {
+        runner.run(std::slice::from_ref(&self.0), |_, test| tests.contains(&test)).unwrap()
+    }
+
+    fn run(&self, scope: Scope, tests: &[&str]) -> Summary {
+        self.run_with(&self.runner(scope), tests)
+    }
+}
+
+impl Drop for Fixture {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0.folder);
+    }
+}
+
+fn result<'a>(summary: &'a Summary, test: &str) -> &'a TestResult {
+    &summary.results.iter().find(|(name, _)| *name == format!("fixture::{test}")).unwrap().1
+}
+
+fn assert_failed(summary: &Summary, test: &str, expected: &str) {
+    assert!(!summary.is_success());
+    let result = result(summary, test);
+    assert!(
+        matches!(result, TestResult::Failed(reason) if reason.contains(expected)),
+        "{result:?}"
+    );
+}
+
+#[test]
+fn a_test_that_fails_once_fails_the_run() {
+    let fixture = Fixture::new("once");
+    let first = fixture.run(ORDINARY, &["fails_once", "passes"]);
+    assert_eq!(first.to_string(), "1 passed, 1 failed, 0 skipped");
+    assert_failed(&first, "fails_once", "it failed");
+    assert!(fixture.run(ORDINARY, &["fails_once"]).is_success(), "a retry would have passed");
+}
+
+#[test]
+fn a_crash_or_a_hang_at_exit_fails_the_run() {
+    let fixture = Fixture::new("exit");
+    let crashed = fixture.run(ORDINARY, &["crashes_at_exit"]);
+    assert_eq!(crashed.to_string(), "0 passed, 1 failed, 0 skipped");
+    assert_failed(&crashed, "crashes_at_exit", "after its last test");
+    let impatient = Runner { timeout_s: 2, ..fixture.runner(ORDINARY) };
+    assert_failed(&fixture.run_with(&impatient, &["hangs_at_exit"]), "hangs_at_exit", "time limit");
+}
+
+#[test]
+fn a_program_that_exits_early_with_success_fails_the_run() {
+    let summary = Fixture::new("early").run(ORDINARY, &["exits_early", "passes"]);
+    assert_failed(&summary, "passes", "before its report, in exits_early");
+}
+
+#[test]
+fn skips_are_counted_with_their_reasons() {
+    let fixture = Fixture::new("skips");
+    let tests = ["is_long", "needs_root", "passes", "skips_itself"];
+    let summary = fixture.run(ORDINARY, &tests);
+    assert_eq!(summary.to_string(), "1 passed, 0 failed, 3 skipped");
+    assert!(summary.is_success());
+    for (test, reason) in [
+        ("is_long", "a long form: cargo xtask test --full"),
+        ("needs_root", "needs root: cargo xtask test --system"),
+        ("skips_itself", "no terminal"),
+    ] {
+        assert_eq!(*result(&summary, test), TestResult::Skipped(reason.to_owned()));
+    }
+
+    let summary = fixture.run(SYSTEM_ONLY, &tests);
+    assert_eq!(summary.to_string(), "2 passed, 1 failed, 1 skipped");
+    assert_failed(&summary, "skips_itself", "skipped under --system");
+}
+
+#[test]
+fn unit_tests_have_debug_assertions_and_overflow_checks() {
+    assert!(std::panic::catch_unwind(|| debug_assert!(std::hint::black_box(false))).is_err());
+    assert!(std::panic::catch_unwind(|| std::hint::black_box(u8::MAX) + 1).is_err());
+}
