@@ -295,6 +295,7 @@ mod tests {
 
     /// `debug_assert` checks nothing unless clap itself was built with debug assertions.
     #[test]
+    #[cfg(debug_assertions)]
     #[should_panic(expected = "must be unique")]
     fn clap_checks_grammars_in_this_build() {
         let flag = |id| clap::Arg::new(id).long("same");
