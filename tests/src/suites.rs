@@ -223,7 +223,8 @@ impl PythonSuite {
             suite = suite.args(["--deselect", &name]);
         }
         let said = suite.text();
-        let counts = said.lines().last().unwrap_or_default();
+        // A C extension's buffered output may follow pytest's last line.
+        let counts = said.lines().rfind(|line| line.contains(" passed")).unwrap_or_default();
         assert!(!counts.contains(" skipped"), "{said}");
         let passed = counts.split(" passed").next().and_then(|count| count.parse().ok());
         let passed = passed.unwrap_or_else(|| panic!("{said}"));
