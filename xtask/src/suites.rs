@@ -5,7 +5,7 @@ use std::process::Command;
 use crate::build;
 use crate::debian;
 use crate::dist;
-use crate::run::{Result, answers, cargo, release, root, run};
+use crate::run::{Result, answers, cargo, entries, release, root, run};
 
 /// Builds, then `strongroom up` with the same flags.
 pub(crate) fn up(flags: &[String]) -> Result {
@@ -134,9 +134,6 @@ fn host_triple() -> Result<String> {
 }
 
 fn folders(path: &std::path::Path) -> Result<Vec<String>> {
-    let entries = std::fs::read_dir(path).map_err(|e| format!("{}: {e}", path.display()))?;
-    let mut names: Vec<String> =
-        entries.flatten().map(|e| e.file_name().to_string_lossy().into_owned()).collect();
-    names.sort();
-    Ok(names)
+    let name = |entry: &std::path::PathBuf| Some(entry.file_name()?.to_string_lossy().into_owned());
+    Ok(entries(path)?.iter().filter_map(name).collect())
 }
