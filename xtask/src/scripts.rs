@@ -17,13 +17,13 @@ const EXEMPTIONS: &str = include_str!("../lint-exemptions.txt");
 
 /// A check that has exemptions. ruff has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Checker {
+enum ScriptChecker {
     Mypy,
     Shellcheck,
     Oxlint,
 }
 
-impl Checker {
+impl ScriptChecker {
     /// The checker of a file that begins with this line, if it has one.
     fn of(file: &Path, first_line: &str) -> Option<Self> {
         let interpreter = first_line.strip_prefix("#!/").unwrap_or_default();
@@ -71,8 +71,9 @@ pub(crate) fn check() -> Result {
             || format!("xtask/lint-exemptions.txt lists {}, which is gone", exempt.display());
         files.swap_remove(at.ok_or_else(gone)?);
     }
-    let checkers: Vec<_> = files.iter().map(|file| Checker::of(file, &first_line(file))).collect();
-    for checker in [Checker::Mypy, Checker::Shellcheck, Checker::Oxlint] {
+    let checkers: Vec<_> =
+        files.iter().map(|file| ScriptChecker::of(file, &first_line(file))).collect();
+    for checker in [ScriptChecker::Mypy, ScriptChecker::Shellcheck, ScriptChecker::Oxlint] {
         let its = files.iter().zip(&checkers).filter(|(_, of)| **of == Some(checker));
         let its: Vec<PathBuf> = its.map(|(file, _)| file.clone()).collect();
         if !its.is_empty() {
@@ -135,15 +136,15 @@ mod tests {
     #[test]
     fn linters_cover_tests_and_the_type_checker_does_not() {
         for (file, first_line, expected) in [
-            ("deploy/new.py", "", Some(Checker::Mypy)),
+            ("deploy/new.py", "", Some(ScriptChecker::Mypy)),
             ("tests/clients/new.py", "", None),
-            ("tests/clients/new.sh", "", Some(Checker::Shellcheck)),
-            (".ci/run", "#!/usr/bin/env bash", Some(Checker::Shellcheck)),
-            ("deploy/debian/preinst", "#!/bin/sh -e", Some(Checker::Shellcheck)),
-            ("tests/clients/new.mjs", "", Some(Checker::Oxlint)),
+            ("tests/clients/new.sh", "", Some(ScriptChecker::Shellcheck)),
+            (".ci/run", "#!/usr/bin/env bash", Some(ScriptChecker::Shellcheck)),
+            ("deploy/debian/preinst", "#!/bin/sh -e", Some(ScriptChecker::Shellcheck)),
+            ("tests/clients/new.mjs", "", Some(ScriptChecker::Oxlint)),
             ("src/lib.rs", "#![forbid(unsafe_code)]", None),
         ] {
-            assert_eq!(Checker::of(Path::new(file), first_line), expected, "{file}");
+            assert_eq!(ScriptChecker::of(Path::new(file), first_line), expected, "{file}");
         }
     }
 }

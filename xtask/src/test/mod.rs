@@ -10,7 +10,7 @@ mod wanted;
 
 use std::panic::resume_unwind;
 
-use self::runner::Runner;
+use self::runner::TestRunner;
 use self::times::Times;
 use self::wanted::Wanted;
 use crate::run::{Result, root};
@@ -74,7 +74,7 @@ pub(crate) fn test(arguments: &[String]) -> Result {
     }
     let programs = programs::build(&wanted)?;
     times.end_of("building the tests");
-    let runner = Runner::new(scope, environment, root().join("target/test-logs"));
+    let runner = TestRunner::new(scope, environment, root().join("target/test-logs"));
     let summary = runner.run(&programs, |package, test| wanted.has(package, test))?;
     times.end_of("running them");
 

@@ -38,7 +38,7 @@ const LONG: [&str; 2] = ["strongroom_crypto", "system::manual"];
 const SLOWEST: usize = 15;
 
 /// The settings of one run.
-pub(super) struct Runner {
+pub(super) struct TestRunner {
     scope: Scope,
     environment: Environment,
     logs: PathBuf,
@@ -61,7 +61,7 @@ pub(super) struct Summary {
     durations: Vec<(f64, String)>,
 }
 
-impl Runner {
+impl TestRunner {
     pub(super) fn new(scope: Scope, environment: Environment, logs: PathBuf) -> Self {
         let timeout_s = if scope.full { FULL_TIMEOUT_S } else { TIMEOUT_S };
         Self { scope, environment, logs, timeout_s }

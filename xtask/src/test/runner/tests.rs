@@ -21,11 +21,11 @@ impl Fixture {
         Self(Program { path, folder })
     }
 
-    fn runner(&self, scope: Scope) -> Runner {
-        Runner::new(scope, Vec::new(), self.0.folder.join("logs"))
+    fn runner(&self, scope: Scope) -> TestRunner {
+        TestRunner::new(scope, Vec::new(), self.0.folder.join("logs"))
     }
 
-    fn run_with(&self, runner: &Runner, tests: &[&str]) -> Summary {
+    fn run_with(&self, runner: &TestRunner, tests: &[&str]) -> Summary {
         runner.run(std::slice::from_ref(&self.0), |_, test| tests.contains(&test)).unwrap()
     }
 
@@ -68,7 +68,7 @@ fn a_crash_or_a_hang_at_exit_fails_the_run() {
     let crashed = fixture.run(ORDINARY, &["crashes_at_exit"]);
     assert_eq!(crashed.to_string(), "0 passed, 1 failed, 0 skipped");
     assert_failed(&crashed, "crashes_at_exit", "after its last test");
-    let impatient = Runner { timeout_s: 2, ..fixture.runner(ORDINARY) };
+    let impatient = TestRunner { timeout_s: 2, ..fixture.runner(ORDINARY) };
     assert_failed(&fixture.run_with(&impatient, &["hangs_at_exit"]), "hangs_at_exit", "time limit");
 }
 
