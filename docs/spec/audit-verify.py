@@ -82,9 +82,31 @@ def signed_by(certificate, issuer):
     return True
 
 
+def extensions(certificate):
+    """Its extensions' values, by their types."""
+    known = (x509.BasicConstraints, x509.KeyUsage, x509.ExtendedKeyUsage, x509.SubjectAlternativeName)
+    if any(one.critical and not isinstance(one.value, known) for one in certificate.extensions):
+        raise Fault("a certificate has a critical extension that is not known")
+    return {type(one.value): one.value for one in certificate.extensions}
+
+
+def may_issue(certificate):
+    """X.509 v1 has no extensions, and so forbids nothing."""
+    found = extensions(certificate)
+    constraints, usage = found.get(x509.BasicConstraints), found.get(x509.KeyUsage)
+    return (not constraints or constraints.ca) and (not usage or usage.key_cert_sign)
+
+
+def may_sign_logs(certificate):
+    found = extensions(certificate)
+    constraints, usage = found.get(x509.BasicConstraints), found.get(x509.KeyUsage)
+    is_ca = constraints and constraints.ca
+    return not is_ca and x509.ExtendedKeyUsage not in found and (not usage or usage.digital_signature)
+
+
 class Trust:
-    def __init__(self, anchor):
-        self.anchor, self.keys = anchor, set()
+    def __init__(self, anchor, cluster_id):
+        self.anchor, self.cluster_id, self.keys = anchor, cluster_id, set()
 
     def admit(self, pair):
         if not pair["audit"]:
@@ -93,12 +115,18 @@ class Trust:
         cluster = x509.load_der_x509_certificate(base64.b64decode(pair["cluster"]))
         if not signed_by(cluster, self.anchor) or not signed_by(audit, cluster):
             raise Fault("a certificate is not under the owner's")
+        if not may_issue(self.anchor) or not may_issue(cluster):
+            raise Fault("the cluster's certificate may not issue certificates")
+        if not may_sign_logs(audit):
+            raise Fault("an audit certificate is for another purpose")
         names = audit.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         [uri] = names.get_values_for_type(x509.UniformResourceIdentifier)
         cluster_id, hsm_id = uri.removeprefix("strongroom://").removesuffix("/audit").split("/")
         commons = cluster.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
         if uri != f"strongroom://{cluster_id}/{hsm_id}/audit" or cluster_id not in [c.value for c in commons]:
             raise Fault("an audit certificate names no HSM of the cluster")
+        if cluster_id != self.cluster_id or not cluster_id.startswith("cluster-"):
+            raise Fault("an audit certificate is not of the log's cluster")
         form = serialization.PublicFormat.SubjectPublicKeyInfo
         spki = audit.public_key().public_bytes(serialization.Encoding.DER, form)
         self.keys.add((hsm_id, spki))
@@ -127,11 +155,12 @@ class Trust:
 
 def verify(anchor, path, earlier):
     """Verifies a file. Returns (hsm, chain), its last record, signed hashes, and heads of chains."""
-    trust, heads, signed = Trust(anchor), [], {}
+    heads, signed = [], {}
     with open(path, encoding="utf-8") as file:
         header = json.loads(file.readline())
         if header["strongroom_audit"] != 1:
             raise Fault("another format")
+        trust = Trust(anchor, header["cluster_id"])
         for pair in header["certificates"]:
             trust.admit(pair)
         for head in header["heads"]:
@@ -221,6 +250,8 @@ def main():
     for name, sequence in newest.items():
         if name not in files:
             print(f"{name[0]} has a log of {sequence} records or more, and no file of it is here")
+            # The files of one HSM can be checked alone. Those of several stand for the cluster.
+            good = good and len({hsm_id for hsm_id, _ in files}) == 1
         elif sequence > files[name]["last"]:
             print(f"{name[0]}: records {files[name]['last'] + 1} to {sequence} are missing")
             good = False

@@ -6,8 +6,7 @@ use std::time::Duration;
 use strongroom_cluster::{MemberRole, Node};
 use strongroom_store::{ClusterSecrets, Secrets};
 use strongroom_vault::{
-    Actor, ClientId, Command, Contact, Endorsement, Entry, JoinPolicy, NodeId, Outcome,
-    Personality, Replicator,
+    Command, Contact, Endorsement, Entry, JoinPolicy, NodeId, Outcome, Personality, Replicator,
 };
 use strongroom_wire::message::{self, Operation, Role};
 use tokio::time::sleep;
@@ -114,15 +113,7 @@ fn add_member(member: strongroom_vault::Member, replaces: Option<NodeId>) -> Com
 
 /// Proposes as the HSM itself; the outcome, unless it was refused or there was no majority.
 pub fn propose(node: &Node, command: Command) -> Option<Outcome> {
-    let entry = Entry {
-        time_ms: 0,
-        client: ClientId::default(),
-        sequence: 0,
-        lowest_unanswered: 0,
-        actor: Actor::System,
-        command,
-    };
-    node.propose(entry).ok()?.result.ok()
+    node.propose(Entry::of_system(command)).ok()?.result.ok()
 }
 
 fn must(node: &Node, command: Command) -> Outcome {

@@ -7,6 +7,7 @@ use strongroom_cluster::Ended;
 use strongroom_vault::Command;
 use tokio::time::sleep;
 
+use crate::clocks;
 use crate::cluster;
 use crate::copies;
 use crate::dice::Dice;
@@ -53,6 +54,8 @@ pub enum Fault {
     AcceptLoss,
     /// A clock is set wrong, or runs wrong.
     Clock,
+    /// Some or all clocks jump by weeks, and are corrected.
+    ClockJump,
     /// A machine is put back to an older copy of its disk.
     OldDisk,
     /// An HSM joins.
@@ -156,7 +159,11 @@ impl Faults {
             }
             Fault::FullDisk => self.full_disk().await,
             // A second mishap before the first is over may cost the majority, and then a person has to decide.
-            Fault::Snapshot | Fault::Copy | Fault::Repair | Fault::AcceptLoss
+            Fault::Snapshot
+            | Fault::Copy
+            | Fault::Repair
+            | Fault::AcceptLoss
+            | Fault::ClockJump
                 if !self.comes_to_rest().await => {}
             Fault::Snapshot => {
                 copies::put_snapshot_back(&self.world, &mut self.dice).await;
@@ -183,6 +190,7 @@ impl Faults {
                 let drift = i64::try_from(self.dice.below(100_000)).unwrap_or(0) - 50_000;
                 hsm.clock.set(offset, drift);
             }
+            Fault::ClockJump => clocks::jump(&self.world, &mut self.dice).await,
             Fault::OldDisk => self.old_disk().await,
             Fault::Join => self.join().await,
             Fault::Remove => self.remove().await,

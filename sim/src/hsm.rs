@@ -238,7 +238,16 @@ impl Hsm {
         self.lock().ended = None;
         let clock: Clock = {
             let (hsm, trace) = (Arc::clone(self), world.trace.clone());
-            Arc::new(move || hsm.clock.at(trace.now_ms()))
+            let (world, highest_ms) = (Arc::downgrade(world), AtomicU64::new(0));
+            Arc::new(move || {
+                let now_ms = hsm.clock.at(trace.now_ms());
+                match world.upgrade().and_then(|world| world.mutant()) {
+                    Some(Mutant::HighestTime) => {
+                        highest_ms.fetch_max(now_ms, Ordering::Relaxed).max(now_ms)
+                    }
+                    _ => now_ms,
+                }
+            })
         };
         let mut opened = self.open(world, life, starts, &clock).await;
         if let Err(Error::Outdated { level, .. }) = &opened {
@@ -316,6 +325,7 @@ impl Hsm {
     fn engine(self: &Arc<Self>, world: &Arc<World>, node: &Arc<Node>, clock: Clock) -> Arc<Engine> {
         let replicator: Arc<dyn Replicator> =
             Arc::new(Breakable { node: Arc::clone(node), world: Arc::clone(world) });
+        let trace = world.trace.clone();
         Engine::new(
             replicator,
             Arc::new(EngineKeys(Arc::clone(&self.secrets))),
@@ -323,6 +333,7 @@ impl Hsm {
             Arc::new(Uses(Arc::clone(node))),
             strongroom_engine::Options {
                 clock,
+                monotonic_clock: Arc::new(move || trace.now_ms()),
                 password_cost: PasswordCost::CHEAPEST,
                 local_counters: Some(Arc::new(Counters(Arc::clone(self)))),
                 ..strongroom_engine::Options::default()
@@ -371,6 +382,20 @@ struct House {
 
 impl House {
     fn keep(&self) {
+        match self.mutant {
+            Some(Mutant::TrustedClock) => drop(cluster::propose(&self.node, Command::ConfirmClock)),
+            Some(Mutant::HastyLogout) if self.node.leads() => {
+                let state = self.node.state().read();
+                let now_ms = self.engine.now(&state).wall_ms;
+                let absent = state
+                    .logins()
+                    .filter(|login| now_ms.saturating_sub(login.seen_ms) > 86_400_000);
+                let logins = absent.map(|login| login.id).collect();
+                drop(state);
+                cluster::propose(&self.node, Command::CloseLogins { logins });
+            }
+            _ => {}
+        }
         self.engine.housekeeping();
         let secrets = &self.hsm.secrets;
         if self.mutant != Some(Mutant::NoRotation) {
@@ -379,6 +404,9 @@ impl House {
             let _ = custodian.rotate_if_due();
         }
         self.say_what_it_knows();
+        if self.node.has_unlogged_loss() && self.node.contact() == Contact::Connected {
+            let _ = self.node.log_loss();
+        }
         let needed = match self.mutant {
             Some(Mutant::ForgottenMasking) => secrets.cluster().map_or(0, |c| c.epoch()),
             _ => self.engine.masked_from(),
@@ -480,7 +508,8 @@ impl Replicator for Breakable {
                 let (index, result) = (state.applied(), Ok(Outcome::LoginCharged { user }));
                 return Ok(Committed { index, result });
             }
-            (Some(Mutant::StaleTicket), Command::CloseLogins { .. }) => {
+            (Some(Mutant::StaleTicket), Command::CloseLogins { .. })
+            | (Some(Mutant::NoTick), Command::Tick { .. }) => {
                 let index = self.node.state().durable();
                 return Ok(Committed { index, result: Ok(Outcome::Done) });
             }

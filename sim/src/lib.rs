@@ -16,6 +16,7 @@
 pub mod bridge;
 pub mod check;
 pub mod client;
+pub mod clocks;
 pub mod cluster;
 pub mod copies;
 pub mod dice;

@@ -47,6 +47,14 @@ pub enum Mutant {
     OldMembers,
     /// Peers do not let a returning HSM compare its log with theirs.
     NoComparison,
+    /// A deletion happens when the wall clock says so.
+    TrustedClock,
+    /// The running time stands still.
+    NoTick,
+    /// The state keeps the highest time that a clock ever showed.
+    HighestTime,
+    /// The leader ends a login as soon as its own clock says that it is absent.
+    HastyLogout,
 }
 
 /// All of them, the scenario that each is run in, and the seeds within which it must be noticed.
@@ -69,6 +77,10 @@ pub const MUTANTS: &[(Mutant, &str, u64)] = &[
     (Mutant::NoAddress, "copies", 10),
     (Mutant::OldMembers, "repairs", 20),
     (Mutant::NoComparison, "loss", 40),
+    (Mutant::TrustedClock, "clocks", 5),
+    (Mutant::NoTick, "clocks", 5),
+    (Mutant::HighestTime, "clocks", 5),
+    (Mutant::HastyLogout, "clocks", 10),
 ];
 
 /// A mutant by name.
@@ -118,6 +130,10 @@ impl Mutant {
             | Self::DoubleProposal
             | Self::NoRotation
             | Self::NoNotes
+            | Self::TrustedClock
+            | Self::NoTick
+            | Self::HighestTime
+            | Self::HastyLogout
             | Self::NoAddress
             | Self::ForgottenMasking => {}
         }

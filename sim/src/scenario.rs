@@ -98,6 +98,20 @@ pub const SCENARIOS: &[Scenario] = &[
         ..CALM
     },
     Scenario {
+        name: "clocks",
+        about: "some or all clocks jump by 40 days, forwards or backwards, and are corrected",
+        faults: &[
+            Fault::ClockJump,
+            Fault::ClockJump,
+            Fault::ClockJump,
+            Fault::CrashLeader,
+            Fault::PowerCut,
+        ],
+        guessers: 0,
+        troubled_ms: 20_000,
+        ..CALM
+    },
+    Scenario {
         name: "members",
         about: "HSMs join and are removed while others crash",
         faults: &[Fault::Join, Fault::Join, Fault::Remove, Fault::Remove, Fault::CrashLeader],
@@ -402,13 +416,13 @@ async fn watch(world: Arc<World>) {
                 continue;
             }
             looked_at.insert(hsm.machine, (running.life, applied, time_ms));
-            if life == running.life && time_ms < last_ms {
+            if life == running.life && time_ms < last_ms && !world.has_clock_jumps() {
                 world.history.problem(format!("time goes back on {}", hsm.machine));
             }
             if state.level() > hsm.software() {
                 world.history.problem(format!("{} does not know its log's level", hsm.machine));
             }
-            if time_ms > world.true_time_ms() + CLOCK_AHEAD_MS_MAX {
+            if time_ms > world.true_time_ms() + CLOCK_AHEAD_MS_MAX && !world.has_clock_jumps() {
                 world.history.problem(format!("time runs ahead on {}", hsm.machine));
             }
             let digest = state.digest();

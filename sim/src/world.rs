@@ -33,6 +33,7 @@ pub struct World {
     recovered: AtomicBool,
     notes: AtomicBool,
     lost_entries: AtomicBool,
+    clock_jumps: AtomicBool,
 }
 
 /// A reply, and the state of the HSM that gave it.
@@ -73,6 +74,7 @@ impl World {
             gone: Mutex::default(),
             recovered: AtomicBool::new(false),
             notes: AtomicBool::new(false),
+            clock_jumps: AtomicBool::new(false),
             lost_entries: AtomicBool::new(false),
         })
     }
@@ -159,6 +161,17 @@ impl World {
     #[must_use]
     pub fn has_lost_entries(&self) -> bool {
         self.lost_entries.load(Ordering::Relaxed)
+    }
+
+    /// From now on applied time may be far from the truth, and go back.
+    pub fn allow_clock_jumps(&self) {
+        self.clock_jumps.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether that is so.
+    #[must_use]
+    pub fn has_clock_jumps(&self) -> bool {
+        self.clock_jumps.load(Ordering::Relaxed)
     }
 
     /// All members, by machine; a witness is among them.

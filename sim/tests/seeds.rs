@@ -45,6 +45,11 @@ fn nothing_is_lost_when_the_network_falls_apart() {
 }
 
 #[test]
+fn clock_jumps_delete_nothing_early_and_leave_nothing_stuck() {
+    holds("clocks", 1..4);
+}
+
+#[test]
 fn nothing_is_lost_by_bad_disks_old_disks_and_wrong_clocks() {
     holds("disks", 1..3);
     // A leader's disk is put back to an older copy.

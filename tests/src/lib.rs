@@ -7,6 +7,7 @@
 mod any_token;
 mod c_program;
 mod calls;
+mod clock;
 mod cluster;
 mod debian;
 mod java;
@@ -28,6 +29,7 @@ mod told;
 pub use any_token::Token;
 pub use c_program::{clock_library, compile, compile_for_windows, compile_with};
 pub use calls::{code, with_parameter};
+pub use clock::AdjustableClock;
 pub use debian::{debian_file, pkcs11_engine};
 pub use java::{Java, jars};
 pub use load::{Load, Report, StopAtEnd, logged_in};

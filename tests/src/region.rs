@@ -235,7 +235,12 @@ impl Region {
         hsm_process(&self.dir()).expect("a running HSM")
     }
 
-    fn read_environment(&self) -> BTreeMap<String, String> {
+    /// The output of `strongroom env --json` now.
+    ///
+    /// # Panics
+    /// If it fails.
+    #[must_use]
+    pub fn read_environment(&self) -> BTreeMap<String, String> {
         let text = self.strongroom("env").arg("--json").text();
         serde_json::from_str(&text).expect("strongroom env --json gives an object of strings")
     }

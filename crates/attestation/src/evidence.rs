@@ -3,7 +3,8 @@
 use der::asn1::{Any, GeneralizedTime, ObjectIdentifier, OctetString};
 use der::{Decode as _, Encode as _, Sequence};
 use serde_json::Value;
-use strongroom_pki::{CA_EXTENSIONS, Certificate, LEAF_EXTENSIONS, Malformed, verify_message};
+use strongroom_pki::chain::{self, ChainFault, Profile};
+use strongroom_pki::{Certificate, Malformed, verify_message};
 
 use crate::{Claim, Claims};
 
@@ -61,12 +62,6 @@ pub fn assemble(
 pub fn verify(evidence: &[u8], owner: &[u8]) -> Result<Value, Invalid> {
     let require =
         |holds: bool, otherwise| if holds { Ok(()) } else { Err(Invalid::Refused(otherwise)) };
-    let is_under = |subject: &Certificate, issuer: &Certificate| {
-        let may_issue = issuer.is_ca != Some(false)
-            && issuer.may_sign_certificates != Some(false)
-            && issuer.critical_extension_beyond(CA_EXTENSIONS).is_none();
-        may_issue && subject.issuer == issuer.subject && subject.check_signed_by(issuer).is_ok()
-    };
     let Evidence { tbs, signatures, intermediates } = Evidence::from_der(evidence)?;
     let ([block], [cluster]) = (&signatures[..], &intermediates[..]) else {
         return Err(Invalid::Refused("it must have one signature and one cluster's certificate"));
@@ -75,33 +70,33 @@ pub fn verify(evidence: &[u8], owner: &[u8]) -> Result<Value, Invalid> {
     let cluster = Certificate::from_der(&cluster.to_der()?)?;
     let signer = Certificate::from_der(&block.signer.certificate.to_der()?)?;
 
-    require(
-        is_under(&cluster, &owner),
-        "its cluster's certificate is not under this CA: give that cluster's customerCA.crt",
-    )?;
-    require(is_under(&signer, &cluster), "the cluster has not certified its signer")?;
-    let attests = signer.may_sign_data == Some(true)
-        && signer.extended_key_usage.contains(&ATTESTATION_KEY_USAGE);
-    require(
-        attests && signer.critical_extension_beyond(LEAF_EXTENSIONS).is_none(),
-        "its signer is not an attestation key",
-    )?;
+    let claims = Claims::from_der(&tbs)?;
+    let cluster_id: String = claims.get(Claim::CLUSTER)?.decode_as()?;
+    let profile =
+        Profile::AttestationSigner { cluster_id: &cluster_id, usage: ATTESTATION_KEY_USAGE };
+    chain::verify(profile, &owner, &[&cluster, &signer], None).map_err(|error| {
+        Invalid::Refused(match (error.depth, error.fault) {
+            (1, ChainFault::Name(_) | ChainFault::NoCluster(_)) => {
+                "its certificate is not that of the cluster that it names"
+            }
+            (0, _) | (1, ChainFault::Issuer | ChainFault::Signature(_)) => {
+                "its cluster's certificate is not under this CA: give that cluster's customerCA.crt"
+            }
+            (1, _) | (_, ChainFault::Issuer | ChainFault::Signature(_)) => {
+                "the cluster has not certified its signer"
+            }
+            _ => "its signer is not an attestation key",
+        })
+    })?;
     let is_signed = verify_message(&signer.public_key, &tbs, block.signature.as_bytes()).is_ok();
     require(
         is_signed && block.algorithm == [ECDSA_SHA256],
         "its signature is wrong: it was changed",
     )?;
 
-    let claims = Claims::from_der(&tbs)?;
     require(
         claims.get(Claim::AK_SPKI)?.to_der()? == signer.public_key,
         "it names another attestation key",
-    )?;
-    // The owner may sign clients' certificates too, and X.509 v1 does not say what a certificate is for.
-    let name: String = claims.get(Claim::CLUSTER)?.decode_as()?;
-    require(
-        name.starts_with("cluster-") && cluster.has_common_name(&name),
-        "its certificate is not that of the cluster that it names",
     )?;
     let time = claims.get(Claim::TIMESTAMP)?.decode_as::<GeneralizedTime>()?.to_unix_duration();
     require(

@@ -9,6 +9,7 @@ use aws_lc_rs::digest;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _};
 use prost::Message;
+use strongroom_pki::chain::{self, ChainError, ChainFault, Profile};
 use strongroom_pki::{Certificate, verify_message};
 
 use crate::Chain;
@@ -195,11 +196,16 @@ impl Trust {
         self
     }
 
-    /// Takes an HSM's audit certificate and its cluster's, DER, if they are good.
+    /// Takes an HSM's audit certificate and its cluster's, DER, if they are good and of the cluster `cluster_id`.
     ///
     /// # Errors
     /// [`Untrusted`] with the first check that failed.
-    pub fn admit(&mut self, audit: &[u8], cluster: &[u8]) -> Result<(), Untrusted> {
+    pub fn admit(
+        &mut self,
+        audit: &[u8],
+        cluster: &[u8],
+        cluster_id: &str,
+    ) -> Result<(), Untrusted> {
         let refuse = |why: &str| Err(Untrusted(why.to_owned()));
         let parse = |what: &str, der: &[u8]| {
             Certificate::from_der(der)
@@ -207,19 +213,24 @@ impl Trust {
         };
         let Some(anchor) = &self.anchor else { return Ok(()) };
         let (audit, cluster) = (parse("audit", audit)?, parse("cluster's", cluster)?);
-        if cluster.issuer != anchor.subject || cluster.check_signed_by(anchor).is_err() {
-            return refuse("the cluster's certificate is not signed by the owner's");
+        // Only the HSM vouches for a checkpoint's time, so dates don't count.
+        let verified =
+            chain::verify(Profile::AuditSigner { cluster_id }, anchor, &[&cluster, &audit], None);
+        match verified {
+            Ok(()) => {}
+            Err(ChainError { depth: 1, fault: ChainFault::Issuer | ChainFault::Signature(_) }) => {
+                return refuse("the cluster's certificate is not signed by the owner's");
+            }
+            Err(ChainError { depth, fault }) => {
+                let which = ["owner's", "cluster's"].get(depth).unwrap_or(&"audit");
+                return refuse(&format!("the {which} certificate {fault}"));
+            }
         }
-        if audit.issuer != cluster.subject || audit.check_signed_by(&cluster).is_err() {
-            return refuse("the audit certificate is not signed by the cluster's key");
-        }
-        if audit.for_servers || audit.is_ca == Some(true) || audit.may_sign_data == Some(false) {
-            return refuse("the audit certificate is for another purpose");
-        }
-        let Some((cluster_id, hsm_id)) = audit.uris.first().and_then(|uri| audit_name(uri)) else {
+        let Some((named_cluster, hsm_id)) = audit.uris.first().and_then(|uri| audit_name(uri))
+        else {
             return refuse("the audit certificate does not name an HSM");
         };
-        if !cluster.has_common_name(cluster_id) {
+        if named_cluster != cluster_id {
             return refuse("the audit certificate is from another cluster");
         }
         let key = (hsm_id.to_owned(), audit.public_key.clone());

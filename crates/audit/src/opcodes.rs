@@ -13,7 +13,7 @@ pub struct Opcode {
 }
 
 /// Commands that are the cluster's own housekeeping, or steps of another command.
-const NOT_MANAGEMENT: [&str; 11] = [
+const NOT_MANAGEMENT: [&str; 12] = [
     crate::inventory::COMMAND,
     "charge-login",
     "refund-login",
@@ -25,6 +25,7 @@ const NOT_MANAGEMENT: [&str; 11] = [
     "commit-audit-head",
     "recovered",
     "lease-uses",
+    "tick",
 ];
 
 const TABLE: &[(&str, &str, u32)] = &[
@@ -67,6 +68,9 @@ const TABLE: &[(&str, &str, u32)] = &[
     ("set-security-group", "SR_SET_SECURITY_GROUP", 0x900f),
     ("set-quota", "SR_SET_QUOTA", 0x9010),
     ("raise-level", "SR_RAISE_LEVEL", 0x9011),
+    ("confirm-clock", "SR_CONFIRM_CLOCK", 0x9012),
+    ("accept-loss", "SR_ACCEPT_LOSS", 0x9013),
+    ("unlock-admin", "SR_UNLOCK_ADMIN", 0x9014),
     ("extract-masked", "CN_EXTRACT_MASKED_OBJECT_USER", 0xf0),
     ("insert-masked", "CN_INSERT_MASKED_OBJECT_USER", 0xf1),
     ("insert-user", "CN_INSERT_MASKED_OBJECT_USER", 0xf1),

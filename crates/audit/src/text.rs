@@ -48,6 +48,8 @@ pub fn of_change(change: &ChangeRecord) -> Option<String> {
         response(change),
     );
     let (user, role) = whom(change);
+    // A stranger can fail to log in under any name.
+    let user = strongroom_files::escape::line(user);
     let [mut private, mut public] = [None, None];
     for (at, handle) in change.handles.iter().enumerate() {
         match change.classes.get(at) {

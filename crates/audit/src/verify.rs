@@ -135,7 +135,7 @@ impl std::fmt::Display for Finding {
                 write!(f, "record {position}: up to {uses_max} uses lost at reboot {boot}")
             }
             Self::Salvaged { missing } => {
-                write!(f, "salvaged without {}", missing.replace(char::is_control, " "))
+                write!(f, "salvaged without {}", strongroom_files::escape::line(missing))
             }
             Self::ByOthers { position } => write!(
                 f,
@@ -235,13 +235,17 @@ impl Verifier {
         let header = Header::from_line(line).map_err(|e| Fault::Header(e.to_string()))?;
         let untrusted = |e: Untrusted| Fault::Header(e.to_string());
         for certificates in &header.certificates {
-            trust.admit(&certificates.audit, &certificates.cluster).map_err(untrusted)?;
+            trust
+                .admit(&certificates.audit, &certificates.cluster, &header.cluster_id)
+                .map_err(untrusted)?;
         }
         let mut heads = Vec::new();
         for head in &header.heads {
             let certificates = &head.certificates;
             if !certificates.audit.is_empty() {
-                trust.admit(&certificates.audit, &certificates.cluster).map_err(untrusted)?;
+                trust
+                    .admit(&certificates.audit, &certificates.cluster, &header.cluster_id)
+                    .map_err(untrusted)?;
             }
             // Ignore the head of an uncertified HSM: it proves nothing.
             if let (true, Some(chain)) = (trust.believes(&head.checkpoint), head.checkpoint.chain())

@@ -82,5 +82,5 @@ impl ApiError {
 /// A caller's text for a message: bounded, and without control characters.
 #[must_use]
 pub fn shown(text: &str) -> String {
-    text.chars().filter(|c| !c.is_control()).take(100).collect()
+    text.chars().filter(|c| !strongroom_files::escape::is_unprintable(*c)).take(100).collect()
 }

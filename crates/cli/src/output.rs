@@ -14,7 +14,7 @@ pub(crate) fn render(result: &Result<Value, Error>) -> String {
         Ok(data) => json!({ "error_code": 0, "data": data }),
         Err(error) => json!({ "error_code": 1, "data": error.to_string() }),
     };
-    format!("{object:#}")
+    strongroom_files::escape::lines(&format!("{object:#}")).into_owned()
 }
 
 #[cfg(test)]

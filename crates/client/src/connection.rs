@@ -122,6 +122,8 @@ pub(crate) struct Connection {
     request_limit: usize,
     /// The message set that both sides speak.
     pub(crate) api_level: u32,
+    /// As [`HelloReply::takes_destroyed`].
+    pub(crate) takes_destroyed: bool,
     /// The channel binding that a ticket's proof signs.
     pub(crate) binding: [u8; 32],
     /// The login (or none) that it has attached with.
@@ -183,6 +185,7 @@ impl Connection {
             choose_again: now,
             request_limit: FRAME_BYTES_BEFORE_ATTACH_MAX,
             api_level: API_LEVEL_MIN,
+            takes_destroyed: false,
             binding,
             attached: None,
             with_ticket: false,
@@ -231,6 +234,7 @@ impl Connection {
             .into());
         }
         self.api_level = hello.api_level;
+        self.takes_destroyed = hello.takes_destroyed;
         Ok(hello)
     }
 

@@ -6,9 +6,12 @@
 //! Changes are numbered, and [`Progress`] records how far each HSM has come. An HSM gets the later changes before its
 //! next request that needs objects. One that may have lost its memory starts again from 0; restoring an object twice is
 //! harmless.
+//!
+//! Threads update an HSM side by side, so a copy can arrive after its object was destroyed. Each object therefore knows
+//! the HSMs that may have it from before it is sent. They all get its destruction, and then refuse late copies.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::HashMap,
     sync::{
         Mutex, MutexGuard, PoisonError, TryLockError,
         atomic::{AtomicU64, Ordering},
@@ -19,13 +22,12 @@ use strongroom_wire::{
     SESSION_HANDLE_BIT,
     limits::{FRAME_BYTES_MAX, SESSION_OBJECTS_MAX},
     message::{Operation, RestoreObjects, SessionObject},
+    recent::RecentHandles,
     wipe::Wiped,
 };
 
 /// Bytes of all kept objects. An object that does not fit is lost with its HSM.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The most destructions to remember for other HSMs. Beyond that, their copies stay until the session ends.
-const GONE_MAX: usize = 4096;
 /// Bytes of the objects in one request, with room for the framing.
 const RESTORE_BYTES_MAX: usize = FRAME_BYTES_MAX / 2;
 
@@ -40,8 +42,10 @@ pub(crate) struct Objects {
 struct Kept {
     objects: HashMap<u64, Object>,
     bytes: usize,
-    /// Destroyed objects that other HSMs may still have, by change number.
-    gone: BTreeMap<u64, Gone>,
+    /// For each HSM, the destroyed objects that it may still have, by handle.
+    gone: HashMap<HsmId, HashMap<u64, Gone>>,
+    /// A reply that was under way may still bring one of these.
+    destroyed: RecentHandles,
     full: bool,
 }
 
@@ -49,40 +53,45 @@ struct Object {
     session: u64,
     version: u64,
     blob: Wiped,
-    /// The numbers of its first and last change.
-    made: u64,
+    /// The number of its last change.
     change: u64,
+    /// The HSMs that may have it.
+    holders: Vec<HsmId>,
+    /// Whether it was ever sent to an HSM.
+    copied: bool,
 }
 
-/// An object to destroy on each HSM that has it.
+/// An object to destroy on an HSM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gone {
     pub(crate) session: u64,
-    /// The object; `None` for all of the session's.
-    pub(crate) handle: Option<u64>,
-    /// The change that made it. An HSM that is behind that never had it.
-    made: u64,
+    pub(crate) handle: u64,
+    /// It ended because its session was closed.
+    pub(crate) with_session: bool,
+    change: u64,
 }
 
+/// Identifies a [`Progress`] in this process.
+type HsmId = u64;
+
 /// How far one HSM has come.
-#[derive(Default)]
 pub(crate) struct Progress {
+    id: HsmId,
     /// It has all objects as of this change, for as long as it has not lost its memory.
     known: AtomicU64,
-    /// It may have objects made up to this change.
-    had: AtomicU64,
+}
+
+impl Default for Progress {
+    fn default() -> Self {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        Self { id: NEXT_ID.fetch_add(1, Ordering::Relaxed), known: AtomicU64::new(0) }
+    }
 }
 
 impl Progress {
     /// The HSM may have forgotten everything.
     pub(crate) fn doubt(&self) {
         self.known.store(0, Ordering::Release);
-    }
-
-    /// It has everything up to this change.
-    pub(crate) fn reached(&self, change: u64) {
-        self.had.fetch_max(change, Ordering::AcqRel);
-        self.known.fetch_max(change, Ordering::AcqRel);
     }
 }
 
@@ -92,8 +101,15 @@ pub(crate) struct Lack {
     pub(crate) gone: Vec<Gone>,
     /// Objects to restore, one request each.
     pub(crate) restore: Vec<RestoreObjects>,
-    /// The change that the HSM reaches with these.
-    pub(crate) change: u64,
+    /// For [`Objects::delivered`].
+    pub(crate) sent: SentUpdates,
+}
+
+/// What an HSM has once it has taken a [`Lack`].
+pub(crate) struct SentUpdates {
+    change: u64,
+    /// The handle and session of each restored object.
+    objects: Vec<(u64, u64)>,
 }
 
 impl Objects {
@@ -114,7 +130,7 @@ impl Objects {
         let mut kept = self.lock();
         for object in objects {
             let change = self.next_change();
-            if kept.insert(object, change) {
+            if kept.insert(object, change, hsm.id) {
                 self.changed(change, Some(hsm));
             }
         }
@@ -122,27 +138,42 @@ impl Objects {
 
     /// An object was destroyed, on this HSM.
     pub(crate) fn destroyed(&self, handle: u64, hsm: &Progress) {
-        let mut kept = self.lock();
-        if let Some(Object { session, made, .. }) = kept.remove(handle) {
-            let change = self.next_change();
-            kept.bury(change, Gone { session, handle: Some(handle), made });
-            self.changed(change, Some(hsm));
-        }
+        self.remove_all(&mut self.lock(), &[handle], false, Some(hsm));
     }
 
     /// Records that a session was closed on `hsm`; `None` if no HSM answered.
     pub(crate) fn closed(&self, session: u64, hsm: Option<&Progress>) {
         let mut kept = self.lock();
         let of_session = kept.objects.iter().filter(|(_, object)| object.session == session);
-        let (handles, made): (Vec<u64>, Vec<u64>) =
-            of_session.map(|(handle, object)| (*handle, object.made)).unzip();
-        let Some(made) = made.into_iter().min() else { return };
-        for handle in handles {
-            kept.remove(handle);
+        let handles: Vec<u64> = of_session.map(|(handle, _)| *handle).collect();
+        self.remove_all(&mut kept, &handles, true, hsm);
+    }
+
+    /// Removes objects that `hsm` has destroyed, and queues their destruction for the HSMs that may still have them.
+    fn remove_all(
+        &self,
+        kept: &mut Kept,
+        handles: &[u64],
+        with_session: bool,
+        hsm: Option<&Progress>,
+    ) {
+        let (change, here) = (self.next_change(), hsm.map(|hsm| hsm.id));
+        let (mut has_removed, mut is_done_here) = (false, true);
+        for &handle in handles {
+            let Some(Object { session, holders, copied, .. }) = kept.remove(handle) else {
+                continue;
+            };
+            has_removed = true;
+            kept.destroyed.insert(handle);
+            // A copy may be on its way even to the HSM that has just destroyed it.
+            for holder in holders.into_iter().filter(|holder| copied || Some(*holder) != here) {
+                kept.queue(holder, Gone { session, handle, with_session, change });
+                is_done_here &= Some(holder) != here;
+            }
         }
-        let change = self.next_change();
-        kept.bury(change, Gone { session, handle: None, made });
-        self.changed(change, hsm);
+        if has_removed {
+            self.changed(change, hsm.filter(|_| is_done_here));
+        }
     }
 
     /// The login has ended, and all objects with it, on every HSM.
@@ -161,17 +192,18 @@ impl Objects {
 
     /// The updates that an HSM needs.
     pub(crate) fn lack(&self, hsm: &Progress) -> Lack {
-        let kept = self.lock();
+        let mut kept = self.lock();
         let known = hsm.known.load(Ordering::Acquire);
-        let had = hsm.had.load(Ordering::Acquire);
-        let gone = kept.gone.range(known + 1..).map(|(_, gone)| *gone);
-        let gone = gone.filter(|gone| gone.made <= had).collect();
-        let mut later: Vec<(&u64, &Object)> =
-            kept.objects.iter().filter(|(_, object)| object.change > known).collect();
+        let gone = kept.gone.get(&hsm.id).into_iter().flat_map(HashMap::values).copied().collect();
+        let mut later: Vec<(&u64, &mut Object)> =
+            kept.objects.iter_mut().filter(|(_, object)| object.change > known).collect();
+        let objects = later.iter().map(|(handle, object)| (**handle, object.session)).collect();
         later.sort_by_key(|(_, object)| object.change);
         let mut restore: Vec<RestoreObjects> = Vec::new();
         let mut bytes = RESTORE_BYTES_MAX;
         for (handle, object) in later {
+            object.copied = true;
+            object.add_holder(hsm.id);
             bytes += object.blob.len();
             if bytes > RESTORE_BYTES_MAX {
                 bytes = object.blob.len();
@@ -186,7 +218,27 @@ impl Objects {
                 });
             }
         }
-        Lack { gone, restore, change: self.changes.load(Ordering::Acquire) }
+        let sent = SentUpdates { change: self.changes.load(Ordering::Acquire), objects };
+        Lack { gone, restore, sent }
+    }
+
+    /// An HSM has taken its updates.
+    pub(crate) fn delivered(&self, hsm: &Progress, sent: &SentUpdates) {
+        let mut kept = self.lock();
+        if let Some(gone) = kept.gone.get_mut(&hsm.id) {
+            gone.retain(|_, gone| gone.change > sent.change);
+        }
+        hsm.known.fetch_max(sent.change, Ordering::AcqRel);
+        // A faster thread may have delivered a destruction before our copy arrived. An HSM refuses late copies only for
+        // a while, and an older version not at all. While the memory is full, a missing object may be alive.
+        let change = self.next_change();
+        for &(handle, session) in &sent.objects {
+            if !kept.full && !kept.objects.contains_key(&handle) && !kept.is_queued(hsm.id, handle)
+            {
+                kept.queue(hsm.id, Gone { session, handle, with_session: false, change });
+                self.changed(change, None);
+            }
+        }
     }
 
     /// The next change's number. The caller holds the lock.
@@ -196,7 +248,6 @@ impl Objects {
 
     fn changed(&self, change: u64, hsm: Option<&Progress>) {
         if let Some(hsm) = hsm {
-            hsm.had.fetch_max(change, Ordering::AcqRel);
             // An HSM that was up to date before its own change is up to date after it.
             let before = change - 1;
             let _ = hsm.known.compare_exchange(before, change, Ordering::AcqRel, Ordering::Acquire);
@@ -212,12 +263,12 @@ impl Objects {
 impl Kept {
     /// Keeps the object unless it is older than our copy. The HSM resends the same version when our copy no longer
     /// opens.
-    fn insert(&mut self, object: SessionObject, change: u64) -> bool {
+    fn insert(&mut self, object: SessionObject, change: u64, hsm: HsmId) -> bool {
         let SessionObject { handle, session, version, blob } = object;
         let blob = Wiped::from(blob);
         let old = self.objects.get(&handle);
-        let made = old.map_or(change, |old| old.made);
-        if old.is_some_and(|old| old.version > version) {
+        let is_destroyed = self.destroyed.contains(handle) || self.is_queued(hsm, handle);
+        if is_destroyed || old.is_some_and(|old| old.version > version) {
             return false;
         }
         let bytes = self.bytes - old.map_or(0, |old| old.blob.len()) + blob.len();
@@ -230,7 +281,11 @@ impl Kept {
             return false;
         }
         self.bytes = bytes;
-        self.objects.insert(handle, Object { session, version, blob, made, change });
+        let (holders, copied) =
+            self.objects.remove(&handle).map(|old| (old.holders, old.copied)).unwrap_or_default();
+        let mut object = Object { session, version, blob, change, holders, copied };
+        object.add_holder(hsm);
+        self.objects.insert(handle, object);
         true
     }
 
@@ -240,10 +295,19 @@ impl Kept {
         Some(object)
     }
 
-    fn bury(&mut self, change: u64, gone: Gone) {
-        self.gone.insert(change, gone);
-        if self.gone.len() > GONE_MAX {
-            self.gone.pop_first();
+    fn queue(&mut self, hsm: HsmId, gone: Gone) {
+        self.gone.entry(hsm).or_default().insert(gone.handle, gone);
+    }
+
+    fn is_queued(&self, hsm: HsmId, handle: u64) -> bool {
+        self.gone.get(&hsm).is_some_and(|gone| gone.contains_key(&handle))
+    }
+}
+
+impl Object {
+    fn add_holder(&mut self, hsm: HsmId) {
+        if !self.holders.contains(&hsm) {
+            self.holders.push(hsm);
         }
     }
 }
@@ -292,6 +356,50 @@ mod tests {
         objects.map(|object| (object.handle & !SESSION_HANDLE_BIT, object.version)).collect()
     }
 
+    fn gone(lack: &Lack) -> Vec<(u64, bool)> {
+        let gone = lack.gone.iter().map(|it| (it.handle & !SESSION_HANDLE_BIT, it.with_session));
+        gone.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
+    }
+
+    #[test]
+    fn copy_that_is_under_way_during_the_destruction_is_destroyed_too() {
+        for on_the_same_hsm in [false, true] {
+            let (objects, here, there) = (Objects::new(), Progress::default(), Progress::default());
+            objects.keep(vec![object(1, 1, 1)], &here);
+            let slow = objects.lack(&there);
+            objects.destroyed(SESSION_HANDLE_BIT | 1, if on_the_same_hsm { &there } else { &here });
+            let fast = objects.lack(&there);
+            assert_eq!(gone(&fast), [(1, false)]);
+            objects.delivered(&there, &fast.sent);
+            assert!(!objects.is_behind(&there));
+            objects.delivered(&there, &slow.sent);
+            assert!(objects.is_behind(&there));
+            assert_eq!(gone(&objects.lack(&there)), [(1, false)]);
+        }
+    }
+
+    #[test]
+    fn late_reply_does_not_bring_a_destroyed_object_back() {
+        let (objects, hsm) = (Objects::new(), Progress::default());
+        objects.keep(vec![object(1, 1, 1)], &hsm);
+        objects.destroyed(SESSION_HANDLE_BIT | 1, &hsm);
+        assert!(!objects.is_behind(&hsm));
+        objects.keep(vec![object(1, 1, 2)], &hsm);
+        assert_eq!(restored(&objects.lack(&Progress::default())), []);
+    }
+
+    #[test]
+    fn destruction_waits_for_an_unused_hsm_however_many_follow() {
+        let (objects, busy, unused) = (Objects::new(), Progress::default(), Progress::default());
+        objects.keep(vec![object(0, 1, 1)], &unused);
+        for number in 0..10_000 {
+            objects.keep(vec![object(number + 1, 1, 1)], &busy);
+            objects.destroyed(SESSION_HANDLE_BIT | number, &busy);
+        }
+        assert_eq!(gone(&objects.lack(&unused)), [(0, false)]);
+        assert_eq!(objects.lock().gone.values().map(HashMap::len).sum::<usize>(), 1);
+    }
+
     #[test]
     fn the_hsm_that_made_an_object_has_it_and_another_one_gets_it_once() {
         let (objects, here, there) = (Objects::new(), Progress::default(), Progress::default());
@@ -299,7 +407,7 @@ mod tests {
         assert!(!objects.is_behind(&here) && objects.is_behind(&there));
         let lack = objects.lack(&there);
         assert_eq!(restored(&lack), [(1, 1), (2, 1)]);
-        there.reached(lack.change);
+        objects.delivered(&there, &lack.sent);
         assert!(!objects.is_behind(&there));
         objects.keep(vec![object(1, 1, 2)], &there);
         assert_eq!(restored(&objects.lack(&here)), [(1, 2)]);
@@ -327,13 +435,11 @@ mod tests {
         let objects = Objects::new();
         let [here, there, never] = [(); 3].map(|()| Progress::default());
         objects.keep(vec![object(1, 1, 1), object(2, 2, 1), object(3, 2, 1)], &here);
-        there.reached(objects.lack(&there).change);
+        objects.delivered(&there, &objects.lack(&there).sent);
         objects.destroyed(SESSION_HANDLE_BIT | 1, &here);
         objects.closed(2, Some(&here));
-        assert!(!objects.is_behind(&here));
         let lack = objects.lack(&there);
-        let gone: Vec<_> = lack.gone.iter().map(|gone| (gone.session, gone.handle)).collect();
-        assert_eq!(gone, [(1, Some(SESSION_HANDLE_BIT | 1)), (2, None)]);
+        assert_eq!(gone(&lack), [(1, false), (2, true), (3, true)]);
         assert_eq!(restored(&lack), []);
         let lack = objects.lack(&never);
         assert!(lack.gone.is_empty() && lack.restore.is_empty());
@@ -372,10 +478,5 @@ mod tests {
         for request in objects.lack(&Progress::default()).restore {
             assert!(prost::Message::encoded_len(&request) < FRAME_BYTES_MAX);
         }
-        for number in 0..GONE_MAX as u64 + 200 {
-            objects.keep(vec![object(1000 + number, 1, 1)], &hsm);
-            objects.destroyed(SESSION_HANDLE_BIT | (1000 + number), &hsm);
-        }
-        assert_eq!(objects.lock().gone.len(), GONE_MAX);
     }
 }

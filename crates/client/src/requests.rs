@@ -1,14 +1,16 @@
 //! Sends one request: picks a connection, waits for the answer, and fails over if needed.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashSet},
     sync::{Arc, TryLockError},
     thread,
     time::{Duration, Instant},
 };
 
+use strongroom_wire::limits::SESSION_OBJECTS_MAX;
 use strongroom_wire::message::{
-    CloseSession, DestroyObject, Logout, Operation, Outcome, Reply, Request, Topology,
+    CloseSession, DestroyObject, Logout, Operation, Outcome, Reply, Request, RestoreObjects,
+    Topology,
 };
 
 use crate::{
@@ -19,7 +21,7 @@ use crate::{
     endpoint::Haste,
     fleet::{Event, HsmKey, Journey, Load, Reason, Setback, Standing, Step},
     login::{self, Generation, Login},
-    objects::{Lack, needs_objects},
+    objects::{Gone, Lack, needs_objects},
     pkcs11::{CKR_KEY_HANDLE_INVALID, CKR_OBJECT_HANDLE_INVALID, CKR_USER_NOT_LOGGED_IN},
     pool::{Lease, Taken},
     seen::Asked,
@@ -390,14 +392,26 @@ impl Inner {
         connection: &mut Connection,
         answers: u32,
     ) -> Result<(), Failure> {
-        let Lack { gone, restore, change } = self.objects.lack(&connection.site.objects);
-        for gone in gone {
-            let operation = match gone.handle {
-                Some(handle) => Operation::DestroyObject(DestroyObject { handle }),
-                None => Operation::CloseSession(CloseSession {}),
-            };
-            // It is fine if the object is already gone.
-            check_retry(&self.ask(connection, gone.session, operation, answers)?)?;
+        let Lack { gone, mut restore, sent } = self.objects.lack(&connection.site.objects);
+        if connection.takes_destroyed {
+            let handles: Vec<u64> = gone.iter().map(|gone| gone.handle).collect();
+            for (at, destroyed) in handles.chunks(SESSION_OBJECTS_MAX).enumerate() {
+                if at == restore.len() {
+                    restore.push(RestoreObjects::default());
+                }
+                restore[at].destroyed = destroyed.to_vec();
+            }
+        } else {
+            let mut closed = HashSet::new();
+            for Gone { session, handle, with_session, .. } in gone {
+                let operation = match with_session {
+                    false => Operation::DestroyObject(DestroyObject { handle }),
+                    true if closed.insert(session) => Operation::CloseSession(CloseSession {}),
+                    true => continue,
+                };
+                // It is fine if the object is already gone.
+                check_retry(&self.ask(connection, session, operation, answers)?)?;
+            }
         }
         for objects in restore {
             let reply = self.ask(connection, 0, Operation::RestoreObjects(objects), answers)?;
@@ -407,7 +421,7 @@ impl Inner {
                 tracing::warn!(why = %reply.message, "the HSM refuses the session objects");
             }
         }
-        connection.site.objects.reached(change);
+        self.objects.delivered(&connection.site.objects, &sent);
         Ok(())
     }
 

@@ -4,18 +4,8 @@
 //! configuration. Out: the cluster's and the HSM's id, or the name of the check that failed and what
 //! to do. Nothing that a public web client would accept matters here: no system roots, no host names.
 //!
-//! The usual verifier (webpki) cannot do this: the cluster's certificate, as the customer makes it
-//! with `openssl x509 -req` (OpenSSL up to 3.1), is X.509 v1, without any extension.
-//!
-//! The checks, in order:
-//! 1. the HSM presents two certificates: its own (leaf) and its cluster's;
-//! 2. the anchor is self-signed, and of an allowed algorithm and strength;
-//! 3. the cluster's certificate is issued and signed by the anchor, and may be a CA;
-//! 4. the leaf is v3, issued and signed by the cluster, for TLS servers, and no CA;
-//! 5. the leaf names a cluster and an HSM in a URI, and the cluster's certificate and, if they are configured, the id
-//!    and the pinned key, agree;
-//! 6. the cluster's certificate and the leaf are valid now. The anchor's dates do not count: a trust
-//!    anchor is a name and a key (RFC 5280, section 6.1.1).
+//! [`strongroom_pki::chain`] verifies the chain. Here the leaf must also name a cluster and an HSM in a URI, and the
+//! configured id and pinned key must agree.
 //!
 //! The TLS handshake then proves that the peer has the leaf's key.
 
@@ -27,10 +17,8 @@ use std::{
 
 use rustls::{CertificateError, OtherError, pki_types::CertificateDer};
 use strongroom_files::{hex, pem};
-use strongroom_pki::{
-    CA_EXTENSIONS, Certificate, HsmName, LEAF_EXTENSIONS, ObjectIdentifier, OutOfTime, calendar,
-    tls::Verifier,
-};
+use strongroom_pki::chain::{self, ChainError, ChainFault, Profile};
+use strongroom_pki::{Certificate, HsmName, OutOfTime, calendar, tls::Verifier};
 
 use crate::{Error, config::Cluster, pins::Pins};
 
@@ -139,76 +127,80 @@ impl Anchor {
         let leaf = parse("the HSM's certificate", leaf)?;
 
         self.pins.read_again();
-        self.check_anchor()?;
-        self.check_cluster(&cluster)?;
-        check_leaf(&leaf, &cluster)?;
-        let identity = self.check_names(&leaf, &cluster)?;
-        check_validity(&cluster, "the cluster's certificate", "run `strongroom renew`", now)?;
-        check_validity(&leaf, "the HSM's certificate", "the HSM's", now)?;
-        Ok(identity)
+        let name = hsm_name(&leaf);
+        // A fault of the chain says more than a missing name does.
+        let claimed = name.as_ref().map_or(cluster.common_name(), |name| Some(&name.cluster_id));
+        let profile = Profile::HsmServer { cluster_id: claimed.unwrap_or_default() };
+        chain::verify(profile, &self.certificate, &[&cluster, &leaf], Some(now))
+            .map_err(|error| self.explain(error))?;
+        self.check_identity(name?, &cluster)
     }
 
     fn check_anchor(&self) -> Result<(), Distrust> {
+        chain::verify_root(&self.certificate)
+            .map_err(|fault| self.explain(ChainError { depth: 0, fault }))
+    }
+
+    /// Names the check that failed, and the cure.
+    fn explain(&self, ChainError { depth, fault }: ChainError) -> Distrust {
+        use ChainFault as Fault;
         let file = &self.file;
-        if self.certificate.issuer != self.certificate.subject {
-            return refuse(format!(
-                "anchor: {file} is not self-signed (it was issued by another CA): hsm_ca_file must \
-                 be the customerCA certificate itself"
-            ));
-        }
-        check_extensions(&self.certificate, file, CA_EXTENSIONS)?;
-        self.certificate
-            .check_signed_by(&self.certificate)
-            .map_err(|why| Distrust(format!("anchor: {file} is not validly self-signed: {why}")))
+        let what = [file, "the cluster's certificate"]
+            .get(depth)
+            .copied()
+            .unwrap_or("the HSM's certificate");
+        let check_file = "check that hsm_ca_file is the customerCA that signed this cluster's CSR";
+        Distrust(match (depth, &fault) {
+            (0, Fault::Issuer) => format!(
+                "anchor: {file} is not self-signed (it was issued by another CA): hsm_ca_file must be the customerCA \
+                 certificate itself"
+            ),
+            (0, Fault::Signature(why) | Fault::Key(why)) => {
+                format!("anchor: {file} is not validly self-signed: {why}")
+            }
+            (_, Fault::CriticalExtension(_)) => format!("extensions: {what} {fault}"),
+            (0, _) => format!("anchor: {file} {fault}"),
+            (1, Fault::Issuer) => {
+                format!("issuer: {what} was not issued by the CA in {file}: {check_file}")
+            }
+            (1, Fault::Signature(why)) => {
+                format!("signature: {what} is not signed by the CA in {file}: {why}: {check_file}")
+            }
+            (_, Fault::Issuer) => format!(
+                "issuer: {what} was not issued by the cluster whose certificate it presents"
+            ),
+            (_, Fault::Signature(why)) => {
+                format!("signature: {what} is not signed by its cluster: {why}")
+            }
+            (_, Fault::NotCa | Fault::CannotIssue | Fault::PathLength) => format!(
+                "CA: {what} says that it may not issue certificates: sign the cluster's CSR again, as `openssl x509 \
+                 -req` does without extensions"
+            ),
+            (_, Fault::Name(id)) => format!(
+                "cluster id: the HSM says that it belongs to {id}, and the cluster's certificate is not that \
+                 cluster's: sign the CSR of {id}"
+            ),
+            (_, Fault::NoCluster(_)) => format!("cluster id: {what} {fault}"),
+            (_, Fault::NotYetValid(_)) => {
+                format!("validity: {what} {fault}: check this machine's clock, and the HSM's")
+            }
+            (1, Fault::Expired(_)) => format!(
+                "validity: {what} {fault}: check this machine's clock, or run `strongroom renew`"
+            ),
+            (_, Fault::Expired(_)) => {
+                format!("validity: {what} {fault}: check this machine's clock, or the HSM's")
+            }
+            (_, Fault::Key(why)) => format!("key: {what}: {why}"),
+            (_, Fault::Version(_)) => format!("version: {what} is not X.509 v3"),
+            (_, Fault::IsCa) => format!("CA: {what} {fault}"),
+            (_, Fault::CannotSign) => format!("key usage: {what} {fault}"),
+            (_, Fault::Purpose(_)) => format!("extended key usage: {what} {fault}"),
+            (_, Fault::Length) => format!("chain length: {what} {fault}"),
+        })
     }
 
-    fn check_cluster(&self, cluster: &Certificate) -> Result<(), Distrust> {
-        let what = "the cluster's certificate";
-        if cluster.issuer != self.certificate.subject {
-            return refuse(format!(
-                "issuer: {what} was not issued by the CA in {}: check that hsm_ca_file is the \
-                 customerCA that signed this cluster's CSR",
-                self.file
-            ));
-        }
-        cluster.check_signed_by(&self.certificate).map_err(|why| {
-            Distrust(format!(
-                "signature: {what} is not signed by the CA in {}: {why}: check that hsm_ca_file is \
-                 the customerCA that signed this cluster's CSR",
-                self.file
-            ))
-        })?;
-        check_extensions(cluster, what, CA_EXTENSIONS)?;
-        // A certificate without basicConstraints (v1, or v3 as OpenSSL 3.2 makes it) is accepted: its rights come from
-        // its place in the chain and its subject.
-        if cluster.is_ca == Some(false) || cluster.may_sign_certificates == Some(false) {
-            return refuse(format!(
-                "CA: {what} says that it may not issue certificates: sign the cluster's CSR again, \
-                 as `openssl x509 -req` does without extensions"
-            ));
-        }
-        Ok(())
-    }
-
-    fn check_names(&self, leaf: &Certificate, cluster: &Certificate) -> Result<Identity, Distrust> {
-        let Some(HsmName { cluster_id, hsm_id }) =
-            leaf.uris.first().and_then(|uri| HsmName::from_uri(uri))
-        else {
-            return refuse(
-                "name: the HSM's certificate does not name it: it needs one URI \
-                 strongroom://<cluster>/<HSM>"
-                    .into(),
-            );
-        };
-        if leaf.uris.len() != 1 {
-            return refuse("name: the HSM's certificate carries more than one URI".into());
-        }
-        if !cluster.has_common_name(&cluster_id) {
-            return refuse(format!(
-                "cluster id: the HSM says that it belongs to {cluster_id}, and the cluster's \
-                 certificate is not that cluster's: sign the CSR of {cluster_id}"
-            ));
-        }
+    fn check_identity(&self, name: HsmName, cluster: &Certificate) -> Result<Identity, Distrust> {
+        let HsmName { cluster_id, hsm_id } = name;
         if let Some(expected) = &self.cluster_id
             && *expected != cluster_id
         {
@@ -224,61 +216,12 @@ impl Anchor {
     }
 }
 
-fn check_leaf(leaf: &Certificate, cluster: &Certificate) -> Result<(), Distrust> {
-    let what = "the HSM's certificate";
-    if leaf.version != 3 {
-        return refuse(format!("version: {what} is not X.509 v3"));
+fn hsm_name(leaf: &Certificate) -> Result<HsmName, Distrust> {
+    if leaf.uris.len() > 1 {
+        return refuse("name: the HSM's certificate carries more than one URI".into());
     }
-    if leaf.issuer != cluster.subject {
-        return refuse(format!(
-            "issuer: {what} was not issued by the cluster whose certificate it presents"
-        ));
-    }
-    leaf.check_signed_by(cluster).map_err(|why| {
-        Distrust(format!("signature: {what} is not signed by its cluster: {why}"))
-    })?;
-    leaf.check_key().map_err(|why| Distrust(format!("key: {what}: {why}")))?;
-    check_extensions(leaf, what, LEAF_EXTENSIONS)?;
-    if leaf.is_ca == Some(true) {
-        return refuse(format!("CA: {what} is a CA's, an HSM's must not be"));
-    }
-    if leaf.may_sign_data == Some(false) {
-        return refuse(format!("key usage: {what} is not for digital signatures"));
-    }
-    if !leaf.for_servers {
-        return refuse(format!("extended key usage: {what} is not for TLS servers (serverAuth)"));
-    }
-    Ok(())
-}
-
-fn check_extensions(
-    certificate: &Certificate,
-    what: &str,
-    known: &[ObjectIdentifier],
-) -> Result<(), Distrust> {
-    match certificate.critical_extension_beyond(known) {
-        Some(id) => {
-            refuse(format!("extensions: {what} has a critical extension {id} that is not known"))
-        }
-        None => Ok(()),
-    }
-}
-
-fn check_validity(
-    certificate: &Certificate,
-    what: &str,
-    remedy: &str,
-    now: u64,
-) -> Result<(), Distrust> {
-    certificate.check_time(now).map_err(|out_of_time| {
-        Distrust(match out_of_time {
-            OutOfTime::NotYet(from) => {
-                format!("validity: {what} is not valid before {from}: check this machine's clock, and the HSM's")
-            }
-            OutOfTime::Expired(at) => {
-                format!("validity: {what} expired at {at}: check this machine's clock, or {remedy}")
-            }
-        })
+    leaf.uris.first().and_then(|uri| HsmName::from_uri(uri)).ok_or_else(|| {
+        Distrust("name: the HSM's certificate does not name it: it needs one URI strongroom://<cluster>/<HSM>".into())
     })
 }
 
@@ -310,9 +253,9 @@ pub(crate) fn identity(anchor: &Anchor, chain: &[CertificateDer<'_>]) -> Result<
         return Err(Error::Trust("the HSM presented no certificate".into()));
     };
     let distrusted = |Distrust(why)| Error::Trust(why);
-    let identity = anchor
-        .check_names(&leaf.map_err(distrusted)?, &cluster.map_err(distrusted)?)
-        .map_err(distrusted)?;
+    let name = hsm_name(&leaf.map_err(distrusted)?).map_err(distrusted)?;
+    let identity =
+        anchor.check_identity(name, &cluster.map_err(distrusted)?).map_err(distrusted)?;
     // The handshake is over: the HSM has proved its leaf's key, and the cluster has issued it.
     anchor.pins.shown(&identity.cluster_key);
     Ok(identity)

@@ -78,6 +78,7 @@ fn target_role(state: &State, command: &Command) -> u32 {
         | Command::ChargeLogin { role, .. } => Some(*role),
         Command::OpenLogin { user, .. }
         | Command::AdoptLogin { user, .. }
+        | Command::UnlockAdmin { user, .. }
         | Command::RefundLogin { user, .. } => state.user(*user).map(|user| user.role),
         Command::ActivateCluster { .. } => Some(Role::UnactivatedAdmin),
         _ => None,
@@ -181,6 +182,10 @@ fn name(command: &Command) -> &'static str {
         Command::InsertUser { .. } => "insert-user",
         Command::WriteRecords { .. } => WRITE_RECORDS,
         Command::RunSchedule { .. } => RUN_SCHEDULE,
+        Command::Tick { .. } => "tick",
+        Command::ConfirmClock => "confirm-clock",
+        Command::AcceptLoss => "accept-loss",
+        Command::UnlockAdmin { .. } => "unlock-admin",
     }
 }
 
@@ -201,6 +206,7 @@ fn targets(state: &State, command: &Command) -> (Vec<u64>, String) {
         | Command::ChargeLogin { name, .. } => (Vec::new(), cut(name)),
         Command::OpenLogin { user, .. }
         | Command::AdoptLogin { user, .. }
+        | Command::UnlockAdmin { user, .. }
         | Command::RefundLogin { user, .. } => {
             (Vec::new(), state.user(*user).map(|user| user.name.clone()).unwrap_or_default())
         }
@@ -224,6 +230,9 @@ fn targets(state: &State, command: &Command) -> (Vec<u64>, String) {
         | Command::InsertObject { .. }
         | Command::WriteRecords { .. }
         | Command::RunSchedule { .. }
+        | Command::Tick { .. }
+        | Command::ConfirmClock
+        | Command::AcceptLoss
         | Command::GenerateToken { .. }
         | Command::DeleteTokens { .. }
         | Command::SetQuorumValue { .. }

@@ -1,15 +1,16 @@
 //! One HSM's part in the cluster: the [`Replicator`] of its engine, and a peer of the others.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use strongroom_store::audit::{ChangeRecord, Checkpoint, Extent, Prune, Record};
 use strongroom_store::{Batch, LogRow, Secrets};
+use strongroom_vault::level::ALLOWS_FOR_LOST_ENTRIES;
 use strongroom_vault::{
-    Actor, Committed, Contact, Entry, LogIndex, NodeId, ObjectId, ReplicationError, Replicator,
-    SharedState, State,
+    Actor, Command, Committed, Contact, Entry, LogIndex, NodeId, ObjectId, ReplicationError,
+    Replicator, SharedState, State,
 };
 use strongroom_wire::limits::{
     IN_DOUBT_MS, LOG_ENTRIES_CUT_MIN, PROPOSAL_MS_MAX, READ_BARRIER_MS_MAX,
@@ -60,6 +61,8 @@ pub struct Node {
     handler: Handler,
     reads: Arc<Reads>,
     runtime: Handle,
+    /// It started from an older disk whose loss was accepted, and the log does not say so yet.
+    has_unlogged_loss: AtomicBool,
     tasks: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -84,6 +87,7 @@ impl Node {
         let kept = options.log_entries_kept;
         let config = raft::config(&options.timing, kept, LOG_ENTRIES_CUT_MIN, secrets.is_none())?;
         let older_than = clearance::older_than(&mut *disk, node, options.remembered)?;
+        let has_unlogged_loss = options.remembered.is_some_and(|noted| noted.loss_accepted).into();
         let fence = Arc::new(Fence::default());
         let log = Log::open(&*disk, fence.clone())?;
         let applied = disk.applied();
@@ -164,7 +168,7 @@ impl Node {
         };
         let runtime = Handle::current();
         let tasks = Mutex::new(tasks);
-        Ok(Arc::new(Self { shared, raft, log, handler, reads, runtime, tasks }))
+        Ok(Arc::new(Self { shared, raft, log, handler, reads, runtime, has_unlogged_loss, tasks }))
     }
 
     /// As [`Node::open`], from a thread outside of the runtime.
@@ -536,11 +540,44 @@ impl Drop for Node {
     }
 }
 
+impl Node {
+    /// Whether the log has yet to learn that this node goes on from an older disk.
+    #[must_use]
+    pub fn has_unlogged_loss(&self) -> bool {
+        self.has_unlogged_loss.load(Ordering::Acquire)
+    }
+
+    /// Makes sure that the state knows of entries that were lost, so that it assigns none of their handles again.
+    ///
+    /// # Errors
+    /// If an accepted loss can't be committed, or a recovery is not in the log yet.
+    pub fn log_loss(&self) -> Result<(), ReplicationError> {
+        let (level, fence) = {
+            let state = self.shared.state.read();
+            (state.level(), state.fence())
+        };
+        let allows_for_loss = level >= ALLOWS_FOR_LOST_ENTRIES;
+        if allows_for_loss && fence < self.shared.fence.get() {
+            return Err(ReplicationError::NoQuorum);
+        }
+        if self.has_unlogged_loss() {
+            if allows_for_loss {
+                self.propose(Entry::of_system(Command::AcceptLoss))?;
+            }
+            self.has_unlogged_loss.store(false, Ordering::Release);
+        }
+        Ok(())
+    }
+}
+
 impl Replicator for Node {
     fn propose(&self, entry: Entry) -> Result<Committed, ReplicationError> {
         if let Contact::CutOff { .. } = self.contact() {
             self.shared.storage.is_open()?;
             return Err(ReplicationError::CutOff);
+        }
+        if entry.command.depends_on_lost_entries() {
+            self.log_loss()?;
         }
         // A client can ask another HSM; this HSM's own entries have nowhere else to go.
         let of_client = entry.actor != Actor::System;

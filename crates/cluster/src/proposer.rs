@@ -139,7 +139,7 @@ impl Batch {
         (node, boot, counter): (u64, u64, u64),
         entry: &Entry,
     ) -> Result<bool, Error> {
-        // Only the leader stamps time; the state takes an older stamp as the newest seen.
+        // Only the leader stamps time.
         let entry = Entry { time_ms: (shared.clock)(), ..entry.clone() };
         let plaintext = Zeroizing::new(codec::encode_entry(&entry));
         if plaintext.len() > strongroom_vault::limits::ENTRY_BYTES_MAX {

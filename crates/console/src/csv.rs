@@ -6,10 +6,10 @@ pub(crate) fn line<'a>(cells: impl IntoIterator<Item = &'a str>) -> String {
 }
 
 /// Spreadsheets run a cell that begins like a formula, even a quoted one. An apostrophe prevents that. Some split lines
-/// at semicolons or tabs and ignore our quotes, so a cell may begin there too.
+/// at semicolons and ignore our quotes, so a cell may begin there too. Tabs and line breaks are escaped.
 fn cell(text: &str) -> String {
     let mut cell = String::from('"');
-    for part in text.split_inclusive([';', '\t', '\r', '\n']) {
+    for part in strongroom_files::escape::line(text).split_inclusive(';') {
         if part
             .trim_start_matches(|c: char| c.is_whitespace() || c == '"')
             .starts_with(['=', '+', '-', '@'])
@@ -31,6 +31,7 @@ mod tests {
         for formula in ["=1+1", "+1", "-1", "@SUM(A1)", " =1"] {
             assert_eq!(cell(formula), format!("\"'{formula}\""));
         }
-        assert_eq!(cell("a;=1\t=2"), "\"a;'=1\t'=2\"");
+        assert_eq!(cell("a;=1\t=2"), "\"a;'=1\\u0009=2\"");
+        assert_eq!(cell("a\n\u{202e}"), r#""a\u000a\u202e""#);
     }
 }

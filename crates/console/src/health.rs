@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
+use strongroom_wire::health::{Problem, Severity};
 use strongroom_wire::message::{JoinPolicy, MemberRole};
 
 use crate::inspector::{Sample, Silence, Tone};
@@ -84,9 +85,11 @@ impl Health {
 
     /// The HSMs' warnings, each once.
     pub(crate) fn warnings(&self) -> BTreeSet<&String> {
-        self.samples()
-            .flat_map(|sample| sample.status.warnings.iter().chain(&sample.trouble))
-            .collect()
+        self.problems().map(|problem| &problem.message).collect()
+    }
+
+    fn problems(&self) -> impl Iterator<Item = &Problem> {
+        self.samples().flat_map(|sample| sample.problems.iter().chain(&sample.service_problems))
     }
 
     /// The HSMs that run, but are not members yet.
@@ -160,6 +163,9 @@ impl Health {
                 let margin =
                     format!("{} can fail, and nothing stops", counted(spare as u64, "HSM"));
                 match count(|node| matches!(node.condition().0, Tone::Bad | Tone::Warning)) {
+                    0 if self.problems().any(|problem| problem.severity() > Severity::Notice) => {
+                        verdict(Tone::Warning, "Check the warnings", &format!("{margin}. {tally}"))
+                    }
                     0 => verdict(Tone::Good, &format!("Healthy: {margin}"), &tally),
                     unwell => verdict(
                         Tone::Warning,
@@ -210,6 +216,9 @@ impl Node {
             Err(Silence::Stopped) => (Tone::Bad, "Down"),
             Err(Silence::NoAnswer) => (Tone::Bad, "No answer"),
             Ok(sample) if sample.status.disk_full => (Tone::Bad, "Disk full"),
+            Ok(sample) if sample.problems.iter().any(Problem::is_outage) => {
+                (Tone::Bad, "Uses no key")
+            }
             Ok(sample) if sample.trouble.is_some() => (Tone::Bad, "Needs repair"),
             Ok(sample) => match sample.status.state() {
                 HsmState::Serving if sample.status.witness => (Tone::Good, "Voting"),
@@ -247,6 +256,7 @@ impl Node {
     fn serves(&self) -> bool {
         let uses_keys = |sample: &Sample| {
             (sample.trouble.is_none() || sample.status.disk_full)
+                && !sample.problems.iter().any(Problem::is_outage)
                 && matches!(sample.status.state(), HsmState::Serving | HsmState::CutOff)
         };
         let has_keys = self.member.as_ref().is_some_and(|member| !member.witness);
@@ -289,6 +299,23 @@ mod tests {
             hsm: Hsm::default(),
             reading: Reading { sample, history: History::new() },
             member: Some(member),
+        }
+    }
+
+    #[test]
+    fn problems_decide_the_verdict() {
+        for (severity, headline) in [
+            (Severity::Notice, "Healthy: 1 HSM can fail, and nothing stops"),
+            (Severity::Warning, "Check the warnings"),
+            (Severity::Outage, "No HSM serves"),
+        ] {
+            let mut health = Health { nodes: "Lvv".chars().map(node).collect(), best: None };
+            for node in &mut health.nodes {
+                let sample = Arc::get_mut(node.reading.sample.as_mut().unwrap()).unwrap();
+                sample.problems.push(Problem::new(severity, "the cause"));
+            }
+            assert_eq!(health.verdict().headline, headline);
+            assert_eq!(health.warnings().len(), 1);
         }
     }
 

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use strongroom_wire::admin::{LoadReply, StatusReply};
+use strongroom_wire::health::Problem;
 
 /// Looks at clusters, and changes nothing. The console passes only ids that the API has shown to the viewer.
 pub trait Inspector: Send + Sync {
@@ -43,6 +44,10 @@ pub struct Sample {
     pub fingerprint: [u8; 32],
     /// Trouble that keeps it from voting, with the cure.
     pub trouble: Option<String>,
+    /// All its problems.
+    pub problems: Vec<Problem>,
+    /// The problems of its cluster's KMS gateway and control plane.
+    pub service_problems: Vec<Problem>,
 }
 
 /// Why there is no sample.

@@ -40,6 +40,14 @@ struct Entry {
     expires: u64,
 }
 
+impl Entry {
+    /// An entry that was made while the clock was ahead must not last until that time comes again. Requests read the
+    /// clock side by side, so a minute more is no sign of that.
+    fn is_valid(&self, now: u64, lifetime_seconds: u64) -> bool {
+        now < self.expires && self.expires - now <= lifetime_seconds.saturating_add(60)
+    }
+}
+
 impl Sessions {
     pub(crate) fn new(url: Url, idle_seconds: u64) -> Self {
         Self { url, idle_seconds, invited: Mutex::default(), signed_in: Mutex::default() }
@@ -61,7 +69,7 @@ impl Sessions {
     /// Spends a code.
     pub(crate) fn sign_in(&self, code: &str, now: u64) -> Option<Arc<Session>> {
         let mut invited = lock(&self.invited);
-        invited.retain(|entry| now < entry.expires);
+        invited.retain(|entry| entry.is_valid(now, CODE_SECONDS));
         let at = invited.iter().position(|entry| entry.session.code.is(code))?;
         let session = invited.remove(at).session;
         let expires = now.saturating_add(self.idle_seconds);
@@ -72,7 +80,7 @@ impl Sessions {
     /// The session of a cookie. Only a person's request keeps it alive; a live update does not.
     pub(crate) fn find(&self, cookie: &str, is_person: bool, now: u64) -> Option<Arc<Session>> {
         let mut signed_in = lock(&self.signed_in);
-        signed_in.retain(|entry| now < entry.expires);
+        signed_in.retain(|entry| entry.is_valid(now, self.idle_seconds));
         let entry = signed_in.iter_mut().find(|entry| entry.session.cookie.is(cookie))?;
         if is_person {
             entry.expires = now.saturating_add(self.idle_seconds);

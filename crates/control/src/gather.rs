@@ -18,6 +18,7 @@ use crate::metrics::{Latest, Minute, Otlp};
 use crate::observer::{LogPage, Readings};
 use crate::provisioner::Provisioner;
 use crate::region_file::RegionFile;
+use crate::retention::RetentionClock;
 use crate::state::{self, Cluster, Hsm, HsmState, State};
 use crate::trail::{Delivery, Origin, of_change};
 
@@ -44,6 +45,7 @@ pub(crate) struct Gatherer {
     delivery: Arc<Delivery>,
     latest: Arc<Latest>,
     otlp: Option<Otlp>,
+    retention: Arc<RetentionClock>,
     clock: fn() -> u64,
     /// HSMs with a poll under way.
     busy: Mutex<HashSet<String>>,
@@ -56,6 +58,7 @@ impl Gatherer {
         history: Arc<History>,
         delivery: Arc<Delivery>,
         (latest, otlp): (Arc<Latest>, Option<Otlp>),
+        retention: Arc<RetentionClock>,
         clock: fn() -> u64,
     ) -> Self {
         Self {
@@ -66,6 +69,7 @@ impl Gatherer {
             delivery,
             latest,
             otlp,
+            retention,
             clock,
             busy: Mutex::default(),
             stopped: (Mutex::new(false), Condvar::new()),
@@ -80,12 +84,12 @@ impl Gatherer {
                 self.ask_all();
                 let now_s = (self.clock)() / 1000;
                 if let Some(otlp) = &self.otlp
-                    && now_s.saturating_sub(told_s) >= otlp.every_seconds
+                    && now_s.abs_diff(told_s) >= otlp.every_seconds
                 {
                     told_s = now_s;
                     otlp.tell(now_s * 1000);
                 }
-                if now_s.saturating_sub(delivered_s) >= DELIVERY_S {
+                if now_s.abs_diff(delivered_s) >= DELIVERY_S {
                     delivered_s = now_s;
                     self.keep(now_s, false);
                 }
@@ -114,8 +118,8 @@ impl Gatherer {
                 tracing::error!(account = account.id, "events are not delivered: {e}");
             }
         }
-        let before_ms = (now_s * 1000).saturating_sub(DAYS * DAY_MS);
-        let first_minute = (now_s / 60).saturating_sub(METRIC_DAYS * 24 * 60);
+        let before_ms = self.retention.cutoff_ms(DAYS * DAY_MS, now_s * 1000);
+        let first_minute = self.retention.cutoff_ms(METRIC_DAYS * DAY_MS, now_s * 1000) / 60_000;
         let forgotten = self.history.change(|db| {
             Minute::forget(db, first_minute)?;
             LogRecord::forget(db, before_ms, LOG_RECORDS_MAX)
@@ -132,8 +136,8 @@ impl Gatherer {
             .and_then(|()| delivery.deliver(account, now_s))
             .and_then(|()| delivery.sign(account, now_s, ends));
         // Do this even while a bucket is unreachable.
-        delivery.forget(account, now_s, DAYS)?;
-        let before_ms = (now_s * 1000).saturating_sub(DAYS * DAY_MS);
+        let before_ms = self.retention.cutoff_ms(DAYS * DAY_MS, now_s * 1000);
+        delivery.forget(account, before_ms / 1000)?;
         self.history.change(|db| Event::forget(db, account, before_ms, EVENTS_MAX))?;
         delivered
     }

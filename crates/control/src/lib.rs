@@ -39,6 +39,7 @@ mod provisioner;
 mod query;
 mod region_file;
 pub mod request;
+mod retention;
 mod run;
 mod state;
 mod stop_points;
@@ -50,7 +51,7 @@ mod xml;
 
 pub use access::Access;
 pub use backups::{BackupFacts, Backups};
-pub use bucket::{Bucket, ENV_CALLER};
+pub use bucket::{Bucket, ENV_CALLER, outbound_variables};
 pub use error::Error;
 pub use observer::{Heard, Latency, LogPage, Observer, Readings};
 pub use provisioner::{
@@ -58,6 +59,7 @@ pub use provisioner::{
     Removed, Search,
 };
 pub use region_file::{JoinPolicy, check_region_file};
+pub use retention::{confirm_clock, held_backups};
 pub use run::{Config, Control};
 pub use state::DatabaseError;
 pub use stop_points::stop_point;

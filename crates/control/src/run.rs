@@ -22,7 +22,8 @@ use crate::identity::Identity;
 use crate::metrics::{Latest, Otlp};
 use crate::provisioner::{HsmSettings, Provisioner};
 use crate::region_file::RegionFile;
-use crate::state::State;
+use crate::retention::RetentionClock;
+use crate::state::{Backup, State};
 use crate::trail::{Delivery, Trail};
 use crate::work::{Wake, Work};
 
@@ -118,7 +119,9 @@ impl Control {
         let inspector = Arc::clone(&provisioner);
         let api =
             Api { state, file: Arc::clone(&file), identity, provisioner, shelf, wake, console };
-        let work = Arc::new(Work::new(&api, now_ms));
+        let last_backup_ms = api.state.read(Backup::last_created_ms)?;
+        let retention = Arc::new(RetentionClock::open(&config.folder, last_backup_ms));
+        let work = Arc::new(Work::new(&api, now_ms, Arc::clone(&retention)));
         if let Err(e) = work.mark_parked() {
             tracing::warn!("`status` may report a deleted HSM as failed: {}", e.words());
         }
@@ -149,6 +152,7 @@ impl Control {
             Arc::clone(&history),
             Arc::clone(&delivery),
             (Arc::clone(&latest), otlp),
+            retention,
             now_ms,
         );
         let scrapes = Scrapes::open(&config.folder.join(SCRAPE_TOKEN), latest)?;
@@ -204,7 +208,7 @@ fn lock(path: &Path) -> Result<File, Error> {
 }
 
 /// Milliseconds since 1970.
-fn now_ms() -> u64 {
+pub(crate) fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

@@ -1,16 +1,18 @@
 //! The state that an HSM's connections share.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use strongroom_vault::{
-    Actor, AuditPolicy, ClientId, Command, Entry, Handle, LogIndex, Object, Outcome, Refusal,
+    AuditPolicy, Command, Entry, Handle, LogIndex, LoginId, Object, Outcome, Refusal,
     ReplicationError, Replicator,
 };
 
 use crate::audit::uses::{UseBuffers, UseLog};
 use crate::cluster::barrier::Barriers;
 use crate::cluster::host::Host;
+use crate::cluster::time::RunningClock;
 use crate::connection::{Channel, Connection};
 use crate::error::Error;
 use crate::keys::leases::Leases;
@@ -43,6 +45,7 @@ pub struct Engine {
     pub(crate) replicator: Arc<dyn Replicator>,
     pub(crate) identity: Identity,
     pub(crate) clock: Clock,
+    pub(crate) running_clock: RunningClock,
     pub(crate) masking: Masking,
     pub(crate) tickets: Tickets,
     pub(crate) keeping: Keeping,
@@ -69,6 +72,8 @@ pub struct Engine {
     absence_checked_ms: AtomicU64,
     /// How many checks in a row found the table of logins crowded, and this HSM in touch.
     pub(crate) crowded_checks: AtomicU64,
+    /// The logins that the last check found absent for too long, and since when, by the monotonic clock.
+    pub(crate) absent_since_ms: Mutex<BTreeMap<LoginId, u64>>,
 }
 
 impl Engine {
@@ -81,13 +86,14 @@ impl Engine {
         use_log: Arc<dyn UseLog>,
         options: Options,
     ) -> Arc<Self> {
-        let Options { clock, password_cost, host, local_counters } = options;
+        let Options { clock, monotonic_clock, password_cost, host, local_counters } = options;
         let first_handle = first_session_handle(clock());
         let passwords = Passwords::new(password_cost, identity.fips_mode);
         Arc::new(Self {
             replicator,
             identity,
             clock,
+            running_clock: RunningClock::new(monotonic_clock),
             masking: Masking::new(Arc::clone(&secrets)),
             tickets: Tickets::new(Arc::clone(&secrets)),
             keeping: Keeping::new(secrets),
@@ -108,6 +114,7 @@ impl Engine {
             swept: AtomicU64::new(0),
             absence_checked_ms: AtomicU64::new(0),
             crowded_checks: AtomicU64::new(0),
+            absent_since_ms: Mutex::default(),
         })
     }
 
@@ -207,6 +214,9 @@ impl Engine {
             tracing::warn!("objects are not yet under the new masking key: {error}");
         }
         if connected {
+            if let Err(error) = self.tick_if_needed() {
+                tracing::warn!("the cluster's time is not brought up to date yet: {error}");
+            }
             self.settle_leases();
             if let Err(error) = self.run_schedules() {
                 tracing::warn!("a record's schedule is not carried out yet: {error}");
@@ -217,7 +227,7 @@ impl Engine {
         }
         let now_ms = (self.clock)();
         let checked_ms = self.absence_checked_ms.load(Ordering::Relaxed);
-        if now_ms.saturating_sub(checked_ms) >= ABSENCE_CHECK_MS {
+        if now_ms.abs_diff(checked_ms) >= ABSENCE_CHECK_MS {
             self.absence_checked_ms.store(now_ms, Ordering::Relaxed);
             self.clients.forget_absent(now_ms);
             if connected {
@@ -256,14 +266,7 @@ impl Engine {
 
     /// Proposes a system entry, which is not retried under an idempotency key.
     pub(crate) fn propose_own(&self, command: Command) -> Result<(LogIndex, Outcome), Error> {
-        self.propose(Entry {
-            time_ms: (self.clock)(),
-            client: ClientId::default(),
-            sequence: 0,
-            lowest_unanswered: 0,
-            actor: Actor::System,
-            command,
-        })
+        self.propose(Entry { time_ms: (self.clock)(), ..Entry::of_system(command) })
     }
 
     /// Runs the backend's known-answer tests before the process first uses any algorithm; afterwards

@@ -1,7 +1,7 @@
 //! The engine's dependencies, which a simulation replaces.
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use crate::cluster::host::{Host, LocalCounters, standalone};
 
@@ -13,6 +13,8 @@ pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
 pub struct Options {
     /// The time of entries and of use records.
     pub clock: Clock,
+    /// Milliseconds since any moment, by a clock that nobody sets.
+    pub monotonic_clock: Clock,
     /// The cost of a new password's verifier.
     pub password_cost: PasswordCost,
     /// The HSM's part in the cluster; by default it is alone.
@@ -23,8 +25,12 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Self {
+        let started = Instant::now();
         Self {
             clock: Arc::new(system_time_ms),
+            monotonic_clock: Arc::new(move || {
+                u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX)
+            }),
             password_cost: PasswordCost::default(),
             host: standalone(),
             local_counters: None,

@@ -5,7 +5,8 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use strongroom_vault::{Actor, ClientId, Command, Entry, Outcome, Quota, Replicator};
+use strongroom_vault::level::HAS_RUNNING_TIME;
+use strongroom_vault::{Command, Entry, Outcome, Quota, Replicator};
 use strongroom_wire::admin::{
     AdminOperation, AdminReply, AdminRequest, Initialize, SetQuota, UpdateAddress,
 };
@@ -18,7 +19,7 @@ use crate::connection::Service;
 use crate::hsm::{Hsm, Member, Part};
 use crate::joining::{Invitation, admit};
 use crate::status::status;
-use crate::{Error, clock, recovery, removal, reports};
+use crate::{Error, recovery, removal, reports, unlock};
 
 /// One connection's service.
 pub(crate) struct Administration {
@@ -175,6 +176,16 @@ fn answer(hsm: &Arc<Hsm>, request: AdminRequest) -> Result<AdminReply, String> {
             raise_level(&*member(hsm)?)?;
             Ok(done)
         }
+        Some(AdminOperation::ConfirmClock(_)) => {
+            let node = &*member(hsm)?.node;
+            // Before the log has the command: an older HSM would stop at it.
+            node.state().read().require_level(HAS_RUNNING_TIME).map_err(|e| e.message)?;
+            propose(node, Command::ConfirmClock).map(|_| done).map_err(|e| e.to_string())
+        }
+        Some(AdminOperation::UnlockAdmin(asked)) => {
+            unlock::unlock_admin(&*member(hsm)?, &asked)?;
+            Ok(done)
+        }
         Some(AdminOperation::RemoveHsm(asked)) => {
             let removed = removal::remove(hsm, &*member(hsm)?, &asked)?;
             Ok(AdminReply { removed: Some(removed), ..done })
@@ -322,14 +333,5 @@ fn raise_level(member: &Member) -> Result<(), String> {
 /// # Errors
 /// If it was not committed, or refused.
 pub(crate) fn propose(replicator: &dyn Replicator, command: Command) -> Result<Outcome, Error> {
-    let entry = Entry {
-        time_ms: clock::now_ms(),
-        // The HSM's own entries are not retried: no idempotency key.
-        client: ClientId([0; 16]),
-        sequence: 0,
-        lowest_unanswered: 0,
-        actor: Actor::System,
-        command,
-    };
-    Ok(replicator.propose(entry)?.result?)
+    Ok(replicator.propose(Entry::of_system(command))?.result?)
 }

@@ -128,7 +128,7 @@ impl AuditLog {
         let full = self.is_full();
         {
             let mut said = self.said();
-            let due = now_ms.saturating_sub(said.at_ms) >= PERIOD_MS
+            let due = now_ms.abs_diff(said.at_ms) >= PERIOD_MS
                 || said.agreed.is_some_and(|(_, was_full)| was_full != full);
             if !due {
                 return Ok(());

@@ -1,8 +1,7 @@
 //! Checks client certificates on port 2223 against the registered trust anchors.
 //!
 //! In: the trust anchors of the replicated state, and a client's chain. Out: the anchor's number, or why the chain is
-//! refused. As everywhere here the check is our own: a client's certificate may be X.509 v1, as `openssl x509 -req`
-//! makes it, and the anchor may be an intermediate. A chain must end at a registered anchor.
+//! refused. The anchor may be an intermediate, and its dates count.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -10,7 +9,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rustls::CertificateError;
 use rustls::pki_types::CertificateDer;
 use strongroom_files::pem;
-use strongroom_pki::{CA_EXTENSIONS, Certificate, LEAF_EXTENSIONS, tls::Verifier};
+use strongroom_pki::chain::{ChainError, Profile, check_dates, verify, verify_root};
+use strongroom_pki::{Certificate, tls::Verifier};
 use strongroom_vault::{State, limits};
 
 /// Certificates that a client's chain may have beside its own.
@@ -52,53 +52,51 @@ impl ClientAnchors {
     /// # Errors
     /// No anchor fits. The reason is for the log.
     pub(crate) fn anchor_of(&self, chain: &[CertificateDer<'_>], now: u64) -> Result<u32, String> {
-        let (leaf, others) = chain.split_first().ok_or("it has no certificate")?;
-        if others.len() > CHAIN_MAX {
-            return Err("its chain is too long".to_owned());
-        }
-        let leaf = checked(leaf, LEAF_EXTENSIONS, now)?;
-        if leaf.is_ca == Some(true) || leaf.may_sign_data == Some(false) {
-            return Err("its certificate is not for signatures of a client".to_owned());
-        }
-        if leaf.for_clients == Some(false) {
-            return Err("its certificate is not for TLS clients (clientAuth)".to_owned());
-        }
-        let mut at = leaf;
-        for _ in 0..=others.len() {
-            let signed = |(_, _, anchor): &&(u32, String, Certificate)| {
-                at.issuer == anchor.subject && at.check_signed_by(anchor).is_ok()
-            };
-            if let Some((reference, _, anchor)) = self.anchors.iter().find(signed) {
-                anchor.check_time(now).map_err(|_| "its trust anchor is out of its time")?;
-                return Ok(*reference);
-            }
-            let above = others.iter().find_map(|der| {
-                let above = checked(der, CA_EXTENSIONS, now).ok()?;
-                let issued = above.subject == at.issuer && at.check_signed_by(&above).is_ok();
-                (issued && may_issue(&above)).then_some(above)
-            });
-            at = above.ok_or("its chain ends at no registered trust anchor")?;
-        }
-        Err("its chain ends at no registered trust anchor".to_owned())
+        let anchors: Vec<_> =
+            self.anchors.iter().map(|(number, _, anchor)| (*number, anchor)).collect();
+        anchor_of(&anchors, chain, now)
     }
 }
 
-fn may_issue(certificate: &Certificate) -> bool {
-    certificate.is_ca == Some(true) && certificate.may_sign_certificates != Some(false)
-}
-
-fn checked(
-    der: &[u8],
-    known: &[strongroom_pki::ObjectIdentifier],
+/// The number of the anchor that a client's chain leads to. The client may send its CAs in any order.
+pub(crate) fn anchor_of(
+    anchors: &[(u32, &Certificate)],
+    chain: &[impl AsRef<[u8]>],
     now: u64,
-) -> Result<Certificate, String> {
-    let certificate = Certificate::from_der(der).map_err(|e| e.to_string())?;
-    certificate.check_key().map_err(|e| e.to_string())?;
-    certificate.check_time(now).map_err(|_| "a certificate is out of its time".to_owned())?;
-    match certificate.critical_extension_beyond(known) {
-        Some(id) => Err(format!("a certificate has a critical extension {id} that is not known")),
-        None => Ok(certificate),
+) -> Result<u32, String> {
+    let (leaf, others) = chain.split_first().ok_or("it has no certificate")?;
+    if others.len() > CHAIN_MAX {
+        return Err("its chain is too long".to_owned());
     }
+    let leaf = Certificate::from_der(leaf.as_ref()).map_err(|e| e.to_string())?;
+    let others: Vec<_> =
+        others.iter().filter_map(|der| Certificate::from_der(der.as_ref()).ok()).collect();
+    let mut problem = "its chain ends at no registered trust anchor".to_owned();
+    // From the top down. It grows upwards, by a CA under which it is good so far.
+    let mut path = vec![&leaf];
+    for _ in 0..=others.len() {
+        let check = |issuer: &Certificate| {
+            check_dates(issuer, now).map_err(|fault| ChainError { depth: 0, fault })?;
+            verify(Profile::TlsClient, issuer, &path, Some(now))
+        };
+        for (number, anchor) in
+            anchors.iter().filter(|(_, anchor)| anchor.subject == path[0].issuer)
+        {
+            match check(anchor) {
+                Ok(()) => return Ok(*number),
+                Err(ChainError { depth, fault }) => {
+                    problem = format!("certificate {depth} below its trust anchor {fault}")
+                }
+            }
+        }
+        let Some(above) =
+            others.iter().find(|it| it.subject == path[0].issuer && check(it).is_ok())
+        else {
+            break;
+        };
+        path.insert(0, above);
+    }
+    Err(problem)
 }
 
 /// Checks a new trust anchor: a root, or an intermediate with its chain up to the root.
@@ -115,21 +113,21 @@ pub(crate) fn check_trust_anchor(pem: &str, now: SystemTime) -> Result<(), Strin
         return Err("send only certificates, in PEM form as `openssl x509` writes it".to_owned());
     }
     let now = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-    let chain = chain.iter().map(|der| checked(der, CA_EXTENSIONS, now));
+    let chain = chain.iter().rev().map(|der| Certificate::from_der(der).map_err(|e| e.to_string()));
     let chain = chain.collect::<Result<Vec<_>, _>>()?;
-    if !chain.iter().all(may_issue) {
-        return Err("the trust anchor and its chain must be certificates of CAs".to_owned());
-    }
-    for (at, certificate) in chain.iter().enumerate() {
-        // The root signs itself.
-        let above = chain.get(at + 1).unwrap_or(certificate);
-        if certificate.issuer != above.subject || certificate.check_signed_by(above).is_err() {
-            return Err(
-                "the chain must lead from the trust anchor up to its self-signed root".to_owned()
-            );
-        }
-    }
-    Ok(())
+    let (root, below) = chain.split_first().ok_or("the trust anchor has no certificate")?;
+    let of_root = verify_root(root).and_then(|()| check_dates(root, now));
+    let verified = of_root.map_err(|fault| ChainError { depth: 0, fault });
+    let verified = verified.and_then(|()| {
+        verify(Profile::Authorities, root, &below.iter().collect::<Vec<_>>(), Some(now))
+    });
+    verified.map_err(|ChainError { depth, fault }| {
+        format!(
+            "certificate {} {fault}. The trust anchor and its chain must be certificates of CAs, and lead up to a \
+             self-signed root",
+            chain.len() - depth
+        )
+    })
 }
 
 /// [`ClientAnchors`] as a rustls verifier.

@@ -13,10 +13,13 @@ use std::process::{Child, Command, Stdio};
 
 use strongroom_crypto::descriptors;
 
-use crate::Error;
+use crate::{Error, Variables};
 
 /// The option that the new process is started with.
 const DETACHED_OPTION: &str = "--detached";
+
+/// The exit code after a stored password or PIN was refused (EX_NOPERM). A service manager must not try it again.
+pub const EXIT_SECRET_REFUSED: u8 = 77;
 
 const READY: &str = "ready";
 const FAILED: &str = "failed ";
@@ -33,7 +36,7 @@ pub enum Log<'a> {
 
 /// Runs this program again with `arguments` and `--detached`, with standard error to `log`, and waits until it is
 /// ready. Relative paths in `arguments` count from this process's folder. `inherited`: a descriptor that the new
-/// process shares until it is ready, for a passphrase.
+/// process shares until it is ready, for a passphrase. It gets only the variables of `environment`.
 ///
 /// # Errors
 /// [`Error::Start`] with the new process's message.
@@ -41,6 +44,7 @@ pub fn start_detached(
     arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
     inherited: Option<u32>,
     log: Log<'_>,
+    environment: Variables,
 ) -> Result<Child, Error> {
     let program = std::env::current_exe().map_err(Error::io("finding this program"))?;
     // The HSM must not hold the host program's descriptors open. An old kernel can't prevent that, which is not fatal.
@@ -59,6 +63,8 @@ pub fn start_detached(
         .arg0("strongroom")
         .args(arguments)
         .arg(DETACHED_OPTION)
+        .env_clear()
+        .envs(environment)
         .stdin(if inherited == Some(0) { Stdio::inherit() } else { Stdio::null() })
         .stdout(Stdio::piped())
         .stderr(log)
@@ -76,6 +82,9 @@ pub fn start_detached(
                 return Err(Error::Lost(why.to_owned()));
             }
             let why = said.strip_prefix(FAILED).map_or_else(|| status.to_string(), str::to_owned);
+            if status.code() == Some(EXIT_SECRET_REFUSED.into()) {
+                return Err(Error::PinRefused(why));
+            }
             Err(Error::Start(why))
         }
     }

@@ -26,6 +26,9 @@ pub enum Error {
     /// The seal does not open: a wrong passphrase, a foreign or damaged file.
     #[error("seal: {0}")]
     Seal(#[from] strongroom_seal::Error),
+    /// The seal's token has refused the PIN, or would lock at the next wrong one. Nobody must try again unasked.
+    #[error("{0}")]
+    PinRefused(String),
     /// The key file of sealed secrets is missing. A new one would not open them.
     #[error(
         "{} is missing, and only it opens the secrets beside it: put it back. If they were sealed with seal \

@@ -130,3 +130,24 @@ pub fn frames(stream: &[u8], step: usize, limit: usize) -> Vec<Vec<u8>> {
     }
     payloads
 }
+
+/// Whether an HSM would join under these certificates (DER): the join certificate first, and the device's last.
+#[must_use]
+pub fn endorsement(chain: &[Vec<u8>], trust_anchor: &[u8], device_key: &[u8]) -> bool {
+    crate::joining::check_endorsement(chain, Some(trust_anchor), device_key, SystemTime::now())
+        .is_ok()
+}
+
+/// Whether a TLS client with this chain (DER, its own certificate first) may connect under this trust anchor.
+#[must_use]
+pub fn client_chain(chain: &[Vec<u8>], trust_anchor: &[u8]) -> bool {
+    let Ok(anchor) = strongroom_pki::Certificate::from_der(trust_anchor) else { return false };
+    crate::client_certificates::anchor_of(&[(1, &anchor)], chain, strongroom_pki::calendar::now())
+        .is_ok()
+}
+
+/// Whether an admin could register this chain (PEM) as a trust anchor.
+#[must_use]
+pub fn trust_anchor(pem: &str) -> bool {
+    crate::client_certificates::check_trust_anchor(pem, SystemTime::now()).is_ok()
+}

@@ -51,6 +51,13 @@ impl Housekeeping {
 }
 
 fn keep_house(hsm: &Hsm, member: &Member) {
+    // A witness's state is empty, so it has nothing to log and only clears the mark.
+    if member.node.has_unlogged_loss()
+        && member.node.contact() == Contact::Connected
+        && let Err(e) = member.node.log_loss()
+    {
+        tracing::warn!("the accepted loss is not in the log yet: {e}");
+    }
     hsm.note_position(&member.node);
     if hsm.reserve().disk_is_full() {
         member.node.found_disk_full();
@@ -80,6 +87,16 @@ fn keep_house(hsm: &Hsm, member: &Member) {
             Err(e) => {
                 tracing::warn!("a member's change is not committed yet: {e}")
             }
+        }
+    }
+    // A local HSM has no operator who could run `strongroom upgrade --raise`.
+    let is_stuck = member.node.state().read().is_time_stuck(clock::now_ms());
+    if is_stuck && hsm.transport.is_none() {
+        match propose(&*member.node, Command::RaiseLevel { level: LEVEL }) {
+            Ok(_) => tracing::warn!(
+                "the token's time was ahead. At log level {LEVEL} it follows the clock again"
+            ),
+            Err(e) => tracing::warn!("the token's time is still ahead of the clock: {e}"),
         }
     }
 }

@@ -6,13 +6,14 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::time::Instant;
 
 use strongroom_cluster::{Custodian, DeviceKeyHash, Node, Options as NodeOptions, Peer, Transport};
 use strongroom_engine::{Engine, Identity, Options};
 use strongroom_store::{Folder, Reserve, Secrets};
 use strongroom_vault::Replicator;
+use strongroom_wire::health::Problem;
 use tokio::runtime::Handle;
 
 use crate::audit::{AuditLog, AuditOfUse};
@@ -52,6 +53,8 @@ pub(crate) struct Parts {
 
 /// One HSM.
 pub(crate) struct Hsm {
+    /// Set if the process could not lock its memory.
+    pub(crate) unlocked_memory: OnceLock<Problem>,
     pub(crate) secrets: Arc<Secrets>,
     pub(crate) device: Option<Device>,
     pub(crate) seal: &'static str,
@@ -145,6 +148,7 @@ impl Hsm {
             )
         });
         Arc::new(Self {
+            unlocked_memory: OnceLock::new(),
             secrets,
             device,
             seal,
@@ -181,6 +185,7 @@ impl Hsm {
         let status = node.status();
         if let (Some(notes), None) = (&*notes, status.older_than)
             && !node.disk_is_full()
+            && !node.has_unlogged_loss()
             && let Err(e) = notes.keep(&status.disk)
         {
             tracing::warn!("the disk's position is not noted: {e}");

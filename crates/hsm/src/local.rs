@@ -62,7 +62,8 @@ pub fn start_local(
         | SealKind::Token(_, PassphraseSource::Descriptor(descriptor)) => Some(descriptor),
         _ => None,
     };
-    start_detached(arguments, inherited, Log::File(&path.join(LOG_FILE)))?;
+    let environment = crate::child_environment(matches!(config.seal, SealKind::Token(..)));
+    start_detached(arguments, inherited, Log::File(&path.join(LOG_FILE)), environment)?;
     Ok(())
 }
 

@@ -27,6 +27,7 @@ use crate::detach::Starter;
 use crate::device::{Device, Place};
 use crate::folder::SEAL_KEY_FILE;
 use crate::genesis::create_cluster;
+use crate::health;
 use crate::housekeeping::Housekeeping;
 use crate::hsm::{Hsm, Member, Parts};
 use crate::listener::accept_until_stopped;
@@ -169,6 +170,7 @@ fn start(config: &Config) -> Result<Option<Running>, Error> {
     let folders: Vec<&Path> =
         [Some(&*path), site.socket_folder(), notes].into_iter().flatten().collect();
     std::sync::LazyLock::force(&crate::connection::CORES);
+    let if_unlocked = health::unlocked_memory(&secrets.hsm_id, false);
     confine::confine(&folders, watched, site.peer_port());
 
     // From here on there are threads, all of them confined.
@@ -198,17 +200,14 @@ fn start(config: &Config) -> Result<Option<Running>, Error> {
             "waiting for a cluster that lets this HSM in"
         );
     }
-    if let Some(membership) = membership {
-        let founds = membership.founds();
-        let member = take_part(&hsm, membership)?;
-        if let Err(e) = memory::lock_all() {
-            tracing::info!("memory is not locked, so parts of it may be swapped to disk: {e}");
-        }
-        if let Some(member) = member
-            && founds
-        {
-            create_cluster(config, &hsm, &member)?;
-        }
+    let founds = membership.as_ref().is_some_and(Membership::founds);
+    let member = membership.map(|membership| take_part(&hsm, membership)).transpose()?.flatten();
+    if let (Err(e), Some(problem)) = (memory::lock_all(), if_unlocked) {
+        tracing::info!("memory is not locked, so parts of it may be swapped to disk: {e}");
+        let _ = hsm.unlocked_memory.set(problem);
+    }
+    if let Some(member) = member.filter(|_| founds) {
+        create_cluster(config, &hsm, &member)?;
     }
     let doors = site.open(&hsm)?;
     let housekeeping = Housekeeping::start(Arc::clone(&hsm))?;

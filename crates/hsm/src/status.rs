@@ -13,7 +13,7 @@ use strongroom_wire::message::{
 use crate::client_certificates::ClientAnchors;
 use crate::engine_host::role;
 use crate::hsm::{Hsm, Member, Part};
-use crate::ownership;
+use crate::{health, ownership, unlock};
 
 /// A member that was not heard of for this long needs somebody's attention.
 const LOST: Duration = Duration::from_secs(600);
@@ -93,6 +93,7 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     reply.connections = member.service.as_ref().map_or(0, |service| service.engine.connections());
     let behind = node.leader_committed.max(node.committed).saturating_sub(node.applied);
     let is_behind = behind > CATCHING_UP || member.node.replays_the_past();
+    let audit_bytes = member.node.audit_extent().bytes;
     let shared = member.node.state();
     reply.log_index = shared.durable().0;
     let state = shared.read();
@@ -112,6 +113,10 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     }
     reply.members = members(hsm, &node, &state);
     reply.warnings = warnings(&node, &state);
+    reply.locked_admins = unlock::locked_admins(&state);
+    if let Some(service) = &member.service {
+        reply.problems = health::problems(hsm, service, &state, audit_bytes);
+    }
 }
 
 fn describe_state(state: &State, reply: &mut StatusReply) {

@@ -3,6 +3,7 @@
 //! A vendor's module is foreign code with threads and files of its own, so it never enters the HSM's process. The
 //! helper's standard input is a socket, because modules print to standard output. It gets the wrapped key, or nothing
 //! if it is to make a new one. It answers with a zero byte, the key and the wrapped key, or else with an error's text.
+//! [`SealToken::PIN_REFUSED`] precedes the text if the PIN must not be tried again.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::Shutdown;
@@ -31,12 +32,18 @@ pub struct SealToken {
 }
 
 impl SealToken {
+    /// The first byte of the helper's answer if the token has refused the PIN.
+    pub const PIN_REFUSED: u8 = 1;
+
     /// Has the token decrypt `wrapped`, or a new key. The token must not be the cluster `cluster_id` itself.
     ///
     /// # Errors
     /// The helper's message, or that it did not answer.
     pub fn open(&self, wrapped: Option<WrappedKey>, cluster_id: &str) -> Result<TokenSeal, Error> {
         self.ask(wrapped, cluster_id).map_err(|error| {
+            if let Some(problem) = error.to_string().strip_prefix(char::from(Self::PIN_REFUSED)) {
+                return Error::PinRefused(format!("the seal's token: {problem}"));
+            }
             Error::Configuration(match error.kind() {
                 io::ErrorKind::WouldBlock => {
                     "the seal's token has not answered for two minutes".into()
@@ -53,7 +60,8 @@ impl SealToken {
         ours.write_all(wrapped.as_slice().as_flattened())?;
         ours.shutdown(Shutdown::Write)?;
         // `strongroom env` points to the cluster that is being sealed.
-        let inherited = std::env::vars_os()
+        let inherited = crate::child_environment(true)
+            .into_iter()
             .filter(|(name, _)| !name.as_encoded_bytes().starts_with(b"STRONGROOM_"));
         let mut helper = Command::new(std::env::current_exe()?)
             .args(["seal-helper", &self.uri, cluster_id])

@@ -10,8 +10,11 @@
 
 pub mod cloudhsm;
 mod cluster;
+#[doc(hidden)]
+pub mod fuzzing;
 mod inventory;
 pub mod key_files;
+mod naming;
 mod object;
 mod passwords;
 mod plan;
@@ -73,15 +76,20 @@ fn read_file(path: &Path) -> Result<SecretBytes> {
 
 /// A folder's entries by name, without hidden ones such as `.git` and macOS's `._` files.
 fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
-    let mut paths = Vec::new();
-    for entry in folder.read_dir().map_err(Error::at(folder))? {
-        let entry = entry.map_err(Error::at(folder))?;
-        if !entry.file_name().as_encoded_bytes().starts_with(b".") {
-            paths.push(entry.path());
-        }
-    }
+    let mut paths = all_entries(folder)?;
+    paths.retain(|path| !is_hidden(path));
+    Ok(paths)
+}
+
+fn all_entries(folder: &Path) -> Result<Vec<PathBuf>> {
+    let entries = folder.read_dir().map_err(Error::at(folder))?.map(|entry| Ok(entry?.path()));
+    let mut paths = entries.collect::<std::io::Result<Vec<_>>>().map_err(Error::at(folder))?;
     paths.sort();
     Ok(paths)
+}
+
+fn is_hidden(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
 }
 
 fn has_extension(path: &Path, wanted: &str) -> bool {

@@ -25,6 +25,8 @@ pub(crate) struct Object {
     pub(crate) public: Option<Key>,
     /// A generic secret has no check value. Its HMAC of the inventory's challenge identifies it.
     pub(crate) hmac: Option<[u8; 32]>,
+    /// Its CKA_ID comes from its public key, because neither the source nor the user has given one.
+    pub(crate) has_default_id: bool,
     /// Why it can't be imported.
     pub(crate) refusal: Option<String>,
     pub(crate) notes: Vec<String>,

@@ -13,7 +13,7 @@ use strongroom_files::hex;
 use strongroom_vault::attributes::Attribute;
 
 use crate::cluster::{Cluster, Likeness, Unwrapper};
-use crate::key_files::default_id;
+use crate::naming::{name_certificates, separate_aliases};
 use crate::object::Object;
 use crate::{Error, Inventory, Result, template};
 
@@ -31,7 +31,7 @@ pub enum Status {
     Present,
     /// It can't be imported.
     Refused,
-    /// The file holds neither key nor certificate.
+    /// The file clearly holds neither key nor certificate.
     #[default]
     Ignored,
 }
@@ -88,6 +88,7 @@ impl<'a> Plan<'a> {
         let Inventory { mut objects, ignored, transport_key, unwrap_with, challenge } = inventory;
         let cluster = Cluster { client, challenge };
         let unwrapper = unwrap_with.map(|label| cluster.rsa_unwrapper(&label)).transpose()?;
+        separate_aliases(&cluster, &mut objects)?;
         name_certificates(&cluster, &mut objects)?;
         note_mismatches(&mut objects);
         objects.sort_by_cached_key(|object| (!object.is(CKO_PRIVATE_KEY), name(object)));
@@ -192,45 +193,6 @@ fn name(object: &Object) -> [Vec<u8>; 3] {
 fn private_keys(objects: &[Object]) -> BTreeMap<Vec<u8>, [Vec<u8>; 3]> {
     let keys = objects.iter().filter(|object| object.is(CKO_PRIVATE_KEY));
     keys.filter_map(|key| Some((key.spki()?, name(key)))).collect()
-}
-
-/// Gives a certificate without an id that of its private key. One from a file gets the key's label too.
-fn name_certificates(cluster: &Cluster<'_>, objects: &mut [Object]) -> Result<()> {
-    let keys = private_keys(objects);
-    for object in objects
-        .iter_mut()
-        .filter(|object| object.is(CKO_CERTIFICATE) && object.bytes(CKA_ID).is_empty())
-    {
-        let (Some(public), Some(spki)) = (&object.public, object.spki()) else { continue };
-        let is_from_file = !object.attributes.contains_key(&CKA_ID);
-        let (label, id) = match keys.get(&spki) {
-            Some([_, label, id]) => (label.clone(), id.clone()),
-            None if is_from_file => {
-                let key = [
-                    Attribute::number(CKA_CLASS, CKO_PRIVATE_KEY),
-                    Attribute::new(CKA_PUBLIC_KEY_INFO, spki),
-                ];
-                let Some(&key) = cluster.find(&key)?.first() else {
-                    object.set(CKA_ID, default_id(public));
-                    continue;
-                };
-                let id = cluster.attribute(key, CKA_ID)?;
-                if id.is_empty() {
-                    object.refuse(format!(
-                        "its key has no id to share: run `cloudhsm-cli key set-attribute --filter key-reference={key:#x} --name id --value 0x{}`",
-                        hex(&default_id(public))
-                    ));
-                }
-                (cluster.attribute(key, CKA_LABEL)?, id)
-            }
-            None => continue,
-        };
-        object.set(CKA_ID, id);
-        if is_from_file {
-            object.set(CKA_LABEL, label);
-        }
-    }
-    Ok(())
 }
 
 /// Warns of public keys and certificates whose id does not lead to their private key.

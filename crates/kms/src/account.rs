@@ -14,6 +14,7 @@ use crate::credential::{self, AccessKey, Door, Rights};
 use crate::error::{self, ApiError, Error};
 use crate::events::Event;
 use crate::key::Alias;
+use crate::stored_keys::{PolicyFinding, review_policies};
 use crate::{operations, policy, xks};
 
 const ACCOUNT: &str = "account";
@@ -193,6 +194,11 @@ impl Owner {
                     .find(key)?;
             view.put(key.record.changed(|value, _| value.policy = policy::default(&account)))
         })
+    }
+
+    /// The stored policies that would be refused now, or whose meaning has changed since they were stored.
+    pub fn check_policies(&self) -> Result<Vec<PolicyFinding>, Error> {
+        Ok(review_policies(&self.0, &self.run(Account::read)?)?)
     }
 
     fn run<T>(&self, work: impl Fn(&View<'_>) -> error::Result<T>) -> Result<T, Error> {

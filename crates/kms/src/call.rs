@@ -6,14 +6,14 @@ use strongroom_aws::input::{Input, missing};
 
 use crate::account::Account;
 use crate::ciphertext::{Context, KeyId};
-use crate::cluster::View;
+use crate::cluster::{Listing, View};
 use crate::credential::Rights;
 use crate::error::{ApiError, Code, DRY_RUN, INVALID_ARN, INVALID_KEY_USAGE, Result, refuse};
 use crate::events::Event;
 use crate::grant::Grant;
 use crate::key::{ALIASES, Alias, KEYS, Key};
 use crate::operations;
-use crate::policy::{Question, Verdict};
+use crate::policy::{Policy, Question, Verdict};
 use crate::spec::{Algorithm, SYMMETRIC_DEFAULT, Usage};
 
 /// A principal of the account.
@@ -39,6 +39,8 @@ pub(crate) struct Call<'a> {
     has_right: bool,
     pub(crate) input: Input<'a>,
     pub(crate) event: &'a Event,
+    /// As [`Question::parameter`]. It is never taken from the request unchecked: a caller could add any member.
+    parameter: Option<(&'a str, &'a str)>,
 }
 
 impl<'a> Call<'a> {
@@ -51,7 +53,18 @@ impl<'a> Call<'a> {
         event: &'a Event,
     ) -> Self {
         let has_right = operations::find(operation).is_ok_and(|row| caller.rights >= row.needs);
-        Self { view, account, caller, action: operation, has_right, input: Input::of(input), event }
+        let (action, input) = (operation, Input::of(input));
+        Self { view, account, caller, action, has_right, input, event, parameter: None }
+    }
+
+    /// The same call, with the effective value of a parameter that policies can test.
+    pub(crate) fn with_parameter(self, name: &'a str, value: &'a str) -> Self {
+        Self { parameter: Some((name, value)), ..self }
+    }
+
+    /// The time from which a waiting period counts. The HSMs end it by their clocks, and ours may be behind.
+    pub(crate) fn latest_now_ms(&self) -> u64 {
+        self.now_ms().max(self.view.hsm_time_ms.get())
     }
 
     /// The same call, asking for another permission.
@@ -97,15 +110,19 @@ impl<'a> Call<'a> {
                 shown(name)
             )));
         }
-        let id = match (resource, resource.unwrap_or(name)) {
-            (_, alias) if alias.starts_with(ALIASES) => {
+        let request_alias = Some(resource.unwrap_or(name)).filter(|it| it.starts_with(ALIASES));
+        let id = match (resource, request_alias) {
+            (_, Some(alias)) => {
                 let found = self.view.get::<Alias>(alias)?.ok_or_else(|| self.no_alias(alias))?;
                 found.content.parent.strip_prefix(KEYS).and_then(KeyId::parse)
             }
             (Some(resource), _) => resource.strip_prefix(KEYS).and_then(KeyId::parse),
-            (None, id) => KeyId::parse(id),
+            (None, _) => KeyId::parse(name),
         };
-        self.key(id.ok_or_else(|| ApiError::not_found(format!("Invalid keyId '{}'", shown(name))))?)
+        let invalid = || ApiError::not_found(format!("Invalid keyId '{}'", shown(name)));
+        let mut key = self.key(id.ok_or_else(invalid)?)?;
+        key.request_alias = request_alias.map(str::to_owned);
+        Ok(key)
     }
 
     pub(crate) fn key(&self, id: KeyId) -> Result<Key> {
@@ -145,7 +162,7 @@ impl<'a> Call<'a> {
         context: Option<&Context<'_>>,
         suffices: impl Fn(&Grant) -> bool,
     ) -> Result<()> {
-        match key.policy()?.decide(&self.question(key, context)) {
+        match self.decide(key.policy()?, key, context)? {
             Verdict::Allow => return Ok(()),
             Verdict::Deny => {
                 return Err(
@@ -172,12 +189,20 @@ impl<'a> Call<'a> {
             .chain(self.has_right.then(|| self.account.principal("root")))
     }
 
-    pub(crate) fn question<'q>(
-        &'q self,
-        key: &'q Key,
-        context: Option<&'q Context<'q>>,
-    ) -> Question<'q> {
-        Question {
+    /// Asks `policy` about this call on `key`.
+    pub(crate) fn decide(
+        &self,
+        policy: &Policy,
+        key: &Key,
+        context: Option<&Context<'_>>,
+    ) -> Result<Verdict> {
+        let mut aliases = Vec::new();
+        if policy.needs_aliases() {
+            let listing = Listing { prefix: ALIASES, parent: &key.record.name, after: "" };
+            let records = self.view.list::<Alias>(listing, usize::MAX, |_| true)?;
+            aliases.extend(records.into_iter().map(|alias| alias.name));
+        }
+        Ok(policy.decide(&Question {
             account: &self.account.id,
             caller: &self.caller.arn,
             has_right: self.has_right,
@@ -185,7 +210,13 @@ impl<'a> Call<'a> {
             resource: &key.arn,
             key: key.value(),
             context,
-        }
+            request_alias: key.request_alias.as_deref(),
+            aliases: &aliases,
+            parameter: self.parameter,
+            source_ip: Some(self.event.source.as_str()).filter(|address| !address.is_empty()),
+            is_secure: !self.event.is_plain_http,
+            time_ms: self.now_ms(),
+        }))
     }
 
     /// Checks permission, state and usage for a use of a key. Returns the algorithm that `member` names.
@@ -200,7 +231,7 @@ impl<'a> Call<'a> {
         let name = name
             .or((usage == Usage::Encrypt).then_some(SYMMETRIC_DEFAULT))
             .ok_or_else(|| missing(member))?;
-        self.authorise(key, context)?;
+        self.with_parameter(usage.member(), name).authorise(key, context)?;
         key.check_state(&[])?;
         if key.usage != usage {
             let words = format!(

@@ -56,7 +56,9 @@ pub(crate) struct Event {
     pub(crate) name: &'static str,
     pub(crate) read_only: bool,
     pub(crate) input: Document,
+    /// The TCP peer's address; empty on a UNIX socket.
     pub(crate) source: String,
+    pub(crate) is_plain_http: bool,
     pub(crate) agent: String,
     /// Set once the signature has verified.
     pub(crate) access_key: OnceCell<String>,
@@ -75,6 +77,7 @@ impl Event {
             read_only: true,
             input: Document::Null,
             source: String::new(),
+            is_plain_http: false,
             agent: String::new(),
             access_key: OnceCell::new(),
             principal: OnceCell::new(),

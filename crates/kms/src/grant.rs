@@ -41,6 +41,21 @@ pub(crate) struct Pairs {
     pub(crate) pairs: BTreeMap<String, String>,
 }
 
+impl Pairs {
+    /// As at AWS, names ignore case and values don't. `dept=HR` must not pass because `Dept=IT` stands beside it.
+    fn are_in(&self, context: &Context<'_>) -> bool {
+        let named = |name: &str| {
+            let name = name.to_lowercase();
+            context.iter().filter(move |(key, _)| key.to_lowercase() == name)
+        };
+        let is_wanted = |key: &str, value: &str| self.pairs.get(key).is_some_and(|it| it == value);
+        self.pairs.iter().all(|(name, wanted)| {
+            named(name).any(|(_, value)| value == wanted)
+                && named(name).all(|(key, value)| value == wanted || is_wanted(key, value))
+        })
+    }
+}
+
 impl Value for Grant {
     type Derived = ();
 }
@@ -66,17 +81,11 @@ impl Grant {
 
     /// Whether a context meets the constraints.
     pub(crate) fn admits(&self, context: &Context<'_>) -> bool {
-        let contained = |wanted: &Pairs| {
-            wanted
-                .pairs
-                .iter()
-                .all(|(key, value)| context.get(key.as_str()) == Some(&value.as_str()))
-        };
-        self.subset.as_ref().is_none_or(contained)
+        self.subset.as_ref().is_none_or(|wanted| wanted.are_in(context))
             && self
                 .equals
                 .as_ref()
-                .is_none_or(|wanted| wanted.pairs.len() == context.len() && contained(wanted))
+                .is_none_or(|wanted| wanted.pairs.len() == context.len() && wanted.are_in(context))
     }
 
     /// Whether `child` allows nothing that this grant does not allow.

@@ -53,10 +53,23 @@ pub(crate) struct KeyValue {
     /// The materials from number 1 on, also those that are deleted now.
     #[prost(message, repeated, tag = "11")]
     pub(crate) imported: Vec<Imported>,
+    /// A gateway of version 0.3.0 or later has checked the policy, so its author expects today's meaning.
+    #[prost(bool, tag = "12")]
+    pub(crate) is_policy_reviewed: bool,
 }
 
 impl Value for KeyValue {
     type Derived = Result<Policy>;
+
+    fn disables_keys(&self) -> bool {
+        self.disabled
+    }
+}
+
+impl KeyValue {
+    pub(crate) fn origin(&self) -> &'static str {
+        if self.external { "EXTERNAL" } else { "AWS_KMS" }
+    }
 }
 
 /// One imported material.
@@ -103,6 +116,8 @@ pub(crate) struct Key {
     pub(crate) arn: String,
     pub(crate) spec: Spec,
     pub(crate) usage: Usage,
+    /// The alias by which the request has named it.
+    pub(crate) request_alias: Option<String>,
     now_ms: u64,
 }
 
@@ -121,7 +136,15 @@ impl Key {
                 record.name
             )));
         };
-        Ok(Self { arn: account.arn(&record.name), record, id, spec, usage, now_ms })
+        Ok(Self {
+            arn: account.arn(&record.name),
+            record,
+            id,
+            spec,
+            usage,
+            request_alias: None,
+            now_ms,
+        })
     }
 
     pub(crate) fn value(&self) -> &KeyValue {
@@ -134,7 +157,7 @@ impl Key {
     }
 
     pub(crate) fn origin(&self) -> &'static str {
-        if self.value().external { "EXTERNAL" } else { "AWS_KMS" }
+        self.value().origin()
     }
 
     pub(crate) fn policy(&self) -> Result<&Policy> {

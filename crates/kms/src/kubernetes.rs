@@ -37,6 +37,8 @@ use crate::key::{ALIASES, Alias};
 use crate::operations::encryption::Cipher;
 use crate::server::Gateway;
 
+/// The principal as which the plugin calls.
+pub(crate) const ROLE: &str = "role/kubernetes";
 const BODY_BYTES_MAX: usize = 64 * 1024;
 /// Kubernetes takes ciphertexts of up to 1 KiB.
 const PLAINTEXT_BYTES_MAX: usize = 512;
@@ -44,7 +46,7 @@ const PLAINTEXT_BYTES_MAX: usize = 512;
 /// EncryptRequest, DecryptRequest and DecryptResponse; with the key's id for the `uid`, EncryptResponse too.
 #[derive(PartialEq, Message)]
 #[prost(skip_debug)]
-struct Payload {
+pub(crate) struct Payload {
     #[prost(bytes = "vec", tag = "1")]
     data: Vec<u8>,
     #[prost(string, tag = "2")]
@@ -127,7 +129,7 @@ async fn handle(
         tokio::task::spawn_blocking(move || answer(&gateway, &key, head.uri.path(), &body?)).await;
     let mut trailers = HeaderMap::new();
     let (status, body) = match answered.map_err(error::internal).flatten() {
-        Ok(message) => (0, [&[0], &(message.len() as u32).to_be_bytes()[..], &message].concat()),
+        Ok(message) => (0, frame(&message)),
         Err(error) => {
             if let Ok(message) = percent(&error.message, b" :/").parse() {
                 trailers.insert("grpc-message", message);
@@ -142,16 +144,20 @@ async fn handle(
     Ok(response)
 }
 
+/// A message behind gRPC's flag for "uncompressed" and its length.
+pub(crate) fn frame(message: &[u8]) -> Vec<u8> {
+    [&[0], &(message.len() as u32).to_be_bytes()[..], message].concat()
+}
+
+pub(crate) fn unframe(body: &[u8]) -> Option<Payload> {
+    let (&[0, a, b, c, d], message) = body.split_first_chunk()? else { return None };
+    Payload::decode(message)
+        .ok()
+        .filter(|_| u32::from_be_bytes([a, b, c, d]) as usize == message.len())
+}
+
 fn answer(gateway: &Gateway, key: &str, path: &str, body: &[u8]) -> Result<Vec<u8>> {
-    let request = match *body {
-        [0, a, b, c, d, ref message @ ..]
-            if u32::from_be_bytes([a, b, c, d]) as usize == message.len() =>
-        {
-            Payload::decode(message).ok()
-        }
-        _ => None,
-    };
-    let request = request
+    let request = unframe(body)
         .ok_or_else(|| ApiError::invalid("The request is not one uncompressed gRPC message."))?;
     let mut event = Event { id: shown(&request.id), ..Event::begin() };
     let result = match path.strip_prefix("/v2.KeyManagementService/") {
@@ -205,7 +211,7 @@ fn run<T>(
     event: &mut Event,
     work: impl Fn(&Call<'_>) -> Result<T>,
 ) -> Result<T> {
-    let caller = Caller { arn: gateway.account.principal("role/kubernetes"), rights: Rights::Use };
+    let caller = Caller { arn: gateway.account.principal(ROLE), rights: Rights::Use };
     let context = Members::default().text("kubernetes", "kms-v2").done();
     event.input =
         Members::default().text_if("KeyId", key).with("EncryptionContext", context).done();

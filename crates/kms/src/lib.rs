@@ -19,7 +19,10 @@ mod credential;
 mod error;
 mod events;
 mod front;
+#[doc(hidden)]
+pub mod fuzzing;
 mod grant;
+mod housekeeping;
 mod key;
 mod kubernetes;
 mod metrics;
@@ -27,13 +30,16 @@ mod operations;
 mod policy;
 mod server;
 mod spec;
+mod stored_keys;
 mod xks;
 
 pub use account::Owner;
 pub use credential::{AccessKey, Door, Rights};
 pub use error::Error;
 pub use events::EventFiles;
+pub use housekeeping::{GatewayHealth, HealthListener};
 pub use server::{Config, Listening};
+pub use stored_keys::PolicyFinding;
 pub use strongroom_aws::sigv4::Secret;
 pub use strongroom_aws::tls::server_tls;
 pub use xks::XKS_PATH;

@@ -3,9 +3,7 @@
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
@@ -15,6 +13,7 @@ use strongroom_aws::document::Document;
 use strongroom_aws::http::{self, Server, Threads};
 use strongroom_aws::throttle::{Rate, Throttle};
 use strongroom_aws::{json, sigv4};
+use strongroom_wire::health::Problem;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -24,6 +23,7 @@ use crate::credential::{Door, Doorkeeper};
 use crate::error::{self, ApiError, Error};
 use crate::events::{Event, EventFiles};
 use crate::front::KMS;
+use crate::housekeeping::{self, HealthListener};
 use crate::kubernetes;
 use crate::metrics::Metrics;
 use crate::xks::{self, XKS};
@@ -35,8 +35,6 @@ const CONNECTIONS_MAX: u32 = 4096;
 const OWN_THREADS_MAX: usize = 96;
 /// Threads that are always left for the requests of all other connections.
 const SHARED_THREADS_MIN: usize = 64;
-const HOUSEKEEPING: Duration = Duration::from_secs(1);
-const ROUNDS_PER_WIPE: u64 = 10;
 
 type Tls = Option<Arc<rustls::ServerConfig>>;
 
@@ -56,6 +54,10 @@ pub struct Config {
     pub events: Option<EventFiles>,
     /// Requests a second for each access key.
     pub rate: u32,
+    /// The problems that the process has found at its start.
+    pub problems: Vec<Problem>,
+    /// Learns of the gateway's health.
+    pub on_health: Option<HealthListener>,
 }
 
 /// A gateway that has its account and its sockets.
@@ -64,6 +66,8 @@ pub struct Listening {
     /// Without a front, a port serves metrics.
     ports: Vec<(TcpListener, Tls, Option<&'static Front>)>,
     kubernetes: Option<(UnixListener, String)>,
+    problems: Vec<Problem>,
+    on_health: Option<HealthListener>,
 }
 
 impl Listening {
@@ -84,7 +88,8 @@ impl Listening {
                 .then(|| xks::Proxy::new(doorkeeper(Door::Xks), &config.xks_prefix)),
             events: config.events,
             metrics: Mutex::default(),
-            healthy: AtomicBool::new(true),
+            outage: RwLock::default(),
+            policy_problem: Mutex::default(),
         });
         let kms = config.kms.into_iter().map(|(address, tls)| (address, tls, Some(&KMS)));
         let xks = config.xks.map(|(address, tls)| (address, tls, Some(&XKS)));
@@ -99,7 +104,8 @@ impl Listening {
         let kubernetes = config
             .kubernetes
             .map(|(path, key)| Ok::<_, Error>((kubernetes::bind(&gateway, &path, &key)?, key)));
-        Ok(Self { kubernetes: kubernetes.transpose()?, gateway, ports })
+        let (problems, on_health) = (config.problems, config.on_health);
+        Ok(Self { kubernetes: kubernetes.transpose()?, gateway, ports, problems, on_health })
     }
 
     /// Serves until `wait` returns, and then finishes the requests under way.
@@ -117,6 +123,7 @@ impl Listening {
         let threads = Arc::new(Threads::new(runtime.handle().clone(), OWN_THREADS_MAX));
         for (listener, tls, front) in self.ports {
             listener.set_nonblocking(true)?;
+            let is_plain_http = tls.is_none();
             let server = Server {
                 listener: listener.try_into()?,
                 tls: tls.map(Into::into),
@@ -126,7 +133,13 @@ impl Listening {
             let (gateway, threads) = (Arc::clone(&self.gateway), Arc::clone(&threads));
             servers.spawn(server.serve(
                 move |request, from| {
-                    Arc::clone(&gateway).handle(Arc::clone(&threads), front, request, from)
+                    Arc::clone(&gateway).handle(
+                        Arc::clone(&threads),
+                        front,
+                        request,
+                        from,
+                        is_plain_http,
+                    )
                 },
                 stop.clone(),
             ));
@@ -142,8 +155,13 @@ impl Listening {
         }
         let gateway = Arc::downgrade(&self.gateway);
         std::thread::Builder::new()
+            .name("review".to_owned())
+            .spawn(move || housekeeping::review_keys(&gateway))?;
+        let (gateway, problems, on_health) =
+            (Arc::downgrade(&self.gateway), self.problems, self.on_health);
+        std::thread::Builder::new()
             .name("housekeeping".to_owned())
-            .spawn(move || housekeeping(&gateway))?;
+            .spawn(move || housekeeping::run(&gateway, &problems, on_health.as_ref()))?;
         wait();
         drop(stopper);
         runtime.block_on(servers.join_all());
@@ -167,8 +185,10 @@ pub(crate) struct Gateway {
     pub(crate) xks: Option<xks::Proxy>,
     events: Option<EventFiles>,
     metrics: Mutex<Metrics>,
-    /// Whether an HSM answered at the last housekeeping.
-    healthy: AtomicBool,
+    /// Why it could use no key at the last housekeeping.
+    pub(crate) outage: RwLock<Option<Problem>>,
+    /// The result of the last review of the stored policies.
+    pub(crate) policy_problem: Mutex<Option<Problem>>,
 }
 
 impl Gateway {
@@ -178,18 +198,21 @@ impl Gateway {
         front: Option<&'static Front>,
         request: Request<Incoming>,
         from: SocketAddr,
+        is_plain_http: bool,
     ) -> Response<Full<Bytes>> {
         let (head, body) = request.into_parts();
         let front = match (front, head.method == Method::GET, head.uri.path()) {
-            (_, true, "/ping") if self.healthy.load(Ordering::Relaxed) => {
-                return text(200, "pong\n".to_owned());
+            (_, true, "/ping") => {
+                return match &*self.outage.read().unwrap_or_else(PoisonError::into_inner) {
+                    None => text(200, "pong\n".to_owned()),
+                    Some(problem) => text(503, format!("{}\n", problem.message)),
+                };
             }
-            (_, true, "/ping") => return text(503, "no HSM serves this gateway\n".to_owned()),
             (Some(front), ..) => front,
             (None, true, "/metrics") => return text(200, self.metrics().to_string()),
             (None, ..) => return text(404, "this port has /metrics and /ping\n".to_owned()),
         };
-        let mut event = Event { source: from.ip().to_string(), ..Event::begin() };
+        let mut event = Event { source: from.ip().to_string(), is_plain_http, ..Event::begin() };
         let body = match http::read_body(body, BODY_BYTES_MAX).await {
             Ok(body) => body,
             Err(error) => {
@@ -265,28 +288,6 @@ impl Gateway {
 
     fn metrics(&self) -> MutexGuard<'_, Metrics> {
         self.metrics.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Keeps the login, the health and the external key store's handles current, until the gateway ends.
-fn housekeeping(gateway: &Weak<Gateway>) {
-    for round in 1.. {
-        let Some(gateway) = gateway.upgrade() else { return };
-        if round % ROUNDS_PER_WIPE == 0 {
-            gateway.cluster.wipe_connections();
-        }
-        gateway.cluster.keep_login();
-        let result = gateway.cluster.run(Source::Fresh, |view| match &gateway.xks {
-            Some(proxy) => proxy.refresh(view),
-            None => Account::read(view).map(drop),
-        });
-        match (gateway.healthy.swap(result.is_ok(), Ordering::Relaxed), result) {
-            (true, Err(error)) => tracing::error!("no HSM serves this gateway: {}", error.message),
-            (false, Ok(())) => tracing::info!("the HSMs serve this gateway again"),
-            _ => {}
-        }
-        drop(gateway);
-        std::thread::sleep(HOUSEKEEPING);
     }
 }
 

@@ -200,7 +200,7 @@ impl Spec {
 }
 
 /// KMS's `KeyUsage`.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Usage {
     Encrypt,
     Sign,

@@ -43,6 +43,7 @@ pub(crate) struct Cipher {
     parameter: Option<Parameter>,
     chain: Chain,
     iv_place: Option<IvPlace>,
+    iv_is_made: bool,
     info: Arc<KeyInfo>,
     /// Unprocessed input from Update calls.
     held: Wiped,
@@ -101,6 +102,7 @@ impl Cipher {
             parameter: parsed.wire.parameter,
             chain,
             iv_place: parsed.iv_place,
+            iv_is_made: parsed.iv_is_made,
             waits_for_pin: info.always_authenticate && direction == Direction::Decrypt,
             info,
             held: Wiped::default(),
@@ -294,11 +296,14 @@ impl Cipher {
             Direction::Encrypt => module
                 .hsm
                 .encrypt(session, Encrypt { handle: self.key, mechanism, data })
-                .map(|reply| {
-                    if let Some(place) = self.iv_place {
-                        place.write(&reply.iv);
+                .and_then(|reply| {
+                    // The HSM sends an IV only if it has made one.
+                    if let Some(place) =
+                        self.iv_place.filter(|_| self.iv_is_made || !reply.iv.is_empty())
+                    {
+                        place.write(&reply.iv)?;
                     }
-                    reply.data
+                    Ok(reply.data)
                 }),
             Direction::Decrypt => module
                 .hsm

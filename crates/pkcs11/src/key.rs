@@ -137,6 +137,7 @@ pub(crate) fn wrap_by(
     parsed.check_iv_place()?;
     wrapping_key(module, session, wrapping_key_handle, parsed.entry, CKF_WRAP)?;
     let (iv_place, tag_place, tag_bytes) = (parsed.iv_place, parsed.tag_place, parsed.tag_bytes());
+    let iv_is_made = parsed.iv_is_made;
     let request = Operation::WrapKey(WrapKey {
         wrapping_handle: wide(wrapping_key_handle),
         mechanism: Some(parsed.wire),
@@ -155,11 +156,12 @@ pub(crate) fn wrap_by(
     // Write IV and tag only together with the output. Otherwise the next call would take the IV for the caller's
     // choice.
     if output.write(&wrapped)? {
-        if let Some(place) = iv_place {
-            place.write(&iv);
+        // The HSM sends an IV only if it has made one.
+        if let Some(place) = iv_place.filter(|_| iv_is_made || !iv.is_empty()) {
+            place.write(&iv)?;
         }
         if let Some((place, tag)) = tag {
-            place.write(&tag);
+            place.write(&tag)?;
         }
     }
     Ok(())

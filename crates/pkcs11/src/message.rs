@@ -252,7 +252,7 @@ impl Messages {
             _ => return Err(INVALID),
         };
         let nonce = made.to_be_bytes()[16 - given.len()..].to_vec();
-        params.nonce_place.ok_or(INVALID)?.write(&nonce);
+        params.nonce_place.ok_or(INVALID)?.write(&nonce)?;
         Ok(nonce)
     }
 
@@ -298,15 +298,14 @@ impl Messages {
                 let reply = key_info::used(module, self.key, answer)?;
                 if !reply.iv.is_empty() {
                     // A message's last part has a parameter of its own.
-                    let place = params.nonce_place.filter(|place| place.takes(reply.iv.len()));
-                    place.ok_or(INVALID)?.write(&reply.iv);
+                    params.nonce_place.ok_or(INVALID)?.write(&reply.iv)?;
                 }
                 let mut sealed = reply.data;
                 if sealed.len() != data.len() + params.tag.len() {
                     return Err(unexpected_reply());
                 }
                 let tag = sealed.split_off(data.len());
-                params.tag_place.ok_or(INVALID)?.write(&tag);
+                params.tag_place.ok_or(INVALID)?.write(&tag)?;
                 Ok(sealed.into())
             }
             Direction::Decrypt => {

@@ -30,9 +30,9 @@ const CLIENT_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.
 const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
 
 /// The extensions that a check of a CA's certificate looks at.
-pub const CA_EXTENSIONS: &[ObjectIdentifier] = &[BASIC_CONSTRAINTS, KEY_USAGE];
+pub(crate) const CA_EXTENSIONS: &[ObjectIdentifier] = &[BASIC_CONSTRAINTS, KEY_USAGE];
 /// The extensions that a check of an HSM's own certificate looks at.
-pub const LEAF_EXTENSIONS: &[ObjectIdentifier] =
+pub(crate) const LEAF_EXTENSIONS: &[ObjectIdentifier] =
     &[BASIC_CONSTRAINTS, KEY_USAGE, EXTENDED_KEY_USAGE, SUBJECT_ALT_NAME];
 
 /// The parser's message for a malformed certificate.
@@ -205,7 +205,7 @@ impl Certificate {
     /// encounters a critical extension it does not recognize or a critical extension that contains
     /// information that it cannot process."
     #[must_use]
-    pub fn critical_extension_beyond(
+    pub(crate) fn critical_extension_beyond(
         &self,
         known: &[ObjectIdentifier],
     ) -> Option<ObjectIdentifier> {
@@ -258,7 +258,7 @@ impl Certificate {
     ///
     /// # Errors
     /// [`Fault`].
-    pub fn check_signed_by(&self, issuer: &Self) -> Result<(), Fault> {
+    pub(crate) fn check_signed_by(&self, issuer: &Self) -> Result<(), Fault> {
         signature::verify(&self.algorithm, &issuer.public_key, &self.signed, &self.signature)
     }
 

@@ -3,8 +3,8 @@
 //!
 //! In: a certificate in DER, as its owner or a peer gives it. Out: a [`Certificate`] with what the
 //! checks need, whether an issuer's key signed it with an allowed algorithm, and the name of an HSM
-//! in it. It decides nothing about chains: the client (`trust`) and the HSM (`certificates`)
-//! do that, and hand their checks to [`tls::Verifier`]. Also here: [`Reference`], a private
+//! in it. [`chain`] is the one verifier of chains; the client and the HSM hand it to
+//! [`tls::Verifier`]. Also here: [`Reference`], a private
 //! key file that names a key in the HSM, and the two forms of an ECDSA signature.
 //!
 //! It must never panic on any input, and never check a signature over anything but the bytes that
@@ -14,6 +14,7 @@
 
 pub mod calendar;
 mod certificate;
+pub mod chain;
 mod ecdsa;
 mod hsm_name;
 pub mod reference;
@@ -21,7 +22,7 @@ mod request;
 mod signature;
 pub mod tls;
 
-pub use certificate::{CA_EXTENSIONS, Certificate, LEAF_EXTENSIONS, Malformed, OutOfTime};
+pub use certificate::{Certificate, Malformed, OutOfTime};
 pub use der::Tag;
 pub use der::asn1::ObjectIdentifier;
 pub use ecdsa::{ecdsa_from_der, ecdsa_to_der};

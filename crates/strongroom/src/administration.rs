@@ -13,10 +13,10 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use strongroom_control::Quota;
 use strongroom_wire::admin::{
-    AddHsm, AddHsmReply, AdminOperation, AdminReply, AdminRequest, DeviceInfo, Initialize, Join,
-    Leave, Load, LoadReply, ManagementLog, ManagementLogReply, RaiseLevel, Recover,
-    RecoverySignature, RecoveryStatement, RecoveryStatementReply, RemovalReply, RemoveHsm,
-    SetQuota, Shutdown, SignedDevice, Status, StatusReply, UpdateAddress, Zeroise,
+    AddHsm, AddHsmReply, AdminOperation, AdminReply, AdminRequest, ConfirmClock, DeviceInfo,
+    Initialize, Join, Leave, Load, LoadReply, ManagementLog, ManagementLogReply, RaiseLevel,
+    Recover, RecoverySignature, RecoveryStatement, RecoveryStatementReply, RemovalReply, RemoveHsm,
+    SetQuota, Shutdown, SignedDevice, Status, StatusReply, UnlockAdmin, UpdateAddress, Zeroise,
 };
 use strongroom_wire::limits::FRAME_BYTES_MAX;
 use strongroom_wire::message::ClusterCsr;
@@ -200,6 +200,22 @@ impl Administration {
     pub(crate) fn raise_level(&mut self) -> Result<(), Error> {
         self.ask(AdminOperation::RaiseLevel(RaiseLevel {}))?;
         Ok(())
+    }
+
+    /// Releases the scheduled destructions that wait for time that the clock has skipped.
+    ///
+    /// # Errors
+    /// If the cluster has no majority, or the HSM does not answer.
+    pub(crate) fn confirm_clock(&mut self) -> Result<(), Error> {
+        self.ask(AdminOperation::ConfirmClock(ConfirmClock {})).map(drop)
+    }
+
+    /// Unlocks an admin.
+    ///
+    /// # Errors
+    /// If the signature or the join policy does not allow it, or the HSM does not answer.
+    pub(crate) fn unlock_admin(&mut self, request: UnlockAdmin) -> Result<(), Error> {
+        self.ask(AdminOperation::UnlockAdmin(request)).map(drop)
     }
 
     /// Sets the cluster's capacity, which depends on its HSM type.

@@ -66,6 +66,10 @@ pub(crate) enum Command {
         #[command(flatten)]
         region: RegionOptions,
     },
+    /// Unlock an admin whom failed logins have locked, with customerCA's key
+    Unlock(crate::unlock::UnlockOptions),
+    /// Confirm that the clocks are right, and so release the deletions that `status` shows as held
+    ConfirmClock(RegionOptions),
     /// Remove one HSM: it hands over its work, destroys its secrets and signs a receipt
     Leave {
         /// The HSM to remove

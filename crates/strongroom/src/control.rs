@@ -129,11 +129,12 @@ pub(crate) fn start_beside(
     description: &Description,
     foreground: bool,
     steps: &mut Steps,
-) {
-    let Some(listen) = description.control else { return };
+) -> Result<(), Error> {
+    let Some(listen) = description.control else { return Ok(()) };
     if process(region).is_some() {
         steps.done(format_args!("the region's API runs already on http://{listen}"));
-        return console::announce(region, steps);
+        console::announce(region, steps);
+        return Ok(());
     }
     let (owned, description) = (region.clone(), description.clone());
     let start = move || {
@@ -151,15 +152,17 @@ pub(crate) fn start_beside(
         ];
         let log = region.control().join("control.log");
         let log = if foreground { Log::Inherited } else { Log::File(&log) };
-        Ok::<_, Error>(start_detached(arguments, None, log)?)
+        let mut environment = description.seal.environment();
+        environment.extend(strongroom_control::outbound_variables(&file(region)));
+        Ok::<_, Error>(start_detached(arguments, None, log, environment)?)
     };
     match start() {
         Ok(_) => {
             steps.done(format_args!("the region's API listens on http://{listen}"));
             console::announce(region, steps);
+            Ok(())
         }
         Err(e) => {
-            steps.done(format_args!("! the region's API does not start: {e}"));
             // A service outlasts a database that is late at boot. The HSMs run, so systemd restarts nothing.
             if foreground && Access::read(&file(region)).is_ok_and(|it| it.has_database()) {
                 let region = region.clone();
@@ -169,6 +172,7 @@ pub(crate) fn start_beside(
                     }
                 });
             }
+            Err(Error::starting("the region's API")(e))
         }
     }
 }

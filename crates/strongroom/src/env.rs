@@ -6,6 +6,7 @@ use crate::error::Error;
 use crate::libraries;
 use crate::region::Region;
 use crate::steps::say;
+use crate::stored_secret::StoredSecret;
 
 /// Prints `export` lines, or a JSON object.
 ///
@@ -41,8 +42,15 @@ fn variables(region: &Region) -> Result<Vec<(&'static str, String)>, Error> {
     if has_cluster && !clusters::is_made_by_api(region) {
         let credentials =
             region.credentials()?.ok_or_else(|| Error::NoRegion(region.dir().into()))?;
-        variables.push(("CLOUDHSM_ROLE", "crypto-user".to_owned()));
-        variables.push(("CLOUDHSM_PIN", credentials.pin.clone()));
+        let user = &credentials.crypto_user.user;
+        // Programs would try it until the user is locked.
+        match StoredSecret::password(region, &region.credentials_file(), user).check() {
+            Ok(()) => variables.extend([
+                ("CLOUDHSM_ROLE", "crypto-user".to_owned()),
+                ("CLOUDHSM_PIN", credentials.pin.clone()),
+            ]),
+            Err(e) => eprintln!("strongroom: CLOUDHSM_PIN is left out: {e}"),
+        }
     }
     if let Ok(cluster) = clusters::default(region) {
         variables.push(("HSM_CA_FILE", text(&cluster.customer_ca().certificate)));

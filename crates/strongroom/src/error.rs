@@ -35,6 +35,19 @@ pub(crate) enum Error {
     /// The cluster refuses the KMS gateway's PIN.
     #[error("the KMS user's login: {0}")]
     KmsPin(strongroom_client::Error),
+    /// A password or PIN from a file was refused, now or before.
+    #[error(
+        "{description} in {} was refused{cause}. It is not tried again until that file changes, because more tries would \
+         cause a lock-out: put the right one there",
+        file.display()
+    )]
+    SecretRefused { description: String, file: PathBuf, cause: String },
+    /// The PKCS#11 module has refused a PIN.
+    #[error("PKCS#11: C_Login: the PIN is incorrect")]
+    PinIncorrect,
+    /// The control plane or the gateway of `up` has failed to start.
+    #[error("{service} does not start: {problem}")]
+    ServiceStart { service: &'static str, problem: String },
     /// The HSM refused a request on port 2224.
     #[error("the HSM refuses: {0}")]
     Refused(String),
@@ -105,6 +118,28 @@ pub(crate) enum Error {
 }
 
 impl Error {
+    /// The process's exit code.
+    pub(crate) fn exit_code(&self) -> u8 {
+        match self {
+            Self::Hsm(strongroom_hsm::Error::Zeroised { .. }) => strongroom_hsm::EXIT_ZEROISED,
+            Self::Hsm(strongroom_hsm::Error::PinRefused(_))
+            | Self::KmsPin(_)
+            | Self::SecretRefused { .. } => strongroom_hsm::EXIT_SECRET_REFUSED,
+            _ => 1,
+        }
+    }
+
+    /// For `map_err`: a service that is no HSM has failed to start.
+    pub(crate) fn starting(service: &'static str) -> impl FnOnce(Self) -> Self {
+        move |error| {
+            let problem = match error {
+                Self::Hsm(strongroom_hsm::Error::Start(problem)) => problem,
+                other => other.to_string(),
+            };
+            Self::ServiceStart { service, problem }
+        }
+    }
+
     /// For `map_err`: the system's error with what was tried.
     pub(crate) fn io<E: Into<io::Error>>(what: impl Into<String>) -> impl FnOnce(E) -> Self {
         let what = what.into();

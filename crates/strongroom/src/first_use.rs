@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
+use cryptoki::error::{Error as Pkcs11Error, RvError};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
 use cryptoki::session::{Session, UserType};
@@ -21,6 +22,7 @@ use crate::private_folder;
 use crate::region::Region;
 use crate::signature;
 use crate::steps::Steps;
+use crate::stored_secret::StoredSecret;
 
 /// Their identifiers, CKA_ID, are 1, 2 and 3: OpenSSH, OpenDNSSEC and others use no key without one.
 const AES: &str = "example-aes-256";
@@ -39,6 +41,8 @@ pub(crate) fn start(region: &Region, module: &Path) -> Result<(), Error> {
     let status = Command::new(program)
         .args(["first-use", "--dir"])
         .arg(region.dir())
+        .env_clear()
+        .envs(strongroom_hsm::child_environment(false))
         .env("STRONGROOM_CONFIG", region.client_config())
         .env("STRONGROOM_CLUSTER", region.description()?.cluster_id)
         .env("STRONGROOM_PKCS11", module)
@@ -76,7 +80,21 @@ pub(crate) fn run(region: &Region) -> Result<(), Error> {
     })?;
     let session = pkcs11.open_rw_session(slot).map_err(failed("C_OpenSession"))?;
     let pin = AuthPin::from(credentials.pin.clone());
-    session.login(UserType::User, Some(&pin)).map_err(failed("C_Login"))?;
+    let stored =
+        StoredSecret::password(region, &region.credentials_file(), &credentials.crypto_user.user);
+    let logged_in = stored.try_once(|| {
+        session.login(UserType::User, Some(&pin)).map_err(|error| match error {
+            Pkcs11Error::Pkcs11(RvError::PinIncorrect, _) => Error::PinIncorrect,
+            other => failed("C_Login")(other),
+        })
+    });
+    match logged_in {
+        Err(e @ Error::SecretRefused { .. }) if region.is_set_up() => {
+            steps.done(format_args!("! no first signature: {e}"));
+            return Ok(());
+        }
+        result => result?,
+    }
     steps.done(format_args!("{} loaded, crypto user logged in", module.display()));
 
     let is_new = !region.is_set_up();

@@ -1,6 +1,7 @@
 //! The first admin and the crypto user of a region that `up` makes.
 
 use strongroom_client::Client;
+use strongroom_client::pkcs11::CKR_PIN_LOCKED;
 use strongroom_wire::message::{
     ActivateCluster, ClusterPhase, CreateUser, InstallClusterCertificate, ListUsers, Operation,
     Outcome, Role,
@@ -9,6 +10,7 @@ use strongroom_wire::message::{
 use crate::error::Error;
 use crate::region::{Credentials, Login, Region};
 use crate::steps::Steps;
+use crate::stored_secret::log_in_admin;
 
 /// The first admin of a CloudHSM cluster has this name.
 const ADMIN: &str = "admin";
@@ -57,8 +59,14 @@ pub(crate) fn make(region: &Region, steps: &mut Steps) -> Result<(), Error> {
         client.call(0, Operation::ActivateCluster(ActivateCluster { password }))?;
         steps.done(format_args!("cluster activated: admin `{ADMIN}` has a password"));
     }
-    let admin = &credentials.admin;
-    client.login(&admin.user, Role::Admin, admin.password.as_bytes())?;
+    match log_in_admin(region, &client, &credentials.admin) {
+        // A region that is set up runs without its admin.
+        Err(e) if region.is_set_up() && is_login_refusal(&e) => {
+            steps.done(format_args!("! {e}"));
+            return Ok(());
+        }
+        result => result?,
+    }
     if !region.is_set_up() && create(&client, &credentials.crypto_user)? {
         steps.done(format_args!("crypto user `{CRYPTO_USER}` created"));
     }
@@ -94,9 +102,13 @@ pub(crate) fn user_exists(region: &Region, name: &str) -> Result<bool, Error> {
 fn as_admin(region: &Region) -> Result<Client, Error> {
     let credentials = region.credentials()?.ok_or_else(|| Error::NoRegion(region.dir().into()))?;
     let client = Client::open(crate::client_config::read(region)?, PROGRAM)?;
-    let admin = &credentials.admin;
-    client.login(&admin.user, Role::Admin, admin.password.as_bytes())?;
+    log_in_admin(region, &client, &credentials.admin)?;
     Ok(client)
+}
+
+fn is_login_refusal(error: &Error) -> bool {
+    matches!(error, Error::SecretRefused { .. })
+        || matches!(error, Error::Client(error) if error.ckr() == CKR_PIN_LOCKED)
 }
 
 /// Returns whether the crypto user is new.

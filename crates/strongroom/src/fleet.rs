@@ -131,7 +131,9 @@ pub(crate) fn launch(
     private_folder::make(&region.hsm_folder(hsm))?;
     private_folder::make(region.notes(hsm).folder())?;
     let _ = std::fs::remove_file(region.pid_file(hsm));
-    let child = start_detached(arguments(region, description, hsm, provisioner), None, log)?;
+    let (arguments, seal) = (arguments(region, description, hsm, provisioner), &description.seal);
+    let child =
+        seal.try_once(region, || Ok(start_detached(arguments, None, log, seal.environment())?))?;
     // For people and scripts. On a full disk the HSM runs without it.
     let _ = write_atomically(&region.pid_file(hsm), child.id().to_string().as_bytes());
     // The HSM may have made the region's first one.

@@ -1,20 +1,42 @@
-//! Health as clients see it, for `status`, `doctor` and the metrics: whether a client accepts each HSM, its clock's
-//! offset, and when the certificates expire.
+//! The one health model of `status`, `doctor` and the console: the problems of each HSM and of the APIs beside them.
+//! [`ClientView`] adds what takes a client's connection: whether it accepts the HSM, and when the certificates expire.
 
 use std::path::Path;
 
 use strongroom_client::config::{Config, Target};
 use strongroom_files::pem;
+use strongroom_hsm::SETUP_WARNINGS;
 use strongroom_pki::{Certificate, calendar};
 use strongroom_wire::admin::{HsmState, StatusReply};
+use strongroom_wire::health::{Problem, Severity};
 use strongroom_wire::message::ClusterPhase;
 
 use crate::region::{HsmDescription, Region};
-use crate::{client_config, owner};
+use crate::{client_config, clusters, kms, members, owner, trouble};
 
 const PROGRAM: &str = concat!("strongroom status ", env!("CARGO_PKG_VERSION"));
 /// A leader whose clock is off by more than this hands over.
 pub(crate) const CLOCK_SECONDS_FINE: u64 = 10;
+
+/// The problems of an HSM that has reported `status`.
+pub(crate) fn of_hsm(region: &Region, status: &StatusReply) -> Vec<Problem> {
+    let warning = |message: String| match SETUP_WARNINGS.contains(&message.as_str()) {
+        true => Problem::new(Severity::Notice, message),
+        false => Problem::new(Severity::Warning, message),
+    };
+    let is_serving = status.state() == HsmState::Serving;
+    let state =
+        (!is_serving).then(|| format!("{} is {}", status.hsm_id, members::word(status.state())));
+    let warnings = status.warnings.iter().cloned().chain(trouble::warning(region, status));
+    warnings.chain(state).map(warning).chain(status.problems.iter().cloned()).collect()
+}
+
+/// The problems of the KMS gateway and the control plane that belong to a cluster's folder.
+pub(crate) fn of_services(region: &Region) -> Vec<Problem> {
+    let mut problems = kms::beside::problems(region);
+    problems.extend(strongroom_control::held_backups(&clusters::region_of(region).control()));
+    problems
+}
 
 /// One HSM as a client on this machine sees it.
 #[derive(Default)]

@@ -153,7 +153,7 @@ fn import(client: &Client, inventory: Inventory, options: &ImportOptions) -> Res
 
 fn print(lines: &[Line]) {
     for lines in lines.chunk_by(|a, b| a.source == b.source) {
-        say(lines[0].source.replace(char::is_control, "?"));
+        say(lines[0].source.replace(strongroom_files::escape::is_unprintable, "?"));
         for line in lines {
             let mut text =
                 format!("  {:<9} {:<23}", format!("{:?}", line.status).to_lowercase(), line.kind);

@@ -17,6 +17,7 @@ mod audit;
 mod backup;
 mod client_config;
 mod clusters;
+mod confirm_clock;
 mod console;
 mod control;
 mod doctor;
@@ -58,7 +59,9 @@ mod seal;
 mod signature;
 mod status;
 mod steps;
+mod stored_secret;
 mod trouble;
+mod unlock;
 mod up;
 mod upgrade;
 mod zeroise;
@@ -113,6 +116,8 @@ fn main() -> ExitCode {
             remembered::accept_loss(&region.region(), &hsm_ids)
         }
         Command::Recover(options) => recover::run(&options),
+        Command::Unlock(options) => unlock::run(&options),
+        Command::ConfirmClock(options) => confirm_clock::run(&options.region()),
         Command::Salvage(options) => salvage::run(&options),
         Command::Renew(options) => renew::run(&options),
         Command::Console(options) => console::run(&options),
@@ -141,14 +146,8 @@ fn main() -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
-            eprintln!("strongroom: {e}");
-            match e {
-                error::Error::Hsm(strongroom_hsm::Error::Zeroised { .. }) => {
-                    ExitCode::from(strongroom_hsm::EXIT_ZEROISED)
-                }
-                error::Error::KmsPin(_) => ExitCode::from(kms::EXIT_WRONG_PIN),
-                _ => ExitCode::FAILURE,
-            }
+            eprintln!("strongroom: {}", strongroom_files::escape::lines(&e.to_string()));
+            ExitCode::from(e.exit_code())
         }
     }
 }

@@ -138,7 +138,7 @@ pub(crate) fn endorse(region: &Region, device: &[u8]) -> Result<Vec<Vec<u8>>, Er
             host.key.display(),
         )));
     }
-    let mut join = named("Strongroom join key");
+    let mut join = named(strongroom_pki::chain::JOIN_NAME);
     join.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     join.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     let join_key = KeyPair::generate().map_err(making(ENDORSEMENT))?;

@@ -6,16 +6,16 @@ use serde_json::{Value, json};
 use strongroom_files::hex;
 use strongroom_hsm::mode_name;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
+use strongroom_wire::health::Problem;
 use strongroom_wire::message::{ClusterPhase, JoinPolicy, MemberRole, SetJoinPolicy};
 
 use crate::administration::Administration;
 use crate::error::Error;
 use crate::fleet::side_by_side;
-use crate::health::ClientView;
+use crate::health::{self, ClientView};
 use crate::members::word;
 use crate::region::{Description, HsmDescription, Region};
 use crate::steps::say;
-use crate::trouble;
 
 /// How well the keys are protected.
 const SOFTWARE: &str = "software, not FIPS-validated";
@@ -29,6 +29,7 @@ struct Found {
     hsm: HsmDescription,
     status: Result<StatusReply, Error>,
     client: ClientView,
+    problems: Vec<Problem>,
 }
 
 /// The status of all HSMs.
@@ -36,9 +37,11 @@ struct Cluster<'a> {
     found: &'a [Found],
     /// The leader's status, or any HSM's if there is no leader.
     best: Option<&'a StatusReply>,
+    /// The problems of the APIs beside it.
+    services: Vec<Problem>,
 }
 
-/// One cluster's state as JSON, and whether every HSM answers. With `print`, prints it for people too.
+/// One cluster's state as JSON, and whether every HSM answers and nothing has an outage. With `print`, prints it for people too.
 pub(crate) fn report(
     region: &Region,
     description: &Description,
@@ -46,27 +49,39 @@ pub(crate) fn report(
     digest: bool,
 ) -> (Value, bool) {
     let found = look(region, &description.hsms, digest);
-    let cluster = Cluster::of(&found);
+    let cluster = Cluster { services: health::of_services(region), ..Cluster::of(&found) };
     if print {
         cluster.print(region, description);
     }
     (
         cluster.to_json(region, description),
-        found.iter().all(|found| found.status.is_ok() && !found.client.refused),
+        found.iter().all(|found| found.status.is_ok() && !found.client.refused)
+            && !cluster.problems().any(Problem::is_outage),
     )
 }
 
 fn look(region: &Region, hsms: &[HsmDescription], digest: bool) -> Vec<Found> {
     let statuses = side_by_side(hsms, |hsm| {
-        let mut status = Administration::connect(region, hsm)?.look(digest)?;
-        status.warnings.extend(trouble::warning(region, &status));
+        let status = Administration::connect(region, hsm)?.look(digest)?;
         Ok((ClientView::of(region, hsm, &status), status))
     });
     let found = |(hsm, answer): (&HsmDescription, _)| match answer {
-        Ok((client, status)) => Found { hsm: hsm.clone(), status: Ok(status), client },
-        Err(error) => Found { hsm: hsm.clone(), status: Err(error), client: ClientView::default() },
+        Ok((client, status)) => Found::new(region, hsm.clone(), Ok(status), client),
+        Err(error) => Found::new(region, hsm.clone(), Err(error), ClientView::default()),
     };
     hsms.iter().zip(statuses).map(found).collect()
+}
+
+impl Found {
+    fn new(
+        region: &Region,
+        hsm: HsmDescription,
+        status: Result<StatusReply, Error>,
+        client: ClientView,
+    ) -> Self {
+        let problems = status.iter().flat_map(|status| health::of_hsm(region, status)).collect();
+        Self { hsm, status, client, problems }
+    }
 }
 
 impl<'a> Cluster<'a> {
@@ -74,7 +89,12 @@ impl<'a> Cluster<'a> {
         let running = || found.iter().filter_map(|found| found.status.as_ref().ok());
         let leads = |status: &&StatusReply| leads(status) && status.cut_off_ms == 0;
         let best = running().filter(leads).max_by_key(|status| status.term);
-        Self { found, best: best.or_else(|| running().max_by_key(|status| status.applied)) }
+        let best = best.or_else(|| running().max_by_key(|status| status.applied));
+        Self { found, best, services: Vec::new() }
+    }
+
+    fn problems(&self) -> impl Iterator<Item = &Problem> {
+        self.found.iter().flat_map(|found| &found.problems).chain(&self.services)
     }
 
     /// The HSM that leads, if one that leads was found.
@@ -126,15 +146,11 @@ impl<'a> Cluster<'a> {
 
     /// Warnings for the operator.
     fn warnings(&self) -> Vec<String> {
-        let mut warnings = BTreeSet::new();
+        let mut warnings: BTreeSet<_> = self.problems().map(|it| it.message.clone()).collect();
         for found in self.found {
             warnings.extend(found.client.warnings.iter().cloned());
             match &found.status {
                 Ok(status) => {
-                    warnings.extend(status.warnings.iter().cloned());
-                    if status.state() != HsmState::Serving {
-                        warnings.insert(format!("{} is {}", status.hsm_id, word(status.state())));
-                    }
                     if status.seal == "file" {
                         warnings.insert(FILE_SEAL.to_owned());
                     }
@@ -357,11 +373,15 @@ mod tests {
             leaving: None,
         };
         let status = status.map(|status| StatusReply { hsm_id: hsm_id.clone(), ..status });
-        Found {
-            hsm,
-            status: status.ok_or(Error::NotRunning(hsm_id)),
-            client: ClientView::default(),
-        }
+        let (region, status) =
+            (Region::at("/region".as_ref()), status.ok_or(Error::NotRunning(hsm_id)));
+        Found::new(&region, hsm, status, ClientView::default())
+    }
+
+    /// After a test has changed their statuses.
+    fn judged_again(found: Vec<Found>) -> Vec<Found> {
+        let region = Region::at("/region".as_ref());
+        found.into_iter().map(|it| Found::new(&region, it.hsm, it.status, it.client)).collect()
     }
 
     fn member(number: u8, role: MemberRole, lag: Option<u64>) -> MemberStatus {
@@ -402,6 +422,7 @@ mod tests {
                 status.leader.clear();
             }
         }
+        let found = judged_again(found);
         let cluster = Cluster::of(&found);
         assert_eq!(cluster.leader(), None);
         let warnings = cluster.warnings().join("\n");
@@ -443,6 +464,7 @@ mod tests {
             status.seal = "file".to_owned();
             status.warnings = vec!["one HSM only".to_owned()];
         }
+        let found = judged_again(found);
         let cluster = Cluster::of(&found);
         let warnings = cluster.warnings();
         assert!(warnings.contains(&"one HSM only".to_owned()));

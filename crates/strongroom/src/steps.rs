@@ -4,9 +4,9 @@ use std::fmt::Display;
 use std::io::Write;
 use std::time::Instant;
 
-/// Prints a line. Nobody may be there to read it (`strongroom up | head`): that stops nothing.
+/// Prints a line, without the control characters that users' text may have. Nobody may be there to read it (`strongroom up | head`): that stops nothing.
 pub(crate) fn say(line: impl Display) {
-    let _ = writeln!(std::io::stdout(), "{line}");
+    let _ = writeln!(std::io::stdout(), "{}", strongroom_files::escape::lines(&line.to_string()));
 }
 
 /// The steps of one command.

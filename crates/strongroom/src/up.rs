@@ -61,14 +61,21 @@ pub(crate) fn run(options: &UpOptions) -> Result<(), Error> {
     };
     // If a service ended over one HSM, its manager would end the healthy ones too.
     let stays = options.foreground && was_set_up;
+    let mut failures = Vec::new();
     if done.is_ok() || stays {
-        control::start_beside(&region, &description, options.foreground, &mut steps);
+        let foreground = options.foreground;
+        failures.extend(control::start_beside(&region, &description, foreground, &mut steps).err());
         if !options.no_kms {
-            kms::beside::start(&region, &description, options.foreground, &mut steps);
+            failures
+                .extend(kms::beside::start(&region, &description, foreground, &mut steps).err());
         }
     }
     drop(under_way);
-    if done.is_ok() {
+    let mut failures: Vec<String> = failures.iter().map(Error::to_string).collect();
+    if options.foreground {
+        failures.drain(..).for_each(|failure| steps.done(format_args!("! {failure}")));
+    }
+    if done.is_ok() && failures.is_empty() {
         say_what_next(&region, &description.seal, &steps);
     }
     let outcome = match (running.check(), done) {
@@ -78,6 +85,10 @@ pub(crate) fn run(options: &UpOptions) -> Result<(), Error> {
     match outcome {
         Err(e) if stays => say(format_args!("! {e}\nThe HSMs that have started keep running.")),
         outcome => outcome?,
+    }
+    if !failures.is_empty() {
+        failures.push("The HSMs run, and programs can use their keys.".to_owned());
+        return Err(Error::Broken(failures));
     }
     let Some(signals) = signals else { return Ok(()) };
     let ended = foreground::stay(&region, running.children, signals);
@@ -127,7 +138,7 @@ fn describe(region: &Region, options: &UpOptions, steps: &mut Steps) -> Result<D
     }
     let before = description.clone();
     if let Some(seal) = &options.seal {
-        description.seal.check_change_to(seal, &description.cluster_id)?;
+        description.seal.check_change_to(seal, region, &description.cluster_id)?;
         fleet::check_seal(seal)?;
         description.seal = seal.clone();
     }

@@ -28,13 +28,15 @@ pub(crate) fn run(region: &Region, raise: bool) -> Result<(), Error> {
     }
     let _one_at_a_time = begin(region)?;
     let mut steps = Steps::begin();
+    // The HSMs are upgraded even if an API does not come back.
+    let mut failures = Vec::new();
     if let Some((_, description)) = &own {
         fleet::check_seal(&description.seal)?;
         if control::stop(region)? {
-            control::start_beside(region, description, false, &mut steps);
+            failures.extend(control::start_beside(region, description, false, &mut steps).err());
         }
         if kms::beside::stop(region)? {
-            kms::beside::start(region, description, false, &mut steps);
+            failures.extend(kms::beside::start(region, description, false, &mut steps).err());
         }
     }
     for (cluster, description) in &clusters {
@@ -47,7 +49,10 @@ pub(crate) fn run(region: &Region, raise: bool) -> Result<(), Error> {
         restart(cluster, description, &hsms, &mut steps)?;
         agree(cluster, &hsms, raise, &mut steps)?;
     }
-    Ok(())
+    match failures.is_empty() {
+        true => Ok(()),
+        false => Err(Error::Broken(failures.iter().map(Error::to_string).collect())),
+    }
 }
 
 /// Takes the lock that marks a running upgrade.

@@ -26,8 +26,8 @@ pub enum Actor {
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Milliseconds since 1970, by the leader's clock. The state never goes back: an older stamp is
-    /// applied as the newest seen.
+    /// Milliseconds since 1970, by the leader's clock. An older stamp counts as the newest seen, unless it
+    /// corrects the clock ([`crate::clock`]).
     pub time_ms: u64,
     /// The requesting process.
     pub client: ClientId,
@@ -39,6 +39,15 @@ pub struct Entry {
     pub actor: Actor,
     /// The change.
     pub command: Command,
+}
+
+impl Entry {
+    /// An HSM's own entry, which is not retried under an idempotency key. The leader stamps it.
+    #[must_use]
+    pub fn of_system(command: Command) -> Self {
+        let (client, actor) = (ClientId::default(), Actor::System);
+        Self { time_ms: 0, client, sequence: 0, lowest_unanswered: 0, actor, command }
+    }
 }
 
 /// A change to the state.
@@ -436,6 +445,43 @@ pub enum Command {
         /// The next key, if one is due.
         successor: Option<NewObject>,
     },
+    /// Advances the running time, and brings the state the leader's wall time (`System`).
+    Tick {
+        /// The running time as the proposer has measured it.
+        running_ms: u64,
+    },
+    /// The operator has checked the wall clock: scheduled destructions no longer wait for the time that it skipped
+    /// (`System`).
+    ConfirmClock,
+    /// The cluster goes on from older disks, without some acknowledged entries (`System`).
+    AcceptLoss,
+    /// Clears an admin's failed logins; the proposer has checked the owner's signature (`System`).
+    UnlockAdmin {
+        /// The admin.
+        user: UserId,
+        /// The admin's epoch, which the owner signed. It rises, so that a signature works once.
+        epoch: u64,
+    },
+}
+
+impl Command {
+    /// Whether it may assign a handle or carry out a schedule. After a loss of entries, such a command must wait until
+    /// the loss is in the log.
+    #[must_use]
+    pub fn depends_on_lost_entries(&self) -> bool {
+        match self {
+            Self::Approved { command, .. } => command.depends_on_lost_entries(),
+            command => matches!(
+                command,
+                Self::CreateObjects { .. }
+                    | Self::CreateShared { .. }
+                    | Self::InsertObject { .. }
+                    | Self::RotateKeys { .. }
+                    | Self::WriteRecords { .. }
+                    | Self::RunSchedule { .. }
+            ),
+        }
+    }
 }
 
 /// A token object to create.

@@ -14,14 +14,23 @@ use crate::{Member, Refusal, State};
 /// |---|---|
 /// | 0 | version 0.1.0 |
 /// | 1 | the token keeps its serial number when its first HSM is gone; the audit policy needs the cluster's quorum; users' records |
-pub const LEVEL: u32 = 1;
+/// | 2 | running time, and corrections of the clock; a recovery skips handles and restarts waiting periods; the owner unlocks an admin; a record disables its keys |
+pub const LEVEL: u32 = 2;
 
 /// The first level at which the state holds the token's serial number.
 const HOLDS_SERIAL_NUMBER: u32 = 1;
 /// The first level at which a change of the audit policy needs the cluster's quorum.
 pub(crate) const AUDIT_POLICY_HAS_QUORUM: u32 = 1;
 /// The first level with [`crate::user_records`].
-pub(crate) const HAS_USER_RECORDS: u32 = 1;
+pub const HAS_USER_RECORDS: u32 = 1;
+/// The first level with [`crate::clock`].
+pub const HAS_RUNNING_TIME: u32 = 2;
+/// The first level at which the state allows for the entries that a recovery has lost.
+pub const ALLOWS_FOR_LOST_ENTRIES: u32 = 2;
+/// The first level at which the owner can unlock an admin.
+pub(crate) const OWNER_UNLOCKS_ADMINS: u32 = 2;
+/// The first level at which a record can disable its keys.
+pub const RECORDS_DISABLE_KEYS: u32 = 2;
 
 impl State {
     /// The log's level. It never falls.
@@ -34,6 +43,22 @@ impl State {
     #[must_use]
     pub fn level_known(&self) -> u32 {
         self.members.hsms().map(|member| member.level).min().unwrap_or(self.level())
+    }
+
+    /// Checks that the log may have something that came with `level`.
+    ///
+    /// # Errors
+    /// CKR_ACTION_PROHIBITED.
+    pub fn require_level(&self, level: u32) -> Result<(), Refusal> {
+        if self.level() >= level {
+            return Ok(());
+        }
+        let message = format!(
+            "this needs level {level} of the log, and the cluster is at level {}: run `strongroom upgrade --raise` \
+             first",
+            self.level()
+        );
+        Err(Refusal::new(CKR_ACTION_PROHIBITED, message))
     }
 
     /// Goes on at a level that all HSMs know.

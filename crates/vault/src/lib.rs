@@ -19,13 +19,14 @@ mod apply;
 pub mod attributes;
 mod audit;
 mod authorise;
+pub mod clock;
 pub mod codec;
 mod command;
 pub mod gate;
 #[doc(hidden)]
 pub mod guard;
 mod ids;
-mod level;
+pub mod level;
 pub mod limits;
 mod member;
 mod object;

@@ -28,8 +28,10 @@ pub struct Difference {
 }
 
 impl State {
-    /// Makes this the first state of a cluster of `first` alone, whose secrets are from `secrets_epoch`.
-    pub fn restore_to(&mut self, first: Member, secrets_epoch: u64) {
+    /// Makes this the first state of a cluster of `first` alone, whose secrets are from `secrets_epoch`. Scheduled
+    /// deletions get a new waiting period from the wall time `now_ms` on.
+    pub fn restore_to(&mut self, first: Member, secrets_epoch: u64, now_ms: u64) {
+        let had_running_time = self.has_running_time();
         // Programs know the token by it, whatever HSMs it is on.
         let serial_number = self.serial_number().map(str::to_owned);
         self.logins.clear();
@@ -42,10 +44,7 @@ impl State {
         self.members = Members { revoked, ..Members::default() };
         self.members.present.insert(node, Member { node, ..first });
         self.progress.next_node = NodeId(node.0 + 1);
-        let next = self.progress.next_handle.0.saturating_add(HANDLES_LEFT_OUT);
-        if !Handle(next).is_session() {
-            self.progress.next_handle = Handle(next);
-        }
+        self.skip_lost_handles();
         if let Some(topology) = &mut self.topology {
             topology.version = self.progress.applied;
             topology.secrets_epoch = secrets_epoch;
@@ -54,9 +53,18 @@ impl State {
             // No older HSM has ever been in this cluster.
             topology.level = topology.level.max(level);
         }
+        self.resume_restored(had_running_time, now_ms);
     }
 
-    /// SHA-256 over the parts that a restore keeps unchanged: users, objects, sharing, quorum values, trust anchors,
+    /// Skips the handles that lost entries may have assigned.
+    pub(crate) fn skip_lost_handles(&mut self) {
+        let next = self.progress.next_handle.0.saturating_add(HANDLES_LEFT_OUT);
+        if !Handle(next).is_session() {
+            self.progress.next_handle = Handle(next);
+        }
+    }
+
+    /// SHA-256 over the parts that a restore keeps: users, objects, sharing, quorum values, trust anchors,
     /// the security domain.
     #[must_use]
     pub fn lasting_digest(&self) -> [u8; 32] {
@@ -129,7 +137,7 @@ mod tests {
     fn users_and_keys_go_on_and_logins_and_members_do_not() {
         let (world, admin, alice, key) = filled();
         let mut restored = copy(&world);
-        restored.restore_to(Member { level: 1, ..member(9) }, 4);
+        restored.restore_to(Member { level: 1, ..member(9) }, 4, world.time_ms);
         assert_eq!(restored.lasting_digest(), world.state.lasting_digest());
         assert_eq!(restored.object(key), world.state.object(key));
         assert!(restored.principal(admin).is_err() && restored.principal(alice).is_err());
@@ -152,7 +160,7 @@ mod tests {
     fn no_new_key_has_the_handle_of_one_that_was_lost() {
         let (mut world, _, alice, _) = filled();
         let mut restored = copy(&world);
-        restored.restore_to(member(9), 1);
+        restored.restore_to(member(9), 1, world.time_ms);
         let lost = world.object(alice, aes(Personality::CloudHsm));
         assert!(restored.progress.next_handle > lost);
         assert!(restored.object(lost).is_none());

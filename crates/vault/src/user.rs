@@ -48,6 +48,12 @@ pub struct User {
 }
 
 impl User {
+    /// Whether too many failed logins have locked the user.
+    #[must_use]
+    pub fn is_locked(&self) -> bool {
+        self.failures >= crate::limits::LOGIN_FAILURES_MAX
+    }
+
     /// Whether a login needs a signature beside the password.
     #[must_use]
     pub fn has_mfa(&self) -> bool {

@@ -1,8 +1,10 @@
 //! A crypto user's records: small named values that change by compare-and-set.
 //!
-//! A front keeps in them what it must remember about keys. The vault never reads a value. It knows three things that
-//! must hold while no front runs: a record's keys and children end with it, and its schedule is carried out.
+//! A front keeps in them what it must remember about keys. The vault never reads a value. It knows what
+//! must hold while no front runs: a record's keys and children end with it, its schedule is carried out, and nobody
+//! uses its keys while it is disabled.
 
+use crate::clock::ClusterTime;
 use crate::{Handle, LogIndex, NewObject, UserId};
 
 /// The refusal of a request whose [`Condition`]s no longer hold.
@@ -21,6 +23,8 @@ pub struct UserRecord {
     pub version: LogIndex,
     /// The part that the owner writes.
     pub content: Content,
+    /// The running time before which the cluster does not delete it, whatever the wall clock says.
+    pub ends_running_ms: u64,
     /// Its keys, by rising number.
     pub keys: Vec<HeldKey>,
 }
@@ -38,6 +42,8 @@ pub struct Content {
     pub rotate_at_ms: u64,
     /// The time from one such key to the next. While it is 0, the cluster adds none.
     pub rotate_every_ms: u64,
+    /// Nobody can use or share its keys.
+    pub disabled: bool,
 }
 
 /// A token object that a record holds. It can be destroyed only through the record.
@@ -51,6 +57,8 @@ pub struct HeldKey {
     pub added_ms: u64,
     /// When the cluster destroys it; 0 for never.
     pub ends_ms: u64,
+    /// The running time before which the cluster does not destroy it.
+    pub ends_running_ms: u64,
     /// Whether the record's schedule added it.
     pub scheduled: bool,
 }
@@ -97,10 +105,23 @@ impl UserRecord {
     /// Whether the schedule wants a new key at this time.
     #[must_use]
     pub fn rotation_is_due(&self, now_ms: u64) -> bool {
-        has_come(self.rotation_ms(), now_ms)
+        (1..=now_ms).contains(&self.rotation_ms())
     }
 
-    /// The next time at which the cluster has to act on this record.
+    /// Whether the schedule has something to do at this time.
+    pub(crate) fn is_due(&self, now: ClusterTime) -> bool {
+        self.rotation_is_due(now.wall_ms)
+            || self.deadlines().any(|(wall_ms, running_ms)| now.has_reached(wall_ms, running_ms))
+    }
+
+    /// The wall time and the running time of each scheduled destruction.
+    pub(crate) fn deadlines(&self) -> impl Iterator<Item = (u64, u64)> {
+        let of_keys = self.keys.iter().map(|key| (key.ends_ms, key.ends_running_ms));
+        let all = of_keys.chain([(self.content.ends_ms, self.ends_running_ms)]);
+        all.filter(|(wall_ms, _)| *wall_ms != 0)
+    }
+
+    /// The next wall time at which the cluster has to act on this record.
     pub(crate) fn due_ms(&self) -> Option<u64> {
         let times = self.keys.iter().map(|key| key.ends_ms);
         times.chain([self.content.ends_ms, self.rotation_ms()]).filter(|time| *time != 0).min()
@@ -116,9 +137,4 @@ impl Content {
     pub(crate) fn weight_bytes(&self, name: &str) -> usize {
         256 + 3 * name.len() + 2 * self.parent.len() + self.value.len()
     }
-}
-
-/// Whether a time is set and reached.
-pub(crate) fn has_come(time_ms: u64, now_ms: u64) -> bool {
-    time_ms != 0 && time_ms <= now_ms
 }

@@ -11,6 +11,8 @@ use crate::backup::{
     BackupContents, BackupPart, DomainKey, GiveBackupPart, GiveShare, MakeBackup, NextBackupPart,
     ShareStanding,
 };
+pub use crate::guards::{ConfirmClock, LockedAdmin, UnlockAdmin};
+use crate::health::Problem;
 use crate::message::{ClusterCsr, JoinRequestInfo, MemberRole, SetJoinPolicy};
 use crate::position::DiskPosition;
 
@@ -23,7 +25,7 @@ pub struct AdminRequest {
     /// The operation.
     #[prost(
         oneof = "AdminOperation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 130, 131, 132, 133, 134, 170, 171, 172"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 130, 131, 132, 133, 134, 170, 171, 172"
     )]
     pub operation: Option<AdminOperation>,
 }
@@ -76,6 +78,12 @@ pub enum AdminOperation {
     /// To a member: after an upgrade, raise the log's level to the highest that all HSMs know.
     #[prost(message, tag = "30")]
     RaiseLevel(RaiseLevel),
+    /// To a member: the clock is right, so scheduled destructions need not wait for the time that it skipped.
+    #[prost(message, tag = "31")]
+    ConfirmClock(ConfirmClock),
+    /// To a member: unlock an admin, with the owner's signature.
+    #[prost(message, tag = "32")]
+    UnlockAdmin(UnlockAdmin),
     /// Read the audit log's management records.
     #[prost(message, tag = "170")]
     ManagementLog(ManagementLog),
@@ -609,6 +617,12 @@ pub struct StatusReply {
     /// The registered mTLS trust anchors, DER.
     #[prost(bytes = "vec", repeated, tag = "160")]
     pub trust_anchors: Vec<Vec<u8>>,
+    /// Problems beyond `warnings`, each with its severity.
+    #[prost(message, repeated, tag = "47")]
+    pub problems: Vec<Problem>,
+    /// The admins that failed logins have locked.
+    #[prost(message, repeated, tag = "48")]
+    pub locked_admins: Vec<LockedAdmin>,
 }
 
 /// An HSM's state.

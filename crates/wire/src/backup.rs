@@ -66,6 +66,9 @@ pub struct BackupContents {
     /// From a member: the changes that a restore would make, line by line.
     #[prost(string, repeated, tag = "8")]
     pub differences: Vec<String>,
+    /// Records, such as KMS keys, whose deletion is scheduled. A restore starts their waiting period again.
+    #[prost(uint64, tag = "9")]
+    pub scheduled_deletions: u64,
 }
 
 /// To an HSM that waits for a cluster: the key that shares of a security domain are sealed to for it.

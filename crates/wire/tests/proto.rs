@@ -23,6 +23,8 @@ const SOURCES: &[&str] = &[
     "message/user.rs",
     "admin.rs",
     "backup.rs",
+    "guards.rs",
+    "health.rs",
     "position.rs",
 ];
 

@@ -2,12 +2,15 @@
 
 mod answers;
 mod audit;
+mod aws;
 mod client;
 mod connection;
 mod crypto;
 mod engine;
 mod history;
 mod hsm;
+mod import;
+mod kms;
 mod peer;
 mod seal;
 mod state;
@@ -88,4 +91,11 @@ targets! {
     "client-anchor", 5_000: client::anchor_file, client::anchor_file_seeds;
     "client-config", 5_000: client::config, client::config_seeds;
     "client-answers", 2_000: answers::answers, answers::answers_seeds;
+    "aws-sigv4", 10_000: aws::sigv4, aws::sigv4_seeds;
+    "aws-cbor", 20_000: aws::cbor, aws::cbor_seeds;
+    "kms-policy", 3_000: kms::policy, kms::policy_seeds;
+    "kms-kubernetes", 20_000: kms::kubernetes, kms::kubernetes_seeds;
+    "import-ber", 10_000: import::ber, import::key_file_seeds;
+    "import-key-file", 1_000: import::key_file, import::key_file_seeds;
+    "import-softhsm2", 20_000: import::softhsm2, import::softhsm2_seeds;
 }

@@ -117,6 +117,7 @@ fn work() -> Vec<Operation> {
         Operation::Topology(Topology {}),
         Operation::ClusterInfo(ClusterInfo {}),
         Operation::RestoreObjects(RestoreObjects {
+            destroyed: vec![strongroom_wire::SESSION_HANDLE_BIT | 7],
             objects: vec![SessionObject {
                 handle: Handle::SESSION_BIT | 5,
                 session: 1,

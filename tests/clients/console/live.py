@@ -1,5 +1,6 @@
 """The cluster of `up`, watched while a program signs and HSMs hang and die; its audit log; and its pages without scripts."""
 
+import itertools
 import re
 
 from browser import *
@@ -46,6 +47,13 @@ def read_audit(page):
     until("the control plane's copy", lambda: press(page, "Search") or page.locator("summary.row").count())
     assert set(page.locator("summary.row strong").all_text_contents()) == {"CN_CREATE_USER"}
     assert "CN_CREATE_USER" in download(page, "CSV").read_text()
+    shell("CLOUDHSM_PIN=$'forger\\n\\e[2J:wrong-password' cloudhsm-cli key list || true")
+    page.get_by_label("Search").fill("forger")
+    hsms = itertools.cycle(range(3))
+    next_hsm = lambda: page.locator("select[name=hsm]").select_option(index=next(hsms)) and press(page, "Search")
+    until("the failed login", lambda: next_hsm() or page.locator("summary.row").count())
+    _, row = download(page, "CSV").read_text().splitlines()
+    assert "forger\\u000a\\u001b[2" in row, row
     expect(page.get_by_text("Verified up to record")).to_have_count(3)
     logs = sorted(REGION_FOLDER.glob("shared-audit/*"))
     for name in ["audit-verify.py", "customerCA.crt", *(log.name for log in logs)]:

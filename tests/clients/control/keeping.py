@@ -81,7 +81,20 @@ def a_day_later(api, cluster):
     assert len(until_backups(api, cluster, 4)) == 4
 
 
+def confirm_clock():
+    """Days in which the control plane did not run count only then."""
+    clock_file = os.path.join(DIR, "region/control/clock.json")
+    until("a held backup", lambda: json.load(open(clock_file))["held_backups"])
+    ran = run_tool("confirm-clock", "--dir", os.path.join(DIR, "region"))
+    assert ran.returncode == 1 and "set the wrong clock first" in ran.stderr, ran
+    # What the command writes if the HSMs' clocks agree.
+    with open(os.path.join(DIR, "region/control/clock-confirmed"), "w") as confirmed:
+        confirmed.write(str(int(time.time() * 1000)))
+
+
 def nine_days_later(api, cluster):
+    until("nothing but a new backup", lambda: states(api, cluster) == 5 * ["READY"])
+    confirm_clock()
     # The new backup lets the old ones expire, except the one that never does.
     old = ["READY"] + 3 * ["PENDING_DELETION"]
     until("the end of old backups", lambda: states(api, cluster) == old + ["READY"])
@@ -90,6 +103,7 @@ def nine_days_later(api, cluster):
 
 
 def seventeen_days_later(api, cluster):
+    confirm_clock()
     # Backups deleted a week ago are gone with their files. The restored one stays.
     kept = ["READY", "READY", "PENDING_DELETION", "READY"]
     until("the last of old backups", lambda: states(api, cluster) == kept)

@@ -175,6 +175,11 @@ def logs(cluster, hsm):
     make_key("two")
     until("what comes", lambda: api.get_log_events(**names, nextToken=end)["events"])
 
+    # A stranger's text forges no line.
+    run_tool("cloudhsm-cli", "key", "list", pin="x\nOpcode\x1b[2J\u202e:wrong-password")
+    forged, = until("the login", lambda: api.filter_log_events(logGroupName=group, filterPattern="u000a")["events"])
+    assert "User Name : x\\u000aOpcode\\u001b[2J\\u202e\n".lower() in forged["message"].lower(), forged
+
     # The end is inclusive for filter-log-events, and exclusive for get-log-events.
     at = whole["events"][0]["timestamp"]
     assert api.filter_log_events(logGroupName=group, startTime=at, endTime=at)["events"]

@@ -4,6 +4,7 @@ Environment: STRONGROOM (the program), REGION_DIR, and SUBNETS: three ranges of 
 without a database, and POSTGRES_CA: where the region's state is, instead of in its folder.
 """
 
+import glob
 import json
 import os
 import signal
@@ -301,10 +302,16 @@ def make_key(label):
          "--key-length-bytes", "32", pin="alice:alice-password")
 
 
+def hsm_logs():
+    """The last lines of each HSM's log, for a failure's message."""
+    logs = sorted(glob.glob(os.path.join(DIR, "**/hsm.log"), recursive=True))
+    return "".join(f"\n{log}:\n{open(log).read()[-1500:]}" for log in logs)
+
+
 def strongroom(*arguments):
     """A command of the operator's."""
     ran = subprocess.run([STRONGROOM, *arguments], capture_output=True, text=True)
-    assert ran.returncode == 0, (arguments, ran.stdout, ran.stderr)
+    assert ran.returncode == 0, f"{arguments}: {ran.stdout}{ran.stderr}{hsm_logs()}"
     return ran.stdout
 
 

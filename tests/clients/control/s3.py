@@ -59,6 +59,7 @@ try:
         config=Config(s3={"addressing_style": "path"}, retries={"total_max_attempts": 60, "mode": "standard"}))
     for name in ["east", "west", "trail"]:
         s3.create_bucket(Bucket=name)
+    s3.put_bucket_versioning(Bucket="west", VersioningConfiguration={"Status": "Enabled"})
 
     control = Control(site="east")
     east = client(region=EAST)
@@ -92,6 +93,7 @@ try:
     assert copy["SourceBackup"] == newest
     until("the end of the letter", lambda: objects("west") == [copy["BackupId"]])
     control.stop()
+    assert "as a noncurrent version" in logged(), "a bucket with versions keeps what is deleted"
 
     # The events of the first region's calls, as their digests in the bucket name them.
     control = Control(site="east")

@@ -49,6 +49,14 @@ openssl rsa -in web.key -traditional -aes128 -passout file:java -out bad/traditi
 openssl ecparam -genkey -name brainpoolP256r1 -out bad/brainpool.pem
 ssh-keygen -q -t ecdsa -N '' -f bad/ssh
 : > bad/nothing.key
+openssl rsa -in web.key -outform PVK -pvk-none -out bad/signer.pvk
+cp nss/key4.db bad
+
+keytool="keytool -J-XX:TieredStopAtLevel=1 -noprompt"
+$keytool -genkeypair -alias first -keyalg EC -dname CN=twice -keystore twice.p12 -storepass changeit
+cp twice.p12 once.p12
+$keytool -importkeystore -srckeystore once.p12 -srcalias first -destkeystore twice.p12 -destalias second \\
+    -srcstorepass changeit -deststorepass changeit
 """)
 session = log_in()
 done = report("files pem p12 --password-file password --password-file java --apply")
@@ -75,6 +83,13 @@ assert "site/web, PrivateKeyEntry" in sh("""
 printf 'name = hsm\nlibrary = %s\n' $STRONGROOM_PKCS11 > java.cfg
 keytool -list -keystore NONE -storetype PKCS11 -addprovider SunPKCS11 -providerarg java.cfg -storepass:env CLOUDHSM_PIN""")
 
+# Both names of one key sign, and a second run adds nothing.
+assert not refusals(report("pkcs12 twice.p12 --password-file java --apply"))
+assert "imported" not in statuses(report("pkcs12 twice.p12 --password-file java --apply"))
+for alias in ["first", "second"]:
+    assert "CERTIFICATE REQUEST" in sh(f"keytool -certreq -alias {alias} -keystore NONE -storetype PKCS11 "
+                                       "-addprovider SunPKCS11 -providerarg java.cfg -storepass:env CLOUDHSM_PIN")
+
 # A certificate that comes later finds its key in the cluster.
 sh("openssl req -x509 -key pem/sec1.pem -subj /CN=later -out later.crt")
 assert line(report("files later.crt --apply"), "sec1", "certificate")["id"] == line(done, "sec1")["id"]
@@ -86,7 +101,8 @@ assert "have 2" in sh("strongroom import files ca.key web.key --label both", fai
 
 reasons = refusals(report("files bad p12/java.p12 --password-file password --apply"))
 expected = {"cut.p12": "cut short", "altered.p12": "damaged", "line.pem": "damaged", "traditional.pem": "openssl pkey",
-            "brainpool.pem": "curve", "ssh": "ssh-keygen", "nothing.key": "no private key", "java.p12": "--password-file"}
+            "brainpool.pem": "curve", "ssh": "ssh-keygen", "nothing.key": "no private key", "java.p12": "--password-file",
+            "signer.pvk": "-inform PVK", "key4.db": "pk12util"}
 assert reasons.keys() == expected.keys() and all(words in reasons[name] for name, words in expected.items()), reasons
 
 # An ordinary user's limit of locked memory is enough. With less, it warns.

@@ -11,6 +11,7 @@ import signal
 import subprocess
 import time
 import uuid
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -199,6 +200,35 @@ def gateway(*options, env={}):
 
 def hsms():
     return json.loads(subprocess.run(["strongroom", "status", "--json"], capture_output=True).stdout)["hsms"]
+
+
+def warnings():
+    return str(json.loads(subprocess.run(["strongroom", "status", "--json"], capture_output=True).stdout)["warnings"])
+
+
+def clock_library():
+    """For LD_PRELOAD."""
+    if not os.path.exists("clock.so"):
+        run("cc", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", "clock.so", HERE.parent / "control/clock.c", "-ldl")
+    return os.path.abspath("clock.so")
+
+
+def shift_boto3(monkeypatch, days):
+    monkeypatch.setattr("botocore.auth.get_current_datetime", lambda: datetime.now(UTC) + timedelta(days=days))
+
+
+def restored_clone(backup):
+    """Restores a backup into a new cluster of one HSM. Returns the environment of its clients."""
+    api = boto3.client("cloudhsmv2")
+    subnet = json.loads((REGION_DIR / "control/region.json").read_text())["accounts"][0]["vpcs"][0]["subnets"][1]
+    clone = api.create_cluster(HsmType="hsm2m.medium", SubnetIds=[subnet["id"]], SourceBackupId=backup)["Cluster"]["ClusterId"]
+    cluster = lambda: api.describe_clusters(Filters={"clusterIds": [clone]})["Clusters"][0]
+    until(lambda: cluster()["State"] == "ACTIVE")
+    api.create_hsm(ClusterId=clone, AvailabilityZone=subnet["zone"])
+    hsm, = until(lambda: [it for it in cluster()["Hsms"] if it["State"] == "ACTIVE"])
+    env = {"STRONGROOM_CONFIG": os.path.abspath("clone.json")}
+    run("configure-cli", "-a", hsm["EniIp"], "--hsm-ca-cert", os.environ["HSM_CA_FILE"], env=env)
+    return env
 
 
 def kill_leader():

@@ -1,7 +1,6 @@
 """Other accounts, restores, and the days that pass while no gateway runs."""
 
 import sys
-from datetime import UTC, datetime, timedelta
 
 from support import *
 
@@ -47,6 +46,7 @@ def test_each_crypto_user_is_an_account_and_a_changed_password_locks_nobody_out(
         until(lambda: "no longer takes this PIN" in process.log.read_text())
         assert "restart it" in refused("DependencyTimeout", other.list_keys)
         until(lambda: send(process.url + "/ping", method="GET")[0] == 503)
+        assert "password" in send(process.url + "/ping", method="GET")[1]
     assert subprocess.run(["strongroom", "kms"], env={**os.environ, **env}).returncode == 77
     assert owner("access-key", "list", env={"STRONGROOM_KMS_PIN": "kmsuser:second-password"})
 
@@ -57,17 +57,7 @@ def test_a_backup_restored_on_another_cluster_opens_yesterdays_ciphertexts():
     alias, old = new_alias(key), encrypted(key)
     kms.rotate_key_on_demand(KeyId=key)
     new = encrypted(key)
-    run("strongroom", "backup", "create")
-    api = boto3.client("cloudhsmv2")
-    backup = max(api.describe_backups()["Backups"], key=lambda it: it["CreateTimestamp"])["BackupId"]
-    subnet = json.loads((REGION_DIR / "control/region.json").read_text())["accounts"][0]["vpcs"][0]["subnets"][1]
-    clone = api.create_cluster(HsmType="hsm2m.medium", SubnetIds=[subnet["id"]], SourceBackupId=backup)["Cluster"]["ClusterId"]
-    cluster = lambda: api.describe_clusters(Filters={"clusterIds": [clone]})["Clusters"][0]
-    until(lambda: cluster()["State"] == "ACTIVE")
-    api.create_hsm(ClusterId=clone, AvailabilityZone=subnet["zone"])
-    hsm, = until(lambda: [it for it in cluster()["Hsms"] if it["State"] == "ACTIVE"])
-    env = {"STRONGROOM_CONFIG": os.path.abspath("clone.json")}
-    run("configure-cli", "-a", hsm["EniIp"], "--hsm-ca-cert", os.environ["HSM_CA_FILE"], env=env)
+    env = restored_clone(run("strongroom", "backup", "create").strip())
     kms.disable_key(KeyId=key)
     with gateway(env=env) as process:
         assert [decrypted(blob, by=client(process.url), KeyId=alias) for blob in [old, new]] == [b"secret"] * 2
@@ -89,14 +79,17 @@ def test_the_leader_rotates_expires_and_deletes_while_no_gateway_runs(monkeypatc
     kms.delete_imported_key_material(KeyId=withdrawn)
     run("strongroom", "down")
 
-    run("cc", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", "clock.so", HERE.parent / "control/clock.c", "-ldl")
-    monkeypatch.setenv("LD_PRELOAD", os.path.abspath("clock.so"))
+    monkeypatch.setenv("LD_PRELOAD", clock_library())
     monkeypatch.setenv("CLOCK_SECONDS", str(91 * DAY))
-    monkeypatch.setattr("botocore.auth.get_current_datetime", lambda: datetime.now(UTC) + timedelta(days=91))
+    shift_boto3(monkeypatch, 91)
     try:
         run("strongroom", "up", "--no-kms")
         assert f"KMS API on {ENDPOINT}: stopped" in run("strongroom", "status", "--ready")
         count = lambda labels: [sum(key[-36:] in label for label in labels) for key in [rotating, paused, ending, expiring]]
+        # To the HSM, three months switched off look like a wrong clock.
+        until(lambda: count(hsm_labels())[:3] == [2, 1, 1] and "is held" in warnings())
+        assert count(hsm_labels())[3]
+        run("strongroom", "confirm-clock")
         until(lambda: count(hsm_labels()) == [2, 1, 0, 0])
         run("strongroom", "up")
         assert [it["RotationType"] for it in kms.list_key_rotations(KeyId=rotating)["Rotations"]] == ["AUTOMATIC"]

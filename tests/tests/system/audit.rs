@@ -87,6 +87,58 @@ fn an_exported_log_proves_itself_and_shows_where_it_was_tampered_with() {
 }
 
 #[test]
+fn another_certificate_of_the_owners_cannot_sign_a_log() {
+    let region = Region::up("audit-forged");
+    let file = &export(&region)[0];
+    let cluster_id = region.status()["cluster-id"].as_str().expect("an id").to_owned();
+    let forge = |name: &str, kind: &str| {
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/forge_audit.py");
+        let forged = python().arg(script).arg(region.dir()).arg(file).args([name, kind]).ok();
+        let files = [region.scratch.write("forged.audit", forged)];
+        let report = region.program("strongroom").arg("report").args(&files);
+        [verify(&region, &files), independent(&region, &files), report]
+    };
+    // The forgery is flawless but for its certificate: the owner could vouch for it.
+    for verifier in forge(&cluster_id, "ca") {
+        verifier.ok();
+    }
+    for (name, kind) in
+        [("web01", "leaf"), ("web01", "ca"), (&cluster_id, "leaf"), ("cluster-22222222222", "ca")]
+    {
+        for verifier in forge(name, kind) {
+            let said = verifier.fails();
+            assert!(said.contains("certificate"), "{name}, {kind}: {said}");
+        }
+    }
+}
+
+#[test]
+fn a_strangers_user_name_forges_no_line() {
+    let region = Region::up("audit-escapes");
+    region
+        .as_admin(
+            "x\nOpcode\u{1b}[2J\u{9b}\u{202e}",
+            "wrong-password",
+            "user create --username x --role admin",
+        )
+        .fails();
+    let file = &export(&region)[0];
+    let outputs = [
+        query(&region, file, &["--text"]),
+        query(&region, file, &[]),
+        audit(&region, "tail").arg("--text").text(),
+        audit(&region, "tail").text(),
+        region.program("strongroom").arg("report").arg(file).text(),
+        region.program("strongroom").args(["report", "--json"]).arg(file).text(),
+    ];
+    for output in outputs {
+        assert!(output.contains("\\u202e"), "{output}");
+        assert!(!output.contains(['\u{1b}', '\u{9b}', '\u{202e}']), "{output:?}");
+        assert!(!output.contains("x\n"), "{output}");
+    }
+}
+
+#[test]
 fn after_a_crash_the_log_says_how_many_uses_may_be_lost_and_none_after_a_stop() {
     let region = Region::up("audit-crash");
     key(&region, "before");
@@ -124,8 +176,10 @@ fn what_a_lost_hsm_takes_with_it_is_missed() {
     // Its log is what was exported before; the others' are new.
     audit(&region, "export").fails();
     let others: Vec<PathBuf> = files.iter().filter(|file| **file != old).cloned().collect();
-    let said = verify(&region, &others).text();
-    assert!(said.contains(&format!("{id} has a log of ")), "{said}");
+    let allowed = verify(&region, &others).args(["--allow-missing", &id]).text();
+    for said in [verify(&region, &others).fails(), independent(&region, &others).fails(), allowed] {
+        assert!(said.contains(&format!("{id} has a log of ")), "{said}");
+    }
     let all: Vec<PathBuf> = others.iter().chain([&kept]).cloned().collect();
     for said in [verify(&region, &all).fails(), independent(&region, &all).fails()] {
         assert!(said.contains(&format!("{id}: records ")) && said.contains("missing"), "{said}");
@@ -185,6 +239,10 @@ fn a_program_is_told_why_its_hsm_refuses() {
     };
     let said = String::from_utf8_lossy(&refused.stderr);
     assert!(said.contains("audit log is full") && said.contains("audit prune"), "{said}");
+    let said = region.strongroom("status").arg("--ready").fails();
+    assert!(said.contains("audit log is full"), "{said}");
+    let said = crate::doctor::findings(region.program("strongroom"));
+    assert!(said.lines().any(|it| it.starts_with("FAIL") && it.contains("log is full")), "{said}");
     stop(process.id());
     let _ = process.wait();
     region.start();
@@ -256,11 +314,12 @@ fn verify(region: &Region, files: &[PathBuf]) -> Program {
 /// The verifier of `docs/spec`, which shares nothing with Strongroom.
 fn independent(region: &Region, files: &[PathBuf]) -> Program {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/spec/audit-verify.py");
+    python().arg(script).arg(region.dir().join("customerCA.crt")).args(files)
+}
+
+fn python() -> Program {
     let python = python_with(&kept("cryptography-50.0.2"), &["cryptography==50.0.2"]);
     program(python.to_str().expect("a path"))
-        .arg(script)
-        .arg(region.dir().join("customerCA.crt"))
-        .args(files)
 }
 
 fn query(region: &Region, file: &Path, words: &[&str]) -> String {

@@ -27,7 +27,7 @@ fn under_policy_owner_only_an_hsm_of_a_host_that_the_owner_has_enrolled_joins() 
     // Not everything that the owner's CA has signed lets HSMs in.
     enrol(&region, &away, &owner, "web servers");
     let refused = grown(&region);
-    assert!(refused.contains("does not have CN=Strongroom join key"), "{refused}");
+    assert!(refused.contains("does not have the common name Strongroom join key"), "{refused}");
     assert_eq!(region.hsms()[1]["condition"], "waiting", "it serves nobody");
 
     enrol(&region, &away, &owner, "Strongroom join key");

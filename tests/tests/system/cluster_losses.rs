@@ -91,6 +91,31 @@ fn without_a_majority_nothing_is_replaced_but_recovered_on_the_owners_word() {
 }
 
 #[test]
+fn no_handle_of_a_lost_key_is_used_again() {
+    let region = Region::cluster("lost-handles", 3);
+    region.wait_until_equal();
+    let new_handle = |label: &str| {
+        let words =
+            ["key", "generate-symmetric", "aes", "--key-length-bytes", "32", "--label", label];
+        let made = region.program("cloudhsm-cli").args(words).ok();
+        let made: Value = serde_json::from_slice(&made).expect("JSON");
+        made["data"]["key"]["key-reference"].as_str().expect("a handle").to_owned()
+    };
+    let survivor = command_line(region.process_of(0));
+    stop(region.process_of(0));
+    let lost = [new_handle("lost"), new_handle("lost too")];
+    kill_hard(region.process_of(1));
+    kill_hard(region.process_of(2));
+
+    let _survivor = ByHand(spawn(&survivor));
+    region.wait_until("the survivor is cut off", |hsms| hsms[0]["cut-off"] == true);
+    region.strongroom("recover").arg("--sign-with").arg(region.dir().join("customerCA.key")).ok();
+    let new = new_handle("new");
+    assert!(!lost.contains(&new), "{new} was {lost:?}");
+    assert!(!region.labels().contains(&"lost".to_owned()));
+}
+
+#[test]
 fn two_survivors_of_five_go_on_on_the_owners_word_and_the_lost_majority_stays_out() {
     let region = Region::cluster("survivors", 5);
     region.wait_until_equal();

@@ -6,7 +6,7 @@ use serde_json::Value;
 use strongroom_tests::{Program, Region, Scratch, hsm_process, program, stop};
 
 /// The parts of `doctor --json` that are not ok, a line each.
-fn findings(strongroom: Program) -> String {
+pub(crate) fn findings(strongroom: Program) -> String {
     let output = strongroom.args(["doctor", "--json"]).output();
     let parts: Vec<Value> = serde_json::from_slice(&output.stdout).expect("JSON");
     assert_eq!(output.status.success(), parts.iter().all(|part| part["verdict"] != "FAIL"));
@@ -18,7 +18,7 @@ fn findings(strongroom: Program) -> String {
 }
 
 #[track_caller]
-fn has(text: &str, expected: &str) {
+pub(crate) fn has(text: &str, expected: &str) {
     assert!(text.contains(expected), "no {expected:?} in: {text}");
 }
 

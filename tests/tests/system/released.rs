@@ -5,6 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
+use serde_json::{Value, json};
 use strongroom_tests::{
     Load, Region, Scratch, alone_in, full, hsm_process, kept, logged_in, program, python_with,
     release, skip, stop,
@@ -80,6 +81,66 @@ fn hsms_of_0_2_0_and_of_today_are_one_cluster_both_ways() {
     );
 }
 
+#[test]
+fn policies_that_0_2_0_accepted_stay_in_force_and_are_listed() {
+    let scratch = Scratch::new("released-programs");
+    let Some(old) = released_program("0.2.0", &scratch) else { return };
+    let mut region = Region::made_by(&old, "released-policies", 1);
+    region.has_kms = true;
+    region.start_with(program(&old));
+    region.environment = region.read_environment();
+    let statement = |effect, condition| json!({ "Effect": effect, "Principal": "*", "Action": "*", "Resource": "*", "Condition": condition });
+    let allow = statement("Allow", json!({}));
+    let with_policy = |statement| {
+        let policy = json!({ "Version": "2012-10-17", "Statement": [allow, statement] });
+        let request =
+            json!({ "Policy": policy.to_string(), "BypassPolicyLockoutSafetyCheck": true });
+        call_kms(&region, "CreateKey", &request)["KeyMetadata"]["Arn"].clone()
+    };
+    let too_wide =
+        json!({ "ForAllValues:StringEquals": { "kms:EncryptionContext:tenant": "bob" } });
+    let refused = with_policy(statement("Allow", too_wide));
+    let changed =
+        with_policy(statement("Deny", json!({ "StringEquals": { "kms:KeyOrigin": "EXTERNAL" } })));
+
+    region.strongroom("upgrade").arg("--raise").ok();
+    let check = || region.program("strongroom").args(["kms", "check-policies"]).output();
+    let listed = check();
+    assert!(!listed.status.success());
+    let listed: Vec<Value> = serde_json::from_slice(&listed.stdout).expect("JSON");
+    let finding = |key: &Value| listed.iter().find(|it| it["KeyArn"] == *key).expect("listed");
+    assert!(finding(&refused)["WouldBeRefused"].to_string().contains("OverlyPermissive"));
+    assert!(finding(&changed)["MeaningChanged"].to_string().contains("kms:KeyOrigin"));
+    region.wait_until("the gateway warns", |_| region.warnings().contains("check-policies"));
+
+    for key in [&refused, &changed] {
+        call_kms(&region, "Encrypt", &json!({ "KeyId": key, "Plaintext": "AAAA" }));
+        let policy = json!({ "Statement": [allow] }).to_string();
+        call_kms(&region, "PutKeyPolicy", &json!({ "KeyId": key, "Policy": policy }));
+    }
+    assert!(check().status.success());
+}
+
+/// A request that must succeed.
+fn call_kms(region: &Region, operation: &str, request: &Value) -> Value {
+    let [id, secret] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|it| region.variable(it));
+    let reply = program("curl")
+        .args([
+            "-s",
+            "--fail-with-body",
+            "--aws-sigv4",
+            "aws:amz:sr-central-1:kms",
+            "--config",
+            "-",
+        ])
+        .args(["-H", "Content-Type: application/x-amz-json-1.1", "-d", &request.to_string()])
+        .args(["-H", &format!("X-Amz-Target: TrentService.{operation}")])
+        .arg(region.variable("AWS_ENDPOINT_URL_KMS"))
+        .input(format!("user = {id}:{secret}"))
+        .ok();
+    serde_json::from_slice(&reply).unwrap_or_default()
+}
+
 fn stored_data_opens(version: &str) {
     // The regions of all releases have the same fixed addresses.
     let _alone = alone_in(&kept("released-addresses"));
@@ -137,7 +198,7 @@ fn upgrade_for_good(region: &Region, version: &str) {
     let output = region.strongroom("upgrade").arg("--raise").text();
     let restarts = output.matches(&format!("version {TODAY} (was {version})")).count();
     assert_eq!(restarts, 3, "{output}");
-    assert!(output.contains("the log is at level 1"), "{output}");
+    assert!(output.contains("the log is at level 2"), "{output}");
 }
 
 fn folder() -> PathBuf {
@@ -163,7 +224,7 @@ fn check(script: &str, released: &Path) -> String {
 
 /// The path of a release's `strongroom`: unpacked from `../shared/released`, or built from its commit in the long form.
 /// `None` if the test is skipped.
-fn released_program(version: &str, scratch: &Scratch) -> Option<String> {
+pub(crate) fn released_program(version: &str, scratch: &Scratch) -> Option<String> {
     let repository = release().join("../..");
     let archive = repository.join("../shared/released").join(version).join("bin.tar.xz");
     let programs = if archive.exists() && cfg!(target_arch = "x86_64") {

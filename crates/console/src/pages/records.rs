@@ -1,6 +1,7 @@
 //! A searchable list of records, newest first, as a page or as CSV. Events and audit records share it.
 
 use maud::{Markup, html};
+use strongroom_files::escape;
 
 use crate::csv;
 use crate::inspector::Tone;
@@ -118,11 +119,11 @@ fn row(record: &Record) -> Markup {
             summary.row {
                 span.hint { (text::time(record.time)) }
                 strong { (record.what) }
-                span { (record.user) }
-                span.hint { (record.about) }
+                span { (escape::line(&record.user)) }
+                span.hint { (escape::line(&record.about)) }
                 @if record.error.is_some() { (badge(Tone::Bad, "Refused")) } @else { (badge(Tone::Good, "OK")) }
             }
-            pre { (record.text) }
+            pre { (escape::lines(&record.text)) }
         }
     }
 }

@@ -9,6 +9,7 @@ use strongroom_aws::json;
 
 use super::*;
 use crate::provisioner::{Failure, Health, HsmPlace};
+use crate::retention::RetentionClock;
 use crate::state::HsmState;
 use crate::testing::{Fake, REGION_FILE};
 use crate::work::Work;
@@ -21,6 +22,7 @@ struct World {
     api: Api,
     work: Arc<Work>,
     fake: Arc<Fake>,
+    retention: Arc<RetentionClock>,
     _folder: tempfile::TempDir,
 }
 
@@ -38,6 +40,16 @@ fn passes(ms: u64) {
 }
 
 impl World {
+    /// Lets time pass while the control plane reads its clock, so that backups age.
+    fn runs_for(&self, ms: u64) {
+        let end_ms = clock() + ms;
+        self.retention.cutoff_ms(0, clock());
+        while clock() < end_ms {
+            passes((end_ms - clock()).min(3_600_000));
+            self.retention.cutoff_ms(0, clock());
+        }
+    }
+
     fn new() -> Self {
         Self::with(REGION_FILE)
     }
@@ -56,8 +68,9 @@ impl World {
         let wake = Wake::default();
         let api =
             Api { state, file, identity, provisioner, shelf, wake, console: Err(String::new()) };
-        let work = Arc::new(Work::new(&api, clock));
-        Self { api, work, fake, _folder: folder }
+        let retention = Arc::new(RetentionClock::open(folder.path(), None));
+        let work = Arc::new(Work::new(&api, clock, Arc::clone(&retention)));
+        Self { api, work, fake, retention, _folder: folder }
     }
 
     fn call_as(

@@ -3,6 +3,9 @@
 //! That command sets AWS's variables for a region's own API. A control plane that starts in such a shell must not take
 //! them for S3's access key, region or token service.
 
+use std::ffi::OsString;
+use std::path::Path;
+
 use crate::region_file::RegionFile;
 
 /// The variable in which `strongroom env` notes the access key and the region that it set, as `ID@REGION`.
@@ -16,6 +19,27 @@ pub(crate) fn environment(file: Option<&RegionFile>) -> impl Fn(&str) -> Option<
     move |name| {
         foreign(name, file, &|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
     }
+}
+
+/// The variables that the control plane of this region file needs to reach other servers: the proxy settings, and AWS's
+/// variables if it has a bucket.
+#[must_use]
+pub fn outbound_variables(region_file: &Path) -> Vec<(OsString, OsString)> {
+    let file = RegionFile::read(region_file).ok();
+    let (has_bucket, for_bucket) =
+        (file.as_ref().is_some_and(has_bucket), environment(file.as_ref()));
+    let is_needed = |name: &str| {
+        name.to_ascii_uppercase().ends_with("_PROXY")
+            || (has_bucket && name.starts_with("AWS_") && for_bucket(name).is_some())
+    };
+    std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_needed)).collect()
+}
+
+fn has_bucket(file: &RegionFile) -> bool {
+    file.trail_bucket.is_some()
+        || file.backups.as_ref().is_some_and(|backups| {
+            backups.bucket.is_some() || backups.regions.iter().any(|region| region.bucket.is_some())
+        })
 }
 
 fn foreign(name: &str, file: Option<&RegionFile>, variable: Environment<'_>) -> Option<String> {

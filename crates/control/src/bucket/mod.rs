@@ -17,7 +17,7 @@ use serde::Deserialize;
 use crate::region_file::Secret;
 use crate::xml;
 use credentials::{Credentials, Provider};
-pub use environment::ENV_CALLER;
+pub use environment::{ENV_CALLER, outbound_variables};
 pub(crate) use environment::{Environment, environment};
 use request::{Asked, Service};
 
@@ -217,11 +217,20 @@ impl Bucket {
     }
 
     /// Deletes an object. A missing one is not an error.
+    ///
+    /// A bucket with versioning or Object Lock keeps the old version. Its owner chose that to protect backups from
+    /// whoever has our credentials, so we only say so.
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
-        match self.service.ask(&Asked::delete(&self.key(name), &[])) {
-            Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
-            _ => Ok(()),
+        let key = self.key(name);
+        match self.service.ask(&Asked::delete(&key, &[])) {
+            Ok(answer) if answer.is_delete_marker => tracing::warn!(
+                "the bucket keeps {key} as a noncurrent version, with the keys in it: expire such versions with a \
+                 lifecycle rule"
+            ),
+            Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
+            _ => {}
         }
+        Ok(())
     }
 
     /// The objects in a folder: their relative names and sizes.

@@ -71,6 +71,8 @@ pub(super) struct Answer {
     pub(super) length: Option<u64>,
     /// `ETag`.
     pub(super) tag: Option<String>,
+    /// `x-amz-delete-marker`: a deletion has only hidden the object.
+    pub(super) is_delete_marker: bool,
     pub(super) body: Vec<u8>,
 }
 
@@ -188,10 +190,15 @@ impl Service {
         let text = |name| answered.headers().get(name).and_then(|value| value.to_str().ok());
         let length = text(header::CONTENT_LENGTH).and_then(|length| length.parse().ok());
         let tag = text(header::ETAG).map(str::to_owned);
+        let is_delete_marker =
+            answered.headers().get("x-amz-delete-marker").is_some_and(|it| it == "true");
         let status = answered.status().as_u16();
         // No object that is read at once is larger than a piece; a list has a thousand names.
         let body = answered.body_mut().with_config().limit(PIECE_BYTES + 1).read_to_vec();
-        Ok((status, Answer { length, tag, body: body.map_err(io::Error::other)? }))
+        Ok((
+            status,
+            Answer { length, tag, is_delete_marker, body: body.map_err(io::Error::other)? },
+        ))
     }
 }
 

@@ -184,23 +184,33 @@ impl Backup {
         db.rows(&query, values![now_ms], Self::of)
     }
 
-    /// Schedules the deletion of old backups. A cluster's last one stays, and so do copies and those that a restore needs.
-    pub(crate) fn expire(db: &Transaction<'_>, now_ms: u64, delete_ms: u64) -> Result<()> {
-        let statement = format!(
-            "UPDATE backups SET state = 'PENDING_DELETION', delete_ms = ?2 \
+    /// The backups whose retention has ended. A cluster's last one stays, and so do copies and those that a restore needs.
+    pub(crate) fn to_expire(db: &Transaction<'_>, now_ms: u64) -> Result<Vec<Self>> {
+        let query = format!(
+            "SELECT {COLUMNS} FROM backups \
              WHERE state = 'READY' AND never_expires = 0 AND copy_ms IS NULL AND {IS_OLD} \
              AND backup_id NOT IN (SELECT backup_id FROM restores WHERE done = 0) \
              AND EXISTS (SELECT 1 FROM backups AS newer WHERE newer.cluster_id = backups.cluster_id \
              AND newer.state = 'READY' AND newer.created_ms > backups.created_ms)"
         );
-        db.execute(&statement, values![now_ms, delete_ms])
+        db.rows(&query, values![now_ms], Self::of)
     }
 
-    /// When a cluster's newest backup was asked for. Copies don't count.
-    pub(crate) fn newest_ms(db: &Transaction<'_>, cluster_id: &str) -> Result<Option<u64>> {
+    /// When a cluster's newest backup up to `until_ms` was asked for. Copies don't count.
+    pub(crate) fn newest_ms(
+        db: &Transaction<'_>,
+        cluster_id: &str,
+        until_ms: u64,
+    ) -> Result<Option<u64>> {
         let query = "SELECT created_ms FROM backups WHERE cluster_id = ?1 AND copy_ms IS NULL \
-            ORDER BY created_ms DESC LIMIT 1";
-        db.first(query, values![cluster_id], |row| row.get(0))
+            AND created_ms <= ?2 ORDER BY created_ms DESC LIMIT 1";
+        db.first(query, values![cluster_id, until_ms], |row| row.get(0))
+    }
+
+    /// When the newest backup of any cluster was asked for.
+    pub(crate) fn last_created_ms(db: &Transaction<'_>) -> Result<Option<u64>> {
+        let query = "SELECT created_ms FROM backups ORDER BY created_ms DESC LIMIT 1";
+        db.first(query, values![], |row| row.get(0))
     }
 
     /// A cluster's backups, the oldest first.

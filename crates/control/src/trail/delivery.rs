@@ -252,12 +252,12 @@ impl Delivery {
         bucket.write_with(digest, body, metadata)
     }
 
-    /// Removes the days that are longer ago than `days`.
+    /// Removes the days before that of `oldest_s`.
     ///
     /// # Errors
     /// If the folder can't be changed.
-    pub(crate) fn forget(&self, account: &str, now_s: u64, days: u64) -> Result<(), Error> {
-        let oldest = day(now_s.saturating_sub(days * DAY_S));
+    pub(crate) fn forget(&self, account: &str, oldest_s: u64) -> Result<(), Error> {
+        let oldest = day(oldest_s);
         for kind in ["CloudTrail", "CloudTrail-Digest"] {
             let place = format!("AWSLogs/{account}/{kind}/{}", self.region);
             remove_before(&self.folder.join(place), "", &oldest)?;

@@ -74,7 +74,8 @@ impl Work {
 
     fn is_pausing(&self, cluster_id: &str) -> bool {
         let pauses = self.pauses.lock().unwrap_or_else(PoisonError::into_inner);
-        pauses.get(cluster_id).is_some_and(|until| *until > (self.clock)())
+        let now_ms = (self.clock)();
+        pauses.get(cluster_id).is_some_and(|until| (now_ms + 1..=now_ms + ANEW_MS).contains(until))
     }
 
     /// The backup that a cluster's first HSM must restore.
@@ -90,7 +91,12 @@ impl Work {
 
     /// Runs all backup work that is due.
     pub(crate) fn keep_backups(&self) {
-        let (Some(shelf), Some(_)) = (&self.shelf, &self.file.backups) else { return };
+        let (Some(shelf), Some(_)) = (&self.shelf, &self.file.backups) else {
+            if let Err(e) = self.retention.save(Vec::new(), (self.clock)()) {
+                tracing::error!("the retention clock: {e}");
+            }
+            return;
+        };
         let tried = [
             ("a backup that is due", self.make_due()),
             ("an old backup", self.throw_away(shelf)),
@@ -116,8 +122,10 @@ impl Work {
             let scheduled = self.state.change(|state| {
                 let serves = |hsm: &Hsm| hsm.state == HsmState::Active;
                 let is_fresh = |created_ms: u64| created_ms.saturating_add(age_ms) > now_ms;
+                // A backup that a wrong clock has dated in the future must not put the next ones off.
+                let newest_ms = Backup::newest_ms(state, &cluster.id, now_ms + HOUR_MS)?;
                 if !Hsm::of_cluster(state, &cluster.id)?.iter().any(serves)
-                    || Backup::newest_ms(state, &cluster.id)?.is_some_and(is_fresh)
+                    || newest_ms.is_some_and(is_fresh)
                 {
                     return Ok(false);
                 }
@@ -133,13 +141,35 @@ impl Work {
 
     /// Expires old backups, which you can undelete for a week, and deletes them after that.
     fn throw_away(&self, shelf: &Shelf) -> Result<(), Error> {
-        let now_ms = (self.clock)();
+        let (now_ms, mut held) = ((self.clock)(), Vec::new());
+        // The time that it would be if the clock had skipped nothing since then.
+        let seen_ms =
+            |since_ms: u64| now_ms - self.retention.unseen_ms(since_ms, now_ms).min(now_ms);
         for backup in self.state.read(|state| Backup::to_delete(state, now_ms))? {
+            let delete_ms = backup.delete_ms.unwrap_or(now_ms);
+            if seen_ms(delete_ms.saturating_sub(DELETION_MS)) < delete_ms {
+                held.push(backup.id);
+                continue;
+            }
             shelf.remove(&backup.id).map_err(Error::io(backup.id.clone()))?;
             self.state.change(|state| backup.delete(state))?;
             tracing::info!(cluster = backup.cluster_id, "{} is deleted", backup.id);
         }
-        Ok(self.state.change(|state| Backup::expire(state, now_ms, now_ms + DELETION_MS))?)
+        self.state.change(|state| {
+            for backup in Backup::to_expire(state, now_ms)? {
+                if backup.is_old(state, seen_ms(backup.created_ms))? {
+                    let delete_ms = Some(now_ms + DELETION_MS);
+                    Backup { state: BackupState::PendingDeletion, delete_ms, ..backup }
+                        .put(state)?;
+                } else {
+                    held.push(backup.id);
+                }
+            }
+            Ok::<_, DatabaseError>(())
+        })?;
+        held.sort_unstable();
+        held.dedup();
+        self.retention.save(held, now_ms)
     }
 
     fn send(&self, shelf: &Shelf) -> Result<(), Error> {

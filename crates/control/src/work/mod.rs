@@ -19,6 +19,7 @@ use crate::backups::Shelf;
 use crate::identity::Identity;
 use crate::provisioner::Provisioner;
 use crate::region_file::RegionFile;
+use crate::retention::RetentionClock;
 use crate::state::{State, Task};
 
 /// The polling interval for the journal and the HSMs.
@@ -54,6 +55,7 @@ pub(crate) struct Work {
     pub(crate) shelf: Option<Arc<Shelf>>,
     pub(crate) wake: Wake,
     pub(crate) clock: fn() -> u64,
+    retention: Arc<RetentionClock>,
     /// Clusters that a thread works on.
     busy: Mutex<HashSet<String>>,
     /// Clusters that could not be backed up, and until when that is not tried again.
@@ -65,7 +67,7 @@ pub(crate) struct Work {
 
 impl Work {
     /// Shares the API's state and provisioner.
-    pub(crate) fn new(api: &Api, clock: fn() -> u64) -> Self {
+    pub(crate) fn new(api: &Api, clock: fn() -> u64, retention: Arc<RetentionClock>) -> Self {
         Self {
             state: Arc::clone(&api.state),
             file: Arc::clone(&api.file),
@@ -74,6 +76,7 @@ impl Work {
             shelf: api.shelf.clone(),
             wake: api.wake.clone(),
             clock,
+            retention,
             busy: Mutex::default(),
             pauses: Mutex::default(),
             stopped: AtomicBool::new(false),
@@ -129,7 +132,9 @@ impl Work {
         let now_ms = (self.clock)();
         match self.state.read(Task::firsts) {
             Ok(tasks) => {
-                tasks.into_iter().filter(|(_, due)| *due <= now_ms).map(|(task, _)| task).collect()
+                // No pause is that long: the clock was ahead when it began.
+                let is_due = |due: u64| due <= now_ms || due > now_ms + 2 * AGAIN_MS_MAX;
+                tasks.into_iter().filter(|(_, due)| is_due(*due)).map(|(task, _)| task).collect()
             }
             Err(e) => {
                 tracing::error!("the journal: {e}");

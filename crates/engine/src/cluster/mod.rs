@@ -5,3 +5,4 @@ pub(crate) mod contact;
 pub(crate) mod governance;
 pub(crate) mod host;
 pub(crate) mod security_domain;
+pub(crate) mod time;

@@ -120,7 +120,8 @@ impl Lease {
     }
 
     fn turn(&self) -> Option<Turn<'_>> {
-        (!self.busy.swap(true, Ordering::AcqRel)).then_some(Turn(self))
+        // A guard must exist only for the winner: dropping one ends the turn.
+        if self.busy.swap(true, Ordering::AcqRel) { None } else { Some(Turn(self)) }
     }
 
     /// Asks for another block.

@@ -1,6 +1,7 @@
 //! A crypto user's records: reading and writing them, the conditions of other requests, and schedules.
 
 use cryptoki_sys::{CKO_SECRET_KEY, CKR_ACTION_PROHIBITED};
+use strongroom_vault::clock::ClusterTime;
 use strongroom_vault::limits::{OBJECTS_PER_ENTRY_MAX, TRANSACTION_RECORDS_MAX};
 use strongroom_vault::user_records::{
     CKR_RECORD_CHANGED, Content, HeldKey, NewKey, Put, Transaction, UserRecord,
@@ -36,7 +37,7 @@ impl Connection {
     }
 
     /// A local HSM has no operator who could raise its log's level, and no older peer. It raises the level when a user
-    /// first needs records: until then, version 0.1.0 can still open its folder.
+    /// first needs records: until then, the released versions can still open its folder.
     fn raise_local_level(&mut self) -> Result<(), Error> {
         if self.channel.local && self.glance(State::level) < LEVEL {
             self.view(|state, who| Ok(state.authorise(who, &Action::KeepRecords)?))?;
@@ -52,12 +53,15 @@ impl Connection {
             self.engine.read_barrier(self.call.seen)?;
         }
         let max = (*max as usize).clamp(1, FIND_HANDLES_MAX);
+        let time_ms = (self.engine.clock)();
         self.view(|state, who| {
             let from = state.user_records(state.records_owner(who)?, parent, prefix.max(after));
             let wanted = from
                 .skip_while(|it| it.name == *after)
                 .take_while(|it| it.name.starts_with(prefix));
-            let (mut reply, mut bytes) = (RecordsReply::default(), 0);
+            let mut reply =
+                RecordsReply { time_ms, level: state.level(), ..RecordsReply::default() };
+            let mut bytes = 0;
             for record in wanted {
                 if reply.records.len() == max || bytes >= FOUND_BYTES_ENOUGH {
                     reply.more = true;
@@ -89,7 +93,14 @@ impl Connection {
         }
         let conditions =
             self.conditions.drain(..).map(|it| (it.name, LogIndex(it.version))).collect();
-        let puts = puts.into_iter().map(|put| self.put_of(put)).collect::<Result<_, _>>()?;
+        let puts: Vec<_> =
+            puts.into_iter().map(|put| self.put_of(put)).collect::<Result<_, _>>()?;
+        let has_deadline =
+            |put: &Put| put.content.ends_ms != 0 || put.add.iter().any(|key| key.ends_ms != 0);
+        if puts.iter().any(has_deadline) {
+            // The waiting period counts from the running time that the state has.
+            self.engine.tick()?;
+        }
         self.change(Command::WriteRecords {
             transaction: Transaction { conditions, puts, deletes },
         })
@@ -100,9 +111,9 @@ impl Connection {
         &mut self,
         PutRecord { name, content, destroy, add }: PutRecord,
     ) -> Result<Put, Error> {
-        let RecordContent { parent, value, ends_ms, rotate_at_ms, rotate_every_ms } =
+        let RecordContent { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled } =
             content.unwrap_or_default();
-        let content = Content { parent, value, ends_ms, rotate_at_ms, rotate_every_ms };
+        let content = Content { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled };
         let add = add.iter().map(|key| self.token_key_of(key)).collect::<Result<_, _>>()?;
         Ok(Put { name, content, destroy, add })
     }
@@ -136,11 +147,11 @@ impl Engine {
     /// As the leader: rotates, expires and deletes what users' records have scheduled.
     pub(crate) fn run_schedules(&self) -> Result<(), Error> {
         for _ in (0..SCHEDULES_AT_ONCE).take_while(|_| self.replicator.leads()) {
-            let now_ms = (self.clock)();
             let (record, to_rotate) = {
                 let state = self.replicator.state().read();
-                let Some(record) = state.due_record(now_ms) else { break };
-                let last = record.keys.last().filter(|_| record.rotation_is_due(now_ms));
+                let now = ClusterTime { wall_ms: (self.clock)(), ..state.now() };
+                let Some(record) = state.due_record(now) else { break };
+                let last = record.keys.last().filter(|_| record.rotation_is_due(now.wall_ms));
                 let last = last.and_then(|key| state.object(key.handle));
                 (record.id, last.filter(|key| key.meta.class == CKO_SECRET_KEY).cloned())
             };
@@ -157,15 +168,13 @@ impl Engine {
 }
 
 fn to_message(record: &UserRecord) -> message::UserRecord {
-    let UserRecord { id: _, owner: _, name, version, content, keys } = record.clone();
-    let Content { parent, value, ends_ms, rotate_at_ms, rotate_every_ms } = content;
-    let content = Some(RecordContent { parent, value, ends_ms, rotate_at_ms, rotate_every_ms });
-    let key = |HeldKey { number, handle, added_ms, ends_ms, scheduled }| message::HeldKey {
-        number,
-        handle: handle.0,
-        ends_ms,
-        added_ms,
-        scheduled,
+    let UserRecord { id: _, owner: _, name, version, content, ends_running_ms: _, keys } =
+        record.clone();
+    let Content { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled } = content;
+    let content =
+        Some(RecordContent { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled });
+    let key = |HeldKey { number, handle, added_ms, ends_ms, ends_running_ms: _, scheduled }| {
+        message::HeldKey { number, handle: handle.0, ends_ms, added_ms, scheduled }
     };
     message::UserRecord {
         name,

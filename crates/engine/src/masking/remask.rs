@@ -70,7 +70,9 @@ impl Engine {
         }
         let now_ms = (self.clock)();
         let mut progress = *self.remasking.progress();
-        if progress.epoch != epoch {
+        // After the clock was set back, the pause would last until the old time comes again.
+        let is_set_back = progress.pause_until_ms > now_ms.saturating_add(SETTLED_MS.max(AGAIN_MS));
+        if progress.epoch != epoch || (is_set_back && !progress.done) {
             progress = Progress { epoch, since_ms: now_ms, ..Progress::default() };
         }
         if !progress.done && now_ms >= progress.pause_until_ms {

@@ -9,6 +9,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 use strongroom_vault::{Command, Login, LoginId, State, limits};
@@ -21,6 +22,8 @@ const SEEN_AGAIN_MS: u64 = 6 * 60 * 60 * 1000;
 /// Logins that no HSM has seen for this long are closed, in milliseconds: those whose clients have had no connection
 /// for a day, and have been seen in the quarter before it.
 const ABSENCE_MS_MAX: u64 = 24 * 60 * 60 * 1000 + SEEN_AGAIN_MS;
+/// In this time, by the monotonic clock, every HSM has reported its logins at least once.
+const ABSENCE_CONFIRMED_MS: u64 = 3 * ABSENCE_CHECK_MS;
 /// Logins closed by one entry of the log.
 const CLOSED_LOGINS_MAX: usize = 256;
 /// From this many open logins on, the table is crowded.
@@ -62,9 +65,9 @@ impl Engine {
         // Their clients logged out here when the change could not be made.
         let mut logins = self.clients.ended_logins(&open);
         let all_have_reported = self.crowded_for_ms(open.len()) >= IDLE_MS;
+        let absent = self.confirmed_absent(&open, now_ms);
         if self.replicator.leads() {
-            let absent = |seen_ms: u64| now_ms.saturating_sub(seen_ms) > ABSENCE_MS_MAX;
-            logins.extend(open.iter().filter(|(_, seen_ms)| absent(**seen_ms)).map(|(id, _)| *id));
+            logins.extend(absent);
             if all_have_reported {
                 logins.extend(surplus(&self.replicator.state().read(), now_ms));
             }
@@ -75,6 +78,20 @@ impl Engine {
             self.propose_own(Command::CloseLogins { logins: logins.to_vec() })?;
         }
         Ok(())
+    }
+
+    /// The logins that have looked absent for [`ABSENCE_CONFIRMED_MS`]. When a clock jumps, all logins look absent
+    /// until the HSMs have reported them again.
+    fn confirmed_absent(&self, open: &BTreeMap<LoginId, u64>, now_ms: u64) -> Vec<LoginId> {
+        let monotonic_ms = self.running_clock.monotonic_ms();
+        let mut since = self.absent_since_ms.lock().unwrap_or_else(PoisonError::into_inner);
+        let absent =
+            open.iter().filter(|(_, seen_ms)| now_ms.saturating_sub(**seen_ms) > ABSENCE_MS_MAX);
+        *since =
+            absent.map(|(id, _)| (*id, since.get(id).copied().unwrap_or(monotonic_ms))).collect();
+        let is_confirmed =
+            |since_ms: u64| monotonic_ms.saturating_sub(since_ms) >= ABSENCE_CONFIRMED_MS;
+        since.iter().filter(|(_, since_ms)| is_confirmed(**since_ms)).map(|(id, _)| *id).collect()
     }
 
     /// Counts this check, and returns how long the table has been crowded at least.

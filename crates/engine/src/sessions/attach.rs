@@ -49,6 +49,7 @@ impl Connection {
             Personality::Token => message::Personality::Token,
         };
         Ok(Outcome::Hello(HelloReply {
+            takes_destroyed: true,
             api_level: level,
             hsm_id,
             cluster_id,
@@ -114,10 +115,10 @@ impl Connection {
     /// As [`Connection::login_of`], but waits for a login from a cut-off HSM that is about to register it.
     fn await_login(&mut self, login: LoginId) -> Result<(Principal, Option<[u8; 32]>), Error> {
         let engine = Arc::clone(&self.engine);
-        let until_ms = (engine.clock)().saturating_add(ADOPTION_MS_MAX);
+        let until_ms = engine.running_clock.monotonic_ms().saturating_add(ADOPTION_MS_MAX);
         loop {
             let known = self.login_of(login);
-            let left_ms = until_ms.saturating_sub((engine.clock)());
+            let left_ms = until_ms.saturating_sub(engine.running_clock.monotonic_ms());
             if known.is_err()
                 && login.began_apart()
                 && engine.apart.login(login).is_none()

@@ -79,9 +79,10 @@ impl Connection {
     /// # Errors
     /// CKR_OBJECT_HANDLE_INVALID, and CKR_DEVICE_MEMORY over the limits.
     pub(crate) fn restore_objects(&mut self, request: &RestoreObjects) -> Result<(), Error> {
-        if request.objects.len() > limits::SESSION_OBJECTS_MAX {
+        if request.objects.len().max(request.destroyed.len()) > limits::SESSION_OBJECTS_MAX {
             return Err(Error::arguments("more objects than a client may have"));
         }
+        self.client()?.objects.forget(&request.destroyed);
         self.engine.self_tested()?;
         let newest = request.objects.iter().filter_map(epoch_of).max();
         if newest > Some(self.engine.keeping.epoch()) {

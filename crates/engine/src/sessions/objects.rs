@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use cryptoki_sys::CKR_DEVICE_MEMORY;
 use strongroom_vault::{Flags, Handle, LoginId, Object};
 use strongroom_wire::limits;
+use strongroom_wire::recent::RecentHandles;
 
 use crate::error::Error;
 use crate::masking::content::Content;
@@ -128,6 +129,8 @@ struct Store {
     giving: (u64, Handle),
     /// The objects that recent requests made, by sequence, for retries. A destruction has an empty list.
     made: BTreeMap<u64, Vec<Handle>>,
+    /// Objects that the client has destroyed. A slower thread of it may still bring a copy.
+    destroyed: RecentHandles,
 }
 
 impl Store {
@@ -262,6 +265,7 @@ impl SessionObjects {
         let newer = |store: &Store, kept: &Kept| {
             let present = store.objects.get(&kept.handle()).map(|present| present.object.version);
             !store.became.contains_key(&kept.handle())
+                && !store.destroyed.contains(kept.handle().0)
                 && present.is_none_or(|present| present < kept.version())
         };
         let kept: Vec<Kept> = kept.into_iter().filter(|kept| newer(&store, kept)).collect();
@@ -349,6 +353,18 @@ impl SessionObjects {
         store.remember(sequence, lowest_unanswered, Vec::new());
         self.changed();
         true
+    }
+
+    /// Drops the copies of objects that the client has destroyed, and takes none of them again.
+    pub(crate) fn forget(&self, handles: &[u64]) {
+        let mut store = self.store();
+        for &handle in handles {
+            store.destroyed.insert(handle);
+            if store.objects.remove(&Handle(handle)).is_some() {
+                self.budget.count.fetch_sub(1, Ordering::Relaxed);
+                self.changed();
+            }
+        }
     }
 
     /// Destroys all objects for which `is_so` is true.

@@ -171,7 +171,7 @@ fn a_login_whose_client_is_gone_for_a_day_is_closed() {
         drop(alice.another(&other));
     }
     let (id, ticket, pkcs8) = (alice.id, alice.ticket.clone(), alice.key.to_pkcs8().unwrap());
-    pass_hours(32, &[&other, &hsm]);
+    pass_hours(33, &[&other, &hsm]);
     let mut alice = hsm.client();
     alice.ticket = ticket;
     alice.id = id;
@@ -194,6 +194,9 @@ fn a_login_that_is_used_on_another_hsm_is_not_closed() {
     drop(bob);
     let open = hsm.memory.shared_logins();
     pass_hours(50, &[&other]);
+    assert_eq!(hsm.memory.shared_logins(), open);
+    // To the leader that looks like a jump of its clock, so it gives the others time to report.
+    pass_hours(1, &[&hsm]);
     assert_eq!(hsm.memory.shared_logins(), open);
     pass_hours(1, &[&hsm]);
     assert!(hsm.memory.shared_logins() < open);

@@ -129,7 +129,7 @@ fn of_objects_of_which_one_does_not_open_none_is_restored() {
     let mut broken = alice.kept[&private].clone();
     broken.version += 1;
     let objects = vec![alice.kept[&public].clone(), broken];
-    let restore = Operation::RestoreObjects(RestoreObjects { objects });
+    let restore = Operation::RestoreObjects(RestoreObjects { objects, destroyed: Vec::new() });
     assert_eq!(moved.refused(restore), CKR_OBJECT_HANDLE_INVALID);
     assert!(moved.find(template(&[(CKA_TOKEN, FALSE)]), 10).is_empty());
 }
@@ -202,7 +202,7 @@ fn nothing_is_restored_from_bytes_that_no_hsm_gave() {
                 *bound = 1;
             }
             let object = SessionObject { handle: (1 << 63) | 4, session: 1, version: 0, blob };
-            let restore = RestoreObjects { objects: vec![object] };
+            let restore = RestoreObjects { objects: vec![object], destroyed: Vec::new() };
             let refused = alice.refused(Operation::RestoreObjects(restore));
             assert_eq!(refused, CKR_OBJECT_HANDLE_INVALID);
         }
@@ -310,7 +310,7 @@ fn any_session_object_survives_on_another_hsm() {
                     other => other,
                 };
                 changed.blob[at] ^= 1 << (handle % 8);
-                let restore = RestoreObjects { objects: vec![changed] };
+                let restore = RestoreObjects { objects: vec![changed], destroyed: Vec::new() };
                 let refused = moved.refused(Operation::RestoreObjects(restore));
                 prop_assert_eq!(refused, CKR_OBJECT_HANDLE_INVALID);
             }

@@ -71,7 +71,12 @@ impl Hsm {
             Arc::clone(&memory.epochs) as Arc<dyn EpochSecrets>,
             Identity { hsm_id: "hsm-2345abcdefg".to_owned(), fips_mode },
             Arc::clone(&uses) as Arc<dyn UseLog>,
-            Options { clock: Arc::new(now_ms), password_cost: PasswordCost::CHEAPEST, ..options },
+            Options {
+                clock: Arc::new(now_ms),
+                monotonic_clock: Arc::new(now_ms),
+                password_cost: PasswordCost::CHEAPEST,
+                ..options
+            },
         );
         Self { engine, memory, uses }
     }
@@ -269,7 +274,8 @@ impl Client {
     /// Puts the session objects that the client has onto its HSM.
     pub(crate) fn restore(&mut self) -> Result<(), Refused> {
         let objects = self.kept.values().cloned().collect();
-        self.call(Operation::RestoreObjects(RestoreObjects { objects })).map(drop)
+        self.call(Operation::RestoreObjects(RestoreObjects { objects, destroyed: Vec::new() }))
+            .map(drop)
     }
 
     pub(crate) fn attach(&mut self) -> Result<(), Refused> {

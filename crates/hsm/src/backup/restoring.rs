@@ -133,7 +133,7 @@ pub(super) fn restore(hsm: &Arc<Hsm>, path: &Path) -> Result<BackupContents, Bac
     hsm.while_waiting(|folder| {
         let (mut store, _, _) = Store::open(folder, Arc::clone(&hsm.secrets))?;
         let begin = |mut state: State| {
-            state.restore_to(device.as_member(), secrets.epoch());
+            state.restore_to(device.as_member(), secrets.epoch(), clock::now_ms());
             Ok(Beginning { state, position, membership })
         };
         let restored = backup.read(|chunks| Ok(store.restore(chunks, begin)?));
@@ -203,5 +203,6 @@ pub(super) fn contents(header: &Header, state: &State) -> BackupContents {
         cluster_certificate: pem(state.cluster_certificate()),
         trust_anchor: pem(state.trust_anchor()),
         differences: Vec::new(),
+        scheduled_deletions: state.scheduled_deletions() as u64,
     }
 }

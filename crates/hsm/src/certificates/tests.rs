@@ -210,7 +210,7 @@ fn extensions_that_forbid_the_use_are_refused() {
     for (extensions, part) in [
         ("basicConstraints=CA:FALSE", "CA:FALSE"),
         ("keyUsage=digitalSignature", "key usage"),
-        ("1.2.3.4=critical,ASN1:NULL", "critical and not known"),
+        ("1.2.3.4=critical,ASN1:NULL", "critical extension 1.2.3.4"),
     ] {
         let fixture = Fixture::with_ca(EC);
         std::fs::write(fixture.path("cluster.ext"), extensions).unwrap();
@@ -299,13 +299,13 @@ fn an_audit_certificate_is_taken_by_openssl_and_by_verifiers_and_by_no_client() 
     };
     let certificate = issue(&fixture.key);
     let trust = || strongroom_audit::Trust::under(&owner.trust_anchor).unwrap();
-    trust().admit(&certificate, &owner.cluster_certificate).unwrap();
+    trust().admit(&certificate, &owner.cluster_certificate, CLUSTER).unwrap();
     // Refused: another cluster's key, or a server's leaf.
     let stranger = P256Key::generate("cluster key of a test").unwrap();
-    assert!(trust().admit(&issue(&stranger), &owner.cluster_certificate).is_err());
+    assert!(trust().admit(&issue(&stranger), &owner.cluster_certificate, CLUSTER).is_err());
     let server = leaf.issue(&fixture.key, &owner.cluster_certificate, SystemTime::now()).unwrap();
-    assert!(trust().admit(&server.cert[0], &owner.cluster_certificate).is_err());
-    assert!(trust().admit(&certificate, &certificate).is_err());
+    assert!(trust().admit(&server.cert[0], &owner.cluster_certificate, CLUSTER).is_err());
+    assert!(trust().admit(&certificate, &certificate, CLUSTER).is_err());
     write_der(&fixture.path("audit.der"), &certificate);
     fixture.openssl("x509 -inform DER -in audit.der -out audit.crt", &[]);
     let text = fixture.openssl("x509 -noout -text -in audit.crt", &[]);

@@ -11,11 +11,9 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use strongroom_pki::{CA_EXTENSIONS, Certificate, LEAF_EXTENSIONS, OutOfTime};
+use strongroom_pki::Certificate;
+use strongroom_pki::chain::{ChainError, Profile, verify};
 use strongroom_wire::limits::CERTIFICATE_BYTES_MAX;
-
-/// CN of the join certificate.
-const JOIN_NAME: &str = "Strongroom join key";
 
 /// Why an endorsement is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -46,55 +44,25 @@ pub(crate) fn check_endorsement(
         return Err(EndorsementError::Missing);
     }
     let anchor = trust_anchor.ok_or(EndorsementError::NoOwner)?;
-    let mut issuer = Certificate::from_der(anchor).map_err(|_| EndorsementError::NoOwner)?;
+    let anchor = Certificate::from_der(anchor).map_err(|_| EndorsementError::NoOwner)?;
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    for (place, der) in chain.iter().enumerate() {
-        let failed = |problem: &dyn std::fmt::Display| {
-            EndorsementError::Certificate(place + 1, problem.to_string())
-        };
-        if der.len() > CERTIFICATE_BYTES_MAX {
-            return Err(failed(&"is too long"));
-        }
-        let certificate = Certificate::from_der(der).map_err(|e| failed(&e))?;
-        let below = chain.len() - place - 1;
-        certificate.check_key().map_err(|e| failed(&e))?;
-        certificate.check_time(now).map_err(|e| match e {
-            OutOfTime::NotYet(from) => failed(&format!("is not valid before {from}")),
-            OutOfTime::Expired(until) => failed(&format!("has expired: {until}")),
-        })?;
-        check_form(&certificate, place, below).map_err(|problem| failed(&problem))?;
-        if certificate.issuer != issuer.subject {
-            return Err(failed(&"names another issuer than the one before it"));
-        }
-        certificate.check_signed_by(&issuer).map_err(|e| failed(&e))?;
-        if below == 0 && certificate.public_key != device_key {
-            return Err(failed(&"is over another key than the new HSM's device key"));
-        }
-        issuer = certificate;
+    let parse = |(depth, der): (usize, &Vec<u8>)| match der.len() {
+        ..=CERTIFICATE_BYTES_MAX => Certificate::from_der(der)
+            .map_err(|e| EndorsementError::Certificate(depth, e.to_string())),
+        _ => Err(EndorsementError::Certificate(depth, "is too long".to_owned())),
+    };
+    let chain = (1..).zip(chain).map(parse).collect::<Result<Vec<_>, _>>()?;
+    verify(Profile::Endorsement, &anchor, &chain.iter().collect::<Vec<_>>(), Some(now)).map_err(
+        |ChainError { depth, fault }| match depth {
+            0 => EndorsementError::Certificate(1, format!("is under a customerCA that {fault}")),
+            _ => EndorsementError::Certificate(depth, fault.to_string()),
+        },
+    )?;
+    if chain.last().is_some_and(|device| device.public_key != device_key) {
+        let problem = "is over another key than the new HSM's device key".to_owned();
+        return Err(EndorsementError::Certificate(chain.len(), problem));
     }
     Ok(())
-}
-
-/// A certificate that signs others is v3 and says so.
-fn check_form(certificate: &Certificate, place: usize, below: usize) -> Result<(), &'static str> {
-    if place == 0 && !certificate.has_common_name(JOIN_NAME) {
-        return Err("does not have CN=Strongroom join key");
-    }
-    let known = if below > 0 { CA_EXTENSIONS } else { LEAF_EXTENSIONS };
-    if certificate.critical_extension_beyond(known).is_some() {
-        return Err("has a critical extension that is not known");
-    }
-    if below == 0 {
-        return Ok(());
-    }
-    if certificate.is_ca != Some(true) || certificate.may_sign_certificates == Some(false) {
-        return Err("does not say that it is a CA");
-    }
-    // RFC 5280, section 4.2.1.9: CA certificates that may follow, the last one not counted.
-    match certificate.path_length {
-        Some(length) if usize::from(length) < below - 1 => Err("allows no certificate so far down"),
-        _ => Ok(()),
-    }
 }
 
 #[cfg(test)]
@@ -102,6 +70,7 @@ mod tests {
     use rcgen::{
         BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     };
+    use strongroom_pki::chain::JOIN_NAME;
 
     use super::*;
 

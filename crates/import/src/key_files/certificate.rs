@@ -7,7 +7,7 @@ use super::ber::{DAMAGED, Element, INTEGER};
 use crate::Result;
 use crate::object::Object;
 
-pub(super) fn fill(object: &mut Object, der: &[u8]) -> Result<()> {
+pub(crate) fn fill(object: &mut Object, der: &[u8]) -> Result<()> {
     let der = Element::parse(der)?.encoded;
     let [serial, _, issuer, _, subject, _] = fields(der)?;
     object.set_number(CKA_CLASS, CKO_CERTIFICATE);

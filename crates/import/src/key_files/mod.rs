@@ -5,6 +5,8 @@
 
 mod ber;
 pub(crate) mod certificate;
+mod foreign;
+pub(crate) mod fuzzing;
 mod pbe;
 mod pkcs12;
 
@@ -17,7 +19,9 @@ use strongroom_files::pem;
 
 use self::ber::{BIT_STRING, Element, INTEGER, OCTET_STRING, SEQUENCE};
 use crate::object::Object;
-use crate::{Error, Inventory, Passwords, Result, entries, has_extension, read_file};
+use crate::{
+    Error, Inventory, Passwords, Result, all_entries, has_extension, is_hidden, read_file,
+};
 
 /// If such a file has nothing that we can parse, it is damaged rather than unrelated.
 const EXTENSIONS: [&str; 8] = ["key", "pem", "der", "p8", "p12", "pfx", "crt", "cer"];
@@ -39,18 +43,10 @@ pub struct Options {
 /// # Errors
 /// A path does not exist, or the options name one key and the files have another number.
 pub fn read(paths: &[PathBuf], options: &Options, passwords: &mut Passwords) -> Result<Inventory> {
-    let mut reader = Reader {
-        inventory: Inventory::new()?,
-        options,
-        passwords,
-        source: String::new(),
-        file_label: String::new(),
-        seen: BTreeSet::new(),
-        folders: BTreeSet::new(),
-    };
+    let mut reader = Reader::new(options, passwords)?;
     for path in paths {
         if path.metadata().map_err(Error::at(path))?.is_dir() {
-            reader.folder(path, path)?;
+            reader.folder(path, path, false)?;
         } else if !reader.file(path, path.parent().unwrap_or(path)) {
             reader.inventory.refuse(path.display(), NOTHING.into());
         }
@@ -69,6 +65,14 @@ pub(crate) fn default_id(public: &Key) -> Vec<u8> {
     Hash::Sha1.digest(&public.rsa_modulus().unwrap_or_else(|| public.to_stored().into_plain()))
 }
 
+/// Version control, macOS's metadata, and the copies behind the links of a Kubernetes volume.
+fn is_bookkeeping(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    [".git", ".hg", ".svn", ".DS_Store"].contains(&&*name)
+        || name.starts_with("._")
+        || name.starts_with("..")
+}
+
 struct Reader<'a> {
     inventory: Inventory,
     options: &'a Options,
@@ -76,21 +80,36 @@ struct Reader<'a> {
     /// The current file, and the label for its unnamed objects.
     source: String,
     file_label: String,
-    /// Certificates, and public keys with their names: bundles repeat them.
+    /// Certificates and public keys, with their names: bundles repeat them.
     seen: BTreeSet<(Vec<u8>, Option<String>)>,
     /// Links may lead in a circle.
     folders: BTreeSet<PathBuf>,
 }
 
-impl Reader<'_> {
-    fn folder(&mut self, folder: &Path, root: &Path) -> Result<()> {
+impl<'a> Reader<'a> {
+    fn new(options: &'a Options, passwords: &'a mut Passwords) -> Result<Self> {
+        Ok(Self {
+            inventory: Inventory::new()?,
+            options,
+            passwords,
+            source: String::new(),
+            file_label: String::new(),
+            seen: BTreeSet::new(),
+            folders: BTreeSet::new(),
+        })
+    }
+
+    fn folder(&mut self, folder: &Path, root: &Path, is_in_hidden: bool) -> Result<()> {
         if !self.folders.insert(folder.canonicalize().map_err(Error::at(folder))?) {
             return Ok(());
         }
-        for path in entries(folder)? {
+        for path in all_entries(folder)?.into_iter().filter(|path| !is_bookkeeping(path)) {
             let is_special = path.exists() && !path.is_file();
+            let is_hidden = is_in_hidden || is_hidden(&path);
             if path.is_dir() {
-                self.folder(&path, root)?;
+                self.folder(&path, root, is_hidden)?;
+            } else if is_hidden {
+                self.hidden_file(&path);
             } else if is_special || !self.file(&path, root) {
                 self.inventory.ignored.push(path.display().to_string());
             }
@@ -98,20 +117,35 @@ impl Reader<'_> {
         Ok(())
     }
 
+    /// Hidden files are not imported, but nobody must think that there was no key in them.
+    fn hidden_file(&mut self, path: &Path) {
+        let may_hold_key = |file: SecretBytes| foreign::suspicion(path, file.as_bytes()).is_some();
+        if path.is_file() && read_file(path).map_or(true, may_hold_key) {
+            let reason =
+                "it is hidden, and may hold a key: name it on the command line, or move it away";
+            self.inventory.refuse(path.display(), reason.into());
+        }
+    }
+
     /// Whether the file had anything to import or to refuse.
     fn file(&mut self, path: &Path, root: &Path) -> bool {
         self.source = path.display().to_string();
         self.file_label =
             path.strip_prefix(root).unwrap_or(path).with_extension("").display().to_string();
-        self.content(path).unwrap_or_else(|error| {
+        let has_content = read_file(path).and_then(|file| {
+            let has_content = self.content(path, file.as_bytes())?;
+            match foreign::suspicion(path, file.as_bytes()).filter(|_| !has_content) {
+                Some(reason) => Err(reason.into()),
+                None => Ok(has_content),
+            }
+        });
+        has_content.unwrap_or_else(|error| {
             self.inventory.refuse(&self.source, error);
             true
         })
     }
 
-    fn content(&mut self, path: &Path) -> Result<bool> {
-        let file = read_file(path)?;
-        let file = file.as_bytes();
+    fn content(&mut self, path: &Path, file: &[u8]) -> Result<bool> {
         if JAVA_KEY_STORES.iter().any(|magic| file.starts_with(magic)) {
             return Err("it is a JKS or JCEKS key store: convert it with `keytool -importkeystore -deststoretype pkcs12`".into());
         }
@@ -120,7 +154,9 @@ impl Reader<'_> {
         }
         let parts = pem::parts(file)?;
         if parts.is_empty() && EXTENSIONS.iter().any(|extension| has_extension(path, extension)) {
-            return Err(NOTHING.into());
+            return Err(foreign::suspicion(path, file)
+                .map_or(NOTHING.to_owned(), |reason| format!("{NOTHING}: {reason}"))
+                .into());
         }
         parts.iter().try_fold(false, |found, (label, der)| Ok(self.part(label, der)? || found))
     }
@@ -153,7 +189,13 @@ impl Reader<'_> {
             _ if label.ends_with("PRIVATE KEY") || label.ends_with("CERTIFICATE") => {
                 return Err(format!("its {label} block is damaged: copy it again").into());
             }
-            _ => return Ok(false),
+            _ if label.is_empty() || foreign::is_public_label(label) => return Ok(false),
+            _ => {
+                return Err(format!(
+                    "its {label} block may hold a key: convert that to PKCS#8, or remove the block"
+                )
+                .into());
+            }
         }
         Ok(true)
     }
@@ -171,7 +213,7 @@ impl Reader<'_> {
     fn certificate(&mut self, der: &[u8], name: Option<&str>) -> Result<()> {
         let mut object = self.object(name.or(certificate::common_name(der).as_deref()));
         certificate::fill(&mut object, der)?;
-        if self.seen.insert((object.bytes(CKA_VALUE).to_vec(), None)) {
+        if self.seen.insert((object.bytes(CKA_VALUE).to_vec(), name.map(str::to_owned))) {
             self.inventory.objects.push(object);
         }
         Ok(())
@@ -210,6 +252,7 @@ impl Reader<'_> {
     fn key_object(&self, key: &Key, name: Option<&str>, uses: &[u64]) -> Object {
         let mut object = self.object(self.options.label.as_deref().or(name));
         let id = self.options.id.clone().or_else(|| key.public_key().as_ref().map(default_id));
+        object.has_default_id = id.is_some() && self.options.id.is_none();
         object.set(CKA_ID, id.unwrap_or_default());
         object.set_number(CKA_KEY_TYPE, key.kind().key_type());
         // The personalities have different defaults for these.

@@ -3,7 +3,7 @@
 //! A token is a folder with `token.object` and a file for each object. `token.object` has the master key twice, under
 //! the user's PIN and under the SO's. The master key encrypts the objects whose CKA_PRIVATE is true, and no others.
 
-mod object_file;
+pub(crate) mod object_file;
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;

@@ -9,7 +9,7 @@ const BYTES: u64 = 3;
 const TEMPLATE: u64 = 4;
 const MECHANISMS: u64 = 5;
 
-pub(super) struct Record {
+pub(crate) struct Record {
     /// In the wire's form.
     pub(super) attribute: Attribute,
     /// In a private object, only byte strings are encrypted.
@@ -17,7 +17,7 @@ pub(super) struct Record {
 }
 
 /// `None` if the file is damaged.
-pub(super) fn parse(mut file: &[u8]) -> Option<Vec<Record>> {
+pub(crate) fn parse(mut file: &[u8]) -> Option<Vec<Record>> {
     let _generation = number(&mut file)?;
     records(file, false)
 }

@@ -9,7 +9,7 @@ mod keys;
 mod records;
 
 use std::cell::{Cell, RefCell};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -36,8 +36,10 @@ pub(crate) struct Cluster {
     pub(crate) client: Client,
     /// The crypto user's name.
     user: String,
-    /// For a new login. It is dropped when the cluster refuses it: more attempts would lock the user.
-    pin: Mutex<Option<Zeroizing<String>>>,
+    /// For a new login. The cluster's refusal takes its place: more attempts would lock the user.
+    pin: Mutex<std::result::Result<Zeroizing<String>, u64>>,
+    /// The log's level at the last read.
+    level: AtomicU32,
     cache: Cache,
     sessions: AtomicU64,
     /// How many attempts have session keys now.
@@ -69,7 +71,8 @@ impl Cluster {
         Ok(Self {
             client,
             user: user.to_owned(),
-            pin: Mutex::new(Some(pin)),
+            pin: Mutex::new(Ok(pin)),
+            level: AtomicU32::new(0),
             cache: Cache::default(),
             sessions: AtomicU64::new(1),
             open_sessions: AtomicU64::new(0),
@@ -91,6 +94,7 @@ impl Cluster {
                 read: RefCell::default(),
                 standing,
                 session: Cell::new(0),
+                hsm_time_ms: Cell::new(0),
             };
             let result = request(&view);
             if view.standing.get() == Standing::Final {
@@ -114,18 +118,25 @@ impl Cluster {
         }
     }
 
-    /// Logs in again if the login has ended, as it does when a cluster is recovered.
-    pub(crate) fn keep_login(&self) {
+    /// The log's level at the last read; 0 from an HSM before version 0.3.0.
+    pub(crate) fn level(&self) -> u32 {
+        self.level.load(Ordering::Relaxed)
+    }
+
+    /// Logs in again if the login has ended, as it does when a cluster is recovered. Returns the code with which the
+    /// cluster has refused the PIN, now or before.
+    pub(crate) fn keep_login(&self) -> Option<u64> {
         let mut kept = self.pin.lock().unwrap_or_else(PoisonError::into_inner);
-        if let (None, Some(pin)) = (self.client.logged_in(), &*kept)
+        if let (None, Ok(pin)) = (self.client.logged_in(), &*kept)
             && let Err(e) = self.client.login_with_pin(pin.as_bytes())
             && [CKR_PIN_INCORRECT, CKR_PIN_LOCKED].contains(&e.ckr())
         {
             tracing::error!(
                 "the cluster no longer takes this PIN: {e}. Restart the gateway with the new one"
             );
-            *kept = None;
+            *kept = Err(e.ckr());
         }
+        kept.as_ref().err().copied()
     }
 }
 
@@ -143,6 +154,8 @@ pub(crate) struct View<'a> {
     standing: Cell<Standing>,
     /// The session of the keys that this attempt has made; 0 if none.
     session: Cell<u64>,
+    /// The clock of the HSM that has answered its last read; 0 if unknown.
+    pub(crate) hsm_time_ms: Cell<u64>,
 }
 
 /// Whether an attempt's result may be given to the caller.

@@ -1,5 +1,6 @@
 //! Reading and writing the crypto user's records as typed values.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use strongroom_wire::message::{
@@ -19,12 +20,17 @@ pub(crate) trait Value: prost::Message + Default + Clone + 'static {
     /// A value that is computed only once for each version.
     type Derived: Send + Sync;
 
+    /// Whether the HSMs must refuse the record's keys to all programs.
+    fn disables_keys(&self) -> bool {
+        false
+    }
+
     /// The write of a new record with this value.
     fn put(&self, name: impl Into<String>, content: RecordContent) -> PutRecord {
         let value = [&[FORMAT], &self.encode_to_vec()[..]].concat();
         PutRecord {
             name: name.into(),
-            content: Some(RecordContent { value, ..content }),
+            content: Some(RecordContent { value, disabled: self.disables_keys(), ..content }),
             ..PutRecord::default()
         }
     }
@@ -166,6 +172,8 @@ impl View<'_> {
         let Some(Outcome::Records(reply)) = self.call(Operation::ReadRecords(request))? else {
             return Err(unexpected());
         };
+        self.hsm_time_ms.set(reply.time_ms);
+        self.cluster.level.store(reply.level, Ordering::Relaxed);
         // Unless it was asked for fresh records, the HSM may be behind.
         self.use_cache();
         Ok(reply)

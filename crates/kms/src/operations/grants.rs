@@ -13,6 +13,7 @@ use crate::cluster::{Listing, Record, Value as _};
 use crate::error::{ApiError, Code, INVALID_ARN, INVALID_GRANT_ID, Result, refuse};
 use crate::grant::{self, GRANTS, Grant, Pairs};
 use crate::key::Key;
+use crate::policy::KnownPrincipals;
 use crate::spec::{Spec, Usage};
 
 /// A request may have to look at all of them.
@@ -36,6 +37,11 @@ pub(super) fn create(call: &Call<'_>) -> Result<Members> {
         return Err(ApiError::invalid(
             "Only symmetric encryption keys have an encryption context to constrain.",
         ));
+    }
+    let principals = KnownPrincipals::read(call.view, call.account)?;
+    let mut named = [&grant.grantee, &grant.retiring].into_iter().filter(|arn| !arn.is_empty());
+    if let Some(fault) = named.find_map(|arn| principals.fault(arn)) {
+        return refuse(INVALID_ARN, format!("The grant is invalid: {fault}."));
     }
     let name = grant.record_name(key.id)?;
     let is_new = call.view.get::<Grant>(&name)?.is_none();

@@ -19,9 +19,10 @@ use crate::error::{
     Result, UNSUPPORTED, refuse,
 };
 use crate::key::{Imported, Key, PUBLIC, State};
+use crate::policy::WRAPPING_ALGORITHM;
 use crate::spec::{SHA_1, SHA_256, Spec, plain};
 
-const ALGORITHMS: [&str; 4] = [
+pub(crate) const WRAPPING_ALGORITHMS: [&str; 4] = [
     "RSAES_OAEP_SHA_1",
     "RSAES_OAEP_SHA_256",
     "RSA_AES_KEY_WRAP_SHA_1",
@@ -44,11 +45,11 @@ impl Value for Parameters {
 pub(super) fn parameters(call: &Call<'_>) -> Result<Members> {
     let algorithm = call
         .input
-        .one_of("WrappingAlgorithm", &ALGORITHMS)?
+        .one_of("WrappingAlgorithm", &WRAPPING_ALGORITHMS)?
         .ok_or_else(|| missing("WrappingAlgorithm"))?;
     let wrapping = call.input.one_of("WrappingKeySpec", &["RSA_2048", "RSA_3072", "RSA_4096"])?;
     let wrapping = wrapping.and_then(Spec::named).ok_or_else(|| missing("WrappingKeySpec"))?;
-    let key = external(call)?;
+    let key = external(&call.with_parameter(WRAPPING_ALGORITHM, algorithm))?;
     key.check_not_pending_deletion()?;
     if is_oaep(algorithm)
         && matches!(
@@ -63,7 +64,7 @@ pub(super) fn parameters(call: &Call<'_>) -> Result<Members> {
     let (private, _) =
         call.view.make(wrapping.generate(&format!("{}:import", key.label()), &[CKA_UNWRAP]))?;
     let public_key = call.view.attribute(private, CKA_PUBLIC_KEY_INFO)?;
-    let ends_ms = call.now_ms() + DAY_MS;
+    let ends_ms = call.latest_now_ms() + DAY_MS;
     // With its key and end, so that an expired token is known as one when its record is gone.
     let token = [&key.id.0[..], &ends_ms.to_be_bytes(), &crate::random::<8>()?].concat();
     let content = RecordContent { ends_ms, ..key.record.child() };
@@ -151,7 +152,9 @@ fn requested_end(call: &Call<'_>) -> Result<u64> {
         call.input.one_of("ExpirationModel", &[EXPIRES, DOES_NOT_EXPIRE])?.unwrap_or(EXPIRES);
     match (model, call.input.time("ValidTo")?) {
         (DOES_NOT_EXPIRE, None) => Ok(0),
-        (EXPIRES, Some(end)) if end > call.now_ms() && end <= call.now_ms() + 365 * DAY_MS => {
+        (EXPIRES, Some(end))
+            if end > call.latest_now_ms() && end <= call.now_ms() + 365 * DAY_MS =>
+        {
             Ok(end)
         }
         _ => Err(ApiError::invalid(format!(

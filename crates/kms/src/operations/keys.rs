@@ -103,6 +103,7 @@ fn requested(call: &Call<'_>) -> Result<KeyValue> {
         policy: input.text("Policy")?.map_or_else(|| policy::default(call.account), str::to_owned),
         tags: tags::added(input, Default::default())?,
         external,
+        is_policy_reviewed: true,
         ..KeyValue::default()
     })
 }
@@ -164,9 +165,9 @@ pub(super) fn schedule_deletion(call: &Call<'_>) -> Result<Members> {
     if !(7..=30).contains(&days) {
         return Err(ApiError::invalid("PendingWindowInDays must be between 7 and 30."));
     }
-    let key = call.managed()?;
+    let key = call.with_parameter(policy::PENDING_WINDOW, &days.to_string()).managed()?;
     key.check_not_pending_deletion()?;
-    let ends_ms = call.now_ms() + days * DAY_MS;
+    let ends_ms = call.latest_now_ms() + days * DAY_MS;
     call.view.put(switched(&key, true, ends_ms))?;
     Ok(Members::default()
         .text("KeyId", &key.arn)

@@ -22,6 +22,7 @@ use crate::cluster::Source;
 use crate::credential::Rights::{self, Full, ReadOnly, Use};
 use crate::error::{Code, Result, UNSUPPORTED, refuse};
 use crate::grant;
+pub(crate) use import::WRAPPING_ALGORITHMS;
 pub(crate) use keys::new_key;
 
 const OPERATIONS: &[Operation] = &[
@@ -86,6 +87,28 @@ const LEFT_OUT: [&str; 11] = [
     "Encapsulate",
     "Decapsulate",
 ];
+
+/// Operations that no key policy decides.
+const NOT_ON_KEYS: [&str; 6] = [
+    "CreateKey",
+    "GenerateRandom",
+    "ListAliases",
+    "ListKeys",
+    "ListRetirableGrants",
+    "RetireGrant",
+];
+/// Actions that are no operations.
+const OTHER_ACTIONS: [&str; 3] = ["ReEncryptFrom", "ReEncryptTo", "SynchronizeMultiRegionKey"];
+
+/// All of AWS's actions as `kms:name` in lower case, and whether a key policy decides each.
+pub(crate) fn actions() -> impl Iterator<Item = (String, bool)> {
+    // ReEncrypt is no action. Its two halves are.
+    let names = OPERATIONS.iter().map(|row| row.name).filter(|name| *name != "ReEncrypt");
+    names.chain(LEFT_OUT).chain(OTHER_ACTIONS).map(|name| {
+        let is_on_key = !NOT_ON_KEYS.contains(&name) && !name.contains("CustomKeyStore");
+        (format!("kms:{}", name.to_ascii_lowercase()), is_on_key)
+    })
+}
 
 type Function = fn(&Call<'_>) -> Result<Members>;
 

@@ -6,7 +6,7 @@ use super::nothing;
 use crate::call::Call;
 use crate::error::{ApiError, Code, MALFORMED_POLICY, Result, refuse};
 use crate::key::Key;
-use crate::policy::{Policy, Question, Verdict};
+use crate::policy::{self, KnownPrincipals, Policy, Verdict};
 
 const NAME: &str = "default";
 const BYTES_MAX: usize = 32 * 1024;
@@ -20,7 +20,10 @@ pub(super) fn put(call: &Call<'_>) -> Result<Members> {
     let text = call.input.must_text("Policy")?;
     let key = key_of(call)?;
     check(call, &key, text)?;
-    call.view.put(key.record.changed(|value, _| value.policy = text.to_owned())).map(nothing)
+    let put = key
+        .record
+        .changed(|value, _| (value.policy, value.is_policy_reviewed) = (text.to_owned(), true));
+    call.view.put(put).map(nothing)
 }
 
 pub(super) fn list(call: &Call<'_>) -> Result<Members> {
@@ -38,8 +41,16 @@ pub(super) fn check(call: &Call<'_>, key: &Key, text: &str) -> Result<()> {
             format!("A key policy has at most {BYTES_MAX} bytes."),
         );
     }
-    let verdict = Policy::parse(text)?
-        .decide(&Question { action: "PutKeyPolicy", ..call.question(key, None) });
+    let policy = Policy::parse(text)?;
+    // The default policy names no user, which saves a read.
+    let principals = match text == policy::default(call.account) {
+        true => KnownPrincipals::of([]),
+        false => KnownPrincipals::read(call.view, call.account)?,
+    };
+    if let Some(fault) = policy.faults(&key.arn, &principals).first() {
+        return Err(policy::malformed(fault));
+    }
+    let verdict = call.as_action("PutKeyPolicy").decide(&policy, key, None)?;
     if verdict != Verdict::Allow
         && call.input.truth("BypassPolicyLockoutSafetyCheck")? != Some(true)
     {

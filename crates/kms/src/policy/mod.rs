@@ -1,9 +1,18 @@
 //! Key policies: a pure function from a policy and a question to a verdict.
 //!
-//! Nothing is skipped in silence. An unknown element makes a policy malformed. An unknown condition denies: its `Allow`
-//! does not apply, and its `Deny` does.
+//! Nothing is skipped in silence. An unknown element makes a policy malformed. A condition that the gateway can't
+//! evaluate denies: its `Allow` does not apply, and its `Deny` does.
+//!
+//! [`Policy::parse`] takes every policy that any version has stored. A new one must also pass `review`.
 
 mod condition;
+mod keys;
+mod operator;
+mod pattern;
+mod principal;
+#[cfg(test)]
+mod properties;
+mod review;
 #[cfg(test)]
 mod tests;
 
@@ -15,7 +24,12 @@ use crate::ciphertext::Context;
 use crate::error::{ApiError, MALFORMED_POLICY, Result};
 use crate::key::KeyValue;
 use condition::Condition;
-pub(crate) use condition::matches;
+use keys::ConditionKey;
+pub(crate) use keys::{PENDING_WINDOW, WRAPPING_ALGORITHM};
+pub(crate) use pattern::matches_arn;
+use pattern::{Template, Unresolved, matches, matches_tokens};
+pub(crate) use principal::KnownPrincipals;
+use principal::is_account_id;
 
 /// The policy of a key that was given none: it trusts the account.
 pub(crate) fn default(account: &Account) -> String {
@@ -45,6 +59,16 @@ pub(crate) struct Question<'a> {
     pub(crate) resource: &'a str,
     pub(crate) key: &'a KeyValue,
     pub(crate) context: Option<&'a Context<'a>>,
+    /// The alias by which the request names the key.
+    pub(crate) request_alias: Option<&'a str>,
+    /// The key's aliases, if [`Policy::needs_aliases`].
+    pub(crate) aliases: &'a [String],
+    /// The name and effective value of the operation's parameter that is a condition key.
+    pub(crate) parameter: Option<(&'a str, &'a str)>,
+    /// The TCP peer.
+    pub(crate) source_ip: Option<&'a str>,
+    pub(crate) is_secure: bool,
+    pub(crate) time_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +79,11 @@ pub(crate) enum Verdict {
     Silent,
 }
 
-pub(crate) struct Policy(Vec<Statement>);
+pub(crate) struct Policy {
+    statements: Vec<Statement>,
+    /// As at AWS, only version 2012-10-17 has policy variables.
+    has_variables: bool,
+}
 
 impl Policy {
     pub(crate) fn parse(text: &str) -> Result<Self> {
@@ -73,13 +101,26 @@ impl Policy {
         }
         let statements =
             document.get("Statement").ok_or_else(|| malformed("it has no Statement"))?;
-        one_or_many(statements)?.iter().map(Statement::parse).collect::<Result<_>>().map(Self)
+        let has_variables = document.get("Version").is_some_and(|version| version == "2012-10-17");
+        let statements =
+            one_or_many(statements)?.iter().map(|it| Statement::parse(it, has_variables));
+        Ok(Self { statements: statements.collect::<Result<_>>()?, has_variables })
+    }
+
+    /// Whether it asks for the key's aliases, which cost a read.
+    pub(crate) fn needs_aliases(&self) -> bool {
+        let conditions = self.statements.iter().flat_map(|statement| &statement.conditions);
+        conditions
+            .filter_map(|it| it.test.as_ref())
+            .any(|it| it.key == ConditionKey::ResourceAliases)
     }
 
     pub(crate) fn decide(&self, question: &Question<'_>) -> Verdict {
         let action = ["kms:", question.action].concat().to_ascii_lowercase();
         let mut verdict = Verdict::Silent;
-        for statement in self.0.iter().filter(|statement| statement.applies(&action, question)) {
+        for statement in
+            self.statements.iter().filter(|statement| statement.applies(&action, question))
+        {
             if statement.denies {
                 return Verdict::Deny;
             }
@@ -91,15 +132,19 @@ impl Policy {
 
 struct Statement {
     denies: bool,
-    principals: Element,
+    /// The AWS principals.
+    principals: Element<String>,
+    /// Whether it also names services or federated users, which never call here.
+    names_services: bool,
     /// In lower case.
-    actions: Element,
-    resources: Element,
+    actions: Element<String>,
+    /// Each as it was written, and as a pattern if the gateway knows its variables.
+    resources: Element<(String, Option<Template>)>,
     conditions: Vec<Condition>,
 }
 
 impl Statement {
-    fn parse(value: &Value) -> Result<Self> {
+    fn parse(value: &Value, has_variables: bool) -> Result<Self> {
         let known = [
             "Sid",
             "Effect",
@@ -121,12 +166,24 @@ impl Statement {
         if principals.negated && !denies {
             return Err(malformed("NotPrincipal needs the Effect Deny"));
         }
+        let named = members.get("Principal").or(members.get("NotPrincipal"));
+        let has_names =
+            |kind| named.and_then(|it| strings(it.get(kind)?).ok()).is_some_and(|it| it != [""]);
+        let with_template = |text: String| {
+            let template = template(&text, has_variables);
+            (text, template)
+        };
+        let resources =
+            |value: &Value| Ok(strings(value)?.into_iter().map(with_template).collect());
+        let conditions =
+            members.get("Condition").map(|block| Condition::parse_all(block, has_variables));
         Ok(Self {
             denies,
             principals,
+            names_services: has_names("Service") || has_names("Federated"),
             actions: Element::parse(members, "Action", actions)?,
-            resources: Element::parse(members, "Resource", strings)?,
-            conditions: members.get("Condition").map_or(Ok(Vec::new()), Condition::parse_all)?,
+            resources: Element::parse(members, "Resource", resources)?,
+            conditions: conditions.transpose()?.unwrap_or_default(),
         })
     }
 
@@ -139,10 +196,13 @@ impl Statement {
                 .unwrap_or(name)
                 == question.account
         };
-        // A pattern with a variable counts in the way that denies.
-        let is_resource = |pattern: &str| match has_variable(pattern) {
-            true => self.denies != self.resources.negated,
-            false => matches(pattern, question.resource),
+        let is_resource = |(_, template): &(String, Option<Template>)| {
+            match template.as_ref().map(|template| template.resolve(question)) {
+                Some(Ok(pattern)) => matches_tokens(pattern.iter().copied(), question.resource),
+                Some(Err(Unresolved::Absent)) => false,
+                // It counts in the way that denies.
+                Some(Err(Unresolved::Ambiguous)) | None => self.denies != self.resources.negated,
+            }
         };
         self.principals.fits(|name| {
             name == "*" || name == question.caller || (account_counts && is_account(name))
@@ -156,16 +216,16 @@ impl Statement {
 }
 
 /// `Action` or `NotAction`, and their like.
-struct Element {
+struct Element<T> {
     negated: bool,
-    values: Vec<String>,
+    values: Vec<T>,
 }
 
-impl Element {
+impl<T> Element<T> {
     fn parse(
         members: &Map<String, Value>,
         name: &str,
-        read: fn(&Value) -> Result<Vec<String>>,
+        read: impl Fn(&Value) -> Result<Vec<T>>,
     ) -> Result<Self> {
         match (members.get(name), members.get(&format!("Not{name}"))) {
             (Some(value), None) => Ok(Self { negated: false, values: read(value)? }),
@@ -174,13 +234,14 @@ impl Element {
         }
     }
 
-    fn fits(&self, fits: impl Fn(&str) -> bool) -> bool {
-        self.values.iter().any(|value| fits(value)) != self.negated
+    fn fits(&self, fits: impl Fn(&T) -> bool) -> bool {
+        self.values.iter().any(fits) != self.negated
     }
 }
 
-fn has_variable(text: &str) -> bool {
-    text.contains("${")
+/// `None` if the text has a variable that is unknown, or not allowed in its place.
+fn template(text: &str, has_variables: bool) -> Option<Template> {
+    Template::parse(text).ok().filter(|_| has_variables || !text.contains("${"))
 }
 
 /// The AWS principals. No service or federated user ever calls here.
@@ -188,13 +249,14 @@ fn principals(value: &Value) -> Result<Vec<String>> {
     if value == "*" {
         return strings(value);
     }
-    let names = object(value, &["AWS", "Service", "Federated"])?
-        .get("AWS")
-        .map_or(Ok(Vec::new()), strings)?;
-    let is_account =
-        |name: &str| name.len() == 12 && name.bytes().all(|byte| byte.is_ascii_digit());
+    let names = match object(value, &["AWS", "Service", "Federated"])?.get("AWS") {
+        Some(Value::Array(names)) if names.is_empty() => {
+            return Err(malformed("a Principal is empty"));
+        }
+        names => names.map_or(Ok(Vec::new()), strings)?,
+    };
     match names.iter().find(|name| {
-        *name != "*" && !is_account(name) && (!name.starts_with("arn:") || name.contains('*'))
+        *name != "*" && !is_account_id(name) && (!name.starts_with("arn:") || name.contains('*'))
     }) {
         Some(name) => Err(malformed(format!(
             "the principal {} is not *, an account or a whole ARN",
@@ -239,6 +301,6 @@ fn object<'a>(value: &'a Value, known: &[&str]) -> Result<&'a Map<String, Value>
     }
 }
 
-fn malformed(cause: impl std::fmt::Display) -> ApiError {
+pub(crate) fn malformed(cause: impl std::fmt::Display) -> ApiError {
     ApiError::new(MALFORMED_POLICY, format!("The key policy is malformed: {cause}."))
 }

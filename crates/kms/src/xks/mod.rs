@@ -20,7 +20,7 @@ use crate::error::{
 };
 use crate::events::Event;
 use crate::front::decode;
-use crate::policy::matches;
+use crate::policy::matches_arn;
 use crate::server::{Front, Gateway};
 pub(crate) use keys::check_key;
 use keys::{Handles, Versions};
@@ -132,7 +132,7 @@ impl Proxy {
 /// Checks that an access key reaches a key, and returns whether that is enabled.
 fn authorise(access: &AccessKey, principal: &str, label: &str) -> Result<bool> {
     if !access.principals.is_empty()
-        && !access.principals.iter().any(|pattern| matches(pattern, principal))
+        && !access.principals.iter().any(|pattern| matches_arn(pattern, principal))
     {
         return refuse(Code::AccessDenied, "The key's owner has not allowed this AWS principal.");
     }

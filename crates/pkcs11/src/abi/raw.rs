@@ -276,25 +276,39 @@ impl IvPlace {
         self.length == bytes
     }
 
-    /// Writes the IV, if it has the buffer's length.
-    pub(crate) fn write(self, iv: &[u8]) {
-        if iv.len() == self.length {
-            // SAFETY: writable for `length` bytes by the constructor's contract; `iv` is Rust's
-            // own memory.
-            unsafe {
-                std::ptr::copy_nonoverlapping(
-                    iv.as_ptr(),
-                    std::ptr::with_exposed_provenance_mut(self.address),
-                    iv.len(),
-                );
-            }
+    /// Writes the IV.
+    ///
+    /// # Errors
+    /// CKR_MECHANISM_PARAM_INVALID if the buffer has another length: without its IV a ciphertext is lost.
+    pub(crate) fn write(self, iv: &[u8]) -> Result<()> {
+        if !self.takes(iv.len()) {
+            return Err(Ckr(CKR_MECHANISM_PARAM_INVALID));
         }
+        // SAFETY: writable for `length` bytes by the constructor's contract; `iv` is Rust's own memory.
+        unsafe {
+            std::ptr::copy_nonoverlapping(
+                iv.as_ptr(),
+                std::ptr::with_exposed_provenance_mut(self.address),
+                iv.len(),
+            );
+        }
+        Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn iv_of_another_length_is_an_error_and_writes_nothing() {
+        let mut buffer = [0; 12];
+        // SAFETY: the buffer outlives both calls.
+        let place = unsafe { IvPlace::new(buffer.as_mut_ptr(), buffer.len()) };
+        assert!(place.write(&[1; 16]).is_err() && place.write(&[]).is_err());
+        assert_eq!(buffer, [0; 12]);
+        assert!(place.write(&[1; 12]).is_ok());
+    }
 
     #[test]
     fn a_null_pointer_with_a_length_is_refused_and_one_without_is_empty() {

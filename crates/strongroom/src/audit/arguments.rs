@@ -91,6 +91,9 @@ pub(crate) struct TrustOptions {
 pub(crate) struct VerifyOptions {
     #[command(flatten)]
     pub(crate) trust: TrustOptions,
+    /// An HSM of which you have no file, because it was lost before its log was exported. Repeat it for more
+    #[arg(long, value_name = "hsm-…")]
+    pub(crate) allow_missing: Vec<String>,
     /// Exported logs, or folders of them. Together they show which records of a lost HSM are missing
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,

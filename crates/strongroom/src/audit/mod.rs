@@ -79,8 +79,7 @@ fn connect(region: &Region) -> Result<Client, Error> {
                         .to_owned(),
                 )
             })?;
-            let admin = &credentials.admin;
-            client.login(&admin.user, Role::Admin, admin.password.as_bytes())?;
+            crate::stored_secret::log_in_admin(region, &client, &credentials.admin)?;
         }
     }
     Ok(client)

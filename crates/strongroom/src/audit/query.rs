@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use strongroom_audit::{Record, show, text};
+use strongroom_files::escape;
 
 use super::arguments::{FilterOptions, QueryOptions, TailOptions};
 use super::{connect, source};
@@ -69,7 +70,7 @@ fn print(record: &Record, filter: &Filter, as_text: bool) -> Result<(), Error> {
         let text = text::of_record(record).filter(|_| !fitting.is_empty());
         text.map_or(Ok(()), |text| out.write_all(text.as_bytes()))
     } else {
-        fitting.iter().try_for_each(|value| writeln!(out, "{value}"))
+        fitting.iter().try_for_each(|value| writeln!(out, "{}", escape::line(&value.to_string())))
     };
     match written {
         // The reader has closed the pipe.

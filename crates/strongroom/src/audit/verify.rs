@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use strongroom_audit::file::Header;
 use strongroom_audit::{Fault, Finding, Record, Report, Trust, Verifier, compare, join};
+use strongroom_files::escape;
 
 use super::arguments::{TrustOptions, VerifyOptions};
 use super::source;
@@ -28,8 +29,8 @@ pub(crate) fn run(options: &VerifyOptions) -> Result<(), Error> {
             "{}: good: {} of {}, records {} to {}, {} changes, {} uses of keys, signed by {} \
              checkpoints up to {}",
             path.display(),
-            report.hsm_id,
-            report.cluster_id,
+            escape::line(&report.hsm_id),
+            escape::line(&report.cluster_id),
             report.first,
             report.last,
             report.changes,
@@ -43,10 +44,20 @@ pub(crate) fn run(options: &VerifyOptions) -> Result<(), Error> {
         join(&mut reports, report).map_err(Error::file(path))?;
     }
     let found = compare(&reports).map_err(|fault| Error::Broken(vec![fault.to_string()]))?;
+    // The files of one HSM can be checked alone. A folder, or the files of several HSMs, stand for the cluster.
+    let is_archive = options.files.iter().any(|path| path.is_dir())
+        || reports.windows(2).any(|pair| pair[0].hsm_id != pair[1].hsm_id);
     let mut missing = Vec::new();
     for finding in &found {
         match finding {
             Finding::TailMissing { .. } => missing.push(finding.to_string()),
+            Finding::NoFile { hsm_id, .. }
+                if is_archive && !options.allow_missing.contains(hsm_id) =>
+            {
+                missing.push(format!(
+                    "{finding}: add its files, or if they are lost, --allow-missing {hsm_id}"
+                ));
+            }
             Finding::NoFile { .. } => say(finding),
             // Already reported with its file.
             _ => {}

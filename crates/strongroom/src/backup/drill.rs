@@ -44,6 +44,12 @@ fn rehearse(region: &Region, file: &Path) -> Result<(), Error> {
     let contents = scene.restore(file)?;
     let BackupContents { users, objects, digest, .. } = &contents;
     steps.done(format_args!("restored: {users} users, {objects} keys and other objects, all open"));
+    if contents.scheduled_deletions > 0 {
+        steps.done(format_args!(
+            "{} KMS keys or other records are scheduled for deletion: after a restore each waits 30 days again",
+            contents.scheduled_deletions
+        ));
+    }
     let again = scene.compare(file)?;
     if again.digest != *digest || !again.differences.is_empty() {
         let problem = again.differences.join("; ");

@@ -16,7 +16,7 @@ use crate::error::Error;
 use crate::host::errands;
 use crate::machine::Machine;
 use crate::region::{HsmDescription, Region, read_json};
-use crate::{audit, clusters, doctor, env, owner, trouble};
+use crate::{audit, clusters, doctor, env, health, owner, trouble};
 
 /// Even with every byte escaped, this fits into an agent's answer.
 const LOG_TAIL_BYTES: u64 = 8 * 1024;
@@ -117,6 +117,8 @@ impl HsmProbe {
         self.connection = Some(hsm);
         Ok(Sample {
             trouble: trouble::of(&self.region, &status),
+            problems: health::of_hsm(&self.region, &status),
+            service_problems: health::of_services(&self.region),
             status,
             load,
             fingerprint: self.fingerprint,

@@ -4,7 +4,8 @@ use std::path::Path;
 
 use strongroom_client::config::{Cluster, Config, Target};
 use strongroom_hsm::SETUP_WARNINGS;
-use strongroom_wire::admin::{HsmState, StatusReply};
+use strongroom_wire::admin::StatusReply;
+use strongroom_wire::health::{Problem, Severity};
 
 use super::report::{Finding, Report};
 use super::{DoctorOptions, IGNORED, hsms};
@@ -12,7 +13,7 @@ use crate::administration::Administration;
 use crate::api::Api;
 use crate::error::Error;
 use crate::region::{Description, HsmDescription, Region};
-use crate::{client_config, clusters, health, members, trouble};
+use crate::{client_config, clusters, health, members};
 
 /// Reads the region file as the control plane does.
 pub(super) fn check_file(options: &DoctorOptions, report: &mut Report) {
@@ -55,16 +56,12 @@ pub(super) fn check_hsms(
             report.add(Finding::warning("certificate chain", what, cure));
         }
     }
-    for status in statuses {
-        for what in
-            status.map_or_else(|error| vec![error.to_string()], |status| faults(&region, &status))
-        {
-            report.add(Finding::warning(
-                "key availability",
-                what,
-                "`strongroom status` shows each HSM",
-            ));
-        }
+    let of_hsms = statuses.into_iter().flat_map(|status| match status {
+        Ok(status) => problems(&region, &status),
+        Err(error) => vec![Problem::new(Severity::Warning, error.to_string())],
+    });
+    for problem in of_hsms.chain(health::of_services(&region)) {
+        report.add(finding(problem, "`strongroom status` shows each HSM"));
     }
 }
 
@@ -93,26 +90,35 @@ pub(crate) fn check_hsm(region: &Region, hsm: &HsmDescription) -> Vec<strongroom
                     report.add(finding.at_most_a_warning());
                 }
             }
-            for what in faults(region, &status) {
-                report.add(Finding::warning("key availability", what, ""));
+            for problem in problems(region, &status) {
+                report.add(finding(problem, ""));
             }
         }
     }
     report.for_console()
 }
 
-fn faults(region: &Region, status: &StatusReply) -> Vec<String> {
-    let mut faults = status.warnings.clone();
-    faults.retain(|warning| !SETUP_WARNINGS.contains(&warning.as_str()));
-    faults.extend(trouble::warning(region, status));
-    if status.state() != HsmState::Serving {
-        faults.push(format!("it is {}", members::word(status.state())));
-    }
+/// An HSM's problems. The other checks say what there is to say about the join policy and a lone HSM.
+fn problems(region: &Region, status: &StatusReply) -> Vec<Problem> {
+    let mut problems = health::of_hsm(region, status);
+    problems.retain(|problem| !SETUP_WARNINGS.contains(&problem.message.as_str()));
     let id = &status.hsm_id;
-    faults
-        .into_iter()
-        .map(|fault| if fault.starts_with(id) { fault } else { format!("{id}: {fault}") })
-        .collect()
+    // An HSM's warnings are its own view, so they get its name.
+    for problem in &mut problems {
+        if status.warnings.contains(&problem.message) && !problem.message.starts_with(id) {
+            problem.message = format!("{id}: {}", problem.message);
+        }
+    }
+    problems
+}
+
+fn finding(problem: Problem, remedy: &'static str) -> Finding {
+    const PART: &str = "key availability";
+    match problem.severity() {
+        Severity::Notice => Finding::good(PART, problem.message),
+        Severity::Warning => Finding::warning(PART, problem.message, remedy),
+        Severity::Outage => Finding::failed(PART, problem.message, remedy),
+    }
 }
 
 #[cfg(test)]
@@ -123,10 +129,10 @@ mod tests {
     fn every_warning_but_those_of_the_set_up_is_a_fault() {
         let warnings = vec!["one HSM only: its keys are lost with it".to_owned()];
         let well = StatusReply { hsm_id: "hsm-1".to_owned(), warnings, ..StatusReply::default() };
-        let faults = |status: &StatusReply| faults(&Region::at(Path::new("/region")), status);
+        let faults = |status: &StatusReply| problems(&Region::at(Path::new("/region")), status);
         assert!(faults(&well).is_empty());
         let full = StatusReply { disk_full: true, ..well.clone() };
-        assert!(faults(&full)[0].starts_with("hsm-1: disk full"));
+        assert!(faults(&full)[0].message.starts_with("hsm-1: disk full"));
         assert_eq!(faults(&StatusReply { twin: "127.0.9.10".to_owned(), ..well.clone() }).len(), 1);
         assert_eq!(faults(&StatusReply { older_by: Some(0), ..well.clone() }).len(), 1);
         assert_eq!(faults(&StatusReply { ahead_by: 7, ..well }).len(), 1);

@@ -83,7 +83,9 @@ impl Report {
             for (text, more) in
                 [(&mut known.what, finding.what), (&mut known.remedy, finding.remedy)]
             {
-                if !text.contains(&more) {
+                if text.is_empty() {
+                    *text = more;
+                } else if !text.contains(&more) {
                     *text += &format!("; {more}");
                 }
             }

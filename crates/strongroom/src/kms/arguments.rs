@@ -82,6 +82,8 @@ pub(crate) enum KmsCommand {
     /// Create, change, list or delete the access keys of the external key store
     #[command(subcommand)]
     Xks(XksCommand),
+    /// List the stored key policies that would be refused now, or whose meaning has changed. Fails if there is one
+    CheckPolicies,
     /// Give a key the default policy again, if its own locks everyone out
     ResetPolicy {
         /// An alias, id or ARN

@@ -4,6 +4,7 @@
 //! DIR/kms/gateway.json     its crypto user's password, and how far its set-up has come
 //! DIR/kms/tls.crt, .key    its TLS certificate
 //! DIR/kms/events/          the newest events
+//! DIR/kms/health.json      its problems, for `status`
 //! DIR/kms/kms.log          its log
 //! ```
 
@@ -13,8 +14,9 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use strongroom_control::Access;
-use strongroom_hsm::{Log, start_detached};
+use strongroom_hsm::{Log, child_environment, start_detached};
 use strongroom_kms::Owner;
+use strongroom_wire::health::{Problem, Severity};
 use zeroize::Zeroizing;
 
 use super::PIN_VARIABLE;
@@ -22,6 +24,7 @@ use crate::error::Error;
 use crate::process::Process;
 use crate::region::{Description, KeyFiles, Login, Region, read_json, write_json};
 use crate::steps::Steps;
+use crate::stored_secret::StoredSecret;
 use crate::{client_config, control, first_users, members, owner, private_folder};
 
 /// Not `kmsuser`: scripts that follow AWS's guide create that one themselves.
@@ -44,19 +47,32 @@ impl Notes {
     }
 }
 
-/// Starts the gateway unless it runs. The region works without it, so a failure is only reported.
+/// Starts the gateway unless it runs.
+///
+/// # Errors
+/// If it does not start. A cluster of version 0.1.0 has no gateway, which is no error.
 pub(crate) fn start(
     region: &Region,
     description: &Description,
     foreground: bool,
     steps: &mut Steps,
-) {
-    let Some([plain, tls, metrics]) = ports(description) else { return };
+) -> Result<(), Error> {
+    let Some([plain, tls, metrics]) = ports(description) else { return Ok(()) };
+    let has_level_0 = || {
+        members::speaker(region, &description.serving()).is_ok_and(|(_, status)| status.level == 0)
+    };
+    if !notes_file(region).exists() && has_level_0() {
+        steps.done(format_args!(
+            "! the KMS API does not start: it needs `strongroom upgrade --raise{}`, and then `up` again",
+            region.option()
+        ));
+        return Ok(());
+    }
     let start = || {
         if Process::holding(&process_lock(region)).is_some() {
             return Ok(());
         }
-        set_up(region, description, plain.ip())?;
+        set_up(region, plain.ip())?;
         let (files, log) = (tls_files(region), folder(region).join("kms.log"));
         let options: [(&str, OsString); 8] = [
             ("--dir", region.dir().into()),
@@ -71,15 +87,13 @@ pub(crate) fn start(
         let arguments = ["kms".into()]
             .into_iter()
             .chain(options.into_iter().flat_map(|(name, value)| [name.into(), value]));
-        start_detached(arguments, None, if foreground { Log::Inherited } else { Log::File(&log) })?;
+        let log = if foreground { Log::Inherited } else { Log::File(&log) };
+        start_detached(arguments, None, log, child_environment(false))?;
         Ok::<_, Error>(())
     };
-    match start() {
-        Ok(()) => {
-            steps.done(format_args!("the KMS API listens on http://{plain} and https://{tls}"))
-        }
-        Err(e) => steps.done(format_args!("! the KMS API does not start: {e}")),
-    }
+    start().map_err(Error::starting("the KMS API"))?;
+    steps.done(format_args!("the KMS API listens on http://{plain} and https://{tls}"));
+    Ok(())
 }
 
 /// Stops the gateway, and returns whether it ran.
@@ -117,7 +131,42 @@ pub(super) fn log_in(region: &Region) -> Result<Owner, Error> {
         ))
     };
     let notes: Notes = read_json(&notes_file(region))?.ok_or_else(missing)?;
-    Ok(Owner::open(client_config::read(region)?, notes.pin())?)
+    password(region).try_once(|| Ok(Owner::open(client_config::read(region)?, notes.pin())?))
+}
+
+/// The problems that the running gateway has reported, or else why it can't start.
+pub(crate) fn problems(region: &Region) -> Vec<Problem> {
+    if Process::holding(&process_lock(region)).is_none() {
+        let refusal = password(region).check().err();
+        let problem =
+            |e| Problem::new(Severity::Warning, format!("the KMS gateway can't start: {e}"));
+        return refusal.map(problem).into_iter().collect();
+    }
+    let reported = read_json::<Vec<(i32, String)>>(&health_file(region)).ok().flatten();
+    let problem = |(severity, message)| Problem { severity, message };
+    reported.unwrap_or_default().into_iter().map(problem).collect()
+}
+
+/// As the gateway: reports its problems, whenever they change.
+pub(super) fn report(region: &Region, problems: &[Problem]) {
+    let problems: Vec<_> = problems.iter().map(|it| (it.severity, &it.message)).collect();
+    if let Err(e) = write_json(&health_file(region), &problems) {
+        tracing::warn!("`status` does not see this gateway's health: {e}");
+    }
+}
+
+/// As the gateway: remembers that the cluster has refused its password.
+pub(super) fn note_refused_password(region: &Region) {
+    // The error only repeats what the gateway has logged.
+    let _ = password(region).try_once(|| Err::<(), _>(Error::PinIncorrect));
+}
+
+fn password(region: &Region) -> StoredSecret {
+    StoredSecret::password(region, &notes_file(region), USER)
+}
+
+fn health_file(region: &Region) -> PathBuf {
+    folder(region).join("health.json")
 }
 
 pub(super) fn process_lock(region: &Region) -> PathBuf {
@@ -125,11 +174,11 @@ pub(super) fn process_lock(region: &Region) -> PathBuf {
 }
 
 /// Makes the user, the account and the certificate. The next `up` finishes what a killed one began.
-fn set_up(region: &Region, description: &Description, address: IpAddr) -> Result<(), Error> {
+fn set_up(region: &Region, address: IpAddr) -> Result<(), Error> {
     let file = notes_file(region);
     let mut notes = match read_json(&file)? {
         Some(notes) => notes,
-        None => first_notes(region, description)?,
+        None => first_notes(region)?,
     };
     if notes.address.is_none() {
         first_users::add_crypto_user(region, &notes.login)?;
@@ -150,13 +199,7 @@ fn set_up(region: &Region, description: &Description, address: IpAddr) -> Result
 }
 
 /// The password is on disk before an HSM hears of it.
-fn first_notes(region: &Region, description: &Description) -> Result<Notes, Error> {
-    if members::speaker(region, &description.serving())?.1.level == 0 {
-        return Err(Error::Usage(format!(
-            "it needs `strongroom upgrade --raise{}`, and then `up` again",
-            region.option()
-        )));
-    }
+fn first_notes(region: &Region) -> Result<Notes, Error> {
     if first_users::user_exists(region, USER)? {
         return Err(Error::file(&notes_file(region))(format!(
             "it is missing, and has the password of {USER}: put it back"

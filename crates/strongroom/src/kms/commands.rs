@@ -1,7 +1,7 @@
 //! The commands of a KMS account's owner. They print JSON.
 
 use serde_json::{Value, json};
-use strongroom_kms::{AccessKey, Door, Owner, Rights, XKS_PATH};
+use strongroom_kms::{AccessKey, Door, Owner, PolicyFinding, Rights, XKS_PATH};
 
 use super::arguments::{
     AccessKeyCommand, KmsCommand, Reach, RightsArgument, SharedCommand, XksCommand,
@@ -42,9 +42,22 @@ pub(super) fn run(owner: &Owner, command: &KmsCommand) -> Result<(), Error> {
             shared(owner, Door::Kms, command)?
         }
         KmsCommand::Xks(XksCommand::Shared(command)) => shared(owner, Door::Xks, command)?,
+        KmsCommand::CheckPolicies => check_policies(owner)?,
         KmsCommand::ResetPolicy { key } => owner.reset_policy(key)?,
     }
     Ok(())
+}
+
+fn check_policies(owner: &Owner) -> Result<(), Error> {
+    let findings = owner.check_policies()?;
+    let show = |it: &PolicyFinding| json!({ "KeyArn": it.key_arn, "WouldBeRefused": it.faults, "MeaningChanged": it.changes });
+    print(&findings.iter().map(show).collect());
+    if findings.is_empty() {
+        return Ok(());
+    }
+    Err(Error::Usage(
+        "these policies stay in force: correct each one, or confirm it, with `aws kms put-key-policy`".to_owned(),
+    ))
 }
 
 fn shared(owner: &Owner, door: Door, command: &SharedCommand) -> Result<(), Error> {

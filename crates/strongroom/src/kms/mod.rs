@@ -21,8 +21,6 @@ use crate::region::Region;
 use arguments::GatewayOptions;
 pub(crate) use arguments::KmsOptions;
 
-/// EX_NOPERM. A service manager must not try a wrong PIN again.
-pub(crate) const EXIT_WRONG_PIN: u8 = 77;
 const PORT: u16 = 8551;
 const PIN_VARIABLE: &str = "STRONGROOM_KMS_PIN";
 const PIN_CREDENTIAL: &str = "strongroom-kms-pin";
@@ -35,13 +33,8 @@ pub(crate) fn run(options: &KmsOptions) -> Result<(), Error> {
     if let Some(command) = &options.command {
         return commands::run(&log_in(region.as_ref())?, command);
     }
-    if !is_locked {
-        tracing::warn!(
-            "memory is not locked, so plaintext can reach swap: set LimitMEMLOCK=infinity, or turn swap off"
-        );
-    }
     let starter = options.gateway.detached.then(Starter::leave_session);
-    let started = start(&options.gateway, region.as_ref());
+    let started = start(&options.gateway, region.as_ref(), is_locked);
     if let Some(starter) = starter {
         starter.announce(started.as_ref().map(drop).map_err(|e| e as &dyn std::fmt::Display));
     }
@@ -54,9 +47,19 @@ pub(crate) fn run(options: &KmsOptions) -> Result<(), Error> {
 fn start(
     options: &GatewayOptions,
     region: Option<&Region>,
+    is_memory_locked: bool,
 ) -> Result<(Listening, UnixStream), Error> {
     let told = foreground::stop_signals()?;
-    let config = config(options)?;
+    let mut config = config(options)?;
+    config.problems.extend(strongroom_hsm::unlocked_memory("the KMS gateway", is_memory_locked));
+    if let Some(region) = region.filter(|_| options.detached).cloned() {
+        config.on_health = Some(Box::new(move |health| {
+            if health.is_password_refused {
+                beside::note_refused_password(&region);
+            }
+            beside::report(&region, &health.problems);
+        }));
+    }
     let urls = config.kms.iter().chain(&config.xks);
     let urls = urls
         .map(|(address, tls)| format!("http{}://{address}", if tls.is_some() { "s" } else { "" }));
@@ -109,6 +112,8 @@ fn config(options: &GatewayOptions) -> Result<Config, Error> {
         metrics: options.metrics,
         events: events.transpose()?,
         rate: options.rate,
+        problems: Vec::new(),
+        on_health: None,
     })
 }
 

@@ -16,6 +16,7 @@ use clap::Args;
 use rcgen::{KeyPair, PublicKeyData as _};
 use strongroom_client::config::{Config, Target};
 use strongroom_files::pem;
+use strongroom_pki::chain::{self, ChainError, ChainFault, Profile};
 use strongroom_pki::{Certificate, calendar};
 
 use crate::arguments::RegionOptions;
@@ -159,16 +160,16 @@ impl Source {
 
 fn check_issued(certificate: &Certificate, ca: &Certificate) -> Result<(), Error> {
     let name = certificate.common_name().unwrap_or("customerCA");
-    let refuse = |why: &str| Err(Error::Usage(format!("the certificate of {name} {why}")));
-    if certificate.issuer != ca.subject || certificate.check_signed_by(ca).is_err() {
-        return refuse("is not signed by customerCA");
-    }
-    if certificate.subject == ca.subject && certificate.is_ca != Some(true) {
-        return refuse(
-            "is not marked as a CA: renew it with `openssl x509 -in customerCA.crt -signkey KEY`",
-        );
-    }
-    Ok(())
+    chain::verify(Profile::Renewal, ca, &[certificate], None).map_err(|ChainError { depth, fault }| {
+        Error::Usage(match fault {
+            ChainFault::Issuer | ChainFault::Signature(_) => format!("the certificate of {name} is not signed by customerCA"),
+            ChainFault::NotCa => "the certificate of customerCA is not marked as a CA: renew it with `openssl x509 -in \
+                customerCA.crt -signkey KEY`"
+                .to_owned(),
+            _ if depth == 0 => format!("the certificate of customerCA {fault}"),
+            _ => format!("the certificate of {name} {fault}"),
+        })
+    })
 }
 
 fn report(what: &str, old: &Certificate, new: &Certificate) {

@@ -66,5 +66,5 @@ fn text(value: &Value) -> String {
 }
 
 fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace(char::is_control, "\u{fffd}")
+    strongroom_files::escape::line(text).replace('&', "&amp;").replace('<', "&lt;")
 }

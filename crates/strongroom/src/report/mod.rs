@@ -91,7 +91,8 @@ pub(crate) fn run(options: &ReportOptions) -> Result<(), Error> {
         sections,
     };
     let text = if options.json {
-        serde_json::to_string_pretty(&report).map_err(Error::io("writing JSON"))?
+        let json = serde_json::to_string_pretty(&report).map_err(Error::io("writing JSON"))?;
+        strongroom_files::escape::lines(&json).into_owned()
     } else {
         html::page(&report)
     };

@@ -8,6 +8,7 @@ use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
+use cryptoki::error::{Error as Pkcs11Error, RvError};
 use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsOaepParams, PkcsOaepSource};
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
@@ -16,6 +17,7 @@ use cryptoki::slot::TokenInfo;
 use cryptoki::types::AuthPin;
 use strongroom_client::{Client, Config};
 use strongroom_crypto::{Hash, Key, Params, SecretBytes, mechanism, memory};
+use strongroom_hsm::SealToken;
 use strongroom_seal::{TokenSeal, WrappedKey};
 
 use super::KeyUri;
@@ -94,16 +96,27 @@ fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, St
         return Err("the module is configured for the cluster that you are sealing, which could then never start again. Name another with x-env=STRONGROOM_CONFIG=FILE".into());
     }
     if token.user_pin_final_try() {
-        return Err("its PIN has one try left, which Strongroom won't spend. Correct the PIN file, and log in once by hand".into());
+        return Err(pin_refused(
+            "its PIN has one try left, which Strongroom won't spend. Correct the PIN file, and log in once by hand",
+        ));
     }
     let pin = strongroom_files::read(&uri.pin_file, strongroom_files::text::decode)
         .map_err(failed(uri.pin_file.display()))?;
     let pin = pin.lines().find(|line| !line.is_empty()).ok_or("its PIN file is empty")?;
     let session = module.open_ro_session(*slot).map_err(failed("C_OpenSession"))?;
-    session
-        .login(UserType::User, Some(&AuthPin::from(pin)))
-        .map_err(failed("it refuses the PIN"))?;
+    session.login(UserType::User, Some(&AuthPin::from(pin))).map_err(|error| match error {
+        Pkcs11Error::Pkcs11(RvError::DeviceRemoved | RvError::TokenNotPresent, _) => {
+            format!("C_Login: {error}")
+        }
+        // Modules differ in their code for a wrong PIN, so any other failure may have cost a try.
+        _ => pin_refused(format_args!("it refuses the PIN in {}: {error}", uri.pin_file.display())),
+    })?;
     Ok(session)
+}
+
+/// Marks a problem after which nobody may try the PIN again unasked.
+fn pin_refused(problem: impl Display) -> String {
+    format!("{}{problem}", char::from(SealToken::PIN_REFUSED))
 }
 
 /// Whether one of our own module's slots is this cluster.

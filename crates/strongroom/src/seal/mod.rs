@@ -6,9 +6,12 @@ mod uri;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use strongroom_hsm::{Variables, child_environment};
 
 pub(crate) use self::uri::KeyUri;
 use crate::error::Error;
+use crate::region::Region;
+use crate::stored_secret::StoredSecret;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -32,8 +35,30 @@ impl SealArgument {
         }
     }
 
+    /// The environment of a process that opens this seal, or starts one that does.
+    pub(crate) fn environment(&self) -> Variables {
+        child_environment(matches!(self, Self::Token(_)))
+    }
+
+    /// Runs `open`, which opens this seal, unless its token has refused the PIN before.
+    pub(crate) fn try_once<T>(
+        &self,
+        region: &Region,
+        open: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        match self {
+            Self::Token(uri) => StoredSecret::seal_pin(region, &uri.pin_file).try_once(open),
+            Self::File | Self::Passphrase => open(),
+        }
+    }
+
     /// A region can't go back to a weaker seal, so a new token must work before the region remembers it.
-    pub(crate) fn check_change_to(&self, new: &Self, cluster_id: &str) -> Result<(), Error> {
+    pub(crate) fn check_change_to(
+        &self,
+        new: &Self,
+        region: &Region,
+        cluster_id: &str,
+    ) -> Result<(), Error> {
         match (self, new) {
             (Self::Passphrase | Self::Token(_), Self::File)
             | (Self::Token(_), Self::Passphrase) => Err(Error::Usage(format!(
@@ -41,7 +66,7 @@ impl SealArgument {
                 new.name()
             ))),
             (_, Self::Token(uri)) if self != new => {
-                Ok(uri.token().open(None, cluster_id).map(drop)?)
+                new.try_once(region, || Ok(uri.token().open(None, cluster_id).map(drop)?))
             }
             _ => Ok(()),
         }

@@ -1,13 +1,16 @@
 //! Logins: charged before the password is checked, opened or given back after.
 
 use cryptoki_sys::{
-    CKR_FUNCTION_FAILED, CKR_PIN_INCORRECT, CKR_PIN_LOCKED, CKR_USER_PIN_NOT_INITIALIZED,
+    CKR_ACTION_PROHIBITED, CKR_FUNCTION_FAILED, CKR_PIN_INCORRECT, CKR_PIN_LOCKED,
+    CKR_USER_PIN_NOT_INITIALIZED,
 };
 
 use super::Changes;
-use crate::limits::{LOGIN_FAILURES_MAX, LOGINS_MAX, SEEN_LOGINS_MAX};
+use crate::level::OWNER_UNLOCKS_ADMINS;
+use crate::limits::{LOGINS_MAX, SEEN_LOGINS_MAX};
 use crate::{
-    Action, Login, LoginId, Outcome, Personality, Principal, Refusal, Role, State, User, UserId,
+    Action, JoinPolicy, Login, LoginId, Outcome, Personality, Principal, Refusal, Role, State,
+    User, UserId,
 };
 
 impl State {
@@ -32,11 +35,11 @@ impl State {
             }
             return Ok(Outcome::LoginCharged { user: None });
         };
-        if user.failures >= LOGIN_FAILURES_MAX {
+        if user.is_locked() {
             return Err(Refusal::new(
                 CKR_PIN_LOCKED,
                 "the user is locked after too many failed logins: an admin (or the SO) unlocks it \
-                 by setting its password",
+                 by setting its password. The cluster's owner unlocks an admin with `strongroom unlock`",
             ));
         }
         let user = User { failures: user.failures + 1, ..user };
@@ -148,6 +151,44 @@ impl State {
         })?;
         self.put_user(User { failures: 0, ..user }, changes);
         Ok(())
+    }
+
+    /// Checks that the owner may unlock this user, and returns the user.
+    ///
+    /// # Errors
+    /// CKR_ACTION_PROHIBITED, with the reason.
+    pub fn unlockable_admin(&self, id: UserId, epoch: u64) -> Result<&User, Refusal> {
+        self.require_level(OWNER_UNLOCKS_ADMINS)?;
+        let refused = |message: &str| Err(Refusal::new(CKR_ACTION_PROHIBITED, message));
+        // Under the other policies the owner can add an HSM, and so read all keys anyway.
+        if matches!(self.join_policy(), JoinPolicy::Quorum { .. }) {
+            return refused(
+                "the join policy `quorum` does not trust customerCA's key alone: another admin must set a new \
+                 password with `cloudhsm-cli user change-password`",
+            );
+        }
+        match self.user(id) {
+            Some(user) if user.role != Role::Admin => refused(
+                "the owner can unlock only admins: an admin unlocks a crypto user with `cloudhsm-cli user \
+                 change-password`",
+            ),
+            Some(user) if user.epoch == epoch && user.is_locked() => Ok(user),
+            _ => refused("the admin is not locked, or this signature was used before"),
+        }
+    }
+
+    pub(super) fn unlock_admin(
+        &mut self,
+        who: &Principal,
+        id: UserId,
+        epoch: u64,
+        changes: &mut Changes,
+    ) -> Result<Outcome, Refusal> {
+        self.authorise(who, &Action::Maintain)?;
+        let user = self.unlockable_admin(id, epoch)?.clone();
+        self.put_user(User { failures: 0, ..user }, changes);
+        self.end_logins(id, None, changes);
+        Ok(Outcome::Done)
     }
 
     pub(super) fn close_logins(

@@ -6,7 +6,7 @@ use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_FUNCTION_FAILED};
 
 use super::{Changes, bad};
 use crate::codec::{self, Key};
-use crate::level::check_knows;
+use crate::level::{ALLOWS_FOR_LOST_ENTRIES, check_knows};
 use crate::limits::{CERTIFICATE_BYTES_MAX, HSMS_MAX, JOIN_REQUESTS_MAX, WITNESSES_MAX};
 use crate::{
     Action, Endorsement, Fingerprint, JoinPolicy, JoinRequest, Member, NodeId, Outcome, Principal,
@@ -182,7 +182,27 @@ impl State {
             topology.fence = fence;
         }
         self.changed_members(changes);
+        if self.level() >= ALLOWS_FOR_LOST_ENTRIES {
+            self.allow_for_lost_entries(changes);
+        }
         Ok(Outcome::Done)
+    }
+
+    pub(super) fn accept_loss(
+        &mut self,
+        who: &Principal,
+        changes: &mut Changes,
+    ) -> Result<Outcome, Refusal> {
+        self.authorise(who, &Action::Maintain)?;
+        self.require_level(ALLOWS_FOR_LOST_ENTRIES)?;
+        self.allow_for_lost_entries(changes);
+        Ok(Outcome::Done)
+    }
+
+    /// The lost entries may have made keys, and may have cancelled deletions.
+    fn allow_for_lost_entries(&mut self, changes: &mut Changes) {
+        self.skip_lost_handles();
+        self.restart_waiting_periods(changes);
     }
 
     /// The approvals of an admin who is deleted.

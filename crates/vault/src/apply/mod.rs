@@ -4,6 +4,7 @@
 //! the entry's number, its time, and the remembered reply.
 
 mod audit;
+mod clock;
 mod cluster;
 mod logins;
 mod members;
@@ -43,9 +44,15 @@ impl State {
             return (Err(refusal), Vec::new());
         }
         self.progress.applied = index;
-        self.progress.time_ms = self.progress.time_ms.max(entry.time_ms);
         let mut changes = Changes::default();
+        let (stamp_ms, had_running_time) = (entry.time_ms, self.has_running_time());
+        self.follow_stamp(stamp_ms, &mut changes);
         let result = self.apply_once(entry, &mut changes);
+        if self.has_running_time() && !had_running_time {
+            // The level has risen. Until now the state has kept the highest time that a clock ever showed.
+            self.follow_stamp(stamp_ms, &mut changes);
+            self.trust_wall_time(&mut changes);
+        }
         changes.put(Key::Progress, codec::encode_progress(&self.progress));
         (result, changes.0)
     }
@@ -142,6 +149,10 @@ impl State {
             Command::RunSchedule { record, successor } => {
                 self.run_schedule(&who, record, successor, changes)
             }
+            Command::Tick { running_ms } => self.tick(&who, running_ms),
+            Command::ConfirmClock => self.confirm_clock(&who, changes),
+            Command::AcceptLoss => self.accept_loss(&who, changes),
+            Command::UnlockAdmin { user, epoch } => self.unlock_admin(&who, user, epoch, changes),
             Command::CreateCluster { masking_domain, cluster_id, personality, join_policy } => {
                 let cluster = (masking_domain, cluster_id, personality, join_policy);
                 self.create_cluster(&who, cluster, changes)

@@ -94,6 +94,10 @@ impl State {
             Command::CreateCluster { .. }
             | Command::WriteRecords { .. }
             | Command::RunSchedule { .. }
+            | Command::Tick { .. }
+            | Command::ConfirmClock
+            | Command::AcceptLoss
+            | Command::UnlockAdmin { .. }
             | Command::InitialiseCluster { .. }
             | Command::ActivateCluster { .. }
             | Command::InitToken { .. }

@@ -227,7 +227,7 @@ impl State {
         Outcome::Leased { uses, until_ms }
     }
 
-    fn put_rules(&mut self, handle: Handle, rules: Rules, changes: &mut Changes) {
+    pub(super) fn put_rules(&mut self, handle: Handle, rules: Rules, changes: &mut Changes) {
         if rules.is_plain() {
             self.remove_rules(handle, changes);
         } else {

@@ -75,6 +75,7 @@ impl State {
         let id = user.id;
         let mut access = self.access(handle).cloned().unwrap_or_default();
         if share {
+            self.check_enabled(handle, CKR_ACTION_PROHIBITED)?;
             if !access.shared.insert(id) {
                 return Err(bad("the key is shared with this user already"));
             }

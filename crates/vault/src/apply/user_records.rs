@@ -6,11 +6,12 @@ use cryptoki_sys::{CKO_SECRET_KEY, CKR_DEVICE_MEMORY};
 
 use super::{Changes, bad};
 use crate::codec::{self, Key};
+use crate::level::RECORDS_DISABLE_KEYS;
 use crate::limits::{
     OBJECTS_PER_ENTRY_MAX, ROTATION_MS_MIN, TRANSACTION_RECORDS_MAX, USER_RECORD_KEYS_MAX,
     USER_RECORD_NAME_BYTES_MAX, USER_RECORD_VALUE_BYTES_MAX, USER_RECORDS_BYTES_MAX,
 };
-use crate::user_records::{HeldKey, NewKey, Put, Transaction, UserRecord, has_come};
+use crate::user_records::{HeldKey, NewKey, Put, Transaction, UserRecord};
 use crate::{
     Action, Change, Flags, Handle, Meta, NewObject, Object, Outcome, Principal, Refusal, State,
     UserId, attributes,
@@ -30,10 +31,20 @@ impl State {
         self.check_records(owner, &transaction)?;
         self.check_new_keys(who, &transaction.puts)?;
         let mut made = Vec::new();
-        for Put { name, content, destroy, add } in transaction.puts {
-            let old = self.user_records.named(owner, &name).map(|old| (old.id, old.keys.clone()));
+        for Put { name, mut content, destroy, add } in transaction.puts {
+            // An older HSM does not see this field, and all must reach the same state.
+            content.disabled &= self.level() >= RECORDS_DISABLE_KEYS;
+            let old = self.user_records.named(owner, &name);
+            // A write that keeps the deadline says nothing about the clock.
+            let ends_running_ms = match old {
+                Some(old) if old.content.ends_ms == content.ends_ms => old.ends_running_ms,
+                _ => self.running_deadline_ms(content.ends_ms),
+            };
+            let old = old.map(|old| (old.id, old.keys.clone()));
             let (id, keys) = old.unwrap_or_else(|| (self.take_handle(), Vec::new()));
-            let mut record = UserRecord { id, owner, name, version: self.applied(), content, keys };
+            let version = self.applied();
+            let mut record =
+                UserRecord { id, owner, name, version, content, ends_running_ms, keys };
             self.destroy_held(&mut record, |key| destroy.contains(&key.number), changes);
             made.extend(add.into_iter().map(|key| self.hold(&mut record, key, false, changes)));
             self.put_user_record(record, changes);
@@ -55,13 +66,10 @@ impl State {
         changes: &mut Changes,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
-        let now_ms = self.time_ms();
-        let due = self
-            .user_records
-            .get(id)
-            .filter(|record| record.due_ms().is_some_and(|due| due <= now_ms));
+        let (now, now_ms) = (self.now(), self.time_ms());
+        let due = self.user_records.get(id).filter(|record| record.is_due(now));
         let mut record = due.cloned().ok_or_else(|| bad("nothing is due for this record"))?;
-        if has_come(record.content.ends_ms, now_ms) {
+        if now.has_reached(record.content.ends_ms, record.ends_running_ms) {
             self.remove_user_record(id, changes);
             return Ok(Outcome::Done);
         }
@@ -73,7 +81,11 @@ impl State {
             record.content.rotate_at_ms = now_ms.saturating_add(pause_ms);
             made.extend(key.map(|key| self.hold(&mut record, key, true, changes)));
         }
-        self.destroy_held(&mut record, |key| has_come(key.ends_ms, now_ms), changes);
+        self.destroy_held(
+            &mut record,
+            |key| now.has_reached(key.ends_ms, key.ends_running_ms),
+            changes,
+        );
         record.version = self.applied();
         self.put_user_record(record, changes);
         Ok(outcome(made))
@@ -173,7 +185,8 @@ impl State {
         let handle = self.take_handle();
         changes.0.push(Change::PutBlob { id, blob });
         self.put_object(Object { handle, id, owner, version: 1, meta }, changes);
-        record.keys.push(HeldKey { number, handle, added_ms: self.time_ms(), ends_ms, scheduled });
+        let (added_ms, ends_running_ms) = (self.time_ms(), self.running_deadline_ms(ends_ms));
+        record.keys.push(HeldKey { number, handle, added_ms, ends_ms, ends_running_ms, scheduled });
         record.keys.sort_unstable_by_key(|key| key.number);
         handle
     }
@@ -189,7 +202,7 @@ impl State {
         }
     }
 
-    fn put_user_record(&mut self, record: UserRecord, changes: &mut Changes) {
+    pub(super) fn put_user_record(&mut self, record: UserRecord, changes: &mut Changes) {
         changes.put(Key::UserRecord(record.id), codec::encode_user_record(&record));
         self.user_records.put(record);
     }
@@ -225,4 +238,4 @@ fn outcome(made: Vec<Handle>) -> Outcome {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

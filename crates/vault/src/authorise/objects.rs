@@ -112,6 +112,7 @@ impl State {
         if !self.sees(who, object) {
             return Err(self.hidden_key(who));
         }
+        self.check_enabled(object.handle, CKR_KEY_FUNCTION_NOT_PERMITTED)?;
         let admin = who.role() == Some(Role::Admin);
         if admin && self.personality() == Personality::CloudHsm {
             return Err(Refusal::new(

@@ -212,6 +212,12 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
         Command::RunSchedule { record, successor } => {
             To::RunSchedule(user_records::schedule_to(*record, successor.as_ref()))
         }
+        Command::Tick { running_ms } => To::Tick(*running_ms),
+        Command::ConfirmClock => To::ConfirmClock(messages::Done {}),
+        Command::AcceptLoss => To::AcceptLoss(messages::Done {}),
+        Command::UnlockAdmin { user, epoch } => {
+            To::UnlockAdmin(messages::UserEpoch { user: user.0, epoch: *epoch })
+        }
         Command::SetSecurityDomain { domain } => {
             To::SetSecurityDomain(security_domain::set_to(domain.as_ref()))
         }
@@ -348,6 +354,12 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
         }
         From::WriteRecords(write) => user_records::write_from(write)?,
         From::RunSchedule(run) => user_records::schedule_from(run)?,
+        From::Tick(running_ms) => Command::Tick { running_ms },
+        From::ConfirmClock(_) => Command::ConfirmClock,
+        From::AcceptLoss(_) => Command::AcceptLoss,
+        From::UnlockAdmin(admin) => {
+            Command::UnlockAdmin { user: UserId(admin.user), epoch: admin.epoch }
+        }
         From::SetSecurityDomain(set) => security_domain::set_from(set),
     })
 }

@@ -24,7 +24,7 @@ pub(super) struct Entry {
     pub(super) login: u64,
     #[prost(
         oneof = "Command",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141, 200, 201, 202, 203"
     )]
     pub(super) command: Option<Command>,
 }
@@ -142,6 +142,14 @@ pub(super) enum Command {
     WriteRecords(super::user_records::WriteRecords),
     #[prost(message, tag = "141")]
     RunSchedule(super::user_records::RunSchedule),
+    #[prost(uint64, tag = "200")]
+    Tick(u64),
+    #[prost(message, tag = "201")]
+    ConfirmClock(Done),
+    #[prost(message, tag = "202")]
+    AcceptLoss(Done),
+    #[prost(message, tag = "203")]
+    UnlockAdmin(UserEpoch),
 }
 
 #[derive(PartialEq, Message)]
@@ -380,6 +388,8 @@ pub(super) struct Progress {
     pub(super) next_user: u32,
     #[prost(uint64, tag = "5")]
     pub(super) next_node: u64,
+    #[prost(uint64, tag = "6")]
+    pub(super) running_ms: u64,
 }
 
 #[derive(PartialEq, Message)]

@@ -199,6 +199,7 @@ pub(crate) enum Record {
 pub(crate) struct ProgressRecord {
     pub(crate) applied: LogIndex,
     pub(crate) time_ms: u64,
+    pub(crate) running_ms: u64,
     pub(crate) next_handle: Handle,
     pub(crate) next_user: UserId,
     pub(crate) next_node: NodeId,
@@ -233,6 +234,7 @@ pub(crate) fn encode_progress(progress: &ProgressRecord) -> Vec<u8> {
     seal_format(&messages::Progress {
         applied: progress.applied.0,
         time_ms: progress.time_ms,
+        running_ms: progress.running_ms,
         next_handle: progress.next_handle.0,
         next_user: progress.next_user.0,
         next_node: progress.next_node.0,
@@ -291,6 +293,7 @@ pub(crate) fn decode_record(key: &[u8], value: &[u8]) -> Result<Record, Error> {
             Record::Progress(ProgressRecord {
                 applied: LogIndex(message.applied),
                 time_ms: message.time_ms,
+                running_ms: message.running_ms,
                 next_handle: Handle(message.next_handle),
                 next_user: UserId(message.next_user),
                 next_node: NodeId(message.next_node),

@@ -10,7 +10,7 @@ use crate::limits::{
 use crate::user_records::{Content, HeldKey, NewKey, Put, Transaction, UserRecord};
 use crate::{Command, Handle, LogIndex, NewObject, UserId};
 
-// A held key takes at most 43 bytes, and a snapshot must carry the largest record.
+// A held key takes at most 54 bytes, and a snapshot must carry the largest record.
 const _: () = assert!(USER_RECORD_VALUE_BYTES_MAX + 64 * USER_RECORD_KEYS_MAX <= RECORD_BYTES_MAX);
 
 #[derive(PartialEq, Message)]
@@ -73,6 +73,8 @@ struct RecordMessage {
     content: Option<ContentMessage>,
     #[prost(message, repeated, tag = "5")]
     keys: Vec<HeldKeyMessage>,
+    #[prost(uint64, tag = "6")]
+    ends_running_ms: u64,
 }
 
 #[derive(PartialEq, Message)]
@@ -87,6 +89,8 @@ struct ContentMessage {
     rotate_at_ms: u64,
     #[prost(uint64, tag = "5")]
     rotate_every_ms: u64,
+    #[prost(bool, tag = "6")]
+    disabled: bool,
 }
 
 #[derive(PartialEq, Message)]
@@ -101,6 +105,8 @@ struct HeldKeyMessage {
     ends_ms: u64,
     #[prost(bool, tag = "5")]
     scheduled: bool,
+    #[prost(uint64, tag = "6")]
+    ends_running_ms: u64,
 }
 
 pub(super) fn write_to(Transaction { conditions, puts, deletes }: &Transaction) -> WriteRecords {
@@ -158,13 +164,9 @@ pub(super) fn schedule_from(
 }
 
 pub(crate) fn encode_user_record(record: &UserRecord) -> Vec<u8> {
-    let UserRecord { id: _, owner, name, version, content, keys } = record;
-    let key = |&HeldKey { number, handle, added_ms, ends_ms, scheduled }| HeldKeyMessage {
-        number,
-        handle: handle.0,
-        added_ms,
-        ends_ms,
-        scheduled,
+    let UserRecord { id: _, owner, name, version, content, ends_running_ms, keys } = record;
+    let key = |&HeldKey { number, handle, added_ms, ends_ms, ends_running_ms, scheduled }| {
+        HeldKeyMessage { number, handle: handle.0, added_ms, ends_ms, ends_running_ms, scheduled }
     };
     seal_format(&RecordMessage {
         owner: owner.0,
@@ -172,35 +174,41 @@ pub(crate) fn encode_user_record(record: &UserRecord) -> Vec<u8> {
         version: version.0,
         content: Some(content_to(content)),
         keys: keys.iter().map(key).collect(),
+        ends_running_ms: *ends_running_ms,
     })
 }
 
 pub(super) fn user_record_from(id: Handle, bytes: &[u8]) -> Result<UserRecord, Error> {
-    let RecordMessage { owner, name, version, content, keys } =
+    let RecordMessage { owner, name, version, content, keys, ends_running_ms } =
         open_format(bytes, RECORD_BYTES_MAX)?;
     if !(1..=USER_RECORD_NAME_BYTES_MAX).contains(&name.len())
         || !keys.is_sorted_by(|a, b| a.number < b.number)
     {
         return Err(Error::Invalid("user's record"));
     }
-    let key = |HeldKeyMessage { number, handle, added_ms, ends_ms, scheduled }| HeldKey {
-        number,
-        handle: Handle(handle),
-        added_ms,
-        ends_ms,
-        scheduled,
+    let key = |HeldKeyMessage { number, handle, added_ms, ends_ms, ends_running_ms, scheduled }| {
+        HeldKey { number, handle: Handle(handle), added_ms, ends_ms, ends_running_ms, scheduled }
     };
     let (content, keys) = (content_from(content)?, keys.into_iter().map(key).collect());
-    Ok(UserRecord { id, owner: UserId(owner), name, version: LogIndex(version), content, keys })
+    Ok(UserRecord {
+        id,
+        owner: UserId(owner),
+        name,
+        version: LogIndex(version),
+        content,
+        ends_running_ms,
+        keys,
+    })
 }
 
 fn content_to(content: &Content) -> ContentMessage {
-    let Content { parent, value, ends_ms, rotate_at_ms, rotate_every_ms } = content.clone();
-    ContentMessage { parent, value, ends_ms, rotate_at_ms, rotate_every_ms }
+    let Content { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled } =
+        content.clone();
+    ContentMessage { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled }
 }
 
 fn content_from(message: Option<ContentMessage>) -> Result<Content, Error> {
-    let ContentMessage { parent, value, ends_ms, rotate_at_ms, rotate_every_ms } =
+    let ContentMessage { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled } =
         message.ok_or(Error::Invalid("content"))?;
-    Ok(Content { parent, value, ends_ms, rotate_at_ms, rotate_every_ms })
+    Ok(Content { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled })
 }

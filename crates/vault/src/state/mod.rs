@@ -91,6 +91,7 @@ impl State {
             progress: ProgressRecord {
                 applied: LogIndex(0),
                 time_ms: 0,
+                running_ms: 0,
                 next_handle: Handle::FIRST,
                 next_user: Self::FIRST_USER,
                 next_node: Self::FIRST_NODE,
@@ -118,7 +119,8 @@ impl State {
         self.progress.applied
     }
 
-    /// The newest time that an entry carried, in milliseconds since 1970. Never goes back.
+    /// The newest time that an entry carried, in milliseconds since 1970. It goes back only when the clock is
+    /// corrected ([`crate::clock`]).
     #[must_use]
     pub fn time_ms(&self) -> u64 {
         self.progress.time_ms

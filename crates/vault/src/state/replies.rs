@@ -124,6 +124,22 @@ impl Replies {
         gone
     }
 
+    /// The clock was set back to `now_ms`. Returns the records that have changed.
+    ///
+    /// The age of a client with a later stamp is unknown. The newer half of a full memory gets the whole minute again.
+    /// The rest can go at once, since thousands of processes have made a change after them.
+    pub(crate) fn set_time_back(&mut self, now_ms: u64) -> Vec<(ClientId, ClientRecord)> {
+        let mut changed = Vec::new();
+        for (newer, (_, id)) in self.by_use.iter().rev().enumerate() {
+            let Some(client) = self.clients.get_mut(id) else { continue };
+            if client.record.used_ms > now_ms {
+                client.record.used_ms = if newer < REMEMBERED_CLIENTS_MAX / 2 { now_ms } else { 0 };
+                changed.push((*id, client.record.clone()));
+            }
+        }
+        changed
+    }
+
     /// A client's record, for the store.
     pub(crate) fn record(&self, client: ClientId) -> Option<&ClientRecord> {
         self.clients.get(&client).map(|client| &client.record)

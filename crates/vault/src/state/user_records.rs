@@ -5,6 +5,7 @@ use std::ops::Bound;
 
 use cryptoki_sys::CKR_ACTION_PROHIBITED;
 
+use crate::clock::ClusterTime;
 use crate::level::HAS_USER_RECORDS;
 use crate::user_records::{CKR_RECORD_CHANGED, UserRecord};
 use crate::{Action, Handle, LogIndex, Principal, Refusal, State, UserId};
@@ -17,6 +18,8 @@ pub(crate) struct UserRecords {
     by_owner: BTreeMap<UserId, Names>,
     by_parent: BTreeMap<(UserId, String), Names>,
     by_due_ms: BTreeSet<(u64, Handle)>,
+    by_running_deadline_ms: BTreeSet<(u64, Handle)>,
+    disabled_keys: BTreeSet<Handle>,
     weight_bytes: usize,
 }
 
@@ -38,6 +41,22 @@ impl UserRecords {
         self.names(owner, parent).into_iter().flat_map(Names::values).copied().collect()
     }
 
+    /// The records that have something scheduled up to this wall time, earliest first.
+    pub(crate) fn due_by(&self, wall_ms: u64) -> impl Iterator<Item = &UserRecord> {
+        let due = self.by_due_ms.iter().take_while(move |(due_ms, _)| *due_ms <= wall_ms);
+        due.filter_map(|(_, id)| self.get(*id))
+    }
+
+    /// The latest running time that a destruction waits for; 0 if none does.
+    pub(crate) fn last_running_deadline_ms(&self) -> u64 {
+        self.by_running_deadline_ms.last().map_or(0, |(running_ms, _)| *running_ms)
+    }
+
+    /// Whether a disabled record holds this key.
+    pub(crate) fn disables(&self, key: Handle) -> bool {
+        self.disabled_keys.contains(&key)
+    }
+
     pub(crate) fn weight_bytes(&self) -> usize {
         self.weight_bytes
     }
@@ -53,6 +72,10 @@ impl UserRecords {
                 .insert(name.clone(), id);
         }
         self.by_due_ms.extend(record.due_ms().map(|due| (due, id)));
+        self.by_running_deadline_ms.extend(record.deadlines().map(|(_, running)| (running, id)));
+        if content.disabled {
+            self.disabled_keys.extend(record.keys.iter().map(|key| key.handle));
+        }
         self.weight_bytes += content.weight_bytes(name);
         self.by_id.insert(id, record);
     }
@@ -63,6 +86,12 @@ impl UserRecords {
         unlist(&mut self.by_parent, &(record.owner, record.content.parent.clone()), &record.name);
         if let Some(due) = record.due_ms() {
             self.by_due_ms.remove(&(due, id));
+        }
+        for (_, running_ms) in record.deadlines() {
+            self.by_running_deadline_ms.remove(&(running_ms, id));
+        }
+        for key in &record.keys {
+            self.disabled_keys.remove(&key.handle);
         }
         self.weight_bytes -= record.content.weight_bytes(&record.name);
         Some(record)
@@ -139,8 +168,18 @@ impl State {
 
     /// The record that has waited longest for the cluster to carry out its schedule.
     #[must_use]
-    pub fn due_record(&self, now_ms: u64) -> Option<&UserRecord> {
-        let (_, id) = self.user_records.by_due_ms.first().filter(|(due, _)| *due <= now_ms)?;
-        self.user_records.get(*id)
+    pub fn due_record(&self, now: ClusterTime) -> Option<&UserRecord> {
+        self.user_records.due_by(now.wall_ms).find(|record| record.is_due(now))
+    }
+
+    /// Checks that no record has disabled this key.
+    pub(crate) fn check_enabled(&self, key: Handle, ckr: u64) -> Result<(), Refusal> {
+        if !self.user_records.disables(key) {
+            return Ok(());
+        }
+        let message = format!(
+            "key {key} belongs to a KMS key that is disabled or pending deletion: enable it with `aws kms enable-key`"
+        );
+        Err(Refusal::new(ckr, message))
     }
 }

@@ -105,9 +105,11 @@ proptest! {
         let mut before = world.state.progress;
         for entry in entries {
             let entry = aimed(&world, entry);
+            let is_correction = world.state.is_clock_correction(entry.time_ms);
             let _ = world.apply_entry(entry);
             let now = world.state.progress;
-            prop_assert!(now.time_ms >= before.time_ms);
+            prop_assert!(now.time_ms >= before.time_ms || (is_correction && world.state.has_running_time()));
+            prop_assert!(now.running_ms >= before.running_ms);
             prop_assert!(now.next_handle >= before.next_handle);
             prop_assert!(now.next_user >= before.next_user);
             prop_assert!(now.next_node >= before.next_node);

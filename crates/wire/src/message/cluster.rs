@@ -62,6 +62,10 @@ pub struct RestoreObjects {
     /// The objects, as replies gave them.
     #[prost(message, repeated, tag = "1")]
     pub objects: Vec<SessionObject>,
+    /// Handles of session objects that the client has destroyed. The HSM drops its copies, and ignores a request that
+    /// is still under way with one. See [`super::HelloReply::takes_destroyed`].
+    #[prost(uint64, repeated, tag = "2")]
+    pub destroyed: Vec<u64>,
 }
 
 /// Members, policies and warnings. Needs no login.

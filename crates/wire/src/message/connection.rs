@@ -61,6 +61,9 @@ pub struct HelloReply {
     /// How many requests the HSM can work on at once. 0 from version 0.1.0.
     #[prost(uint32, tag = "10")]
     pub cores: u32,
+    /// Whether the HSM knows [`super::RestoreObjects::destroyed`]; from version 0.3.0 on.
+    #[prost(bool, tag = "11")]
+    pub takes_destroyed: bool,
 }
 
 /// Prove a password, get a ticket.

@@ -42,6 +42,12 @@ pub struct RecordsReply {
     /// Whether others follow.
     #[prost(bool, tag = "2")]
     pub more: bool,
+    /// The HSM's clock; 0 from an HSM before version 0.3.0.
+    #[prost(uint64, tag = "3")]
+    pub time_ms: u64,
+    /// The log's level; 0 from an HSM before version 0.3.0.
+    #[prost(uint32, tag = "4")]
+    pub level: u32,
 }
 
 /// One record.
@@ -79,6 +85,9 @@ pub struct RecordContent {
     /// The time from one such key to the next. While it is 0, the cluster adds none.
     #[prost(uint64, tag = "5")]
     pub rotate_every_ms: u64,
+    /// Nobody can use or share the record's keys. Below level 2 of the log it is not stored.
+    #[prost(bool, tag = "6")]
+    pub disabled: bool,
 }
 
 /// A key that a record holds.

@@ -38,7 +38,7 @@ card() { env -u STRONGROOM_CONFIG -u STRONGROOM_CLUSTER STRONGROOM_DIR=$HOME/car
 card --init-token --label card --so-pin 87654321
 card --login --login-type so --so-pin 87654321 --init-pin --new-pin 12345678
 uri="${own%%x-env*}x-env=STRONGROOM_DIR=$HOME/card&x-env=STRONGROOM_PERSONALITY=token"
-await '{ strongroom up --seal "$uri" 2>&1 || true; } | grep "one try left"'
+await '{ touch own.pin; strongroom up --seal "$uri" 2>&1 || true; } | grep "one try left"'
 card --login --pin 12345678 --list-objects
 @ up --seal
 fails 'matches 0' strongroom up --seal "${SEAL/object=seal/object=typo}"
@@ -58,7 +58,15 @@ strongroom down
 fails 'exactly one token' strongroom up
 mv -T unplugged tokens
 echo 4321 > seal.pin
-fails 'refuses the PIN' strongroom up
+# One try, and an exit code on which no unit restarts. Even the right PIN is not tried while the file looks unchanged.
+exit_code() { "$@" > out.txt 2>&1 && echo 0 || echo $?; }
+test "$(exit_code strongroom up --foreground)" = 77
+grep 'seal.pin was refused' out.txt
+touch -r seal.pin refused-at
+echo 1234 > seal.pin
+touch -r refused-at seal.pin
+test "$(exit_code strongroom up)" = 77
+test -z "$(grep -L 'RestartPreventExitStatus=.*77' "$ROOT"/deploy/systemd/strongroom{,-host,-control,-kms}.service)"
 echo 1234 > seal.pin
 strongroom up
 key list | grep payroll

@@ -164,7 +164,7 @@ fn a_deleted_backup_can_be_taken_back_for_a_week() {
     world.ok("DeleteBackup", &named(&backup));
     let file = world.api.shelf.as_ref().unwrap().file(&backup);
     assert!(file.exists());
-    passes(DELETION_MS - 1);
+    world.runs_for(DELETION_MS - 1);
     world.work.keep_backups();
     assert!(file.exists());
     passes(1);
@@ -181,7 +181,7 @@ fn old_backups_go_by_themselves_but_the_last_one_and_those_that_never_expire() {
     let of = format!(r#"{{"ClusterId":"{cluster}"}}"#);
     let mut ids = vec![first];
     for _ in 0..3 {
-        passes(DAY_MS);
+        world.runs_for(DAY_MS);
         ids.push(text(&world.ok("CreateBackup", &of), &["Backup", "BackupId"]));
         world.work.finish();
     }
@@ -195,10 +195,10 @@ fn old_backups_go_by_themselves_but_the_last_one_and_those_that_never_expire() {
     ids.push(text(&world.backups("{}")[0], &["BackupId"]));
     let states = || -> Vec<_> { ids.iter().map(|id| world.state_of_backup(id)).collect() };
     let (gone, ready) = ("PENDING_DELETION", "READY");
-    passes(88 * DAY_MS - 1);
+    world.runs_for(88 * DAY_MS - 1);
     world.work.keep_backups();
     assert_eq!(states(), [gone, ready, ready, ready, ready]);
-    passes(4 * DAY_MS);
+    world.runs_for(4 * DAY_MS);
     world.work.keep_backups();
     assert_eq!(states(), [gone, ready, gone, gone, ready]);
     let never = || world.backups(r#"{"Filters":{"neverExpires":["true"]}}"#).len();

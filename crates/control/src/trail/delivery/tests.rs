@@ -158,9 +158,9 @@ fn days_that_are_long_over_are_removed_and_nothing_else() {
     let notes =
         world.folder.path().join("trail/AWSLogs/111122223333/CloudTrail/sr-central-1/notes");
     std::fs::create_dir(&notes).unwrap();
-    world.delivery.forget(ACCOUNT, NOON + 40 * DAY_S, 30).unwrap();
+    world.delivery.forget(ACCOUNT, NOON + 10 * DAY_S).unwrap();
     assert_eq!(world.delivered(), [1, 2]);
     assert!(notes.exists());
-    world.delivery.forget(ACCOUNT, NOON + 90 * DAY_S, 30).unwrap();
+    world.delivery.forget(ACCOUNT, NOON + 60 * DAY_S).unwrap();
     assert_eq!(world.delivered(), [0_u64; 0]);
 }

@@ -15,12 +15,12 @@ fn world() -> (World, Actor) {
     (world, alice)
 }
 
-fn put(name: &str, parent: &str) -> Put {
+pub(in crate::apply) fn put(name: &str, parent: &str) -> Put {
     let content = Content { parent: parent.to_owned(), value: vec![7], ..Content::default() };
     Put { name: name.to_owned(), content, ..Put::default() }
 }
 
-fn key(world: &World, user: Actor, number: u8) -> NewKey {
+pub(in crate::apply) fn key(world: &World, user: Actor, number: u8) -> NewKey {
     let meta =
         aes_with(Personality::CloudHsm, &[(CKA_DESTROYABLE, false), (CKA_MODIFIABLE, false)]);
     let object =
@@ -28,7 +28,11 @@ fn key(world: &World, user: Actor, number: u8) -> NewKey {
     NewKey { number: number.into(), ends_ms: 0, object }
 }
 
-fn write(conditions: &[(&str, LogIndex)], puts: Vec<Put>, deletes: &[&str]) -> Command {
+pub(in crate::apply) fn write(
+    conditions: &[(&str, LogIndex)],
+    puts: Vec<Put>,
+    deletes: &[&str],
+) -> Command {
     let conditions =
         conditions.iter().map(|(name, version)| ((*name).to_owned(), *version)).collect();
     let deletes = deletes.iter().map(|name| (*name).to_owned()).collect();
@@ -161,7 +165,12 @@ fn a_schedule_rotates_expires_and_deletes_on_time_and_once() {
         records(world, alice)[0].keys.iter().map(|key| key.number).collect::<Vec<_>>()
     };
 
-    assert!(world.state.due_record(at(1) - 1).is_none());
+    assert!(
+        world
+            .state
+            .due_record(crate::clock::ClusterTime { wall_ms: at(1) - 1, running_ms: 0 })
+            .is_none()
+    );
     assert!(run_at(&mut world, at(1) - 1, id, Some(next.clone())).is_err());
     let unlike = NewObject { meta: Meta { size_bits: 8, ..next.meta.clone() }, ..next.clone() };
     assert_eq!(run_at(&mut world, at(1), id, Some(unlike)), Ok(Outcome::Done), "it is put off");

@@ -1,0 +1,122 @@
+//! The problems that an HSM finds in its guards: its audit log, locked users, its memory, and the cluster's clocks.
+
+use strongroom_pki::calendar;
+use strongroom_vault::clock::ClusterTime;
+use strongroom_vault::{Role, State};
+use strongroom_wire::health::{Problem, Severity};
+
+use crate::hsm::{Hsm, Service};
+
+/// From this share of its limit on, the audit log is a warning.
+const AUDIT_WARNING_PERCENT: u64 = 70;
+/// A restart delays a scheduled destruction a little. Less than this is not reported.
+const HELD_MS_MIN: u64 = 60_000;
+/// The most names in one message.
+const NAMES_MAX: usize = 5;
+
+/// A problem if this process, named `process`, could not lock its memory. It reads `/proc`, so call it before the
+/// process is confined.
+#[must_use]
+pub fn unlocked_memory(process: &str, is_locked: bool) -> Option<Problem> {
+    // The first line is a heading. A sandbox may hide the file.
+    let has_swap =
+        std::fs::read_to_string("/proc/swaps").map_or(true, |swaps| swaps.lines().count() > 1);
+    let (severity, risk) = match has_swap {
+        true => (Severity::Warning, "so secrets can reach swap"),
+        false => (Severity::Notice, "which is safe only while the machine has no swap"),
+    };
+    let cure = "start it with `ulimit -l unlimited` or LimitMEMLOCK=infinity";
+    let message = format!("{process}: its memory is not locked, {risk}: {cure}");
+    (!is_locked).then(|| Problem::new(severity, message))
+}
+
+/// The problems of an HSM that holds keys. `audit_bytes` is the size of its audit log.
+pub(crate) fn problems(
+    hsm: &Hsm,
+    service: &Service,
+    state: &State,
+    audit_bytes: u64,
+) -> Vec<Problem> {
+    let (id, now) = (&hsm.secrets.hsm_id, service.engine.now(state));
+    let found = [
+        audit_log(id, audit_bytes, service.audit.bytes_max()),
+        hsm.unlocked_memory.get().cloned(),
+        locked_users(state, Role::Admin),
+        locked_users(state, Role::CryptoUser),
+        time_ahead(state, now),
+        held_destructions(state, now),
+    ];
+    found.into_iter().flatten().collect()
+}
+
+fn audit_log(hsm_id: &str, bytes: u64, bytes_max: u64) -> Option<Problem> {
+    let percent = bytes.saturating_mul(100) / bytes_max.max(1);
+    let (severity, condition) = match percent {
+        ..AUDIT_WARNING_PERCENT => return None,
+        100.. => (Severity::Outage, "is full, so it uses no key".to_owned()),
+        _ => (Severity::Warning, format!("is {percent} % full, and at 100 % it uses no key")),
+    };
+    let cure = "run `strongroom audit export --archive DIR --prune`";
+    Some(Problem::new(severity, format!("{hsm_id}: its audit log {condition}: {cure}")))
+}
+
+fn locked_users(state: &State, role: Role) -> Option<Problem> {
+    let locked = state.users().filter(|user| user.role == role && user.is_locked());
+    let names = listed(locked.map(|user| user.name.clone()))?;
+    let (kind, cure) = match role {
+        Role::Admin => ("admin", "`strongroom unlock NAME --sign-with customerCA.key` unlocks one"),
+        _ => {
+            ("crypto user", "an admin sets a new password with `cloudhsm-cli user change-password`")
+        }
+    };
+    let message = format!("failed logins have locked the {kind} {names}: {cure}");
+    Some(Problem::new(Severity::Warning, message))
+}
+
+/// From level 2 on the leader corrects this within a second.
+fn time_ahead(state: &State, now: ClusterTime) -> Option<Problem> {
+    if !state.is_time_stuck(now.wall_ms) {
+        return None;
+    }
+    let message = format!(
+        "the cluster's time is stuck at {}, because a clock was ahead. Rate limits do not reset, and changes may \
+         fail: run `strongroom upgrade --raise`",
+        calendar::extended_time(state.time_ms() / 1000)
+    );
+    Some(Problem::new(Severity::Warning, message))
+}
+
+fn held_destructions(state: &State, now: ClusterTime) -> Option<Problem> {
+    let held = state.held_records(now).filter(|(_, missing_ms)| *missing_ms >= HELD_MS_MIN);
+    // The names are a user's text.
+    let names =
+        listed(held.map(|(record, _)| strongroom_files::escape::line(&record.name).into_owned()))?;
+    let message = format!(
+        "the scheduled deletion or expiry of {names} is held: the clock says that it is due, but the clock has jumped \
+         or the cluster was down. It happens once the cluster has run for the whole waiting period. If the clock is \
+         right, `strongroom confirm-clock` releases it now"
+    );
+    Some(Problem::new(Severity::Warning, message))
+}
+
+/// The first few names, and how many follow; `None` if there is none.
+fn listed(mut names: impl Iterator<Item = String>) -> Option<String> {
+    let first: Vec<String> = names.by_ref().take(NAMES_MAX).collect();
+    match names.count() {
+        _ if first.is_empty() => None,
+        0 => Some(first.join(", ")),
+        more => Some(format!("{} and {more} more", first.join(", "))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn audit_log_warns_from_70_percent_and_is_an_outage_when_full() {
+        let severity = |bytes| audit_log("hsm-1", bytes, 1000).map(|it| it.severity());
+        let (warning, outage) = (Some(Severity::Warning), Some(Severity::Outage));
+        assert_eq!([699, 700, 999, 1000].map(severity), [None, warning, warning, outage]);
+    }
+}

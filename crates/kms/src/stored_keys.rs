@@ -1,0 +1,95 @@
+//! Looks through all keys for what an older gateway has stored: policies that need their owner's attention, and
+//! disabled keys that the HSMs don't know as such.
+
+use strongroom_wire::health::{Problem, Severity};
+
+use crate::account::Account;
+use crate::cluster::{Cluster, Listing, Record, Source, View};
+use crate::error::Result;
+use crate::key::{KEYS, KeyValue};
+use crate::policy::{KnownPrincipals, Policy};
+
+/// The first level of the log at which a record disables its keys.
+const LEVEL_WITH_DISABLED_RECORDS: u32 = 2;
+/// Keys that are in memory at once.
+const PAGE_KEYS: usize = 256;
+
+/// A stored policy that its owner should look at. It stays in force.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PolicyFinding {
+    /// Its key's ARN.
+    pub key_arn: String,
+    /// Why PutKeyPolicy would refuse it now.
+    pub faults: Vec<String>,
+    /// The parts that mean something else than when it was stored.
+    pub changes: Vec<String>,
+}
+
+/// The findings of all keys that are not pending deletion.
+pub(crate) fn review_policies(cluster: &Cluster, account: &Account) -> Result<Vec<PolicyFinding>> {
+    let principals = cluster.run(Source::Fresh, |view| KnownPrincipals::read(view, account))?;
+    let mut findings = Vec::new();
+    for_each_key(cluster, |key| {
+        let (key_arn, policy) = (account.arn(&key.name), Policy::parse(&key.value.policy));
+        let (faults, changes) = match policy {
+            _ if key.content.ends_ms != 0 => return Ok(()),
+            Ok(policy) if key.value.is_policy_reviewed => {
+                (policy.faults(&key_arn, &principals), Vec::new())
+            }
+            Ok(policy) => (policy.faults(&key_arn, &principals), policy.changes_since_0_2_0()),
+            Err(error) => (vec![error.message], Vec::new()),
+        };
+        if !faults.is_empty() || !changes.is_empty() {
+            findings.push(PolicyFinding { key_arn, faults, changes });
+        }
+        Ok(())
+    })?;
+    Ok(findings)
+}
+
+/// The gateway's warning about these findings.
+pub(crate) fn problem(findings: &[PolicyFinding]) -> Option<Problem> {
+    let (first, others) = findings.split_first()?;
+    let others = if others.is_empty() {
+        String::new()
+    } else {
+        format!(" and of {} more keys", others.len())
+    };
+    let message = format!(
+        "the stored KMS policy of {}{others} would be refused now, or has changed its meaning: `strongroom kms \
+         check-policies` has the details",
+        first.key_arn
+    );
+    Some(Problem::new(Severity::Warning, message))
+}
+
+/// Has the HSMs enforce the state of keys that were disabled by an older gateway, or at an older level of the log.
+pub(crate) fn mark_disabled(cluster: &Cluster) -> Result<()> {
+    if cluster.level() < LEVEL_WITH_DISABLED_RECORDS {
+        return Ok(());
+    }
+    let is_unmarked = |key: &Record<KeyValue>| key.value.disabled && !key.content.disabled;
+    for_each_key(cluster, |key| {
+        let rewrite = |view: &View<'_>| match view.get(&key.name)?.filter(|key| is_unmarked(key)) {
+            Some(key) => view.put(key.changed(|_, _| {})),
+            None => Ok(()),
+        };
+        if is_unmarked(key) { cluster.run(Source::Fresh, rewrite) } else { Ok(()) }
+    })
+}
+
+fn for_each_key(
+    cluster: &Cluster,
+    mut visit: impl FnMut(&Record<KeyValue>) -> Result<()>,
+) -> Result<()> {
+    let mut after = String::new();
+    loop {
+        let listing = Listing { prefix: KEYS, parent: "", after: &after };
+        let page = cluster.run(Source::Fresh, |view| view.list(listing, PAGE_KEYS, |_| true))?;
+        page.iter().try_for_each(&mut visit)?;
+        match page.last() {
+            Some(last) if page.len() == PAGE_KEYS => after.clone_from(&last.name),
+            _ => return Ok(()),
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! `strongroom confirm-clock`: the operator says that the clocks are right, which releases the deletions that are held.
+
+use strongroom_pki::calendar;
+
+use crate::error::Error;
+use crate::health::{CLOCK_SECONDS_FINE, clock_offset};
+use crate::region::Region;
+use crate::steps::say;
+use crate::{clusters, members};
+
+/// Confirms the clock of each cluster in the folder, and of its control plane.
+///
+/// # Errors
+/// If a cluster does not answer, or its clock differs from this machine's.
+pub(crate) fn run(region: &Region) -> Result<(), Error> {
+    let mut confirmable = Vec::new();
+    for (cluster, description) in clusters::all(region)? {
+        if description.hsms.is_empty() || clusters::parked_mark(&cluster).exists() {
+            continue;
+        }
+        let hsms = description.serving();
+        // The operator has seen only this machine's clock, and any HSM may lead.
+        for status in members::statuses(&cluster, &hsms).into_iter().flatten() {
+            let is_off = |time: &u64| time.abs_diff(calendar::now()) > CLOCK_SECONDS_FINE;
+            if let Some(time) = status.time_seconds.filter(is_off) {
+                let offset = clock_offset(&status.hsm_id, time);
+                return Err(Error::Usage(format!("{offset}: set the wrong clock first")));
+            }
+        }
+        confirmable.push(members::speaker(&cluster, &hsms)?);
+    }
+    for (mut hsm, status) in confirmable {
+        // Below that level nothing is held.
+        if status.level >= strongroom_vault::level::HAS_RUNNING_TIME {
+            hsm.confirm_clock()?;
+        }
+    }
+    let control = clusters::region_of(region).control();
+    if control.exists() {
+        strongroom_control::confirm_clock(&control)?;
+    }
+    let now = calendar::extended_time(calendar::now());
+    say(format_args!("Confirmed that it is {now}. What was due by then is deleted now."));
+    Ok(())
+}

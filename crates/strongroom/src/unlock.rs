@@ -1,0 +1,58 @@
+//! `strongroom unlock`: the owner lets an admin who is locked out log in again.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use strongroom_wire::admin::UnlockAdmin;
+
+use crate::arguments::RegionOptions;
+use crate::error::Error;
+use crate::steps::say;
+use crate::{clusters, members, owner};
+
+#[derive(Args)]
+pub(crate) struct UnlockOptions {
+    /// The admin's name
+    name: String,
+    /// customerCA's private key
+    #[arg(long, value_name = "FILE", conflicts_with = "signature")]
+    sign_with: Option<PathBuf>,
+    /// A signature of the statement, made where that key is kept
+    #[arg(long, value_name = "FILE")]
+    signature: Option<PathBuf>,
+    #[command(flatten)]
+    region: RegionOptions,
+}
+
+/// Unlocks the admin. Without a key or a signature, it writes the statement to sign and fails.
+pub(crate) fn run(options: &UnlockOptions) -> Result<(), Error> {
+    let region = clusters::default(&options.region.region())?;
+    let (mut hsm, status) = members::speaker(&region, &region.description()?.serving())?;
+    let name = options.name.to_ascii_lowercase();
+    let Some(admin) = status.locked_admins.iter().find(|admin| admin.name == name).cloned() else {
+        return Err(Error::Usage(format!(
+            "{name} is not a locked admin. `strongroom status{}` lists the locked users, if the HSMs have version \
+             0.3.0 or later",
+            region.option()
+        )));
+    };
+    let statement = admin.unlock_statement(&status.cluster_id);
+    let signature = match (&options.sign_with, &options.signature) {
+        (Some(key), _) => owner::sign(key, statement.as_bytes())?.1,
+        (None, Some(file)) => strongroom_files::read(file, strongroom_files::pem::binary)
+            .map_err(Error::file(file))?
+            .to_vec(),
+        (None, None) => {
+            let file = region.dir().join("unlock-statement");
+            strongroom_seal::write_atomically(&file, statement.as_bytes())?;
+            return Err(Error::Usage(format!(
+                "{name} is still locked: add --sign-with customerCA.key. If that key is elsewhere, run `openssl dgst \
+                 -sha256 -sign customerCA.key -out unlock.sig {}` there, and add --signature unlock.sig",
+                file.display()
+            )));
+        }
+    };
+    hsm.unlock_admin(UnlockAdmin { admin: Some(admin), signature })?;
+    say(format_args!("{name} is unlocked, and has the same password."));
+    Ok(())
+}

@@ -1,0 +1,147 @@
+//! Applies time: stamps, ticks, corrections of the clock, and new waiting periods. [`crate::clock`] has the model.
+
+use super::Changes;
+use crate::clock::{RESTORED_WAIT_MS, TICK_MS_MAX};
+use crate::codec::{self, Key};
+use crate::level::HAS_RUNNING_TIME;
+use crate::user_records::UserRecord;
+use crate::{Action, Handle, Login, Outcome, Principal, Refusal, State};
+
+impl State {
+    /// Takes an entry's stamp as the state's time.
+    pub(super) fn follow_stamp(&mut self, stamp_ms: u64, changes: &mut Changes) {
+        if self.has_running_time() && self.is_clock_correction(stamp_ms) {
+            self.set_time_back(stamp_ms, changes);
+        }
+        self.progress.time_ms = self.progress.time_ms.max(stamp_ms);
+    }
+
+    pub(super) fn tick(&mut self, who: &Principal, running_ms: u64) -> Result<Outcome, Refusal> {
+        self.authorise(who, &Action::Maintain)?;
+        self.require_level(HAS_RUNNING_TIME)?;
+        let before_ms = self.progress.running_ms;
+        self.progress.running_ms =
+            running_ms.clamp(before_ms, before_ms.saturating_add(TICK_MS_MAX));
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn confirm_clock(
+        &mut self,
+        who: &Principal,
+        changes: &mut Changes,
+    ) -> Result<Outcome, Refusal> {
+        self.authorise(who, &Action::Maintain)?;
+        self.require_level(HAS_RUNNING_TIME)?;
+        self.trust_wall_time(changes);
+        Ok(Outcome::Done)
+    }
+
+    /// Derives all deadlines in running time from the present wall time.
+    pub(super) fn trust_wall_time(&mut self, changes: &mut Changes) {
+        self.update_schedules(changes, |state, record| {
+            record.ends_running_ms = state.running_deadline_ms(record.content.ends_ms);
+            for key in &mut record.keys {
+                key.ends_running_ms = state.running_deadline_ms(key.ends_ms);
+            }
+        });
+    }
+
+    /// Moves a restored state to the wall time `now_ms`. The caller stores all records afterwards.
+    pub(crate) fn resume_restored(&mut self, had_running_time: bool, now_ms: u64) {
+        let changes = &mut Changes::default();
+        if !had_running_time {
+            // By the backup's own time: the clock of the restoring machine may be wrong.
+            self.trust_wall_time(changes);
+        }
+        self.follow_stamp(now_ms, changes);
+        self.restart_waiting_periods(changes);
+    }
+
+    /// After entries were lost: one of them may have cancelled a deletion or a rotation, so the owner gets the time to
+    /// do that again. Imported material keeps its expiry, which a new period would revive.
+    pub(super) fn restart_waiting_periods(&mut self, changes: &mut Changes) {
+        let now_ms = self.progress.time_ms;
+        let postponed = |at_ms: u64, every_ms: u64| match at_ms {
+            1.. if at_ms <= now_ms => now_ms.saturating_add(every_ms.min(RESTORED_WAIT_MS)),
+            _ => at_ms,
+        };
+        self.update_schedules(changes, |state, record| {
+            let content = &mut record.content;
+            content.rotate_at_ms = postponed(content.rotate_at_ms, content.rotate_every_ms);
+            if content.ends_ms != 0 {
+                content.ends_ms = content.ends_ms.max(now_ms.saturating_add(RESTORED_WAIT_MS));
+                record.ends_running_ms = state.running_deadline_ms(content.ends_ms);
+            }
+        });
+        self.update_rotations(changes, postponed);
+    }
+
+    /// Nothing that was stamped by the wrong clock may wait for that time to come again.
+    fn set_time_back(&mut self, now_ms: u64, changes: &mut Changes) {
+        self.progress.time_ms = now_ms;
+        // Every token would be younger than it is, and an expired one valid again.
+        for id in self.quorum.tokens.keys().copied().collect::<Vec<_>>() {
+            self.remove_token(id, changes);
+        }
+        let ahead = self.logins().filter(|login| login.seen_ms > now_ms);
+        for login in ahead.cloned().collect::<Vec<_>>() {
+            self.put_login(Login { seen_ms: now_ms, ..login }, changes);
+        }
+        for (client, record) in self.replies.set_time_back(now_ms) {
+            changes.put(Key::Client(client), codec::encode_client(&record));
+        }
+        self.set_rate_periods_back(now_ms, changes);
+        let limited = |at_ms: u64, every_ms: u64| match every_ms {
+            0 => at_ms,
+            _ => at_ms.min(now_ms.saturating_add(every_ms)),
+        };
+        self.update_schedules(changes, |_, UserRecord { content, .. }| {
+            content.rotate_at_ms = limited(content.rotate_at_ms, content.rotate_every_ms);
+        });
+        self.update_rotations(changes, limited);
+    }
+
+    /// A period that began in the future begins now, with the uses that it has had.
+    fn set_rate_periods_back(&mut self, now_ms: u64, changes: &mut Changes) {
+        let ahead = self.rulebook.ledgers().filter(|(_, ledger)| ledger.period_ms > now_ms);
+        let ahead: Vec<_> = ahead.map(|(handle, ledger)| (handle, ledger.clone())).collect();
+        for (handle, mut ledger) in ahead {
+            let began_ms = std::mem::replace(&mut ledger.period_ms, now_ms);
+            for lease in ledger.leases.values_mut().filter(|lease| lease.period_ms == began_ms) {
+                lease.period_ms = now_ms;
+            }
+            changes.put(Key::Ledger(handle), codec::encode_ledger(&ledger));
+            self.rulebook.put_ledger(handle, ledger);
+        }
+    }
+
+    /// Updates each record that has a schedule. Its version rises only if its owner can see the change.
+    fn update_schedules(&mut self, changes: &mut Changes, update: impl Fn(&Self, &mut UserRecord)) {
+        let changed = self.user_records.due_by(u64::MAX).filter_map(|old| {
+            let mut new = old.clone();
+            update(self, &mut new);
+            if new.content != old.content {
+                new.version = self.applied();
+            }
+            (new != *old).then_some(new)
+        });
+        for record in changed.collect::<Vec<_>>() {
+            self.put_user_record(record, changes);
+        }
+    }
+
+    /// Gives each key that rotates by itself the time `next(rotate_at_ms, period_ms)`.
+    fn update_rotations(&mut self, changes: &mut Changes, next: impl Fn(u64, u64) -> u64) {
+        let changed = self.rulebook.iter().filter_map(|(handle, rules)| {
+            let rotate_at_ms = next(rules.rotate_at_ms, rules.rotate_every_s.saturating_mul(1000));
+            (rotate_at_ms != rules.rotate_at_ms)
+                .then(|| (handle, crate::rules::Rules { rotate_at_ms, ..rules.clone() }))
+        });
+        for (handle, rules) in changed.collect::<Vec<(Handle, _)>>() {
+            self.put_rules(handle, rules, changes);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

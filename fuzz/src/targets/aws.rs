@@ -1,0 +1,76 @@
+//! What anyone can send to the control plane or a gateway: signed requests, and CBOR bodies.
+
+use strongroom_aws::cbor;
+use strongroom_aws::document::{Document, Members};
+use strongroom_aws::sigv4::{self, Request, Secret, Signer};
+
+const SIGNER: Signer<'static> = Signer {
+    key: "AKIDEXAMPLE000000000",
+    secret: "a secret that protects nothing",
+    region: "sr-west-1",
+    service: "kms",
+    time: 1_800_000_000,
+    unsigned: &[],
+};
+const BODY: &[u8] = br#"{"KeyId":"alias/example"}"#;
+
+/// Lines: the path, the query, the body, and then headers as `name:value`. Only the signed body verifies.
+pub(super) fn sigv4(data: &[u8]) -> bool {
+    let mut lines = data.split(|byte| *byte == b'\n');
+    let [path, query] = [(); 2].map(|()| String::from_utf8_lossy(lines.next().unwrap_or_default()));
+    let body = lines.next().unwrap_or_default();
+    let header = |line: &[u8]| {
+        let (name, value) = line.split_at(line.iter().position(|byte| *byte == b':')?);
+        Some((String::from_utf8_lossy(name).to_ascii_lowercase(), value[1..].to_vec()))
+    };
+    let headers: Vec<_> = lines.filter_map(header).collect();
+    let request = Request { method: "POST", path: &path, query: &query, headers: &headers, body };
+    let _ = (sigv4::claimed_key(&request), sigv4::claimed_region(&request));
+    let secret = Secret::of(SIGNER.secret);
+    let secret_of = |id: &str| (id == SIGNER.key).then_some(&secret);
+    let is_verified =
+        sigv4::verify(&request, SIGNER.region, SIGNER.service, SIGNER.time, secret_of).is_ok();
+    assert!(!is_verified || body == BODY);
+    is_verified
+}
+
+pub(super) fn sigv4_seeds() -> Vec<Vec<u8>> {
+    let seed = |path: &str| {
+        let sent = SIGNER.sign(
+            path,
+            &[("host", "kms.example"), ("x-amz-target", "TrentService.Encrypt")],
+            BODY,
+        );
+        let headers = sent.headers.iter().map(|(name, value)| [name.as_bytes(), value].join(&b':'));
+        let lines =
+            [sent.path.into_bytes(), sent.query.into_bytes(), sent.body].into_iter().chain(headers);
+        lines.collect::<Vec<_>>().join(&b'\n')
+    };
+    vec![seed("/"), seed("/kms/xks/v1/keys/a%20b/encrypt")]
+}
+
+/// What is decoded can be encoded, and that reads the same again.
+pub(super) fn cbor(data: &[u8]) -> bool {
+    let Ok(document) = cbor::decode(data) else { return false };
+    let encoded = cbor::encode(&document);
+    assert_eq!(cbor::decode(&encoded).map(|again| cbor::encode(&again)), Ok(encoded));
+    true
+}
+
+pub(super) fn cbor_seeds() -> Vec<Vec<u8>> {
+    let items = [
+        Document::Integer(-70_000),
+        Document::Bool(true),
+        Document::Null,
+        Document::Time(1_800_000_000_123),
+    ];
+    let document = Members::default()
+        .text("ClusterId", "cluster-abc")
+        .blob("Data", b"\x00\x01")
+        .list("Items", items);
+    // Java's SDK writes maps, lists and texts of indefinite length.
+    vec![
+        cbor::encode(&document.done()),
+        b"\xbf\x61a\x9f\x7f\x61b\x61c\xff\xf9\x3c\x00\xff\xff".to_vec(),
+    ]
+}

@@ -1,0 +1,39 @@
+//! The KMS gateway's own parsers: key policies, and the Kubernetes plugin's framing.
+
+use strongroom_kms::fuzzing;
+
+/// A policy is parsed, reviewed and evaluated.
+pub(super) fn policy(data: &[u8]) -> bool {
+    std::str::from_utf8(data).is_ok_and(fuzzing::policy)
+}
+
+pub(super) fn policy_seeds() -> Vec<Vec<u8>> {
+    let statements = [
+        r#""Effect":"Allow","Principal":{"AWS":["arn:aws:iam::111122223333:root"]},"Action":"kms:*","Resource":"*""#,
+        r#""Effect":"Deny","NotPrincipal":{"AWS":"arn:aws:iam::111122223333:user/bob"},"NotAction":["kms:Get*"],
+           "NotResource":"arn:aws:kms:*:${aws:PrincipalAccount}:key/?x""#,
+        r#""Effect":"Allow","Principal":"*","Action":"kms:Decrypt","Resource":"*","Condition":{
+           "StringLikeIfExists":{"kms:EncryptionContext:tenant":["${aws:username, 'x'}-*","b${?}"]},
+           "ForAnyValue:StringEquals":{"kms:ResourceAliases":"alias/a"},"Null":{"kms:ViaService":true},
+           "ArnLike":{"aws:PrincipalArn":"arn:aws:iam::*:user/a*"},"Bool":{"aws:SecureTransport":"true"}}"#,
+        r#""Effect":"Deny","Principal":"*","Action":"*","Resource":"*","Condition":{
+           "NotIpAddress":{"aws:SourceIp":["10.0.0.0/8","2001:db8::/32"]},
+           "DateGreaterThan":{"aws:CurrentTime":"2027-01-31T12:00:00+01:00"},"DateLessThan":{"aws:CurrentTime":"2030-01-01"},
+           "NumericLessThanEquals":{"kms:ScheduleKeyDeletionPendingWindowInDays":21,"aws:EpochTime":1.9e9}}"#,
+    ];
+    statements
+        .map(|it| format!(r#"{{"Version":"2012-10-17","Statement":[{{{it}}}]}}"#).into_bytes())
+        .into()
+}
+
+/// A request survives a round trip.
+pub(super) fn kubernetes(data: &[u8]) -> bool {
+    let Some(framed) = fuzzing::kubernetes_request(data) else { return false };
+    assert_eq!(fuzzing::kubernetes_request(&framed), Some(framed));
+    true
+}
+
+pub(super) fn kubernetes_seeds() -> Vec<Vec<u8>> {
+    // A Status request, and a Decrypt request with a key id that the plugin does not read.
+    vec![vec![0; 5], b"\0\0\0\0\x0d\x0a\x03key\x12\x03uid\x1a\x01k".to_vec()]
+}
