@@ -19,7 +19,7 @@ const READS_MEMORY: &str = "nothing_keeps_a_plaintext";
 
 #[test]
 fn boto3_finds_every_operation_and_algorithm_as_at_aws() {
-    pytest(&Region::with_kms("kms", 1), &["cryptography", "management"]);
+    pytest(&Region::with_kms("kms", 1), &["cryptography", "management", "policies"]);
 }
 
 #[test]
@@ -47,6 +47,11 @@ fn kubernetes_and_awss_kms_are_served_while_hsms_are_killed() {
 #[test]
 fn accounts_outlast_restores_and_months_without_a_gateway() {
     pytest(&Region::with_kms("accounts", 1), &["operating"]);
+}
+
+#[test]
+fn no_key_is_destroyed_by_a_wrong_clock_or_a_restored_order() {
+    pytest(&Region::with_kms("kms-clocks", 3), &["clocks"]);
 }
 
 #[test]

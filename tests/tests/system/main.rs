@@ -35,6 +35,7 @@ mod fork;
 mod garbage;
 mod gnupg;
 mod gnutls;
+mod guards;
 mod idle_logins;
 mod import;
 mod java;

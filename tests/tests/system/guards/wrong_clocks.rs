@@ -1,0 +1,103 @@
+//! Clocks that jump ahead and are corrected. `tests/clients/kms/test_clocks.py` has the scheduled destructions.
+
+use strongroom_tests::{AdjustableClock, LocalToken, Program, Region, Scratch, full, program};
+use strongroom_vault::limits::REMEMBERED_CLIENTS_MAX;
+
+use crate::doctor::has;
+use crate::released::released_program;
+
+const JUMP_SECONDS: i64 = 40 * 86_400;
+
+#[test]
+fn a_cluster_recovers_from_a_jump_by_itself() {
+    let region = Region::cluster("clock-jump", 3);
+    let clock = AdjustableClock::new(&region.scratch);
+    region.strongroom("down").ok();
+    region.start_with(clock.preload(program("strongroom")));
+    use_a_key_during_a_jump(&region, &clock);
+    region.wait_until("the key's next period", |_| use_key(&region).output().status.success());
+    region.wait_until_equal();
+    assert!(!region.warnings().contains("clock"), "{}", region.warnings());
+    let tokens = region.admin("quorum token-sign list").text();
+    assert!(!tokens.contains("registration"), "the correction has revived a token: {tokens}");
+    start_many_clients(&region);
+    region.make_key("afterwards").ok();
+}
+
+#[test]
+fn a_stuck_cluster_of_0_2_0_recovers_through_the_upgrade() {
+    let scratch = Scratch::new("released-programs");
+    let Some(old) = released_program("0.2.0", &scratch) else { return };
+    let region = Region::made_by(&old, "clock-stuck", 3);
+    let clock = AdjustableClock::new(&region.scratch);
+    region.strongroom("down").ok();
+    region.start_with(clock.preload(program(&old)));
+    use_a_key_during_a_jump(&region, &clock);
+    start_many_clients(&region);
+    if full() {
+        has(&region.make_key("refused").fails(), "CKR_DEVICE");
+    }
+
+    region.strongroom("upgrade").ok();
+    has(&region.warnings(), "time is stuck");
+    has(&use_key(&region).fails(), "as often as its policy allows");
+    has(&region.strongroom("upgrade").arg("--raise").text(), "the log is at level 2");
+    region.wait_until("the key's next period", |_| use_key(&region).output().status.success());
+    assert!(!region.warnings().contains("stuck"), "{}", region.warnings());
+    region.make_key("afterwards").ok();
+}
+
+#[test]
+fn a_local_token_recovers_without_an_operator() {
+    let token = LocalToken::initialised("clock-token");
+    let scratch = Scratch::new("clock");
+    let clock = AdjustableClock::new(&scratch);
+    token.stop();
+    clock.set_offset(JUMP_SECONDS);
+    clock.preload(program("strongroom")).args(["hsm", "--local", "--dir"]).arg(token.dir()).ok();
+    token.logged_in().args(["--keygen", "--key-type", "AES:32"]).ok();
+    clock.set_offset(0);
+    let log = token.dir().join("hsm.log");
+    let has_recovered = |_: &u32| {
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        std::fs::read_to_string(&log).is_ok_and(|text| text.contains("follows the clock again"))
+    };
+    assert!((0..1200).any(|round| has_recovered(&round)), "its time stays ahead");
+    token.logged_in().args(["--keygen", "--key-type", "AES:32"]).ok();
+}
+
+/// Uses up a key's rate while all clocks are ahead. A quorum token expires meanwhile.
+fn use_a_key_during_a_jump(region: &Region, clock: &AdjustableClock) {
+    let cli = |line: &str| region.program("cloudhsm-cli").args(line.split(' '));
+    cli("key generate-symmetric aes --label rated --key-length-bytes 32 --attributes wrap=true")
+        .ok();
+    cli("key generate-symmetric aes --label payload --key-length-bytes 32").ok();
+    cli("key set-policy --filter attr.label=rated --max-rate 1/2s").ok();
+    let token = region.admin("quorum token-sign generate --service registration --token");
+    token.arg(region.scratch.file("token")).ok();
+
+    clock.set_offset(JUMP_SECONDS);
+    region.wait_until("a use", |_| clock.preload(use_key(region)).output().status.success());
+    clock.set_offset(0);
+    region.wait_until("clients accept the HSMs", |_| cli("key list").output().status.success());
+}
+
+fn use_key(region: &Region) -> Program {
+    let filters =
+        ["--payload-filter", "attr.label=payload", "--wrapping-filter", "attr.label=rated"];
+    region.program("cloudhsm-cli").args(["key", "wrap", "aes-zero-pad"]).args(filters)
+}
+
+/// The long form fills the table of remembered clients, whose entries end by the cluster's time.
+fn start_many_clients(region: &Region) {
+    let starts = if full() { REMEMBERED_CLIENTS_MAX + 16 } else { 16 };
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| {
+                for _ in 0..starts / 4 {
+                    region.program("cloudhsm-cli").args(["key", "list"]).output();
+                }
+            });
+        }
+    });
+}
