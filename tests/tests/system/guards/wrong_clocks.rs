@@ -35,7 +35,7 @@ fn a_stuck_cluster_of_0_2_0_recovers_through_the_upgrade() {
     use_a_key_during_a_jump(&region, &clock);
     start_many_clients(&region);
     if full() {
-        has(&region.make_key("refused").fails(), "CKR_DEVICE");
+        has(&region.make_key("refused").fails(), "try again in a minute");
     }
 
     region.strongroom("upgrade").ok();
@@ -88,14 +88,16 @@ fn use_key(region: &Region) -> Program {
     region.program("cloudhsm-cli").args(["key", "wrap", "aes-zero-pad"]).args(filters)
 }
 
-/// The long form fills the table of remembered clients, whose entries end by the cluster's time.
+/// Each makes a change. The long form fills the table of remembered clients, whose entries end by the cluster's time.
 fn start_many_clients(region: &Region) {
     let starts = if full() { REMEMBERED_CLIENTS_MAX + 16 } else { 16 };
+    let change = "key tag --filter attr.label=payload --tags started=yes";
     std::thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {
                 for _ in 0..starts / 4 {
-                    region.program("cloudhsm-cli").args(["key", "list"]).output();
+                    // The last ones fail if the cluster is stuck.
+                    region.program("cloudhsm-cli").args(change.split(' ')).output();
                 }
             });
         }

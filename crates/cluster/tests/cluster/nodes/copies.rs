@@ -85,7 +85,10 @@ fn two_current_disks_lead_without_the_third() {
     cluster.start(1);
     cluster.start(3);
     cluster.create(3, owner, "and on");
-    assert_eq!(cluster.node(1).state().read().object_count(), 5);
+    // Node 3 answers once it has applied the entry itself.
+    cluster.eventually("node 1 has all five keys", |cluster| {
+        cluster.node(1).state().read().object_count() == 5
+    });
 }
 
 #[test]
