@@ -29,7 +29,14 @@ fn signs_and_decrypts(token: &dyn Token) {
         home.gpg().args(["--yes", "--detach-sign", "file"]).ok();
         home.gpg().args(["--verify", "file.sig", "file"]).ok();
     }
-    home.gpg().args(["--recipient", "release@example.org", "--encrypt", "file"]).ok();
+    // The manual names the messages that gnupg-pkcs11-scd passes on too short. This one must be none of them.
+    let encrypt = ["--recipient", "release@example.org", "--output", "-", "--encrypt", "file"];
+    let mut messages = std::iter::repeat_with(|| home.gpg().args(encrypt).ok()).take(8);
+    let has_no_leading_zero = |message: &Vec<u8>| {
+        // RFC 4880, section 5.1: the header, the version, the key's id and the algorithm precede the length in bits.
+        u16::from_be_bytes([message[13], message[14]]) > 3072 - 8
+    };
+    token.scratch().write("file.gpg", messages.find(has_no_leading_zero).expect("a usual message"));
     let opened = home.gpg().args(["--decrypt", "file.gpg"]).ok();
     assert_eq!(opened, std::fs::read(file).expect("written above"));
 }
