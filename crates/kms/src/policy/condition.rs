@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::keys::ConditionKey;
-use super::operator::{Comparison, Operator, SetOperator};
-use super::pattern::{Template, Token, Unresolved};
+use super::operator::{Comparison, ConditionOperator, SetOperator};
+use super::pattern::{Template, Token, VariableError};
 use super::{Question, malformed, strings, template};
 use crate::error::Result;
 
@@ -20,7 +20,7 @@ pub(super) struct Condition {
 
 /// A condition that the gateway can evaluate.
 pub(super) struct ConditionTest {
-    pub(super) operator: Operator,
+    pub(super) operator: ConditionOperator,
     pub(super) key: ConditionKey,
     pub(super) values: Vec<Template>,
 }
@@ -51,8 +51,8 @@ impl Condition {
         for value in &test.values {
             match value.resolve(question) {
                 Ok(pattern) => wanted.push(pattern),
-                Err(Unresolved::Absent) => {}
-                Err(Unresolved::Ambiguous) => return None,
+                Err(VariableError::Absent) => {}
+                Err(VariableError::Ambiguous) => return None,
             }
         }
         test.holds_for(&wanted, &test.key.values(question))
@@ -61,7 +61,7 @@ impl Condition {
 
 impl ConditionTest {
     fn parse(operator: &str, key: &str, values: &[String], has_variables: bool) -> Option<Self> {
-        let (operator, key) = (Operator::parse(operator)?, ConditionKey::parse(key)?);
+        let (operator, key) = (ConditionOperator::parse(operator)?, ConditionKey::parse(key)?);
         let comparison = operator.comparison;
         // `Bool` compares any text, as it did when older policies were stored.
         let is_typed = |value: &String| {
@@ -81,7 +81,7 @@ impl ConditionTest {
         wanted: &[Vec<Token>],
         given: &[impl AsRef<str>],
     ) -> Option<bool> {
-        let Operator { set, comparison, negated, if_exists } = self.operator;
+        let ConditionOperator { set, comparison, negated, if_exists } = self.operator;
         if comparison == Comparison::Null {
             return comparison
                 .compare(wanted.first()?, if given.is_empty() { "true" } else { "false" });

@@ -27,7 +27,7 @@ use condition::Condition;
 use keys::ConditionKey;
 pub(crate) use keys::{PENDING_WINDOW, WRAPPING_ALGORITHM};
 pub(crate) use pattern::matches_arn;
-use pattern::{Template, Unresolved, matches, matches_tokens};
+use pattern::{Template, VariableError, matches, matches_tokens};
 pub(crate) use principal::KnownPrincipals;
 use principal::is_account_id;
 
@@ -199,9 +199,9 @@ impl Statement {
         let is_resource = |(_, template): &(String, Option<Template>)| {
             match template.as_ref().map(|template| template.resolve(question)) {
                 Some(Ok(pattern)) => matches_tokens(pattern.iter().copied(), question.resource),
-                Some(Err(Unresolved::Absent)) => false,
+                Some(Err(VariableError::Absent)) => false,
                 // It counts in the way that denies.
-                Some(Err(Unresolved::Ambiguous)) | None => self.denies != self.resources.negated,
+                Some(Err(VariableError::Ambiguous)) | None => self.denies != self.resources.negated,
             }
         };
         self.principals.fits(|name| {

@@ -11,7 +11,7 @@ use super::pattern::{Token, matches_arn_tokens, matches_tokens};
 
 /// A name such as `ForAnyValue:StringNotLikeIfExists`, taken apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Operator {
+pub(super) struct ConditionOperator {
     pub(super) set: Option<SetOperator>,
     pub(super) comparison: Comparison,
     pub(super) negated: bool,
@@ -38,7 +38,7 @@ pub(super) enum Comparison {
     Null,
 }
 
-impl Operator {
+impl ConditionOperator {
     pub(super) fn parse(name: &str) -> Option<Self> {
         let (set, rest) = match name.split_once(':') {
             Some(("ForAllValues", rest)) => (Some(SetOperator::ForAllValues), rest),

@@ -65,7 +65,7 @@ impl Template {
     }
 
     /// The pattern for a request. The values of variables are never wildcards.
-    pub(super) fn resolve(&self, question: &Question<'_>) -> Result<Vec<Token>, Unresolved> {
+    pub(super) fn resolve(&self, question: &Question<'_>) -> Result<Vec<Token>, VariableError> {
         let mut tokens = Vec::with_capacity(self.0.len());
         for part in &self.0 {
             match part {
@@ -73,10 +73,10 @@ impl Template {
                 Part::Variable { key, default } => {
                     let values = key.values(question);
                     if values.iter().any(|value| *value != values[0]) {
-                        return Err(Unresolved::Ambiguous);
+                        return Err(VariableError::Ambiguous);
                     }
                     let value = values.first().map(AsRef::as_ref).or(default.as_deref());
-                    tokens.extend(value.ok_or(Unresolved::Absent)?.chars().map(Token::Literal));
+                    tokens.extend(value.ok_or(VariableError::Absent)?.chars().map(Token::Literal));
                 }
             }
         }
@@ -86,7 +86,7 @@ impl Template {
 
 /// Why a variable has no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Unresolved {
+pub(super) enum VariableError {
     /// The request lacks its key, so the pattern matches nothing.
     Absent,
     /// The request has its key in two spellings, with different values.

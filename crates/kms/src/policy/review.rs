@@ -8,7 +8,7 @@ use strongroom_aws::error::shown;
 
 use super::condition::{Condition, ConditionTest};
 use super::keys::{ConditionKey, exists_at_aws};
-use super::operator::{Comparison, Operator, SetOperator, date, number};
+use super::operator::{Comparison, ConditionOperator, SetOperator, date, number};
 use super::pattern::{Template, Token, has_six_parts, matches, matches_tokens};
 use super::principal::{KnownPrincipals, is_account_id};
 use super::{Policy, Statement};
@@ -202,7 +202,7 @@ impl Condition {
 
     fn review(&self, denies: bool, principals: &KnownPrincipals, has_variables: bool) -> Review {
         let (name, key_name) = (self.name(), self.key_name.to_lowercase());
-        let operator = Operator::parse(&self.operator_name)
+        let operator = ConditionOperator::parse(&self.operator_name)
             .ok_or_else(|| format!("'{}' is no condition operator", shown(&self.operator_name)))?;
         let is_single =
             ["kms:encryptioncontext:", "aws:requesttag/"].iter().any(|it| key_name.starts_with(it));
