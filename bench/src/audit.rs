@@ -9,10 +9,10 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use cryptoki_sys::{CKA_EC_PARAMS, CKA_SIGN, CKA_TOKEN, CKM_EC_KEY_PAIR_GEN, CKM_ECDSA, CKR_OK};
 use serde_json::{Value, json};
 use strongroom_cluster::disk::StoreDisk;
-use strongroom_cluster::{Call, Node, Options as NodeOptions, Peer, Transport, TransportError};
+use strongroom_cluster::{CallFuture, Node, NodeOptions, Peer, Transport, TransportError};
 use strongroom_crypto::SecretBytes;
-use strongroom_engine::{Channel, Connection, Engine, EngineSecrets, Identity, Options, UseLog};
-use strongroom_store::{Folder, Secrets, Store};
+use strongroom_engine::{Channel, Connection, Engine, EngineSecrets, HsmIdentity, Options, UseLog};
+use strongroom_store::{DataDirectory, RootSecrets, Store};
 use strongroom_tests::Scratch;
 use strongroom_vault::{
     Actor, AuditPolicy, ClientId, Command, Entry, JoinPolicy, NodeId, Personality, Replicator,
@@ -43,7 +43,7 @@ pub(crate) fn run() -> Result<Value, String> {
             masking: SecretBytes::new(vec![1; 32]),
             ticket: SecretBytes::new(vec![2; 32]),
         };
-        let identity = Identity { hsm_id: "hsm-2345abcdefg".to_owned(), fips_mode: false };
+        let identity = HsmIdentity { hsm_id: "hsm-2345abcdefg".to_owned(), fips_mode: false };
         let replicator = Arc::clone(node) as Arc<dyn Replicator>;
         Engine::new(replicator, Arc::new(secrets), identity, log, Options::default())
     };
@@ -269,8 +269,8 @@ impl Alone {
         std::os::unix::fs::DirBuilderExt::mode(&mut std::fs::DirBuilder::new(), 0o700)
             .create(&path)
             .map_err(|e| text(&e))?;
-        let folder = Folder::open(&path).map_err(|e| text(&e))?;
-        let secrets = Arc::new(Secrets::generate().map_err(|e| text(&e))?);
+        let folder = DataDirectory::open(&path).map_err(|e| text(&e))?;
+        let secrets = Arc::new(RootSecrets::generate().map_err(|e| text(&e))?);
         let (store, state, blobs) = Store::open(folder, secrets.clone()).map_err(|e| text(&e))?;
         let mut disk = StoreDisk::new(store, blobs);
         let options = NodeOptions { node: NodeId(1), ..NodeOptions::default() };
@@ -307,7 +307,13 @@ impl Drop for Alone {
 struct Nobody;
 
 impl Transport for Nobody {
-    fn call(&self, _to: NodeId, _peer: &Peer, _request: PeerRequest, _patience: Duration) -> Call {
+    fn call(
+        &self,
+        _to: NodeId,
+        _peer: &Peer,
+        _request: PeerRequest,
+        _patience: Duration,
+    ) -> CallFuture {
         let nobody = TransportError::Unreachable("this HSM is alone".to_owned());
         Box::pin(std::future::ready(Err(nobody)))
     }

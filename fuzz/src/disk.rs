@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use strongroom_vault::{Change, ObjectId, State};
+use strongroom_vault::{ObjectId, State, StateChange};
 
 /// A disk's content.
 #[derive(Clone, Default)]
@@ -13,14 +13,14 @@ pub(crate) struct Disk {
 
 impl Disk {
     /// Writes one entry's changes.
-    pub(crate) fn write(&mut self, changes: Vec<Change>) {
+    pub(crate) fn write(&mut self, changes: Vec<StateChange>) {
         for change in changes {
             match change {
-                Change::Put { key, value } => drop(self.records.insert(key, value)),
-                Change::Delete { key } => drop(self.records.remove(&key)),
-                Change::PutBlob { id, blob } => drop(self.blobs.insert(id, blob)),
-                Change::DeleteBlob { id } => drop(self.blobs.remove(&id)),
-                Change::Clear => *self = Self::default(),
+                StateChange::Put { key, value } => drop(self.records.insert(key, value)),
+                StateChange::Delete { key } => drop(self.records.remove(&key)),
+                StateChange::PutBlob { id, blob } => drop(self.blobs.insert(id, blob)),
+                StateChange::DeleteBlob { id } => drop(self.blobs.remove(&id)),
+                StateChange::Clear => *self = Self::default(),
             }
         }
     }

@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use cryptoki_sys::*;
 use strongroom_crypto::{Curve, Key, SecretBytes};
-use strongroom_engine::{Channel, Connection, Engine, EngineSecrets, Identity, Options, UseLog};
+use strongroom_engine::{Channel, Connection, Engine, EngineSecrets, HsmIdentity, Options, UseLog};
 use strongroom_vault::attributes::Attribute as Given;
 use strongroom_vault::{
-    Actor, ClientId, Command, Committed, Entry, JoinPolicy, LogIndex, ObjectId, Personality,
+    Actor, ClientId, Command, CommittedEntry, Entry, JoinPolicy, LogIndex, ObjectId, Personality,
     ReplicationError, Replicator, SharedState,
 };
 use strongroom_wire::message::{
@@ -69,14 +69,14 @@ impl Memory {
 }
 
 impl Replicator for Memory {
-    fn propose(&self, entry: Entry) -> Result<Committed, ReplicationError> {
+    fn propose(&self, entry: Entry) -> Result<CommittedEntry, ReplicationError> {
         let mut disk = self.disk();
         let mut state = self.shared.write();
         let index = LogIndex(state.applied().0 + 1);
         let (result, changes) = state.apply(index, entry);
         disk.write(changes);
         self.shared.publish(index);
-        Ok(Committed { index, result })
+        Ok(CommittedEntry { index, result })
     }
 
     fn read_barrier(&self) -> Result<LogIndex, ReplicationError> {
@@ -112,7 +112,7 @@ impl Hsm {
             masking: SecretBytes::new(vec![0x11; 32]),
             ticket: SecretBytes::new(vec![0x22; 32]),
         });
-        let identity = Identity { hsm_id: "hsm-2345abcdefg".to_owned(), fips_mode: false };
+        let identity = HsmIdentity { hsm_id: "hsm-2345abcdefg".to_owned(), fips_mode: false };
         let replicator = Arc::clone(&memory) as Arc<dyn Replicator>;
         let options = Options { clock: Arc::new(|| NOW_MS), ..Options::default() };
         let engine = Engine::new(replicator, secrets, identity, Arc::new(NoLog), options);

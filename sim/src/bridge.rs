@@ -24,23 +24,23 @@ use tokio::time::{Instant, sleep};
 const HUNG: Duration = Duration::from_secs(60);
 
 /// A thread's message when it stops running.
-enum Step {
+enum ThreadEvent {
     Await(Pin<Box<dyn Future<Output = ()> + Send>>),
     Ended,
 }
 
 /// A thread's side of the bridge.
-struct Link {
-    step: Sender<Step>,
+struct ThreadLink {
+    step: Sender<ThreadEvent>,
     go: Receiver<()>,
 }
 
 thread_local! {
-    static LINK: RefCell<Option<Rc<Link>>> = const { RefCell::new(None) };
+    static LINK: RefCell<Option<Rc<ThreadLink>>> = const { RefCell::new(None) };
 }
 
 /// Thrown on a thread whose run is over, and caught at its top.
-struct Abandoned;
+struct RunEnded;
 
 /// Runs `work` on a thread of its own, in lockstep. If the future is dropped, the thread unwinds at its next wait.
 ///
@@ -56,15 +56,15 @@ pub async fn run<T: Send + 'static>(
     let handle = Handle::current();
     let thread = std::thread::Builder::new().name(name.to_owned()).stack_size(1 << 20).spawn({
         let result = Arc::clone(&result);
-        move || top(&handle, Link { step, go: goes }, work, &result)
+        move || top(&handle, ThreadLink { step, go: goes }, work, &result)
     });
     assert!(thread.is_ok(), "the simulation has a thread for {name}");
     loop {
         // The code below detects a dead thread.
         let _ = go.send(());
         match steps.recv_timeout(HUNG) {
-            Ok(Step::Await(future)) => future.await,
-            Ok(Step::Ended) => break,
+            Ok(ThreadEvent::Await(future)) => future.await,
+            Ok(ThreadEvent::Ended) => break,
             Err(RecvTimeoutError::Timeout) => {
                 panic!("the thread {name} waits outside of the bridge")
             }
@@ -74,7 +74,7 @@ pub async fn run<T: Send + 'static>(
     let result = result.lock().unwrap_or_else(PoisonError::into_inner).take();
     match result {
         Some(Ok(value)) => Some(value),
-        Some(Err(panic)) if panic.is::<Abandoned>() => None,
+        Some(Err(panic)) if panic.is::<RunEnded>() => None,
         Some(Err(panic)) => resume_unwind(panic),
         None => None,
     }
@@ -82,7 +82,7 @@ pub async fn run<T: Send + 'static>(
 
 type Outcome<T> = Mutex<Option<Result<T, Box<dyn Any + Send>>>>;
 
-fn top<T>(handle: &Handle, link: Link, work: impl FnOnce() -> T, result: &Outcome<T>) {
+fn top<T>(handle: &Handle, link: ThreadLink, work: impl FnOnce() -> T, result: &Outcome<T>) {
     if link.go.recv().is_err() {
         return;
     }
@@ -90,10 +90,10 @@ fn top<T>(handle: &Handle, link: Link, work: impl FnOnce() -> T, result: &Outcom
     let _entered = handle.enter();
     let step = link.step.clone();
     LINK.set(Some(Rc::new(link)));
-    gate::schedule_by(Some(Rc::new(Polled)));
+    gate::schedule_by(Some(Rc::new(PollingScheduler)));
     let ended = catch_unwind(AssertUnwindSafe(work));
     *result.lock().unwrap_or_else(PoisonError::into_inner) = Some(ended);
-    let _ = step.send(Step::Ended);
+    let _ = step.send(ThreadEvent::Ended);
 }
 
 /// Waits for a future on a thread of the bridge, while virtual time passes.
@@ -103,15 +103,15 @@ fn top<T>(handle: &Handle, link: Link, work: impl FnOnce() -> T, result: &Outcom
 pub fn block_on<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> T {
     let link = LINK.with_borrow(Clone::clone).expect("only threads of the bridge wait by it");
     let (answer, answered) = channel();
-    let step = Step::Await(Box::pin(async move {
+    let step = ThreadEvent::Await(Box::pin(async move {
         let _ = answer.send(future.await);
     }));
     if link.step.send(step).is_err() || link.go.recv().is_err() {
-        resume_unwind(Box::new(Abandoned));
+        resume_unwind(Box::new(RunEnded));
     }
     match answered.try_recv() {
         Ok(value) => value,
-        Err(_) => resume_unwind(Box::new(Abandoned)),
+        Err(_) => resume_unwind(Box::new(RunEnded)),
     }
 }
 
@@ -121,9 +121,9 @@ pub fn pass(time: Duration) {
 }
 
 /// Gates on threads of the bridge look again after each millisecond of virtual time.
-struct Polled;
+struct PollingScheduler;
 
-impl Scheduler for Polled {
+impl Scheduler for PollingScheduler {
     fn wait(&self, patience: Duration, ready: &dyn Fn() -> bool) -> bool {
         let deadline = Instant::now() + patience;
         while Instant::now() < deadline {
@@ -140,7 +140,7 @@ impl Scheduler for Polled {
 mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    use strongroom_vault::Gate;
+    use strongroom_vault::WaitCondition;
 
     use super::*;
 
@@ -165,7 +165,7 @@ mod tests {
     #[test]
     fn a_gate_opens_for_a_thread_when_another_one_says_so() {
         let (opened, shut) = simulated(async {
-            let gate = Arc::new((Gate::new(), AtomicU64::new(0)));
+            let gate = Arc::new((WaitCondition::new(), AtomicU64::new(0)));
             let waiter = Arc::clone(&gate);
             let waits = tokio::spawn(async move {
                 run("waiter", move || {

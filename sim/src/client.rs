@@ -8,9 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
-use strongroom_client::config::{RetryMode, Server};
-use strongroom_client::fleet::{Fleet, HsmKey, Journey, Look, PONG, Setback, Step, Watch};
-use strongroom_client::seen::{Asked, Seen};
+use strongroom_client::config::{RetryMode, ServerAddress};
+use strongroom_client::fleet::{
+    AttemptError, HsmKey, LoadBalancer, PONG, RetryDecision, RetryState, StallAction, StallDetector,
+};
+use strongroom_client::seen::{IndexWatermarks, RequestIndices};
 use strongroom_wire::message::{
     Attach, Hello, Login, Operation, Outcome, Reply, Request, Retry, Role, Topology,
 };
@@ -19,9 +21,9 @@ use tokio::time::timeout;
 
 use crate::bridge::{block_on, pass};
 use crate::dice::Dice;
-use crate::history::Moment;
-use crate::network::{Lost, Machine};
-use crate::world::{Answer, Line, World};
+use crate::history::Timestamp;
+use crate::network::{DeliveryError, MachineId};
+use crate::world::{ClientConnection, HsmResponse, World};
 
 /// A client gives a request up after this long without any HSM that serves it.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -35,17 +37,17 @@ const OK: u64 = 0;
 #[derive(Clone, Copy, Debug)]
 pub struct Attempt {
     /// When it was sent.
-    pub from: Moment,
+    pub from: Timestamp,
     /// The answer's time and status, and whether the HSM was cut off.
-    pub answer: Option<(Moment, u64, bool)>,
+    pub answer: Option<(Timestamp, u64, bool)>,
 }
 
 /// A request's result.
-pub struct Called {
+pub struct CallResult {
     /// When it was sent first.
-    pub from: Moment,
+    pub from: Timestamp,
     /// When its answer came.
-    pub until: Moment,
+    pub until: Timestamp,
     /// Every attempt.
     pub attempts: Vec<Attempt>,
     /// The last answer; `None` if the client gave up.
@@ -54,7 +56,7 @@ pub struct Called {
     pub cut_off: bool,
 }
 
-impl Called {
+impl CallResult {
     /// The status of the answer.
     #[must_use]
     pub fn status(&self) -> Option<u64> {
@@ -63,7 +65,7 @@ impl Called {
 
     /// When the answered attempt was sent.
     #[must_use]
-    pub fn last_sent(&self) -> Moment {
+    pub fn last_sent(&self) -> Timestamp {
         self.attempts.last().map_or(self.from, |attempt| attempt.from)
     }
 
@@ -84,22 +86,22 @@ impl Called {
 /// A client program with one thread.
 pub struct Client {
     world: Arc<World>,
-    machine: Machine,
+    machine: MachineId,
     /// Its client id.
     pub id: [u8; 16],
-    fleet: Fleet,
-    lines: BTreeMap<HsmKey, Line>,
+    fleet: LoadBalancer,
+    lines: BTreeMap<HsmKey, ClientConnection>,
     current: Option<HsmKey>,
     key: Ed25519KeyPair,
     ticket: Vec<u8>,
     sequence: u64,
-    seen: Seen,
+    seen: IndexWatermarks,
     /// The HSM's answer count when the current request was sent.
     answers: u32,
     /// The client's source of randomness.
     pub dice: Dice,
     /// When it requested its last successful change. Its reads are never older.
-    pub wrote: Moment,
+    pub wrote: Timestamp,
 }
 
 impl Client {
@@ -108,16 +110,16 @@ impl Client {
     /// # Panics
     /// If no key can be generated.
     #[must_use]
-    pub fn new(world: Arc<World>, machine: Machine, servers: &[Machine]) -> Self {
+    pub fn new(world: Arc<World>, machine: MachineId, servers: &[MachineId]) -> Self {
         let servers: Vec<_> =
-            servers.iter().map(|hsm| Server::new(format!("10.0.0.{hsm}"), PORT)).collect();
+            servers.iter().map(|hsm| ServerAddress::new(format!("10.0.0.{hsm}"), PORT)).collect();
         let dice = world.dice(1000 + u64::from(machine));
         let mut id = [0; 16];
         id[0] = machine;
         id[8..].copy_from_slice(&dice.clone().draw().to_be_bytes());
         let key = Ed25519KeyPair::generate().expect("the backend makes keys");
         Self {
-            fleet: Fleet::new(&servers, ""),
+            fleet: LoadBalancer::new(&servers, ""),
             world,
             machine,
             id,
@@ -126,7 +128,7 @@ impl Client {
             key,
             ticket: Vec::new(),
             sequence: 0,
-            seen: Seen::new(),
+            seen: IndexWatermarks::new(),
             answers: 0,
             dice,
             wrote: 0,
@@ -138,26 +140,26 @@ impl Client {
     }
 
     /// Sends a request until it is answered or given up, under one number.
-    pub fn call(&mut self, operation: &dyn Fn() -> Operation) -> Called {
+    pub fn call(&mut self, operation: &dyn Fn() -> Operation) -> CallResult {
         self.sequence += 1;
-        let mut called = Called {
+        let mut called = CallResult {
             from: self.world.history.moment(),
             until: 0,
             attempts: Vec::new(),
             reply: None,
             cut_off: false,
         };
-        let mut journey = Journey::new(PATIENCE, RetryMode::Standard);
+        let mut journey = RetryState::new(PATIENCE, RetryMode::Standard);
         loop {
             self.probe();
             let (now, random) = (self.now(), self.dice.draw());
             let key = match journey.next(&mut self.fleet, now, random, self.current) {
-                Step::Go(key) => key,
-                Step::Pause(time) => {
+                RetryDecision::Go(key) => key,
+                RetryDecision::Pause(time) => {
                     pass(time);
                     continue;
                 }
-                Step::GiveUp(reason) => {
+                RetryDecision::GiveUp(reason) => {
                     self.world.trace.note(format_args!("c{} gives up: {reason:?}", self.machine));
                     self.world.history.gave_up();
                     break;
@@ -187,8 +189,8 @@ impl Client {
                             called.reply = Some(answer.reply);
                             break;
                         }
-                        Retry::Elsewhere => (Setback::Elsewhere, true),
-                        Retry::Again => (Setback::Again, true),
+                        Retry::Elsewhere => (AttemptError::Elsewhere, true),
+                        Retry::Again => (AttemptError::Again, true),
                     }
                 }
                 Err(setback) => {
@@ -230,11 +232,11 @@ impl Client {
             self.fleet.answered(key, self.now());
         } else {
             let random = self.dice.draw();
-            self.fleet.failed(key, self.now(), random, Setback::NotConnected);
+            self.fleet.failed(key, self.now(), random, AttemptError::NotConnected);
         }
     }
 
-    fn machine_of(&self, key: HsmKey) -> Option<Machine> {
+    fn machine_of(&self, key: HsmKey) -> Option<MachineId> {
         crate::network::machine_at(&self.fleet.address(key)?.to_string())
     }
 
@@ -249,7 +251,7 @@ impl Client {
         &mut self,
         key: HsmKey,
         operation: &dyn Fn() -> Operation,
-    ) -> Result<Answer, (Setback, bool)> {
+    ) -> Result<HsmResponse, (AttemptError, bool)> {
         if self.lines.get(&key).is_some_and(|line| !line.is_open()) {
             self.lines.remove(&key);
         }
@@ -265,11 +267,11 @@ impl Client {
         self.exchange(key, self.sequence, operation())
     }
 
-    fn connect(&mut self, key: HsmKey) -> Result<(), (Setback, bool)> {
-        let to = self.machine_of(key).ok_or((Setback::NotConnected, false))?;
+    fn connect(&mut self, key: HsmKey) -> Result<(), (AttemptError, bool)> {
+        let to = self.machine_of(key).ok_or((AttemptError::NotConnected, false))?;
         let (world, from) = (Arc::clone(&self.world), self.machine);
         let line = block_on(async move { timeout(CONNECT, world.connect(from, to)).await });
-        let line = line.ok().flatten().ok_or((Setback::NotConnected, false))?;
+        let line = line.ok().flatten().ok_or((AttemptError::NotConnected, false))?;
         self.lines.insert(key, line);
         let hello =
             Hello { api_level_min: 1, api_level_max: 1, client_name: "simulated".to_owned() };
@@ -281,17 +283,17 @@ impl Client {
                 && let Some(line) = self.lines.remove(&key)
             {
                 self.lines.insert(now, line);
-                return Err((Setback::Broken, false));
+                return Err((AttemptError::Broken, false));
             }
             return Ok(());
         }
         self.lines.remove(&key);
-        Err((Setback::Elsewhere, false))
+        Err((AttemptError::Elsewhere, false))
     }
 
     /// Attaches the connection. Returns the HSM's refusal if the login has ended.
-    fn attach(&mut self, key: HsmKey) -> Result<Option<Answer>, (Setback, bool)> {
-        let Some(line) = self.lines.get(&key) else { return Err((Setback::Broken, false)) };
+    fn attach(&mut self, key: HsmKey) -> Result<Option<HsmResponse>, (AttemptError, bool)> {
+        let Some(line) = self.lines.get(&key) else { return Err((AttemptError::Broken, false)) };
         let ticket = self.ticket.clone();
         let proof = if ticket.is_empty() {
             Vec::new()
@@ -305,8 +307,8 @@ impl Client {
             .map_err(|(setback, _)| (setback, false))?;
         match answer.reply.retry() {
             Retry::Never | Retry::Alone => {}
-            Retry::Elsewhere => return Err((Setback::Elsewhere, false)),
-            Retry::Again => return Err((Setback::Again, false)),
+            Retry::Elsewhere => return Err((AttemptError::Elsewhere, false)),
+            Retry::Again => return Err((AttemptError::Again, false)),
         }
         if answer.reply.status != OK {
             return Ok(Some(answer));
@@ -323,8 +325,8 @@ impl Client {
         key: HsmKey,
         sequence: u64,
         operation: Operation,
-    ) -> Result<Answer, (Setback, bool)> {
-        let Some(line) = self.lines.get(&key) else { return Err((Setback::Broken, false)) };
+    ) -> Result<HsmResponse, (AttemptError, bool)> {
+        let Some(line) = self.lines.get(&key) else { return Err((AttemptError::Broken, false)) };
         let asked = self.seen.ask(&operation);
         let request = Request {
             api_level: 1,
@@ -336,13 +338,13 @@ impl Client {
             operation: Some(operation),
             ..Request::default()
         };
-        let mut watch = Watch::new(self.now(), self.answers);
+        let mut watch = StallDetector::new(self.now(), self.answers);
         let mut waiting = line.send(&self.world, request);
         loop {
             let now = self.now();
             let time = match watch.look(&mut self.fleet, key, now) {
-                Look::Wait(time) => time,
-                Look::Ping => {
+                StallAction::Wait(time) => time,
+                StallAction::Ping => {
                     let (world, from) = (Arc::clone(&self.world), self.machine);
                     let to = self.machine_of(key).unwrap_or(0);
                     let (back, pong);
@@ -362,11 +364,11 @@ impl Client {
                         self.fleet.answered(key, self.now());
                     } else {
                         let random = self.dice.draw();
-                        self.fleet.failed(key, self.now(), random, Setback::Silent);
+                        self.fleet.failed(key, self.now(), random, AttemptError::Silent);
                     }
                     continue;
                 }
-                Look::Leave => return Err((Setback::Silent, true)),
+                StallAction::Leave => return Err((AttemptError::Silent, true)),
             };
             let answer;
             (answer, waiting) = block_on(async move {
@@ -379,14 +381,18 @@ impl Client {
         }
     }
 
-    fn received(&self, asked: Asked, answer: Received) -> Result<Answer, (Setback, bool)> {
-        let Ok(Ok(answer)) = answer else { return Err((Setback::Broken, true)) };
+    fn received(
+        &self,
+        asked: RequestIndices,
+        answer: ReceiveResult,
+    ) -> Result<HsmResponse, (AttemptError, bool)> {
+        let Ok(Ok(answer)) = answer else { return Err((AttemptError::Broken, true)) };
         self.seen.answered(asked, &answer.reply);
         Ok(answer)
     }
 
     /// Runs a whole login. Returns the status.
-    pub fn log_in(&mut self, user: &str, role: Role, password: &str) -> Called {
+    pub fn log_in(&mut self, user: &str, role: Role, password: &str) -> CallResult {
         let public_key = self.key.public_key().as_ref().to_vec();
         let (user, password) = (user.to_owned(), password.to_owned());
         let mut called = self.call(&move || {
@@ -421,4 +427,4 @@ impl Client {
     }
 }
 
-type Received = Result<Result<Answer, Lost>, oneshot::error::RecvError>;
+type ReceiveResult = Result<Result<HsmResponse, DeliveryError>, oneshot::error::RecvError>;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use strongroom_vault::quorum::Service;
-use strongroom_vault::user_records::{Content, Put, Transaction};
+use strongroom_vault::user_records::{RecordTransaction, RecordWrite, UserRecordContent};
 use strongroom_vault::{Actor, Command, Entry, Handle, Outcome, Replicator as _, State};
 use tokio::time::sleep;
 
 use crate::dice::Dice;
-use crate::hsm::Running;
+use crate::hsm::HsmProcess;
 use crate::world::World;
 use crate::{bridge, cluster};
 
@@ -85,8 +85,8 @@ async fn prepare(world: &Arc<World>, waits_ms: [u64; 2]) -> Option<[ScheduledDel
     Some(deletions)
 }
 
-fn schedule(leader: &Running, deletions: &[ScheduledDeletion]) -> Option<()> {
-    let Running { node, engine, .. } = leader;
+fn schedule(leader: &HsmProcess, deletions: &[ScheduledDeletion]) -> Option<()> {
+    let HsmProcess { node, engine, .. } = leader;
     let propose = |actor, command| {
         node.propose(Entry { actor, ..Entry::of_system(command) }).ok()?.result.ok()
     };
@@ -101,11 +101,14 @@ fn schedule(leader: &Running, deletions: &[ScheduledDeletion]) -> Option<()> {
     let running_ms = engine.as_ref()?.now(&node.state().read()).running_ms;
     propose(Actor::System, Command::Tick { running_ms })?;
     let put = |deletion: &ScheduledDeletion| {
-        let content = Content { ends_ms: deletion.due_ms, ..Content::default() };
-        Put { name: deletion.name.clone(), content, ..Put::default() }
+        let content =
+            UserRecordContent { ends_ms: deletion.due_ms, ..UserRecordContent::default() };
+        RecordWrite { name: deletion.name.clone(), content, ..RecordWrite::default() }
     };
-    let transaction =
-        Transaction { puts: deletions.iter().map(put).collect(), ..Transaction::default() };
+    let transaction = RecordTransaction {
+        puts: deletions.iter().map(put).collect(),
+        ..RecordTransaction::default()
+    };
     propose(Actor::Login(login), Command::WriteRecords { transaction }).map(drop)
 }
 

@@ -4,35 +4,36 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use strongroom_cluster::{MemberRole, Node};
-use strongroom_store::{ClusterSecrets, Secrets};
+use strongroom_store::{ClusterSecrets, RootSecrets};
 use strongroom_vault::{
-    Command, Contact, Endorsement, Entry, JoinPolicy, NodeId, Outcome, Personality, Replicator,
+    Command, Endorsement, Entry, JoinPolicy, MajorityContact, NodeId, Outcome, Personality,
+    Replicator,
 };
 use strongroom_wire::message::{self, Operation, Role};
 use tokio::time::sleep;
 
 use crate::bridge;
 use crate::client::Client;
-use crate::disk::Platter;
+use crate::disk::PhysicalDisk;
 use crate::hsm::Hsm;
-use crate::network::{FIRST_CLIENT, Machine};
+use crate::network::{FIRST_CLIENT, MachineId};
 use crate::workload::{CUT_OFF_SECONDS, password};
 use crate::world::World;
 
 /// How long a cluster without faults may take for a change of its members.
 const SETTLED: Duration = Duration::from_secs(30);
 /// The machine from which the cluster is set up.
-const OWNER: Machine = FIRST_CLIENT - 1;
+const OWNER: MachineId = FIRST_CLIENT - 1;
 
 /// A machine with an empty disk and secrets of its own, which belongs to no cluster yet.
 ///
 /// # Panics
 /// If the backend makes no keys.
 #[must_use]
-pub fn machine(world: &World, machine: Machine, witness: bool) -> Arc<Hsm> {
-    let secrets = Secrets::generate_alone(format!("hsm-{machine}"));
+pub fn machine(world: &World, machine: MachineId, witness: bool) -> Arc<Hsm> {
+    let secrets = RootSecrets::generate_alone(format!("hsm-{machine}"));
     let secrets = secrets.expect("the backend makes keys");
-    let platter = Platter::new(world.dice(0x100 + u64::from(machine)));
+    let platter = PhysicalDisk::new(world.dice(0x100 + u64::from(machine)));
     let hsm = Hsm::new(machine, witness, platter, secrets);
     world.add(Arc::clone(&hsm));
     hsm
@@ -87,7 +88,7 @@ pub async fn create(world: &Arc<World>, hsms: u8, witness: bool, users: &[&str])
 
 fn first_users(world: &Arc<World>, users: Vec<String>) {
     let mut owner = Client::new(Arc::clone(world), OWNER, &[1]);
-    let done = |called: crate::client::Called| assert_eq!(called.status(), Some(0));
+    let done = |called: crate::client::CallResult| assert_eq!(called.status(), Some(0));
     done(owner.call(&|| {
         let mut activate = message::ActivateCluster::default();
         activate.password = password(0).into_bytes();
@@ -173,9 +174,10 @@ pub async fn remove(world: &Arc<World>, gone: &Arc<Hsm>, receipt: bool) -> bool 
 
 /// The leader, according to most of the nodes that know one in the newest term.
 #[must_use]
-pub fn leader(world: &World) -> Option<Machine> {
+pub fn leader(world: &World) -> Option<MachineId> {
     let leads = |hsm: &&Arc<Hsm>| {
-        hsm.status().is_some_and(|s| s.leader == Some(s.node) && s.contact == Contact::Connected)
+        hsm.status()
+            .is_some_and(|s| s.leader == Some(s.node) && s.contact == MajorityContact::Connected)
     };
     let hsms = world.hsms();
     let leaders = hsms.iter().filter(leads);

@@ -3,20 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use strongroom_cluster::Ended;
+use strongroom_cluster::ExitReason;
 use strongroom_vault::Command;
 use tokio::time::sleep;
 
 use crate::cluster;
 use crate::dice::Dice;
 use crate::disasters::{change, pass};
-use crate::disk::Platter;
+use crate::disk::PhysicalDisk;
 use crate::hsm::Hsm;
-use crate::network::Machine;
+use crate::network::MachineId;
 use crate::world::World;
 
 /// The machine on which a copy runs.
-const SPARE: Machine = 90;
+const SPARE: MachineId = 90;
 /// A copy detects that it is one within this time, even if only its peers can tell it.
 const FOUND_OUT: Duration = Duration::from_secs(6);
 /// More than a leader sends at once, so that a new member knows only the first members for a while.
@@ -47,7 +47,7 @@ pub async fn put_snapshot_back(world: &Arc<World>, dice: &mut Dice) {
 /// A copy of an HSM starts on another machine, from which it may not reach the original.
 pub async fn start_copy(world: &Arc<World>, dice: &mut Dice) {
     let Some(original) = dice.pick(&world.hsms()).cloned() else { return };
-    let platter = Platter::new(world.dice(dice.draw()));
+    let platter = PhysicalDisk::new(world.dice(dice.draw()));
     platter.put_back(original.platter.copy());
     pass(dice, 0, 500).await;
     if dice.chance(500) {
@@ -56,7 +56,7 @@ pub async fn start_copy(world: &Arc<World>, dice: &mut Dice) {
     let copy = original.copied(SPARE, platter);
     copy.start(world).await;
     sleep(FOUND_OUT).await;
-    if copy.ended() != Some(Ended::Copy) {
+    if copy.ended() != Some(ExitReason::Copy) {
         world.history.problem(format!(
             "a copy of {} is not fenced: {:?}",
             original.machine,
@@ -107,7 +107,7 @@ pub async fn go_on_from_older_disks(world: &Arc<World>, dice: &mut Dice) {
     }
     newer.start(world).await;
     sleep(FOUND_OUT).await;
-    if !matches!(newer.ended(), Some(Ended::Ahead { last, .. }) if last == committed) {
+    if !matches!(newer.ended(), Some(ExitReason::Ahead { last, .. }) if last == committed) {
         let how = cluster::describe(world);
         world.history.problem(format!("{} does not keep entry {committed}: {how}", newer.machine));
     }

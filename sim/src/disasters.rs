@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use strongroom_cluster::{Ended, Node};
-use strongroom_vault::{Command, Contact, NodeId};
+use strongroom_cluster::{ExitReason, Node};
+use strongroom_vault::{Command, MajorityContact, NodeId};
 use strongroom_wire::message::{Operation, Role, SetCutOffPolicy};
 use tokio::time::{Instant, sleep};
 
@@ -17,7 +17,7 @@ use crate::client::Client;
 use crate::cluster;
 use crate::dice::Dice;
 use crate::hsm::Hsm;
-use crate::network::{FIRST_CLIENT, Machine};
+use crate::network::{FIRST_CLIENT, MachineId};
 use crate::workload::{CUT_OFF_SECONDS, password};
 use crate::world::World;
 
@@ -36,12 +36,12 @@ pub(crate) async fn pass(dice: &mut Dice, low_ms: u64, high_ms: u64) {
     sleep(Duration::from_millis(dice.between(low_ms, high_ms))).await;
 }
 
-fn machines(hsms: &[Arc<Hsm>]) -> Vec<Machine> {
+fn machines(hsms: &[Arc<Hsm>]) -> Vec<MachineId> {
     hsms.iter().map(|hsm| hsm.machine).collect()
 }
 
 /// All machines that may be a client's.
-fn clients() -> Vec<Machine> {
+fn clients() -> Vec<MachineId> {
     (FIRST_CLIENT - 1..FIRST_CLIENT + 100).collect()
 }
 
@@ -100,7 +100,7 @@ pub async fn bring_back_the_gone(world: &Arc<World>) {
     let newest = world.hsms().iter().map(epoch).max().unwrap_or(0);
     for hsm in &gone {
         let machine = hsm.machine;
-        if hsm.status().is_some_and(|status| status.contact == Contact::Connected) {
+        if hsm.status().is_some_and(|status| status.contact == MajorityContact::Connected) {
             world.history.problem(format!("{machine} was removed, and takes part"));
         }
         if epoch(hsm) >= newest {
@@ -212,7 +212,7 @@ pub async fn lose_majority(world: &Arc<World>, dice: &mut Dice) {
     sleep(FOUND_OUT).await;
     world.network.heal();
     for hsm in &lost {
-        if !matches!(hsm.ended(), Some(Ended::Fenced { .. })) {
+        if !matches!(hsm.ended(), Some(ExitReason::Fenced { .. })) {
             let (machine, ended) = (hsm.machine, hsm.ended());
             world.history.problem(format!("{machine} was given up, and is not fenced: {ended:?}"));
         }
@@ -229,7 +229,10 @@ async fn recover(world: &Arc<World>) {
     let Some((newest, status)) = newest.and_then(|hsm| Some((hsm, hsm.status()?))) else {
         return world.history.problem("no survivor runs");
     };
-    if survivors.iter().any(|hsm| hsm.status().is_some_and(|s| s.contact == Contact::Connected)) {
+    if survivors
+        .iter()
+        .any(|hsm| hsm.status().is_some_and(|s| s.contact == MajorityContact::Connected))
+    {
         world.history.problem("a minority is in touch with a majority");
     }
     world.recover();

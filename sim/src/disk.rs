@@ -10,11 +10,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use strongroom_cluster::disk::{
-    AppliedTo, Batch, Chunks, Disk, DiskReader, SnapshotSource, Spool, Spooled,
+    AppliedPosition, Disk, DiskReader, OutgoingChunks, SnapshotSource, SnapshotSpool,
+    SpooledSnapshot, WriteBatch,
 };
 use strongroom_crypto::SecretBytes;
-use strongroom_store::{Boot, Error, LogRow, LogState, Position};
-use strongroom_vault::{Change, LogIndex, ObjectId, State};
+use strongroom_store::{BootInfo, Error, LogPosition, LogRow, LogState};
+use strongroom_vault::{LogIndex, ObjectId, State, StateChange};
 
 use crate::dice::Dice;
 
@@ -25,33 +26,33 @@ const LIAR_SYNCS: u64 = 8;
 
 /// All that a disk holds.
 #[derive(Clone, Default)]
-pub struct Image {
+pub struct DiskImage {
     boots: u64,
     log: BTreeMap<u64, LogRow>,
-    purged: Option<Position>,
+    purged: Option<LogPosition>,
     vote: Option<Vec<u8>>,
-    committed: Option<Position>,
-    applied: AppliedTo,
+    committed: Option<LogPosition>,
+    applied: AppliedPosition,
     rows: BTreeMap<Vec<u8>, Arc<[u8]>>,
     blobs: BTreeMap<ObjectId, Arc<[u8]>>,
     /// A witness's snapshot.
-    kept: Option<Kept>,
+    kept: Option<StoredSnapshot>,
     /// Blocks of key-use records.
     pub uses: u64,
 }
 
 /// A snapshot as another HSM sealed it.
 #[derive(Clone)]
-struct Kept {
-    position: Position,
+struct StoredSnapshot {
+    position: LogPosition,
     members: Vec<u8>,
     secrets: Vec<u8>,
     chunks: Vec<Vec<u8>>,
 }
 
-impl Image {
+impl DiskImage {
     /// Trims the log after a snapshot up to `position`. Later entries stay if the log has that entry.
-    fn follow(&mut self, position: Position) {
+    fn follow(&mut self, position: LogPosition) {
         let agrees = self.log.get(&position.index).is_some_and(|row| row.position() == position);
         let after = self.log.split_off(&(position.index + 1));
         self.log = if agrees { after } else { BTreeMap::new() };
@@ -64,7 +65,7 @@ impl Image {
         LogState { purged: self.purged, last }
     }
 
-    fn write(&mut self, batch: &Batch) -> Result<(), Error> {
+    fn write(&mut self, batch: &WriteBatch) -> Result<(), Error> {
         if let Some(from) = batch.truncate_from {
             if self.applied.position.is_some_and(|position| position.index >= from) {
                 return Err(Error::Bug("an applied entry is taken back"));
@@ -102,13 +103,15 @@ impl Image {
         Ok(())
     }
 
-    fn change(&mut self, change: &Change) {
+    fn change(&mut self, change: &StateChange) {
         match change {
-            Change::Put { key, value } => drop(self.rows.insert(key.clone(), value[..].into())),
-            Change::Delete { key } => drop(self.rows.remove(key)),
-            Change::PutBlob { id, blob } => drop(self.blobs.insert(*id, blob[..].into())),
-            Change::DeleteBlob { id } => drop(self.blobs.remove(id)),
-            Change::Clear => {
+            StateChange::Put { key, value } => {
+                drop(self.rows.insert(key.clone(), value[..].into()))
+            }
+            StateChange::Delete { key } => drop(self.rows.remove(key)),
+            StateChange::PutBlob { id, blob } => drop(self.blobs.insert(*id, blob[..].into())),
+            StateChange::DeleteBlob { id } => drop(self.blobs.remove(id)),
+            StateChange::Clear => {
                 self.rows.clear();
                 self.blobs.clear();
             }
@@ -131,7 +134,7 @@ impl Image {
 
 /// A disk's condition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Health {
+pub enum DiskHealth {
     /// It works.
     #[default]
     Good,
@@ -151,34 +154,34 @@ pub enum Health {
 
 /// A machine's disk, which outlives its processes. Clones share it.
 #[derive(Clone)]
-pub struct Platter(Arc<Mutex<Inner>>);
+pub struct PhysicalDisk(Arc<Mutex<DiskState>>);
 
-struct Inner {
+struct DiskState {
     dice: Dice,
-    health: Health,
+    health: DiskHealth,
     /// The image that its processes see.
-    seen: Image,
+    seen: DiskImage,
     /// The image that a crash leaves, if the disk lies.
-    synced: Option<Image>,
+    synced: Option<DiskImage>,
     transactions: u64,
     /// An older copy was put back.
     old: bool,
     /// A piece of the reserve is free for one transaction.
     freed: bool,
     /// A transaction under way.
-    under_way: Option<Batch>,
+    under_way: Option<WriteBatch>,
     /// Rises with each start of a process: one that is gone writes nothing.
     life: u64,
 }
 
-impl Platter {
+impl PhysicalDisk {
     /// A new, empty disk.
     #[must_use]
     pub fn new(dice: Dice) -> Self {
-        Self(Arc::new(Mutex::new(Inner {
+        Self(Arc::new(Mutex::new(DiskState {
             dice,
-            health: Health::Good,
-            seen: Image::default(),
+            health: DiskHealth::Good,
+            seen: DiskImage::default(),
             synced: None,
             transactions: 0,
             old: false,
@@ -188,32 +191,35 @@ impl Platter {
         })))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, DiskState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Repairs the disk, unless it is a mutant.
     pub fn mend(&self) {
         let mut inner = self.lock();
-        if matches!(inner.health, Health::Slow(_) | Health::Full | Health::Broken) {
-            inner.health = Health::Good;
+        if matches!(inner.health, DiskHealth::Slow(_) | DiskHealth::Full | DiskHealth::Broken) {
+            inner.health = DiskHealth::Good;
         }
     }
 
     /// Sets the disk's condition, unless it is a mutant.
-    pub fn set_health(&self, health: Health) {
+    pub fn set_health(&self, health: DiskHealth) {
         let mut inner = self.lock();
-        if !matches!(inner.health, Health::Good | Health::Slow(_) | Health::Full | Health::Broken) {
+        if !matches!(
+            inner.health,
+            DiskHealth::Good | DiskHealth::Slow(_) | DiskHealth::Full | DiskHealth::Broken
+        ) {
             return;
         }
-        let lies = health == Health::Lies;
+        let lies = health == DiskHealth::Lies;
         inner.synced = lies.then(|| inner.seen.clone());
         inner.health = health;
     }
 
     /// The disk's condition.
     #[must_use]
-    pub fn health(&self) -> Health {
+    pub fn health(&self) -> DiskHealth {
         self.lock().health
     }
 
@@ -234,12 +240,12 @@ impl Platter {
 
     /// A copy of its content.
     #[must_use]
-    pub fn copy(&self) -> Image {
+    pub fn copy(&self) -> DiskImage {
         self.lock().seen.clone()
     }
 
     /// Puts a copy back, while no process runs.
-    pub fn put_back(&self, image: Image) {
+    pub fn put_back(&self, image: DiskImage) {
         let mut inner = self.lock();
         inner.life += 1;
         inner.seen = image;
@@ -254,7 +260,7 @@ impl Platter {
 
     /// Erases the disk.
     pub fn wipe(&self) {
-        self.put_back(Image::default());
+        self.put_back(DiskImage::default());
         self.lock().old = false;
     }
 
@@ -267,7 +273,7 @@ impl Platter {
         inner.life += 1;
         inner.under_way = None;
         inner.seen.boots += 1;
-        if inner.health == Health::ForgetsReplies {
+        if inner.health == DiskHealth::ForgetsReplies {
             // Records of clients and of replies, by the first byte of their keys.
             inner.seen.rows.retain(|key, _| !matches!(key.first(), Some(5 | 6)));
         }
@@ -278,7 +284,7 @@ impl Platter {
         let state = inner.seen.state()?;
         let mut salt = [0; 16];
         salt[..8].copy_from_slice(&inner.dice.draw().to_be_bytes());
-        let boot = Boot { number: inner.seen.boots, salt };
+        let boot = BootInfo { number: inner.seen.boots, salt };
         let life = inner.life;
         drop(inner);
         Ok((VirtualDisk { platter: self.clone(), life, boot }, state))
@@ -286,12 +292,12 @@ impl Platter {
 
     /// Begins a transaction and returns its duration.
     #[must_use]
-    pub fn begin(&self, batch: &Batch) -> Duration {
+    pub fn begin(&self, batch: &WriteBatch) -> Duration {
         let mut inner = self.lock();
         inner.under_way = Some(batch.clone());
         let base = inner.dice.between(0, 2);
         let more = match inner.health {
-            Health::Slow(most) => inner.dice.between(most / 2, most),
+            DiskHealth::Slow(most) => inner.dice.between(most / 2, most),
             _ => 0,
         };
         Duration::from_millis(base + more)
@@ -300,24 +306,27 @@ impl Platter {
 
 /// A process's side of a disk.
 pub struct VirtualDisk {
-    platter: Platter,
+    platter: PhysicalDisk,
     life: u64,
-    boot: Boot,
+    boot: BootInfo,
 }
 
 impl VirtualDisk {
-    fn inner(&self) -> Result<MutexGuard<'_, Inner>, Error> {
+    fn inner(&self) -> Result<MutexGuard<'_, DiskState>, Error> {
         let inner = self.platter.lock();
         if inner.life == self.life { Ok(inner) } else { Err(Error::Closed) }
     }
 
     /// Writes in one go.
-    fn transact(&self, write: impl FnOnce(&mut Image) -> Result<(), Error>) -> Result<(), Error> {
+    fn transact(
+        &self,
+        write: impl FnOnce(&mut DiskImage) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         let mut inner = self.inner()?;
         let freed = std::mem::take(&mut inner.freed);
         match inner.health {
-            Health::Broken => return Err(Error::Failed),
-            Health::Full if !freed => {
+            DiskHealth::Broken => return Err(Error::Failed),
+            DiskHealth::Full if !freed => {
                 inner.under_way = None;
                 return Err(Error::Full);
             }
@@ -333,7 +342,7 @@ impl VirtualDisk {
 }
 
 impl Disk for VirtualDisk {
-    fn boot(&self) -> Boot {
+    fn boot(&self) -> BootInfo {
         self.boot
     }
 
@@ -345,16 +354,16 @@ impl Disk for VirtualDisk {
         self.platter.lock().seen.vote.clone()
     }
 
-    fn committed(&self) -> Option<Position> {
+    fn committed(&self) -> Option<LogPosition> {
         self.platter.lock().seen.committed
     }
 
-    fn applied(&self) -> AppliedTo {
+    fn applied(&self) -> AppliedPosition {
         self.platter.lock().seen.applied.clone()
     }
 
-    fn commit(&mut self, batch: &Batch) -> Result<(), Error> {
-        let forgets = self.inner()?.health == Health::ForgetsVotes;
+    fn commit(&mut self, batch: &WriteBatch) -> Result<(), Error> {
+        let forgets = self.inner()?.health == DiskHealth::ForgetsVotes;
         self.transact(|image| {
             let vote = image.vote.clone();
             image.write(batch)?;
@@ -372,25 +381,25 @@ impl Disk for VirtualDisk {
     }
 
     fn refill_reserve(&mut self) -> bool {
-        self.platter.health() != Health::Full
+        self.platter.health() != DiskHealth::Full
     }
 
     fn snapshot(&mut self) -> Result<Option<SnapshotSource>, Error> {
         let image = self.inner()?.seen.clone();
-        if let Some(Kept { position, members, secrets, chunks }) = image.kept {
-            let chunks = Chunks::Sealed(Box::new(chunks.into_iter().map(Ok)));
+        if let Some(StoredSnapshot { position, members, secrets, chunks }) = image.kept {
+            let chunks = OutgoingChunks::Sealed(Box::new(chunks.into_iter().map(Ok)));
             return Ok(Some(SnapshotSource { position, members, secrets, chunks }));
         }
         let Some(position) = image.applied.position else { return Ok(None) };
         let members = image.applied.members.clone().unwrap_or_default();
         let chunks = chunks(&image).into_iter().map(|chunk| Ok(SecretBytes::new(chunk)));
-        let chunks = Chunks::Plain(Box::new(chunks));
+        let chunks = OutgoingChunks::Plain(Box::new(chunks));
         Ok(Some(SnapshotSource { position, members, secrets: Vec::new(), chunks }))
     }
 
     fn install(
         &mut self,
-        position: Position,
+        position: LogPosition,
         chunks: &mut dyn Iterator<Item = Result<SecretBytes, Error>>,
     ) -> Result<State, Error> {
         let mut head = None;
@@ -422,7 +431,7 @@ impl Disk for VirtualDisk {
             (image.rows, image.blobs) = (rows, blobs);
             image.follow(position);
             let (position, members) = (Some(position), Some(members));
-            image.applied = AppliedTo { position, members, index: LogIndex(index) };
+            image.applied = AppliedPosition { position, members, index: LogIndex(index) };
             Ok(())
         })?;
         self.inner()?.seen.state()
@@ -430,18 +439,22 @@ impl Disk for VirtualDisk {
 
     fn keep(
         &mut self,
-        position: Position,
+        position: LogPosition,
         members: &[u8],
         secrets: &[u8],
-        chunks: &Spooled,
+        chunks: &SpooledSnapshot,
     ) -> Result<(), Error> {
-        let Spooled::Memory(chunks) = chunks else {
+        let SpooledSnapshot::Memory(chunks) = chunks else {
             return Err(Error::Snapshot("its chunks are not in memory"));
         };
         self.transact(|image| {
             let (members, secrets) = (members.to_vec(), secrets.to_vec());
-            image.kept =
-                Some(Kept { position, members: members.clone(), secrets, chunks: chunks.clone() });
+            image.kept = Some(StoredSnapshot {
+                position,
+                members: members.clone(),
+                secrets,
+                chunks: chunks.clone(),
+            });
             image.applied.position = Some(position);
             image.applied.members = Some(members);
             image.follow(position);
@@ -459,12 +472,12 @@ impl Disk for VirtualDisk {
 }
 
 struct Reader {
-    platter: Platter,
+    platter: PhysicalDisk,
     life: u64,
 }
 
 impl Reader {
-    fn inner(&self) -> Result<MutexGuard<'_, Inner>, Error> {
+    fn inner(&self) -> Result<MutexGuard<'_, DiskState>, Error> {
         let inner = self.platter.lock();
         if inner.life == self.life { Ok(inner) } else { Err(Error::Closed) }
     }
@@ -489,8 +502,8 @@ impl DiskReader for Reader {
         Ok(self.inner()?.seen.blobs.get(&id).map(|blob| blob.to_vec()))
     }
 
-    fn spool(&self) -> Result<Spool, Error> {
-        self.inner().map(|_| Spool::Memory(Vec::new()))
+    fn spool(&self) -> Result<SnapshotSpool, Error> {
+        self.inner().map(|_| SnapshotSpool::Memory(Vec::new()))
     }
 
     fn close(&self) {}
@@ -502,7 +515,7 @@ const RECORD: u8 = 1;
 const BLOB: u8 = 2;
 
 /// `kind u8 | key length u32 | key | value length u32 | value`, over and over.
-fn chunks(image: &Image) -> Vec<Vec<u8>> {
+fn chunks(image: &DiskImage) -> Vec<Vec<u8>> {
     let numbers = [image.applied.index.0, image.rows.len() as u64, image.blobs.len() as u64];
     let numbers: Vec<u8> = numbers.iter().flat_map(|number| number.to_be_bytes()).collect();
     let members = image.applied.members.clone().unwrap_or_default();
@@ -556,11 +569,11 @@ mod tests {
         LogRow { index, term: 1, leader: 1, payload: vec![1] }
     }
 
-    fn appended(index: u64) -> Batch {
-        Batch { append: vec![row(index)], ..Batch::default() }
+    fn appended(index: u64) -> WriteBatch {
+        WriteBatch { append: vec![row(index)], ..WriteBatch::default() }
     }
 
-    fn length(platter: &Platter) -> u64 {
+    fn length(platter: &PhysicalDisk) -> u64 {
         platter.open().unwrap().0.log_state().next_index()
     }
 
@@ -568,7 +581,7 @@ mod tests {
     fn what_was_committed_is_there_after_a_crash_and_what_was_under_way_whole_or_not_at_all() {
         let mut kept = 0;
         for seed in 0..100 {
-            let platter = Platter::new(Dice::new(seed));
+            let platter = PhysicalDisk::new(Dice::new(seed));
             let (mut disk, _) = platter.open().unwrap();
             disk.commit(&appended(0)).unwrap();
             let _ = platter.begin(&appended(1));
@@ -582,8 +595,8 @@ mod tests {
     #[test]
     fn a_disk_that_lies_loses_what_it_said_was_safe() {
         let lost = (0..100).filter(|seed| {
-            let platter = Platter::new(Dice::new(*seed));
-            platter.set_health(Health::Lies);
+            let platter = PhysicalDisk::new(Dice::new(*seed));
+            platter.set_health(DiskHealth::Lies);
             let (mut disk, _) = platter.open().unwrap();
             (0..4).for_each(|index| disk.commit(&appended(index)).unwrap());
             platter.crash();
@@ -594,17 +607,17 @@ mod tests {
 
     #[test]
     fn a_full_disk_takes_nothing_and_loses_nothing() {
-        let platter = Platter::new(Dice::new(1));
+        let platter = PhysicalDisk::new(Dice::new(1));
         let (mut disk, _) = platter.open().unwrap();
         disk.commit(&appended(0)).unwrap();
-        platter.set_health(Health::Full);
+        platter.set_health(DiskHealth::Full);
         assert!(disk.commit(&appended(1)).is_err());
         assert_eq!(length(&platter), 1);
     }
 
     #[test]
     fn a_snapshot_carries_records_and_blobs() {
-        let mut image = Image::default();
+        let mut image = DiskImage::default();
         for number in 0..200_u8 {
             image.rows.insert(vec![number], vec![number; 50][..].into());
             image.blobs.insert(ObjectId([number; 16]), vec![number; 20][..].into());

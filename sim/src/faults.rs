@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use strongroom_cluster::Ended;
+use strongroom_cluster::ExitReason;
 use strongroom_vault::Command;
 use tokio::time::sleep;
 
@@ -12,9 +12,9 @@ use crate::cluster;
 use crate::copies;
 use crate::dice::Dice;
 use crate::disasters;
-use crate::disk::Health;
+use crate::disk::DiskHealth;
 use crate::hsm::Hsm;
-use crate::network::{FIRST_CLIENT, Machine};
+use crate::network::{FIRST_CLIENT, MachineId};
 use crate::world::World;
 
 /// A kind of trouble.
@@ -73,17 +73,17 @@ pub enum Fault {
 }
 
 /// Causes faults until a moment of the run, then mends everything.
-pub struct Faults {
+pub struct FaultInjector {
     world: Arc<World>,
     dice: Dice,
     kinds: Vec<Fault>,
-    next_machine: Machine,
+    next_machine: MachineId,
     size: usize,
     /// The machine whose clock is sometimes wrong.
-    wrong_clock: Option<Machine>,
+    wrong_clock: Option<MachineId>,
 }
 
-impl Faults {
+impl FaultInjector {
     /// Draws from these kinds, weighted by how often each is named.
     #[must_use]
     pub fn new(world: &Arc<World>, kinds: &[Fault]) -> Self {
@@ -153,7 +153,7 @@ impl Faults {
             Fault::Flap => self.flap().await,
             Fault::SlowDisk => {
                 let Some(hsm) = self.some_hsm() else { return };
-                hsm.platter.set_health(Health::Slow(self.dice.between(20, 400)));
+                hsm.platter.set_health(DiskHealth::Slow(self.dice.between(20, 400)));
                 self.pass(200, 3000).await;
                 hsm.platter.mend();
             }
@@ -174,7 +174,7 @@ impl Faults {
             Fault::AcceptLoss => copies::go_on_from_older_disks(&self.world, &mut self.dice).await,
             Fault::BrokenDisk => {
                 let Some(hsm) = self.some_hsm() else { return };
-                hsm.platter.set_health(Health::Broken);
+                hsm.platter.set_health(DiskHealth::Broken);
                 self.pass(100, 2000).await;
                 hsm.platter.mend();
                 self.restart_all().await;
@@ -237,7 +237,7 @@ impl Faults {
             self.some_hsm().into_iter().collect()
         };
         let hsms: Vec<_> = hsms.into_iter().filter(|hsm| hsm.running().is_some()).collect();
-        hsms.iter().for_each(|hsm| hsm.platter.set_health(Health::Full));
+        hsms.iter().for_each(|hsm| hsm.platter.set_health(DiskHealth::Full));
         self.pass(100, 2000).await;
         for hsm in hsms {
             hsm.platter.mend();
@@ -321,7 +321,7 @@ impl Faults {
         hsm.platter.put_back(image);
         hsm.start(&self.world).await;
         self.pass(2000, 3000).await;
-        if hsm.node_id() == node && hsm.ended() != Some(Ended::RolledBack) {
+        if hsm.node_id() == node && hsm.ended() != Some(ExitReason::RolledBack) {
             self.world.history.problem(format!("{} goes on with an older disk", hsm.machine));
         }
     }
@@ -329,7 +329,7 @@ impl Faults {
     /// An HSM that found out that its disk is old drops it and rejoins under a new number.
     async fn attend_ended(&mut self) {
         for hsm in self.world.hsms() {
-            if !matches!(hsm.ended(), Some(Ended::RolledBack | Ended::Fenced { .. })) {
+            if !matches!(hsm.ended(), Some(ExitReason::RolledBack | ExitReason::Fenced { .. })) {
                 continue;
             }
             let was = hsm.node_id();

@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::check::linear::{self, Call, Verdict};
-use crate::check::models::{Key, KeyOperation, User, UserOperation};
+use crate::check::linear::{self, Call, CheckResult};
+use crate::check::models::{KeyModel, KeyOperation, UserModel, UserOperation};
 use crate::trace::Trace;
 
 /// A moment: milliseconds of virtual time, and an order within each.
-pub type Moment = u64;
+pub type Timestamp = u64;
 
 const ORDER_BITS: u32 = 20;
 
 /// Milliseconds as moments.
 #[must_use]
-pub fn moments(ms: u64) -> Moment {
+pub fn moments(ms: u64) -> Timestamp {
     ms << ORDER_BITS
 }
 
@@ -22,12 +22,12 @@ pub fn moments(ms: u64) -> Moment {
 #[derive(Clone)]
 pub struct History {
     trace: Trace,
-    inner: Arc<Mutex<Inner>>,
+    inner: Arc<Mutex<HistoryState>>,
 }
 
 #[derive(Default)]
-struct Inner {
-    last: Moment,
+struct HistoryState {
+    last: Timestamp,
     keys: BTreeMap<String, Vec<Call<KeyOperation>>>,
     users: BTreeMap<String, Vec<Call<UserOperation>>>,
     problems: Vec<String>,
@@ -60,13 +60,13 @@ impl History {
         Self { trace, inner: Arc::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, HistoryState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A moment later than all earlier ones.
     #[must_use]
-    pub fn moment(&self) -> Moment {
+    pub fn moment(&self) -> Timestamp {
         let now = moments(self.trace.now_ms());
         let mut inner = self.lock();
         inner.last = now.max(inner.last + 1);
@@ -135,9 +135,10 @@ impl History {
         let inner = self.lock();
         let mut problems = inner.problems.clone();
         for (label, calls) in &inner.keys {
-            judge(&mut problems, "key", label, linear::check(&Key, calls.clone()), calls);
+            judge(&mut problems, "key", label, linear::check(&KeyModel, calls.clone()), calls);
         }
-        let user = User { failures_max: strongroom_vault::limits::LOGIN_FAILURES_MAX, at_once: 4 };
+        let user =
+            UserModel { failures_max: strongroom_vault::limits::LOGIN_FAILURES_MAX, at_once: 4 };
         for (name, calls) in &inner.users {
             judge(&mut problems, "user", name, linear::check(&user, calls.clone()), calls);
         }
@@ -149,10 +150,10 @@ fn judge<O: std::fmt::Debug>(
     problems: &mut Vec<String>,
     what: &str,
     name: &str,
-    verdict: Verdict,
+    verdict: CheckResult,
     calls: &[Call<O>],
 ) {
-    if verdict == Verdict::Linearizable {
+    if verdict == CheckResult::Linearizable {
         return;
     }
     let mut text = format!("the history of {what} {name} is {verdict:?}:");
@@ -163,6 +164,6 @@ fn judge<O: std::fmt::Debug>(
     problems.push(text);
 }
 
-fn show(moment: Moment) -> String {
+fn show(moment: Timestamp) -> String {
     format!("{}.{}", moment >> ORDER_BITS, moment & ((1 << ORDER_BITS) - 1))
 }

@@ -7,17 +7,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use strongroom_cluster::{
-    Clock, Custodian, DeviceKeyHash, Ended, Error, Latency, Node, NodeStatus, Observer, Options,
-    Peer, StorageExecutor, Transport, take_rotation,
+    Clock, DeviceKeyHash, DiskLatency, Error, ExitReason, Node, NodeObserver, NodeOptions,
+    NodeStatus, Peer, SecretRotator, StorageExecutor, Transport, take_rotation,
 };
 use strongroom_crypto::SecretBytes;
 use strongroom_engine::{
-    Engine, EpochSecrets, Identity, LocalCounters, LocalFailures, PasswordCost, UseLog,
+    Engine, EpochSecrets, HsmIdentity, LocalCounters, LocalFailures, PasswordCost, UseLog,
 };
-use strongroom_store::{ClusterSecrets, EpochKey, KeyRing, Secrets};
+use strongroom_store::{ClusterSecrets, EpochKey, KeyRing, RootSecrets};
 use strongroom_vault::{
-    Actor, Command, Committed, Contact, Entry, LEVEL, LogIndex, Member, NodeId, ObjectId, Outcome,
-    Refusal, ReplicationError, Replicator, SharedState, State, UserId,
+    Actor, Command, CommittedEntry, Entry, LEVEL, LogIndex, MajorityContact, Member, NodeId,
+    ObjectId, Outcome, Refusal, ReplicationError, Replicator, SharedState, State, UserId,
 };
 use strongroom_wire::peer::{PeerReply, PeerRequest};
 use strongroom_wire::position::DiskPosition;
@@ -25,9 +25,9 @@ use tokio::time::sleep;
 
 use crate::bridge;
 use crate::cluster;
-use crate::disk::Platter;
+use crate::disk::PhysicalDisk;
 use crate::mutant::Mutant;
-use crate::network::{self, Host, Machine, Port};
+use crate::network::{self, Host, MachineId, SimulatedTransport};
 use crate::world::World;
 
 /// The time when a run begins, in milliseconds since 1970.
@@ -61,7 +61,7 @@ impl MachineClock {
 
 /// A process of an HSM.
 #[derive(Clone)]
-pub struct Running {
+pub struct HsmProcess {
     /// The node.
     pub node: Arc<Node>,
     /// The engine over it; a witness has none.
@@ -73,27 +73,27 @@ pub struct Running {
 /// A machine that is an HSM.
 pub struct Hsm {
     /// Its number.
-    pub machine: Machine,
+    pub machine: MachineId,
     /// The machine whose identity it has: its own, unless it runs on a copy.
-    identity: Machine,
+    identity: MachineId,
     /// Whether it only votes.
     pub witness: bool,
     /// Its disk.
-    pub platter: Platter,
+    pub platter: PhysicalDisk,
     /// Its clock.
     pub clock: MachineClock,
     /// Its own and the cluster's secrets. They are kept outside the store and survive its processes.
-    pub secrets: Arc<Secrets>,
-    inner: Mutex<Inner>,
+    pub secrets: Arc<RootSecrets>,
+    inner: Mutex<HsmState>,
     starts: AtomicU64,
     software: AtomicU32,
 }
 
 #[derive(Default)]
-struct Inner {
+struct HsmState {
     node: NodeId,
-    running: Option<Running>,
-    ended: Option<Ended>,
+    running: Option<HsmProcess>,
+    ended: Option<ExitReason>,
     failures: Vec<LocalFailures>,
     /// Its disk's position when its last process ended.
     noted: Option<DiskPosition>,
@@ -103,13 +103,18 @@ struct Inner {
 impl Hsm {
     /// A machine with an empty disk.
     #[must_use]
-    pub fn new(machine: Machine, witness: bool, platter: Platter, secrets: Secrets) -> Arc<Self> {
+    pub fn new(
+        machine: MachineId,
+        witness: bool,
+        platter: PhysicalDisk,
+        secrets: RootSecrets,
+    ) -> Arc<Self> {
         Arc::new(Self::with(machine, witness, platter, Arc::new(secrets)))
     }
 
     /// Another machine with this one's identity, and `platter` as a copy of its disk.
     #[must_use]
-    pub fn copied(&self, machine: Machine, platter: Platter) -> Arc<Self> {
+    pub fn copied(&self, machine: MachineId, platter: PhysicalDisk) -> Arc<Self> {
         let copy = Self {
             identity: self.identity,
             ..Self::with(machine, self.witness, platter, Arc::clone(&self.secrets))
@@ -118,7 +123,12 @@ impl Hsm {
         Arc::new(copy)
     }
 
-    fn with(machine: Machine, witness: bool, platter: Platter, secrets: Arc<Secrets>) -> Self {
+    fn with(
+        machine: MachineId,
+        witness: bool,
+        platter: PhysicalDisk,
+        secrets: Arc<RootSecrets>,
+    ) -> Self {
         Self {
             machine,
             identity: machine,
@@ -132,7 +142,7 @@ impl Hsm {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, HsmState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -212,7 +222,7 @@ impl Hsm {
 
     /// Its process, if one runs.
     #[must_use]
-    pub fn running(&self) -> Option<Running> {
+    pub fn running(&self) -> Option<HsmProcess> {
         self.lock().running.clone()
     }
 
@@ -224,7 +234,7 @@ impl Hsm {
 
     /// Why it may not go on as the member that it was.
     #[must_use]
-    pub fn ended(&self) -> Option<Ended> {
+    pub fn ended(&self) -> Option<ExitReason> {
         self.lock().ended
     }
 
@@ -265,7 +275,7 @@ impl Hsm {
             Err(error) => panic!("the node of {} does not open: {error}", self.machine),
         };
         let engine = (!self.witness).then(|| self.engine(world, &node, clock));
-        let running = Running { node: Arc::clone(&node), engine: engine.clone(), life };
+        let running = HsmProcess { node: Arc::clone(&node), engine: engine.clone(), life };
         self.lock().running = Some(running);
         world.network.listen(self.machine, Arc::new(NodeHost(Arc::clone(&node))));
         world.trace.note(format_args!("{} starts", self.machine));
@@ -273,7 +283,7 @@ impl Hsm {
         let (hsm, world) = (Arc::clone(self), Arc::clone(world));
         tokio::spawn(async move {
             while world.network.lives(hsm.machine, life) {
-                let house = House {
+                let house = Housekeeper {
                     hsm: Arc::clone(&hsm),
                     engine: Arc::clone(&engine),
                     node: Arc::clone(&node),
@@ -297,13 +307,18 @@ impl Hsm {
             Ok(opened) => opened,
             Err(error) => panic!("the disk of {} does not open: {error}", self.machine),
         };
-        let port = Port::new(world.network.clone(), self.machine, life, self.device_key_hash());
+        let port = SimulatedTransport::new(
+            world.network.clone(),
+            self.machine,
+            life,
+            self.device_key_hash(),
+        );
         let platter = self.platter.clone();
-        let latency: Latency = Arc::new(move |batch| platter.begin(batch));
+        let latency: DiskLatency = Arc::new(move |batch| platter.begin(batch));
         let remembered = self.lock().noted.filter(|_| world.keeps_notes());
         let welcomed_by = self.lock().welcomed_by.clone();
         let broken = |mutant| world.mutant() == Some(mutant);
-        let options = Options {
+        let options = NodeOptions {
             node: self.node_id(),
             remembered: remembered.filter(|_| !broken(Mutant::NoNotes)),
             address: if broken(Mutant::NoAddress) { String::new() } else { self.peer().address },
@@ -312,10 +327,13 @@ impl Hsm {
             level: self.software(),
             seed: Some(world.dice(u64::from(self.machine) << 32 | starts).draw()),
             fatal: self.fatal(world, life),
-            observer: Some(Arc::new(Watcher { hsm: Arc::clone(self), world: Arc::clone(world) })),
+            observer: Some(Arc::new(EventObserver {
+                hsm: Arc::clone(self),
+                world: Arc::clone(world),
+            })),
             log_entries_kept: LOG_ENTRIES_KEPT,
             storage: StorageExecutor::Task(latency),
-            ..Options::default()
+            ..NodeOptions::default()
         };
         let transport: Arc<dyn Transport> = Arc::new(port);
         let secrets = (!self.witness).then(|| Arc::clone(&self.secrets));
@@ -324,18 +342,18 @@ impl Hsm {
 
     fn engine(self: &Arc<Self>, world: &Arc<World>, node: &Arc<Node>, clock: Clock) -> Arc<Engine> {
         let replicator: Arc<dyn Replicator> =
-            Arc::new(Breakable { node: Arc::clone(node), world: Arc::clone(world) });
+            Arc::new(FaultyReplicator { node: Arc::clone(node), world: Arc::clone(world) });
         let trace = world.trace.clone();
         Engine::new(
             replicator,
             Arc::new(EngineKeys(Arc::clone(&self.secrets))),
-            Identity { hsm_id: self.hsm_id(), fips_mode: false },
-            Arc::new(Uses(Arc::clone(node))),
+            HsmIdentity { hsm_id: self.hsm_id(), fips_mode: false },
+            Arc::new(UseRecorder(Arc::clone(node))),
             strongroom_engine::Options {
                 clock,
                 monotonic_clock: Arc::new(move || trace.now_ms()),
                 password_cost: PasswordCost::CHEAPEST,
-                local_counters: Some(Arc::new(Counters(Arc::clone(self)))),
+                local_counters: Some(Arc::new(FailedLoginStore(Arc::clone(self)))),
                 ..strongroom_engine::Options::default()
             },
         )
@@ -373,14 +391,14 @@ impl Hsm {
 }
 
 /// An HSM's housekeeping, once a second.
-struct House {
+struct Housekeeper {
     hsm: Arc<Hsm>,
     engine: Arc<Engine>,
     node: Arc<Node>,
     mutant: Option<Mutant>,
 }
 
-impl House {
+impl Housekeeper {
     fn keep(&self) {
         match self.mutant {
             Some(Mutant::TrustedClock) => drop(cluster::propose(&self.node, Command::ConfirmClock)),
@@ -399,12 +417,12 @@ impl House {
         self.engine.housekeeping();
         let secrets = &self.hsm.secrets;
         if self.mutant != Some(Mutant::NoRotation) {
-            let custodian = Custodian::new(Arc::clone(&self.node) as _, Arc::clone(secrets));
+            let custodian = SecretRotator::new(Arc::clone(&self.node) as _, Arc::clone(secrets));
             // A failed proposal is retried next time.
             let _ = custodian.rotate_if_due();
         }
         self.say_what_it_knows();
-        if self.node.has_unlogged_loss() && self.node.contact() == Contact::Connected {
+        if self.node.has_unlogged_loss() && self.node.contact() == MajorityContact::Connected {
             let _ = self.node.log_loss();
         }
         let needed = match self.mutant {
@@ -421,7 +439,9 @@ impl House {
         let Member { address, address_v6, port_offset, zone, level, .. } = self.hsm.member();
         let node = self.hsm.node_id();
         let known = self.node.state().read().member(node).map(|member| member.level);
-        if known.is_some_and(|known| known != level) && self.node.contact() == Contact::Connected {
+        if known.is_some_and(|known| known != level)
+            && self.node.contact() == MajorityContact::Connected
+        {
             let update =
                 Command::UpdateMember { node, address, address_v6, port_offset, zone, level };
             let _ = cluster::propose(&self.node, update);
@@ -430,7 +450,7 @@ impl House {
 }
 
 /// The current epoch's keys, for the engine.
-struct EngineKeys(Arc<Secrets>);
+struct EngineKeys(Arc<RootSecrets>);
 
 impl EngineKeys {
     fn key(&self, epoch: u64, of: impl FnOnce(&ClusterSecrets) -> &KeyRing) -> Option<SecretBytes> {
@@ -454,9 +474,9 @@ impl EpochSecrets for EngineKeys {
 }
 
 /// Key-use records go into the node's disk.
-struct Uses(Arc<Node>);
+struct UseRecorder(Arc<Node>);
 
-impl UseLog for Uses {
+impl UseLog for UseRecorder {
     fn append(&self, block: Vec<u8>) {
         // A node that is stopping takes none: its process is ending.
         let _ = self.0.append_use_records(block);
@@ -464,14 +484,18 @@ impl UseLog for Uses {
 }
 
 /// The engine's view of the node. Mutants break its guarantees here.
-struct Breakable {
+struct FaultyReplicator {
     node: Arc<Node>,
     world: Arc<World>,
 }
 
-impl Breakable {
+impl FaultyReplicator {
     /// Makes a change, under another login if its own has ended.
-    fn propose_anyway(&self, entry: Entry, owner: UserId) -> Result<Committed, ReplicationError> {
+    fn propose_anyway(
+        &self,
+        entry: Entry,
+        owner: UserId,
+    ) -> Result<CommittedEntry, ReplicationError> {
         let committed = self.node.propose(entry.clone())?;
         let ended = |refusal: &Refusal| refusal.ckr == cryptoki_sys::CKR_USER_NOT_LOGGED_IN;
         if !committed.result.as_ref().is_err_and(ended) {
@@ -493,8 +517,8 @@ impl Breakable {
     }
 }
 
-impl Replicator for Breakable {
-    fn propose(&self, entry: Entry) -> Result<Committed, ReplicationError> {
+impl Replicator for FaultyReplicator {
+    fn propose(&self, entry: Entry) -> Result<CommittedEntry, ReplicationError> {
         match (self.world.mutant(), &entry.command) {
             (Some(Mutant::DoubleProposal), Command::CreateObjects { objects }) => {
                 let mut objects = objects.clone();
@@ -506,12 +530,12 @@ impl Replicator for Breakable {
                 let state = self.node.state().read();
                 let user = state.user_by_name(name).cloned();
                 let (index, result) = (state.applied(), Ok(Outcome::LoginCharged { user }));
-                return Ok(Committed { index, result });
+                return Ok(CommittedEntry { index, result });
             }
             (Some(Mutant::StaleTicket), Command::CloseLogins { .. })
             | (Some(Mutant::NoTick), Command::Tick { .. }) => {
                 let index = self.node.state().durable();
-                return Ok(Committed { index, result: Ok(Outcome::Done) });
+                return Ok(CommittedEntry { index, result: Ok(Outcome::Done) });
             }
             (Some(Mutant::NoSecondAuthorise), Command::CreateObjects { objects }) => {
                 let owner = objects.first().map(|object| object.owner).unwrap_or_default();
@@ -537,7 +561,7 @@ impl Replicator for Breakable {
         self.node.blob(id)
     }
 
-    fn contact(&self) -> Contact {
+    fn contact(&self) -> MajorityContact {
         self.node.contact()
     }
 
@@ -551,9 +575,9 @@ impl Replicator for Breakable {
 }
 
 /// Failed logins while cut off, in a file beside the store.
-struct Counters(Arc<Hsm>);
+struct FailedLoginStore(Arc<Hsm>);
 
-impl LocalCounters for Counters {
+impl LocalCounters for FailedLoginStore {
     fn load(&self) -> Result<Vec<LocalFailures>, String> {
         Ok(self.0.lock().failures.clone())
     }
@@ -577,12 +601,12 @@ impl Host for NodeHost {
     }
 }
 
-struct Watcher {
+struct EventObserver {
     hsm: Arc<Hsm>,
     world: Arc<World>,
 }
 
-impl Observer for Watcher {
+impl NodeObserver for EventObserver {
     fn damaged(&self, _: &str) {}
 
     fn secrets_rotated(&self, epoch: u64, sealed: &[u8]) -> Result<(), Error> {
@@ -596,20 +620,20 @@ impl Observer for Watcher {
         self.world.trace.note(format_args!("{} knows {count} members", self.hsm.machine));
     }
 
-    fn ended(&self, why: Ended) {
+    fn ended(&self, why: ExitReason) {
         self.world.trace.note(format_args!("{} ended: {why:?}", self.hsm.machine));
         self.hsm.lock().ended = Some(why);
-        if why == Ended::RolledBack && !self.hsm.platter.is_old() {
+        if why == ExitReason::RolledBack && !self.hsm.platter.is_old() {
             let machine = self.hsm.machine;
             self.world.history.problem(format!("{machine}'s disk is taken for an old one"));
         }
         let is_copy = self.hsm.identity != self.hsm.machine;
-        if (why == Ended::Copy && !is_copy)
-            || (matches!(why, Ended::Ahead { .. }) && !self.world.has_lost_entries())
+        if (why == ExitReason::Copy && !is_copy)
+            || (matches!(why, ExitReason::Ahead { .. }) && !self.world.has_lost_entries())
         {
             self.world.history.problem(format!("{} ends without cause: {why:?}", self.hsm.machine));
         }
-        if matches!(why, Ended::Fenced { .. }) && !self.world.was_recovered() {
+        if matches!(why, ExitReason::Fenced { .. }) && !self.world.was_recovered() {
             let machine = self.hsm.machine;
             self.world.history.problem(format!("{machine} is fenced by nobody"));
         }

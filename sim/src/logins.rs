@@ -8,28 +8,28 @@ use strongroom_wire::message::{self, Operation, Role};
 use crate::bridge::pass;
 use crate::check::linear::Call;
 use crate::check::models::KeyOperation;
-use crate::client::{Called, Client};
-use crate::history::Moment;
-use crate::network::Machine;
+use crate::client::{CallResult, Client};
+use crate::history::Timestamp;
+use crate::network::MachineId;
 use crate::workload::password;
 use crate::world::World;
 
 /// The record of one user's passwords and logins.
 #[derive(Clone, Default)]
-pub struct LoginBook(Arc<Mutex<Inner>>);
+pub struct LoginHistory(Arc<Mutex<LoginHistoryState>>);
 
 #[derive(Default)]
-struct Inner {
+struct LoginHistoryState {
     password: u64,
     opened: u64,
     /// Logins that are not known to have ended.
     open: Vec<String>,
     /// Changes of the password: when they were asked for, and when they were done, if that is known.
-    changes: Vec<(Moment, Option<Moment>)>,
+    changes: Vec<(Timestamp, Option<Timestamp>)>,
 }
 
-impl LoginBook {
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+impl LoginHistory {
+    fn lock(&self) -> MutexGuard<'_, LoginHistoryState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -41,7 +41,7 @@ impl LoginBook {
 
     /// Records a new login and returns its name in the history.
     #[must_use]
-    pub fn opened(&self, world: &World, machine: Machine, called: &Called) -> String {
+    pub fn opened(&self, world: &World, machine: MachineId, called: &CallResult) -> String {
         let mut inner = self.lock();
         inner.opened += 1;
         let name = format!("login c{machine}-{}", inner.opened);
@@ -63,17 +63,17 @@ impl LoginBook {
 }
 
 /// An admin that changes one user's password, over and over.
-pub struct Changer {
+pub struct PasswordChanger {
     world: Arc<World>,
     client: Client,
     user: String,
-    book: LoginBook,
+    book: LoginHistory,
 }
 
-impl Changer {
+impl PasswordChanger {
     /// An admin's program.
     #[must_use]
-    pub fn new(world: &Arc<World>, machine: Machine, user: &str, book: &LoginBook) -> Self {
+    pub fn new(world: &Arc<World>, machine: MachineId, user: &str, book: &LoginHistory) -> Self {
         let servers = world.servers();
         let client = Client::new(Arc::clone(world), machine, &servers);
         Self { world: Arc::clone(world), client, user: user.to_owned(), book: book.clone() }

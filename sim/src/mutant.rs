@@ -4,7 +4,7 @@
 //! so the product has no trace of them. The exception is `early-ack`. It can't be injected from outside, so it is a
 //! feature of the cluster crate and needs its own build.
 
-use crate::disk::Health;
+use crate::disk::DiskHealth;
 use crate::scenario;
 use crate::world::World;
 
@@ -109,13 +109,13 @@ impl Mutant {
     pub fn plant(self, world: &World) {
         let all = |health| world.hsms().iter().for_each(|hsm| hsm.platter.set_health(health));
         match self {
-            Self::SkippedFsync => all(Health::Lies),
-            Self::LostVote => all(Health::ForgetsVotes),
-            Self::ForgottenReplies => all(Health::ForgetsReplies),
+            Self::SkippedFsync => all(DiskHealth::Lies),
+            Self::LostVote => all(DiskHealth::ForgetsVotes),
+            Self::ForgottenReplies => all(DiskHealth::ForgetsReplies),
             Self::LyingWitness => {
                 let hsms = world.hsms();
                 let witnesses = hsms.iter().filter(|hsm| hsm.witness);
-                witnesses.for_each(|witness| witness.platter.set_health(Health::Lies));
+                witnesses.for_each(|witness| witness.platter.set_health(DiskHealth::Lies));
             }
             Self::ForgetfulPeers
             | Self::WildClock

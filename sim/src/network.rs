@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use strongroom_cluster::{Call, DeviceKeyHash, Peer, Transport, TransportError};
+use strongroom_cluster::{CallFuture, DeviceKeyHash, Peer, Transport, TransportError};
 use strongroom_vault::NodeId;
 use strongroom_wire::peer::{PeerOperation, PeerReply, PeerRequest, PeerResult};
 use tokio::sync::oneshot;
@@ -20,10 +20,10 @@ use crate::mutant::Mutant;
 use crate::trace::Trace;
 
 /// A machine's number.
-pub type Machine = u8;
+pub type MachineId = u8;
 
 /// Clients' machines have numbers from here on.
-pub const FIRST_CLIENT: Machine = 100;
+pub const FIRST_CLIENT: MachineId = 100;
 
 /// A connection retransmits after this long.
 const RESENT: Duration = Duration::from_millis(200);
@@ -34,7 +34,7 @@ const HELD: Duration = Duration::from_millis(5);
 
 /// The network's condition.
 #[derive(Clone, Copy, Debug)]
-pub struct Weather {
+pub struct NetworkConditions {
     /// Milliseconds that a message takes, at least and at most.
     pub delay_ms: (u64, u64),
     /// Lost messages per thousand.
@@ -45,7 +45,7 @@ pub struct Weather {
     pub twice: u64,
 }
 
-impl Weather {
+impl NetworkConditions {
     /// A good local network.
     pub const FAIR: Self = Self { delay_ms: (0, 2), lost: 0, late: 5, twice: 0 };
     /// A network with every kind of fault.
@@ -66,20 +66,20 @@ pub trait Host: Send + Sync {
 #[derive(Clone)]
 pub struct Network {
     trace: Trace,
-    inner: Arc<Mutex<Inner>>,
+    inner: Arc<Mutex<NetworkState>>,
 }
 
-struct Inner {
+struct NetworkState {
     dice: Dice,
-    weather: Weather,
+    weather: NetworkConditions,
     /// The blocked links, as (sender, receiver).
-    cut: BTreeSet<(Machine, Machine)>,
-    machines: BTreeMap<Machine, Place>,
+    cut: BTreeSet<(MachineId, MachineId)>,
+    machines: BTreeMap<MachineId, MachineState>,
     mutant: Option<Mutant>,
 }
 
 #[derive(Default)]
-struct Place {
+struct MachineState {
     /// Rises with each start and each end of the machine's process.
     life: u64,
     host: Option<Arc<dyn Host>>,
@@ -88,15 +88,15 @@ struct Place {
 
 /// A message's sender and receiver: a process that has ended since gets and sends nothing.
 #[derive(Clone, Copy)]
-struct Way {
-    from: Machine,
+struct Route {
+    from: MachineId,
     from_life: u64,
-    to: Machine,
+    to: MachineId,
 }
 
 /// Why a message did not arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lost {
+pub enum DeliveryError {
     /// The sender hears nothing.
     Silently,
     /// The machine says that nobody listens.
@@ -106,18 +106,23 @@ pub enum Lost {
 impl Network {
     /// A network without machines.
     #[must_use]
-    pub fn new(trace: Trace, dice: Dice, weather: Weather) -> Self {
-        let inner =
-            Inner { dice, weather, cut: BTreeSet::new(), machines: BTreeMap::new(), mutant: None };
+    pub fn new(trace: Trace, dice: Dice, weather: NetworkConditions) -> Self {
+        let inner = NetworkState {
+            dice,
+            weather,
+            cut: BTreeSet::new(),
+            machines: BTreeMap::new(),
+            mutant: None,
+        };
         Self { trace, inner: Arc::new(Mutex::new(inner)) }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, NetworkState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Starts a process on a machine and returns its life's number.
-    pub fn start(&self, machine: Machine, host: Arc<dyn Host>) -> u64 {
+    pub fn start(&self, machine: MachineId, host: Arc<dyn Host>) -> u64 {
         let mut inner = self.lock();
         let place = inner.machines.entry(machine).or_default();
         place.life += 1;
@@ -126,7 +131,7 @@ impl Network {
     }
 
     /// A machine's next life begins, and nobody listens yet.
-    pub fn prepare(&self, machine: Machine) -> u64 {
+    pub fn prepare(&self, machine: MachineId) -> u64 {
         let mut inner = self.lock();
         let place = inner.machines.entry(machine).or_default();
         place.life += 1;
@@ -134,12 +139,12 @@ impl Network {
     }
 
     /// The process of a life that [`Network::prepare`] gave listens from now on.
-    pub fn listen(&self, machine: Machine, host: Arc<dyn Host>) {
+    pub fn listen(&self, machine: MachineId, host: Arc<dyn Host>) {
         self.lock().machines.entry(machine).or_default().host = Some(host);
     }
 
     /// The process on a machine ends.
-    pub fn end(&self, machine: Machine) {
+    pub fn end(&self, machine: MachineId) {
         let mut inner = self.lock();
         let place = inner.machines.entry(machine).or_default();
         place.life += 1;
@@ -148,25 +153,25 @@ impl Network {
     }
 
     /// Pauses or resumes a machine's process. Its messages wait meanwhile.
-    pub fn pause(&self, machine: Machine, paused: bool) {
+    pub fn pause(&self, machine: MachineId, paused: bool) {
         self.lock().machines.entry(machine).or_default().paused = paused;
     }
 
     /// Whether a life is still the machine's.
     #[must_use]
-    pub fn lives(&self, machine: Machine, life: u64) -> bool {
+    pub fn lives(&self, machine: MachineId, life: u64) -> bool {
         self.lock().machines.get(&machine).is_some_and(|place| place.life == life)
     }
 
     /// The number of the life of a machine's process.
     #[must_use]
-    pub fn life(&self, machine: Machine) -> u64 {
+    pub fn life(&self, machine: MachineId) -> u64 {
         self.lock().life(machine)
     }
 
     /// Whether a machine's process listens.
     #[must_use]
-    pub fn listens(&self, machine: Machine) -> bool {
+    pub fn listens(&self, machine: MachineId) -> bool {
         self.lock().machines.get(&machine).is_some_and(|place| place.host.is_some())
     }
 
@@ -176,17 +181,17 @@ impl Network {
     }
 
     /// Sets the network's condition.
-    pub fn set_weather(&self, weather: Weather) {
+    pub fn set_weather(&self, weather: NetworkConditions) {
         self.lock().weather = weather;
     }
 
     /// Blocks one direction between two machines.
-    pub fn cut(&self, from: Machine, to: Machine) {
+    pub fn cut(&self, from: MachineId, to: MachineId) {
         self.lock().cut.insert((from, to));
     }
 
     /// Cuts both ways between one side and the other.
-    pub fn part(&self, one: &[Machine], other: &[Machine]) {
+    pub fn part(&self, one: &[MachineId], other: &[MachineId]) {
         let mut inner = self.lock();
         for &a in one {
             for &b in other {
@@ -202,7 +207,7 @@ impl Network {
     }
 
     /// Draws a message's fate all at once, so that the draws don't depend on events.
-    fn draw(&self, way: Way) -> (Option<Duration>, bool) {
+    fn draw(&self, way: Route) -> (Option<Duration>, bool) {
         let mut inner = self.lock();
         let weather = inner.weather;
         let mut delay = inner.dice.between(weather.delay_ms.0, weather.delay_ms.1);
@@ -219,39 +224,48 @@ impl Network {
     ///
     /// # Errors
     /// If the connection is gone.
-    pub async fn stream(&self, from: Machine, from_life: u64, to: Machine) -> Result<(), Lost> {
-        let way = Way { from, from_life, to };
+    pub async fn stream(
+        &self,
+        from: MachineId,
+        from_life: u64,
+        to: MachineId,
+    ) -> Result<(), DeliveryError> {
+        let way = Route { from, from_life, to };
         let (delay, _) = self.draw(way);
         sleep(delay.unwrap_or(RESENT)).await;
         let given_up = Instant::now() + STREAM_PATIENCE;
         while self.lock().holds(way) || self.lock().cut.contains(&(from, to)) {
             if Instant::now() >= given_up {
-                return Err(Lost::Silently);
+                return Err(DeliveryError::Silently);
             }
             sleep(HELD).await;
         }
         let inner = self.lock();
-        let listens = |place: &Place| place.host.is_some();
+        let listens = |place: &MachineState| place.host.is_some();
         let there = inner.machines.get(&to).is_none_or(listens);
-        if inner.sends(way) && there { Ok(()) } else { Err(Lost::Refused) }
+        if inner.sends(way) && there { Ok(()) } else { Err(DeliveryError::Refused) }
     }
 
-    async fn arrive(&self, way: Way, delay: Duration) -> Result<Option<Arc<dyn Host>>, Lost> {
+    async fn arrive(
+        &self,
+        way: Route,
+        delay: Duration,
+    ) -> Result<Option<Arc<dyn Host>>, DeliveryError> {
         sleep(delay).await;
         while self.lock().holds(way) {
             sleep(HELD).await;
         }
         let inner = self.lock();
         if inner.cut.contains(&(way.from, way.to)) {
-            return Err(Lost::Silently);
+            return Err(DeliveryError::Silently);
         }
         if !inner.sends(way) {
             // The connection is gone with the process.
-            return Err(Lost::Refused);
+            return Err(DeliveryError::Refused);
         }
         match inner.machines.get(&way.to) {
             Some(place) if place.host.is_some() => Ok(place.host.clone()),
-            Some(_) => Err(Lost::Refused),
+            Some(_) => Err(DeliveryError::Refused),
             // A client's machine: its program takes what comes.
             None => Ok(None),
         }
@@ -260,22 +274,22 @@ impl Network {
     /// Takes a request there and its reply back.
     async fn exchange(
         self,
-        way: Way,
+        way: Route,
         key: DeviceKeyHash,
         request: PeerRequest,
         delay: Duration,
-    ) -> Result<PeerReply, Lost> {
+    ) -> Result<PeerReply, DeliveryError> {
         let what = describe(&request);
         let host = match self.arrive(way, delay).await {
             Ok(Some(host)) => host,
-            Ok(None) => return Err(Lost::Refused),
+            Ok(None) => return Err(DeliveryError::Refused),
             Err(lost) => {
                 self.trace.note(format_args!("{} > {} {what}: {lost:?}", way.from, way.to));
                 return Err(lost);
             }
         };
         self.trace.note(format_args!("{} > {} {what}", way.from, way.to));
-        let back = Way { from: way.to, from_life: self.lock().life(way.to), to: way.from };
+        let back = Route { from: way.to, from_life: self.lock().life(way.to), to: way.from };
         let mut reply = host.handle(key, request).await;
         match (self.lock().mutant, &mut reply.result) {
             (Some(Mutant::ForgetfulPeers), Some(PeerResult::Seen(seen))) => {
@@ -286,34 +300,40 @@ impl Network {
                 (seen.compared, seen.leads_to) = (None, None);
             }
             (Some(Mutant::WildClock), _) => reply.clock_ms = 0,
-            (Some(Mutant::NoFence), Some(PeerResult::Fenced(_))) => return Err(Lost::Silently),
+            (Some(Mutant::NoFence), Some(PeerResult::Fenced(_))) => {
+                return Err(DeliveryError::Silently);
+            }
             _ => {}
         }
         let (delay, _) = self.draw(back);
-        let delay = delay.ok_or(Lost::Silently)?;
+        let delay = delay.ok_or(DeliveryError::Silently)?;
         sleep(delay).await;
         while self.lock().holds(back) {
             sleep(HELD).await;
         }
         let inner = self.lock();
         if !inner.sends(back) {
-            return Err(Lost::Refused);
+            return Err(DeliveryError::Refused);
         }
-        if inner.cut.contains(&(back.from, back.to)) { Err(Lost::Silently) } else { Ok(reply) }
+        if inner.cut.contains(&(back.from, back.to)) {
+            Err(DeliveryError::Silently)
+        } else {
+            Ok(reply)
+        }
     }
 }
 
-impl Inner {
-    fn life(&self, machine: Machine) -> u64 {
+impl NetworkState {
+    fn life(&self, machine: MachineId) -> u64 {
         self.machines.get(&machine).map_or(0, |place| place.life)
     }
 
     /// Whether the sender's process is still there.
-    fn sends(&self, way: Way) -> bool {
+    fn sends(&self, way: Route) -> bool {
         self.life(way.from) == way.from_life
     }
 
-    fn holds(&self, way: Way) -> bool {
+    fn holds(&self, way: Route) -> bool {
         let paused = |machine| self.machines.get(&machine).is_some_and(|place| place.paused);
         paused(way.from) || paused(way.to)
     }
@@ -321,39 +341,39 @@ impl Inner {
 
 /// A machine's address on port 2225.
 #[must_use]
-pub fn address(machine: Machine) -> String {
+pub fn address(machine: MachineId) -> String {
     format!("10.0.0.{machine}:2225")
 }
 
 /// The machine at an address.
 #[must_use]
-pub fn machine_at(address: &str) -> Option<Machine> {
+pub fn machine_at(address: &str) -> Option<MachineId> {
     address.strip_prefix("10.0.0.")?.split(':').next()?.parse().ok()
 }
 
 /// An HSM process's transport to its peers.
-pub struct Port {
+pub struct SimulatedTransport {
     network: Network,
-    machine: Machine,
+    machine: MachineId,
     life: u64,
     key: DeviceKeyHash,
 }
 
-impl Port {
+impl SimulatedTransport {
     /// The transport of a process with this device key.
     #[must_use]
-    pub fn new(network: Network, machine: Machine, life: u64, key: DeviceKeyHash) -> Self {
+    pub fn new(network: Network, machine: MachineId, life: u64, key: DeviceKeyHash) -> Self {
         Self { network, machine, life, key }
     }
 }
 
-impl Transport for Port {
-    fn call(&self, _: NodeId, peer: &Peer, request: PeerRequest, patience: Duration) -> Call {
+impl Transport for SimulatedTransport {
+    fn call(&self, _: NodeId, peer: &Peer, request: PeerRequest, patience: Duration) -> CallFuture {
         let Some(to) = machine_at(&peer.address) else {
             let reason = "no such address".to_owned();
             return Box::pin(async { Err(TransportError::Unreachable(reason)) });
         };
-        let way = Way { from: self.machine, from_life: self.life, to };
+        let way = Route { from: self.machine, from_life: self.life, to };
         let (network, key) = (self.network.clone(), self.key);
         Box::pin(async move {
             let deadline = Instant::now() + patience;
@@ -371,10 +391,10 @@ impl Transport for Port {
             }
             match timeout(patience, answered).await {
                 Ok(Ok(Ok(reply))) => Ok(reply),
-                Ok(Ok(Err(Lost::Refused))) => {
+                Ok(Ok(Err(DeliveryError::Refused))) => {
                     Err(TransportError::Unreachable("nobody listens".to_owned()))
                 }
-                Ok(Ok(Err(Lost::Silently)) | Err(_)) => {
+                Ok(Ok(Err(DeliveryError::Silently)) | Err(_)) => {
                     sleep_until(deadline).await;
                     Err(TransportError::TimedOut)
                 }
@@ -427,11 +447,11 @@ mod tests {
         builder.enable_time().start_paused(true).build().unwrap().block_on(work)
     }
 
-    fn network(weather: Weather) -> (Network, Port, Peer) {
+    fn network(weather: NetworkConditions) -> (Network, SimulatedTransport, Peer) {
         let network = Network::new(Trace::new(false), Dice::new(1), weather);
         let life = network.start(1, Arc::new(Echo));
         network.start(2, Arc::new(Echo));
-        let port = Port::new(network.clone(), 1, life, [1; 32]);
+        let port = SimulatedTransport::new(network.clone(), 1, life, [1; 32]);
         let peer = Peer {
             hsm_id: "hsm-2".to_owned(),
             address: address(2),
@@ -442,7 +462,7 @@ mod tests {
         (network, port, peer)
     }
 
-    fn ask(port: &Port, peer: &Peer) -> Call {
+    fn ask(port: &SimulatedTransport, peer: &Peer) -> CallFuture {
         let request = PeerRequest { fence: 7, ..PeerRequest::default() };
         port.call(NodeId(2), peer, request, Duration::from_secs(1))
     }
@@ -450,7 +470,7 @@ mod tests {
     #[test]
     fn a_request_crosses_unless_the_way_is_cut_or_nobody_listens() {
         simulated(async {
-            let (network, port, peer) = network(Weather::FAIR);
+            let (network, port, peer) = network(NetworkConditions::FAIR);
             assert_eq!(ask(&port, &peer).await.unwrap().fence, 7);
             for way in [(1, 2), (2, 1)] {
                 network.cut(way.0, way.1);
@@ -471,7 +491,7 @@ mod tests {
     #[test]
     fn what_is_sent_to_a_paused_machine_arrives_when_it_goes_on() {
         simulated(async {
-            let (network, port, peer) = network(Weather::FAIR);
+            let (network, port, peer) = network(NetworkConditions::FAIR);
             network.pause(2, true);
             let call = tokio::spawn(ask(&port, &peer));
             sleep(Duration::from_millis(300)).await;
@@ -485,7 +505,7 @@ mod tests {
     fn in_foul_weather_some_messages_are_lost_and_always_the_same_ones() {
         let fates = || {
             simulated(async {
-                let (_, port, peer) = network(Weather::FOUL);
+                let (_, port, peer) = network(NetworkConditions::FOUL);
                 let mut fates = Vec::new();
                 for _ in 0..300 {
                     fates.push(ask(&port, &peer).await.is_ok());

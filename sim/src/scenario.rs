@@ -11,12 +11,12 @@ use tokio::time::{Instant, sleep};
 
 use crate::bridge;
 use crate::cluster;
-use crate::faults::{Fault, Faults};
+use crate::faults::{Fault, FaultInjector};
 use crate::history::Totals;
-use crate::logins::{Changer, LoginBook};
+use crate::logins::{LoginHistory, PasswordChanger};
 use crate::mutant::Mutant;
-use crate::network::{FIRST_CLIENT, Machine, Weather};
-use crate::workload::{Accounts, Guesser, KeyUser, Manager, Pool};
+use crate::network::{FIRST_CLIENT, MachineId, NetworkConditions};
+use crate::workload::{Accounts, KeyPool, KeyUser, PasswordGuesser, UserManager};
 use crate::world::World;
 
 /// A user whose password changes all the time.
@@ -34,7 +34,7 @@ pub struct Scenario {
     witness: bool,
     /// Whether HSMs note their disks' positions outside the disks.
     notes: bool,
-    weather: Weather,
+    weather: NetworkConditions,
     faults: &'static [Fault],
     /// Programs that make and use keys.
     key_users: u8,
@@ -54,7 +54,7 @@ const CALM: Scenario = Scenario {
     hsms: 3,
     witness: false,
     notes: true,
-    weather: Weather::FAIR,
+    weather: NetworkConditions::FAIR,
     faults: &[],
     key_users: 3,
     guessers: 2,
@@ -76,7 +76,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "network",
         about: "a bad network that falls apart, one-way too; HSMs that flap or stand still",
-        weather: Weather::FOUL,
+        weather: NetworkConditions::FOUL,
         faults: &[Fault::Part, Fault::OneWay, Fault::Flap, Fault::Pause, Fault::PauseLeader],
         troubled_ms: 12_000,
         ..CALM
@@ -132,7 +132,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "five",
         about: "five HSMs, everything goes wrong",
         hsms: 5,
-        weather: Weather::FOUL,
+        weather: NetworkConditions::FOUL,
         faults: &[
             Fault::Crash,
             Fault::CrashLeader,
@@ -292,7 +292,7 @@ impl Scenario {
             Ok(runtime) => runtime,
             Err(error) => panic!("the simulation has a runtime: {error}"),
         };
-        let world = runtime.block_on(async { World::new(seed, Weather::FAIR, echo) });
+        let world = runtime.block_on(async { World::new(seed, NetworkConditions::FAIR, echo) });
         let running = Arc::clone(&world);
         let run = AssertUnwindSafe(|| runtime.block_on(self.play(running, mutant)));
         let stalls_ms = match catch_unwind(run) {
@@ -331,16 +331,16 @@ impl Scenario {
         if self.leaders_killed > 0 {
             return kill_leaders(&world, self.leaders_killed).await;
         }
-        let pool = Pool::default();
+        let pool = KeyPool::default();
         let until_ms = world.trace.now_ms() + self.troubled_ms;
         let mut programs = self.programs(&world, &pool, &users, until_ms);
-        Faults::new(&world, self.faults).run(until_ms).await;
+        FaultInjector::new(&world, self.faults).run(until_ms).await;
         while let Some(ended) = programs.join_next().await {
             if let Err(error) = ended {
                 world.history.problem(format!("a client: {error}"));
             }
         }
-        world.network.set_weather(Weather::FAIR);
+        world.network.set_weather(NetworkConditions::FAIR);
         world.trace.note("the troubles are over");
         final_checks(&world, &pool).await;
         Vec::new()
@@ -349,12 +349,12 @@ impl Scenario {
     fn programs(
         &self,
         world: &Arc<World>,
-        pool: &Pool,
+        pool: &KeyPool,
         users: &[&str],
         until_ms: u64,
     ) -> JoinSet<()> {
         let mut programs = JoinSet::new();
-        let mut machine: Machine = FIRST_CLIENT;
+        let mut machine: MachineId = FIRST_CLIENT;
         for number in 0..usize::from(self.key_users) {
             let user = users[number % 2];
             // Each user's programs share that user's keys.
@@ -366,8 +366,8 @@ impl Scenario {
             machine += 1;
         }
         if self.unsettled > 0 {
-            let book = LoginBook::default();
-            let changer = Changer::new(world, machine, UNSETTLED, &book);
+            let book = LoginHistory::default();
+            let changer = PasswordChanger::new(world, machine, UNSETTLED, &book);
             programs.spawn(async move {
                 bridge::run("changer", move || changer.work(until_ms)).await;
             });
@@ -383,13 +383,13 @@ impl Scenario {
         }
         if self.guessers > 0 {
             let accounts = Accounts::default();
-            let manager = Manager::new(world, machine, &accounts);
+            let manager = UserManager::new(world, machine, &accounts);
             programs.spawn(async move {
                 bridge::run("manager", move || manager.work(until_ms)).await;
             });
             machine += 1;
             for _ in 0..self.guessers {
-                let guesser = Guesser::new(world, machine, &accounts);
+                let guesser = PasswordGuesser::new(world, machine, &accounts);
                 programs.spawn(async move {
                     bridge::run("guesser", move || guesser.work(until_ms)).await;
                 });
@@ -403,8 +403,8 @@ impl Scenario {
 /// Looks at all HSMs over and over: those that have applied the same entries have the same state, and
 /// applied time neither goes back nor runs away.
 async fn watch(world: Arc<World>) {
-    let mut digests: BTreeMap<u64, ([u8; 32], Machine)> = BTreeMap::new();
-    let mut looked_at: BTreeMap<Machine, (u64, u64, u64)> = BTreeMap::new();
+    let mut digests: BTreeMap<u64, ([u8; 32], MachineId)> = BTreeMap::new();
+    let mut looked_at: BTreeMap<MachineId, (u64, u64, u64)> = BTreeMap::new();
     loop {
         sleep(Duration::from_millis(7)).await;
         for hsm in world.hsms().into_iter().filter(|hsm| !hsm.witness) {
@@ -476,7 +476,7 @@ async fn kill_leaders(world: &Arc<World>, times: u32) -> Vec<u64> {
 
 /// The checks after all faults have healed: every HSM has the same state, in memory and on disk, and clients find
 /// exactly the keys that they made and did not destroy.
-async fn final_checks(world: &Arc<World>, pool: &Pool) {
+async fn final_checks(world: &Arc<World>, pool: &KeyPool) {
     cluster::settle(world).await;
     let given_up = world.history.totals().given_up;
     for user in pool.users() {

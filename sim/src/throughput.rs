@@ -10,8 +10,10 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::fmt;
 use std::time::Duration;
 
-use strongroom_client::config::{RetryMode, Server};
-use strongroom_client::fleet::{CHOSEN_FIRST_FOR, CHOSEN_FOR, Fleet, HsmKey, Journey, Step};
+use strongroom_client::config::{RetryMode, ServerAddress};
+use strongroom_client::fleet::{
+    CHOSEN_FIRST_FOR, CHOSEN_FOR, HsmKey, LoadBalancer, RetryDecision, RetryState,
+};
 
 use crate::dice::Dice;
 
@@ -33,7 +35,7 @@ const STEPS: u32 = 64;
 
 /// The result for one cluster size.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Simulated {
+pub struct ThroughputResult {
     /// HSMs.
     pub hsms: usize,
     /// Signatures a second of all HSMs together.
@@ -42,7 +44,7 @@ pub struct Simulated {
     pub spread: f64,
 }
 
-impl fmt::Display for Simulated {
+impl fmt::Display for ThroughputResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { hsms, per_second, spread } = self;
         write!(f, "  {hsms:>2} HSMs {per_second:>10.0}/s, busiest HSM over idlest {spread:.3}")
@@ -51,7 +53,7 @@ impl fmt::Display for Simulated {
 
 /// A program in one zone, with its own view of the HSMs.
 struct Program {
-    fleet: Fleet,
+    fleet: LoadBalancer,
     hsms: BTreeMap<HsmKey, usize>,
 }
 
@@ -68,7 +70,7 @@ struct Thread {
 /// # Panics
 /// If there is no HSM or no thread, or the service time is zero.
 #[must_use]
-pub fn simulate(hsms: usize, service: Duration, threads: usize) -> Simulated {
+pub fn simulate(hsms: usize, service: Duration, threads: usize) -> ThroughputResult {
     assert!(hsms > 0 && threads > 0 && !service.is_zero(), "nothing to simulate");
     let mut dice = Dice::new(hsms as u64);
     let mut programs: Vec<Program> = (0..ZONES).map(|zone| program(hsms, zone)).collect();
@@ -109,7 +111,7 @@ pub fn simulate(hsms: usize, service: Duration, threads: usize) -> Simulated {
     #[expect(clippy::cast_precision_loss)]
     let count = |count: u64| count as f64;
     let (busiest, idlest) = (served.iter().max(), served.iter().min());
-    Simulated {
+    ThroughputResult {
         hsms,
         per_second: count(served.iter().sum()) / COUNTED.as_secs_f64(),
         spread: count(busiest.copied().unwrap_or(0)) / count(idlest.copied().unwrap_or(0)),
@@ -118,14 +120,14 @@ pub fn simulate(hsms: usize, service: Duration, threads: usize) -> Simulated {
 
 /// All sizes.
 #[must_use]
-pub fn simulate_all(service: Duration, threads: usize) -> Vec<Simulated> {
+pub fn simulate_all(service: Duration, threads: usize) -> Vec<ThroughputResult> {
     SIZES.into_iter().map(|hsms| simulate(hsms, service, threads)).collect()
 }
 
 fn program(hsms: usize, zone: usize) -> Program {
-    let servers: Vec<Server> =
-        (1..=hsms).map(|hsm| Server::new(format!("10.0.0.{hsm}"), PORT)).collect();
-    let mut fleet = Fleet::new(&servers, &format!("zone-{zone}"));
+    let servers: Vec<ServerAddress> =
+        (1..=hsms).map(|hsm| ServerAddress::new(format!("10.0.0.{hsm}"), PORT)).collect();
+    let mut fleet = LoadBalancer::new(&servers, &format!("zone-{zone}"));
     let keys: Vec<HsmKey> = fleet.keys().collect();
     let mut known = BTreeMap::new();
     for key in keys {
@@ -139,13 +141,19 @@ fn program(hsms: usize, zone: usize) -> Program {
 
 impl Thread {
     /// Stays on its HSM for a while, as the client's threads do, and then asks the fleet.
-    fn choose(&mut self, fleet: &mut Fleet, now: Duration, random: u64, number: usize) -> HsmKey {
+    fn choose(
+        &mut self,
+        fleet: &mut LoadBalancer,
+        now: Duration,
+        random: u64,
+        number: usize,
+    ) -> HsmKey {
         if let Some(current) = self.current.filter(|_| now <= self.choose_again) {
             return current;
         }
         let step =
-            Journey::new(PATIENCE, RetryMode::Standard).next(fleet, now, random, self.current);
-        let Step::Go(key) = step else { panic!("all HSMs are alive") };
+            RetryState::new(PATIENCE, RetryMode::Standard).next(fleet, now, random, self.current);
+        let RetryDecision::Go(key) = step else { panic!("all HSMs are alive") };
         let stays = if self.chosen == 0 {
             CHOSEN_FIRST_FOR
         } else {

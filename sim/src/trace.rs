@@ -17,10 +17,10 @@ const KEPT: usize = 60;
 #[derive(Clone)]
 pub struct Trace {
     began: Instant,
-    inner: Arc<Mutex<Inner>>,
+    inner: Arc<Mutex<TraceState>>,
 }
 
-struct Inner {
+struct TraceState {
     hash: digest::Context,
     lines: u64,
     last: VecDeque<String>,
@@ -32,7 +32,7 @@ impl Trace {
     #[must_use]
     pub fn new(echo: bool) -> Self {
         let hash = digest::Context::new(&digest::SHA256);
-        let inner = Inner { hash, lines: 0, last: VecDeque::new(), echo };
+        let inner = TraceState { hash, lines: 0, last: VecDeque::new(), echo };
         Self { began: Instant::now(), inner: Arc::new(Mutex::new(inner)) }
     }
 

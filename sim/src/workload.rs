@@ -10,11 +10,11 @@ use strongroom_wire::message::{self, Attribute, Mechanism, Operation, Outcome, R
 use crate::bridge::pass;
 use crate::check::linear::Call;
 use crate::check::models::{KeyOperation, UserOperation};
-use crate::client::{Called, Client};
+use crate::client::{CallResult, Client};
 use crate::dice::Dice;
-use crate::history::{Moment, moments};
-use crate::logins::LoginBook;
-use crate::network::Machine;
+use crate::history::{Timestamp, moments};
+use crate::logins::LoginHistory;
+use crate::network::MachineId;
 use crate::world::World;
 
 /// The most that a connected HSM lags: a second without a leader's message, plus that message's delay.
@@ -30,21 +30,21 @@ pub fn password(number: u64) -> String {
 
 /// Keys that clients have made, by user and label; one user's.
 #[derive(Clone, Default)]
-pub struct Pool {
+pub struct KeyPool {
     user: String,
     keys: Arc<Mutex<Keys>>,
-    book: Arc<Mutex<BTreeMap<String, LoginBook>>>,
+    book: Arc<Mutex<BTreeMap<String, LoginHistory>>>,
 }
 
-type Keys = BTreeMap<String, BTreeMap<String, Shared>>;
+type Keys = BTreeMap<String, BTreeMap<String, SharedKey>>;
 
-struct Shared {
+struct SharedKey {
     handle: u64,
     /// The key's encryption of a block of zeros: it must stay the same key.
     cipher: Option<Vec<u8>>,
 }
 
-impl Pool {
+impl KeyPool {
     /// The keys of another user.
     #[must_use]
     pub fn of(&self, user: &str) -> Self {
@@ -56,14 +56,14 @@ impl Pool {
         self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn keep_book(&self, book: &LoginBook) {
+    fn keep_book(&self, book: &LoginHistory) {
         let mut books = self.book.lock().unwrap_or_else(PoisonError::into_inner);
         books.insert(self.user.clone(), book.clone());
     }
 
     /// The record of the user's passwords, if they change.
     #[must_use]
-    pub fn book(&self) -> Option<LoginBook> {
+    pub fn book(&self) -> Option<LoginHistory> {
         let books = self.book.lock().unwrap_or_else(PoisonError::into_inner);
         books.get(&self.user).cloned()
     }
@@ -81,7 +81,7 @@ impl Pool {
     }
 
     fn add(&self, label: &str, handle: u64) {
-        let shared = Shared { handle, cipher: None };
+        let shared = SharedKey { handle, cipher: None };
         self.lock().entry(self.user.clone()).or_default().insert(label.to_owned(), shared);
     }
 
@@ -111,14 +111,14 @@ pub struct KeyUser {
     /// The program.
     pub client: Client,
     world: Arc<World>,
-    machine: Machine,
+    machine: MachineId,
     user: String,
-    pool: Pool,
+    pool: KeyPool,
     made: u64,
     /// When it asked for its last change of each key.
-    changed: BTreeMap<String, Moment>,
+    changed: BTreeMap<String, Timestamp>,
     /// The record of its passwords, if they change.
-    book: Option<LoginBook>,
+    book: Option<LoginHistory>,
     /// Its login's name in the history, if its end is watched.
     login: Option<String>,
     /// Whether its login began on an HSM that was cut off: other HSMs learn of it later.
@@ -130,10 +130,10 @@ impl KeyUser {
     #[must_use]
     pub fn new(
         world: &Arc<World>,
-        machine: Machine,
+        machine: MachineId,
         user: &str,
-        pool: &Pool,
-        book: Option<LoginBook>,
+        pool: &KeyPool,
+        book: Option<LoginHistory>,
     ) -> Self {
         let servers = world.servers();
         if let Some(book) = &book {
@@ -159,7 +159,7 @@ impl KeyUser {
             if self.world.trace.now_ms() >= until_ms {
                 return false;
             }
-            let number = self.book.as_ref().map_or(0, LoginBook::password);
+            let number = self.book.as_ref().map_or(0, LoginHistory::password);
             let called = self.client.log_in(&self.user, Role::CryptoUser, &password(number));
             match called.status() {
                 Some(CKR_OK) => {
@@ -332,7 +332,7 @@ impl KeyUser {
 
     /// A read may be as stale as an HSM may be, but never older than the client's own changes (for a key use, of that
     /// key). A miss is never older than the request.
-    fn read(&self, label: &str, called: &Called, operation: KeyOperation) {
+    fn read(&self, label: &str, called: &CallResult, operation: KeyOperation) {
         let missed = matches!(operation, KeyOperation::Missing | KeyOperation::Found(0));
         let behind_ms = match (called.cut_off, missed) {
             (true, _) => BEHIND_MS_MAX + CUT_OFF_SECONDS * 1000,
@@ -353,14 +353,14 @@ impl KeyUser {
     }
 
     /// Records a change or read under the login.
-    fn used_login(&self, from: Moment, until: Moment) {
+    fn used_login(&self, from: Timestamp, until: Timestamp) {
         if let Some(login) = &self.login {
             let until = Some(until);
             self.world.history.key(login, Call { from, until, operation: KeyOperation::Used });
         }
     }
 
-    fn unexpected(&mut self, what: &str, called: &Called, status: Option<u64>) {
+    fn unexpected(&mut self, what: &str, called: &CallResult, status: Option<u64>) {
         if status == Some(CKR_USER_NOT_LOGGED_IN) {
             // A client that was told so logs in again; its login ends only with its password.
             if self.book.is_none() && !self.apart {
@@ -392,17 +392,17 @@ const WRONG: u64 = 1_000_000;
 const NAMES: [&str; 3] = ["ann", "ben", "cleo"];
 
 /// An admin that makes users, removes them and gives them passwords.
-pub struct Manager {
+pub struct UserManager {
     client: Client,
     world: Arc<World>,
     accounts: Accounts,
     passwords: u64,
 }
 
-impl Manager {
+impl UserManager {
     /// An admin's program.
     #[must_use]
-    pub fn new(world: &Arc<World>, machine: Machine, accounts: &Accounts) -> Self {
+    pub fn new(world: &Arc<World>, machine: MachineId, accounts: &Accounts) -> Self {
         let servers = world.servers();
         let client = Client::new(Arc::clone(world), machine, &servers);
         Self { client, world: Arc::clone(world), accounts: accounts.clone(), passwords: 0 }
@@ -461,7 +461,7 @@ impl Manager {
         self.note(name, &called, UserOperation::Deleted, UserOperation::Absent);
     }
 
-    fn note(&mut self, name: &str, called: &Called, done: UserOperation, not: UserOperation) {
+    fn note(&mut self, name: &str, called: &CallResult, done: UserOperation, not: UserOperation) {
         let (until, operation) = match called.status() {
             None => (None, done),
             Some(CKR_OK) => (Some(called.until), done),
@@ -484,16 +484,16 @@ impl Manager {
 }
 
 /// Somebody who tries passwords, right ones and wrong ones.
-pub struct Guesser {
+pub struct PasswordGuesser {
     world: Arc<World>,
-    machine: Machine,
+    machine: MachineId,
     accounts: Accounts,
 }
 
-impl Guesser {
+impl PasswordGuesser {
     /// A guesser on a client's machine.
     #[must_use]
-    pub fn new(world: &Arc<World>, machine: Machine, accounts: &Accounts) -> Self {
+    pub fn new(world: &Arc<World>, machine: MachineId, accounts: &Accounts) -> Self {
         Self { world: Arc::clone(world), machine, accounts: accounts.clone() }
     }
 

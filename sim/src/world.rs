@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use strongroom_engine::Channel;
-use strongroom_vault::{Contact, Replicator};
+use strongroom_vault::{MajorityContact, Replicator};
 use strongroom_wire::message::{Reply, Request};
 use tokio::sync::{mpsc, oneshot};
 
@@ -14,7 +14,7 @@ use crate::dice::Dice;
 use crate::history::History;
 use crate::hsm::{EPOCH_MS, Hsm};
 use crate::mutant::Mutant;
-use crate::network::{Lost, Machine, Network, Weather};
+use crate::network::{DeliveryError, MachineId, Network, NetworkConditions};
 use crate::trace::Trace;
 
 /// All parts of one run.
@@ -27,9 +27,9 @@ pub struct World {
     pub network: Network,
     luck: Dice,
     mutant: Mutex<Option<Mutant>>,
-    hsms: Mutex<BTreeMap<Machine, Arc<Hsm>>>,
+    hsms: Mutex<BTreeMap<MachineId, Arc<Hsm>>>,
     /// Former members, which may still run.
-    gone: Mutex<BTreeMap<Machine, Arc<Hsm>>>,
+    gone: Mutex<BTreeMap<MachineId, Arc<Hsm>>>,
     recovered: AtomicBool,
     notes: AtomicBool,
     lost_entries: AtomicBool,
@@ -37,22 +37,22 @@ pub struct World {
 }
 
 /// A reply, and the state of the HSM that gave it.
-pub struct Answer {
+pub struct HsmResponse {
     /// The reply.
     pub reply: Reply,
     /// Whether the HSM knew that it was cut off.
     pub cut_off: bool,
 }
 
-type Letter = (Request, oneshot::Sender<Answer>);
+type QueuedRequest = (Request, oneshot::Sender<HsmResponse>);
 
 /// A client's connection to one HSM.
-pub struct Line {
-    client: Machine,
-    hsm: Machine,
+pub struct ClientConnection {
+    client: MachineId,
+    hsm: MachineId,
     /// The number of the HSM's process.
     life: u64,
-    requests: mpsc::UnboundedSender<Letter>,
+    requests: mpsc::UnboundedSender<QueuedRequest>,
     /// The TLS channel binding.
     pub binding: [u8; 32],
     /// The ticket that the client attached with.
@@ -62,7 +62,7 @@ pub struct Line {
 impl World {
     /// An empty world.
     #[must_use]
-    pub fn new(seed: u64, weather: Weather, echo: bool) -> Arc<Self> {
+    pub fn new(seed: u64, weather: NetworkConditions, echo: bool) -> Arc<Self> {
         let (trace, luck) = (Trace::new(echo), Dice::new(seed));
         Arc::new(Self {
             history: History::new(trace.clone()),
@@ -103,7 +103,7 @@ impl World {
         mutant.plant(self);
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Machine, Arc<Hsm>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<MachineId, Arc<Hsm>>> {
         self.hsms.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -113,12 +113,12 @@ impl World {
     }
 
     /// Takes an HSM away.
-    pub fn remove(&self, machine: Machine) -> Option<Arc<Hsm>> {
+    pub fn remove(&self, machine: MachineId) -> Option<Arc<Hsm>> {
         self.lock().remove(&machine)
     }
 
     /// Ends an HSM's membership. Its machine stays, and its process may run on.
-    pub fn expel(&self, machine: Machine) {
+    pub fn expel(&self, machine: MachineId) {
         if let Some(hsm) = self.remove(machine) {
             self.gone.lock().unwrap_or_else(PoisonError::into_inner).insert(machine, hsm);
         }
@@ -182,14 +182,14 @@ impl World {
 
     /// The members that clients may speak to.
     #[must_use]
-    pub fn servers(&self) -> Vec<Machine> {
+    pub fn servers(&self) -> Vec<MachineId> {
         let servers = self.hsms().into_iter().filter(|hsm| !hsm.witness);
         servers.map(|hsm| hsm.machine).collect()
     }
 
     /// The machine of a current or former member.
     #[must_use]
-    pub fn hsm(&self, machine: Machine) -> Option<Arc<Hsm>> {
+    pub fn hsm(&self, machine: MachineId) -> Option<Arc<Hsm>> {
         let member = self.lock().get(&machine).cloned();
         member.or_else(|| {
             self.gone.lock().unwrap_or_else(PoisonError::into_inner).get(&machine).cloned()
@@ -197,13 +197,13 @@ impl World {
     }
 
     /// Whether an HSM answers a ping, which its engine has no part in.
-    pub async fn ping(&self, from: Machine, to: Machine) -> bool {
+    pub async fn ping(&self, from: MachineId, to: MachineId) -> bool {
         let there = self.network.stream(from, 0, to).await.is_ok();
         there && self.network.stream(to, self.network.life(to), from).await.is_ok()
     }
 
     /// Connects a client to an HSM; `None` if nobody listens.
-    pub async fn connect(&self, from: Machine, to: Machine) -> Option<Line> {
+    pub async fn connect(&self, from: MachineId, to: MachineId) -> Option<ClientConnection> {
         self.network.stream(from, 0, to).await.ok()?;
         let running = self.hsm(to)?.running().filter(|running| running.node.may_serve())?;
         let mut binding = [0; 32];
@@ -211,7 +211,7 @@ impl World {
         binding[8] = from;
         binding[9] = to;
         let channel = Channel { binding, local: false, peer: format!("c{from}"), anchor: None };
-        let (requests, mut letters) = mpsc::unbounded_channel::<Letter>();
+        let (requests, mut letters) = mpsc::unbounded_channel::<QueuedRequest>();
         let (engine, node) = (running.engine?, running.node);
         tokio::spawn(async move {
             let serve = move || {
@@ -223,23 +223,30 @@ impl World {
                         (letter, letters)
                     });
                     let Some((request, answer)) = letter else { break };
-                    let is_cut_off = || node.contact() != Contact::Connected;
+                    let is_cut_off = || node.contact() != MajorityContact::Connected;
                     let before = is_cut_off();
                     let reply = connection.handle(request);
                     let cut_off = before || is_cut_off();
                     // A client that is gone needs no answer.
-                    let _ = answer.send(Answer { reply, cut_off });
+                    let _ = answer.send(HsmResponse { reply, cut_off });
                 }
             };
             bridge::run("connection", serve).await;
         });
         self.network.stream(to, running.life, from).await.ok()?;
         let life = running.life;
-        Some(Line { client: from, hsm: to, life, requests, binding, attached_with: None })
+        Some(ClientConnection {
+            client: from,
+            hsm: to,
+            life,
+            requests,
+            binding,
+            attached_with: None,
+        })
     }
 }
 
-impl Line {
+impl ClientConnection {
     /// Whether the HSM's end is still open.
     #[must_use]
     pub fn is_open(&self) -> bool {
@@ -252,7 +259,7 @@ impl Line {
         &self,
         world: &Arc<World>,
         request: Request,
-    ) -> oneshot::Receiver<Result<Answer, Lost>> {
+    ) -> oneshot::Receiver<Result<HsmResponse, DeliveryError>> {
         let (give, given) = oneshot::channel();
         let (client, hsm, life) = (self.client, self.hsm, self.life);
         let (network, requests) = (world.network.clone(), self.requests.clone());
@@ -261,9 +268,9 @@ impl Line {
                 network.stream(client, 0, hsm).await?;
                 let (answer, answered) = oneshot::channel();
                 if !network.lives(hsm, life) || requests.send((request, answer)).is_err() {
-                    return Err(Lost::Refused);
+                    return Err(DeliveryError::Refused);
                 }
-                let answer = answered.await.map_err(|_| Lost::Refused)?;
+                let answer = answered.await.map_err(|_| DeliveryError::Refused)?;
                 network.stream(hsm, life, client).await?;
                 Ok(answer)
             };

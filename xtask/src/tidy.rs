@@ -24,7 +24,7 @@ const IGNORE_OPTIONS: [&str; 3] = ["--full", "--system", "--full --system"];
 /// Crates at a C border, the only ones that may hold unsafe code.
 const MAY_BE_UNSAFE: &[&str] = &[
     "crates/crypto",
-    "crates/guest",
+    "crates/ffi-support",
     "crates/jce",
     "crates/ksp",
     "crates/ossl",

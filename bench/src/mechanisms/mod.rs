@@ -19,7 +19,7 @@ use std::time::Duration;
 use cryptoki_sys::*;
 use serde_json::{Value, json};
 use strongroom_crypto::mechanism::{MECHANISMS, Mechanism};
-use strongroom_crypto::{Curve, Hash, Kind, Scheme};
+use strongroom_crypto::{Curve, Hash, MechanismKind, Scheme};
 
 use crate::measure::{Step, measure};
 use crate::report::today;
@@ -123,17 +123,17 @@ impl Subject {
 /// How many bytes a mechanism is given.
 fn input_bytes(mechanism: &Mechanism) -> usize {
     match (mechanism.kind, mechanism.hash) {
-        (Kind::MlDsaMu, _) => 64,
+        (MechanismKind::MlDsaMu, _) => 64,
         (
-            Kind::RsaPkcs
-            | Kind::RsaRaw
-            | Kind::RsaPss
-            | Kind::Ecdsa
-            | Kind::HashMlDsa
-            | Kind::HashSlhDsa,
+            MechanismKind::RsaPkcs
+            | MechanismKind::RsaRaw
+            | MechanismKind::RsaPss
+            | MechanismKind::Ecdsa
+            | MechanismKind::HashMlDsa
+            | MechanismKind::HashSlhDsa,
             None,
         )
-        | (Kind::RsaOaep, _) => 32,
+        | (MechanismKind::RsaOaep, _) => 32,
         _ => MESSAGE_BYTES,
     }
 }
@@ -141,7 +141,7 @@ fn input_bytes(mechanism: &Mechanism) -> usize {
 /// How many bytes are derived by a mechanism.
 fn derived_bytes(mechanism: &Mechanism) -> usize {
     match (mechanism.kind, mechanism.hash) {
-        (Kind::HashDerive, Some(hash)) => hash.len().min(SECRET_BYTES),
+        (MechanismKind::HashDerive, Some(hash)) => hash.len().min(SECRET_BYTES),
         _ => SECRET_BYTES,
     }
 }

@@ -3,8 +3,10 @@
 use std::ptr;
 
 use cryptoki_sys::*;
-use strongroom_crypto::mechanism::{CKM_CLOUDHSM_SP800_108_COUNTER_KDF, Form, Mechanism};
-use strongroom_crypto::{AgreementKdf, CounterKdf, Hash, Hkdf, Kind, NumberField, Params, Prf};
+use strongroom_crypto::mechanism::{CKM_CLOUDHSM_SP800_108_COUNTER_KDF, Mechanism, ParameterForm};
+use strongroom_crypto::{
+    AgreementKdf, CounterKdf, Hash, Hkdf, MechanismKind, NumberField, Params, Prf,
+};
 use strongroom_tests::{plain, with_parameter};
 
 use super::{MESSAGE_BYTES, hash_of};
@@ -22,27 +24,30 @@ pub(super) fn params<'a>(mechanism: &Mechanism, peer: &'a [u8]) -> Params<'a> {
     let hash = hash_of(mechanism);
     let aead = |tag_bits| Params::Gcm { iv: &NONCE, aad: &[], tag_bits };
     match mechanism.parameter() {
-        Form::None | Form::KeyWrapIv | Form::Eddsa | Form::SigningContext => match mechanism.kind {
-            Kind::AesGcmWithIv => Params::Gcm { iv: &[], aad: &[], tag_bits: 128 },
+        ParameterForm::None
+        | ParameterForm::KeyWrapIv
+        | ParameterForm::Eddsa
+        | ParameterForm::SigningContext => match mechanism.kind {
+            MechanismKind::AesGcmWithIv => Params::Gcm { iv: &[], aad: &[], tag_bits: 128 },
             _ => Params::None,
         },
-        Form::Iv(length) => Params::Iv(&IV[..length.min(IV.len())]),
-        Form::Counter | Form::ChaCha20 => Params::Iv(&IV),
-        Form::Gcm if mechanism.kind == Kind::AesGcmWithIv => {
+        ParameterForm::Iv(length) => Params::Iv(&IV[..length.min(IV.len())]),
+        ParameterForm::Counter | ParameterForm::ChaCha20 => Params::Iv(&IV),
+        ParameterForm::Gcm if mechanism.kind == MechanismKind::AesGcmWithIv => {
             Params::Gcm { iv: &[], aad: &[], tag_bits: 128 }
         }
-        Form::Gcm | Form::Ccm | Form::ChaCha20Poly1305 => aead(128),
-        Form::EncryptData { iv } => {
+        ParameterForm::Gcm | ParameterForm::Ccm | ParameterForm::ChaCha20Poly1305 => aead(128),
+        ParameterForm::EncryptData { iv } => {
             Params::EncryptData { iv: if iv { &IV } else { &[] }, data: &DATA }
         }
-        Form::MacLength => Params::MacLength(8),
+        ParameterForm::MacLength => Params::MacLength(8),
         // As long as the hash, which both are.
-        Form::Pss => Params::Pss { hash, mgf: mgf(hash), salt_length: hash.len() },
-        Form::Oaep => Params::Oaep { hash: Hash::Sha1, mgf: Hash::Sha1, label: &[] },
-        Form::RsaAes => {
+        ParameterForm::Pss => Params::Pss { hash, mgf: mgf(hash), salt_length: hash.len() },
+        ParameterForm::Oaep => Params::Oaep { hash: Hash::Sha1, mgf: Hash::Sha1, label: &[] },
+        ParameterForm::RsaAes => {
             Params::RsaAes { aes_bits: 256, hash: Hash::Sha1, mgf: Hash::Sha1, label: &[] }
         }
-        Form::CounterKdf => Params::CounterKdf(CounterKdf {
+        ParameterForm::CounterKdf => Params::CounterKdf(CounterKdf {
             prf: Prf::Hmac(Hash::Sha256),
             fixed: &FIXED,
             counter: NumberField { at: 0, bits: 32, little_endian: false },
@@ -50,21 +55,25 @@ pub(super) fn params<'a>(mechanism: &Mechanism, peer: &'a [u8]) -> Params<'a> {
             length_of_segments: false,
             length_first: false,
         }),
-        Form::Hkdf => Params::Hkdf(Hkdf {
+        ParameterForm::Hkdf => Params::Hkdf(Hkdf {
             extract: true,
             expand: true,
             hash: Hash::Sha256,
             salt: &IV,
             info: &FIXED,
         }),
-        Form::Pbkdf2 => Params::Pbkdf2 {
+        ParameterForm::Pbkdf2 => Params::Pbkdf2 {
             hash: Hash::Sha256,
             password: b"password",
             salt: &IV,
             iterations: ITERATIONS,
         },
-        Form::Ecdh => Params::Agreement { kdf: AgreementKdf::None, shared_info: &[], peer },
-        Form::HashSigningContext => Params::SigningContext { context: &[], hash: Some(hash) },
+        ParameterForm::Ecdh => {
+            Params::Agreement { kdf: AgreementKdf::None, shared_info: &[], peer }
+        }
+        ParameterForm::HashSigningContext => {
+            Params::SigningContext { context: &[], hash: Some(hash) }
+        }
     }
 }
 
@@ -84,17 +93,20 @@ pub(super) fn with<T>(
     let mut nonce = NONCE;
     let (mut iv, mut fixed) = (IV, FIXED);
     match mechanism.parameter() {
-        Form::None | Form::KeyWrapIv | Form::Eddsa | Form::SigningContext => body(plain(kind)),
-        Form::Iv(length) => body(CK_MECHANISM {
+        ParameterForm::None
+        | ParameterForm::KeyWrapIv
+        | ParameterForm::Eddsa
+        | ParameterForm::SigningContext => body(plain(kind)),
+        ParameterForm::Iv(length) => body(CK_MECHANISM {
             mechanism: kind,
             pParameter: iv.as_mut_ptr().cast(),
             ulParameterLen: length as CK_ULONG,
         }),
-        Form::Counter => {
+        ParameterForm::Counter => {
             let mut parameter = CK_AES_CTR_PARAMS { ulCounterBits: 128, cb: IV };
             body(with_parameter(kind, &mut parameter))
         }
-        Form::Gcm => {
+        ParameterForm::Gcm => {
             let mut parameter = CK_GCM_PARAMS {
                 pIv: nonce.as_mut_ptr(),
                 ulIvLen: 12,
@@ -103,12 +115,12 @@ pub(super) fn with<T>(
                 ulAADLen: 0,
                 ulTagBits: 128,
             };
-            if mechanism.kind == Kind::AesGcmWithIv {
+            if mechanism.kind == MechanismKind::AesGcmWithIv {
                 (parameter.pIv, parameter.ulIvLen, parameter.ulIvBits) = (ptr::null_mut(), 0, 0);
             }
             body(with_parameter(kind, &mut parameter))
         }
-        Form::Ccm => {
+        ParameterForm::Ccm => {
             let mut parameter = CK_CCM_PARAMS {
                 ulDataLen: MESSAGE_BYTES as CK_ULONG,
                 pNonce: nonce.as_mut_ptr(),
@@ -119,7 +131,7 @@ pub(super) fn with<T>(
             };
             body(with_parameter(kind, &mut parameter))
         }
-        Form::ChaCha20 => {
+        ParameterForm::ChaCha20 => {
             let mut counter = [0; 4];
             let mut parameter = CK_CHACHA20_PARAMS {
                 pBlockCounter: counter.as_mut_ptr(),
@@ -129,7 +141,7 @@ pub(super) fn with<T>(
             };
             body(with_parameter(kind, &mut parameter))
         }
-        Form::ChaCha20Poly1305 => {
+        ParameterForm::ChaCha20Poly1305 => {
             let mut parameter = CK_SALSA20_CHACHA20_POLY1305_PARAMS {
                 pNonce: nonce.as_mut_ptr(),
                 ulNonceLen: 12,
@@ -138,7 +150,7 @@ pub(super) fn with<T>(
             };
             body(with_parameter(kind, &mut parameter))
         }
-        Form::EncryptData { iv: true } => {
+        ParameterForm::EncryptData { iv: true } => {
             let mut data = DATA;
             let mut parameter = CK_AES_CBC_ENCRYPT_DATA_PARAMS {
                 iv: IV,
@@ -147,7 +159,7 @@ pub(super) fn with<T>(
             };
             body(with_parameter(kind, &mut parameter))
         }
-        Form::EncryptData { iv: false } => {
+        ParameterForm::EncryptData { iv: false } => {
             let mut data = DATA;
             let mut parameter = CK_KEY_DERIVATION_STRING_DATA {
                 pData: data.as_mut_ptr(),
@@ -155,11 +167,11 @@ pub(super) fn with<T>(
             };
             body(with_parameter(kind, &mut parameter))
         }
-        Form::MacLength => {
+        ParameterForm::MacLength => {
             let mut length: CK_ULONG = 8;
             body(with_parameter(kind, &mut length))
         }
-        Form::Pss => {
+        ParameterForm::Pss => {
             let mut parameter = CK_RSA_PKCS_PSS_PARAMS {
                 hashAlg: hash.mechanism(),
                 mgf: mgf(hash).mgf().unwrap_or(CKG_MGF1_SHA256),
@@ -167,15 +179,15 @@ pub(super) fn with<T>(
             };
             body(with_parameter(kind, &mut parameter))
         }
-        Form::Oaep => body(with_parameter(kind, &mut oaep())),
-        Form::RsaAes => {
+        ParameterForm::Oaep => body(with_parameter(kind, &mut oaep())),
+        ParameterForm::RsaAes => {
             let mut oaep = oaep();
             let mut parameter =
                 CK_RSA_AES_KEY_WRAP_PARAMS { ulAESKeyBits: 256, pOAEPParams: &mut oaep };
             body(with_parameter(kind, &mut parameter))
         }
-        Form::CounterKdf => counter_kdf(kind, &mut fixed, body),
-        Form::Hkdf => {
+        ParameterForm::CounterKdf => counter_kdf(kind, &mut fixed, body),
+        ParameterForm::Hkdf => {
             let mut parameter = CK_HKDF_PARAMS {
                 bExtract: CK_TRUE,
                 bExpand: CK_TRUE,
@@ -189,7 +201,7 @@ pub(super) fn with<T>(
             };
             body(with_parameter(kind, &mut parameter))
         }
-        Form::Pbkdf2 => {
+        ParameterForm::Pbkdf2 => {
             let mut password = *b"password";
             let mut parameter = CK_PKCS5_PBKD2_PARAMS2 {
                 saltSource: CKZ_SALT_SPECIFIED,
@@ -204,7 +216,7 @@ pub(super) fn with<T>(
             };
             body(with_parameter(kind, &mut parameter))
         }
-        Form::Ecdh => {
+        ParameterForm::Ecdh => {
             let mut parameter = CK_ECDH1_DERIVE_PARAMS {
                 kdf: CKD_NULL,
                 ulSharedDataLen: 0,
@@ -214,7 +226,7 @@ pub(super) fn with<T>(
             };
             body(with_parameter(kind, &mut parameter))
         }
-        Form::HashSigningContext => {
+        ParameterForm::HashSigningContext => {
             let mut parameter = CK_HASH_SIGN_ADDITIONAL_CONTEXT {
                 hash: hash.mechanism(),
                 ..CK_HASH_SIGN_ADDITIONAL_CONTEXT::default()

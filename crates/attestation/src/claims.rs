@@ -7,7 +7,7 @@ use der::{Decode as _, Encode as _, Sequence, Tag, Tagged as _};
 use serde_json::{Map, Value, json};
 use strongroom_files::{hex, pem};
 
-use crate::Invalid;
+use crate::EvidenceError;
 
 /// id-evidence, as in the draft's samples: 1.3.6.1.5.5.999.
 const DRAFT: &[u8] = &[0x2b, 6, 1, 5, 5, 0x87, 0x67];
@@ -69,7 +69,7 @@ claims! {
 /// The draft's capabilities that a private key can have.
 #[derive(Clone, Copy)]
 #[expect(missing_docs, reason = "they are PKCS#11's attributes")]
-pub enum Purpose {
+pub enum KeyCapability {
     Decrypt = 1,
     Unwrap = 3,
     Sign = 4,
@@ -89,11 +89,11 @@ const PURPOSES: [&str; 9] = [
     "derive",
 ];
 
-/// A statement about one key. A value that can't be encoded fails [`Claims::to_der`].
+/// A statement about one key. A value that can't be encoded fails [`KeyClaims::to_der`].
 #[derive(Default)]
-pub struct Claims(Vec<(Claim, der::Result<Any>)>);
+pub struct KeyClaims(Vec<(Claim, der::Result<Any>)>);
 
-impl Claims {
+impl KeyClaims {
     /// Adds a UTF8String.
     pub fn text(&mut self, claim: Claim, text: &str) {
         self.0.push((claim, Any::new(Tag::Utf8String, text.as_bytes())));
@@ -121,7 +121,7 @@ impl Claims {
     }
 
     /// Adds what the key may do.
-    pub fn purposes(&mut self, purposes: impl Iterator<Item = Purpose>) {
+    pub fn purposes(&mut self, purposes: impl Iterator<Item = KeyCapability>) {
         let list: der::Result<Vec<_>> =
             purposes.map(|purpose| identifier(DRAFT, &[CAPABILITY, purpose as u8])).collect();
         self.0.push((Claim::PURPOSE, list.and_then(|list| Any::encode_from(&list))));
@@ -147,10 +147,10 @@ impl Claims {
     }
 
     /// Skips unknown claims and refuses repeated ones, as the draft asks.
-    pub(crate) fn from_der(der: &[u8]) -> Result<Self, Invalid> {
+    pub(crate) fn from_der(der: &[u8]) -> Result<Self, EvidenceError> {
         let (tbs, mut claims) = (TbsEvidence::from_der(der)?, Self::default());
         if tbs.version != VERSION {
-            return Err(Invalid::Refused("it has a newer form: upgrade Strongroom"));
+            return Err(EvidenceError::Refused("it has a newer form: upgrade Strongroom"));
         }
         for &claim in Claim::ALL {
             let (element, kind) =
@@ -163,15 +163,17 @@ impl Claims {
                 .filter(|found| found.kind == kind);
             claims.0.extend(found.next().map(|found| (claim, Ok(found.value.clone()))));
             if elements.len() != 1 || found.next().is_some() {
-                return Err(Invalid::Refused("it must describe one key, with each claim once"));
+                return Err(EvidenceError::Refused(
+                    "it must describe one key, with each claim once",
+                ));
             }
         }
         Ok(claims)
     }
 
-    pub(crate) fn get(&self, claim: Claim) -> Result<&Any, Invalid> {
+    pub(crate) fn get(&self, claim: Claim) -> Result<&Any, EvidenceError> {
         let found = self.0.iter().find(|(known, _)| *known == claim);
-        found.and_then(|(_, value)| value.as_ref().ok()).ok_or(Invalid::Lacks(claim.name))
+        found.and_then(|(_, value)| value.as_ref().ok()).ok_or(EvidenceError::Lacks(claim.name))
     }
 
     /// An object for each element, with bytes in hexadecimal and keys in PEM.

@@ -3,10 +3,10 @@
 use der::asn1::{Any, GeneralizedTime, ObjectIdentifier, OctetString};
 use der::{Decode as _, Encode as _, Sequence};
 use serde_json::Value;
-use strongroom_pki::chain::{self, ChainFault, Profile};
-use strongroom_pki::{Certificate, Malformed, verify_message};
+use strongroom_pki::chain::{self, ChainFault, ChainProfile};
+use strongroom_pki::{Certificate, MalformedCertificate, verify_message};
 
-use crate::{Claim, Claims};
+use crate::{Claim, KeyClaims};
 
 /// The label of evidence in PEM.
 pub const PEM_LABEL: &str = "EVIDENCE";
@@ -17,13 +17,13 @@ const ECDSA_SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.100
 
 /// Why evidence proves nothing.
 #[derive(Debug, thiserror::Error)]
-pub enum Invalid {
+pub enum EvidenceError {
     /// It does not parse.
     #[error("it is damaged, or not what `cloudhsm-cli key attest` writes: {0}")]
     Form(#[from] der::Error),
     /// A certificate does not parse.
     #[error("a certificate is damaged: {0}")]
-    Certificate(#[from] Malformed),
+    Certificate(#[from] MalformedCertificate),
     /// A claim that the check needs is missing.
     #[error("it lacks the claim {0}")]
     Lacks(&'static str),
@@ -59,23 +59,26 @@ pub fn assemble(
 ///
 /// # Errors
 /// The first check that fails.
-pub fn verify(evidence: &[u8], owner: &[u8]) -> Result<Value, Invalid> {
-    let require =
-        |holds: bool, otherwise| if holds { Ok(()) } else { Err(Invalid::Refused(otherwise)) };
+pub fn verify(evidence: &[u8], owner: &[u8]) -> Result<Value, EvidenceError> {
+    let require = |holds: bool, otherwise| {
+        if holds { Ok(()) } else { Err(EvidenceError::Refused(otherwise)) }
+    };
     let Evidence { tbs, signatures, intermediates } = Evidence::from_der(evidence)?;
     let ([block], [cluster]) = (&signatures[..], &intermediates[..]) else {
-        return Err(Invalid::Refused("it must have one signature and one cluster's certificate"));
+        return Err(EvidenceError::Refused(
+            "it must have one signature and one cluster's certificate",
+        ));
     };
     let (tbs, owner) = (tbs.to_der()?, Certificate::from_der(owner)?);
     let cluster = Certificate::from_der(&cluster.to_der()?)?;
     let signer = Certificate::from_der(&block.signer.certificate.to_der()?)?;
 
-    let claims = Claims::from_der(&tbs)?;
+    let claims = KeyClaims::from_der(&tbs)?;
     let cluster_id: String = claims.get(Claim::CLUSTER)?.decode_as()?;
     let profile =
-        Profile::AttestationSigner { cluster_id: &cluster_id, usage: ATTESTATION_KEY_USAGE };
+        ChainProfile::AttestationSigner { cluster_id: &cluster_id, usage: ATTESTATION_KEY_USAGE };
     chain::verify(profile, &owner, &[&cluster, &signer], None).map_err(|error| {
-        Invalid::Refused(match (error.depth, error.fault) {
+        EvidenceError::Refused(match (error.depth, error.fault) {
             (1, ChainFault::Name(_) | ChainFault::NoCluster(_)) => {
                 "its certificate is not that of the cluster that it names"
             }

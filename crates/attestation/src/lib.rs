@@ -1,6 +1,6 @@
 //! Key attestation: evidence in the form of draft-ietf-rats-pkix-key-attestation-08.
 //!
-//! An HSM collects [`Claims`] and signs them. [`verify`] checks the result with the owner's certificate alone. The
+//! An HSM collects [`KeyClaims`] and signs them. [`verify`] checks the result with the owner's certificate alone. The
 //! draft has no assigned object identifiers yet, so this crate uses those of its samples.
 
 #![forbid(unsafe_code)]
@@ -8,8 +8,8 @@
 mod claims;
 mod evidence;
 
-pub use claims::{Claim, Claims, Purpose};
-pub use evidence::{ATTESTATION_KEY_USAGE, Invalid, PEM_LABEL, assemble, verify};
+pub use claims::{Claim, KeyCapability, KeyClaims};
+pub use evidence::{ATTESTATION_KEY_USAGE, EvidenceError, PEM_LABEL, assemble, verify};
 
 /// Every statement says this, under its signature.
 pub const NOTICE: &str = "This is the word of software, not of certified hardware: root on an HSM's machine can read keys and \

@@ -12,7 +12,7 @@ const CONTEXT: &[u8] = b"strongroom audit 1\0";
 
 /// A record's kind; its body is the message of that name in [`crate::records`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Kind {
+pub enum RecordKind {
     /// The HSM started.
     Start = 1,
     /// An entry of the cluster's log was applied.
@@ -31,7 +31,7 @@ pub enum Kind {
     Pruned = 8,
 }
 
-impl Kind {
+impl RecordKind {
     /// All kinds.
     pub const ALL: [Self; 8] = [
         Self::Start,
@@ -72,7 +72,7 @@ pub struct Record {
     /// Its number, without gaps from 1.
     pub sequence: u64,
     /// Its kind.
-    pub kind: Kind,
+    pub kind: RecordKind,
     /// The chain's hash including this record.
     pub hash: [u8; 32],
     /// Its form depends on `kind`.
@@ -81,23 +81,23 @@ pub struct Record {
 
 /// The end of a chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Chain {
+pub struct ChainHead {
     /// The last record's number; 0 if there is none.
     pub sequence: u64,
     /// The last record's hash.
     pub hash: [u8; 32],
 }
 
-impl Chain {
+impl ChainHead {
     /// Adds a record and gives the row's plaintext.
-    pub fn append(&mut self, kind: Kind, body: &[u8]) -> Vec<u8> {
+    pub fn append(&mut self, kind: RecordKind, body: &[u8]) -> Vec<u8> {
         *self = self.after(kind, body);
         [&[kind as u8][..], &self.hash, body].concat()
     }
 
     /// The chain with one more record.
     #[must_use]
-    pub fn after(&self, kind: Kind, body: &[u8]) -> Self {
+    pub fn after(&self, kind: RecordKind, body: &[u8]) -> Self {
         let sequence = self.sequence + 1;
         let mut context = digest::Context::new(&digest::SHA256);
         for part in [CONTEXT, &self.hash, &sequence.to_be_bytes(), &[kind as u8], body] {
@@ -115,20 +115,20 @@ impl Record {
     pub fn parse(sequence: u64, plaintext: &[u8]) -> Option<Self> {
         let (&kind, rest) = plaintext.split_first()?;
         let (&hash, body) = rest.split_first_chunk::<32>()?;
-        Some(Self { sequence, kind: Kind::from_byte(kind)?, hash, body: body.to_vec() })
+        Some(Self { sequence, kind: RecordKind::from_byte(kind)?, hash, body: body.to_vec() })
     }
 
     /// Whether it follows `before`; the chain then ends with it.
     #[must_use]
-    pub fn follows(&self, before: &Chain) -> bool {
+    pub fn follows(&self, before: &ChainHead) -> bool {
         let after = before.after(self.kind, &self.body);
         after.sequence == self.sequence && after.hash == self.hash
     }
 
     /// The chain's end, if this is its last record.
     #[must_use]
-    pub fn chain(&self) -> Chain {
-        Chain { sequence: self.sequence, hash: self.hash }
+    pub fn chain(&self) -> ChainHead {
+        ChainHead { sequence: self.sequence, hash: self.hash }
     }
 }
 
@@ -138,21 +138,21 @@ mod tests {
 
     #[test]
     fn a_chain_tells_order_kind_and_contents() {
-        let start = Chain::default();
-        let base = start.after(Kind::Change, b"a").after(Kind::Change, b"b");
-        assert_ne!(base, start.after(Kind::Change, b"b").after(Kind::Change, b"a"));
-        assert_ne!(base, start.after(Kind::Uses, b"a").after(Kind::Change, b"b"));
-        assert_ne!(base.hash, start.after(Kind::Change, b"b").hash);
+        let start = ChainHead::default();
+        let base = start.after(RecordKind::Change, b"a").after(RecordKind::Change, b"b");
+        assert_ne!(base, start.after(RecordKind::Change, b"b").after(RecordKind::Change, b"a"));
+        assert_ne!(base, start.after(RecordKind::Uses, b"a").after(RecordKind::Change, b"b"));
+        assert_ne!(base.hash, start.after(RecordKind::Change, b"b").hash);
         assert_eq!(base.sequence, 2);
     }
 
     #[test]
     fn a_row_is_read_as_it_was_appended() {
-        let mut chain = Chain::default();
-        let row = chain.append(Kind::Uses, b"block");
+        let mut chain = ChainHead::default();
+        let row = chain.append(RecordKind::Uses, b"block");
         let record = Record::parse(1, &row).unwrap();
-        assert_eq!((record.kind, record.body.as_slice()), (Kind::Uses, &b"block"[..]));
-        assert!(record.follows(&Chain::default()));
+        assert_eq!((record.kind, record.body.as_slice()), (RecordKind::Uses, &b"block"[..]));
+        assert!(record.follows(&ChainHead::default()));
         assert_eq!(record.chain(), chain);
         assert!(!record.follows(&chain));
     }

@@ -9,10 +9,10 @@ use aws_lc_rs::digest;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _};
 use prost::Message;
-use strongroom_pki::chain::{self, ChainError, ChainFault, Profile};
+use strongroom_pki::chain::{self, ChainError, ChainFault, ChainProfile};
 use strongroom_pki::{Certificate, verify_message};
 
-use crate::Chain;
+use crate::ChainHead;
 
 const CONTEXT: &[u8] = b"strongroom audit checkpoint 1\0";
 /// The DER before the uncompressed point in a SubjectPublicKeyInfo of P-256 (RFC 5480).
@@ -59,7 +59,7 @@ impl Checkpoint {
         key: &SigningKey,
         hsm_id: &str,
         chain_id: [u8; 16],
-        chain: &Chain,
+        chain: &ChainHead,
         time_ms: u64,
         boot: u64,
     ) -> Result<Self, KeyError> {
@@ -101,8 +101,8 @@ impl Checkpoint {
 
     /// The head that it signs; `None` if its hash is malformed.
     #[must_use]
-    pub fn chain(&self) -> Option<Chain> {
-        Some(Chain { sequence: self.sequence, hash: self.hash.as_slice().try_into().ok()? })
+    pub fn chain(&self) -> Option<ChainHead> {
+        Some(ChainHead { sequence: self.sequence, hash: self.hash.as_slice().try_into().ok()? })
     }
 
     /// Decodes it; `None` if it is malformed.
@@ -111,7 +111,7 @@ impl Checkpoint {
         Self::decode(bytes).ok()
     }
 
-    /// Whether its own key made its signature. [`Trust`] checks whose key that is.
+    /// Whether its own key made its signature. [`TrustAnchors`] checks whose key that is.
     #[must_use]
     pub fn is_signed(&self) -> bool {
         self.hash.len() == 32
@@ -165,7 +165,7 @@ impl SigningKey {
 
 /// The certificates that a verifier trusts.
 #[derive(Clone, Default)]
-pub struct Trust {
+pub struct TrustAnchors {
     anchor: Option<Certificate>,
     /// SubjectPublicKeyInfo by HSM.
     keys: Vec<(String, Vec<u8>)>,
@@ -176,16 +176,17 @@ pub struct Trust {
 /// Why a certificate is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Untrusted(pub String);
+pub struct UntrustedCertificate(pub String);
 
-impl Trust {
+impl TrustAnchors {
     /// Trusts certificates under this customerCA (DER).
     ///
     /// # Errors
-    /// [`Untrusted`] if it is not a certificate.
-    pub fn under(anchor: &[u8]) -> Result<Self, Untrusted> {
-        let anchor = Certificate::from_der(anchor)
-            .map_err(|e| Untrusted(format!("the owner's certificate does not parse: {e}")))?;
+    /// [`UntrustedCertificate`] if it is not a certificate.
+    pub fn under(anchor: &[u8]) -> Result<Self, UntrustedCertificate> {
+        let anchor = Certificate::from_der(anchor).map_err(|e| {
+            UntrustedCertificate(format!("the owner's certificate does not parse: {e}"))
+        })?;
         Ok(Self { anchor: Some(anchor), ..Self::default() })
     }
 
@@ -199,23 +200,28 @@ impl Trust {
     /// Takes an HSM's audit certificate and its cluster's, DER, if they are good and of the cluster `cluster_id`.
     ///
     /// # Errors
-    /// [`Untrusted`] with the first check that failed.
+    /// [`UntrustedCertificate`] with the first check that failed.
     pub fn admit(
         &mut self,
         audit: &[u8],
         cluster: &[u8],
         cluster_id: &str,
-    ) -> Result<(), Untrusted> {
-        let refuse = |why: &str| Err(Untrusted(why.to_owned()));
+    ) -> Result<(), UntrustedCertificate> {
+        let refuse = |why: &str| Err(UntrustedCertificate(why.to_owned()));
         let parse = |what: &str, der: &[u8]| {
-            Certificate::from_der(der)
-                .map_err(|e| Untrusted(format!("the {what} certificate does not parse: {e}")))
+            Certificate::from_der(der).map_err(|e| {
+                UntrustedCertificate(format!("the {what} certificate does not parse: {e}"))
+            })
         };
         let Some(anchor) = &self.anchor else { return Ok(()) };
         let (audit, cluster) = (parse("audit", audit)?, parse("cluster's", cluster)?);
         // Only the HSM vouches for a checkpoint's time, so dates don't count.
-        let verified =
-            chain::verify(Profile::AuditSigner { cluster_id }, anchor, &[&cluster, &audit], None);
+        let verified = chain::verify(
+            ChainProfile::AuditSigner { cluster_id },
+            anchor,
+            &[&cluster, &audit],
+            None,
+        );
         match verified {
             Ok(()) => {}
             Err(ChainError { depth: 1, fault: ChainFault::Issuer | ChainFault::Signature(_) }) => {

@@ -15,7 +15,7 @@ use prost::Message as _;
 use serde_json::{Value, json};
 use strongroom_files::{from_hex, hex};
 
-use crate::{Chain, Checkpoint, Kind, Record};
+use crate::{ChainHead, Checkpoint, Record, RecordKind};
 
 /// The format that this build writes and reads.
 const FORMAT: u64 = 1;
@@ -26,7 +26,7 @@ const LISTED_MAX: usize = 4096;
 
 /// An audit certificate and its cluster's, DER.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Certificates {
+pub struct CertificatePair {
     /// The certificate of the HSM's audit key.
     pub audit: Vec<u8>,
     /// Its issuer's certificate.
@@ -39,12 +39,12 @@ pub struct SignedHead {
     /// The checkpoint.
     pub checkpoint: Checkpoint,
     /// Empty if the cluster has no owner.
-    pub certificates: Certificates,
+    pub certificates: CertificatePair,
 }
 
 /// The first line.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Header {
+pub struct FileHeader {
     /// The log's HSM.
     pub hsm_id: String,
     /// Its cluster.
@@ -52,9 +52,9 @@ pub struct Header {
     /// The chain's id.
     pub chain_id: [u8; 16],
     /// The chain before the file's first record.
-    pub before: Chain,
+    pub before: ChainHead,
     /// The certificates for the HSM's checkpoints; none if the cluster has no owner.
-    pub certificates: Vec<Certificates>,
+    pub certificates: Vec<CertificatePair>,
     /// The heads of all HSMs' chains that the cluster has agreed on.
     pub heads: Vec<SignedHead>,
 }
@@ -62,13 +62,13 @@ pub struct Header {
 /// A malformed line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Malformed(pub &'static str);
+pub struct MalformedLine(pub &'static str);
 
-impl Header {
+impl FileHeader {
     /// The line, without its end.
     #[must_use]
     pub fn to_line(&self) -> String {
-        let certificates = |certificates: &Certificates| {
+        let certificates = |certificates: &CertificatePair| {
             json!({
                 "audit": STANDARD.encode(&certificates.audit),
                 "cluster": STANDARD.encode(&certificates.cluster),
@@ -95,12 +95,13 @@ impl Header {
     /// Parses the line.
     ///
     /// # Errors
-    /// [`Malformed`].
-    pub fn from_line(line: &str) -> Result<Self, Malformed> {
-        const NOT: Malformed = Malformed("the first line is not that of an exported audit log");
+    /// [`MalformedLine`].
+    pub fn from_line(line: &str) -> Result<Self, MalformedLine> {
+        const NOT: MalformedLine =
+            MalformedLine("the first line is not that of an exported audit log");
         let value: Value = serde_json::from_str(line).map_err(|_| NOT)?;
         if value["strongroom_audit"].as_u64() != Some(FORMAT) {
-            return Err(Malformed("it is not an audit log of format 1"));
+            return Err(MalformedLine("it is not an audit log of format 1"));
         }
         let text = |name: &str| value[name].as_str().map(str::to_owned).ok_or(NOT);
         let first = value["first"].as_u64().filter(|first| *first > 0).ok_or(NOT)?;
@@ -114,7 +115,7 @@ impl Header {
             STANDARD.decode(value[name].as_str().ok_or(NOT)?).map_err(|_| NOT)
         };
         let certificates = |value: &Value| {
-            Ok(Certificates { audit: bytes(value, "audit")?, cluster: bytes(value, "cluster")? })
+            Ok(CertificatePair { audit: bytes(value, "audit")?, cluster: bytes(value, "cluster")? })
         };
         let head = |value: &Value| {
             let checkpoint = bytes(value, "checkpoint")?;
@@ -125,7 +126,7 @@ impl Header {
             hsm_id: text("hsm_id")?,
             cluster_id: text("cluster_id")?,
             chain_id,
-            before: Chain { sequence: first - 1, hash },
+            before: ChainHead { sequence: first - 1, hash },
             certificates: listed("certificates")?
                 .iter()
                 .map(certificates)
@@ -146,19 +147,19 @@ impl Record {
     /// Parses a line.
     ///
     /// # Errors
-    /// [`Malformed`].
-    pub fn from_line(line: &str) -> Result<Self, Malformed> {
-        const NOT: Malformed = Malformed("it is not SEQUENCE KIND HASH BODY");
+    /// [`MalformedLine`].
+    pub fn from_line(line: &str) -> Result<Self, MalformedLine> {
+        const NOT: MalformedLine = MalformedLine("it is not SEQUENCE KIND HASH BODY");
         let mut words = line.split(' ');
         let mut word = || words.next().ok_or(NOT);
         let (sequence, kind, hash, body) = (word()?, word()?, word()?, word()?);
         if words.next().is_some() {
             return Err(NOT);
         }
-        let kind = kind.parse().ok().and_then(Kind::from_byte);
+        let kind = kind.parse().ok().and_then(RecordKind::from_byte);
         Ok(Self {
             sequence: sequence.parse().map_err(|_| NOT)?,
-            kind: kind.ok_or(Malformed("its kind is not known"))?,
+            kind: kind.ok_or(MalformedLine("its kind is not known"))?,
             hash: from_hex(hash).ok_or(NOT)?,
             body: match body {
                 "-" => Vec::new(),
@@ -174,20 +175,20 @@ mod tests {
 
     #[test]
     fn lines_are_read_as_they_were_written() {
-        let header = Header {
+        let header = FileHeader {
             hsm_id: "hsm-a".to_owned(),
             cluster_id: "cluster-a".to_owned(),
             chain_id: [3; 16],
-            before: Chain { sequence: 6, hash: [0xab; 32] },
-            certificates: vec![Certificates { audit: vec![1], cluster: vec![2] }],
+            before: ChainHead { sequence: 6, hash: [0xab; 32] },
+            certificates: vec![CertificatePair { audit: vec![1], cluster: vec![2] }],
             heads: vec![SignedHead {
                 checkpoint: Checkpoint { sequence: 9, ..Checkpoint::default() },
-                certificates: Certificates::default(),
+                certificates: CertificatePair::default(),
             }],
         };
-        assert_eq!(Header::from_line(&header.to_line()), Ok(header));
+        assert_eq!(FileHeader::from_line(&header.to_line()), Ok(header));
         for body in [Vec::new(), b"body".to_vec()] {
-            let record = Record { sequence: 7, kind: Kind::Change, hash: [0x1f; 32], body };
+            let record = Record { sequence: 7, kind: RecordKind::Change, hash: [0x1f; 32], body };
             assert_eq!(Record::from_line(&record.to_line()), Ok(record));
         }
     }
@@ -195,7 +196,7 @@ mod tests {
     #[test]
     fn other_lines_are_refused() {
         for line in ["", "{}", "[1]", "{\"strongroom_audit\":2}", "{\"strongroom_audit\":1}"] {
-            assert!(Header::from_line(line).is_err(), "{line}");
+            assert!(FileHeader::from_line(line).is_err(), "{line}");
         }
         let hash = "00".repeat(32);
         for line in [

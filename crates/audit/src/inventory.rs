@@ -11,16 +11,16 @@ pub const COMMAND: &str = "inventory";
 
 /// One event of an inventory.
 #[derive(Clone, PartialEq, Message, Serialize)]
-pub struct Page {
+pub struct InventoryPage {
     /// Random, and the same on all pages of one inventory.
     #[prost(uint32, tag = "1")]
     pub id: u32,
     /// Only on the first page.
     #[prost(message, optional, tag = "2")]
-    pub cluster: Option<Cluster>,
+    pub cluster: Option<ClusterInventory>,
     /// The next token keys, by handle.
     #[prost(message, repeated, tag = "3")]
-    pub keys: Vec<Key>,
+    pub keys: Vec<KeyEntry>,
     /// With this page, the inventory has listed all keys.
     #[prost(bool, tag = "4")]
     pub is_last: bool,
@@ -28,7 +28,7 @@ pub struct Page {
 
 /// Settings, members and users.
 #[derive(Clone, PartialEq, Message, Serialize)]
-pub struct Cluster {
+pub struct ClusterInventory {
     /// `cluster-…`.
     #[prost(string, tag = "1")]
     pub cluster_id: String,
@@ -64,15 +64,15 @@ pub struct Cluster {
     pub key_holders_needed: u32,
     /// The members.
     #[prost(message, repeated, tag = "12")]
-    pub hsms: Vec<Hsm>,
+    pub hsms: Vec<HsmEntry>,
     /// All users.
     #[prost(message, repeated, tag = "13")]
-    pub users: Vec<User>,
+    pub users: Vec<UserEntry>,
 }
 
 /// A member of the cluster.
 #[derive(Clone, PartialEq, Message, Serialize)]
-pub struct Hsm {
+pub struct HsmEntry {
     /// `hsm-…`.
     #[prost(string, tag = "1")]
     pub hsm_id: String,
@@ -89,7 +89,7 @@ pub struct Hsm {
 
 /// A user of the cluster.
 #[derive(Clone, PartialEq, Message, Serialize)]
-pub struct User {
+pub struct UserEntry {
     /// The number by which records of key use name the user.
     #[prost(uint32, tag = "1")]
     pub id: u32,
@@ -112,7 +112,7 @@ pub struct User {
 
 /// A token key, without any part of its value.
 #[derive(Clone, PartialEq, Message, Serialize)]
-pub struct Key {
+pub struct KeyEntry {
     /// Its key reference.
     #[prost(uint64, tag = "1")]
     pub handle: u64,

@@ -7,13 +7,13 @@
 //! It must never panic on a file, never accept an unchained or unsigned record, and never show a key or password:
 //! records have none.
 //!
-//! - [`Chain`], [`Record`]: the hash chain.
+//! - [`ChainHead`], [`Record`]: the hash chain.
 //! - [`records`]: the records' bodies.
 //! - [`inventory`]: records that list keys, users and HSMs.
 //! - [`uses`]: blocks of key-use records.
 //! - [`Checkpoint`]: the HSM's signature over its chain.
 //! - [`mod@file`]: an exported log.
-//! - [`Verifier`]: checks one, record by record; [`compare`] cross-checks several.
+//! - [`LogVerifier`]: checks one, record by record; [`compare`] cross-checks several.
 //! - [`text`]: management records in CloudHSM's text form.
 //! - [`show`]: any record as JSON.
 
@@ -30,7 +30,9 @@ pub mod text;
 pub mod uses;
 mod verify;
 
-pub use chain::{Chain, Kind, Record};
-pub use checkpoint::{Checkpoint, KeyError, SigningKey, Trust, Untrusted, key_sha256};
+pub use chain::{ChainHead, Record, RecordKind};
+pub use checkpoint::{
+    Checkpoint, KeyError, SigningKey, TrustAnchors, UntrustedCertificate, key_sha256,
+};
 pub use opcodes::{Opcode, is_management};
-pub use verify::{Fault, Finding, Head, Report, Verifier, compare, join};
+pub use verify::{CommittedHead, Finding, LogVerifier, VerifyError, VerifyReport, compare, join};

@@ -69,7 +69,7 @@ pub struct ChangeRecord {
     pub approvers: Vec<String>,
     /// The content of an `inventory` event.
     #[prost(message, optional, boxed, tag = "21")]
-    pub inventory: Option<Box<crate::inventory::Page>>,
+    pub inventory: Option<Box<crate::inventory::InventoryPage>>,
     /// Handles of the keys that ended with a user's record, or by its schedule.
     #[prost(uint64, repeated, tag = "30")]
     pub destroyed: Vec<u64>,

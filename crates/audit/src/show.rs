@@ -8,19 +8,19 @@ use strongroom_pki::calendar;
 use crate::records::{
     ActorKind, AllowanceRecord, ChangeRecord, InstallRecord, PrunedRecord, StartRecord,
 };
-use crate::uses::{self, Use};
-use crate::{Checkpoint, Kind, Record, text};
+use crate::uses::{self, KeyUse};
+use crate::{Checkpoint, Record, RecordKind, text};
 
 /// A record as one JSON object, or one for each use in a block. A body that does not decode is shown as such.
 #[must_use]
 pub fn of_record(record: &Record) -> Vec<Value> {
     let body = record.body.as_slice();
     let fields = match record.kind {
-        Kind::Uses => {
+        RecordKind::Uses => {
             let uses = uses::decode(body).unwrap_or_default();
             return uses.iter().map(|one| with_number(record, of_use(one))).collect();
         }
-        Kind::Start => StartRecord::decode(body).ok().map(|start| {
+        RecordKind::Start => StartRecord::decode(body).ok().map(|start| {
             let mut fields = json!({
                 "boot": start.boot,
                 "after_clean_stop": start.after_clean_stop,
@@ -33,15 +33,17 @@ pub fn of_record(record: &Record) -> Vec<Value> {
             }
             fields
         }),
-        Kind::Change | Kind::Event => ChangeRecord::decode(body).ok().map(|c| of_change(&c)),
-        Kind::Install => InstallRecord::decode(body).ok().map(|install| {
+        RecordKind::Change | RecordKind::Event => {
+            ChangeRecord::decode(body).ok().map(|c| of_change(&c))
+        }
+        RecordKind::Install => InstallRecord::decode(body).ok().map(|install| {
             json!({
                 "before": install.before,
                 "index": install.index,
                 "digest": hex(&install.digest),
             })
         }),
-        Kind::Checkpoint => Checkpoint::decode(body).ok().map(|checkpoint| {
+        RecordKind::Checkpoint => Checkpoint::decode(body).ok().map(|checkpoint| {
             json!({
                 "time": time(checkpoint.time_ms),
                 "signs": checkpoint.sequence,
@@ -49,10 +51,10 @@ pub fn of_record(record: &Record) -> Vec<Value> {
                 "boot": checkpoint.boot,
             })
         }),
-        Kind::Allowance => AllowanceRecord::decode(body)
+        RecordKind::Allowance => AllowanceRecord::decode(body)
             .ok()
             .map(|allowance| json!({ "uses_max": allowance.uses_max })),
-        Kind::Pruned => PrunedRecord::decode(body).ok().map(|pruned| {
+        RecordKind::Pruned => PrunedRecord::decode(body).ok().map(|pruned| {
             json!({
                 "time": time(pruned.time_ms),
                 "up_to": pruned.sequence,
@@ -72,7 +74,7 @@ fn with_number(record: &Record, fields: Value) -> Value {
     object
 }
 
-fn of_use(one: &Use) -> Value {
+fn of_use(one: &KeyUse) -> Value {
     let mut value = json!({
         "time": time(one.time_ms),
         "function": one.function.name(),

@@ -10,7 +10,7 @@ use prost::Message as _;
 use strongroom_pki::calendar::date;
 
 use crate::records::ChangeRecord;
-use crate::{Kind, Opcode, Record};
+use crate::{Opcode, Record, RecordKind};
 
 /// CKO_PUBLIC_KEY, CKO_PRIVATE_KEY and CKO_SECRET_KEY.
 const PUBLIC_KEY: u64 = 2;
@@ -22,7 +22,7 @@ const LOGIN_FAILURES: [u64; 2] = [0xa0, 0xa4];
 /// A record in the text form, with an empty line behind it; `None` if it is not a management record.
 #[must_use]
 pub fn of_record(record: &Record) -> Option<String> {
-    matches!(record.kind, Kind::Change | Kind::Event).then_some(())?;
+    matches!(record.kind, RecordKind::Change | RecordKind::Event).then_some(())?;
     of_change(&ChangeRecord::decode(record.body.as_slice()).ok()?)
 }
 

@@ -12,7 +12,7 @@
 //! | 32 | 8 | the client id's first bytes |
 //! | 40 | 4 | number of the user, 0 for none |
 //! | 44 | 4 | result, CKR_… |
-//! | 48 | 1 | function, see [`Function`] |
+//! | 48 | 1 | function, see [`KeyOperation`] |
 //! | 49 | 3 | zero |
 //!
 //! Form 2, counters, [`COUNT_BYTES`] each: how often a user did the same with a key.
@@ -42,7 +42,7 @@ pub const COUNT_BYTES: usize = 56;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 #[expect(missing_docs, reason = "the names say it")]
-pub enum Function {
+pub enum KeyOperation {
     Sign = 1,
     Verify = 2,
     Encrypt = 3,
@@ -61,7 +61,7 @@ pub enum Function {
     Decapsulate = 10,
 }
 
-impl Function {
+impl KeyOperation {
     const ALL: [Self; 10] = [
         Self::Sign,
         Self::Verify,
@@ -99,7 +99,7 @@ impl Function {
 
 /// Uses of one key by one user: a single one, or a counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Use {
+pub struct KeyUse {
     /// Milliseconds since 1970; for a counter, the time of the first use.
     pub time_ms: u64,
     /// For a counter, the time of the last use; otherwise `time_ms`.
@@ -119,10 +119,10 @@ pub struct Use {
     /// CKR_….
     pub status: u32,
     /// The operation.
-    pub function: Function,
+    pub function: KeyOperation,
 }
 
-impl Use {
+impl KeyUse {
     /// Encodes it as one record of a block of form 1.
     #[must_use]
     pub fn encode(&self) -> [u8; RECORD_BYTES] {
@@ -165,7 +165,7 @@ impl Use {
             handle: u64_at(record, 16),
             mechanism: u64_at(record, 24),
             status: u32_at(record, 44),
-            function: Function::from_byte(record[48])?,
+            function: KeyOperation::from_byte(record[48])?,
         })
     }
 
@@ -180,22 +180,22 @@ impl Use {
             handle: u64_at(record, 16),
             mechanism: u64_at(record, 24),
             status: u32_at(record, 44),
-            function: Function::from_byte(record[48])?,
+            function: KeyOperation::from_byte(record[48])?,
         })
     }
 }
 
 /// A block's records; `None` if it is malformed.
 #[must_use]
-pub fn decode(block: &[u8]) -> Option<Vec<Use>> {
+pub fn decode(block: &[u8]) -> Option<Vec<KeyUse>> {
     match block.split_first()? {
         (&BLOCK_VERSION, records) => {
             let (records, []) = records.as_chunks::<RECORD_BYTES>() else { return None };
-            records.iter().map(Use::decode).collect()
+            records.iter().map(KeyUse::decode).collect()
         }
         (&COUNTS_VERSION, records) => {
             let (records, []) = records.as_chunks::<COUNT_BYTES>() else { return None };
-            records.iter().map(Use::decode_count).collect()
+            records.iter().map(KeyUse::decode_count).collect()
         }
         _ => None,
     }
@@ -226,8 +226,8 @@ fn u32_at(record: &[u8], at: usize) -> u32 {
 mod tests {
     use super::*;
 
-    fn a_use() -> Use {
-        Use {
+    fn a_use() -> KeyUse {
+        KeyUse {
             time_ms: 0x0102_0304,
             last_ms: 0x0102_0304,
             count: 1,
@@ -237,7 +237,7 @@ mod tests {
             handle: 0x68_0001,
             mechanism: 0x1041,
             status: 0x101,
-            function: Function::Sign,
+            function: KeyOperation::Sign,
         }
     }
 
@@ -259,7 +259,7 @@ mod tests {
         let block = [&[BLOCK_VERSION][..], &a_use().encode(), &a_use().encode()].concat();
         assert_eq!(decode(&block), Some(vec![a_use(); 2]));
         assert_eq!(count(&block), 2);
-        let counted = Use { count: 70, last_ms: 9, login: 0, client: [0; 8], ..a_use() };
+        let counted = KeyUse { count: 70, last_ms: 9, login: 0, client: [0; 8], ..a_use() };
         let block = [&[COUNTS_VERSION][..], &counted.encode_count()].concat();
         assert_eq!(decode(&block), Some(vec![counted]));
         assert_eq!(count(&block), 70);

@@ -7,14 +7,14 @@ use std::collections::HashMap;
 
 use prost::Message;
 
-use crate::file::{Header, Malformed};
+use crate::file::{FileHeader, MalformedLine};
 use crate::records::{AllowanceRecord, ChangeRecord, HeadRecord, PrunedRecord, StartRecord};
-use crate::{Chain, Checkpoint, Kind, Record, Trust, Untrusted, uses};
+use crate::{ChainHead, Checkpoint, Record, RecordKind, TrustAnchors, UntrustedCertificate, uses};
 
 /// Why a file is not the HSM's log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Fault {
+pub enum VerifyError {
     /// The first line is invalid.
     #[error("{0}")]
     Header(String),
@@ -156,24 +156,24 @@ impl std::fmt::Display for Finding {
 
 /// An HSM's chain as the cluster has agreed on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Head {
+pub struct CommittedHead {
     /// The chain's HSM.
     pub hsm_id: String,
     /// The chain's id.
     pub chain_id: Vec<u8>,
     /// Its end.
-    pub chain: Chain,
+    pub chain: ChainHead,
 }
 
-impl Head {
-    fn is_of(&self, report: &Report) -> bool {
+impl CommittedHead {
+    fn is_of(&self, report: &VerifyReport) -> bool {
         self.hsm_id == report.hsm_id && self.chain_id == report.chain_id
     }
 }
 
 /// The result of verifying a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Report {
+pub struct VerifyReport {
     /// The log's HSM.
     pub hsm_id: String,
     /// Its cluster.
@@ -185,7 +185,7 @@ pub struct Report {
     /// The last record.
     pub last: u64,
     /// The chain at the last record.
-    pub end: Chain,
+    pub end: ChainHead,
     /// Whether the records begin with the chain, or where the HSM says that it was pruned.
     pub has_beginning: bool,
     /// When the last checkpoint was signed, milliseconds since 1970.
@@ -199,14 +199,14 @@ pub struct Report {
     /// Its notable facts.
     pub findings: Vec<Finding>,
     /// Heads of all HSMs' chains that it knows of, the newest of each.
-    pub heads: Vec<Head>,
+    pub heads: Vec<CommittedHead>,
     /// The chain's hashes at checkpoints, by number.
     signed: HashMap<u64, [u8; 32]>,
     /// The chain before the first record.
-    before: Chain,
+    before: ChainHead,
 }
 
-impl Report {
+impl VerifyReport {
     /// Whether it has this chain up to `sequence`, so that a file that begins after that record continues it.
     #[must_use]
     pub fn reaches(&self, hsm_id: &str, chain_id: &[u8], sequence: u64) -> bool {
@@ -215,25 +215,25 @@ impl Report {
 }
 
 /// Checks one file, record by record.
-pub struct Verifier {
-    trust: Trust,
-    header: Header,
-    chain: Chain,
+pub struct LogVerifier {
+    trust: TrustAnchors,
+    header: FileHeader,
+    chain: ChainHead,
     /// The first record that no checkpoint signs yet.
     unsigned: u64,
     /// The current allowance, if known.
     allowance: Option<u64>,
-    report: Report,
+    report: VerifyReport,
 }
 
-impl Verifier {
+impl LogVerifier {
     /// Begins with the first line.
     ///
     /// # Errors
-    /// [`Fault::Header`] if the line is malformed, or a certificate in it is not under the trusted one.
-    pub fn new(mut trust: Trust, line: &str) -> Result<Self, Fault> {
-        let header = Header::from_line(line).map_err(|e| Fault::Header(e.to_string()))?;
-        let untrusted = |e: Untrusted| Fault::Header(e.to_string());
+    /// [`VerifyError::Header`] if the line is malformed, or a certificate in it is not under the trusted one.
+    pub fn new(mut trust: TrustAnchors, line: &str) -> Result<Self, VerifyError> {
+        let header = FileHeader::from_line(line).map_err(|e| VerifyError::Header(e.to_string()))?;
+        let untrusted = |e: UntrustedCertificate| VerifyError::Header(e.to_string());
         for certificates in &header.certificates {
             trust
                 .admit(&certificates.audit, &certificates.cluster, &header.cluster_id)
@@ -251,11 +251,11 @@ impl Verifier {
             if let (true, Some(chain)) = (trust.believes(&head.checkpoint), head.checkpoint.chain())
             {
                 let Checkpoint { hsm_id, chain_id, .. } = head.checkpoint.clone();
-                put_head(&mut heads, Head { hsm_id, chain_id, chain });
+                put_head(&mut heads, CommittedHead { hsm_id, chain_id, chain });
             }
         }
         let first = header.before.sequence + 1;
-        let report = Report {
+        let report = VerifyReport {
             hsm_id: header.hsm_id.clone(),
             cluster_id: header.cluster_id.clone(),
             chain_id: header.chain_id.to_vec(),
@@ -274,7 +274,7 @@ impl Verifier {
         };
         let from_the_start = header.before.sequence == 0;
         Ok(Self {
-            chain: if from_the_start { Chain::default() } else { header.before },
+            chain: if from_the_start { ChainHead::default() } else { header.before },
             unsigned: first,
             allowance: from_the_start.then_some(0),
             trust,
@@ -287,8 +287,8 @@ impl Verifier {
     ///
     /// # Errors
     /// The first fault.
-    pub fn line(&mut self, line: &str) -> Result<Record, Fault> {
-        let malformed = |Malformed(why)| Fault::Malformed {
+    pub fn line(&mut self, line: &str) -> Result<Record, VerifyError> {
+        let malformed = |MalformedLine(why)| VerifyError::Malformed {
             position: self.chain.sequence + 1,
             why: why.to_owned(),
         };
@@ -301,47 +301,49 @@ impl Verifier {
     ///
     /// # Errors
     /// The first fault.
-    pub fn record(&mut self, record: &Record) -> Result<(), Fault> {
+    pub fn record(&mut self, record: &Record) -> Result<(), VerifyError> {
         let (position, due) = (record.sequence, self.chain.sequence.saturating_add(1));
         if position > due {
-            return Err(Fault::Missing { position: due });
+            return Err(VerifyError::Missing { position: due });
         }
         if position < due {
-            return Err(Fault::OutOfOrder { position, due });
+            return Err(VerifyError::OutOfOrder { position, due });
         }
         if !record.follows(&self.chain) {
-            return Err(Fault::Changed { position });
+            return Err(VerifyError::Changed { position });
         }
         let before = self.chain;
         self.chain = record.chain();
         self.report.last = position;
         self.report.end = self.chain;
         let body = record.body.as_slice();
-        let malformed = |why: &str| Fault::Malformed { position, why: why.to_owned() };
+        let malformed = |why: &str| VerifyError::Malformed { position, why: why.to_owned() };
         let unread = |_| malformed("its body does not decode");
         match record.kind {
-            Kind::Checkpoint => {
+            RecordKind::Checkpoint => {
                 self.checkpoint(&Checkpoint::decode(body).map_err(unread)?, position, &before)?;
             }
-            Kind::Start => self.start(&StartRecord::decode(body).map_err(unread)?, position)?,
-            Kind::Allowance => {
+            RecordKind::Start => {
+                self.start(&StartRecord::decode(body).map_err(unread)?, position)?
+            }
+            RecordKind::Allowance => {
                 self.allowance = Some(AllowanceRecord::decode(body).map_err(unread)?.uses_max);
             }
-            Kind::Uses => {
+            RecordKind::Uses => {
                 let Some(_) = uses::decode(body) else {
                     return Err(malformed("its block of uses does not decode"));
                 };
                 self.report.uses = self.report.uses.saturating_add(uses::count(body));
             }
-            Kind::Change | Kind::Event => {
+            RecordKind::Change | RecordKind::Event => {
                 self.report.changes += 1;
                 let change = ChangeRecord::decode(body).map_err(unread)?;
                 if let Some(head) = change.head.filter(|_| change.result == 0) {
                     self.head(&head)?;
                 }
             }
-            Kind::Install => self.report.findings.push(Finding::ByOthers { position }),
-            Kind::Pruned => {
+            RecordKind::Install => self.report.findings.push(Finding::ByOthers { position }),
+            RecordKind::Pruned => {
                 let pruned = PrunedRecord::decode(body).map_err(unread)?;
                 self.report.has_beginning |= pruned.sequence == self.header.before.sequence
                     && pruned.hash == self.header.before.hash;
@@ -354,14 +356,14 @@ impl Verifier {
         &mut self,
         checkpoint: &Checkpoint,
         position: u64,
-        before: &Chain,
-    ) -> Result<(), Fault> {
+        before: &ChainHead,
+    ) -> Result<(), VerifyError> {
         let good = checkpoint.hsm_id == self.header.hsm_id
             && checkpoint.chain_id == self.header.chain_id
             && checkpoint.chain() == Some(*before)
             && self.trust.believes(checkpoint);
         if !good {
-            return Err(Fault::Checkpoint { position, after: self.unsigned });
+            return Err(VerifyError::Checkpoint { position, after: self.unsigned });
         }
         self.report.checkpoints += 1;
         self.report.signed_ms = checkpoint.time_ms;
@@ -370,14 +372,14 @@ impl Verifier {
         Ok(())
     }
 
-    fn start(&mut self, start: &StartRecord, position: u64) -> Result<(), Fault> {
+    fn start(&mut self, start: &StartRecord, position: u64) -> Result<(), VerifyError> {
         let missing = start.missing.iter().cloned();
         self.report.findings.extend(missing.map(|missing| Finding::Salvaged { missing }));
         let said = start.uses_lost_max;
         if !start.after_clean_stop {
             match self.allowance {
                 Some(allowed) if said != allowed => {
-                    return Err(Fault::LostUses { position, said, allowed });
+                    return Err(VerifyError::LostUses { position, said, allowed });
                 }
                 _ => {}
             }
@@ -390,12 +392,12 @@ impl Verifier {
         Ok(())
     }
 
-    fn head(&mut self, head: &HeadRecord) -> Result<(), Fault> {
+    fn head(&mut self, head: &HeadRecord) -> Result<(), VerifyError> {
         let Ok(hash) = head.hash.as_slice().try_into() else { return Ok(()) };
-        let head = Head {
+        let head = CommittedHead {
             hsm_id: head.hsm_id.clone(),
             chain_id: head.chain.clone(),
-            chain: Chain { sequence: head.sequence, hash },
+            chain: ChainHead { sequence: head.sequence, hash },
         };
         if head.is_of(&self.report) {
             check_head(&self.report, &head)?;
@@ -408,21 +410,21 @@ impl Verifier {
     ///
     /// # Errors
     /// If records are left that no checkpoint signs, or the beginning is missing and no record says that it was pruned.
-    pub fn finish(self) -> Result<Report, Fault> {
+    pub fn finish(self) -> Result<VerifyReport, VerifyError> {
         if !self.report.has_beginning {
-            return Err(Fault::Missing { position: 1 });
+            return Err(VerifyError::Missing { position: 1 });
         }
         self.finish_part()
     }
 
-    /// The end of a file that may continue another. [`join`] them, and then check [`Report::has_beginning`].
+    /// The end of a file that may continue another. [`join`] them, and then check [`VerifyReport::has_beginning`].
     ///
     /// # Errors
     /// No checkpoint signs the last records.
-    pub fn finish_part(mut self) -> Result<Report, Fault> {
+    pub fn finish_part(mut self) -> Result<VerifyReport, VerifyError> {
         // A checkpoint is signed by the next one; here it only ends the file.
         if self.unsigned <= self.chain.sequence || self.report.checkpoints == 0 {
-            return Err(Fault::Unsigned { position: self.unsigned });
+            return Err(VerifyError::Unsigned { position: self.unsigned });
         }
         if self.report.first > 1 && self.report.has_beginning {
             self.report.findings.insert(0, Finding::Begins { position: self.report.first });
@@ -440,8 +442,8 @@ impl Verifier {
 /// their first records. A run keeps the counts of its first file.
 ///
 /// # Errors
-/// [`Fault::Changed`] if the file tells another history than the run.
-pub fn join(runs: &mut Vec<Report>, next: Report) -> Result<(), Fault> {
+/// [`VerifyError::Changed`] if the file tells another history than the run.
+pub fn join(runs: &mut Vec<VerifyReport>, next: VerifyReport) -> Result<(), VerifyError> {
     let Some(run) = runs
         .last_mut()
         .filter(|run| run.reaches(&next.hsm_id, &next.chain_id, next.before.sequence))
@@ -457,7 +459,7 @@ pub fn join(runs: &mut Vec<Report>, next: Report) -> Result<(), Fault> {
         run.signed.get(&shared) == next.signed.get(&shared)
     };
     if !fits {
-        return Err(Fault::Changed { position: shared + 1 });
+        return Err(VerifyError::Changed { position: shared + 1 });
     }
     if next.last > run.last {
         (run.last, run.end, run.signed_ms) = (next.last, next.end, next.signed_ms);
@@ -476,8 +478,8 @@ pub fn join(runs: &mut Vec<Report>, next: Report) -> Result<(), Fault> {
 /// files.
 ///
 /// # Errors
-/// [`Fault::OtherHead`] if a file is not the chain that the others know.
-pub fn compare(reports: &[Report]) -> Result<Vec<Finding>, Fault> {
+/// [`VerifyError::OtherHead`] if a file is not the chain that the others know.
+pub fn compare(reports: &[VerifyReport]) -> Result<Vec<Finding>, VerifyError> {
     let mut newest = Vec::new();
     for head in reports.iter().flat_map(|report| &report.heads) {
         for report in reports.iter().filter(|report| head.is_of(report)) {
@@ -487,7 +489,7 @@ pub fn compare(reports: &[Report]) -> Result<Vec<Finding>, Fault> {
     }
     let mut findings = Vec::new();
     for (run, next) in reports.iter().zip(reports.iter().skip(1)) {
-        let before = Head {
+        let before = CommittedHead {
             hsm_id: next.hsm_id.clone(),
             chain_id: next.chain_id.clone(),
             chain: next.before,
@@ -507,11 +509,11 @@ pub fn compare(reports: &[Report]) -> Result<Vec<Finding>, Fault> {
 }
 
 /// Checks a file against a known head.
-fn check_head(report: &Report, head: &Head) -> Result<(), Fault> {
+fn check_head(report: &VerifyReport, head: &CommittedHead) -> Result<(), VerifyError> {
     let known = report.signed.get(&head.chain.sequence);
     let within = (report.first..=report.last).contains(&head.chain.sequence);
     if within && known != Some(&head.chain.hash) {
-        return Err(Fault::OtherHead {
+        return Err(VerifyError::OtherHead {
             position: head.chain.sequence,
             hsm_id: head.hsm_id.clone(),
         });
@@ -519,7 +521,7 @@ fn check_head(report: &Report, head: &Head) -> Result<(), Fault> {
     Ok(())
 }
 
-fn tail(findings: &mut Vec<Finding>, head: &Head, last: u64) {
+fn tail(findings: &mut Vec<Finding>, head: &CommittedHead, last: u64) {
     let (from, to) = (last.saturating_add(1), head.chain.sequence);
     if to >= from {
         findings.push(Finding::TailMissing { hsm_id: head.hsm_id.clone(), from, to });
@@ -527,8 +529,9 @@ fn tail(findings: &mut Vec<Finding>, head: &Head, last: u64) {
 }
 
 /// Keeps the newest of each HSM.
-fn put_head(heads: &mut Vec<Head>, new: Head) {
-    let same = |head: &&mut Head| head.hsm_id == new.hsm_id && head.chain_id == new.chain_id;
+fn put_head(heads: &mut Vec<CommittedHead>, new: CommittedHead) {
+    let same =
+        |head: &&mut CommittedHead| head.hsm_id == new.hsm_id && head.chain_id == new.chain_id;
     match heads.iter_mut().find(same) {
         Some(head) if head.chain.sequence >= new.chain.sequence => {}
         Some(head) => head.chain = new.chain,

@@ -25,30 +25,30 @@ pub fn decode(bytes: &[u8]) -> Result<Document, String> {
     if bytes.is_empty() {
         return Ok(Document::Map(Vec::new()));
     }
-    let mut reader = Reader { bytes };
+    let mut reader = CborReader { bytes };
     let document = reader.document(0)?;
     if reader.bytes.is_empty() { Ok(document) } else { Err("bytes follow the value".to_owned()) }
 }
 
-struct Reader<'a> {
+struct CborReader<'a> {
     bytes: &'a [u8],
 }
 
 /// The head of an item: its major type and its argument, `None` if the length is not given.
-struct Head {
+struct ItemHeader {
     major: u8,
     info: u8,
     argument: Option<u64>,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> CborReader<'a> {
     fn take(&mut self, count: usize) -> Result<&'a [u8], String> {
         let (taken, rest) = self.bytes.split_at_checked(count).ok_or("it ends too early")?;
         self.bytes = rest;
         Ok(taken)
     }
 
-    fn head(&mut self) -> Result<Head, String> {
+    fn head(&mut self) -> Result<ItemHeader, String> {
         let first = self.take(1)?[0];
         let (major, info) = (first >> 5, first & 0x1f);
         let argument = match info {
@@ -60,7 +60,7 @@ impl<'a> Reader<'a> {
             31 if matches!(major, TEXT | LIST | MAP) => None,
             _ => return Err("an item's length is not well-formed".to_owned()),
         };
-        Ok(Head { major, info, argument })
+        Ok(ItemHeader { major, info, argument })
     }
 
     fn at_break(&mut self) -> bool {
@@ -113,7 +113,7 @@ impl<'a> Reader<'a> {
             None => {
                 while !self.at_break() {
                     match self.head()? {
-                        Head { major: TEXT, argument: Some(length), .. } => {
+                        ItemHeader { major: TEXT, argument: Some(length), .. } => {
                             add(self.take(size(length)?)?)?;
                         }
                         _ => return Err("a text's part is not text".to_owned()),

@@ -38,9 +38,9 @@ impl Document {
 
 /// A map for a reply, made member by member; absent values are left out.
 #[derive(Default)]
-pub struct Members(Vec<(String, Document)>);
+pub struct DocumentBuilder(Vec<(String, Document)>);
 
-impl Members {
+impl DocumentBuilder {
     /// Adds a member.
     pub fn with(mut self, name: &str, value: Document) -> Self {
         self.0.push((name.to_owned(), value));

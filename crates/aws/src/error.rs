@@ -4,7 +4,7 @@
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApiError {
     /// The kind.
-    pub code: Code,
+    pub code: ErrorCode,
     /// The cause, and the cure if there is one.
     pub message: String,
 }
@@ -12,7 +12,7 @@ pub struct ApiError {
 /// The kinds of error. A service may have its own names for the first seven.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "`Code::common` gives AWS's name of each")]
-pub enum Code {
+pub enum ErrorCode {
     AccessDenied,
     InternalFailure,
     InvalidRequest,
@@ -34,7 +34,7 @@ pub enum Code {
     Other(&'static str, u16),
 }
 
-impl Code {
+impl ErrorCode {
     /// The usual name and HTTP status.
     #[must_use]
     pub fn common(self) -> (&'static str, u16) {
@@ -64,18 +64,18 @@ impl Code {
 
 impl ApiError {
     /// An error of any kind.
-    pub fn new(code: Code, message: impl Into<String>) -> Self {
+    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }
 
     /// The input breaks a rule.
     pub fn invalid(message: impl Into<String>) -> Self {
-        Self::new(Code::InvalidRequest, message)
+        Self::new(ErrorCode::InvalidRequest, message)
     }
 
     /// The input names something that does not exist.
     pub fn not_found(message: impl Into<String>) -> Self {
-        Self::new(Code::ResourceNotFound, message)
+        Self::new(ErrorCode::ResourceNotFound, message)
     }
 }
 

@@ -19,8 +19,8 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
-use crate::error::{ApiError, Code};
-pub use threads::Threads;
+use crate::error::{ApiError, ErrorCode};
+pub use threads::BlockingPool;
 
 /// The longest wait for a handshake, for a request's headers, and for its body.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -34,18 +34,18 @@ const LINGER: Duration = Duration::from_secs(2);
 const LINGER_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// One listening port.
-pub struct Server {
+pub struct HttpServer {
     /// The bound socket.
     pub listener: TcpListener,
     /// `None` for plain HTTP.
     pub tls: Option<TlsAcceptor>,
     /// Further connections wait to be accepted.
     pub connections_max: u32,
-    /// For a handler that calls [`Threads::blocking`].
-    pub threads: Option<Arc<Threads>>,
+    /// For a handler that calls [`BlockingPool::blocking`].
+    pub threads: Option<Arc<BlockingPool>>,
 }
 
-impl Server {
+impl HttpServer {
     /// Answers requests by `handle`, until `stop` is true or its sender is dropped.
     pub async fn serve<H, F, B>(self, handle: H, mut stop: watch::Receiver<bool>)
     where
@@ -150,16 +150,18 @@ pub fn headers(headers: &HeaderMap) -> Vec<(String, Vec<u8>)> {
 /// # Errors
 /// If it is too large, too slow or cut off. The answer must then close the connection.
 pub async fn read_body(body: Incoming, bytes_max: usize) -> Result<Vec<u8>, ApiError> {
-    let too_large = || ApiError::new(Code::RequestEntityTooLarge, "Request size limit exceeded.");
+    let too_large =
+        || ApiError::new(ErrorCode::RequestEntityTooLarge, "Request size limit exceeded.");
     if body.size_hint().lower() > bytes_max as u64 {
         return Err(too_large());
     }
     match timeout(PATIENCE, Limited::new(body, bytes_max).collect()).await {
         Ok(Ok(collected)) => Ok(collected.to_bytes().to_vec()),
         Ok(Err(e)) if e.is::<LengthLimitError>() => Err(too_large()),
-        Ok(Err(_)) => {
-            Err(ApiError::new(Code::MalformedHttpRequest, "The request's body ends too early."))
-        }
-        Err(_) => Err(ApiError::new(Code::RequestTimeout, "The request's body timed out.")),
+        Ok(Err(_)) => Err(ApiError::new(
+            ErrorCode::MalformedHttpRequest,
+            "The request's body ends too early.",
+        )),
+        Err(_) => Err(ApiError::new(ErrorCode::RequestTimeout, "The request's body timed out.")),
     }
 }

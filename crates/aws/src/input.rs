@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::document::Document;
-use crate::error::{ApiError, Code, shown};
+use crate::error::{ApiError, ErrorCode, shown};
 
 type Result<T> = std::result::Result<T, ApiError>;
 
@@ -321,12 +321,12 @@ fn no_match(value: &str, name: &str, pattern: &str) -> ApiError {
 }
 
 fn wrong_type(name: &str, wanted: &str) -> ApiError {
-    ApiError::new(Code::Serialization, format!("{} is not {wanted}.", shown(name)))
+    ApiError::new(ErrorCode::Serialization, format!("{} is not {wanted}.", shown(name)))
 }
 
 /// The error for a tag that breaks a rule.
 pub fn tag_error(message: &str) -> ApiError {
-    ApiError::new(Code::Tag, message)
+    ApiError::new(ErrorCode::Tag, message)
 }
 
 /// A member's name as AWS writes it in messages and events.

@@ -11,14 +11,14 @@ const TOKEN_CHARS_MAX: usize = 1024;
 const MAC_BYTES: usize = 16;
 
 /// Makes and reads the tokens of one question.
-pub struct Tokens<'a> {
+pub struct PageTokenCodec<'a> {
     /// Authenticates the tokens.
     pub key: &'a [u8; 32],
     /// The caller and the request that a token is bound to.
     pub question: Vec<u8>,
 }
 
-impl Tokens<'_> {
+impl PageTokenCodec<'_> {
     /// A token that says where the next page begins.
     pub fn seal(&self, place: &str) -> String {
         URL_SAFE_NO_PAD.encode([self.mac(place).as_slice(), place.as_bytes()].concat())

@@ -14,9 +14,9 @@ use strongroom_files::hex;
 use strongroom_pki::calendar::basic_time;
 
 use crate::encoding::percent;
-use crate::error::{ApiError, Code};
-pub use secret::Secret;
-pub use signer::{Sent, Signer};
+use crate::error::{ApiError, ErrorCode};
+pub use secret::SecretAccessKey;
+pub use signer::{SignedRequest, Signer};
 
 /// How far a request's time may be from ours, before and after.
 const WINDOW_SECONDS: u64 = 300;
@@ -62,7 +62,7 @@ pub fn verify<'a>(
     region: &str,
     service: &str,
     now: u64,
-    secret_of: impl FnOnce(&str) -> Option<&'a Secret>,
+    secret_of: impl FnOnce(&str) -> Option<&'a SecretAccessKey>,
 ) -> Result<String, ApiError> {
     let query_signed = request.query.split('&').any(|part| {
         let name = part.split('=').next().unwrap_or_default();
@@ -75,15 +75,18 @@ pub fn verify<'a>(
         ));
     }
     if !request.query.is_empty() {
-        return Err(ApiError::new(Code::MalformedHttpRequest, "The request has a query string."));
+        return Err(ApiError::new(
+            ErrorCode::MalformedHttpRequest,
+            "The request has a query string.",
+        ));
     }
     let header = request.header("authorization").ok_or_else(|| {
-        ApiError::new(Code::MissingAuthenticationToken, "Missing Authentication Token")
+        ApiError::new(ErrorCode::MissingAuthenticationToken, "Missing Authentication Token")
     })?;
     let once = request.headers.iter().filter(|(name, _)| name == "authorization").count() == 1;
     let header = std::str::from_utf8(header).ok().filter(|_| once);
     let header = header.ok_or_else(|| incomplete("Authorization header is malformed."))?;
-    let authorization = Authorization::parse(header)?;
+    let authorization = AuthorizationHeader::parse(header)?;
 
     let date = request.text("x-amz-date").ok_or_else(|| {
         incomplete("Authorization header requires existence of a 'X-Amz-Date' header.")
@@ -93,7 +96,7 @@ pub fn verify<'a>(
     let scope = authorization.scope(region, service, date)?;
     check_signed_headers(request, &authorization.signed_headers)?;
     if request.header("x-amz-security-token").is_some() {
-        return Err(ApiError::new(Code::UnrecognizedClient, NO_SUCH_KEY));
+        return Err(ApiError::new(ErrorCode::UnrecognizedClient, NO_SUCH_KEY));
     }
     check_window(date, time, now)?;
     if let Some(claimed) = request.text("x-amz-content-sha256")
@@ -103,7 +106,7 @@ pub fn verify<'a>(
     }
 
     let secret = secret_of(authorization.access_key)
-        .ok_or_else(|| ApiError::new(Code::UnrecognizedClient, NO_SUCH_KEY))?;
+        .ok_or_else(|| ApiError::new(ErrorCode::UnrecognizedClient, NO_SUCH_KEY))?;
     let canonical = canonical_request(request, &authorization.signed_headers);
     let canonical = hex(digest(&SHA256, canonical.as_bytes()).as_ref());
     let to_sign = [ALGORITHM, date, &scope, &canonical].join("\n");
@@ -117,17 +120,17 @@ pub fn verify<'a>(
 /// The access key that a request claims to be signed with, whether or not it is.
 pub fn claimed_key<'a>(request: &'a Request<'_>) -> Option<&'a str> {
     let header = request.text("authorization")?;
-    Authorization::parse(header).ok().map(|authorization| authorization.access_key)
+    AuthorizationHeader::parse(header).ok().map(|authorization| authorization.access_key)
 }
 
 /// The region that a request claims to be signed for.
 pub fn claimed_region<'a>(request: &'a Request<'_>) -> Option<&'a str> {
     let header = request.text("authorization")?;
-    Authorization::parse(header).ok().map(|authorization| authorization.region)
+    AuthorizationHeader::parse(header).ok().map(|authorization| authorization.region)
 }
 
 /// The Authorization header.
-struct Authorization<'a> {
+struct AuthorizationHeader<'a> {
     access_key: &'a str,
     date: &'a str,
     region: &'a str,
@@ -136,7 +139,7 @@ struct Authorization<'a> {
     signature: &'a str,
 }
 
-impl<'a> Authorization<'a> {
+impl<'a> AuthorizationHeader<'a> {
     fn parse(header: &'a str) -> Result<Self, ApiError> {
         let rest = header.strip_prefix(ALGORITHM).filter(|rest| rest.starts_with(' '));
         let rest = rest.ok_or_else(|| {
@@ -296,11 +299,11 @@ pub fn seconds(date: &str) -> Option<u64> {
 }
 
 fn incomplete(message: &str) -> ApiError {
-    ApiError::new(Code::IncompleteSignature, message)
+    ApiError::new(ErrorCode::IncompleteSignature, message)
 }
 
 fn invalid(message: &str) -> ApiError {
-    ApiError::new(Code::InvalidSignature, message)
+    ApiError::new(ErrorCode::InvalidSignature, message)
 }
 
 fn mismatch() -> ApiError {

@@ -10,34 +10,34 @@ const LATE_MS: u64 = 30_000;
 /// How many requests an access key may make.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Rate {
+pub struct RateLimit {
     /// The sustained rate.
     pub per_second: u32,
     /// The largest burst after a pause.
     pub burst: u32,
 }
 
-impl Default for Rate {
+impl Default for RateLimit {
     fn default() -> Self {
         Self { per_second: 20, burst: 100 }
     }
 }
 
 /// The buckets. Only authenticated access keys come here, so there are not many.
-pub struct Throttle {
-    rate: Rate,
-    buckets: HashMap<String, Bucket>,
+pub struct RateLimiter {
+    rate: RateLimit,
+    buckets: HashMap<String, TokenBucket>,
 }
 
 /// In thousandths of a request, so that each millisecond adds a whole number.
-struct Bucket {
+struct TokenBucket {
     content: u64,
     filled_ms: u64,
 }
 
-impl Throttle {
+impl RateLimiter {
     /// All buckets start full.
-    pub fn new(rate: Rate) -> Self {
+    pub fn new(rate: RateLimit) -> Self {
         Self { rate, buckets: HashMap::new() }
     }
 
@@ -47,7 +47,7 @@ impl Throttle {
         let bucket = self
             .buckets
             .entry(access_key.to_owned())
-            .or_insert(Bucket { content: full, filled_ms: now_ms });
+            .or_insert(TokenBucket { content: full, filled_ms: now_ms });
         let since = now_ms.saturating_sub(bucket.filled_ms);
         let added = since.saturating_mul(self.rate.per_second.into());
         bucket.content = full.min(bucket.content.saturating_add(added));
@@ -68,8 +68,8 @@ mod tests {
 
     #[test]
     fn a_key_that_calls_too_often_waits_and_others_do_not() {
-        let mut throttle = Throttle::new(Rate { per_second: 2, burst: 3 });
-        let admitted = |throttle: &mut Throttle, now| throttle.admits("a", now);
+        let mut throttle = RateLimiter::new(RateLimit { per_second: 2, burst: 3 });
+        let admitted = |throttle: &mut RateLimiter, now| throttle.admits("a", now);
         assert_eq!([0, 0, 0, 0].map(|now| admitted(&mut throttle, now)), [true, true, true, false]);
         assert!(throttle.admits("b", 0));
         assert_eq!([499, 500, 501].map(|now| admitted(&mut throttle, now)), [false, true, false]);

@@ -14,7 +14,7 @@ use crate::error::Error;
 
 /// How an attribute's value is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Shape {
+pub(crate) enum ValueFormat {
     /// `true`, `false`.
     Flag,
     /// Text.
@@ -39,7 +39,7 @@ pub(crate) enum Shape {
 
 /// The kind of key that an attribute is sent for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum KeyKind {
     /// An AES key.
     Aes,
     /// A generic secret.
@@ -50,16 +50,16 @@ pub(crate) enum Kind {
     Private,
 }
 
-pub(crate) struct Row {
+pub(crate) struct AttributeSpec {
     /// The CLI's name.
     pub(crate) name: &'static str,
-    /// CKA_…; without meaning for [`Shape::Computed`].
+    /// CKA_…; without meaning for [`ValueFormat::Computed`].
     pub(crate) cka: u64,
     /// How it is written.
-    pub(crate) shape: Shape,
+    pub(crate) shape: ValueFormat,
     /// Whether `--attributes` takes it.
     pub(crate) settable: bool,
-    /// The default, by [`Kind`]; `None` is left out of the template.
+    /// The default, by [`KeyKind`]; `None` is left out of the template.
     defaults: [Option<bool>; 4],
 }
 
@@ -67,47 +67,47 @@ const T: Option<bool> = Some(true);
 const F: Option<bool> = Some(false);
 const N: Option<bool> = None;
 
-const fn row(name: &'static str, cka: u64, shape: Shape, settable: bool) -> Row {
-    Row { name, cka, shape, settable, defaults: [N; 4] }
+const fn row(name: &'static str, cka: u64, shape: ValueFormat, settable: bool) -> AttributeSpec {
+    AttributeSpec { name, cka, shape, settable, defaults: [N; 4] }
 }
 
-const fn flag(name: &'static str, cka: u64, defaults: [Option<bool>; 4]) -> Row {
-    Row { name, cka, shape: Shape::Flag, settable: true, defaults }
+const fn flag(name: &'static str, cka: u64, defaults: [Option<bool>; 4]) -> AttributeSpec {
+    AttributeSpec { name, cka, shape: ValueFormat::Flag, settable: true, defaults }
 }
 
 /// In the order of the key JSON.
-pub(crate) static ROWS: &[Row] = &[
-    row("key-type", CKA_KEY_TYPE, Shape::KeyType, false),
-    row("label", CKA_LABEL, Shape::Text, true),
-    row("id", CKA_ID, Shape::Identifier, true),
-    row("check-value", CKA_CHECK_VALUE, Shape::Hex, false),
-    row("class", CKA_CLASS, Shape::Class, false),
+pub(crate) static ROWS: &[AttributeSpec] = &[
+    row("key-type", CKA_KEY_TYPE, ValueFormat::KeyType, false),
+    row("label", CKA_LABEL, ValueFormat::Text, true),
+    row("id", CKA_ID, ValueFormat::Identifier, true),
+    row("check-value", CKA_CHECK_VALUE, ValueFormat::Hex, false),
+    row("class", CKA_CLASS, ValueFormat::Class, false),
     //                                                    aes gen pub prv
     flag("encrypt", CKA_ENCRYPT, /*                    */ [F, N, F, N]),
     flag("decrypt", CKA_DECRYPT, /*                    */ [F, N, N, F]),
     flag("token", CKA_TOKEN, /*                        */ [T, T, T, T]),
-    row("always-sensitive", CKA_ALWAYS_SENSITIVE, Shape::Flag, false),
+    row("always-sensitive", CKA_ALWAYS_SENSITIVE, ValueFormat::Flag, false),
     flag("derive", CKA_DERIVE, /*                      */ [F, F, F, F]),
     flag("destroyable", CKA_DESTROYABLE, /*            */ [T, T, T, T]),
     flag("extractable", CKA_EXTRACTABLE, /*            */ [T, T, N, T]),
-    row("local", CKA_LOCAL, Shape::Flag, false),
+    row("local", CKA_LOCAL, ValueFormat::Flag, false),
     flag("modifiable", CKA_MODIFIABLE, /*              */ [T, T, T, T]),
-    row("never-extractable", CKA_NEVER_EXTRACTABLE, Shape::Flag, false),
+    row("never-extractable", CKA_NEVER_EXTRACTABLE, ValueFormat::Flag, false),
     flag("private", CKA_PRIVATE, /*                    */ [T, T, T, T]),
-    row("mldsa-algorithm", CKA_PARAMETER_SET, Shape::MlDsa, false),
+    row("mldsa-algorithm", CKA_PARAMETER_SET, ValueFormat::MlDsa, false),
     flag("sensitive", CKA_SENSITIVE, /*                */ [T, T, N, T]),
     flag("sign", CKA_SIGN, /*                          */ [T, T, N, F]),
-    row("trusted", CKA_TRUSTED, Shape::Flag, false),
+    row("trusted", CKA_TRUSTED, ValueFormat::Flag, false),
     flag("unwrap", CKA_UNWRAP, /*                      */ [F, N, N, F]),
     flag("verify", CKA_VERIFY, /*                      */ [T, T, F, N]),
     flag("wrap", CKA_WRAP, /*                          */ [F, N, F, N]),
     flag("wrap-with-trusted", CKA_WRAP_WITH_TRUSTED, /**/ [F, F, N, F]),
-    row("key-length-bytes", 0, Shape::Computed, false),
-    row("public-exponent", CKA_PUBLIC_EXPONENT, Shape::Hex, false),
-    row("modulus", CKA_MODULUS, Shape::Hex, false),
-    row("modulus-size-bits", 0, Shape::Computed, false),
-    row("ec-point", CKA_EC_POINT, Shape::Point, false),
-    row("curve", CKA_EC_PARAMS, Shape::Curve, false),
+    row("key-length-bytes", 0, ValueFormat::Computed, false),
+    row("public-exponent", CKA_PUBLIC_EXPONENT, ValueFormat::Hex, false),
+    row("modulus", CKA_MODULUS, ValueFormat::Hex, false),
+    row("modulus-size-bits", 0, ValueFormat::Computed, false),
+    row("ec-point", CKA_EC_POINT, ValueFormat::Point, false),
+    row("curve", CKA_EC_PARAMS, ValueFormat::Curve, false),
 ];
 
 /// Key classes, by name.
@@ -153,7 +153,7 @@ pub(crate) static CURVES: &[(&str, Curve)] = &[
 ];
 
 /// The row of a name.
-pub(crate) fn find(name: &str) -> Result<&'static Row, Error> {
+pub(crate) fn find(name: &str) -> Result<&'static AttributeSpec, Error> {
     ROWS.iter().find(|row| row.name == name).ok_or_else(|| {
         let names: Vec<_> = ROWS.iter().map(|row| row.name).collect();
         Error::usage(format!("Unknown key attribute '{name}'. Known are: {}", names.join(", ")))
@@ -170,7 +170,7 @@ pub(crate) fn attribute(kind: u64, value: Vec<u8>) -> Attribute {
     Attribute { kind, value }
 }
 
-impl Row {
+impl AttributeSpec {
     /// Parses a user's text into PKCS#11's form.
     pub(crate) fn parse(&self, text: &str) -> Result<Vec<u8>, Error> {
         let wrong =
@@ -184,37 +184,39 @@ impl Row {
                 .ok_or_else(|| wrong(&format!("one of {}", names.join(", "))))
         };
         match self.shape {
-            Shape::Flag => match text {
+            ValueFormat::Flag => match text {
                 "true" => Ok(vec![1]),
                 "false" => Ok(vec![0]),
                 _ => Err(wrong("true or false")),
             },
-            Shape::Text => Ok(text.as_bytes().to_vec()),
-            Shape::Identifier => Ok(from_hex(text).unwrap_or_else(|| text.as_bytes().to_vec())),
-            Shape::Hex => from_hex(text).ok_or_else(|| wrong("hexadecimal (0x…)")),
-            Shape::Point => from_hex(text)
+            ValueFormat::Text => Ok(text.as_bytes().to_vec()),
+            ValueFormat::Identifier => {
+                Ok(from_hex(text).unwrap_or_else(|| text.as_bytes().to_vec()))
+            }
+            ValueFormat::Hex => from_hex(text).ok_or_else(|| wrong("hexadecimal (0x…)")),
+            ValueFormat::Point => from_hex(text)
                 .map(|point| crate::der::octet_string(&point))
                 .ok_or_else(|| wrong("hexadecimal (0x…)")),
-            Shape::Class => named(CLASSES),
-            Shape::KeyType => named(KEY_TYPES),
-            Shape::MlDsa => named(ML_DSA),
-            Shape::Curve => curve_params()
+            ValueFormat::Class => named(CLASSES),
+            ValueFormat::KeyType => named(KEY_TYPES),
+            ValueFormat::MlDsa => named(ML_DSA),
+            ValueFormat::Curve => curve_params()
                 .find(|(name, _)| *name == text)
                 .map(|(_, params)| params.to_vec())
                 .ok_or_else(|| wrong("a curve")),
-            Shape::Computed => text.parse().map(ulong).map_err(|_| wrong("a number")),
+            ValueFormat::Computed => text.parse().map(ulong).map_err(|_| wrong("a number")),
         }
     }
 }
 
 /// `name=value` of `--attributes`.
 #[derive(Clone)]
-pub(crate) struct Assignment {
+pub(crate) struct AttributeAssignment {
     cka: u64,
     value: Vec<u8>,
 }
 
-impl std::str::FromStr for Assignment {
+impl std::str::FromStr for AttributeAssignment {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
@@ -240,8 +242,9 @@ pub(crate) fn change(name: &str, value: &str) -> Result<Attribute, Error> {
             return Ok(attribute(row.cka, row.parse(value)?));
         }
     };
-    let parts = value.split_whitespace().map(str::parse::<Assignment>);
-    let parts = parts.map(|part| part.map(|Assignment { cka, value }| attribute(cka, value)));
+    let parts = value.split_whitespace().map(str::parse::<AttributeAssignment>);
+    let parts =
+        parts.map(|part| part.map(|AttributeAssignment { cka, value }| attribute(cka, value)));
     let attributes = parts.collect::<Result<Vec<_>, _>>()?;
     Ok(attribute(template, Template { attributes }.encode_to_vec()))
 }
@@ -250,10 +253,10 @@ pub(crate) fn change(name: &str, value: &str) -> Result<Attribute, Error> {
 /// that the kind does not know (as `verify` of a private key) and that is set to `false` is left out: it is false
 /// already, and the HSM would refuse the name.
 pub(crate) fn template(
-    kind: Kind,
+    kind: KeyKind,
     label: &str,
     session: bool,
-    assignments: &[Assignment],
+    assignments: &[AttributeAssignment],
 ) -> Vec<Attribute> {
     let mut values: Vec<(u64, Vec<u8>)> = vec![(CKA_LABEL, label.as_bytes().to_vec())];
     let mut set = |cka: u64, value: Vec<u8>| match values.iter_mut().find(|(k, _)| *k == cka) {
@@ -268,9 +271,10 @@ pub(crate) fn template(
     if session {
         set(CKA_TOKEN, vec![0]);
     }
-    for Assignment { cka, value } in assignments {
+    for AttributeAssignment { cka, value } in assignments {
         let applies = ROWS.iter().any(|row| {
-            row.cka == *cka && (row.shape != Shape::Flag || row.defaults[kind as usize].is_some())
+            row.cka == *cka
+                && (row.shape != ValueFormat::Flag || row.defaults[kind as usize].is_some())
         });
         if applies || value != &[0] {
             set(*cka, value.clone());
@@ -313,11 +317,11 @@ mod tests {
 
     #[test]
     fn a_new_aes_key_signs_and_stays_and_a_new_private_key_does_nothing_unasked() {
-        let aes = template(Kind::Aes, "a", false, &[]);
+        let aes = template(KeyKind::Aes, "a", false, &[]);
         assert_eq!(value(&aes, CKA_SIGN), Some(&[1][..]));
         assert_eq!(value(&aes, CKA_ENCRYPT), Some(&[0][..]));
         assert_eq!(value(&aes, CKA_TOKEN), Some(&[1][..]));
-        let private = template(Kind::Private, "p", false, &[]);
+        let private = template(KeyKind::Private, "p", false, &[]);
         assert_eq!(value(&private, CKA_SIGN), Some(&[0][..]));
         assert_eq!(value(&private, CKA_EXTRACTABLE), Some(&[1][..]));
         assert_eq!(value(&private, CKA_VERIFY), None);
@@ -325,11 +329,12 @@ mod tests {
 
     #[test]
     fn what_the_caller_sets_wins() {
-        let set: Vec<Assignment> = ["sign=true", "extractable=false", "id=0x0102", "verify=false"]
-            .iter()
-            .map(|text| text.parse().ok().unwrap())
-            .collect();
-        let made = template(Kind::Private, "p", true, &set);
+        let set: Vec<AttributeAssignment> =
+            ["sign=true", "extractable=false", "id=0x0102", "verify=false"]
+                .iter()
+                .map(|text| text.parse().ok().unwrap())
+                .collect();
+        let made = template(KeyKind::Private, "p", true, &set);
         assert_eq!(value(&made, CKA_SIGN), Some(&[1][..]));
         assert_eq!(value(&made, CKA_EXTRACTABLE), Some(&[0][..]));
         assert_eq!(value(&made, CKA_ID), Some(&[1, 2][..]));
@@ -340,7 +345,7 @@ mod tests {
     #[test]
     fn an_attribute_that_the_hsm_sets_is_refused_by_name() {
         for text in ["local=true", "trusted=true", "colour=red", "sign", "sign=yes"] {
-            assert!(text.parse::<Assignment>().is_err(), "{text}");
+            assert!(text.parse::<AttributeAssignment>().is_err(), "{text}");
         }
     }
 

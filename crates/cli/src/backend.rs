@@ -2,8 +2,8 @@
 //!
 //! The program puts a [`Client`] behind it, the tests an HSM in memory.
 
-use strongroom_client::config::Target;
-use strongroom_client::{Beside, Client};
+use strongroom_client::config::ConnectTarget;
+use strongroom_client::{CallOptions, Client};
 use strongroom_wire::message::{ClusterPhase, Operation, Outcome, Role};
 
 use crate::error::Error;
@@ -18,7 +18,7 @@ pub(crate) fn connect(config: strongroom_client::Config, program: &str) -> Resul
 const SESSION: u64 = 1;
 
 /// Signs a login's challenge.
-pub(crate) type Sign<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Vec<u8>, Error>;
+pub(crate) type ChallengeSigner<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Vec<u8>, Error>;
 
 /// A cluster, as far as commands see it.
 pub(crate) trait Backend {
@@ -28,11 +28,14 @@ pub(crate) trait Backend {
     fn phase(&mut self) -> Result<ClusterPhase, Error>;
     /// One request, one answer.
     fn call(&mut self, operation: Operation) -> Result<Option<Outcome>, Error> {
-        self.call_with(operation, Beside::default())
+        self.call_with(operation, CallOptions::default())
     }
     /// The same with approvals or key access.
-    fn call_with(&mut self, operation: Operation, beside: Beside)
-    -> Result<Option<Outcome>, Error>;
+    fn call_with(
+        &mut self,
+        operation: Operation,
+        beside: CallOptions,
+    ) -> Result<Option<Outcome>, Error>;
     /// Proves `password`; later calls act as this user.
     fn login(&mut self, user: &str, role: Role, password: &[u8]) -> Result<(), Error>;
     /// As `login`, for a user with a second factor: `sign` signs the challenge.
@@ -41,7 +44,7 @@ pub(crate) trait Backend {
         user: &str,
         role: Role,
         password: &[u8],
-        sign: Sign<'_>,
+        sign: ChallengeSigner<'_>,
     ) -> Result<(), Error>;
     /// Ends the login.
     fn logout(&mut self) -> Result<(), Error>;
@@ -51,7 +54,7 @@ impl Backend for Client {
     fn cluster_id(&self) -> String {
         // Prefer the configured id: a clone's HSMs report the original cluster's.
         let configured = match &self.config().target {
-            Target::Cluster(cluster) => cluster.cluster_id.clone(),
+            ConnectTarget::Cluster(cluster) => cluster.cluster_id.clone(),
             _ => None,
         };
         configured.unwrap_or_else(|| self.info().cluster_id)
@@ -64,7 +67,7 @@ impl Backend for Client {
     fn call_with(
         &mut self,
         operation: Operation,
-        beside: Beside,
+        beside: CallOptions,
     ) -> Result<Option<Outcome>, Error> {
         Ok(Client::call_with(self, SESSION, operation, beside)?)
     }
@@ -78,7 +81,7 @@ impl Backend for Client {
         user: &str,
         role: Role,
         password: &[u8],
-        sign: Sign<'_>,
+        sign: ChallengeSigner<'_>,
     ) -> Result<(), Error> {
         Client::login_signed(self, user, role, password, sign)
     }

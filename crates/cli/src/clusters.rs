@@ -3,23 +3,23 @@
 
 use serde_json::Value;
 
-use crate::commands::{Prompt, Session, replicate};
+use crate::commands::{PasswordPrompt, Session, replicate};
 use crate::error::Error;
 use crate::grammar::Command;
 
 /// Connects to a cluster by its id.
-type Connect = Box<dyn Fn(&str) -> Result<Session, Error>>;
+type ClusterConnector = Box<dyn Fn(&str) -> Result<Session, Error>>;
 
 /// The sessions; there is always one.
-pub(crate) struct Clusters {
+pub(crate) struct ClusterSessions {
     first: Session,
     others: Vec<Session>,
-    connect: Connect,
+    connect: ClusterConnector,
 }
 
-impl Clusters {
+impl ClusterSessions {
     /// Starts with the default cluster.
-    pub(crate) fn new(first: Session, connect: Connect) -> Self {
+    pub(crate) fn new(first: Session, connect: ClusterConnector) -> Self {
         Self { first, others: Vec::new(), connect }
     }
 
@@ -44,7 +44,7 @@ impl Clusters {
         &mut self,
         command: &Command,
         cluster: Option<&str>,
-        prompt: &mut dyn Prompt,
+        prompt: &mut dyn PasswordPrompt,
     ) -> Result<Value, Error> {
         let Some(between) = command.between() else {
             return self.session(cluster)?.run(command, prompt);

@@ -3,10 +3,10 @@
 use clap::{Arg, Command};
 
 /// The start of the last word, and its completions.
-pub(crate) type Candidates = (usize, Vec<String>);
+pub(crate) type Completions = (usize, Vec<String>);
 
 /// Completes a line of `cloudhsm-cli`, up to the cursor.
-pub(crate) fn of_grammar(root: &Command, line: &str) -> Candidates {
+pub(crate) fn of_grammar(root: &Command, line: &str) -> Completions {
     let (start, begun) = last_word(line);
     let mut command = root;
     let mut previous = "";
@@ -40,7 +40,7 @@ pub(crate) fn of_grammar(root: &Command, line: &str) -> Candidates {
 }
 
 /// Completes a line of a tool whose commands have these names.
-pub(crate) fn of_names(names: &[&str], line: &str) -> Candidates {
+pub(crate) fn of_names(names: &[&str], line: &str) -> Completions {
     let (start, begun) = last_word(line);
     if !line[..start].trim().is_empty() {
         return (start, Vec::new());
@@ -71,10 +71,10 @@ mod tests {
     use clap::CommandFactory as _;
 
     use super::*;
-    use crate::grammar::Line;
+    use crate::grammar::InteractiveLine;
 
     fn at(line: &str) -> Vec<String> {
-        let mut root = Line::command();
+        let mut root = InteractiveLine::command();
         root.build();
         of_grammar(&root, line).1
     }

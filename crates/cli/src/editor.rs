@@ -12,26 +12,26 @@ use rustyline::validate::Validator;
 use rustyline::{CompletionType, Config, Context, Helper};
 use zeroize::Zeroizing;
 
-use crate::completion::Candidates;
+use crate::completion::Completions;
 use crate::error::Error;
 
 /// How many lines are remembered.
 const HISTORY_LINES_MAX: usize = 500;
 
 /// Completes the end of a line.
-pub(crate) type Complete = Box<dyn Fn(&str) -> Candidates>;
+pub(crate) type CompleteFn = Box<dyn Fn(&str) -> Completions>;
 /// Whether a line may be remembered.
-pub(crate) type IsOpen = fn(&str) -> bool;
+pub(crate) type HistoryFilterFn = fn(&str) -> bool;
 
 /// An editor of lines.
-pub(crate) struct Editor {
-    editor: rustyline::Editor<Tab, MemHistory>,
-    is_open: IsOpen,
+pub(crate) struct LineEditor {
+    editor: rustyline::Editor<TabCompleter, MemHistory>,
+    is_open: HistoryFilterFn,
 }
 
-impl Editor {
+impl LineEditor {
     /// An editor on this process's terminal.
-    pub(crate) fn new(complete: Complete, is_open: IsOpen) -> Result<Self, Error> {
+    pub(crate) fn new(complete: CompleteFn, is_open: HistoryFilterFn) -> Result<Self, Error> {
         let config = Config::builder()
             .completion_type(CompletionType::List)
             .max_history_size(HISTORY_LINES_MAX)
@@ -39,7 +39,7 @@ impl Editor {
             .build();
         let history = MemHistory::with_config(&config);
         let mut editor = rustyline::Editor::with_history(config, history).map_err(fault)?;
-        editor.set_helper(Some(Tab(complete)));
+        editor.set_helper(Some(TabCompleter(complete)));
         Ok(Self { editor, is_open })
     }
 
@@ -72,9 +72,9 @@ fn fault(error: ReadlineError) -> Error {
 }
 
 /// The Tab key.
-struct Tab(Complete);
+struct TabCompleter(CompleteFn);
 
-impl Completer for Tab {
+impl Completer for TabCompleter {
     type Candidate = String;
 
     fn complete(
@@ -92,9 +92,9 @@ impl Completer for Tab {
     }
 }
 
-impl Hinter for Tab {
+impl Hinter for TabCompleter {
     type Hint = String;
 }
-impl Highlighter for Tab {}
-impl Validator for Tab {}
-impl Helper for Tab {}
+impl Highlighter for TabCompleter {}
+impl Validator for TabCompleter {}
+impl Helper for TabCompleter {}

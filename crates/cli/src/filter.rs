@@ -8,23 +8,23 @@ use serde_json::Value;
 use strongroom_wire::message::Attribute;
 use strongroom_wire::vendor::{CKA_STRONGROOM_TAG, CKA_STRONGROOM_VERSION};
 
-use crate::attributes::{self, Row, Shape};
+use crate::attributes::{self, AttributeSpec, ValueFormat};
 use crate::error::Error;
 
 /// One word of a filter.
 #[derive(Clone)]
-pub(crate) enum Criterion {
+pub(crate) enum FilterCriterion {
     /// `key-reference=0x…`
     Reference(u64),
     /// `attr.NAME=VALUE`
-    Attribute(&'static Row, Vec<u8>),
+    Attribute(&'static AttributeSpec, Vec<u8>),
     /// `tag.NAME=VALUE` or `tag.NAME`, without its prefix.
     Tag(String),
     /// `version=N`; `version=all` without a number.
     Version(Option<u64>),
 }
 
-impl std::str::FromStr for Criterion {
+impl std::str::FromStr for FilterCriterion {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
@@ -65,37 +65,37 @@ fn reference(text: &str) -> Option<u64> {
 
 /// A whole filter.
 #[derive(Default)]
-pub(crate) struct Filter {
+pub(crate) struct KeyFilter {
     /// The one key that it names, if it does.
     pub(crate) reference: Option<u64>,
     /// The HSM's search template.
     pub(crate) search: Vec<Attribute>,
     /// The criteria that this program compares with the displayed attributes.
-    pub(crate) compare: Vec<(&'static Row, Vec<u8>)>,
+    pub(crate) compare: Vec<(&'static AttributeSpec, Vec<u8>)>,
 }
 
-impl Filter {
+impl KeyFilter {
     /// Sorts the words of a filter. Two different references match nothing, which is an error.
-    pub(crate) fn new(criteria: &[Criterion]) -> Result<Self, Error> {
+    pub(crate) fn new(criteria: &[FilterCriterion]) -> Result<Self, Error> {
         let mut filter = Self::default();
         for criterion in criteria {
             match criterion {
-                Criterion::Reference(handle) => {
+                FilterCriterion::Reference(handle) => {
                     if filter.reference.replace(*handle).is_some_and(|other| other != *handle) {
                         return Err(Error::usage("A filter can name one key reference only"));
                     }
                     // Match any version.
                     filter.search.push(attributes::attribute(CKA_STRONGROOM_VERSION, Vec::new()));
                 }
-                Criterion::Attribute(row, value) if searchable(row, value) => {
+                FilterCriterion::Attribute(row, value) if searchable(row, value) => {
                     filter.search.push(attributes::attribute(row.cka, value.clone()));
                 }
-                Criterion::Attribute(row, value) => filter.compare.push((row, value.clone())),
-                Criterion::Tag(tag) => {
+                FilterCriterion::Attribute(row, value) => filter.compare.push((row, value.clone())),
+                FilterCriterion::Tag(tag) => {
                     let tag = tag.clone().into_bytes();
                     filter.search.push(attributes::attribute(CKA_STRONGROOM_TAG, tag));
                 }
-                Criterion::Version(number) => {
+                FilterCriterion::Version(number) => {
                     let number = number.map(attributes::ulong).unwrap_or_default();
                     filter.search.push(attributes::attribute(CKA_STRONGROOM_VERSION, number));
                 }
@@ -108,11 +108,11 @@ impl Filter {
     pub(crate) fn admits(&self, attributes: &serde_json::Map<String, Value>) -> bool {
         self.compare.iter().all(|(row, wanted)| {
             attributes.get(row.name).is_some_and(|shown| match (row.shape, shown) {
-                (Shape::Flag, Value::Bool(on)) => [u8::from(*on)] == wanted[..],
-                (Shape::Computed, Value::Number(number)) => {
+                (ValueFormat::Flag, Value::Bool(on)) => [u8::from(*on)] == wanted[..],
+                (ValueFormat::Computed, Value::Number(number)) => {
                     number.as_u64().map(attributes::ulong).as_ref() == Some(wanted)
                 }
-                (Shape::Point, Value::String(text)) => attributes::from_hex(text)
+                (ValueFormat::Point, Value::String(text)) => attributes::from_hex(text)
                     .is_some_and(|point| crate::der::octet_string(&point) == *wanted),
                 _ => false,
             })
@@ -123,10 +123,10 @@ impl Filter {
 /// Whether the HSM's own search agrees with the key's display. A flag that a class of keys does not have is shown as
 /// `false` (CKA_EXTRACTABLE of public keys as `true`) but matches no search, and private EC keys have no CKA_EC_POINT
 /// of their own.
-fn searchable(row: &Row, value: &[u8]) -> bool {
+fn searchable(row: &AttributeSpec, value: &[u8]) -> bool {
     match row.shape {
-        Shape::Flag => value == [1] && row.name != "extractable",
-        Shape::Computed | Shape::Point => false,
+        ValueFormat::Flag => value == [1] && row.name != "extractable",
+        ValueFormat::Computed | ValueFormat::Point => false,
         _ => true,
     }
 }
@@ -137,9 +137,10 @@ mod tests {
 
     use super::*;
 
-    fn parse(words: &[&str]) -> Result<Filter, Error> {
-        let criteria: Result<Vec<Criterion>, Error> = words.iter().map(|w| w.parse()).collect();
-        Filter::new(&criteria?)
+    fn parse(words: &[&str]) -> Result<KeyFilter, Error> {
+        let criteria: Result<Vec<FilterCriterion>, Error> =
+            words.iter().map(|w| w.parse()).collect();
+        KeyFilter::new(&criteria?)
     }
 
     #[test]
@@ -209,7 +210,7 @@ mod tests {
 
         #[test]
         fn references_are_read_as_they_are_shown(handle: u64) {
-            let shown = format!("key-reference={}", crate::key::Key::reference_of(handle));
+            let shown = format!("key-reference={}", crate::key::KeyAttributes::reference_of(handle));
             let read = parse(&[&shown]).map_err(|error| error.to_string());
             proptest::prop_assert_eq!(read.map(|filter| filter.reference), Ok(Some(handle)));
         }

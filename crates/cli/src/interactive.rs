@@ -6,11 +6,11 @@ use std::os::fd::AsFd;
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser as _};
 
-use crate::clusters::Clusters;
+use crate::clusters::ClusterSessions;
 use crate::completion;
-use crate::editor::Complete;
+use crate::editor::CompleteFn;
 use crate::error::Error;
-use crate::grammar::{Line, LineCommand};
+use crate::grammar::{InteractiveLine, LineCommand};
 use crate::output;
 use crate::terminal::Terminal;
 use crate::words;
@@ -19,7 +19,7 @@ const PROMPT_MORE: &str = "> ";
 
 /// Runs commands until `quit` or the end of the input. Returns whether all of them succeeded.
 pub(crate) fn run<I: AsFd>(
-    clusters: &mut Clusters,
+    clusters: &mut ClusterSessions,
     terminal: &mut Terminal<I>,
     out: &mut dyn Write,
 ) -> std::io::Result<bool> {
@@ -28,17 +28,19 @@ pub(crate) fn run<I: AsFd>(
         let result = match next_words(terminal, &clusters.prompt()) {
             Ok(None) => break,
             Ok(Some(words)) if words.is_empty() => continue,
-            Ok(Some(words)) => match Line::try_parse_from(words.iter().map(|word| &**word)) {
-                Ok(Line { command: LineCommand::Quit, .. }) => break,
-                Ok(Line { command: LineCommand::Command(command), cluster }) => {
-                    clusters.run(&command, cluster.cluster_id.as_deref(), terminal)
+            Ok(Some(words)) => {
+                match InteractiveLine::try_parse_from(words.iter().map(|word| &**word)) {
+                    Ok(InteractiveLine { command: LineCommand::Quit, .. }) => break,
+                    Ok(InteractiveLine { command: LineCommand::Command(command), cluster }) => {
+                        clusters.run(&command, cluster.cluster_id.as_deref(), terminal)
+                    }
+                    Err(help) if asks_for_help(&help) => {
+                        write!(out, "{}", help.render())?;
+                        continue;
+                    }
+                    Err(error) => Err(misunderstood(&error)),
                 }
-                Err(help) if asks_for_help(&help) => {
-                    write!(out, "{}", help.render())?;
-                    continue;
-                }
-                Err(error) => Err(misunderstood(&error)),
-            },
+            }
             Err(error) => Err(error),
         };
         all_good &= result.is_ok();
@@ -56,9 +58,9 @@ pub(crate) fn run<I: AsFd>(
 fn next_words<I: AsFd>(
     terminal: &mut Terminal<I>,
     prompt: &str,
-) -> Result<Option<words::Words>, Error> {
+) -> Result<Option<words::SplitLine>, Error> {
     let Some(mut line) = terminal.line(prompt)? else { return Ok(None) };
-    let mut words = words::Words::new();
+    let mut words = words::SplitLine::new();
     while words::continues(&line) {
         line.pop();
         words.extend(words::split(&line)?);
@@ -77,8 +79,8 @@ pub(crate) fn is_open(line: &str) -> bool {
 }
 
 /// The Tab completion.
-pub(crate) fn completion() -> Complete {
-    let mut grammar = Line::command();
+pub(crate) fn completion() -> CompleteFn {
+    let mut grammar = InteractiveLine::command();
     grammar.build();
     Box::new(move |line| completion::of_grammar(&grammar, line))
 }

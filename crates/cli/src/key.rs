@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use strongroom_crypto::{Curve, Scheme};
 use strongroom_wire::message::{GetAttributes, KeyInfoReply, Operation, Outcome};
 
-use crate::attributes::{self, ROWS, Row, Shape};
+use crate::attributes::{self, AttributeSpec, ROWS, ValueFormat};
 use crate::backend::Backend;
 use crate::commands::rules;
 use crate::der;
@@ -13,16 +13,16 @@ use crate::error::Error;
 use crate::key_file::PublicPart;
 
 /// The readable attributes of one key.
-pub(crate) struct Key {
+pub(crate) struct KeyAttributes {
     /// Its handle: the key reference.
     pub(crate) handle: u64,
     values: Vec<(u64, Vec<u8>)>,
 }
 
-impl Key {
+impl KeyAttributes {
     /// Reads all attributes of the table, in one request.
     pub(crate) fn read(backend: &mut dyn Backend, handle: u64) -> Result<Self, Error> {
-        let stored = ROWS.iter().filter(|row| row.shape != Shape::Computed);
+        let stored = ROWS.iter().filter(|row| row.shape != ValueFormat::Computed);
         let mut kinds: Vec<u64> = stored.map(|row| row.cka).collect();
         kinds.extend([CKA_VALUE_LEN, CKA_PUBLIC_KEY_INFO]);
         Self::read_some(backend, handle, kinds)
@@ -154,7 +154,7 @@ impl Key {
             .collect()
     }
 
-    fn show(&self, row: &Row) -> Option<Value> {
+    fn show(&self, row: &AttributeSpec) -> Option<Value> {
         let value = self.value(row.cka);
         let named = |table: &[(&str, u64)]| {
             let number = self.number(row.cka)?;
@@ -162,19 +162,21 @@ impl Key {
             Some(name.map_or_else(|| json!(format!("0x{number:x}")), |name| json!(name)))
         };
         match row.shape {
-            Shape::Flag => Some(json!(match value {
+            ValueFormat::Flag => Some(json!(match value {
                 Some(bytes) => bytes == [1],
                 // A usage that the class lacks is false. A public key is always extractable.
                 None => row.cka == CKA_EXTRACTABLE && self.class() == Some(CKO_PUBLIC_KEY),
             })),
-            Shape::Text => Some(json!(self.label())),
-            Shape::Identifier => Some(match value {
+            ValueFormat::Text => Some(json!(self.label())),
+            ValueFormat::Identifier => Some(match value {
                 Some([]) | None => json!(""),
                 Some(bytes) => json!(attributes::to_hex(bytes)),
             }),
             // A generic secret has no check value: CloudHSM leaves it out.
-            Shape::Hex => value.filter(|v| !v.is_empty()).map(|v| json!(attributes::to_hex(v))),
-            Shape::Point => match value.and_then(der::unwrap_point) {
+            ValueFormat::Hex => {
+                value.filter(|v| !v.is_empty()).map(|v| json!(attributes::to_hex(v)))
+            }
+            ValueFormat::Point => match value.and_then(der::unwrap_point) {
                 Some(point) => Some(json!(attributes::to_hex(point))),
                 // A private key of PKCS#11 has no CKA_EC_POINT; CloudHSM shows it all the same.
                 None => match self.public_part()? {
@@ -182,19 +184,19 @@ impl Key {
                     _ => None,
                 },
             },
-            Shape::MlDsa if self.key_type() == Some(CKK_ML_DSA) => named(attributes::ML_DSA),
-            Shape::MlDsa => None,
-            Shape::Class => named(attributes::CLASSES),
-            Shape::KeyType => named(attributes::KEY_TYPES),
-            Shape::Curve => {
+            ValueFormat::MlDsa if self.key_type() == Some(CKK_ML_DSA) => named(attributes::ML_DSA),
+            ValueFormat::MlDsa => None,
+            ValueFormat::Class => named(attributes::CLASSES),
+            ValueFormat::KeyType => named(attributes::KEY_TYPES),
+            ValueFormat::Curve => {
                 let other = || self.value(CKA_EC_PARAMS).and_then(Scheme::from_params);
                 let name = self.curve().map(Curve::name).or_else(|| other().map(Scheme::name));
                 name.map(|name| json!(name))
             }
-            Shape::Computed if row.name == "modulus-size-bits" => {
+            ValueFormat::Computed if row.name == "modulus-size-bits" => {
                 self.value(CKA_MODULUS).map(|modulus| json!(bits(modulus)))
             }
-            Shape::Computed => self.length_bytes().map(|length| json!(length)),
+            ValueFormat::Computed => self.length_bytes().map(|length| json!(length)),
         }
     }
 

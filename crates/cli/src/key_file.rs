@@ -1,6 +1,6 @@
 //! Files that `key generate-file` writes: public keys, and private keys by reference.
 //!
-//! A reference is a PKCS#8 private key that every TLS server can load: see [`Reference`]. No private
+//! A reference is a PKCS#8 private key that every TLS server can load: see [`KeyReference`]. No private
 //! material ever comes here: the HSM does not give it.
 
 use std::fs::{File, OpenOptions};
@@ -9,7 +9,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use strongroom_crypto::{Curve, Key};
-use strongroom_pki::Reference;
+use strongroom_pki::KeyReference;
 
 use crate::der;
 use crate::error::Error;
@@ -59,7 +59,7 @@ impl PublicPart {
 
     /// PKCS#8 that names the private key `handle` instead of holding one; `None` if there is no such form.
     pub(crate) fn reference(&self, handle: u64) -> Option<Vec<u8>> {
-        Reference { handle, public_key: self.spki() }.to_der()
+        KeyReference { handle, public_key: self.spki() }.to_der()
     }
 
     /// How long the PKCS#8 form of the private key would be, in bytes: what CloudHSM shows as

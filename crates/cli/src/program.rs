@@ -10,16 +10,16 @@ use strongroom_client::Config;
 use strongroom_client::config::Environment;
 use zeroize::Zeroizing;
 
-use crate::clusters::Clusters;
+use crate::clusters::ClusterSessions;
 use crate::commands::Session;
 use crate::error::Error;
-use crate::grammar::{Command, Invocation, Password, Role, Start};
+use crate::grammar::{Command, CommandLine, Password, Role, TopLevelCommand};
 use crate::terminal::Terminal;
 use crate::{interactive, output};
 
 /// Runs the program.
 pub(crate) fn main(argv: Vec<OsString>) -> ExitCode {
-    let invocation = match Invocation::try_parse_from(argv) {
+    let invocation = match CommandLine::try_parse_from(argv) {
         Ok(invocation) => invocation,
         Err(help) if interactive::asks_for_help(&help) => {
             return exit(help.print().is_ok());
@@ -31,18 +31,20 @@ pub(crate) fn main(argv: Vec<OsString>) -> ExitCode {
     };
     let cluster = invocation.cluster.cluster_id.as_deref();
     match invocation.command {
-        Start::Interactive => match talk(cluster) {
+        TopLevelCommand::Interactive => match talk(cluster) {
             Ok(good) => exit(good),
             Err(error) => finish(&Err(error)),
         },
-        Start::Command(command) => finish(&single(&command, cluster, &mut Terminal::stdin())),
+        TopLevelCommand::Command(command) => {
+            finish(&single(&command, cluster, &mut Terminal::stdin()))
+        }
     }
 }
 
 /// An interactive session. Returns whether the exit code is 0.
 fn talk(cluster: Option<&str>) -> Result<bool, Error> {
     let mut terminal = Terminal::with_editor(interactive::completion(), interactive::is_open)?;
-    let mut clusters = Clusters::new(connect(cluster)?, Box::new(|id| connect(Some(id))));
+    let mut clusters = ClusterSessions::new(connect(cluster)?, Box::new(|id| connect(Some(id))));
     let person = terminal.is_interactive();
     let run = interactive::run(&mut clusters, &mut terminal, &mut std::io::stdout());
     // A person has seen what failed; a script learns it from the exit code.
@@ -58,7 +60,7 @@ fn single(
     let between = command.between();
     let first = between.map_or(cluster, |between| Some(&*between.source_cluster_id));
     let login = if command.needs_login() { of_environment("CLOUDHSM")? } else { None };
-    let mut clusters = Clusters::new(connect(first)?, Box::new(|id| connect(Some(id))));
+    let mut clusters = ClusterSessions::new(connect(first)?, Box::new(|id| connect(Some(id))));
     let logged_in = log_in(&mut clusters, first, login).and_then(|()| match between {
         Some(between) => {
             let destination = Some(&*between.destination_cluster_id);
@@ -75,7 +77,7 @@ fn single(
 type Login = (String, Role, Password);
 
 fn log_in(
-    clusters: &mut Clusters,
+    clusters: &mut ClusterSessions,
     cluster: Option<&str>,
     login: Option<Login>,
 ) -> Result<(), Error> {

@@ -11,8 +11,8 @@ use rustix::termios::{
 };
 use zeroize::Zeroizing;
 
-use crate::commands::Prompt;
-use crate::editor::{Complete, Editor, IsOpen};
+use crate::commands::PasswordPrompt;
+use crate::editor::{CompleteFn, HistoryFilterFn, LineEditor};
 use crate::error::Error;
 use crate::grammar::Password;
 
@@ -30,7 +30,7 @@ pub(crate) struct Terminal<I> {
     start: usize,
     end: usize,
     /// The line editor, on a terminal.
-    editor: Option<Editor>,
+    editor: Option<LineEditor>,
 }
 
 impl Terminal<io::Stdin> {
@@ -40,10 +40,13 @@ impl Terminal<io::Stdin> {
     }
 
     /// Standard input, with an editor of lines if a person sits at a terminal.
-    pub(crate) fn with_editor(complete: Complete, is_open: IsOpen) -> Result<Self, Error> {
+    pub(crate) fn with_editor(
+        complete: CompleteFn,
+        is_open: HistoryFilterFn,
+    ) -> Result<Self, Error> {
         let mut terminal = Self::stdin();
         if terminal.is_interactive() && isatty(io::stdout()) {
-            terminal.editor = Some(Editor::new(complete, is_open)?);
+            terminal.editor = Some(LineEditor::new(complete, is_open)?);
         }
         Ok(terminal)
     }
@@ -150,7 +153,7 @@ impl<I: AsFd> Terminal<I> {
     }
 }
 
-impl<I: AsFd> Prompt for Terminal<I> {
+impl<I: AsFd> PasswordPrompt for Terminal<I> {
     fn line(&mut self, prompt: &str) -> Result<String, Error> {
         // Not to standard output, which carries the command's JSON.
         if self.is_interactive() {
@@ -169,7 +172,7 @@ impl<I: AsFd> Prompt for Terminal<I> {
         }
         let result = {
             // Before the prompt: a script's instant answer must not be echoed.
-            let quiet = Quiet::new(self.input.as_fd().try_clone_to_owned()?)?;
+            let quiet = NoEchoGuard::new(self.input.as_fd().try_clone_to_owned()?)?;
             // Not to standard output, which carries the command's JSON.
             let result = show(&mut io::stderr(), prompt)
                 .map_err(Error::from)
@@ -183,12 +186,12 @@ impl<I: AsFd> Prompt for Terminal<I> {
 }
 
 /// A terminal without echo, until it is dropped.
-struct Quiet {
+struct NoEchoGuard {
     terminal: std::os::fd::OwnedFd,
     before: Termios,
 }
 
-impl Quiet {
+impl NoEchoGuard {
     fn new(terminal: std::os::fd::OwnedFd) -> Result<Self, Error> {
         let before = tcgetattr(&terminal).map_err(io::Error::from)?;
         let mut quiet = before.clone();
@@ -201,7 +204,7 @@ impl Quiet {
     }
 }
 
-impl Drop for Quiet {
+impl Drop for NoEchoGuard {
     fn drop(&mut self) {
         let _ = set(self.terminal.as_fd(), &self.before);
     }
@@ -286,7 +289,7 @@ mod tests {
             .unwrap();
         let before = tcgetattr(&side).unwrap();
         assert!(before.local_modes.contains(LocalModes::ECHO));
-        let quiet = Quiet::new(side.try_clone().unwrap().into()).ok().unwrap();
+        let quiet = NoEchoGuard::new(side.try_clone().unwrap().into()).ok().unwrap();
         assert!(!tcgetattr(&side).unwrap().local_modes.contains(LocalModes::ECHO));
         rustix::io::write(&person, b"wrong\x15hunter\xc3\xa4\x7f2\r").unwrap();
         let mut terminal = Terminal::new(side.try_clone().unwrap());

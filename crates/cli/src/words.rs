@@ -6,7 +6,7 @@ use zeroize::Zeroizing;
 use crate::error::Error;
 
 /// A line's words, wiped on drop, since one may be a password.
-pub(crate) type Words = Vec<Zeroizing<String>>;
+pub(crate) type SplitLine = Vec<Zeroizing<String>>;
 
 /// Whether the line goes on in the next one: it ends in a backslash that nothing quotes.
 pub(crate) fn continues(line: &str) -> bool {
@@ -14,8 +14,8 @@ pub(crate) fn continues(line: &str) -> bool {
 }
 
 /// Cuts a line into words. A quote that is not closed is an error.
-pub(crate) fn split(line: &str) -> Result<Words, Error> {
-    let mut words = Words::new();
+pub(crate) fn split(line: &str) -> Result<SplitLine, Error> {
+    let mut words = SplitLine::new();
     let mut word: Option<Zeroizing<String>> = None;
     let mut quote: Option<char> = None;
     let mut characters = line.chars();

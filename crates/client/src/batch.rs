@@ -19,13 +19,13 @@ use std::{
 };
 
 use strongroom_wire::{
-    frame::Outgoing,
+    frame::WriteBuffer,
     message::{Pace, Reply, Request, Retry},
 };
 
 use crate::{
-    connection::{Connection, Failure, Wait, broken},
-    login::Generation,
+    connection::{Connection, RequestFailure, WaitPolicy, broken},
+    login::LoginGeneration,
 };
 
 /// A longer request travels alone: 16 KiB of data and its parameters.
@@ -45,19 +45,19 @@ const GROUPS: usize = 32;
 
 /// The batches to one HSM.
 #[derive(Default)]
-pub(crate) struct Batches {
+pub(crate) struct BatchQueues {
     cores: AtomicUsize,
     /// The quickest round trip so far; 0 before the first.
     quickest_microseconds: AtomicU64,
     /// Threads that have a short request.
     calling: AtomicUsize,
-    groups: [Group; GROUPS],
+    groups: [CoreQueue; GROUPS],
 }
 
 /// The threads of one core. Waking a thread on another core costs more than a batch saves.
 #[derive(Default)]
 #[repr(align(128))]
-struct Group {
+struct CoreQueue {
     /// Threads that have a short request.
     calling: AtomicUsize,
     /// Those whose reply has come. They will probably call again.
@@ -72,24 +72,24 @@ struct Group {
 /// Requests that are not sent yet.
 #[derive(Default)]
 struct Batch {
-    frames: Outgoing,
+    frames: WriteBuffer,
     sequences: Vec<u64>,
     /// The login of their threads' connections.
-    login: Option<Generation>,
-    replies: Arc<Replies>,
+    login: Option<LoginGeneration>,
+    replies: Arc<ReplySlots>,
 }
 
 /// One reply for each request of a batch, until its thread takes it.
-type Carried = Result<Vec<Option<Reply>>, Failure>;
+type BatchReply = Result<Vec<Option<Reply>>, RequestFailure>;
 
 /// Where a batch's threads sleep.
 #[derive(Default)]
-struct Replies {
-    carried: Mutex<Option<Carried>>,
+struct ReplySlots {
+    carried: Mutex<Option<BatchReply>>,
     ready: Condvar,
 }
 
-impl Batches {
+impl BatchQueues {
     pub(crate) fn set_cores(&self, cores: u32) {
         self.cores.store(cores as usize, Relaxed);
     }
@@ -117,9 +117,9 @@ impl Batches {
         &self,
         own: &mut Connection,
         request: &mut Request,
-        wait: &mut dyn Wait,
-    ) -> Result<Reply, Failure> {
-        let calling = Counted::new(&self.calling);
+        wait: &mut dyn WaitPolicy,
+    ) -> Result<Reply, RequestFailure> {
+        let calling = CounterGuard::new(&self.calling);
         if self.calling.load(Relaxed) <= self.lanes() {
             return own.exchange(request, wait);
         }
@@ -139,11 +139,11 @@ impl Batches {
         &self,
         own: &mut Connection,
         request: &mut Request,
-        wait: &mut dyn Wait,
-    ) -> Result<Option<Reply>, Failure> {
+        wait: &mut dyn WaitPolicy,
+    ) -> Result<Option<Reply>, RequestFailure> {
         request.set_pace(Pace::Batched);
         let group = &self.groups[crate::system::core() % self.lanes().min(GROUPS)];
-        let _calling = Counted::new(&group.calling);
+        let _calling = CounterGuard::new(&group.calling);
         let mut batch = lock(&group.open);
         let place = batch.sequences.len();
         if (place > 0 && batch.login != own.attached)
@@ -176,18 +176,18 @@ impl Batches {
     }
 
     /// A group's part of the lanes, by its part of the threads.
-    fn lanes_of(&self, group: &Group) -> usize {
+    fn lanes_of(&self, group: &CoreQueue) -> usize {
         let all = self.calling.load(Relaxed).max(1);
         ((self.lanes() * group.calling.load(Relaxed) + all / 2) / all).max(1)
     }
 
     /// Whether the open batch should wait for the threads of an earlier one.
-    fn expects_more(&self, group: &Group) -> bool {
+    fn expects_more(&self, group: &CoreQueue) -> bool {
         group.waking.load(Relaxed) > 0 || group.busy.load(Relaxed) >= self.lanes_of(group)
     }
 
     /// A full batch leaves with the thread that has filled it. A group with several lanes splits its threads among them.
-    fn is_full(&self, group: &Group, batch: &Batch) -> bool {
+    fn is_full(&self, group: &CoreQueue, batch: &Batch) -> bool {
         let share = match self.lanes_of(group) {
             1 => usize::MAX,
             lanes => group.calling.load(Relaxed).div_ceil(lanes),
@@ -198,20 +198,20 @@ impl Batches {
 
     fn carry(
         &self,
-        group: &Group,
+        group: &CoreQueue,
         mut batch: MutexGuard<'_, Batch>,
         own: &mut Connection,
-        wait: &mut dyn Wait,
+        wait: &mut dyn WaitPolicy,
     ) {
         mem::swap(&mut batch.frames, &mut own.outgoing);
         let sequences = mem::take(&mut batch.sequences);
-        let mut delivery = Delivery {
+        let mut delivery = WakeGuard {
             group,
             threads: sequences.len(),
             to: mem::take(&mut batch.replies),
             carried: None,
         };
-        let _lane = Counted::new(&group.busy);
+        let _lane = CounterGuard::new(&group.busy);
         drop(batch);
         delivery.carried = Some(own.send(wait).and_then(|()| {
             let mut replies = Vec::with_capacity(sequences.len());
@@ -223,9 +223,9 @@ impl Batches {
     }
 }
 
-impl Replies {
+impl ReplySlots {
     /// Needs no time limit: the carrier has the one that this thread would have.
-    fn take(&self, place: usize) -> Result<Option<Reply>, Failure> {
+    fn take(&self, place: usize) -> Result<Option<Reply>, RequestFailure> {
         let mut carried = lock(&self.carried);
         loop {
             match &mut *carried {
@@ -238,14 +238,14 @@ impl Replies {
 }
 
 /// Wakes a batch's threads when the carrier leaves, even by a panic.
-struct Delivery<'a> {
-    group: &'a Group,
+struct WakeGuard<'a> {
+    group: &'a CoreQueue,
     threads: usize,
-    to: Arc<Replies>,
-    carried: Option<Carried>,
+    to: Arc<ReplySlots>,
+    carried: Option<BatchReply>,
 }
 
-impl Drop for Delivery<'_> {
+impl Drop for WakeGuard<'_> {
     fn drop(&mut self) {
         let carried = self
             .carried
@@ -258,16 +258,16 @@ impl Drop for Delivery<'_> {
 }
 
 /// Adds one to a counter while it lives.
-struct Counted<'a>(&'a AtomicUsize);
+struct CounterGuard<'a>(&'a AtomicUsize);
 
-impl<'a> Counted<'a> {
+impl<'a> CounterGuard<'a> {
     fn new(counter: &'a AtomicUsize) -> Self {
         counter.fetch_add(1, Relaxed);
         Self(counter)
     }
 }
 
-impl Drop for Counted<'_> {
+impl Drop for CounterGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Relaxed);
     }

@@ -22,19 +22,19 @@ use zeroize::Zeroizing;
 use crate::{
     Config, Error,
     config::personality_name,
-    endpoint::{Endpoint, Haste},
-    fleet::{Fleet, Moment},
-    login::{Login, Logins, ProofKey},
-    numbers::Numbers,
-    objects::Objects,
+    endpoint::{ConnectTimeout, Endpoint},
+    fleet::{LoadBalancer, Timestamp},
+    login::{Login, LoginState, ProofKey},
+    numbers::SequenceAllocator,
+    objects::SessionObjectCache,
     pin,
     pkcs11::{
         CKR_ARGUMENTS_BAD, CKR_DEVICE_ERROR, CKR_USER_ALREADY_LOGGED_IN,
         CKR_USER_ANOTHER_ALREADY_LOGGED_IN, CKR_USER_NOT_LOGGED_IN,
     },
-    pool::Pool,
-    seen::Seen,
-    site::Sites,
+    pool::ConnectionPool,
+    seen::IndexWatermarks,
+    site::HsmTargets,
 };
 
 /// The first connection times out sooner, so that a starting program fails fast.
@@ -42,7 +42,7 @@ const FIRST_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Describes the program that opens a client.
 #[derive(Clone, Debug, Default)]
-pub struct Options {
+pub struct ClientOptions {
     /// Name and version, for the HSM's audit log: `strongroom-pkcs11 0.1.0`.
     pub program: String,
     /// The folder of the program's Strongroom library. The client looks for the `strongroom` binary there.
@@ -52,7 +52,7 @@ pub struct Options {
 /// The HSM's description of itself and its cluster, from the newest connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Info {
+pub struct HsmIdentity {
     /// `hsm-…`.
     pub hsm_id: String,
     /// `cluster-…`.
@@ -69,7 +69,7 @@ pub struct Info {
 
 /// Extra data that accompanies an operation.
 #[derive(Clone, Debug, Default)]
-pub struct Beside {
+pub struct CallOptions {
     /// Quorum approvals.
     pub approvals: Vec<message::Approval>,
     /// The users who share the keys that it makes.
@@ -84,16 +84,16 @@ pub struct Beside {
 /// After fork, the child must not use its parent's client: it calls [`Client::forget`] and opens
 /// its own.
 #[derive(Clone)]
-pub struct Client(pub(crate) Arc<Inner>);
+pub struct Client(pub(crate) Arc<ClientState>);
 
 /// The state that clones share.
-pub(crate) struct Inner {
+pub(crate) struct ClientState {
     pub(crate) config: Config,
     pub(crate) program: String,
     pub(crate) endpoint: Endpoint,
     /// Locked only after a failure, and now and then to rebalance.
-    fleet: Mutex<Fleet>,
-    pub(crate) sites: Sites,
+    fleet: Mutex<LoadBalancer>,
+    pub(crate) sites: HsmTargets,
     /// The zero of the fleet's clock.
     origin: Instant,
     /// The version of the topology that was last asked for.
@@ -103,12 +103,12 @@ pub(crate) struct Inner {
     /// Identifies this process. A forked child gets a new one.
     pub(crate) client_id: [u8; 16],
     process: u32,
-    pub(crate) numbers: Numbers,
-    pub(crate) seen: Seen,
-    pub(crate) logins: Logins,
-    pub(crate) objects: Objects,
-    pub(crate) pool: Pool,
-    info: Mutex<Option<Info>>,
+    pub(crate) numbers: SequenceAllocator,
+    pub(crate) seen: IndexWatermarks,
+    pub(crate) logins: LoginState,
+    pub(crate) objects: SessionObjectCache,
+    pub(crate) pool: ConnectionPool,
+    info: Mutex<Option<HsmIdentity>>,
     /// One login or logout at a time.
     login_turn: Mutex<()>,
 }
@@ -119,7 +119,7 @@ impl Client {
     /// # Errors
     /// As [`Client::open_with`].
     pub fn open(config: Config, program: &str) -> Result<Self, Error> {
-        Self::open_with(config, Options { program: program.into(), library_dir: None })
+        Self::open_with(config, ClientOptions { program: program.into(), library_dir: None })
     }
 
     /// Connects once, so that a wrong configuration or an untrusted or missing HSM shows at once. Starts a local HSM if
@@ -128,7 +128,7 @@ impl Client {
     /// # Errors
     /// [`Error::Config`], [`Error::Trust`], [`Error::Start`], or [`Error::Connection`] after two seconds (or the
     /// configured patience, if that is less).
-    pub fn open_with(config: Config, options: Options) -> Result<Self, Error> {
+    pub fn open_with(config: Config, options: ClientOptions) -> Result<Self, Error> {
         let mut client_id = [0; 16];
         aws_lc_rs::rand::fill(&mut client_id)
             .map_err(|_| Error::Connection("no random numbers for a client id".into()))?;
@@ -136,21 +136,21 @@ impl Client {
             config.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
         }
         let (endpoint, fleet) = Endpoint::new(&config, options.library_dir)?;
-        let inner = Inner {
+        let inner = ClientState {
             endpoint,
             fleet: Mutex::new(fleet),
-            sites: Sites::new(),
+            sites: HsmTargets::new(),
             origin: Instant::now(),
             topology: AtomicU64::new(0),
             learning: Mutex::new(()),
             program: options.program,
             client_id,
             process: std::process::id(),
-            numbers: Numbers::new(),
-            seen: Seen::new(),
-            logins: Logins::new(),
-            objects: Objects::new(),
-            pool: Pool::new(),
+            numbers: SequenceAllocator::new(),
+            seen: IndexWatermarks::new(),
+            logins: LoginState::new(),
+            objects: SessionObjectCache::new(),
+            pool: ConnectionPool::new(),
             info: Mutex::new(None),
             login_turn: Mutex::new(()),
             config,
@@ -169,7 +169,7 @@ impl Client {
 
     /// The HSM's greeting on the newest connection.
     #[must_use]
-    pub fn info(&self) -> Info {
+    pub fn info(&self) -> HsmIdentity {
         let info = self.0.info();
         // A client exists only after its first connection; see `open_with`.
         info.clone().expect("a client has connected once")
@@ -179,11 +179,11 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::call`].
-    pub fn refresh(&self) -> Result<Info, Error> {
+    pub fn refresh(&self) -> Result<HsmIdentity, Error> {
         let inner = &*self.0;
         inner.persist(inner.config.patience, true, |connection, _| {
             if let Some(vacancy) = inner.pool.vacancy() {
-                vacancy.fill(inner.connect(connection.site.key, Haste::None)?).put_back();
+                vacancy.fill(inner.connect(connection.site.key, ConnectTimeout::None)?).put_back();
             }
             Ok(())
         })?;
@@ -196,7 +196,7 @@ impl Client {
     /// [`Error::Hsm`] if the HSM refuses; [`Error::Connection`] if the connection fails for longer than the configured
     /// patience.
     pub fn call(&self, session: u64, operation: Operation) -> Result<Option<Outcome>, Error> {
-        self.0.request(session, operation, Beside::default())
+        self.0.request(session, operation, CallOptions::default())
     }
 
     /// As [`Client::call`], with approvals or key access.
@@ -207,7 +207,7 @@ impl Client {
         &self,
         session: u64,
         operation: Operation,
-        beside: Beside,
+        beside: CallOptions,
     ) -> Result<Option<Outcome>, Error> {
         self.0.request(session, operation, beside)
     }
@@ -237,7 +237,7 @@ impl Client {
                 user: user.to_owned(),
                 client_public_key: key.public_key(),
             });
-            match self.0.request(0, challenge, Beside::default())? {
+            match self.0.request(0, challenge, CallOptions::default())? {
                 Some(Outcome::QuorumToken(token)) => {
                     let signature = sign(&token.approval_data)?;
                     let approval_data = token.approval_data;
@@ -284,7 +284,7 @@ impl Client {
                 mfa: factor.clone(),
                 only_in_touch,
             };
-            inner.request(0, Operation::Login(login), Beside::default())
+            inner.request(0, Operation::Login(login), CallOptions::default())
         };
         // A login from a cut-off HSM works only on that HSM, so accept one only as a last resort.
         let outcome = match prove(true) {
@@ -333,7 +333,7 @@ impl Client {
         };
         let key = ProofKey::generate()?;
         let ask = Operation::ChildTicket(parent.endorse(&inner.client_id, &key));
-        match inner.request(0, ask, Beside::default()) {
+        match inner.request(0, ask, CallOptions::default()) {
             Ok(Some(Outcome::Login(reply))) => {
                 tracing::debug!("this process has a ticket of its own");
                 inner.go_on_with(Login::new(reply.role(), reply.ticket, key))
@@ -354,7 +354,7 @@ impl Client {
         let (generation, Some(_)) = inner.logins.current() else {
             return Err(Error::caller(CKR_USER_NOT_LOGGED_IN, "nobody is logged in"));
         };
-        let result = inner.request(0, Operation::Logout(Logout {}), Beside::default());
+        let result = inner.request(0, Operation::Logout(Logout {}), CallOptions::default());
         inner.logins.end(generation);
         inner.objects.clear();
         match result {
@@ -397,7 +397,7 @@ impl Client {
     }
 }
 
-impl Inner {
+impl ClientState {
     /// Puts all connections under a login, this thread's at once.
     fn go_on_with(&self, login: Login) -> Result<(), Error> {
         self.logins.begin(login);
@@ -406,12 +406,12 @@ impl Inner {
             .inspect_err(|_| self.logins.end(generation))
     }
 
-    pub(crate) fn fleet(&self) -> MutexGuard<'_, Fleet> {
+    pub(crate) fn fleet(&self) -> MutexGuard<'_, LoadBalancer> {
         self.fleet.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The time on the fleet's clock.
-    pub(crate) fn now(&self) -> Moment {
+    pub(crate) fn now(&self) -> Timestamp {
         self.origin.elapsed()
     }
 
@@ -443,7 +443,7 @@ impl Inner {
     /// Checks that a new connection leads to the same place as the earlier ones.
     pub(crate) fn note(&self, hello: &HelloReply) -> Result<(), Error> {
         let unknown = |what: &str| Error::Protocol(format!("the HSM is in an unknown {what}"));
-        let info = Info {
+        let info = HsmIdentity {
             hsm_id: hello.hsm_id.clone(),
             cluster_id: hello.cluster_id.clone(),
             phase: ClusterPhase::try_from(hello.phase).map_err(|_| unknown("phase"))?,
@@ -474,7 +474,7 @@ impl Inner {
         Ok(())
     }
 
-    fn info(&self) -> MutexGuard<'_, Option<Info>> {
+    fn info(&self) -> MutexGuard<'_, Option<HsmIdentity>> {
         self.info.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -483,7 +483,7 @@ impl Inner {
     }
 }
 
-impl Drop for Inner {
+impl Drop for ClientState {
     fn drop(&mut self) {
         // In a forked child the connections belong to the parent: close them without writing.
         if std::process::id() == self.process {

@@ -43,12 +43,12 @@ use std::{
 use strongroom_wire::message::Personality;
 
 pub(crate) use document::personality_name;
-pub use document::{Document, Switch};
+pub use document::{ClusterFlag, ConfigDocument};
 pub use environment::Environment;
 pub(crate) use environment::read_trusted_bytes;
 pub use replace::copy_aside;
 
-use crate::{Error, fleet::PONG, trust::Anchor};
+use crate::{Error, fleet::PONG, trust::TrustAnchor};
 
 /// The default for how long a request is retried after its connection failed.
 pub const PATIENCE_DEFAULT: Duration = Duration::from_secs(10);
@@ -65,13 +65,13 @@ pub struct Config {
     /// The file that it was read from; `None` if there is none.
     pub source: Option<PathBuf>,
     /// The cluster or local HSM to connect to.
-    pub target: Target,
+    pub target: ConnectTarget,
     /// The personality that the HSM must have; `None` takes the HSM's own.
     pub personality: Option<Personality>,
     /// CloudHSM's options.
     pub options: HsmOptions,
     /// The log settings.
-    pub logging: Logging,
+    pub logging: LogConfig,
     /// How many local HSMs a PKCS#11 program sees, each a slot: see [`Config::load_slots`].
     pub slots: usize,
     /// The availability zone that this machine is in: its HSMs are used first. Empty for none.
@@ -89,9 +89,9 @@ pub struct Config {
 /// The cluster or local HSM to connect to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Target {
+pub enum ConnectTarget {
     /// HSMs of one cluster, over TLS.
-    Cluster(Cluster),
+    Cluster(ClusterConfig),
     /// A private HSM of this user, started on demand, over a UNIX socket.
     Local {
         /// Its data folder.
@@ -102,11 +102,11 @@ pub enum Target {
 /// One cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Cluster {
+pub struct ClusterConfig {
     /// The customer's self-signed CA, PEM: `customerCA.crt`.
     pub hsm_ca_file: PathBuf,
     /// Its HSMs that are enabled; at least one.
-    pub servers: Vec<Server>,
+    pub servers: Vec<ServerAddress>,
     /// Pins: the SHA-256 of the cluster key's SubjectPublicKeyInfo. During a key change there are several, the newest
     /// last. The client accepts any of them, but refuses older ones once an HSM has shown a newer key. New pins in
     /// [`Config::source`] apply from the next connection.
@@ -130,7 +130,7 @@ pub struct ClientCertificate {
 
 /// One HSM's address.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Server {
+pub struct ServerAddress {
     /// IP address or name.
     pub hostname: String,
     /// TCP port.
@@ -165,7 +165,7 @@ pub enum RetryMode {
 /// The log settings: AWS's `logging`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Logging {
+pub struct LogConfig {
     /// The log file. With `None`, messages go to standard error if `terminal` is set, else nowhere.
     pub file: Option<PathBuf>,
     /// Whether messages go to standard error.
@@ -224,13 +224,13 @@ impl Config {
     /// A local HSM in `dir`, with default settings.
     #[must_use]
     pub fn local(dir: impl Into<PathBuf>) -> Self {
-        Self::with_target(Target::Local { dir: dir.into() })
+        Self::with_target(ConnectTarget::Local { dir: dir.into() })
     }
 
     /// A cluster's HSMs, with default settings.
     #[must_use]
-    pub fn cluster(hsm_ca_file: impl Into<PathBuf>, servers: Vec<Server>) -> Self {
-        Self::with_target(Target::Cluster(Cluster {
+    pub fn cluster(hsm_ca_file: impl Into<PathBuf>, servers: Vec<ServerAddress>) -> Self {
+        Self::with_target(ConnectTarget::Cluster(ClusterConfig {
             hsm_ca_file: hsm_ca_file.into(),
             servers,
             cluster_keys: Vec::new(),
@@ -244,21 +244,21 @@ impl Config {
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let expired = match &self.target {
-            Target::Cluster(cluster) => {
-                Anchor::open(cluster).ok().and_then(|anchor| anchor.expired())
+            ConnectTarget::Cluster(cluster) => {
+                TrustAnchor::open(cluster).ok().and_then(|anchor| anchor.expired())
             }
-            Target::Local { .. } => None,
+            ConnectTarget::Local { .. } => None,
         };
         self.ignored.iter().cloned().chain(expired).collect()
     }
 
-    fn with_target(target: Target) -> Self {
+    fn with_target(target: ConnectTarget) -> Self {
         Self {
             source: None,
             target,
             personality: None,
             options: HsmOptions::default(),
-            logging: Logging::default(),
+            logging: LogConfig::default(),
             slots: 1,
             zone: String::new(),
             patience: PATIENCE_DEFAULT,
@@ -286,7 +286,7 @@ impl Default for HsmOptions {
     }
 }
 
-impl Server {
+impl ServerAddress {
     /// An HSM's address.
     #[must_use]
     pub fn new(hostname: impl Into<String>, port: u16) -> Self {
@@ -294,7 +294,7 @@ impl Server {
     }
 }
 
-impl std::fmt::Display for Server {
+impl std::fmt::Display for ServerAddress {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         if self.hostname.contains(':') {
             write!(f, "[{}]:{}", self.hostname, self.port)

@@ -13,26 +13,26 @@ use std::{
 
 use strongroom_wire::{
     API_LEVEL_MAX, API_LEVEL_MIN,
-    frame::Outgoing,
-    incoming::Incoming,
+    frame::WriteBuffer,
+    incoming::ReadBuffer,
     limits::{FRAME_BYTES_BEFORE_ATTACH_MAX, FRAME_BYTES_MAX},
     message::{Hello, HelloReply, Operation, Outcome, Pace, Ping, Reply, Request, Retry},
-    spin::Spin,
+    spin::SpinBudget,
 };
 
 use crate::{
     Error,
     batch::ShortUses,
-    config::Server,
-    fleet::Setback,
-    login::Generation,
+    config::ServerAddress,
+    fleet::AttemptError,
+    login::LoginGeneration,
     pkcs11::CKR_DATA_LEN_RANGE,
-    site::Site,
-    socket::{Direction, Socket},
-    stream::{Stream, Tls, handshake},
+    site::HsmTarget,
+    socket::{IoDirection, Socket},
+    stream::{Stream, TlsSettings, handshake},
 };
 
-/// A blocked read or write calls [`Wait`] after this time. It equals the overdue time, so a prompt answer costs no
+/// A blocked read or write calls [`WaitPolicy`] after this time. It equals the overdue time, so a prompt answer costs no
 /// extra system call.
 pub(crate) const SLICE: Duration = crate::fleet::OVERDUE;
 /// A connection that was not used for this long may have been closed by the HSM or on the way to it.
@@ -42,17 +42,17 @@ const SPIN_PAUSE_MAX: Duration = Duration::from_micros(50);
 
 /// Why a request got no final answer.
 #[derive(Clone, Debug)]
-pub(crate) enum Failure {
+pub(crate) enum RequestFailure {
     /// The connection is unusable; another may work.
     Lost {
-        setback: Setback,
+        setback: AttemptError,
         /// Whether the HSM may have got the request.
         sent: bool,
         reason: String,
     },
-    /// The HSM can't serve now: [`Setback::Elsewhere`] or [`Setback::Again`]. The connection is good.
+    /// The HSM can't serve now: [`AttemptError::Elsewhere`] or [`AttemptError::Again`]. The connection is good.
     Refused {
-        setback: Setback,
+        setback: AttemptError,
         /// CKR_…
         status: u64,
         /// The HSM's message.
@@ -64,36 +64,50 @@ pub(crate) enum Failure {
     Final(Error),
 }
 
-impl From<Error> for Failure {
+impl From<Error> for RequestFailure {
     fn from(error: Error) -> Self {
         Self::Final(error)
     }
 }
 
 /// No connection could be made.
-pub(crate) fn unsent(reason: impl ToString) -> Failure {
-    Failure::Lost { setback: Setback::NotConnected, sent: false, reason: reason.to_string() }
+pub(crate) fn unsent(reason: impl ToString) -> RequestFailure {
+    RequestFailure::Lost {
+        setback: AttemptError::NotConnected,
+        sent: false,
+        reason: reason.to_string(),
+    }
 }
 
 /// The connection broke while a request was under way.
-pub(crate) fn broken(reason: impl ToString) -> Failure {
-    Failure::Lost { setback: Setback::Broken, sent: true, reason: reason.to_string() }
+pub(crate) fn broken(reason: impl ToString) -> RequestFailure {
+    RequestFailure::Lost { setback: AttemptError::Broken, sent: true, reason: reason.to_string() }
 }
 
 /// Decides what to do when a read or write has made no progress for a [`SLICE`].
-pub(crate) trait Wait {
+pub(crate) trait WaitPolicy {
     /// Returns when the caller should try again.
     ///
     /// # Errors
     /// The caller must drop the connection.
-    fn wait(&mut self, site: &Site, socket: &Socket, direction: Direction) -> Result<(), Failure>;
+    fn wait(
+        &mut self,
+        site: &HsmTarget,
+        socket: &Socket,
+        direction: IoDirection,
+    ) -> Result<(), RequestFailure>;
 }
 
 /// Waits until a moment and no longer.
 pub(crate) struct Deadline(pub(crate) Instant);
 
-impl Wait for Deadline {
-    fn wait(&mut self, _: &Site, socket: &Socket, direction: Direction) -> Result<(), Failure> {
+impl WaitPolicy for Deadline {
+    fn wait(
+        &mut self,
+        _: &HsmTarget,
+        socket: &Socket,
+        direction: IoDirection,
+    ) -> Result<(), RequestFailure> {
         let left = self.0.saturating_duration_since(Instant::now());
         match Socket::wait_for(&[(socket, direction)], left) {
             Ok(Some(_)) => Ok(()),
@@ -106,14 +120,14 @@ impl Wait for Deadline {
 /// A connection after its first request.
 pub(crate) struct Connection {
     stream: Stream,
-    pub(crate) outgoing: Outgoing,
-    incoming: Incoming,
-    spin: Spin,
+    pub(crate) outgoing: WriteBuffer,
+    incoming: ReadBuffer,
+    spin: SpinBudget,
     /// The sequence of its last request.
     last_sequence: u64,
     pub(crate) short: ShortUses,
     /// The HSM that it leads to.
-    pub(crate) site: Arc<Site>,
+    pub(crate) site: Arc<HsmTarget>,
     /// Whether a request is under way on it, as the site counts them.
     under_way: bool,
     /// When its thread next checks for a better HSM.
@@ -127,7 +141,7 @@ pub(crate) struct Connection {
     /// The channel binding that a ticket's proof signs.
     pub(crate) binding: [u8; 32],
     /// The login (or none) that it has attached with.
-    pub(crate) attached: Option<Generation>,
+    pub(crate) attached: Option<LoginGeneration>,
     /// Whether that was with a ticket.
     pub(crate) with_ticket: bool,
     /// When it last gave an answer.
@@ -137,18 +151,18 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects to an HSM of a cluster and checks who it is before anything is sent.
     pub(crate) fn tls(
-        site: Arc<Site>,
-        server: &Server,
-        tls: &Tls,
+        site: Arc<HsmTarget>,
+        server: &ServerAddress,
+        tls: &TlsSettings,
         program: &str,
         deadlines: (Instant, Instant),
-    ) -> Result<(Self, HelloReply), Failure> {
+    ) -> Result<(Self, HelloReply), RequestFailure> {
         let (stream, identity) = handshake(server, tls, deadlines)?;
         let binding = stream.binding()?;
         let mut connection = Self::new(site, Stream::Tls(Box::new(stream)), binding);
         let hello = connection.hello(program, deadlines.1)?;
         if hello.cluster_id != identity.cluster_id || hello.hsm_id != identity.hsm_id {
-            return Err(Failure::Distrusted(Error::Trust(format!(
+            return Err(RequestFailure::Distrusted(Error::Trust(format!(
                 "{server}: name: the HSM calls itself {} of {}, its certificate says {} of {}",
                 hello.hsm_id, hello.cluster_id, identity.hsm_id, identity.cluster_id
             ))));
@@ -158,11 +172,11 @@ impl Connection {
 
     /// Connects to the local HSM.
     pub(crate) fn unix(
-        site: Arc<Site>,
+        site: Arc<HsmTarget>,
         socket: Socket,
         program: &str,
         deadline: Instant,
-    ) -> Result<(Self, HelloReply), Failure> {
+    ) -> Result<(Self, HelloReply), RequestFailure> {
         let mut connection = Self::new(site, Stream::unix(socket), [0; 32]);
         let hello = connection.hello(program, deadline)?;
         connection.binding = hello.server_nonce.as_slice().try_into().map_err(|_| {
@@ -171,13 +185,13 @@ impl Connection {
         Ok((connection, hello))
     }
 
-    fn new(site: Arc<Site>, stream: Stream, binding: [u8; 32]) -> Self {
+    fn new(site: Arc<HsmTarget>, stream: Stream, binding: [u8; 32]) -> Self {
         let now = Instant::now();
         Self {
             stream,
-            outgoing: Outgoing::default(),
-            incoming: Incoming::default(),
-            spin: Spin::default(),
+            outgoing: WriteBuffer::default(),
+            incoming: ReadBuffer::default(),
+            spin: SpinBudget::default(),
             last_sequence: 0,
             short: ShortUses::default(),
             site,
@@ -206,7 +220,7 @@ impl Connection {
         }
     }
 
-    fn hello(&mut self, program: &str, deadline: Instant) -> Result<HelloReply, Failure> {
+    fn hello(&mut self, program: &str, deadline: Instant) -> Result<HelloReply, RequestFailure> {
         let mut request = Request {
             api_level: API_LEVEL_MIN,
             operation: Some(Operation::Hello(Hello {
@@ -239,7 +253,7 @@ impl Connection {
     }
 
     /// Records the login that the connection has attached with.
-    pub(crate) fn set_attached(&mut self, generation: Generation, with_ticket: bool) {
+    pub(crate) fn set_attached(&mut self, generation: LoginGeneration, with_ticket: bool) {
         self.attached = Some(generation);
         self.with_ticket = with_ticket;
         let local = matches!(self.stream, Stream::Unix(..));
@@ -251,8 +265,8 @@ impl Connection {
     pub(crate) fn exchange(
         &mut self,
         request: &mut Request,
-        wait: &mut dyn Wait,
-    ) -> Result<Reply, Failure> {
+        wait: &mut dyn WaitPolicy,
+    ) -> Result<Reply, RequestFailure> {
         let begun = Instant::now();
         // No other thread has begun a request since this one's last, and none waits for this HSM.
         let alone = request.sequence == self.last_sequence + 1 && self.site.load.under_way() == 1;
@@ -262,7 +276,7 @@ impl Connection {
         self.queue(request)?;
         self.send(wait)?;
         if spins {
-            Spin::wait(begun, || self.socket().is_readable());
+            SpinBudget::wait(begun, || self.socket().is_readable());
         }
         let reply = self.receive(request.sequence, wait)?;
         self.last_used = Instant::now();
@@ -286,25 +300,29 @@ impl Connection {
     }
 
     /// Writes the queued requests.
-    pub(crate) fn send(&mut self, wait: &mut dyn Wait) -> Result<(), Failure> {
-        let wait = &mut |socket: &Socket| wait.wait(&self.site, socket, Direction::Write);
+    pub(crate) fn send(&mut self, wait: &mut dyn WaitPolicy) -> Result<(), RequestFailure> {
+        let wait = &mut |socket: &Socket| wait.wait(&self.site, socket, IoDirection::Write);
         self.outgoing.flush(|frames| self.stream.write(frames, wait))
     }
 
     /// Waits for the next reply, which must be to request `sequence`.
-    pub(crate) fn receive(&mut self, sequence: u64, wait: &mut dyn Wait) -> Result<Reply, Failure> {
+    pub(crate) fn receive(
+        &mut self,
+        sequence: u64,
+        wait: &mut dyn WaitPolicy,
+    ) -> Result<Reply, RequestFailure> {
         loop {
             if let Some(reply) = self.received(sequence)? {
                 return Ok(reply);
             }
             if !self.read()? {
-                wait.wait(&self.site, self.socket(), Direction::Read)?;
+                wait.wait(&self.site, self.socket(), IoDirection::Read)?;
             }
         }
     }
 
     /// Reads from the socket once. `false`: nothing came for a [`SLICE`].
-    pub(crate) fn read(&mut self) -> Result<bool, Failure> {
+    pub(crate) fn read(&mut self) -> Result<bool, RequestFailure> {
         match self.stream.read(&mut self.incoming) {
             Ok(true) => Ok(true),
             Ok(false) => Err(broken("closed by the HSM")),
@@ -328,9 +346,9 @@ impl Connection {
     pub(crate) fn ping(
         &mut self,
         sequence: u64,
-        other: Option<(&Socket, Direction)>,
+        other: Option<(&Socket, IoDirection)>,
         patience: Duration,
-    ) -> Result<Pong, Failure> {
+    ) -> Result<PingResult, RequestFailure> {
         let deadline = Instant::now() + patience;
         let request = Request {
             api_level: self.api_level,
@@ -340,17 +358,17 @@ impl Connection {
         };
         self.queue(&request)?;
         self.send(&mut Deadline(deadline))?;
-        let own = (self.stream.socket(), Direction::Read);
+        let own = (self.stream.socket(), IoDirection::Read);
         let sockets: Vec<_> = std::iter::once(own).chain(other).collect();
         let left = deadline.saturating_duration_since(Instant::now());
         match Socket::wait_for(&sockets, left).map_err(broken)? {
-            None => return Ok(Pong::Silence),
+            None => return Ok(PingResult::Silence),
             Some(0) => {}
-            Some(_) => return Ok(Pong::OtherReady),
+            Some(_) => return Ok(PingResult::OtherReady),
         }
         self.receive(sequence, &mut Deadline(deadline))?;
         self.last_used = Instant::now();
-        Ok(Pong::Answered)
+        Ok(PingResult::Answered)
     }
 
     pub(crate) fn has_rested(&self) -> bool {
@@ -379,7 +397,7 @@ impl Drop for Connection {
 
 /// The result of a ping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pong {
+pub(crate) enum PingResult {
     Answered,
     Silence,
     /// The other socket became ready first. The pong is still due, so this connection is now unusable.
@@ -387,18 +405,18 @@ pub(crate) enum Pong {
 }
 
 /// Turns a reply that invites a retry into a failure.
-pub(crate) fn check_retry(reply: &Reply) -> Result<(), Failure> {
+pub(crate) fn check_retry(reply: &Reply) -> Result<(), RequestFailure> {
     let setback = match Retry::try_from(reply.retry) {
         _ if reply.status == 0 => return Ok(()),
-        Ok(Retry::Elsewhere) => Setback::Elsewhere,
-        Ok(Retry::Again) => Setback::Again,
+        Ok(Retry::Elsewhere) => AttemptError::Elsewhere,
+        Ok(Retry::Again) => AttemptError::Again,
         Ok(Retry::Never | Retry::Alone) | Err(_) => return Ok(()),
     };
-    Err(Failure::Refused { setback, status: reply.status, message: reply.message.clone() })
+    Err(RequestFailure::Refused { setback, status: reply.status, message: reply.message.clone() })
 }
 
 /// An answer's status as an error.
-pub(crate) fn check_status(reply: &Reply) -> Result<(), Failure> {
+pub(crate) fn check_status(reply: &Reply) -> Result<(), RequestFailure> {
     check_retry(reply)?;
     match reply.status {
         0 => Ok(()),
@@ -407,9 +425,11 @@ pub(crate) fn check_status(reply: &Reply) -> Result<(), Failure> {
 }
 
 /// Marks the failure of an internal request: the caller's request has not been sent.
-pub(crate) fn not_the_callers(failure: Failure) -> Failure {
+pub(crate) fn not_the_callers(failure: RequestFailure) -> RequestFailure {
     match failure {
-        Failure::Lost { setback, reason, .. } => Failure::Lost { setback, sent: false, reason },
+        RequestFailure::Lost { setback, reason, .. } => {
+            RequestFailure::Lost { setback, sent: false, reason }
+        }
         other => other,
     }
 }

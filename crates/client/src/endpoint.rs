@@ -10,18 +10,18 @@ use strongroom_wire::{limits::HANDSHAKE_MS_MAX, message::HelloReply};
 
 use crate::{
     Config, Error,
-    config::{Server, Target},
-    connection::{Connection, Failure, unsent},
-    fleet::Fleet,
-    local::Local,
-    site::Site,
-    stream::Tls,
-    trust::Anchor,
+    config::{ConnectTarget, ServerAddress},
+    connection::{Connection, RequestFailure, unsent},
+    fleet::LoadBalancer,
+    local::LocalHsm,
+    site::HsmTarget,
+    stream::TlsSettings,
+    trust::TrustAnchor,
 };
 
 /// The time limit for opening a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Haste {
+pub(crate) enum ConnectTimeout {
     /// There is nowhere else to go.
     None,
     /// Another HSM would do.
@@ -33,7 +33,7 @@ pub(crate) enum Haste {
     Great,
 }
 
-impl Haste {
+impl ConnectTimeout {
     /// Two deadlines: for the socket, and for everything including TLS and the first request.
     fn deadlines(self) -> (Instant, Instant) {
         let ms = Duration::from_millis;
@@ -50,8 +50,8 @@ impl Haste {
 
 /// A client's destination.
 pub(crate) enum Endpoint {
-    Cluster(Tls),
-    Local(Local),
+    Cluster(TlsSettings),
+    Local(LocalHsm),
 }
 
 impl Endpoint {
@@ -59,21 +59,21 @@ impl Endpoint {
     pub(crate) fn new(
         config: &Config,
         library_dir: Option<PathBuf>,
-    ) -> Result<(Self, Fleet), Error> {
+    ) -> Result<(Self, LoadBalancer), Error> {
         Ok(match &config.target {
-            Target::Cluster(cluster) => {
-                let mut anchor = Anchor::open(cluster)?;
+            ConnectTarget::Cluster(cluster) => {
+                let mut anchor = TrustAnchor::open(cluster)?;
                 // The program may change its working directory.
                 if let Some(Ok(file)) = config.source.as_deref().map(std::path::absolute) {
                     anchor = anchor.following(file);
                 }
-                let fleet = Fleet::new(&cluster.servers, &config.zone);
+                let fleet = LoadBalancer::new(&cluster.servers, &config.zone);
                 let own = cluster.client_certificate.as_ref();
-                (Self::Cluster(Tls::new(Arc::new(anchor), own)?), fleet)
+                (Self::Cluster(TlsSettings::new(Arc::new(anchor), own)?), fleet)
             }
-            Target::Local { dir } => {
-                let local = Local::new(dir, config.personality, library_dir)?;
-                (Self::Local(local), Fleet::local())
+            ConnectTarget::Local { dir } => {
+                let local = LocalHsm::new(dir, config.personality, library_dir)?;
+                (Self::Local(local), LoadBalancer::local())
             }
         })
     }
@@ -84,14 +84,14 @@ impl Endpoint {
     }
 
     /// One connection to the HSM at `address`. A peer that is not an HSM of the cluster gives
-    /// [`Failure::Distrusted`].
+    /// [`RequestFailure::Distrusted`].
     pub(crate) fn connect(
         &self,
-        site: Arc<Site>,
-        address: Option<&Server>,
-        haste: Haste,
+        site: Arc<HsmTarget>,
+        address: Option<&ServerAddress>,
+        haste: ConnectTimeout,
         program: &str,
-    ) -> Result<(Connection, HelloReply), Failure> {
+    ) -> Result<(Connection, HelloReply), RequestFailure> {
         let deadlines = haste.deadlines();
         match (self, address) {
             (Self::Local(local), _) => {
@@ -100,7 +100,7 @@ impl Endpoint {
             (Self::Cluster(tls), Some(address)) => {
                 Connection::tls(site, address, tls, program, deadlines).map_err(|failure| {
                     match failure {
-                        Failure::Final(error) => Failure::Distrusted(error),
+                        RequestFailure::Final(error) => RequestFailure::Distrusted(error),
                         other => other,
                     }
                 })

@@ -17,27 +17,27 @@ use std::{
 
 use zeroize::Zeroizing;
 
-use crate::{config::Server, system::Standpoint};
+use crate::{config::ServerAddress, system::ProcessIdentity};
 
 /// How often a thread tries the lock. A child never gets it if its parent held it at the fork.
 const LOOKS_MAX: usize = 1_000;
 
 /// The files' contents; `None` for a missing file.
-static FILES: Kept<PathBuf, Option<Zeroizing<Vec<u8>>>> = Kept::new();
+static FILES: FileCache<PathBuf, Option<Zeroizing<Vec<u8>>>> = FileCache::new();
 /// Resolved host names.
-static ADDRESSES: Kept<String, Vec<SocketAddr>> = Kept::new();
+static ADDRESSES: FileCache<String, Vec<SocketAddr>> = FileCache::new();
 
 /// Cached values, each with the process's root folder and user at the time.
-struct Kept<K, V>(Mutex<BTreeMap<K, (Standpoint, V)>>);
+struct FileCache<K, V>(Mutex<BTreeMap<K, (ProcessIdentity, V)>>);
 
-impl<K: Ord, V: Clone> Kept<K, V> {
+impl<K: Ord, V: Clone> FileCache<K, V> {
     const fn new() -> Self {
         Self(Mutex::new(BTreeMap::new()))
     }
 
     fn keep(&self, key: K, value: V) {
         if let Some(mut kept) = self.lock() {
-            kept.insert(key, (Standpoint::now(), value));
+            kept.insert(key, (ProcessIdentity::now(), value));
         }
     }
 
@@ -45,10 +45,10 @@ impl<K: Ord, V: Clone> Kept<K, V> {
     fn known(&self, key: &K) -> Option<V> {
         let kept = self.lock()?;
         let (standpoint, value) = kept.get(key)?;
-        (*standpoint != Standpoint::now()).then(|| value.clone())
+        (*standpoint != ProcessIdentity::now()).then(|| value.clone())
     }
 
-    fn lock(&self) -> Option<MutexGuard<'_, BTreeMap<K, (Standpoint, V)>>> {
+    fn lock(&self) -> Option<MutexGuard<'_, BTreeMap<K, (ProcessIdentity, V)>>> {
         for _ in 0..LOOKS_MAX {
             match self.0.try_lock() {
                 Ok(kept) => return Some(kept),
@@ -81,13 +81,13 @@ pub(crate) fn exists(path: &Path) -> io::Result<bool> {
 /// A server's addresses, as `look_up` gives them, or as it gave them before the process gave up its rights:
 /// without the files of `/etc`, no name has an address.
 pub(crate) fn addresses(
-    server: &Server,
-    look_up: impl FnOnce(&Server) -> io::Result<Vec<SocketAddr>>,
+    server: &ServerAddress,
+    look_up: impl FnOnce(&ServerAddress) -> io::Result<Vec<SocketAddr>>,
 ) -> io::Result<Vec<SocketAddr>> {
     ADDRESSES.of(server, look_up)
 }
 
-impl Kept<PathBuf, Option<Zeroizing<Vec<u8>>>> {
+impl FileCache<PathBuf, Option<Zeroizing<Vec<u8>>>> {
     fn content(
         &self,
         path: &Path,
@@ -124,11 +124,11 @@ impl Kept<PathBuf, Option<Zeroizing<Vec<u8>>>> {
     }
 }
 
-impl Kept<String, Vec<SocketAddr>> {
+impl FileCache<String, Vec<SocketAddr>> {
     fn of(
         &self,
-        server: &Server,
-        look_up: impl FnOnce(&Server) -> io::Result<Vec<SocketAddr>>,
+        server: &ServerAddress,
+        look_up: impl FnOnce(&ServerAddress) -> io::Result<Vec<SocketAddr>>,
     ) -> io::Result<Vec<SocketAddr>> {
         let name = server.to_string();
         match look_up(server) {
@@ -153,18 +153,18 @@ mod tests {
     use super::*;
 
     /// As if the process had changed its root folder since.
-    fn move_away<K: Ord, V: Clone>(kept: &Kept<K, V>) {
+    fn move_away<K: Ord, V: Clone>(kept: &FileCache<K, V>) {
         for (standpoint, _) in kept.lock().unwrap().values_mut() {
-            *standpoint = Standpoint::without_root();
+            *standpoint = ProcessIdentity::without_root();
         }
     }
 
     #[test]
     fn a_name_keeps_its_addresses_where_none_can_be_looked_up() {
-        let server = Server::new("hsm.example", 2223);
+        let server = ServerAddress::new("hsm.example", 2223);
         let address: SocketAddr = "192.0.2.1:2223".parse().unwrap();
-        let fails = |_: &Server| Err(io::Error::other("no resolv.conf"));
-        let kept = Kept::<String, Vec<SocketAddr>>::new();
+        let fails = |_: &ServerAddress| Err(io::Error::other("no resolv.conf"));
+        let kept = FileCache::<String, Vec<SocketAddr>>::new();
         assert_eq!(kept.of(&server, |_| Ok(vec![address])).unwrap(), [address]);
         assert!(kept.of(&server, fails).is_err(), "it has its rights");
         move_away(&kept);
@@ -175,7 +175,7 @@ mod tests {
     fn a_file_is_known_only_from_elsewhere_and_as_it_was() {
         let (there, absent) = (Path::new("/nonexistent/there"), Path::new("/nonexistent/absent"));
         let gone = |_: &Path| Err(ErrorKind::NotFound.into());
-        let kept = Kept::<PathBuf, Option<Zeroizing<Vec<u8>>>>::new();
+        let kept = FileCache::<PathBuf, Option<Zeroizing<Vec<u8>>>>::new();
         kept.content(there, |_| Ok(b"text".to_vec())).unwrap();
         assert!(!kept.exists(absent).unwrap());
         assert!(

@@ -70,10 +70,10 @@ pub mod trust;
 mod value;
 mod waiting;
 
-pub use client::{Beside, Client, Info, Options};
+pub use client::{CallOptions, Client, ClientOptions, HsmIdentity};
 pub use config::Config;
 pub use errors::Error;
 pub use greet::greet;
 #[cfg(unix)]
-pub use pipeline::{Answer, Pipeline};
+pub use pipeline::{Pipeline, PipelineReply};
 pub use stream::identify;

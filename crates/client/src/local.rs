@@ -24,7 +24,7 @@ use strongroom_wire::message::Personality;
 use crate::{
     Error,
     config::{has_local_hsm, personality_name},
-    connection::{Failure, unsent},
+    connection::{RequestFailure, unsent},
     socket::Socket,
     system::has_more_rights_than_its_caller,
 };
@@ -49,7 +49,7 @@ const VARIABLES: [&str; 9] = [
 ];
 
 /// A local HSM, running or not.
-pub(crate) struct Local {
+pub(crate) struct LocalHsm {
     dir: PathBuf,
     personality: Personality,
     library_dir: Option<PathBuf>,
@@ -57,7 +57,7 @@ pub(crate) struct Local {
     starting: Mutex<()>,
 }
 
-impl Local {
+impl LocalHsm {
     pub(crate) fn new(
         dir: &Path,
         personality: Option<Personality>,
@@ -71,7 +71,7 @@ impl Local {
     }
 
     /// A connected socket; starts the HSM if it does not run.
-    pub(crate) fn connect(&self) -> Result<Socket, Failure> {
+    pub(crate) fn connect(&self) -> Result<Socket, RequestFailure> {
         if let Some(socket) = self.try_connect()? {
             return Ok(socket);
         }
@@ -107,7 +107,7 @@ impl Local {
     }
 
     /// `None` if no HSM listens.
-    fn try_connect(&self) -> Result<Option<Socket>, Failure> {
+    fn try_connect(&self) -> Result<Option<Socket>, RequestFailure> {
         for path in socket_paths(&self.dir) {
             match Socket::unix(&path) {
                 Ok(socket) => return Ok(Some(socket)),

@@ -77,26 +77,26 @@ impl Login {
 
 /// A counter that rises with each login and logout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Generation(u64);
+pub(crate) struct LoginGeneration(u64);
 
 /// The client's login, shared by its connections.
-pub(crate) struct Logins {
+pub(crate) struct LoginState {
     generation: AtomicU64,
     current: Mutex<Option<Arc<Login>>>,
 }
 
-impl Logins {
+impl LoginState {
     pub(crate) fn new() -> Self {
         Self { generation: AtomicU64::new(0), current: Mutex::new(None) }
     }
 
     /// The generation that a usable connection must have attached with. One atomic load.
-    pub(crate) fn generation(&self) -> Generation {
-        Generation(self.generation.load(Ordering::Acquire))
+    pub(crate) fn generation(&self) -> LoginGeneration {
+        LoginGeneration(self.generation.load(Ordering::Acquire))
     }
 
     /// The login and its generation, read together.
-    pub(crate) fn current(&self) -> (Generation, Option<Arc<Login>>) {
+    pub(crate) fn current(&self) -> (LoginGeneration, Option<Arc<Login>>) {
         let current = self.lock();
         (self.generation(), current.clone())
     }
@@ -110,7 +110,7 @@ impl Logins {
     }
 
     /// Ends the login of `generation`; a later one stays.
-    pub(crate) fn end(&self, generation: Generation) {
+    pub(crate) fn end(&self, generation: LoginGeneration) {
         let mut current = self.lock();
         if self.generation() == generation && current.is_some() {
             self.set(&mut current, None);
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn an_old_login_that_ends_late_does_not_end_the_new_one() {
-        let logins = Logins::new();
+        let logins = LoginState::new();
         logins.begin(login());
         let old = logins.generation();
         logins.begin(login());

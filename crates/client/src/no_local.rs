@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 
 use strongroom_wire::message::Personality;
 
-use crate::{Error, connection::Failure, socket::Socket};
+use crate::{Error, connection::RequestFailure, socket::Socket};
 
 /// Has no values.
-pub(crate) enum Local {}
+pub(crate) enum LocalHsm {}
 
-impl Local {
+impl LocalHsm {
     pub(crate) fn new(
         dir: &Path,
         _: Option<Personality>,
@@ -22,7 +22,7 @@ impl Local {
         )))
     }
 
-    pub(crate) fn connect(&self) -> Result<Socket, Failure> {
+    pub(crate) fn connect(&self) -> Result<Socket, RequestFailure> {
         match *self {}
     }
 }

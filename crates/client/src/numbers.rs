@@ -15,16 +15,16 @@ use std::{
 use strongroom_wire::limits::REMEMBERED_REPLIES_MAX;
 
 /// One client's counters.
-pub(crate) struct Numbers {
+pub(crate) struct SequenceAllocator {
     next: AtomicU64,
     lowest: AtomicU64,
-    changes: Mutex<Changes>,
+    changes: Mutex<UnansweredChanges>,
     closed: Condvar,
 }
 
 /// Changes whose answers the HSM must still remember.
 #[derive(Default)]
-struct Changes {
+struct UnansweredChanges {
     /// The unanswered sequences.
     open: BTreeSet<u64>,
     /// Answered, but begun after one that is open: the HSM keeps these answers too, as long as
@@ -32,20 +32,20 @@ struct Changes {
     held: BTreeSet<u64>,
 }
 
-impl Changes {
+impl UnansweredChanges {
     fn count(&self) -> usize {
         self.open.len() + self.held.len()
     }
 }
 
 /// A request's sequence; a change counts as answered, or given up, when this is dropped.
-pub(crate) struct Sequence<'a> {
-    numbers: &'a Numbers,
+pub(crate) struct SequenceGuard<'a> {
+    numbers: &'a SequenceAllocator,
     number: u64,
     change: bool,
 }
 
-impl Numbers {
+impl SequenceAllocator {
     pub(crate) fn new() -> Self {
         Self {
             next: AtomicU64::new(1),
@@ -58,10 +58,10 @@ impl Numbers {
     /// The next sequence. The HSM remembers [`REMEMBERED_REPLIES_MAX`] answers from the lowest open change on: a change
     /// that would push that one's answer out waits until it has come. So a change that is being retried blocks only the
     /// 64th after it.
-    pub(crate) fn begin(&self, change: bool) -> Sequence<'_> {
+    pub(crate) fn begin(&self, change: bool) -> SequenceGuard<'_> {
         if !change {
             let number = self.next.fetch_add(1, Ordering::Relaxed);
-            return Sequence { numbers: self, number, change };
+            return SequenceGuard { numbers: self, number, change };
         }
         let mut changes = self.changes();
         while changes.count() >= REMEMBERED_REPLIES_MAX {
@@ -71,7 +71,7 @@ impl Numbers {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         changes.open.insert(number);
         self.publish_lowest(&changes);
-        Sequence { numbers: self, number, change }
+        SequenceGuard { numbers: self, number, change }
     }
 
     /// The lowest sequence of a change whose answer has not been seen.
@@ -79,24 +79,24 @@ impl Numbers {
         self.lowest.load(Ordering::Acquire)
     }
 
-    fn changes(&self) -> MutexGuard<'_, Changes> {
+    fn changes(&self) -> MutexGuard<'_, UnansweredChanges> {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn publish_lowest(&self, changes: &Changes) {
+    fn publish_lowest(&self, changes: &UnansweredChanges) {
         let lowest = changes.open.first().copied();
         let lowest = lowest.unwrap_or_else(|| self.next.load(Ordering::Relaxed));
         self.lowest.store(lowest, Ordering::Release);
     }
 }
 
-impl Sequence<'_> {
+impl SequenceGuard<'_> {
     pub(crate) fn number(&self) -> u64 {
         self.number
     }
 }
 
-impl Drop for Sequence<'_> {
+impl Drop for SequenceGuard<'_> {
     fn drop(&mut self) {
         if self.change {
             let mut changes = self.numbers.changes();
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn lowest_unanswered_never_passes_an_open_change() {
-        let numbers = Numbers::new();
+        let numbers = SequenceAllocator::new();
         let first = numbers.begin(true);
         let second = numbers.begin(true);
         drop(numbers.begin(false));
@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn reads_do_not_hold_lowest_unanswered_back() {
-        let numbers = Numbers::new();
+        let numbers = SequenceAllocator::new();
         let read = numbers.begin(false);
         drop(numbers.begin(true));
         assert!(numbers.lowest_unanswered() > read.number());
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn no_more_changes_are_under_way_than_the_hsm_remembers() {
-        let numbers = Numbers::new();
+        let numbers = SequenceAllocator::new();
         let mut open: Vec<_> = (0..REMEMBERED_REPLIES_MAX).map(|_| numbers.begin(true)).collect();
         let (sender, receiver) = std::sync::mpsc::channel();
         std::thread::scope(|scope| {
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn sequences_are_unique_over_threads() {
-        let numbers = Numbers::new();
+        let numbers = SequenceAllocator::new();
         let all = Mutex::new(BTreeSet::new());
         std::thread::scope(|scope| {
             for thread in 0..8 {

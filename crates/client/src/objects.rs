@@ -3,7 +3,7 @@
 //! In: objects from replies, and destructions. Out: the updates that another HSM needs. The objects are masked under a
 //! key of the login: the client can't read them, and they are of no use to anybody else.
 //!
-//! Changes are numbered, and [`Progress`] records how far each HSM has come. An HSM gets the later changes before its
+//! Changes are numbered, and [`SyncProgress`] records how far each HSM has come. An HSM gets the later changes before its
 //! next request that needs objects. One that may have lost its memory starts again from 0; restoring an object twice is
 //! harmless.
 //!
@@ -32,24 +32,24 @@ const BYTES_MAX: usize = 64 * 1024 * 1024;
 const RESTORE_BYTES_MAX: usize = FRAME_BYTES_MAX / 2;
 
 /// The session objects of one client.
-pub(crate) struct Objects {
+pub(crate) struct SessionObjectCache {
     /// The number of the last change.
     changes: AtomicU64,
-    kept: Mutex<Kept>,
+    kept: Mutex<CacheState>,
 }
 
 #[derive(Default)]
-struct Kept {
-    objects: HashMap<u64, Object>,
+struct CacheState {
+    objects: HashMap<u64, CachedObject>,
     bytes: usize,
     /// For each HSM, the destroyed objects that it may still have, by handle.
-    gone: HashMap<HsmId, HashMap<u64, Gone>>,
+    gone: HashMap<HsmId, HashMap<u64, DestroyedObject>>,
     /// A reply that was under way may still bring one of these.
     destroyed: RecentHandles,
     full: bool,
 }
 
-struct Object {
+struct CachedObject {
     session: u64,
     version: u64,
     blob: Wiped,
@@ -63,7 +63,7 @@ struct Object {
 
 /// An object to destroy on an HSM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Gone {
+pub(crate) struct DestroyedObject {
     pub(crate) session: u64,
     pub(crate) handle: u64,
     /// It ended because its session was closed.
@@ -71,24 +71,24 @@ pub(crate) struct Gone {
     change: u64,
 }
 
-/// Identifies a [`Progress`] in this process.
+/// Identifies a [`SyncProgress`] in this process.
 type HsmId = u64;
 
 /// How far one HSM has come.
-pub(crate) struct Progress {
+pub(crate) struct SyncProgress {
     id: HsmId,
     /// It has all objects as of this change, for as long as it has not lost its memory.
     known: AtomicU64,
 }
 
-impl Default for Progress {
+impl Default for SyncProgress {
     fn default() -> Self {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         Self { id: NEXT_ID.fetch_add(1, Ordering::Relaxed), known: AtomicU64::new(0) }
     }
 }
 
-impl Progress {
+impl SyncProgress {
     /// The HSM may have forgotten everything.
     pub(crate) fn doubt(&self) {
         self.known.store(0, Ordering::Release);
@@ -96,34 +96,34 @@ impl Progress {
 }
 
 /// The updates that one HSM needs.
-pub(crate) struct Lack {
+pub(crate) struct PendingUpdates {
     /// The objects to destroy first.
-    pub(crate) gone: Vec<Gone>,
+    pub(crate) gone: Vec<DestroyedObject>,
     /// Objects to restore, one request each.
     pub(crate) restore: Vec<RestoreObjects>,
-    /// For [`Objects::delivered`].
+    /// For [`SessionObjectCache::delivered`].
     pub(crate) sent: SentUpdates,
 }
 
-/// What an HSM has once it has taken a [`Lack`].
+/// What an HSM has once it has taken a [`PendingUpdates`].
 pub(crate) struct SentUpdates {
     change: u64,
     /// The handle and session of each restored object.
     objects: Vec<(u64, u64)>,
 }
 
-impl Objects {
+impl SessionObjectCache {
     pub(crate) fn new() -> Self {
         Self { changes: AtomicU64::new(0), kept: Mutex::default() }
     }
 
     /// Whether an HSM lacks something. Two atomic loads.
-    pub(crate) fn is_behind(&self, hsm: &Progress) -> bool {
+    pub(crate) fn is_behind(&self, hsm: &SyncProgress) -> bool {
         hsm.known.load(Ordering::Acquire) < self.changes.load(Ordering::Acquire)
     }
 
     /// Keeps objects from a reply of an HSM.
-    pub(crate) fn keep(&self, objects: Vec<SessionObject>, hsm: &Progress) {
+    pub(crate) fn keep(&self, objects: Vec<SessionObject>, hsm: &SyncProgress) {
         if objects.is_empty() {
             return;
         }
@@ -137,12 +137,12 @@ impl Objects {
     }
 
     /// An object was destroyed, on this HSM.
-    pub(crate) fn destroyed(&self, handle: u64, hsm: &Progress) {
+    pub(crate) fn destroyed(&self, handle: u64, hsm: &SyncProgress) {
         self.remove_all(&mut self.lock(), &[handle], false, Some(hsm));
     }
 
     /// Records that a session was closed on `hsm`; `None` if no HSM answered.
-    pub(crate) fn closed(&self, session: u64, hsm: Option<&Progress>) {
+    pub(crate) fn closed(&self, session: u64, hsm: Option<&SyncProgress>) {
         let mut kept = self.lock();
         let of_session = kept.objects.iter().filter(|(_, object)| object.session == session);
         let handles: Vec<u64> = of_session.map(|(handle, _)| *handle).collect();
@@ -152,22 +152,22 @@ impl Objects {
     /// Removes objects that `hsm` has destroyed, and queues their destruction for the HSMs that may still have them.
     fn remove_all(
         &self,
-        kept: &mut Kept,
+        kept: &mut CacheState,
         handles: &[u64],
         with_session: bool,
-        hsm: Option<&Progress>,
+        hsm: Option<&SyncProgress>,
     ) {
         let (change, here) = (self.next_change(), hsm.map(|hsm| hsm.id));
         let (mut has_removed, mut is_done_here) = (false, true);
         for &handle in handles {
-            let Some(Object { session, holders, copied, .. }) = kept.remove(handle) else {
+            let Some(CachedObject { session, holders, copied, .. }) = kept.remove(handle) else {
                 continue;
             };
             has_removed = true;
             kept.destroyed.insert(handle);
             // A copy may be on its way even to the HSM that has just destroyed it.
             for holder in holders.into_iter().filter(|holder| copied || Some(*holder) != here) {
-                kept.queue(holder, Gone { session, handle, with_session, change });
+                kept.queue(holder, DestroyedObject { session, handle, with_session, change });
                 is_done_here &= Some(holder) != here;
             }
         }
@@ -178,24 +178,24 @@ impl Objects {
 
     /// The login has ended, and all objects with it, on every HSM.
     pub(crate) fn clear(&self) {
-        *self.lock() = Kept::default();
+        *self.lock() = CacheState::default();
     }
 
-    /// As [`Objects::clear`], if that is possible without waiting.
+    /// As [`SessionObjectCache::clear`], if that is possible without waiting.
     pub(crate) fn forget(&self) {
         match self.kept.try_lock() {
-            Ok(mut kept) => *kept = Kept::default(),
-            Err(TryLockError::Poisoned(poisoned)) => *poisoned.into_inner() = Kept::default(),
+            Ok(mut kept) => *kept = CacheState::default(),
+            Err(TryLockError::Poisoned(poisoned)) => *poisoned.into_inner() = CacheState::default(),
             Err(TryLockError::WouldBlock) => {}
         }
     }
 
     /// The updates that an HSM needs.
-    pub(crate) fn lack(&self, hsm: &Progress) -> Lack {
+    pub(crate) fn lack(&self, hsm: &SyncProgress) -> PendingUpdates {
         let mut kept = self.lock();
         let known = hsm.known.load(Ordering::Acquire);
         let gone = kept.gone.get(&hsm.id).into_iter().flat_map(HashMap::values).copied().collect();
-        let mut later: Vec<(&u64, &mut Object)> =
+        let mut later: Vec<(&u64, &mut CachedObject)> =
             kept.objects.iter_mut().filter(|(_, object)| object.change > known).collect();
         let objects = later.iter().map(|(handle, object)| (**handle, object.session)).collect();
         later.sort_by_key(|(_, object)| object.change);
@@ -219,11 +219,11 @@ impl Objects {
             }
         }
         let sent = SentUpdates { change: self.changes.load(Ordering::Acquire), objects };
-        Lack { gone, restore, sent }
+        PendingUpdates { gone, restore, sent }
     }
 
     /// An HSM has taken its updates.
-    pub(crate) fn delivered(&self, hsm: &Progress, sent: &SentUpdates) {
+    pub(crate) fn delivered(&self, hsm: &SyncProgress, sent: &SentUpdates) {
         let mut kept = self.lock();
         if let Some(gone) = kept.gone.get_mut(&hsm.id) {
             gone.retain(|_, gone| gone.change > sent.change);
@@ -235,7 +235,10 @@ impl Objects {
         for &(handle, session) in &sent.objects {
             if !kept.full && !kept.objects.contains_key(&handle) && !kept.is_queued(hsm.id, handle)
             {
-                kept.queue(hsm.id, Gone { session, handle, with_session: false, change });
+                kept.queue(
+                    hsm.id,
+                    DestroyedObject { session, handle, with_session: false, change },
+                );
                 self.changed(change, None);
             }
         }
@@ -246,7 +249,7 @@ impl Objects {
         self.changes.load(Ordering::Acquire) + 1
     }
 
-    fn changed(&self, change: u64, hsm: Option<&Progress>) {
+    fn changed(&self, change: u64, hsm: Option<&SyncProgress>) {
         if let Some(hsm) = hsm {
             // An HSM that was up to date before its own change is up to date after it.
             let before = change - 1;
@@ -255,12 +258,12 @@ impl Objects {
         self.changes.store(change, Ordering::Release);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Kept> {
+    fn lock(&self) -> MutexGuard<'_, CacheState> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Kept {
+impl CacheState {
     /// Keeps the object unless it is older than our copy. The HSM resends the same version when our copy no longer
     /// opens.
     fn insert(&mut self, object: SessionObject, change: u64, hsm: HsmId) -> bool {
@@ -283,19 +286,19 @@ impl Kept {
         self.bytes = bytes;
         let (holders, copied) =
             self.objects.remove(&handle).map(|old| (old.holders, old.copied)).unwrap_or_default();
-        let mut object = Object { session, version, blob, change, holders, copied };
+        let mut object = CachedObject { session, version, blob, change, holders, copied };
         object.add_holder(hsm);
         self.objects.insert(handle, object);
         true
     }
 
-    fn remove(&mut self, handle: u64) -> Option<Object> {
+    fn remove(&mut self, handle: u64) -> Option<CachedObject> {
         let object = self.objects.remove(&handle)?;
         self.bytes -= object.blob.len();
         Some(object)
     }
 
-    fn queue(&mut self, hsm: HsmId, gone: Gone) {
+    fn queue(&mut self, hsm: HsmId, gone: DestroyedObject) {
         self.gone.entry(hsm).or_default().insert(gone.handle, gone);
     }
 
@@ -304,7 +307,7 @@ impl Kept {
     }
 }
 
-impl Object {
+impl CachedObject {
     fn add_holder(&mut self, hsm: HsmId) {
         if !self.holders.contains(&hsm) {
             self.holders.push(hsm);
@@ -351,12 +354,12 @@ mod tests {
         SessionObject { handle, session, version, blob: vec![number as u8; 100] }
     }
 
-    fn restored(lack: &Lack) -> Vec<(u64, u64)> {
+    fn restored(lack: &PendingUpdates) -> Vec<(u64, u64)> {
         let objects = lack.restore.iter().flat_map(|request| &request.objects);
         objects.map(|object| (object.handle & !SESSION_HANDLE_BIT, object.version)).collect()
     }
 
-    fn gone(lack: &Lack) -> Vec<(u64, bool)> {
+    fn gone(lack: &PendingUpdates) -> Vec<(u64, bool)> {
         let gone = lack.gone.iter().map(|it| (it.handle & !SESSION_HANDLE_BIT, it.with_session));
         gone.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
     }
@@ -364,7 +367,8 @@ mod tests {
     #[test]
     fn copy_that_is_under_way_during_the_destruction_is_destroyed_too() {
         for on_the_same_hsm in [false, true] {
-            let (objects, here, there) = (Objects::new(), Progress::default(), Progress::default());
+            let (objects, here, there) =
+                (SessionObjectCache::new(), SyncProgress::default(), SyncProgress::default());
             objects.keep(vec![object(1, 1, 1)], &here);
             let slow = objects.lack(&there);
             objects.destroyed(SESSION_HANDLE_BIT | 1, if on_the_same_hsm { &there } else { &here });
@@ -380,17 +384,18 @@ mod tests {
 
     #[test]
     fn late_reply_does_not_bring_a_destroyed_object_back() {
-        let (objects, hsm) = (Objects::new(), Progress::default());
+        let (objects, hsm) = (SessionObjectCache::new(), SyncProgress::default());
         objects.keep(vec![object(1, 1, 1)], &hsm);
         objects.destroyed(SESSION_HANDLE_BIT | 1, &hsm);
         assert!(!objects.is_behind(&hsm));
         objects.keep(vec![object(1, 1, 2)], &hsm);
-        assert_eq!(restored(&objects.lack(&Progress::default())), []);
+        assert_eq!(restored(&objects.lack(&SyncProgress::default())), []);
     }
 
     #[test]
     fn destruction_waits_for_an_unused_hsm_however_many_follow() {
-        let (objects, busy, unused) = (Objects::new(), Progress::default(), Progress::default());
+        let (objects, busy, unused) =
+            (SessionObjectCache::new(), SyncProgress::default(), SyncProgress::default());
         objects.keep(vec![object(0, 1, 1)], &unused);
         for number in 0..10_000 {
             objects.keep(vec![object(number + 1, 1, 1)], &busy);
@@ -402,7 +407,8 @@ mod tests {
 
     #[test]
     fn the_hsm_that_made_an_object_has_it_and_another_one_gets_it_once() {
-        let (objects, here, there) = (Objects::new(), Progress::default(), Progress::default());
+        let (objects, here, there) =
+            (SessionObjectCache::new(), SyncProgress::default(), SyncProgress::default());
         objects.keep(vec![object(1, 1, 1), object(2, 1, 1)], &here);
         assert!(!objects.is_behind(&here) && objects.is_behind(&there));
         let lack = objects.lack(&there);
@@ -415,25 +421,25 @@ mod tests {
 
     #[test]
     fn an_older_version_that_comes_late_is_not_kept() {
-        let (objects, hsm) = (Objects::new(), Progress::default());
+        let (objects, hsm) = (SessionObjectCache::new(), SyncProgress::default());
         objects.keep(vec![object(1, 1, 5)], &hsm);
         objects.keep(vec![object(1, 1, 4)], &hsm);
-        assert_eq!(restored(&objects.lack(&Progress::default())), [(1, 5)]);
+        assert_eq!(restored(&objects.lack(&SyncProgress::default())), [(1, 5)]);
     }
 
     #[test]
     fn what_is_given_anew_takes_the_place_of_what_opens_no_more() {
-        let (objects, hsm) = (Objects::new(), Progress::default());
+        let (objects, hsm) = (SessionObjectCache::new(), SyncProgress::default());
         objects.keep(vec![object(1, 1, 5)], &hsm);
         objects.keep(vec![SessionObject { blob: vec![9; 50], ..object(1, 1, 5) }], &hsm);
-        let lack = objects.lack(&Progress::default());
+        let lack = objects.lack(&SyncProgress::default());
         assert_eq!(lack.restore[0].objects[0].blob, [9; 50]);
     }
 
     #[test]
     fn what_is_destroyed_goes_from_every_hsm_that_had_it_and_no_other() {
-        let objects = Objects::new();
-        let [here, there, never] = [(); 3].map(|()| Progress::default());
+        let objects = SessionObjectCache::new();
+        let [here, there, never] = [(); 3].map(|()| SyncProgress::default());
         objects.keep(vec![object(1, 1, 1), object(2, 2, 1), object(3, 2, 1)], &here);
         objects.delivered(&there, &objects.lack(&there).sent);
         objects.destroyed(SESSION_HANDLE_BIT | 1, &here);
@@ -447,7 +453,8 @@ mod tests {
 
     #[test]
     fn an_hsm_in_doubt_gets_everything_again_and_still_loses_what_it_had() {
-        let (objects, here, there) = (Objects::new(), Progress::default(), Progress::default());
+        let (objects, here, there) =
+            (SessionObjectCache::new(), SyncProgress::default(), SyncProgress::default());
         objects.keep(vec![object(1, 1, 1), object(2, 1, 1)], &here);
         here.doubt();
         objects.destroyed(SESSION_HANDLE_BIT | 1, &there);
@@ -458,16 +465,16 @@ mod tests {
 
     #[test]
     fn after_the_login_nothing_is_left() {
-        let (objects, hsm) = (Objects::new(), Progress::default());
+        let (objects, hsm) = (SessionObjectCache::new(), SyncProgress::default());
         objects.keep(vec![object(1, 1, 1)], &hsm);
         objects.clear();
-        let lack = objects.lack(&Progress::default());
+        let lack = objects.lack(&SyncProgress::default());
         assert!(lack.gone.is_empty() && lack.restore.is_empty());
     }
 
     #[test]
     fn memory_is_bounded_and_each_request_fits_a_frame() {
-        let (objects, hsm) = (Objects::new(), Progress::default());
+        let (objects, hsm) = (SessionObjectCache::new(), SyncProgress::default());
         for number in 0..200 {
             let blob = vec![1; 500_000];
             objects.keep(vec![SessionObject { blob, ..object(number, 1, 1) }], &hsm);
@@ -475,7 +482,7 @@ mod tests {
         let kept = objects.lock();
         assert!(kept.bytes <= BYTES_MAX && kept.objects.len() == BYTES_MAX / 500_000);
         drop(kept);
-        for request in objects.lack(&Progress::default()).restore {
+        for request in objects.lack(&SyncProgress::default()).restore {
             assert!(prost::Message::encoded_len(&request) < FRAME_BYTES_MAX);
         }
     }

@@ -16,35 +16,35 @@ use std::{
 use strongroom_files::hex;
 
 use crate::{
-    config::{Cluster, Config, Target},
-    system::Stamp,
+    config::{ClusterConfig, Config, ConnectTarget},
+    system::FileVersion,
 };
 
 /// A file that could not be used is not read again for this long.
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// The pins of one client.
-pub(crate) struct Pins {
+pub(crate) struct KeyPins {
     /// `None` if they are not from a file, and stay as they are.
     file: Option<PathBuf>,
     cluster_id: Option<String>,
-    state: Mutex<State>,
+    state: Mutex<PinState>,
 }
 
-struct State {
+struct PinState {
     /// The newest last; empty if any key is accepted.
     keys: Vec<[u8; 32]>,
     /// The newest key that an HSM has shown. A cluster never returns to an older key, but a stolen HSM would show one.
     newest_shown: Option<[u8; 32]>,
     /// The stamp of the file that `keys` came from. Unknown at first: the configuration may have been read long before.
-    stamp: Option<Stamp>,
+    stamp: Option<FileVersion>,
     unusable_since: Option<Instant>,
 }
 
-impl Pins {
+impl KeyPins {
     /// The pins of a configuration.
-    pub(crate) fn new(cluster: &Cluster) -> Self {
-        let state = State {
+    pub(crate) fn new(cluster: &ClusterConfig) -> Self {
+        let state = PinState {
             keys: cluster.cluster_keys.clone(),
             newest_shown: None,
             stamp: None,
@@ -62,7 +62,7 @@ impl Pins {
     pub(crate) fn read_again(&self) {
         let Some(file) = &self.file else { return };
         let Ok(metadata) = fs::metadata(file) else { return };
-        let stamp = Some(Stamp::of(&metadata));
+        let stamp = Some(FileVersion::of(&metadata));
         let mut state = self.state();
         let unusable = state.unusable_since.is_some_and(|at| at.elapsed() < READ_AGAIN_AFTER);
         if state.stamp == stamp || unusable {
@@ -78,14 +78,14 @@ impl Pins {
         };
         state.stamp = stamp;
         state.unusable_since = None;
-        let Target::Cluster(cluster) = config.target else { return };
+        let ConnectTarget::Cluster(cluster) = config.target else { return };
         if self.is_mine(&cluster) && !cluster.cluster_keys.is_empty() {
             state.keys = cluster.cluster_keys;
         }
     }
 
     /// Whether the file is still about this client's cluster.
-    fn is_mine(&self, named: &Cluster) -> bool {
+    fn is_mine(&self, named: &ClusterConfig) -> bool {
         match (&self.cluster_id, &named.cluster_id) {
             (Some(mine), Some(named)) => mine == named,
             _ => true,
@@ -124,12 +124,12 @@ impl Pins {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, PinState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
+impl PinState {
     /// The place of a key among the pins, the oldest first.
     fn generation(&self, key: &[u8; 32]) -> Option<usize> {
         self.keys.iter().position(|pin| pin == key)

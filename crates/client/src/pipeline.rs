@@ -27,13 +27,13 @@ use crate::{
     Client, Error,
     batch::{BATCH_BYTES_ENOUGH, BATCH_REQUESTS_MAX, REQUEST_BYTES_MAX},
     config::RetryMode,
-    connection::{Connection, Failure, broken, check_retry},
-    fleet::{CHOSEN_FIRST_FOR, HsmKey, Moment, Setback, Standing},
+    connection::{Connection, RequestFailure, broken, check_retry},
+    fleet::{AttemptError, CHOSEN_FIRST_FOR, HsmKey, Liveness, Timestamp},
     pkcs11::{CKR_ARGUMENTS_BAD, CKR_KEY_HANDLE_INVALID, CKR_USER_NOT_LOGGED_IN},
     requests::{outcome, random},
-    seen::Asked,
-    socket::Direction,
-    waiting::{Vigil, Waiting},
+    seen::RequestIndices,
+    socket::IoDirection,
+    waiting::{BlockingWait, PendingRequest},
 };
 
 /// The most flights, and so connections, of one pipeline.
@@ -44,7 +44,7 @@ const TICK: Timespec = Timespec { tv_sec: 0, tv_nsec: 5_000_000 };
 const TIMER: u64 = 0;
 
 /// A request's tag, and what [`Client::call`] would have returned.
-pub type Answer = (u64, Result<Option<Outcome>, Error>);
+pub type PipelineReply = (u64, Result<Option<Outcome>, Error>);
 
 /// Open requests of one session. Dropping it abandons them. Its descriptor is readable when [`Pipeline::poll`] has work.
 ///
@@ -56,30 +56,30 @@ pub struct Pipeline {
     timer: OwnedFd,
     /// Requests whose answers the caller has not taken.
     open: usize,
-    queue: VecDeque<Entry>,
-    flights: BTreeMap<u64, Flight>,
-    answers: VecDeque<Answer>,
+    queue: VecDeque<QueuedRequest>,
+    flights: BTreeMap<u64, InFlightBatch>,
+    answers: VecDeque<PipelineReply>,
     last_flight: u64,
     /// How many flights keep the cluster busy.
     width: usize,
     /// When it last looked after dead HSMs and ping connections.
-    looked_around: Moment,
+    looked_around: Timestamp,
 }
 
-struct Entry {
+struct QueuedRequest {
     tag: u64,
     request: Request,
-    asked: Asked,
+    asked: RequestIndices,
     /// It is too long for a batch.
     alone: bool,
 }
 
-struct Flight {
+struct InFlightBatch {
     connection: Connection,
-    entries: VecDeque<Entry>,
+    entries: VecDeque<QueuedRequest>,
     /// The HSM's answer count when it left.
     answers: u32,
-    vigil: Vigil,
+    vigil: PendingRequest,
 }
 
 impl Client {
@@ -138,7 +138,12 @@ impl Pipeline {
             ..Request::default()
         };
         let alone = request.encoded_len() > REQUEST_BYTES_MAX;
-        self.queue.push_back(Entry { tag, request, asked: Asked::default(), alone });
+        self.queue.push_back(QueuedRequest {
+            tag,
+            request,
+            asked: RequestIndices::default(),
+            alone,
+        });
         Ok(())
     }
 
@@ -159,7 +164,7 @@ impl Pipeline {
     ///
     /// # Errors
     /// [`Error::Connection`] if the program has closed the descriptor.
-    pub fn poll(&mut self, wait: bool) -> Result<Option<Answer>, Error> {
+    pub fn poll(&mut self, wait: bool) -> Result<Option<PipelineReply>, Error> {
         self.send();
         while self.answers.is_empty() && self.open > 0 && self.handle_event(wait)? {
             self.send();
@@ -173,7 +178,7 @@ impl Pipeline {
     }
 
     /// An empty flight, whose connection has the login and the session objects.
-    fn prepare(&self, key: HsmKey) -> Result<Flight, Failure> {
+    fn prepare(&self, key: HsmKey) -> Result<InFlightBatch, RequestFailure> {
         let client = &*self.client.0;
         let mut connection = client.lease(key)?.detach();
         let answers = connection.begin();
@@ -181,18 +186,18 @@ impl Pipeline {
         if client.objects.is_behind(&connection.site.objects) {
             client.bring_objects(&mut connection, answers)?;
         }
-        Ok(Flight {
+        Ok(InFlightBatch {
             connection,
             entries: VecDeque::new(),
             answers,
-            vigil: Vigil::new(client.now(), answers),
+            vigil: PendingRequest::new(client.now(), answers),
         })
     }
 
     /// Fills a flight with its share of the open requests, and sends it.
-    fn launch(&mut self, mut flight: Flight) {
+    fn launch(&mut self, mut flight: InFlightBatch) {
         let client = &*self.client.0;
-        let Flight { connection, entries, answers, .. } = &mut flight;
+        let InFlightBatch { connection, entries, answers, .. } = &mut flight;
         // Two for each lane, so that a core has its next flight when it has answered one.
         self.width = (2 * connection.site.batches.lanes() * client.fleet().keys().count())
             .clamp(1, FLIGHTS_MAX);
@@ -217,7 +222,7 @@ impl Pipeline {
         self.last_flight += 1;
         let sent = watch(&self.epoll, connection.socket(), self.last_flight)
             .map_err(broken)
-            .and_then(|()| connection.send(&mut Waiting::new(client, *answers)));
+            .and_then(|()| connection.send(&mut BlockingWait::new(client, *answers)));
         self.settle(self.last_flight, flight, sent);
     }
 
@@ -243,8 +248,8 @@ impl Pipeline {
         Ok(true)
     }
 
-    fn read(&mut self, flight: &mut Flight) -> Result<(), Failure> {
-        let Flight { connection, entries, answers, .. } = flight;
+    fn read(&mut self, flight: &mut InFlightBatch) -> Result<(), RequestFailure> {
+        let InFlightBatch { connection, entries, answers, .. } = flight;
         connection.read()?;
         let mut topology = 0;
         while let Some(entry) = entries.front()
@@ -266,9 +271,9 @@ impl Pipeline {
         Ok(())
     }
 
-    fn take_reply(&mut self, entry: Entry, reply: Reply) {
+    fn take_reply(&mut self, entry: QueuedRequest, reply: Reply) {
         if reply.retry() == Retry::Alone {
-            self.queue.push_front(Entry { alone: true, ..entry });
+            self.queue.push_front(QueuedRequest { alone: true, ..entry });
         } else if [CKR_KEY_HANDLE_INVALID, CKR_USER_NOT_LOGGED_IN].contains(&reply.status) {
             // The HSM may have lost the session objects, or ended the login.
             self.queue.push_front(entry);
@@ -284,13 +289,13 @@ impl Pipeline {
         let _ = rustix::io::read(&self.timer, &mut [0; 8]);
         for number in Vec::from_iter(self.flights.keys().copied()) {
             let Some(mut flight) = self.flights.remove(&number) else { continue };
-            let Flight { connection, vigil, .. } = &mut flight;
+            let InFlightBatch { connection, vigil, .. } = &mut flight;
             let mut look = Ok(Duration::ZERO);
             while look.as_ref().is_ok_and(Duration::is_zero) && !connection.socket().is_readable() {
                 look = vigil.look(
                     &self.client.0,
                     &connection.site,
-                    (connection.socket(), Direction::Read),
+                    (connection.socket(), IoDirection::Read),
                 );
             }
             self.settle(number, flight, look.map(drop));
@@ -298,12 +303,12 @@ impl Pipeline {
     }
 
     /// Keeps a flight that is still under way, and ends any other.
-    fn settle(&mut self, number: u64, flight: Flight, progress: Result<(), Failure>) {
+    fn settle(&mut self, number: u64, flight: InFlightBatch, progress: Result<(), RequestFailure>) {
         if progress.is_ok() && !flight.entries.is_empty() {
             self.flights.insert(number, flight);
             return;
         }
-        let Flight { connection, entries, .. } = flight;
+        let InFlightBatch { connection, entries, .. } = flight;
         // It fails only if the socket was never watched.
         let _ = epoll::delete(&self.epoll, connection.socket());
         let Err(failure) = progress else { return self.put_back(connection) };
@@ -312,7 +317,7 @@ impl Pipeline {
         drop(connection);
         for entry in entries.into_iter().rev() {
             match &failure {
-                Failure::Lost { reason, .. }
+                RequestFailure::Lost { reason, .. }
                     if self.client.config().options.retry == RetryMode::Off =>
                 {
                     self.answers.push_back((entry.tag, Err(Error::Connection(reason.clone()))));
@@ -328,7 +333,7 @@ impl Pipeline {
         let key = connection.site.key;
         connection.answered();
         connection.last_used = Instant::now();
-        if connection.site.load.standing() != Standing::Good {
+        if connection.site.load.standing() != Liveness::Good {
             client.heard(key);
         }
         if let Some(vacancy) = client.pool.vacancy() {
@@ -340,12 +345,14 @@ impl Pipeline {
         }
     }
 
-    fn fail_over(&mut self, key: HsmKey, failure: &Failure) {
+    fn fail_over(&mut self, key: HsmKey, failure: &RequestFailure) {
         let client = &self.client.0;
         let setback = match failure {
-            Failure::Lost { setback, .. } | Failure::Refused { setback, .. } => *setback,
-            Failure::Distrusted(_) => Setback::Untrusted,
-            Failure::Final(_) => return self.call_first(),
+            RequestFailure::Lost { setback, .. } | RequestFailure::Refused { setback, .. } => {
+                *setback
+            }
+            RequestFailure::Distrusted(_) => AttemptError::Untrusted,
+            RequestFailure::Final(_) => return self.call_first(),
         };
         let event = client.fleet().failed(key, client.now(), random(), setback);
         client.tell(event);

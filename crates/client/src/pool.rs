@@ -20,7 +20,7 @@ use std::{
 
 use crate::{
     connection::Connection,
-    fleet::{CHOSEN_FIRST_FOR, CHOSEN_FOR, HsmKey, Standing},
+    fleet::{CHOSEN_FIRST_FOR, CHOSEN_FOR, HsmKey, Liveness},
 };
 
 /// Up to this many threads never share a shard.
@@ -37,8 +37,8 @@ thread_local! {
 }
 
 /// The idle connections of one client.
-pub(crate) struct Pool {
-    shards: Box<[Shard]>,
+pub(crate) struct ConnectionPool {
+    shards: Box<[PoolShard]>,
     /// Connections that exist, idle or in use.
     open: AtomicUsize,
     waiting: Mutex<()>,
@@ -47,30 +47,30 @@ pub(crate) struct Pool {
 
 /// Alone on its cache line.
 #[repr(align(128))]
-struct Shard(Mutex<Vec<Connection>>);
+struct PoolShard(Mutex<Vec<Connection>>);
 
-/// The result of [`Pool::take`].
+/// The result of [`ConnectionPool::take`].
 #[allow(clippy::large_enum_variant)] // It is matched at once, and never stored.
-pub(crate) enum Taken<'a> {
+pub(crate) enum Checkout<'a> {
     /// A connection that was idle.
-    Idle(Lease<'a>),
+    Idle(PooledConnection<'a>),
     /// The right to open one.
-    Vacancy(Vacancy<'a>),
+    Vacancy(PoolPermit<'a>),
 }
 
-/// A connection in use. Dropped, it is closed; [`Lease::put_back`] keeps it.
-pub(crate) struct Lease<'a> {
+/// A connection in use. Dropped, it is closed; [`PooledConnection::put_back`] keeps it.
+pub(crate) struct PooledConnection<'a> {
     connection: Connection,
-    vacancy: Vacancy<'a>,
+    vacancy: PoolPermit<'a>,
 }
 
 /// A place among the [`CONNECTIONS_MAX`], given back when dropped.
-pub(crate) struct Vacancy<'a>(&'a Pool);
+pub(crate) struct PoolPermit<'a>(&'a ConnectionPool);
 
-impl Pool {
+impl ConnectionPool {
     pub(crate) fn new() -> Self {
         Self {
-            shards: (0..SHARDS).map(|_| Shard(Mutex::new(Vec::new()))).collect(),
+            shards: (0..SHARDS).map(|_| PoolShard(Mutex::new(Vec::new()))).collect(),
             open: AtomicUsize::new(0),
             waiting: Mutex::new(()),
             returned: Condvar::new(),
@@ -78,13 +78,13 @@ impl Pool {
     }
 
     /// This thread's last connection, if its HSM is alive and was chosen recently. Otherwise that HSM's key.
-    pub(crate) fn own(&self) -> Result<Lease<'_>, Option<HsmKey>> {
+    pub(crate) fn own(&self) -> Result<PooledConnection<'_>, Option<HsmKey>> {
         let shard = own_shard();
         let mut last = None;
         loop {
             let mut idle = lock(&self.shards[shard]);
             let Some(connection) = idle.last() else { return Err(last) };
-            let gone = connection.site.load.standing() == Standing::Gone;
+            let gone = connection.site.load.standing() == Liveness::Gone;
             if !gone && connection.last_used > connection.choose_again {
                 return Err(Some(connection.site.key));
             }
@@ -100,38 +100,38 @@ impl Pool {
     }
 
     /// An idle connection to one HSM, or the right to open one; waits if all are in use.
-    pub(crate) fn take(&self, key: HsmKey) -> Taken<'_> {
+    pub(crate) fn take(&self, key: HsmKey) -> Checkout<'_> {
         let mut taken = self.take_any(key);
-        if let Taken::Idle(lease) = &mut taken {
+        if let Checkout::Idle(lease) = &mut taken {
             lease.chosen();
         }
         taken
     }
 
-    fn take_any(&self, key: HsmKey) -> Taken<'_> {
+    fn take_any(&self, key: HsmKey) -> Checkout<'_> {
         let shard = own_shard();
         loop {
             while let Some(connection) = take_to(key, &mut lock(&self.shards[shard])) {
                 let stale = connection.has_rested();
                 if !stale || connection.is_alive() {
-                    return Taken::Idle(self.lease(connection));
+                    return Checkout::Idle(self.lease(connection));
                 }
                 drop(self.lease(connection));
             }
             if let Some(connection) = self.take_from_others(shard, Some(key), LEFT_ALONE) {
-                return Taken::Idle(self.lease(connection));
+                return Checkout::Idle(self.lease(connection));
             }
             if let Some(vacancy) = self.vacancy() {
-                return Taken::Vacancy(vacancy);
+                return Checkout::Vacancy(vacancy);
             }
             if let Some(connection) = self.take_from_others(shard, Some(key), Duration::ZERO) {
-                return Taken::Idle(self.lease(connection));
+                return Checkout::Idle(self.lease(connection));
             }
             // Close a connection to another HSM to make room, or use one to this HSM that has just come back.
             let own = lock(&self.shards[shard]).pop();
             if let Some(idle) = own.or_else(|| self.take_from_others(shard, None, Duration::ZERO)) {
                 if idle.site.key == key && idle.is_alive() {
-                    return Taken::Idle(self.lease(idle));
+                    return Checkout::Idle(self.lease(idle));
                 }
                 self.gone(1);
                 idle.close();
@@ -142,20 +142,20 @@ impl Pool {
     }
 
     /// The right to open a connection, if there are not too many.
-    pub(crate) fn vacancy(&self) -> Option<Vacancy<'_>> {
+    pub(crate) fn vacancy(&self) -> Option<PoolPermit<'_>> {
         self.open
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, |open| {
                 (open < CONNECTIONS_MAX).then_some(open + 1)
             })
             .ok()
-            .map(|_| Vacancy(self))
+            .map(|_| PoolPermit(self))
     }
 
     /// Closes the dead idle connections to one HSM: if one has died, others often have too.
     pub(crate) fn close_dead(&self, key: HsmKey) {
         self.retain(|connection| {
             connection.site.key != key
-                || (connection.site.load.standing() != Standing::Gone && connection.is_alive())
+                || (connection.site.load.standing() != Liveness::Gone && connection.is_alive())
         });
     }
 
@@ -181,7 +181,7 @@ impl Pool {
     /// For a forked child: drops idle connections without writing. It never waits for a lock, whose holder may not
     /// exist.
     pub(crate) fn forget(&self) {
-        for Shard(shard) in &self.shards {
+        for PoolShard(shard) in &self.shards {
             let mut idle = match shard.try_lock() {
                 Ok(idle) => idle,
                 Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
@@ -191,8 +191,8 @@ impl Pool {
         }
     }
 
-    fn lease(&self, connection: Connection) -> Lease<'_> {
-        Lease { connection, vacancy: Vacancy(self) }
+    fn lease(&self, connection: Connection) -> PooledConnection<'_> {
+        PooledConnection { connection, vacancy: PoolPermit(self) }
     }
 
     /// Takes a connection to `key`, or to any HSM, from another shard.
@@ -243,24 +243,24 @@ impl Pool {
     }
 }
 
-impl<'a> Vacancy<'a> {
+impl<'a> PoolPermit<'a> {
     /// Fills the vacancy with a connection.
-    pub(crate) fn fill(self, connection: Connection) -> Lease<'a> {
-        let mut lease = Lease { connection, vacancy: self };
+    pub(crate) fn fill(self, connection: Connection) -> PooledConnection<'a> {
+        let mut lease = PooledConnection { connection, vacancy: self };
         lease.connection.choose_again = Instant::now() + CHOSEN_FIRST_FOR;
         lease
     }
 }
 
-impl Drop for Vacancy<'_> {
+impl Drop for PoolPermit<'_> {
     fn drop(&mut self) {
         self.0.gone(1);
     }
 }
 
-impl<'a> Lease<'a> {
+impl<'a> PooledConnection<'a> {
     /// The connection; its place stays taken.
-    fn into_parts(self) -> (&'a Pool, Connection) {
+    fn into_parts(self) -> (&'a ConnectionPool, Connection) {
         let Self { connection, vacancy } = self;
         let pool = vacancy.0;
         std::mem::forget(vacancy);
@@ -296,7 +296,7 @@ impl<'a> Lease<'a> {
     }
 }
 
-impl Deref for Lease<'_> {
+impl Deref for PooledConnection<'_> {
     type Target = Connection;
 
     fn deref(&self) -> &Connection {
@@ -304,7 +304,7 @@ impl Deref for Lease<'_> {
     }
 }
 
-impl DerefMut for Lease<'_> {
+impl DerefMut for PooledConnection<'_> {
     fn deref_mut(&mut self) -> &mut Connection {
         &mut self.connection
     }
@@ -325,6 +325,6 @@ fn take_to(key: HsmKey, idle: &mut Vec<Connection>) -> Option<Connection> {
     Some(idle.remove(place))
 }
 
-fn lock(Shard(shard): &Shard) -> MutexGuard<'_, Vec<Connection>> {
+fn lock(PoolShard(shard): &PoolShard) -> MutexGuard<'_, Vec<Connection>> {
     shard.lock().unwrap_or_else(PoisonError::into_inner)
 }

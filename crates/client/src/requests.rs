@@ -15,31 +15,34 @@ use strongroom_wire::message::{
 
 use crate::{
     Error,
-    client::{Beside, Inner},
-    connection::{Connection, Deadline, Failure, Pong, check_retry, check_status},
+    client::{CallOptions, ClientState},
+    connection::{Connection, Deadline, PingResult, RequestFailure, check_retry, check_status},
     connection::{broken, not_the_callers, unsent},
-    endpoint::Haste,
-    fleet::{Event, HsmKey, Journey, Load, Reason, Setback, Standing, Step},
-    login::{self, Generation, Login},
-    objects::{Gone, Lack, needs_objects},
+    endpoint::ConnectTimeout,
+    fleet::{
+        AttemptError, GiveUpReason, HealthEvent, HsmKey, HsmLoad, Liveness, RetryDecision,
+        RetryState,
+    },
+    login::{self, Login, LoginGeneration},
+    objects::{DestroyedObject, PendingUpdates, needs_objects},
     pkcs11::{CKR_KEY_HANDLE_INVALID, CKR_OBJECT_HANDLE_INVALID, CKR_USER_NOT_LOGGED_IN},
-    pool::{Lease, Taken},
-    seen::Asked,
-    site::{PING_REST, Site},
-    socket::{Direction, Socket},
-    waiting::Waiting,
+    pool::{Checkout, PooledConnection},
+    seen::RequestIndices,
+    site::{HsmTarget, PING_REST},
+    socket::{IoDirection, Socket},
+    waiting::BlockingWait,
 };
 
 /// How long a program that ends waits for an HSM's answer.
 const LAST_PATIENCE: Duration = Duration::from_millis(500);
 
-impl Inner {
+impl ClientState {
     /// Carries out one operation.
     pub(crate) fn request(
         &self,
         session: u64,
         operation: Operation,
-        beside: Beside,
+        beside: CallOptions,
     ) -> Result<Option<Outcome>, Error> {
         let closes_session = matches!(operation, Operation::CloseSession(_));
         let sequence = self.numbers.begin(operation.is_change());
@@ -73,17 +76,17 @@ impl Inner {
         &self,
         patience: Duration,
         own: bool,
-        mut attempt: impl FnMut(&mut Connection, u32) -> Result<T, Failure>,
+        mut attempt: impl FnMut(&mut Connection, u32) -> Result<T, RequestFailure>,
     ) -> Result<T, Error> {
-        let mut journey = Journey::new(patience, self.config.options.retry);
-        let mut troubles = Troubles::default();
+        let mut journey = RetryState::new(patience, self.config.options.retry);
+        let mut troubles = AttemptErrors::default();
         let mut chosen_anew = false;
         loop {
             let mine = if own && journey.is_fresh() { self.pool.own() } else { Err(None) };
             let (key, result) = match mine {
                 Ok(lease) => self.run(lease, &mut attempt),
                 Err(current) => match self.step(&mut journey, current) {
-                    (Step::Go(key), chosen) => {
+                    (RetryDecision::Go(key), chosen) => {
                         chosen_anew = current.is_some();
                         let lease = self.lease(key);
                         // From here on the lease's connection counts.
@@ -93,11 +96,11 @@ impl Inner {
                             Err(failure) => (key, Err(failure)),
                         }
                     }
-                    (Step::Pause(pause), _) => {
+                    (RetryDecision::Pause(pause), _) => {
                         thread::sleep(pause);
                         continue;
                     }
-                    (Step::GiveUp(reason), _) => return Err(troubles.error(reason)),
+                    (RetryDecision::GiveUp(reason), _) => return Err(troubles.error(reason)),
                 },
             };
             let failure = match result {
@@ -112,41 +115,47 @@ impl Inner {
             let setback = troubles.note(key, failure)?;
             let event = journey.setback(&mut self.fleet(), key, self.now(), random(), setback);
             self.tell(event);
-            if !matches!(setback.0, Setback::Elsewhere | Setback::Again) {
+            if !matches!(setback.0, AttemptError::Elsewhere | AttemptError::Again) {
                 self.pool.close_dead(key);
             }
         }
     }
 
     /// Asks the fleet for the next step. The request counts towards the chosen HSM's load from now on.
-    fn step(&self, journey: &mut Journey, current: Option<HsmKey>) -> (Step, Option<Chosen>) {
+    fn step(
+        &self,
+        journey: &mut RetryState,
+        current: Option<HsmKey>,
+    ) -> (RetryDecision, Option<RoutedRequest>) {
         let mut fleet = self.fleet();
         let step = journey.next(&mut fleet, self.now(), random(), current);
-        let Step::Go(key) = step else { return (step, None) };
+        let RetryDecision::Go(key) = step else { return (step, None) };
         let chosen = fleet.load(key).map(|load| {
             load.begin();
-            Chosen(load)
+            RoutedRequest(load)
         });
         (step, chosen)
     }
 
     fn run<T>(
         &self,
-        mut lease: Lease<'_>,
-        attempt: &mut impl FnMut(&mut Connection, u32) -> Result<T, Failure>,
-    ) -> (HsmKey, Result<T, Failure>) {
+        mut lease: PooledConnection<'_>,
+        attempt: &mut impl FnMut(&mut Connection, u32) -> Result<T, RequestFailure>,
+    ) -> (HsmKey, Result<T, RequestFailure>) {
         let key = lease.site.key;
         let answers = lease.begin();
         let result =
             self.make_ready(&mut lease, answers).and_then(|()| attempt(&mut lease, answers));
         let connection_is_good = match &result {
-            Ok(_) | Err(Failure::Refused { .. }) => true,
-            Err(Failure::Final(error)) => matches!(error, Error::Caller { .. } | Error::Hsm { .. }),
-            Err(Failure::Lost { .. } | Failure::Distrusted(_)) => false,
+            Ok(_) | Err(RequestFailure::Refused { .. }) => true,
+            Err(RequestFailure::Final(error)) => {
+                matches!(error, Error::Caller { .. } | Error::Hsm { .. })
+            }
+            Err(RequestFailure::Lost { .. } | RequestFailure::Distrusted(_)) => false,
         };
         if connection_is_good {
             lease.answered();
-            if result.is_ok() && lease.site.load.standing() != Standing::Good {
+            if result.is_ok() && lease.site.load.standing() != Liveness::Good {
                 self.heard(key);
             }
             lease.put_back();
@@ -158,18 +167,22 @@ impl Inner {
     }
 
     /// An idle connection to an HSM, or a new one.
-    pub(crate) fn lease(&self, key: HsmKey) -> Result<Lease<'_>, Failure> {
+    pub(crate) fn lease(&self, key: HsmKey) -> Result<PooledConnection<'_>, RequestFailure> {
         match self.pool.take(key) {
-            Taken::Idle(lease) => Ok(lease),
-            Taken::Vacancy(vacancy) => {
+            Checkout::Idle(lease) => Ok(lease),
+            Checkout::Vacancy(vacancy) => {
                 let alternative = self.fleet().has_alternative(key, self.now());
-                let haste = if alternative { Haste::Some } else { Haste::None };
+                let haste = if alternative { ConnectTimeout::Some } else { ConnectTimeout::None };
                 Ok(vacancy.fill(self.connect(key, haste)?))
             }
         }
     }
 
-    pub(crate) fn connect(&self, key: HsmKey, haste: Haste) -> Result<Connection, Failure> {
+    pub(crate) fn connect(
+        &self,
+        key: HsmKey,
+        haste: ConnectTimeout,
+    ) -> Result<Connection, RequestFailure> {
         let (address, load) = {
             let fleet = self.fleet();
             (fleet.address(key), fleet.load(key))
@@ -179,8 +192,8 @@ impl Inner {
         let (mut connection, hello) =
             self.endpoint.connect(site, address.as_ref(), haste, &self.program)?;
         self.note(&hello).map_err(|error| match error {
-            Error::Trust(_) if self.endpoint.is_cluster() => Failure::Distrusted(error),
-            other => Failure::Final(other),
+            Error::Trust(_) if self.endpoint.is_cluster() => RequestFailure::Distrusted(error),
+            other => RequestFailure::Final(other),
         })?;
         let (known, load) = {
             let mut fleet = self.fleet();
@@ -201,22 +214,22 @@ impl Inner {
         self.tell(event);
     }
 
-    pub(crate) fn tell(&self, event: Option<Event>) {
+    pub(crate) fn tell(&self, event: Option<HealthEvent>) {
         match event {
             None => {}
-            Some(Event::Died(hsm)) => tracing::warn!(%hsm, "the HSM does not answer"),
-            Some(Event::Returned(hsm)) => tracing::warn!(%hsm, "the HSM is back"),
+            Some(HealthEvent::Died(hsm)) => tracing::warn!(%hsm, "the HSM does not answer"),
+            Some(HealthEvent::Returned(hsm)) => tracing::warn!(%hsm, "the HSM is back"),
         }
     }
 
     /// A firewall may have forgotten a connection while its process was frozen, as in AWS Lambda. A ping shows that
     /// sooner than TCP does. Other rested connections are then not worth a ping each.
-    fn check_rested(&self, connection: &mut Connection) -> Result<(), Failure> {
+    fn check_rested(&self, connection: &mut Connection) -> Result<(), RequestFailure> {
         if !self.endpoint.is_cluster() || !connection.has_rested() {
             return Ok(());
         }
         let patience = self.config.ping_timeout + connection.site.batches.quickest_round_trip();
-        if let Ok(Pong::Answered) =
+        if let Ok(PingResult::Answered) =
             connection.ping(self.numbers.begin(false).number(), None, patience)
         {
             return Ok(());
@@ -230,7 +243,7 @@ impl Inner {
         &self,
         connection: &mut Connection,
         answers: u32,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RequestFailure> {
         self.check_rested(connection)?;
         if connection.attached == Some(self.logins.generation()) {
             return Ok(());
@@ -242,10 +255,10 @@ impl Inner {
     fn attach(
         &self,
         connection: &mut Connection,
-        generation: Generation,
+        generation: LoginGeneration,
         login: Option<&Login>,
         answers: u32,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RequestFailure> {
         let attach = login::attach(&self.client_id, &connection.binding, login);
         let reply = self.ask(connection, 0, Operation::Attach(attach), answers)?;
         check_retry(&reply)?;
@@ -265,7 +278,7 @@ impl Inner {
         connection: &mut Connection,
         request: &mut Request,
         answers: u32,
-    ) -> Result<Reply, Failure> {
+    ) -> Result<Reply, RequestFailure> {
         let needs_objects = request.operation.as_ref().is_some_and(needs_objects);
         if needs_objects && self.objects.is_behind(&connection.site.objects) {
             self.bring_objects(connection, answers)?;
@@ -295,9 +308,9 @@ impl Inner {
         connection: &mut Connection,
         request: &mut Request,
         answers: u32,
-    ) -> Result<Reply, Failure> {
+    ) -> Result<Reply, RequestFailure> {
         let asked = self.stamp(connection, request);
-        let wait = &mut Waiting::new(self, answers);
+        let wait = &mut BlockingWait::new(self, answers);
         let reply = if connection.short.has(request) {
             Arc::clone(&connection.site).batches.exchange(connection, request, wait)?
         } else {
@@ -309,7 +322,7 @@ impl Inner {
     }
 
     /// Fills in the fields that may differ from one attempt to the next.
-    pub(crate) fn stamp(&self, connection: &Connection, request: &mut Request) -> Asked {
+    pub(crate) fn stamp(&self, connection: &Connection, request: &mut Request) -> RequestIndices {
         request.api_level = connection.api_level;
         request.lowest_unanswered = self.numbers.lowest_unanswered();
         let asked = request.operation.as_ref().map(|o| self.seen.ask(o)).unwrap_or_default();
@@ -318,7 +331,7 @@ impl Inner {
     }
 
     /// Logs out if this thread has a connection under the login, and does not wait for long.
-    pub(crate) fn log_out_by_own_connection(&self, generation: Generation) {
+    pub(crate) fn log_out_by_own_connection(&self, generation: LoginGeneration) {
         let Ok(mut lease) = self.pool.own() else { return };
         if lease.attached != Some(generation) {
             return;
@@ -341,7 +354,7 @@ impl Inner {
         session: u64,
         operation: Operation,
         answers: u32,
-    ) -> Result<Reply, Failure> {
+    ) -> Result<Reply, RequestFailure> {
         let sequence = if operation.is_change() { 0 } else { self.numbers.begin(false).number() };
         let mut request =
             Request { sequence, session, operation: Some(operation), ..Request::default() };
@@ -363,7 +376,7 @@ impl Inner {
         connection: &mut Connection,
         version: u64,
         answers: u32,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RequestFailure> {
         if version <= self.topology() {
             return Ok(());
         }
@@ -391,8 +404,9 @@ impl Inner {
         &self,
         connection: &mut Connection,
         answers: u32,
-    ) -> Result<(), Failure> {
-        let Lack { gone, mut restore, sent } = self.objects.lack(&connection.site.objects);
+    ) -> Result<(), RequestFailure> {
+        let PendingUpdates { gone, mut restore, sent } =
+            self.objects.lack(&connection.site.objects);
         if connection.takes_destroyed {
             let handles: Vec<u64> = gone.iter().map(|gone| gone.handle).collect();
             for (at, destroyed) in handles.chunks(SESSION_OBJECTS_MAX).enumerate() {
@@ -403,7 +417,7 @@ impl Inner {
             }
         } else {
             let mut closed = HashSet::new();
-            for Gone { session, handle, with_session, .. } in gone {
+            for DestroyedObject { session, handle, with_session, .. } in gone {
                 let operation = match with_session {
                     false => Operation::DestroyObject(DestroyObject { handle }),
                     true if closed.insert(session) => Operation::CloseSession(CloseSession {}),
@@ -468,12 +482,16 @@ impl Inner {
 
     fn probe(&self, key: HsmKey) {
         let Some(vacancy) = self.pool.vacancy() else { return };
-        match self.connect(key, Haste::Great) {
+        match self.connect(key, ConnectTimeout::Great) {
             Ok(connection) => vacancy.fill(connection).put_aside(),
             Err(failure) => {
                 let setback = match failure {
-                    Failure::Distrusted(_) | Failure::Final(_) => Setback::Untrusted,
-                    Failure::Lost { .. } | Failure::Refused { .. } => Setback::NotConnected,
+                    RequestFailure::Distrusted(_) | RequestFailure::Final(_) => {
+                        AttemptError::Untrusted
+                    }
+                    RequestFailure::Lost { .. } | RequestFailure::Refused { .. } => {
+                        AttemptError::NotConnected
+                    }
                 };
                 let event = self.fleet().failed(key, self.now(), random(), setback);
                 self.tell(event);
@@ -484,32 +502,33 @@ impl Inner {
     /// Asks an HSM whether it is there, and tells the fleet. Ends early if `other` is ready.
     pub(crate) fn ping(
         &self,
-        site: &Site,
+        site: &HsmTarget,
         slot: &mut Option<Connection>,
-        other: Option<(&Socket, Direction)>,
+        other: Option<(&Socket, IoDirection)>,
     ) {
         let sequence = self.numbers.begin(false).number();
         if let Some(connection) = slot {
             match connection.ping(sequence, other, self.config.ping_timeout) {
-                Ok(Pong::Answered) => return self.heard(site.key),
-                Ok(Pong::OtherReady) => {
+                Ok(PingResult::Answered) => return self.heard(site.key),
+                Ok(PingResult::OtherReady) => {
                     *slot = None;
                     return self.heard(site.key);
                 }
-                Ok(Pong::Silence) => {
+                Ok(PingResult::Silence) => {
                     *slot = None;
                     let event =
-                        self.fleet().failed(site.key, self.now(), random(), Setback::Silent);
+                        self.fleet().failed(site.key, self.now(), random(), AttemptError::Silent);
                     return self.tell(event);
                 }
                 // The HSM closes idle connections, so try a new one.
                 Err(_) => *slot = None,
             }
         }
-        match self.connect(site.key, Haste::Ask(self.config.ping_timeout)) {
+        match self.connect(site.key, ConnectTimeout::Ask(self.config.ping_timeout)) {
             Ok(connection) => *slot = Some(connection),
             Err(_) => {
-                let event = self.fleet().failed(site.key, self.now(), random(), Setback::Silent);
+                let event =
+                    self.fleet().failed(site.key, self.now(), random(), AttemptError::Silent);
                 self.tell(event);
             }
         }
@@ -517,9 +536,9 @@ impl Inner {
 }
 
 /// A request that has an HSM and no connection yet.
-struct Chosen(Arc<Load>);
+struct RoutedRequest(Arc<HsmLoad>);
 
-impl Drop for Chosen {
+impl Drop for RoutedRequest {
     fn drop(&mut self) {
         self.0.failed();
     }
@@ -535,46 +554,50 @@ pub(crate) fn outcome(reply: Reply) -> Result<Option<Outcome>, Error> {
 
 /// A request's failures, collected for its final error.
 #[derive(Default)]
-struct Troubles {
+struct AttemptErrors {
     refused: Option<(u64, String)>,
     distrusted: Option<Error>,
     lost: BTreeMap<HsmKey, String>,
 }
 
-impl Troubles {
+impl AttemptErrors {
     /// Returns the setback, and whether the HSM may have received the request.
     ///
     /// # Errors
     /// If a retry would not help.
-    fn note(&mut self, key: HsmKey, failure: Failure) -> Result<(Setback, bool), Error> {
+    fn note(
+        &mut self,
+        key: HsmKey,
+        failure: RequestFailure,
+    ) -> Result<(AttemptError, bool), Error> {
         match failure {
-            Failure::Final(error) => Err(error),
-            Failure::Lost { setback, sent, reason } => {
+            RequestFailure::Final(error) => Err(error),
+            RequestFailure::Lost { setback, sent, reason } => {
                 tracing::debug!(%reason, "connection to the HSM failed");
                 self.lost.insert(key, reason);
                 Ok((setback, sent))
             }
-            Failure::Refused { setback, status, message } => {
+            RequestFailure::Refused { setback, status, message } => {
                 self.refused = Some((status, message));
                 // A redirected request has not run.
-                Ok((setback, setback == Setback::Again))
+                Ok((setback, setback == AttemptError::Again))
             }
-            Failure::Distrusted(error) => {
+            RequestFailure::Distrusted(error) => {
                 self.distrusted.get_or_insert(error);
-                Ok((Setback::Untrusted, false))
+                Ok((AttemptError::Untrusted, false))
             }
         }
     }
 
-    fn error(self, reason: Reason) -> Error {
+    fn error(self, reason: GiveUpReason) -> Error {
         let lost: Vec<String> = self.lost.into_values().collect();
         let unreachable = Error::Connection(lost.join("; "));
         let refused = |(status, message)| Error::Hsm { status, message };
         match reason {
-            Reason::Refused => self.refused.map_or(unreachable, refused),
-            Reason::Untrusted => self.distrusted.unwrap_or(unreachable),
-            Reason::NotAgain if lost.is_empty() => self.refused.map_or(unreachable, refused),
-            Reason::NotAgain | Reason::Unreachable => unreachable,
+            GiveUpReason::Refused => self.refused.map_or(unreachable, refused),
+            GiveUpReason::Untrusted => self.distrusted.unwrap_or(unreachable),
+            GiveUpReason::NotAgain if lost.is_empty() => self.refused.map_or(unreachable, refused),
+            GiveUpReason::NotAgain | GiveUpReason::Unreachable => unreachable,
         }
     }
 }

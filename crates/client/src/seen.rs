@@ -26,17 +26,17 @@ const CHANGED_MAX: usize = 1024;
 
 /// A request's indices.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Asked {
+pub struct RequestIndices {
     /// `Request::seen_index`.
     pub seen: u64,
     /// `Request::needs_index`.
     pub needs: Option<u64>,
-    changes: Changes,
+    changes: ChangeEffect,
 }
 
 /// The effect of a successful request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Changes {
+enum ChangeEffect {
     /// Nothing that affects a key use.
     #[default]
     Nothing,
@@ -48,7 +48,7 @@ enum Changes {
 
 /// One client's knowledge.
 #[derive(Debug, Default)]
-pub struct Seen {
+pub struct IndexWatermarks {
     /// The newest state of all.
     newest: AtomicU64,
     /// The newest change that every request needs.
@@ -60,7 +60,7 @@ pub struct Seen {
 }
 
 /// Which of the client's own changes an answer depends on.
-enum Depends {
+enum ReadDependency {
     /// Everything.
     All,
     /// Users, logins and policies.
@@ -69,7 +69,7 @@ enum Depends {
     Objects([u64; 2]),
 }
 
-impl Seen {
+impl IndexWatermarks {
     /// Nothing seen yet.
     #[must_use]
     pub fn new() -> Self {
@@ -78,18 +78,18 @@ impl Seen {
 
     /// The indices to send with an operation.
     #[must_use]
-    pub fn ask(&self, operation: &Operation) -> Asked {
+    pub fn ask(&self, operation: &Operation) -> RequestIndices {
         let seen = self.newest.load(Ordering::Acquire);
         let needs = match depends(operation) {
-            Depends::All => seen,
-            Depends::Floor => self.floor.load(Ordering::Acquire),
-            Depends::Objects(handles) => self.needs(handles),
+            ReadDependency::All => seen,
+            ReadDependency::Floor => self.floor.load(Ordering::Acquire),
+            ReadDependency::Objects(handles) => self.needs(handles),
         };
-        Asked { seen, needs: (needs < seen).then_some(needs), changes: changes(operation) }
+        RequestIndices { seen, needs: (needs < seen).then_some(needs), changes: changes(operation) }
     }
 
     /// Takes note of a request's reply.
-    pub fn answered(&self, asked: Asked, reply: &Reply) {
+    pub fn answered(&self, asked: RequestIndices, reply: &Reply) {
         let done = reply.status == 0;
         if done && asked.needs.is_none() && reply.log_index < asked.seen {
             self.lost(asked.seen, reply.log_index);
@@ -103,9 +103,9 @@ impl Seen {
             return;
         }
         match asked.changes {
-            Changes::Nothing => {}
-            Changes::Object(handle) => self.changed(handle, reply.log_index),
-            Changes::Floor => {
+            ChangeEffect::Nothing => {}
+            ChangeEffect::Object(handle) => self.changed(handle, reply.log_index),
+            ChangeEffect::Floor => {
                 self.floor.fetch_max(reply.log_index, Ordering::AcqRel);
             }
         }
@@ -156,47 +156,47 @@ impl Seen {
     }
 }
 
-fn depends(operation: &Operation) -> Depends {
+fn depends(operation: &Operation) -> ReadDependency {
     match operation {
-        Operation::Sign(m) => Depends::Objects([m.handle; 2]),
-        Operation::Verify(m) => Depends::Objects([m.handle; 2]),
-        Operation::SignRecover(m) => Depends::Objects([m.handle; 2]),
-        Operation::VerifyRecover(m) => Depends::Objects([m.handle; 2]),
-        Operation::Encrypt(m) => Depends::Objects([m.handle; 2]),
-        Operation::Decrypt(m) => Depends::Objects([m.handle; 2]),
-        Operation::SaltedEncrypt(m) => Depends::Objects([m.handle; 2]),
-        Operation::SaltedDecrypt(m) => Depends::Objects([m.handle; 2]),
-        Operation::ReadRecords(m) if !m.fresh => Depends::Floor,
-        Operation::GetAttributes(m) => Depends::Objects([m.handle; 2]),
-        Operation::WrapKey(m) => Depends::Objects([m.handle, m.wrapping_handle]),
+        Operation::Sign(m) => ReadDependency::Objects([m.handle; 2]),
+        Operation::Verify(m) => ReadDependency::Objects([m.handle; 2]),
+        Operation::SignRecover(m) => ReadDependency::Objects([m.handle; 2]),
+        Operation::VerifyRecover(m) => ReadDependency::Objects([m.handle; 2]),
+        Operation::Encrypt(m) => ReadDependency::Objects([m.handle; 2]),
+        Operation::Decrypt(m) => ReadDependency::Objects([m.handle; 2]),
+        Operation::SaltedEncrypt(m) => ReadDependency::Objects([m.handle; 2]),
+        Operation::SaltedDecrypt(m) => ReadDependency::Objects([m.handle; 2]),
+        Operation::ReadRecords(m) if !m.fresh => ReadDependency::Floor,
+        Operation::GetAttributes(m) => ReadDependency::Objects([m.handle; 2]),
+        Operation::WrapKey(m) => ReadDependency::Objects([m.handle, m.wrapping_handle]),
         // Connection set-up, and session objects, which are not in the log.
         Operation::Hello(_)
         | Operation::Attach(_)
         | Operation::Topology(_)
         | Operation::RestoreObjects(_)
         | Operation::CloseSession(_)
-        | Operation::Random(_) => Depends::Floor,
+        | Operation::Random(_) => ReadDependency::Floor,
         Operation::DestroyObject(m) if m.handle & strongroom_wire::SESSION_HANDLE_BIT != 0 => {
-            Depends::Floor
+            ReadDependency::Floor
         }
-        _ => Depends::All,
+        _ => ReadDependency::All,
     }
 }
 
-fn changes(operation: &Operation) -> Changes {
+fn changes(operation: &Operation) -> ChangeEffect {
     match operation {
-        Operation::DestroyObject(m) => Changes::Object(m.handle),
-        Operation::SetAttributes(m) => Changes::Object(m.handle),
-        Operation::SetKeyRules(m) => Changes::Object(m.handle),
+        Operation::DestroyObject(m) => ChangeEffect::Object(m.handle),
+        Operation::SetAttributes(m) => ChangeEffect::Object(m.handle),
+        Operation::SetKeyRules(m) => ChangeEffect::Object(m.handle),
         // An HSM waits for an object that it does not know yet.
         Operation::GenerateKey(_)
         | Operation::GenerateKeyPair(_)
         | Operation::CreateObject(_)
         | Operation::CopyObject(_)
         | Operation::RotateKey(_)
-        | Operation::UnwrapKey(_) => Changes::Nothing,
-        other if other.is_change() || matches!(other, Operation::Login(_)) => Changes::Floor,
-        _ => Changes::Nothing,
+        | Operation::UnwrapKey(_) => ChangeEffect::Nothing,
+        other if other.is_change() || matches!(other, Operation::Login(_)) => ChangeEffect::Floor,
+        _ => ChangeEffect::Nothing,
     }
 }
 
@@ -220,7 +220,7 @@ mod tests {
         Operation::SetAttributes(SetAttributes { handle, template: None })
     }
 
-    fn done(seen: &Seen, operation: &Operation, log_index: u64) {
+    fn done(seen: &IndexWatermarks, operation: &Operation, log_index: u64) {
         seen.answered(seen.ask(operation), &reply(log_index));
     }
 
@@ -229,14 +229,14 @@ mod tests {
     }
 
     /// A request's indices: seen, needs.
-    fn asks(seen: &Seen, operation: &Operation) -> (u64, Option<u64>) {
+    fn asks(seen: &IndexWatermarks, operation: &Operation) -> (u64, Option<u64>) {
         let asked = seen.ask(operation);
         (asked.seen, asked.needs)
     }
 
     #[test]
     fn a_use_of_a_key_does_not_wait_for_other_keys() {
-        let seen = Seen::new();
+        let seen = IndexWatermarks::new();
         done(&seen, &Operation::GenerateKey(GenerateKey::default()), 40);
         done(&seen, &destroy(8), 41);
         assert_eq!(asks(&seen, &decrypt(7)), (41, Some(0)));
@@ -246,7 +246,7 @@ mod tests {
 
     #[test]
     fn a_use_of_a_key_needs_the_clients_own_changes_of_it() {
-        let seen = Seen::new();
+        let seen = IndexWatermarks::new();
         done(&seen, &destroy(7), 40);
         done(&seen, &set(8), 41);
         done(&seen, &destroy(9), 42);
@@ -256,7 +256,7 @@ mod tests {
 
     #[test]
     fn every_request_needs_what_the_client_changed_of_users() {
-        let seen = Seen::new();
+        let seen = IndexWatermarks::new();
         done(&seen, &Operation::ChangePassword(ChangePassword::default()), 40);
         done(&seen, &Operation::GenerateKey(GenerateKey::default()), 50);
         assert_eq!(asks(&seen, &decrypt(7)), (50, Some(40)));
@@ -264,14 +264,14 @@ mod tests {
 
     #[test]
     fn a_change_that_was_refused_is_none() {
-        let seen = Seen::new();
+        let seen = IndexWatermarks::new();
         seen.answered(seen.ask(&destroy(7)), &Reply { status: 5, ..reply(40) });
         assert_eq!(asks(&seen, &decrypt(7)), (40, Some(0)));
     }
 
     #[test]
     fn memory_is_bounded_and_what_falls_out_counts_for_all() {
-        let seen = Seen::new();
+        let seen = IndexWatermarks::new();
         for number in 1..=CHANGED_MAX as u64 + 2 {
             done(&seen, &destroy(number), 100 + number);
         }
@@ -281,7 +281,7 @@ mod tests {
 
     #[test]
     fn the_newest_only_rises_while_nothing_is_lost() {
-        let seen = Seen::new();
+        let seen = IndexWatermarks::new();
         let find = Operation::FindObjects(FindObjects::default());
         let early = seen.ask(&find);
         done(&seen, &find, 7);
@@ -294,7 +294,7 @@ mod tests {
 
     #[test]
     fn after_a_loss_the_client_goes_on_from_what_there_is() {
-        let seen = Seen::new();
+        let seen = IndexWatermarks::new();
         let find = Operation::FindObjects(FindObjects::default());
         done(&seen, &destroy(1), 90);
         done(&seen, &Operation::ChangePassword(ChangePassword::default()), 95);

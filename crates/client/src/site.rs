@@ -9,32 +9,32 @@ use std::{
 };
 
 use crate::{
-    batch::Batches,
+    batch::BatchQueues,
     connection::Connection,
-    fleet::{HsmKey, Load},
-    objects::Progress,
+    fleet::{HsmKey, HsmLoad},
+    objects::SyncProgress,
 };
 
 /// The client uses a ping connection after this idle time, so that the HSM keeps it open.
 pub(crate) const PING_REST: Duration = Duration::from_secs(20);
 
 /// One HSM.
-pub(crate) struct Site {
+pub(crate) struct HsmTarget {
     pub(crate) key: HsmKey,
-    pub(crate) load: Arc<Load>,
+    pub(crate) load: Arc<HsmLoad>,
     /// How far it has the session objects.
-    pub(crate) objects: Progress,
-    pub(crate) batches: Batches,
+    pub(crate) objects: SyncProgress,
+    pub(crate) batches: BatchQueues,
     ping: Mutex<Option<Connection>>,
 }
 
-impl Site {
-    pub(crate) fn new(key: HsmKey, load: Arc<Load>) -> Self {
+impl HsmTarget {
+    pub(crate) fn new(key: HsmKey, load: Arc<HsmLoad>) -> Self {
         Self {
             key,
             load,
-            objects: Progress::default(),
-            batches: Batches::default(),
+            objects: SyncProgress::default(),
+            batches: BatchQueues::default(),
             ping: Mutex::new(None),
         }
     }
@@ -50,16 +50,16 @@ impl Site {
 }
 
 /// The HSMs that connections were made to.
-pub(crate) struct Sites(Mutex<HashMap<HsmKey, Arc<Site>>>);
+pub(crate) struct HsmTargets(Mutex<HashMap<HsmKey, Arc<HsmTarget>>>);
 
-impl Sites {
+impl HsmTargets {
     pub(crate) fn new() -> Self {
         Self(Mutex::new(HashMap::new()))
     }
 
-    pub(crate) fn find(&self, key: HsmKey, load: impl FnOnce() -> Arc<Load>) -> Arc<Site> {
+    pub(crate) fn find(&self, key: HsmKey, load: impl FnOnce() -> Arc<HsmLoad>) -> Arc<HsmTarget> {
         let mut sites = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let site = sites.entry(key).or_insert_with(|| Arc::new(Site::new(key, load())));
+        let site = sites.entry(key).or_insert_with(|| Arc::new(HsmTarget::new(key, load())));
         Arc::clone(site)
     }
 
@@ -77,7 +77,7 @@ impl Sites {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|key, _| known(*key));
     }
 
-    /// Drops the ping connections without writing, and without waiting for a lock: see [`crate::Client::forget`].
+    /// Drops the ping connections without writing, and without waiting for a lock: see [`crate::ClientReplies::forget`].
     pub(crate) fn forget(&self) {
         let sites = match self.0.try_lock() {
             Ok(sites) => sites,

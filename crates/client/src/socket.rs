@@ -10,7 +10,7 @@ use std::{
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use crate::{config::Server, kept};
+use crate::{config::ServerAddress, kept};
 
 #[cfg(unix)]
 mod unix;
@@ -31,7 +31,7 @@ const KEEPALIVE_PROBES: u32 = 3;
 
 /// Whether to wait for reading or writing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Direction {
+pub(crate) enum IoDirection {
     Read,
     Write,
 }
@@ -41,7 +41,7 @@ pub(crate) struct Socket(Handle);
 
 impl Socket {
     /// Connects over TCP, to the first address that answers before the deadline.
-    pub(crate) fn tcp(server: &Server, deadline: Instant) -> io::Result<Self> {
+    pub(crate) fn tcp(server: &ServerAddress, deadline: Instant) -> io::Result<Self> {
         let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
         for address in kept::addresses(server, look_up)? {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -65,7 +65,7 @@ impl Socket {
     /// Waits until one of `sockets` has something to read (or room to write), and says which; `None` if the time is
     /// over first.
     pub(crate) fn wait_for(
-        sockets: &[(&Self, Direction)],
+        sockets: &[(&Self, IoDirection)],
         timeout: Duration,
     ) -> io::Result<Option<usize>> {
         let deadline = Instant::now() + timeout;
@@ -73,8 +73,8 @@ impl Socket {
             .iter()
             .map(|(socket, direction)| {
                 let flags = match direction {
-                    Direction::Read => PollFlags::IN,
-                    Direction::Write => PollFlags::OUT,
+                    IoDirection::Read => PollFlags::IN,
+                    IoDirection::Write => PollFlags::OUT,
                 };
                 PollFd::new(&socket.0, flags)
             })
@@ -92,6 +92,6 @@ impl Socket {
     }
 }
 
-fn look_up(server: &Server) -> io::Result<Vec<SocketAddr>> {
+fn look_up(server: &ServerAddress) -> io::Result<Vec<SocketAddr>> {
     Ok((server.hostname.as_str(), server.port).to_socket_addrs()?.collect())
 }

@@ -17,16 +17,16 @@ use rustls::{
     version::TLS13,
 };
 use strongroom_wire::{
-    CHANNEL_BINDING_LABEL, incoming::Incoming, limits::HANDSHAKE_MS_MAX, wipe::wipe,
+    CHANNEL_BINDING_LABEL, incoming::ReadBuffer, limits::HANDSHAKE_MS_MAX, wipe::wipe,
 };
 
 use crate::{
     Error,
-    config::{ClientCertificate, Cluster, Server},
-    connection::{Failure, SLICE, broken, unsent},
+    config::{ClientCertificate, ClusterConfig, ServerAddress},
+    connection::{RequestFailure, SLICE, broken, unsent},
     identity,
-    socket::{Direction, Socket},
-    trust::{self, Anchor, Distrust, Identity},
+    socket::{IoDirection, Socket},
+    trust::{self, CertificateError, PeerIdentity, TrustAnchor},
 };
 
 /// Room for two full TLS records, so that a 16 KiB answer with its header is one read.
@@ -46,14 +46,14 @@ pub(crate) struct TlsStream {
 }
 
 /// TLS settings of a cluster: made once, shared by its connections.
-pub(crate) struct Tls {
+pub(crate) struct TlsSettings {
     config: Arc<ClientConfig>,
-    anchor: Arc<Anchor>,
+    anchor: Arc<TrustAnchor>,
 }
 
-impl Tls {
+impl TlsSettings {
     pub(crate) fn new(
-        anchor: Arc<Anchor>,
+        anchor: Arc<TrustAnchor>,
         client: Option<&ClientCertificate>,
     ) -> Result<Self, Error> {
         let provider = CryptoProvider {
@@ -84,35 +84,40 @@ impl Tls {
 }
 
 /// Returns the verified identity of the HSM at an address, from a TLS handshake alone. `configure-…` tools record
-/// [`Identity::cluster_key`] as the pin.
+/// [`PeerIdentity::cluster_key`] as the pin.
 ///
 /// # Errors
 /// [`Error::Config`], [`Error::Trust`], or [`Error::Connection`] after one attempt.
-pub fn identify(cluster: &Cluster, server: &Server) -> Result<Identity, Error> {
-    let tls = Tls::new(Arc::new(Anchor::open(cluster)?), cluster.client_certificate.as_ref())?;
+pub fn identify(cluster: &ClusterConfig, server: &ServerAddress) -> Result<PeerIdentity, Error> {
+    let tls = TlsSettings::new(
+        Arc::new(TrustAnchor::open(cluster)?),
+        cluster.client_certificate.as_ref(),
+    )?;
     let deadline = Instant::now() + Duration::from_millis(HANDSHAKE_MS_MAX);
     match handshake(server, &tls, (deadline, deadline)) {
         Ok((_, identity)) => Ok(identity),
-        Err(Failure::Final(error) | Failure::Distrusted(error)) => Err(error),
-        Err(Failure::Lost { reason, .. } | Failure::Refused { message: reason, .. }) => {
-            Err(Error::Connection(reason))
-        }
+        Err(RequestFailure::Final(error) | RequestFailure::Distrusted(error)) => Err(error),
+        Err(
+            RequestFailure::Lost { reason, .. } | RequestFailure::Refused { message: reason, .. },
+        ) => Err(Error::Connection(reason)),
     }
 }
 
 /// Connects and verifies the peer, each before its deadline. Errors name the address.
 pub(crate) fn handshake(
-    server: &Server,
-    tls: &Tls,
+    server: &ServerAddress,
+    tls: &TlsSettings,
     (connect, deadline): (Instant, Instant),
-) -> Result<(TlsStream, Identity), Failure> {
+) -> Result<(TlsStream, PeerIdentity), RequestFailure> {
     let at = |what: String| format!("{server}: {what}");
     let socket = Socket::tcp(server, connect).map_err(|e| unsent(at(e.to_string())))?;
     TlsStream::handshake(socket, tls, deadline).map_err(|failure| match failure {
-        Failure::Lost { setback, sent, reason } => {
-            Failure::Lost { setback, sent, reason: at(reason) }
+        RequestFailure::Lost { setback, sent, reason } => {
+            RequestFailure::Lost { setback, sent, reason: at(reason) }
         }
-        Failure::Distrusted(Error::Trust(why)) => Failure::Distrusted(Error::Trust(at(why))),
+        RequestFailure::Distrusted(Error::Trust(why)) => {
+            RequestFailure::Distrusted(Error::Trust(at(why)))
+        }
         other => other,
     })
 }
@@ -120,9 +125,9 @@ pub(crate) fn handshake(
 impl TlsStream {
     fn handshake(
         socket: Socket,
-        tls: &Tls,
+        tls: &TlsSettings,
         deadline: Instant,
-    ) -> Result<(Self, Identity), Failure> {
+    ) -> Result<(Self, PeerIdentity), RequestFailure> {
         socket.set_timeout(SLICE).map_err(unsent)?;
         // The HSM is known by the URI in its certificate; a host name plays no part.
         let name = ServerName::try_from("strongroom.invalid").map_err(unsent)?;
@@ -139,7 +144,8 @@ impl TlsStream {
             if stream.socket.buffer().is_empty() {
                 let left = deadline.saturating_duration_since(Instant::now());
                 let socket = stream.socket.get_ref();
-                if Socket::wait_for(&[(socket, Direction::Read)], left).map_err(unsent)?.is_none() {
+                if Socket::wait_for(&[(socket, IoDirection::Read)], left).map_err(unsent)?.is_none()
+                {
                     return Err(unsent("the TLS handshake takes too long"));
                 }
             }
@@ -161,16 +167,16 @@ impl TlsStream {
             }
         }
         let chain = stream.tls.peer_certificates().unwrap_or_default();
-        let identity = trust::identity(&tls.anchor, chain).map_err(Failure::Distrusted)?;
+        let identity = trust::identity(&tls.anchor, chain).map_err(RequestFailure::Distrusted)?;
         Ok((stream, identity))
     }
 
     /// The channel binding that a ticket's proof signs.
-    pub(crate) fn binding(&self) -> Result<[u8; 32], Failure> {
+    pub(crate) fn binding(&self) -> Result<[u8; 32], RequestFailure> {
         self.tls.export_keying_material([0; 32], CHANNEL_BINDING_LABEL, None).map_err(unsent)
     }
 
-    fn read(&mut self, into: &mut Incoming) -> io::Result<bool> {
+    fn read(&mut self, into: &mut ReadBuffer) -> io::Result<bool> {
         if self.socket.fill_buf()?.is_empty() {
             return Ok(false);
         }
@@ -200,11 +206,11 @@ impl TlsStream {
 }
 
 /// Picks out the handshake errors that mean an untrusted peer.
-fn handshake_failure(error: rustls::Error) -> Failure {
-    use rustls::{CertificateError, Error as TlsError, OtherError};
+fn handshake_failure(error: rustls::Error) -> RequestFailure {
+    use rustls::{Error as TlsError, OtherError};
     let why = match &error {
-        TlsError::InvalidCertificate(CertificateError::Other(OtherError(inner)))
-            if inner.downcast_ref::<Distrust>().is_some() =>
+        TlsError::InvalidCertificate(rustls::CertificateError::Other(OtherError(inner)))
+            if inner.downcast_ref::<CertificateError>().is_some() =>
         {
             inner.to_string()
         }
@@ -220,7 +226,7 @@ fn handshake_failure(error: rustls::Error) -> Failure {
         TlsError::AlertReceived(_) => return unsent(error),
         _ => format!("TLS: {error}"),
     };
-    Failure::Distrusted(Error::Trust(why))
+    RequestFailure::Distrusted(Error::Trust(why))
 }
 
 impl Stream {
@@ -239,8 +245,8 @@ impl Stream {
     pub(crate) fn write(
         &mut self,
         mut frames: &[u8],
-        wait: &mut dyn FnMut(&Socket) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
+        wait: &mut dyn FnMut(&Socket) -> Result<(), RequestFailure>,
+    ) -> Result<(), RequestFailure> {
         while !frames.is_empty() {
             let written = match self {
                 Self::Unix(socket, _) => socket.write(frames),
@@ -264,7 +270,7 @@ impl Stream {
     }
 
     /// Reads from the socket once, and appends the plaintext, which may be none. `false`: the HSM has closed.
-    pub(crate) fn read(&mut self, into: &mut Incoming) -> io::Result<bool> {
+    pub(crate) fn read(&mut self, into: &mut ReadBuffer) -> io::Result<bool> {
         match self {
             Self::Tls(stream) => stream.read(into),
             Self::Unix(socket, room) => {

@@ -15,28 +15,28 @@ use std::{
     sync::Arc,
 };
 
-use rustls::{CertificateError, OtherError, pki_types::CertificateDer};
+use rustls::{OtherError, pki_types::CertificateDer};
 use strongroom_files::{hex, pem};
-use strongroom_pki::chain::{self, ChainError, ChainFault, Profile};
-use strongroom_pki::{Certificate, HsmName, OutOfTime, calendar, tls::Verifier};
+use strongroom_pki::chain::{self, ChainError, ChainFault, ChainProfile};
+use strongroom_pki::{Certificate, HsmName, ValidityError, calendar, tls::TlsVerifier};
 
-use crate::{Error, config::Cluster, pins::Pins};
+use crate::{Error, config::ClusterConfig, pins::KeyPins};
 
 /// The check that failed, and what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Distrust(pub String);
+pub struct CertificateError(pub String);
 
-impl fmt::Display for Distrust {
+impl fmt::Display for CertificateError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl std::error::Error for Distrust {}
+impl std::error::Error for CertificateError {}
 
 /// An HSM's identity, from its certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Identity {
+pub struct PeerIdentity {
     /// `cluster-…`.
     pub cluster_id: String,
     /// `hsm-…`.
@@ -47,7 +47,7 @@ pub struct Identity {
     pub cluster_certificate: Vec<u8>,
 }
 
-impl Identity {
+impl PeerIdentity {
     /// The pin as `client.json` has it.
     #[must_use]
     pub fn cluster_key_hex(&self) -> String {
@@ -56,27 +56,27 @@ impl Identity {
 }
 
 /// The customer's CA and what is known about the cluster.
-pub struct Anchor {
+pub struct TrustAnchor {
     certificate: Certificate,
     file: String,
-    pins: Pins,
+    pins: KeyPins,
     cluster_id: Option<String>,
 }
 
-impl Anchor {
+impl TrustAnchor {
     /// Reads the customer's CA.
     ///
     /// # Errors
     /// [`Error::Config`] if the file cannot be read or is not a certificate, [`Error::Trust`] if it is unfit as a trust
     /// anchor.
-    pub fn open(cluster: &Cluster) -> Result<Self, Error> {
+    pub fn open(cluster: &ClusterConfig) -> Result<Self, Error> {
         let path = &cluster.hsm_ca_file;
         let content = crate::config::read_trusted_bytes(path)
             .map_err(|reason| Error::Config(format!("hsm_ca_file {}: {reason}", path.display())))?;
         Self::parse(&content, path, cluster)
     }
 
-    /// Makes the pins follow the configuration's file: see [`crate::config::Cluster::cluster_keys`].
+    /// Makes the pins follow the configuration's file: see [`crate::config::ClusterConfig::cluster_keys`].
     #[must_use]
     pub fn following(mut self, file: PathBuf) -> Self {
         self.pins.follow(file);
@@ -85,7 +85,7 @@ impl Anchor {
 
     /// A warning if customerCA's own certificate has expired.
     pub(crate) fn expired(&self) -> Option<String> {
-        let Err(OutOfTime::Expired(at)) = self.certificate.check_time(calendar::now()) else {
+        let Err(ValidityError::Expired(at)) = self.certificate.check_time(calendar::now()) else {
             return None;
         };
         Some(format!(
@@ -94,7 +94,7 @@ impl Anchor {
         ))
     }
 
-    fn parse(content: &[u8], path: &Path, cluster: &Cluster) -> Result<Self, Error> {
+    fn parse(content: &[u8], path: &Path, cluster: &ClusterConfig) -> Result<Self, Error> {
         let file = path.display().to_string();
         let config = |problem: String| Error::Config(format!("hsm_ca_file {file}: {problem}"));
         let der = pem::certificate(content)
@@ -104,10 +104,10 @@ impl Anchor {
         let anchor = Self {
             certificate,
             file,
-            pins: Pins::new(cluster),
+            pins: KeyPins::new(cluster),
             cluster_id: cluster.certified_id.as_ref().or(cluster.cluster_id.as_ref()).cloned(),
         };
-        anchor.check_anchor().map_err(|Distrust(why)| Error::Trust(why))?;
+        anchor.check_anchor().map_err(|CertificateError(why)| Error::Trust(why))?;
         Ok(anchor)
     }
 
@@ -115,7 +115,12 @@ impl Anchor {
     ///
     /// # Errors
     /// The first check that failed.
-    pub fn check(&self, leaf: &[u8], rest: &[&[u8]], now: u64) -> Result<Identity, Distrust> {
+    pub fn check(
+        &self,
+        leaf: &[u8],
+        rest: &[&[u8]],
+        now: u64,
+    ) -> Result<PeerIdentity, CertificateError> {
         let [cluster] = rest else {
             return refuse(format!(
                 "chain length: the HSM presents {} certificates, it must present two, its own and \
@@ -130,19 +135,19 @@ impl Anchor {
         let name = hsm_name(&leaf);
         // A fault of the chain says more than a missing name does.
         let claimed = name.as_ref().map_or(cluster.common_name(), |name| Some(&name.cluster_id));
-        let profile = Profile::HsmServer { cluster_id: claimed.unwrap_or_default() };
+        let profile = ChainProfile::HsmServer { cluster_id: claimed.unwrap_or_default() };
         chain::verify(profile, &self.certificate, &[&cluster, &leaf], Some(now))
             .map_err(|error| self.explain(error))?;
         self.check_identity(name?, &cluster)
     }
 
-    fn check_anchor(&self) -> Result<(), Distrust> {
+    fn check_anchor(&self) -> Result<(), CertificateError> {
         chain::verify_root(&self.certificate)
             .map_err(|fault| self.explain(ChainError { depth: 0, fault }))
     }
 
     /// Names the check that failed, and the cure.
-    fn explain(&self, ChainError { depth, fault }: ChainError) -> Distrust {
+    fn explain(&self, ChainError { depth, fault }: ChainError) -> CertificateError {
         use ChainFault as Fault;
         let file = &self.file;
         let what = [file, "the cluster's certificate"]
@@ -150,7 +155,7 @@ impl Anchor {
             .copied()
             .unwrap_or("the HSM's certificate");
         let check_file = "check that hsm_ca_file is the customerCA that signed this cluster's CSR";
-        Distrust(match (depth, &fault) {
+        CertificateError(match (depth, &fault) {
             (0, Fault::Issuer) => format!(
                 "anchor: {file} is not self-signed (it was issued by another CA): hsm_ca_file must be the customerCA \
                  certificate itself"
@@ -199,7 +204,11 @@ impl Anchor {
         })
     }
 
-    fn check_identity(&self, name: HsmName, cluster: &Certificate) -> Result<Identity, Distrust> {
+    fn check_identity(
+        &self,
+        name: HsmName,
+        cluster: &Certificate,
+    ) -> Result<PeerIdentity, CertificateError> {
         let HsmName { cluster_id, hsm_id } = name;
         if let Some(expected) = &self.cluster_id
             && *expected != cluster_id
@@ -210,49 +219,55 @@ impl Anchor {
             ));
         }
         let cluster_key = cluster.public_key_sha256();
-        self.pins.check(&cluster_key).map_err(|why| Distrust(format!("pinned key: {why}")))?;
+        self.pins
+            .check(&cluster_key)
+            .map_err(|why| CertificateError(format!("pinned key: {why}")))?;
         let cluster_certificate = cluster.der().to_vec();
-        Ok(Identity { cluster_id, hsm_id, cluster_key, cluster_certificate })
+        Ok(PeerIdentity { cluster_id, hsm_id, cluster_key, cluster_certificate })
     }
 }
 
-fn hsm_name(leaf: &Certificate) -> Result<HsmName, Distrust> {
+fn hsm_name(leaf: &Certificate) -> Result<HsmName, CertificateError> {
     if leaf.uris.len() > 1 {
         return refuse("name: the HSM's certificate carries more than one URI".into());
     }
     leaf.uris.first().and_then(|uri| HsmName::from_uri(uri)).ok_or_else(|| {
-        Distrust("name: the HSM's certificate does not name it: it needs one URI strongroom://<cluster>/<HSM>".into())
+        CertificateError("name: the HSM's certificate does not name it: it needs one URI strongroom://<cluster>/<HSM>".into())
     })
 }
 
-fn parse(what: &str, der: &[u8]) -> Result<Certificate, Distrust> {
+fn parse(what: &str, der: &[u8]) -> Result<Certificate, CertificateError> {
     Certificate::from_der(der)
-        .map_err(|why| Distrust(format!("form: {what} is not an X.509 certificate: {why}")))
+        .map_err(|why| CertificateError(format!("form: {what} is not an X.509 certificate: {why}")))
 }
 
-fn refuse<T>(why: String) -> Result<T, Distrust> {
-    Err(Distrust(why))
+fn refuse<T>(why: String) -> Result<T, CertificateError> {
+    Err(CertificateError(why))
 }
 
-/// [`Anchor`] as a rustls verifier.
-pub(crate) fn verifier(anchor: Arc<Anchor>) -> Verifier {
-    Verifier::new(move |leaf, rest, now| {
+/// [`TrustAnchor`] as a rustls verifier.
+pub(crate) fn verifier(anchor: Arc<TrustAnchor>) -> TlsVerifier {
+    TlsVerifier::new(move |leaf, rest, now| {
         let rest: Vec<&[u8]> = rest.iter().map(AsRef::as_ref).collect();
-        let refusal =
-            |distrust: Distrust| CertificateError::Other(OtherError(Arc::new(distrust))).into();
+        let refusal = |distrust: CertificateError| {
+            rustls::CertificateError::Other(OtherError(Arc::new(distrust))).into()
+        };
         anchor.check(leaf, &rest, now).map(drop).map_err(refusal)
     })
 }
 
 /// The identity in the leaf's URI, for a verified chain.
-pub(crate) fn identity(anchor: &Anchor, chain: &[CertificateDer<'_>]) -> Result<Identity, Error> {
+pub(crate) fn identity(
+    anchor: &TrustAnchor,
+    chain: &[CertificateDer<'_>],
+) -> Result<PeerIdentity, Error> {
     let mut chain = chain.iter();
     let leaf = chain.next().map(|der| parse("the HSM's certificate", der));
     let cluster = chain.next().map(|der| parse("the cluster's certificate", der));
     let (Some(leaf), Some(cluster)) = (leaf, cluster) else {
         return Err(Error::Trust("the HSM presented no certificate".into()));
     };
-    let distrusted = |Distrust(why)| Error::Trust(why);
+    let distrusted = |CertificateError(why)| Error::Trust(why);
     let name = hsm_name(&leaf.map_err(distrusted)?).map_err(distrusted)?;
     let identity =
         anchor.check_identity(name, &cluster.map_err(distrusted)?).map_err(distrusted)?;

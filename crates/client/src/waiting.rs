@@ -3,23 +3,23 @@
 use std::time::Duration;
 
 use crate::{
-    client::Inner,
-    connection::{Failure, SLICE, Wait, broken},
-    fleet::{Look, Moment, Setback, Watch},
-    site::Site,
-    socket::{Direction, Socket},
+    client::ClientState,
+    connection::{RequestFailure, SLICE, WaitPolicy, broken},
+    fleet::{AttemptError, StallAction, StallDetector, Timestamp},
+    site::HsmTarget,
+    socket::{IoDirection, Socket},
 };
 
 /// The wait for one answer.
-pub(crate) struct Vigil {
-    asked: Moment,
-    watch: Watch,
+pub(crate) struct PendingRequest {
+    asked: Timestamp,
+    watch: StallDetector,
 }
 
-impl Vigil {
+impl PendingRequest {
     /// `answers` is the HSM's answer count when the request began.
-    pub(crate) fn new(asked: Moment, answers: u32) -> Self {
-        Self { asked, watch: Watch::new(asked, answers) }
+    pub(crate) fn new(asked: Timestamp, answers: u32) -> Self {
+        Self { asked, watch: StallDetector::new(asked, answers) }
     }
 
     /// Returns the time until the next look. A ping ends early if `awaited` is ready.
@@ -28,10 +28,10 @@ impl Vigil {
     /// If the request must move to another HSM.
     pub(crate) fn look(
         &mut self,
-        client: &Inner,
-        site: &Site,
-        awaited: (&Socket, Direction),
-    ) -> Result<Duration, Failure> {
+        client: &ClientState,
+        site: &HsmTarget,
+        awaited: (&Socket, IoDirection),
+    ) -> Result<Duration, RequestFailure> {
         let now = client.now();
         let waited = now.saturating_sub(self.asked);
         if waited >= client.config.answer_timeout {
@@ -39,12 +39,12 @@ impl Vigil {
         }
         let look = self.watch.look(&mut client.fleet(), site.key, now);
         match look {
-            Look::Wait(patience) => Ok(patience.min(client.config.answer_timeout - waited)),
-            Look::Leave => {
+            StallAction::Wait(patience) => Ok(patience.min(client.config.answer_timeout - waited)),
+            StallAction::Leave => {
                 let reason = format!("the HSM is silent for {} ms", waited.as_millis());
-                Err(Failure::Lost { setback: Setback::Silent, sent: true, reason })
+                Err(RequestFailure::Lost { setback: AttemptError::Silent, sent: true, reason })
             }
-            Look::Ping => {
+            StallAction::Ping => {
                 // If another thread is pinging, it will tell the fleet.
                 if let Some(mut slot) = site.try_ping() {
                     client.ping(site, &mut slot, Some(awaited));
@@ -56,24 +56,29 @@ impl Vigil {
 }
 
 /// A thread that sleeps until its answer comes. It reads no clock unless the answer is overdue.
-pub(crate) struct Waiting<'a> {
-    client: &'a Inner,
+pub(crate) struct BlockingWait<'a> {
+    client: &'a ClientState,
     answers: u32,
-    vigil: Option<Vigil>,
+    vigil: Option<PendingRequest>,
 }
 
-impl<'a> Waiting<'a> {
+impl<'a> BlockingWait<'a> {
     /// `answers` is the HSM's answer count when the request began.
-    pub(crate) fn new(client: &'a Inner, answers: u32) -> Self {
+    pub(crate) fn new(client: &'a ClientState, answers: u32) -> Self {
         Self { client, answers, vigil: None }
     }
 }
 
-impl Wait for Waiting<'_> {
-    fn wait(&mut self, site: &Site, socket: &Socket, direction: Direction) -> Result<(), Failure> {
+impl WaitPolicy for BlockingWait<'_> {
+    fn wait(
+        &mut self,
+        site: &HsmTarget,
+        socket: &Socket,
+        direction: IoDirection,
+    ) -> Result<(), RequestFailure> {
         // On the first call, one slice has already passed.
         let vigil = self.vigil.get_or_insert_with(|| {
-            Vigil::new(self.client.now().saturating_sub(SLICE), self.answers)
+            PendingRequest::new(self.client.now().saturating_sub(SLICE), self.answers)
         });
         loop {
             let patience = vigil.look(self.client, site, (socket, direction))?;

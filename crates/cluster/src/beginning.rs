@@ -1,20 +1,20 @@
 //! The two ends of a backup: reading a node's state, and the log position at which a restored cluster begins.
 
-use strongroom_store::Position;
+use strongroom_store::LogPosition;
 use strongroom_vault::{NodeId, ReplicationError, Replicator as _};
 
-use crate::disk::{Chunks, SnapshotSource};
+use crate::disk::{OutgoingChunks, SnapshotSource};
 use crate::node::alone;
 use crate::raft::StoredMembership;
 use crate::{Node, Peer, payload};
 
 /// A restored cluster's log begins after this entry. A joining HSM has none of it, so it gets a snapshot.
-const BEGINNING: Position = Position { index: 1, term: 0, leader: 0 };
+const BEGINNING: LogPosition = LogPosition { index: 1, term: 0, leader: 0 };
 
 impl Node {
     /// A restored cluster's first position, and its encoded membership with `me` as the only voter.
     #[must_use]
-    pub fn beginning(node: NodeId, me: &Peer) -> (Position, Vec<u8>) {
+    pub fn beginning(node: NodeId, me: &Peer) -> (LogPosition, Vec<u8>) {
         let place = Some(payload::log_id(&BEGINNING));
         let stored = StoredMembership::new(place, alone(node, me));
         (BEGINNING, payload::encode_stored(&stored))
@@ -30,7 +30,7 @@ impl Node {
         let taken = self.shared.storage.snapshot().blocking_recv();
         let source = taken.map_err(|_| ReplicationError::Stopping)?;
         source
-            .filter(|source| matches!(source.chunks, Chunks::Plain(_)))
+            .filter(|source| matches!(source.chunks, OutgoingChunks::Plain(_)))
             .ok_or_else(|| ReplicationError::Storage("there is no state to read".to_owned()))
     }
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use crate::Error;
 
 /// SplitMix64: uniform, not cryptographic.
-pub(crate) struct Chance {
+pub(crate) struct SplitMix64 {
     state: Mutex<u64>,
 }
 
-impl Chance {
+impl SplitMix64 {
     /// Uses the seed, or else the system's randomness.
     ///
     /// # Errors
@@ -52,7 +52,7 @@ mod tests {
     fn a_seed_gives_the_same_again_and_nodes_differ() {
         let (min, max) = (Duration::from_millis(150), Duration::from_millis(300));
         let draw = |seed, node| {
-            let chance = Chance::new(Some(seed), node).unwrap();
+            let chance = SplitMix64::new(Some(seed), node).unwrap();
             (0..20).map(|_| chance.between(min, max)).collect::<Vec<_>>()
         };
         assert_eq!(draw(7, 1), draw(7, 1));

@@ -5,9 +5,9 @@
 //!
 //! | it finds | it does |
 //! |---|---|
-//! | its identity answers at another address | ends as [`Ended::Copy`] |
-//! | it has committed entries that a cluster with a leader lacks | ends as [`Ended::Ahead`], and keeps its disk |
-//! | a peer saw more of it than its disk has | ends as [`Ended::RolledBack`], and rejoins |
+//! | its identity answers at another address | ends as [`ExitReason::Copy`] |
+//! | it has committed entries that a cluster with a leader lacks | ends as [`ExitReason::Ahead`], and keeps its disk |
+//! | a peer saw more of it than its disk has | ends as [`ExitReason::RolledBack`], and rejoins |
 //! | the note outside its disk says more | the same, but only once the others have a majority without it |
 //! | none of these, by a majority and the leader | takes part |
 
@@ -18,19 +18,19 @@ use std::time::Duration;
 
 use strongroom_vault::NodeId;
 use strongroom_wire::peer::{
-    Ballot, EntryDigest, PeerOperation, PeerResult, Place, Seen, SeenReply,
+    self, EntryDigest, PeerOperation, PeerResult, StartupProbe, StartupProbeReply,
 };
 use strongroom_wire::position::DiskPosition;
 use tokio::time::Instant;
 
 use crate::contacts::newer;
 use crate::convert::{from_place, to_ballot, to_place};
-use crate::disk::{Batch, Disk};
-use crate::log::Log;
-use crate::options::Ended;
+use crate::disk::{Disk, WriteBatch};
+use crate::log::RaftLog;
+use crate::options::ExitReason;
 use crate::raft::{LogId, Metrics, Vote};
-use crate::shared::{Shared, is_quorum, known_voters};
-use crate::storage::Durable;
+use crate::shared::{NodeShared, is_quorum, known_voters};
+use crate::storage::DurablePositions;
 use crate::{Error, Peer, payload};
 
 /// A node that hears nobody asks its peers for news this often. A copy tells its original this often that it runs.
@@ -49,7 +49,7 @@ pub(crate) fn older_than(
     node: u64,
     noted: Option<DiskPosition>,
 ) -> Result<Option<DiskPosition>, Error> {
-    let found = Durable::of(disk).position(node, disk.boot().number);
+    let found = DurablePositions::of(disk).position(node, disk.boot().number);
     let older = noted.filter(|noted| found.is_older_than(noted));
     let Some(accepted) = older.filter(|noted| noted.loss_accepted) else { return Ok(older) };
     tracing::error!(
@@ -61,14 +61,14 @@ pub(crate) fn older_than(
     let vote = Vote::new(found.term.max(accepted.term).saturating_add(1), node);
     let stored = disk.vote().map(|bytes| payload::decode_vote(&bytes)).transpose()?;
     let vote = Some(payload::encode_vote(&vote, stored.map_or(0, |(_, fence)| fence)));
-    disk.commit(&Batch { vote, ..Batch::default() })?;
+    disk.commit(&WriteBatch { vote, ..WriteBatch::default() })?;
     Ok(None)
 }
 
 /// One node's questions to its peers.
-pub(crate) struct Clearance {
-    shared: Arc<Shared>,
-    log: Log,
+pub(crate) struct StartupCheck {
+    shared: Arc<NodeShared>,
+    log: RaftLog,
     next_question: Instant,
     /// This node as the members list it, if that is at another address.
     listed_elsewhere: Option<Peer>,
@@ -76,8 +76,8 @@ pub(crate) struct Clearance {
     elsewhere_since: Option<Instant>,
 }
 
-impl Clearance {
-    pub(crate) fn new(shared: Arc<Shared>, log: Log) -> Self {
+impl StartupCheck {
+    pub(crate) fn new(shared: Arc<NodeShared>, log: RaftLog) -> Self {
         Self {
             shared,
             log,
@@ -104,7 +104,7 @@ impl Clearance {
             {
                 // A copy got this node's seat while nobody could reach this one.
                 self.listed_elsewhere = Some(listed);
-                self.shared.end(Ended::Copy);
+                self.shared.end(ExitReason::Copy);
             }
             return false;
         }
@@ -136,7 +136,7 @@ impl Clearance {
     }
 
     /// Whether this node may take part now.
-    async fn judge(&mut self, metrics: &Metrics) -> Result<bool, Ended> {
+    async fn judge(&mut self, metrics: &Metrics) -> Result<bool, ExitReason> {
         // First: a copy's connections to the peers would displace the original's.
         self.look_for_original(metrics).await?;
         let older = self.shared.older_than.is_some();
@@ -149,18 +149,18 @@ impl Clearance {
         self.look_for_original(metrics).await?;
         if replies.values().any(|reply| reply.runs_elsewhere) {
             let since = self.elsewhere_since.get_or_insert_with(Instant::now);
-            return if since.elapsed() > ELSEWHERE_MAX { Err(Ended::Copy) } else { Ok(false) };
+            return if since.elapsed() > ELSEWHERE_MAX { Err(ExitReason::Copy) } else { Ok(false) };
         }
         let replies = self.of_the_same_history(metrics, replies).await?;
         if older {
             // Peers that restarted have forgotten what they saw, so their silence proves nothing.
             let led = replies.values().any(|reply| reply.leader != 0 && !reply.cut_off);
-            return if led { Err(Ended::RolledBack) } else { Ok(false) };
+            return if led { Err(ExitReason::RolledBack) } else { Ok(false) };
         }
-        let own = Own::of(self.shared.boot.number, self.log.last(), metrics);
+        let own = LocalPosition::of(self.shared.boot.number, self.log.last(), metrics);
         let has_rejoined = self.listed(metrics).is_some_and(|(node, _)| node > self.shared.node);
         if has_rejoined || replies.values().any(|reply| own.is_behind(reply)) {
-            return Err(Ended::RolledBack);
+            return Err(ExitReason::RolledBack);
         }
         answered.extend(replies.keys());
         // The leader above all knows what this node has acknowledged.
@@ -169,7 +169,7 @@ impl Clearance {
         Ok(enough && leaders.all(|leader| answered.contains(&leader)))
     }
 
-    async fn ask_peers(&self, metrics: &Metrics) -> BTreeMap<u64, SeenReply> {
+    async fn ask_peers(&self, metrics: &Metrics) -> BTreeMap<u64, StartupProbeReply> {
         let question = self.question(self.log.committed().map(|id| id.index));
         let mut answers = self.shared.ask(self.peers(metrics), &question);
         let mut replies = BTreeMap::new();
@@ -183,7 +183,7 @@ impl Clearance {
     }
 
     fn question(&self, compare: Option<u64>) -> PeerOperation {
-        PeerOperation::Seen(Seen {
+        PeerOperation::Seen(StartupProbe {
             boot: self.shared.boot.number,
             last: self.log.last().as_ref().map(to_place),
             vote: Some(to_ballot(&self.shared.storage.durable().vote)),
@@ -212,7 +212,7 @@ impl Clearance {
     }
 
     /// An HSM that starts at another address has moved, or is a copy. It asks once at the listed address.
-    async fn look_for_original(&mut self, metrics: &Metrics) -> Result<(), Ended> {
+    async fn look_for_original(&mut self, metrics: &Metrics) -> Result<(), ExitReason> {
         let here = &self.shared.address;
         let Some((_, listed)) = self.listed(metrics) else { return Ok(()) };
         if here.is_empty()
@@ -223,7 +223,7 @@ impl Clearance {
         }
         let answers = self.answers_as_this_node(&listed).await;
         self.listed_elsewhere = Some(listed);
-        if answers { Err(Ended::Copy) } else { Ok(()) }
+        if answers { Err(ExitReason::Copy) } else { Ok(()) }
     }
 
     async fn answers_as_this_node(&self, listed: &Peer) -> bool {
@@ -237,8 +237,8 @@ impl Clearance {
     async fn of_the_same_history(
         &self,
         metrics: &Metrics,
-        mut replies: BTreeMap<u64, SeenReply>,
-    ) -> Result<BTreeMap<u64, SeenReply>, Ended> {
+        mut replies: BTreeMap<u64, StartupProbeReply>,
+    ) -> Result<BTreeMap<u64, StartupProbeReply>, ExitReason> {
         let Some(committed) = self.log.committed() else { return Ok(replies) };
         for (node, peer) in self.peers(metrics) {
             let Some(reply) = replies.get(&node) else { continue };
@@ -250,7 +250,7 @@ impl Clearance {
             match differs {
                 Some(index) if reply.leader != 0 => {
                     let first = self.first_difference(node, &peer, index).await;
-                    return Err(Ended::Ahead { first, last: committed.index });
+                    return Err(ExitReason::Ahead { first, last: committed.index });
                 }
                 Some(_) => drop(replies.remove(&node)),
                 None => {}
@@ -289,7 +289,7 @@ impl Clearance {
     }
 
     /// A known member knows newer members: they may speak to this node, which is behind.
-    fn learn_members(&self, metrics: &Metrics, reply: &SeenReply) {
+    fn learn_members(&self, metrics: &Metrics, reply: &StartupProbeReply) {
         let own = metrics.membership_config.log_id().as_ref().map(to_place);
         let newer = match (reply.membership, own) {
             (Some(theirs), Some(own)) => newer(&theirs, &own),
@@ -307,19 +307,19 @@ impl Clearance {
 }
 
 /// The position of this node's disk.
-struct Own {
+struct LocalPosition {
     boot: u64,
-    last: Option<Place>,
-    vote: Ballot,
+    last: Option<peer::LogId>,
+    vote: peer::Vote,
 }
 
-impl Own {
+impl LocalPosition {
     fn of(boot: u64, last: Option<LogId>, metrics: &Metrics) -> Self {
         Self { boot, last: last.as_ref().map(to_place), vote: to_ballot(&metrics.vote) }
     }
 
     /// Whether others saw more than the disk has: it was put back from an old copy.
-    fn is_behind(&self, reply: &SeenReply) -> bool {
+    fn is_behind(&self, reply: &StartupProbeReply) -> bool {
         // An acknowledgement to an earlier leader than this disk's last proves nothing: the later leader may have
         // truncated that entry.
         let known_later = reply.acknowledged_term != 0 && reply.acknowledged_term < self.vote.term;
@@ -338,22 +338,22 @@ impl Own {
 mod tests {
     use super::*;
 
-    fn place(term: u64, index: u64) -> Place {
-        Place { term, leader: 1, index }
+    fn place(term: u64, index: u64) -> peer::LogId {
+        peer::LogId { term, leader: 1, index }
     }
 
     #[test]
     fn a_disk_whose_end_was_taken_back_by_a_later_leader_is_not_taken_for_an_old_one() {
         // It led in term 2. The leader of term 4 truncated its log, and it died before the new entries arrived.
-        let own = Own {
+        let own = LocalPosition {
             boot: 3,
             last: Some(place(1, 10)),
-            vote: Ballot { term: 4, node: 2, committed: true },
+            vote: peer::Vote { term: 4, node: 2, committed: true },
         };
-        let by = |acknowledged_term| SeenReply {
+        let by = |acknowledged_term| StartupProbeReply {
             acknowledged: Some(place(2, 12)),
             acknowledged_term,
-            ..SeenReply::default()
+            ..StartupProbeReply::default()
         };
         assert!(!own.is_behind(&by(2)));
         assert!(own.is_behind(&by(4)), "what it acknowledged to the last leader has to be there");
@@ -363,22 +363,24 @@ mod tests {
 
     #[test]
     fn a_disk_that_is_older_than_what_others_saw_is_found_out() {
-        let own = Own {
+        let own = LocalPosition {
             boot: 3,
             last: Some(place(2, 10)),
-            vote: Ballot { term: 2, node: 1, committed: false },
+            vote: peer::Vote { term: 2, node: 1, committed: false },
         };
-        assert!(!own.is_behind(&SeenReply::default()));
-        let same = SeenReply {
+        assert!(!own.is_behind(&StartupProbeReply::default()));
+        let same = StartupProbeReply {
             boot: 3,
-            vote: Some(Ballot { term: 2, node: 1, committed: true }),
+            vote: Some(peer::Vote { term: 2, node: 1, committed: true }),
             acknowledged: Some(place(2, 10)),
-            ..SeenReply::default()
+            ..StartupProbeReply::default()
         };
         assert!(!own.is_behind(&same));
-        assert!(own.is_behind(&SeenReply { boot: 4, ..same.clone() }));
-        assert!(own.is_behind(&SeenReply { acknowledged: Some(place(2, 11)), ..same.clone() }));
-        let vote = Some(Ballot { term: 3, node: 1, committed: false });
-        assert!(own.is_behind(&SeenReply { vote, ..same }));
+        assert!(own.is_behind(&StartupProbeReply { boot: 4, ..same.clone() }));
+        assert!(
+            own.is_behind(&StartupProbeReply { acknowledged: Some(place(2, 11)), ..same.clone() })
+        );
+        let vote = Some(peer::Vote { term: 3, node: 1, committed: false });
+        assert!(own.is_behind(&StartupProbeReply { vote, ..same }));
     }
 }

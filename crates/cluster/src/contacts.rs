@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use strongroom_wire::limits::CUT_OFF_MS;
-use strongroom_wire::peer::{Ballot, Place};
+use strongroom_wire::peer::{LogId, Vote};
 use tokio::time::Instant;
 
 use crate::Peer;
@@ -16,26 +16,26 @@ const TWIN_SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// Observations of one other node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct PeerObservation {
     pub(crate) boot: u64,
-    pub(crate) vote: Option<Ballot>,
+    pub(crate) vote: Option<Vote>,
     /// The last entry that it acknowledged, with the receiving leader's term.
-    pub(crate) acknowledged: Option<(u64, Place)>,
+    pub(crate) acknowledged: Option<(u64, LogId)>,
 }
 
 #[derive(Default)]
-struct Other {
+struct PeerRecord {
     answered: Option<Instant>,
     /// When it last sent or took entries, or a heartbeat. Only a cleared node does so.
     took_part: Option<Instant>,
     /// Its clock in milliseconds since 1970, and when we learned that.
     clock: Option<(u64, Instant)>,
-    seen: Seen,
+    seen: PeerObservation,
 }
 
 #[derive(Default)]
-struct Inner {
-    others: BTreeMap<u64, Other>,
+struct ContactState {
+    others: BTreeMap<u64, PeerRecord>,
     /// When a leader was heard.
     leader_heard: Option<Instant>,
     /// When a leader was last known to be in touch with a majority.
@@ -48,11 +48,11 @@ struct Inner {
 
 /// Observations of all other nodes.
 #[derive(Default)]
-pub(crate) struct Contacts {
-    inner: Mutex<Inner>,
+pub(crate) struct PeerContacts {
+    inner: Mutex<ContactState>,
 }
 
-impl Contacts {
+impl PeerContacts {
     /// Records a message from a leader that last heard a majority `silence` ago.
     pub(crate) fn heard_leader(&self, silence: Duration) {
         let now = Instant::now();
@@ -134,7 +134,7 @@ impl Contacts {
 
     /// `node` acknowledged an entry to the leader of `term`. A later leader may truncate it, so acknowledgements to
     /// earlier leaders no longer count.
-    pub(crate) fn acknowledged(&self, node: u64, term: u64, place: Place) {
+    pub(crate) fn acknowledged(&self, node: u64, term: u64, place: LogId) {
         let mut inner = self.lock();
         let seen = &mut inner.others.entry(node).or_default().seen;
         let is_news = seen.acknowledged.is_none_or(|(known_term, known)| {
@@ -146,10 +146,10 @@ impl Contacts {
     }
 
     /// `node` voted, or asked for votes.
-    pub(crate) fn voted(&self, node: u64, ballot: Ballot) {
+    pub(crate) fn voted(&self, node: u64, ballot: Vote) {
         let mut inner = self.lock();
         let seen = &mut inner.others.entry(node).or_default().seen;
-        let order = |ballot: &Ballot| (ballot.term, ballot.node);
+        let order = |ballot: &Vote| (ballot.term, ballot.node);
         if seen.vote.as_ref().is_none_or(|known| order(&ballot) > order(known)) {
             seen.vote = Some(ballot);
         }
@@ -163,7 +163,7 @@ impl Contacts {
     }
 
     /// The observations of `node`.
-    pub(crate) fn seen(&self, node: u64) -> Seen {
+    pub(crate) fn seen(&self, node: u64) -> PeerObservation {
         self.lock().others.get(&node).map(|other| other.seen.clone()).unwrap_or_default()
     }
 
@@ -190,13 +190,13 @@ impl Contacts {
         self.lock().introduced.values().any(|peer| peer.device_key == *device_key)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, ContactState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Whether one entry is later in the log than another.
-pub(crate) fn newer(one: &Place, other: &Place) -> bool {
+pub(crate) fn newer(one: &LogId, other: &LogId) -> bool {
     (one.term, one.leader, one.index) > (other.term, other.leader, other.index)
 }
 
@@ -206,7 +206,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_clock_in_the_middle_counts() {
-        let contacts = Contacts::default();
+        let contacts = PeerContacts::default();
         let apart = || contacts.clock_apart_ms(1..=3, 1, 1_000_000);
         assert_eq!(apart(), 0);
         contacts.answered(2, 1_020_000);
@@ -220,7 +220,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_clock_of_ours_that_jumps_is_found_out_at_once() {
-        let contacts = Contacts::default();
+        let contacts = PeerContacts::default();
         contacts.answered(2, 1_000_000);
         contacts.answered(3, 1_000_000);
         tokio::time::advance(Duration::from_millis(30)).await;
@@ -230,7 +230,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_leader_that_is_cut_off_is_heard_and_the_majority_is_not() {
-        let contacts = Contacts::default();
+        let contacts = PeerContacts::default();
         tokio::time::advance(Duration::from_secs(10)).await;
         contacts.heard_leader(Duration::from_millis(40));
         tokio::time::advance(Duration::from_secs(2)).await;
@@ -243,8 +243,8 @@ mod tests {
 
     #[test]
     fn what_was_seen_never_goes_back() {
-        let contacts = Contacts::default();
-        let place = |term, index| Place { term, leader: 1, index };
+        let contacts = PeerContacts::default();
+        let place = |term, index| LogId { term, leader: 1, index };
         contacts.acknowledged(2, 2, place(2, 5));
         contacts.acknowledged(2, 2, place(1, 9));
         contacts.acknowledged(2, 1, place(1, 9));
@@ -254,6 +254,6 @@ mod tests {
         assert_eq!((seen.acknowledged, seen.boot), (Some((2, place(2, 5))), 4));
         contacts.acknowledged(2, 3, place(2, 4));
         assert_eq!(contacts.seen(2).acknowledged, Some((3, place(2, 4))), "one was taken back");
-        assert_eq!(contacts.seen(3), Seen::default());
+        assert_eq!(contacts.seen(3), PeerObservation::default());
     }
 }

@@ -2,24 +2,28 @@
 //! granted that entries are in order.
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
-use strongroom_wire::peer::{Append, AppendReply, Ballot, LogEntry, Place, RequestVote, VoteReply};
+use strongroom_wire::peer::{self, AppendEntries, AppendReply, LogEntry, RequestVote, VoteReply};
 
 use crate::raft::{Entry, LogId, TypeConfig, Vote};
 use crate::{Error, payload};
 
-pub(crate) fn to_place(id: &LogId) -> Place {
-    Place { term: id.leader_id.term, leader: id.leader_id.node_id, index: id.index }
+pub(crate) fn to_place(id: &LogId) -> peer::LogId {
+    peer::LogId { term: id.leader_id.term, leader: id.leader_id.node_id, index: id.index }
 }
 
-pub(crate) fn from_place(place: &Place) -> LogId {
+pub(crate) fn from_place(place: &peer::LogId) -> LogId {
     LogId::new(openraft::CommittedLeaderId::new(place.term, place.leader), place.index)
 }
 
-pub(crate) fn to_ballot(vote: &Vote) -> Ballot {
-    Ballot { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed }
+pub(crate) fn to_ballot(vote: &Vote) -> peer::Vote {
+    peer::Vote {
+        term: vote.leader_id.term,
+        node: vote.leader_id.node_id,
+        committed: vote.committed,
+    }
 }
 
-pub(crate) fn from_ballot(ballot: &Ballot) -> Vote {
+pub(crate) fn from_ballot(ballot: &peer::Vote) -> Vote {
     if ballot.committed {
         Vote::new_committed(ballot.term, ballot.node)
     } else {
@@ -31,8 +35,8 @@ pub(crate) fn to_append(
     request: AppendEntriesRequest<TypeConfig>,
     kept: Option<LogId>,
     silence_ms: u64,
-) -> Append {
-    Append {
+) -> AppendEntries {
+    AppendEntries {
         vote: Some(to_ballot(&request.vote)),
         previous: request.prev_log_id.as_ref().map(to_place),
         entries: request
@@ -51,7 +55,9 @@ pub(crate) fn to_append(
 
 /// # Errors
 /// [`Error::Peer`] if something is missing, malformed or out of order.
-pub(crate) fn from_append(append: Append) -> Result<AppendEntriesRequest<TypeConfig>, Error> {
+pub(crate) fn from_append(
+    append: AppendEntries,
+) -> Result<AppendEntriesRequest<TypeConfig>, Error> {
     let vote = append.vote.as_ref().map(from_ballot).ok_or(Error::Peer("no vote"))?;
     let prev_log_id = append.previous.as_ref().map(from_place);
     let mut next = prev_log_id.as_ref().map_or(Some(0), |id| id.index.checked_add(1));
@@ -122,13 +128,13 @@ mod tests {
     use super::*;
 
     fn entry(index: u64) -> LogEntry {
-        LogEntry { place: Some(Place { term: 2, leader: 1, index }), payload: Vec::new() }
+        LogEntry { place: Some(peer::LogId { term: 2, leader: 1, index }), payload: Vec::new() }
     }
 
-    fn append(entries: Vec<LogEntry>) -> Append {
-        Append {
-            vote: Some(Ballot { term: 2, node: 1, committed: true }),
-            previous: Some(Place { term: 1, leader: 1, index: 4 }),
+    fn append(entries: Vec<LogEntry>) -> AppendEntries {
+        AppendEntries {
+            vote: Some(peer::Vote { term: 2, node: 1, committed: true }),
+            previous: Some(peer::LogId { term: 1, leader: 1, index: 4 }),
             entries,
             committed: None,
             kept: None,
@@ -143,6 +149,6 @@ mod tests {
         for entries in [vec![entry(6)], vec![entry(5), entry(7)], vec![LogEntry::default()]] {
             assert!(from_append(append(entries)).is_err());
         }
-        assert!(from_append(Append { vote: None, ..append(Vec::new()) }).is_err());
+        assert!(from_append(AppendEntries { vote: None, ..append(Vec::new()) }).is_err());
     }
 }

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use strongroom_crypto::sealing::seal_to;
-use strongroom_store::{ClusterSecrets, Rotation, Secrets};
+use strongroom_store::{ClusterSecrets, RootSecrets, RotationReason};
 use strongroom_vault::{Actor, ClientId, Command, Entry, NodeId, Replicator, State};
 
 use crate::Error;
@@ -22,7 +22,7 @@ const ROTATION: &[u8] = b"strongroom rotation 1";
 ///
 /// # Errors
 /// If the copy is not for this HSM or of another epoch, or cannot be kept.
-pub fn take_rotation(secrets: &Secrets, epoch: u64, sealed: &[u8]) -> Result<(), Error> {
+pub fn take_rotation(secrets: &RootSecrets, epoch: u64, sealed: &[u8]) -> Result<(), Error> {
     let opened = secrets.sealing_key.open(ROTATION, &epoch.to_be_bytes(), sealed)?;
     let newer = ClusterSecrets::from_bytes(opened.as_bytes())?;
     if newer.epoch() != epoch {
@@ -33,23 +33,23 @@ pub fn take_rotation(secrets: &Secrets, epoch: u64, sealed: &[u8]) -> Result<(),
 }
 
 /// Makes new secrets if they are due. Every HSM has one; the leader's acts.
-pub struct Custodian {
+pub struct SecretRotator {
     replicator: Arc<dyn Replicator>,
-    secrets: Arc<Secrets>,
+    secrets: Arc<RootSecrets>,
 }
 
 /// The inputs of the next rotation.
-struct Plan {
+struct RotationPlan {
     present: Arc<ClusterSecrets>,
-    rotation: Rotation,
+    rotation: RotationReason,
     /// The HSMs that hold secrets, with their sealing keys.
     holders: Vec<(NodeId, Vec<u8>)>,
 }
 
-impl Custodian {
+impl SecretRotator {
     /// Creates one HSM's custodian.
     #[must_use]
-    pub fn new(replicator: Arc<dyn Replicator>, secrets: Arc<Secrets>) -> Self {
+    pub fn new(replicator: Arc<dyn Replicator>, secrets: Arc<RootSecrets>) -> Self {
         Self { replicator, secrets }
     }
 
@@ -69,7 +69,7 @@ impl Custodian {
     /// # Errors
     /// If the new ones were not agreed on.
     pub fn rotate(&self) -> Result<bool, Error> {
-        let plan = Plan::of(&self.replicator.state().read(), self.secrets.cluster()?);
+        let plan = RotationPlan::of(&self.replicator.state().read(), self.secrets.cluster()?);
         let Some(plan) = plan else { return Ok(false) };
         let next = plan.present.next(plan.rotation)?;
         let (epoch, plaintext) = (next.epoch(), next.to_bytes());
@@ -98,7 +98,7 @@ fn propose(replicator: &dyn Replicator, command: Command) -> Result<(), Error> {
     committed.result.map(drop).map_err(|refusal| Error::NotNow(refusal.to_string()))
 }
 
-impl Plan {
+impl RotationPlan {
     /// `None` if these secrets are not the state's present ones.
     fn of(state: &State, present: Arc<ClusterSecrets>) -> Option<Self> {
         if present.epoch() != state.secrets_epoch() {
@@ -106,9 +106,9 @@ impl Plan {
         }
         let generation = state.generation();
         let rotation = if generation > present.generation() {
-            Rotation::Exposed { generation }
+            RotationReason::Exposed { generation }
         } else {
-            Rotation::Routine
+            RotationReason::Routine
         };
         let holders = state.members().filter(|member| !member.witness);
         let holders = holders.map(|member| (member.node, member.sealing_key.clone())).collect();
@@ -122,7 +122,7 @@ mod tests {
 
     use strongroom_crypto::sealing::SealingKeyPair;
     use strongroom_vault::{
-        Committed, Endorsement, JoinPolicy, LogIndex, Member, ObjectId, Personality,
+        CommittedEntry, Endorsement, JoinPolicy, LogIndex, Member, ObjectId, Personality,
         ReplicationError, SharedState,
     };
 
@@ -137,7 +137,7 @@ mod tests {
     }
 
     impl Replicator for Cluster {
-        fn propose(&self, entry: Entry) -> Result<Committed, ReplicationError> {
+        fn propose(&self, entry: Entry) -> Result<CommittedEntry, ReplicationError> {
             if let Command::RotateSecrets { epoch, sealed } = &entry.command {
                 let copies = sealed.iter().map(|(node, copy)| (*epoch, *node, copy.clone()));
                 self.rotated.lock().unwrap().extend(copies);
@@ -147,7 +147,7 @@ mod tests {
             let (result, _) = state.apply(index, entry);
             drop(state);
             self.state.publish(index);
-            Ok(Committed { index, result })
+            Ok(CommittedEntry { index, result })
         }
 
         fn read_barrier(&self) -> Result<LogIndex, ReplicationError> {
@@ -167,7 +167,7 @@ mod tests {
         }
     }
 
-    fn member(number: u8, secrets: &Secrets) -> Member {
+    fn member(number: u8, secrets: &RootSecrets) -> Member {
         Member {
             hsm_id: secrets.hsm_id.clone(),
             address: format!("127.0.1.{number}"),
@@ -178,7 +178,7 @@ mod tests {
     }
 
     /// Three HSMs of one cluster, the first of which leads.
-    fn cluster(leads: bool) -> (Arc<Cluster>, Vec<Arc<Secrets>>) {
+    fn cluster(leads: bool) -> (Arc<Cluster>, Vec<Arc<RootSecrets>>) {
         let shared = ClusterSecrets::generate().unwrap();
         let cluster = Arc::new(Cluster {
             state: SharedState::new(State::new()),
@@ -196,7 +196,7 @@ mod tests {
         )
         .unwrap();
         let secrets = (1..=3).map(|number| {
-            let secrets = Secrets::generate_alone(format!("hsm-{number}")).unwrap();
+            let secrets = RootSecrets::generate_alone(format!("hsm-{number}")).unwrap();
             let secrets = Arc::new(secrets.with_cluster(shared.clone()));
             let add = Command::AddMember {
                 member: member(number, &secrets),
@@ -210,7 +210,7 @@ mod tests {
         (cluster, secrets)
     }
 
-    fn take(cluster: &Cluster, secrets: &Secrets, node: u64) {
+    fn take(cluster: &Cluster, secrets: &RootSecrets, node: u64) {
         for (epoch, _, copy) in
             cluster.rotated.lock().unwrap().iter().filter(|(_, to, _)| *to == NodeId(node))
         {
@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn after_a_removal_without_a_receipt_all_who_are_left_have_new_keys_and_who_went_has_none() {
         let (cluster, hsms) = cluster(true);
-        let custodian = Custodian::new(cluster.clone(), hsms[0].clone());
+        let custodian = SecretRotator::new(cluster.clone(), hsms[0].clone());
         assert!(!custodian.rotate_if_due().unwrap());
         propose(&*cluster, Command::RemoveMember { node: NodeId(3), receipt: false }).unwrap();
         assert!(custodian.rotate_if_due().unwrap());
@@ -244,7 +244,7 @@ mod tests {
     fn after_a_graceful_leave_logins_go_on_and_the_cluster_key_stays() {
         let (cluster, hsms) = cluster(true);
         propose(&*cluster, Command::RemoveMember { node: NodeId(2), receipt: true }).unwrap();
-        assert!(Custodian::new(cluster.clone(), hsms[0].clone()).rotate_if_due().unwrap());
+        assert!(SecretRotator::new(cluster.clone(), hsms[0].clone()).rotate_if_due().unwrap());
         take(&cluster, &hsms[2], 3);
         let left = hsms[2].cluster().unwrap();
         assert_eq!((left.epoch(), left.generation()), (2, 1));
@@ -258,7 +258,7 @@ mod tests {
             propose(&*cluster, Command::RemoveMember { node: NodeId(node), receipt: false })
                 .unwrap();
         }
-        assert!(Custodian::new(cluster.clone(), hsms[0].clone()).rotate_if_due().unwrap());
+        assert!(SecretRotator::new(cluster.clone(), hsms[0].clone()).rotate_if_due().unwrap());
         take(&cluster, &hsms[0], 1);
         assert_eq!(hsms[0].cluster().unwrap().generation(), 3);
         assert_eq!(cluster.state.read().generation(), 3);
@@ -268,10 +268,10 @@ mod tests {
     fn only_a_leader_with_the_present_secrets_makes_new_ones() {
         let (follower, hsms) = cluster(false);
         propose(&*follower, Command::RemoveMember { node: NodeId(3), receipt: true }).unwrap();
-        assert!(!Custodian::new(follower, hsms[0].clone()).rotate_if_due().unwrap());
+        assert!(!SecretRotator::new(follower, hsms[0].clone()).rotate_if_due().unwrap());
 
         let (leader, hsms) = cluster(true);
-        let custodian = Custodian::new(leader.clone(), hsms[0].clone());
+        let custodian = SecretRotator::new(leader.clone(), hsms[0].clone());
         assert!(custodian.rotate().unwrap());
         // The entry is applied, and this HSM has not taken its copy yet.
         assert!(!custodian.rotate().unwrap());
@@ -281,8 +281,8 @@ mod tests {
 
     #[test]
     fn a_copy_of_another_epoch_or_for_another_hsm_is_not_taken() {
-        let secrets = Secrets::generate().unwrap();
-        let next = secrets.cluster().unwrap().next(Rotation::Routine).unwrap().to_bytes();
+        let secrets = RootSecrets::generate().unwrap();
+        let next = secrets.cluster().unwrap().next(RotationReason::Routine).unwrap().to_bytes();
         let copy = |key: &[u8], epoch: u64| {
             seal_to(key, ROTATION, &epoch.to_be_bytes(), next.as_bytes()).unwrap()
         };

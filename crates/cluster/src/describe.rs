@@ -3,7 +3,8 @@
 use strongroom_store::audit::{ActorKind, ChangeRecord, HeadRecord};
 use strongroom_vault::limits::{HSM_ID_CHARS_MAX, USER_NAME_CHARS_MAX};
 use strongroom_vault::{
-    Actor, Change, Command, Entry, Flags, LogIndex, NodeId, Outcome, Refusal, Role, State, codec,
+    Actor, AttributeFlags, Command, Entry, LogIndex, NodeId, Outcome, Refusal, Role, State,
+    StateChange, codec,
 };
 
 const WRITE_RECORDS: &str = "write-records";
@@ -61,7 +62,7 @@ fn made(command: &Command) -> (Vec<u64>, bool) {
         }
         _ => return (Vec::new(), false),
     };
-    let generated = objects.iter().all(|object| object.meta.flags.contains(Flags::LOCAL));
+    let generated = objects.iter().all(|object| object.meta.flags.contains(AttributeFlags::LOCAL));
     (objects.iter().map(|object| object.meta.class).collect(), generated)
 }
 
@@ -106,7 +107,7 @@ fn head(command: &Command) -> Option<HeadRecord> {
 pub(crate) fn after(
     record: &mut ChangeRecord,
     result: &Result<Outcome, Refusal>,
-    changes: &[Change],
+    changes: &[StateChange],
 ) {
     if [WRITE_RECORDS, RUN_SCHEDULE].contains(&record.command.as_str()) {
         record.destroyed =

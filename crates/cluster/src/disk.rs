@@ -4,22 +4,22 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use strongroom_crypto::SecretBytes;
-use strongroom_store::audit::{AuditReader, Checkpoint, Extent, Record};
+use strongroom_store::audit::{AuditReader, Checkpoint, Record, StoredRange};
 use strongroom_store::{
-    BlobReader, Boot, Error, Inbox, Incoming, LogReader, LogRow, LogState, Position, Received,
-    Reserve, Store,
+    BlobReader, BootInfo, DiskReserve, Error, IncomingSnapshot, LogPosition, LogReader, LogRow,
+    LogState, ReceivedSnapshot, SnapshotInbox, Store,
 };
 use strongroom_vault::{LogIndex, ObjectId, State};
 
 /// A transaction of [`Disk::commit`].
-pub use strongroom_store::Batch;
+pub use strongroom_store::WriteBatch;
 
 /// How far the state's rows reflect the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AppliedTo {
+pub struct AppliedPosition {
     /// The last Raft entry; `None` before the first.
-    pub position: Option<Position>,
-    /// The members up to it, as [`Batch::applied_to`] gave them.
+    pub position: Option<LogPosition>,
+    /// The members up to it, as [`WriteBatch::applied_to`] gave them.
     pub members: Option<Vec<u8>>,
     /// The vault's number of entries.
     pub index: LogIndex,
@@ -28,7 +28,7 @@ pub struct AppliedTo {
 /// The writer's side: one owner, one transaction at a time.
 pub trait Disk: Send {
     /// This start of the HSM.
-    fn boot(&self) -> Boot;
+    fn boot(&self) -> BootInfo;
 
     /// Where the log begins and ends.
     fn log_state(&self) -> LogState;
@@ -37,16 +37,16 @@ pub trait Disk: Send {
     fn vote(&self) -> Option<Vec<u8>>;
 
     /// The last entry that was known to be committed.
-    fn committed(&self) -> Option<Position>;
+    fn committed(&self) -> Option<LogPosition>;
 
     /// How far the state's rows reflect the log.
-    fn applied(&self) -> AppliedTo;
+    fn applied(&self) -> AppliedPosition;
 
     /// Writes a batch in one transaction. When it returns, the batch is on disk.
     ///
     /// # Errors
     /// After [`Error::Full`] nothing has changed. Any other error is final: the disk's content is unknown.
-    fn commit(&mut self, batch: &Batch) -> Result<(), Error>;
+    fn commit(&mut self, batch: &WriteBatch) -> Result<(), Error>;
 
     /// Frees a piece of the space that is set aside for a full disk. Returns whether there was one.
     fn spend_reserve(&mut self) -> bool;
@@ -68,7 +68,7 @@ pub trait Disk: Send {
     /// If the snapshot is inconsistent (then nothing has changed), or the disk fails.
     fn install(
         &mut self,
-        position: Position,
+        position: LogPosition,
         chunks: &mut dyn Iterator<Item = Result<SecretBytes, Error>>,
     ) -> Result<State, Error>;
 
@@ -78,15 +78,15 @@ pub trait Disk: Send {
     /// As [`Disk::install`].
     fn keep(
         &mut self,
-        position: Position,
+        position: LogPosition,
         members: &[u8],
         secrets: &[u8],
-        chunks: &Spooled,
+        chunks: &SpooledSnapshot,
     ) -> Result<(), Error>;
 
     /// The audit chain's extent, and its newest checkpoint since the start. A simulated disk keeps none.
-    fn audit(&self) -> (Extent, Option<Checkpoint>) {
-        (Extent::default(), None)
+    fn audit(&self) -> (StoredRange, Option<Checkpoint>) {
+        (StoredRange::default(), None)
     }
 
     /// The readers' side.
@@ -126,24 +126,24 @@ pub trait DiskReader: Send + Sync {
     ///
     /// # Errors
     /// If the disk fails.
-    fn spool(&self) -> Result<Spool, Error>;
+    fn spool(&self) -> Result<SnapshotSpool, Error>;
 
     /// Reads nothing more.
     fn close(&self);
 }
 
 /// Collects an incoming snapshot's sealed chunks.
-pub enum Spool {
+pub enum SnapshotSpool {
     /// In a store's file.
-    File(Incoming),
+    File(IncomingSnapshot),
     /// In memory, for a simulated disk.
     Memory(Vec<Vec<u8>>),
 }
 
 /// All of a snapshot's chunks, as they came.
-pub enum Spooled {
+pub enum SpooledSnapshot {
     /// In a store's file.
-    File(Received),
+    File(ReceivedSnapshot),
     /// In memory, for a simulated disk.
     Memory(Vec<Vec<u8>>),
 }
@@ -151,7 +151,7 @@ pub enum Spooled {
 /// Chunks as they were sealed.
 pub type SealedChunks = Box<dyn Iterator<Item = Result<Vec<u8>, Error>> + Send>;
 
-impl Spool {
+impl SnapshotSpool {
     /// Adds the next chunk.
     ///
     /// # Errors
@@ -170,15 +170,15 @@ impl Spool {
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn finish(self) -> Result<Spooled, Error> {
+    pub fn finish(self) -> Result<SpooledSnapshot, Error> {
         Ok(match self {
-            Self::File(incoming) => Spooled::File(incoming.finish()?),
-            Self::Memory(chunks) => Spooled::Memory(chunks),
+            Self::File(incoming) => SpooledSnapshot::File(incoming.finish()?),
+            Self::Memory(chunks) => SpooledSnapshot::Memory(chunks),
         })
     }
 }
 
-impl Spooled {
+impl SpooledSnapshot {
     /// The chunks, in order.
     ///
     /// # Errors
@@ -192,7 +192,7 @@ impl Spooled {
 }
 
 /// A snapshot's chunks on their way out.
-pub enum Chunks {
+pub enum OutgoingChunks {
     /// Plaintext: seal them before they leave.
     Plain(Box<dyn Iterator<Item = Result<SecretBytes, Error>> + Send>),
     /// Already sealed by another HSM, as a witness keeps them.
@@ -202,19 +202,19 @@ pub enum Chunks {
 /// A snapshot that is read.
 pub struct SnapshotSource {
     /// The last Raft entry in it.
-    pub position: Position,
-    /// The members up to it, as [`Batch::applied_to`] gave them.
+    pub position: LogPosition,
+    /// The members up to it, as [`WriteBatch::applied_to`] gave them.
     pub members: Vec<u8>,
     /// As [`Disk::keep`] was given them; empty on an HSM.
     pub secrets: Vec<u8>,
     /// Its content.
-    pub chunks: Chunks,
+    pub chunks: OutgoingChunks,
 }
 
 /// A store as a disk.
 pub struct StoreDisk {
     store: Store,
-    reserve: Reserve,
+    reserve: DiskReserve,
     readers: Arc<StoreReaders>,
 }
 
@@ -228,12 +228,12 @@ impl StoreDisk {
             blobs,
             inbox: store.inbox(),
         });
-        Self { reserve: Reserve::of(store.folder().path()), store, readers }
+        Self { reserve: DiskReserve::of(store.folder().path()), store, readers }
     }
 }
 
 impl Disk for StoreDisk {
-    fn boot(&self) -> Boot {
+    fn boot(&self) -> BootInfo {
         self.store.boot()
     }
 
@@ -245,16 +245,16 @@ impl Disk for StoreDisk {
         self.store.vote().map(<[u8]>::to_vec)
     }
 
-    fn committed(&self) -> Option<Position> {
+    fn committed(&self) -> Option<LogPosition> {
         self.store.committed()
     }
 
-    fn applied(&self) -> AppliedTo {
+    fn applied(&self) -> AppliedPosition {
         let (position, members, index) = self.store.applied();
-        AppliedTo { position, members: members.map(<[u8]>::to_vec), index }
+        AppliedPosition { position, members: members.map(<[u8]>::to_vec), index }
     }
 
-    fn commit(&mut self, batch: &Batch) -> Result<(), Error> {
+    fn commit(&mut self, batch: &WriteBatch) -> Result<(), Error> {
         self.store.commit(batch)
     }
 
@@ -272,20 +272,20 @@ impl Disk for StoreDisk {
                 position: kept.position(),
                 members: kept.membership().to_vec(),
                 secrets: kept.secrets().to_vec(),
-                chunks: Chunks::Sealed(Box::new(kept.chunks()?)),
+                chunks: OutgoingChunks::Sealed(Box::new(kept.chunks()?)),
             }));
         }
         Ok(self.store.snapshot()?.map(|reader| SnapshotSource {
             position: reader.header().position,
             members: reader.header().membership.clone(),
             secrets: Vec::new(),
-            chunks: Chunks::Plain(Box::new(reader)),
+            chunks: OutgoingChunks::Plain(Box::new(reader)),
         }))
     }
 
     fn install(
         &mut self,
-        position: Position,
+        position: LogPosition,
         chunks: &mut dyn Iterator<Item = Result<SecretBytes, Error>>,
     ) -> Result<State, Error> {
         self.store.install(position, chunks)
@@ -293,19 +293,21 @@ impl Disk for StoreDisk {
 
     fn keep(
         &mut self,
-        position: Position,
+        position: LogPosition,
         members: &[u8],
         secrets: &[u8],
-        chunks: &Spooled,
+        chunks: &SpooledSnapshot,
     ) -> Result<(), Error> {
         self.reserve.make_room();
         match chunks {
-            Spooled::File(received) => self.store.keep(position, members, secrets, received),
-            Spooled::Memory(_) => Err(Error::Snapshot("its chunks are not in a file")),
+            SpooledSnapshot::File(received) => {
+                self.store.keep(position, members, secrets, received)
+            }
+            SpooledSnapshot::Memory(_) => Err(Error::Snapshot("its chunks are not in a file")),
         }
     }
 
-    fn audit(&self) -> (Extent, Option<Checkpoint>) {
+    fn audit(&self) -> (StoredRange, Option<Checkpoint>) {
         (self.store.audit_extent(), self.store.checkpoint().cloned())
     }
 
@@ -323,7 +325,7 @@ struct StoreReaders {
     log: LogReader,
     audit: AuditReader,
     blobs: BlobReader,
-    inbox: Inbox,
+    inbox: SnapshotInbox,
 }
 
 impl DiskReader for StoreReaders {
@@ -339,8 +341,8 @@ impl DiskReader for StoreReaders {
         self.audit.read(from, bytes_max)
     }
 
-    fn spool(&self) -> Result<Spool, Error> {
-        Ok(Spool::File(self.inbox.begin()?))
+    fn spool(&self) -> Result<SnapshotSpool, Error> {
+        Ok(SnapshotSpool::File(self.inbox.begin()?))
     }
 
     fn close(&self) {

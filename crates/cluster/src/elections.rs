@@ -18,35 +18,35 @@ use strongroom_wire::peer::{PeerOperation, PeerResult, PreVote, PreVoteReply};
 use tokio::time::Instant;
 
 use crate::Error;
-use crate::clearance::Clearance;
+use crate::clearance::StartupCheck;
 use crate::convert::{from_place, to_place};
-use crate::log::Log;
-use crate::options::Ended;
+use crate::log::RaftLog;
+use crate::options::ExitReason;
 use crate::raft::{LogId, Metrics, Raft};
-use crate::shared::{Shared, is_quorum, known_voters, voters};
+use crate::shared::{NodeShared, is_quorum, known_voters, voters};
 
 /// The timer's resolution.
 const TICK: Duration = Duration::from_millis(10);
 
 /// Drives one node's elections.
-pub(crate) struct Elections {
-    shared: Arc<Shared>,
+pub(crate) struct ElectionDriver {
+    shared: Arc<NodeShared>,
     raft: Raft,
-    log: Log,
+    log: RaftLog,
     started: Instant,
     /// The time-out runs from here or from a leader's last message.
     quiet_since: Instant,
     timeout: Duration,
     next_heartbeat: Instant,
-    clearance: Clearance,
+    clearance: StartupCheck,
 }
 
-impl Elections {
-    pub(crate) fn new(shared: Arc<Shared>, raft: Raft, log: Log) -> Self {
+impl ElectionDriver {
+    pub(crate) fn new(shared: Arc<NodeShared>, raft: Raft, log: RaftLog) -> Self {
         let now = Instant::now();
         let timeout = shared.chance.between(shared.timing.election_min, shared.timing.election_max);
         Self {
-            clearance: Clearance::new(shared.clone(), log.clone()),
+            clearance: StartupCheck::new(shared.clone(), log.clone()),
             shared,
             raft,
             log,
@@ -63,7 +63,7 @@ impl Elections {
             tokio::time::sleep(TICK).await;
             if let Some(&why) = self.shared.ended.get() {
                 self.shared.cut_off_ms.store(ms(self.started.elapsed()).max(1), Ordering::Release);
-                if why == Ended::Copy {
+                if why == ExitReason::Copy {
                     self.clearance.remind_original().await;
                 }
                 continue;
@@ -200,7 +200,7 @@ const LONG: Duration = Duration::from_millis(CUT_OFF_MS);
 
 /// Whether this node would vote for one that asks.
 pub(crate) fn would_grant(
-    shared: &Shared,
+    shared: &NodeShared,
     metrics: &Metrics,
     last: Option<LogId>,
     from: u64,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::EntryPayload;
-use strongroom_wire::peer::{Append, Ballot, LogEntry, Place};
+use strongroom_wire::peer::{AppendEntries, LogEntry, LogId, Vote};
 
 use crate::payload::{self, BatchEntry};
 use crate::raft::Membership;
@@ -11,7 +11,7 @@ use crate::{Peer, convert};
 
 /// Whether an append is one that openraft may see.
 #[must_use]
-pub fn append(append: Append) -> bool {
+pub fn append(append: AppendEntries) -> bool {
     convert::from_append(append).is_ok()
 }
 
@@ -43,14 +43,14 @@ pub fn payloads() -> Vec<Vec<u8>> {
 
 /// An append of all kinds.
 #[must_use]
-pub fn appends() -> Append {
-    let place = |index| Some(Place { term: 2, leader: 1, index });
+pub fn appends() -> AppendEntries {
+    let place = |index| Some(LogId { term: 2, leader: 1, index });
     let entry = |(index, payload)| LogEntry { place: place(index), payload };
-    Append {
-        vote: Some(Ballot { term: 2, node: 1, committed: true }),
+    AppendEntries {
+        vote: Some(Vote { term: 2, node: 1, committed: true }),
         previous: place(4),
         entries: (5..).zip(payloads()).map(entry).collect(),
         committed: place(4),
-        ..Append::default()
+        ..AppendEntries::default()
     }
 }

@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use openraft::raft::AppendEntriesRequest;
 use strongroom_wire::peer::{
-    Append, Fenced, Forward, ForwardReply, Installed, PeerOperation, PeerRefusal, PeerReply,
-    PeerRequest, PeerResult, PreVote, PreVoteReply, ReadIndexReply, Received, RequestVote, Seen,
-    SeenReply, SnapshotBegin, SnapshotChunk, SnapshotEnd, Stand, Standing, VoteReply,
+    AppendEntries, FencedResponse, ForwardProposals, ForwardReply, PeerOperation, PeerRefusal,
+    PeerReply, PeerRequest, PeerResult, PreVote, PreVoteReply, ReadIndexReply, RequestVote,
+    SnapshotAck, SnapshotBegin, SnapshotChunk, SnapshotEnd, SnapshotInstalled, StartupProbe,
+    StartupProbeReply, TimeoutNow, TimeoutNowResponse, VoteReply,
 };
 use tokio::sync::Mutex;
 
@@ -20,20 +21,20 @@ use crate::convert::{
     from_append, from_ballot, from_place, from_request_vote, to_append_reply, to_ballot, to_place,
     to_vote_reply,
 };
-use crate::log::Log;
-use crate::options::Ended;
+use crate::log::RaftLog;
+use crate::options::ExitReason;
 use crate::raft::{Metrics, Raft, TypeConfig};
-use crate::shared::Shared;
-use crate::snapshot::{Inbox, SnapshotData};
+use crate::shared::NodeShared;
+use crate::snapshot::{SnapshotData, SnapshotReceiver};
 use crate::{DeviceKeyHash, Error, Peer, elections, payload, proposer};
 
 /// Answers peers.
-pub(crate) struct Handler {
-    pub(crate) shared: Arc<Shared>,
+pub(crate) struct PeerHandler {
+    pub(crate) shared: Arc<NodeShared>,
     pub(crate) raft: Raft,
-    pub(crate) log: Log,
+    pub(crate) log: RaftLog,
     /// Snapshots on their way in, by sender.
-    pub(crate) inboxes: Mutex<BTreeMap<u64, Inbox>>,
+    pub(crate) inboxes: Mutex<BTreeMap<u64, SnapshotReceiver>>,
 }
 
 fn refused(reason: &str) -> PeerResult {
@@ -44,7 +45,7 @@ fn refuse(reason: &str) -> Box<PeerResult> {
     Box::new(refused(reason))
 }
 
-impl Handler {
+impl PeerHandler {
     /// Answers one request.
     pub(crate) async fn handle(&self, device: &DeviceKeyHash, request: PeerRequest) -> PeerReply {
         let result = match self.admit(device, &request) {
@@ -74,7 +75,7 @@ impl Handler {
         // Former members get this answer too: the old majority must learn of the fence.
         let fence = self.shared.fence.get();
         if request.fence < fence {
-            return Err(Box::new(PeerResult::Fenced(Fenced { fence })));
+            return Err(Box::new(PeerResult::Fenced(FencedResponse { fence })));
         }
         let metrics = self.metrics();
         let membership = metrics.membership_config.membership();
@@ -97,7 +98,7 @@ impl Handler {
             if newcomer {
                 self.shared.fence.raise(request.fence);
             } else {
-                self.shared.end(Ended::Fenced { fence: request.fence });
+                self.shared.end(ExitReason::Fenced { fence: request.fence });
             }
         }
         if request.to != self.shared.node && !by_device {
@@ -145,7 +146,7 @@ impl Handler {
         }
     }
 
-    async fn append(&self, from: u64, append: Append) -> Result<PeerResult, Error> {
+    async fn append(&self, from: u64, append: AppendEntries) -> Result<PeerResult, Error> {
         let (kept, silence) = (append.kept, Duration::from_millis(append.silence_ms));
         let request = from_append(append)?;
         if request.vote.leader_id.node_id != from || !request.vote.committed {
@@ -174,7 +175,7 @@ impl Handler {
             && let Some(committed) = self.log.committed()
             && request.vote.leader_id >= self.shared.storage.durable().vote.leader_id
         {
-            self.shared.end(Ended::Ahead { first, last: committed.index });
+            self.shared.end(ExitReason::Ahead { first, last: committed.index });
             return Err(Error::Peer("its entries contradict committed ones"));
         }
         Ok(())
@@ -204,7 +205,7 @@ impl Handler {
         PeerResult::PreVote(PreVoteReply { granted, term: metrics.current_term, last })
     }
 
-    fn seen(&self, device: &DeviceKeyHash, from: u64, question: &Seen) -> PeerResult {
+    fn seen(&self, device: &DeviceKeyHash, from: u64, question: &StartupProbe) -> PeerResult {
         let metrics = self.metrics();
         let membership = metrics.membership_config.membership();
         let seen = self.shared.contacts.seen(from);
@@ -219,7 +220,7 @@ impl Handler {
             metrics.current_leader == Some(self.shared.node)
                 && last.leader_id == metrics.vote.leader_id
         });
-        PeerResult::Seen(SeenReply {
+        PeerResult::Seen(StartupProbeReply {
             runs_elsewhere,
             cut_off: self.shared.cut_off_ms.load(Ordering::Acquire) > 0,
             compared: compared.and_then(|index| self.log.digest(index)),
@@ -261,7 +262,7 @@ impl Handler {
         }
     }
 
-    fn forward(&self, from: u64, forward: Forward) -> Result<PeerResult, Error> {
+    fn forward(&self, from: u64, forward: ForwardProposals) -> Result<PeerResult, Error> {
         let leads = self.raft.metrics().borrow().current_leader == Some(self.shared.node);
         if !leads || self.shared.yielding.load(Ordering::Acquire) {
             return Ok(refused("not the leader"));
@@ -289,15 +290,15 @@ impl Handler {
             observer.secrets_rotated(begin.secrets_epoch, &begin.secrets)?;
         }
         let spool = self.shared.reader.spool()?;
-        let inbox = Inbox::open(begin, spool)?;
+        let inbox = SnapshotReceiver::open(begin, spool)?;
         self.inboxes.lock().await.insert(from, inbox);
-        Ok(PeerResult::Received(Received {}))
+        Ok(PeerResult::Received(SnapshotAck {}))
     }
 
     async fn snapshot_chunk(&self, from: u64, chunk: &SnapshotChunk) -> Result<PeerResult, Error> {
         let mut inboxes = self.inboxes.lock().await;
         inboxes.get_mut(&from).ok_or(Error::Peer("a chunk of no snapshot"))?.push(chunk)?;
-        Ok(PeerResult::Received(Received {}))
+        Ok(PeerResult::Received(SnapshotAck {}))
     }
 
     async fn snapshot_end(&self, from: u64, end: &SnapshotEnd) -> Result<PeerResult, Error> {
@@ -312,7 +313,7 @@ impl Handler {
         }
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         let vote = installed.map_err(Error::fatal)?.vote;
-        Ok(PeerResult::Installed(Installed { vote: Some(to_ballot(&vote)) }))
+        Ok(PeerResult::Installed(SnapshotInstalled { vote: Some(to_ballot(&vote)) }))
     }
 
     /// Stores a witness's snapshot, so that its log can be purged.
@@ -327,17 +328,17 @@ impl Handler {
         kept.map_err(|_| Error::Stopped)??;
         self.raft.trigger().snapshot().await.map_err(Error::fatal)?;
         let vote = self.raft.metrics().borrow().vote;
-        Ok(PeerResult::Installed(Installed { vote: Some(to_ballot(&vote)) }))
+        Ok(PeerResult::Installed(SnapshotInstalled { vote: Some(to_ballot(&vote)) }))
     }
 
     /// The leader is handing over: stand at once, without a pre-vote.
-    async fn stand(&self, stand: &Stand) -> Result<PeerResult, Error> {
+    async fn stand(&self, stand: &TimeoutNow) -> Result<PeerResult, Error> {
         let theirs = stand.vote.as_ref().map(from_ballot);
         let (own, last) = (self.raft.metrics().borrow().vote, self.log.last());
         if theirs != Some(own) || last < stand.last.as_ref().map(from_place) {
             return Ok(refused("behind"));
         }
         self.raft.trigger().elect().await.map_err(Error::fatal)?;
-        Ok(PeerResult::Standing(Standing {}))
+        Ok(PeerResult::Standing(TimeoutNowResponse {}))
     }
 }

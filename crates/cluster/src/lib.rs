@@ -6,8 +6,8 @@
 //!
 //! - [`Node`]: one HSM's part, behind [`strongroom_vault::Replicator`]. A cluster of one HSM is a Raft of
 //!   one voter.
-//! - [`disk`]: the disk interface. [`Transport`]: the network to each [`Peer`]. [`Observer`]: callbacks for events.
-//! - [`Custodian`]: new secrets for the cluster when a member has gone.
+//! - [`disk`]: the disk interface. [`Transport`]: the network to each [`Peer`]. [`NodeObserver`]: callbacks for events.
+//! - [`SecretRotator`]: new secrets for the cluster when a member has gone.
 //! - [`sealing`]: the vault's entries as stored in a log, a snapshot or a witness: ciphertext. Specified in
 //!   `docs/spec/log.md`.
 //!
@@ -49,12 +49,12 @@ mod snapshot;
 mod storage;
 mod transport;
 
-pub use custody::{Custodian, take_rotation};
+pub use custody::{SecretRotator, take_rotation};
 pub use error::Error;
-pub use node::{Counters, Node};
+pub use node::{Node, NodeCounters};
 pub use options::{
-    Clock, Ended, Latency, MemberRole, MemberStatus, NodeStatus, Observer, Options,
-    StorageExecutor, Timing,
+    Clock, DiskLatency, ExitReason, MemberRole, MemberStatus, NodeObserver, NodeOptions,
+    NodeStatus, RaftTiming, StorageExecutor,
 };
 pub use peer::{DeviceKeyHash, Peer};
-pub use transport::{Call, Transport, TransportError};
+pub use transport::{CallFuture, Transport, TransportError};

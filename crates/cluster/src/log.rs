@@ -16,7 +16,7 @@ use crate::convert::to_place;
 use crate::disk::{Disk, DiskReader};
 use crate::payload;
 use crate::raft::{Entry, LogId, StorageError, TypeConfig, Vote};
-use crate::shared::Fence;
+use crate::shared::RecoveryFence;
 use crate::storage::Storage;
 
 /// Entries in memory, in bytes: they are read at once to be sent and applied.
@@ -26,18 +26,18 @@ const ENTRY_BYTES: usize = 128;
 
 /// The log. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Log {
-    inner: Arc<Inner>,
+pub(crate) struct RaftLog {
+    inner: Arc<LogShared>,
 }
 
-struct Inner {
+struct LogShared {
     storage: Arc<Storage>,
     reader: Arc<dyn DiskReader>,
-    fence: Arc<Fence>,
-    state: Mutex<State>,
+    fence: Arc<RecoveryFence>,
+    state: Mutex<LogCache>,
 }
 
-struct State {
+struct LogCache {
     vote: Option<Vote>,
     purged: Option<LogId>,
     last: Option<LogId>,
@@ -46,14 +46,14 @@ struct State {
     cache_bytes: usize,
 }
 
-impl Log {
+impl RaftLog {
     /// Reads the log's position from a disk, before the disk goes to its owner.
     ///
     /// # Errors
     /// If the vote is malformed.
     pub(crate) fn open(
         disk: &dyn Disk,
-        fence: Arc<Fence>,
+        fence: Arc<RecoveryFence>,
     ) -> Result<impl FnOnce(Arc<Storage>) -> Self + use<>, Error> {
         let reader = disk.reader();
         let vote = match disk.vote() {
@@ -67,7 +67,7 @@ impl Log {
             None => None,
         };
         let log = disk.log_state();
-        let state = State {
+        let state = LogCache {
             vote,
             purged: log.purged.as_ref().map(payload::log_id),
             last: log.last.as_ref().map(payload::log_id),
@@ -76,7 +76,7 @@ impl Log {
             cache_bytes: 0,
         };
         Ok(move |storage| Self {
-            inner: Arc::new(Inner { storage, reader, fence, state: Mutex::new(state) }),
+            inner: Arc::new(LogShared { storage, reader, fence, state: Mutex::new(state) }),
         })
     }
 
@@ -163,13 +163,13 @@ impl Log {
     }
 }
 
-impl Inner {
-    fn lock(&self) -> MutexGuard<'_, State> {
+impl LogShared {
+    fn lock(&self) -> MutexGuard<'_, LogCache> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
+impl LogCache {
     fn cache(&mut self, entry: Entry) {
         self.cache_bytes += size(&entry);
         self.cache.insert(entry.log_id.index, entry);
@@ -200,7 +200,7 @@ pub(crate) fn gone() -> AnyError {
     AnyError::error("the store is closed")
 }
 
-impl RaftLogReader<TypeConfig> for Log {
+impl RaftLogReader<TypeConfig> for RaftLog {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: R,
@@ -227,7 +227,7 @@ impl RaftLogReader<TypeConfig> for Log {
     }
 }
 
-impl RaftLogStorage<TypeConfig> for Log {
+impl RaftLogStorage<TypeConfig> for RaftLog {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {

@@ -5,43 +5,43 @@ use std::sync::atomic::Ordering;
 
 use openraft::storage::RaftStateMachine;
 use openraft::{AnyError, EntryPayload, RaftSnapshotBuilder, StorageIOError};
-use strongroom_store::Applied;
+use strongroom_store::AppliedEntry;
 use strongroom_store::Error as DiskError;
-use strongroom_vault::{Change, Command, Committed, LogIndex, NodeId, State};
+use strongroom_vault::{Command, CommittedEntry, LogIndex, NodeId, State, StateChange};
 
-use crate::disk::Chunks;
-use crate::log::{Log, gone};
-use crate::options::Ended;
+use crate::disk::OutgoingChunks;
+use crate::log::{RaftLog, gone};
+use crate::options::ExitReason;
 use crate::payload::BatchEntry;
 use crate::raft::{
     Entry, LogId, Membership, Payload, SnapshotMeta, StorageError, StoredMembership, TypeConfig,
 };
-use crate::shared::{Shared, check_level};
+use crate::shared::{NodeShared, check_level};
 use crate::snapshot::{self, SnapshotData};
 use crate::{Error, describe, payload, sealing};
 
 type Snapshot = openraft::Snapshot<TypeConfig>;
 
 /// The state machine as openraft sees it.
-pub(crate) struct Machine {
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) log: Log,
+pub(crate) struct StateMachine {
+    pub(crate) shared: Arc<NodeShared>,
+    pub(crate) log: RaftLog,
     pub(crate) applied: Option<LogId>,
     pub(crate) members: StoredMembership,
 }
 
 /// The pending disk writes of one call.
 #[derive(Default)]
-struct Left {
-    applied: Vec<Applied>,
-    answers: Vec<(u64, Committed)>,
+struct PendingWrites {
+    applied: Vec<AppliedEntry>,
+    answers: Vec<(u64, CommittedEntry)>,
     bytes: usize,
     topology: bool,
 }
 
-impl Machine {
+impl StateMachine {
     async fn apply_all(&mut self, entries: impl Iterator<Item = Entry>) -> Result<usize, Error> {
-        let mut left = Left::default();
+        let mut left = PendingWrites::default();
         let mut count = 0;
         let mut members = None;
         let mut last = None;
@@ -54,7 +54,7 @@ impl Machine {
                 EntryPayload::Membership(membership) => {
                     let is_in = |of: &Membership| of.get_node(&self.shared.node).is_some();
                     if is_in(self.members.membership()) && !is_in(&membership) {
-                        self.shared.end(Ended::Removed);
+                        self.shared.end(ExitReason::Removed);
                     }
                     self.members = StoredMembership::new(Some(entry.log_id), membership);
                     members = Some(payload::encode_stored(&self.members));
@@ -81,7 +81,7 @@ impl Machine {
         Ok(count)
     }
 
-    async fn apply_batch(&self, payload: &Payload, left: &mut Left) -> Result<(), Error> {
+    async fn apply_batch(&self, payload: &Payload, left: &mut PendingWrites) -> Result<(), Error> {
         let Some(keys) = &self.shared.keys else {
             // A witness stores entries without applying them.
             return Ok(());
@@ -105,7 +105,7 @@ impl Machine {
                 describe::after(&mut audit, &result, &changes);
                 left.bytes += changes.iter().map(bytes).sum::<usize>();
                 self.shared.overlay.apply(index, &changes);
-                left.applied.push(Applied { index, changes: changes.clone(), audit });
+                left.applied.push(AppliedEntry { index, changes: changes.clone(), audit });
                 (index, result, changes)
             };
             drop(changes);
@@ -116,7 +116,7 @@ impl Machine {
                 left.topology |= topology;
             }
             if node == self.shared.node && boot == self.shared.boot.number {
-                left.answers.push((counter, Committed { index, result }));
+                left.answers.push((counter, CommittedEntry { index, result }));
             }
         }
         Ok(())
@@ -225,17 +225,17 @@ fn is_topology(command: &Command) -> bool {
 }
 
 /// About how much memory a change holds until it is on disk.
-fn bytes(change: &Change) -> usize {
+fn bytes(change: &StateChange) -> usize {
     match change {
-        Change::Put { key, value } => key.len() + value.len(),
-        Change::Delete { key } => key.len(),
-        Change::PutBlob { blob, .. } => blob.len(),
-        Change::DeleteBlob { .. } | Change::Clear => 16,
+        StateChange::Put { key, value } => key.len() + value.len(),
+        StateChange::Delete { key } => key.len(),
+        StateChange::PutBlob { blob, .. } => blob.len(),
+        StateChange::DeleteBlob { .. } | StateChange::Clear => 16,
     }
 }
 
-impl RaftStateMachine<TypeConfig> for Machine {
-    type SnapshotBuilder = Builder;
+impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
         Ok((self.applied, self.members.clone()))
@@ -251,8 +251,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
         Ok(vec![(); count])
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder {
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
+        SnapshotBuilder {
             shared: self.shared.clone(),
             meta: SnapshotMeta {
                 last_log_id: self.applied,
@@ -282,7 +282,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         let source = source.map_err(|_| StorageIOError::read_snapshot(None, gone()))?;
         // A witness has no state of its own to show.
         let shown = source.filter(|source| {
-            self.shared.keys.is_some() || matches!(source.chunks, Chunks::Sealed(_))
+            self.shared.keys.is_some() || matches!(source.chunks, OutgoingChunks::Sealed(_))
         });
         let snapshot = shown.map(snapshot::of_source).transpose();
         snapshot.map_err(|error| self.failed(error))
@@ -291,19 +291,19 @@ impl RaftStateMachine<TypeConfig> for Machine {
 
 /// A snapshot is whatever the disk has when it is sent. Building one only ensures that the disk has reached the
 /// position that openraft is told.
-pub(crate) struct Builder {
-    shared: Arc<Shared>,
+pub(crate) struct SnapshotBuilder {
+    shared: Arc<NodeShared>,
     meta: SnapshotMeta,
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
         let flushed = self.shared.storage.flush().await;
         flushed.map_err(|_| StorageIOError::read_snapshot(None, gone()))?;
         if self.shared.keys.is_none() {
             // A witness has only the snapshot that it was sent.
             let kept = self.shared.storage.snapshot().await.ok().flatten();
-            let kept = kept.filter(|kept| matches!(kept.chunks, Chunks::Sealed(_)));
+            let kept = kept.filter(|kept| matches!(kept.chunks, OutgoingChunks::Sealed(_)));
             let meta = kept.map(snapshot::of_source).transpose().ok().flatten();
             let meta = meta.map(|snapshot| snapshot.meta).unwrap_or_default();
             return Ok(Snapshot { meta, snapshot: Box::new(SnapshotData::Marker) });

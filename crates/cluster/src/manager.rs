@@ -13,12 +13,12 @@ use openraft::error::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, ServerState};
 use strongroom_vault::Member;
 use strongroom_wire::PORT_PEERS;
-use strongroom_wire::peer::{PeerOperation, PeerResult, Stand};
+use strongroom_wire::peer::{PeerOperation, PeerResult, TimeoutNow};
 use tokio::time::Instant;
 
 use crate::convert::{to_ballot, to_place};
 use crate::raft::{Metrics, Raft};
-use crate::shared::{Shared, voters};
+use crate::shared::{NodeShared, voters};
 use crate::{Error, Peer, snapshot};
 
 /// The check interval.
@@ -36,7 +36,7 @@ const TRANSFER_LOOK: Duration = Duration::from_millis(5);
 
 /// A member as the choice of voters sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Candidate {
+struct VoterCandidate {
     node: u64,
     voter: bool,
     witness: bool,
@@ -49,8 +49,8 @@ struct Candidate {
 }
 
 /// Runs until the node ends.
-pub(crate) async fn run(shared: Arc<Shared>, raft: Raft, log_entries_kept: u64) {
-    let witnesses = Witnesses::default();
+pub(crate) async fn run(shared: Arc<NodeShared>, raft: Raft, log_entries_kept: u64) {
+    let witnesses = WitnessSnapshots::default();
     loop {
         tokio::time::sleep(PERIOD).await;
         let metrics = raft.metrics().borrow().clone();
@@ -73,15 +73,15 @@ pub(crate) async fn run(shared: Arc<Shared>, raft: Raft, log_entries_kept: u64) 
 
 /// The index of the last snapshot that this leader sent to each witness.
 #[derive(Default)]
-struct Witnesses(Arc<Mutex<BTreeMap<u64, u64>>>);
+struct WitnessSnapshots(Arc<Mutex<BTreeMap<u64, u64>>>);
 
-impl Witnesses {
+impl WitnessSnapshots {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, u64>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A witness makes no snapshot, and its log would grow for ever: it gets one now and then.
-    fn relieve(&self, shared: &Arc<Shared>, metrics: &Metrics, log_entries_kept: u64) {
+    fn relieve(&self, shared: &Arc<NodeShared>, metrics: &Metrics, log_entries_kept: u64) {
         let purged = metrics.purged.map_or(0, |id| id.index);
         if shared.keys.is_none() || purged == 0 {
             return;
@@ -111,7 +111,7 @@ impl Witnesses {
     }
 }
 
-async fn look_after(shared: &Shared, raft: &Raft, metrics: &Metrics) -> Result<(), Error> {
+async fn look_after(shared: &NodeShared, raft: &Raft, metrics: &Metrics) -> Result<(), Error> {
     let membership = metrics.membership_config.membership();
     if membership.get_joint_config().len() > 1 {
         // Finish a change that an earlier leader began.
@@ -132,7 +132,7 @@ async fn look_after(shared: &Shared, raft: &Raft, metrics: &Metrics) -> Result<(
 
 /// Whether the voters are changing, or will once the live learners catch up. Until then, losing one HSM may lose the
 /// majority. Only the leader knows the full answer.
-pub(crate) fn is_changing(shared: &Shared, metrics: &Metrics) -> bool {
+pub(crate) fn is_changing(shared: &NodeShared, metrics: &Metrics) -> bool {
     let joint = metrics.membership_config.membership().get_joint_config().len() > 1;
     let will_change =
         || follow_the_vault(shared, metrics).is_some() || will_vote(&candidates(shared, metrics));
@@ -140,10 +140,10 @@ pub(crate) fn is_changing(shared: &Shared, metrics: &Metrics) -> bool {
 }
 
 /// Whether the voters will change once the live learners catch up.
-fn will_vote(members: &[Candidate]) -> bool {
-    let caught_up = |member: &Candidate| {
+fn will_vote(members: &[VoterCandidate]) -> bool {
+    let caught_up = |member: &VoterCandidate| {
         let fit = member.fit || !member.lost;
-        Candidate { fit, ..member.clone() }
+        VoterCandidate { fit, ..member.clone() }
     };
     choose(&members.iter().map(caught_up).collect::<Vec<_>>()).is_some()
 }
@@ -153,7 +153,7 @@ fn joint_target(metrics: &Metrics) -> BTreeSet<u64> {
 }
 
 /// A witness hands over, and so does a leader whose clock is wrong or that was removed.
-fn gives_up(shared: &Shared, metrics: &Metrics) -> bool {
+fn gives_up(shared: &NodeShared, metrics: &Metrics) -> bool {
     let membership = metrics.membership_config.membership();
     let witness = membership.get_node(&shared.node).is_some_and(|peer| peer.witness);
     let removed = {
@@ -167,7 +167,7 @@ fn gives_up(shared: &Shared, metrics: &Metrics) -> bool {
 
 /// The next difference between the vault's members and Raft's. A cluster that has no members in its
 /// state yet is left alone.
-fn follow_the_vault(shared: &Shared, metrics: &Metrics) -> Option<ChangeMembers<u64, Peer>> {
+fn follow_the_vault(shared: &NodeShared, metrics: &Metrics) -> Option<ChangeMembers<u64, Peer>> {
     let wanted: BTreeMap<u64, Peer> = {
         let state = shared.state.read();
         state.members().map(|member| (member.node.0, peer_of(member))).collect()
@@ -212,7 +212,7 @@ pub(crate) fn peer_of(member: &Member) -> Peer {
     }
 }
 
-fn candidates(shared: &Shared, metrics: &Metrics) -> Vec<Candidate> {
+fn candidates(shared: &NodeShared, metrics: &Metrics) -> Vec<VoterCandidate> {
     let voters = voters(metrics);
     let last = metrics.last_log_index.unwrap_or(0);
     let candidate = |(node, peer): (&u64, &Peer)| {
@@ -220,7 +220,7 @@ fn candidates(shared: &Shared, metrics: &Metrics) -> Vec<Candidate> {
         let silence = shared.contacts.silence(*node);
         let matched = metrics.replication.as_ref().and_then(|all| all.get(node)).copied().flatten();
         let near = matched.is_some_and(|id| id.index + LAG_MAX >= last);
-        Candidate {
+        VoterCandidate {
             node: *node,
             voter: voters.contains(node),
             witness: peer.witness,
@@ -245,16 +245,16 @@ fn target(hsms: usize) -> (usize, bool) {
 }
 
 /// The smallest change towards the right voters; `None` if they are right.
-fn choose(members: &[Candidate]) -> Option<BTreeSet<u64>> {
+fn choose(members: &[VoterCandidate]) -> Option<BTreeSet<u64>> {
     let (hsms, witness) = target(members.iter().filter(|member| !member.witness).count());
     let now: BTreeSet<u64> = members.iter().filter(|m| m.voter).map(|m| m.node).collect();
     let chosen = with_hsms(members, hsms).or_else(|| with_witness(members, witness))?;
     (chosen != now && !chosen.is_empty()).then_some(chosen)
 }
 
-fn with_hsms(members: &[Candidate], target: usize) -> Option<BTreeSet<u64>> {
+fn with_hsms(members: &[VoterCandidate], target: usize) -> Option<BTreeSet<u64>> {
     let now: BTreeSet<u64> = members.iter().filter(|m| m.voter).map(|m| m.node).collect();
-    let voting: Vec<&Candidate> = members.iter().filter(|m| m.voter && !m.witness).collect();
+    let voting: Vec<&VoterCandidate> = members.iter().filter(|m| m.voter && !m.witness).collect();
     let in_zone = |zone: &str, except: u64| {
         voting.iter().filter(|voter| voter.zone == zone && voter.node != except).count()
     };
@@ -287,7 +287,7 @@ fn with_hsms(members: &[Candidate], target: usize) -> Option<BTreeSet<u64>> {
     Some(chosen)
 }
 
-fn with_witness(members: &[Candidate], wanted: bool) -> Option<BTreeSet<u64>> {
+fn with_witness(members: &[VoterCandidate], wanted: bool) -> Option<BTreeSet<u64>> {
     let mut chosen: BTreeSet<u64> = members.iter().filter(|m| m.voter).map(|m| m.node).collect();
     let hsms = members.iter().filter(|m| m.voter && !m.witness).count();
     if let Some(voting) = members.iter().find(|member| member.witness && member.voter) {
@@ -306,7 +306,7 @@ pub(crate) async fn add_learner(raft: &Raft, node: u64, peer: Peer) -> Result<()
     change_members(raft, ChangeMembers::AddNodes(BTreeMap::from([(node, peer)])), true).await
 }
 
-pub(crate) async fn remove(shared: &Shared, raft: &Raft, node: u64) -> Result<(), Error> {
+pub(crate) async fn remove(shared: &NodeShared, raft: &Raft, node: u64) -> Result<(), Error> {
     if node == shared.node {
         return Err(Error::NotNow("a leader can't remove itself".to_owned()));
     }
@@ -341,7 +341,7 @@ async fn change_members(
     }
 }
 
-pub(crate) async fn transfer(shared: &Shared, raft: &Raft) -> Result<(), Error> {
+pub(crate) async fn transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
     shared.yielding.store(true, Ordering::Release);
     let transferred = try_transfer(shared, raft).await;
     shared.yielding.store(false, Ordering::Release);
@@ -349,7 +349,7 @@ pub(crate) async fn transfer(shared: &Shared, raft: &Raft) -> Result<(), Error> 
     transferred
 }
 
-async fn try_transfer(shared: &Shared, raft: &Raft) -> Result<(), Error> {
+async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
     // No heartbeat, no entry: the voters' lease for this leader runs out.
     let metrics = raft.metrics().borrow().clone();
     if metrics.state != ServerState::Leader {
@@ -363,7 +363,8 @@ async fn try_transfer(shared: &Shared, raft: &Raft) -> Result<(), Error> {
     let metrics = raft.metrics().borrow().clone();
     let last =
         metrics.replication.as_ref().and_then(|all| all.get(&shared.node)).copied().flatten();
-    let stand = Stand { vote: Some(to_ballot(&metrics.vote)), last: last.as_ref().map(to_place) };
+    let stand =
+        TimeoutNow { vote: Some(to_ballot(&metrics.vote)), last: last.as_ref().map(to_place) };
     let stand = PeerOperation::Stand(stand);
     match shared.call(successor, &peer, stand, shared.timing.answer).await {
         Ok(PeerResult::Standing(_)) => {}
@@ -384,7 +385,7 @@ async fn try_transfer(shared: &Shared, raft: &Raft) -> Result<(), Error> {
 }
 
 /// The voter that has most of the log; no witness.
-fn successor(shared: &Shared, metrics: &Metrics) -> Option<u64> {
+fn successor(shared: &NodeShared, metrics: &Metrics) -> Option<u64> {
     let replication = metrics.replication.as_ref()?;
     let state = shared.state.read();
     // One whose audit log is full would only hand over again.
@@ -402,8 +403,8 @@ fn successor(shared: &Shared, metrics: &Metrics) -> Option<u64> {
 mod tests {
     use super::*;
 
-    fn member(node: u64, zone: &str, voter: bool) -> Candidate {
-        Candidate {
+    fn member(node: u64, zone: &str, voter: bool) -> VoterCandidate {
+        VoterCandidate {
             node,
             voter,
             witness: false,
@@ -415,7 +416,7 @@ mod tests {
     }
 
     /// The voters after all changes.
-    fn settle(members: &mut [Candidate]) -> Vec<u64> {
+    fn settle(members: &mut [VoterCandidate]) -> Vec<u64> {
         for _ in 0..20 {
             let Some(chosen) = choose(members) else { break };
             let changed = members.iter().filter(|m| m.voter != chosen.contains(&m.node)).count();
@@ -440,7 +441,7 @@ mod tests {
     fn a_witness_votes_with_two_hsms_and_with_no_others() {
         for (hsms, voters) in [(1, vec![1]), (2, vec![1, 2, 9]), (3, vec![1, 2, 3])] {
             let mut members: Vec<_> = (1..=hsms).map(|node| member(node, "", node == 1)).collect();
-            members.push(Candidate { witness: true, ..member(9, "", false) });
+            members.push(VoterCandidate { witness: true, ..member(9, "", false) });
             assert_eq!(settle(&mut members), voters);
             members[hsms as usize].voter = true;
             assert_eq!(settle(&mut members), voters);

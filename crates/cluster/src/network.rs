@@ -13,11 +13,11 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use openraft::{RaftNetwork, RaftNetworkFactory, Snapshot};
-use strongroom_wire::peer::{Append, PeerOperation, PeerResult};
+use strongroom_wire::peer::{AppendEntries, PeerOperation, PeerResult};
 use tokio::sync::Mutex;
 
 use crate::raft::{LogId, TypeConfig, Vote};
-use crate::shared::Shared;
+use crate::shared::NodeShared;
 use crate::{Error, Peer, TransportError, convert, snapshot};
 
 type RpcError = RPCError<u64, Peer, RaftError<u64>>;
@@ -31,15 +31,15 @@ const APPEND_PATIENCE: Duration = Duration::from_millis(250);
 const APPEND_PATIENCE_PER_MIB: Duration = Duration::from_millis(500);
 
 /// Makes connections.
-pub(crate) struct Network {
-    pub(crate) shared: Arc<Shared>,
+pub(crate) struct NetworkFactory {
+    pub(crate) shared: Arc<NodeShared>,
 }
 
-impl RaftNetworkFactory<TypeConfig> for Network {
-    type Network = Link;
+impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
+    type Network = PeerLink;
 
-    async fn new_client(&mut self, target: u64, peer: &Peer) -> Link {
-        Link {
+    async fn new_client(&mut self, target: u64, peer: &Peer) -> PeerLink {
+        PeerLink {
             shared: self.shared.clone(),
             to: target,
             peer: peer.clone(),
@@ -49,8 +49,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 /// One peer.
-pub(crate) struct Link {
-    shared: Arc<Shared>,
+pub(crate) struct PeerLink {
+    shared: Arc<NodeShared>,
     to: u64,
     peer: Peer,
     /// openraft gives an append up after a time and sends it again. The first one goes on, and the
@@ -58,7 +58,7 @@ pub(crate) struct Link {
     on_its_way: Arc<Mutex<()>>,
 }
 
-fn patience(append: &Append) -> Duration {
+fn patience(append: &AppendEntries) -> Duration {
     let bytes: usize = append.entries.iter().map(|entry| entry.payload.len()).sum();
     let mib = u32::try_from(bytes >> 20).unwrap_or(u32::MAX);
     APPEND_PATIENCE + APPEND_PATIENCE_PER_MIB.saturating_mul(mib)
@@ -70,7 +70,7 @@ fn rpc(error: &TransportError) -> RpcError {
 }
 
 async fn append(
-    shared: &Shared,
+    shared: &NodeShared,
     to: u64,
     peer: &Peer,
     request: AppendEntriesRequest<TypeConfig>,
@@ -123,7 +123,7 @@ fn other_answer() -> RpcError {
     RPCError::Network(NetworkError::new(&Error::Peer("another answer than to the question")))
 }
 
-impl RaftNetwork<TypeConfig> for Link {
+impl RaftNetwork<TypeConfig> for PeerLink {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,

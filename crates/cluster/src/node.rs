@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use strongroom_store::audit::{ChangeRecord, Checkpoint, Extent, Prune, Record};
-use strongroom_store::{Batch, LogRow, Secrets};
+use strongroom_store::audit::{ChangeRecord, Checkpoint, PruneRequest, Record, StoredRange};
+use strongroom_store::{LogRow, RootSecrets, WriteBatch};
 use strongroom_vault::level::ALLOWS_FOR_LOST_ENTRIES;
 use strongroom_vault::{
-    Actor, Command, Committed, Contact, Entry, LogIndex, NodeId, ObjectId, ReplicationError,
-    Replicator, SharedState, State,
+    Actor, Command, CommittedEntry, Entry, LogIndex, MajorityContact, NodeId, ObjectId,
+    ReplicationError, Replicator, SharedState, State,
 };
 use strongroom_wire::limits::{
     IN_DOUBT_MS, LOG_ENTRIES_CUT_MIN, PROPOSAL_MS_MAX, READ_BARRIER_MS_MAX,
@@ -19,20 +19,20 @@ use strongroom_wire::peer::{PeerMember, PeerReply, PeerRequest};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
-use crate::chance::Chance;
-use crate::contacts::Contacts;
+use crate::chance::SplitMix64;
+use crate::contacts::PeerContacts;
 use crate::disk::Disk;
-use crate::elections::Elections;
-use crate::handler::Handler;
-use crate::log::Log;
-use crate::machine::Machine;
-use crate::network::Network;
-use crate::options::{MemberRole, MemberStatus, NodeStatus, Options};
-use crate::overlay::{Found, Overlay};
-use crate::proposals::{Answer, Proposals};
+use crate::elections::ElectionDriver;
+use crate::handler::PeerHandler;
+use crate::log::RaftLog;
+use crate::machine::StateMachine;
+use crate::network::NetworkFactory;
+use crate::options::{MemberRole, MemberStatus, NodeOptions, NodeStatus};
+use crate::overlay::{OverlayLookup, WriteOverlay};
+use crate::proposals::{PendingResult, ProposalQueue};
 use crate::raft::{self, Membership, Metrics, Raft, StoredMembership};
-use crate::reads::Reads;
-use crate::shared::{Fence, Keys, Shared, check_level, voters};
+use crate::reads::PendingReads;
+use crate::shared::{LogKeys, NodeShared, RecoveryFence, check_level, voters};
 use crate::storage::{AuditWork, Storage};
 use crate::{DeviceKeyHash, Error, Peer, Transport, clearance, manager, payload, proposer};
 
@@ -44,7 +44,7 @@ const WAIT_SLICE_MS: u64 = 50;
 
 /// Totals since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counters {
+pub struct NodeCounters {
     /// The vault's entries that were applied.
     pub entries: u64,
     /// Raft entries that they came in.
@@ -55,11 +55,11 @@ pub struct Counters {
 
 /// A member of a cluster, running.
 pub struct Node {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<NodeShared>,
     raft: Raft,
-    log: Log,
-    handler: Handler,
-    reads: Arc<Reads>,
+    log: RaftLog,
+    handler: PeerHandler,
+    reads: Arc<PendingReads>,
     runtime: Handle,
     /// It started from an older disk whose loss was accepted, and the log does not say so yet.
     has_unlogged_loss: AtomicBool,
@@ -78,9 +78,9 @@ impl Node {
     pub async fn open(
         mut disk: Box<dyn Disk>,
         state: State,
-        secrets: Option<Arc<Secrets>>,
+        secrets: Option<Arc<RootSecrets>>,
         transport: Arc<dyn Transport>,
-        options: Options,
+        options: NodeOptions,
     ) -> Result<Arc<Self>, Error> {
         check_level(&state, options.level)?;
         let node = options.node.0;
@@ -88,8 +88,8 @@ impl Node {
         let config = raft::config(&options.timing, kept, LOG_ENTRIES_CUT_MIN, secrets.is_none())?;
         let older_than = clearance::older_than(&mut *disk, node, options.remembered)?;
         let has_unlogged_loss = options.remembered.is_some_and(|noted| noted.loss_accepted).into();
-        let fence = Arc::new(Fence::default());
-        let log = Log::open(&*disk, fence.clone())?;
+        let fence = Arc::new(RecoveryFence::default());
+        let log = RaftLog::open(&*disk, fence.clone())?;
         let applied = disk.applied();
         let members = match &applied.members {
             Some(bytes) => payload::decode_stored(bytes)?,
@@ -98,7 +98,7 @@ impl Node {
         let applied = applied.position.as_ref().map(payload::log_id);
         let newcomer = disk.log_state().last.is_none();
         let (boot, reader) = (disk.boot(), disk.reader());
-        let proposals = Arc::new(Proposals::new());
+        let proposals = Arc::new(ProposalQueue::new());
         let fatal: Arc<dyn Fn(&Error) + Send + Sync> = {
             let (told, proposals) = (options.fatal, proposals.clone());
             Arc::new(move |error: &Error| {
@@ -106,22 +106,22 @@ impl Node {
                 proposals.close(&ReplicationError::Storage(error.to_string()));
             })
         };
-        let overlay = Arc::new(Overlay::default());
+        let overlay = Arc::new(WriteOverlay::default());
         let storage =
             Arc::new(Storage::start(disk, options.storage, overlay.clone(), fatal.clone())?);
         let log = log(storage.clone());
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(NodeShared {
             node,
             boot,
             state: SharedState::new(state),
             overlay,
             storage,
             reader,
-            keys: secrets.map(|secrets| Keys::new(secrets, boot)).transpose()?,
+            keys: secrets.map(|secrets| LogKeys::new(secrets, boot)).transpose()?,
             proposals,
-            contacts: Contacts::default(),
+            contacts: PeerContacts::default(),
             fence,
-            chance: Chance::new(options.seed, node)?,
+            chance: SplitMix64::new(options.seed, node)?,
             transport,
             clock: options.clock,
             timing: options.timing,
@@ -147,20 +147,20 @@ impl Node {
                 options.welcomed_by.into_iter().map(|(node, peer)| (node.0, peer)).collect(),
             );
         }
-        let machine = Machine { shared: shared.clone(), log: log.clone(), applied, members };
-        let network = Network { shared: shared.clone() };
+        let machine = StateMachine { shared: shared.clone(), log: log.clone(), applied, members };
+        let network = NetworkFactory { shared: shared.clone() };
         let raft = Raft::new(node, config, network, log.clone(), machine);
         let raft = raft.await.map_err(Error::fatal)?;
-        let reads = Arc::new(Reads::default());
+        let reads = Arc::new(PendingReads::default());
         let mut tasks = vec![
             tokio::spawn(proposer::run(shared.clone(), raft.clone())),
             tokio::spawn(reads.clone().run(shared.clone(), raft.clone())),
-            tokio::spawn(Elections::new(shared.clone(), raft.clone(), log.clone()).run()),
+            tokio::spawn(ElectionDriver::new(shared.clone(), raft.clone(), log.clone()).run()),
         ];
         if options.manage_membership {
             tasks.push(tokio::spawn(manager::run(shared.clone(), raft.clone(), kept)));
         }
-        let handler = Handler {
+        let handler = PeerHandler {
             shared: shared.clone(),
             raft: raft.clone(),
             log: log.clone(),
@@ -179,9 +179,9 @@ impl Node {
         runtime: &Handle,
         disk: Box<dyn Disk>,
         state: State,
-        secrets: Option<Arc<Secrets>>,
+        secrets: Option<Arc<RootSecrets>>,
         transport: Arc<dyn Transport>,
-        options: Options,
+        options: NodeOptions,
     ) -> Result<Arc<Self>, Error> {
         runtime.block_on(Self::open(disk, state, secrets, transport, options))
     }
@@ -197,7 +197,7 @@ impl Node {
         }
         let payload = payload::encode_membership(&alone(node, me));
         let row = LogRow { index: 0, term: 0, leader: 0, payload };
-        Ok(disk.commit(&Batch { append: vec![row], ..Batch::default() })?)
+        Ok(disk.commit(&WriteBatch { append: vec![row], ..WriteBatch::default() })?)
     }
 
     /// Disaster recovery: makes `members` the cluster, under a higher fence. The caller must have the authority, and
@@ -231,7 +231,7 @@ impl Node {
         };
         let vote = crate::raft::Vote::new(term, node.0);
         let vote = Some(payload::encode_vote(&vote, fence));
-        Ok(disk.commit(&Batch { append: vec![row], vote, ..Batch::default() })?)
+        Ok(disk.commit(&WriteBatch { append: vec![row], vote, ..WriteBatch::default() })?)
     }
 
     /// Answers another member, which has proved the device key `from`.
@@ -429,7 +429,7 @@ impl Node {
     ///
     /// # Errors
     /// As [`Node::allow_uses`].
-    pub fn prune_audit(&self, prune: Prune) -> Result<(), ReplicationError> {
+    pub fn prune_audit(&self, prune: PruneRequest) -> Result<(), ReplicationError> {
         self.audit_work(AuditWork::Prune(prune))
     }
 
@@ -444,7 +444,7 @@ impl Node {
 
     /// The audit chain's extent.
     #[must_use]
-    pub fn audit_extent(&self) -> Extent {
+    pub fn audit_extent(&self) -> StoredRange {
         self.shared.storage.durable().extent
     }
 
@@ -462,8 +462,8 @@ impl Node {
 
     /// Totals since the start.
     #[must_use]
-    pub fn counters(&self) -> Counters {
-        Counters {
+    pub fn counters(&self) -> NodeCounters {
+        NodeCounters {
             entries: self.shared.entries.load(Ordering::Relaxed),
             batches: self.shared.batches.load(Ordering::Relaxed),
             fsyncs: self.shared.storage.transactions(),
@@ -506,7 +506,7 @@ impl Node {
     }
 
     /// Waits for the majority's answer to a client, but not once the others may have elected another leader.
-    fn wait_in_touch<T>(&self, answer: &Answer<T>, patience_ms: u64) -> Option<T> {
+    fn wait_in_touch<T>(&self, answer: &PendingResult<T>, patience_ms: u64) -> Option<T> {
         let slices = (0..patience_ms / WAIT_SLICE_MS).take_while(|_| !self.is_in_doubt());
         slices.filter_map(|_| answer.wait(Duration::from_millis(WAIT_SLICE_MS))).next()
     }
@@ -571,8 +571,8 @@ impl Node {
 }
 
 impl Replicator for Node {
-    fn propose(&self, entry: Entry) -> Result<Committed, ReplicationError> {
-        if let Contact::CutOff { .. } = self.contact() {
+    fn propose(&self, entry: Entry) -> Result<CommittedEntry, ReplicationError> {
+        if let MajorityContact::CutOff { .. } = self.contact() {
             self.shared.storage.is_open()?;
             return Err(ReplicationError::CutOff);
         }
@@ -601,7 +601,7 @@ impl Replicator for Node {
         if self.is_alone() {
             return Ok(self.shared.state.durable());
         }
-        if let Contact::CutOff { .. } = self.contact() {
+        if let MajorityContact::CutOff { .. } = self.contact() {
             return Err(ReplicationError::CutOff);
         }
         let answer = self.reads.add();
@@ -614,9 +614,9 @@ impl Replicator for Node {
 
     fn blob(&self, id: ObjectId) -> Result<Option<Vec<u8>>, ReplicationError> {
         match self.shared.overlay.find(id) {
-            Found::Blob(blob) => return Ok(Some(blob)),
-            Found::Gone => return Ok(None),
-            Found::OnDisk => {}
+            OverlayLookup::Blob(blob) => return Ok(Some(blob)),
+            OverlayLookup::Gone => return Ok(None),
+            OverlayLookup::OnDisk => {}
         }
         self.shared.reader.blob(id).map_err(|error| match error {
             strongroom_store::Error::Closed => ReplicationError::Stopping,
@@ -631,10 +631,10 @@ impl Replicator for Node {
         })
     }
 
-    fn contact(&self) -> Contact {
+    fn contact(&self) -> MajorityContact {
         match self.shared.cut_off_ms.load(Ordering::Acquire) {
-            0 if !self.disk_is_full() => Contact::Connected,
-            ms => Contact::CutOff { for_: Duration::from_millis(ms) },
+            0 if !self.disk_is_full() => MajorityContact::Connected,
+            ms => MajorityContact::CutOff { for_: Duration::from_millis(ms) },
         }
     }
 
@@ -648,7 +648,7 @@ impl Replicator for Node {
 
     fn leads(&self) -> bool {
         self.raft.server_metrics().borrow().current_leader == Some(self.shared.node)
-            && self.contact() == Contact::Connected
+            && self.contact() == MajorityContact::Connected
     }
 
     fn counts_on_removed_member(&self) -> bool {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use strongroom_store::Batch;
-use strongroom_vault::{Contact, LEVEL, NodeId, State};
+use strongroom_store::WriteBatch;
+use strongroom_vault::{LEVEL, MajorityContact, NodeId, State};
 use strongroom_wire::limits::LOG_ENTRIES_KEPT;
 use strongroom_wire::position::DiskPosition;
 
@@ -14,7 +14,7 @@ use crate::{DeviceKeyHash, Error, Peer};
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
 /// How long a transaction takes: see [`StorageExecutor::Task`].
-pub type Latency = Arc<dyn Fn(&Batch) -> Duration + Send + Sync>;
+pub type DiskLatency = Arc<dyn Fn(&WriteBatch) -> Duration + Send + Sync>;
 
 /// The executor of disk transactions.
 #[derive(Clone)]
@@ -23,12 +23,12 @@ pub enum StorageExecutor {
     Thread,
     /// In a task of the runtime: each sleeps for its latency, then happens at once. For a simulation,
     /// where the disk is in memory and time is virtual.
-    Task(Latency),
+    Task(DiskLatency),
 }
 
 /// Raft's intervals and time-outs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Timing {
+pub struct RaftTiming {
     /// The leader's heartbeat interval.
     pub heartbeat: Duration,
     /// The shortest time without a leader before a voter stands.
@@ -41,7 +41,7 @@ pub struct Timing {
     pub voter_lost: Duration,
 }
 
-impl Default for Timing {
+impl Default for RaftTiming {
     fn default() -> Self {
         Self {
             heartbeat: Duration::from_millis(40),
@@ -55,7 +55,7 @@ impl Default for Timing {
 
 /// Why a node must give up its membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum ExitReason {
     /// Its disk is older than what the others saw of it: it must drop its log and rejoin under a new
     /// node number.
     RolledBack,
@@ -80,9 +80,9 @@ pub enum Ended {
 
 /// Receives a node's events. Unless noted, the applying thread calls it in log order, before it opens later entries. It
 /// must return quickly and must not propose.
-pub trait Observer: Send + Sync {
+pub trait NodeObserver: Send + Sync {
     /// The cluster's secrets were rotated, and `sealed` has this node's copy of the new ones. Put them into the
-    /// [`strongroom_store::Secrets`] that the node was opened with.
+    /// [`strongroom_store::RootSecrets`] that the node was opened with.
     ///
     /// # Errors
     /// If the copy does not open or can't be kept: the node can't go on.
@@ -92,27 +92,27 @@ pub trait Observer: Send + Sync {
     fn members_changed(&self, state: &State);
 
     /// This node must give up its membership, and has stopped taking part.
-    fn ended(&self, why: Ended);
+    fn ended(&self, why: ExitReason);
 
     /// A record of the disk fails its check. Every read of the record calls this, so it must be quick.
     fn damaged(&self, what: &str);
 }
 
 /// A node's start options.
-pub struct Options {
+pub struct NodeOptions {
     /// Its number.
     pub node: NodeId,
     /// The clock for time stamps.
     pub clock: Clock,
     /// Intervals and time-outs.
-    pub timing: Timing,
+    pub timing: RaftTiming,
     /// The seed of all randomness; `None` uses the system's.
     pub seed: Option<u64>,
     /// Called when the store failed or an applied entry can't be opened. It must end the process: the disk's content is
     /// unknown.
     pub fatal: Box<dyn Fn(&Error) + Send + Sync>,
     /// Receives events. Required if secrets may be rotated.
-    pub observer: Option<Arc<dyn Observer>>,
+    pub observer: Option<Arc<dyn NodeObserver>>,
     /// The executor of transactions.
     pub storage: StorageExecutor,
     /// Raft entries that the log keeps after they are applied.
@@ -129,12 +129,12 @@ pub struct Options {
     pub welcomed_by: Vec<(NodeId, Peer)>,
 }
 
-impl Default for Options {
+impl Default for NodeOptions {
     fn default() -> Self {
         Self {
             node: NodeId(1),
             clock: Arc::new(now_ms),
-            timing: Timing::default(),
+            timing: RaftTiming::default(),
             seed: None,
             fatal: Box::new(abort),
             observer: None,
@@ -218,13 +218,13 @@ pub struct NodeStatus {
     /// How far it had come, if it is an older copy.
     pub older_than: Option<DiskPosition>,
     /// Why it takes no part any more.
-    pub ended: Option<Ended>,
+    pub ended: Option<ExitReason>,
     /// The address of another running HSM with its identity.
     pub twin: Option<String>,
     /// All members by number.
     pub members: Vec<MemberStatus>,
     /// Whether it is in touch with the majority.
-    pub contact: Contact,
+    pub contact: MajorityContact,
 }
 
 impl NodeStatus {

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use strongroom_vault::{Change, LogIndex, ObjectId};
+use strongroom_vault::{LogIndex, ObjectId, StateChange};
 
 /// The result of a look-up.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
+pub(crate) enum OverlayLookup {
     /// It is there.
     Blob(Vec<u8>),
     /// It is gone.
@@ -18,34 +18,34 @@ pub(crate) enum Found {
 
 /// The latest blobs by object. Entries go when the disk has them.
 #[derive(Default)]
-pub(crate) struct Overlay {
-    inner: Mutex<Inner>,
+pub(crate) struct WriteOverlay {
+    inner: Mutex<OverlayState>,
 }
 
 #[derive(Default)]
-struct Inner {
+struct OverlayState {
     latest: BTreeMap<ObjectId, (LogIndex, Option<Vec<u8>>)>,
     /// The entry that deleted all objects, including those on disk.
     cleared: Option<LogIndex>,
 }
 
-impl Overlay {
+impl WriteOverlay {
     /// Records an entry's changes.
-    pub(crate) fn apply(&self, index: LogIndex, changes: &[Change]) {
+    pub(crate) fn apply(&self, index: LogIndex, changes: &[StateChange]) {
         let mut inner = self.lock();
         for change in changes {
             match change {
-                Change::PutBlob { id, blob } => {
+                StateChange::PutBlob { id, blob } => {
                     inner.latest.insert(*id, (index, Some(blob.clone())));
                 }
-                Change::DeleteBlob { id } => {
+                StateChange::DeleteBlob { id } => {
                     inner.latest.insert(*id, (index, None));
                 }
-                Change::Clear => {
+                StateChange::Clear => {
                     inner.latest.clear();
                     inner.cleared = Some(index);
                 }
-                Change::Put { .. } | Change::Delete { .. } => {}
+                StateChange::Put { .. } | StateChange::Delete { .. } => {}
             }
         }
     }
@@ -61,20 +61,20 @@ impl Overlay {
 
     /// Empties the overlay after a snapshot was installed.
     pub(crate) fn reset(&self) {
-        *self.lock() = Inner::default();
+        *self.lock() = OverlayState::default();
     }
 
-    pub(crate) fn find(&self, id: ObjectId) -> Found {
+    pub(crate) fn find(&self, id: ObjectId) -> OverlayLookup {
         let inner = self.lock();
         match inner.latest.get(&id) {
-            Some((_, Some(blob))) => Found::Blob(blob.clone()),
-            Some((_, None)) => Found::Gone,
-            None if inner.cleared.is_some() => Found::Gone,
-            None => Found::OnDisk,
+            Some((_, Some(blob))) => OverlayLookup::Blob(blob.clone()),
+            Some((_, None)) => OverlayLookup::Gone,
+            None if inner.cleared.is_some() => OverlayLookup::Gone,
+            None => OverlayLookup::OnDisk,
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, OverlayState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -86,38 +86,38 @@ mod tests {
     const ONE: ObjectId = ObjectId([1; 16]);
     const TWO: ObjectId = ObjectId([2; 16]);
 
-    fn put(id: ObjectId, byte: u8) -> Change {
-        Change::PutBlob { id, blob: vec![byte] }
+    fn put(id: ObjectId, byte: u8) -> StateChange {
+        StateChange::PutBlob { id, blob: vec![byte] }
     }
 
     #[test]
     fn a_blob_is_found_here_until_the_disk_has_it() {
-        let overlay = Overlay::default();
+        let overlay = WriteOverlay::default();
         overlay.apply(LogIndex(1), &[put(ONE, 1)]);
-        overlay.apply(LogIndex(2), &[Change::DeleteBlob { id: TWO }]);
-        assert_eq!(overlay.find(ONE), Found::Blob(vec![1]));
-        assert_eq!(overlay.find(TWO), Found::Gone);
+        overlay.apply(LogIndex(2), &[StateChange::DeleteBlob { id: TWO }]);
+        assert_eq!(overlay.find(ONE), OverlayLookup::Blob(vec![1]));
+        assert_eq!(overlay.find(TWO), OverlayLookup::Gone);
         overlay.written(LogIndex(1));
-        assert_eq!(overlay.find(ONE), Found::OnDisk);
-        assert_eq!(overlay.find(TWO), Found::Gone);
+        assert_eq!(overlay.find(ONE), OverlayLookup::OnDisk);
+        assert_eq!(overlay.find(TWO), OverlayLookup::Gone);
     }
 
     #[test]
     fn a_newer_blob_stays_when_an_older_one_is_written() {
-        let overlay = Overlay::default();
+        let overlay = WriteOverlay::default();
         overlay.apply(LogIndex(1), &[put(ONE, 1)]);
         overlay.apply(LogIndex(2), &[put(ONE, 2)]);
         overlay.written(LogIndex(1));
-        assert_eq!(overlay.find(ONE), Found::Blob(vec![2]));
+        assert_eq!(overlay.find(ONE), OverlayLookup::Blob(vec![2]));
     }
 
     #[test]
     fn what_the_disk_still_has_is_gone_after_a_clear() {
-        let overlay = Overlay::default();
-        overlay.apply(LogIndex(1), &[Change::Clear, put(ONE, 1)]);
-        assert_eq!(overlay.find(TWO), Found::Gone);
-        assert_eq!(overlay.find(ONE), Found::Blob(vec![1]));
+        let overlay = WriteOverlay::default();
+        overlay.apply(LogIndex(1), &[StateChange::Clear, put(ONE, 1)]);
+        assert_eq!(overlay.find(TWO), OverlayLookup::Gone);
+        assert_eq!(overlay.find(ONE), OverlayLookup::Blob(vec![1]));
         overlay.written(LogIndex(1));
-        assert_eq!(overlay.find(TWO), Found::OnDisk);
+        assert_eq!(overlay.find(TWO), OverlayLookup::OnDisk);
     }
 }

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::EntryPayload;
 use prost::Message;
-use strongroom_store::{LogRow, Position};
+use strongroom_store::{LogPosition, LogRow};
 use strongroom_wire::limits::MEMBERS_MAX;
-use strongroom_wire::peer::{Ballot, PeerMember, Place};
+use strongroom_wire::peer::{self, PeerMember};
 
 use crate::raft::{Entry, LogId, Membership, Payload, StoredMembership, TypeConfig, Vote};
 use crate::{Error, Peer, convert};
@@ -72,7 +72,7 @@ struct VoterSet {
 #[derive(Clone, PartialEq, Message)]
 struct StoredMembers {
     #[prost(message, optional, tag = "1")]
-    place: Option<Place>,
+    place: Option<peer::LogId>,
     #[prost(message, optional, tag = "2")]
     members: Option<LogMembers>,
 }
@@ -81,7 +81,7 @@ struct StoredMembers {
 #[derive(Clone, PartialEq, Message)]
 struct StoredVote {
     #[prost(message, optional, tag = "1")]
-    vote: Option<Ballot>,
+    vote: Option<peer::Vote>,
     #[prost(uint64, tag = "2")]
     fence: u64,
 }
@@ -155,12 +155,12 @@ pub(crate) fn from_row(row: &LogRow) -> Result<Entry, Error> {
 }
 
 /// A log id as the store's position.
-pub(crate) fn position(id: &LogId) -> Position {
-    Position { index: id.index, term: id.leader_id.term, leader: id.leader_id.node_id }
+pub(crate) fn position(id: &LogId) -> LogPosition {
+    LogPosition { index: id.index, term: id.leader_id.term, leader: id.leader_id.node_id }
 }
 
 /// The reverse.
-pub(crate) fn log_id(position: &Position) -> LogId {
+pub(crate) fn log_id(position: &LogPosition) -> LogId {
     let leader = openraft::CommittedLeaderId::new(position.term, position.leader);
     LogId::new(leader, position.index)
 }
@@ -277,7 +277,7 @@ mod tests {
         ] {
             assert_eq!(decode(&encode(&payload)).unwrap(), payload);
         }
-        let id = log_id(&Position { index: 9, term: 2, leader: 3 });
+        let id = log_id(&LogPosition { index: 9, term: 2, leader: 3 });
         let stored = StoredMembership::new(Some(id), membership);
         assert_eq!(decode_stored(&encode_stored(&stored)).unwrap(), stored);
         let vote = Vote::new_committed(7, 3);

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use strongroom_vault::{Committed, Entry, Gate, ReplicationError};
+use strongroom_vault::{CommittedEntry, Entry, ReplicationError, WaitCondition};
 use tokio::sync::Notify;
 
 /// The most forwarded proposals that may wait.
@@ -14,14 +14,14 @@ const HANDED_MAX: usize = 65_536;
 const NAMES_MAX: usize = 65_536;
 
 /// An answer to come.
-pub(crate) struct Answer<T> {
-    gate: Gate,
+pub(crate) struct PendingResult<T> {
+    gate: WaitCondition,
     slot: Mutex<Option<T>>,
 }
 
-impl<T> Answer<T> {
+impl<T> PendingResult<T> {
     pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self { gate: Gate::new(), slot: Mutex::new(None) })
+        Arc::new(Self { gate: WaitCondition::new(), slot: Mutex::new(None) })
     }
 
     pub(crate) fn give(&self, value: T) {
@@ -41,19 +41,19 @@ impl<T> Answer<T> {
     }
 }
 
-pub(crate) type Proposed = Result<Committed, ReplicationError>;
+pub(crate) type ProposalResult = Result<CommittedEntry, ReplicationError>;
 
 /// The leader and term that got a proposal.
 pub(crate) type Leadership = (u64, u64);
 
-struct Own {
+struct LocalProposal {
     entry: Arc<Entry>,
-    answer: Arc<Answer<Proposed>>,
+    answer: Arc<PendingResult<ProposalResult>>,
     given_to: Option<Leadership>,
 }
 
 /// A forwarded proposal and its name.
-pub(crate) struct Handed {
+pub(crate) struct RemoteProposal {
     pub(crate) node: u64,
     pub(crate) boot: u64,
     pub(crate) counter: u64,
@@ -61,23 +61,23 @@ pub(crate) struct Handed {
 }
 
 /// All pending proposals.
-pub(crate) struct Proposals {
-    waiting: Mutex<Waiting>,
+pub(crate) struct ProposalQueue {
+    waiting: Mutex<PendingProposals>,
     /// Signals a new proposal or a new leader.
     pub(crate) arrived: Notify,
     counter: AtomicU64,
 }
 
 #[derive(Default)]
-struct Waiting {
-    own: BTreeMap<u64, Own>,
-    handed: VecDeque<Handed>,
+struct PendingProposals {
+    own: BTreeMap<u64, LocalProposal>,
+    handed: VecDeque<RemoteProposal>,
     names: BTreeSet<(u64, u64, u64)>,
     names_in_order: VecDeque<(u64, u64, u64)>,
     closed: Option<ReplicationError>,
 }
 
-impl Proposals {
+impl ProposalQueue {
     pub(crate) fn new() -> Self {
         Self { waiting: Mutex::default(), arrived: Notify::new(), counter: AtomicU64::new(0) }
     }
@@ -86,14 +86,14 @@ impl Proposals {
     pub(crate) fn add(
         &self,
         entry: Entry,
-    ) -> Result<(u64, Arc<Answer<Proposed>>), ReplicationError> {
+    ) -> Result<(u64, Arc<PendingResult<ProposalResult>>), ReplicationError> {
         let mut waiting = self.lock();
         if let Some(reason) = &waiting.closed {
             return Err(reason.clone());
         }
         let counter = self.counter.fetch_add(1, Ordering::Relaxed) + 1;
-        let answer = Answer::new();
-        let own = Own { entry: Arc::new(entry), answer: answer.clone(), given_to: None };
+        let answer = PendingResult::new();
+        let own = LocalProposal { entry: Arc::new(entry), answer: answer.clone(), given_to: None };
         waiting.own.insert(counter, own);
         drop(waiting);
         self.arrived.notify_one();
@@ -106,7 +106,7 @@ impl Proposals {
     }
 
     /// Queues forwarded proposals, skipping duplicates. Returns whether there was room.
-    pub(crate) fn hand(&self, proposals: Vec<Handed>) -> bool {
+    pub(crate) fn hand(&self, proposals: Vec<RemoteProposal>) -> bool {
         let mut waiting = self.lock();
         if waiting.closed.is_some() || waiting.handed.len() + proposals.len() > HANDED_MAX {
             return false;
@@ -150,7 +150,7 @@ impl Proposals {
     }
 
     /// The next forwarded proposal.
-    pub(crate) fn handed(&self) -> Option<Handed> {
+    pub(crate) fn handed(&self) -> Option<RemoteProposal> {
         self.lock().handed.pop_front()
     }
 
@@ -163,7 +163,7 @@ impl Proposals {
     }
 
     /// Answers a local proposal that was applied.
-    pub(crate) fn applied(&self, counter: u64, committed: Committed) {
+    pub(crate) fn applied(&self, counter: u64, committed: CommittedEntry) {
         let own = self.lock().own.remove(&counter);
         if let Some(own) = own {
             own.answer.give(Ok(committed));
@@ -208,7 +208,7 @@ impl Proposals {
         self.lock().own.is_empty()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
+    fn lock(&self) -> MutexGuard<'_, PendingProposals> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -230,7 +230,7 @@ mod tests {
         }
     }
 
-    fn given(proposals: &Proposals, leader: Leadership) -> Vec<u64> {
+    fn given(proposals: &ProposalQueue, leader: Leadership) -> Vec<u64> {
         let mut after = 0;
         std::iter::from_fn(|| {
             let (counter, _) = proposals.give(leader, after)?;
@@ -242,7 +242,7 @@ mod tests {
 
     #[test]
     fn a_leader_gets_a_proposal_once_and_the_next_one_again() {
-        let proposals = Proposals::new();
+        let proposals = ProposalQueue::new();
         for _ in 0..3 {
             proposals.add(entry()).unwrap();
         }
@@ -255,10 +255,10 @@ mod tests {
 
     #[test]
     fn who_proposed_gets_the_answer_of_what_was_applied() {
-        let proposals = Proposals::new();
+        let proposals = ProposalQueue::new();
         let (counter, answer) = proposals.add(entry()).unwrap();
         assert_eq!(answer.wait(Duration::ZERO), None);
-        let committed = Committed { index: LogIndex(7), result: Ok(Outcome::Done) };
+        let committed = CommittedEntry { index: LogIndex(7), result: Ok(Outcome::Done) };
         proposals.applied(counter, committed.clone());
         assert_eq!(answer.wait(Duration::ZERO), Some(Ok(committed)));
         assert!(proposals.is_empty());
@@ -266,8 +266,8 @@ mod tests {
 
     #[test]
     fn what_another_member_hands_over_twice_is_taken_once() {
-        let proposals = Proposals::new();
-        let handed = |counter| vec![Handed { node: 2, boot: 1, counter, entry: entry() }];
+        let proposals = ProposalQueue::new();
+        let handed = |counter| vec![RemoteProposal { node: 2, boot: 1, counter, entry: entry() }];
         assert!(proposals.hand(handed(1)));
         assert!(proposals.hand(handed(1)));
         assert!(proposals.hand(handed(2)));
@@ -282,7 +282,7 @@ mod tests {
 
     #[test]
     fn all_that_wait_hear_of_the_end() {
-        let proposals = Proposals::new();
+        let proposals = ProposalQueue::new();
         let (_, answer) = proposals.add(entry()).unwrap();
         proposals.refuse_new(ReplicationError::Stopping);
         assert_eq!(proposals.add(entry()).map(drop), Err(ReplicationError::Stopping));

@@ -10,13 +10,13 @@ use std::time::Duration;
 use openraft::error::ClientWriteError;
 use strongroom_vault::{Entry, ReplicationError, codec};
 use strongroom_wire::limits::{BATCH_BYTES_ENOUGH, BATCH_ENTRIES_MAX};
-use strongroom_wire::peer::{Forward, ForwardedProposal, PeerOperation, PeerResult};
+use strongroom_wire::peer::{ForwardProposals, ForwardedProposal, PeerOperation, PeerResult};
 use zeroize::Zeroizing;
 
 use crate::payload::{self, BatchEntry};
-use crate::proposals::{Handed, Leadership};
+use crate::proposals::{Leadership, RemoteProposal};
 use crate::raft::Raft;
-use crate::shared::{Keys, Shared};
+use crate::shared::{LogKeys, NodeShared};
 use crate::{Error, Peer, sealing};
 
 /// The pause before resending a proposal that was lost or not answered.
@@ -24,7 +24,7 @@ const RETRY: Duration = Duration::from_millis(50);
 /// The leader accepts a proposal at once, so this covers only the network.
 const FORWARD_ANSWER: Duration = Duration::from_millis(500);
 /// Runs until the node ends.
-pub(crate) async fn run(shared: Arc<Shared>, raft: Raft) {
+pub(crate) async fn run(shared: Arc<NodeShared>, raft: Raft) {
     let mut leaders = raft.server_metrics();
     loop {
         tokio::select! {
@@ -53,7 +53,7 @@ pub(crate) async fn run(shared: Arc<Shared>, raft: Raft) {
 }
 
 /// As leader: batch after batch, until nothing waits or another leads.
-async fn lead(shared: &Arc<Shared>, raft: &Raft, leadership: Leadership) {
+async fn lead(shared: &Arc<NodeShared>, raft: &Raft, leadership: Leadership) {
     let Some(keys) = &shared.keys else { return };
     loop {
         if shared.yielding.load(Ordering::Acquire)
@@ -61,7 +61,7 @@ async fn lead(shared: &Arc<Shared>, raft: &Raft, leadership: Leadership) {
         {
             return;
         }
-        let batch = match Batch::collect(shared, keys, leadership) {
+        let batch = match ProposalBatch::collect(shared, keys, leadership) {
             Ok(batch) => batch,
             Err(error) => return shared.fail(&error),
         };
@@ -98,14 +98,14 @@ async fn lead(shared: &Arc<Shared>, raft: &Raft, leadership: Leadership) {
 
 /// The content of one Raft entry.
 #[derive(Default)]
-struct Batch {
+struct ProposalBatch {
     entries: Vec<BatchEntry>,
     own: Vec<u64>,
     bytes: usize,
 }
 
-impl Batch {
-    fn collect(shared: &Shared, keys: &Keys, leadership: Leadership) -> Result<Self, Error> {
+impl ProposalBatch {
+    fn collect(shared: &NodeShared, keys: &LogKeys, leadership: Leadership) -> Result<Self, Error> {
         let mut batch = Self::default();
         let mut after = 0;
         while batch.has_room() {
@@ -134,8 +134,8 @@ impl Batch {
     /// Stamps and seals an entry. Returns whether it is short enough.
     fn push(
         &mut self,
-        shared: &Shared,
-        keys: &Keys,
+        shared: &NodeShared,
+        keys: &LogKeys,
         (node, boot, counter): (u64, u64, u64),
         entry: &Entry,
     ) -> Result<bool, Error> {
@@ -153,7 +153,7 @@ impl Batch {
 }
 
 /// Hands this HSM's proposals to the leader.
-fn forward(shared: &Arc<Shared>, leadership: Leadership, peer: Peer) {
+fn forward(shared: &Arc<NodeShared>, leadership: Leadership, peer: Peer) {
     let Some(keys) = &shared.keys else { return };
     let mut proposals = Vec::new();
     let (mut bytes, mut after) = (0, 0);
@@ -176,7 +176,7 @@ fn forward(shared: &Arc<Shared>, leadership: Leadership, peer: Peer) {
     let shared = shared.clone();
     tokio::spawn(async move {
         let counters: Vec<u64> = proposals.iter().map(|proposal| proposal.counter).collect();
-        let forward = PeerOperation::Forward(Forward { proposals });
+        let forward = PeerOperation::Forward(ForwardProposals { proposals });
         let result = shared.call(leadership.0, &peer, forward, FORWARD_ANSWER).await;
         if !matches!(result, Ok(PeerResult::Forward(_))) {
             tokio::time::sleep(RETRY).await;
@@ -190,13 +190,17 @@ fn forward(shared: &Arc<Shared>, leadership: Leadership, peer: Peer) {
 ///
 /// # Errors
 /// [`Error::Entry`] if one does not open.
-pub(crate) fn take_over(shared: &Shared, from: u64, forward: Forward) -> Result<bool, Error> {
+pub(crate) fn take_over(
+    shared: &NodeShared,
+    from: u64,
+    forward: ForwardProposals,
+) -> Result<bool, Error> {
     let Some(keys) = &shared.keys else { return Ok(false) };
     let log_keys = &keys.secrets.cluster()?.log;
     let mut handed = Vec::with_capacity(forward.proposals.len());
     for ForwardedProposal { counter, boot, sealed } in forward.proposals {
         let entry = sealing::open_entry(log_keys, &sealed)?;
-        handed.push(Handed { node: from, boot, counter, entry });
+        handed.push(RemoteProposal { node: from, boot, counter, entry });
     }
     Ok(shared.proposals.hand(handed))
 }

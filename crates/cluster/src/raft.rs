@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::snapshot::SnapshotData;
-use crate::{Error, Peer, Timing};
+use crate::{Error, Peer, RaftTiming};
 
 /// A Raft entry's data: sealed vault entries, encoded as [`crate::payload`] does.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -54,7 +54,7 @@ const SNAPSHOT_MS_MAX: u64 = 30 * 60 * 1000;
 /// # Errors
 /// If the timing contradicts itself.
 pub(crate) fn config(
-    timing: &Timing,
+    timing: &RaftTiming,
     log_entries_kept: u64,
     log_entries_cut_min: u64,
     witness: bool,

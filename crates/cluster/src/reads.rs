@@ -8,33 +8,33 @@ use strongroom_vault::{LogIndex, ReplicationError};
 use strongroom_wire::peer::{PeerOperation, PeerResult, ReadIndex};
 use tokio::sync::Notify;
 
-use crate::proposals::Answer;
+use crate::proposals::PendingResult;
 use crate::raft::Raft;
-use crate::shared::Shared;
+use crate::shared::NodeShared;
 
 /// A round that failed is tried again after this long.
 const RETRY: Duration = Duration::from_millis(20);
 /// The time-out of a round.
 const ROUND: Duration = Duration::from_millis(400);
 
-pub(crate) type Confirmed = Result<LogIndex, ReplicationError>;
+pub(crate) type ReadIndexResult = Result<LogIndex, ReplicationError>;
 
 /// A reader that waits for a round.
 #[derive(Default)]
-pub(crate) struct Reads {
-    waiting: Mutex<Vec<Arc<Answer<Confirmed>>>>,
+pub(crate) struct PendingReads {
+    waiting: Mutex<Vec<Arc<PendingResult<ReadIndexResult>>>>,
     arrived: Notify,
 }
 
-impl Reads {
-    pub(crate) fn add(&self) -> Arc<Answer<Confirmed>> {
-        let answer = Answer::new();
+impl PendingReads {
+    pub(crate) fn add(&self) -> Arc<PendingResult<ReadIndexResult>> {
+        let answer = PendingResult::new();
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).push(answer.clone());
         self.arrived.notify_one();
         answer
     }
 
-    fn take(&self) -> Vec<Arc<Answer<Confirmed>>> {
+    fn take(&self) -> Vec<Arc<PendingResult<ReadIndexResult>>> {
         std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -46,7 +46,7 @@ impl Reads {
     }
 
     /// Runs until the node ends.
-    pub(crate) async fn run(self: Arc<Self>, shared: Arc<Shared>, raft: Raft) {
+    pub(crate) async fn run(self: Arc<Self>, shared: Arc<NodeShared>, raft: Raft) {
         loop {
             self.arrived.notified().await;
             let mut waiting = self.take();
@@ -68,7 +68,7 @@ impl Reads {
 }
 
 /// One round: everything acknowledged before it is applied here.
-async fn confirm(shared: &Shared, raft: &Raft) -> Option<LogIndex> {
+async fn confirm(shared: &NodeShared, raft: &Raft) -> Option<LogIndex> {
     let (leader, peer) = {
         let metrics = raft.server_metrics().borrow().clone();
         let leader = metrics.current_leader?;

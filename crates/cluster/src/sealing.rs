@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use strongroom_crypto::SecretBytes;
 use strongroom_crypto::symmetric::{self, AeadKey};
-use strongroom_store::{Boot, ClusterSecrets, KeyRing, Secrets};
+use strongroom_store::{BootInfo, ClusterSecrets, KeyRing, RootSecrets};
 use strongroom_vault::{Entry, codec};
 
 use crate::Error;
@@ -24,13 +24,13 @@ const FIXED_BYTES: usize = 1 + 8 + 8 + 16 + 8 + 1;
 
 /// The node and time of an entry's sealing, from which its key is derived.
 #[derive(Clone, Copy)]
-struct Origin<'a> {
+struct EntryOrigin<'a> {
     epoch: u64,
-    boot: Boot,
+    boot: BootInfo,
     hsm_id: &'a [u8],
 }
 
-impl Origin<'_> {
+impl EntryOrigin<'_> {
     fn key(&self, log_key: &[u8]) -> Result<AeadKey, Error> {
         let info = [
             CONTEXT,
@@ -71,8 +71,8 @@ fn associated_data(header: &[u8]) -> Vec<u8> {
 
 /// Seals this HSM's proposals. Use one for each start.
 pub struct EntrySealer {
-    secrets: Arc<Secrets>,
-    boot: Boot,
+    secrets: Arc<RootSecrets>,
+    boot: BootInfo,
     counter: u64,
     epoch: u64,
     key: AeadKey,
@@ -83,7 +83,7 @@ impl EntrySealer {
     ///
     /// # Errors
     /// If the HSM has no secrets of a cluster, or the backend fails.
-    pub fn new(secrets: Arc<Secrets>, boot: Boot) -> Result<Self, Error> {
+    pub fn new(secrets: Arc<RootSecrets>, boot: BootInfo) -> Result<Self, Error> {
         let cluster = secrets.cluster()?;
         let (epoch, key) = newest_key(&secrets, &cluster, boot)?;
         Ok(Self { secrets, boot, counter: 0, epoch, key })
@@ -100,7 +100,7 @@ impl EntrySealer {
         }
         self.counter = self.counter.checked_add(1).ok_or(Error::Entry("the counter ran out"))?;
         let hsm_id = self.secrets.hsm_id.as_bytes();
-        let origin = Origin { epoch: self.epoch, boot: self.boot, hsm_id };
+        let origin = EntryOrigin { epoch: self.epoch, boot: self.boot, hsm_id };
         let mut sealed = origin.header(self.counter)?;
         let ciphertext = self.key.seal(nonce(self.counter), &associated_data(&sealed), entry);
         sealed.extend_from_slice(&ciphertext);
@@ -110,13 +110,14 @@ impl EntrySealer {
 
 /// One start's key of the newest epoch.
 fn newest_key(
-    secrets: &Secrets,
+    secrets: &RootSecrets,
     cluster: &ClusterSecrets,
-    boot: Boot,
+    boot: BootInfo,
 ) -> Result<(u64, AeadKey), Error> {
     let log_key = cluster.log.current();
     let epoch = log_key.epoch();
-    let key = Origin { epoch, boot, hsm_id: secrets.hsm_id.as_bytes() }.key(log_key.bytes())?;
+    let key =
+        EntryOrigin { epoch, boot, hsm_id: secrets.hsm_id.as_bytes() }.key(log_key.bytes())?;
     Ok((epoch, key))
 }
 
@@ -125,7 +126,7 @@ fn newest_key(
 /// # Errors
 /// [`Error::Entry`] if it was not sealed by this cluster, has changed, or its epoch's key is gone.
 pub fn open(log_keys: &KeyRing, sealed: &[u8]) -> Result<SecretBytes, Error> {
-    let parsed = Parsed::of(sealed).ok_or(Error::Entry("it is malformed"))?;
+    let parsed = ParsedEntry::of(sealed).ok_or(Error::Entry("it is malformed"))?;
     let log_key =
         log_keys.at(parsed.origin.epoch).ok_or(Error::Entry("its key's epoch is not known"))?;
     parsed
@@ -147,14 +148,14 @@ pub(crate) fn open_entry(log_keys: &KeyRing, sealed: &[u8]) -> Result<Entry, Err
 }
 
 /// A sealed entry taken apart.
-struct Parsed<'a> {
-    origin: Origin<'a>,
+struct ParsedEntry<'a> {
+    origin: EntryOrigin<'a>,
     counter: u64,
     header: &'a [u8],
     ciphertext: &'a [u8],
 }
 
-impl<'a> Parsed<'a> {
+impl<'a> ParsedEntry<'a> {
     fn of(sealed: &'a [u8]) -> Option<Self> {
         let (fixed, rest) = sealed.split_first_chunk::<FIXED_BYTES>()?;
         let (&format, fixed) = fixed.split_first()?;
@@ -166,9 +167,9 @@ impl<'a> Parsed<'a> {
         let (salt, fixed) = fixed.split_first_chunk::<16>()?;
         let (counter, fixed) = fixed.split_first_chunk::<8>()?;
         let (hsm_id, ciphertext) = rest.split_at_checked(usize::from(*fixed.first()?))?;
-        let boot = Boot { number: u64::from_be_bytes(*boot), salt: *salt };
+        let boot = BootInfo { number: u64::from_be_bytes(*boot), salt: *salt };
         Some(Self {
-            origin: Origin { epoch: u64::from_be_bytes(*epoch), boot, hsm_id },
+            origin: EntryOrigin { epoch: u64::from_be_bytes(*epoch), boot, hsm_id },
             counter: u64::from_be_bytes(*counter),
             header: &sealed[..sealed.len() - ciphertext.len()],
             ciphertext,
@@ -180,17 +181,17 @@ impl<'a> Parsed<'a> {
 mod tests {
     use proptest::prelude::*;
 
-    use strongroom_store::Rotation;
+    use strongroom_store::RotationReason;
 
     use super::*;
 
-    const BOOT: Boot = Boot { number: 3, salt: [9; 16] };
+    const BOOT: BootInfo = BootInfo { number: 3, salt: [9; 16] };
 
-    fn arc_secrets() -> Arc<Secrets> {
-        Arc::new(Secrets::generate().unwrap())
+    fn arc_secrets() -> Arc<RootSecrets> {
+        Arc::new(RootSecrets::generate().unwrap())
     }
 
-    fn log(secrets: &Secrets) -> KeyRing {
+    fn log(secrets: &RootSecrets) -> KeyRing {
         secrets.cluster().unwrap().log.clone()
     }
 
@@ -221,7 +222,8 @@ mod tests {
         let mut sealer = EntrySealer::new(secrets.clone(), BOOT).unwrap();
         let first = sealer.seal(b"first").unwrap();
         let old = log(&secrets);
-        let next = secrets.cluster().unwrap().next(Rotation::Exposed { generation: 2 }).unwrap();
+        let next =
+            secrets.cluster().unwrap().next(RotationReason::Exposed { generation: 2 }).unwrap();
         secrets.add_epoch(next).unwrap();
         let second = sealer.seal(b"second").unwrap();
         assert_eq!(open(&log(&secrets), &first).unwrap().as_bytes(), b"first");
@@ -234,7 +236,7 @@ mod tests {
     fn starts_with_the_same_number_have_different_keys() {
         let secrets = arc_secrets();
         let seal = |salt| {
-            let boot = Boot { number: 1, salt };
+            let boot = BootInfo { number: 1, salt };
             EntrySealer::new(secrets.clone(), boot).unwrap().seal(&[0; 64]).unwrap()
         };
         let header = FIXED_BYTES + secrets.hsm_id.len();
@@ -250,10 +252,10 @@ mod tests {
             let mut cluster = ClusterSecrets::generate().unwrap();
             cluster.log = KeyRing::from_keys([(epoch, key.as_slice())]).unwrap().unwrap();
             let hsm_id = vector["hsm_id"].as_str().unwrap().to_owned();
-            let secrets = Secrets::generate_alone(hsm_id).unwrap().with_cluster(cluster);
+            let secrets = RootSecrets::generate_alone(hsm_id).unwrap().with_cluster(cluster);
             let secrets = Arc::new(secrets);
             let salt = bytes(&vector["salt"]).try_into().unwrap();
-            let boot = Boot { number: vector["boot"].as_u64().unwrap(), salt };
+            let boot = BootInfo { number: vector["boot"].as_u64().unwrap(), salt };
             let mut sealer = EntrySealer::new(secrets.clone(), boot).unwrap();
             sealer.counter = vector["counter"].as_u64().unwrap() - 1;
             let (plaintext, sealed) = (bytes(&vector["plaintext"]), bytes(&vector["sealed"]));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use strongroom_store::{Boot, Secrets};
+use strongroom_store::{BootInfo, RootSecrets};
 use strongroom_vault::{ReplicationError, SharedState, State};
 use strongroom_wire::limits::CLOCK_APART_MS_MAX;
 use strongroom_wire::peer::{PeerOperation, PeerReply, PeerRequest, PeerResult};
@@ -12,12 +12,12 @@ use strongroom_wire::position::DiskPosition;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::chance::Chance;
-use crate::contacts::Contacts;
+use crate::chance::SplitMix64;
+use crate::contacts::PeerContacts;
 use crate::disk::DiskReader;
-use crate::options::{Clock, Ended, Observer, Timing};
-use crate::overlay::Overlay;
-use crate::proposals::Proposals;
+use crate::options::{Clock, ExitReason, NodeObserver, RaftTiming};
+use crate::overlay::WriteOverlay;
+use crate::proposals::ProposalQueue;
 use crate::raft::{LogId, Metrics};
 use crate::sealing::EntrySealer;
 use crate::storage::Storage;
@@ -25,9 +25,9 @@ use crate::{Error, Peer, Transport, TransportError};
 
 /// How often the cluster was recovered.
 #[derive(Default)]
-pub(crate) struct Fence(AtomicU64);
+pub(crate) struct RecoveryFence(AtomicU64);
 
-impl Fence {
+impl RecoveryFence {
     pub(crate) fn get(&self) -> u64 {
         self.0.load(Ordering::Acquire)
     }
@@ -38,13 +38,13 @@ impl Fence {
 }
 
 /// The cluster's keys, and a sealer for the newest. Absent at a witness.
-pub(crate) struct Keys {
-    pub(crate) secrets: Arc<Secrets>,
+pub(crate) struct LogKeys {
+    pub(crate) secrets: Arc<RootSecrets>,
     sealer: Mutex<EntrySealer>,
 }
 
-impl Keys {
-    pub(crate) fn new(secrets: Arc<Secrets>, boot: Boot) -> Result<Self, Error> {
+impl LogKeys {
+    pub(crate) fn new(secrets: Arc<RootSecrets>, boot: BootInfo) -> Result<Self, Error> {
         let sealer = Mutex::new(EntrySealer::new(secrets.clone(), boot)?);
         Ok(Self { secrets, sealer })
     }
@@ -54,24 +54,24 @@ impl Keys {
     }
 }
 
-pub(crate) struct Shared {
+pub(crate) struct NodeShared {
     pub(crate) node: u64,
-    pub(crate) boot: Boot,
+    pub(crate) boot: BootInfo,
     pub(crate) state: SharedState,
-    pub(crate) overlay: Arc<Overlay>,
+    pub(crate) overlay: Arc<WriteOverlay>,
     pub(crate) storage: Arc<Storage>,
     pub(crate) reader: Arc<dyn DiskReader>,
-    pub(crate) keys: Option<Keys>,
-    pub(crate) proposals: Arc<Proposals>,
-    pub(crate) contacts: Contacts,
-    pub(crate) fence: Arc<Fence>,
-    pub(crate) chance: Chance,
+    pub(crate) keys: Option<LogKeys>,
+    pub(crate) proposals: Arc<ProposalQueue>,
+    pub(crate) contacts: PeerContacts,
+    pub(crate) fence: Arc<RecoveryFence>,
+    pub(crate) chance: SplitMix64,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) clock: Clock,
-    pub(crate) timing: Timing,
+    pub(crate) timing: RaftTiming,
     /// The newest level of the log that this HSM's software knows.
     pub(crate) level: u32,
-    pub(crate) observer: Option<Arc<dyn Observer>>,
+    pub(crate) observer: Option<Arc<dyn NodeObserver>>,
     pub(crate) fatal: Arc<dyn Fn(&Error) + Send + Sync>,
     /// The last Raft entry that is applied in memory, its index plus 1.
     pub(crate) applied: watch::Sender<u64>,
@@ -84,7 +84,7 @@ pub(crate) struct Shared {
     /// It was compared with its peers, and may vote.
     pub(crate) cleared: AtomicBool,
     /// Set once it must give up its membership.
-    pub(crate) ended: OnceLock<Ended>,
+    pub(crate) ended: OnceLock<ExitReason>,
     /// It learned the current members from outside, and its log may know none of them.
     pub(crate) strangers: AtomicBool,
     /// A leader that hands over proposes nothing.
@@ -98,7 +98,7 @@ pub(crate) struct Shared {
     pub(crate) batches: AtomicU64,
 }
 
-impl Shared {
+impl NodeShared {
     /// Asks another member.
     pub(crate) async fn call(
         &self,
@@ -158,12 +158,12 @@ impl Shared {
                     // A newcomer has no history that a recovery could have given up.
                     self.fence.raise(fenced.fence);
                 } else if fenced.fence > self.fence.get() {
-                    self.end(Ended::Fenced { fence: fenced.fence });
+                    self.end(ExitReason::Fenced { fence: fenced.fence });
                 }
                 Err(TransportError::Unreachable("it is on the other side of a recovery".to_owned()))
             }
             Some(PeerResult::Removed(_)) => {
-                self.end(Ended::Removed);
+                self.end(ExitReason::Removed);
                 Err(TransportError::Unreachable("this node was removed".to_owned()))
             }
             Some(PeerResult::Refused(refused)) => Err(TransportError::Unreachable(refused.reason)),
@@ -183,7 +183,7 @@ impl Shared {
     }
 
     /// This node takes no part any more.
-    pub(crate) fn end(&self, why: Ended) {
+    pub(crate) fn end(&self, why: ExitReason) {
         if self.ended.set(why).is_ok() {
             tracing::error!(?why, "this node can't go on as the member that it was");
             self.proposals.close(&ReplicationError::CutOff);

@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use prost::Message as _;
 use strongroom_crypto::SecretBytes;
-use strongroom_store::{Position, Secrets};
+use strongroom_store::{LogPosition, RootSecrets};
 use strongroom_wire::peer::{
-    Installed, PeerOperation, PeerResult, Received, SecretsCopies, SecretsCopy, SnapshotBegin,
-    SnapshotChunk, SnapshotEnd,
+    PeerOperation, PeerResult, SecretsCopies, SecretsCopy, SnapshotAck, SnapshotBegin,
+    SnapshotChunk, SnapshotEnd, SnapshotInstalled,
 };
 use zeroize::Zeroizing;
 
 use crate::convert::{from_ballot, from_place, to_ballot, to_place};
-use crate::disk::{Chunks, SnapshotSource, Spool};
+use crate::disk::{OutgoingChunks, SnapshotSource, SnapshotSpool};
 use crate::raft::{LogId, SnapshotMeta, StoredMembership, TypeConfig, Vote};
-use crate::shared::Shared;
-use crate::storage::Incoming;
+use crate::shared::NodeShared;
+use crate::storage::IncomingSnapshot;
 use crate::{Error, Peer, payload, sealing};
 
 /// The time-out for one chunk, allowing for a slow network.
@@ -31,9 +31,9 @@ pub(crate) enum SnapshotData {
     /// Nothing: the disk has it.
     Marker,
     /// Ready to send. A witness adds the secrets that each HSM needs to open it.
-    Source(Chunks, Vec<u8>),
+    Source(OutgoingChunks, Vec<u8>),
     /// Received, and still sealed.
-    Received(Inbox),
+    Received(SnapshotReceiver),
 }
 
 impl fmt::Debug for SnapshotData {
@@ -65,7 +65,7 @@ pub(crate) fn of_source(source: SnapshotSource) -> Result<openraft::Snapshot<Typ
 
 /// Sends a snapshot. Returns the receiver's vote when it has installed it.
 pub(crate) async fn send(
-    shared: &Shared,
+    shared: &NodeShared,
     to: u64,
     peer: &Peer,
     vote: Vote,
@@ -103,13 +103,13 @@ pub(crate) async fn send(
     }
     let end = PeerOperation::SnapshotEnd(SnapshotEnd { id: id.clone(), chunks: number });
     match ask(shared, to, peer, end, INSTALL_ANSWER).await? {
-        PeerResult::Installed(Installed { vote: Some(vote) }) => Ok(from_ballot(&vote)),
+        PeerResult::Installed(SnapshotInstalled { vote: Some(vote) }) => Ok(from_ballot(&vote)),
         _ => Err(Error::Peer("another answer than to a snapshot")),
     }
 }
 
 /// The newest secrets, sealed to each HSM. They come from the state, or on a witness from its kept snapshot.
-fn copies(shared: &Shared, kept: &[u8]) -> Result<SecretsCopies, Error> {
+fn copies(shared: &NodeShared, kept: &[u8]) -> Result<SecretsCopies, Error> {
     if shared.keys.is_none() {
         return SecretsCopies::decode(kept).map_err(|_| Error::Entry("copies of secrets"));
     }
@@ -122,12 +122,16 @@ fn copies(shared: &Shared, kept: &[u8]) -> Result<SecretsCopies, Error> {
 }
 
 /// Chunks as they leave.
-type Leaving<'a> = Box<dyn Iterator<Item = Result<Vec<u8>, Error>> + Send + 'a>;
+type OutgoingSnapshot<'a> = Box<dyn Iterator<Item = Result<Vec<u8>, Error>> + Send + 'a>;
 
-fn sealed<'a>(shared: &'a Shared, id: &'a str, chunks: Chunks) -> Result<Leaving<'a>, Error> {
+fn sealed<'a>(
+    shared: &'a NodeShared,
+    id: &'a str,
+    chunks: OutgoingChunks,
+) -> Result<OutgoingSnapshot<'a>, Error> {
     let plain = match chunks {
-        Chunks::Sealed(chunks) => return Ok(Box::new(chunks.map(|chunk| Ok(chunk?)))),
-        Chunks::Plain(chunks) => chunks,
+        OutgoingChunks::Sealed(chunks) => return Ok(Box::new(chunks.map(|chunk| Ok(chunk?)))),
+        OutgoingChunks::Plain(chunks) => chunks,
     };
     let keys = shared.keys.as_ref().ok_or(Error::Options("a witness reads no snapshot"))?;
     Ok(Box::new((0_u64..).zip(plain).map(move |(number, chunk)| {
@@ -136,14 +140,16 @@ fn sealed<'a>(shared: &'a Shared, id: &'a str, chunks: Chunks) -> Result<Leaving
 }
 
 async fn ask(
-    shared: &Shared,
+    shared: &NodeShared,
     to: u64,
     peer: &Peer,
     operation: PeerOperation,
     patience: Duration,
 ) -> Result<PeerResult, Error> {
     match shared.call(to, peer, operation, patience).await {
-        Ok(result @ (PeerResult::Received(Received {}) | PeerResult::Installed(_))) => Ok(result),
+        Ok(result @ (PeerResult::Received(SnapshotAck {}) | PeerResult::Installed(_))) => {
+            Ok(result)
+        }
         Ok(_) => Err(Error::Peer("another answer than to a snapshot")),
         Err(error) => Err(Error::Transport(error)),
     }
@@ -156,7 +162,7 @@ fn labelled(id: &str, number: u64, part: &[u8]) -> Vec<u8> {
 }
 
 fn unlabelled(
-    secrets: &Secrets,
+    secrets: &RootSecrets,
     id: &str,
     number: u64,
     sealed: &[u8],
@@ -167,20 +173,20 @@ fn unlabelled(
 }
 
 /// A snapshot that comes in.
-pub(crate) struct Inbox {
+pub(crate) struct SnapshotReceiver {
     id: String,
     vote: Vote,
-    position: Position,
+    position: LogPosition,
     members: StoredMembership,
     copies: SecretsCopies,
-    spool: Spool,
+    spool: SnapshotSpool,
     chunks: u64,
 }
 
-impl Inbox {
+impl SnapshotReceiver {
     /// # Errors
     /// If something is missing or malformed.
-    pub(crate) fn open(begin: SnapshotBegin, spool: Spool) -> Result<Self, Error> {
+    pub(crate) fn open(begin: SnapshotBegin, spool: SnapshotSpool) -> Result<Self, Error> {
         let vote = begin.vote.as_ref().map(from_ballot).ok_or(Error::Peer("no vote"))?;
         let last = begin.last.as_ref().map(from_place).ok_or(Error::Peer("no place"))?;
         let openraft::EntryPayload::Membership(membership) = payload::decode(&begin.membership)?
@@ -230,9 +236,9 @@ impl Inbox {
     }
 }
 
-impl Inbox {
+impl SnapshotReceiver {
     /// Its log position.
-    pub(crate) fn position(&self) -> Position {
+    pub(crate) fn position(&self) -> LogPosition {
         self.position
     }
 
@@ -240,8 +246,8 @@ impl Inbox {
     ///
     /// # Errors
     /// If the disk fails.
-    pub(crate) fn kept(self) -> Result<Incoming, Error> {
-        Ok(Incoming::Keep {
+    pub(crate) fn kept(self) -> Result<IncomingSnapshot, Error> {
+        Ok(IncomingSnapshot::Keep {
             members: payload::encode_stored(&self.members),
             secrets: self.copies.encode_to_vec(),
             chunks: self.spool.finish()?,
@@ -252,9 +258,9 @@ impl Inbox {
     ///
     /// # Errors
     /// If the disk fails.
-    pub(crate) fn opened(self, secrets: Arc<Secrets>) -> Result<Incoming, Error> {
+    pub(crate) fn opened(self, secrets: Arc<RootSecrets>) -> Result<IncomingSnapshot, Error> {
         let (id, spooled) = (self.id, self.spool.finish()?);
-        Ok(Incoming::Install(Box::new(move || {
+        Ok(IncomingSnapshot::Install(Box::new(move || {
             let (id, secrets) = (id.clone(), secrets.clone());
             Ok(Box::new((0_u64..).zip(spooled.chunks()?).map(move |(number, sealed)| {
                 unlabelled(&secrets, &id, number, &sealed?)

@@ -10,7 +10,7 @@ use strongroom_wire::peer::{PeerReply, PeerRequest};
 use crate::Peer;
 
 /// The future of [`Transport::call`].
-pub type Call = Pin<Box<dyn Future<Output = Result<PeerReply, TransportError>> + Send>>;
+pub type CallFuture = Pin<Box<dyn Future<Output = Result<PeerReply, TransportError>> + Send>>;
 
 /// Why there is no reply. The request may have arrived all the same.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,5 +33,5 @@ pub enum TransportError {
 pub trait Transport: Send + Sync + 'static {
     /// Asks `to` and waits for its reply, at most for `timeout`. A call that is dropped may or may not
     /// arrive.
-    fn call(&self, to: NodeId, peer: &Peer, request: PeerRequest, timeout: Duration) -> Call;
+    fn call(&self, to: NodeId, peer: &Peer, request: PeerRequest, timeout: Duration) -> CallFuture;
 }

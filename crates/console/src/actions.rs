@@ -4,18 +4,18 @@ use serde_json::{Value, json};
 
 use crate::api::Service;
 use crate::form::Form;
-use crate::reply::{Problem, Result};
-use crate::visit::Visit;
+use crate::reply::{PageError, Result};
+use crate::visit::RequestContext;
 
 /// A change that the API has accepted.
-pub(crate) struct Done {
+pub(crate) struct AcceptedChange {
     /// The next page's notice about it, if the page does not show it anyway.
     pub(crate) notice: Option<&'static str>,
     /// The next page; `None` for the one with the form.
     pub(crate) next: Option<String>,
 }
 
-pub(crate) fn run(visit: &Visit<'_>, form: &Form) -> Result<Done> {
+pub(crate) fn run(visit: &RequestContext<'_>, form: &Form) -> Result<AcceptedChange> {
     let operation = form.text("operation");
     let (cluster, hsm, backup) = (form.text("cluster"), form.text("hsm"), form.text("backup"));
     let call = |input| visit.call::<Value>(Service::CloudHsm, operation, &input);
@@ -68,15 +68,15 @@ pub(crate) fn run(visit: &Visit<'_>, form: &Form) -> Result<Done> {
             call(json!({ "ClusterId": cluster }))?;
             (Some("Deletion started."), Some("/clusters".to_owned()))
         }
-        _ => return Err(Problem::invalid("The console has no such form. Reload the page.")),
+        _ => return Err(PageError::invalid("The console has no such form. Reload the page.")),
     };
-    Ok(Done { notice, next })
+    Ok(AcceptedChange { notice, next })
 }
 
 fn new_cluster(form: &Form) -> Result<Value> {
     let subnets: Vec<_> = form.all("subnet").collect();
     if subnets.is_empty() {
-        return Err(Problem::invalid("Choose at least one zone."));
+        return Err(PageError::invalid("Choose at least one zone."));
     }
     let (hsm_type, mode) = form.text("kind").split_once(' ').unzip();
     Ok(json!({
@@ -90,7 +90,7 @@ fn new_cluster(form: &Form) -> Result<Value> {
 
 fn confirm(form: &Form, name: &str) -> Result<()> {
     if form.text("confirm") != name {
-        return Err(Problem::invalid(format!(
+        return Err(PageError::invalid(format!(
             "Nothing was deleted. To confirm, type {name} exactly."
         )));
     }

@@ -13,7 +13,7 @@ pub trait Api: Send + Sync {
     /// The API's refusal.
     fn call(
         &self,
-        viewer: &Viewer,
+        viewer: &SignedInUser,
         from: IpAddr,
         service: Service,
         operation: &str,
@@ -21,7 +21,7 @@ pub trait Api: Send + Sync {
     ) -> Result<Value, ApiError>;
 
     /// The choices that forms offer to this viewer.
-    fn catalogue(&self, viewer: &Viewer) -> Catalogue;
+    fn catalogue(&self, viewer: &SignedInUser) -> AccountResources;
 }
 
 /// The service that has an operation.
@@ -37,7 +37,7 @@ pub enum Service {
 
 /// The access key that a person has signed in with.
 #[derive(Clone, Debug, Default)]
-pub struct Viewer {
+pub struct SignedInUser {
     /// The key's id.
     pub access_key: String,
     /// Its user's name.
@@ -52,7 +52,7 @@ pub struct Viewer {
 
 /// The region file's choices for one account.
 #[derive(Debug)]
-pub struct Catalogue {
+pub struct AccountResources {
     /// The account's subnets.
     pub subnets: Vec<Subnet>,
     /// Each HSM type and mode that a new cluster can have. The first is the default.

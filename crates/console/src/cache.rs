@@ -11,17 +11,17 @@ const PATIENCE: Duration = Duration::from_millis(10);
 const FORGOTTEN: Duration = Duration::from_secs(10 * 60);
 
 /// The last answer for each key. At most one thread works on a key.
-pub(crate) struct Cache<T>(Arc<Mutex<HashMap<String, Slot<T>>>>);
+pub(crate) struct Cache<T>(Arc<Mutex<HashMap<String, CacheSlot<T>>>>);
 
-struct Slot<T> {
-    answer: Option<Answer<T>>,
+struct CacheSlot<T> {
+    answer: Option<CachedValue<T>>,
     is_busy: bool,
     asked: Instant,
 }
 
 /// A value, and the version of the question that it answers.
 #[derive(Clone)]
-pub(crate) struct Answer<T> {
+pub(crate) struct CachedValue<T> {
     pub(crate) version: u64,
     pub(crate) value: T,
 }
@@ -38,12 +38,15 @@ impl<T: Clone + Send + 'static> Cache<T> {
         version: u64,
         page_began: Instant,
         compute: impl FnOnce() -> T + Send + 'static,
-    ) -> Option<Answer<T>> {
+    ) -> Option<CachedValue<T>> {
         let mut slots = lock(&self.0);
         slots.retain(|_, slot| slot.is_busy || slot.asked.elapsed() < FORGOTTEN);
         let asked = Instant::now();
-        let slot =
-            slots.entry(key.to_owned()).or_insert(Slot { answer: None, is_busy: false, asked });
+        let slot = slots.entry(key.to_owned()).or_insert(CacheSlot {
+            answer: None,
+            is_busy: false,
+            asked,
+        });
         slot.asked = asked;
         let known = slot.answer.clone();
         if slot.is_busy || known.as_ref().is_some_and(|known| known.version == version) {
@@ -52,10 +55,10 @@ impl<T: Clone + Send + 'static> Cache<T> {
         let (sender, receiver) = mpsc::channel();
         let (shared, key) = (Arc::clone(&self.0), key.to_owned());
         let work = move || {
-            let answer = Answer { version, value: compute() };
+            let answer = CachedValue { version, value: compute() };
             lock(&shared).insert(
                 key,
-                Slot { answer: Some(answer.clone()), is_busy: false, asked: Instant::now() },
+                CacheSlot { answer: Some(answer.clone()), is_busy: false, asked: Instant::now() },
             );
             // The page may have stopped waiting.
             let _ = sender.send(answer);

@@ -10,12 +10,12 @@ use hyper::{Method, StatusCode};
 use strongroom_pki::calendar;
 
 use crate::form::Form;
-use crate::inspector::Tone;
-use crate::pages::{self, Content};
-use crate::reply::{Problem, Reply, Result};
+use crate::inspector::StatusLevel;
+use crate::pages::{self, RouteTarget};
+use crate::reply::{PageError, Reply, Result};
 use crate::sessions::Session;
 use crate::view::layout;
-use crate::visit::Visit;
+use crate::visit::RequestContext;
 use crate::{Console, actions, lock};
 
 /// Path, content type and text.
@@ -68,7 +68,7 @@ impl Console {
             return show(&visit, request, None);
         }
         if !session.form_token.is(request.form.text("token")) {
-            return Err(Problem::new(
+            return Err(PageError::new(
                 StatusCode::FORBIDDEN,
                 "This form is not from your session. Reload its page and try again.",
             ));
@@ -97,16 +97,16 @@ impl Console {
             let message = format!(
                 "This console answers only at {url}. To use another name, set console.url in the region file."
             );
-            return Err(Problem::new(StatusCode::MISDIRECTED_REQUEST, message));
+            return Err(PageError::new(StatusCode::MISDIRECTED_REQUEST, message));
         }
         match request.head.method {
             Method::GET | Method::HEAD => Ok(()),
             Method::POST if request.header(ORIGIN) == url.to_string() => Ok(()),
-            Method::POST => Err(Problem::new(
+            Method::POST => Err(PageError::new(
                 StatusCode::FORBIDDEN,
                 "This form came from another site. Nothing was changed.",
             )),
-            _ => Err(Problem::new(
+            _ => Err(PageError::new(
                 StatusCode::NOT_IMPLEMENTED,
                 "The console takes only GET and POST.",
             )),
@@ -115,7 +115,7 @@ impl Console {
 
     fn sign_in(&self, request: &Request, now: u64) -> Result<Reply> {
         let spent = || {
-            Problem::new(StatusCode::UNAUTHORIZED, "This link has expired, or was already used.")
+            PageError::new(StatusCode::UNAUTHORIZED, "This link has expired, or was already used.")
         };
         let session = self.sessions.sign_in(request.form.text("code"), now).ok_or_else(spent)?;
         tracing::info!(
@@ -130,8 +130,13 @@ impl Console {
         })
     }
 
-    fn visit<'a>(&'a self, session: &'a Session, request: &'a Request, now: u64) -> Visit<'a> {
-        Visit {
+    fn visit<'a>(
+        &'a self,
+        session: &'a Session,
+        request: &'a Request,
+        now: u64,
+    ) -> RequestContext<'a> {
+        RequestContext {
             console: self,
             session,
             from: request.from,
@@ -155,7 +160,7 @@ impl Console {
         let session = cookie.and_then(|cookie| self.sessions.find(cookie, !request.is_live(), now));
         let message =
             if cookie.is_some() { "Your session has ended." } else { "You are not signed in." };
-        session.ok_or_else(|| Problem::new(StatusCode::UNAUTHORIZED, message))
+        session.ok_or_else(|| PageError::new(StatusCode::UNAUTHORIZED, message))
     }
 
     /// Browsers share cookies between ports, so the name keeps two regions of one machine apart.
@@ -172,18 +177,23 @@ impl Console {
 }
 
 /// The page at the request's path. Forms post to their own page, so a refusal appears above the form.
-fn show(visit: &Visit<'_>, request: &Request, refusal: Option<Problem>) -> Result<Reply> {
+fn show(
+    visit: &RequestContext<'_>,
+    request: &Request,
+    refusal: Option<PageError>,
+) -> Result<Reply> {
     Ok(match (pages::route(visit, request.head.uri.path())?, refusal) {
-        (Content::Page(page), Some(Problem { status, message })) => {
-            Reply::Html(status, layout::frame(visit, &page, Some((Tone::Bad, &message))))
+        (RouteTarget::Page(page), Some(PageError { status, message })) => {
+            Reply::Html(status, layout::frame(visit, &page, Some((StatusLevel::Bad, &message))))
         }
         (_, Some(refusal)) => return Err(refusal),
-        (Content::Page(page), None) if request.is_live() => Reply::Update(page),
-        (Content::Page(page), None) => {
-            let notice = lock(&visit.session.notice).take().map(|notice| (Tone::Good, notice));
+        (RouteTarget::Page(page), None) if request.is_live() => Reply::Update(page),
+        (RouteTarget::Page(page), None) => {
+            let notice =
+                lock(&visit.session.notice).take().map(|notice| (StatusLevel::Good, notice));
             Reply::Html(StatusCode::OK, layout::frame(visit, &page, notice))
         }
-        (Content::Download(download), None) => Reply::Download(download),
-        (Content::Redirect(to), None) => Reply::Redirect { to, set_cookie: None },
+        (RouteTarget::Download(download), None) => Reply::Download(download),
+        (RouteTarget::Redirect(to), None) => Reply::Redirect { to, set_cookie: None },
     })
 }

@@ -7,8 +7,8 @@ use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use strongroom_wire::health::{Problem, Severity};
 use strongroom_wire::message::{JoinPolicy, MemberRole};
 
-use crate::inspector::{Sample, Silence, Tone};
-use crate::monitor::{History, Monitor, Reading};
+use crate::inspector::{HsmSample, SampleError, StatusLevel};
+use crate::monitor::{HsmMonitor, HsmReading, RateHistory};
 use crate::shapes::{Cluster, Hsm};
 use crate::view::text::counted;
 
@@ -16,31 +16,31 @@ use crate::view::text::counted;
 const HEARD_MS: u64 = 1000;
 
 /// A cluster's HSMs, and its witness if it has one.
-pub(crate) struct Health {
-    pub(crate) nodes: Vec<Node>,
+pub(crate) struct ClusterView {
+    pub(crate) nodes: Vec<NodeView>,
     /// The leader's sample, or else that of the HSM with the most of the log.
-    best: Option<Arc<Sample>>,
+    best: Option<Arc<HsmSample>>,
 }
 
 /// One HSM from three sides.
-pub(crate) struct Node {
+pub(crate) struct NodeView {
     /// The API's view.
     pub(crate) hsm: Hsm,
     /// Its own view.
-    pub(crate) reading: Reading,
+    pub(crate) reading: HsmReading,
     /// The cluster's view.
     pub(crate) member: Option<MemberStatus>,
 }
 
 /// The answer to "is it well?".
-pub(crate) struct Verdict {
-    pub(crate) tone: Tone,
+pub(crate) struct HealthSummary {
+    pub(crate) tone: StatusLevel,
     pub(crate) headline: String,
     pub(crate) detail: String,
 }
 
-impl Health {
-    pub(crate) fn of(cluster: &Cluster, monitor: &Monitor) -> Self {
+impl ClusterView {
+    pub(crate) fn of(cluster: &Cluster, monitor: &HsmMonitor) -> Self {
         let mut hsms = cluster.hsms.clone();
         let mut readings = monitor.read(&cluster.id, hsms.iter().map(|hsm| &hsm.id));
         let samples = readings.iter().filter_map(|reading| reading.sample.as_ref().ok());
@@ -58,9 +58,9 @@ impl Health {
             address: member.address.clone(),
             ..Hsm::default()
         }));
-        let node = |(hsm, reading): (Hsm, Reading)| {
+        let node = |(hsm, reading): (Hsm, HsmReading)| {
             let member = members.iter().find(|member| member.hsm_id == hsm.id).cloned();
-            Node { hsm, reading, member }
+            NodeView { hsm, reading, member }
         };
         Self { nodes: hsms.into_iter().zip(readings).map(node).collect(), best }
     }
@@ -70,13 +70,13 @@ impl Health {
         self.best.as_ref().map(|best| &best.status)
     }
 
-    pub(crate) fn samples(&self) -> impl Iterator<Item = &Sample> {
-        self.nodes.iter().filter_map(Node::sample)
+    pub(crate) fn samples(&self) -> impl Iterator<Item = &HsmSample> {
+        self.nodes.iter().filter_map(NodeView::sample)
     }
 
     /// The rates of all HSMs together.
-    pub(crate) fn history(&self) -> History {
-        let mut sum = History::new();
+    pub(crate) fn history(&self) -> RateHistory {
+        let mut sum = RateHistory::new();
         for (second, rates) in self.nodes.iter().flat_map(|node| &node.reading.history) {
             *sum.entry(*second).or_default() += *rates;
         }
@@ -93,7 +93,7 @@ impl Health {
     }
 
     /// The HSMs that run, but are not members yet.
-    pub(crate) fn newcomers(&self) -> impl Iterator<Item = &Sample> {
+    pub(crate) fn newcomers(&self) -> impl Iterator<Item = &HsmSample> {
         self.samples().filter(|sample| sample.status.state() == HsmState::Waiting)
     }
 
@@ -105,29 +105,30 @@ impl Health {
         })
     }
 
-    pub(crate) fn verdict(&self) -> Verdict {
-        let count = |test: fn(&Node) -> bool| self.nodes.iter().filter(|node| test(node)).count();
+    pub(crate) fn verdict(&self) -> HealthSummary {
+        let count =
+            |test: fn(&NodeView) -> bool| self.nodes.iter().filter(|node| test(node)).count();
         let (voters, votes, serving) =
-            (count(Node::is_voter), count(Node::votes), count(Node::serves));
+            (count(NodeView::is_voter), count(NodeView::votes), count(NodeView::serves));
         let needed = voters / 2 + 1;
         let tally = format!(
             "A change to keys or users needs {needed} of {voters} votes, and can get {votes}."
         );
-        let verdict = |tone, headline: &str, detail: &str| Verdict {
+        let verdict = |tone, headline: &str, detail: &str| HealthSummary {
             tone,
             headline: headline.to_owned(),
             detail: detail.to_owned(),
         };
         if self.nodes.iter().all(|node| node.is_joining() && node.member.is_none()) {
             return verdict(
-                Tone::Neutral,
+                StatusLevel::Neutral,
                 "No HSM runs yet",
                 "Programs can use this cluster once it has an HSM.",
             );
         }
         if serving == 0 {
             return verdict(
-                Tone::Bad,
+                StatusLevel::Bad,
                 "No HSM serves",
                 "The control plane reaches no HSM that can use keys.",
             );
@@ -135,23 +136,23 @@ impl Health {
         if votes < needed {
             let detail =
                 format!("{tally} Existing keys work for as long as the cut-off policy allows.");
-            return verdict(Tone::Bad, "Changes have stopped", &detail);
+            return verdict(StatusLevel::Bad, "Changes have stopped", &detail);
         }
-        if !self.nodes.iter().any(Node::leads) {
+        if !self.nodes.iter().any(NodeView::leads) {
             return verdict(
-                Tone::Warning,
+                StatusLevel::Warning,
                 "Changes wait for a leader",
                 "The HSMs hold an election. Existing keys still work.",
             );
         }
         match (votes - needed).min(serving - 1) {
             0 if serving == 1 => verdict(
-                Tone::Warning,
+                StatusLevel::Warning,
                 "Everything stops if one HSM fails",
                 "Only one HSM serves the keys. Run three to survive a failure.",
             ),
             0 => verdict(
-                Tone::Warning,
+                StatusLevel::Warning,
                 "Changes stop if one more HSM fails",
                 &format!("{tally} Existing keys would still work."),
             ),
@@ -162,13 +163,19 @@ impl Health {
                 };
                 let margin =
                     format!("{} can fail, and nothing stops", counted(spare as u64, "HSM"));
-                match count(|node| matches!(node.condition().0, Tone::Bad | Tone::Warning)) {
+                match count(|node| {
+                    matches!(node.condition().0, StatusLevel::Bad | StatusLevel::Warning)
+                }) {
                     0 if self.problems().any(|problem| problem.severity() > Severity::Notice) => {
-                        verdict(Tone::Warning, "Check the warnings", &format!("{margin}. {tally}"))
+                        verdict(
+                            StatusLevel::Warning,
+                            "Check the warnings",
+                            &format!("{margin}. {tally}"),
+                        )
                     }
-                    0 => verdict(Tone::Good, &format!("Healthy: {margin}"), &tally),
+                    0 => verdict(StatusLevel::Good, &format!("Healthy: {margin}"), &tally),
                     unwell => verdict(
-                        Tone::Warning,
+                        StatusLevel::Warning,
                         &format!("Check {}", counted(unwell as u64, "HSM")),
                         &format!("Another {margin}. {tally}"),
                     ),
@@ -184,8 +191,8 @@ impl Health {
     }
 }
 
-impl Node {
-    pub(crate) fn sample(&self) -> Option<&Sample> {
+impl NodeView {
+    pub(crate) fn sample(&self) -> Option<&HsmSample> {
         self.reading.sample.as_deref().ok()
     }
 
@@ -208,25 +215,25 @@ impl Node {
         if self.leads() { Some(0) } else { self.member.as_ref()?.lag }
     }
 
-    pub(crate) fn condition(&self) -> (Tone, &'static str) {
+    pub(crate) fn condition(&self) -> (StatusLevel, &'static str) {
         match &self.reading.sample {
-            _ if self.hsm.state == "DELETE_IN_PROGRESS" => (Tone::Neutral, "Leaving"),
-            Err(_) if self.is_joining() => (Tone::Neutral, "Starting"),
-            Err(_) if self.is_heard() => (Tone::Warning, "Only its peers reach it"),
-            Err(Silence::Stopped) => (Tone::Bad, "Down"),
-            Err(Silence::NoAnswer) => (Tone::Bad, "No answer"),
-            Ok(sample) if sample.status.disk_full => (Tone::Bad, "Disk full"),
+            _ if self.hsm.state == "DELETE_IN_PROGRESS" => (StatusLevel::Neutral, "Leaving"),
+            Err(_) if self.is_joining() => (StatusLevel::Neutral, "Starting"),
+            Err(_) if self.is_heard() => (StatusLevel::Warning, "Only its peers reach it"),
+            Err(SampleError::Stopped) => (StatusLevel::Bad, "Down"),
+            Err(SampleError::NoAnswer) => (StatusLevel::Bad, "No answer"),
+            Ok(sample) if sample.status.disk_full => (StatusLevel::Bad, "Disk full"),
             Ok(sample) if sample.problems.iter().any(Problem::is_outage) => {
-                (Tone::Bad, "Uses no key")
+                (StatusLevel::Bad, "Uses no key")
             }
-            Ok(sample) if sample.trouble.is_some() => (Tone::Bad, "Needs repair"),
+            Ok(sample) if sample.trouble.is_some() => (StatusLevel::Bad, "Needs repair"),
             Ok(sample) => match sample.status.state() {
-                HsmState::Serving if sample.status.witness => (Tone::Good, "Voting"),
-                HsmState::Serving => (Tone::Good, "Serving"),
-                HsmState::Waiting => (Tone::Neutral, "Waiting to join"),
-                HsmState::CatchingUp => (Tone::Warning, "Catching up"),
-                HsmState::CutOff => (Tone::Warning, "Cut off"),
-                HsmState::Retired => (Tone::Bad, "Retired"),
+                HsmState::Serving if sample.status.witness => (StatusLevel::Good, "Voting"),
+                HsmState::Serving => (StatusLevel::Good, "Serving"),
+                HsmState::Waiting => (StatusLevel::Neutral, "Waiting to join"),
+                HsmState::CatchingUp => (StatusLevel::Warning, "Catching up"),
+                HsmState::CutOff => (StatusLevel::Warning, "Cut off"),
+                HsmState::Retired => (StatusLevel::Bad, "Retired"),
             },
         }
     }
@@ -241,12 +248,12 @@ impl Node {
 
     fn is_heard(&self) -> bool {
         let contact_ms = self.member.as_ref().and_then(|member| member.last_contact_ms);
-        matches!(self.reading.sample, Err(Silence::NoAnswer))
+        matches!(self.reading.sample, Err(SampleError::NoAnswer))
             && contact_ms.is_some_and(|ms| ms < HEARD_MS)
     }
 
     fn votes(&self) -> bool {
-        let can_vote = |sample: &Sample| {
+        let can_vote = |sample: &HsmSample| {
             sample.trouble.is_none()
                 && matches!(sample.status.state(), HsmState::Serving | HsmState::CatchingUp)
         };
@@ -254,7 +261,7 @@ impl Node {
     }
 
     fn serves(&self) -> bool {
-        let uses_keys = |sample: &Sample| {
+        let uses_keys = |sample: &HsmSample| {
             (sample.trouble.is_none() || sample.status.disk_full)
                 && !sample.problems.iter().any(Problem::is_outage)
                 && matches!(sample.status.state(), HsmState::Serving | HsmState::CutOff)
@@ -273,7 +280,7 @@ mod tests {
     use super::*;
 
     /// `L` leads, `v` votes, `l` learns, `w` is a witness. Of voters, `x` is down, `f` has a full disk, and only the leader hears `h`.
-    fn node(letter: char) -> Node {
+    fn node(letter: char) -> NodeView {
         let role = match letter {
             'L' => MemberRole::Leader,
             'l' => MemberRole::Learner,
@@ -281,12 +288,12 @@ mod tests {
         } as i32;
         let status = StatusReply { role, disk_full: letter == 'f', ..StatusReply::default() };
         let sample = match letter {
-            'x' => Err(Silence::Stopped),
-            'h' => Err(Silence::NoAnswer),
-            _ => Ok(Arc::new(Sample {
+            'x' => Err(SampleError::Stopped),
+            'h' => Err(SampleError::NoAnswer),
+            _ => Ok(Arc::new(HsmSample {
                 trouble: status.disk_full.then(String::new),
                 status,
-                ..Sample::default()
+                ..HsmSample::default()
             })),
         };
         let member = MemberStatus {
@@ -295,9 +302,9 @@ mod tests {
             last_contact_ms: Some(0),
             ..MemberStatus::default()
         };
-        Node {
+        NodeView {
             hsm: Hsm::default(),
-            reading: Reading { sample, history: History::new() },
+            reading: HsmReading { sample, history: RateHistory::new() },
             member: Some(member),
         }
     }
@@ -309,7 +316,7 @@ mod tests {
             (Severity::Warning, "Check the warnings"),
             (Severity::Outage, "No HSM serves"),
         ] {
-            let mut health = Health { nodes: "Lvv".chars().map(node).collect(), best: None };
+            let mut health = ClusterView { nodes: "Lvv".chars().map(node).collect(), best: None };
             for node in &mut health.nodes {
                 let sample = Arc::get_mut(node.reading.sample.as_mut().unwrap()).unwrap();
                 sample.problems.push(Problem::new(severity, "the cause"));
@@ -322,7 +329,7 @@ mod tests {
     #[test]
     fn the_verdict_names_a_zone_that_the_majority_depends_on() {
         for (zones, is_named) in [("abc", false), ("abb", true)] {
-            let mut health = Health { nodes: "Lvv".chars().map(node).collect(), best: None };
+            let mut health = ClusterView { nodes: "Lvv".chars().map(node).collect(), best: None };
             for (node, zone) in health.nodes.iter_mut().zip(zones.chars()) {
                 node.hsm.zone = zone.into();
             }
@@ -344,7 +351,7 @@ mod tests {
             ("x xxw", "No HSM serves"),
         ] {
             for letters in clusters.split(' ') {
-                let health = Health { nodes: letters.chars().map(node).collect(), best: None };
+                let health = ClusterView { nodes: letters.chars().map(node).collect(), best: None };
                 assert_eq!(health.verdict().headline, headline, "{letters}");
             }
         }

@@ -7,12 +7,12 @@ use strongroom_wire::admin::{LoadReply, StatusReply};
 use strongroom_wire::health::Problem;
 
 /// Looks at clusters, and changes nothing. The console passes only ids that the API has shown to the viewer.
-pub trait Inspector: Send + Sync {
+pub trait ClusterInspector: Send + Sync {
     /// A probe for one HSM. It connects at its first sample.
-    fn probe(&self, cluster_id: &str, hsm_id: &str) -> Box<dyn Probe>;
+    fn probe(&self, cluster_id: &str, hsm_id: &str) -> Box<dyn HsmSampler>;
 
     /// Runs doctor's checks on one HSM, and asks its host. This may take long.
-    fn check_up(&self, cluster_id: &str, hsm_id: &str) -> Checkup;
+    fn check_up(&self, cluster_id: &str, hsm_id: &str) -> Diagnostics;
 
     /// Reads the cluster's folder on the control plane's machine.
     fn folder(&self, cluster_id: &str) -> ClusterFolder;
@@ -21,21 +21,21 @@ pub trait Inspector: Send + Sync {
     ///
     /// # Errors
     /// The first fault, with its position.
-    fn verify(&self, cluster_id: &str, export: &Path) -> Result<Verified, String>;
+    fn verify(&self, cluster_id: &str, export: &Path) -> Result<VerifiedRange, String>;
 }
 
 /// A lasting connection to one HSM.
-pub trait Probe: Send {
+pub trait HsmSampler: Send {
     /// Asks the HSM how it is. This blocks while the HSM hangs.
     ///
     /// # Errors
     /// The HSM gave no answer.
-    fn sample(&mut self) -> Result<Sample, Silence>;
+    fn sample(&mut self) -> Result<HsmSample, SampleError>;
 }
 
 /// One answer of an HSM.
 #[derive(Debug, Default)]
-pub struct Sample {
+pub struct HsmSample {
     /// Its state, and its view of the cluster.
     pub status: StatusReply,
     /// Its counters; all zero if it serves no clients.
@@ -52,7 +52,7 @@ pub struct Sample {
 
 /// Why there is no sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Silence {
+pub enum SampleError {
     /// Nothing listens on the HSM's port.
     Stopped,
     /// The HSM hangs, or the control plane can't reach it.
@@ -61,7 +61,7 @@ pub enum Silence {
 
 /// The slow part of an HSM's page.
 #[derive(Clone, Debug)]
-pub struct Checkup {
+pub struct Diagnostics {
     /// Doctor's findings.
     pub findings: Vec<Finding>,
     /// The enrolled host that runs the HSM; `None` for the control plane's machine.
@@ -76,7 +76,7 @@ pub struct Finding {
     /// The check's name.
     pub part: &'static str,
     /// The verdict.
-    pub tone: Tone,
+    pub tone: StatusLevel,
     /// The result.
     pub what: String,
     /// The cure; empty if all is well.
@@ -85,7 +85,7 @@ pub struct Finding {
 
 /// How good a piece of news is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tone {
+pub enum StatusLevel {
     /// All is well.
     Good,
     /// Neither good nor bad.
@@ -119,16 +119,16 @@ pub struct ClusterFolder {
     /// The owner's certificate. The file is missing until the cluster is initialised.
     pub customer_ca: PathBuf,
     /// The last `strongroom backup drill`.
-    pub drill: Option<Drill>,
+    pub drill: Option<DrillResult>,
     /// The folder for audit logs that an admin shares with the console's viewers, quoted for a shell.
     pub exports_dir: String,
     /// The audit logs in it.
-    pub exports: Vec<Export>,
+    pub exports: Vec<AuditExport>,
 }
 
 /// The outcome of a trial restore.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Drill {
+pub struct DrillResult {
     /// When it ended, in seconds since 1970.
     pub time: u64,
     /// Why it failed, if it did.
@@ -137,7 +137,7 @@ pub struct Drill {
 
 /// A file from `strongroom audit export`.
 #[derive(Debug)]
-pub struct Export {
+pub struct AuditExport {
     /// The file's name.
     pub name: String,
     /// Its path.
@@ -150,7 +150,7 @@ pub struct Export {
 
 /// How far an exported log is whole and signed.
 #[derive(Clone, Debug)]
-pub struct Verified {
+pub struct VerifiedRange {
     /// The last record.
     pub last: u64,
     /// When the HSM signed it, in seconds since 1970.

@@ -33,34 +33,38 @@ mod visit;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-pub use api::{Api, Catalogue, Service, Subnet, Viewer};
+pub use api::{AccountResources, Api, Service, SignedInUser, Subnet};
 pub use inspector::{
-    Checkup, ClusterFolder, Drill, Export, Finding, HostReport, Inspector, Probe, Sample, Silence,
-    Tone, Verified,
+    AuditExport, ClusterFolder, ClusterInspector, Diagnostics, DrillResult, Finding, HostReport,
+    HsmSample, HsmSampler, SampleError, StatusLevel, VerifiedRange,
 };
-pub use server::Port;
-pub use sessions::Sessions;
+pub use server::ConsoleListener;
+pub use sessions::SessionStore;
 pub use settings::Settings;
 
 use crate::cache::Cache;
-use crate::monitor::Monitor;
+use crate::monitor::HsmMonitor;
 
 /// The state that all requests share.
 pub struct Console {
     api: Arc<dyn Api>,
-    inspector: Arc<dyn Inspector>,
-    sessions: Arc<Sessions>,
-    monitor: Monitor,
+    inspector: Arc<dyn ClusterInspector>,
+    sessions: Arc<SessionStore>,
+    monitor: HsmMonitor,
     /// By HSM.
-    checkups: Cache<Checkup>,
+    checkups: Cache<Diagnostics>,
     /// By exported file.
-    verifications: Cache<Result<Verified, String>>,
+    verifications: Cache<Result<VerifiedRange, String>>,
 }
 
 impl Console {
-    /// A console for [`Port::serve`]. It asks no HSM until somebody signs in.
-    pub fn new(api: Arc<dyn Api>, inspector: Arc<dyn Inspector>, sessions: Arc<Sessions>) -> Self {
-        let monitor = Monitor::new(Arc::clone(&inspector));
+    /// A console for [`ConsoleListener::serve`]. It asks no HSM until somebody signs in.
+    pub fn new(
+        api: Arc<dyn Api>,
+        inspector: Arc<dyn ClusterInspector>,
+        sessions: Arc<SessionStore>,
+    ) -> Self {
+        let monitor = HsmMonitor::new(Arc::clone(&inspector));
         Self {
             api,
             inspector,

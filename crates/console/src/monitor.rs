@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use strongroom_pki::calendar;
 use strongroom_wire::admin::LoadReply;
 
-use crate::inspector::{Inspector, Probe, Sample, Silence};
+use crate::inspector::{ClusterInspector, HsmSample, HsmSampler, SampleError};
 use crate::lock;
 
 /// How far back the charts go.
@@ -23,39 +23,39 @@ const PATIENCE: Duration = Duration::from_millis(500);
 const UNWATCHED: Duration = Duration::from_secs(10 * 60);
 
 /// The watched HSMs.
-pub(crate) struct Monitor {
-    inspector: Arc<dyn Inspector>,
-    shared: Arc<Shared>,
+pub(crate) struct HsmMonitor {
+    inspector: Arc<dyn ClusterInspector>,
+    shared: Arc<MonitorState>,
 }
 
 #[derive(Default)]
-struct Shared {
-    watched: Mutex<HashMap<Key, Watched>>,
+struct MonitorState {
+    watched: Mutex<HashMap<HsmKey, MonitoredHsm>>,
     sampled: Condvar,
 }
 
 /// The ids of a cluster and its HSM.
-type Key = (String, String);
+type HsmKey = (String, String);
 
-struct Watched {
+struct MonitoredHsm {
     started: Instant,
     shown: Instant,
-    latest: Option<(Instant, Result<Arc<Sample>, Silence>)>,
-    history: History,
+    latest: Option<(Instant, Result<Arc<HsmSample>, SampleError>)>,
+    history: RateHistory,
 }
 
 /// The monitor's view of one HSM.
-pub(crate) struct Reading {
-    pub(crate) sample: Result<Arc<Sample>, Silence>,
-    pub(crate) history: History,
+pub(crate) struct HsmReading {
+    pub(crate) sample: Result<Arc<HsmSample>, SampleError>,
+    pub(crate) history: RateHistory,
 }
 
 /// Rates by the second (since 1970) in which they were measured.
-pub(crate) type History = BTreeMap<u64, Rates>;
+pub(crate) type RateHistory = BTreeMap<u64, RequestRates>;
 
 /// How fast an HSM's counters rose, per second.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Rates {
+pub(crate) struct RequestRates {
     pub(crate) requests: f64,
     pub(crate) errors: f64,
     /// The time that the requests took together.
@@ -63,8 +63,8 @@ pub(crate) struct Rates {
     pub(crate) cpu_ms: f64,
 }
 
-impl Monitor {
-    pub(crate) fn new(inspector: Arc<dyn Inspector>) -> Self {
+impl HsmMonitor {
+    pub(crate) fn new(inspector: Arc<dyn ClusterInspector>) -> Self {
         Self { inspector, shared: Arc::default() }
     }
 
@@ -73,28 +73,29 @@ impl Monitor {
         &self,
         cluster_id: &str,
         hsm_ids: impl Iterator<Item = &'a String>,
-    ) -> Vec<Reading> {
-        let keys: Vec<Key> =
+    ) -> Vec<HsmReading> {
+        let keys: Vec<HsmKey> =
             hsm_ids.map(|hsm_id| (cluster_id.to_owned(), hsm_id.clone())).collect();
         keys.iter().for_each(|key| self.watch(key));
-        let is_pending = |hsm: &Watched| hsm.latest.is_none() && hsm.started.elapsed() < PATIENCE;
+        let is_pending =
+            |hsm: &MonitoredHsm| hsm.latest.is_none() && hsm.started.elapsed() < PATIENCE;
         drop(self.shared.sampled.wait_timeout_while(
             lock(&self.shared.watched),
             PATIENCE,
             |watched| keys.iter().filter_map(|key| watched.get(key)).any(is_pending),
         ));
         let watched = lock(&self.shared.watched);
-        let reading = |hsm: Option<&Watched>| Reading {
+        let reading = |hsm: Option<&MonitoredHsm>| HsmReading {
             sample: match hsm.and_then(|hsm| hsm.latest.as_ref()) {
                 Some((at, sample)) if at.elapsed() < STALE => sample.clone(),
-                _ => Err(Silence::NoAnswer),
+                _ => Err(SampleError::NoAnswer),
             },
             history: hsm.map(|hsm| hsm.history.clone()).unwrap_or_default(),
         };
         keys.iter().map(|key| reading(watched.get(key))).collect()
     }
 
-    fn watch(&self, key: &Key) {
+    fn watch(&self, key: &HsmKey) {
         let (mut watched, now) = (lock(&self.shared.watched), Instant::now());
         if let Some(hsm) = watched.get_mut(key) {
             hsm.shown = now;
@@ -109,14 +110,14 @@ impl Monitor {
         }
         watched.insert(
             key.clone(),
-            Watched { started: now, shown: now, latest: None, history: History::new() },
+            MonitoredHsm { started: now, shown: now, latest: None, history: RateHistory::new() },
         );
     }
 }
 
-impl Shared {
-    fn keep_sampling(&self, key: &Key, mut probe: Box<dyn Probe>) {
-        let mut meter = Meter::default();
+impl MonitorState {
+    fn keep_sampling(&self, key: &HsmKey, mut probe: Box<dyn HsmSampler>) {
+        let mut meter = RateMeter::default();
         loop {
             let sample = probe.sample().map(Arc::new);
             let mut watched = lock(&self.watched);
@@ -129,7 +130,7 @@ impl Shared {
                 Ok(sample) => {
                     meter.record(&sample.load, Instant::now(), calendar::now(), &mut hsm.history)
                 }
-                Err(_) => meter = Meter::default(),
+                Err(_) => meter = RateMeter::default(),
             }
             hsm.latest = Some((Instant::now(), sample));
             drop(watched);
@@ -141,10 +142,10 @@ impl Shared {
 
 /// Turns counters into rates. It holds the counters that it last used, with their instant and second.
 #[derive(Default)]
-struct Meter(Option<(LoadReply, Instant, u64)>);
+struct RateMeter(Option<(LoadReply, Instant, u64)>);
 
-impl Meter {
-    fn record(&mut self, load: &LoadReply, at: Instant, second: u64, history: &mut History) {
+impl RateMeter {
+    fn record(&mut self, load: &LoadReply, at: Instant, second: u64, history: &mut RateHistory) {
         if let Some((before, then, last_second)) = &self.0 {
             if second == *last_second {
                 return;
@@ -153,7 +154,7 @@ impl Meter {
             let rate = |counter: fn(&LoadReply) -> u64| {
                 counter(load).saturating_sub(counter(before)) as f64 / (at - *then).as_secs_f64()
             };
-            let rates = Rates {
+            let rates = RequestRates {
                 requests: rate(|load| load.requests),
                 errors: rate(|load| load.refused),
                 microseconds: rate(|load| load.microseconds),
@@ -168,7 +169,7 @@ impl Meter {
     }
 }
 
-impl std::ops::AddAssign for Rates {
+impl std::ops::AddAssign for RequestRates {
     fn add_assign(&mut self, other: Self) {
         self.requests += other.requests;
         self.errors += other.errors;
@@ -183,7 +184,8 @@ mod tests {
 
     #[test]
     fn a_late_sample_is_spread_over_its_seconds_and_a_restart_counts_nothing() {
-        let (mut meter, mut history, start) = (Meter::default(), History::new(), Instant::now());
+        let (mut meter, mut history, start) =
+            (RateMeter::default(), RateHistory::new(), Instant::now());
         for (second, requests) in [(0, 500), (1, 600), (3, 700), (4, 5)] {
             let load = LoadReply { requests, ..LoadReply::default() };
             meter.record(&load, start + Duration::from_secs(second), second, &mut history);

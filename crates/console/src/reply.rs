@@ -4,7 +4,7 @@ use std::io::Read;
 
 use hyper::StatusCode;
 use maud::Markup;
-use strongroom_aws::error::{ApiError, Code};
+use strongroom_aws::error::{ApiError, ErrorCode};
 
 use crate::view::layout::Page;
 
@@ -41,14 +41,14 @@ impl Download {
 }
 
 /// A refusal or failure, with a message for the viewer.
-pub(crate) struct Problem {
+pub(crate) struct PageError {
     pub(crate) status: StatusCode,
     pub(crate) message: String,
 }
 
-pub(crate) type Result<T> = std::result::Result<T, Problem>;
+pub(crate) type Result<T> = std::result::Result<T, PageError>;
 
-impl Problem {
+impl PageError {
     pub(crate) fn new(status: StatusCode, message: impl Into<String>) -> Self {
         Self { status, message: message.into() }
     }
@@ -71,10 +71,10 @@ impl Problem {
     }
 }
 
-impl From<ApiError> for Problem {
+impl From<ApiError> for PageError {
     fn from(error: ApiError) -> Self {
         let status = match error.code {
-            Code::ResourceNotFound | Code::Other("ResourceNotFoundException", _) => {
+            ErrorCode::ResourceNotFound | ErrorCode::Other("ResourceNotFoundException", _) => {
                 StatusCode::NOT_FOUND
             }
             code => StatusCode::from_u16(code.common().1).unwrap_or(StatusCode::BAD_REQUEST),

@@ -13,7 +13,7 @@ use hyper::{Response, StatusCode};
 use maud::Markup;
 use serde_json::json;
 use strongroom_aws::encoding::percent;
-use strongroom_aws::http::{self, Server};
+use strongroom_aws::http::{self, HttpServer};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
@@ -21,9 +21,9 @@ use tokio::task::spawn_blocking;
 use crate::form::Form;
 use crate::gate::Request;
 use crate::pages::door;
-use crate::reply::{Download, Problem, Reply, Result};
+use crate::reply::{Download, PageError, Reply, Result};
 use crate::view::layout::Page;
-use crate::{Console, Sessions, Settings};
+use crate::{Console, SessionStore, Settings};
 
 const CONNECTIONS_MAX: u32 = 128;
 /// The largest form has two certificates of 20,000 characters.
@@ -40,12 +40,12 @@ const HEADERS: [(&str, &str); 5] = [
 ];
 
 /// The console's listening socket.
-pub struct Port {
-    server: Server,
-    sessions: Arc<Sessions>,
+pub struct ConsoleListener {
+    server: HttpServer,
+    sessions: Arc<SessionStore>,
 }
 
-impl Port {
+impl ConsoleListener {
     /// Listens as configured, or else beside the API.
     ///
     /// # Errors
@@ -57,13 +57,13 @@ impl Port {
         };
         let listener = TcpListener::bind(listen).await.map_err(taken)?;
         let url = settings.url(listener.local_addr().map_err(taken)?);
-        let server = Server {
+        let server = HttpServer {
             listener,
             tls: settings.acceptor()?,
             connections_max: CONNECTIONS_MAX,
             threads: None,
         };
-        Ok(Self { server, sessions: Arc::new(Sessions::new(url, settings.idle_seconds())) })
+        Ok(Self { server, sessions: Arc::new(SessionStore::new(url, settings.idle_seconds())) })
     }
 
     /// The address for browsers.
@@ -74,7 +74,7 @@ impl Port {
 
     /// The sessions of this port, for the API to invite viewers.
     #[must_use]
-    pub fn sessions(&self) -> Arc<Sessions> {
+    pub fn sessions(&self) -> Arc<SessionStore> {
         Arc::clone(&self.sessions)
     }
 
@@ -91,7 +91,7 @@ async fn handle(
     console: Arc<Console>,
     request: hyper::Request<Incoming>,
     from: SocketAddr,
-) -> Response<Body> {
+) -> Response<ResponseBody> {
     let request = match read(request, from).await {
         Ok(request) => Arc::new(request),
         Err(problem) => return refuse(&problem),
@@ -100,16 +100,16 @@ async fn handle(
         Err(problem) => refuse(&problem),
         Ok(Reply::Html(status, page)) => html(status, page),
         Ok(Reply::Asset { content_type, text }) => {
-            response(StatusCode::OK, [("content-type", content_type)], Body::whole(text))
+            response(StatusCode::OK, [("content-type", content_type)], ResponseBody::whole(text))
         }
         Ok(Reply::Redirect { to, set_cookie }) => {
             let cookie = set_cookie.as_deref().map(|cookie| ("set-cookie", cookie));
             let headers = cookie.into_iter().chain([("location", to.as_str())]);
-            response(StatusCode::SEE_OTHER, headers, Body::Whole(None))
+            response(StatusCode::SEE_OTHER, headers, ResponseBody::Whole(None))
         }
         Ok(Reply::Download(download)) => attachment(download),
         Ok(Reply::Update(page)) => {
-            let (sender, body) = Body::channel();
+            let (sender, body) = ResponseBody::channel();
             tokio::spawn(send_updates(console, request, page, sender));
             // The second header keeps nginx from holding updates back.
             let headers = [("content-type", "text/event-stream"), ("x-accel-buffering", "no")];
@@ -122,7 +122,7 @@ async fn read(request: hyper::Request<Incoming>, from: SocketAddr) -> Result<Req
     let (head, body) = request.into_parts();
     let body = http::read_body(body, FORM_BYTES_MAX).await?;
     let parse = |text| {
-        Form::parse(text).map_err(|e| Problem::invalid(format!("The request is malformed: {e}.")))
+        Form::parse(text).map_err(|e| PageError::invalid(format!("The request is malformed: {e}.")))
     };
     let text = String::from_utf8_lossy(&body);
     Ok(Request {
@@ -136,7 +136,7 @@ async fn read(request: hyper::Request<Incoming>, from: SocketAddr) -> Result<Req
 /// Pages wait for the database, so they are made off the runtime's threads.
 async fn answer(console: &Arc<Console>, request: &Arc<Request>) -> Result<Reply> {
     let (console, request) = (Arc::clone(console), Arc::clone(request));
-    spawn_blocking(move || console.answer(&request)).await.map_err(Problem::internal)?
+    spawn_blocking(move || console.answer(&request)).await.map_err(PageError::internal)?
 }
 
 /// Repeats the request, with all its checks, until it fails or the browser leaves.
@@ -176,16 +176,16 @@ async fn send_file(mut download: Download, sender: mpsc::Sender<Bytes>) -> Optio
     }
 }
 
-fn refuse(problem: &Problem) -> Response<Body> {
+fn refuse(problem: &PageError) -> Response<ResponseBody> {
     html(problem.status, door::problem(problem))
 }
 
-fn html(status: StatusCode, page: Markup) -> Response<Body> {
+fn html(status: StatusCode, page: Markup) -> Response<ResponseBody> {
     let headers = [("content-type", "text/html; charset=utf-8")];
-    response(status, headers, Body::whole(page.into_string()))
+    response(status, headers, ResponseBody::whole(page.into_string()))
 }
 
-fn attachment(download: Download) -> Response<Body> {
+fn attachment(download: Download) -> Response<ResponseBody> {
     let headers = [
         ("content-type", "application/octet-stream"),
         (
@@ -194,7 +194,7 @@ fn attachment(download: Download) -> Response<Body> {
         ),
         ("content-length", &download.bytes.to_string()),
     ];
-    let (sender, body) = Body::channel();
+    let (sender, body) = ResponseBody::channel();
     tokio::spawn(send_file(download, sender));
     response(StatusCode::OK, headers, body)
 }
@@ -202,21 +202,21 @@ fn attachment(download: Download) -> Response<Body> {
 fn response<'a>(
     status: StatusCode,
     headers: impl IntoIterator<Item = (&'a str, &'a str)>,
-    body: Body,
-) -> Response<Body> {
+    body: ResponseBody,
+) -> Response<ResponseBody> {
     let mut builder = Response::builder().status(status);
     for (name, value) in headers.into_iter().chain(HEADERS) {
         builder = builder.header(name, value);
     }
-    builder.body(body).unwrap_or_else(|e| refuse(&Problem::internal(e)))
+    builder.body(body).unwrap_or_else(|e| refuse(&PageError::internal(e)))
 }
 
-enum Body {
+enum ResponseBody {
     Whole(Option<Bytes>),
     Streamed(mpsc::Receiver<Bytes>),
 }
 
-impl Body {
+impl ResponseBody {
     fn whole(bytes: impl Into<Bytes>) -> Self {
         Self::Whole(Some(bytes.into()))
     }
@@ -228,7 +228,7 @@ impl Body {
     }
 }
 
-impl hyper::body::Body for Body {
+impl hyper::body::Body for ResponseBody {
     type Data = Bytes;
     type Error = Infallible;
 

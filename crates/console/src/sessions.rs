@@ -4,43 +4,43 @@
 
 use std::sync::{Arc, Mutex};
 
-use strongroom_aws::error::{ApiError, Code};
+use strongroom_aws::error::{ApiError, ErrorCode};
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
-use crate::api::Viewer;
+use crate::api::SignedInUser;
 use crate::lock;
-use crate::settings::Url;
+use crate::settings::OriginUrl;
 
 const CODE_SECONDS: u64 = 60;
 /// Codes, and sessions, of one access key. One more ends the oldest.
 const PER_KEY_MAX: usize = 32;
 
 /// Who is signed in, and who may sign in.
-pub struct Sessions {
-    pub(crate) url: Url,
+pub struct SessionStore {
+    pub(crate) url: OriginUrl,
     idle_seconds: u64,
-    invited: Mutex<Vec<Entry>>,
-    signed_in: Mutex<Vec<Entry>>,
+    invited: Mutex<Vec<SessionEntry>>,
+    signed_in: Mutex<Vec<SessionEntry>>,
 }
 
 /// One browser's session.
 pub(crate) struct Session {
-    pub(crate) viewer: Viewer,
-    code: Token,
-    pub(crate) cookie: Token,
+    pub(crate) viewer: SignedInUser,
+    code: SessionToken,
+    pub(crate) cookie: SessionToken,
     /// Every form carries this, and other sites can't read it.
-    pub(crate) form_token: Token,
+    pub(crate) form_token: SessionToken,
     /// The result of the last change, until a page has shown it.
     pub(crate) notice: Mutex<Option<&'static str>>,
 }
 
-struct Entry {
+struct SessionEntry {
     session: Arc<Session>,
     expires: u64,
 }
 
-impl Entry {
+impl SessionEntry {
     /// An entry that was made while the clock was ahead must not last until that time comes again. Requests read the
     /// clock side by side, so a minute more is no sign of that.
     fn is_valid(&self, now: u64, lifetime_seconds: u64) -> bool {
@@ -48,8 +48,8 @@ impl Entry {
     }
 }
 
-impl Sessions {
-    pub(crate) fn new(url: Url, idle_seconds: u64) -> Self {
+impl SessionStore {
+    pub(crate) fn new(url: OriginUrl, idle_seconds: u64) -> Self {
         Self { url, idle_seconds, invited: Mutex::default(), signed_in: Mutex::default() }
     }
 
@@ -57,12 +57,13 @@ impl Sessions {
     ///
     /// # Errors
     /// The system gives no random bytes.
-    pub fn invite(&self, viewer: Viewer, now: u64) -> Result<String, ApiError> {
-        let (code, cookie, form_token) = (Token::new()?, Token::new()?, Token::new()?);
+    pub fn invite(&self, viewer: SignedInUser, now: u64) -> Result<String, ApiError> {
+        let (code, cookie, form_token) =
+            (SessionToken::new()?, SessionToken::new()?, SessionToken::new()?);
         let link = format!("{}/sign-in?code={}", self.url, code.text());
         let session =
             Arc::new(Session { viewer, code, cookie, form_token, notice: Mutex::default() });
-        add(&mut lock(&self.invited), Entry { session, expires: now + CODE_SECONDS });
+        add(&mut lock(&self.invited), SessionEntry { session, expires: now + CODE_SECONDS });
         Ok(link)
     }
 
@@ -73,7 +74,7 @@ impl Sessions {
         let at = invited.iter().position(|entry| entry.session.code.is(code))?;
         let session = invited.remove(at).session;
         let expires = now.saturating_add(self.idle_seconds);
-        add(&mut lock(&self.signed_in), Entry { session: Arc::clone(&session), expires });
+        add(&mut lock(&self.signed_in), SessionEntry { session: Arc::clone(&session), expires });
         Some(session)
     }
 
@@ -93,9 +94,9 @@ impl Sessions {
     }
 }
 
-fn add(entries: &mut Vec<Entry>, new: Entry) {
+fn add(entries: &mut Vec<SessionEntry>, new: SessionEntry) {
     let has_same_key =
-        |entry: &Entry| entry.session.viewer.access_key == new.session.viewer.access_key;
+        |entry: &SessionEntry| entry.session.viewer.access_key == new.session.viewer.access_key;
     if entries.iter().filter(|entry| has_same_key(entry)).count() >= PER_KEY_MAX
         && let Some(oldest) = entries.iter().position(has_same_key)
     {
@@ -105,13 +106,13 @@ fn add(entries: &mut Vec<Entry>, new: Entry) {
 }
 
 /// 128 random bits, in hexadecimal.
-pub(crate) struct Token(Zeroizing<String>);
+pub(crate) struct SessionToken(Zeroizing<String>);
 
-impl Token {
+impl SessionToken {
     fn new() -> Result<Self, ApiError> {
         let mut bytes = Zeroizing::new([0; 16]);
         aws_lc_rs::rand::fill(&mut *bytes).map_err(|_| {
-            ApiError::new(Code::InternalFailure, "The system gives no random bytes.")
+            ApiError::new(ErrorCode::InternalFailure, "The system gives no random bytes.")
         })?;
         Ok(Self(strongroom_files::hex(&*bytes).into()))
     }
@@ -129,12 +130,12 @@ impl Token {
 mod tests {
     use super::*;
 
-    fn sessions() -> Sessions {
-        Sessions::new(Url::new(false, "127.0.0.1:8554"), 100)
+    fn sessions() -> SessionStore {
+        SessionStore::new(OriginUrl::new(false, "127.0.0.1:8554"), 100)
     }
 
-    fn code(sessions: &Sessions, access_key: &str) -> String {
-        let viewer = Viewer { access_key: access_key.to_owned(), ..Viewer::default() };
+    fn code(sessions: &SessionStore, access_key: &str) -> String {
+        let viewer = SignedInUser { access_key: access_key.to_owned(), ..SignedInUser::default() };
         sessions.invite(viewer, 0).unwrap().split_once('=').unwrap().1.to_owned()
     }
 

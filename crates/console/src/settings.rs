@@ -17,14 +17,14 @@ const IDLE_SECONDS: u64 = 30 * 60;
 #[serde(deny_unknown_fields, default)]
 pub struct Settings {
     listen: Option<SocketAddr>,
-    url: Option<Url>,
-    tls: Option<Tls>,
+    url: Option<OriginUrl>,
+    tls: Option<TlsFiles>,
     idle_seconds: Option<NonZeroU64>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Tls {
+struct TlsFiles {
     certificate: PathBuf,
     key: PathBuf,
 }
@@ -53,8 +53,8 @@ impl Settings {
         self.listen.unwrap_or(SocketAddr::new(address, api.port().saturating_add(PORTS_ABOVE_API)))
     }
 
-    pub(crate) fn url(&self, listen: SocketAddr) -> Url {
-        self.url.clone().unwrap_or_else(|| Url::new(self.tls.is_some(), &listen.to_string()))
+    pub(crate) fn url(&self, listen: SocketAddr) -> OriginUrl {
+        self.url.clone().unwrap_or_else(|| OriginUrl::new(self.tls.is_some(), &listen.to_string()))
     }
 
     pub(crate) fn idle_seconds(&self) -> u64 {
@@ -70,20 +70,20 @@ impl Settings {
 /// The console's origin, written as browsers write it.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) struct Url {
+pub(crate) struct OriginUrl {
     pub(crate) is_tls: bool,
     /// As in the Host header.
     pub(crate) host: String,
 }
 
-impl Url {
+impl OriginUrl {
     pub(crate) fn new(is_tls: bool, host: &str) -> Self {
         let host = host.strip_suffix(if is_tls { ":443" } else { ":80" }).unwrap_or(host);
         Self { is_tls, host: host.to_ascii_lowercase() }
     }
 }
 
-impl TryFrom<String> for Url {
+impl TryFrom<String> for OriginUrl {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -100,7 +100,7 @@ impl TryFrom<String> for Url {
     }
 }
 
-impl std::fmt::Display for Url {
+impl std::fmt::Display for OriginUrl {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(out, "{}://{}", if self.is_tls { "https" } else { "http" }, self.host)
     }
@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn a_url_is_read_as_a_browser_would_send_it() {
-        let url = |text: &str| Url::try_from(text.to_owned()).map(|url| url.to_string());
+        let url = |text: &str| OriginUrl::try_from(text.to_owned()).map(|url| url.to_string());
         assert_eq!(url("https://HSM.example:443/").unwrap(), "https://hsm.example");
         for wrong in ["hsm.example", "https://", "ftp://hsm.example", "https://hsm.example/console"]
         {

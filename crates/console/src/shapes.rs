@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Clusters {
+pub(crate) struct ClusterList {
     pub(crate) clusters: Vec<Cluster>,
     pub(crate) next_token: Option<String>,
 }
@@ -23,7 +23,7 @@ pub(crate) struct Cluster {
     pub(crate) hsms: Vec<Hsm>,
     /// By zone.
     pub(crate) subnet_mapping: BTreeMap<String, String>,
-    pub(crate) certificates: Certificates,
+    pub(crate) certificates: ClusterCertificates,
     pub(crate) source_backup_id: Option<String>,
     pub(crate) tag_list: Vec<Tag>,
 }
@@ -49,7 +49,7 @@ impl Cluster {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Certificates {
+pub(crate) struct ClusterCertificates {
     pub(crate) cluster_csr: Option<String>,
 }
 
@@ -75,7 +75,7 @@ pub(crate) struct Hsm {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Backups {
+pub(crate) struct BackupList {
     pub(crate) backups: Vec<Backup>,
     pub(crate) next_token: Option<String>,
 }

@@ -10,18 +10,18 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::Console;
-use crate::api::{Catalogue, Service};
+use crate::api::{AccountResources, Service};
 use crate::form::Form;
-use crate::health::Health;
-use crate::inspector::{Checkup, ClusterFolder, Export, Verified};
-use crate::reply::{Problem, Result};
+use crate::health::ClusterView;
+use crate::inspector::{AuditExport, ClusterFolder, Diagnostics, VerifiedRange};
+use crate::reply::{PageError, Result};
 use crate::sessions::Session;
-use crate::shapes::{Backups, Cluster, Clusters, Hsm};
+use crate::shapes::{BackupList, Cluster, ClusterList, Hsm};
 
 /// How often an open page repeats an HSM's check-up.
 const CHECKUP_SECONDS: u64 = 5;
 
-pub(crate) struct Visit<'a> {
+pub(crate) struct RequestContext<'a> {
     pub(crate) console: &'a Console,
     pub(crate) session: &'a Session,
     pub(crate) from: IpAddr,
@@ -31,7 +31,7 @@ pub(crate) struct Visit<'a> {
     pub(crate) began: Instant,
 }
 
-impl Visit<'_> {
+impl RequestContext<'_> {
     pub(crate) fn call<T: DeserializeOwned>(
         &self,
         service: Service,
@@ -40,17 +40,17 @@ impl Visit<'_> {
     ) -> Result<T> {
         let output =
             self.console.api.call(&self.session.viewer, self.from, service, operation, input)?;
-        serde_json::from_value(output).map_err(Problem::internal)
+        serde_json::from_value(output).map_err(PageError::internal)
     }
 
-    pub(crate) fn catalogue(&self) -> Catalogue {
+    pub(crate) fn catalogue(&self) -> AccountResources {
         self.console.api.catalogue(&self.session.viewer)
     }
 
     pub(crate) fn clusters(&self) -> Result<Vec<Cluster>> {
         let (mut all, mut token) = (Vec::new(), None);
         loop {
-            let page: Clusters =
+            let page: ClusterList =
                 self.call(Service::CloudHsm, "DescribeClusters", &json!({ "NextToken": token }))?;
             all.extend(page.clusters);
             token = page.next_token;
@@ -62,16 +62,16 @@ impl Visit<'_> {
 
     pub(crate) fn cluster(&self, id: &str) -> Result<Cluster> {
         let input = json!({ "Filters": { "clusterIds": [id] } });
-        let mut found: Clusters = self.call(Service::CloudHsm, "DescribeClusters", &input)?;
-        found.clusters.pop().ok_or_else(|| Problem::not_found("cluster"))
+        let mut found: ClusterList = self.call(Service::CloudHsm, "DescribeClusters", &input)?;
+        found.clusters.pop().ok_or_else(|| PageError::not_found("cluster"))
     }
 
-    pub(crate) fn backups(&self, input: &Value) -> Result<Backups> {
+    pub(crate) fn backups(&self, input: &Value) -> Result<BackupList> {
         self.call(Service::CloudHsm, "DescribeBackups", input)
     }
 
-    pub(crate) fn health(&self, cluster: &Cluster) -> Health {
-        Health::of(cluster, &self.console.monitor)
+    pub(crate) fn health(&self, cluster: &Cluster) -> ClusterView {
+        ClusterView::of(cluster, &self.console.monitor)
     }
 
     /// Connects to the account's HSMs, so that the first page need not wait for them. That page reports any error.
@@ -86,7 +86,7 @@ impl Visit<'_> {
     }
 
     /// The latest check-up with its time; `None` while the first one runs.
-    pub(crate) fn checkup(&self, cluster: &Cluster, hsm: &Hsm) -> Option<(Checkup, u64)> {
+    pub(crate) fn checkup(&self, cluster: &Cluster, hsm: &Hsm) -> Option<(Diagnostics, u64)> {
         let (inspector, cluster_id, hsm_id) =
             (Arc::clone(&self.console.inspector), cluster.id.clone(), hsm.id.clone());
         let (key, time) = (format!("{cluster_id}/{hsm_id}"), self.now - self.now % CHECKUP_SECONDS);
@@ -101,8 +101,8 @@ impl Visit<'_> {
     pub(crate) fn verification(
         &self,
         cluster: &Cluster,
-        export: &Export,
-    ) -> Option<std::result::Result<Verified, String>> {
+        export: &AuditExport,
+    ) -> Option<std::result::Result<VerifiedRange, String>> {
         let (inspector, cluster_id, path) =
             (Arc::clone(&self.console.inspector), cluster.id.clone(), export.path.clone());
         let verify = move || {

@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use crate::error::Error;
-use crate::region_file::{Policy, RegionFile};
+use crate::region_file::{AccessPolicy, RegionFile};
 
 /// A region file, read as the control plane reads it.
-pub struct Access(RegionFile);
+pub struct RegionAccess(RegionFile);
 
-impl Access {
+impl RegionAccess {
     /// # Errors
     /// The control plane would refuse the file.
     pub fn read(path: &Path) -> Result<Self, Error> {
@@ -24,7 +24,8 @@ impl Access {
     /// One access key for each account, as id and secret: the first with full access, or else the first.
     pub fn keys(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.accounts.iter().filter_map(|account| {
-            let key = account.access_keys.iter().min_by_key(|key| key.policy != Policy::Full)?;
+            let key =
+                account.access_keys.iter().min_by_key(|key| key.policy != AccessPolicy::Full)?;
             Some((key.id.as_str(), key.secret.text()))
         })
     }

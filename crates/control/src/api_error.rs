@@ -1,21 +1,21 @@
 //! Errors under CloudHSM's names.
 
-use strongroom_aws::document::{Document, Members};
-pub(crate) use strongroom_aws::error::{ApiError, Code};
+use strongroom_aws::document::{Document, DocumentBuilder};
+pub(crate) use strongroom_aws::error::{ApiError, ErrorCode};
 
 use crate::front::operation::Protocol;
 use crate::state::DatabaseError;
 
 /// The name in CloudHSM's model, and the status: 400 if the model blames the client, else 500.
-pub(crate) fn name_and_status(code: Code) -> (&'static str, u16) {
+pub(crate) fn name_and_status(code: ErrorCode) -> (&'static str, u16) {
     match code {
-        Code::AccessDenied => ("CloudHsmAccessDeniedException", 400),
-        Code::InternalFailure => ("CloudHsmInternalFailureException", 500),
-        Code::InvalidRequest => ("CloudHsmInvalidRequestException", 400),
-        Code::ResourceLimitExceeded => ("CloudHsmResourceLimitExceededException", 400),
-        Code::ResourceNotFound => ("CloudHsmResourceNotFoundException", 400),
-        Code::Service => ("CloudHsmServiceException", 400),
-        Code::Tag => ("CloudHsmTagException", 400),
+        ErrorCode::AccessDenied => ("CloudHsmAccessDeniedException", 400),
+        ErrorCode::InternalFailure => ("CloudHsmInternalFailureException", 500),
+        ErrorCode::InvalidRequest => ("CloudHsmInvalidRequestException", 400),
+        ErrorCode::ResourceLimitExceeded => ("CloudHsmResourceLimitExceededException", 400),
+        ErrorCode::ResourceNotFound => ("CloudHsmResourceNotFoundException", 400),
+        ErrorCode::Service => ("CloudHsmServiceException", 400),
+        ErrorCode::Tag => ("CloudHsmTagException", 400),
         shared => shared.common(),
     }
 }
@@ -27,18 +27,18 @@ pub(crate) fn document(error: &ApiError, protocol: Protocol) -> Document {
     // the model lacks.
     let is_capital = name.starts_with("CloudHsm") || name == "InternalServiceFault";
     let member = if is_capital || protocol != Protocol::Cbor { "Message" } else { "message" };
-    Members::default().text("__type", name).text(member, error.message.as_str()).done()
+    DocumentBuilder::default().text("__type", name).text(member, error.message.as_str()).done()
 }
 
 impl From<DatabaseError> for ApiError {
     fn from(error: DatabaseError) -> Self {
         tracing::error!("the region's state: {error}");
-        Self::new(Code::InternalFailure, "The region's state cannot be read or written now.")
+        Self::new(ErrorCode::InternalFailure, "The region's state cannot be read or written now.")
     }
 }
 
 /// Logs why the history failed, and tells the caller only that it did.
 pub(crate) fn of_history(error: rusqlite::Error) -> ApiError {
     tracing::error!("the region's history: {error}");
-    ApiError::new(Code::InternalFailure, "The region's history cannot be read or written now.")
+    ApiError::new(ErrorCode::InternalFailure, "The region's history cannot be read or written now.")
 }

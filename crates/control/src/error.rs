@@ -57,7 +57,7 @@ impl From<Error> for crate::api_error::ApiError {
     fn from(error: Error) -> Self {
         tracing::error!("{error}");
         Self::new(
-            crate::api_error::Code::InternalFailure,
+            crate::api_error::ErrorCode::InternalFailure,
             "The region's control plane has failed; its log says why.",
         )
     }

@@ -13,14 +13,14 @@ use strongroom_audit::text;
 
 use crate::api::Api;
 use crate::error::Error;
-use crate::history::{Event, History, LogRecord, Place};
-use crate::metrics::{Latest, Minute, Otlp};
-use crate::observer::{LogPage, Readings};
+use crate::history::{HistoryDatabase, LogCursor, LogRecord, TrailEvent};
+use crate::metrics::{LatestReadings, MinuteStatistics, OtlpExporter};
+use crate::observer::{HsmReadings, LogPage};
 use crate::provisioner::Provisioner;
 use crate::region_file::RegionFile;
 use crate::retention::RetentionClock;
-use crate::state::{self, Cluster, Hsm, HsmState, State};
-use crate::trail::{Delivery, Origin, of_change};
+use crate::state::{self, Cluster, Hsm, HsmState, StateDatabase};
+use crate::trail::{RecordOrigin, TrailDelivery, of_change};
 
 /// How often HSMs are asked.
 const TICK: Duration = Duration::from_secs(5);
@@ -37,14 +37,14 @@ const LOG_RECORDS_MAX: usize = 100_000;
 const METRIC_DAYS: u64 = 15;
 
 /// The polling thread's state.
-pub(crate) struct Gatherer {
-    state: Arc<State>,
+pub(crate) struct HsmPoller {
+    state: Arc<StateDatabase>,
     file: Arc<RegionFile>,
     provisioner: Arc<dyn Provisioner>,
-    history: Arc<History>,
-    delivery: Arc<Delivery>,
-    latest: Arc<Latest>,
-    otlp: Option<Otlp>,
+    history: Arc<HistoryDatabase>,
+    delivery: Arc<TrailDelivery>,
+    latest: Arc<LatestReadings>,
+    otlp: Option<OtlpExporter>,
     retention: Arc<RetentionClock>,
     clock: fn() -> u64,
     /// HSMs with a poll under way.
@@ -52,12 +52,12 @@ pub(crate) struct Gatherer {
     stopped: (Mutex<bool>, Condvar),
 }
 
-impl Gatherer {
+impl HsmPoller {
     pub(crate) fn new(
         api: &Api,
-        history: Arc<History>,
-        delivery: Arc<Delivery>,
-        (latest, otlp): (Arc<Latest>, Option<Otlp>),
+        history: Arc<HistoryDatabase>,
+        delivery: Arc<TrailDelivery>,
+        (latest, otlp): (Arc<LatestReadings>, Option<OtlpExporter>),
         retention: Arc<RetentionClock>,
         clock: fn() -> u64,
     ) -> Self {
@@ -121,7 +121,7 @@ impl Gatherer {
         let before_ms = self.retention.cutoff_ms(DAYS * DAY_MS, now_s * 1000);
         let first_minute = self.retention.cutoff_ms(METRIC_DAYS * DAY_MS, now_s * 1000) / 60_000;
         let forgotten = self.history.change(|db| {
-            Minute::forget(db, first_minute)?;
+            MinuteStatistics::forget(db, first_minute)?;
             LogRecord::forget(db, before_ms, LOG_RECORDS_MAX)
         });
         if let Err(e) = forgotten {
@@ -138,7 +138,7 @@ impl Gatherer {
         // Do this even while a bucket is unreachable.
         let before_ms = self.retention.cutoff_ms(DAYS * DAY_MS, now_s * 1000);
         delivery.forget(account, before_ms / 1000)?;
-        self.history.change(|db| Event::forget(db, account, before_ms, EVENTS_MAX))?;
+        self.history.change(|db| TrailEvent::forget(db, account, before_ms, EVENTS_MAX))?;
         delivered
     }
 
@@ -163,7 +163,7 @@ impl Gatherer {
                 }
                 let (gatherer, account) = (Arc::clone(self), cluster.account.clone());
                 thread::spawn(move || {
-                    let _end = End { gatherer: &gatherer, hsm_id: &hsm.id };
+                    let _end = PollGuard { gatherer: &gatherer, hsm_id: &hsm.id };
                     if let Err(e) = gatherer.ask(&account, &hsm.cluster_id, &hsm.id) {
                         tracing::debug!(hsm = hsm.id, "is not heard: {e}");
                     }
@@ -177,14 +177,14 @@ impl Gatherer {
         &self,
         account: &str,
         hsm: (&str, &str),
-        readings: Option<&Readings>,
+        readings: Option<&HsmReadings>,
     ) -> rusqlite::Result<()> {
         let now_ms = (self.clock)();
         let before = self.latest.note(hsm.0, hsm.1, readings.cloned(), now_ms);
         let passed_ms = before.as_ref().map_or(0, |before| now_ms.saturating_sub(before.at_ms));
         let before = before.and_then(|before| before.readings);
         self.history.change_lazily(|db| {
-            Minute::change(db, account, hsm, now_ms, |minute| {
+            MinuteStatistics::change(db, account, hsm, now_ms, |minute| {
                 minute.read(before.as_ref(), readings, passed_ms);
             })
         })
@@ -193,7 +193,8 @@ impl Gatherer {
     /// Fetches an HSM's new management records and its load.
     fn ask(&self, account: &str, cluster_id: &str, hsm_id: &str) -> Result<(), String> {
         let failed = |e: rusqlite::Error| e.to_string();
-        let known = self.history.read(|db| Place::find(db, cluster_id, hsm_id)).map_err(failed)?;
+        let known =
+            self.history.read(|db| LogCursor::find(db, cluster_id, hsm_id)).map_err(failed)?;
         let mut place = known.clone().unwrap_or_default();
         let heard = self.provisioner.hear(cluster_id, hsm_id, place.next);
         let readings = heard.as_ref().ok().map(|heard| &heard.readings);
@@ -203,7 +204,7 @@ impl Gatherer {
             if page.chain_id != place.chain {
                 // A new chain is read from its beginning.
                 let is_from_beginning = place.next == 0;
-                place = Place { chain: page.chain_id.clone(), next: 0 };
+                place = LogCursor { chain: page.chain_id.clone(), next: 0 };
                 if !is_from_beginning {
                     page = self.next_page(cluster_id, hsm_id, &place)?;
                     continue;
@@ -215,7 +216,7 @@ impl Gatherer {
                 return Ok(());
             }
             let now_ms = (self.clock)();
-            let origin = Origin { region: &self.file.region, account, cluster_id, hsm_id };
+            let origin = RecordOrigin { region: &self.file.region, account, cluster_id, hsm_id };
             let keep = |db: &Transaction<'_>| {
                 for change in &page.changes {
                     keep_change(db, &origin, change, now_ms)?;
@@ -236,7 +237,12 @@ impl Gatherer {
         }
     }
 
-    fn next_page(&self, cluster_id: &str, hsm_id: &str, place: &Place) -> Result<LogPage, String> {
+    fn next_page(
+        &self,
+        cluster_id: &str,
+        hsm_id: &str,
+        place: &LogCursor,
+    ) -> Result<LogPage, String> {
         let heard = self.provisioner.hear(cluster_id, hsm_id, place.next);
         heard.map(|heard| heard.log).map_err(|failure| failure.words().to_owned())
     }
@@ -245,7 +251,7 @@ impl Gatherer {
 /// A record for the HSM's stream, and, if it is about users, an event.
 fn keep_change(
     db: &Connection,
-    origin: &Origin<'_>,
+    origin: &RecordOrigin<'_>,
     change: &ChangeRecord,
     now_ms: u64,
 ) -> rusqlite::Result<()> {
@@ -262,12 +268,12 @@ fn keep_change(
 }
 
 /// Marks a poll as finished, even after a panic.
-struct End<'a> {
-    gatherer: &'a Gatherer,
+struct PollGuard<'a> {
+    gatherer: &'a HsmPoller,
     hsm_id: &'a str,
 }
 
-impl Drop for End<'_> {
+impl Drop for PollGuard<'_> {
     fn drop(&mut self) {
         lock(&self.gatherer.busy).remove(self.hsm_id);
     }

@@ -24,7 +24,7 @@ const MANUFACTURER_NAME: &str = "Strongroom manufacturer root";
 const HARDWARE_NAME: &str = "Strongroom HSM hardware";
 
 /// The hardware certificates and their signing key.
-pub(crate) struct Identity {
+pub(crate) struct HardwareIdentity {
     hardware: Issuer<'static, KeyPair>,
     /// PEM, under the region's root.
     pub(crate) region_hardware: String,
@@ -32,7 +32,7 @@ pub(crate) struct Identity {
     pub(crate) manufacturer_hardware: String,
 }
 
-impl Identity {
+impl HardwareIdentity {
     /// Reads them from a folder, or makes them there.
     ///
     /// # Errors
@@ -139,8 +139,8 @@ mod tests {
     #[test]
     fn the_certificates_stay_the_same_and_attest_the_requests_key() {
         let dir = tempfile::tempdir().unwrap();
-        let first = Identity::open(dir.path()).unwrap();
-        let again = Identity::open(dir.path()).unwrap();
+        let first = HardwareIdentity::open(dir.path()).unwrap();
+        let again = HardwareIdentity::open(dir.path()).unwrap();
         assert_eq!(first.region_hardware, again.region_hardware);
         assert_eq!(first.manufacturer_hardware, again.manufacturer_hardware);
         let request = cluster_request("cluster-abcdefghijk");

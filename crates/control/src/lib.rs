@@ -49,17 +49,18 @@ mod trail;
 mod work;
 mod xml;
 
-pub use access::Access;
-pub use backups::{BackupFacts, Backups};
+pub use access::RegionAccess;
+pub use backups::{BackupMetadata, BackupOperations};
 pub use bucket::{Bucket, ENV_CALLER, outbound_variables};
 pub use error::Error;
-pub use observer::{Heard, Latency, LogPage, Observer, Readings};
+pub use observer::{HsmObserver, HsmReadings, HsmReport, LatencyBucket, LogPage};
 pub use provisioner::{
-    Failure, Found, Health, HsmPlace, HsmSettings, Look, NoPlace, Owner, Provisioner, Quota,
-    Removed, Search,
+    ClusterHealth, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement, HsmSettings,
+    OwnerCertificates, PlacementConstraints, PlacementError, ProvisionError, Provisioner,
+    RemovalOutcome,
 };
 pub use region_file::{JoinPolicy, check_region_file};
 pub use retention::{confirm_clock, held_backups};
-pub use run::{Config, Control};
+pub use run::{Config, ControlPlane};
 pub use state::DatabaseError;
 pub use stop_points::stop_point;

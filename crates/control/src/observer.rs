@@ -2,24 +2,24 @@
 
 use strongroom_audit::records::ChangeRecord;
 
-use crate::provisioner::Failure;
+use crate::provisioner::ProvisionError;
 
 /// Asks HSMs.
-pub trait Observer: Send + Sync {
+pub trait HsmObserver: Send + Sync {
     /// An HSM's load, and its management log from record `from` of its audit log on.
     ///
     /// # Errors
     /// Why the HSM does not answer.
-    fn hear(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<Heard, Failure>;
+    fn hear(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<HsmReport, ProvisionError>;
 }
 
 /// An HSM's report.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Heard {
+pub struct HsmReport {
     /// A part of its management log.
     pub log: LogPage,
     /// Its load.
-    pub readings: Readings,
+    pub readings: HsmReadings,
 }
 
 /// A part of an HSM's management log.
@@ -37,7 +37,7 @@ pub struct LogPage {
 
 /// An HSM's gauges, and counters since it started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Readings {
+pub struct HsmReadings {
     /// Open connections of clients.
     pub connections: u64,
     /// Session objects of all clients.
@@ -63,7 +63,7 @@ pub struct Readings {
     /// Their total time.
     pub microseconds: u64,
     /// The latency histogram, by rising bound.
-    pub latencies: Vec<Latency>,
+    pub latencies: Vec<LatencyBucket>,
     /// Uses of keys.
     pub key_uses: u64,
     /// The time until the first of the cluster's certificates expires; `None` before initialisation.
@@ -72,7 +72,7 @@ pub struct Readings {
 
 /// Requests that took less than a bound, and not less than the bound before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Latency {
+pub struct LatencyBucket {
     /// The bound, in microseconds.
     pub below_us: u64,
     /// The number of requests.

@@ -2,12 +2,12 @@
 
 use std::net::IpAddr;
 
-use crate::provisioner::{NoPlace, Provisioner, Search};
+use crate::provisioner::{PlacementConstraints, PlacementError, Provisioner};
 use crate::region_file::RegionFile;
 use crate::state::{self, Cluster, Hsm, Transaction};
 
 /// The HSM to place.
-pub(crate) struct Wanted<'a> {
+pub(crate) struct PlacementRequest<'a> {
     pub(crate) cluster: &'a Cluster,
     /// The HSM's id, if it is a parked one.
     pub(crate) kept: Option<&'a str>,
@@ -22,14 +22,14 @@ pub(crate) struct Wanted<'a> {
 pub(crate) fn find(
     state: &Transaction<'_>,
     provisioner: &dyn Provisioner,
-    wanted: &Wanted<'_>,
+    wanted: &PlacementRequest<'_>,
     addresses: &[IpAddr],
-) -> state::Result<Result<IpAddr, NoPlace>> {
+) -> state::Result<Result<IpAddr, PlacementError>> {
     let hsms = Hsm::all(state)?;
     let taken: Vec<IpAddr> = hsms.iter().map(|hsm| hsm.address).collect();
     let siblings = hsms.iter().filter(|hsm| hsm.cluster_id == wanted.cluster.id);
     let siblings: Vec<IpAddr> = siblings.map(|hsm| hsm.address).collect();
-    Ok(provisioner.find_place(&Search {
+    Ok(provisioner.find_place(&PlacementConstraints {
         cluster_id: &wanted.cluster.id,
         kept: wanted.kept,
         zone: wanted.zone,
@@ -58,7 +58,7 @@ pub(crate) fn elsewhere(
     for (zone, subnet_id) in subnets {
         let Some((_, subnet)) = file.subnet(&cluster.account, subnet_id) else { continue };
         let addresses: Vec<IpAddr> = subnet.addresses.usable().map(IpAddr::V4).collect();
-        let wanted = Wanted { cluster, kept: None, zone, subnet_id };
+        let wanted = PlacementRequest { cluster, kept: None, zone, subnet_id };
         if let Ok(address) = find(state, provisioner, &wanted, &addresses)? {
             let address_v6 = cluster.address_v6(subnet, address);
             let (zone, subnet_id) = (zone.clone(), subnet_id.clone());

@@ -8,49 +8,59 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use crate::backups::Backups;
-use crate::observer::Observer;
+use crate::backups::BackupOperations;
+use crate::observer::HsmObserver;
 use crate::region_file::JoinPolicy;
 
 /// Runs HSMs.
-pub trait Provisioner: Backups + Observer {
+pub trait Provisioner: BackupOperations + HsmObserver {
     /// Creates a cluster's storage, in FIPS mode or not.
     ///
     /// # Errors
     /// If that fails.
-    fn create_cluster(&self, cluster_id: &str, fips: bool) -> Result<(), Failure>;
+    fn create_cluster(&self, cluster_id: &str, fips: bool) -> Result<(), ProvisionError>;
 
     /// Starts an HSM and makes it a serving member. The first one creates the cluster.
     ///
     /// # Errors
     /// If it has not finished yet.
-    fn add_hsm(&self, cluster_id: &str, hsm: &HsmPlace, policy: JoinPolicy) -> Result<(), Failure>;
+    fn add_hsm(
+        &self,
+        cluster_id: &str,
+        hsm: &HsmPlacement,
+        policy: JoinPolicy,
+    ) -> Result<(), ProvisionError>;
 
     /// Restarts a stopped member.
     ///
     /// # Errors
-    /// If it does not start; [`Failure::Away`] if its host does not answer.
-    fn restart_hsm(&self, cluster_id: &str, hsm_id: &str) -> Result<(), Failure>;
+    /// If it does not start; [`ProvisionError::Away`] if its host does not answer.
+    fn restart_hsm(&self, cluster_id: &str, hsm_id: &str) -> Result<(), ProvisionError>;
 
     /// Replaces a member with a new HSM, at its address or elsewhere. The member need not answer any more.
     ///
     /// # Errors
     /// If that fails.
-    fn replace_hsm(&self, cluster_id: &str, old: &str, new: &HsmPlace) -> Result<(), Failure>;
+    fn replace_hsm(
+        &self,
+        cluster_id: &str,
+        old: &str,
+        new: &HsmPlacement,
+    ) -> Result<(), ProvisionError>;
 
     /// Removes an HSM and destroys its secrets. The last HSM of a surviving cluster only stops, and keeps the keys.
     ///
     /// # Errors
     /// If that fails.
-    fn remove_hsm(&self, cluster_id: &str, hsm_id: &str) -> Result<Removed, Failure>;
+    fn remove_hsm(&self, cluster_id: &str, hsm_id: &str) -> Result<RemovalOutcome, ProvisionError>;
 
     /// Notes in the cluster's folder that its last HSM is stopped on purpose, for `strongroom status`.
     ///
     /// # Errors
     /// The note can't be written.
-    fn mark_parked(&self, cluster_id: &str) -> Result<(), Failure>;
+    fn mark_parked(&self, cluster_id: &str) -> Result<(), ProvisionError>;
 
-    /// An HSM's problem at the last check, if it was [`Health::Impaired`]. This is kept in memory: a full disk may keep
+    /// An HSM's problem at the last check, if it was [`HsmHealth::Impaired`]. This is kept in memory: a full disk may keep
     /// it out of the region's state.
     fn impairment(&self, _hsm_id: &str) -> Option<String> {
         None
@@ -60,43 +70,47 @@ pub trait Provisioner: Backups + Observer {
     ///
     /// # Errors
     /// If no HSM of it answers.
-    fn cluster_request(&self, cluster_id: &str) -> Result<String, Failure>;
+    fn cluster_request(&self, cluster_id: &str) -> Result<String, ProvisionError>;
 
     /// Checks an owner's certificates for a cluster.
     ///
     /// # Errors
     /// The first check that they fail.
-    fn check_owner(&self, cluster_id: &str, owner: &Owner<'_>) -> Result<(), String>;
+    fn check_owner(&self, cluster_id: &str, owner: &OwnerCertificates<'_>) -> Result<(), String>;
 
     /// Gives the cluster its owner.
     ///
     /// # Errors
     /// If the HSMs refuse, or none answers.
-    fn initialise(&self, cluster_id: &str, owner: &Owner<'_>) -> Result<(), Failure>;
+    fn initialise(
+        &self,
+        cluster_id: &str,
+        owner: &OwnerCertificates<'_>,
+    ) -> Result<(), ProvisionError>;
 
     /// Sets a cluster's capacity. Existing keys and users stay.
     ///
     /// # Errors
     /// If its HSMs have no majority, or none answers.
-    fn set_quota(&self, cluster_id: &str, quota: Quota) -> Result<(), Failure>;
+    fn set_quota(&self, cluster_id: &str, quota: ClusterQuota) -> Result<(), ProvisionError>;
 
     /// Destroys the remains of a cluster without HSMs, including a parked HSM's keys.
     ///
     /// # Errors
     /// If that fails.
-    fn delete_cluster(&self, cluster_id: &str) -> Result<(), Failure>;
+    fn delete_cluster(&self, cluster_id: &str) -> Result<(), ProvisionError>;
 
     /// The health of a cluster's HSMs, and whether it is active. An HSM that is not listed is not known.
-    fn look(&self, cluster_id: &str) -> Look;
+    fn look(&self, cluster_id: &str) -> ClusterHealth;
 
     /// Finds an address for a new HSM. It must not block: a request is waiting.
     ///
     /// # Errors
     /// No place is available.
-    fn find_place(&self, search: &Search<'_>) -> Result<IpAddr, NoPlace>;
+    fn find_place(&self, search: &PlacementConstraints<'_>) -> Result<IpAddr, PlacementError>;
 
     /// Clusters that somebody else has made here and keeps running.
-    fn found(&self) -> Vec<Found>;
+    fn found(&self) -> Vec<ExistingCluster>;
 }
 
 /// The region file's settings for all HSMs.
@@ -114,7 +128,7 @@ pub struct HsmSettings {
 
 /// The requirements for an HSM's place.
 #[derive(Clone, Copy, Debug)]
-pub struct Search<'a> {
+pub struct PlacementConstraints<'a> {
     /// Its cluster.
     pub cluster_id: &'a str,
     /// The id of a parked HSM, which must stay on the host that has its keys.
@@ -131,7 +145,7 @@ pub struct Search<'a> {
 
 /// Why there is no place for another HSM.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NoPlace {
+pub enum PlacementError {
     /// No host of the zone has room.
     Full,
     /// None of the addresses is free.
@@ -142,7 +156,7 @@ pub enum NoPlace {
 
 /// An HSM's assigned place.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HsmPlace {
+pub struct HsmPlacement {
     /// `hsm-…`
     pub hsm_id: String,
     /// The address that it listens on.
@@ -158,7 +172,7 @@ pub struct HsmPlace {
 /// A cluster's capacity, by HSM type. 0 means the HSM's own limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Quota {
+pub struct ClusterQuota {
     /// Keys; both halves of a pair count.
     pub keys: u32,
     /// The keys that are halves of a pair.
@@ -169,7 +183,7 @@ pub struct Quota {
 
 /// The certificates by which an owner claims a cluster.
 #[derive(Clone, Copy)]
-pub struct Owner<'a> {
+pub struct OwnerCertificates<'a> {
     /// The cluster's signing request, PEM.
     pub request: &'a str,
     /// The cluster's certificate, PEM.
@@ -180,7 +194,7 @@ pub struct Owner<'a> {
 
 /// The result of removing an HSM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Removed {
+pub enum RemovalOutcome {
     /// Its secrets are destroyed.
     Gone,
     /// It was the last one: it is stopped, and kept for the next one.
@@ -189,9 +203,9 @@ pub enum Removed {
 
 /// A cluster's health.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Look {
+pub struct ClusterHealth {
     /// The health of each known HSM.
-    pub hsms: Vec<(String, Health)>,
+    pub hsms: Vec<(String, HsmHealth)>,
     /// Whether an HSM says that the cluster is active: it has an admin.
     pub active: bool,
     /// The cluster's certificate as its leader has it, DER.
@@ -200,7 +214,7 @@ pub struct Look {
 
 /// An HSM's health.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Health {
+pub enum HsmHealth {
     /// It serves, or catches up, or is cut off for now.
     Well,
     /// It waits for a person, as on a full disk. Neither a restart nor a successor would help.
@@ -217,18 +231,18 @@ pub enum Health {
 
 /// A cluster that somebody else has made here.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct ExistingCluster {
     /// `cluster-…`
     pub cluster_id: String,
     /// Whether they keep FIPS mode's rules.
     pub fips: bool,
     /// Its HSMs.
-    pub hsms: Vec<HsmPlace>,
+    pub hsms: Vec<HsmPlacement>,
 }
 
 /// Why a step could not be done.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub enum ProvisionError {
     /// Trying again helps: something does not run or answer yet.
     Later(String),
     /// It is refused; only another request changes that.
@@ -237,7 +251,7 @@ pub enum Failure {
     Away(String),
 }
 
-impl Failure {
+impl ProvisionError {
     /// The reason.
     #[must_use]
     pub fn words(&self) -> &str {

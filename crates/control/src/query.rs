@@ -7,7 +7,7 @@ use strongroom_aws::document::{DEPTH_MAX, Document};
 use strongroom_aws::encoding::form_value;
 use strongroom_aws::sigv4::seconds;
 
-use crate::front::Service;
+use crate::front::AwsService;
 use crate::xml;
 
 /// A form carries no types. These lists name CloudWatch's members that are not strings.
@@ -138,7 +138,7 @@ pub(crate) fn encode_error(
 }
 
 fn namespace(action: &str) -> &'static str {
-    if Service::of_action(action) == Service::Sts {
+    if AwsService::of_action(action) == AwsService::Sts {
         "https://sts.amazonaws.com/doc/2011-06-15/"
     } else {
         "http://monitoring.amazonaws.com/doc/2010-08-01/"
@@ -184,7 +184,7 @@ fn element(name: &str, document: &Document, out: &mut String) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use strongroom_aws::document::Members;
+    use strongroom_aws::document::DocumentBuilder;
 
     #[test]
     fn a_form_is_read_as_the_structure_that_it_stands_for() {
@@ -193,9 +193,10 @@ mod tests {
             &StartTime=2026-11-24T15%3A00%3A00.5Z&Dimensions.member.1.Name=ClusterId\
             &Dimensions.member.1.Value=a+b&Dimensions.member.2.Name=HsmId&Statistics.member.1=Sum";
         assert_eq!(action(form), Some("GetMetricStatistics"));
-        let cluster = Members::default().text("Name", "ClusterId").text("Value", "a b").done();
-        let hsm = Members::default().text("Name", "HsmId").done();
-        let expected = Members::default()
+        let cluster =
+            DocumentBuilder::default().text("Name", "ClusterId").text("Value", "a b").done();
+        let hsm = DocumentBuilder::default().text("Name", "HsmId").done();
+        let expected = DocumentBuilder::default()
             .text("Namespace", "AWS/CloudHSM")
             .with("Period", Document::Integer(60))
             .with("StartTime", Document::Time(1_795_532_400_500))
@@ -229,11 +230,11 @@ mod tests {
     #[test]
     fn a_reply_is_xml_whatever_it_holds() {
         let percentiles = Document::Map(vec![("p99".to_owned(), Document::Float(1.5))]);
-        let point = Members::default()
+        let point = DocumentBuilder::default()
             .with("Timestamp", Document::Time(1_795_532_400_000))
             .with("ExtendedStatistics", percentiles)
             .done();
-        let output = Members::default()
+        let output = DocumentBuilder::default()
             .text("Label", "<a & b>\u{1}")
             .with("Datapoints", Document::List(vec![point]))
             .done();

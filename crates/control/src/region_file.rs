@@ -10,8 +10,8 @@ use std::path::Path;
 use std::str::FromStr;
 
 use serde::Deserialize;
-pub(crate) use strongroom_aws::sigv4::Secret;
-pub(crate) use strongroom_aws::throttle::Rate;
+pub(crate) use strongroom_aws::sigv4::SecretAccessKey;
+pub(crate) use strongroom_aws::throttle::RateLimit;
 use zeroize::Zeroize;
 
 use crate::backups::BackupSettings;
@@ -19,7 +19,7 @@ use crate::bucket::BucketSettings;
 use crate::error::Error;
 use crate::ids;
 use crate::metrics::OtlpSettings;
-use crate::provisioner::Quota;
+use crate::provisioner::ClusterQuota;
 use crate::state::PostgresSettings;
 
 /// AWS's quotas, if the file says nothing.
@@ -49,7 +49,7 @@ pub(crate) struct RegionFile {
     pub(crate) accounts: Vec<Account>,
     /// The control plane's own machine, or none: others are enrolled while it runs.
     #[serde(default = "one_host")]
-    pub(crate) hosts: Vec<Host>,
+    pub(crate) hosts: Vec<HostConfig>,
     /// How long a host may be silent before its HSMs are replaced.
     #[serde(default = "host_lost_seconds")]
     pub(crate) host_lost_seconds: u64,
@@ -57,7 +57,7 @@ pub(crate) struct RegionFile {
     pub(crate) quotas: Quotas,
     pub(crate) hsm_types: Vec<HsmType>,
     #[serde(default)]
-    pub(crate) rate: Rate,
+    pub(crate) rate: RateLimit,
     /// A database for the state, instead of a file.
     #[serde(default)]
     pub(crate) database: Option<PostgresSettings>,
@@ -98,16 +98,16 @@ pub(crate) struct Account {
 #[serde(deny_unknown_fields)]
 pub(crate) struct AccessKey {
     pub(crate) id: String,
-    pub(crate) secret: Secret,
+    pub(crate) secret: SecretAccessKey,
     /// The user's name, for messages.
     pub(crate) user: String,
-    pub(crate) policy: Policy,
+    pub(crate) policy: AccessPolicy,
 }
 
 /// An access key's rights, as AWS's managed policies for CloudHSM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Policy {
+pub(crate) enum AccessPolicy {
     /// AWSCloudHSMFullAccess.
     Full,
     /// AWSCloudHSMReadOnlyAccess.
@@ -128,25 +128,25 @@ pub(crate) struct Subnet {
     /// The availability zone, such as `us-east-1a`.
     pub(crate) zone: String,
     /// The IPv4 range, such as `10.0.1.0/24`.
-    pub(crate) addresses: Range,
+    pub(crate) addresses: Ipv4Range,
     /// The IPv6 prefix, such as `fd00:0:0:1::/64`. DUALSTACK clusters need it.
     #[serde(default)]
-    pub(crate) addresses_v6: Option<Prefix>,
+    pub(crate) addresses_v6: Option<Ipv6Prefix>,
 }
 
 /// The first half of IPv6 addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) struct Prefix(Ipv6Addr);
+pub(crate) struct Ipv6Prefix(Ipv6Addr);
 
-impl Prefix {
+impl Ipv6Prefix {
     /// The IPv6 address paired with an IPv4 address. It is free if that one is.
     pub(crate) fn beside(self, address: Ipv4Addr) -> Ipv6Addr {
         Ipv6Addr::from_bits(self.0.to_bits() | u128::from(address.to_bits()))
     }
 }
 
-impl TryFrom<String> for Prefix {
+impl TryFrom<String> for Ipv6Prefix {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -161,12 +161,12 @@ impl TryFrom<String> for Prefix {
 /// A range of IPv4 addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) struct Range {
+pub(crate) struct Ipv4Range {
     first: u32,
     bits: u32,
 }
 
-impl Range {
+impl Ipv4Range {
     /// The addresses that an HSM may have: as in a VPC, not the first four and not the last.
     pub(crate) fn usable(self) -> impl Iterator<Item = Ipv4Addr> {
         let size = 1_u32 << self.bits;
@@ -180,7 +180,7 @@ impl Range {
     }
 }
 
-impl FromStr for Range {
+impl FromStr for Ipv4Range {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -196,7 +196,7 @@ impl FromStr for Range {
     }
 }
 
-impl TryFrom<String> for Range {
+impl TryFrom<String> for Ipv4Range {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -207,7 +207,7 @@ impl TryFrom<String> for Range {
 /// A machine that runs HSMs.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Host {
+pub(crate) struct HostConfig {
     pub(crate) name: String,
     pub(crate) hsms_max: usize,
 }
@@ -215,8 +215,8 @@ pub(crate) struct Host {
 /// The machine that the control plane runs on.
 pub(crate) const THIS_HOST: &str = "this";
 
-fn one_host() -> Vec<Host> {
-    vec![Host { name: THIS_HOST.to_owned(), hsms_max: HSMS_PER_CLUSTER_MAX }]
+fn one_host() -> Vec<HostConfig> {
+    vec![HostConfig { name: THIS_HOST.to_owned(), hsms_max: HSMS_PER_CLUSTER_MAX }]
 }
 
 fn host_lost_seconds() -> u64 {
@@ -246,12 +246,12 @@ pub(crate) struct HsmType {
     /// The type's name, such as `hsm2m.medium`.
     pub(crate) name: String,
     /// The first is the default.
-    pub(crate) modes: Vec<Mode>,
+    pub(crate) modes: Vec<ClusterMode>,
     /// Whether clusters of it can be made.
     #[serde(default = "yes")]
     pub(crate) creatable: bool,
     #[serde(default)]
-    pub(crate) quota: Quota,
+    pub(crate) quota: ClusterQuota,
 }
 
 fn yes() -> bool {
@@ -260,14 +260,14 @@ fn yes() -> bool {
 
 /// FIPS or non-FIPS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-pub(crate) enum Mode {
+pub(crate) enum ClusterMode {
     #[serde(rename = "FIPS")]
     Fips,
     #[serde(rename = "NON_FIPS")]
     NonFips,
 }
 
-impl Mode {
+impl ClusterMode {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Fips => "FIPS",
@@ -453,7 +453,7 @@ mod tests {
 
     #[test]
     fn an_hsm_gets_neither_a_subnets_first_four_addresses_nor_its_last() {
-        let range: Range = "10.0.1.0/28".parse().unwrap();
+        let range: Ipv4Range = "10.0.1.0/28".parse().unwrap();
         let usable: Vec<_> = range.usable().collect();
         assert_eq!(usable.first(), Some(&Ipv4Addr::new(10, 0, 1, 4)));
         assert_eq!(usable.last(), Some(&Ipv4Addr::new(10, 0, 1, 14)));

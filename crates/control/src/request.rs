@@ -3,7 +3,7 @@
 
 use rcgen::string::{BmpString, TeletexString, UniversalString};
 use rcgen::{DistinguishedName, DnType, DnValue, PublicKeyData, SignatureAlgorithm};
-use strongroom_pki::{NamePart, Request, Tag, name_parts, p256_point};
+use strongroom_pki::{CertificateRequest, NamePart, Tag, name_parts, p256_point};
 
 /// A cluster's signing request.
 pub struct ClusterRequest {
@@ -19,7 +19,7 @@ impl ClusterRequest {
     /// # Errors
     /// The reason why it is malformed.
     pub fn from_pem(pem: &str) -> Result<Self, String> {
-        let request = Request::from_pem(pem).map_err(|e| e.to_string())?;
+        let request = CertificateRequest::from_pem(pem).map_err(|e| e.to_string())?;
         let key = P256PublicKey::from_info(&request.public_key)?;
         Ok(Self { name: distinguished(request.subject)?, key })
     }

@@ -30,11 +30,11 @@ const GAPS_MAX: usize = 1024;
 pub(crate) struct RetentionClock {
     folder: PathBuf,
     /// The present readings, and those in the file.
-    readings: Mutex<(Readings, Readings)>,
+    readings: Mutex<(ClockReadings, ClockReadings)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Readings {
+struct ClockReadings {
     last_ms: u64,
     /// The start and end of each gap, in order.
     gaps: Vec<(u64, u64)>,
@@ -44,8 +44,9 @@ struct Readings {
 impl RetentionClock {
     /// Continues from the folder's file. Without one, the control plane last ran at `last_known_ms`, or never.
     pub(crate) fn open(folder: &Path, last_known_ms: Option<u64>) -> Self {
-        let first = || Readings { last_ms: last_known_ms.unwrap_or(0), ..Readings::default() };
-        let readings = (load(folder).unwrap_or_else(first), Readings::default());
+        let first =
+            || ClockReadings { last_ms: last_known_ms.unwrap_or(0), ..ClockReadings::default() };
+        let readings = (load(folder).unwrap_or_else(first), ClockReadings::default());
         Self { folder: folder.to_owned(), readings: Mutex::new(readings) }
     }
 
@@ -80,9 +81,9 @@ impl RetentionClock {
     }
 
     /// Takes a reading of the wall clock.
-    fn read(&self, now_ms: u64) -> MutexGuard<'_, (Readings, Readings)> {
+    fn read(&self, now_ms: u64) -> MutexGuard<'_, (ClockReadings, ClockReadings)> {
         let mut guard = self.readings.lock().unwrap_or_else(PoisonError::into_inner);
-        let Readings { last_ms, gaps, .. } = &mut guard.0;
+        let ClockReadings { last_ms, gaps, .. } = &mut guard.0;
         if *last_ms != 0 && now_ms.saturating_sub(*last_ms) > GAP_MS_MIN {
             gaps.push((*last_ms, now_ms));
             gaps.drain(..gaps.len().saturating_sub(GAPS_MAX));
@@ -128,7 +129,7 @@ pub fn held_backups(folder: &Path) -> Option<Problem> {
     Some(Problem::new(Severity::Warning, message))
 }
 
-fn load(folder: &Path) -> Option<Readings> {
+fn load(folder: &Path) -> Option<ClockReadings> {
     serde_json::from_slice(&std::fs::read(folder.join(FILE)).ok()?).ok()
 }
 

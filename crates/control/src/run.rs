@@ -6,26 +6,26 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use strongroom_console::{Console, Inspector, Port};
+use strongroom_console::{ClusterInspector, Console, ConsoleListener};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
 use crate::api::Api;
-use crate::api::records::Records;
-use crate::backups::Shelf;
+use crate::api::records::MonitoringApi;
+use crate::backups::BackupStore;
 use crate::bucket::{Bucket, environment};
 use crate::error::Error;
-use crate::front::{Front, Scrapes, serve};
-use crate::gather::Gatherer;
-use crate::history::History;
-use crate::identity::Identity;
-use crate::metrics::{Latest, Otlp};
+use crate::front::{ApiServer, MetricsEndpoint, serve};
+use crate::gather::HsmPoller;
+use crate::history::HistoryDatabase;
+use crate::identity::HardwareIdentity;
+use crate::metrics::{LatestReadings, OtlpExporter};
 use crate::provisioner::{HsmSettings, Provisioner};
 use crate::region_file::RegionFile;
 use crate::retention::RetentionClock;
-use crate::state::{Backup, State};
-use crate::trail::{Delivery, Trail};
-use crate::work::{Wake, Work};
+use crate::state::{Backup, StateDatabase};
+use crate::trail::{Trail, TrailDelivery};
+use crate::work::{WorkSignal, WorkerState};
 
 /// Threads that wait for the state's disk, at most.
 const BLOCKING_THREADS_MAX: usize = 16;
@@ -54,24 +54,24 @@ pub struct Config {
 }
 
 /// A control plane that listens.
-pub struct Control {
+pub struct ControlPlane {
     runtime: Runtime,
     listener: tokio::net::TcpListener,
-    front: Arc<Front>,
-    console: Option<(Port, Console)>,
-    work: Arc<Work>,
-    gatherer: Arc<Gatherer>,
+    front: Arc<ApiServer>,
+    console: Option<(ConsoleListener, Console)>,
+    work: Arc<WorkerState>,
+    gatherer: Arc<HsmPoller>,
     /// The folder's lock.
     lock: File,
 }
 
-impl Control {
+impl ControlPlane {
     /// Opens everything, takes the port, and resumes the journal's tasks. The provisioner is made for HSMs as the
     /// region file has them.
     ///
     /// # Errors
     /// If a file does not read, or the port is taken.
-    pub fn start<P: Provisioner + Inspector + 'static>(
+    pub fn start<P: Provisioner + ClusterInspector + 'static>(
         config: &Config,
         provisioner: impl FnOnce(HsmSettings) -> Arc<P>,
     ) -> Result<Self, Error> {
@@ -98,7 +98,7 @@ impl Control {
             .map_err(Error::io("starting the runtime"))?;
         let shelf = backups.map(|backups| {
             let folder = backups.folder.clone().unwrap_or_else(|| config.folder.join(BACKUPS));
-            let opened = Shelf::open(&folder);
+            let opened = BackupStore::open(&folder);
             let reaching =
                 opened.and_then(|shelf| shelf.reaching(backups, &environment(Some(&file))));
             reaching.map(Arc::new).map_err(Error::io(folder.display().to_string()))
@@ -109,45 +109,47 @@ impl Control {
             tokio::net::TcpListener::from_std(listener).map_err(listening)?
         };
         let database = config.folder.join(DATABASE);
-        let state = Arc::new(State::open(&database, file.database.as_ref(), &file.region)?);
-        let identity = Arc::new(Identity::open(&config.folder.join(IDENTITY))?);
-        let wake = Wake::default();
+        let state = Arc::new(StateDatabase::open(&database, file.database.as_ref(), &file.region)?);
+        let identity = Arc::new(HardwareIdentity::open(&config.folder.join(IDENTITY))?);
+        let wake = WorkSignal::default();
         // The API must start even if another program has the console's port.
-        let port = runtime.block_on(Port::open(&file.console, config.listen));
+        let port = runtime.block_on(ConsoleListener::open(&file.console, config.listen));
         let port = port.inspect_err(|why| tracing::error!("the console does not start: {why}"));
-        let console = port.as_ref().map(Port::sessions).map_err(Clone::clone);
+        let console = port.as_ref().map(ConsoleListener::sessions).map_err(Clone::clone);
         let inspector = Arc::clone(&provisioner);
         let api =
             Api { state, file: Arc::clone(&file), identity, provisioner, shelf, wake, console };
         let last_backup_ms = api.state.read(Backup::last_created_ms)?;
         let retention = Arc::new(RetentionClock::open(&config.folder, last_backup_ms));
-        let work = Arc::new(Work::new(&api, now_ms, Arc::clone(&retention)));
+        let work = Arc::new(WorkerState::new(&api, now_ms, Arc::clone(&retention)));
         if let Err(e) = work.mark_parked() {
             tracing::warn!("`status` may report a deleted HSM as failed: {}", e.words());
         }
         // Watch once now, so that the first answer knows the clusters of `up`.
         work.watch();
-        let history = Arc::new(History::open(&config.folder.join(HISTORY))?);
+        let history = Arc::new(HistoryDatabase::open(&config.folder.join(HISTORY))?);
         let trail = Trail::new(Arc::clone(&history), &file.region)?;
         let bucket = file
             .trail_bucket
             .as_ref()
             .map(|it| Bucket::open(it, &environment(Some(&file))))
             .transpose();
-        let delivery = Arc::new(Delivery::new(
+        let delivery = Arc::new(TrailDelivery::new(
             Arc::clone(&history),
             &file.region,
             (config.folder.join(TRAIL), bucket.map_err(Error::io("the trail's bucket"))?),
             config.folder.join(IDENTITY).join(TRAIL_KEY),
         ));
-        let latest = Arc::new(Latest::default());
+        let latest = Arc::new(LatestReadings::default());
         let otlp = file.otlp.as_ref();
-        let otlp = otlp.map(|it| Otlp::open(it, Arc::clone(&latest), runtime.handle())).transpose();
+        let otlp = otlp
+            .map(|it| OtlpExporter::open(it, Arc::clone(&latest), runtime.handle()))
+            .transpose();
         let otlp = otlp.map_err(|problem| Error::RegionFile {
             path: config.region_file.clone(),
             problem: format!("otlp: {problem}"),
         })?;
-        let gatherer = Gatherer::new(
+        let gatherer = HsmPoller::new(
             &api,
             Arc::clone(&history),
             Arc::clone(&delivery),
@@ -155,10 +157,10 @@ impl Control {
             retention,
             now_ms,
         );
-        let scrapes = Scrapes::open(&config.folder.join(SCRAPE_TOKEN), latest)?;
+        let scrapes = MetricsEndpoint::open(&config.folder.join(SCRAPE_TOKEN), latest)?;
         let state = Arc::clone(&api.state);
-        let records = Records { state, file, history, delivery };
-        let front = Arc::new(Front::new(api, records, trail, scrapes, now_ms));
+        let records = MonitoringApi { state, file, history, delivery };
+        let front = Arc::new(ApiServer::new(api, records, trail, scrapes, now_ms));
         let console = port.ok().map(|port| {
             let console = Console::new(Arc::clone(&front) as _, inspector, port.sessions());
             (port, console)

@@ -6,10 +6,11 @@ use std::sync::Mutex;
 
 use rcgen::{CertificateParams, DnType, KeyPair};
 
-use crate::backups::{BackupFacts, Backups};
-use crate::observer::{Heard, LogPage, Observer, Readings};
+use crate::backups::{BackupMetadata, BackupOperations};
+use crate::observer::{HsmObserver, HsmReadings, HsmReport, LogPage};
 use crate::provisioner::{
-    Failure, Found, Health, HsmPlace, Look, NoPlace, Owner, Provisioner, Quota, Removed, Search,
+    ClusterHealth, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement, OwnerCertificates,
+    PlacementConstraints, PlacementError, ProvisionError, Provisioner, RemovalOutcome,
 };
 use crate::region_file::JoinPolicy;
 
@@ -25,20 +26,20 @@ pub(crate) fn cluster_request(cluster_id: &str) -> String {
 
 /// Says yes to everything, and notes it.
 #[derive(Default)]
-pub(crate) struct Fake {
+pub(crate) struct FakeProvisioner {
     pub(crate) done: Mutex<Vec<String>>,
-    pub(crate) look: Mutex<Look>,
-    pub(crate) found: Mutex<Vec<Found>>,
+    pub(crate) look: Mutex<ClusterHealth>,
+    pub(crate) found: Mutex<Vec<ExistingCluster>>,
     /// The error for the next step.
-    pub(crate) fails: Mutex<Option<Failure>>,
+    pub(crate) fails: Mutex<Option<ProvisionError>>,
     /// Whether its hosts have room for no other HSM.
     pub(crate) full: Mutex<bool>,
     /// Its HSMs' management log.
     pub(crate) log: Mutex<LogPage>,
 }
 
-impl Fake {
-    fn did(&self, what: String) -> Result<(), Failure> {
+impl FakeProvisioner {
+    fn did(&self, what: String) -> Result<(), ProvisionError> {
         match self.fails.lock().unwrap().take() {
             Some(failure) => Err(failure),
             None => {
@@ -55,15 +56,15 @@ impl Fake {
     }
 }
 
-impl Backups for Fake {
-    fn back_up(&self, cluster_id: &str, file: &Path) -> Result<(), Failure> {
+impl BackupOperations for FakeProvisioner {
+    fn back_up(&self, cluster_id: &str, file: &Path) -> Result<(), ProvisionError> {
         self.did(format!("back-up {cluster_id}"))?;
-        std::fs::write(file, cluster_id).map_err(|e| Failure::Later(e.to_string()))
+        std::fs::write(file, cluster_id).map_err(|e| ProvisionError::Later(e.to_string()))
     }
 
-    fn describe(&self, file: &Path) -> Result<BackupFacts, String> {
+    fn describe(&self, file: &Path) -> Result<BackupMetadata, String> {
         std::fs::read(file).map_err(|e| e.to_string())?;
-        Ok(BackupFacts {
+        Ok(BackupMetadata {
             mode: "NON_FIPS".to_owned(),
             cluster_certificate: "the cluster's".to_owned(),
             trust_anchor: "its owner's".to_owned(),
@@ -73,93 +74,98 @@ impl Backups for Fake {
     fn restore_hsm(
         &self,
         _: &str,
-        hsm: &HsmPlace,
+        hsm: &HsmPlacement,
         _: JoinPolicy,
         file: &Path,
-    ) -> Result<(), Failure> {
-        let cluster = std::fs::read_to_string(file).map_err(|e| Failure::Refused(e.to_string()))?;
+    ) -> Result<(), ProvisionError> {
+        let cluster =
+            std::fs::read_to_string(file).map_err(|e| ProvisionError::Refused(e.to_string()))?;
         self.did(format!("add {} with what {cluster} had", hsm.hsm_id))?;
-        self.look.lock().unwrap().hsms.push((hsm.hsm_id.clone(), Health::Well));
+        self.look.lock().unwrap().hsms.push((hsm.hsm_id.clone(), HsmHealth::Well));
         Ok(())
     }
 }
 
-impl Provisioner for Fake {
-    fn create_cluster(&self, cluster_id: &str, _: bool) -> Result<(), Failure> {
+impl Provisioner for FakeProvisioner {
+    fn create_cluster(&self, cluster_id: &str, _: bool) -> Result<(), ProvisionError> {
         self.did(format!("create {cluster_id}"))
     }
 
-    fn add_hsm(&self, _: &str, hsm: &HsmPlace, _: JoinPolicy) -> Result<(), Failure> {
+    fn add_hsm(&self, _: &str, hsm: &HsmPlacement, _: JoinPolicy) -> Result<(), ProvisionError> {
         self.did(format!("add {} at {}", hsm.hsm_id, hsm.address))?;
-        self.look.lock().unwrap().hsms.push((hsm.hsm_id.clone(), Health::Well));
+        self.look.lock().unwrap().hsms.push((hsm.hsm_id.clone(), HsmHealth::Well));
         Ok(())
     }
 
-    fn restart_hsm(&self, _: &str, hsm_id: &str) -> Result<(), Failure> {
+    fn restart_hsm(&self, _: &str, hsm_id: &str) -> Result<(), ProvisionError> {
         self.did(format!("restart {hsm_id}"))
     }
 
-    fn replace_hsm(&self, _: &str, old: &str, new: &HsmPlace) -> Result<(), Failure> {
+    fn replace_hsm(&self, _: &str, old: &str, new: &HsmPlacement) -> Result<(), ProvisionError> {
         self.did(format!("replace {old} {} at {}", new.hsm_id, new.address))
     }
 
-    fn remove_hsm(&self, _: &str, hsm_id: &str) -> Result<Removed, Failure> {
-        let removed = if self.hsms() == 1 { Removed::Parked } else { Removed::Gone };
+    fn remove_hsm(&self, _: &str, hsm_id: &str) -> Result<RemovalOutcome, ProvisionError> {
+        let removed = if self.hsms() == 1 { RemovalOutcome::Parked } else { RemovalOutcome::Gone };
         self.did(format!("remove {hsm_id}"))?;
         self.look.lock().unwrap().hsms.retain(|(id, _)| id != hsm_id);
         Ok(removed)
     }
 
-    fn cluster_request(&self, cluster_id: &str) -> Result<String, Failure> {
+    fn cluster_request(&self, cluster_id: &str) -> Result<String, ProvisionError> {
         Ok(cluster_request(cluster_id))
     }
 
-    fn check_owner(&self, _: &str, owner: &Owner<'_>) -> Result<(), String> {
+    fn check_owner(&self, _: &str, owner: &OwnerCertificates<'_>) -> Result<(), String> {
         if owner.signed_certificate == "bad" { Err("it is bad".to_owned()) } else { Ok(()) }
     }
 
-    fn initialise(&self, cluster_id: &str, _: &Owner<'_>) -> Result<(), Failure> {
+    fn initialise(
+        &self,
+        cluster_id: &str,
+        _: &OwnerCertificates<'_>,
+    ) -> Result<(), ProvisionError> {
         self.did(format!("initialise {cluster_id}"))
     }
 
-    fn set_quota(&self, cluster_id: &str, quota: Quota) -> Result<(), Failure> {
+    fn set_quota(&self, cluster_id: &str, quota: ClusterQuota) -> Result<(), ProvisionError> {
         self.did(format!("limit {cluster_id} to {} keys", quota.keys))
     }
 
-    fn delete_cluster(&self, cluster_id: &str) -> Result<(), Failure> {
+    fn delete_cluster(&self, cluster_id: &str) -> Result<(), ProvisionError> {
         self.did(format!("delete {cluster_id}"))
     }
 
-    fn look(&self, _: &str) -> Look {
+    fn look(&self, _: &str) -> ClusterHealth {
         self.look.lock().unwrap().clone()
     }
 
-    fn find_place(&self, search: &Search<'_>) -> Result<IpAddr, NoPlace> {
+    fn find_place(&self, search: &PlacementConstraints<'_>) -> Result<IpAddr, PlacementError> {
         let is_free = |address: &&IpAddr| {
             !search.taken.contains(address) && **address != IpAddr::from([127, 0, 1, 4])
         };
         if *self.full.lock().unwrap() {
-            return Err(NoPlace::Full);
+            return Err(PlacementError::Full);
         }
-        search.addresses.iter().find(is_free).copied().ok_or(NoPlace::Taken)
+        search.addresses.iter().find(is_free).copied().ok_or(PlacementError::Taken)
     }
 
-    fn mark_parked(&self, _: &str) -> Result<(), Failure> {
+    fn mark_parked(&self, _: &str) -> Result<(), ProvisionError> {
         Ok(())
     }
 
-    fn found(&self) -> Vec<Found> {
+    fn found(&self) -> Vec<ExistingCluster> {
         self.found.lock().unwrap().clone()
     }
 }
 
-impl Observer for Fake {
-    fn hear(&self, _: &str, _: &str, from: u64) -> Result<Heard, Failure> {
+impl HsmObserver for FakeProvisioner {
+    fn hear(&self, _: &str, _: &str, from: u64) -> Result<HsmReport, ProvisionError> {
         let mut page = self.log.lock().unwrap().clone();
         // A record for each change, from 1 on.
         page.last = page.changes.len() as u64;
         page.changes = page.changes.split_off(from.saturating_sub(1).min(page.last) as usize);
         page.next = page.last + 1;
-        Ok(Heard { log: page, readings: Readings::default() })
+        Ok(HsmReport { log: page, readings: HsmReadings::default() })
     }
 }

@@ -113,7 +113,7 @@ fn x963(
     let mut out = SecretBytes::zeroed(length);
     // Four bytes count; no key here is as long as that many hashes.
     for (counter, chunk) in (1u32..).zip(out.as_mut_bytes().chunks_mut(hash.len())) {
-        let mut hasher = digest::Context::new(hash);
+        let mut hasher = digest::DigestContext::new(hash);
         hasher.update(secret);
         hasher.update(&counter.to_be_bytes());
         hasher.update(shared_info);

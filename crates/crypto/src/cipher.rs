@@ -3,11 +3,11 @@
 use cryptoki_sys as ck;
 
 use crate::backend::aead::{Aead, Ccm};
-use crate::backend::cipher::{BLOCK, Direction, Mode, chacha20, run};
+use crate::backend::cipher::{BLOCK, CipherMode, Direction, chacha20, run};
 use crate::backend::pkey::Oaep;
 use crate::sign::filled_up;
 use crate::{
-    Error, Key, Kind, Mechanism, Params, SecretBytes, SecretKey, pkcs1, random, self_test,
+    Error, Key, Mechanism, MechanismKind, Params, SecretBytes, SecretKey, pkcs1, random, self_test,
 };
 
 /// Length of the IV that CKM_CLOUDHSM_AES_GCM makes, in bytes.
@@ -52,7 +52,7 @@ pub fn decrypt(
         return Err(Error::MechanismInvalid);
     }
     self_test::before(mechanism)?;
-    decrypt_any(key, mechanism, params, data, Tags::All)
+    decrypt_any(key, mechanism, params, data, CcmTagLengths::All)
 }
 
 /// [`encrypt`] without asking whether the mechanism encrypts: it may wrap.
@@ -63,25 +63,26 @@ pub(crate) fn encrypt_any(
     data: &[u8],
 ) -> Result<Vec<u8>, Error> {
     match (mechanism.kind, key) {
-        (Kind::AesGcm, Key::Secret(key)) => {
-            let gcm = Gcm::new(mechanism, params)?;
+        (MechanismKind::AesGcm, Key::Secret(key)) => {
+            let gcm = GcmParams::new(mechanism, params)?;
             gcm.seal(key, &[], gcm.iv, data)
         }
-        (Kind::AesGcmWithIv, Key::Secret(key)) => {
-            let gcm = Gcm::new(mechanism, params)?;
+        (MechanismKind::AesGcmWithIv, Key::Secret(key)) => {
+            let gcm = GcmParams::new(mechanism, params)?;
             let mut iv = [0; MADE_IV];
             random(&mut iv)?;
             gcm.seal(key, &iv, &iv, data)
         }
-        (Kind::AesCcm, Key::Secret(key)) => {
-            let ccm = ccm(key, mechanism, params, Tags::Strong, data.len(), Error::DataLength)?;
+        (MechanismKind::AesCcm, Key::Secret(key)) => {
+            let ccm =
+                ccm(key, mechanism, params, CcmTagLengths::Strong, data.len(), Error::DataLength)?;
             ccm.seal(data).map_err(Error::backend("AES-CCM"))
         }
-        (Kind::ChaCha20Poly1305, Key::Secret(key)) => {
+        (MechanismKind::ChaCha20Poly1305, Key::Secret(key)) => {
             let (prepared, nonce, aad) = chacha20_poly1305(key, mechanism, params)?;
             prepared.seal(&[], nonce, aad, data).map_err(Error::backend("ChaCha20-Poly1305"))
         }
-        (Kind::ChaCha20, Key::Secret(key)) => {
+        (MechanismKind::ChaCha20, Key::Secret(key)) => {
             key_stream(key, params, data, Error::DataLength).map(SecretBytes::into_plain)
         }
         (operation, Key::Secret(key)) if BlockMode::of(operation).is_some() => {
@@ -94,7 +95,7 @@ pub(crate) fn encrypt_any(
                 .map(SecretBytes::into_plain)
                 .map_err(Error::backend("encryption"))
         }
-        (Kind::RsaPkcs, Key::RsaPublic(key)) => {
+        (MechanismKind::RsaPkcs, Key::RsaPublic(key)) => {
             params.expect_none()?;
             let key = key.backend();
             if data.len() + 11 > key.size() {
@@ -102,12 +103,12 @@ pub(crate) fn encrypt_any(
             }
             key.encrypt_pkcs1(data).map_err(Error::backend("RSA encryption"))
         }
-        (Kind::RsaRaw, Key::RsaPublic(key)) => {
+        (MechanismKind::RsaRaw, Key::RsaPublic(key)) => {
             params.expect_none()?;
             let key = key.backend();
             key.encrypt_raw(&filled_up(data, key.size())?).map_err(|_| Error::DataInvalid)
         }
-        (Kind::RsaOaep, Key::RsaPublic(key)) => {
+        (MechanismKind::RsaOaep, Key::RsaPublic(key)) => {
             let oaep = oaep(params)?;
             let key = key.backend();
             // RFC 8017, 7.1.1: "mLen <= k - 2hLen - 2". The largest hash leaves room in all keys.
@@ -127,33 +128,33 @@ pub(crate) fn decrypt_any(
     mechanism: &Mechanism,
     params: &Params<'_>,
     data: &[u8],
-    tags: Tags,
+    tags: CcmTagLengths,
 ) -> Result<SecretBytes, Error> {
     match (mechanism.kind, key) {
-        (Kind::AesGcm, Key::Secret(key)) => {
-            let gcm = Gcm::new(mechanism, params)?;
+        (MechanismKind::AesGcm, Key::Secret(key)) => {
+            let gcm = GcmParams::new(mechanism, params)?;
             gcm.open(key, gcm.iv, data)
         }
-        (Kind::AesGcmWithIv, Key::Secret(key)) => {
-            let gcm = Gcm::new(mechanism, params)?;
+        (MechanismKind::AesGcmWithIv, Key::Secret(key)) => {
+            let gcm = GcmParams::new(mechanism, params)?;
             let (iv, data) = data.split_at_checked(MADE_IV).ok_or(Error::EncryptedDataLength)?;
             gcm.open(key, iv, data)
         }
-        (Kind::AesCcm, Key::Secret(key)) => {
+        (MechanismKind::AesCcm, Key::Secret(key)) => {
             let ccm = ccm(key, mechanism, params, tags, data.len(), Error::EncryptedDataLength)?;
             if data.len() < ccm.tag_bytes {
                 return Err(Error::EncryptedDataLength);
             }
             ccm.open(data).map_err(|_| Error::EncryptedDataInvalid)
         }
-        (Kind::ChaCha20Poly1305, Key::Secret(key)) => {
+        (MechanismKind::ChaCha20Poly1305, Key::Secret(key)) => {
             let (prepared, nonce, aad) = chacha20_poly1305(key, mechanism, params)?;
             if data.len() < 16 {
                 return Err(Error::EncryptedDataLength);
             }
             prepared.open(nonce, aad, data).map_err(|_| Error::EncryptedDataInvalid)
         }
-        (Kind::ChaCha20, Key::Secret(key)) => {
+        (MechanismKind::ChaCha20, Key::Secret(key)) => {
             key_stream(key, params, data, Error::EncryptedDataLength)
         }
         (operation, Key::Secret(key)) if BlockMode::of(operation).is_some() => {
@@ -166,17 +167,17 @@ pub(crate) fn decrypt_any(
             let key = key.of_type(mechanism.key_type.ok_or(Error::MechanismInvalid)?)?;
             mode.run(Direction::Decrypt, key, data).map_err(|_| Error::EncryptedDataInvalid)
         }
-        (Kind::RsaPkcs, Key::RsaPrivate(key)) => {
+        (MechanismKind::RsaPkcs, Key::RsaPrivate(key)) => {
             params.expect_none()?;
             expect_modulus_length(data, key.backend().size())?;
             pkcs1::decrypt(key.backend(), key.rejection_secret()?, data)
         }
-        (Kind::RsaRaw, Key::RsaPrivate(key)) => {
+        (MechanismKind::RsaRaw, Key::RsaPrivate(key)) => {
             params.expect_none()?;
             expect_modulus_length(data, key.backend().size())?;
             key.backend().decrypt_raw(data).map_err(|_| Error::EncryptedDataInvalid)
         }
-        (Kind::RsaOaep, Key::RsaPrivate(key)) => {
+        (MechanismKind::RsaOaep, Key::RsaPrivate(key)) => {
             let oaep = oaep(params)?;
             expect_modulus_length(data, key.backend().size())?;
             oaep.decrypt(key.backend(), data).map_err(|_| Error::EncryptedDataInvalid)
@@ -187,24 +188,24 @@ pub(crate) fn decrypt_any(
 }
 
 /// Whether [`encrypt_any`] and [`decrypt_any`] implement it.
-fn is_cipher(operation: Kind) -> bool {
+fn is_cipher(operation: MechanismKind) -> bool {
     BlockMode::of(operation).is_some()
         || matches!(
             operation,
-            Kind::AesGcm
-                | Kind::AesGcmWithIv
-                | Kind::AesCcm
-                | Kind::ChaCha20
-                | Kind::ChaCha20Poly1305
-                | Kind::RsaPkcs
-                | Kind::RsaRaw
-                | Kind::RsaOaep
+            MechanismKind::AesGcm
+                | MechanismKind::AesGcmWithIv
+                | MechanismKind::AesCcm
+                | MechanismKind::ChaCha20
+                | MechanismKind::ChaCha20Poly1305
+                | MechanismKind::RsaPkcs
+                | MechanismKind::RsaRaw
+                | MechanismKind::RsaOaep
         )
 }
 
 /// The accepted CCM tag lengths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tags {
+pub enum CcmTagLengths {
     /// Only tags that are too long to guess.
     Strong,
     /// Every length in SP 800-38C, to decrypt others' ciphertexts.
@@ -214,20 +215,20 @@ pub enum Tags {
 impl Mechanism {
     /// Whether it is an authenticated cipher, or AES-GMAC, that takes a nonce and a tag of these lengths.
     /// CKM_CLOUDHSM_AES_GCM makes its own nonce and takes none.
-    pub fn takes_aead(&self, nonce_bytes: usize, tag_bits: u32, tags: Tags) -> bool {
+    pub fn takes_aead(&self, nonce_bytes: usize, tag_bits: u32, tags: CcmTagLengths) -> bool {
         // The lengths that SP 800-38D allows for general use.
         let strong = matches!(tag_bits, 96 | 104 | 112 | 120 | 128);
         match self.kind {
-            Kind::AesGcm | Kind::Gmac => nonce_bytes > 0 && strong,
-            Kind::AesGcmWithIv => nonce_bytes == 0 && strong,
-            Kind::AesCcm => {
+            MechanismKind::AesGcm | MechanismKind::Gmac => nonce_bytes > 0 && strong,
+            MechanismKind::AesGcmWithIv => nonce_bytes == 0 && strong,
+            MechanismKind::AesCcm => {
                 let tag = match tags {
-                    Tags::Strong => matches!(tag_bits, 64 | 80 | 96 | 112 | 128),
-                    Tags::All => matches!(tag_bits, 32 | 48 | 64 | 80 | 96 | 112 | 128),
+                    CcmTagLengths::Strong => matches!(tag_bits, 64 | 80 | 96 | 112 | 128),
+                    CcmTagLengths::All => matches!(tag_bits, 32 | 48 | 64 | 80 | 96 | 112 | 128),
                 };
                 (7..=13).contains(&nonce_bytes) && tag
             }
-            Kind::ChaCha20Poly1305 => nonce_bytes == 12 && tag_bits == 128,
+            MechanismKind::ChaCha20Poly1305 => nonce_bytes == 12 && tag_bits == 128,
             _ => false,
         }
     }
@@ -239,7 +240,7 @@ fn ccm<'a>(
     key: &'a SecretKey,
     mechanism: &Mechanism,
     params: &Params<'a>,
-    tags: Tags,
+    tags: CcmTagLengths,
     length: usize,
     too_long: Error,
 ) -> Result<Ccm<'a>, Error> {
@@ -262,7 +263,7 @@ fn chacha20_poly1305<'a>(
 ) -> Result<(Aead, &'a [u8], &'a [u8]), Error> {
     match *params {
         Params::Gcm { iv, aad, tag_bits }
-            if mechanism.takes_aead(iv.len(), tag_bits, Tags::Strong) =>
+            if mechanism.takes_aead(iv.len(), tag_bits, CcmTagLengths::Strong) =>
         {
             let prepared = Aead::chacha20_poly1305(key.chacha20()?);
             Ok((prepared.map_err(Error::backend("preparing ChaCha20-Poly1305"))?, iv, aad))
@@ -302,17 +303,17 @@ fn oaep<'a>(params: &Params<'a>) -> Result<Oaep<'a>, Error> {
 }
 
 /// The parameter of GCM, checked.
-struct Gcm<'a> {
+struct GcmParams<'a> {
     iv: &'a [u8],
     aad: &'a [u8],
     tag_bytes: usize,
 }
 
-impl<'a> Gcm<'a> {
+impl<'a> GcmParams<'a> {
     fn new(mechanism: &Mechanism, params: &Params<'a>) -> Result<Self, Error> {
         match *params {
             Params::Gcm { iv, aad, tag_bits }
-                if mechanism.takes_aead(iv.len(), tag_bits, Tags::Strong) =>
+                if mechanism.takes_aead(iv.len(), tag_bits, CcmTagLengths::Strong) =>
             {
                 Ok(Self { iv, aad, tag_bytes: tag_bits as usize / 8 })
             }
@@ -357,31 +358,31 @@ impl<'a> Gcm<'a> {
 
 /// One of the modes that aren't authenticated, with its parameter checked.
 struct BlockMode<'a> {
-    mode: Mode,
+    mode: CipherMode,
     iv: &'a [u8],
     padding: bool,
 }
 
 impl<'a> BlockMode<'a> {
     /// The mode of a mechanism, and whether it pads.
-    fn of(operation: Kind) -> Option<(Mode, bool)> {
+    fn of(operation: MechanismKind) -> Option<(CipherMode, bool)> {
         Some(match operation {
-            Kind::AesEcb => (Mode::Ecb, false),
-            Kind::AesCbc => (Mode::Cbc, false),
-            Kind::AesCbcPad => (Mode::Cbc, true),
-            Kind::AesCtr => (Mode::Ctr, false),
-            Kind::AesCfb8 => (Mode::Cfb8, false),
-            Kind::AesCfb128 => (Mode::Cfb128, false),
-            Kind::AesOfb => (Mode::Ofb, false),
-            Kind::AesXts => (Mode::Xts, false),
-            Kind::Des3Ecb => (Mode::Des3Ecb, false),
-            Kind::Des3Cbc => (Mode::Des3Cbc, false),
-            Kind::Des3CbcPad => (Mode::Des3Cbc, true),
+            MechanismKind::AesEcb => (CipherMode::Ecb, false),
+            MechanismKind::AesCbc => (CipherMode::Cbc, false),
+            MechanismKind::AesCbcPad => (CipherMode::Cbc, true),
+            MechanismKind::AesCtr => (CipherMode::Ctr, false),
+            MechanismKind::AesCfb8 => (CipherMode::Cfb8, false),
+            MechanismKind::AesCfb128 => (CipherMode::Cfb128, false),
+            MechanismKind::AesOfb => (CipherMode::Ofb, false),
+            MechanismKind::AesXts => (CipherMode::Xts, false),
+            MechanismKind::Des3Ecb => (CipherMode::Des3Ecb, false),
+            MechanismKind::Des3Cbc => (CipherMode::Des3Cbc, false),
+            MechanismKind::Des3CbcPad => (CipherMode::Des3Cbc, true),
             _ => return None,
         })
     }
 
-    fn new(operation: Kind, params: &Params<'a>) -> Result<Self, Error> {
+    fn new(operation: MechanismKind, params: &Params<'a>) -> Result<Self, Error> {
         let (mode, padding) = Self::of(operation).ok_or(Error::MechanismInvalid)?;
         let iv = match *params {
             Params::None if mode.iv() == 0 => &[],
@@ -394,11 +395,11 @@ impl<'a> BlockMode<'a> {
     /// Whether data of this length can be encrypted.
     fn takes(&self, length: usize) -> bool {
         match self.mode {
-            Mode::Ecb | Mode::Cbc | Mode::Des3Ecb | Mode::Des3Cbc => {
+            CipherMode::Ecb | CipherMode::Cbc | CipherMode::Des3Ecb | CipherMode::Des3Cbc => {
                 self.padding || length.is_multiple_of(self.mode.block())
             }
-            Mode::Xts => length >= BLOCK,
-            Mode::Ctr | Mode::Cfb8 | Mode::Cfb128 | Mode::Ofb => true,
+            CipherMode::Xts => length >= BLOCK,
+            CipherMode::Ctr | CipherMode::Cfb8 | CipherMode::Cfb128 | CipherMode::Ofb => true,
         }
     }
 
@@ -407,7 +408,7 @@ impl<'a> BlockMode<'a> {
         direction: Direction,
         key: &[u8],
         data: &[u8],
-    ) -> Result<SecretBytes, crate::backend::Failed> {
+    ) -> Result<SecretBytes, crate::backend::BackendError> {
         run(self.mode, direction, key, self.iv, data, self.padding)
     }
 }

@@ -4,9 +4,9 @@
 
 use cryptoki_sys as ck;
 
-use crate::backend::cipher::{BLOCK, Direction, Mode, run};
+use crate::backend::cipher::{BLOCK, CipherMode, Direction, run};
 use crate::mechanism::DERIVED_BYTES_MIN;
-use crate::{Error, Key, Kind, Mechanism, Params, SecretBytes, SecretKey};
+use crate::{Error, Key, Mechanism, MechanismKind, Params, SecretBytes, SecretKey};
 use crate::{agreement, kdf, self_test};
 
 /// Derives a secret of `length` bytes from a key; without a length, all that the mechanism gives.
@@ -28,16 +28,16 @@ pub fn derive(
         return Err(Error::KeySize);
     }
     match mechanism.kind {
-        Kind::Ecdh => agreement::derive(key, params, length),
-        Kind::AesEcbData | Kind::AesCbcData => match key {
+        MechanismKind::Ecdh => agreement::derive(key, params, length),
+        MechanismKind::AesEcbData | MechanismKind::AesCbcData => match key {
             Key::Secret(key) => encrypted(key, mechanism.kind, params, length),
             _ => Err(Error::KeyType),
         },
-        Kind::CounterKdf
-        | Kind::Hkdf
-        | Kind::HashDerive
-        | Kind::Shake128Derive
-        | Kind::Shake256Derive => match key {
+        MechanismKind::CounterKdf
+        | MechanismKind::Hkdf
+        | MechanismKind::HashDerive
+        | MechanismKind::Shake128Derive
+        | MechanismKind::Shake256Derive => match key {
             Key::Secret(key) => kdf::derive(key, mechanism, params, length),
             _ => Err(Error::KeyType),
         },
@@ -48,12 +48,13 @@ pub fn derive(
 /// The encryption of the caller's data (PKCS#11 v3.1, 6.27), of which the first bytes are the key.
 fn encrypted(
     key: &SecretKey,
-    operation: Kind,
+    operation: MechanismKind,
     params: &Params<'_>,
     length: Option<usize>,
 ) -> Result<SecretBytes, Error> {
     let Params::EncryptData { iv, data } = *params else { return Err(Error::ParameterInvalid) };
-    let mode = if operation == Kind::AesCbcData { Mode::Cbc } else { Mode::Ecb };
+    let mode =
+        if operation == MechanismKind::AesCbcData { CipherMode::Cbc } else { CipherMode::Ecb };
     let length = length.unwrap_or(data.len());
     let whole = !data.is_empty() && data.len().is_multiple_of(BLOCK);
     if iv.len() != mode.iv() || !whole || length > data.len() {

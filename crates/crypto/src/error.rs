@@ -2,7 +2,7 @@
 
 use cryptoki_sys as ck;
 
-use crate::backend::Failed;
+use crate::backend::BackendError;
 
 /// Why an operation was refused or failed. No variant carries key material or data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -82,7 +82,7 @@ impl Error {
     }
 
     /// For a backend call that only memory shortage or a bug makes fail.
-    pub(crate) fn backend(what: &'static str) -> impl Fn(Failed) -> Self {
-        move |Failed| Self::Backend(what)
+    pub(crate) fn backend(what: &'static str) -> impl Fn(BackendError) -> Self {
+        move |BackendError| Self::Backend(what)
     }
 }

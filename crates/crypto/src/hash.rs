@@ -39,7 +39,7 @@ pub(crate) const LONGEST: usize = 64;
 
 /// One row of [`Hash::facts`].
 #[derive(Clone, Copy)]
-struct Facts {
+struct HashProperties {
     /// Length of the output in bytes.
     length: usize,
     /// `CKM_…`
@@ -94,15 +94,15 @@ impl Hash {
     ];
 
     #[rustfmt::skip] // one row each
-    const fn facts(self) -> Facts {
+    const fn facts(self) -> HashProperties {
         const fn row(
             length: usize,
             mechanism: u64,
             hmac_key_type: u64,
             mgf: Option<u64>,
             prefix: &'static [u8],
-        ) -> Facts {
-            Facts { length, mechanism, hmac_key_type, mgf, prefix }
+        ) -> HashProperties {
+            HashProperties { length, mechanism, hmac_key_type, mgf, prefix }
         }
         match self {
             // CKM_MD5 and its mask function don't exist here, and nothing signs a DigestInfo of it.
@@ -208,12 +208,12 @@ impl Digest {
 
 /// Hashing piece by piece. A clone goes on from where the original stands.
 #[derive(Clone)]
-pub struct Hasher(digest::Context);
+pub struct Hasher(digest::DigestContext);
 
 impl Hasher {
     /// Starts hashing.
     pub fn new(hash: Hash) -> Self {
-        Self(digest::Context::new(hash))
+        Self(digest::DigestContext::new(hash))
     }
 
     /// The hash function that it was started with.
@@ -234,7 +234,7 @@ impl Hasher {
 
     /// Goes on from a state; `None` if it is not one of this hash.
     pub fn restored(hash: Hash, state: &[u8]) -> Option<Self> {
-        digest::Context::restored(hash, state).map(Self)
+        digest::DigestContext::restored(hash, state).map(Self)
     }
 
     /// The hash of all data taken in.

@@ -5,7 +5,7 @@
 
 use crate::backend::{cipher, digest};
 use crate::hash::LONGEST;
-use crate::{Error, Hash, Kind, Mechanism, Params, SecretBytes, SecretKey, self_test};
+use crate::{Error, Hash, Mechanism, MechanismKind, Params, SecretBytes, SecretKey, self_test};
 
 /// The pseudorandom function of [`CounterKdf`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,11 +87,11 @@ pub(crate) fn derive(
     length: Option<usize>,
 ) -> Result<SecretBytes, Error> {
     match (mechanism.kind, *params, mechanism.hash) {
-        (Kind::CounterKdf, Params::CounterKdf(kdf), _) => {
+        (MechanismKind::CounterKdf, Params::CounterKdf(kdf), _) => {
             counter(key, &kdf, length.ok_or(Error::KeySize)?)
         }
-        (Kind::Hkdf, Params::Hkdf(kdf), _) => hkdf(key.generic()?, &kdf, length),
-        (Kind::HashDerive, Params::None, Some(hash)) => {
+        (MechanismKind::Hkdf, Params::Hkdf(kdf), _) => hkdf(key.generic()?, &kdf, length),
+        (MechanismKind::HashDerive, Params::None, Some(hash)) => {
             let whole = hash.digest_on_stack(key.bytes().as_bytes());
             let whole = SecretBytes::copied(whole.as_bytes());
             match length {
@@ -102,10 +102,10 @@ pub(crate) fn derive(
                 Some(_) => Err(Error::KeySize),
             }
         }
-        (Kind::Shake128Derive, Params::None, _) => {
+        (MechanismKind::Shake128Derive, Params::None, _) => {
             Ok(digest::shake128(key.bytes().as_bytes(), length.ok_or(Error::KeySize)?))
         }
-        (Kind::Shake256Derive, Params::None, _) => {
+        (MechanismKind::Shake256Derive, Params::None, _) => {
             Ok(digest::shake256(key.bytes().as_bytes(), length.ok_or(Error::KeySize)?))
         }
         _ => Err(Error::ParameterInvalid),
@@ -191,6 +191,6 @@ pub fn pbkdf2(
     if iterations == 0 || length == 0 {
         return Err(Error::ParameterInvalid);
     }
-    self_test::before_kind(Kind::Pbkdf2, None)?;
+    self_test::before_kind(MechanismKind::Pbkdf2, None)?;
     digest::pbkdf2(hash, password, salt, iterations, length).map_err(Error::backend("PBKDF2"))
 }

@@ -7,36 +7,41 @@ use cryptoki_sys as ck;
 
 use crate::backend::slh_dsa::{SlhDsaInput, SlhDsaKey};
 use crate::{
-    AgreementKdf, Curve, Error, Hash, Key, Kind, Params, Scheme, SlhDsaSet, agreement, mechanism,
-    verify,
+    AgreementKdf, Curve, Error, Hash, Key, MechanismKind, Params, Scheme, SlhDsaSet, agreement,
+    mechanism, verify,
 };
 
 /// One test.
-pub(crate) struct Check {
+pub(crate) struct KnownAnswerTest {
     /// Its name in an error.
     pub(crate) name: &'static str,
     /// The kinds of mechanisms that it tests.
-    pub(crate) covers: &'static [Kind],
+    pub(crate) covers: &'static [MechanismKind],
     /// Whether the answer was the known one.
     pub(crate) run: fn() -> Result<bool, Error>,
 }
 
 const fn check(
     name: &'static str,
-    covers: &'static [Kind],
+    covers: &'static [MechanismKind],
     run: fn() -> Result<bool, Error>,
-) -> Check {
-    Check { name, covers, run }
+) -> KnownAnswerTest {
+    KnownAnswerTest { name, covers, run }
 }
 
-const SLH_DSA: &[Kind] = &[Kind::GenerateSlhDsa, Kind::SlhDsa, Kind::HashSlhDsa];
+const SLH_DSA: &[MechanismKind] =
+    &[MechanismKind::GenerateSlhDsa, MechanismKind::SlhDsa, MechanismKind::HashSlhDsa];
 
 /// All of them; [`crate::self_test`] runs each before the first use of what it covers.
-pub(crate) const CHECKS: &[Check] = &[
-    check("self-test of ECDSA on secp256k1", &[Kind::GenerateEc, Kind::Ecdsa], secp256k1),
-    check("self-test of X25519", &[Kind::GenerateMontgomery, Kind::Ecdh], x25519),
-    check("self-test of ANSI X9.63's key derivation", &[Kind::Ecdh], x963),
-    check("self-test of SP 800-56C's one-step key derivation", &[Kind::Ecdh], one_step),
+pub(crate) const CHECKS: &[KnownAnswerTest] = &[
+    check(
+        "self-test of ECDSA on secp256k1",
+        &[MechanismKind::GenerateEc, MechanismKind::Ecdsa],
+        secp256k1,
+    ),
+    check("self-test of X25519", &[MechanismKind::GenerateMontgomery, MechanismKind::Ecdh], x25519),
+    check("self-test of ANSI X9.63's key derivation", &[MechanismKind::Ecdh], x963),
+    check("self-test of SP 800-56C's one-step key derivation", &[MechanismKind::Ecdh], one_step),
     check("self-test of SLH-DSA with SHA2", SLH_DSA, slh_dsa_sha2),
     check("self-test of SLH-DSA with SHAKE", SLH_DSA, slh_dsa_shake),
 ];

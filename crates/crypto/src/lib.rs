@@ -47,7 +47,7 @@ pub mod symmetric;
 mod wrap;
 
 pub use agreement::AgreementKdf;
-pub use cipher::{Tags, decrypt, encrypt};
+pub use cipher::{CcmTagLengths, decrypt, encrypt};
 pub use curve::Curve;
 pub use derive::derive;
 pub use error::Error;
@@ -59,7 +59,7 @@ pub use key::{
     generate_secret,
 };
 pub use mac::{MAC_PART_BYTES, mac_check, mac_finish, mac_update};
-pub use mechanism::{Kind, Mechanism};
+pub use mechanism::{Mechanism, MechanismKind};
 pub use params::Params;
 pub use random::random;
 pub use scheme::{Scheme, SlhDsaSet};

@@ -9,11 +9,12 @@ use subtle::ConstantTimeEq;
 
 use crate::backend::aead::Aead;
 use crate::backend::{cipher, digest};
-use crate::cipher::Tags;
+use crate::cipher::CcmTagLengths;
 use crate::hash::LONGEST;
 use crate::symmetric::{self, AeadKey, NONCE_BYTES};
 use crate::{
-    Error, Hash, Key, Kind, Mechanism, Params, SecretBytes, SecretKey, random, resumed, self_test,
+    Error, Hash, Key, Mechanism, MechanismKind, Params, SecretBytes, SecretKey, random, resumed,
+    self_test,
 };
 
 /// The shortest MAC, in bytes: "at least 32 bits" (SP 800-224, 4.2; SP 800-38B, appendix A, advises 64).
@@ -58,11 +59,17 @@ pub fn mac_update(
     let before = before.as_ref().map(SecretBytes::as_bytes);
     let after = match mechanism.hash {
         Some(hash) => hmac_part(hash, key.generic()?, before, data, false)?,
-        None if mechanism.kind == Kind::Gmac => resumed::gmac_update(key.aes()?, before, data)?,
+        None if mechanism.kind == MechanismKind::Gmac => {
+            resumed::gmac_update(key.aes()?, before, data)?
+        }
         None => {
             // CMAC is CBC but for its last block (SP 800-38B, 6.2).
             let key_type = mechanism.key_type.ok_or(Error::MechanismInvalid)?;
-            let mode = if mechanism.is_des3() { cipher::Mode::Des3Cbc } else { cipher::Mode::Cbc };
+            let mode = if mechanism.is_des3() {
+                cipher::CipherMode::Des3Cbc
+            } else {
+                cipher::CipherMode::Cbc
+            };
             let iv = before.unwrap_or(&[0; cipher::BLOCK][..mode.block()]);
             let key = key.of_type(key_type)?;
             let chain = cipher::run(mode, cipher::Direction::Encrypt, key, iv, data, false);
@@ -115,7 +122,7 @@ fn sealing(key: &SecretKey) -> Result<AeadKey, Error> {
 fn bound(mechanism: &Mechanism) -> Vec<u8> {
     let function = match mechanism.hash {
         Some(hash) => hash.mechanism(),
-        None if mechanism.kind == Kind::Gmac => ck::CKM_AES_GMAC,
+        None if mechanism.kind == MechanismKind::Gmac => ck::CKM_AES_GMAC,
         None if mechanism.is_des3() => ck::CKM_DES3_CMAC,
         None => ck::CKM_AES_CMAC,
     };
@@ -132,7 +139,7 @@ pub(crate) fn mac(
     data: &[u8],
 ) -> Result<Vec<u8>, Error> {
     let state = open(key, mechanism, state)?;
-    if mechanism.kind == Kind::Gmac {
+    if mechanism.kind == MechanismKind::Gmac {
         return gmac(key, mechanism, params, state.as_ref(), data);
     }
     let mut tag = match (state, mechanism.hash) {
@@ -164,8 +171,8 @@ pub(crate) fn mac(
         }
     };
     match (mechanism.kind, *params) {
-        (Kind::Hmac | Kind::Cmac, Params::None) => Ok(tag),
-        (Kind::HmacGeneral | Kind::CmacGeneral, Params::MacLength(length))
+        (MechanismKind::Hmac | MechanismKind::Cmac, Params::None) => Ok(tag),
+        (MechanismKind::HmacGeneral | MechanismKind::CmacGeneral, Params::MacLength(length))
             if (MAC_BYTES_MIN..=tag.len()).contains(&length) =>
         {
             tag.truncate(length);
@@ -184,7 +191,7 @@ fn gmac(
 ) -> Result<Vec<u8>, Error> {
     match *params {
         Params::Gcm { iv, aad: [], tag_bits }
-            if mechanism.takes_aead(iv.len(), tag_bits, Tags::Strong) =>
+            if mechanism.takes_aead(iv.len(), tag_bits, CcmTagLengths::Strong) =>
         {
             let tag_bytes = tag_bits as usize / 8;
             if let Some(state) = state {

@@ -157,7 +157,7 @@ fn raise_lock_limit() -> io::Result<Option<u64>> {
 ///
 /// Each takes a page or more of the limit of locked memory: for master keys, not for users' keys.
 pub struct LockedBytes {
-    mapping: Mapping,
+    mapping: MemoryMapping,
     length: usize,
 }
 
@@ -216,12 +216,12 @@ impl Drop for LockedBytes {
 }
 
 /// Readable and writable pages, unmapped on drop.
-struct Mapping {
+struct MemoryMapping {
     start: NonNull<u8>,
     length: usize,
 }
 
-impl Mapping {
+impl MemoryMapping {
     fn new(length: usize, flags: libc::c_int, descriptor: libc::c_int) -> io::Result<Self> {
         let access = libc::PROT_READ | libc::PROT_WRITE;
         // SAFETY: a new mapping at an address of the kernel's choice touches no other memory.
@@ -253,7 +253,7 @@ impl Mapping {
     }
 }
 
-impl Drop for Mapping {
+impl Drop for MemoryMapping {
     fn drop(&mut self) {
         // SAFETY: the mapping is ours and isn't used afterwards. Unmapping unlocks.
         unsafe { libc::munmap(self.start.as_ptr().cast(), self.length) };
@@ -262,7 +262,7 @@ impl Drop for Mapping {
 
 /// Pages that only this process can see: memfd_secret(2), Linux 5.14 and later. They are locked and
 /// left out of dumps by nature.
-fn map_secret(length: usize) -> io::Result<Mapping> {
+fn map_secret(length: usize) -> io::Result<MemoryMapping> {
     // SAFETY: takes a flag, and returns a new descriptor or -1.
     let descriptor = unsafe { libc::syscall(libc::SYS_memfd_secret, libc::O_CLOEXEC) };
     let descriptor = libc::c_int::try_from(descriptor).map_err(|_| out_of_memory())?;
@@ -271,7 +271,7 @@ fn map_secret(length: usize) -> io::Result<Mapping> {
         let size = libc::off_t::try_from(length).map_err(|_| out_of_memory())?;
         // SAFETY: the descriptor is open and ours.
         check(unsafe { libc::ftruncate(descriptor, size) })?;
-        Mapping::new(length, libc::MAP_SHARED, descriptor)
+        MemoryMapping::new(length, libc::MAP_SHARED, descriptor)
     })();
     // SAFETY: the descriptor is ours; a mapping outlives it.
     unsafe { libc::close(descriptor) };
@@ -280,8 +280,8 @@ fn map_secret(length: usize) -> io::Result<Mapping> {
 }
 
 /// Ordinary pages, locked, left out of dumps, and empty in a forked child.
-fn map_locked(length: usize) -> io::Result<Mapping> {
-    let mapping = Mapping::new(length, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS, -1)?;
+fn map_locked(length: usize) -> io::Result<MemoryMapping> {
+    let mapping = MemoryMapping::new(length, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS, -1)?;
     // SAFETY: the range is a mapping of ours.
     check(unsafe { libc::mlock(mapping.start.as_ptr().cast(), length) })?;
     mapping.advise(libc::MADV_DONTDUMP)?.advise(libc::MADV_WIPEONFORK)
@@ -324,8 +324,8 @@ mod tests {
     fn a_page_that_the_kernel_does_not_back_is_an_error_and_no_signal() {
         // SAFETY: the name is a C string.
         let empty = unsafe { libc::memfd_create(c"empty".as_ptr(), libc::MFD_CLOEXEC) };
-        let mapping =
-            Mapping::new(8192, libc::MAP_SHARED, empty).expect("a mapping beyond the file's end");
+        let mapping = MemoryMapping::new(8192, libc::MAP_SHARED, empty)
+            .expect("a mapping beyond the file's end");
         assert!(mapping.populate().is_err());
     }
 

@@ -1,6 +1,6 @@
 //! The cryptographic module of this build: AWS-LC, or with the feature `fips` its validated version.
 
-use crate::{Hash, Kind, Mechanism, backend};
+use crate::{Hash, Mechanism, MechanismKind, backend};
 
 /// Whether this is the build on the validated module.
 pub(crate) const FIPS_BUILD: bool = cfg!(feature = "fips");
@@ -18,12 +18,15 @@ pub fn in_fips_mode() -> bool {
 /// Whether this build has the mechanism.
 pub(crate) const fn has(mechanism: &Mechanism) -> bool {
     let left_out = match mechanism.kind {
-        Kind::GenerateMlDsa | Kind::MlDsa | Kind::MlDsaMu | Kind::HashMlDsa => true,
+        MechanismKind::GenerateMlDsa
+        | MechanismKind::MlDsa
+        | MechanismKind::MlDsaMu
+        | MechanismKind::HashMlDsa => true,
         // The validated module has the algorithm, but can't read or write its keys.
-        Kind::GenerateMlKem | Kind::MlKem => true,
+        MechanismKind::GenerateMlKem | MechanismKind::MlKem => true,
         // It compares the tag in variable time (CVE-2026-3337).
-        Kind::AesCcm => true,
-        Kind::Hmac | Kind::HmacGeneral => matches!(
+        MechanismKind::AesCcm => true,
+        MechanismKind::Hmac | MechanismKind::HmacGeneral => matches!(
             mechanism.hash,
             Some(Hash::Sha3_224 | Hash::Sha3_256 | Hash::Sha3_384 | Hash::Sha3_512)
         ),

@@ -2,7 +2,7 @@
 
 use crate::{AgreementKdf, CounterKdf, Error, Hash, Hkdf};
 
-/// The parameter of one operation. Each [`crate::Kind`] takes one of these forms; another one is
+/// The parameter of one operation. Each [`crate::MechanismKind`] takes one of these forms; another one is
 /// [`Error::ParameterInvalid`].
 #[derive(Clone, Copy)]
 pub enum Params<'a> {

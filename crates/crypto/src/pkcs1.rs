@@ -13,7 +13,7 @@ use subtle::{
 };
 
 use crate::backend::digest;
-use crate::backend::rsa::{Part, RsaKey};
+use crate::backend::rsa::{RsaComponent, RsaKey};
 use crate::hash::LONGEST;
 use crate::{Error, Hash, SecretBytes};
 
@@ -25,7 +25,8 @@ const FIRST_ZERO: u32 = 10;
 /// The secret of a key that made-up messages depend on: SHA-256 of the private exponent, in the
 /// modulus's length.
 pub(crate) fn rejection_secret(key: &RsaKey) -> Result<SecretBytes, Error> {
-    let exponent = key.part(Part::PrivateExponent).map_err(Error::backend("RSA decryption"))?;
+    let exponent =
+        key.part(RsaComponent::PrivateExponent).map_err(Error::backend("RSA decryption"))?;
     let mut padded = SecretBytes::zeroed(key.size());
     let start = padded.len().checked_sub(exponent.len()).ok_or(Error::KeyInvalid)?;
     padded.as_mut_bytes()[start..].copy_from_slice(exponent.as_bytes());

@@ -207,7 +207,7 @@ pub enum SlhDsaSet {
 }
 
 /// One row of [`SlhDsaSet::facts`].
-struct SetFacts {
+struct ParameterSetInfo {
     name: &'static str,
     parameter_set: u64,
     /// FIPS 205's n, in bytes.
@@ -235,9 +235,9 @@ impl SlhDsaSet {
     ];
 
     #[rustfmt::skip] // one row each
-    fn facts(self) -> SetFacts {
+    fn facts(self) -> ParameterSetInfo {
         let row = |name, parameter_set, security_bytes, signature_bytes, arc| {
-            SetFacts { name, parameter_set, security_bytes, signature_bytes, arc }
+            ParameterSetInfo { name, parameter_set, security_bytes, signature_bytes, arc }
         };
         match self {
             Self::Sha2_128s => row("slh-dsa-sha2-128s", ck::CKP_SLH_DSA_SHA2_128S, 16, 7856, 20),

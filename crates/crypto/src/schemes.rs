@@ -5,11 +5,11 @@
 use cryptoki_sys as ck;
 
 use crate::backend::digest;
-use crate::backend::raw_key::{Eddsa, RawKey};
+use crate::backend::raw_key::{EddsaVariant, RawKey};
 use crate::backend::slh_dsa::{SlhDsaInput, SlhDsaKey};
 use crate::hash::Digest;
 use crate::module::FIPS_BUILD;
-use crate::{Error, Hash, Key, Kind, Mechanism, Params, Scheme, SecretBytes, self_test};
+use crate::{Error, Hash, Key, Mechanism, MechanismKind, Params, Scheme, SecretBytes, self_test};
 
 /// The longest context of a signature, in bytes (RFC 8032, 5.1; FIPS 204, 5.2).
 pub(crate) const CONTEXT_BYTES_MAX: usize = 255;
@@ -17,15 +17,15 @@ pub(crate) const CONTEXT_BYTES_MAX: usize = 255;
 const MU_BYTES: usize = 64;
 
 /// Whether [`sign`] and [`verify`] implement it.
-pub(crate) fn signs(operation: Kind) -> bool {
+pub(crate) fn signs(operation: MechanismKind) -> bool {
     matches!(
         operation,
-        Kind::Eddsa
-            | Kind::MlDsa
-            | Kind::HashMlDsa
-            | Kind::MlDsaMu
-            | Kind::SlhDsa
-            | Kind::HashSlhDsa
+        MechanismKind::Eddsa
+            | MechanismKind::MlDsa
+            | MechanismKind::HashMlDsa
+            | MechanismKind::MlDsaMu
+            | MechanismKind::SlhDsa
+            | MechanismKind::HashSlhDsa
     )
 }
 
@@ -39,19 +39,23 @@ pub(crate) fn sign(
 ) -> Result<Vec<u8>, Error> {
     let Key::SchemePrivate(key) = key else { return Err(Error::KeyType) };
     let key_public = key.public();
-    let signature = match Input::new(mechanism, key.scheme(), params, key_public, data, prehashed)?
-    {
-        // Its nonces are deterministic, so a faulty and a correct signature of one message reveal the key (Poddebniak
-        // and others, EuroS&P 2018).
-        Input::Eddsa(input) => input
-            .get()
-            .sign(key.seed().as_bytes(), key_public)
-            .and_then(|made| input.get().verify(key_public, &made).map(|()| made)),
-        Input::Message(context) => key.backend().ml_dsa_sign(data, context),
-        Input::Mu(mu) => key.backend().ml_dsa_sign_mu(&mu),
-        Input::SlhDsa(context) => slh_dsa(key.backend())?.sign(SlhDsaInput::Message(data), context),
-        Input::SlhDsaHash(input) => slh_dsa(key.backend())?.sign(input.get(), input.context),
-    };
+    let signature =
+        match SchemeInput::new(mechanism, key.scheme(), params, key_public, data, prehashed)? {
+            // Its nonces are deterministic, so a faulty and a correct signature of one message reveal the key (Poddebniak
+            // and others, EuroS&P 2018).
+            SchemeInput::Eddsa(input) => input
+                .get()
+                .sign(key.seed().as_bytes(), key_public)
+                .and_then(|made| input.get().verify(key_public, &made).map(|()| made)),
+            SchemeInput::Message(context) => key.backend().ml_dsa_sign(data, context),
+            SchemeInput::Mu(mu) => key.backend().ml_dsa_sign_mu(&mu),
+            SchemeInput::SlhDsa(context) => {
+                slh_dsa(key.backend())?.sign(SlhDsaInput::Message(data), context)
+            }
+            SchemeInput::SlhDsaHash(input) => {
+                slh_dsa(key.backend())?.sign(input.get(), input.context)
+            }
+        };
     signature.map_err(Error::backend("signature"))
 }
 
@@ -65,18 +69,18 @@ pub(crate) fn verify(
     signature: &[u8],
 ) -> Result<(), Error> {
     let Key::SchemePublic(key) = key else { return Err(Error::KeyType) };
-    let input = Input::new(mechanism, key.scheme(), params, key.public(), data, prehashed)?;
+    let input = SchemeInput::new(mechanism, key.scheme(), params, key.public(), data, prehashed)?;
     if signature.len() != key.scheme().signature_bytes() {
         return Err(Error::SignatureLength);
     }
     match input {
-        Input::Eddsa(input) => input.get().verify(key.public(), signature),
-        Input::Message(context) => key.backend().ml_dsa_verify(data, context, signature),
-        Input::Mu(mu) => key.backend().ml_dsa_verify_mu(&mu, signature),
-        Input::SlhDsa(context) => {
+        SchemeInput::Eddsa(input) => input.get().verify(key.public(), signature),
+        SchemeInput::Message(context) => key.backend().ml_dsa_verify(data, context, signature),
+        SchemeInput::Mu(mu) => key.backend().ml_dsa_verify_mu(&mu, signature),
+        SchemeInput::SlhDsa(context) => {
             slh_dsa(key.backend())?.verify(SlhDsaInput::Message(data), context, signature)
         }
-        Input::SlhDsaHash(input) => {
+        SchemeInput::SlhDsaHash(input) => {
             slh_dsa(key.backend())?.verify(input.get(), input.context, signature)
         }
     }
@@ -84,7 +88,7 @@ pub(crate) fn verify(
 }
 
 /// The backend's input.
-enum Input<'a> {
+enum SchemeInput<'a> {
     Eddsa(EddsaInput<'a>),
     /// The message itself, in this context.
     Message(&'a [u8]),
@@ -124,16 +128,16 @@ enum EddsaInput<'a> {
 }
 
 impl EddsaInput<'_> {
-    fn get(&self) -> Eddsa<'_> {
+    fn get(&self) -> EddsaVariant<'_> {
         match self {
-            Self::Pure(message) => Eddsa::Pure(message),
-            Self::Context(message, context) => Eddsa::Context(message, context),
-            Self::Prehashed(hash, context) => Eddsa::Prehashed(hash, context),
+            Self::Pure(message) => EddsaVariant::Pure(message),
+            Self::Context(message, context) => EddsaVariant::Context(message, context),
+            Self::Prehashed(hash, context) => EddsaVariant::Prehashed(hash, context),
         }
     }
 }
 
-impl<'a> Input<'a> {
+impl<'a> SchemeInput<'a> {
     fn new(
         mechanism: &Mechanism,
         scheme: Scheme,
@@ -143,17 +147,21 @@ impl<'a> Input<'a> {
         prehashed: bool,
     ) -> Result<Self, Error> {
         match mechanism.kind {
-            Kind::Eddsa if scheme == Scheme::Ed25519 => eddsa(params, data, prehashed),
-            Kind::MlDsa if scheme.is_ml_dsa() => pure(params, prehashed).map(Self::Message),
-            Kind::SlhDsa if scheme.is_slh_dsa() => pure(params, prehashed).map(Self::SlhDsa),
-            Kind::HashMlDsa if scheme.is_ml_dsa() => {
+            MechanismKind::Eddsa if scheme == Scheme::Ed25519 => eddsa(params, data, prehashed),
+            MechanismKind::MlDsa if scheme.is_ml_dsa() => {
+                pure(params, prehashed).map(Self::Message)
+            }
+            MechanismKind::SlhDsa if scheme.is_slh_dsa() => {
+                pure(params, prehashed).map(Self::SlhDsa)
+            }
+            MechanismKind::HashMlDsa if scheme.is_ml_dsa() => {
                 let input = hashed(mechanism, params, data, prehashed)?;
                 hashed_mu(&input, public).map(Self::Mu)
             }
-            Kind::HashSlhDsa if scheme.is_slh_dsa() => {
+            MechanismKind::HashSlhDsa if scheme.is_slh_dsa() => {
                 hashed(mechanism, params, data, prehashed).map(Self::SlhDsaHash)
             }
-            Kind::MlDsaMu if scheme.is_ml_dsa() => {
+            MechanismKind::MlDsaMu if scheme.is_ml_dsa() => {
                 params.expect_none()?;
                 match data.try_into() {
                     Ok(mu) if !prehashed => Ok(Self::Mu(mu)),
@@ -165,7 +173,11 @@ impl<'a> Input<'a> {
     }
 }
 
-fn eddsa<'a>(params: &Params<'a>, data: &'a [u8], prehashed: bool) -> Result<Input<'a>, Error> {
+fn eddsa<'a>(
+    params: &Params<'a>,
+    data: &'a [u8],
+    prehashed: bool,
+) -> Result<SchemeInput<'a>, Error> {
     let input = match *params {
         // An empty context means plain Ed25519. RFC 8032 (8.3) advises against Ed25519ctx without a context, and
         // the backend refuses it.
@@ -191,7 +203,7 @@ fn eddsa<'a>(params: &Params<'a>, data: &'a [u8], prehashed: bool) -> Result<Inp
         }
         _ => return Err(Error::ParameterInvalid),
     };
-    Ok(Input::Eddsa(input))
+    Ok(SchemeInput::Eddsa(input))
 }
 
 /// The context of a message that is signed as it is.

@@ -11,7 +11,7 @@
 //! must.
 
 use crate::backend::kem::{CIPHERTEXT_BYTES, MlKem, PUBLIC_BYTES, SECRET_BYTES, SEED_BYTES};
-use crate::backend::{Failed, digest, kem};
+use crate::backend::{BackendError, digest, kem};
 use crate::memory::LockedBytes;
 use crate::symmetric::{AeadKey, NONCE_BYTES, TAG_BYTES};
 use crate::{Error, Hash, SecretBytes, random};
@@ -104,9 +104,12 @@ impl SealingKeyPair {
         key.open(nonce, aad, ciphertext)
     }
 
-    fn decapsulate(&self, encapsulated: &[u8; ENCAPSULATED_BYTES]) -> Result<SecretBytes, Failed> {
+    fn decapsulate(
+        &self,
+        encapsulated: &[u8; ENCAPSULATED_BYTES],
+    ) -> Result<SecretBytes, BackendError> {
         let (ciphertext, ephemeral) = split::<CIPHERTEXT_BYTES, SECRET_BYTES>(encapsulated)?;
-        let private = self.x25519.as_bytes().try_into().map_err(|_| Failed)?;
+        let private = self.x25519.as_bytes().try_into().map_err(|_| BackendError)?;
         let traditional = kem::x25519(private, ephemeral)?;
         let post_quantum = self.ml_kem.decapsulate(ciphertext)?;
         Ok(combine(&post_quantum, &traditional, ephemeral, &self.public_key[PUBLIC_BYTES..]))
@@ -135,9 +138,9 @@ pub fn seal_to(
 fn encapsulate(
     public_key: &[u8],
     ephemeral: &SecretBytes,
-) -> Result<(SecretBytes, Vec<u8>), Failed> {
+) -> Result<(SecretBytes, Vec<u8>), BackendError> {
     let (ml_kem, x25519) = split::<PUBLIC_BYTES, SECRET_BYTES>(public_key)?;
-    let ephemeral = ephemeral.as_bytes().try_into().map_err(|_| Failed)?;
+    let ephemeral = ephemeral.as_bytes().try_into().map_err(|_| BackendError)?;
     let ephemeral_public = kem::x25519_public(ephemeral);
     let traditional = kem::x25519(ephemeral, x25519)?;
     let (post_quantum, ciphertext) = MlKem::from_public(ml_kem)?.encapsulate()?;
@@ -178,7 +181,7 @@ fn schedule(secret: &SecretBytes, info: &[u8]) -> Result<(AeadKey, [u8; NONCE_BY
     Ok((AeadKey::from_secret(&key)?, nonce))
 }
 
-fn labeled_extract(salt: &[u8], label: &[u8], key: &[u8]) -> Result<SecretBytes, Failed> {
+fn labeled_extract(salt: &[u8], label: &[u8], key: &[u8]) -> Result<SecretBytes, BackendError> {
     let labeled = SecretBytes::new([VERSION, SUITE, label, key].concat());
     digest::hkdf_extract(Hash::Sha256, salt, labeled.as_bytes())
 }
@@ -188,16 +191,18 @@ fn labeled_expand(
     label: &[u8],
     context: &[u8],
     length: usize,
-) -> Result<SecretBytes, Failed> {
-    let length_bytes = u16::try_from(length).map_err(|_| Failed)?.to_be_bytes();
+) -> Result<SecretBytes, BackendError> {
+    let length_bytes = u16::try_from(length).map_err(|_| BackendError)?.to_be_bytes();
     let labeled = [&length_bytes[..], VERSION, SUITE, label, context].concat();
     digest::hkdf_expand(Hash::Sha256, secret.as_bytes(), &labeled, length)
 }
 
 /// Bytes of exactly two lengths, one after the other.
-fn split<const N: usize, const M: usize>(bytes: &[u8]) -> Result<(&[u8; N], &[u8; M]), Failed> {
-    let (first, second) = bytes.split_first_chunk::<N>().ok_or(Failed)?;
-    Ok((first, second.try_into().map_err(|_| Failed)?))
+fn split<const N: usize, const M: usize>(
+    bytes: &[u8],
+) -> Result<(&[u8; N], &[u8; M]), BackendError> {
+    let (first, second) = bytes.split_first_chunk::<N>().ok_or(BackendError)?;
+    Ok((first, second.try_into().map_err(|_| BackendError)?))
 }
 
 #[cfg(test)]

@@ -17,8 +17,8 @@ use cryptoki_sys as ck;
 
 use crate::known_answers::CHECKS;
 use crate::{
-    CounterKdf, Error, Hash, Key, Kind, Mechanism, NumberField, Params, Prf, backend, decrypt,
-    derive, encrypt, mechanism, sign, wrap,
+    CounterKdf, Error, Hash, Key, Mechanism, MechanismKind, NumberField, Params, Prf, backend,
+    decrypt, derive, encrypt, mechanism, sign, wrap,
 };
 
 /// The algorithm that gave a wrong answer.
@@ -40,7 +40,7 @@ thread_local! {
 /// [`Error::SelfTest`] with the name of the algorithm that gave a wrong answer: nothing may be used then.
 pub fn self_test() -> Result<(), Error> {
     of_backend()?;
-    passes(|kind, _| kind == Kind::GenerateMontgomery)
+    passes(|kind, _| kind == MechanismKind::GenerateMontgomery)
 }
 
 /// The algorithm that gave a wrong answer, if any.
@@ -57,7 +57,7 @@ pub(crate) fn before(mechanism: &Mechanism) -> Result<(), Error> {
 }
 
 /// As [`before`], of a mechanism's kind and hash.
-pub(crate) fn before_kind(kind: Kind, hash: Option<Hash>) -> Result<(), Error> {
+pub(crate) fn before_kind(kind: MechanismKind, hash: Option<Hash>) -> Result<(), Error> {
     static PASSED: [[AtomicBool; HASHES]; KINDS_MAX] =
         [const { [const { AtomicBool::new(false) }; HASHES] }; KINDS_MAX];
     let place = &PASSED[kind as usize][hash.map_or(HASHES - 1, |hash| hash as usize)];
@@ -79,7 +79,7 @@ fn of_backend() -> Result<(), Error> {
 }
 
 /// Runs each test that covers an `asked` kind and hash, once per process.
-fn passes(asked: impl Fn(Kind, Option<Hash>) -> bool) -> Result<(), Error> {
+fn passes(asked: impl Fn(MechanismKind, Option<Hash>) -> bool) -> Result<(), Error> {
     static ANSWERED: [OnceLock<bool>; ANSWERS.len()] = [const { OnceLock::new() }; ANSWERS.len()];
     static CHECKED: [OnceLock<bool>; CHECKS.len()] = [const { OnceLock::new() }; CHECKS.len()];
     for (answer, result) in ANSWERS.iter().zip(&ANSWERED) {
@@ -114,11 +114,11 @@ fn told(name: &'static str, passed: bool) -> Result<(), Error> {
 
 /// One known answer.
 #[derive(Clone, Copy)]
-struct Answer {
+struct KnownAnswer {
     mechanism: u64,
     /// Its name in an error.
     name: &'static str,
-    use_: Use,
+    use_: TestedFunction,
     key_type: u64,
     key: &'static [u8],
     params: Params<'static>,
@@ -128,7 +128,7 @@ struct Answer {
 
 /// The function that is tested.
 #[derive(Clone, Copy)]
-enum Use {
+enum TestedFunction {
     Encrypt,
     Decrypt,
     Sign,
@@ -141,9 +141,9 @@ enum Use {
 const SHA384_LIKE: &[Hash] = &[Hash::Sha384, Hash::Sha512, Hash::Sha512_224, Hash::Sha512_256];
 const SHA3: &[Hash] = &[Hash::Sha3_224, Hash::Sha3_256, Hash::Sha3_384, Hash::Sha3_512];
 
-impl Answer {
+impl KnownAnswer {
     /// The kinds of mechanisms that it tests, and of those with a hash, the hash.
-    fn covers(&self) -> Vec<(Kind, Option<Hash>)> {
+    fn covers(&self) -> Vec<(MechanismKind, Option<Hash>)> {
         let hashes: &[Hash] = match self.hash() {
             None => &[],
             Some(Hash::Sha1) => &[Hash::Sha1],
@@ -151,31 +151,38 @@ impl Answer {
             Some(hash) if SHA3.contains(&hash) => SHA3,
             Some(_) => SHA384_LIKE,
         };
-        let with = |kinds: &[Kind]| {
+        let with = |kinds: &[MechanismKind]| {
             let pairs =
                 kinds.iter().flat_map(|kind| hashes.iter().map(|hash| (*kind, Some(*hash))));
             pairs.collect()
         };
-        let alone = |kinds: &[Kind]| kinds.iter().map(|kind| (*kind, None)).collect();
-        if let Use::Digest(_) = self.use_ {
+        let alone = |kinds: &[MechanismKind]| kinds.iter().map(|kind| (*kind, None)).collect();
+        if let TestedFunction::Digest(_) = self.use_ {
             return with(&[
-                Kind::RsaPkcs,
-                Kind::RsaPss,
-                Kind::Ecdsa,
-                Kind::HashMlDsa,
-                Kind::HashSlhDsa,
-                Kind::HashDerive,
-                Kind::Digest,
+                MechanismKind::RsaPkcs,
+                MechanismKind::RsaPss,
+                MechanismKind::Ecdsa,
+                MechanismKind::HashMlDsa,
+                MechanismKind::HashSlhDsa,
+                MechanismKind::HashDerive,
+                MechanismKind::Digest,
             ]);
         }
         match mechanism::find(self.mechanism).map(|mechanism| mechanism.kind) {
-            Some(Kind::AesEcb) => alone(&[Kind::AesEcb, Kind::AesEcbData]),
-            Some(Kind::Cmac) => alone(&[Kind::Cmac, Kind::CmacGeneral, Kind::CounterKdf]),
-            Some(Kind::AesKeyWrap) => alone(&[Kind::AesKeyWrap, Kind::AesKeyWrapPkcs5]),
-            Some(Kind::Hmac) => {
+            Some(MechanismKind::AesEcb) => {
+                alone(&[MechanismKind::AesEcb, MechanismKind::AesEcbData])
+            }
+            Some(MechanismKind::Cmac) => {
+                alone(&[MechanismKind::Cmac, MechanismKind::CmacGeneral, MechanismKind::CounterKdf])
+            }
+            Some(MechanismKind::AesKeyWrap) => {
+                alone(&[MechanismKind::AesKeyWrap, MechanismKind::AesKeyWrapPkcs5])
+            }
+            Some(MechanismKind::Hmac) => {
                 // A derivation's parameter names its hash.
-                let derivations = alone(&[Kind::CounterKdf, Kind::Hkdf, Kind::Pbkdf2]);
-                [with(&[Kind::Hmac, Kind::HmacGeneral]), derivations].concat()
+                let derivations =
+                    alone(&[MechanismKind::CounterKdf, MechanismKind::Hkdf, MechanismKind::Pbkdf2]);
+                [with(&[MechanismKind::Hmac, MechanismKind::HmacGeneral]), derivations].concat()
             }
             Some(other) => alone(&[other]),
             None => Vec::new(),
@@ -184,7 +191,7 @@ impl Answer {
 
     fn hash(&self) -> Option<Hash> {
         match self.use_ {
-            Use::Digest(hash) => Some(hash),
+            TestedFunction::Digest(hash) => Some(hash),
             _ => mechanism::find(self.mechanism).and_then(|mechanism| mechanism.hash),
         }
     }
@@ -195,20 +202,22 @@ impl Answer {
     }
 
     fn give(&self) -> Result<Vec<u8>, Error> {
-        if let Use::Digest(hash) = self.use_ {
+        if let TestedFunction::Digest(hash) = self.use_ {
             return Ok(hash.digest(self.input));
         }
         let mechanism = mechanism::find(self.mechanism).ok_or(Error::MechanismInvalid)?;
         let key = Key::from_secret(self.key_type, self.key.to_vec())?;
         match self.use_ {
-            Use::Encrypt => encrypt(&key, mechanism, &self.params, self.input),
-            Use::Decrypt => Ok(decrypt(&key, mechanism, &self.params, self.input)?.into_plain()),
-            Use::Sign => sign(&key, mechanism, &self.params, self.input, false),
-            Use::Wrap => wrap(&key, mechanism, &self.params, self.input),
-            Use::Derive => {
+            TestedFunction::Encrypt => encrypt(&key, mechanism, &self.params, self.input),
+            TestedFunction::Decrypt => {
+                Ok(decrypt(&key, mechanism, &self.params, self.input)?.into_plain())
+            }
+            TestedFunction::Sign => sign(&key, mechanism, &self.params, self.input, false),
+            TestedFunction::Wrap => wrap(&key, mechanism, &self.params, self.input),
+            TestedFunction::Derive => {
                 Ok(derive(&key, mechanism, &self.params, Some(self.output.len()))?.into_plain())
             }
-            Use::Digest(hash) => Ok(hash.digest(self.input)),
+            TestedFunction::Digest(hash) => Ok(hash.digest(self.input)),
         }
     }
 }
@@ -216,20 +225,29 @@ impl Answer {
 const fn aes(
     mechanism: u64,
     name: &'static str,
-    use_: Use,
+    use_: TestedFunction,
     params: Params<'static>,
     input: &'static [u8],
     output: &'static [u8],
-) -> Answer {
-    Answer { mechanism, name, use_, key_type: ck::CKK_AES, key: &AES_128, params, input, output }
+) -> KnownAnswer {
+    KnownAnswer {
+        mechanism,
+        name,
+        use_,
+        key_type: ck::CKK_AES,
+        key: &AES_128,
+        params,
+        input,
+        output,
+    }
 }
 
 /// RFC 4231, test case 2; for the others by `openssl dgst -mac HMAC` with the same key and data.
-const fn hmac(mechanism: u64, name: &'static str, output: &'static [u8]) -> Answer {
-    Answer {
+const fn hmac(mechanism: u64, name: &'static str, output: &'static [u8]) -> KnownAnswer {
+    KnownAnswer {
         mechanism,
         name,
-        use_: Use::Sign,
+        use_: TestedFunction::Sign,
         key_type: ck::CKK_GENERIC_SECRET,
         key: b"Jefe",
         params: Params::None,
@@ -239,11 +257,11 @@ const fn hmac(mechanism: u64, name: &'static str, output: &'static [u8]) -> Answ
 }
 
 /// "abc", of FIPS 180-4's and FIPS 202's examples.
-const fn digest(hash: Hash, name: &'static str, output: &'static [u8]) -> Answer {
-    Answer {
+const fn digest(hash: Hash, name: &'static str, output: &'static [u8]) -> KnownAnswer {
+    KnownAnswer {
         mechanism: 0,
         name,
-        use_: Use::Digest(hash),
+        use_: TestedFunction::Digest(hash),
         key_type: 0,
         key: &[],
         params: Params::None,
@@ -285,12 +303,12 @@ const CCM: Params<'static> = Params::Gcm {
     tag_bits: 32,
 };
 
-const ANSWERS: &[Answer] = &[
+const ANSWERS: &[KnownAnswer] = &[
     // SP 800-38A, F.1.1, F.5.1, F.3.7, F.3.13, F.4.1.
     aes(
         ck::CKM_AES_ECB,
         "self-test of AES-ECB",
-        Use::Encrypt,
+        TestedFunction::Encrypt,
         Params::None,
         &BLOCK,
         &hex::<16>("3ad77bb40d7a3660a89ecaf32466ef97"),
@@ -298,7 +316,7 @@ const ANSWERS: &[Answer] = &[
     aes(
         ck::CKM_AES_CTR,
         "self-test of AES-CTR",
-        Use::Encrypt,
+        TestedFunction::Encrypt,
         Params::Iv(&COUNTER),
         &BLOCK,
         &hex::<16>("874d6191b620e3261bef6864990db6ce"),
@@ -306,7 +324,7 @@ const ANSWERS: &[Answer] = &[
     aes(
         ck::CKM_AES_CFB8,
         "self-test of AES-CFB8",
-        Use::Encrypt,
+        TestedFunction::Encrypt,
         Params::Iv(&IV),
         &hex::<4>("6bc1bee2"),
         &hex::<4>("3b79424c"),
@@ -314,7 +332,7 @@ const ANSWERS: &[Answer] = &[
     aes(
         ck::CKM_AES_CFB128,
         "self-test of AES-CFB128",
-        Use::Encrypt,
+        TestedFunction::Encrypt,
         Params::Iv(&IV),
         &BLOCK,
         &hex::<16>("3b3fd92eb72dad20333449f8e83cfb4a"),
@@ -322,7 +340,7 @@ const ANSWERS: &[Answer] = &[
     aes(
         ck::CKM_AES_OFB,
         "self-test of AES-OFB",
-        Use::Encrypt,
+        TestedFunction::Encrypt,
         Params::Iv(&IV),
         &BLOCK,
         &hex::<16>("3b3fd92eb72dad20333449f8e83cfb4a"),
@@ -331,15 +349,15 @@ const ANSWERS: &[Answer] = &[
     aes(
         ck::CKM_AES_CMAC,
         "self-test of AES-CMAC",
-        Use::Sign,
+        TestedFunction::Sign,
         Params::None,
         &BLOCK,
         &hex::<16>("070a16b46b4d4144f79bdd9dd04a287c"),
     ),
-    Answer {
+    KnownAnswer {
         mechanism: ck::CKM_AES_CCM,
         name: "self-test of AES-CCM",
-        use_: Use::Decrypt,
+        use_: TestedFunction::Decrypt,
         key_type: ck::CKK_AES,
         key: &hex::<16>("404142434445464748494a4b4c4d4e4f"),
         params: CCM,
@@ -347,10 +365,10 @@ const ANSWERS: &[Answer] = &[
         output: &hex::<4>("20212223"),
     },
     // Wycheproof (Apache-2.0), aes_xts_test.json, vector 53.
-    Answer {
+    KnownAnswer {
         mechanism: ck::CKM_AES_XTS,
         name: "self-test of AES-XTS",
-        use_: Use::Encrypt,
+        use_: TestedFunction::Encrypt,
         key_type: ck::CKK_AES_XTS,
         key: &hex::<64>(
             "13d69212ec8bb00ed412f66b9c9faccf84449a6e59b0ab1a8f82ec4684b16d67\
@@ -361,10 +379,10 @@ const ANSWERS: &[Answer] = &[
         output: &hex::<16>("5e349fc677214491c57b86a1dd9b534d"),
     },
     // RFC 3394, 4.1.
-    Answer {
+    KnownAnswer {
         mechanism: ck::CKM_AES_KEY_WRAP,
         name: "self-test of AES key wrap",
-        use_: Use::Wrap,
+        use_: TestedFunction::Wrap,
         key_type: ck::CKK_AES,
         key: &IV,
         params: Params::None,
@@ -407,10 +425,10 @@ const ANSWERS: &[Answer] = &[
         ),
     ),
     // NIST CAVP, KDFCTR_gen, HMAC_SHA256, counter of 32 bits before the fixed input; as aws-lc tests it.
-    Answer {
+    KnownAnswer {
         mechanism: ck::CKM_SP800_108_COUNTER_KDF,
         name: "self-test of SP 800-108",
-        use_: Use::Derive,
+        use_: TestedFunction::Derive,
         key_type: ck::CKK_GENERIC_SECRET,
         key: &hex::<32>("dd1d91b7d90b2bd3138533ce92b272fbf8a369316aefe242e659cc0ae238afe0"),
         params: Params::CounterKdf(CounterKdf {
@@ -440,7 +458,7 @@ mod tests {
             assert_eq!(before(mechanism), Ok(()), "{}", mechanism.name);
         }
         assert_eq!(broken(), None);
-        let used = |kind: Kind, hash: Option<Hash>| {
+        let used = |kind: MechanismKind, hash: Option<Hash>| {
             mechanism::MECHANISMS.iter().any(|mechanism| {
                 mechanism.kind == kind && hash.is_none_or(|hash| mechanism.hash == Some(hash))
             })
@@ -463,9 +481,9 @@ mod tests {
     fn a_wrong_answer_is_noticed_by_its_name() {
         for answer in ANSWERS {
             let wrong: Vec<u8> = answer.output.iter().map(|byte| byte ^ 1).collect();
-            let broken = Answer { output: wrong.leak(), ..*answer };
+            let broken = KnownAnswer { output: wrong.leak(), ..*answer };
             assert_eq!(broken.check(), Err(Error::SelfTest(answer.name)));
-            let missing = Answer { output: &answer.output[1..], ..*answer };
+            let missing = KnownAnswer { output: &answer.output[1..], ..*answer };
             assert_eq!(missing.check(), Err(Error::SelfTest(answer.name)));
         }
     }

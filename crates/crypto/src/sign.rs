@@ -5,7 +5,7 @@ use subtle::ConstantTimeEq;
 
 use crate::hash::{Digest, LONGEST};
 use crate::mac::mac;
-use crate::{Error, Hash, Key, Kind, Mechanism, Params, schemes, self_test};
+use crate::{Error, Hash, Key, Mechanism, MechanismKind, Params, schemes, self_test};
 
 /// Signs `data` with a private or secret key.
 ///
@@ -30,26 +30,26 @@ pub fn sign(
         return schemes::sign(key, mechanism, params, data, prehashed);
     }
     match (mechanism.kind, key) {
-        (Kind::RsaPkcs, Key::RsaPrivate(key)) => {
+        (MechanismKind::RsaPkcs, Key::RsaPrivate(key)) => {
             params.expect_none()?;
             let key = key.backend();
-            let encoded = Encoded::new(mechanism, data, prehashed)?;
+            let encoded = Pkcs1Input::new(mechanism, data, prehashed)?;
             let encoded = encoded.fitting(key.size())?;
             key.sign_pkcs1(encoded).map_err(Error::backend("RSA signature"))
         }
-        (Kind::RsaRaw, Key::RsaPrivate(key)) => {
+        (MechanismKind::RsaRaw, Key::RsaPrivate(key)) => {
             params.expect_none()?;
             let key = key.backend();
             key.sign_raw(&filled_up(data, key.size())?).map_err(|_| Error::DataInvalid)
         }
-        (Kind::RsaPss, Key::RsaPrivate(key)) => {
+        (MechanismKind::RsaPss, Key::RsaPrivate(key)) => {
             let key = key.backend();
-            let pss = Pss::new(mechanism, params, key.bits())?;
+            let pss = PssParams::new(mechanism, params, key.bits())?;
             let hashed = hashed(pss.hash, data, prehashed || mechanism.hash.is_none())?;
             key.sign_pss(pss.hash, pss.mgf, pss.salt_length, hashed.as_bytes())
                 .map_err(Error::backend("RSA signature"))
         }
-        (Kind::Ecdsa, Key::EcPrivate(key)) => {
+        (MechanismKind::Ecdsa, Key::EcPrivate(key)) => {
             params.expect_none()?;
             match mechanism.hash {
                 Some(hash) => key.sign(hashed(hash, data, prehashed)?.as_bytes()),
@@ -83,7 +83,7 @@ pub fn recover(
     let key = key.backend();
     expect_length(signature, key.size())?;
     match mechanism.kind {
-        Kind::RsaPkcs => key.recover_pkcs1(signature),
+        MechanismKind::RsaPkcs => key.recover_pkcs1(signature),
         _ => key.encrypt_raw(signature),
     }
     .map_err(|_| Error::SignatureInvalid)
@@ -107,10 +107,10 @@ pub fn verify(
         return schemes::verify(key, mechanism, params, data, prehashed, signature);
     }
     match (mechanism.kind, key) {
-        (Kind::RsaPkcs, Key::RsaPublic(key)) => {
+        (MechanismKind::RsaPkcs, Key::RsaPublic(key)) => {
             params.expect_none()?;
             let key = key.backend();
-            let encoded = Encoded::new(mechanism, data, prehashed)?;
+            let encoded = Pkcs1Input::new(mechanism, data, prehashed)?;
             let encoded = encoded.fitting(key.size())?;
             expect_length(signature, key.size())?;
             // Compared with the one right encoding: nothing is parsed, so Bleichenbacher's forgery
@@ -120,7 +120,7 @@ pub fn verify(
                 _ => Err(Error::SignatureInvalid),
             }
         }
-        (Kind::RsaRaw, Key::RsaPublic(key)) => {
+        (MechanismKind::RsaRaw, Key::RsaPublic(key)) => {
             params.expect_none()?;
             let key = key.backend();
             let expected = filled_up(data, key.size())?;
@@ -130,15 +130,15 @@ pub fn verify(
                 _ => Err(Error::SignatureInvalid),
             }
         }
-        (Kind::RsaPss, Key::RsaPublic(key)) => {
+        (MechanismKind::RsaPss, Key::RsaPublic(key)) => {
             let key = key.backend();
-            let pss = Pss::new(mechanism, params, key.bits())?;
+            let pss = PssParams::new(mechanism, params, key.bits())?;
             let hashed = hashed(pss.hash, data, prehashed || mechanism.hash.is_none())?;
             expect_length(signature, key.size())?;
             key.verify_pss(pss.hash, pss.mgf, pss.salt_length, hashed.as_bytes(), signature)
                 .map_err(|_| Error::SignatureInvalid)
         }
-        (Kind::Ecdsa, Key::EcPublic(key)) => {
+        (MechanismKind::Ecdsa, Key::EcPublic(key)) => {
             params.expect_none()?;
             let key = key.backend();
             let digest;
@@ -194,9 +194,15 @@ fn hashed(hash: Hash, data: &[u8], prehashed: bool) -> Result<Digest, Error> {
 }
 
 /// Whether [`sign`] and [`verify`] implement it, with a key of the right type.
-fn is_signature(operation: Kind) -> bool {
+fn is_signature(operation: MechanismKind) -> bool {
     operation.is_mac()
-        || matches!(operation, Kind::RsaPkcs | Kind::RsaRaw | Kind::RsaPss | Kind::Ecdsa)
+        || matches!(
+            operation,
+            MechanismKind::RsaPkcs
+                | MechanismKind::RsaRaw
+                | MechanismKind::RsaPss
+                | MechanismKind::Ecdsa
+        )
 }
 
 /// A MAC can't take a digest instead of its data.
@@ -205,7 +211,7 @@ fn unhashed(prehashed: bool) -> Result<(), Error> {
 }
 
 /// The input of RSASSA-PKCS1-v1_5's padding: the caller's own bytes, or a DigestInfo on the stack.
-enum Encoded<'a> {
+enum Pkcs1Input<'a> {
     Given(&'a [u8]),
     DigestInfo { bytes: [u8; DIGEST_INFO_MAX], length: usize },
 }
@@ -213,7 +219,7 @@ enum Encoded<'a> {
 /// The longest DigestInfo of any [`Hash`], in bytes.
 const DIGEST_INFO_MAX: usize = 19 + LONGEST;
 
-impl<'a> Encoded<'a> {
+impl<'a> Pkcs1Input<'a> {
     fn new(mechanism: &Mechanism, data: &'a [u8], prehashed: bool) -> Result<Self, Error> {
         let Some(hash) = mechanism.hash else { return Ok(Self::Given(data)) };
         let digest = hashed(hash, data, prehashed)?;
@@ -237,13 +243,13 @@ impl<'a> Encoded<'a> {
 }
 
 /// The parameter of RSASSA-PSS, checked against mechanism and key.
-struct Pss {
+struct PssParams {
     hash: Hash,
     mgf: Hash,
     salt_length: usize,
 }
 
-impl Pss {
+impl PssParams {
     fn new(mechanism: &Mechanism, params: &Params<'_>, modulus_bits: u32) -> Result<Self, Error> {
         let Params::Pss { hash, mgf, salt_length } = *params else {
             return Err(Error::ParameterInvalid);

@@ -5,8 +5,8 @@
 use cryptoki_sys as ck;
 
 use crate::backend::{key_wrap, pkey::Oaep};
-use crate::cipher::{Tags, decrypt_any, encrypt_any};
-use crate::{Error, Key, Kind, Mechanism, Params, SecretBytes, random, self_test};
+use crate::cipher::{CcmTagLengths, decrypt_any, encrypt_any};
+use crate::{Error, Key, Mechanism, MechanismKind, Params, SecretBytes, random, self_test};
 
 /// RFC 3394's block, in bytes.
 const BLOCK: usize = 8;
@@ -28,7 +28,7 @@ pub fn wrap(
         return Err(Error::MechanismInvalid);
     }
     self_test::before(mechanism)?;
-    if mechanism.kind == Kind::RsaAesKeyWrap {
+    if mechanism.kind == MechanismKind::RsaAesKeyWrap {
         return rsa_aes_wrap(key, params, material);
     }
     let Some(padding) = Padding::of(mechanism.kind) else {
@@ -72,17 +72,17 @@ pub fn unwrap(
         return Err(Error::MechanismInvalid);
     }
     self_test::before(mechanism)?;
-    if mechanism.kind == Kind::RsaAesKeyWrap {
+    if mechanism.kind == MechanismKind::RsaAesKeyWrap {
         return rsa_aes_unwrap(key, params, wrapped);
     }
     let Some(padding) = Padding::of(mechanism.kind) else {
-        return decrypt_any(key, mechanism, params, wrapped, Tags::Strong).map_err(|error| {
-            match error {
+        return decrypt_any(key, mechanism, params, wrapped, CcmTagLengths::Strong).map_err(
+            |error| match error {
                 Error::EncryptedDataInvalid => Error::WrappedKeyInvalid,
                 Error::EncryptedDataLength => Error::WrappedKeyLength,
                 other => other,
-            }
-        });
+            },
+        );
     };
     let key = wrapping_key(key)?;
     padding.check(params)?;
@@ -164,11 +164,11 @@ enum Padding {
 }
 
 impl Padding {
-    fn of(operation: Kind) -> Option<Self> {
+    fn of(operation: MechanismKind) -> Option<Self> {
         match operation {
-            Kind::AesKeyWrap => Some(Self::None),
-            Kind::AesKeyWrapPad => Some(Self::Zeros),
-            Kind::AesKeyWrapPkcs5 => Some(Self::Pkcs5),
+            MechanismKind::AesKeyWrap => Some(Self::None),
+            MechanismKind::AesKeyWrapPad => Some(Self::Zeros),
+            MechanismKind::AesKeyWrapPkcs5 => Some(Self::Pkcs5),
             _ => None,
         }
     }

@@ -12,10 +12,10 @@ use std::time::Instant;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use cryptoki_sys::*;
 use strongroom_crypto::SecretBytes;
-use strongroom_engine::{Channel, Connection, Engine, EngineSecrets, Identity, Options, UseLog};
+use strongroom_engine::{Channel, Connection, Engine, EngineSecrets, HsmIdentity, Options, UseLog};
 use strongroom_vault::{
-    Actor, Change, ClientId, Command, Committed, Entry, JoinPolicy, LogIndex, ObjectId,
-    Personality, ReplicationError, Replicator, SharedState, State,
+    Actor, ClientId, Command, CommittedEntry, Entry, JoinPolicy, LogIndex, ObjectId, Personality,
+    ReplicationError, Replicator, SharedState, State, StateChange,
 };
 use strongroom_wire::message::{self, Operation, Outcome, Request};
 
@@ -25,18 +25,18 @@ struct Memory {
 }
 
 impl Replicator for Memory {
-    fn propose(&self, entry: Entry) -> Result<Committed, ReplicationError> {
+    fn propose(&self, entry: Entry) -> Result<CommittedEntry, ReplicationError> {
         let mut state = self.shared.write();
         let index = LogIndex(state.applied().0 + 1);
         let (result, changes) = state.apply(index, entry);
         for change in changes {
-            if let Change::PutBlob { id, blob } = change {
+            if let StateChange::PutBlob { id, blob } = change {
                 self.blobs.lock().unwrap().insert(id, blob);
             }
         }
         drop(state);
         self.shared.publish(index);
-        Ok(Committed { index, result })
+        Ok(CommittedEntry { index, result })
     }
 
     fn read_barrier(&self) -> Result<LogIndex, ReplicationError> {
@@ -100,7 +100,7 @@ fn main() {
         masking: SecretBytes::new(vec![1; 32]),
         ticket: SecretBytes::new(vec![2; 32]),
     };
-    let identity = Identity { hsm_id: "hsm-2345abcdefg".to_owned(), fips_mode: false };
+    let identity = HsmIdentity { hsm_id: "hsm-2345abcdefg".to_owned(), fips_mode: false };
     let engine = Engine::new(
         Arc::clone(&memory) as Arc<dyn Replicator>,
         Arc::new(secrets),

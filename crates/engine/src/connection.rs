@@ -16,12 +16,12 @@ use strongroom_wire::message::{
     KeyAccess, Operation, Outcome, Pace, RecordVersion, Reply, Request, Retry, SessionObject,
 };
 
-use crate::audit::uses::{Function, Use, UseBuffer};
+use crate::audit::uses::{KeyOperation, KeyUse, UseBuffer};
 use crate::cluster::governance::UNKNOWN_TOPOLOGY;
 use crate::engine::Engine;
 use crate::error::Error;
-use crate::masking::cache::HotObjects;
-use crate::people::ticket::Claim;
+use crate::masking::cache::AuthorizationCache;
+use crate::people::ticket::LoginClaim;
 use crate::sessions::clients::{ClientContext, LoginContext};
 
 /// A connection's transport.
@@ -39,7 +39,7 @@ pub struct Channel {
 
 /// A request's header fields.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Call {
+pub(crate) struct RequestHeader {
     pub(crate) sequence: u64,
     pub(crate) lowest_unanswered: u64,
     pub(crate) session: u64,
@@ -61,13 +61,13 @@ pub struct Connection {
     pub(crate) client: Option<Arc<ClientContext>>,
     pub(crate) login: Option<Arc<LoginContext>>,
     /// The ticket that the connection attached with.
-    pub(crate) claim: Option<Claim>,
+    pub(crate) claim: Option<LoginClaim>,
     uses: Arc<UseBuffer>,
-    pub(crate) hot: HotObjects,
+    pub(crate) hot: AuthorizationCache,
     /// The actor that `hot`'s authorisations are for.
     pub(crate) hot_actor: Actor,
     /// The running request's header.
-    pub(crate) call: Call,
+    pub(crate) call: RequestHeader,
     /// The newest state that the running request saw or made.
     pub(crate) saw: LogIndex,
     /// Session objects that the running request made or changed.
@@ -99,9 +99,9 @@ impl Connection {
             login: None,
             claim: None,
             uses,
-            hot: HotObjects::default(),
+            hot: AuthorizationCache::default(),
             hot_actor: Actor::Anonymous,
-            call: Call::default(),
+            call: RequestHeader::default(),
             saw: LogIndex(0),
             handed_out: Vec::new(),
             topology: UNKNOWN_TOPOLOGY,
@@ -144,7 +144,8 @@ impl Connection {
         let seen = LogIndex(seen_index);
         let needs = needs_index.map_or(seen, |needs| LogIndex(needs).min(seen));
         let batched = pace == i32::from(Pace::Batched);
-        self.call = Call { sequence, lowest_unanswered, session, seen, batched, short: false };
+        self.call =
+            RequestHeader { sequence, lowest_unanswered, session, seen, batched, short: false };
         self.saw = LogIndex(0);
         self.conditions = conditions;
         let taken = self.take_approvals(approvals, access);
@@ -410,7 +411,7 @@ impl Connection {
         actor: Actor,
         command: Command,
     ) -> Result<strongroom_vault::Outcome, Error> {
-        let Call { sequence, lowest_unanswered, .. } = self.call;
+        let RequestHeader { sequence, lowest_unanswered, .. } = self.call;
         let command = self.under_approval(command);
         self.propose(actor, sequence, lowest_unanswered, command)
     }
@@ -472,7 +473,7 @@ impl Connection {
     /// they could fill the disk.
     pub(crate) fn record(
         &self,
-        function: Function,
+        function: KeyOperation,
         handle: u64,
         mechanism: u64,
         result: Result<(), &Error>,
@@ -483,7 +484,7 @@ impl Connection {
         }
         let time_ms = (self.engine.clock)();
         let client = self.client.as_ref().and_then(|client| client.id.0.first_chunk().copied());
-        let record = Use {
+        let record = KeyUse {
             time_ms,
             last_ms: time_ms,
             count: 1,

@@ -10,30 +10,30 @@ use strongroom_vault::{
 };
 
 use crate::audit::uses::{UseBuffers, UseLog};
-use crate::cluster::barrier::Barriers;
-use crate::cluster::host::Host;
+use crate::cluster::barrier::ReadBarriers;
+use crate::cluster::host::EngineEnvironment;
 use crate::cluster::time::RunningClock;
 use crate::connection::{Channel, Connection};
 use crate::error::Error;
-use crate::keys::leases::Leases;
-use crate::masking::cache::Contents;
-use crate::masking::content::Content;
-use crate::masking::mask::Masking;
-use crate::masking::remask::{LOOKS_MAX, Remasking};
+use crate::keys::leases::UseLeases;
+use crate::masking::cache::ContentCache;
+use crate::masking::content::ObjectContent;
+use crate::masking::mask::ObjectMasker;
+use crate::masking::remask::{LOOKS_MAX, RemaskTask};
 use crate::masking::secrets::EpochSecrets;
 use crate::options::{Clock, Options};
-use crate::people::cut_off_logins::Apart;
-use crate::people::password::Passwords;
-use crate::people::ticket::Tickets;
-use crate::sessions::clients::Clients;
-use crate::sessions::masked_objects::Keeping;
+use crate::people::cut_off_logins::PartitionLogins;
+use crate::people::password::PasswordHasher;
+use crate::people::ticket::TicketIssuer;
+use crate::sessions::clients::ClientTable;
+use crate::sessions::masked_objects::SessionObjectSealer;
 
 /// How often absent clients and logins are looked for, in milliseconds.
 pub(crate) const ABSENCE_CHECK_MS: u64 = 60_000;
 
 /// This HSM's identity.
 #[derive(Clone, Debug)]
-pub struct Identity {
+pub struct HsmIdentity {
     /// `hsm-…`.
     pub hsm_id: String,
     /// Whether FIPS mode's rules hold (the software is not validated).
@@ -43,21 +43,21 @@ pub struct Identity {
 /// One HSM without a network. Shared by its connections.
 pub struct Engine {
     pub(crate) replicator: Arc<dyn Replicator>,
-    pub(crate) identity: Identity,
+    pub(crate) identity: HsmIdentity,
     pub(crate) clock: Clock,
     pub(crate) running_clock: RunningClock,
-    pub(crate) masking: Masking,
-    pub(crate) tickets: Tickets,
-    pub(crate) keeping: Keeping,
-    pub(crate) passwords: Passwords,
-    pub(crate) contents: Contents,
-    pub(crate) leases: Leases,
-    pub(crate) clients: Clients,
+    pub(crate) masking: ObjectMasker,
+    pub(crate) tickets: TicketIssuer,
+    pub(crate) keeping: SessionObjectSealer,
+    pub(crate) passwords: PasswordHasher,
+    pub(crate) contents: ContentCache,
+    pub(crate) leases: UseLeases,
+    pub(crate) clients: ClientTable,
     pub(crate) uses: UseBuffers,
-    pub(crate) host: Arc<dyn Host>,
-    pub(crate) barriers: Barriers,
-    pub(crate) apart: Apart,
-    pub(crate) remasking: Remasking,
+    pub(crate) host: Arc<dyn EngineEnvironment>,
+    pub(crate) barriers: ReadBarriers,
+    pub(crate) apart: PartitionLogins,
+    pub(crate) remasking: RemaskTask,
     /// The HSM is stopping, so clients go elsewhere.
     draining: AtomicBool,
     /// The audit log is full, so this HSM serves only requests to prune it.
@@ -82,30 +82,30 @@ impl Engine {
     pub fn new(
         replicator: Arc<dyn Replicator>,
         secrets: Arc<dyn EpochSecrets>,
-        identity: Identity,
+        identity: HsmIdentity,
         use_log: Arc<dyn UseLog>,
         options: Options,
     ) -> Arc<Self> {
         let Options { clock, monotonic_clock, password_cost, host, local_counters } = options;
         let first_handle = first_session_handle(clock());
-        let passwords = Passwords::new(password_cost, identity.fips_mode);
+        let passwords = PasswordHasher::new(password_cost, identity.fips_mode);
         Arc::new(Self {
             replicator,
             identity,
             clock,
             running_clock: RunningClock::new(monotonic_clock),
-            masking: Masking::new(Arc::clone(&secrets)),
-            tickets: Tickets::new(Arc::clone(&secrets)),
-            keeping: Keeping::new(secrets),
+            masking: ObjectMasker::new(Arc::clone(&secrets)),
+            tickets: TicketIssuer::new(Arc::clone(&secrets)),
+            keeping: SessionObjectSealer::new(secrets),
             passwords,
-            contents: Contents::default(),
-            leases: Leases::default(),
-            clients: Clients::new(first_handle),
+            contents: ContentCache::default(),
+            leases: UseLeases::default(),
+            clients: ClientTable::new(first_handle),
             uses: UseBuffers::new(use_log),
             host,
-            barriers: Barriers::default(),
-            apart: Apart::new(local_counters),
-            remasking: Remasking::default(),
+            barriers: ReadBarriers::default(),
+            apart: PartitionLogins::new(local_counters),
+            remasking: RemaskTask::default(),
             draining: AtomicBool::new(false),
             log_full: AtomicBool::new(false),
             seen: AtomicU64::new(0),
@@ -290,7 +290,7 @@ impl Engine {
         &self,
         domain: &[u8; 16],
         object: &Object,
-    ) -> Result<Arc<Content>, Error> {
+    ) -> Result<Arc<ObjectContent>, Error> {
         if let Some(content) = self.contents.get(object.id) {
             if !content.origin.allows(&object.meta) {
                 return Err(Error::Damaged("an object's record does not match its sealed content"));

@@ -7,17 +7,17 @@ use prost::Message;
 use strongroom_crypto::{Key, SecretBytes};
 use strongroom_vault::attributes::Attribute;
 use strongroom_vault::{
-    ClientId, Handle, LoginId, Meta, Object, ObjectId, PasswordVerifier, Role, UserId,
+    ClientId, Handle, LoginId, Object, ObjectId, ObjectMetadata, PasswordVerifier, Role, UserId,
 };
 use strongroom_wire::message;
 
-use crate::masking::content::Content;
-use crate::masking::mask::{self, Body, Masking};
+use crate::masking::content::ObjectContent;
+use crate::masking::mask::{self, MaskedPayload, ObjectMasker};
 use crate::masking::secrets::{EngineSecrets, EpochSecrets};
-use crate::people::password::Stored;
-use crate::people::ticket::{Claim, Tickets};
-use crate::sessions::masked_objects::{self, Holder, Keeping};
-use crate::sessions::objects::{Kept, SessionObject};
+use crate::people::password::ParsedVerifier;
+use crate::people::ticket::{LoginClaim, TicketIssuer};
+use crate::sessions::masked_objects::{self, BlobBinding, SessionObjectSealer};
+use crate::sessions::objects::{ClientCopy, SessionObject};
 
 const DOMAIN: [u8; 16] = [1; 16];
 const SESSION_HANDLE: u64 = Handle::SESSION_BIT | 5;
@@ -25,7 +25,7 @@ const SESSION_HANDLE: u64 = Handle::SESSION_BIT | 5;
 /// A ticket as a login gives it, under the key that [`check_ticket`] has.
 #[must_use]
 pub fn ticket(client_public_key: &[u8; 32]) -> Vec<u8> {
-    let claim = Claim {
+    let claim = LoginClaim {
         child: None,
         login: LoginId(9),
         user: UserId(3),
@@ -50,37 +50,41 @@ fn secrets() -> Arc<dyn EpochSecrets> {
     })
 }
 
-fn tickets() -> Tickets {
-    Tickets::new(secrets())
+fn tickets() -> TicketIssuer {
+    TicketIssuer::new(secrets())
 }
 
 /// An object's body, as it is before it is masked.
 #[must_use]
-pub fn body(meta: &Meta, key: Option<Key>, attributes: Vec<Attribute>) -> Vec<u8> {
-    mask::encode(&Content::new(meta, key, attributes)).encode_to_vec()
+pub fn body(meta: &ObjectMetadata, key: Option<Key>, attributes: Vec<Attribute>) -> Vec<u8> {
+    mask::encode(&ObjectContent::new(meta, key, attributes)).encode_to_vec()
 }
 
 /// Reads a body and gives it as this build would write it; `None` if it is malformed.
 #[must_use]
 pub fn read_body(bytes: &[u8]) -> Option<Vec<u8>> {
-    let content = mask::decode(Body::decode(bytes).ok()?).ok()?;
+    let content = mask::decode(MaskedPayload::decode(bytes).ok()?).ok()?;
     Some(mask::encode(&content).encode_to_vec())
 }
 
 /// Whether a masked blob opens.
 #[must_use]
-pub fn unmasks(blob: &[u8], meta: &Meta) -> bool {
-    Masking::new(secrets()).unmask(&DOMAIN, ObjectId([5; 16]), meta, blob).is_ok()
+pub fn unmasks(blob: &[u8], meta: &ObjectMetadata) -> bool {
+    ObjectMasker::new(secrets()).unmask(&DOMAIN, ObjectId([5; 16]), meta, blob).is_ok()
 }
 
 /// A private session object's body of login 7, as it is before it is sealed for its client.
 #[must_use]
-pub fn session_object(meta: Meta, key: Option<Key>, attributes: Vec<Attribute>) -> Vec<u8> {
-    let content = Content::new(&meta, key, attributes);
+pub fn session_object(
+    meta: ObjectMetadata,
+    key: Option<Key>,
+    attributes: Vec<Attribute>,
+) -> Vec<u8> {
+    let content = ObjectContent::new(&meta, key, attributes);
     let (handle, owner) = (Handle(SESSION_HANDLE), UserId(3));
     let object = Object { handle, id: ObjectId::default(), owner, version: 1, meta };
     let kept = SessionObject { object, session: 2, login: Some(LoginId(7)), content };
-    masked_objects::encode(&Kept::Object(Arc::new(kept))).to_vec()
+    masked_objects::encode(&ClientCopy::Object(Arc::new(kept))).to_vec()
 }
 
 /// Reads a session object's body and gives it as this build would write it; `None` if it is malformed.
@@ -97,8 +101,8 @@ pub fn read_session_object(bytes: &[u8]) -> Option<Vec<u8>> {
 #[must_use]
 pub fn opens_session_object(blob: &[u8]) -> bool {
     let login = Some(LoginId(7));
-    let holder = Holder { client: ClientId([2; 16]), login, domain: DOMAIN };
-    Keeping::new(secrets()).open(holder, &given(2, blob.to_vec())).is_ok()
+    let holder = BlobBinding { client: ClientId([2; 16]), login, domain: DOMAIN };
+    SessionObjectSealer::new(secrets()).open(holder, &given(2, blob.to_vec())).is_ok()
 }
 
 fn given(session: u64, blob: Vec<u8>) -> message::SessionObject {
@@ -120,5 +124,5 @@ pub fn octet_string(content: &[u8]) -> Vec<u8> {
 /// The cost of checking a stored password verifier, in KiB of memory times passes; `None` if it is damaged.
 #[must_use]
 pub fn verifier_cost(verifier: &[u8]) -> Option<u64> {
-    Stored::parse(&PasswordVerifier(verifier.to_vec())).ok().map(|stored| stored.cost())
+    ParsedVerifier::parse(&PasswordVerifier(verifier.to_vec())).ok().map(|stored| stored.cost())
 }

@@ -38,12 +38,12 @@ mod options;
 mod people;
 mod sessions;
 
-pub use audit::reading::AuditStanding;
+pub use audit::reading::AuditLogStatus;
 pub use audit::uses::UseLog;
-pub use cluster::host::{Host, LocalCounters, LocalFailures, Standing};
+pub use cluster::host::{EngineEnvironment, LocalCounters, LocalFailures, RaftStatus};
 pub use cluster::security_domain::DomainShare;
 pub use connection::{Channel, Connection};
-pub use engine::{Engine, Identity};
-pub use masking::backup_check::Opener;
+pub use engine::{Engine, HsmIdentity};
+pub use masking::backup_check::MaskedObjectChecker;
 pub use masking::secrets::{EngineSecrets, EpochSecrets};
 pub use options::{Clock, Options, PasswordCost};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use crate::cluster::host::{Host, LocalCounters, standalone};
+use crate::cluster::host::{EngineEnvironment, LocalCounters, standalone};
 
 /// Milliseconds since 1970.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
@@ -18,7 +18,7 @@ pub struct Options {
     /// The cost of a new password's verifier.
     pub password_cost: PasswordCost,
     /// The HSM's part in the cluster; by default it is alone.
-    pub host: Arc<dyn Host>,
+    pub host: Arc<dyn EngineEnvironment>,
     /// Counts failed logins while the HSM is cut off. Without it nobody logs in then.
     pub local_counters: Option<Arc<dyn LocalCounters>>,
 }

@@ -3,7 +3,7 @@
 use der::asn1::{AnyRef, BitStringRef, ObjectIdentifier};
 use der::{Decode as _, Encode as _, Sequence, Tag, Tagged as _};
 
-use crate::Unreadable;
+use crate::ParseError;
 use crate::pem::{self, Bytes};
 
 const RSA: Algorithm<'_> = Algorithm {
@@ -16,7 +16,7 @@ const EC: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
 ///
 /// # Errors
 /// The file has no public key, or several.
-pub fn public(file: &[u8]) -> Result<Vec<u8>, Unreadable> {
+pub fn public(file: &[u8]) -> Result<Vec<u8>, ParseError> {
     let der = pem::one(file, &["PUBLIC KEY", "RSA PUBLIC KEY"])?;
     let info = match fields(&der).as_slice() {
         [(Tag::Sequence, _), (Tag::BitString, _)] => Some(der.to_vec()),
@@ -25,14 +25,14 @@ pub fn public(file: &[u8]) -> Result<Vec<u8>, Unreadable> {
             .ok(),
         _ => None,
     };
-    info.ok_or_else(|| Unreadable("it has no public key: `openssl pkey -pubout` writes one".into()))
+    info.ok_or_else(|| ParseError("it has no public key: `openssl pkey -pubout` writes one".into()))
 }
 
 /// A private key as PKCS#8. The file has that form, PKCS#1 or SEC 1.
 ///
 /// # Errors
 /// The file has no private key, several, or an encrypted one.
-pub fn private(file: &[u8]) -> Result<Bytes, Unreadable> {
+pub fn private(file: &[u8]) -> Result<Bytes, ParseError> {
     let labels = ["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY", "ENCRYPTED PRIVATE KEY"];
     let der = pem::one(file, &labels)?;
     let pkcs8 = |algorithm| {
@@ -48,7 +48,7 @@ pub fn private(file: &[u8]) -> Result<Bytes, Unreadable> {
         _ => None,
     };
     let cure = "it has no unencrypted private key: `openssl pkey -in FILE` writes one";
-    info.map(Bytes::new).ok_or_else(|| Unreadable(cure.into()))
+    info.map(Bytes::new).ok_or_else(|| ParseError(cure.into()))
 }
 
 /// Tag and content of each field of a sequence; empty for anything else.

@@ -29,10 +29,10 @@ const PIPE_BYTES: u64 = 16 << 10;
 /// A problem with a file's content. The caller adds the file's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Unreadable(String);
+pub struct ParseError(String);
 
-impl From<Unreadable> for io::Error {
-    fn from(error: Unreadable) -> Self {
+impl From<ParseError> for io::Error {
+    fn from(error: ParseError) -> Self {
         Self::new(io::ErrorKind::InvalidData, error)
     }
 }
@@ -41,12 +41,12 @@ impl From<Unreadable> for io::Error {
 ///
 /// # Errors
 /// The file can't be read, is longer than 4 MiB, or the reader refuses it.
-pub fn read<T>(path: &Path, reader: impl FnOnce(&[u8]) -> Result<T, Unreadable>) -> io::Result<T> {
+pub fn read<T>(path: &Path, reader: impl FnOnce(&[u8]) -> Result<T, ParseError>) -> io::Result<T> {
     let file = File::open(path)?;
     let room = file.metadata()?.len().clamp(PIPE_BYTES, FILE_BYTES_MAX) + 1;
     let mut bytes = Zeroizing::new(Vec::with_capacity(room as usize));
     if file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
-        return Err(Unreadable("it is longer than 4 MiB: is it the right file?".into()).into());
+        return Err(ParseError("it is longer than 4 MiB: is it the right file?".into()).into());
     }
     Ok(reader(&bytes)?)
 }

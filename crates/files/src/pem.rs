@@ -7,7 +7,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use der::{Reader as _, SliceReader};
 use zeroize::Zeroizing;
 
-use crate::{Unreadable, text};
+use crate::{ParseError, text};
 
 /// Content that may be a key.
 pub type Bytes = Zeroizing<Vec<u8>>;
@@ -27,7 +27,7 @@ pub fn encode(label: &str, der: &[u8]) -> String {
 ///
 /// # Errors
 /// The file has none, or several.
-pub fn certificate(file: &[u8]) -> Result<Vec<u8>, Unreadable> {
+pub fn certificate(file: &[u8]) -> Result<Vec<u8>, ParseError> {
     one(file, CERTIFICATE).map(|der| without_trust_settings(&der))
 }
 
@@ -35,10 +35,10 @@ pub fn certificate(file: &[u8]) -> Result<Vec<u8>, Unreadable> {
 ///
 /// # Errors
 /// The file has none, or more than `max`.
-pub fn certificates(file: &[u8], max: usize) -> Result<Vec<Vec<u8>>, Unreadable> {
+pub fn certificates(file: &[u8], max: usize) -> Result<Vec<Vec<u8>>, ParseError> {
     let found = all(file, CERTIFICATE)?;
     if found.len() > max {
-        return Err(Unreadable(format!("it has more than {max} certificates")));
+        return Err(ParseError(format!("it has more than {max} certificates")));
     }
     Ok(found.iter().map(|der| without_trust_settings(der)).collect())
 }
@@ -47,7 +47,7 @@ pub fn certificates(file: &[u8], max: usize) -> Result<Vec<Vec<u8>>, Unreadable>
 ///
 /// # Errors
 /// The file has no certificate.
-pub fn strict_certificates(file: &[u8]) -> Result<String, Unreadable> {
+pub fn strict_certificates(file: &[u8]) -> Result<String, ParseError> {
     Ok(certificates(file, usize::MAX)?.iter().map(|der| encode("CERTIFICATE", der)).collect())
 }
 
@@ -55,9 +55,9 @@ pub fn strict_certificates(file: &[u8]) -> Result<String, Unreadable> {
 ///
 /// # Errors
 /// The file has none, or several.
-pub fn one(file: &[u8], labels: &[&str]) -> Result<Bytes, Unreadable> {
+pub fn one(file: &[u8], labels: &[&str]) -> Result<Bytes, ParseError> {
     let [only] = <[Bytes; 1]>::try_from(all(file, labels)?).map_err(|found| {
-        Unreadable(format!("it has {} {}s, and must have exactly one", found.len(), kind(labels)))
+        ParseError(format!("it has {} {}s, and must have exactly one", found.len(), kind(labels)))
     })?;
     Ok(only)
 }
@@ -66,7 +66,7 @@ pub fn one(file: &[u8], labels: &[&str]) -> Result<Bytes, Unreadable> {
 ///
 /// # Errors
 /// The file has a damaged block, or one with OpenSSL's traditional encryption.
-pub fn parts(file: &[u8]) -> Result<Vec<(String, Bytes)>, Unreadable> {
+pub fn parts(file: &[u8]) -> Result<Vec<(String, Bytes)>, ParseError> {
     let text = text::decode_lossy(file);
     let bare = || base64(&text).map(|bytes| sequences(&bytes).unwrap_or_else(|| vec![bytes]));
     if let Some(found) = sequences(file).or_else(bare) {
@@ -76,10 +76,10 @@ pub fn parts(file: &[u8]) -> Result<Vec<(String, Bytes)>, Unreadable> {
             .map(|part| (String::new(), part))
             .collect());
     }
-    let part = |block: &Block<'_>| {
+    let part = |block: &PemBlock<'_>| {
         // The caller can decrypt PKCS#8, so its label must not make `content` refuse it.
         let label = block.label.trim_start_matches("ENCRYPTED ");
-        Ok((block.label.to_owned(), Block { label, body: block.body }.content()?))
+        Ok((block.label.to_owned(), PemBlock { label, body: block.body }.content()?))
     };
     blocks(&text)?.iter().map(part).collect()
 }
@@ -89,7 +89,7 @@ pub fn parts(file: &[u8]) -> Result<Vec<(String, Bytes)>, Unreadable> {
 ///
 /// # Errors
 /// The file has a damaged PEM block.
-pub fn binary(file: &[u8]) -> Result<Bytes, Unreadable> {
+pub fn binary(file: &[u8]) -> Result<Bytes, ParseError> {
     let text = text::decode_lossy(file);
     match blocks(&text)?.as_slice() {
         [block] => block.content(),
@@ -110,7 +110,7 @@ pub fn base64(text: &str) -> Option<Bytes> {
     ENGINE.decode_vec(&*digits, &mut bytes).ok().map(|()| bytes)
 }
 
-fn all(file: &[u8], labels: &[&str]) -> Result<Vec<Bytes>, Unreadable> {
+fn all(file: &[u8], labels: &[&str]) -> Result<Vec<Bytes>, ParseError> {
     // DER first: a certificate may quote PEM in a name or an extension.
     if let Some(found) = sequences(file) {
         return Ok(found);
@@ -118,13 +118,13 @@ fn all(file: &[u8], labels: &[&str]) -> Result<Vec<Bytes>, Unreadable> {
     let text = text::decode_lossy(file);
     let blocks = blocks(&text)?;
     let Some(first) = blocks.first() else {
-        let none = || Unreadable(format!("it has no {} in PEM, Base64 or DER form", kind(labels)));
+        let none = || ParseError(format!("it has no {} in PEM, Base64 or DER form", kind(labels)));
         return base64(&text).and_then(|der| sequences(&der)).ok_or_else(none);
     };
     let wanted = blocks.iter().filter(|block| labels.contains(&block.label));
-    let found = wanted.map(Block::content).collect::<Result<Vec<_>, _>>()?;
+    let found = wanted.map(PemBlock::content).collect::<Result<Vec<_>, _>>()?;
     if found.is_empty() {
-        return Err(Unreadable(format!("it has a {} block, and no {}", first.label, kind(labels))));
+        return Err(ParseError(format!("it has a {} block, and no {}", first.label, kind(labels))));
     }
     Ok(found)
 }
@@ -133,24 +133,24 @@ fn kind(labels: &[&str]) -> String {
     labels.first().unwrap_or(&"block").to_lowercase()
 }
 
-struct Block<'a> {
+struct PemBlock<'a> {
     label: &'a str,
     body: &'a str,
 }
 
-impl Block<'_> {
-    fn content(&self) -> Result<Bytes, Unreadable> {
+impl PemBlock<'_> {
+    fn content(&self) -> Result<Bytes, ParseError> {
         if self.label.starts_with("ENCRYPTED") || self.body.contains("Proc-Type:") {
             let cure = "it is encrypted with a passphrase: decrypt it with `openssl pkey -in FILE`";
-            return Err(Unreadable(cure.into()));
+            return Err(ParseError(cure.into()));
         }
         let damaged =
-            || Unreadable(format!("its {} block is not Base64: copy it again", self.label));
+            || ParseError(format!("its {} block is not Base64: copy it again", self.label));
         base64(self.body).filter(|bytes| !bytes.is_empty()).ok_or_else(damaged)
     }
 }
 
-fn blocks(mut text: &str) -> Result<Vec<Block<'_>>, Unreadable> {
+fn blocks(mut text: &str) -> Result<Vec<PemBlock<'_>>, ParseError> {
     // Errors show the label, so a damaged line must not pass the key behind it for one.
     let is_label = |label: &str| {
         label.len() <= 40 && label.bytes().all(|b| matches!(b, b'A'..=b'Z' | b'0'..=b'9' | b' '))
@@ -165,9 +165,9 @@ fn blocks(mut text: &str) -> Result<Vec<Block<'_>>, Unreadable> {
         }
         let (body, rest) =
             rest.split_once(&format!("-----END {label}{DASHES}")).ok_or_else(|| {
-                Unreadable(format!("its {label} block has no END line: copy the whole file again"))
+                ParseError(format!("its {label} block has no END line: copy the whole file again"))
             })?;
-        blocks.push(Block { label, body });
+        blocks.push(PemBlock { label, body });
         text = rest;
     }
     Ok(blocks)

@@ -2,16 +2,16 @@
 
 use zeroize::Zeroizing;
 
-use crate::Unreadable;
+use crate::ParseError;
 
 /// The text with `\n` as its line end, without byte-order marks, and without blanks at the ends of lines.
 ///
 /// # Errors
 /// The file has another encoding. A guess would silently change a path or a password.
-pub fn decode(file: &[u8]) -> Result<Zeroizing<String>, Unreadable> {
+pub fn decode(file: &[u8]) -> Result<Zeroizing<String>, ParseError> {
     match transcode(file) {
         (text, None) => Ok(tidy(&text)),
-        (text, Some(at)) => Err(Unreadable(format!(
+        (text, Some(at)) => Err(ParseError(format!(
             "line {} is not UTF-8 or UTF-16 text: save the file as UTF-8",
             text[..at].matches('\n').count() + 1
         ))),

@@ -13,36 +13,37 @@ use strongroom_wire::admin::{
 use strongroom_wire::limits::FRAME_BYTES_MAX;
 use strongroom_wire::{API_LEVEL_MAX, API_LEVEL_MIN, PORT_PEERS};
 
-use crate::backup::{self, Making, Taking};
+use crate::backup::{self, BackupReceiver, BackupWriter};
 use crate::certificates::check_owner;
-use crate::connection::Service;
-use crate::hsm::{Hsm, Member, Part};
+use crate::connection::RequestHandler;
+use crate::hsm::{Hsm, Member, MembershipState};
 use crate::joining::{Invitation, admit};
 use crate::status::status;
 use crate::{Error, recovery, removal, reports, unlock};
 
 /// One connection's service.
-pub(crate) struct Administration {
+pub(crate) struct AdminService {
     hsm: Arc<Hsm>,
     /// The outgoing backup.
-    making: Option<Making>,
+    making: Option<BackupWriter>,
     /// The incoming backup.
-    taking: Option<Taking>,
+    taking: Option<BackupReceiver>,
 }
 
-impl Administration {
+impl AdminService {
     pub(crate) fn new(hsm: Arc<Hsm>) -> Self {
         Self { hsm, making: None, taking: None }
     }
 
     /// Handles backup operations, which keep state between requests.
-    fn backups(&mut self, operation: &mut Option<AdminOperation>) -> Option<Answer> {
+    fn backups(&mut self, operation: &mut Option<AdminOperation>) -> Option<AdminResult> {
         let done = AdminReply::default();
         let hsm = &self.hsm;
         let given = |part| AdminReply { backup: Some(part), ..AdminReply::default() };
         Some(match operation.take()? {
             AdminOperation::MakeBackup(asked) => member(hsm).and_then(|member| {
-                let begun = Making::begin(hsm, &member, asked.fleet).map_err(|e| e.to_string())?;
+                let begun =
+                    BackupWriter::begin(hsm, &member, asked.fleet).map_err(|e| e.to_string())?;
                 self.making = Some(begun.0);
                 Ok(given(begun.1))
             }),
@@ -78,9 +79,9 @@ impl Administration {
     }
 }
 
-type Answer = Result<AdminReply, String>;
+type AdminResult = Result<AdminReply, String>;
 
-impl Service for Administration {
+impl RequestHandler for AdminService {
     type Request = AdminRequest;
     type Reply = AdminReply;
 
@@ -234,14 +235,14 @@ fn meant(hsm: &Hsm, hsm_id: &str) -> Result<(), String> {
 
 fn member(hsm: &Hsm) -> Result<Arc<Member>, String> {
     match hsm.part() {
-        Part::Member(member) => Ok(member),
-        Part::Waiting(_) => Err("this HSM is not a member of a cluster yet".to_owned()),
-        Part::Retired(why) => Err(why.to_owned()),
+        MembershipState::Member(member) => Ok(member),
+        MembershipState::Waiting(_) => Err("this HSM is not a member of a cluster yet".to_owned()),
+        MembershipState::Retired(why) => Err(why.to_owned()),
     }
 }
 
 /// The member's client service, which the owner's certificates are for.
-fn service(member: &Member) -> Result<&crate::hsm::Service, Error> {
+fn service(member: &Member) -> Result<&crate::hsm::ClientComponents, Error> {
     let witness = || Error::Configuration("a witness has no keys".to_owned());
     member.service.as_ref().ok_or_else(witness)
 }

@@ -5,14 +5,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 use prost::Message as _;
 use strongroom_audit::SigningKey;
 use strongroom_cluster::Node;
-use strongroom_engine::{AuditStanding, UseLog};
-use strongroom_store::Secrets;
-use strongroom_store::audit::{Chain, ChangeRecord, Checkpoint, Prune};
-use strongroom_vault::{AuditHead, Command, Contact, NodeId, ReplicationError, Replicator as _};
+use strongroom_engine::{AuditLogStatus, UseLog};
+use strongroom_store::RootSecrets;
+use strongroom_store::audit::{ChainHead, ChangeRecord, Checkpoint, PruneRequest};
+use strongroom_vault::{
+    AuditHead, Command, MajorityContact, NodeId, ReplicationError, Replicator as _,
+};
 
 use crate::administration::propose;
-use crate::certificates::Leaf;
-use crate::stop::Stop;
+use crate::certificates::LeafContent;
+use crate::stop::StopHandle;
 use crate::trust::cluster_key;
 use crate::{Error, clock};
 
@@ -22,24 +24,24 @@ const PERIOD_MS: u64 = 10_000;
 const PRUNE_RECORDS_MAX: u64 = 256;
 
 /// An audit certificate and its issuer's certificate, DER.
-type Certificates = (Vec<u8>, Vec<u8>);
+type AuditCertificateChain = (Vec<u8>, Vec<u8>);
 
 /// The audit log, and the head that the HSM has committed.
 pub(crate) struct AuditLog {
     node: Arc<Node>,
-    secrets: Arc<Secrets>,
+    secrets: Arc<RootSecrets>,
     key: Vec<u8>,
     bytes_max: u64,
-    said: Mutex<Said>,
+    said: Mutex<LastCheckpoint>,
 }
 
 #[derive(Default)]
-struct Said {
+struct LastCheckpoint {
     at_ms: u64,
     /// The committed head, and whether the log was full then.
     agreed: Option<(u64, bool)>,
     /// Cached until the cluster's certificate changes.
-    certificate: Option<Certificates>,
+    certificate: Option<AuditCertificateChain>,
 }
 
 impl AuditLog {
@@ -49,7 +51,7 @@ impl AuditLog {
     /// If the audit key is invalid.
     pub(crate) fn new(
         node: Arc<Node>,
-        secrets: Arc<Secrets>,
+        secrets: Arc<RootSecrets>,
         bytes_max: u64,
     ) -> Result<Self, Error> {
         let key = SigningKey::from_pkcs8(secrets.audit_key.as_bytes())
@@ -80,12 +82,12 @@ impl AuditLog {
     ///
     /// # Errors
     /// As [`AuditLog::sign`].
-    pub(crate) fn standing(&self, sign: bool) -> Result<AuditStanding, Error> {
+    pub(crate) fn standing(&self, sign: bool) -> Result<AuditLogStatus, Error> {
         if sign {
             self.sign()?;
         }
         let extent = self.node.audit_extent();
-        Ok(AuditStanding {
+        Ok(AuditLogStatus {
             chain_id: extent.chain_id,
             before: extent.before,
             end: extent.end,
@@ -100,7 +102,7 @@ impl AuditLog {
     ///
     /// # Errors
     /// As [`AuditLog::sign`], or if a record does not open.
-    pub(crate) fn prune(&self, up_to: Chain, user_name: &str) -> Result<(), Error> {
+    pub(crate) fn prune(&self, up_to: ChainHead, user_name: &str) -> Result<(), Error> {
         loop {
             let done = self.node.audit_extent().before.sequence;
             if done >= up_to.sequence {
@@ -115,7 +117,7 @@ impl AuditLog {
                 record.ok_or_else(|| Error::Start("an audit record is missing".to_owned()))?.chain()
             };
             let (time_ms, user_name) = (clock::now_ms(), user_name.to_owned());
-            self.node.prune_audit(Prune { up_to: step, time_ms, user_name })?;
+            self.node.prune_audit(PruneRequest { up_to: step, time_ms, user_name })?;
         }
     }
 
@@ -139,7 +141,7 @@ impl AuditLog {
         let is_member = self.node.state().read().member(node).is_some();
         if let Some(checkpoint) = signed
             && is_member
-            && self.node.contact() == Contact::Connected
+            && self.node.contact() == MajorityContact::Connected
         {
             self.commit(node, &checkpoint, full)?;
         }
@@ -180,7 +182,7 @@ impl AuditLog {
     }
 
     /// The audit certificate and its issuer's certificate; `None` if the cluster has no owner.
-    fn certificates(&self) -> Result<Option<Certificates>, Error> {
+    fn certificates(&self) -> Result<Option<AuditCertificateChain>, Error> {
         let (certificate, generation, cluster_id) = {
             let state = self.node.state().read();
             let certificate = state.cluster_certificate().map(<[u8]>::to_vec);
@@ -192,7 +194,7 @@ impl AuditLog {
             return Ok(known);
         }
         let hsm_id = self.secrets.hsm_id.clone();
-        let leaf = Leaf { cluster_id, hsm_id, addresses: Vec::new() };
+        let leaf = LeafContent { cluster_id, hsm_id, addresses: Vec::new() };
         let key = cluster_key(&self.secrets, generation)?;
         let audit = leaf.issue_for_audit(&key, &cluster, &self.key)?;
         let made = Some((audit, cluster));
@@ -200,19 +202,19 @@ impl AuditLog {
         Ok(made)
     }
 
-    fn said(&self) -> std::sync::MutexGuard<'_, Said> {
+    fn said(&self) -> std::sync::MutexGuard<'_, LastCheckpoint> {
         self.said.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Records of key use go into the store. An HSM that cannot keep them must not use keys.
-pub(crate) struct AuditOfUse {
+pub(crate) struct KeyUseAudit {
     node: Arc<Node>,
-    stop: Stop,
+    stop: StopHandle,
 }
 
-impl AuditOfUse {
-    pub(crate) fn new(node: Arc<Node>, stop: Stop) -> Self {
+impl KeyUseAudit {
+    pub(crate) fn new(node: Arc<Node>, stop: StopHandle) -> Self {
         Self { node, stop }
     }
 
@@ -227,7 +229,7 @@ impl AuditOfUse {
     }
 }
 
-impl UseLog for AuditOfUse {
+impl UseLog for KeyUseAudit {
     fn append(&self, block: Vec<u8>) {
         self.must(self.node.append_use_records(block));
     }

@@ -9,8 +9,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rustls::CertificateError;
 use rustls::pki_types::CertificateDer;
 use strongroom_files::pem;
-use strongroom_pki::chain::{ChainError, Profile, check_dates, verify, verify_root};
-use strongroom_pki::{Certificate, tls::Verifier};
+use strongroom_pki::chain::{ChainError, ChainProfile, check_dates, verify, verify_root};
+use strongroom_pki::{Certificate, tls::TlsVerifier};
 use strongroom_vault::{State, limits};
 
 /// Certificates that a client's chain may have beside its own.
@@ -77,7 +77,7 @@ pub(crate) fn anchor_of(
     for _ in 0..=others.len() {
         let check = |issuer: &Certificate| {
             check_dates(issuer, now).map_err(|fault| ChainError { depth: 0, fault })?;
-            verify(Profile::TlsClient, issuer, &path, Some(now))
+            verify(ChainProfile::TlsClient, issuer, &path, Some(now))
         };
         for (number, anchor) in
             anchors.iter().filter(|(_, anchor)| anchor.subject == path[0].issuer)
@@ -119,7 +119,7 @@ pub(crate) fn check_trust_anchor(pem: &str, now: SystemTime) -> Result<(), Strin
     let of_root = verify_root(root).and_then(|()| check_dates(root, now));
     let verified = of_root.map_err(|fault| ChainError { depth: 0, fault });
     let verified = verified.and_then(|()| {
-        verify(Profile::Authorities, root, &below.iter().collect::<Vec<_>>(), Some(now))
+        verify(ChainProfile::Authorities, root, &below.iter().collect::<Vec<_>>(), Some(now))
     });
     verified.map_err(|ChainError { depth, fault }| {
         format!(
@@ -131,9 +131,9 @@ pub(crate) fn check_trust_anchor(pem: &str, now: SystemTime) -> Result<(), Strin
 }
 
 /// [`ClientAnchors`] as a rustls verifier.
-pub(crate) fn verifier(anchors: Arc<ClientAnchors>) -> Verifier {
+pub(crate) fn verifier(anchors: Arc<ClientAnchors>) -> TlsVerifier {
     let (asked, required) = (!anchors.anchors.is_empty(), anchors.enforced);
-    let verifier = Verifier::new(move |leaf, rest, now| {
+    let verifier = TlsVerifier::new(move |leaf, rest, now| {
         let chain = [&[leaf.into()], rest].concat();
         anchors.anchor_of(&chain, now).map(drop).map_err(|why| {
             tracing::info!("a client's certificate is refused: {why}");

@@ -43,7 +43,7 @@ pub struct Config {
     /// The audit log's size limit. With a full log the HSM serves nobody until you export and prune it.
     pub audit_bytes_max: u64,
     /// The notes of its disk's position.
-    pub notes: Option<crate::Notes>,
+    pub notes: Option<crate::RollbackMarker>,
     /// Started by [`crate::start_detached`]: own session, and one line on standard output when
     /// ready.
     pub detached: bool,

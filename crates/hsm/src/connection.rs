@@ -9,19 +9,19 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use prost::Message;
-use strongroom_wire::frame::{BYTES_KEPT, FrameError, Outgoing};
-use strongroom_wire::incoming::Incoming;
+use strongroom_wire::frame::{BYTES_KEPT, FrameError, WriteBuffer};
+use strongroom_wire::incoming::ReadBuffer;
 use strongroom_wire::limits::{
     FRAME_BYTES_BEFORE_ATTACH_MAX, FRAME_BYTES_MAX, IDLE_BEFORE_LOGIN_MS_MAX,
 };
 use strongroom_wire::message::{Operation, Outcome, Pace, Reply, Request, Retry};
-use strongroom_wire::spin::Spin;
+use strongroom_wire::spin::SpinBudget;
 
 use crate::link::Link;
-use crate::meter::Metered;
+use crate::meter::CounterGuard;
 
 /// Answers the requests on a port.
-pub(crate) trait Service {
+pub(crate) trait RequestHandler {
     type Request: Message + Default;
     type Reply: Message;
 
@@ -49,7 +49,7 @@ pub(crate) trait Service {
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Ending {
+pub(crate) enum CloseReason {
     /// The peer closed it, or the HSM stops.
     #[error("closed")]
     Closed,
@@ -61,7 +61,7 @@ pub(crate) enum Ending {
     Bug,
 }
 
-impl From<io::Error> for Ending {
+impl From<io::Error> for CloseReason {
     fn from(error: io::Error) -> Self {
         Self::Frame(error.into())
     }
@@ -69,37 +69,37 @@ impl From<io::Error> for Ending {
 
 /// Serves a connection until it ends. `received` holds the bytes that came with the handshake; the first request must
 /// be whole by `deadline`.
-pub(crate) fn serve<S: Service>(
+pub(crate) fn serve<S: RequestHandler>(
     link: &mut impl Link,
     service: &mut S,
-    received: Incoming,
+    received: ReadBuffer,
     deadline: Instant,
-) -> Ending {
+) -> CloseReason {
     let Err(ending) = run(link, service, received, deadline);
     link.close();
     ending
 }
 
-fn run<S: Service>(
+fn run<S: RequestHandler>(
     link: &mut impl Link,
     service: &mut S,
-    mut received: Incoming,
+    mut received: ReadBuffer,
     deadline: Instant,
-) -> Result<Infallible, Ending> {
-    let mut outgoing = Outgoing::default();
-    let mut spin = Spin::default();
+) -> Result<Infallible, CloseReason> {
+    let mut outgoing = WriteBuffer::default();
+    let mut spin = SpinBudget::default();
     let mut deadline = Some(deadline);
     loop {
         let (reply, pace) = match received.message(service.frame_bytes_max()) {
             Ok(None) if link.receive(&mut received, deadline)? => continue,
-            Ok(None) => return Err(Ending::Closed),
+            Ok(None) => return Err(CloseReason::Closed),
             Ok(Some(request)) => {
                 let pace = S::pace(&request);
                 if pace != Pace::Batched {
                     outgoing.flush(|frames| link.send(frames))?;
                 }
                 let reply = catch_unwind(AssertUnwindSafe(|| service.handle(request)));
-                (reply.map_err(|_| Ending::Bug)?, pace)
+                (reply.map_err(|_| CloseReason::Bug)?, pace)
             }
             Err(FrameError::Malformed(_)) => (service.malformed(), Pace::Plain),
             Err(e) => return Err(e.into()),
@@ -117,13 +117,13 @@ fn run<S: Service>(
         }
         sent?;
         if service.is_over() {
-            return Err(Ending::Closed);
+            return Err(CloseReason::Closed);
         }
         // A peer with a deadline is a stranger, and gets no processor time for nothing.
         if pace == Pace::Spinning && deadline.is_none() && received.is_empty() {
             let begun = Instant::now();
             if spin.pays(begun) {
-                Spin::wait(begun, || link.socket().is_readable());
+                SpinBudget::wait(begun, || link.socket().is_readable());
                 spin.book(begun, Instant::now());
             }
         }
@@ -139,16 +139,16 @@ pub(crate) static CORES: LazyLock<u32> = LazyLock::new(|| {
 /// Port 2223 and the local socket: the engine.
 pub(crate) struct ClientService {
     connection: strongroom_engine::Connection,
-    metered: Metered,
+    metered: CounterGuard,
 }
 
 impl ClientService {
     pub(crate) fn new(connection: strongroom_engine::Connection) -> Self {
-        Self { connection, metered: Metered::new() }
+        Self { connection, metered: CounterGuard::new() }
     }
 }
 
-impl Service for ClientService {
+impl RequestHandler for ClientService {
     type Request = Request;
     type Reply = Reply;
 
@@ -210,7 +210,7 @@ mod tests {
     /// Answers with the request's sequence; panics at 13; allows 64 bytes; waits this long for the next.
     struct Echo(Option<Duration>);
 
-    impl Service for Echo {
+    impl RequestHandler for Echo {
         type Request = Request;
         type Reply = Reply;
 
@@ -241,7 +241,7 @@ mod tests {
     }
 
     /// Serves one end until it ends, while `peer` has the other.
-    fn with_peer(deadline: Instant, peer: impl FnOnce(UnixStream) + Send + 'static) -> Ending {
+    fn with_peer(deadline: Instant, peer: impl FnOnce(UnixStream) + Send + 'static) -> CloseReason {
         serve_peer(Echo(None), deadline, peer)
     }
 
@@ -249,11 +249,11 @@ mod tests {
         mut service: Echo,
         deadline: Instant,
         peer: impl FnOnce(UnixStream) + Send + 'static,
-    ) -> Ending {
+    ) -> CloseReason {
         let (ours, theirs) = UnixStream::pair().unwrap();
         let peer = std::thread::spawn(move || peer(theirs));
         let mut link = UnixLink::new(Arc::new(Socket::Unix(ours)));
-        let ending = serve(&mut link, &mut service, Incoming::default(), deadline);
+        let ending = serve(&mut link, &mut service, ReadBuffer::default(), deadline);
         drop(link);
         peer.join().unwrap();
         ending
@@ -277,7 +277,7 @@ mod tests {
             peer.write_all(&[request(1), request(2), request(3)].concat()).unwrap();
             assert_eq!([1, 2, 3], [(); 3].map(|()| answer(&mut peer).sequence));
         });
-        assert!(matches!(ending, Ending::Closed), "{ending}");
+        assert!(matches!(ending, CloseReason::Closed), "{ending}");
     }
 
     #[test]
@@ -285,7 +285,7 @@ mod tests {
         // Request 13 never gets its reply, so the peer gets only those that did not wait for it.
         for (last, answered) in [(Pace::Plain, true), (Pace::Batched, false)] {
             with_peer(far(), move |mut peer| {
-                let mut frames = Outgoing::default();
+                let mut frames = WriteBuffer::default();
                 for (sequence, pace) in [(1, Pace::Batched), (13, last)] {
                     frames
                         .push(&Request { sequence, pace: pace.into(), ..Request::default() }, 64)
@@ -300,7 +300,7 @@ mod tests {
     #[test]
     fn what_came_with_the_handshake_is_the_first_request() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
-        let mut received = Incoming::default();
+        let mut received = ReadBuffer::default();
         received.extend(&request(5));
         let server = std::thread::spawn(move || {
             let mut link = UnixLink::new(Arc::new(Socket::Unix(ours)));
@@ -308,7 +308,7 @@ mod tests {
         });
         assert_eq!(answer(&mut theirs).sequence, 5);
         drop(theirs);
-        assert!(matches!(server.join().unwrap(), Ending::Closed));
+        assert!(matches!(server.join().unwrap(), CloseReason::Closed));
     }
 
     #[test]
@@ -318,7 +318,7 @@ mod tests {
             assert_eq!(answer(&mut peer).sequence, 1);
             assert_eq!(peer.read(&mut [0]).unwrap(), 0);
         });
-        assert!(matches!(ending, Ending::Bug), "{ending}");
+        assert!(matches!(ending, CloseReason::Bug), "{ending}");
     }
 
     #[test]
@@ -329,7 +329,7 @@ mod tests {
             peer.write_all(&request(2)).unwrap();
             assert_eq!(answer(&mut peer).sequence, 2);
         });
-        assert!(matches!(ending, Ending::Closed), "{ending}");
+        assert!(matches!(ending, CloseReason::Closed), "{ending}");
     }
 
     #[test]
@@ -338,7 +338,7 @@ mod tests {
             peer.write_all(&[0, 0, 0, 65]).unwrap();
             assert_eq!(peer.read(&mut [0]).unwrap(), 0);
         });
-        assert!(matches!(ending, Ending::Frame(FrameError::TooLong { .. })), "{ending}");
+        assert!(matches!(ending, CloseReason::Frame(FrameError::TooLong { .. })), "{ending}");
     }
 
     #[test]
@@ -349,7 +349,7 @@ mod tests {
             assert_eq!(peer.read(&mut [0]).unwrap(), 0);
         });
         match ending {
-            Ending::Frame(FrameError::Io(e)) => assert_eq!(e.kind(), io::ErrorKind::TimedOut),
+            CloseReason::Frame(FrameError::Io(e)) => assert_eq!(e.kind(), io::ErrorKind::TimedOut),
             other => panic!("{other}"),
         }
     }
@@ -362,7 +362,7 @@ mod tests {
             assert_eq!(peer.read(&mut [0]).unwrap(), 0);
         });
         match ending {
-            Ending::Frame(FrameError::Io(e)) => assert_eq!(e.kind(), io::ErrorKind::TimedOut),
+            CloseReason::Frame(FrameError::Io(e)) => assert_eq!(e.kind(), io::ErrorKind::TimedOut),
             other => panic!("{other}"),
         }
     }

@@ -7,22 +7,22 @@ use std::time::{Duration, Instant};
 use crate::link::Socket;
 
 /// The open connections of a process.
-pub(crate) struct Connections {
-    open: Mutex<Open>,
+pub(crate) struct ConnectionRegistry {
+    open: Mutex<OpenConnections>,
     fewer: Condvar,
 }
 
-struct Open {
+struct OpenConnections {
     sockets: HashMap<u64, Arc<Socket>>,
     next: u64,
     idle_since: Instant,
     stopping: bool,
 }
 
-impl Connections {
+impl ConnectionRegistry {
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
-            open: Mutex::new(Open {
+            open: Mutex::new(OpenConnections {
                 sockets: HashMap::new(),
                 next: 0,
                 idle_since: Instant::now(),
@@ -33,7 +33,11 @@ impl Connections {
     }
 
     /// Notes a connection while its guard lives. `None` if there are `max` already, or the process stops.
-    pub(crate) fn enter(self: &Arc<Self>, socket: &Arc<Socket>, max: usize) -> Option<Guard> {
+    pub(crate) fn enter(
+        self: &Arc<Self>,
+        socket: &Arc<Socket>,
+        max: usize,
+    ) -> Option<ConnectionGuard> {
         let mut open = self.lock();
         if open.stopping || open.sockets.len() >= max {
             return None;
@@ -41,7 +45,7 @@ impl Connections {
         let id = open.next;
         open.next += 1;
         open.sockets.insert(id, Arc::clone(socket));
-        Some(Guard { connections: Arc::clone(self), id })
+        Some(ConnectionGuard { connections: Arc::clone(self), id })
     }
 
     /// The idle time; `None` while a connection is open.
@@ -65,18 +69,18 @@ impl Connections {
         open.sockets.is_empty()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Open> {
+    fn lock(&self) -> MutexGuard<'_, OpenConnections> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// One open connection; it ends when this is dropped.
-pub(crate) struct Guard {
-    connections: Arc<Connections>,
+pub(crate) struct ConnectionGuard {
+    connections: Arc<ConnectionRegistry>,
     id: u64,
 }
 
-impl Drop for Guard {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         let mut open = self.connections.lock();
         open.sockets.remove(&self.id);
@@ -100,7 +104,7 @@ mod tests {
 
     #[test]
     fn the_cap_holds_and_a_place_is_free_again_when_a_connection_ends() {
-        let connections = Connections::new();
+        let connections = ConnectionRegistry::new();
         let (a, _a) = socket();
         let (b, _b) = socket();
         let guard = connections.enter(&a, 1).unwrap();
@@ -114,7 +118,7 @@ mod tests {
     #[test]
     fn stopping_wakes_a_waiting_reader_and_takes_nobody_new() {
         use std::io::Read;
-        let connections = Connections::new();
+        let connections = ConnectionRegistry::new();
         let (ours, _theirs) = socket();
         let guard = connections.enter(&ours, 1).unwrap();
         let reader = std::thread::spawn(move || {

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use strongroom_crypto::SecretBytes;
 use strongroom_engine::EpochSecrets;
-use strongroom_store::{ClusterSecrets, EpochKey, KeyRing, Secrets};
+use strongroom_store::{ClusterSecrets, EpochKey, KeyRing, RootSecrets};
 
 /// The keys that the engine asks for, always the present ones. An HSM without a cluster has none, so
 /// nothing opens.
-pub(crate) struct EngineKeys(pub(crate) Arc<Secrets>);
+pub(crate) struct EngineKeys(pub(crate) Arc<RootSecrets>);
 
 impl EngineKeys {
     fn key(&self, epoch: u64, of: impl FnOnce(&ClusterSecrets) -> &KeyRing) -> Option<SecretBytes> {
@@ -33,16 +33,17 @@ impl EpochSecrets for EngineKeys {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_store::Rotation;
+    use strongroom_store::RotationReason;
 
     use super::*;
 
     #[test]
     fn the_engine_gets_the_keys_of_the_epochs_that_are_kept() {
-        let secrets = Arc::new(Secrets::generate().unwrap());
+        let secrets = Arc::new(RootSecrets::generate().unwrap());
         let keys = EngineKeys(Arc::clone(&secrets));
         assert!(keys.epoch() == 1 && keys.ticket(1).is_some() && keys.masking(2).is_none());
-        let next = secrets.cluster().unwrap().next(Rotation::Exposed { generation: 2 }).unwrap();
+        let next =
+            secrets.cluster().unwrap().next(RotationReason::Exposed { generation: 2 }).unwrap();
         secrets.add_epoch(next).unwrap();
         assert_eq!(keys.epoch(), 2);
         assert!(keys.ticket(1).is_none() && keys.masking(1).is_some() && keys.masking(2).is_some());
@@ -50,7 +51,7 @@ mod tests {
 
     #[test]
     fn an_hsm_without_a_cluster_has_no_keys() {
-        let keys = EngineKeys(Arc::new(Secrets::generate_alone("hsm-1".to_owned()).unwrap()));
+        let keys = EngineKeys(Arc::new(RootSecrets::generate_alone("hsm-1".to_owned()).unwrap()));
         assert!(keys.epoch() == 0 && keys.masking(1).is_none() && keys.ticket(0).is_none());
     }
 }

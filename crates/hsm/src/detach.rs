@@ -13,7 +13,7 @@ use std::process::{Child, Command, Stdio};
 
 use strongroom_crypto::descriptors;
 
-use crate::{Error, Variables};
+use crate::{ChildEnvironment, Error};
 
 /// The option that the new process is started with.
 const DETACHED_OPTION: &str = "--detached";
@@ -27,7 +27,7 @@ const LOST: &str = "lost ";
 
 /// A detached HSM's log destination.
 #[derive(Clone, Copy, Debug)]
-pub enum Log<'a> {
+pub enum LogDestination<'a> {
     /// Appended to a file, which is made with mode 0600.
     File(&'a Path),
     /// To this process's standard error.
@@ -43,21 +43,21 @@ pub enum Log<'a> {
 pub fn start_detached(
     arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
     inherited: Option<u32>,
-    log: Log<'_>,
-    environment: Variables,
+    log: LogDestination<'_>,
+    environment: ChildEnvironment,
 ) -> Result<Child, Error> {
     let program = std::env::current_exe().map_err(Error::io("finding this program"))?;
     // The HSM must not hold the host program's descriptors open. An old kernel can't prevent that, which is not fatal.
     let _ = descriptors::keep_from_children(inherited);
     let log: Stdio = match log {
-        Log::File(path) => OpenOptions::new()
+        LogDestination::File(path) => OpenOptions::new()
             .create(true)
             .append(true)
             .mode(0o600)
             .open(path)
             .map_err(Error::io(path.display().to_string()))?
             .into(),
-        Log::Inherited => Stdio::inherit(),
+        LogDestination::Inherited => Stdio::inherit(),
     };
     let mut child = Command::new(&program)
         .arg0("strongroom")
@@ -92,12 +92,12 @@ pub fn start_detached(
 
 /// This process's link to its starter.
 #[derive(Debug)]
-pub struct Starter {
+pub struct ParentLink {
     /// Takes the place of the standard streams. Opened early: a confined process cannot.
     null: Option<File>,
 }
 
-impl Starter {
+impl ParentLink {
     /// Leaves the starter's session, so that neither its terminal nor its end reaches this process.
     #[must_use]
     pub fn leave_session() -> Self {
@@ -115,7 +115,7 @@ impl Starter {
         }
     }
 
-    /// As [`Starter::announce`], for an HSM whose data is damaged or destroyed.
+    /// As [`ParentLink::announce`], for an HSM whose data is damaged or destroyed.
     pub(crate) fn announce_loss(self, error: &Error) {
         self.say(&format!("{LOST}{error}"));
     }

@@ -4,14 +4,14 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 use rustls::sign::CertifiedKey;
-use strongroom_store::Secrets;
+use strongroom_store::RootSecrets;
 use strongroom_vault::{LEVEL, Member, NodeId};
 use strongroom_wire::PORT_PEERS;
 use strongroom_wire::admin::{DeviceStatement, SignedDevice};
 
 use crate::Error;
 use crate::certificates::{
-    P256Key, Which, certified, device_certificate, pem_certificate, public_key_of,
+    CertificateRole, P256Key, certified, device_certificate, pem_certificate, public_key_of,
 };
 use crate::folder::DEVICE_CERTIFICATE_FILE;
 use crate::joining::sign_statement;
@@ -19,7 +19,7 @@ use crate::peers::DeviceIdentity;
 
 /// An HSM's configured address and zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct DeviceLocation {
     pub(crate) address: IpAddr,
     /// An additional IPv6 address.
     pub(crate) address_v6: Option<Ipv6Addr>,
@@ -28,7 +28,7 @@ pub(crate) struct Place {
     pub(crate) zone: String,
 }
 
-impl Place {
+impl DeviceLocation {
     /// The addresses that serve clients.
     pub(crate) fn addresses(&self) -> Vec<IpAddr> {
         let v6 = self.address_v6.map(IpAddr::V6);
@@ -39,7 +39,7 @@ impl Place {
 /// This HSM as a device.
 pub(crate) struct Device {
     pub(crate) hsm_id: String,
-    pub(crate) place: Place,
+    pub(crate) place: DeviceLocation,
     /// Whether it only votes.
     pub(crate) witness: bool,
     key: P256Key,
@@ -56,8 +56,8 @@ impl Device {
     /// If it cannot be made or written.
     pub(crate) fn load(
         folder: &Path,
-        secrets: &Secrets,
-        place: Place,
+        secrets: &RootSecrets,
+        place: DeviceLocation,
         witness: bool,
     ) -> Result<Self, Error> {
         let pkcs8 = secrets.device_key.as_bytes();
@@ -68,7 +68,7 @@ impl Device {
             None => {
                 let pem = device_certificate(&key, &secrets.hsm_id)?;
                 strongroom_seal::write_atomically(&path, pem.as_bytes())?;
-                pem_certificate(Which::Device, &pem)?
+                pem_certificate(CertificateRole::Device, &pem)?
             }
         };
         let certified = certified(vec![certificate.clone().into()], pkcs8)?;
@@ -141,7 +141,7 @@ pub(crate) fn peer_of(member: &Member) -> Option<strongroom_cluster::Peer> {
 /// The certificate of an earlier start, if it is over this device's key.
 fn kept_certificate(path: &Path, key: &P256Key) -> Option<Vec<u8>> {
     let pem = std::fs::read_to_string(path).ok()?;
-    let certificate = pem_certificate(Which::Device, &pem).ok()?;
+    let certificate = pem_certificate(CertificateRole::Device, &pem).ok()?;
     public_key_of(&certificate)
         .is_ok_and(|public_key| public_key == key.public_key())
         .then_some(certificate)

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use strongroom_cluster::{MemberRole, Node};
-use strongroom_engine::{AuditStanding, Host, Standing};
-use strongroom_store::audit::{Chain, Record};
+use strongroom_engine::{AuditLogStatus, EngineEnvironment, RaftStatus};
+use strongroom_store::audit::{ChainHead, Record};
 use strongroom_wire::message::MemberRole as WireRole;
 
 use crate::audit::AuditLog;
 use crate::client_certificates::check_trust_anchor;
 use crate::ownership::Ownership;
 
-/// Implements the engine's [`Host`].
+/// Implements the engine's [`EngineEnvironment`].
 pub(crate) struct EngineHost {
     pub(crate) node: Arc<Node>,
     pub(crate) ownership: Ownership,
@@ -19,7 +19,7 @@ pub(crate) struct EngineHost {
     pub(crate) seal: &'static str,
 }
 
-impl Host for EngineHost {
+impl EngineEnvironment for EngineHost {
     fn csr(&self) -> Result<(String, u64), String> {
         let request = self.ownership.request().map_err(|e| e.to_string())?;
         Ok((request.pem, request.generation))
@@ -37,9 +37,9 @@ impl Host for EngineHost {
         check_trust_anchor(pem, std::time::SystemTime::now())
     }
 
-    fn standings(&self) -> Vec<Standing> {
+    fn standings(&self) -> Vec<RaftStatus> {
         let members = self.node.status().members;
-        let standing = |member: &strongroom_cluster::MemberStatus| Standing {
+        let standing = |member: &strongroom_cluster::MemberStatus| RaftStatus {
             node: member.node,
             role: role(member.role),
             lag: member.lag.unwrap_or(0),
@@ -51,11 +51,11 @@ impl Host for EngineHost {
         self.seal
     }
 
-    fn attest(&self, claims: strongroom_attestation::Claims) -> Result<Vec<u8>, String> {
+    fn attest(&self, claims: strongroom_attestation::KeyClaims) -> Result<Vec<u8>, String> {
         self.ownership.attest(claims).map_err(|e| e.to_string())
     }
 
-    fn audit_standing(&self, sign: bool) -> Result<AuditStanding, String> {
+    fn audit_standing(&self, sign: bool) -> Result<AuditLogStatus, String> {
         self.audit.standing(sign).map_err(|e| e.to_string())
     }
 
@@ -63,7 +63,7 @@ impl Host for EngineHost {
         self.node.audit_records(from, bytes_max).map_err(|e| e.to_string())
     }
 
-    fn prune_audit(&self, up_to: Chain, user_name: String) -> Result<(), String> {
+    fn prune_audit(&self, up_to: ChainHead, user_name: String) -> Result<(), String> {
         self.audit.prune(up_to, &user_name).map_err(|e| e.to_string())
     }
 }

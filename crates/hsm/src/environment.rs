@@ -4,7 +4,7 @@
 use std::ffi::{OsStr, OsString};
 
 /// Variables for a new process.
-pub type Variables = Vec<(OsString, OsString)>;
+pub type ChildEnvironment = Vec<(OsString, OsString)>;
 
 const NEEDED: [&str; 9] = [
     "CREDENTIALS_DIRECTORY",
@@ -27,11 +27,11 @@ const AWS_SECRETS: [&str; 3] = ["AWS_SECRET_ACCESS_KEY", "AWS_SECURITY_TOKEN", "
 /// We can't know what foreign code needs. With a token's module (`loads_module`) or a preloaded library, everything
 /// passes except PINs and AWS's secrets. A module gets those secrets too, unless `strongroom env` has set them.
 #[must_use]
-pub fn child_environment(loads_module: bool) -> Variables {
+pub fn child_environment(loads_module: bool) -> ChildEnvironment {
     select(std::env::vars_os().collect(), loads_module)
 }
 
-fn select(mut variables: Variables, loads_module: bool) -> Variables {
+fn select(mut variables: ChildEnvironment, loads_module: bool) -> ChildEnvironment {
     let is_set = |wanted: &str| variables.iter().any(|(name, _)| name == wanted);
     let has_foreign_code = loads_module || is_set("LD_PRELOAD");
     let may_have_aws_secrets = loads_module && !is_set("STRONGROOM_API_CALLER");
@@ -61,7 +61,7 @@ mod tests {
             ("", true, " AWS_SECRET_ACCESS_KEY SOFTHSM2_CONF"),
             (" STRONGROOM_API_CALLER", true, " SOFTHSM2_CONF STRONGROOM_API_CALLER"),
         ] {
-            let variables = |names: String| -> Variables {
+            let variables = |names: String| -> ChildEnvironment {
                 names.split(' ').map(|name| (name.into(), "x".into())).collect()
             };
             assert_eq!(

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use strongroom_crypto::symmetric::{AeadKey, NONCE_BYTES, derive};
 use strongroom_engine::{LocalCounters, LocalFailures};
-use strongroom_store::{Reserve, Secrets};
+use strongroom_store::{DiskReserve, RootSecrets};
 use strongroom_vault::UserId;
 
 const COUNTERS_FILE: &str = "failures.sealed";
@@ -13,33 +13,33 @@ const COUNTERS_FILE: &str = "failures.sealed";
 const COUNTERS: &[u8] = b"strongroom cut-off failures 1";
 
 /// The counts, in a sealed file of the data folder.
-pub(crate) struct Counters {
+pub(crate) struct FailedLoginStore {
     path: PathBuf,
-    reserve: Reserve,
+    reserve: DiskReserve,
     key: AeadKey,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Kept {
+struct FailedLoginRecord {
     user: u32,
     epoch: u64,
     count: u32,
 }
 
-impl Counters {
+impl FailedLoginStore {
     /// Opens the counters in `folder`.
     ///
     /// # Errors
     /// If the backend fails.
     pub(crate) fn new(
         folder: &std::path::Path,
-        secrets: &Secrets,
+        secrets: &RootSecrets,
     ) -> Result<Self, strongroom_crypto::Error> {
         // The HSM's own keys are not rotated.
         let key = derive(secrets.state.current().bytes(), COUNTERS);
         Ok(Self {
             path: folder.join(COUNTERS_FILE),
-            reserve: Reserve::of(folder),
+            reserve: DiskReserve::of(folder),
             key: AeadKey::from_secret(&key)?,
         })
     }
@@ -47,14 +47,17 @@ impl Counters {
     fn open(&self, sealed: &[u8]) -> Option<Vec<LocalFailures>> {
         let (nonce, ciphertext) = sealed.split_first_chunk::<NONCE_BYTES>()?;
         let plaintext = self.key.open(*nonce, COUNTERS, ciphertext).ok()?;
-        let kept: Vec<Kept> = serde_json::from_slice(plaintext.as_bytes()).ok()?;
-        let failures =
-            |Kept { user, epoch, count }| LocalFailures { user: UserId(user), epoch, count };
+        let kept: Vec<FailedLoginRecord> = serde_json::from_slice(plaintext.as_bytes()).ok()?;
+        let failures = |FailedLoginRecord { user, epoch, count }| LocalFailures {
+            user: UserId(user),
+            epoch,
+            count,
+        };
         Some(kept.into_iter().map(failures).collect())
     }
 }
 
-impl LocalCounters for Counters {
+impl LocalCounters for FailedLoginStore {
     fn load(&self) -> Result<Vec<LocalFailures>, String> {
         match std::fs::read(&self.path) {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -68,7 +71,7 @@ impl LocalCounters for Counters {
     fn save(&self, failures: &[LocalFailures]) -> Result<(), String> {
         let kept: Vec<_> = failures
             .iter()
-            .map(|f| Kept { user: f.user.0, epoch: f.epoch, count: f.count })
+            .map(|f| FailedLoginRecord { user: f.user.0, epoch: f.epoch, count: f.count })
             .collect();
         let plaintext = serde_json::to_vec(&kept).map_err(|e| e.to_string())?;
         // A key seals at most a few thousand times, so a random nonce is safe.
@@ -91,8 +94,8 @@ mod tests {
     #[test]
     fn counted_failures_outlive_a_restart_and_no_change() {
         let folder = tempfile::tempdir().unwrap();
-        let secrets = Secrets::generate().unwrap();
-        let counters = || Counters::new(folder.path(), &secrets).unwrap();
+        let secrets = RootSecrets::generate().unwrap();
+        let counters = || FailedLoginStore::new(folder.path(), &secrets).unwrap();
         assert_eq!(counters().load().unwrap(), []);
         let failures = [LocalFailures { user: UserId(7), epoch: 2, count: 3 }];
         counters().save(&failures).unwrap();

@@ -6,7 +6,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use strongroom_store::Folder;
+use strongroom_store::DataDirectory;
 
 use crate::Error;
 
@@ -28,9 +28,9 @@ const ID_CHARS: usize = 11;
 ///
 /// # Errors
 /// [`Error::Running`] if another process holds it; [`Error::Folder`] if it is not ours alone.
-pub(crate) fn open(path: &Path) -> Result<Folder, Error> {
+pub(crate) fn open(path: &Path) -> Result<DataDirectory, Error> {
     let path = check(path)?;
-    Folder::open(&path).map_err(|e| match e {
+    DataDirectory::open(&path).map_err(|e| match e {
         strongroom_store::Error::InUse(path) => Error::Running(path),
         other => other.into(),
     })

@@ -5,11 +5,11 @@ use std::time::SystemTime;
 use prost::Message as _;
 use rcgen::SigningKey as _;
 use strongroom_wire::admin::{DEVICE_CONTEXT, DeviceStatement, SignedDevice};
-use strongroom_wire::incoming::Incoming;
+use strongroom_wire::incoming::ReadBuffer;
 
 use crate::certificates::{
-    CertificateError, Leaf, P256Key, Which, check_owner, device_certificate, pem_certificate,
-    public_key_of,
+    CertificateError, CertificateRole, LeafContent, P256Key, check_owner, device_certificate,
+    pem_certificate, public_key_of,
 };
 use crate::joining::verified;
 
@@ -33,7 +33,7 @@ pub fn owner(
 /// # Errors
 /// If it is not a certificate.
 pub fn provisioner(pem: &str) -> Result<Vec<u8>, CertificateError> {
-    public_key_of(&pem_certificate(Which::Provisioner, pem)?)
+    public_key_of(&pem_certificate(CertificateRole::Provisioner, pem)?)
 }
 
 /// Verifies a new HSM's signed statement.
@@ -79,7 +79,7 @@ impl Issuer {
         let statement = DeviceStatement {
             hsm_id: "hsm-abcdefghijk".to_owned(),
             address: "127.0.1.10".to_owned(),
-            device_certificate: pem_certificate(Which::Device, &pem).unwrap_or_default(),
+            device_certificate: pem_certificate(CertificateRole::Device, &pem).unwrap_or_default(),
             sealing_key: vec![1; 32],
             ..DeviceStatement::default()
         };
@@ -101,7 +101,7 @@ impl Issuer {
         cluster_certificate: &[u8],
         now: SystemTime,
     ) -> Result<Vec<Vec<u8>>, CertificateError> {
-        let leaf = Leaf {
+        let leaf = LeafContent {
             cluster_id: "cluster-7kzqyl3m2ab".to_owned(),
             hsm_id: "hsm-lgavqitns2a".to_owned(),
             addresses: vec![std::net::Ipv4Addr::LOCALHOST.into()],
@@ -115,7 +115,7 @@ impl Issuer {
 /// `limit` bytes, up to the first frame that is too long.
 #[must_use]
 pub fn frames(stream: &[u8], step: usize, limit: usize) -> Vec<Vec<u8>> {
-    let mut buffer = Incoming::default();
+    let mut buffer = ReadBuffer::default();
     let mut payloads = Vec::new();
     for piece in stream.chunks(step.max(1)) {
         buffer.extend(piece);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use strongroom_store::Secrets;
+use strongroom_store::RootSecrets;
 use strongroom_vault::{Command, Endorsement, JoinPolicy, Personality, Phase, Replicator};
 
 use crate::administration::propose;
@@ -95,7 +95,7 @@ fn check(config: &Config, (cluster_id, personality): (String, Personality)) -> R
 fn own_local_cluster(
     config: &Config,
     replicator: &dyn Replicator,
-    secrets: &Secrets,
+    secrets: &RootSecrets,
 ) -> Result<(), Error> {
     let local = matches!(config.endpoint, Endpoint::Local { .. });
     let (phase, cluster_id) = {

@@ -5,7 +5,7 @@ use strongroom_vault::clock::ClusterTime;
 use strongroom_vault::{Role, State};
 use strongroom_wire::health::{Problem, Severity};
 
-use crate::hsm::{Hsm, Service};
+use crate::hsm::{ClientComponents, Hsm};
 
 /// From this share of its limit on, the audit log is a warning.
 const AUDIT_WARNING_PERCENT: u64 = 70;
@@ -33,7 +33,7 @@ pub fn unlocked_memory(process: &str, is_locked: bool) -> Option<Problem> {
 /// The problems of an HSM that holds keys. `audit_bytes` is the size of its audit log.
 pub(crate) fn problems(
     hsm: &Hsm,
-    service: &Service,
+    service: &ClientComponents,
     state: &State,
     audit_bytes: u64,
 ) -> Vec<Problem> {

@@ -5,7 +5,7 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
-use strongroom_vault::{Command, Contact, LEVEL, Replicator};
+use strongroom_vault::{Command, LEVEL, MajorityContact, Replicator};
 use strongroom_wire::PORT_PEERS;
 
 use crate::administration::propose;
@@ -53,7 +53,7 @@ impl Housekeeping {
 fn keep_house(hsm: &Hsm, member: &Member) {
     // A witness's state is empty, so it has nothing to log and only clears the mark.
     if member.node.has_unlogged_loss()
-        && member.node.contact() == Contact::Connected
+        && member.node.contact() == MajorityContact::Connected
         && let Err(e) = member.node.log_loss()
     {
         tracing::warn!("the accepted loss is not in the log yet: {e}");
@@ -78,7 +78,7 @@ fn keep_house(hsm: &Hsm, member: &Member) {
             tracing::warn!("the recovery is not in the log yet: {e}");
         }
     }
-    if member.node.contact() != Contact::Connected {
+    if member.node.contact() != MajorityContact::Connected {
         return;
     }
     for changed in changed(hsm, member).into_iter().chain(witnesses_moved(hsm, member)) {

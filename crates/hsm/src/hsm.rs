@@ -9,72 +9,72 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::time::Instant;
 
-use strongroom_cluster::{Custodian, DeviceKeyHash, Node, Options as NodeOptions, Peer, Transport};
-use strongroom_engine::{Engine, Identity, Options};
-use strongroom_store::{Folder, Reserve, Secrets};
+use strongroom_cluster::{DeviceKeyHash, Node, NodeOptions, Peer, SecretRotator, Transport};
+use strongroom_engine::{Engine, HsmIdentity, Options};
+use strongroom_store::{DataDirectory, DiskReserve, RootSecrets};
 use strongroom_vault::Replicator;
 use strongroom_wire::health::Problem;
 use tokio::runtime::Handle;
 
-use crate::audit::{AuditLog, AuditOfUse};
+use crate::audit::{AuditLog, KeyUseAudit};
 use crate::backup;
 use crate::custody::EngineKeys;
 use crate::device::{Device, peer_of};
 use crate::engine_host::EngineHost;
-use crate::failed_logins::Counters;
+use crate::failed_logins::FailedLoginStore;
 use crate::joining::Invitation;
 use crate::membership::Membership;
-use crate::observer::Watch;
+use crate::observer::NodeEventHandler;
 use crate::ownership::Ownership;
-use crate::peers::{NoTransport, PeerTransport, Versions};
+use crate::peers::{NoTransport, PeerTransport, PeerVersions};
 use crate::replica;
-use crate::stop::Stop;
+use crate::stop::StopHandle;
 use crate::tamper::Zeroiser;
 use crate::trust::ClientTrust;
-use crate::{Error, Notes};
+use crate::{Error, RollbackMarker};
 
 /// An HSM's components at its start.
-pub(crate) struct Parts {
-    pub(crate) folder: Folder,
-    pub(crate) secrets: Arc<Secrets>,
+pub(crate) struct Components {
+    pub(crate) folder: DataDirectory,
+    pub(crate) secrets: Arc<RootSecrets>,
     /// `None` for a local HSM: it has no network.
     pub(crate) device: Option<Device>,
     pub(crate) seal: &'static str,
-    pub(crate) stop: Stop,
+    pub(crate) stop: StopHandle,
     pub(crate) started: Instant,
     pub(crate) runtime: Handle,
     /// The audit log counts as full from this many bytes on.
     pub(crate) audit_bytes_max: u64,
     /// The mode of a cluster that it may begin; `None`: any.
     pub(crate) fips_mode: Option<bool>,
-    pub(crate) notes: Option<Notes>,
-    pub(crate) backups: backup::Keys,
+    pub(crate) notes: Option<RollbackMarker>,
+    pub(crate) backups: backup::BackupKeys,
 }
 
 /// One HSM.
 pub(crate) struct Hsm {
     /// Set if the process could not lock its memory.
     pub(crate) unlocked_memory: OnceLock<Problem>,
-    pub(crate) secrets: Arc<Secrets>,
+    pub(crate) secrets: Arc<RootSecrets>,
     pub(crate) device: Option<Device>,
     pub(crate) seal: &'static str,
-    pub(crate) stop: Stop,
+    pub(crate) stop: StopHandle,
     pub(crate) started: Instant,
     pub(crate) runtime: Handle,
-    pub(crate) versions: Arc<Versions>,
+    pub(crate) versions: Arc<PeerVersions>,
     /// The mode of a cluster that it may begin; `None`: any.
     pub(crate) fips_mode: Option<bool>,
     /// The keys that open backups.
-    pub(crate) backups: backup::Keys,
+    pub(crate) backups: backup::BackupKeys,
     audit_bytes_max: u64,
     /// Locked while a position is noted, so that an older one never follows a newer.
-    notes: Mutex<Option<Notes>>,
+    notes: Mutex<Option<RollbackMarker>>,
     /// The transport to the other HSMs; `None` for a local one.
     pub(crate) transport: Option<Arc<PeerTransport>>,
     path: PathBuf,
     /// The data folder's lock, until the store has it. Held while the part changes.
-    folder: Mutex<Option<Folder>>,
-    part: RwLock<Part>,
+    folder: Mutex<Option<DataDirectory>>,
+    part: RwLock<MembershipState>,
     /// The receipt that it has given, once it leaves.
     pub(crate) left: Mutex<Option<Vec<u8>>>,
     /// The fence of the last recovery that ended its membership in this process; 0 if none did.
@@ -83,7 +83,7 @@ pub(crate) struct Hsm {
 
 /// An HSM's part in a cluster.
 #[derive(Clone)]
-pub(crate) enum Part {
+pub(crate) enum MembershipState {
     /// It waits for the welcome that its invitation names.
     Waiting(Option<Arc<Invitation>>),
     /// It is a member.
@@ -97,17 +97,17 @@ pub(crate) struct Member {
     pub(crate) membership: Membership,
     pub(crate) node: Arc<Node>,
     /// The client service; `None` on a witness.
-    pub(crate) service: Option<Service>,
+    pub(crate) service: Option<ClientComponents>,
     /// Names further HSMs whose member list it accepts.
     pub(crate) invitation: Mutex<Option<Arc<Invitation>>>,
 }
 
 /// The components that serve clients.
-pub(crate) struct Service {
+pub(crate) struct ClientComponents {
     pub(crate) engine: Arc<Engine>,
     /// `None` for a local HSM: a UNIX socket has no certificates.
     pub(crate) trust: Option<ClientTrust>,
-    pub(crate) custodian: Custodian,
+    pub(crate) custodian: SecretRotator,
     pub(crate) ownership: Ownership,
     pub(crate) audit: Arc<AuditLog>,
 }
@@ -134,10 +134,10 @@ impl Member {
 
 impl Hsm {
     /// An HSM that takes no part yet.
-    pub(crate) fn new(parts: Parts) -> Arc<Self> {
-        let Parts { folder, secrets, device, seal, stop, started, runtime, .. } = parts;
-        let Parts { audit_bytes_max, fips_mode, notes, backups, .. } = parts;
-        let versions = Arc::new(Versions::default());
+    pub(crate) fn new(parts: Components) -> Arc<Self> {
+        let Components { folder, secrets, device, seal, stop, started, runtime, .. } = parts;
+        let Components { audit_bytes_max, fips_mode, notes, backups, .. } = parts;
+        let versions = Arc::new(PeerVersions::default());
         let transport = device.as_ref().map(|device| {
             let identity = device.identity.clone();
             PeerTransport::new(
@@ -163,7 +163,7 @@ impl Hsm {
             transport,
             path: folder.path().to_owned(),
             folder: Mutex::new(Some(folder)),
-            part: RwLock::new(Part::Waiting(None)),
+            part: RwLock::new(MembershipState::Waiting(None)),
             left: Mutex::default(),
             fenced_by: AtomicU64::new(0),
         })
@@ -175,8 +175,8 @@ impl Hsm {
     }
 
     /// The disk space that it has set aside.
-    pub(crate) fn reserve(&self) -> Reserve {
-        Reserve::of(&self.path)
+    pub(crate) fn reserve(&self) -> DiskReserve {
+        DiskReserve::of(&self.path)
     }
 
     /// Notes outside the data folder how far the disk has come.
@@ -193,15 +193,15 @@ impl Hsm {
     }
 
     /// Its current part.
-    pub(crate) fn part(&self) -> Part {
+    pub(crate) fn part(&self) -> MembershipState {
         self.part.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Its member state; `None` if it is not a member.
     pub(crate) fn member(&self) -> Option<Arc<Member>> {
         match self.part() {
-            Part::Member(member) => Some(member),
-            Part::Waiting(_) | Part::Retired(_) => None,
+            MembershipState::Member(member) => Some(member),
+            MembershipState::Waiting(_) | MembershipState::Retired(_) => None,
         }
     }
 
@@ -224,19 +224,21 @@ impl Hsm {
     pub(crate) fn invite(&self, invitation: Invitation) -> Result<(), String> {
         let mut part = self.part.write().unwrap_or_else(PoisonError::into_inner);
         match &*part {
-            Part::Waiting(_) => {
-                *part = Part::Waiting(Some(Arc::new(invitation)));
+            MembershipState::Waiting(_) => {
+                *part = MembershipState::Waiting(Some(Arc::new(invitation)));
                 Ok(())
             }
-            Part::Member(member) if member.membership.cluster_id == invitation.cluster_id => {
+            MembershipState::Member(member)
+                if member.membership.cluster_id == invitation.cluster_id =>
+            {
                 let mut place = member.invitation.lock().unwrap_or_else(PoisonError::into_inner);
                 *place = Some(Arc::new(invitation));
                 Ok(())
             }
-            Part::Member(member) => {
+            MembershipState::Member(member) => {
                 Err(format!("this HSM is a member of {} already", member.membership.cluster_id))
             }
-            Part::Retired(why) => Err((*why).to_owned()),
+            MembershipState::Retired(why) => Err((*why).to_owned()),
         }
     }
 
@@ -254,7 +256,7 @@ impl Hsm {
         };
         let member = Arc::new(self.open_member(taken, membership, None)?);
         *self.part.write().unwrap_or_else(PoisonError::into_inner) =
-            Part::Member(Arc::clone(&member));
+            MembershipState::Member(Arc::clone(&member));
         Ok(member)
     }
 
@@ -267,19 +269,20 @@ impl Hsm {
         self: &Arc<Self>,
         fence: Option<u64>,
         membership: Membership,
-        prepare: impl FnOnce(&Folder) -> Result<(), Error>,
+        prepare: impl FnOnce(&DataDirectory) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let _one_at_a_time = self.lock_folder();
         if let Some(old) = self.member() {
             self.retire("it begins anew");
             old.node.stop();
         }
-        let folder = Folder::open(&self.path)?;
+        let folder = DataDirectory::open(&self.path)?;
         // Save the new identity first: the next steps make no sense for the old one.
         membership.save(&self.path)?;
         prepare(&folder)?;
         let member = Arc::new(self.open_member(folder, membership, fence)?);
-        *self.part.write().unwrap_or_else(PoisonError::into_inner) = Part::Member(member);
+        *self.part.write().unwrap_or_else(PoisonError::into_inner) =
+            MembershipState::Member(member);
         Ok(())
     }
 
@@ -289,13 +292,13 @@ impl Hsm {
     /// If `change` fails, or the HSM already takes part.
     pub(crate) fn while_waiting<E: From<Error>>(
         &self,
-        change: impl FnOnce(Folder) -> Result<(), E>,
+        change: impl FnOnce(DataDirectory) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut folder = self.lock_folder();
         let taken = folder.take();
         let taken = taken.ok_or_else(|| Error::Start("it takes part already".to_owned()))?;
         let changed = change(taken);
-        *folder = Some(Folder::open(&self.path).map_err(Error::from)?);
+        *folder = Some(DataDirectory::open(&self.path).map_err(Error::from)?);
         changed
     }
 
@@ -317,23 +320,23 @@ impl Hsm {
     /// Stops taking part, and refuses all further requests with this reason.
     pub(crate) fn retire(&self, why: &'static str) {
         tracing::warn!("retired: {why}");
-        *self.part.write().unwrap_or_else(PoisonError::into_inner) = Part::Retired(why);
+        *self.part.write().unwrap_or_else(PoisonError::into_inner) = MembershipState::Retired(why);
     }
 
     /// Whether it admits this device key: a member's, or while it has no cluster, an invited welcomer's.
     pub(crate) fn admits(&self, device: &DeviceKeyHash) -> bool {
         match self.part() {
-            Part::Waiting(invitation) => {
+            MembershipState::Waiting(invitation) => {
                 invitation.is_some_and(|invitation| invitation.welcomers.contains(device))
             }
-            Part::Retired(_) => false,
-            Part::Member(member) => member.admits(device),
+            MembershipState::Retired(_) => false,
+            MembershipState::Member(member) => member.admits(device),
         }
     }
 
     fn open_member(
         self: &Arc<Self>,
-        folder: Folder,
+        folder: DataDirectory,
         membership: Membership,
         fence: Option<u64>,
     ) -> Result<Member, Error> {
@@ -341,12 +344,12 @@ impl Hsm {
         let me = self.peer();
         let options = NodeOptions {
             node: membership.node(),
-            observer: Some(Arc::new(Watch::new(self, membership.taking_part()))),
+            observer: Some(Arc::new(NodeEventHandler::new(self, membership.taking_part()))),
             // The signers of a recovery have accepted this disk as it is.
             remembered: self
                 .lock_notes()
                 .as_ref()
-                .and_then(Notes::position)
+                .and_then(RollbackMarker::position)
                 .filter(|_| fence.is_none()),
             address: me.address.clone(),
             welcomed_by: membership.peers().collect(),
@@ -380,7 +383,7 @@ impl Hsm {
         self.device.as_ref().and_then(|device| peer_of(&device.as_member())).unwrap_or_else(local)
     }
 
-    fn service(&self, node: &Arc<Node>) -> Result<Service, Error> {
+    fn service(&self, node: &Arc<Node>) -> Result<ClientComponents, Error> {
         let replicator = Arc::clone(node) as Arc<dyn Replicator>;
         let ownership = Ownership::new(Arc::clone(&replicator), Arc::clone(&self.secrets));
         let audit =
@@ -394,33 +397,33 @@ impl Hsm {
         };
         let options = Options {
             host: Arc::new(host),
-            local_counters: Some(Arc::new(Counters::new(&self.path, &self.secrets)?)),
+            local_counters: Some(Arc::new(FailedLoginStore::new(&self.path, &self.secrets)?)),
             ..Options::default()
         };
         let engine = Engine::new(
             Arc::clone(&replicator),
             Arc::new(EngineKeys(Arc::clone(&self.secrets))),
-            Identity {
+            HsmIdentity {
                 hsm_id: self.secrets.hsm_id.clone(),
                 fips_mode: self.secrets.cluster()?.fips_mode,
             },
-            Arc::new(AuditOfUse::new(Arc::clone(node), self.stop.clone())),
+            Arc::new(KeyUseAudit::new(Arc::clone(node), self.stop.clone())),
             options,
         );
         let trust = self
             .device
             .as_ref()
             .map(|device| ClientTrust::new(Arc::clone(&self.secrets), device.place.addresses()));
-        let custodian = Custodian::new(Arc::clone(&replicator), Arc::clone(&self.secrets));
+        let custodian = SecretRotator::new(Arc::clone(&replicator), Arc::clone(&self.secrets));
         let ownership = Ownership::new(replicator, Arc::clone(&self.secrets));
-        Ok(Service { engine, trust, custodian, ownership, audit })
+        Ok(ClientComponents { engine, trust, custodian, ownership, audit })
     }
 
-    fn lock_notes(&self) -> MutexGuard<'_, Option<Notes>> {
+    fn lock_notes(&self) -> MutexGuard<'_, Option<RollbackMarker>> {
         self.notes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn lock_folder(&self) -> MutexGuard<'_, Option<Folder>> {
+    fn lock_folder(&self) -> MutexGuard<'_, Option<DataDirectory>> {
         self.folder.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

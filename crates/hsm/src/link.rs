@@ -12,7 +12,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustls::ServerConnection;
 use strongroom_wire::CHANNEL_BINDING_LABEL;
-use strongroom_wire::incoming::Incoming;
+use strongroom_wire::incoming::ReadBuffer;
 use strongroom_wire::wipe::wipe;
 
 use crate::client_certificates::ClientAnchors;
@@ -114,7 +114,7 @@ pub(crate) trait Link {
 
     /// Waits for something to come, until `deadline` if there is one, and appends its plaintext, which may be none.
     /// `false`: the peer has closed.
-    fn receive(&mut self, into: &mut Incoming, deadline: Option<Instant>) -> io::Result<bool>;
+    fn receive(&mut self, into: &mut ReadBuffer, deadline: Option<Instant>) -> io::Result<bool>;
 
     /// Sends all of `bytes`.
     fn send(&mut self, bytes: &[u8]) -> io::Result<()>;
@@ -139,7 +139,7 @@ impl TlsLink {
     pub(crate) fn accept(
         socket: Arc<Socket>,
         config: Arc<rustls::ServerConfig>,
-        received: &mut Incoming,
+        received: &mut ReadBuffer,
         deadline: Instant,
     ) -> io::Result<Self> {
         let mut tls = ServerConnection::new(config).map_err(io::Error::other)?;
@@ -187,7 +187,7 @@ impl Link for TlsLink {
         &self.socket
     }
 
-    fn receive(&mut self, into: &mut Incoming, deadline: Option<Instant>) -> io::Result<bool> {
+    fn receive(&mut self, into: &mut ReadBuffer, deadline: Option<Instant>) -> io::Result<bool> {
         set_patience(&self.socket, deadline, &mut self.timed)?;
         let received = (&mut &*self.socket).read(&mut self.staging)?;
         let mut ciphertext = &self.staging[..received];
@@ -249,7 +249,7 @@ impl Link for UnixLink {
         &self.socket
     }
 
-    fn receive(&mut self, into: &mut Incoming, deadline: Option<Instant>) -> io::Result<bool> {
+    fn receive(&mut self, into: &mut ReadBuffer, deadline: Option<Instant>) -> io::Result<bool> {
         set_patience(&self.socket, deadline, &mut self.timed)?;
         let received = (&mut &*self.socket).read(&mut self.staging)?;
         into.extend(&self.staging[..received]);
@@ -294,7 +294,7 @@ mod tests {
     use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
     use super::*;
-    use crate::certificates::{Leaf, P256Key, own_owner};
+    use crate::certificates::{LeafContent, P256Key, own_owner};
     use crate::tls;
 
     const CLUSTER: &str = "cluster-abcdefghijk";
@@ -303,7 +303,7 @@ mod tests {
     fn configs() -> (Arc<rustls::ServerConfig>, Arc<ClientConfig>) {
         let key = P256Key::generate("test key").unwrap();
         let owner = own_owner(&key, CLUSTER).unwrap();
-        let leaf = Leaf {
+        let leaf = LeafContent {
             cluster_id: CLUSTER.to_owned(),
             hsm_id: "hsm-abcdefghijk".to_owned(),
             addresses: vec!["127.0.0.1".parse().unwrap()],
@@ -345,7 +345,7 @@ mod tests {
             stream.conn.export_keying_material([0; 32], CHANNEL_BINDING_LABEL, None).unwrap()
         });
         let deadline = Instant::now() + Duration::from_secs(60);
-        let mut received = Incoming::default();
+        let mut received = ReadBuffer::default();
         let mut link = TlsLink::accept(ours, server, &mut received, deadline).unwrap();
         while received.payload(200_000).unwrap().is_none() {
             assert!(link.receive(&mut received, None).unwrap());
@@ -362,7 +362,7 @@ mod tests {
         let (server, _) = configs();
         let (ours, _theirs) = pair();
         let soon = Instant::now() + Duration::from_millis(20);
-        let error = TlsLink::accept(ours, server, &mut Incoming::default(), soon).err().unwrap();
+        let error = TlsLink::accept(ours, server, &mut ReadBuffer::default(), soon).err().unwrap();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }
 }

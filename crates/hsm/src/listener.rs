@@ -11,14 +11,14 @@ use std::time::{Duration, Instant, SystemTime};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use strongroom_engine::{Channel, Engine};
 use strongroom_vault::Replicator as _;
-use strongroom_wire::incoming::Incoming;
+use strongroom_wire::incoming::ReadBuffer;
 use strongroom_wire::limits::{CONNECTIONS_MAX, HANDSHAKE_MS_MAX};
 
 use crate::Error;
-use crate::administration::Administration;
+use crate::administration::AdminService;
 use crate::client_certificates::ClientAnchors;
-use crate::connection::{ClientService, Ending, serve};
-use crate::connections::{Connections, Guard};
+use crate::connection::{ClientService, CloseReason, serve};
+use crate::connections::{ConnectionGuard, ConnectionRegistry};
 use crate::hsm::Hsm;
 use crate::link::{Link, Socket, TlsLink, UnixLink};
 use crate::local::LocalSocket;
@@ -35,7 +35,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A listening socket and its service.
-pub(crate) enum Door {
+pub(crate) enum Listener {
     /// Port 2223.
     Clients { listener: TcpListener, hsm: Arc<Hsm> },
     /// Port 2224.
@@ -61,17 +61,17 @@ pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
 /// # Errors
 /// If the system cannot poll.
 pub(crate) fn accept_until_stopped(
-    doors: &mut [Door],
+    doors: &mut [Listener],
     stop: &StopRequest,
     ending: impl FnOnce(),
 ) -> Result<(), Error> {
-    let clients = Connections::new();
-    let administrators = Connections::new();
+    let clients = ConnectionRegistry::new();
+    let administrators = ConnectionRegistry::new();
     loop {
         let patience = patience(doors, &clients);
         match wait(doors, stop, patience)? {
-            Wake::Stop => break,
-            Wake::Connection => {}
+            WakeReason::Stop => break,
+            WakeReason::Connection => {}
         }
         for door in &*doors {
             while door.accept(&clients, &administrators) {}
@@ -88,25 +88,29 @@ pub(crate) fn accept_until_stopped(
     Ok(())
 }
 
-enum Wake {
+enum WakeReason {
     Stop,
     Connection,
 }
 
 /// How long to wait at most; `None` if nothing ends by itself.
-fn patience(doors: &[Door], clients: &Connections) -> Option<Duration> {
+fn patience(doors: &[Listener], clients: &ConnectionRegistry) -> Option<Duration> {
     doors.iter().find_map(|door| match door {
         // With an open connection, the idle time-out is at least `idle` away.
-        Door::Local { idle, .. } => {
+        Listener::Local { idle, .. } => {
             Some(clients.idle_for().map_or(*idle, |passed| idle.saturating_sub(passed)))
         }
         _ => None,
     })
 }
 
-fn wait(doors: &[Door], stop: &StopRequest, patience: Option<Duration>) -> Result<Wake, Error> {
+fn wait(
+    doors: &[Listener],
+    stop: &StopRequest,
+    patience: Option<Duration>,
+) -> Result<WakeReason, Error> {
     let mut polled: Vec<PollFd<'_>> = std::iter::once(stop.as_fd())
-        .chain(doors.iter().map(Door::descriptor))
+        .chain(doors.iter().map(Listener::descriptor))
         .map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN))
         .collect();
     // Rounded up, so that a wait ends after the time, not just before it.
@@ -117,18 +121,18 @@ fn wait(doors: &[Door], stop: &StopRequest, patience: Option<Duration>) -> Resul
         Err(e) => return Err(Error::io("waiting for connections")(e)),
     }
     let stopped = polled.first().is_some_and(|fd| !fd.revents().is_empty());
-    Ok(if stopped { Wake::Stop } else { Wake::Connection })
+    Ok(if stopped { WakeReason::Stop } else { WakeReason::Connection })
 }
 
 /// Whether a local HSM goes on. At the end of idle time it first takes its socket away; a client
 /// that had connected just then is served, and the socket put back.
 fn go_on(
-    doors: &mut [Door],
-    clients: &Arc<Connections>,
-    administrators: &Arc<Connections>,
+    doors: &mut [Listener],
+    clients: &Arc<ConnectionRegistry>,
+    administrators: &Arc<ConnectionRegistry>,
 ) -> Result<bool, Error> {
     for door in doors {
-        let Door::Local { socket, idle, .. } = &*door else { continue };
+        let Listener::Local { socket, idle, .. } = &*door else { continue };
         if clients.idle_for().is_none_or(|passed| passed < *idle) {
             continue;
         }
@@ -137,14 +141,14 @@ fn go_on(
             return Ok(false);
         }
         while door.accept(clients, administrators) {}
-        if let Door::Local { socket, .. } = door {
+        if let Listener::Local { socket, .. } = door {
             socket.bind_again()?;
         }
     }
     Ok(true)
 }
 
-impl Door {
+impl Listener {
     fn descriptor(&self) -> BorrowedFd<'_> {
         match self {
             Self::Clients { listener, .. } | Self::Administration { listener, .. } => {
@@ -155,7 +159,11 @@ impl Door {
     }
 
     /// Accepts one connection. Returns whether more may be waiting.
-    fn accept(&self, clients: &Arc<Connections>, administrators: &Arc<Connections>) -> bool {
+    fn accept(
+        &self,
+        clients: &Arc<ConnectionRegistry>,
+        administrators: &Arc<ConnectionRegistry>,
+    ) -> bool {
         let accepted = match self {
             Self::Clients { listener, hsm } => accept_from(listener, |from| hsm.lets_in(from)),
             Self::Administration { listener, hsm, .. } => {
@@ -179,7 +187,7 @@ impl Door {
         true
     }
 
-    fn spawn(&self, socket: Arc<Socket>, peer: String, guard: Guard) {
+    fn spawn(&self, socket: Arc<Socket>, peer: String, guard: ConnectionGuard) {
         let name = match self {
             Self::Administration { .. } => "administrator",
             _ => "client",
@@ -189,8 +197,8 @@ impl Door {
             Builder::new().name(name.to_owned()).stack_size(STACK_BYTES).spawn(move || {
                 let _guard = guard;
                 match session.run(socket, &peer) {
-                    Ok(Ending::Closed) => tracing::debug!(peer, "closed"),
-                    Ok(Ending::Bug) => tracing::error!(peer, "{}", Ending::Bug),
+                    Ok(CloseReason::Closed) => tracing::debug!(peer, "closed"),
+                    Ok(CloseReason::Bug) => tracing::error!(peer, "{}", CloseReason::Bug),
                     Ok(ending) => tracing::info!(peer, "closed: {ending}"),
                     Err(e) => tracing::info!(peer, "refused: {e}"),
                 }
@@ -200,13 +208,13 @@ impl Door {
         }
     }
 
-    fn session(&self) -> Session {
+    fn session(&self) -> ConnectionContext {
         match self {
-            Self::Clients { hsm, .. } => Session::Client { hsm: Arc::clone(hsm) },
+            Self::Clients { hsm, .. } => ConnectionContext::Client { hsm: Arc::clone(hsm) },
             Self::Administration { hsm, tls, .. } => {
-                Session::Administrator { hsm: Arc::clone(hsm), tls: Arc::clone(tls) }
+                ConnectionContext::Administrator { hsm: Arc::clone(hsm), tls: Arc::clone(tls) }
             }
-            Self::Local { hsm, .. } => Session::Local { hsm: Arc::clone(hsm) },
+            Self::Local { hsm, .. } => ConnectionContext::Local { hsm: Arc::clone(hsm) },
         }
     }
 }
@@ -241,21 +249,21 @@ fn retry_accept(error: &io::Error) -> bool {
 }
 
 /// The state for a connection's thread.
-enum Session {
+enum ConnectionContext {
     Client { hsm: Arc<Hsm> },
     Administrator { hsm: Arc<Hsm>, tls: Arc<rustls::ServerConfig> },
     Local { hsm: Arc<Hsm> },
 }
 
-impl Session {
+impl ConnectionContext {
     /// Serves one connection to its end.
     ///
     /// # Errors
     /// If the connection failed before its first request.
-    fn run(self, socket: Arc<Socket>, peer: &str) -> io::Result<Ending> {
+    fn run(self, socket: Arc<Socket>, peer: &str) -> io::Result<CloseReason> {
         let deadline = Instant::now() + Duration::from_millis(HANDSHAKE_MS_MAX);
         socket.prepare()?;
-        let mut received = Incoming::default();
+        let mut received = ReadBuffer::default();
         match self {
             Self::Client { hsm } => {
                 let (engine, tls, anchors) = client_service(&hsm)?;
@@ -277,7 +285,7 @@ impl Session {
             }
             Self::Administrator { hsm, tls } => {
                 let mut link = TlsLink::accept(socket, tls, &mut received, deadline)?;
-                let mut service = Administration::new(hsm);
+                let mut service = AdminService::new(hsm);
                 Ok(serve(&mut link, &mut service, received, deadline))
             }
         }
@@ -309,9 +317,9 @@ fn serve_client(
     link: &mut impl Link,
     engine: &Arc<Engine>,
     channel: Channel,
-    received: Incoming,
+    received: ReadBuffer,
     deadline: Instant,
-) -> Ending {
+) -> CloseReason {
     let mut service = ClientService::new(engine.connect(channel));
     serve(link, &mut service, received, deadline)
 }

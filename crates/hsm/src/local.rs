@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use strongroom_crypto::Hash;
-use strongroom_store::Folder;
+use strongroom_store::DataDirectory;
 
-use crate::detach::{Log, start_detached};
+use crate::detach::{LogDestination, start_detached};
 use crate::folder::{self, LOG_FILE, SOCKET_FILE, SOCKET_POINTER_FILE};
 use crate::link::Socket;
 use crate::{Config, Error, PassphraseSource, SealKind};
@@ -63,7 +63,7 @@ pub fn start_local(
         _ => None,
     };
     let environment = crate::child_environment(matches!(config.seal, SealKind::Token(..)));
-    start_detached(arguments, inherited, Log::File(&path.join(LOG_FILE)), environment)?;
+    start_detached(arguments, inherited, LogDestination::File(&path.join(LOG_FILE)), environment)?;
     Ok(())
 }
 
@@ -71,7 +71,7 @@ pub fn start_local(
 ///
 /// # Errors
 /// [`Error::Running`] if another process holds the folder for long without listening.
-pub(crate) fn take_or_join(path: &Path) -> Result<Option<Folder>, Error> {
+pub(crate) fn take_or_join(path: &Path) -> Result<Option<DataDirectory>, Error> {
     let end = Instant::now() + RACE_PATIENCE;
     loop {
         match folder::open(path) {

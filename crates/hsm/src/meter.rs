@@ -14,7 +14,7 @@ const BUCKETS: usize = 96;
 
 /// One connection's counters.
 #[repr(align(64))]
-pub(crate) struct Meter {
+pub(crate) struct ConnectionCounters {
     requests: AtomicU64,
     refused: AtomicU64,
     microseconds: AtomicU64,
@@ -22,17 +22,18 @@ pub(crate) struct Meter {
 }
 
 /// The counters of all connections since the process started.
-static METERS: Mutex<Meters> = Mutex::new(Meters { open: Vec::new(), ended: Sum::NOTHING });
+static METERS: Mutex<CounterRegistry> =
+    Mutex::new(CounterRegistry { open: Vec::new(), ended: CounterTotals::NOTHING });
 
-struct Meters {
-    open: Vec<Arc<Meter>>,
+struct CounterRegistry {
+    open: Vec<Arc<ConnectionCounters>>,
     /// The sum over closed connections.
-    ended: Sum,
+    ended: CounterTotals,
 }
 
 /// Counters added up.
 #[derive(Clone)]
-pub(crate) struct Sum {
+pub(crate) struct CounterTotals {
     /// Requests that were answered.
     pub(crate) requests: u64,
     /// Those of them that failed.
@@ -42,10 +43,10 @@ pub(crate) struct Sum {
     buckets: [u64; BUCKETS],
 }
 
-impl Sum {
+impl CounterTotals {
     const NOTHING: Self = Self { requests: 0, refused: 0, microseconds: 0, buckets: [0; BUCKETS] };
 
-    fn add(&mut self, meter: &Meter) {
+    fn add(&mut self, meter: &ConnectionCounters) {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         self.requests += read(&meter.requests);
         self.refused += read(&meter.refused);
@@ -67,7 +68,7 @@ impl Sum {
 }
 
 /// The totals over all connections.
-pub(crate) fn sum() -> Sum {
+pub(crate) fn sum() -> CounterTotals {
     let meters = lock();
     let mut sum = meters.ended.clone();
     meters.open.iter().for_each(|meter| sum.add(meter));
@@ -75,11 +76,11 @@ pub(crate) fn sum() -> Sum {
 }
 
 /// A connection's counters, which stay in the sum when it ends.
-pub(crate) struct Metered(Arc<Meter>);
+pub(crate) struct CounterGuard(Arc<ConnectionCounters>);
 
-impl Metered {
+impl CounterGuard {
     pub(crate) fn new() -> Self {
-        let meter = Arc::new(Meter {
+        let meter = Arc::new(ConnectionCounters {
             requests: AtomicU64::new(0),
             refused: AtomicU64::new(0),
             microseconds: AtomicU64::new(0),
@@ -103,7 +104,7 @@ impl Metered {
     }
 }
 
-impl Drop for Metered {
+impl Drop for CounterGuard {
     fn drop(&mut self) {
         let mut meters = lock();
         meters.ended.add(&self.0);
@@ -111,7 +112,7 @@ impl Drop for Metered {
     }
 }
 
-fn lock() -> MutexGuard<'static, Meters> {
+fn lock() -> MutexGuard<'static, CounterRegistry> {
     METERS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -149,10 +150,10 @@ mod tests {
     #[test]
     fn what_a_connection_has_done_stays_when_it_ends() {
         let before = sum();
-        let one = Metered::new();
+        let one = CounterGuard::new();
         one.count(Duration::from_micros(10), false);
         one.count(Duration::from_micros(30), true);
-        let mut own = Sum::NOTHING;
+        let mut own = CounterTotals::NOTHING;
         own.add(&one.0);
         assert_eq!((own.requests, own.refused, own.microseconds), (2, 1, 40));
         let counted: u64 = own.latencies().iter().map(|latency| latency.count).sum();

@@ -17,9 +17,9 @@ use crate::Error;
 
 /// An HSM's notes.
 #[derive(Clone, Debug)]
-pub struct Notes(PathBuf);
+pub struct RollbackMarker(PathBuf);
 
-impl Notes {
+impl RollbackMarker {
     /// The notes in this folder.
     #[must_use]
     pub fn at(folder: &Path) -> Self {

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use strongroom_cluster::{Ended, Error, Observer, take_rotation};
-use strongroom_store::Secrets;
+use strongroom_cluster::{Error, ExitReason, NodeObserver, take_rotation};
+use strongroom_store::RootSecrets;
 use strongroom_vault::State;
 
 use crate::hsm::Hsm;
@@ -17,15 +17,15 @@ use crate::{recovery, rejoin};
 const SPARED_PAUSE: Duration = Duration::from_secs(2);
 
 /// The observer of one node.
-pub(crate) struct Watch {
+pub(crate) struct NodeEventHandler {
     hsm: Weak<Hsm>,
-    secrets: Arc<Secrets>,
+    secrets: Arc<RootSecrets>,
     membership: Mutex<Membership>,
     /// Set while a thread handles a damaged record.
     mending: Arc<AtomicBool>,
 }
 
-impl Watch {
+impl NodeEventHandler {
     pub(crate) fn new(hsm: &Arc<Hsm>, membership: Membership) -> Self {
         Self {
             hsm: Arc::downgrade(hsm),
@@ -40,7 +40,7 @@ impl Watch {
     }
 }
 
-impl Observer for Watch {
+impl NodeObserver for NodeEventHandler {
     fn secrets_rotated(&self, epoch: u64, sealed: &[u8]) -> Result<(), Error> {
         if let Some(hsm) = self.hsm.upgrade() {
             hsm.reserve().make_room();
@@ -61,7 +61,7 @@ impl Observer for Watch {
         }
     }
 
-    fn ended(&self, why: Ended) {
+    fn ended(&self, why: ExitReason) {
         let Some(hsm) = self.hsm.upgrade() else { return };
         let membership = self.membership().clone();
         // The caller is a task of the node, which is about to be stopped.
@@ -109,26 +109,26 @@ fn mend(hsm: &Arc<Hsm>, membership: Membership) {
     rejoin::begin(hsm, membership, "a record of its store is damaged");
 }
 
-fn ended(hsm: &Arc<Hsm>, why: Ended, membership: Membership) {
+fn ended(hsm: &Arc<Hsm>, why: ExitReason, membership: Membership) {
     match why {
-        Ended::Removed => hsm.was_removed(),
+        ExitReason::Removed => hsm.was_removed(),
         // A person has to decide, and the status says what about.
-        Ended::Ahead { .. } | Ended::Copy => {
+        ExitReason::Ahead { .. } | ExitReason::Copy => {
             let Some(member) = hsm.member() else { return };
             if let Some(service) = &member.service {
                 service.engine.drain();
             }
-            let words = if why == Ended::Copy {
+            let words = if why == ExitReason::Copy {
                 rejoin::COPY
             } else {
                 "it has changes that its cluster lacks, and keeps them"
             };
             tracing::error!("this HSM serves nobody: {words}");
         }
-        Ended::RolledBack => {
+        ExitReason::RolledBack => {
             rejoin::begin(hsm, membership, "its disk is older than what the others saw of it");
         }
-        Ended::Fenced { fence } => {
+        ExitReason::Fenced { fence } => {
             if let Err(e) = recovery::fence::record_members(hsm, fence, &membership) {
                 tracing::warn!("this HSM cannot pass the recovery's fence on: {e}");
             }

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use strongroom_pki::Certificate;
-use strongroom_store::Secrets;
+use strongroom_store::RootSecrets;
 use strongroom_vault::{Command, Replicator, State};
 
 use crate::Error;
 use crate::administration::propose;
-use crate::certificates::{CertificateError, Leaf, P256Key, check_renewal, cluster_request};
+use crate::certificates::{CertificateError, LeafContent, P256Key, check_renewal, cluster_request};
 use crate::trust::cluster_key;
 
 /// Handles the owner's certificates.
 pub(crate) struct Ownership {
     replicator: Arc<dyn Replicator>,
-    secrets: Arc<Secrets>,
+    secrets: Arc<RootSecrets>,
 }
 
 /// A request for the owner to sign.
@@ -26,12 +26,15 @@ pub(crate) struct ClusterRequest {
 }
 
 impl Ownership {
-    pub(crate) fn new(replicator: Arc<dyn Replicator>, secrets: Arc<Secrets>) -> Self {
+    pub(crate) fn new(replicator: Arc<dyn Replicator>, secrets: Arc<RootSecrets>) -> Self {
         Self { replicator, secrets }
     }
 
     /// Signs claims under the cluster's certificate.
-    pub(crate) fn attest(&self, claims: strongroom_attestation::Claims) -> Result<Vec<u8>, Error> {
+    pub(crate) fn attest(
+        &self,
+        claims: strongroom_attestation::KeyClaims,
+    ) -> Result<Vec<u8>, Error> {
         let state = self.replicator.state().read();
         let no_owner = || {
             Error::Configuration(
@@ -42,7 +45,8 @@ impl Ownership {
         let (generation, cluster_id) =
             (state.certified_generation(), state.cluster_id().to_owned());
         drop(state);
-        let leaf = Leaf { cluster_id, hsm_id: self.secrets.hsm_id.clone(), addresses: Vec::new() };
+        let leaf =
+            LeafContent { cluster_id, hsm_id: self.secrets.hsm_id.clone(), addresses: Vec::new() };
         Ok(leaf.attest(&cluster_key(&self.secrets, generation)?, &certificate, claims)?)
     }
 

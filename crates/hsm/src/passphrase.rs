@@ -88,7 +88,7 @@ pub fn ask_secret(question: &str) -> Option<SecretBytes> {
 }
 
 fn ask(terminal: &mut File, question: &str) -> Result<SecretBytes, Error> {
-    let echo = Echo::off(terminal)?;
+    let echo = NoEchoGuard::off(terminal)?;
     let mut terminal: &File = terminal;
     let answer = terminal
         .write_all(question.as_bytes())
@@ -101,12 +101,12 @@ fn ask(terminal: &mut File, question: &str) -> Result<SecretBytes, Error> {
 }
 
 /// A terminal without echo, until this is dropped.
-struct Echo {
+struct NoEchoGuard {
     terminal: File,
     before: Termios,
 }
 
-impl Echo {
+impl NoEchoGuard {
     fn off(terminal: &File) -> Result<Self, Error> {
         let failed = || "setting the terminal";
         let terminal = terminal.try_clone().map_err(Error::io(failed()))?;
@@ -118,7 +118,7 @@ impl Echo {
     }
 }
 
-impl Drop for Echo {
+impl Drop for NoEchoGuard {
     fn drop(&mut self) {
         let _ = tcsetattr(&self.terminal, OptionalActions::Flush, &self.before);
     }

@@ -9,13 +9,13 @@ use strongroom_vault::{NodeId, Replicator as _};
 use strongroom_wire::joining::{WelcomeAnswer, WelcomeMessage};
 use strongroom_wire::leaving::{LeaveAnswer, LeaveMessage};
 use strongroom_wire::peer::{
-    Fenced, Leave, LeaveReply, PeerOperation, PeerRefusal, PeerReply, PeerRequest, PeerResult,
-    Removed, Welcome, WelcomeReply,
+    FencedResponse, Leave, LeaveReply, PeerOperation, PeerRefusal, PeerReply, PeerRequest,
+    PeerResult, RemovedResponse, Welcome, WelcomeReply,
 };
 
-use crate::hsm::{Hsm, Member, Part};
+use crate::hsm::{Hsm, Member, MembershipState};
 use crate::joining::accept_welcome;
-use crate::peers::{Answer, Responder};
+use crate::peers::{Responder, ResponseFuture};
 use crate::{recovery, rejoin, removal};
 
 /// An HSM as the others see it.
@@ -30,15 +30,15 @@ impl Responder for PeerRequests {
         self.0.admits(from)
     }
 
-    fn answer(&self, from: DeviceKeyHash, request: PeerRequest) -> Answer {
+    fn answer(&self, from: DeviceKeyHash, request: PeerRequest) -> ResponseFuture {
         let hsm = Arc::clone(&self.0);
         Box::pin(async move {
             match request.operation {
                 Some(PeerOperation::Welcome(welcome)) => welcomed(hsm, from, welcome).await,
                 _ => match hsm.part() {
-                    Part::Member(member) => asked(hsm, member, from, request).await,
-                    Part::Waiting(_) => refused("this HSM is not a member"),
-                    Part::Retired(why) => refused(why),
+                    MembershipState::Member(member) => asked(hsm, member, from, request).await,
+                    MembershipState::Waiting(_) => refused("this HSM is not a member"),
+                    MembershipState::Retired(why) => refused(why),
                 },
             }
         })
@@ -71,9 +71,9 @@ async fn asked(
         // An HSM that `recover` gave up may hold changes that no other has, so it must not zeroise.
         let given_up = member.node.state().read().fence() > 0 && request.fence < fence;
         let result = if given_up {
-            PeerResult::Fenced(Fenced { fence })
+            PeerResult::Fenced(FencedResponse { fence })
         } else if !removal::has_vote(&member, NodeId(request.from)) {
-            PeerResult::Removed(Removed {})
+            PeerResult::Removed(RemovedResponse {})
         } else if is_of_consensus(request.operation.as_ref()) {
             // Of two HSMs, the removed one may lead, with entries that the other one needs to win the election.
             return member.node.handle(&from, request).await;

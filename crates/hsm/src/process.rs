@@ -18,22 +18,22 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
 use strongroom_crypto::memory;
 use strongroom_files::hex;
 use strongroom_seal::{FileSeal, PassphraseSeal, Seal, TokenSeal};
-use strongroom_store::{ClusterSecrets, Folder, Reserve, Secrets};
+use strongroom_store::{ClusterSecrets, DataDirectory, DiskReserve, RootSecrets};
 use strongroom_vault::Replicator;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::config::mode_name;
-use crate::detach::Starter;
-use crate::device::{Device, Place};
+use crate::detach::ParentLink;
+use crate::device::{Device, DeviceLocation};
 use crate::folder::SEAL_KEY_FILE;
 use crate::genesis::create_cluster;
 use crate::health;
 use crate::housekeeping::Housekeeping;
-use crate::hsm::{Hsm, Member, Parts};
+use crate::hsm::{Components, Hsm, Member};
 use crate::listener::accept_until_stopped;
 use crate::local::take_or_join;
 use crate::membership::Membership;
-use crate::site::{Doors, Site};
+use crate::site::{Listeners, StartupResources};
 use crate::stop::StopRequest;
 use crate::tamper::{TamperInput, refuse_zeroised};
 use crate::token_seal::NEEDS_TOKEN;
@@ -54,7 +54,7 @@ const DESCRIPTORS: u64 = 4096;
 /// # Errors
 /// Why it did not start, or could not go on.
 pub fn run(config: &Config) -> Result<(), Error> {
-    let starter = config.detached.then(Starter::leave_session);
+    let starter = config.detached.then(ParentLink::leave_session);
     let started = start(config);
     match (starter, &started) {
         (Some(starter), Err(e)) if e.is_loss() => starter.announce_loss(e),
@@ -70,8 +70,8 @@ pub fn run(config: &Config) -> Result<(), Error> {
 }
 
 /// An HSM that listens.
-struct Running {
-    doors: Doors,
+struct RunningHsm {
+    doors: Listeners,
     stop_request: StopRequest,
     housekeeping: Housekeeping,
     tamper_input: Option<TamperInput>,
@@ -79,10 +79,10 @@ struct Running {
     runtime: Runtime,
 }
 
-impl Running {
+impl RunningHsm {
     fn serve(self) -> Result<(), Error> {
         let Self { doors, stop_request, housekeeping, tamper_input, hsm, runtime } = self;
-        let Doors { mut doors, peers } = doors;
+        let Listeners { mut doors, peers } = doors;
         let result = accept_until_stopped(&mut doors, &stop_request, || hand_over(&hsm));
         // In this order: no new connection; the last use records; then the store, whose lock lets
         // the next process in; other HSMs are answered until then.
@@ -130,7 +130,7 @@ pub(crate) fn hand_over(hsm: &Hsm) {
 }
 
 /// Returns `None` if another process already serves this local HSM's folder.
-fn start(config: &Config) -> Result<Option<Running>, Error> {
+fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
     let started = Instant::now();
     harden()?;
     // Never serve with a library that fails its self-test. The message names the algorithm.
@@ -147,7 +147,7 @@ fn start(config: &Config) -> Result<Option<Running>, Error> {
     if let Some(notes) = &config.notes {
         crate::hold_process_lock(&notes.process_lock())?;
     }
-    let reserve = Reserve::of(&path);
+    let reserve = DiskReserve::of(&path);
     if !reserve.refill() && reserve.disk_is_full() {
         // Make room for the store's write-ahead log, and for its index.
         reserve.spend();
@@ -158,15 +158,15 @@ fn start(config: &Config) -> Result<Option<Running>, Error> {
     let secrets = Arc::new(open_secrets(config, &folder, seal)?);
     let membership = membership(config, &path, &secrets)?;
     let (stop, stop_request) = stop::install()?;
-    let site = Site::prepare(config, &path)?;
+    let site = StartupResources::prepare(config, &path)?;
     let device = device(config, &path, &secrets, membership.as_ref())?;
-    let backups = backup::Keys::load(config.fleet.as_deref())?;
+    let backups = backup::BackupKeys::load(config.fleet.as_deref())?;
     if secrets.cluster().is_err() && membership.is_none() {
         backup::forget_cut_short(&folder)?;
     }
     // Its folder, so that a file put in the place of another is seen.
     let watched = config.tamper_input.as_deref().and_then(Path::parent);
-    let notes = config.notes.as_ref().map(crate::Notes::folder);
+    let notes = config.notes.as_ref().map(crate::RollbackMarker::folder);
     let folders: Vec<&Path> =
         [Some(&*path), site.socket_folder(), notes].into_iter().flatten().collect();
     std::sync::LazyLock::force(&crate::connection::CORES);
@@ -180,7 +180,7 @@ fn start(config: &Config) -> Result<Option<Running>, Error> {
         .enable_all()
         .build()
         .map_err(Error::io("starting the cluster's threads"))?;
-    let hsm = Hsm::new(Parts {
+    let hsm = Hsm::new(Components {
         folder,
         secrets,
         device,
@@ -223,7 +223,7 @@ fn start(config: &Config) -> Result<Option<Running>, Error> {
         "serving after {} ms; software, not FIPS-validated",
         started.elapsed().as_millis()
     );
-    Ok(Some(Running { doors, stop_request, housekeeping, tamper_input, hsm, runtime }))
+    Ok(Some(RunningHsm { doors, stop_request, housekeeping, tamper_input, hsm, runtime }))
 }
 
 /// Starts as the member that the folder names. If the store is damaged and there are other members, the HSM fetches
@@ -259,7 +259,7 @@ fn begin_again(hsm: &Arc<Hsm>, was: Membership, why: &'static str) -> Result<(),
 fn membership(
     config: &Config,
     folder: &Path,
-    secrets: &Secrets,
+    secrets: &RootSecrets,
 ) -> Result<Option<Membership>, Error> {
     let kept = Membership::load(folder)?;
     if secrets.cluster().is_err() {
@@ -278,14 +278,14 @@ fn membership(
 fn device(
     config: &Config,
     folder: &Path,
-    secrets: &Secrets,
+    secrets: &RootSecrets,
     membership: Option<&Membership>,
 ) -> Result<Option<Device>, Error> {
     let Endpoint::Network { address, address_v6, port_offset, .. } = &config.endpoint else {
         return Ok(None);
     };
     let (address, address_v6, port_offset) = (*address, *address_v6, *port_offset);
-    let place = Place { address, address_v6, port_offset, zone: config.zone.clone() };
+    let place = DeviceLocation { address, address_v6, port_offset, zone: config.zone.clone() };
     let witness = membership.map_or(config.witness, |membership| membership.witness);
     Ok(Some(Device::load(folder, secrets, place, witness)?))
 }
@@ -308,27 +308,27 @@ pub(crate) fn harden() -> Result<(), Error> {
     Ok(())
 }
 
-fn open_seal(config: &Config, folder: &Folder) -> Result<Arc<dyn Seal>, Error> {
+fn open_seal(config: &Config, folder: &DataDirectory) -> Result<Arc<dyn Seal>, Error> {
     Ok(match &config.seal {
         SealKind::File => {
             let key = folder.path().join(SEAL_KEY_FILE);
-            if matches!(TokenSeal::wrapped_key(&Secrets::file(folder)), Ok(Some(_))) {
+            if matches!(TokenSeal::wrapped_key(&RootSecrets::file(folder)), Ok(Some(_))) {
                 return Err(Error::folder(folder.path(), NEEDS_TOKEN));
             }
-            if Secrets::exist(folder) && !key.exists() {
+            if RootSecrets::exist(folder) && !key.exists() {
                 return Err(Error::SealKeyMissing(key));
             }
             Arc::new(FileSeal::open_or_create(&key)?)
         }
         SealKind::Passphrase(source) => {
-            let new = !Secrets::exist(folder) || folder.path().join(SEAL_KEY_FILE).exists();
+            let new = !RootSecrets::exist(folder) || folder.path().join(SEAL_KEY_FILE).exists();
             Arc::new(PassphraseSeal::new(passphrase::read(source, new)?)?)
         }
         SealKind::Token(token, _) => {
             let cluster_id =
                 Membership::load(folder.path())?.map(|membership| membership.cluster_id);
             Arc::new(token.open(
-                TokenSeal::wrapped_key(&Secrets::file(folder))?,
+                TokenSeal::wrapped_key(&RootSecrets::file(folder))?,
                 &cluster_id.unwrap_or_default(),
             )?)
         }
@@ -339,11 +339,11 @@ fn open_seal(config: &Config, folder: &Folder) -> Result<Arc<dyn Seal>, Error> {
 /// start finishes the change.
 fn load_secrets(
     config: &Config,
-    folder: &Folder,
+    folder: &DataDirectory,
     seal: &Arc<dyn Seal>,
-) -> Result<Option<Secrets>, Error> {
+) -> Result<Option<RootSecrets>, Error> {
     use strongroom_store::Error::Seal as Sealed;
-    let loaded = Secrets::load(folder, Arc::clone(seal));
+    let loaded = RootSecrets::load(folder, Arc::clone(seal));
     if matches!(config.seal, SealKind::File) {
         return Ok(loaded?);
     }
@@ -357,7 +357,7 @@ fn load_secrets(
                 }
                 _ => return Ok(loaded?),
             };
-            let secrets = Secrets::load(folder, weaker)?;
+            let secrets = RootSecrets::load(folder, weaker)?;
             if let Some(secrets) = &secrets {
                 secrets.save(folder, Arc::clone(seal))?;
                 tracing::warn!(
@@ -373,10 +373,14 @@ fn load_secrets(
     Ok(loaded)
 }
 
-fn open_secrets(config: &Config, folder: &Folder, seal: Arc<dyn Seal>) -> Result<Secrets, Error> {
+fn open_secrets(
+    config: &Config,
+    folder: &DataDirectory,
+    seal: Arc<dyn Seal>,
+) -> Result<RootSecrets, Error> {
     let Some(secrets) = load_secrets(config, folder, &seal)? else {
         let hsm_id = folder::id_or_new(config.hsm_id.as_deref(), "hsm-")?;
-        let mut secrets = Secrets::generate_alone(hsm_id)?;
+        let mut secrets = RootSecrets::generate_alone(hsm_id)?;
         if !config.join {
             let mut cluster = ClusterSecrets::generate()?;
             cluster.fips_mode = config.fips_mode.unwrap_or_default();

@@ -8,7 +8,8 @@ use strongroom_cluster::{DeviceKeyHash, MemberRole, MemberStatus, NodeStatus, Tr
 use strongroom_store::Store;
 use strongroom_vault::{Command, Endorsement, Outcome, Replicator as _};
 use strongroom_wire::peer::{
-    PeerOperation, PeerRequest, PeerResult, Rejoin, RejoinReply, Survey, SurveyReply,
+    LogPositionReply, LogPositionRequest, PeerOperation, PeerRequest, PeerResult, Rejoin,
+    RejoinReply,
 };
 
 use crate::administration::propose;
@@ -55,12 +56,12 @@ pub(crate) fn begin(hsm: &Arc<Hsm>, membership: Membership, why: &'static str) {
                 }
                 return;
             }
-            Err(Refusal::Removed) => return hsm.was_removed(),
-            Err(Refusal::GivenUp) => {
+            Err(RejoinError::Removed) => return hsm.was_removed(),
+            Err(RejoinError::GivenUp) => {
                 return hsm.retire("the cluster was recovered without this HSM");
             }
-            Err(Refusal::Copy) => return hsm.retire(COPY),
-            Err(Refusal::Later(e)) => {
+            Err(RejoinError::Copy) => return hsm.retire(COPY),
+            Err(RejoinError::Later(e)) => {
                 tracing::warn!("no member lets this HSM begin again yet: {e}")
             }
         }
@@ -88,8 +89,8 @@ pub(crate) fn can_be_spared(hsm: &Hsm) -> bool {
 }
 
 /// Asks a member at its listed address for its status. One that waits to rejoin does not answer.
-fn survey(hsm: &Hsm, own: &NodeStatus, other: &MemberStatus) -> Option<SurveyReply> {
-    let operation = Some(PeerOperation::Survey(Survey {}));
+fn survey(hsm: &Hsm, own: &NodeStatus, other: &MemberStatus) -> Option<LogPositionReply> {
+    let operation = Some(PeerOperation::Survey(LogPositionRequest {}));
     let request = PeerRequest { fence: own.fence, from: own.node.0, to: other.node.0, operation };
     let call = hsm.transport.as_ref()?.call(other.node, &other.peer, request, SURVEY_PATIENCE);
     match hsm.runtime.block_on(call).ok()?.result? {
@@ -98,16 +99,16 @@ fn survey(hsm: &Hsm, own: &NodeStatus, other: &MemberStatus) -> Option<SurveyRep
     }
 }
 
-enum Refusal {
+enum RejoinError {
     Removed,
     GivenUp,
     Copy,
     Later(String),
 }
 
-fn ask(hsm: &Hsm, membership: &Membership) -> Result<RejoinReply, Refusal> {
+fn ask(hsm: &Hsm, membership: &Membership) -> Result<RejoinReply, RejoinError> {
     let transport =
-        hsm.transport.as_ref().ok_or_else(|| Refusal::Later("it has no peers".to_owned()))?;
+        hsm.transport.as_ref().ok_or_else(|| RejoinError::Later("it has no peers".to_owned()))?;
     let mut last = "it knows no other member".to_owned();
     for (node, peer) in membership.peers().filter(|(node, _)| *node != membership.node()) {
         let request = PeerRequest {
@@ -121,16 +122,16 @@ fn ask(hsm: &Hsm, membership: &Membership) -> Result<RejoinReply, Refusal> {
         match hsm.runtime.block_on(call).map(|reply| reply.result) {
             Ok(Some(PeerResult::Rejoin(reply))) if reply.node > 0 => return Ok(reply),
             Ok(Some(PeerResult::Rejoin(reply))) if reply.runs_elsewhere => {
-                return Err(Refusal::Copy);
+                return Err(RejoinError::Copy);
             }
-            Ok(Some(PeerResult::Removed(_))) => return Err(Refusal::Removed),
-            Ok(Some(PeerResult::Fenced(_))) => return Err(Refusal::GivenUp),
+            Ok(Some(PeerResult::Removed(_))) => return Err(RejoinError::Removed),
+            Ok(Some(PeerResult::Fenced(_))) => return Err(RejoinError::GivenUp),
             Ok(Some(PeerResult::Refused(refused))) => last = refused.reason,
             Ok(_) => last = format!("{} gives no answer that makes sense", peer.hsm_id),
             Err(e) => last = format!("{}: {e}", peer.hsm_id),
         }
     }
-    Err(Refusal::Later(last))
+    Err(RejoinError::Later(last))
 }
 
 /// Gives the member of this device key a new number, unless it still serves: then a copy asks.

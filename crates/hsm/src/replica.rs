@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use strongroom_cluster::disk::StoreDisk;
-use strongroom_cluster::{Node, Options, Peer, Transport};
-use strongroom_store::{Folder, Secrets, Store};
+use strongroom_cluster::{Node, NodeOptions, Peer, Transport};
+use strongroom_store::{DataDirectory, RootSecrets, Store};
 use tokio::runtime::Handle;
 
 use crate::Error;
@@ -19,14 +19,14 @@ use crate::membership::Membership;
 /// If the store or the log does not open.
 #[allow(clippy::too_many_arguments)]
 pub(crate) fn open(
-    folder: Folder,
-    secrets: &Arc<Secrets>,
+    folder: DataDirectory,
+    secrets: &Arc<RootSecrets>,
     membership: &Membership,
     me: &Peer,
     fence: Option<u64>,
     transport: Arc<dyn Transport>,
     runtime: &Handle,
-    options: Options,
+    options: NodeOptions,
 ) -> Result<Arc<Node>, Error> {
     let (store, state, blobs) = Store::open(folder, Arc::clone(secrets))?;
     if membership.took_part() && store.log_state().last.is_none() && store.applied().0.is_none() {

@@ -1,7 +1,7 @@
 //! The HSM's reports to its provisioner: management records and load. It sees no use of a key.
 
 use prost::Message as _;
-use strongroom_store::audit::{ChangeRecord, Kind};
+use strongroom_store::audit::{ChangeRecord, RecordKind};
 use strongroom_vault::Replicator as _;
 use strongroom_wire::admin::{LoadReply, ManagementLogReply};
 
@@ -23,7 +23,7 @@ pub(crate) fn management_log(member: &Member, from: u64) -> Result<ManagementLog
     };
     let changes = records
         .into_iter()
-        .filter(|record| matches!(record.kind, Kind::Change | Kind::Event))
+        .filter(|record| matches!(record.kind, RecordKind::Change | RecordKind::Event))
         .map(|record| record.body)
         .filter(is_management);
     Ok(ManagementLogReply {

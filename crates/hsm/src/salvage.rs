@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use strongroom_seal::{FileSeal, PassphraseSeal, Seal, TokenSeal};
-use strongroom_store::{Salvage, Secrets};
+use strongroom_store::{RootSecrets, SalvagedStore};
 
 use crate::folder::{self, SEAL_KEY_FILE};
 use crate::membership::Membership;
@@ -20,12 +20,12 @@ pub fn examine_store(
     path: &Path,
     source: &PassphraseSource,
     token: Option<SealToken>,
-) -> Result<Option<Salvage>, Error> {
+) -> Result<Option<SalvagedStore>, Error> {
     process::harden()?;
     refuse_zeroised(path)?;
     let no_store =
         || Error::folder(path, "it has no store: give --dir the folder of a region, HSM or token");
-    if !Salvage::has_store(path) {
+    if !SalvagedStore::has_store(path) {
         return Err(no_store());
     }
     let has_peers = || {
@@ -47,7 +47,7 @@ pub fn examine_store(
     })?;
     let key_file = folder.path().join(SEAL_KEY_FILE);
     let seal: Arc<dyn Seal> = if let Some(wrapped) =
-        TokenSeal::wrapped_key(&Secrets::file(&folder))?
+        TokenSeal::wrapped_key(&RootSecrets::file(&folder))?
     {
         Arc::new(token.ok_or_else(|| Error::folder(path, NEEDS_TOKEN))?.open(Some(wrapped), "")?)
     } else if key_file.exists() {
@@ -55,8 +55,8 @@ pub fn examine_store(
     } else {
         Arc::new(PassphraseSeal::new(passphrase::read(source, false)?)?)
     };
-    let secrets = Secrets::load(&folder, seal)?.ok_or_else(no_store)?;
-    let salvage = Salvage::examine(folder, Arc::new(secrets))?;
+    let secrets = RootSecrets::load(&folder, seal)?.ok_or_else(no_store)?;
+    let salvage = SalvagedStore::examine(folder, Arc::new(secrets))?;
     // The membership file is not sealed. A member with a smaller state would diverge from its peers.
     if salvage.as_ref().is_some_and(|salvage| salvage.state().members().count() > 1) {
         return Err(has_peers());

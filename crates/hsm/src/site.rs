@@ -8,16 +8,16 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 use strongroom_files::pem::strict_certificates;
 
-use crate::certificates::{Which, pem_certificate};
+use crate::certificates::{CertificateRole, pem_certificate};
 use crate::hsm::Hsm;
-use crate::listener::{Door, bind};
+use crate::listener::{Listener, bind};
 use crate::local::LocalSocket;
 use crate::peer_requests::PeerRequests;
 use crate::peers::PeerServer;
 use crate::{Config, Endpoint, Error, tls};
 
 /// The resources that the process must acquire before it is confined.
-pub(crate) enum Site {
+pub(crate) enum StartupResources {
     Network {
         /// The listeners for clients, the provisioner and other HSMs, on each address.
         listeners: Vec<[TcpListener; 3]>,
@@ -34,13 +34,13 @@ pub(crate) enum Site {
 }
 
 /// An HSM's open listeners.
-pub(crate) struct Doors {
-    pub(crate) doors: Vec<Door>,
+pub(crate) struct Listeners {
+    pub(crate) doors: Vec<Listener>,
     /// On each address; none for a local HSM.
     pub(crate) peers: Vec<PeerServer>,
 }
 
-impl Site {
+impl StartupResources {
     /// Binds, and reads the files outside the data folder.
     ///
     /// # Errors
@@ -67,7 +67,7 @@ impl Site {
                 Ok(Self::Network {
                     listeners: places.into_iter().map(bind_all).collect::<Result<_, Error>>()?,
                     peer_port: peers.port(),
-                    provisioner: pem_certificate(Which::Provisioner, &pem)?,
+                    provisioner: pem_certificate(CertificateRole::Provisioner, &pem)?,
                 })
             }
         }
@@ -93,15 +93,15 @@ impl Site {
     ///
     /// # Errors
     /// If a certificate cannot be made, or the socket not bound.
-    pub(crate) fn open(self, hsm: &Arc<Hsm>) -> Result<Doors, Error> {
+    pub(crate) fn open(self, hsm: &Arc<Hsm>) -> Result<Listeners, Error> {
         match (self, &hsm.device) {
             (Self::Network { listeners, provisioner, .. }, Some(device)) => {
                 let provisioner = CertificateDer::from(provisioner);
                 let tls = tls::for_administration(device.certified(), &provisioner)?;
                 let (mut doors, mut servers) = (Vec::new(), Vec::new());
                 for [clients, administration, peers] in listeners {
-                    doors.push(Door::Clients { listener: clients, hsm: Arc::clone(hsm) });
-                    doors.push(Door::Administration {
+                    doors.push(Listener::Clients { listener: clients, hsm: Arc::clone(hsm) });
+                    doors.push(Listener::Administration {
                         listener: administration,
                         hsm: Arc::clone(hsm),
                         tls: Arc::clone(&tls),
@@ -114,12 +114,12 @@ impl Site {
                         Arc::new(PeerRequests(Arc::clone(hsm))),
                     )?);
                 }
-                Ok(Doors { doors, peers: servers })
+                Ok(Listeners { doors, peers: servers })
             }
             (Self::Local { folder, socket, idle }, None) => {
                 let socket = LocalSocket::bind(&folder, socket)?;
-                let doors = vec![Door::Local { socket, hsm: Arc::clone(hsm), idle }];
-                Ok(Doors { doors, peers: Vec::new() })
+                let doors = vec![Listener::Local { socket, hsm: Arc::clone(hsm), idle }];
+                Ok(Listeners { doors, peers: Vec::new() })
             }
             _ => Err(Error::Start("a bug: a device without a network, or the reverse".to_owned())),
         }

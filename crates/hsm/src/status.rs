@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use strongroom_cluster::{Ended, NodeStatus};
-use strongroom_vault::{Contact, JoinPolicy, LEVEL, Phase, Replicator, State};
+use strongroom_cluster::{ExitReason, NodeStatus};
+use strongroom_vault::{JoinPolicy, LEVEL, MajorityContact, Phase, Replicator, State};
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use strongroom_wire::message::{
     ClusterPhase, JoinPolicy as WireJoinPolicy, JoinRequestInfo, MemberRole as WireRole,
@@ -12,7 +12,7 @@ use strongroom_wire::message::{
 
 use crate::client_certificates::ClientAnchors;
 use crate::engine_host::role;
-use crate::hsm::{Hsm, Member, Part};
+use crate::hsm::{Hsm, Member, MembershipState};
 use crate::{health, ownership, unlock};
 
 /// A member that was not heard of for this long needs somebody's attention.
@@ -45,7 +45,7 @@ pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
         reply.witness = device.witness;
     }
     match hsm.part() {
-        Part::Waiting(invitation) => {
+        MembershipState::Waiting(invitation) => {
             reply.set_state(HsmState::Waiting);
             let what = match invitation {
                 None => "waits for an invitation to a cluster",
@@ -53,11 +53,11 @@ pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
             };
             reply.warnings.push(format!("{} {what}", reply.hsm_id));
         }
-        Part::Retired(why) => {
+        MembershipState::Retired(why) => {
             reply.set_state(HsmState::Retired);
             reply.warnings.push(format!("{} serves nobody any more: {why}", reply.hsm_id));
         }
-        Part::Member(member) => describe(hsm, &member, digest, &mut reply),
+        MembershipState::Member(member) => describe(hsm, &member, digest, &mut reply),
     }
     reply
 }
@@ -72,16 +72,18 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     reply.disk = Some(node.disk);
     reply.disk_full = member.node.disk_is_full();
     reply.older_by = node.older_than.map(|noted| noted.last.saturating_sub(node.last_log));
-    if let Some(Ended::Ahead { first, last }) = node.ended {
+    if let Some(ExitReason::Ahead { first, last }) = node.ended {
         reply.ahead_by = last - first + 1;
     }
     reply.twin = node.twin.clone().unwrap_or_default();
-    reply.is_copy = node.ended == Some(Ended::Copy);
+    reply.is_copy = node.ended == Some(ExitReason::Copy);
     reply.transactions = member.node.counters().fsyncs;
     reply.changing = node.changing;
     reply.cut_off_ms = match node.contact {
-        Contact::Connected => 0,
-        Contact::CutOff { for_ } => u64::try_from(for_.as_millis()).unwrap_or(u64::MAX).max(1),
+        MajorityContact::Connected => 0,
+        MajorityContact::CutOff { for_ } => {
+            u64::try_from(for_.as_millis()).unwrap_or(u64::MAX).max(1)
+        }
     };
     let leads = |other: &&strongroom_cluster::MemberStatus| Some(other.node) == node.leader;
     if let Some(leader) = node.members.iter().find(leads) {
@@ -103,9 +105,9 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     }
     reply.set_state(match node.contact {
         _ if !member.membership.witness && state.cluster_id().is_empty() => HsmState::CatchingUp,
-        Contact::CutOff { .. } => HsmState::CutOff,
-        Contact::Connected if is_behind => HsmState::CatchingUp,
-        Contact::Connected => HsmState::Serving,
+        MajorityContact::CutOff { .. } => HsmState::CutOff,
+        MajorityContact::Connected if is_behind => HsmState::CatchingUp,
+        MajorityContact::Connected => HsmState::Serving,
     });
     describe_state(&state, reply);
     if reply.cluster_id.is_empty() {

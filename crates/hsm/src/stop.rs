@@ -12,12 +12,12 @@ use crate::Error;
 
 /// Asks the process to stop.
 #[derive(Clone)]
-pub(crate) struct Stop(Arc<UnixStream>);
+pub(crate) struct StopHandle(Arc<UnixStream>);
 
 /// Readable when the process must stop.
 pub(crate) struct StopRequest(UnixStream);
 
-impl Stop {
+impl StopHandle {
     /// Requests a clean stop. If the socket is full, many requests are already waiting.
     pub(crate) fn request(&self) {
         let _ = (&*self.0).write(&[1]);
@@ -34,7 +34,7 @@ impl AsFd for StopRequest {
 ///
 /// # Errors
 /// If the system fails.
-pub(crate) fn install() -> Result<(Stop, StopRequest), Error> {
+pub(crate) fn install() -> Result<(StopHandle, StopRequest), Error> {
     let failed = "setting up signals";
     let (receiver, sender) = UnixStream::pair().map_err(Error::io(failed))?;
     sender.set_nonblocking(true).map_err(Error::io(failed))?;
@@ -42,5 +42,5 @@ pub(crate) fn install() -> Result<(Stop, StopRequest), Error> {
         let sender = sender.try_clone().map_err(Error::io(failed))?;
         signal_hook::low_level::pipe::register(signal, sender).map_err(Error::io(failed))?;
     }
-    Ok((Stop(Arc::new(sender)), StopRequest(receiver)))
+    Ok((StopHandle(Arc::new(sender)), StopRequest(receiver)))
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use rcgen::SigningKey as _;
 use strongroom_files::{from_hex, hex};
 use strongroom_pki::verify_message;
-use strongroom_store::Secrets;
+use strongroom_store::RootSecrets;
 
 use crate::certificates::P256Key;
 use crate::{Error, clock};
@@ -36,11 +36,11 @@ const RECORD_BYTES_MAX: u64 = 4096;
 /// Destroys this HSM's secrets.
 pub(crate) struct Zeroiser {
     folder: PathBuf,
-    secrets: Arc<Secrets>,
+    secrets: Arc<RootSecrets>,
 }
 
 impl Zeroiser {
-    pub(crate) fn new(folder: &Path, secrets: Arc<Secrets>) -> Self {
+    pub(crate) fn new(folder: &Path, secrets: Arc<RootSecrets>) -> Self {
         Self { folder: folder.to_owned(), secrets }
     }
 
@@ -83,7 +83,7 @@ impl Zeroiser {
 }
 
 /// A text that says what happened, and the device key's signature over it.
-fn record(secrets: &Secrets, reason: &str, now_ms: u64) -> Result<String, Error> {
+fn record(secrets: &RootSecrets, reason: &str, now_ms: u64) -> Result<String, Error> {
     let key = P256Key::from_pkcs8("use of the device key", secrets.device_key.as_bytes())?;
     // One line each, whatever the reason says.
     let reason = reason.replace(char::is_control, " ");
@@ -190,16 +190,16 @@ fn read_input(path: &Path) -> std::io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use strongroom_seal::{FileSeal, Seal};
-    use strongroom_store::Folder;
+    use strongroom_store::DataDirectory;
 
     use super::*;
 
     fn hsm() -> (tempfile::TempDir, Zeroiser, Vec<u8>) {
         let root = tempfile::tempdir().unwrap();
-        let folder = Folder::open(root.path()).unwrap();
+        let folder = DataDirectory::open(root.path()).unwrap();
         let seal: Arc<dyn Seal> =
             Arc::new(FileSeal::open_or_create(&root.path().join("seal.key")).unwrap());
-        let secrets = Arc::new(Secrets::load_or_generate(&folder, seal).unwrap());
+        let secrets = Arc::new(RootSecrets::load_or_generate(&folder, seal).unwrap());
         let key = P256Key::from_pkcs8("device key of a test", secrets.device_key.as_bytes());
         let zeroiser = Zeroiser::new(root.path(), secrets);
         (root, zeroiser, key.unwrap().public_key())

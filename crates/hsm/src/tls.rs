@@ -10,7 +10,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WantsServerCert};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ConfigBuilder, ServerConfig};
-use strongroom_pki::tls::Verifier;
+use strongroom_pki::tls::TlsVerifier;
 
 use crate::Error;
 use crate::certificates::public_key_of;
@@ -38,7 +38,7 @@ pub(crate) fn for_administration(
 ) -> Result<Arc<ServerConfig>, Error> {
     // The pin is on the key. To replace it, the operator restarts the HSM with another file.
     let key = public_key_of(provisioner)?;
-    let verifier = Verifier::accepting(move |shown| shown.public_key == key);
+    let verifier = TlsVerifier::accepting(move |shown| shown.public_key == key);
     Ok(finish(builder()?.with_client_cert_verifier(Arc::new(verifier)), Arc::new(device)))
 }
 

@@ -6,10 +6,10 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
 use rustls::ServerConfig;
-use strongroom_store::Secrets;
+use strongroom_store::RootSecrets;
 use strongroom_vault::State;
 
-use crate::certificates::{Leaf, P256Key};
+use crate::certificates::{LeafContent, P256Key};
 use crate::client_certificates::{self, ClientAnchors};
 use crate::{Error, tls};
 
@@ -18,12 +18,12 @@ const CLOCK_STEP_MAX: Duration = Duration::from_secs(60);
 
 /// The TLS identity towards clients.
 pub(crate) struct ClientTrust {
-    secrets: Arc<Secrets>,
+    secrets: Arc<RootSecrets>,
     addresses: Vec<IpAddr>,
-    current: RwLock<Option<Current>>,
+    current: RwLock<Option<ActiveTlsConfig>>,
 }
 
-struct Current {
+struct ActiveTlsConfig {
     config: Arc<ServerConfig>,
     anchors: Arc<ClientAnchors>,
     cluster_certificate: Vec<u8>,
@@ -32,7 +32,7 @@ struct Current {
 
 impl ClientTrust {
     /// For an HSM that listens on these addresses.
-    pub(crate) fn new(secrets: Arc<Secrets>, addresses: Vec<IpAddr>) -> Self {
+    pub(crate) fn new(secrets: Arc<RootSecrets>, addresses: Vec<IpAddr>) -> Self {
         Self { secrets, addresses, current: RwLock::new(None) }
     }
 
@@ -55,7 +55,7 @@ impl ClientTrust {
             current.as_ref().is_some_and(|current| {
                 current.cluster_certificate == certificate
                     && current.renewal > now
-                    && current.renewal <= Leaf::renewal(now + CLOCK_STEP_MAX)
+                    && current.renewal <= LeafContent::renewal(now + CLOCK_STEP_MAX)
                     && current.anchors.is_of(state)
             })
         };
@@ -63,7 +63,7 @@ impl ClientTrust {
             return Ok(());
         }
         let key = cluster_key(&self.secrets, state.certified_generation())?;
-        let leaf = Leaf {
+        let leaf = LeafContent {
             cluster_id: state.cluster_id().to_owned(),
             hsm_id: self.secrets.hsm_id.clone(),
             addresses: self.addresses.clone(),
@@ -72,7 +72,12 @@ impl ClientTrust {
         let verifier = Arc::new(client_certificates::verifier(Arc::clone(&anchors)));
         let config = tls::for_clients(leaf.issue(&key, certificate, now)?, verifier)?;
         let cluster_certificate = certificate.to_vec();
-        let next = Current { config, anchors, cluster_certificate, renewal: Leaf::renewal(now) };
+        let next = ActiveTlsConfig {
+            config,
+            anchors,
+            cluster_certificate,
+            renewal: LeafContent::renewal(now),
+        };
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = Some(next);
         tracing::info!(generation = state.certified_generation(), "a new leaf certificate");
         Ok(())
@@ -83,7 +88,7 @@ impl ClientTrust {
 ///
 /// # Errors
 /// If this HSM has none, or not that one.
-pub(crate) fn cluster_key(secrets: &Secrets, generation: u64) -> Result<P256Key, Error> {
+pub(crate) fn cluster_key(secrets: &RootSecrets, generation: u64) -> Result<P256Key, Error> {
     let cluster = secrets.cluster()?;
     let key = cluster.cluster_key(generation).ok_or(Error::Generation(generation))?;
     Ok(P256Key::from_pkcs8("use of the cluster key", key)?)
@@ -91,7 +96,7 @@ pub(crate) fn cluster_key(secrets: &Secrets, generation: u64) -> Result<P256Key,
 
 #[cfg(test)]
 mod tests {
-    use strongroom_store::Rotation;
+    use strongroom_store::RotationReason;
     use strongroom_vault::{Command, JoinPolicy, Personality, State};
 
     use super::*;
@@ -100,7 +105,7 @@ mod tests {
 
     const CLUSTER: &str = "cluster-abcdefghijk";
 
-    fn initialised(secrets: &Secrets) -> State {
+    fn initialised(secrets: &RootSecrets) -> State {
         let mut state = State::new();
         apply(
             &mut state,
@@ -122,13 +127,13 @@ mod tests {
         state
     }
 
-    fn trust(secrets: &Arc<Secrets>) -> ClientTrust {
+    fn trust(secrets: &Arc<RootSecrets>) -> ClientTrust {
         ClientTrust::new(Arc::clone(secrets), vec![IpAddr::from([127, 0, 1, 10])])
     }
 
     #[test]
     fn a_leaf_comes_with_the_owners_certificate_and_goes_before_it_is_old() {
-        let secrets = Arc::new(Secrets::generate().unwrap());
+        let secrets = Arc::new(RootSecrets::generate().unwrap());
         let (trust, now) = (trust(&secrets), SystemTime::now());
         trust.follow(&State::new(), now).unwrap();
         assert!(trust.config().is_none());
@@ -137,7 +142,7 @@ mod tests {
         let (first, _) = trust.config().unwrap();
         trust.follow(&state, now + Duration::from_secs(3600)).unwrap();
         assert!(Arc::ptr_eq(&first, &trust.config().unwrap().0));
-        trust.follow(&state, Leaf::renewal(now)).unwrap();
+        trust.follow(&state, LeafContent::renewal(now)).unwrap();
         let (second, _) = trust.config().unwrap();
         assert!(!Arc::ptr_eq(&first, &second));
         trust.follow(&state, now).unwrap();
@@ -146,9 +151,10 @@ mod tests {
 
     #[test]
     fn a_leaf_is_of_the_generation_that_the_owner_has_signed() {
-        let secrets = Arc::new(Secrets::generate().unwrap());
+        let secrets = Arc::new(RootSecrets::generate().unwrap());
         let (trust, state) = (trust(&secrets), initialised(&secrets));
-        let next = secrets.cluster().unwrap().next(Rotation::Exposed { generation: 2 }).unwrap();
+        let next =
+            secrets.cluster().unwrap().next(RotationReason::Exposed { generation: 2 }).unwrap();
         secrets.add_epoch(next).unwrap();
         trust.follow(&state, SystemTime::now()).unwrap();
         assert!(trust.config().is_some());

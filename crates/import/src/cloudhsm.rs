@@ -8,7 +8,7 @@ use cryptoki_sys::*;
 use serde_json::Value;
 use strongroom_crypto::{Curve, Scheme};
 use strongroom_files::{from_hex, json, pem};
-use strongroom_vault::attributes::table::{self, Place};
+use strongroom_vault::attributes::table::{self, AttributeStorage};
 
 use crate::object::{Object, UNSUPPORTED};
 use crate::{Error, Inventory, Result, entries, has_extension};
@@ -104,7 +104,7 @@ fn describe(object: &mut Object, attributes: &Value) -> Result<()> {
                 let digits = text()?.trim_start_matches("0x");
                 object.set(row.kind, from_hex::<Vec<u8>>(digits).ok_or_else(wrong)?);
             }
-            _ if matches!(row.place, Place::Flag(_)) => {
+            _ if matches!(row.place, AttributeStorage::Flag(_)) => {
                 object.set(row.kind, [u8::from(value.as_bool().ok_or_else(wrong)?)])
             }
             _ => {}

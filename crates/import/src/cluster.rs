@@ -18,29 +18,29 @@ const TRANSPORT_RSA_BITS: u64 = 3072;
 const OAEP: OaepParameter =
     OaepParameter { hash: CKM_SHA256, mgf: CKG_MGF1_SHA256, label: Vec::new() };
 
-pub(crate) struct Cluster<'a> {
+pub(crate) struct TargetCluster<'a> {
     pub(crate) client: &'a Client,
     pub(crate) challenge: [u8; 32],
 }
 
 /// A key in the cluster that unwraps an inventory's keys.
-pub(crate) struct Unwrapper {
+pub(crate) struct UnwrappingKey {
     handle: u64,
     mechanism: Mechanism,
 }
 
 /// How an object in the cluster compares with one of the source.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Likeness {
+pub(crate) enum Comparison {
     Same,
     Different,
     /// Generic secrets of one length, without an HMAC to compare.
     Unknown,
 }
 
-impl Cluster<'_> {
+impl TargetCluster<'_> {
     /// Has the cluster make a one-time RSA key, and sends the transport key under it. All are session keys.
-    pub(crate) fn send_transport_key(&self, transport_key: &[u8]) -> Result<Unwrapper> {
+    pub(crate) fn send_transport_key(&self, transport_key: &[u8]) -> Result<UnwrappingKey> {
         let only_unwraps =
             [Attribute::boolean(CKA_UNWRAP, true), Attribute::boolean(CKA_EXTRACTABLE, false)];
         let generate = GenerateKeyPair {
@@ -64,13 +64,13 @@ impl Cluster<'_> {
             Attribute::number(CKA_CLASS, CKO_SECRET_KEY),
             Attribute::number(CKA_KEY_TYPE, CKK_AES),
         ];
-        let rsa = Unwrapper { handle: pair.private_handle, mechanism: oaep };
+        let rsa = UnwrappingKey { handle: pair.private_handle, mechanism: oaep };
         let handle = self.unwrap(&rsa, &wrapped, &[aes, only_unwraps].concat())?;
-        Ok(Unwrapper { handle, mechanism: plain(CKM_AES_KEY_WRAP_KWP) })
+        Ok(UnwrappingKey { handle, mechanism: plain(CKM_AES_KEY_WRAP_KWP) })
     }
 
     /// The RSA key for which another HSM has wrapped its keys.
-    pub(crate) fn rsa_unwrapper(&self, label: &str) -> Result<Unwrapper> {
+    pub(crate) fn rsa_unwrapper(&self, label: &str) -> Result<UnwrappingKey> {
         let found = self.find(&[
             Attribute::number(CKA_KEY_TYPE, CKK_RSA),
             Attribute::new(CKA_LABEL, label),
@@ -81,7 +81,7 @@ impl Cluster<'_> {
         };
         let parameter =
             Some(Parameter::RsaAes(RsaAesParameter { aes_bits: 256, oaep: Some(OAEP) }));
-        Ok(Unwrapper { handle, mechanism: Mechanism { kind: CKM_RSA_AES_KEY_WRAP, parameter } })
+        Ok(UnwrappingKey { handle, mechanism: Mechanism { kind: CKM_RSA_AES_KEY_WRAP, parameter } })
     }
 
     /// Stores the object. Returns its handle, and the test that its key has passed.
@@ -89,7 +89,7 @@ impl Cluster<'_> {
         &self,
         object: &Object,
         attributes: &[Attribute],
-        unwrapper: &Unwrapper,
+        unwrapper: &UnwrappingKey,
     ) -> Result<(u64, Option<&'static str>)> {
         let Some(wrapped) = &object.wrapped else {
             return Ok((
@@ -115,17 +115,17 @@ impl Cluster<'_> {
 
     fn test(&self, object: &Object, handle: u64) -> Result<&'static str> {
         let public = match (self.compare(object, handle)?, &object.public) {
-            (Likeness::Different, _) => {
+            (Comparison::Different, _) => {
                 return Err(
                     "the wrapped key is not the key that the source describes: export it again"
                         .into(),
                 );
             }
-            (Likeness::Unknown, _) => return Ok("length"),
-            (Likeness::Same, None) => {
+            (Comparison::Unknown, _) => return Ok("length"),
+            (Comparison::Same, None) => {
                 return Ok(if object.hmac.is_some() { "HMAC" } else { "check value" });
             }
-            (Likeness::Same, Some(public)) => public,
+            (Comparison::Same, Some(public)) => public,
         };
         let kind = match public.kind().key_type() {
             CKK_RSA => CKM_SHA256_RSA_PKCS,
@@ -147,7 +147,7 @@ impl Cluster<'_> {
         Ok("signature")
     }
 
-    pub(crate) fn compare(&self, object: &Object, handle: u64) -> Result<Likeness> {
+    pub(crate) fn compare(&self, object: &Object, handle: u64) -> Result<Comparison> {
         let equal = |kind| self.attribute(handle, kind).map(|value| value == object.bytes(kind));
         let is_same = match object.number(CKA_CLASS) {
             Some(CKO_PRIVATE_KEY | CKO_PUBLIC_KEY) => {
@@ -162,12 +162,12 @@ impl Cluster<'_> {
                 .and_then(|own| Some(self.sign(handle, CKM_SHA256_HMAC).ok()? == own))
             {
                 Some(is_same) => is_same,
-                None if equal(CKA_VALUE_LEN)? => return Ok(Likeness::Unknown),
+                None if equal(CKA_VALUE_LEN)? => return Ok(Comparison::Unknown),
                 None => false,
             },
             _ => equal(CKA_VALUE)?,
         };
-        Ok(if is_same { Likeness::Same } else { Likeness::Different })
+        Ok(if is_same { Comparison::Same } else { Comparison::Different })
     }
 
     pub(crate) fn find(&self, attributes: &[Attribute]) -> Result<Vec<u64>> {
@@ -213,7 +213,7 @@ impl Cluster<'_> {
         }
     }
 
-    fn unwrap(&self, by: &Unwrapper, wrapped: &[u8], attributes: &[Attribute]) -> Result<u64> {
+    fn unwrap(&self, by: &UnwrappingKey, wrapped: &[u8], attributes: &[Attribute]) -> Result<u64> {
         let unwrap = UnwrapKey {
             wrapping_handle: by.handle,
             mechanism: Some(by.mechanism.clone()),

@@ -3,7 +3,7 @@
 use cryptoki_sys::*;
 use strongroom_crypto::memory::LockedBytes;
 use strongroom_crypto::{Key, KeyKind, Params, symmetric};
-use strongroom_vault::attributes::table::{self, Place};
+use strongroom_vault::attributes::table::{self, AttributeStorage};
 
 use crate::object::Object;
 use crate::{Error, Result, mechanism};
@@ -45,9 +45,9 @@ impl Inventory {
             object.refuse(error);
         }
         if object.wrapped.is_some() || object.refusal.is_some() {
-            object
-                .attributes
-                .retain(|&kind, _| table::find(kind).is_none_or(|row| row.place != Place::Secret));
+            object.attributes.retain(|&kind, _| {
+                table::find(kind).is_none_or(|row| row.place != AttributeStorage::Secret)
+            });
         }
         self.objects.push(object);
     }

@@ -1,7 +1,7 @@
 //! Moves keys and certificates from elsewhere into a cluster.
 //!
-//! A reader ([`softhsm2`], [`key_files`], [`cloudhsm`]) turns a source into an [`Inventory`]. A [`Plan`] compares that
-//! with the cluster, gives a [`Line`] for each object, and imports on request.
+//! A reader ([`softhsm2`], [`key_files`], [`cloudhsm`]) turns a source into an [`Inventory`]. A [`ImportPlan`] compares that
+//! with the cluster, gives a [`ReportLine`] for each object, and imports on request.
 //!
 //! It never writes to the source, and never changes an object that the cluster already has. A reader wraps each key as
 //! soon as it has parsed it, so an inventory holds no plaintext key.
@@ -28,7 +28,7 @@ use strongroom_crypto::{Key, Mechanism, Params, SecretBytes};
 
 pub use inventory::Inventory;
 pub use passwords::Passwords;
-pub use plan::{Line, Plan, Status};
+pub use plan::{ImportPlan, ImportStatus, ReportLine};
 
 /// An error that stops one object, or the whole import. It never quotes a secret.
 #[derive(Debug, thiserror::Error)]
@@ -38,7 +38,7 @@ pub enum Error {
     Source(String),
     /// A file's content does not parse.
     #[error(transparent)]
-    Unreadable(#[from] strongroom_files::Unreadable),
+    Unreadable(#[from] strongroom_files::ParseError),
     /// The system refuses a file or locked memory.
     #[error(transparent)]
     System(#[from] std::io::Error),

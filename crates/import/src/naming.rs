@@ -11,26 +11,26 @@ use strongroom_files::hex;
 use strongroom_vault::attributes::Attribute;
 
 use crate::Result;
-use crate::cluster::Cluster;
+use crate::cluster::TargetCluster;
 use crate::key_files::{certificate, default_id};
 use crate::object::Object;
 
 /// A label and an id.
-type Name = (Vec<u8>, Vec<u8>);
+type ObjectName = (Vec<u8>, Vec<u8>);
 
-fn name(object: &Object) -> Name {
+fn name(object: &Object) -> ObjectName {
     (object.bytes(CKA_LABEL).to_vec(), object.bytes(CKA_ID).to_vec())
 }
 
 /// Gives a key pair another id if a private key with another label has its default one, here or in the cluster.
-pub(crate) fn separate_aliases(cluster: &Cluster<'_>, objects: &mut [Object]) -> Result<()> {
+pub(crate) fn separate_aliases(cluster: &TargetCluster<'_>, objects: &mut [Object]) -> Result<()> {
     let mut labels_by_id: BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>> = BTreeMap::new();
     for (label, id) in
         objects.iter().filter(|it| it.has_default_id && it.is(CKO_PRIVATE_KEY)).map(name)
     {
         labels_by_id.entry(id).or_default().insert(label);
     }
-    let mut aliases: BTreeSet<Name> = BTreeSet::new();
+    let mut aliases: BTreeSet<ObjectName> = BTreeSet::new();
     for (id, labels) in labels_by_id {
         let with_id =
             [Attribute::number(CKA_CLASS, CKO_PRIVATE_KEY), Attribute::new(CKA_ID, id.clone())];
@@ -51,8 +51,11 @@ pub(crate) fn separate_aliases(cluster: &Cluster<'_>, objects: &mut [Object]) ->
 
 /// Gives a certificate without an id that of its private key. One from a file gets the key's label too, and a copy for
 /// each further name of the key.
-pub(crate) fn name_certificates(cluster: &Cluster<'_>, objects: &mut Vec<Object>) -> Result<()> {
-    let mut keys: BTreeMap<Vec<u8>, BTreeSet<Name>> = BTreeMap::new();
+pub(crate) fn name_certificates(
+    cluster: &TargetCluster<'_>,
+    objects: &mut Vec<Object>,
+) -> Result<()> {
+    let mut keys: BTreeMap<Vec<u8>, BTreeSet<ObjectName>> = BTreeMap::new();
     let private_keys = objects.iter().filter(|object| object.is(CKO_PRIVATE_KEY));
     for (spki, name) in private_keys.filter_map(|key| Some((key.spki()?, name(key)))) {
         keys.entry(spki).or_default().insert(name);
@@ -83,10 +86,10 @@ pub(crate) fn name_certificates(cluster: &Cluster<'_>, objects: &mut Vec<Object>
             continue;
         };
         // A certificate that bears one alias does not go to another that has its own.
-        let is_for = |(label, _): &&Name| {
+        let is_for = |(label, _): &&ObjectName| {
             *label == own_label || !with_own.contains(&(spki.clone(), label.clone()))
         };
-        let mut names: Vec<&Name> = of_key.iter().filter(is_for).collect();
+        let mut names: Vec<&ObjectName> = of_key.iter().filter(is_for).collect();
         names.extend(of_key.first().filter(|_| names.is_empty()));
         for (label, id) in names {
             if added.insert((object.bytes(CKA_VALUE).to_vec(), Some(id.clone()))) {
@@ -102,7 +105,7 @@ pub(crate) fn name_certificates(cluster: &Cluster<'_>, objects: &mut Vec<Object>
 }
 
 /// Names a certificate whose key is not in the source.
-fn name_after_cluster(cluster: &Cluster<'_>, object: &mut Object) -> Result<()> {
+fn name_after_cluster(cluster: &TargetCluster<'_>, object: &mut Object) -> Result<()> {
     let (Some(id), Some(spki)) = (object.public.as_ref().map(default_id), object.spki()) else {
         return Ok(());
     };

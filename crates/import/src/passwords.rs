@@ -10,12 +10,12 @@ use crate::{Error, Result, read_file};
 const PROMPTS_MAX: usize = 3;
 
 /// Asks a person for a secret; `None` without a terminal.
-type Prompt = fn(&str) -> Option<SecretBytes>;
+type PasswordPrompt = fn(&str) -> Option<SecretBytes>;
 
 /// The known passwords. Files count no attempts, so each is tried on each file.
 pub struct Passwords {
     known: Vec<LockedBytes>,
-    prompt: Option<Prompt>,
+    prompt: Option<PasswordPrompt>,
 }
 
 impl Passwords {
@@ -23,7 +23,7 @@ impl Passwords {
     ///
     /// # Errors
     /// A file can't be read.
-    pub fn new(files: &[PathBuf], prompt: Prompt) -> Result<Self> {
+    pub fn new(files: &[PathBuf], prompt: PasswordPrompt) -> Result<Self> {
         let mut known = Vec::new();
         for path in files {
             let file = read_file(path).map_err(Error::at(path))?;

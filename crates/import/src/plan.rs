@@ -12,7 +12,7 @@ use strongroom_crypto::memory::LockedBytes;
 use strongroom_files::hex;
 use strongroom_vault::attributes::Attribute;
 
-use crate::cluster::{Cluster, Likeness, Unwrapper};
+use crate::cluster::{Comparison, TargetCluster, UnwrappingKey};
 use crate::naming::{name_certificates, separate_aliases};
 use crate::object::Object;
 use crate::{Error, Inventory, Result, template};
@@ -22,8 +22,8 @@ const WITHOUT_ITS_KEY: &str = "its private key can't be imported";
 /// An object's planned or actual outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Status {
-    /// [`Plan::apply`] would import it.
+pub enum ImportStatus {
+    /// [`ImportPlan::apply`] would import it.
     New,
     /// This run has stored it.
     Imported,
@@ -39,9 +39,9 @@ pub enum Status {
 /// One line of the report.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub struct Line {
+pub struct ReportLine {
     /// The object's outcome.
-    pub status: Status,
+    pub status: ImportStatus,
     /// Its file, folder or token.
     pub source: String,
     /// As in "RSA-2048 private key". Empty if it did not open.
@@ -61,17 +61,17 @@ pub struct Line {
 }
 
 /// An inventory, compared with a cluster.
-pub struct Plan<'a> {
-    cluster: Cluster<'a>,
+pub struct ImportPlan<'a> {
+    cluster: TargetCluster<'a>,
     /// Private keys come first, because their public keys and certificates depend on them.
-    steps: Vec<Step>,
+    steps: Vec<ImportStep>,
     ignored: Vec<String>,
     transport_key: LockedBytes,
-    unwrapper: Option<Unwrapper>,
+    unwrapper: Option<UnwrappingKey>,
 }
 
 #[derive(Default)]
-struct Step {
+struct ImportStep {
     object: Object,
     template: Vec<Attribute>,
     handle: Option<u64>,
@@ -79,29 +79,31 @@ struct Step {
     tested_by: Option<&'static str>,
 }
 
-impl<'a> Plan<'a> {
+impl<'a> ImportPlan<'a> {
     /// The dry run: it sends no key and stores nothing. The client is logged in as the keys' new owner.
     ///
     /// # Errors
     /// The cluster does not answer, or lacks the key that unwraps the inventory.
     pub fn new(client: &'a Client, inventory: Inventory) -> Result<Self> {
         let Inventory { mut objects, ignored, transport_key, unwrap_with, challenge } = inventory;
-        let cluster = Cluster { client, challenge };
+        let cluster = TargetCluster { client, challenge };
         let unwrapper = unwrap_with.map(|label| cluster.rsa_unwrapper(&label)).transpose()?;
         separate_aliases(&cluster, &mut objects)?;
         name_certificates(&cluster, &mut objects)?;
         note_mismatches(&mut objects);
         objects.sort_by_cached_key(|object| (!object.is(CKO_PRIVATE_KEY), name(object)));
-        let mut steps: Vec<_> =
-            objects.into_iter().map(|object| Step { object, ..Step::default() }).collect();
-        for step in steps.iter_mut().filter(|step| step.status() == Status::New) {
+        let mut steps: Vec<_> = objects
+            .into_iter()
+            .map(|object| ImportStep { object, ..ImportStep::default() })
+            .collect();
+        for step in steps.iter_mut().filter(|step| step.status() == ImportStatus::New) {
             match template::fit(&mut step.object, &client.info()) {
                 Ok(template) => step.template = template,
                 Err(error) => step.object.refuse(error),
             }
         }
         let mut wanted: Vec<_> =
-            steps.iter_mut().filter(|step| step.status() == Status::New).collect();
+            steps.iter_mut().filter(|step| step.status() == ImportStatus::New).collect();
         for namesakes in wanted.chunk_by_mut(|a, b| name(&a.object) == name(&b.object)) {
             look_up(&cluster, namesakes)?;
         }
@@ -112,9 +114,9 @@ impl<'a> Plan<'a> {
     /// Imports the new objects. One that the cluster refuses does not stop the others.
     ///
     /// # Errors
-    /// The cluster stops answering. [`Plan::report`] says how far it came.
+    /// The cluster stops answering. [`ImportPlan::report`] says how far it came.
     pub fn apply(&mut self) -> Result<()> {
-        if self.steps.iter().all(|step| step.status() != Status::New) {
+        if self.steps.iter().all(|step| step.status() != ImportStatus::New) {
             return Ok(());
         }
         let unwrapper = match &mut self.unwrapper {
@@ -133,27 +135,29 @@ impl<'a> Plan<'a> {
 
     /// A line for each object, by source and label.
     #[must_use]
-    pub fn report(&self) -> Vec<Line> {
-        let ignored =
-            self.ignored.iter().map(|file| Line { source: file.clone(), ..Line::default() });
-        let mut lines: Vec<_> = self.steps.iter().map(Step::line).chain(ignored).collect();
+    pub fn report(&self) -> Vec<ReportLine> {
+        let ignored = self
+            .ignored
+            .iter()
+            .map(|file| ReportLine { source: file.clone(), ..ReportLine::default() });
+        let mut lines: Vec<_> = self.steps.iter().map(ImportStep::line).chain(ignored).collect();
         lines.sort_by(|a, b| (&a.source, &a.label, &a.id).cmp(&(&b.source, &b.label, &b.id)));
         lines
     }
 }
 
-impl Step {
-    fn status(&self) -> Status {
+impl ImportStep {
+    fn status(&self) -> ImportStatus {
         match (&self.object.refusal, self.handle) {
-            (Some(_), _) => Status::Refused,
-            (None, None) => Status::New,
-            (None, Some(_)) if self.is_imported => Status::Imported,
-            (None, Some(_)) => Status::Present,
+            (Some(_), _) => ImportStatus::Refused,
+            (None, None) => ImportStatus::New,
+            (None, Some(_)) if self.is_imported => ImportStatus::Imported,
+            (None, Some(_)) => ImportStatus::Present,
         }
     }
 
-    fn apply(&mut self, cluster: &Cluster<'_>, unwrapper: &Unwrapper) -> Result<()> {
-        if self.status() == Status::New {
+    fn apply(&mut self, cluster: &TargetCluster<'_>, unwrapper: &UnwrappingKey) -> Result<()> {
+        if self.status() == ImportStatus::New {
             match cluster.store(&self.object, &self.template, unwrapper) {
                 Ok((handle, test)) => {
                     (self.handle, self.tested_by, self.is_imported) = (Some(handle), test, true)
@@ -167,9 +171,9 @@ impl Step {
         Ok(())
     }
 
-    fn line(&self) -> Line {
+    fn line(&self) -> ReportLine {
         let object = &self.object;
-        Line {
+        ReportLine {
             status: self.status(),
             source: object.source.clone(),
             kind: object.describe(),
@@ -219,7 +223,7 @@ fn note_mismatches(objects: &mut [Object]) {
 }
 
 /// Finds objects of one name in the cluster. Keys may share a name only if they did so in one source.
-fn look_up(cluster: &Cluster<'_>, namesakes: &mut [&mut Step]) -> Result<()> {
+fn look_up(cluster: &TargetCluster<'_>, namesakes: &mut [&mut ImportStep]) -> Result<()> {
     let Some(first) = namesakes.first().map(|step| &step.object) else { return Ok(()) };
     let kinds = NAME.into_iter().filter(|&kind| kind != CKA_ID || !first.is(CKO_DATA));
     let mut others = cluster
@@ -228,15 +232,15 @@ fn look_up(cluster: &Cluster<'_>, namesakes: &mut [&mut Step]) -> Result<()> {
     for step in namesakes.iter_mut() {
         for at in 0..others.len() {
             match cluster.compare(&step.object, others[at])? {
-                Likeness::Different => continue,
-                Likeness::Unknown => step.object.notes.push("the cluster's key has the same name and length; their values can't be compared".into()),
-                Likeness::Same => {}
+                Comparison::Different => continue,
+                Comparison::Unknown => step.object.notes.push("the cluster's key has the same name and length; their values can't be compared".into()),
+                Comparison::Same => {}
             }
             step.handle = Some(others.remove(at));
             break;
         }
     }
-    for Step { object, .. } in namesakes.iter_mut().filter(|step| step.handle.is_none()) {
+    for ImportStep { object, .. } in namesakes.iter_mut().filter(|step| step.handle.is_none()) {
         let clash = match others.first() {
             Some(other) => {
                 format!("another object in the cluster, {other:#x}, has the same label and id")
@@ -259,13 +263,13 @@ fn look_up(cluster: &Cluster<'_>, namesakes: &mut [&mut Step]) -> Result<()> {
 }
 
 /// Without its private key, a public key or certificate could pair up with another key of that name.
-fn refuse_orphans(steps: &mut [Step]) {
+fn refuse_orphans(steps: &mut [ImportStep]) {
     let public_keys = |refused: bool| -> BTreeSet<_> {
         let keys = steps.iter().map(|step| &step.object).filter(|key| key.is(CKO_PRIVATE_KEY));
         keys.filter(|key| key.refusal.is_some() == refused).filter_map(Object::spki).collect()
     };
     let missing = &public_keys(true) - &public_keys(false);
-    for step in steps.iter_mut().filter(|step| step.status() == Status::New) {
+    for step in steps.iter_mut().filter(|step| step.status() == ImportStatus::New) {
         if step.object.spki().is_some_and(|spki| missing.contains(&spki)) {
             step.object.refuse(WITHOUT_ITS_KEY);
         }

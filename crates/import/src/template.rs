@@ -2,19 +2,19 @@
 //! sending it a key.
 
 use cryptoki_sys::*;
-use strongroom_client::Info;
+use strongroom_client::HsmIdentity;
 use strongroom_crypto::KeyKind;
 use strongroom_crypto::mechanism::RSA_BITS_MIN;
 use strongroom_vault::Personality;
-use strongroom_vault::attributes::table::{self, Place, Rule, Sort};
-use strongroom_vault::attributes::{Attribute, Origin, draft};
+use strongroom_vault::attributes::table::{self, AttributeStorage, ObjectKind, TemplateRule};
+use strongroom_vault::attributes::{Attribute, CreationMethod, draft};
 use strongroom_wire::message;
 
 use crate::Result;
 use crate::object::Object;
 
 /// The template that creates or unwraps the object. Each flag that has to change becomes a note.
-pub(crate) fn fit(object: &mut Object, cluster: &Info) -> Result<Vec<Attribute>> {
+pub(crate) fn fit(object: &mut Object, cluster: &HsmIdentity) -> Result<Vec<Attribute>> {
     let personality = match cluster.personality {
         message::Personality::Token => Personality::Token,
         _ => Personality::CloudHsm,
@@ -25,9 +25,9 @@ pub(crate) fn fit(object: &mut Object, cluster: &Info) -> Result<Vec<Attribute>>
     let subtype = object.number(CKA_KEY_TYPE).or(object.number(CKA_CERTIFICATE_TYPE));
     let sort = object
         .number(CKA_CLASS)
-        .and_then(|class| Sort::of(class, subtype))
+        .and_then(|class| ObjectKind::of(class, subtype))
         .ok_or("Strongroom does not store objects of this kind")?;
-    let origin = if sort.is_secret() { Origin::Unwrap } else { Origin::Create };
+    let origin = if sort.is_secret() { CreationMethod::Unwrap } else { CreationMethod::Create };
     let mut template = vec![Attribute::boolean(CKA_TOKEN, true)];
     for (&kind, value) in &object.attributes {
         let Some(row) = table::find(kind) else {
@@ -36,15 +36,15 @@ pub(crate) fn fit(object: &mut Object, cluster: &Info) -> Result<Vec<Attribute>>
                 .push(format!("its attribute {kind:#x} is left out: Strongroom does not know it"));
             continue;
         };
-        let is_on = matches!(row.place, Place::Flag(_)) && **value == [CK_TRUE];
+        let is_on = matches!(row.place, AttributeStorage::Flag(_)) && **value == [CK_TRUE];
         let forced = match (kind, row.rule(personality, origin, sort)) {
-            (CKA_TOKEN | CKA_PUBLIC_KEY_INFO, _) | (_, Rule::ByHsm) => continue,
+            (CKA_TOKEN | CKA_PUBLIC_KEY_INFO, _) | (_, TemplateRule::ByHsm) => continue,
             // Only an admin may set CKA_TRUSTED.
-            (CKA_TRUSTED, _) | (_, Rule::Absent) => false,
-            (_, Rule::Only(value)) => value,
-            (_, Rule::True) => true,
-            (_, Rule::Optional(_)) if value.is_empty() => continue,
-            (_, Rule::Optional(_) | Rule::Mandatory) => {
+            (CKA_TRUSTED, _) | (_, TemplateRule::Absent) => false,
+            (_, TemplateRule::Only(value)) => value,
+            (_, TemplateRule::True) => true,
+            (_, TemplateRule::Optional(_)) if value.is_empty() => continue,
+            (_, TemplateRule::Optional(_) | TemplateRule::Mandatory) => {
                 template.push(Attribute::new(kind, value.as_slice()));
                 continue;
             }

@@ -17,12 +17,12 @@ use strongroom_wire::message::{
 };
 use zeroize::Zeroizing;
 
-use crate::fault::{Fault, Thrown};
+use crate::fault::{NativeError, ThrowHsmException};
 use crate::hsms;
-use crate::mechanism::{self, Given};
+use crate::mechanism::{self, JavaParameter};
 
 /// A byte array of byte arrays.
-type Arrays<'a> = JObjectArray<'a, JByteArray<'a>>;
+type ByteArrays<'a> = JObjectArray<'a, JByteArray<'a>>;
 
 /// The session that session keys belong to: they live as long as the provider.
 const SESSION: u64 = 1;
@@ -30,43 +30,47 @@ const SESSION: u64 = 1;
 /// Runs a native method's body; a fault or a panic is an exception.
 fn enter<'a, T: Default>(
     mut env: EnvUnowned<'a>,
-    body: impl FnOnce(&mut Env<'a>) -> Result<T, Fault>,
+    body: impl FnOnce(&mut Env<'a>) -> Result<T, NativeError>,
 ) -> T {
-    env.with_env(body).resolve::<Thrown>()
+    env.with_env(body).resolve::<ThrowHsmException>()
 }
 
-fn ask(hsm: jlong, operation: Operation) -> Result<Option<Outcome>, Fault> {
+fn ask(hsm: jlong, operation: Operation) -> Result<Option<Outcome>, NativeError> {
     Ok(hsms::find(hsm)?.call(SESSION, operation)?)
 }
 
 /// Asks for a new object, and gives its handle.
-fn object(hsm: jlong, operation: Operation) -> Result<jlong, Fault> {
+fn object(hsm: jlong, operation: Operation) -> Result<jlong, NativeError> {
     match ask(hsm, operation)? {
         Some(Outcome::Object(reply)) => Ok(reply.handle.cast_signed()),
-        _ => Err(Fault::answer()),
+        _ => Err(NativeError::answer()),
     }
 }
 
 /// Asks for bytes; they are wiped once Java has its copy.
-fn data<'a>(env: &mut Env<'a>, hsm: jlong, operation: Operation) -> Result<JByteArray<'a>, Fault> {
+fn data<'a>(
+    env: &mut Env<'a>,
+    hsm: jlong,
+    operation: Operation,
+) -> Result<JByteArray<'a>, NativeError> {
     match ask(hsm, operation)? {
         Some(Outcome::Data(reply) | Outcome::Signature(reply)) => array(env, &reply.data),
         // The IV comes in front of the data, by the mechanism.
         Some(Outcome::Encrypted(reply)) => array(env, &reply.data),
-        _ => Err(Fault::answer()),
+        _ => Err(NativeError::answer()),
     }
 }
 
-fn array<'a>(env: &mut Env<'a>, bytes: &[u8]) -> Result<JByteArray<'a>, Fault> {
+fn array<'a>(env: &mut Env<'a>, bytes: &[u8]) -> Result<JByteArray<'a>, NativeError> {
     Ok(env.byte_array_from_slice(bytes)?)
 }
 
 /// A Java array's bytes; none if it is null.
-fn bytes(env: &Env<'_>, array: &JByteArray<'_>) -> Result<Vec<u8>, Fault> {
+fn bytes(env: &Env<'_>, array: &JByteArray<'_>) -> Result<Vec<u8>, NativeError> {
     if array.is_null() { Ok(Vec::new()) } else { Ok(env.convert_byte_array(array)?) }
 }
 
-fn arrays(env: &mut Env<'_>, given: &Arrays<'_>) -> Result<Vec<Vec<u8>>, Fault> {
+fn arrays(env: &mut Env<'_>, given: &ByteArrays<'_>) -> Result<Vec<Vec<u8>>, NativeError> {
     if given.is_null() {
         return Ok(Vec::new());
     }
@@ -80,7 +84,7 @@ fn arrays(env: &mut Env<'_>, given: &Arrays<'_>) -> Result<Vec<Vec<u8>>, Fault> 
         .collect()
 }
 
-fn numbers(env: &Env<'_>, given: &JLongArray<'_>) -> Result<Vec<u64>, Fault> {
+fn numbers(env: &Env<'_>, given: &JLongArray<'_>) -> Result<Vec<u64>, NativeError> {
     if given.is_null() {
         return Ok(Vec::new());
     }
@@ -89,11 +93,11 @@ fn numbers(env: &Env<'_>, given: &JLongArray<'_>) -> Result<Vec<u64>, Fault> {
     Ok(numbers.into_iter().map(jlong::cast_unsigned).collect())
 }
 
-fn text(env: &Env<'_>, given: &JString<'_>) -> Result<Option<String>, Fault> {
+fn text(env: &Env<'_>, given: &JString<'_>) -> Result<Option<String>, NativeError> {
     if given.is_null() { Ok(None) } else { Ok(Some(given.try_to_string(env)?)) }
 }
 
-fn long_array<'a>(env: &mut Env<'a>, handles: &[u64]) -> Result<JLongArray<'a>, Fault> {
+fn long_array<'a>(env: &mut Env<'a>, handles: &[u64]) -> Result<JLongArray<'a>, NativeError> {
     let signed: Vec<jlong> = handles.iter().map(|handle| handle.cast_signed()).collect();
     let array = env.new_long_array(signed.len())?;
     array.set_region(env, 0, &signed)?;
@@ -105,8 +109,8 @@ fn byte_arrays<'a, 'b>(
     env: &mut Env<'a>,
     length: usize,
     values: impl Iterator<Item = Option<&'b [u8]>>,
-) -> Result<Arrays<'a>, Fault> {
-    let all = Arrays::new(env, length, JByteArray::null())?;
+) -> Result<ByteArrays<'a>, NativeError> {
+    let all = ByteArrays::new(env, length, JByteArray::null())?;
     for (at, value) in values.enumerate() {
         if let Some(value) = value {
             let value = array(env, value)?;
@@ -120,17 +124,17 @@ fn byte_arrays<'a, 'b>(
 fn template(
     env: &mut Env<'_>,
     kinds: &JLongArray<'_>,
-    values: &Arrays<'_>,
-) -> Result<Template, Fault> {
+    values: &ByteArrays<'_>,
+) -> Result<Template, NativeError> {
     mechanism::template(numbers(env, kinds)?, arrays(env, values)?)
 }
 
 /// A mechanism, as Java's three arguments say it.
-struct How<'a>(jlong, JLongArray<'a>, Arrays<'a>);
+struct MechanismArguments<'a>(jlong, JLongArray<'a>, ByteArrays<'a>);
 
-impl How<'_> {
-    fn read(&self, env: &mut Env<'_>) -> Result<Option<Mechanism>, Fault> {
-        let given = Given { numbers: numbers(env, &self.1)?, bytes: arrays(env, &self.2)? };
+impl MechanismArguments<'_> {
+    fn read(&self, env: &mut Env<'_>) -> Result<Option<Mechanism>, NativeError> {
+        let given = JavaParameter { numbers: numbers(env, &self.1)?, bytes: arrays(env, &self.2)? };
         mechanism::mechanism(self.0.cast_unsigned(), given).map(Some)
     }
 }
@@ -179,7 +183,7 @@ pub fn login<'a>(
     enter(env, |env| {
         let password = Zeroizing::new(bytes(env, &password)?);
         let user = String::from_utf8(bytes(env, &user)?)
-            .map_err(|_| Fault::argument("a user's name is UTF-8"))?;
+            .map_err(|_| NativeError::argument("a user's name is UTF-8"))?;
         let client = hsms::find(hsm)?;
         let user = match client.info().personality {
             Personality::Token => "user",
@@ -206,11 +210,11 @@ pub fn generate_key<'a>(
     hsm: jlong,
     kind: jlong,
     kinds: JLongArray<'a>,
-    values: Arrays<'a>,
+    values: ByteArrays<'a>,
 ) -> jlong {
     enter(env, |env| {
         let template = Some(template(env, &kinds, &values)?);
-        let mechanism = Some(mechanism::mechanism(kind.cast_unsigned(), Given::default())?);
+        let mechanism = Some(mechanism::mechanism(kind.cast_unsigned(), JavaParameter::default())?);
         object(hsm, Operation::GenerateKey(GenerateKey { mechanism, template }))
     })
 }
@@ -222,13 +226,13 @@ pub fn generate_key_pair<'a>(
     hsm: jlong,
     kind: jlong,
     public_kinds: JLongArray<'a>,
-    public_values: Arrays<'a>,
+    public_values: ByteArrays<'a>,
     private_kinds: JLongArray<'a>,
-    private_values: Arrays<'a>,
+    private_values: ByteArrays<'a>,
 ) -> JLongArray<'a> {
     enter(env, |env| {
         let request = GenerateKeyPair {
-            mechanism: Some(mechanism::mechanism(kind.cast_unsigned(), Given::default())?),
+            mechanism: Some(mechanism::mechanism(kind.cast_unsigned(), JavaParameter::default())?),
             public_template: Some(template(env, &public_kinds, &public_values)?),
             private_template: Some(template(env, &private_kinds, &private_values)?),
         };
@@ -236,7 +240,7 @@ pub fn generate_key_pair<'a>(
             Some(Outcome::Pair(pair)) => {
                 long_array(env, &[pair.public_handle, pair.private_handle])
             }
-            _ => Err(Fault::answer()),
+            _ => Err(NativeError::answer()),
         }
     })
 }
@@ -247,7 +251,7 @@ pub fn create<'a>(
     _: JClass<'a>,
     hsm: jlong,
     kinds: JLongArray<'a>,
-    values: Arrays<'a>,
+    values: ByteArrays<'a>,
 ) -> jlong {
     enter(env, |env| {
         let template = Some(template(env, &kinds, &values)?);
@@ -271,7 +275,7 @@ pub fn read<'a>(
     hsm: jlong,
     handle: jlong,
     kinds: JLongArray<'a>,
-) -> Arrays<'a> {
+) -> ByteArrays<'a> {
     enter(env, |env| {
         let (handle, kinds) = (handle.cast_unsigned(), numbers(env, &kinds)?);
         let asked = kinds.len();
@@ -280,7 +284,7 @@ pub fn read<'a>(
                 let values = reply.attributes.iter();
                 byte_arrays(env, asked, values.map(|a| (a.status == 0).then_some(&*a.value)))
             }
-            _ => Err(Fault::answer()),
+            _ => Err(NativeError::answer()),
         }
     })
 }
@@ -306,7 +310,7 @@ pub fn change<'a>(
     hsm: jlong,
     handle: jlong,
     kinds: JLongArray<'a>,
-    values: Arrays<'a>,
+    values: ByteArrays<'a>,
 ) {
     enter(env, |env| {
         let (handle, template) = (handle.cast_unsigned(), Some(template(env, &kinds, &values)?));
@@ -320,7 +324,7 @@ fn pages(
     template: &Template,
     kinds: &[u64],
     mut see: impl FnMut(&FoundReply),
-) -> Result<(), Fault> {
+) -> Result<(), NativeError> {
     let mut after = 0;
     loop {
         let request = FindObjects {
@@ -330,7 +334,7 @@ fn pages(
             kinds: kinds.to_vec(),
         };
         let Some(Outcome::Found(page)) = ask(hsm, Operation::FindObjects(request))? else {
-            return Err(Fault::answer());
+            return Err(NativeError::answer());
         };
         see(&page);
         match page.handles.last() {
@@ -346,7 +350,7 @@ pub fn find<'a>(
     _: JClass<'a>,
     hsm: jlong,
     kinds: JLongArray<'a>,
-    values: Arrays<'a>,
+    values: ByteArrays<'a>,
 ) -> JLongArray<'a> {
     enter(env, |env| {
         let mut handles = Vec::new();
@@ -364,9 +368,9 @@ pub fn values<'a>(
     _: JClass<'a>,
     hsm: jlong,
     kinds: JLongArray<'a>,
-    values: Arrays<'a>,
+    values: ByteArrays<'a>,
     kind: jlong,
-) -> Arrays<'a> {
+) -> ByteArrays<'a> {
     enter(env, |env| {
         let mut found = Vec::new();
         pages(hsm, &template(env, &kinds, &values)?, &[kind.cast_unsigned()], |page| {
@@ -388,12 +392,13 @@ pub fn sign<'a>(
     key: jlong,
     kind: jlong,
     numbers: JLongArray<'a>,
-    parts: Arrays<'a>,
+    parts: ByteArrays<'a>,
     message: JByteArray<'a>,
     prehashed: bool,
 ) -> JByteArray<'a> {
     enter(env, |env| {
-        let (handle, mechanism) = (key.cast_unsigned(), How(kind, numbers, parts).read(env)?);
+        let (handle, mechanism) =
+            (key.cast_unsigned(), MechanismArguments(kind, numbers, parts).read(env)?);
         let message = bytes(env, &message)?;
         data(env, hsm, Operation::Sign(Sign { handle, mechanism, data: message, prehashed }))
     })
@@ -407,7 +412,7 @@ pub fn verify<'a>(
     key: jlong,
     kind: jlong,
     numbers: JLongArray<'a>,
-    parts: Arrays<'a>,
+    parts: ByteArrays<'a>,
     message: JByteArray<'a>,
     prehashed: bool,
     signature: JByteArray<'a>,
@@ -415,7 +420,7 @@ pub fn verify<'a>(
     enter(env, |env| {
         let request = Verify {
             handle: key.cast_unsigned(),
-            mechanism: How(kind, numbers, parts).read(env)?,
+            mechanism: MechanismArguments(kind, numbers, parts).read(env)?,
             data: bytes(env, &message)?,
             prehashed,
             signature: bytes(env, &signature)?,
@@ -432,11 +437,12 @@ pub fn encrypt<'a>(
     key: jlong,
     kind: jlong,
     numbers: JLongArray<'a>,
-    parts: Arrays<'a>,
+    parts: ByteArrays<'a>,
     plaintext: JByteArray<'a>,
 ) -> JByteArray<'a> {
     enter(env, |env| {
-        let (handle, mechanism) = (key.cast_unsigned(), How(kind, numbers, parts).read(env)?);
+        let (handle, mechanism) =
+            (key.cast_unsigned(), MechanismArguments(kind, numbers, parts).read(env)?);
         let plaintext = bytes(env, &plaintext)?;
         data(env, hsm, Operation::Encrypt(Encrypt { handle, mechanism, data: plaintext }))
     })
@@ -450,11 +456,12 @@ pub fn decrypt<'a>(
     key: jlong,
     kind: jlong,
     numbers: JLongArray<'a>,
-    parts: Arrays<'a>,
+    parts: ByteArrays<'a>,
     ciphertext: JByteArray<'a>,
 ) -> JByteArray<'a> {
     enter(env, |env| {
-        let (handle, mechanism) = (key.cast_unsigned(), How(kind, numbers, parts).read(env)?);
+        let (handle, mechanism) =
+            (key.cast_unsigned(), MechanismArguments(kind, numbers, parts).read(env)?);
         let ciphertext = bytes(env, &ciphertext)?;
         data(env, hsm, Operation::Decrypt(Decrypt { handle, mechanism, data: ciphertext }))
     })
@@ -478,9 +485,9 @@ pub fn part<'a>(
         let given = Zeroizing::new(bytes(env, &given)?);
         let mut result = Zeroizing::new(Vec::with_capacity(given.len()));
         for piece in given.chunks(DATA_BYTES_MAX) {
-            let parameter = Given { numbers: Vec::new(), bytes: vec![state.iv().to_vec()] };
+            let parameter = JavaParameter { numbers: Vec::new(), bytes: vec![state.iv().to_vec()] };
             let mechanism = Some(mechanism::mechanism(kind, parameter)?);
-            state.count(piece.len()).ok_or(Fault::argument("the counter would wrap"))?;
+            state.count(piece.len()).ok_or(NativeError::argument("the counter would wrap"))?;
             let data = piece.to_vec();
             let operation = if encrypts {
                 Operation::Encrypt(Encrypt { handle, mechanism, data })
@@ -491,7 +498,7 @@ pub fn part<'a>(
             match ask(hsm, operation)? {
                 Some(Outcome::Data(reply)) => result.extend_from_slice(&reply.data),
                 Some(Outcome::Encrypted(reply)) => result.extend_from_slice(&reply.data),
-                _ => return Err(Fault::answer()),
+                _ => return Err(NativeError::answer()),
             }
             state.follow(piece, &result[before..], encrypts);
         }
@@ -509,13 +516,13 @@ pub fn wrap<'a>(
     wrapping_key: jlong,
     kind: jlong,
     numbers: JLongArray<'a>,
-    parts: Arrays<'a>,
+    parts: ByteArrays<'a>,
     key: jlong,
 ) -> JByteArray<'a> {
     enter(env, |env| {
         let request = WrapKey {
             wrapping_handle: wrapping_key.cast_unsigned(),
-            mechanism: How(kind, numbers, parts).read(env)?,
+            mechanism: MechanismArguments(kind, numbers, parts).read(env)?,
             handle: key.cast_unsigned(),
         };
         data(env, hsm, Operation::WrapKey(request))
@@ -530,15 +537,15 @@ pub fn unwrap<'a>(
     unwrapping_key: jlong,
     kind: jlong,
     numbers: JLongArray<'a>,
-    parts: Arrays<'a>,
+    parts: ByteArrays<'a>,
     wrapped: JByteArray<'a>,
     kinds: JLongArray<'a>,
-    values: Arrays<'a>,
+    values: ByteArrays<'a>,
 ) -> jlong {
     enter(env, |env| {
         let request = UnwrapKey {
             wrapping_handle: unwrapping_key.cast_unsigned(),
-            mechanism: How(kind, numbers, parts).read(env)?,
+            mechanism: MechanismArguments(kind, numbers, parts).read(env)?,
             wrapped: bytes(env, &wrapped)?,
             template: Some(template(env, &kinds, &values)?),
         };
@@ -554,14 +561,14 @@ pub fn derive<'a>(
     base_key: jlong,
     kind: jlong,
     numbers: JLongArray<'a>,
-    parts: Arrays<'a>,
+    parts: ByteArrays<'a>,
     kinds: JLongArray<'a>,
-    values: Arrays<'a>,
+    values: ByteArrays<'a>,
 ) -> jlong {
     enter(env, |env| {
         let request = DeriveKey {
             handle: base_key.cast_unsigned(),
-            mechanism: How(kind, numbers, parts).read(env)?,
+            mechanism: MechanismArguments(kind, numbers, parts).read(env)?,
             template: Some(template(env, &kinds, &values)?),
         };
         object(hsm, Operation::DeriveKey(request))
@@ -571,7 +578,8 @@ pub fn derive<'a>(
 #[jni_mangle("strongroom.jce.Native")]
 pub fn random<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong, length: jint) -> JByteArray<'a> {
     enter(env, |env| {
-        let bytes = u32::try_from(length).map_err(|_| Fault::argument("a length is positive"))?;
+        let bytes =
+            u32::try_from(length).map_err(|_| NativeError::argument("a length is positive"))?;
         data(env, hsm, Operation::Random(Random { bytes }))
     })
 }

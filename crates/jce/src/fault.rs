@@ -9,7 +9,7 @@ use jni::{Env, jni_sig, jni_str};
 
 /// Why a native method has no result.
 #[derive(Debug)]
-pub(crate) enum Fault {
+pub(crate) enum NativeError {
     /// The HSM refuses, or there is no way to one.
     Client(strongroom_client::Error),
     /// Java passed an invalid argument.
@@ -23,7 +23,7 @@ pub(crate) enum Fault {
     Java(jni::errors::Error),
 }
 
-impl Fault {
+impl NativeError {
     /// An argument that can't be sent.
     pub(crate) fn argument(message: &'static str) -> Self {
         Self::Caller { status: CKR_ARGUMENTS_BAD, message }
@@ -51,28 +51,28 @@ impl Fault {
     }
 }
 
-impl From<strongroom_client::Error> for Fault {
+impl From<strongroom_client::Error> for NativeError {
     fn from(error: strongroom_client::Error) -> Self {
         Self::Client(error)
     }
 }
 
-impl From<jni::errors::Error> for Fault {
+impl From<jni::errors::Error> for NativeError {
     fn from(error: jni::errors::Error) -> Self {
         Self::Java(error)
     }
 }
 
 /// Throws a fault as `strongroom.jce.HsmException`.
-pub(crate) struct Thrown;
+pub(crate) struct ThrowHsmException;
 
-impl<T: Default> ErrorPolicy<T, Fault> for Thrown {
+impl<T: Default> ErrorPolicy<T, NativeError> for ThrowHsmException {
     type Captures<'frame: 'native, 'native> = ();
 
     fn on_error<'frame: 'native, 'native>(
         env: &mut Env<'frame>,
         _: &mut (),
-        fault: Fault,
+        fault: NativeError,
     ) -> jni::errors::Result<T> {
         throw(env, fault.status(), &fault.message())
     }

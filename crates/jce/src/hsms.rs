@@ -5,30 +5,31 @@ use std::path::{Path, PathBuf};
 use std::sync::{Once, RwLock};
 
 use cryptoki_sys::CKR_CRYPTOKI_NOT_INITIALIZED;
-use strongroom_client::config::Logging;
-use strongroom_client::{Client, Config, Options};
-use strongroom_guest::lock::{read, write};
-use strongroom_guest::log;
+use strongroom_client::config::LogConfig;
+use strongroom_client::{Client, ClientOptions, Config};
+use strongroom_ffi_support::lock::{read, write};
+use strongroom_ffi_support::log;
 
-use crate::fault::Fault;
+use crate::fault::NativeError;
 
 /// This program's name in the audit log.
 const PROGRAM: &str = concat!("strongroom-jce ", env!("CARGO_PKG_VERSION"));
 
 #[derive(Default)]
-struct Hsms {
+struct ClientRegistry {
     last: i64,
     open: BTreeMap<i64, Client>,
 }
 
-static HSMS: RwLock<Hsms> = RwLock::new(Hsms { last: 0, open: BTreeMap::new() });
+static HSMS: RwLock<ClientRegistry> =
+    RwLock::new(ClientRegistry { last: 0, open: BTreeMap::new() });
 
 /// Connects to the cluster that a program describes, in the format of `client.json`, or else to the process's own.
 /// `jar_dir` is the folder of the jar.
 ///
 /// # Errors
 /// The errors of [`Client::open_with`].
-pub(crate) fn open(described: Option<&str>, jar_dir: Option<String>) -> Result<i64, Fault> {
+pub(crate) fn open(described: Option<&str>, jar_dir: Option<String>) -> Result<i64, NativeError> {
     static LOG: Once = Once::new();
     LOG.call_once(|| log::start("strongroom-jce"));
     let config = match described {
@@ -40,11 +41,12 @@ pub(crate) fn open(described: Option<&str>, jar_dir: Option<String>) -> Result<i
         None => Config::load()?,
     };
     // The process has one log. A cluster without log settings leaves it unchanged.
-    if config.logging != Logging::default() {
+    if config.logging != LogConfig::default() {
         log::configure(&config.logging);
     }
     // This library itself was unpacked somewhere: the binary may lie beside the jar.
-    let options = Options { program: PROGRAM.into(), library_dir: jar_dir.map(PathBuf::from) };
+    let options =
+        ClientOptions { program: PROGRAM.into(), library_dir: jar_dir.map(PathBuf::from) };
     let client = Client::open_with(config, options)?;
     let mut hsms = write(&HSMS);
     hsms.last += 1;
@@ -57,8 +59,8 @@ pub(crate) fn open(described: Option<&str>, jar_dir: Option<String>) -> Result<i
 ///
 /// # Errors
 /// CKR_CRYPTOKI_NOT_INITIALIZED if it was closed.
-pub(crate) fn find(number: i64) -> Result<Client, Fault> {
-    read(&HSMS).open.get(&number).cloned().ok_or(Fault::Caller {
+pub(crate) fn find(number: i64) -> Result<Client, NativeError> {
+    read(&HSMS).open.get(&number).cloned().ok_or(NativeError::Caller {
         status: CKR_CRYPTOKI_NOT_INITIALIZED,
         message: "the provider was closed",
     })

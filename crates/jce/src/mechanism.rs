@@ -4,41 +4,41 @@
 //! `strongroom-crypto` describes the mechanism, and the HSM checks the values.
 
 use cryptoki_sys::{CKH_HEDGE_PREFERRED, CKR_MECHANISM_INVALID};
-use strongroom_crypto::mechanism::{self, Chain, Form};
+use strongroom_crypto::mechanism::{self, ChainingState, ParameterForm};
 use strongroom_wire::message::{
     Attribute, CounterKdfParameter, EcdhParameter, EddsaParameter, GcmParameter, Mechanism,
     NumberField, OaepParameter, Parameter, PssParameter, RsaAesParameter, SigningContextParameter,
     Template,
 };
 
-use crate::fault::Fault;
+use crate::fault::NativeError;
 
 /// A parameter as Java gives it.
 #[derive(Default)]
-pub(crate) struct Given {
+pub(crate) struct JavaParameter {
     /// CK_ULONGs and truth values, in order.
     pub(crate) numbers: Vec<u64>,
     /// Byte strings, in order.
     pub(crate) bytes: Vec<Vec<u8>>,
 }
 
-impl Given {
-    fn number(&self, at: usize) -> Result<u64, Fault> {
-        self.numbers.get(at).copied().ok_or(Fault::argument("the parameter lacks a number"))
+impl JavaParameter {
+    fn number(&self, at: usize) -> Result<u64, NativeError> {
+        self.numbers.get(at).copied().ok_or(NativeError::argument("the parameter lacks a number"))
     }
 
     /// A number that travels in 32 bits; a larger one is as wrong as the largest.
-    fn small(&self, at: usize) -> Result<u32, Fault> {
+    fn small(&self, at: usize) -> Result<u32, NativeError> {
         Ok(u32::try_from(self.number(at)?).unwrap_or(u32::MAX))
     }
 
-    fn take(&mut self, at: usize) -> Result<Vec<u8>, Fault> {
+    fn take(&mut self, at: usize) -> Result<Vec<u8>, NativeError> {
         let bytes = self.bytes.get_mut(at).map(std::mem::take);
-        bytes.ok_or(Fault::argument("the parameter lacks a byte string"))
+        bytes.ok_or(NativeError::argument("the parameter lacks a byte string"))
     }
 
     /// A hash, its mask function, and a label.
-    fn oaep(&mut self, at: usize) -> Result<OaepParameter, Fault> {
+    fn oaep(&mut self, at: usize) -> Result<OaepParameter, NativeError> {
         let (hash, mgf) = (self.number(at)?, self.number(at + 1)?);
         Ok(OaepParameter { hash, mgf, label: self.take(0)? })
     }
@@ -52,47 +52,47 @@ impl Given {
 ///
 /// # Errors
 /// CKR_MECHANISM_INVALID if the provider has no use for it; CKR_ARGUMENTS_BAD.
-pub(crate) fn mechanism(kind: u64, mut given: Given) -> Result<Mechanism, Fault> {
-    let unknown = Fault::Caller {
+pub(crate) fn mechanism(kind: u64, mut given: JavaParameter) -> Result<Mechanism, NativeError> {
+    let unknown = NativeError::Caller {
         status: CKR_MECHANISM_INVALID,
         message: "the provider does not know this mechanism",
     };
     let Some(entry) = mechanism::find(kind) else { return Err(unknown) };
     let parameter = match entry.parameter() {
-        Form::None | Form::KeyWrapIv => None,
-        Form::Eddsa | Form::SigningContext if given.is_empty() => None,
-        Form::Iv(_) | Form::Counter => Some(Parameter::Iv(given.take(0)?)),
-        Form::Pss => Some(Parameter::Pss(PssParameter {
+        ParameterForm::None | ParameterForm::KeyWrapIv => None,
+        ParameterForm::Eddsa | ParameterForm::SigningContext if given.is_empty() => None,
+        ParameterForm::Iv(_) | ParameterForm::Counter => Some(Parameter::Iv(given.take(0)?)),
+        ParameterForm::Pss => Some(Parameter::Pss(PssParameter {
             hash: given.number(0)?,
             mgf: given.number(1)?,
             salt_length: given.number(2)?,
         })),
-        Form::Oaep => Some(Parameter::Oaep(given.oaep(0)?)),
-        Form::RsaAes => {
+        ParameterForm::Oaep => Some(Parameter::Oaep(given.oaep(0)?)),
+        ParameterForm::RsaAes => {
             let aes_bits = given.small(0)?;
             Some(Parameter::RsaAes(RsaAesParameter { aes_bits, oaep: Some(given.oaep(1)?) }))
         }
-        Form::Gcm => Some(Parameter::Gcm(GcmParameter {
+        ParameterForm::Gcm => Some(Parameter::Gcm(GcmParameter {
             tag_bits: given.small(0)?,
             iv: given.take(0)?,
             aad: given.take(1)?,
         })),
-        Form::Ecdh => Some(Parameter::Ecdh(EcdhParameter {
+        ParameterForm::Ecdh => Some(Parameter::Ecdh(EcdhParameter {
             kdf: given.number(0)?,
             shared_data: given.take(0)?,
             public_data: given.take(1)?,
         })),
-        Form::Eddsa => Some(Parameter::Eddsa(EddsaParameter {
+        ParameterForm::Eddsa => Some(Parameter::Eddsa(EddsaParameter {
             prehash: given.number(0)? != 0,
             context: given.take(0)?,
         })),
-        Form::SigningContext => Some(Parameter::SigningContext(SigningContextParameter {
+        ParameterForm::SigningContext => Some(Parameter::SigningContext(SigningContextParameter {
             hedge: CKH_HEDGE_PREFERRED,
             context: given.take(0)?,
             hash: 0,
         })),
         // The pseudorandom function, the bytes before the counter, and the counter's width in bits.
-        Form::CounterKdf => Some(Parameter::CounterKdf(CounterKdfParameter {
+        ParameterForm::CounterKdf => Some(Parameter::CounterKdf(CounterKdfParameter {
             prf: given.number(0)?,
             counter: Some(NumberField {
                 at: given.small(1)?,
@@ -113,19 +113,19 @@ pub(crate) fn mechanism(kind: u64, mut given: Given) -> Result<Mechanism, Fault>
 ///
 /// # Errors
 /// CKR_ARGUMENTS_BAD if the IV is not one of the mechanism's.
-pub(crate) fn chain(kind: u64, iv: Vec<u8>) -> Result<Chain, Fault> {
+pub(crate) fn chain(kind: u64, iv: Vec<u8>) -> Result<ChainingState, NativeError> {
     mechanism::find(kind)
-        .and_then(|entry| Chain::new(entry, iv, u128::BITS))
-        .ok_or(Fault::argument("not an IV of this mechanism"))
+        .and_then(|entry| ChainingState::new(entry, iv, u128::BITS))
+        .ok_or(NativeError::argument("not an IV of this mechanism"))
 }
 
 /// A template of CKA_… numbers and their values.
 ///
 /// # Errors
 /// CKR_ARGUMENTS_BAD if the counts differ.
-pub(crate) fn template(kinds: Vec<u64>, values: Vec<Vec<u8>>) -> Result<Template, Fault> {
+pub(crate) fn template(kinds: Vec<u64>, values: Vec<Vec<u8>>) -> Result<Template, NativeError> {
     if kinds.len() != values.len() {
-        return Err(Fault::argument("each attribute has one value"));
+        return Err(NativeError::argument("each attribute has one value"));
     }
     let pairs = kinds.into_iter().zip(values);
     Ok(Template { attributes: pairs.map(|(kind, value)| Attribute { kind, value }).collect() })
@@ -139,7 +139,8 @@ mod tests {
 
     #[test]
     fn numbers_and_byte_strings_become_the_mechanisms_parameter() {
-        let given = Given { numbers: vec![CKM_SHA256, CKG_MGF1_SHA256, 32], bytes: Vec::new() };
+        let given =
+            JavaParameter { numbers: vec![CKM_SHA256, CKG_MGF1_SHA256, 32], bytes: Vec::new() };
         let pss = mechanism(CKM_SHA256_RSA_PKCS_PSS, given).unwrap();
         let wanted = PssParameter { hash: CKM_SHA256, mgf: CKG_MGF1_SHA256, salt_length: 32 };
         assert_eq!(pss.parameter, Some(Parameter::Pss(wanted)));
@@ -147,10 +148,10 @@ mod tests {
 
     #[test]
     fn what_is_missing_is_the_callers_fault_and_no_panic() {
-        let missing = mechanism(CKM_AES_CBC, Given::default());
-        assert!(matches!(missing, Err(Fault::Caller { .. })));
-        let unknown = mechanism(u64::MAX, Given::default());
-        assert!(matches!(unknown, Err(Fault::Caller { status: CKR_MECHANISM_INVALID, .. })));
+        let missing = mechanism(CKM_AES_CBC, JavaParameter::default());
+        assert!(matches!(missing, Err(NativeError::Caller { .. })));
+        let unknown = mechanism(u64::MAX, JavaParameter::default());
+        assert!(matches!(unknown, Err(NativeError::Caller { status: CKR_MECHANISM_INVALID, .. })));
         assert!(template(vec![1], Vec::new()).is_err());
     }
 }

@@ -3,16 +3,16 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message;
-use strongroom_aws::document::Members;
-use strongroom_aws::sigv4::Secret;
+use strongroom_aws::document::DocumentBuilder;
+use strongroom_aws::sigv4::SecretAccessKey;
 use strongroom_wire::message::RecordContent;
 use zeroize::Zeroizing;
 
-use crate::call::{Call, Caller};
-use crate::cluster::{Cluster, Source, Value, View};
-use crate::credential::{self, AccessKey, Door, Rights};
+use crate::call::{Caller, RequestContext};
+use crate::cluster::{Attempt, Cluster, RecordSource, RecordValue};
+use crate::credential::{self, AccessKey, ListenerKind, UserRights};
 use crate::error::{self, ApiError, Error};
-use crate::events::Event;
+use crate::events::RequestEvent;
 use crate::key::Alias;
 use crate::stored_keys::{PolicyFinding, review_policies};
 use crate::{operations, policy, xks};
@@ -28,12 +28,12 @@ pub(crate) struct Account {
     pub(crate) region: String,
 }
 
-impl Value for Account {
+impl RecordValue for Account {
     type Derived = ();
 }
 
 impl Account {
-    pub(crate) fn read(view: &View<'_>) -> error::Result<Self> {
+    pub(crate) fn read(view: &Attempt<'_>) -> error::Result<Self> {
         let missing = || {
             ApiError::not_found(
                 "this crypto user has no KMS account: `strongroom kms init` makes one",
@@ -54,9 +54,9 @@ impl Account {
 }
 
 /// A login as the account's crypto user. No key policy binds it. Each method fails with a message for that person.
-pub struct Owner(pub(crate) Cluster);
+pub struct AccountOwner(pub(crate) Cluster);
 
-impl Owner {
+impl AccountOwner {
     /// Logs in.
     pub fn open(
         config: strongroom_client::Config,
@@ -77,7 +77,7 @@ impl Owner {
             ));
         }
         let wanted = Account { id: id.to_owned(), region: region.to_owned() };
-        Ok(self.0.run(Source::Fresh, |view| match view.get::<Account>(ACCOUNT)? {
+        Ok(self.0.run(RecordSource::Fresh, |view| match view.get::<Account>(ACCOUNT)? {
             None => view.put(wanted.put(ACCOUNT, RecordContent::default())),
             Some(known) if known.value == wanted => Ok(()),
             Some(known) => Err(ApiError::invalid(format!(
@@ -99,17 +99,18 @@ impl Owner {
         let account = Account { id: id.to_owned(), region: region.to_owned() };
         let admin = AccessKey {
             user: "admin".to_owned(),
-            rights: Rights::Full.into(),
+            rights: UserRights::Full.into(),
             ..AccessKey::default()
         };
-        let input =
-            Members::default().text("Description", "A first key, made by strongroom up").done();
-        let (caller, event) = (Caller::root(&account), Event::begin());
-        Ok(self.0.run(Source::Fresh, |view| {
+        let input = DocumentBuilder::default()
+            .text("Description", "A first key, made by strongroom up")
+            .done();
+        let (caller, event) = (Caller::root(&account), RequestEvent::begin());
+        Ok(self.0.run(RecordSource::Fresh, |view| {
             if view.get::<Account>(ACCOUNT)?.is_some() {
                 return Ok(());
             }
-            let (key, put) = operations::new_key(&Call::new(
+            let (key, put) = operations::new_key(&RequestContext::new(
                 view,
                 &account,
                 &caller,
@@ -121,8 +122,8 @@ impl Owner {
                 account.put(ACCOUNT, RecordContent::default()),
                 admin.with_secret(
                     view,
-                    &[Door::Kms.prefix(), access.0].concat(),
-                    &Secret::of(access.1),
+                    &[ListenerKind::Kms.prefix(), access.0].concat(),
+                    &SecretAccessKey::of(access.1),
                 )?,
                 put,
                 Alias { created_ms: event.time_ms, updated_ms: event.time_ms }
@@ -135,15 +136,15 @@ impl Owner {
     /// Makes an access key, and returns its id and secret.
     pub fn create_access_key(
         &self,
-        door: Door,
+        door: ListenerKind,
         settings: &AccessKey,
-    ) -> Result<(String, Secret), Error> {
+    ) -> Result<(String, SecretAccessKey), Error> {
         const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
         let random = crate::random::<16>()?.map(|byte| char::from(BASE32[usize::from(byte % 32)]));
         let id: String = "AKIA".chars().chain(random).collect();
         let bytes = Zeroizing::new(crate::random::<36>()?);
         // AWS wants 40 characters for the one, and 43 to 64 for the other.
-        let secret = Secret::from(STANDARD.encode(if door == Door::Kms {
+        let secret = SecretAccessKey::from(STANDARD.encode(if door == ListenerKind::Kms {
             &bytes[..30]
         } else {
             &bytes[..]
@@ -158,7 +159,7 @@ impl Owner {
     /// Replaces an access key's settings, or with `None` deletes it. Every gateway obeys that at once.
     pub fn change_access_key(
         &self,
-        door: Door,
+        door: ListenerKind,
         id: &str,
         settings: Option<&AccessKey>,
     ) -> Result<(), Error> {
@@ -179,19 +180,25 @@ impl Owner {
     }
 
     /// The ids and settings of all access keys.
-    pub fn access_keys(&self, door: Door) -> Result<Vec<(String, AccessKey)>, Error> {
+    pub fn access_keys(&self, door: ListenerKind) -> Result<Vec<(String, AccessKey)>, Error> {
         let all = self.run(|view| view.all::<AccessKey>(door.prefix()))?;
         Ok(all.into_iter().map(|record| (record.id().to_owned(), record.value)).collect())
     }
 
     /// Gives a key the default policy again: the way back if its policy locks everyone out.
     pub fn reset_policy(&self, key: &str) -> Result<(), Error> {
-        let (input, event) = (Members::default().done(), Event::begin());
+        let (input, event) = (DocumentBuilder::default().done(), RequestEvent::begin());
         self.run(|view| {
             let account = Account::read(view)?;
-            let key =
-                Call::new(view, &account, &Caller::root(&account), "PutKeyPolicy", &input, &event)
-                    .find(key)?;
+            let key = RequestContext::new(
+                view,
+                &account,
+                &Caller::root(&account),
+                "PutKeyPolicy",
+                &input,
+                &event,
+            )
+            .find(key)?;
             view.put(key.record.changed(|value, _| value.policy = policy::default(&account)))
         })
     }
@@ -201,13 +208,13 @@ impl Owner {
         Ok(review_policies(&self.0, &self.run(Account::read)?)?)
     }
 
-    fn run<T>(&self, work: impl Fn(&View<'_>) -> error::Result<T>) -> Result<T, Error> {
-        Ok(self.0.run(Source::Fresh, |view| Account::read(view).and_then(|_| work(view)))?)
+    fn run<T>(&self, work: impl Fn(&Attempt<'_>) -> error::Result<T>) -> Result<T, Error> {
+        Ok(self.0.run(RecordSource::Fresh, |view| Account::read(view).and_then(|_| work(view)))?)
     }
 }
 
-fn check(view: &View<'_>, door: Door, settings: &AccessKey) -> error::Result<()> {
-    if door == Door::Kms && !is_word(&settings.user, 64, "+=,.@_-") {
+fn check(view: &Attempt<'_>, door: ListenerKind, settings: &AccessKey) -> error::Result<()> {
+    if door == ListenerKind::Kms && !is_word(&settings.user, 64, "+=,.@_-") {
         return Err(ApiError::invalid("a user's name has 1 to 64 letters, digits and +=,.@_-"));
     }
     settings.keys.iter().chain(&settings.disabled).try_for_each(|label| xks::check_key(view, label))

@@ -5,32 +5,32 @@ use strongroom_aws::error::shown;
 use strongroom_aws::input::{Input, missing};
 
 use crate::account::Account;
-use crate::ciphertext::{Context, KeyId};
-use crate::cluster::{Listing, View};
-use crate::credential::Rights;
-use crate::error::{ApiError, Code, DRY_RUN, INVALID_ARN, INVALID_KEY_USAGE, Result, refuse};
-use crate::events::Event;
+use crate::ciphertext::{EncryptionContext, KeyId};
+use crate::cluster::{Attempt, RecordFilter};
+use crate::credential::UserRights;
+use crate::error::{ApiError, DRY_RUN, ErrorCode, INVALID_ARN, INVALID_KEY_USAGE, Result, refuse};
+use crate::events::RequestEvent;
 use crate::grant::Grant;
 use crate::key::{ALIASES, Alias, KEYS, Key};
 use crate::operations;
-use crate::policy::{Policy, Question, Verdict};
-use crate::spec::{Algorithm, SYMMETRIC_DEFAULT, Usage};
+use crate::policy::{AccessRequest, Decision, Policy};
+use crate::spec::{Algorithm, KeyUsage, SYMMETRIC_DEFAULT};
 
 /// A principal of the account.
 pub(crate) struct Caller {
     pub(crate) arn: String,
-    pub(crate) rights: Rights,
+    pub(crate) rights: UserRights,
 }
 
 impl Caller {
     pub(crate) fn root(account: &Account) -> Self {
-        Self { arn: account.principal("root"), rights: Rights::Full }
+        Self { arn: account.principal("root"), rights: UserRights::Full }
     }
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Call<'a> {
-    pub(crate) view: &'a View<'a>,
+pub(crate) struct RequestContext<'a> {
+    pub(crate) view: &'a Attempt<'a>,
     pub(crate) account: &'a Account,
     pub(crate) caller: &'a Caller,
     /// As policies and grants name it: the operation, but for ReEncrypt's two halves.
@@ -38,19 +38,19 @@ pub(crate) struct Call<'a> {
     /// Whether the caller's own rights include the operation.
     has_right: bool,
     pub(crate) input: Input<'a>,
-    pub(crate) event: &'a Event,
-    /// As [`Question::parameter`]. It is never taken from the request unchecked: a caller could add any member.
+    pub(crate) event: &'a RequestEvent,
+    /// As [`AccessRequest::parameter`]. It is never taken from the request unchecked: a caller could add any member.
     parameter: Option<(&'a str, &'a str)>,
 }
 
-impl<'a> Call<'a> {
+impl<'a> RequestContext<'a> {
     pub(crate) fn new(
-        view: &'a View<'a>,
+        view: &'a Attempt<'a>,
         account: &'a Account,
         caller: &'a Caller,
         operation: &'a str,
         input: &'a Document,
-        event: &'a Event,
+        event: &'a RequestEvent,
     ) -> Self {
         let has_right = operations::find(operation).is_ok_and(|row| caller.rights >= row.needs);
         let (action, input) = (operation, Input::of(input));
@@ -85,7 +85,7 @@ impl<'a> Call<'a> {
     pub(crate) fn named_by_id(&self, member: &str) -> Result<Key> {
         let name = self.input.must_text(member)?;
         if name.starts_with(ALIASES) || name.contains(":alias/") {
-            let code = if member == "KeyId" { INVALID_ARN } else { Code::InvalidRequest };
+            let code = if member == "KeyId" { INVALID_ARN } else { ErrorCode::InvalidRequest };
             return refuse(
                 code,
                 "Key Aliases are not supported for this operation. DescribeKey gives an alias's key id.",
@@ -149,7 +149,11 @@ impl<'a> Call<'a> {
     }
 
     /// Checks an operation on a key. `context` is `None` if the operation has none.
-    pub(crate) fn authorise(&self, key: &Key, context: Option<&Context<'_>>) -> Result<()> {
+    pub(crate) fn authorise(
+        &self,
+        key: &Key,
+        context: Option<&EncryptionContext<'_>>,
+    ) -> Result<()> {
         self.authorise_with(key, context, |grant| {
             context.is_none_or(|context| grant.admits(context))
         })
@@ -159,17 +163,17 @@ impl<'a> Call<'a> {
     pub(crate) fn authorise_with(
         &self,
         key: &Key,
-        context: Option<&Context<'_>>,
+        context: Option<&EncryptionContext<'_>>,
         suffices: impl Fn(&Grant) -> bool,
     ) -> Result<()> {
         match self.decide(key.policy()?, key, context)? {
-            Verdict::Allow => return Ok(()),
-            Verdict::Deny => {
+            Decision::Allow => return Ok(()),
+            Decision::Deny => {
                 return Err(
                     self.denied(&key.arn, "with an explicit deny in a resource-based policy")
                 );
             }
-            Verdict::Silent => {}
+            Decision::Silent => {}
         }
         for grantee in self.principals() {
             let fits = |grant: &Grant| {
@@ -194,15 +198,15 @@ impl<'a> Call<'a> {
         &self,
         policy: &Policy,
         key: &Key,
-        context: Option<&Context<'_>>,
-    ) -> Result<Verdict> {
+        context: Option<&EncryptionContext<'_>>,
+    ) -> Result<Decision> {
         let mut aliases = Vec::new();
         if policy.needs_aliases() {
-            let listing = Listing { prefix: ALIASES, parent: &key.record.name, after: "" };
+            let listing = RecordFilter { prefix: ALIASES, parent: &key.record.name, after: "" };
             let records = self.view.list::<Alias>(listing, usize::MAX, |_| true)?;
             aliases.extend(records.into_iter().map(|alias| alias.name));
         }
-        Ok(policy.decide(&Question {
+        Ok(policy.decide(&AccessRequest {
             account: &self.account.id,
             caller: &self.caller.arn,
             has_right: self.has_right,
@@ -223,13 +227,13 @@ impl<'a> Call<'a> {
     pub(crate) fn allow_use(
         &self,
         key: &Key,
-        usage: Usage,
+        usage: KeyUsage,
         member: &str,
-        context: Option<&Context<'_>>,
+        context: Option<&EncryptionContext<'_>>,
     ) -> Result<&'static Algorithm> {
         let name = self.input.one_of(member, &usage.algorithm_names())?;
         let name = name
-            .or((usage == Usage::Encrypt).then_some(SYMMETRIC_DEFAULT))
+            .or((usage == KeyUsage::Encrypt).then_some(SYMMETRIC_DEFAULT))
             .ok_or_else(|| missing(member))?;
         self.with_parameter(usage.member(), name).authorise(key, context)?;
         key.check_state(&[])?;
@@ -266,6 +270,6 @@ impl<'a> Call<'a> {
         let words = format!(
             "User: {caller} is not authorized to perform: kms:{action} on resource: {resource} {reason}"
         );
-        ApiError::new(Code::AccessDenied, words)
+        ApiError::new(ErrorCode::AccessDenied, words)
     }
 }

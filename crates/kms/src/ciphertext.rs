@@ -13,10 +13,10 @@ const FORMAT: u8 = 1;
 const CONTEXT_BYTES_MAX: usize = 8192;
 
 /// An encryption context, in the order of its keys' bytes.
-pub(crate) type Context<'a> = BTreeMap<&'a str, &'a str>;
+pub(crate) type EncryptionContext<'a> = BTreeMap<&'a str, &'a str>;
 
 /// Reads a request's context; an absent one is empty.
-pub(crate) fn context<'a>(input: Input<'a>, member: &str) -> Result<Context<'a>> {
+pub(crate) fn context<'a>(input: Input<'a>, member: &str) -> Result<EncryptionContext<'a>> {
     let context = input.map(member)?.unwrap_or_default();
     if context.iter().map(|(key, value)| 4 + key.len() + value.len()).sum::<usize>()
         > CONTEXT_BYTES_MAX
@@ -46,13 +46,13 @@ impl std::fmt::Display for KeyId {
 
 /// The part of a ciphertext that names its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Header {
+pub(crate) struct CiphertextHeader {
     pub(crate) key: KeyId,
     /// The number of the key's material.
     pub(crate) material: u32,
 }
 
-impl Header {
+impl CiphertextHeader {
     /// Returns the header, and the part that the HSM made.
     pub(crate) fn split(ciphertext: &[u8]) -> Result<(Self, &[u8])> {
         let split = || {
@@ -69,7 +69,7 @@ impl Header {
     }
 
     /// Each key and value has its length before it, or `{"ab": "c"}` would open `{"a": "bc"}`.
-    pub(crate) fn associated_data(self, context: &Context<'_>) -> Vec<u8> {
+    pub(crate) fn associated_data(self, context: &EncryptionContext<'_>) -> Vec<u8> {
         let mut data = self.join(&[]);
         for text in context.iter().flat_map(|(key, value)| [key, value]) {
             data.extend_from_slice(&(text.len() as u16).to_be_bytes());
@@ -86,10 +86,10 @@ mod tests {
     #[test]
     fn a_header_reads_back_and_a_cut_one_does_not() {
         let key = KeyId::parse("1234abcd-12ab-34cd-56ef-1234567890ab").unwrap();
-        let header = Header { key, material: 2 };
+        let header = CiphertextHeader { key, material: 2 };
         let bytes = header.join(b"rest");
-        assert_eq!(Header::split(&bytes), Ok((header, &b"rest"[..])));
-        assert!((0..21).all(|length| Header::split(&bytes[..length]).is_err()));
+        assert_eq!(CiphertextHeader::split(&bytes), Ok((header, &b"rest"[..])));
+        assert!((0..21).all(|length| CiphertextHeader::split(&bytes[..length]).is_err()));
     }
 
     #[test]

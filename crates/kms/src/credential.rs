@@ -4,25 +4,25 @@ use std::cell::OnceCell;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use prost::Message;
-use strongroom_aws::sigv4::{self, Request, Secret};
-use strongroom_aws::throttle::Throttle;
+use strongroom_aws::sigv4::{self, Request, SecretAccessKey};
+use strongroom_aws::throttle::RateLimiter;
 use strongroom_wire::message::{PutRecord, RecordContent};
 
-use crate::cluster::{Plaintext, Record, Value, View, held};
-use crate::error::{Code, Result, internal, refuse};
-use crate::events::Event;
-use crate::spec::{Spec, Usage};
+use crate::cluster::{Attempt, Plaintext, Record, RecordValue, held};
+use crate::error::{ErrorCode, Result, internal, refuse};
+use crate::events::RequestEvent;
+use crate::spec::{KeySpec, KeyUsage};
 
 /// The listener at which an access key counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Door {
+pub enum ListenerKind {
     /// The KMS API.
     Kms,
     /// The external key store proxy.
     Xks,
 }
 
-impl Door {
+impl ListenerKind {
     /// The start of its access keys' record names.
     pub(crate) fn prefix(self) -> &'static str {
         match self {
@@ -35,7 +35,7 @@ impl Door {
 /// A user's rights to keys whose policy trusts the account. At AWS, an IAM policy says this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
-pub enum Rights {
+pub enum UserRights {
     /// Only what a key policy or a grant allows this very user.
     None = 0,
     /// Describe and list.
@@ -56,7 +56,7 @@ pub struct AccessKey {
     #[prost(string, tag = "2")]
     pub user: String,
     /// KMS: that user's rights.
-    #[prost(enumeration = "Rights", tag = "3")]
+    #[prost(enumeration = "UserRights", tag = "3")]
     pub rights: i32,
     /// XKS: the labels of the keys that it can use.
     #[prost(string, repeated, tag = "4")]
@@ -69,20 +69,20 @@ pub struct AccessKey {
     pub principals: Vec<String>,
 }
 
-impl Value for AccessKey {
-    type Derived = Secret;
+impl RecordValue for AccessKey {
+    type Derived = SecretAccessKey;
 }
 
 impl AccessKey {
     /// The write of a new record with these settings and this secret.
     pub(crate) fn with_secret(
         &self,
-        view: &View<'_>,
+        view: &Attempt<'_>,
         name: &str,
-        secret: &Secret,
+        secret: &SecretAccessKey,
     ) -> Result<PutRecord> {
         let (key, _) =
-            view.make(Spec::Aes.generate(&format!("kms:{name}"), Usage::Encrypt.uses()))?;
+            view.make(KeySpec::Aes.generate(&format!("kms:{name}"), KeyUsage::Encrypt.uses()))?;
         let sealed =
             view.salted_encrypt(key, name.into(), Plaintext::Given(secret.bytes()), false)?;
         let value = Self { sealed_secret: sealed.ciphertext.clone(), ..self.clone() };
@@ -92,34 +92,34 @@ impl AccessKey {
 
 impl Record<AccessKey> {
     /// Has an HSM decrypt the secret.
-    pub(crate) fn unseal(&self, view: &View<'_>) -> Result<Secret> {
+    pub(crate) fn unseal(&self, view: &Attempt<'_>) -> Result<SecretAccessKey> {
         let key = self.key(1).ok_or_else(|| internal("an access key's record holds no key"))?;
         let bytes =
             view.salted_decrypt(key.handle, self.name.clone().into(), &self.value.sealed_secret)?;
         String::from_utf8(bytes)
-            .map(Secret::from)
+            .map(SecretAccessKey::from)
             .map_err(|_| internal("an access key's secret is not text"))
     }
 }
 
 /// Checks the signatures and rates of one listener's callers.
-pub(crate) struct Doorkeeper {
-    pub(crate) door: Door,
-    pub(crate) throttle: Mutex<Throttle>,
+pub(crate) struct Authenticator {
+    pub(crate) door: ListenerKind,
+    pub(crate) throttle: Mutex<RateLimiter>,
 }
 
-impl Doorkeeper {
+impl Authenticator {
     /// Returns the access key that signed a request, and notes it in the event.
     pub(crate) fn admit(
         &self,
-        view: &View<'_>,
+        view: &Attempt<'_>,
         request: &Request<'_>,
         region: &str,
-        event: &Event,
+        event: &RequestEvent,
     ) -> Result<Arc<Record<AccessKey>>> {
         let service = match self.door {
-            Door::Kms => "kms",
-            Door::Xks => "kms-xks-proxy",
+            ListenerKind::Kms => "kms",
+            ListenerKind::Xks => "kms-xks-proxy",
         };
         // A malformed or expired request is refused before any HSM is asked.
         let found = OnceCell::new();
@@ -136,13 +136,13 @@ impl Doorkeeper {
                 .admits(&id, event.time_ms)
         {
             view.settle();
-            return refuse(Code::Throttling, "Rate exceeded");
+            return refuse(ErrorCode::Throttling, "Rate exceeded");
         }
         record.ok_or_else(|| internal("a signature verified without a secret"))
     }
 
     /// An access key's record, with its secret.
-    fn find(&self, view: &View<'_>, id: &str) -> Result<Option<Arc<Record<AccessKey>>>> {
+    fn find(&self, view: &Attempt<'_>, id: &str) -> Result<Option<Arc<Record<AccessKey>>>> {
         if !is_id(id) {
             return Ok(None);
         }

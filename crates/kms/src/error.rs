@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use cryptoki_sys::*;
-pub(crate) use strongroom_aws::error::{ApiError, Code};
+pub(crate) use strongroom_aws::error::{ApiError, ErrorCode};
 
 pub(crate) type Result<T> = std::result::Result<T, ApiError>;
 
@@ -18,32 +18,40 @@ impl From<ApiError> for Error {
     }
 }
 
-pub(crate) const ALREADY_EXISTS: Code = Code::Other("AlreadyExistsException", 400);
-pub(crate) const CONFLICT: Code = Code::Other("ConflictException", 400);
-pub(crate) const DEPENDENCY_TIMEOUT: Code = Code::Other("DependencyTimeoutException", 500);
-pub(crate) const DISABLED: Code = Code::Other("DisabledException", 400);
-pub(crate) const DRY_RUN: Code = Code::Other("DryRunOperationException", 400);
-pub(crate) const EXPIRED_IMPORT_TOKEN: Code = Code::Other("ExpiredImportTokenException", 400);
-pub(crate) const INCORRECT_KEY: Code = Code::Other("IncorrectKeyException", 400);
-pub(crate) const INCORRECT_MATERIAL: Code = Code::Other("IncorrectKeyMaterialException", 400);
-pub(crate) const INTERNAL: Code = Code::Other("KMSInternalException", 500);
-pub(crate) const INVALID_ALIAS_NAME: Code = Code::Other("InvalidAliasNameException", 400);
-pub(crate) const INVALID_ARN: Code = Code::Other("InvalidArnException", 400);
-pub(crate) const INVALID_CIPHERTEXT: Code = Code::Other("InvalidCiphertextException", 400);
-pub(crate) const INVALID_GRANT_ID: Code = Code::Other("InvalidGrantIdException", 400);
-pub(crate) const INVALID_GRANT_TOKEN: Code = Code::Other("InvalidGrantTokenException", 400);
-pub(crate) const INVALID_IMPORT_TOKEN: Code = Code::Other("InvalidImportTokenException", 400);
-pub(crate) const INVALID_KEY_USAGE: Code = Code::Other("InvalidKeyUsageException", 400);
-pub(crate) const INVALID_MAC: Code = Code::Other("KMSInvalidMacException", 400);
-pub(crate) const INVALID_MARKER: Code = Code::Other("InvalidMarkerException", 400);
-pub(crate) const INVALID_SIGNATURE: Code = Code::Other("KMSInvalidSignatureException", 400);
-pub(crate) const INVALID_STATE: Code = Code::Other("KMSInvalidStateException", 400);
-pub(crate) const KEY_UNAVAILABLE: Code = Code::Other("KeyUnavailableException", 500);
-pub(crate) const MALFORMED_POLICY: Code = Code::Other("MalformedPolicyDocumentException", 400);
-pub(crate) const UNSUPPORTED: Code = Code::Other("UnsupportedOperationException", 400);
+pub(crate) const ALREADY_EXISTS: ErrorCode = ErrorCode::Other("AlreadyExistsException", 400);
+pub(crate) const CONFLICT: ErrorCode = ErrorCode::Other("ConflictException", 400);
+pub(crate) const DEPENDENCY_TIMEOUT: ErrorCode =
+    ErrorCode::Other("DependencyTimeoutException", 500);
+pub(crate) const DISABLED: ErrorCode = ErrorCode::Other("DisabledException", 400);
+pub(crate) const DRY_RUN: ErrorCode = ErrorCode::Other("DryRunOperationException", 400);
+pub(crate) const EXPIRED_IMPORT_TOKEN: ErrorCode =
+    ErrorCode::Other("ExpiredImportTokenException", 400);
+pub(crate) const INCORRECT_KEY: ErrorCode = ErrorCode::Other("IncorrectKeyException", 400);
+pub(crate) const INCORRECT_MATERIAL: ErrorCode =
+    ErrorCode::Other("IncorrectKeyMaterialException", 400);
+pub(crate) const INTERNAL: ErrorCode = ErrorCode::Other("KMSInternalException", 500);
+pub(crate) const INVALID_ALIAS_NAME: ErrorCode = ErrorCode::Other("InvalidAliasNameException", 400);
+pub(crate) const INVALID_ARN: ErrorCode = ErrorCode::Other("InvalidArnException", 400);
+pub(crate) const INVALID_CIPHERTEXT: ErrorCode =
+    ErrorCode::Other("InvalidCiphertextException", 400);
+pub(crate) const INVALID_GRANT_ID: ErrorCode = ErrorCode::Other("InvalidGrantIdException", 400);
+pub(crate) const INVALID_GRANT_TOKEN: ErrorCode =
+    ErrorCode::Other("InvalidGrantTokenException", 400);
+pub(crate) const INVALID_IMPORT_TOKEN: ErrorCode =
+    ErrorCode::Other("InvalidImportTokenException", 400);
+pub(crate) const INVALID_KEY_USAGE: ErrorCode = ErrorCode::Other("InvalidKeyUsageException", 400);
+pub(crate) const INVALID_MAC: ErrorCode = ErrorCode::Other("KMSInvalidMacException", 400);
+pub(crate) const INVALID_MARKER: ErrorCode = ErrorCode::Other("InvalidMarkerException", 400);
+pub(crate) const INVALID_SIGNATURE: ErrorCode =
+    ErrorCode::Other("KMSInvalidSignatureException", 400);
+pub(crate) const INVALID_STATE: ErrorCode = ErrorCode::Other("KMSInvalidStateException", 400);
+pub(crate) const KEY_UNAVAILABLE: ErrorCode = ErrorCode::Other("KeyUnavailableException", 500);
+pub(crate) const MALFORMED_POLICY: ErrorCode =
+    ErrorCode::Other("MalformedPolicyDocumentException", 400);
+pub(crate) const UNSUPPORTED: ErrorCode = ErrorCode::Other("UnsupportedOperationException", 400);
 
 /// Fails with this error.
-pub(crate) fn refuse<T>(code: Code, message: impl Into<String>) -> Result<T> {
+pub(crate) fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T> {
     Err(ApiError::new(code, message))
 }
 
@@ -67,10 +75,10 @@ pub(crate) fn of_hsm(error: &strongroom_client::Error) -> ApiError {
         | CKR_WRAPPED_KEY_INVALID
         | CKR_WRAPPED_KEY_LEN_RANGE => return invalid_ciphertext(),
         CKR_SIGNATURE_INVALID | CKR_SIGNATURE_LEN_RANGE => INVALID_SIGNATURE,
-        CKR_DATA_LEN_RANGE | CKR_MECHANISM_PARAM_INVALID => Code::InvalidRequest,
+        CKR_DATA_LEN_RANGE | CKR_MECHANISM_PARAM_INVALID => ErrorCode::InvalidRequest,
         CKR_KEY_FUNCTION_NOT_PERMITTED | CKR_KEY_SIZE_RANGE => INVALID_KEY_USAGE,
         CKR_MECHANISM_INVALID | CKR_CURVE_NOT_SUPPORTED => UNSUPPORTED,
-        CKR_DEVICE_MEMORY => Code::ResourceLimitExceeded,
+        CKR_DEVICE_MEMORY => ErrorCode::ResourceLimitExceeded,
         CKR_KEY_HANDLE_INVALID | CKR_OBJECT_HANDLE_INVALID => KEY_UNAVAILABLE,
         CKR_DEVICE_ERROR => DEPENDENCY_TIMEOUT,
         CKR_USER_NOT_LOGGED_IN => {

@@ -48,7 +48,7 @@ const SHOWN: [&str; 22] = [
 ];
 
 /// One request, as far as it is known.
-pub(crate) struct Event {
+pub(crate) struct RequestEvent {
     pub(crate) id: String,
     pub(crate) time_ms: u64,
     pub(crate) began: Instant,
@@ -67,7 +67,7 @@ pub(crate) struct Event {
     pub(crate) resources: RefCell<Vec<String>>,
 }
 
-impl Event {
+impl RequestEvent {
     pub(crate) fn begin() -> Self {
         Self {
             id: uuid(crate::random().unwrap_or_default()),
@@ -101,9 +101,9 @@ impl Event {
     ) -> Option<Vec<u8>> {
         let principal = self.principal.get()?;
         let resources = self.resources.borrow();
-        let event = Line {
+        let event = CloudTrailEvent {
             event_version: "1.08",
-            user_identity: Identity {
+            user_identity: UserIdentity {
                 r#type: if principal.contains(":user/") { "IAMUser" } else { "Role" },
                 arn: principal,
                 account_id: principal.split(':').nth(4),
@@ -124,7 +124,7 @@ impl Event {
             read_only: self.read_only,
             resources: resources
                 .iter()
-                .map(|arn| Resource { account_id: &account.id, r#type: "AWS::KMS::Key", arn })
+                .map(|arn| EventResource { account_id: &account.id, r#type: "AWS::KMS::Key", arn })
                 .collect(),
             event_type: "AwsApiCall",
             recipient_account_id: &account.id,
@@ -139,9 +139,9 @@ impl Event {
 /// An event in CloudTrail's form. It borrows its text: a [`Document`] would allocate each name and value.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Line<'a> {
+struct CloudTrailEvent<'a> {
     event_version: &'a str,
-    user_identity: Identity<'a>,
+    user_identity: UserIdentity<'a>,
     event_time: String,
     event_source: &'a str,
     event_name: &'a str,
@@ -160,14 +160,14 @@ struct Line<'a> {
     #[serde(rename = "eventID")]
     event_id: &'a str,
     read_only: bool,
-    resources: Vec<Resource<'a>>,
+    resources: Vec<EventResource<'a>>,
     event_type: &'a str,
     recipient_account_id: &'a str,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Identity<'a> {
+struct UserIdentity<'a> {
     r#type: &'a str,
     arn: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -178,7 +178,7 @@ struct Identity<'a> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Resource<'a> {
+struct EventResource<'a> {
     account_id: &'a str,
     r#type: &'a str,
     #[serde(rename = "ARN")]

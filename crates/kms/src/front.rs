@@ -1,29 +1,29 @@
 //! The KMS API's front: from one HTTP request to its operation, and back.
 
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::json;
 use strongroom_aws::sigv4::Request;
 
-use crate::call::{Call, Caller};
-use crate::credential::Rights;
-use crate::error::{ApiError, Code, Result, refuse};
-use crate::events::Event;
+use crate::call::{Caller, RequestContext};
+use crate::credential::UserRights;
+use crate::error::{ApiError, ErrorCode, Result, refuse};
+use crate::events::RequestEvent;
 use crate::operations;
-use crate::server::{Front, Gateway};
+use crate::server::{Gateway, HttpProtocol};
 
-pub(crate) const KMS: Front =
-    Front { name: "kms", content_type: "application/x-amz-json-1.1", answer, refusal };
+pub(crate) const KMS: HttpProtocol =
+    HttpProtocol { name: "kms", content_type: "application/x-amz-json-1.1", answer, refusal };
 
-fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut Event) -> Result<Document> {
+fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) -> Result<Document> {
     let target = request.text("x-amz-target").filter(|_| request.method == "POST");
     let Some(name) = target.and_then(|target| target.strip_prefix("TrentService.")) else {
         return refuse(
-            Code::UnknownOperation,
+            ErrorCode::UnknownOperation,
             "This is a KMS endpoint: it takes POST with X-Amz-Target TrentService.*",
         );
     };
     let operation = operations::find(name)?;
-    (event.name, event.read_only) = (operation.name, operation.needs != Rights::Full);
+    (event.name, event.read_only) = (operation.name, operation.needs != UserRights::Full);
     event.input = decode(request.body)?;
     let account = &gateway.account;
     gateway.cluster.run(operation.source(), |view| {
@@ -32,22 +32,33 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut Event) -> Result
         let arn = account.principal("user/") + &access.value.user;
         event.principal.get_or_init(|| arn.clone());
         let caller = Caller { arn, rights: access.value.rights() };
-        operation.run(&Call::new(view, account, &caller, operation.name, &event.input, event))
+        operation.run(&RequestContext::new(
+            view,
+            account,
+            &caller,
+            operation.name,
+            &event.input,
+            event,
+        ))
     })
 }
 
 fn refusal(error: &ApiError) -> (&'static str, u16, Document) {
     let (name, status) = error.code.common();
-    (name, status, Members::default().text("__type", name).text("message", &error.message).done())
+    (
+        name,
+        status,
+        DocumentBuilder::default().text("__type", name).text("message", &error.message).done(),
+    )
 }
 
 /// A body that is a JSON object.
 pub(crate) fn decode(body: &[u8]) -> Result<Document> {
     match json::decode(body) {
         Ok(document @ Document::Map(_)) => Ok(document),
-        Ok(_) => refuse(Code::Serialization, "The request's body is not a JSON object."),
+        Ok(_) => refuse(ErrorCode::Serialization, "The request's body is not a JSON object."),
         Err(problem) => {
-            refuse(Code::Serialization, format!("The request's body is malformed: {problem}."))
+            refuse(ErrorCode::Serialization, format!("The request's body is malformed: {problem}."))
         }
     }
 }

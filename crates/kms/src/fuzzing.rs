@@ -4,14 +4,14 @@ use prost::Message as _;
 
 use crate::key::KeyValue;
 use crate::kubernetes;
-use crate::policy::{KnownPrincipals, Policy, Question};
+use crate::policy::{AccessRequest, KnownPrincipals, Policy};
 
 /// Parses a policy, reviews it, and asks it. Returns whether the gateway would store it.
 #[must_use]
 pub fn policy(text: &str) -> bool {
     let Ok(policy) = Policy::parse(text) else { return false };
     let (key, context) = (KeyValue::default(), [("tenant", "bob"), ("TENANT", "1.5")].into());
-    let question = Question {
+    let question = AccessRequest {
         account: "111122223333",
         caller: "arn:aws:iam::111122223333:user/alice",
         has_right: true,

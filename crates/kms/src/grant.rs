@@ -8,8 +8,8 @@ use prost::Message;
 use strongroom_crypto::Hash;
 use strongroom_files::{from_hex, hex};
 
-use crate::ciphertext::{Context, KeyId};
-use crate::cluster::Value;
+use crate::ciphertext::{EncryptionContext, KeyId};
+use crate::cluster::RecordValue;
 use crate::error::{ApiError, INVALID_GRANT_TOKEN, Result};
 
 pub(crate) const GRANTS: &str = "grant/";
@@ -27,23 +27,23 @@ pub(crate) struct Grant {
     pub(crate) operations: Vec<String>,
     /// The encryption context must be just this.
     #[prost(message, optional, tag = "5")]
-    pub(crate) equals: Option<Pairs>,
+    pub(crate) equals: Option<ContextPairs>,
     /// The encryption context must contain this.
     #[prost(message, optional, tag = "6")]
-    pub(crate) subset: Option<Pairs>,
+    pub(crate) subset: Option<ContextPairs>,
     #[prost(uint64, tag = "7")]
     pub(crate) created_ms: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Pairs {
+pub(crate) struct ContextPairs {
     #[prost(btree_map = "string, string", tag = "1")]
     pub(crate) pairs: BTreeMap<String, String>,
 }
 
-impl Pairs {
+impl ContextPairs {
     /// As at AWS, names ignore case and values don't. `dept=HR` must not pass because `Dept=IT` stands beside it.
-    fn are_in(&self, context: &Context<'_>) -> bool {
+    fn are_in(&self, context: &EncryptionContext<'_>) -> bool {
         let named = |name: &str| {
             let name = name.to_lowercase();
             context.iter().filter(move |(key, _)| key.to_lowercase() == name)
@@ -56,7 +56,7 @@ impl Pairs {
     }
 }
 
-impl Value for Grant {
+impl RecordValue for Grant {
     type Derived = ();
 }
 
@@ -80,7 +80,7 @@ impl Grant {
     }
 
     /// Whether a context meets the constraints.
-    pub(crate) fn admits(&self, context: &Context<'_>) -> bool {
+    pub(crate) fn admits(&self, context: &EncryptionContext<'_>) -> bool {
         self.subset.as_ref().is_none_or(|wanted| wanted.are_in(context))
             && self
                 .equals

@@ -7,7 +7,7 @@ use cryptoki_sys::CKR_PIN_INCORRECT;
 use strongroom_wire::health::{Problem, Severity};
 
 use crate::account::Account;
-use crate::cluster::Source;
+use crate::cluster::RecordSource;
 use crate::server::Gateway;
 use crate::stored_keys;
 
@@ -61,7 +61,7 @@ pub(crate) fn run(
 
 /// Why the gateway uses no key. Strangers read the message at `/ping`, so the details go to the log.
 fn outage(gateway: &Gateway, refusal: Option<u64>) -> Option<Problem> {
-    let result = gateway.cluster.run(Source::Fresh, |view| match &gateway.xks {
+    let result = gateway.cluster.run(RecordSource::Fresh, |view| match &gateway.xks {
         Some(proxy) => proxy.refresh(view),
         None => Account::read(view).map(drop),
     });

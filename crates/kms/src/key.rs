@@ -13,10 +13,10 @@ use strongroom_wire::message::HeldKey;
 
 use crate::account::Account;
 use crate::ciphertext::KeyId;
-use crate::cluster::{Record, Value};
+use crate::cluster::{Record, RecordValue};
 use crate::error::{ApiError, DISABLED, INVALID_STATE, KEY_UNAVAILABLE, Result, internal, refuse};
 use crate::policy::Policy;
-use crate::spec::{Spec, Usage};
+use crate::spec::{KeySpec, KeyUsage};
 
 pub(crate) const KEYS: &str = "key/";
 pub(crate) const ALIASES: &str = "alias/";
@@ -52,13 +52,13 @@ pub(crate) struct KeyValue {
     pub(crate) external: bool,
     /// The materials from number 1 on, also those that are deleted now.
     #[prost(message, repeated, tag = "11")]
-    pub(crate) imported: Vec<Imported>,
+    pub(crate) imported: Vec<ImportedMaterial>,
     /// A gateway of version 0.3.0 or later has checked the policy, so its author expects today's meaning.
     #[prost(bool, tag = "12")]
     pub(crate) is_policy_reviewed: bool,
 }
 
-impl Value for KeyValue {
+impl RecordValue for KeyValue {
     type Derived = Result<Policy>;
 
     fn disables_keys(&self) -> bool {
@@ -74,7 +74,7 @@ impl KeyValue {
 
 /// One imported material.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Imported {
+pub(crate) struct ImportedMaterial {
     /// A fingerprint, by which the same material is known again.
     #[prost(string, tag = "1")]
     pub(crate) id: String,
@@ -96,13 +96,13 @@ pub(crate) struct Alias {
     pub(crate) updated_ms: u64,
 }
 
-impl Value for Alias {
+impl RecordValue for Alias {
     type Derived = ();
 }
 
 /// KMS's `KeyState`, under the same names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum State {
+pub(crate) enum KeyState {
     Enabled,
     Disabled,
     PendingDeletion,
@@ -114,8 +114,8 @@ pub(crate) struct Key {
     pub(crate) record: Arc<Record<KeyValue>>,
     pub(crate) id: KeyId,
     pub(crate) arn: String,
-    pub(crate) spec: Spec,
-    pub(crate) usage: Usage,
+    pub(crate) spec: KeySpec,
+    pub(crate) usage: KeyUsage,
     /// The alias by which the request has named it.
     pub(crate) request_alias: Option<String>,
     now_ms: u64,
@@ -129,7 +129,7 @@ impl Key {
     ) -> Result<Self> {
         let value = &record.value;
         let (Some(id), Some(spec), Some(usage)) =
-            (KeyId::parse(record.id()), Spec::named(&value.spec), Usage::named(&value.usage))
+            (KeyId::parse(record.id()), KeySpec::named(&value.spec), KeyUsage::named(&value.usage))
         else {
             return Err(internal(format!(
                 "A newer gateway made {}: upgrade this one.",
@@ -168,34 +168,36 @@ impl Key {
             .map_err(Clone::clone)
     }
 
-    pub(crate) fn state(&self) -> State {
+    pub(crate) fn state(&self) -> KeyState {
         if self.record.content.ends_ms != 0 {
-            State::PendingDeletion
+            KeyState::PendingDeletion
         } else if self.value().external
             && (1..=self.current()).any(|number| self.material(number).is_none())
         {
-            State::PendingImport
+            KeyState::PendingImport
         } else if self.value().disabled {
-            State::Disabled
+            KeyState::Disabled
         } else {
-            State::Enabled
+            KeyState::Enabled
         }
     }
 
     /// Refuses unless the key is enabled or in one of the states `also`. Terraform looks for these words.
-    pub(crate) fn check_state(&self, also: &[State]) -> Result<()> {
+    pub(crate) fn check_state(&self, also: &[KeyState]) -> Result<()> {
         let arn = &self.arn;
         match self.state() {
-            State::Enabled => Ok(()),
+            KeyState::Enabled => Ok(()),
             state if also.contains(&state) => Ok(()),
-            State::Disabled => refuse(DISABLED, format!("{arn} is disabled.")),
-            State::PendingDeletion => refuse(INVALID_STATE, format!("{arn} is pending deletion.")),
-            State::PendingImport => refuse(INVALID_STATE, format!("{arn} is pending import.")),
+            KeyState::Disabled => refuse(DISABLED, format!("{arn} is disabled.")),
+            KeyState::PendingDeletion => {
+                refuse(INVALID_STATE, format!("{arn} is pending deletion."))
+            }
+            KeyState::PendingImport => refuse(INVALID_STATE, format!("{arn} is pending import.")),
         }
     }
 
     pub(crate) fn check_not_pending_deletion(&self) -> Result<()> {
-        self.check_state(&[State::Disabled, State::PendingImport])
+        self.check_state(&[KeyState::Disabled, KeyState::PendingImport])
     }
 
     /// The number of the material that encrypts or signs.
@@ -218,15 +220,15 @@ impl Key {
         self.material(number).map(|key| key.handle).ok_or_else(missing)
     }
 
-    pub(crate) fn imported(&self, number: u32) -> Option<&Imported> {
+    pub(crate) fn imported(&self, number: u32) -> Option<&ImportedMaterial> {
         self.value().imported.get((number as usize).checked_sub(1)?)
     }
 
     /// KMS's `KeyMaterialId`, which only symmetric encryption keys have.
     pub(crate) fn material_id(&self, number: u32) -> Option<String> {
         match (self.spec, self.imported(number)) {
-            (Spec::Aes, Some(imported)) => Some(imported.id.clone()),
-            (Spec::Aes, None) => {
+            (KeySpec::Aes, Some(imported)) => Some(imported.id.clone()),
+            (KeySpec::Aes, None) => {
                 Some(self.fingerprint(&self.record.key(number)?.handle.to_be_bytes()))
             }
             _ => None,

@@ -20,21 +20,22 @@ use hyper::service::service_fn;
 use hyper::{HeaderMap, Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::encoding::percent;
 use strongroom_aws::error::shown;
 use strongroom_aws::http::{read_body, stopped};
 use tokio::sync::watch;
 
-use crate::call::{Call, Caller};
-use crate::cluster::Source;
-use crate::credential::Rights;
+use crate::call::{Caller, RequestContext};
+use crate::cluster::RecordSource;
+use crate::credential::UserRights;
 use crate::error::{
-    self, ApiError, Code, DEPENDENCY_TIMEOUT, Error, INTERNAL, INVALID_CIPHERTEXT, Result, refuse,
+    self, ApiError, DEPENDENCY_TIMEOUT, Error, ErrorCode, INTERNAL, INVALID_CIPHERTEXT, Result,
+    refuse,
 };
-use crate::events::Event;
+use crate::events::RequestEvent;
 use crate::key::{ALIASES, Alias};
-use crate::operations::encryption::Cipher;
+use crate::operations::encryption::AuthorizedCipher;
 use crate::server::Gateway;
 
 /// The principal as which the plugin calls.
@@ -159,17 +160,18 @@ pub(crate) fn unframe(body: &[u8]) -> Option<Payload> {
 fn answer(gateway: &Gateway, key: &str, path: &str, body: &[u8]) -> Result<Vec<u8>> {
     let request = unframe(body)
         .ok_or_else(|| ApiError::invalid("The request is not one uncompressed gRPC message."))?;
-    let mut event = Event { id: shown(&request.id), ..Event::begin() };
+    let mut event = RequestEvent { id: shown(&request.id), ..RequestEvent::begin() };
     let result = match path.strip_prefix("/v2.KeyManagementService/") {
         Some("Status") => return Ok(status(gateway, key)?.encode_to_vec()),
         Some("Encrypt") => encrypt(gateway, key, &request.data, &mut event),
         Some("Decrypt") => run(gateway, "Decrypt", None, &mut event, |call| {
-            let (data, _) = Cipher::for_ciphertext(call, &request.data)?.decrypt(&request.data)?;
+            let (data, _) =
+                AuthorizedCipher::for_ciphertext(call, &request.data)?.decrypt(&request.data)?;
             Ok(Payload { data, id: String::new() })
         }),
         _ => {
             return refuse(
-                Code::UnknownOperation,
+                ErrorCode::UnknownOperation,
                 "This is a KMS v2 plugin: set apiVersion v2 for the provider.",
             );
         }
@@ -183,19 +185,24 @@ fn answer(gateway: &Gateway, key: &str, path: &str, body: &[u8]) -> Result<Vec<u
 }
 
 fn status(gateway: &Gateway, key: &str) -> Result<StatusResponse> {
-    let key_id = encrypt(gateway, key, b"healthz", &mut Event::begin())?.id;
+    let key_id = encrypt(gateway, key, b"healthz", &mut RequestEvent::begin())?.id;
     Ok(StatusResponse { version: "v2".to_owned(), healthz: "ok".to_owned(), key_id })
 }
 
 /// The key id names the material. For an alias it also has the alias's version, because an id must never come back.
-fn encrypt(gateway: &Gateway, key: &str, plaintext: &[u8], event: &mut Event) -> Result<Payload> {
+fn encrypt(
+    gateway: &Gateway,
+    key: &str,
+    plaintext: &[u8],
+    event: &mut RequestEvent,
+) -> Result<Payload> {
     run(gateway, "Encrypt", Some(key), event, |call| {
         if !(1..=PLAINTEXT_BYTES_MAX).contains(&plaintext.len()) {
             return Err(ApiError::invalid(format!(
                 "The plaintext has 1 to {PLAINTEXT_BYTES_MAX} bytes."
             )));
         }
-        let cipher = Cipher::for_encryption(call)?;
+        let cipher = AuthorizedCipher::for_encryption(call)?;
         let alias =
             key.find(ALIASES).map_or(Ok(None), |start| call.view.get::<Alias>(&key[start..]))?;
         let moved = alias.map(|alias| format!("/{}", alias.version)).unwrap_or_default();
@@ -208,31 +215,33 @@ fn run<T>(
     gateway: &Gateway,
     operation: &'static str,
     key: Option<&str>,
-    event: &mut Event,
-    work: impl Fn(&Call<'_>) -> Result<T>,
+    event: &mut RequestEvent,
+    work: impl Fn(&RequestContext<'_>) -> Result<T>,
 ) -> Result<T> {
-    let caller = Caller { arn: gateway.account.principal(ROLE), rights: Rights::Use };
-    let context = Members::default().text("kubernetes", "kms-v2").done();
+    let caller = Caller { arn: gateway.account.principal(ROLE), rights: UserRights::Use };
+    let context = DocumentBuilder::default().text("kubernetes", "kms-v2").done();
     event.input =
-        Members::default().text_if("KeyId", key).with("EncryptionContext", context).done();
+        DocumentBuilder::default().text_if("KeyId", key).with("EncryptionContext", context).done();
     (event.name, event.principal) = (operation, caller.arn.clone().into());
     // An HSM that lags could give an older key id.
-    let source = if key.is_some() { Source::Fresh } else { Source::Cached };
+    let source = if key.is_some() { RecordSource::Fresh } else { RecordSource::Cached };
     gateway.cluster.run(source, |view| {
-        work(&Call::new(view, &gateway.account, &caller, operation, &event.input, event))
+        work(&RequestContext::new(view, &gateway.account, &caller, operation, &event.input, event))
     })
 }
 
-fn grpc_status(code: Code) -> u16 {
+fn grpc_status(code: ErrorCode) -> u16 {
     const INVALID_ARGUMENT: u16 = 3;
     const PERMISSION_DENIED: u16 = 7;
     const FAILED_PRECONDITION: u16 = 9;
     const UNIMPLEMENTED: u16 = 12;
     const UNAVAILABLE: u16 = 14;
     match code {
-        Code::InvalidRequest | Code::RequestEntityTooLarge | INVALID_CIPHERTEXT => INVALID_ARGUMENT,
-        Code::AccessDenied => PERMISSION_DENIED,
-        Code::UnknownOperation => UNIMPLEMENTED,
+        ErrorCode::InvalidRequest | ErrorCode::RequestEntityTooLarge | INVALID_CIPHERTEXT => {
+            INVALID_ARGUMENT
+        }
+        ErrorCode::AccessDenied => PERMISSION_DENIED,
+        ErrorCode::UnknownOperation => UNIMPLEMENTED,
         DEPENDENCY_TIMEOUT | INTERNAL => UNAVAILABLE,
         _ => FAILED_PRECONDITION,
     }

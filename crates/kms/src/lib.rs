@@ -33,14 +33,14 @@ mod spec;
 mod stored_keys;
 mod xks;
 
-pub use account::Owner;
-pub use credential::{AccessKey, Door, Rights};
+pub use account::AccountOwner;
+pub use credential::{AccessKey, ListenerKind, UserRights};
 pub use error::Error;
 pub use events::EventFiles;
 pub use housekeeping::{GatewayHealth, HealthListener};
-pub use server::{Config, Listening};
+pub use server::{BoundGateway, Config};
 pub use stored_keys::PolicyFinding;
-pub use strongroom_aws::sigv4::Secret;
+pub use strongroom_aws::sigv4::SecretAccessKey;
 pub use strongroom_aws::tls::server_tls;
 pub use xks::XKS_PATH;
 

@@ -10,18 +10,18 @@ use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use strongroom_aws::document::Document;
-use strongroom_aws::http::{self, Server, Threads};
-use strongroom_aws::throttle::{Rate, Throttle};
+use strongroom_aws::http::{self, BlockingPool, HttpServer};
+use strongroom_aws::throttle::{RateLimit, RateLimiter};
 use strongroom_aws::{json, sigv4};
 use strongroom_wire::health::Problem;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::account::{Account, Owner};
-use crate::cluster::{Cluster, Source};
-use crate::credential::{Door, Doorkeeper};
+use crate::account::{Account, AccountOwner};
+use crate::cluster::{Cluster, RecordSource};
+use crate::credential::{Authenticator, ListenerKind};
 use crate::error::{self, ApiError, Error};
-use crate::events::{Event, EventFiles};
+use crate::events::{EventFiles, RequestEvent};
 use crate::front::KMS;
 use crate::housekeeping::{self, HealthListener};
 use crate::kubernetes;
@@ -36,14 +36,14 @@ const OWN_THREADS_MAX: usize = 96;
 /// Threads that are always left for the requests of all other connections.
 const SHARED_THREADS_MIN: usize = 64;
 
-type Tls = Option<Arc<rustls::ServerConfig>>;
+type OptionalTls = Option<Arc<rustls::ServerConfig>>;
 
 /// A gateway's listeners and settings. A listener without TLS speaks plain HTTP.
 pub struct Config {
     /// The listeners of the KMS API.
-    pub kms: Vec<(SocketAddr, Tls)>,
+    pub kms: Vec<(SocketAddr, OptionalTls)>,
     /// The listener of the external key store proxy.
-    pub xks: Option<(SocketAddr, Tls)>,
+    pub xks: Option<(SocketAddr, OptionalTls)>,
     /// The prefix of its paths, before `/kms/xks/v1`.
     pub xks_prefix: String,
     /// The socket of the Kubernetes plugin, and its key.
@@ -61,31 +61,32 @@ pub struct Config {
 }
 
 /// A gateway that has its account and its sockets.
-pub struct Listening {
+pub struct BoundGateway {
     gateway: Arc<Gateway>,
     /// Without a front, a port serves metrics.
-    ports: Vec<(TcpListener, Tls, Option<&'static Front>)>,
+    ports: Vec<(TcpListener, OptionalTls, Option<&'static HttpProtocol>)>,
     kubernetes: Option<(UnixListener, String)>,
     problems: Vec<Problem>,
     on_health: Option<HealthListener>,
 }
 
-impl Listening {
+impl BoundGateway {
     /// Reads the account, and binds the sockets.
     ///
     /// # Errors
     /// If there is no account, the Kubernetes key can't encrypt, or an address is taken.
-    pub fn bind(Owner(cluster): Owner, config: Config) -> Result<Self, Error> {
-        let rate = Rate { per_second: config.rate, burst: config.rate };
-        let doorkeeper = |door| Doorkeeper { door, throttle: Mutex::new(Throttle::new(rate)) };
+    pub fn bind(AccountOwner(cluster): AccountOwner, config: Config) -> Result<Self, Error> {
+        let rate = RateLimit { per_second: config.rate, burst: config.rate };
+        let doorkeeper =
+            |door| Authenticator { door, throttle: Mutex::new(RateLimiter::new(rate)) };
         let gateway = Arc::new(Gateway {
-            account: cluster.run(Source::Fresh, Account::read)?,
+            account: cluster.run(RecordSource::Fresh, Account::read)?,
             cluster,
-            kms: doorkeeper(Door::Kms),
+            kms: doorkeeper(ListenerKind::Kms),
             xks: config
                 .xks
                 .is_some()
-                .then(|| xks::Proxy::new(doorkeeper(Door::Xks), &config.xks_prefix)),
+                .then(|| xks::XksProxy::new(doorkeeper(ListenerKind::Xks), &config.xks_prefix)),
             events: config.events,
             metrics: Mutex::default(),
             outage: RwLock::default(),
@@ -120,11 +121,11 @@ impl Listening {
         let _entered = runtime.enter();
         let (stopper, stop) = watch::channel(false);
         let mut servers = JoinSet::new();
-        let threads = Arc::new(Threads::new(runtime.handle().clone(), OWN_THREADS_MAX));
+        let threads = Arc::new(BlockingPool::new(runtime.handle().clone(), OWN_THREADS_MAX));
         for (listener, tls, front) in self.ports {
             listener.set_nonblocking(true)?;
             let is_plain_http = tls.is_none();
-            let server = Server {
+            let server = HttpServer {
                 listener: listener.try_into()?,
                 tls: tls.map(Into::into),
                 connections_max: CONNECTIONS_MAX,
@@ -170,10 +171,11 @@ impl Listening {
 }
 
 /// One of the two protocols over HTTP.
-pub(crate) struct Front {
+pub(crate) struct HttpProtocol {
     pub(crate) name: &'static str,
     pub(crate) content_type: &'static str,
-    pub(crate) answer: fn(&Gateway, &sigv4::Request<'_>, &mut Event) -> error::Result<Document>,
+    pub(crate) answer:
+        fn(&Gateway, &sigv4::Request<'_>, &mut RequestEvent) -> error::Result<Document>,
     /// An error's name, status and body.
     pub(crate) refusal: fn(&ApiError) -> (&'static str, u16, Document),
 }
@@ -181,8 +183,8 @@ pub(crate) struct Front {
 pub(crate) struct Gateway {
     pub(crate) cluster: Cluster,
     pub(crate) account: Account,
-    pub(crate) kms: Doorkeeper,
-    pub(crate) xks: Option<xks::Proxy>,
+    pub(crate) kms: Authenticator,
+    pub(crate) xks: Option<xks::XksProxy>,
     events: Option<EventFiles>,
     metrics: Mutex<Metrics>,
     /// Why it could use no key at the last housekeeping.
@@ -194,8 +196,8 @@ pub(crate) struct Gateway {
 impl Gateway {
     async fn handle(
         self: Arc<Self>,
-        threads: Arc<Threads>,
-        front: Option<&'static Front>,
+        threads: Arc<BlockingPool>,
+        front: Option<&'static HttpProtocol>,
         request: Request<Incoming>,
         from: SocketAddr,
         is_plain_http: bool,
@@ -212,7 +214,8 @@ impl Gateway {
             (None, true, "/metrics") => return text(200, self.metrics().to_string()),
             (None, ..) => return text(404, "this port has /metrics and /ping\n".to_owned()),
         };
-        let mut event = Event { source: from.ip().to_string(), is_plain_http, ..Event::begin() };
+        let mut event =
+            RequestEvent { source: from.ip().to_string(), is_plain_http, ..RequestEvent::begin() };
         let body = match http::read_body(body, BODY_BYTES_MAX).await {
             Ok(body) => body,
             Err(error) => {
@@ -241,8 +244,8 @@ impl Gateway {
 
     fn respond(
         &self,
-        front: &Front,
-        event: &Event,
+        front: &HttpProtocol,
+        event: &RequestEvent,
         result: error::Result<Document>,
     ) -> Response<Full<Bytes>> {
         let (status, body) = match result {
@@ -267,7 +270,7 @@ impl Gateway {
     pub(crate) fn record(
         &self,
         front: &'static str,
-        event: &Event,
+        event: &RequestEvent,
         result: Result<&Document, (&'static str, &str)>,
     ) {
         let written = self.events.as_ref().and_then(|files| {

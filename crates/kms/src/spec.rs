@@ -7,81 +7,141 @@ use strongroom_wire::message::{
     Operation, Parameter, PssParameter,
 };
 
-use crate::cluster::Attributes;
+use crate::cluster::TemplateBuilder;
 
 pub(crate) const SYMMETRIC_DEFAULT: &str = "SYMMETRIC_DEFAULT";
 
-pub(crate) const SPECS: [(&str, Spec); 16] = [
-    (SYMMETRIC_DEFAULT, Spec::Aes),
-    ("RSA_2048", Spec::Rsa(2048)),
-    ("RSA_3072", Spec::Rsa(3072)),
-    ("RSA_4096", Spec::Rsa(4096)),
-    ("ECC_NIST_P256", Spec::Ec(Curve::P256)),
-    ("ECC_NIST_P384", Spec::Ec(Curve::P384)),
-    ("ECC_NIST_P521", Spec::Ec(Curve::P521)),
-    ("ECC_SECG_P256K1", Spec::Ec(Curve::Secp256k1)),
-    ("ECC_NIST_EDWARDS25519", Spec::Ed25519),
-    ("ML_DSA_44", Spec::MlDsa(CKP_ML_DSA_44)),
-    ("ML_DSA_65", Spec::MlDsa(CKP_ML_DSA_65)),
-    ("ML_DSA_87", Spec::MlDsa(CKP_ML_DSA_87)),
-    ("HMAC_224", Spec::Hmac(28)),
-    ("HMAC_256", Spec::Hmac(32)),
-    ("HMAC_384", Spec::Hmac(48)),
-    ("HMAC_512", Spec::Hmac(64)),
+pub(crate) const SPECS: [(&str, KeySpec); 16] = [
+    (SYMMETRIC_DEFAULT, KeySpec::Aes),
+    ("RSA_2048", KeySpec::Rsa(2048)),
+    ("RSA_3072", KeySpec::Rsa(3072)),
+    ("RSA_4096", KeySpec::Rsa(4096)),
+    ("ECC_NIST_P256", KeySpec::Ec(Curve::P256)),
+    ("ECC_NIST_P384", KeySpec::Ec(Curve::P384)),
+    ("ECC_NIST_P521", KeySpec::Ec(Curve::P521)),
+    ("ECC_SECG_P256K1", KeySpec::Ec(Curve::Secp256k1)),
+    ("ECC_NIST_EDWARDS25519", KeySpec::Ed25519),
+    ("ML_DSA_44", KeySpec::MlDsa(CKP_ML_DSA_44)),
+    ("ML_DSA_65", KeySpec::MlDsa(CKP_ML_DSA_65)),
+    ("ML_DSA_87", KeySpec::MlDsa(CKP_ML_DSA_87)),
+    ("HMAC_224", KeySpec::Hmac(28)),
+    ("HMAC_256", KeySpec::Hmac(32)),
+    ("HMAC_384", KeySpec::Hmac(48)),
+    ("HMAC_512", KeySpec::Hmac(64)),
 ];
 
 /// In the order of DescribeKey: cosign takes the first.
 const ALGORITHMS: [Algorithm; 20] = {
-    use Usage::{Agree, Encrypt, Mac, Sign};
-    const RSA: fn(Spec) -> bool = |spec| matches!(spec, Spec::Rsa(_));
+    use KeyUsage::{Agree, Encrypt, Mac, Sign};
+    const RSA: fn(KeySpec) -> bool = |spec| matches!(spec, KeySpec::Rsa(_));
     const fn row(
         name: &'static str,
-        usage: Usage,
-        fits: fn(Spec) -> bool,
+        usage: KeyUsage,
+        fits: fn(KeySpec) -> bool,
         kind: u64,
-        form: Form,
+        form: ParameterForm,
     ) -> Algorithm {
         Algorithm { name, usage, fits, kind, form }
     }
     [
-        row(SYMMETRIC_DEFAULT, Encrypt, |spec| spec == Spec::Aes, CKM_AES_GCM, Form::Plain),
-        row("RSAES_OAEP_SHA_1", Encrypt, RSA, CKM_RSA_PKCS_OAEP, Form::Oaep(SHA_1)),
-        row("RSAES_OAEP_SHA_256", Encrypt, RSA, CKM_RSA_PKCS_OAEP, Form::Oaep(SHA_256)),
-        row("RSASSA_PKCS1_V1_5_SHA_256", Sign, RSA, CKM_SHA256_RSA_PKCS, Form::Plain),
-        row("RSASSA_PKCS1_V1_5_SHA_384", Sign, RSA, CKM_SHA384_RSA_PKCS, Form::Plain),
-        row("RSASSA_PKCS1_V1_5_SHA_512", Sign, RSA, CKM_SHA512_RSA_PKCS, Form::Plain),
-        row("RSASSA_PSS_SHA_256", Sign, RSA, CKM_SHA256_RSA_PKCS_PSS, Form::Pss(SHA_256)),
-        row("RSASSA_PSS_SHA_384", Sign, RSA, CKM_SHA384_RSA_PKCS_PSS, Form::Pss(SHA_384)),
-        row("RSASSA_PSS_SHA_512", Sign, RSA, CKM_SHA512_RSA_PKCS_PSS, Form::Pss(SHA_512)),
-        row("ECDSA_SHA_256", Sign, |spec| spec.has_curve_of(256), CKM_ECDSA_SHA256, Form::Plain),
-        row("ECDSA_SHA_384", Sign, |spec| spec.has_curve_of(384), CKM_ECDSA_SHA384, Form::Plain),
-        row("ECDSA_SHA_512", Sign, |spec| spec.has_curve_of(521), CKM_ECDSA_SHA512, Form::Plain),
-        row("ED25519_SHA_512", Sign, |spec| spec == Spec::Ed25519, CKM_EDDSA, Form::Plain),
-        row("ED25519_PH_SHA_512", Sign, |spec| spec == Spec::Ed25519, CKM_EDDSA, Form::Prehash),
+        row(
+            SYMMETRIC_DEFAULT,
+            Encrypt,
+            |spec| spec == KeySpec::Aes,
+            CKM_AES_GCM,
+            ParameterForm::Plain,
+        ),
+        row("RSAES_OAEP_SHA_1", Encrypt, RSA, CKM_RSA_PKCS_OAEP, ParameterForm::Oaep(SHA_1)),
+        row("RSAES_OAEP_SHA_256", Encrypt, RSA, CKM_RSA_PKCS_OAEP, ParameterForm::Oaep(SHA_256)),
+        row("RSASSA_PKCS1_V1_5_SHA_256", Sign, RSA, CKM_SHA256_RSA_PKCS, ParameterForm::Plain),
+        row("RSASSA_PKCS1_V1_5_SHA_384", Sign, RSA, CKM_SHA384_RSA_PKCS, ParameterForm::Plain),
+        row("RSASSA_PKCS1_V1_5_SHA_512", Sign, RSA, CKM_SHA512_RSA_PKCS, ParameterForm::Plain),
+        row("RSASSA_PSS_SHA_256", Sign, RSA, CKM_SHA256_RSA_PKCS_PSS, ParameterForm::Pss(SHA_256)),
+        row("RSASSA_PSS_SHA_384", Sign, RSA, CKM_SHA384_RSA_PKCS_PSS, ParameterForm::Pss(SHA_384)),
+        row("RSASSA_PSS_SHA_512", Sign, RSA, CKM_SHA512_RSA_PKCS_PSS, ParameterForm::Pss(SHA_512)),
+        row(
+            "ECDSA_SHA_256",
+            Sign,
+            |spec| spec.has_curve_of(256),
+            CKM_ECDSA_SHA256,
+            ParameterForm::Plain,
+        ),
+        row(
+            "ECDSA_SHA_384",
+            Sign,
+            |spec| spec.has_curve_of(384),
+            CKM_ECDSA_SHA384,
+            ParameterForm::Plain,
+        ),
+        row(
+            "ECDSA_SHA_512",
+            Sign,
+            |spec| spec.has_curve_of(521),
+            CKM_ECDSA_SHA512,
+            ParameterForm::Plain,
+        ),
+        row(
+            "ED25519_SHA_512",
+            Sign,
+            |spec| spec == KeySpec::Ed25519,
+            CKM_EDDSA,
+            ParameterForm::Plain,
+        ),
+        row(
+            "ED25519_PH_SHA_512",
+            Sign,
+            |spec| spec == KeySpec::Ed25519,
+            CKM_EDDSA,
+            ParameterForm::Prehash,
+        ),
         row(
             "ML_DSA_SHAKE_256",
             Sign,
-            |spec| matches!(spec, Spec::MlDsa(_)),
+            |spec| matches!(spec, KeySpec::MlDsa(_)),
             CKM_ML_DSA,
-            Form::Plain,
+            ParameterForm::Plain,
         ),
-        row("HMAC_SHA_224", Mac, |spec| spec == Spec::Hmac(28), CKM_SHA224_HMAC, Form::Plain),
-        row("HMAC_SHA_256", Mac, |spec| spec == Spec::Hmac(32), CKM_SHA256_HMAC, Form::Plain),
-        row("HMAC_SHA_384", Mac, |spec| spec == Spec::Hmac(48), CKM_SHA384_HMAC, Form::Plain),
-        row("HMAC_SHA_512", Mac, |spec| spec == Spec::Hmac(64), CKM_SHA512_HMAC, Form::Plain),
+        row(
+            "HMAC_SHA_224",
+            Mac,
+            |spec| spec == KeySpec::Hmac(28),
+            CKM_SHA224_HMAC,
+            ParameterForm::Plain,
+        ),
+        row(
+            "HMAC_SHA_256",
+            Mac,
+            |spec| spec == KeySpec::Hmac(32),
+            CKM_SHA256_HMAC,
+            ParameterForm::Plain,
+        ),
+        row(
+            "HMAC_SHA_384",
+            Mac,
+            |spec| spec == KeySpec::Hmac(48),
+            CKM_SHA384_HMAC,
+            ParameterForm::Plain,
+        ),
+        row(
+            "HMAC_SHA_512",
+            Mac,
+            |spec| spec == KeySpec::Hmac(64),
+            CKM_SHA512_HMAC,
+            ParameterForm::Plain,
+        ),
         row(
             "ECDH",
             Agree,
-            |spec| matches!(spec, Spec::Ec(curve) if curve != Curve::Secp256k1),
+            |spec| matches!(spec, KeySpec::Ec(curve) if curve != Curve::Secp256k1),
             CKM_ECDH1_DERIVE,
-            Form::Plain,
+            ParameterForm::Plain,
         ),
     ]
 };
 
 /// A key's type and size.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Spec {
+pub(crate) enum KeySpec {
     Aes,
     /// The key's bytes.
     Hmac(u64),
@@ -93,7 +153,7 @@ pub(crate) enum Spec {
     MlDsa(u64),
 }
 
-impl Spec {
+impl KeySpec {
     pub(crate) fn named(name: &str) -> Option<Self> {
         SPECS.iter().find(|(known, _)| *known == name).map(|(_, spec)| *spec)
     }
@@ -108,7 +168,7 @@ impl Spec {
         }
     }
 
-    pub(crate) fn algorithms(self, usage: Usage) -> impl Iterator<Item = &'static Algorithm> {
+    pub(crate) fn algorithms(self, usage: KeyUsage) -> impl Iterator<Item = &'static Algorithm> {
         ALGORITHMS
             .iter()
             .filter(move |algorithm| algorithm.usage == usage && (algorithm.fits)(self))
@@ -124,9 +184,9 @@ impl Spec {
     }
 
     /// The template of the secret or private key.
-    pub(crate) fn attributes(self, label: &str, uses: &[u64]) -> Attributes {
+    pub(crate) fn attributes(self, label: &str, uses: &[u64]) -> TemplateBuilder {
         let class = if self.secret_bytes().is_some() { CKO_SECRET_KEY } else { CKO_PRIVATE_KEY };
-        Attributes::key(class, self.type_and_generator().0, label, uses)
+        TemplateBuilder::key(class, self.type_and_generator().0, label, uses)
     }
 
     /// The request that generates such a key or pair.
@@ -171,8 +231,8 @@ impl Spec {
         Some(Operation::CreateObject(CreateObject { template: public.template() }))
     }
 
-    fn public_attributes(self, label: &str, uses: &[u64]) -> Attributes {
-        let public = Attributes::key(CKO_PUBLIC_KEY, self.type_and_generator().0, label, uses);
+    fn public_attributes(self, label: &str, uses: &[u64]) -> TemplateBuilder {
+        let public = TemplateBuilder::key(CKO_PUBLIC_KEY, self.type_and_generator().0, label, uses);
         match self {
             Self::Ec(curve) => public.bytes(CKA_EC_PARAMS, curve.params()),
             Self::Ed25519 => {
@@ -201,14 +261,14 @@ impl Spec {
 
 /// KMS's `KeyUsage`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Usage {
+pub(crate) enum KeyUsage {
     Encrypt,
     Sign,
     Mac,
     Agree,
 }
 
-impl Usage {
+impl KeyUsage {
     pub(crate) const ALL: [Self; 4] = [Self::Encrypt, Self::Sign, Self::Mac, Self::Agree];
 
     pub(crate) fn named(name: &str) -> Option<Self> {
@@ -254,22 +314,22 @@ impl Usage {
 
 pub(crate) struct Algorithm {
     pub(crate) name: &'static str,
-    usage: Usage,
-    fits: fn(Spec) -> bool,
+    usage: KeyUsage,
+    fits: fn(KeySpec) -> bool,
     /// `CKM_…`
     kind: u64,
-    pub(crate) form: Form,
+    pub(crate) form: ParameterForm,
 }
 
 impl Algorithm {
     pub(crate) fn mechanism(&self) -> Mechanism {
         let parameter = match self.form {
-            Form::Plain => None,
-            Form::Oaep(hash) => Some(Parameter::Oaep(hash.oaep())),
-            Form::Pss(Hash { kind, mgf, bytes }) => {
+            ParameterForm::Plain => None,
+            ParameterForm::Oaep(hash) => Some(Parameter::Oaep(hash.oaep())),
+            ParameterForm::Pss(Hash { kind, mgf, bytes }) => {
                 Some(Parameter::Pss(PssParameter { hash: kind, mgf, salt_length: bytes }))
             }
-            Form::Prehash => {
+            ParameterForm::Prehash => {
                 Some(Parameter::Eddsa(EddsaParameter { prehash: true, context: Vec::new() }))
             }
         };
@@ -279,7 +339,7 @@ impl Algorithm {
 
 /// The parameter of an algorithm's mechanism.
 #[derive(Clone, Copy)]
-pub(crate) enum Form {
+pub(crate) enum ParameterForm {
     Plain,
     Oaep(Hash),
     Pss(Hash),

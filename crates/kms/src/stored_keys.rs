@@ -4,7 +4,7 @@
 use strongroom_wire::health::{Problem, Severity};
 
 use crate::account::Account;
-use crate::cluster::{Cluster, Listing, Record, Source, View};
+use crate::cluster::{Attempt, Cluster, Record, RecordFilter, RecordSource};
 use crate::error::Result;
 use crate::key::{KEYS, KeyValue};
 use crate::policy::{KnownPrincipals, Policy};
@@ -27,7 +27,8 @@ pub struct PolicyFinding {
 
 /// The findings of all keys that are not pending deletion.
 pub(crate) fn review_policies(cluster: &Cluster, account: &Account) -> Result<Vec<PolicyFinding>> {
-    let principals = cluster.run(Source::Fresh, |view| KnownPrincipals::read(view, account))?;
+    let principals =
+        cluster.run(RecordSource::Fresh, |view| KnownPrincipals::read(view, account))?;
     let mut findings = Vec::new();
     for_each_key(cluster, |key| {
         let (key_arn, policy) = (account.arn(&key.name), Policy::parse(&key.value.policy));
@@ -70,11 +71,12 @@ pub(crate) fn mark_disabled(cluster: &Cluster) -> Result<()> {
     }
     let is_unmarked = |key: &Record<KeyValue>| key.value.disabled && !key.content.disabled;
     for_each_key(cluster, |key| {
-        let rewrite = |view: &View<'_>| match view.get(&key.name)?.filter(|key| is_unmarked(key)) {
+        let rewrite = |view: &Attempt<'_>| match view.get(&key.name)?.filter(|key| is_unmarked(key))
+        {
             Some(key) => view.put(key.changed(|_, _| {})),
             None => Ok(()),
         };
-        if is_unmarked(key) { cluster.run(Source::Fresh, rewrite) } else { Ok(()) }
+        if is_unmarked(key) { cluster.run(RecordSource::Fresh, rewrite) } else { Ok(()) }
     })
 }
 
@@ -84,8 +86,9 @@ fn for_each_key(
 ) -> Result<()> {
     let mut after = String::new();
     loop {
-        let listing = Listing { prefix: KEYS, parent: "", after: &after };
-        let page = cluster.run(Source::Fresh, |view| view.list(listing, PAGE_KEYS, |_| true))?;
+        let listing = RecordFilter { prefix: KEYS, parent: "", after: &after };
+        let page =
+            cluster.run(RecordSource::Fresh, |view| view.list(listing, PAGE_KEYS, |_| true))?;
         page.iter().try_for_each(&mut visit)?;
         match page.last() {
             Some(last) if page.len() == PAGE_KEYS => after.clone_from(&last.name),

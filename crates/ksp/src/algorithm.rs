@@ -31,7 +31,7 @@ pub(crate) struct Algorithm {
     /// NCRYPT_ALLOW_…_FLAGs that a key can have.
     pub(crate) usages: u32,
     /// Lengths of keys in bits.
-    pub(crate) lengths: Lengths,
+    pub(crate) lengths: SupportedLengths,
     /// CKK_…
     pub(crate) key_type: u64,
     /// CKM_…_KEY_PAIR_GEN.
@@ -44,14 +44,14 @@ pub(crate) struct Algorithm {
 
 /// NCRYPT_SUPPORTED_LENGTHS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Lengths {
+pub(crate) struct SupportedLengths {
     pub(crate) min: u32,
     pub(crate) max: u32,
     pub(crate) step: u32,
     pub(crate) default: u32,
 }
 
-impl Lengths {
+impl SupportedLengths {
     const fn only(bits: u32) -> Self {
         Self { min: bits, max: bits, step: 0, default: bits }
     }
@@ -69,7 +69,7 @@ pub(crate) const ALGORITHMS: [Algorithm; 7] = [
         class: ENCRYPTION_CLASS,
         operations: ENCRYPTION | SIGNATURE,
         usages: ALLOW_SIGNING | ALLOW_DECRYPT,
-        lengths: Lengths { min: 2048, max: 4096, step: 1024, default: 2048 },
+        lengths: SupportedLengths { min: 2048, max: 4096, step: 1024, default: 2048 },
         key_type: CKK_RSA,
         generation: CKM_RSA_PKCS_KEY_PAIR_GEN,
         curve: &[],
@@ -94,7 +94,7 @@ const fn ecdsa(name: &'static str, bits: u32, curve: &'static [u8], magic: [u8; 
         class: SIGNATURE_CLASS,
         operations: SIGNATURE,
         usages: ALLOW_SIGNING,
-        lengths: Lengths::only(bits),
+        lengths: SupportedLengths::only(bits),
         key_type: CKK_EC,
         generation: CKM_EC_KEY_PAIR_GEN,
         curve,

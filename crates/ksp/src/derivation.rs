@@ -6,7 +6,7 @@ use strongroom_wire::wipe::Wiped;
 use crate::status::{Result, Status};
 
 /// NCryptBuffers, by their KDF_… numbers.
-pub(crate) type Given<'a> = [(u32, &'a [u8])];
+pub(crate) type KdfParameters<'a> = [(u32, &'a [u8])];
 
 const HASH_ALGORITHM: u32 = 0;
 const SECRET_PREPEND: u32 = 1;
@@ -30,7 +30,7 @@ static HASHES: [Hash; 4] = [
 pub(crate) fn derive(
     secret: &Wiped,
     kdf: &str,
-    given: &Given<'_>,
+    given: &KdfParameters<'_>,
     secret_is_key: bool,
 ) -> Result<Wiped> {
     // Each may be there several times, one piece after another.

@@ -23,14 +23,14 @@ enum Object {
     Secret(Arc<Wiped>),
 }
 
-struct Table {
+struct HandleTable {
     /// Odd, so that nobody takes one for an address that can be read.
     next: Handle,
     objects: HashMap<Handle, Object>,
 }
 
-static TABLE: LazyLock<RwLock<Table>> =
-    LazyLock::new(|| RwLock::new(Table { next: 1, objects: HashMap::new() }));
+static TABLE: LazyLock<RwLock<HandleTable>> =
+    LazyLock::new(|| RwLock::new(HandleTable { next: 1, objects: HashMap::new() }));
 
 fn add(object: Object) -> Handle {
     let mut table = TABLE.write().unwrap_or_else(PoisonError::into_inner);

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use strongroom_client::pkcs11::CKR_USER_NOT_LOGGED_IN;
 use strongroom_client::{Client, Config, Error, named_keys};
-pub(crate) use strongroom_guest::lock::lock;
-use strongroom_guest::log;
+pub(crate) use strongroom_ffi_support::lock::lock;
+use strongroom_ffi_support::log;
 use strongroom_wire::limits::FIND_HANDLES_MAX;
 use strongroom_wire::message::{
     Attribute, AttributeReply, DestroyObject, FindObjects, GetAttributes, Operation, Outcome, Role,

@@ -27,20 +27,20 @@ const PUBLIC_EXPONENT: [u8; 3] = [1, 0, 1];
 /// The object behind a key handle.
 pub(crate) struct Key {
     hsm: Arc<Hsm>,
-    state: Mutex<State>,
+    state: Mutex<KeyState>,
 }
 
-enum State {
+enum KeyState {
     /// The state until NCryptFinalizeKey.
-    Draft(Draft),
+    Draft(KeySettings),
     /// While the HSM makes it.
     Making,
-    Made(Arc<Pair>),
+    Made(Arc<KeyPair>),
 }
 
 /// A key's settings before it is made.
 #[derive(Clone)]
-pub(crate) struct Draft {
+pub(crate) struct KeySettings {
     pub(crate) algorithm: &'static Algorithm,
     /// Without one the key lives as long as its handle.
     pub(crate) name: Option<String>,
@@ -54,14 +54,14 @@ pub(crate) struct Draft {
 }
 
 /// A key pair in the HSM, or a public key that somebody has brought in.
-pub(crate) struct Pair {
+pub(crate) struct KeyPair {
     pub(crate) algorithm: &'static Algorithm,
     pub(crate) name: Option<String>,
     pub(crate) public: PublicKey,
     private: Option<u64>,
 }
 
-impl Pair {
+impl KeyPair {
     /// # Errors
     /// NTE_NO_KEY if there is a public key only.
     pub(crate) fn private(&self) -> Result<u64> {
@@ -86,7 +86,7 @@ impl Key {
         {
             return Err(Status::EXISTS);
         }
-        let draft = Draft {
+        let draft = KeySettings {
             algorithm,
             name,
             bits: algorithm.lengths.default,
@@ -94,7 +94,7 @@ impl Key {
             extractable: false,
             overwrite,
         };
-        Ok(Self { hsm, state: Mutex::new(State::Draft(draft)) })
+        Ok(Self { hsm, state: Mutex::new(KeyState::Draft(draft)) })
     }
 
     /// NCryptOpenKey.
@@ -111,7 +111,7 @@ impl Key {
         };
         let (algorithm, public) = PublicKey::of(&hsm, private)?.ok_or(Status::BAD_KEYSET)?;
         let name = Some(name.to_owned());
-        Ok(Self::of(hsm, Pair { algorithm, name, public, private: Some(private) }))
+        Ok(Self::of(hsm, KeyPair { algorithm, name, public, private: Some(private) }))
     }
 
     /// NCryptImportKey, of a public key: it is in the HSM when it is used.
@@ -120,21 +120,21 @@ impl Key {
     /// The errors of [`PublicKey::read`].
     pub(crate) fn import(hsm: Arc<Hsm>, blob: &[u8]) -> Result<Self> {
         let (algorithm, public) = PublicKey::read(blob)?;
-        Ok(Self::of(hsm, Pair { algorithm, name: None, public, private: None }))
+        Ok(Self::of(hsm, KeyPair { algorithm, name: None, public, private: None }))
     }
 
-    fn of(hsm: Arc<Hsm>, pair: Pair) -> Self {
-        Self { hsm, state: Mutex::new(State::Made(Arc::new(pair))) }
+    fn of(hsm: Arc<Hsm>, pair: KeyPair) -> Self {
+        Self { hsm, state: Mutex::new(KeyState::Made(Arc::new(pair))) }
     }
 
     /// The key, once it is made.
     ///
     /// # Errors
     /// NTE_BAD_KEY_STATE before.
-    pub(crate) fn made(&self) -> Result<Arc<Pair>> {
+    pub(crate) fn made(&self) -> Result<Arc<KeyPair>> {
         match &*lock(&self.state) {
-            State::Made(pair) => Ok(Arc::clone(pair)),
-            State::Draft(_) | State::Making => Err(Status::BAD_KEY_STATE),
+            KeyState::Made(pair) => Ok(Arc::clone(pair)),
+            KeyState::Draft(_) | KeyState::Making => Err(Status::BAD_KEY_STATE),
         }
     }
 
@@ -142,10 +142,10 @@ impl Key {
     ///
     /// # Errors
     /// NTE_BAD_KEY_STATE afterwards.
-    pub(crate) fn draft<T>(&self, then: impl FnOnce(&mut Draft) -> Result<T>) -> Result<T> {
+    pub(crate) fn draft<T>(&self, then: impl FnOnce(&mut KeySettings) -> Result<T>) -> Result<T> {
         match &mut *lock(&self.state) {
-            State::Draft(draft) => then(draft),
-            State::Made(_) | State::Making => Err(Status::BAD_KEY_STATE),
+            KeyState::Draft(draft) => then(draft),
+            KeyState::Made(_) | KeyState::Making => Err(Status::BAD_KEY_STATE),
         }
     }
 
@@ -160,15 +160,15 @@ impl Key {
     pub(crate) fn finalise(&self) -> Result {
         let draft = {
             let mut state = lock(&self.state);
-            let State::Draft(draft) = &*state else { return Err(Status::BAD_KEY_STATE) };
+            let KeyState::Draft(draft) = &*state else { return Err(Status::BAD_KEY_STATE) };
             let draft = draft.clone();
-            *state = State::Making;
+            *state = KeyState::Making;
             draft
         };
         let made = make(&self.hsm, &draft);
         let (state, result) = match made {
-            Ok(pair) => (State::Made(Arc::new(pair)), Ok(())),
-            Err(status) => (State::Draft(draft), Err(status)),
+            Ok(pair) => (KeyState::Made(Arc::new(pair)), Ok(())),
+            Err(status) => (KeyState::Draft(draft), Err(status)),
         };
         *lock(&self.state) = state;
         result
@@ -314,7 +314,7 @@ fn private_keys(hsm: &Hsm, name: &str) -> Result<Vec<u64>> {
     hsm.find(&[(CKA_CLASS, number(CKO_PRIVATE_KEY)), (CKA_LABEL, name.as_bytes().to_vec())])
 }
 
-fn make(hsm: &Hsm, draft: &Draft) -> Result<Pair> {
+fn make(hsm: &Hsm, draft: &KeySettings) -> Result<KeyPair> {
     let before = match &draft.name {
         Some(name) => private_keys(hsm, name)?,
         None => Vec::new(),
@@ -339,11 +339,11 @@ fn make(hsm: &Hsm, draft: &Draft) -> Result<Pair> {
             None => hsm.destroy(old)?,
         }
     }
-    Ok(Pair { algorithm, name: draft.name.clone(), public, private: Some(private) })
+    Ok(KeyPair { algorithm, name: draft.name.clone(), public, private: Some(private) })
 }
 
 /// Gives the private key's handle.
-fn generate(hsm: &Hsm, draft: &Draft) -> Result<u64> {
+fn generate(hsm: &Hsm, draft: &KeySettings) -> Result<u64> {
     let label = draft.name.clone().unwrap_or_default().into_bytes();
     let shared = [(CKA_TOKEN, boolean(draft.name.is_some())), (CKA_LABEL, label)];
     let signs = boolean(draft.usage & ALLOW_SIGNING != 0);

@@ -37,7 +37,7 @@ pub mod windows;
 /// Starts the log once, since a caller gets only a status code.
 fn start_log() {
     static STARTED: std::sync::Once = std::sync::Once::new();
-    STARTED.call_once(|| strongroom_guest::log::start("strongroom-ksp"));
+    STARTED.call_once(|| strongroom_ffi_support::log::start("strongroom-ksp"));
 }
 
 /// The provider's names in Windows: that of CloudHSM's Client SDK 5, and that of SDK 3.

@@ -10,13 +10,13 @@ use crate::public_key::PublicKey;
 use crate::status::{Result, Status};
 
 /// An enumeration's state.
-pub(crate) struct List {
+pub(crate) struct KeyEnumeration {
     hsm: Arc<Hsm>,
     /// The remaining handles, the next one last.
     handles: Vec<u64>,
 }
 
-impl List {
+impl KeyEnumeration {
     pub(crate) fn begin(hsm: Arc<Hsm>) -> Result<Self> {
         let mut handles = hsm.find(&[(CKA_CLASS, number(CKO_PRIVATE_KEY))])?;
         handles.reverse();

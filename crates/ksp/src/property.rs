@@ -4,9 +4,9 @@
 
 use strongroom_client::pkcs11::{CKA_DECRYPT, CKA_DERIVE, CKA_EXTRACTABLE, CKA_SIGN};
 
-use crate::algorithm::Lengths;
+use crate::algorithm::SupportedLengths;
 use crate::hsm::lock;
-use crate::key::{Draft, Key, NAME_CHARS_MAX, Pair};
+use crate::key::{Key, KeyPair, KeySettings, NAME_CHARS_MAX};
 use crate::provider::Provider;
 use crate::status::{Result, Status};
 
@@ -64,7 +64,7 @@ pub(crate) fn set_of_provider(provider: &Provider, property: &str, value: &[u8])
 /// NTE_NOT_SUPPORTED for a property that it doesn't have.
 pub(crate) fn of_key(key: &Key, property: &str) -> Result<Vec<u8>> {
     let made = key.made().ok();
-    let drafted = |value: fn(&Draft) -> u32| key.draft(|draft| Ok(value(draft)));
+    let drafted = |value: fn(&KeySettings) -> u32| key.draft(|draft| Ok(value(draft)));
     let (algorithm, name) = match &made {
         Some(pair) => (pair.algorithm, pair.name.clone()),
         None => key.draft(|draft| Ok((draft.algorithm, draft.name.clone())))?,
@@ -74,7 +74,7 @@ pub(crate) fn of_key(key: &Key, property: &str) -> Result<Vec<u8>> {
         "Algorithm Name" => text(algorithm.name),
         "Algorithm Group" => text(algorithm.group),
         "Lengths" => {
-            let Lengths { min, max, step, default } = algorithm.lengths;
+            let SupportedLengths { min, max, step, default } = algorithm.lengths;
             [min, max, step, default].into_iter().flat_map(u32::to_le_bytes).collect()
         }
         "Length" => number(match &made {
@@ -102,7 +102,7 @@ pub(crate) fn of_key(key: &Key, property: &str) -> Result<Vec<u8>> {
     })
 }
 
-fn usage(key: &Key, pair: &Pair) -> Result<u32> {
+fn usage(key: &Key, pair: &KeyPair) -> Result<u32> {
     let kinds = [CKA_SIGN, CKA_DECRYPT, CKA_DERIVE];
     let [signs, decrypts, derives] = key.hsm().attributes(pair.private()?, kinds)?;
     let flag = |value: &[u8], flag| if value == [1] { flag } else { 0 };

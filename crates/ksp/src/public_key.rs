@@ -11,12 +11,12 @@ use crate::status::{Result, Status};
 
 /// A key pair's public key.
 pub(crate) struct PublicKey {
-    parts: Parts,
+    parts: PublicKeyComponents,
     /// The HSM's session object, made when it is first needed.
     object: Mutex<Option<u64>>,
 }
 
-enum Parts {
+enum PublicKeyComponents {
     Rsa {
         modulus: Vec<u8>,
         exponent: Vec<u8>,
@@ -46,9 +46,12 @@ impl PublicKey {
         let agrees = !curve.is_empty() && derives == [1] && signs != [1];
         let Some(algorithm) = Algorithm::of(key_type, &curve, agrees) else { return Ok(None) };
         let parts = if algorithm.is_rsa() {
-            Parts::Rsa { modulus: without_zeros(modulus), exponent: without_zeros(exponent) }
+            PublicKeyComponents::Rsa {
+                modulus: without_zeros(modulus),
+                exponent: without_zeros(exponent),
+            }
         } else {
-            Parts::Ec { curve: algorithm.curve, point }
+            PublicKeyComponents::Ec { curve: algorithm.curve, point }
         };
         Ok(Some((algorithm, Self { parts, object: Mutex::new(None) })))
     }
@@ -69,7 +72,7 @@ impl PublicKey {
             let (exponent, modulus) = (number(2)? as usize, number(3)? as usize);
             let numbers = blob.get(24..).filter(|rest| rest.len() == exponent + modulus);
             let (exponent, modulus) = numbers.ok_or(Status::BAD_DATA)?.split_at(exponent);
-            Parts::Rsa {
+            PublicKeyComponents::Rsa {
                 modulus: without_zeros(modulus.to_vec()),
                 exponent: without_zeros(exponent.to_vec()),
             }
@@ -79,7 +82,7 @@ impl PublicKey {
             let coordinates = coordinates.ok_or(Status::BAD_DATA)?;
             let length = 1 + coordinates.len() as u8;
             let head = if length < 0x80 { vec![4, length, 4] } else { vec![4, 0x81, length, 4] };
-            Parts::Ec { curve: algorithm.curve, point: [&head, coordinates].concat() }
+            PublicKeyComponents::Ec { curve: algorithm.curve, point: [&head, coordinates].concat() }
         };
         Ok((algorithm, Self { parts, object: Mutex::new(None) }))
     }
@@ -87,26 +90,26 @@ impl PublicKey {
     /// CKA_EC_POINT; empty for RSA.
     pub(crate) fn point(&self) -> &[u8] {
         match &self.parts {
-            Parts::Rsa { .. } => &[],
-            Parts::Ec { point, .. } => point,
+            PublicKeyComponents::Rsa { .. } => &[],
+            PublicKeyComponents::Ec { point, .. } => point,
         }
     }
 
     /// The length of an RSA key's modulus, or of a coordinate, in bytes.
     pub(crate) fn size(&self) -> usize {
         match &self.parts {
-            Parts::Rsa { modulus, .. } => modulus.len(),
-            Parts::Ec { point, .. } => coordinates(point).len() / 2,
+            PublicKeyComponents::Rsa { modulus, .. } => modulus.len(),
+            PublicKeyComponents::Ec { point, .. } => coordinates(point).len() / 2,
         }
     }
 
     pub(crate) fn bits(&self, algorithm: &Algorithm) -> u32 {
         match &self.parts {
-            Parts::Rsa { modulus, .. } => {
+            PublicKeyComponents::Rsa { modulus, .. } => {
                 let unused = modulus.first().map_or(0, |byte| byte.leading_zeros());
                 modulus.len() as u32 * 8 - unused
             }
-            Parts::Ec { .. } => algorithm.lengths.max,
+            PublicKeyComponents::Ec { .. } => algorithm.lengths.max,
         }
     }
 
@@ -114,11 +117,13 @@ impl PublicKey {
     /// the parts, big-endian.
     pub(crate) fn blob(&self, algorithm: &Algorithm) -> Vec<u8> {
         let (numbers, parts) = match &self.parts {
-            Parts::Rsa { modulus, exponent } => (
+            PublicKeyComponents::Rsa { modulus, exponent } => (
                 vec![self.bits(algorithm), exponent.len() as u32, modulus.len() as u32, 0, 0],
                 [exponent.as_slice(), modulus.as_slice()].concat(),
             ),
-            Parts::Ec { point, .. } => (vec![self.size() as u32], coordinates(point).to_vec()),
+            PublicKeyComponents::Ec { point, .. } => {
+                (vec![self.size() as u32], coordinates(point).to_vec())
+            }
         };
         let head = std::iter::once(algorithm.magic).chain(numbers).flat_map(u32::to_le_bytes);
         head.chain(parts).collect()
@@ -127,10 +132,10 @@ impl PublicKey {
     /// A template that matches this key's public objects.
     pub(crate) fn template(&self) -> Vec<(u64, Vec<u8>)> {
         let (key_type, parts) = match &self.parts {
-            Parts::Rsa { modulus, exponent } => {
+            PublicKeyComponents::Rsa { modulus, exponent } => {
                 (CKK_RSA, [(CKA_MODULUS, &modulus[..]), (CKA_PUBLIC_EXPONENT, &exponent[..])])
             }
-            Parts::Ec { curve, point } => {
+            PublicKeyComponents::Ec { curve, point } => {
                 (CKK_EC, [(CKA_EC_PARAMS, *curve), (CKA_EC_POINT, &point[..])])
             }
         };
@@ -146,7 +151,7 @@ impl PublicKey {
         }
         let mut template = self.template();
         template.extend([(CKA_TOKEN, boolean(false)), (CKA_VERIFY, boolean(true))]);
-        if matches!(self.parts, Parts::Rsa { .. }) {
+        if matches!(self.parts, PublicKeyComponents::Rsa { .. }) {
             template.push((CKA_ENCRYPT, boolean(true)));
         }
         let answer = hsm.call(|| {
@@ -190,7 +195,8 @@ mod tests {
     fn a_public_key_is_exported_as_bcrypt_h_has_it() {
         let key = |parts| PublicKey { parts, object: Mutex::new(None) };
         let modulus = [&[0x80][..], &[7; 255]].concat();
-        let rsa = key(Parts::Rsa { modulus: modulus.clone(), exponent: vec![1, 0, 1] });
+        let rsa =
+            key(PublicKeyComponents::Rsa { modulus: modulus.clone(), exponent: vec![1, 0, 1] });
         let algorithm = Algorithm::named("RSA").unwrap();
         let blob = rsa.blob(algorithm);
         assert_eq!(&blob[..12], b"RSA1\x00\x08\x00\x00\x03\x00\x00\x00");
@@ -205,7 +211,7 @@ mod tests {
         {
             let algorithm = Algorithm::named(name).unwrap();
             let point = [head, vec![9; 2 * size]].concat();
-            let ec = key(Parts::Ec { curve: algorithm.curve, point });
+            let ec = key(PublicKeyComponents::Ec { curve: algorithm.curve, point });
             let blob = ec.blob(algorithm);
             assert_eq!((ec.size(), blob.len()), (size, 8 + 2 * size));
             assert_eq!(blob[4..8], (size as u32).to_le_bytes());

@@ -11,15 +11,15 @@ use strongroom_wire::message::{
     DeriveKey, EcdhParameter, Mechanism, Operation, Parameter, Template,
 };
 
-use crate::abi::param::{Given, Value};
+use crate::abi::param::{InputParams, ParamValue};
 use crate::digest;
 use crate::error::{Result, unexpected_reply};
 use crate::hsm::{self, flag, number};
-use crate::key::{Family, Key};
+use crate::key::{Key, KeyFamily};
 
 /// An agreement.
 #[derive(Clone, Default)]
-pub(crate) struct Agreement {
+pub(crate) struct KeyAgreement {
     key: Option<Arc<Key>>,
     peer: Option<Arc<Key>>,
     /// Whether a key is derived from the secret (ANSI X9.63), and by which hash.
@@ -31,11 +31,11 @@ pub(crate) struct Agreement {
     bytes: usize,
 }
 
-impl Agreement {
-    pub(crate) fn begin(&mut self, key: Option<Arc<Key>>, given: Given<'_>) -> Result<()> {
+impl KeyAgreement {
+    pub(crate) fn begin(&mut self, key: Option<Arc<Key>>, given: InputParams<'_>) -> Result<()> {
         self.key = key.or(self.key.take());
         let key = self.key()?;
-        if key.family() != Family::Ec || !key.has_private() {
+        if key.family() != KeyFamily::Ec || !key.has_private() {
             return Err("only private keys on elliptic curves agree on a secret".into());
         }
         self.set(given)
@@ -56,7 +56,7 @@ impl Agreement {
     }
 
     /// Takes parameters.
-    pub(crate) fn set(&mut self, given: Given<'_>) -> Result<()> {
+    pub(crate) fn set(&mut self, given: InputParams<'_>) -> Result<()> {
         if let Some(kdf) = given.text(c"kdf-type") {
             self.derives = match kdf {
                 "" => false,
@@ -77,14 +77,14 @@ impl Agreement {
     }
 
     /// A parameter's value.
-    pub(crate) fn parameter(&self, name: &CStr) -> Option<Value<'_>> {
+    pub(crate) fn parameter(&self, name: &CStr) -> Option<ParamValue<'_>> {
         Some(match name.to_bytes() {
             // All curves here have the cofactor 1.
-            b"ecdh-cofactor-mode" => Value::Int(0),
-            b"kdf-type" => Value::Text(if self.derives { c"X963KDF" } else { c"" }),
-            b"kdf-digest" => Value::Text(self.hash.map_or(c"", digest::name)),
-            b"kdf-outlen" => Value::Int(self.bytes as i64),
-            b"kdf-ukm" => Value::Octets((&self.shared[..]).into()),
+            b"ecdh-cofactor-mode" => ParamValue::Int(0),
+            b"kdf-type" => ParamValue::Text(if self.derives { c"X963KDF" } else { c"" }),
+            b"kdf-digest" => ParamValue::Text(self.hash.map_or(c"", digest::name)),
+            b"kdf-outlen" => ParamValue::Int(self.bytes as i64),
+            b"kdf-ukm" => ParamValue::Octets((&self.shared[..]).into()),
             _ => return None,
         })
     }

@@ -8,7 +8,7 @@ use x509_cert::spki::AlgorithmIdentifierRef;
 
 /// How something is signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scheme {
+pub(crate) enum SignatureScheme {
     /// RSASSA-PKCS1-v1_5.
     RsaPkcs(Hash),
     /// RSASSA-PSS.
@@ -34,7 +34,7 @@ struct PssParameters<'a> {
     salt_bytes: Option<u32>,
 }
 
-impl Scheme {
+impl SignatureScheme {
     /// The AlgorithmIdentifier in DER; `None` if nobody has given the scheme a name.
     pub(crate) fn identifier(self) -> Option<Vec<u8>> {
         let parameters;
@@ -110,19 +110,19 @@ mod tests {
 
     #[test]
     fn identifiers_are_the_ones_of_certificates() {
-        let of = |scheme: Scheme| hex(&scheme.identifier().unwrap());
-        assert_eq!(of(Scheme::RsaPkcs(Hash::Sha256)), "300d06092a864886f70d01010b0500");
-        assert_eq!(of(Scheme::Ecdsa(Hash::Sha384)), "300a06082a8648ce3d040303");
-        assert_eq!(of(Scheme::Ed25519), "300506032b6570");
-        let pss = Scheme::RsaPss { hash: Hash::Sha256, mgf: Hash::Sha256, salt_bytes: 32 };
+        let of = |scheme: SignatureScheme| hex(&scheme.identifier().unwrap());
+        assert_eq!(of(SignatureScheme::RsaPkcs(Hash::Sha256)), "300d06092a864886f70d01010b0500");
+        assert_eq!(of(SignatureScheme::Ecdsa(Hash::Sha384)), "300a06082a8648ce3d040303");
+        assert_eq!(of(SignatureScheme::Ed25519), "300506032b6570");
+        let pss = SignatureScheme::RsaPss { hash: Hash::Sha256, mgf: Hash::Sha256, salt_bytes: 32 };
         // RFC 4055, section 3.1, of SHA-256 with 32 bytes of salt.
         assert_eq!(
             of(pss),
             "304106092a864886f70d01010a3034a00f300d06096086480165030402010500a11c301a06092a864886f70d\
              010108300d06096086480165030402010500a203020120"
         );
-        let old = Scheme::RsaPss { hash: Hash::Sha1, mgf: Hash::Sha1, salt_bytes: 20 };
+        let old = SignatureScheme::RsaPss { hash: Hash::Sha1, mgf: Hash::Sha1, salt_bytes: 20 };
         assert_eq!(of(old), "300d06092a864886f70d01010a3000");
-        assert_eq!(Scheme::Ecdsa(Hash::Sha512_256).identifier(), None);
+        assert_eq!(SignatureScheme::Ecdsa(Hash::Sha512_256).identifier(), None);
     }
 }

@@ -13,11 +13,11 @@ use strongroom_wire::message::{Decrypt, Mechanism, OaepParameter, Operation, Par
 use subtle::{Choice, ConditionallySelectable as _, ConstantTimeEq as _};
 use zeroize::Zeroizing;
 
-use crate::abi::param::{Given, Value};
+use crate::abi::param::{InputParams, ParamValue};
 use crate::digest;
 use crate::error::Result;
 use crate::hsm;
-use crate::key::{Family, Key};
+use crate::key::{Key, KeyFamily};
 use crate::words::{named, word};
 
 /// How RSA pads.
@@ -71,11 +71,11 @@ impl Cipher {
         &mut self,
         key: Option<Arc<Key>>,
         decrypts: bool,
-        given: Given<'_>,
+        given: InputParams<'_>,
     ) -> Result<()> {
         self.key = key.or(self.key.take());
         let key = self.key()?;
-        if key.family() != Family::Rsa {
+        if key.family() != KeyFamily::Rsa {
             return Err("only RSA keys encrypt".into());
         }
         if decrypts && !key.has_private() {
@@ -89,7 +89,7 @@ impl Cipher {
     }
 
     /// Takes parameters.
-    pub(crate) fn set(&mut self, given: Given<'_>) -> Result<()> {
+    pub(crate) fn set(&mut self, given: InputParams<'_>) -> Result<()> {
         if given.has(c"pad-mode") {
             self.padding = named(&PADDINGS, given, c"pad-mode")
                 .ok_or("RSA encryption is padded by pkcs1, oaep or none")?;
@@ -112,14 +112,14 @@ impl Cipher {
     }
 
     /// A parameter's value.
-    pub(crate) fn parameter(&self, name: &CStr) -> Option<Value<'_>> {
+    pub(crate) fn parameter(&self, name: &CStr) -> Option<ParamValue<'_>> {
         Some(match name.to_bytes() {
             b"pad-mode" => word(&PADDINGS, self.padding)?,
-            b"digest" => Value::Text(digest::name(self.hash)),
-            b"mgf1-digest" => Value::Text(digest::name(self.mgf.unwrap_or(self.hash))),
-            b"oaep-label" => Value::Octets((&self.label[..]).into()),
-            b"tls-client-version" => Value::Int(self.versions[0].into()),
-            b"tls-negotiated-version" => Value::Int(self.versions[1].into()),
+            b"digest" => ParamValue::Text(digest::name(self.hash)),
+            b"mgf1-digest" => ParamValue::Text(digest::name(self.mgf.unwrap_or(self.hash))),
+            b"oaep-label" => ParamValue::Octets((&self.label[..]).into()),
+            b"tls-client-version" => ParamValue::Int(self.versions[0].into()),
+            b"tls-negotiated-version" => ParamValue::Int(self.versions[1].into()),
             _ => return None,
         })
     }

@@ -7,7 +7,7 @@ use strongroom_client::Error;
 
 /// OpenSSL's reason code. Many programs print only its text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reason {
+pub(crate) enum ErrorReason {
     /// The caller asks for something that this provider does not support.
     Call = 1,
     Configuration,
@@ -21,7 +21,7 @@ pub(crate) enum Reason {
     Internal,
 }
 
-impl Reason {
+impl ErrorReason {
     /// All reasons, with texts that say what happened and where to look. A colon would cut a text short in OpenSSL's
     /// output.
     pub(crate) const ALL: [(Self, &CStr); 10] = [
@@ -59,58 +59,58 @@ impl Reason {
 
 /// Why a call fails.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Fault {
-    pub(crate) reason: Reason,
+pub(crate) struct ProviderError {
+    pub(crate) reason: ErrorReason,
     /// A message for the program's operator.
     pub(crate) words: String,
 }
 
 /// The result of the provider's functions.
-pub(crate) type Result<T> = std::result::Result<T, Fault>;
+pub(crate) type Result<T> = std::result::Result<T, ProviderError>;
 
-impl Fault {
-    pub(crate) fn new(reason: Reason, words: impl Into<String>) -> Self {
+impl ProviderError {
+    pub(crate) fn new(reason: ErrorReason, words: impl Into<String>) -> Self {
         Self { reason, words: words.into() }
     }
 }
 
-impl From<&str> for Fault {
+impl From<&str> for ProviderError {
     fn from(words: &str) -> Self {
-        Self::new(Reason::Call, words)
+        Self::new(ErrorReason::Call, words)
     }
 }
 
-impl From<String> for Fault {
+impl From<String> for ProviderError {
     fn from(words: String) -> Self {
-        Self::new(Reason::Call, words)
+        Self::new(ErrorReason::Call, words)
     }
 }
 
-impl From<Error> for Fault {
+impl From<Error> for ProviderError {
     fn from(error: Error) -> Self {
         let reason = match &error {
-            Error::Hsm { status, .. } | Error::Caller { status, .. } => Reason::of(*status),
-            Error::Config(_) => Reason::Configuration,
-            Error::Trust(_) => Reason::NotTrusted,
-            Error::Connection(_) | Error::Start(_) => Reason::NoHsm,
-            _ => Reason::Internal,
+            Error::Hsm { status, .. } | Error::Caller { status, .. } => ErrorReason::of(*status),
+            Error::Config(_) => ErrorReason::Configuration,
+            Error::Trust(_) => ErrorReason::NotTrusted,
+            Error::Connection(_) | Error::Start(_) => ErrorReason::NoHsm,
+            _ => ErrorReason::Internal,
         };
         Self::new(reason, error.to_string())
     }
 }
 
-impl From<strongroom_crypto::Error> for Fault {
+impl From<strongroom_crypto::Error> for ProviderError {
     fn from(error: strongroom_crypto::Error) -> Self {
         error.to_string().into()
     }
 }
 
 /// The reply has the wrong type: a bug on one side.
-pub(crate) fn unexpected_reply() -> Fault {
-    Fault::new(Reason::Internal, "the HSM's reply does not fit the request")
+pub(crate) fn unexpected_reply() -> ProviderError {
+    ProviderError::new(ErrorReason::Internal, "the HSM's reply does not fit the request")
 }
 
 /// There is no PIN.
-pub(crate) fn nobody() -> Fault {
-    Fault::new(Reason::NoPin, "nobody is logged in: set CLOUDHSM_PIN to user:password")
+pub(crate) fn nobody() -> ProviderError {
+    ProviderError::new(ErrorReason::NoPin, "nobody is logged in: set CLOUDHSM_PIN to user:password")
 }

@@ -10,7 +10,7 @@ use strongroom_wire::message::{
     Decrypt, Encrypt, GcmParameter, Mechanism, Operation, Outcome, Parameter,
 };
 
-use crate::abi::param::{Given, Value};
+use crate::abi::param::{InputParams, ParamValue};
 use crate::error::{Result, unexpected_reply};
 use crate::hsm;
 use crate::objects;
@@ -39,7 +39,7 @@ impl Gcm {
         decrypts: bool,
         key: &[u8],
         iv: &[u8],
-        given: Given<'_>,
+        given: InputParams<'_>,
     ) -> Result<()> {
         if !key.is_empty() {
             return Err("the HSM's key has no bytes: name it by the parameter cloudhsm-key".into());
@@ -49,7 +49,7 @@ impl Gcm {
     }
 
     /// Takes parameters.
-    pub(crate) fn set(&mut self, given: Given<'_>) -> Result<()> {
+    pub(crate) fn set(&mut self, given: InputParams<'_>) -> Result<()> {
         if let Some(name) = given.text(c"cloudhsm-key") {
             self.key = Some(named(name)?);
         }
@@ -61,17 +61,17 @@ impl Gcm {
     }
 
     /// A parameter's value.
-    pub(crate) fn parameter(&self, name: &CStr) -> Option<Value<'_>> {
+    pub(crate) fn parameter(&self, name: &CStr) -> Option<ParamValue<'_>> {
         match name.to_bytes() {
-            b"iv" | b"updated-iv" => Some(Value::Octets((&self.iv[..]).into())),
-            b"tag" => Some(Value::Octets((&self.tag[..]).into())),
+            b"iv" | b"updated-iv" => Some(ParamValue::Octets((&self.iv[..]).into())),
+            b"tag" => Some(ParamValue::Octets((&self.tag[..]).into())),
             _ => Self::constant(name),
         }
     }
 
     /// The parameters that all messages share.
-    pub(crate) fn constant(name: &CStr) -> Option<Value<'static>> {
-        Some(Value::Int(match name.to_bytes() {
+    pub(crate) fn constant(name: &CStr) -> Option<ParamValue<'static>> {
+        Some(ParamValue::Int(match name.to_bytes() {
             // EVP_CIPH_GCM_MODE.
             b"mode" => 6,
             // The longest key's length, since the key is not known yet.
@@ -179,10 +179,11 @@ mod tests {
     #[test]
     fn a_key_is_named_and_not_given() {
         let mut gcm = Gcm::default();
-        assert!(gcm.begin(false, &[7; 32], &[], Given::nothing()).is_err());
+        assert!(gcm.begin(false, &[7; 32], &[], InputParams::nothing()).is_err());
         for (name, key) in [(c"0x1F", Some(31)), (c"31", Some(31)), (c"", None), (c"0xg", None)] {
             let mut gcm = Gcm::default();
-            let named = with_given(&[(c"cloudhsm-key", Value::Text(name))], |given| gcm.set(given));
+            let named =
+                with_given(&[(c"cloudhsm-key", ParamValue::Text(name))], |given| gcm.set(given));
             assert_eq!((named.is_ok(), gcm.key), (key.is_some(), key), "{name:?}");
         }
     }

@@ -9,18 +9,18 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, OnceLock, RwLock};
 
 use cryptoki_sys::*;
-use strongroom_client::{Client, Config, Error, Options};
-use strongroom_guest::fork::{PerProcess, watch};
-use strongroom_guest::lock::{lock, read, write};
-use strongroom_guest::shared::Held;
-use strongroom_guest::{library, log};
+use strongroom_client::{Client, ClientOptions, Config, Error};
+use strongroom_ffi_support::fork::{PerProcess, watch};
+use strongroom_ffi_support::lock::{lock, read, write};
+use strongroom_ffi_support::shared::SharedTextId;
+use strongroom_ffi_support::{library, log};
 use strongroom_wire::message::{
     Attribute, AttributeReply, DestroyObject, FindObjects, GetAttributes, Mechanism, Operation,
     Outcome, Sign, Template,
 };
 
-use crate::error::{Fault, Reason, Result, nobody, unexpected_reply};
-use crate::login::Logins;
+use crate::error::{ErrorReason, ProviderError, Result, nobody, unexpected_reply};
+use crate::login::SharedLogin;
 
 /// How the provider names itself to the HSM, for its audit log.
 const PROGRAM: &str = concat!("strongroom-openssl ", env!("CARGO_PKG_VERSION"));
@@ -28,7 +28,7 @@ const PROGRAM: &str = concat!("strongroom-openssl ", env!("CARGO_PKG_VERSION"));
 /// The process's settings at its start.
 struct Settings {
     config: std::result::Result<Config, Error>,
-    logins: Logins,
+    logins: SharedLogin,
 }
 
 static SETTINGS: OnceLock<Settings> = OnceLock::new();
@@ -38,7 +38,7 @@ static LOADED: AtomicUsize = AtomicUsize::new(0);
 struct Connection {
     client: RwLock<Option<Client>>,
     /// One thread at a time connects and logs in. It holds the shared login.
-    turn: Mutex<Option<Held>>,
+    turn: Mutex<Option<SharedTextId>>,
     /// Whether the name of a key was read.
     prepared: AtomicBool,
 }
@@ -69,7 +69,7 @@ pub(crate) fn start() {
             log::configure(&config.logging);
             config.read_ahead();
         }
-        Settings { config, logins: Logins::new() }
+        Settings { config, logins: SharedLogin::new() }
     });
 }
 
@@ -88,7 +88,7 @@ pub(crate) fn end() {
 
 fn settings() -> Result<&'static Settings> {
     let words = "the provider was not loaded";
-    SETTINGS.get().ok_or_else(|| Fault::new(Reason::Internal, words))
+    SETTINGS.get().ok_or_else(|| ProviderError::new(ErrorReason::Internal, words))
 }
 
 /// Whether a PIN was given, so that nobody has to be asked.
@@ -146,7 +146,7 @@ fn connected() -> Result<Client> {
     Ok(client)
 }
 
-fn log_in(how: impl FnOnce(&Logins) -> Result<Option<Held>>) -> Result<()> {
+fn log_in(how: impl FnOnce(&SharedLogin) -> Result<Option<SharedTextId>>) -> Result<()> {
     let mut held = lock(&CONNECTION.get().turn);
     let logins = &settings()?.logins;
     if let Some(new) = how(logins)?
@@ -166,7 +166,7 @@ fn open() -> Result<Client> {
     if let Some(client) = read(&connection.client).as_ref() {
         return Ok(client.clone());
     }
-    let options = Options { program: PROGRAM.to_owned(), library_dir: library::folder() };
+    let options = ClientOptions { program: PROGRAM.to_owned(), library_dir: library::folder() };
     let client = Client::open_with(settings()?.config.clone()?, options)?;
     *write(&connection.client) = Some(client.clone());
     Ok(client)

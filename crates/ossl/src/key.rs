@@ -5,15 +5,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use cryptoki_sys::*;
 use strongroom_crypto::{Curve, Key as PublicKey, KeyKind, Scheme};
-use strongroom_pki::Reference;
+use strongroom_pki::KeyReference;
 
-use crate::abi::param::{Given, Value};
-use crate::error::{Fault, Reason, Result, unexpected_reply};
+use crate::abi::param::{InputParams, ParamValue};
+use crate::error::{ErrorReason, ProviderError, Result, unexpected_reply};
 use crate::hsm;
 
 /// The algorithms of the keys that the provider has, as OpenSSL groups them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Family {
+pub(crate) enum KeyFamily {
     /// RSA, with either padding.
     Rsa,
     /// Elliptic curves of FIPS 186 and SEC 2.
@@ -22,7 +22,7 @@ pub(crate) enum Family {
     Ed25519,
 }
 
-impl Family {
+impl KeyFamily {
     /// OpenSSL's name of the keys.
     pub(crate) fn name(self) -> &'static CStr {
         match self {
@@ -43,7 +43,7 @@ impl Family {
 
 /// A key pair, or a public key alone.
 pub(crate) struct Key {
-    family: Family,
+    family: KeyFamily,
     public: PublicKey,
     spki: Vec<u8>,
     /// The private key's handle.
@@ -61,9 +61,9 @@ impl Key {
 
     fn of(public: PublicKey, handle: Option<u64>) -> Option<Self> {
         let family = match public.kind() {
-            KeyKind::RsaPublic => Family::Rsa,
-            KeyKind::EcPublic(_) => Family::Ec,
-            KeyKind::SchemePublic(Scheme::Ed25519) => Family::Ed25519,
+            KeyKind::RsaPublic => KeyFamily::Rsa,
+            KeyKind::EcPublic(_) => KeyFamily::Ec,
+            KeyKind::SchemePublic(Scheme::Ed25519) => KeyFamily::Ed25519,
             _ => return None,
         };
         let spki = public.to_spki()?;
@@ -71,23 +71,25 @@ impl Key {
     }
 
     /// The key that a file refers to. The HSM is not asked: see [`Key::private`].
-    pub(crate) fn referred(reference: &Reference) -> Option<Self> {
+    pub(crate) fn referred(reference: &KeyReference) -> Option<Self> {
         Self::new(&reference.public_key, Some(reference.handle))
     }
 
     /// A public key out of another provider's parameters; `None` if there is a private one among them, which has no
     /// business here, or if the HSM has no such keys.
-    pub(crate) fn import(family: Family, given: Given<'_>) -> Option<Self> {
+    pub(crate) fn import(family: KeyFamily, given: InputParams<'_>) -> Option<Self> {
         if given.has(c"d") || given.has(c"priv") {
             return None;
         }
         let public = match family {
-            Family::Rsa => PublicKey::from_rsa_public(&given.number(c"n")?, &given.number(c"e")?),
-            Family::Ec => {
+            KeyFamily::Rsa => {
+                PublicKey::from_rsa_public(&given.number(c"n")?, &given.number(c"e")?)
+            }
+            KeyFamily::Ec => {
                 let curve = curve_of(given.text(c"group")?)?;
                 PublicKey::from_ec_public(curve, given.octets(c"pub")?)
             }
-            Family::Ed25519 => {
+            KeyFamily::Ed25519 => {
                 PublicKey::from_scheme_public(Scheme::Ed25519, given.octets(c"pub")?)
             }
         };
@@ -100,7 +102,7 @@ impl Key {
     }
 
     /// Its algorithm.
-    pub(crate) fn family(&self) -> Family {
+    pub(crate) fn family(&self) -> KeyFamily {
         self.family
     }
 
@@ -133,7 +135,7 @@ impl Key {
                     "the key {handle:#x} of this HSM is not the one that the key file speaks of: write \
                      the file again with cloudhsm-cli key generate-file"
                 );
-                return Err(Fault::new(Reason::NoKey, words));
+                return Err(ProviderError::new(ErrorReason::NoKey, words));
             }
             self.confirmed.store(true, Ordering::Relaxed);
         }
@@ -148,9 +150,9 @@ impl Key {
     /// The longest signature in bytes, in OpenSSL's form.
     pub(crate) fn signature_bytes_max(&self) -> usize {
         match self.family {
-            Family::Rsa => self.bytes(),
-            Family::Ed25519 => 64,
-            Family::Ec => {
+            KeyFamily::Rsa => self.bytes(),
+            KeyFamily::Ed25519 => 64,
+            KeyFamily::Ec => {
                 // Two INTEGERs with a zero in front if the top bit may be set, in a SEQUENCE.
                 let both = 2 * (2 + self.public.size_bits() as usize / 8 + 1);
                 both + if both < 128 { 2 } else { 3 }
@@ -159,37 +161,37 @@ impl Key {
     }
 
     /// The parts of a public key by which another provider knows it.
-    pub(crate) fn public_parts(&self) -> Vec<(&'static CStr, Value<'_>)> {
+    pub(crate) fn public_parts(&self) -> Vec<(&'static CStr, ParamValue<'_>)> {
         let names: &[&CStr] = match self.family {
-            Family::Rsa => &[c"n", c"e"],
-            Family::Ec => &[c"group", c"pub"],
-            Family::Ed25519 => &[c"pub"],
+            KeyFamily::Rsa => &[c"n", c"e"],
+            KeyFamily::Ec => &[c"group", c"pub"],
+            KeyFamily::Ed25519 => &[c"pub"],
         };
         names.iter().filter_map(|name| Some((*name, self.parameter(name)?))).collect()
     }
 
     /// A key parameter for OpenSSL; `None` if this key lacks it.
-    pub(crate) fn parameter(&self, name: &CStr) -> Option<Value<'_>> {
+    pub(crate) fn parameter(&self, name: &CStr) -> Option<ParamValue<'_>> {
         let bits = self.public.size_bits();
         Some(match (name.to_str().ok()?, self.family) {
-            ("bits", Family::Ed25519) => Value::Int(256),
-            ("bits", _) => Value::Int(bits.into()),
-            ("security-bits", _) => Value::Int(self.security_bits()),
-            ("max-size", _) => Value::Int(self.signature_bytes_max() as i64),
-            ("default-digest", Family::Rsa | Family::Ec) => Value::Text(c"SHA256"),
+            ("bits", KeyFamily::Ed25519) => ParamValue::Int(256),
+            ("bits", _) => ParamValue::Int(bits.into()),
+            ("security-bits", _) => ParamValue::Int(self.security_bits()),
+            ("max-size", _) => ParamValue::Int(self.signature_bytes_max() as i64),
+            ("default-digest", KeyFamily::Rsa | KeyFamily::Ec) => ParamValue::Text(c"SHA256"),
             // It takes the data itself.
-            ("mandatory-digest", Family::Ed25519) => Value::Text(c""),
-            ("n", Family::Rsa) => Value::Number(self.public.rsa_modulus()?),
-            ("e", Family::Rsa) => Value::Number(self.public.rsa_public_exponent()?),
-            ("group", Family::Ec) => Value::Text(self.group()?),
-            ("encoding", Family::Ec) => Value::Text(c"named_curve"),
-            ("point-format", Family::Ec) => Value::Text(c"uncompressed"),
-            ("field-type", Family::Ec) => Value::Text(c"prime-field"),
-            ("pub" | "encoded-pub-key", Family::Ec) => {
-                Value::Octets(self.public.ec_point()?.into())
+            ("mandatory-digest", KeyFamily::Ed25519) => ParamValue::Text(c""),
+            ("n", KeyFamily::Rsa) => ParamValue::Number(self.public.rsa_modulus()?),
+            ("e", KeyFamily::Rsa) => ParamValue::Number(self.public.rsa_public_exponent()?),
+            ("group", KeyFamily::Ec) => ParamValue::Text(self.group()?),
+            ("encoding", KeyFamily::Ec) => ParamValue::Text(c"named_curve"),
+            ("point-format", KeyFamily::Ec) => ParamValue::Text(c"uncompressed"),
+            ("field-type", KeyFamily::Ec) => ParamValue::Text(c"prime-field"),
+            ("pub" | "encoded-pub-key", KeyFamily::Ec) => {
+                ParamValue::Octets(self.public.ec_point()?.into())
             }
-            ("pub" | "encoded-pub-key", Family::Ed25519) => {
-                Value::Octets(self.public.scheme_public()?.into())
+            ("pub" | "encoded-pub-key", KeyFamily::Ed25519) => {
+                ParamValue::Octets(self.public.scheme_public()?.into())
             }
             _ => return None,
         })
@@ -199,12 +201,12 @@ impl Key {
     fn security_bits(&self) -> i64 {
         let bits = self.public.size_bits();
         match (self.family, bits) {
-            (Family::Rsa, 4096..) => 152,
-            (Family::Rsa, 3072..) => 128,
-            (Family::Rsa, 2048..) => 112,
-            (Family::Rsa, _) => 80,
-            (Family::Ec, _) => i64::from(bits / 2),
-            (Family::Ed25519, _) => 128,
+            (KeyFamily::Rsa, 4096..) => 152,
+            (KeyFamily::Rsa, 3072..) => 128,
+            (KeyFamily::Rsa, 2048..) => 112,
+            (KeyFamily::Rsa, _) => 80,
+            (KeyFamily::Ec, _) => i64::from(bits / 2),
+            (KeyFamily::Ed25519, _) => 128,
         }
     }
 

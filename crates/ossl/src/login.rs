@@ -13,16 +13,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use cryptoki_sys::*;
 use strongroom_client::{Client, Error};
-use strongroom_guest::shared::{self, Held, Note};
+use strongroom_ffi_support::shared::{self, SharedText, SharedTextId};
 use zeroize::Zeroizing;
 
-use crate::error::{Fault, Reason, Result, nobody};
+use crate::error::{ErrorReason, ProviderError, Result, nobody};
 
 /// The PIN's variable, and the one that CloudHSM's first clients had.
 const PIN_VARIABLES: [&str; 2] = ["CLOUDHSM_PIN", "n3fips_password"];
 
 /// The credentials that a program's processes share.
-pub(crate) struct Logins {
+pub(crate) struct SharedLogin {
     /// From the environment, or else the first correct PIN from a URI or a prompt.
     pin: OnceLock<Zeroizing<Vec<u8>>>,
     /// Raised when the PIN was refused: each further attempt would count towards the user's lock-out.
@@ -30,12 +30,12 @@ pub(crate) struct Logins {
     /// Why, if this process or its parent saw it. Loading a key does not report a failed login.
     refusal: OnceLock<String>,
     /// The login with this PIN.
-    shared: &'static Note,
+    shared: &'static SharedText,
     /// The process that loaded the provider.
     parent: u32,
 }
 
-impl Logins {
+impl SharedLogin {
     /// Starts with the PIN of the environment, if there is one.
     pub(crate) fn new() -> Self {
         let pin = PIN_VARIABLES.iter().find_map(|name| std::env::var(name).ok());
@@ -57,7 +57,7 @@ impl Logins {
 
     /// Logs in unless another thread has: as another process did, else by the PIN. Pass the result to [`Self::leave`]
     /// when the process ends.
-    pub(crate) fn log_in(&self, client: &Client) -> Result<Option<Held>> {
+    pub(crate) fn log_in(&self, client: &Client) -> Result<Option<SharedTextId>> {
         if client.logged_in().is_some() {
             return Ok(None);
         }
@@ -87,10 +87,10 @@ impl Logins {
             let words = cause
                 + "CLOUDHSM_PIN was refused, and is not tried again so that the user is not \
                    locked out: restart the program with the right one";
-            return Err(Fault::new(Reason::Login, words));
+            return Err(ProviderError::new(ErrorReason::Login, words));
         }
         prove(client, pin).inspect_err(|fault| {
-            if fault.reason == Reason::Login {
+            if fault.reason == ErrorReason::Login {
                 self.refusal.get_or_init(|| fault.words.clone());
                 self.refused.store(true, Ordering::Relaxed);
             }
@@ -99,7 +99,7 @@ impl Logins {
     }
 
     /// Logs in with a PIN that somebody typed, which is the program's if it had none.
-    pub(crate) fn log_in_with(&self, client: &Client, pin: &[u8]) -> Result<Option<Held>> {
+    pub(crate) fn log_in_with(&self, client: &Client, pin: &[u8]) -> Result<Option<SharedTextId>> {
         if client.logged_in().is_some() {
             return Ok(None);
         }
@@ -108,7 +108,7 @@ impl Logins {
         Ok(first.then(|| self.share(client)).flatten())
     }
 
-    fn share(&self, client: &Client) -> Option<Held> {
+    fn share(&self, client: &Client) -> Option<SharedTextId> {
         self.shared.write(&client.login_to_share()?)
     }
 
@@ -117,7 +117,7 @@ impl Logins {
     }
 
     /// The process no longer uses the login.
-    pub(crate) fn leave(&self, client: Option<&Client>, held: Option<Held>) {
+    pub(crate) fn leave(&self, client: Option<&Client>, held: Option<SharedTextId>) {
         // A child leaves the login for the next child. Without a client there is no connection to log out on.
         let may_end = client.is_some() && !self.is_child();
         let last = held.is_none_or(|held| self.shared.leave(held, may_end) && may_end);
@@ -132,7 +132,7 @@ fn prove(client: &Client, pin: &[u8]) -> Result<()> {
         Ok(()) | Err(Error::Caller { status: CKR_USER_ALREADY_LOGGED_IN, .. }) => Ok(()),
         Err(error) => {
             let words = format!("the login failed: {error}");
-            Err(Fault::new(Fault::from(error).reason, words))
+            Err(ProviderError::new(ProviderError::from(error).reason, words))
         }
     }
 }

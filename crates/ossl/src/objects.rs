@@ -3,7 +3,7 @@
 use cryptoki_sys::*;
 use strongroom_wire::message::AttributeReply;
 
-use crate::error::{Fault, Reason, Result, unexpected_reply};
+use crate::error::{ErrorReason, ProviderError, Result, unexpected_reply};
 use crate::hsm::{self, number};
 use crate::key::Key;
 use crate::uri::Uri;
@@ -51,9 +51,10 @@ pub(crate) fn aes_key(uri: &Uri) -> Result<u64> {
     let found = if uri.is_of_this_token()? { hsm::find(&attributes, 2)? } else { Vec::new() };
     match found[..] {
         [key] => Ok(key),
-        [] => {
-            Err(Fault::new(Reason::NoKey, "the HSM has no such AES key, or it is another user's"))
-        }
+        [] => Err(ProviderError::new(
+            ErrorReason::NoKey,
+            "the HSM has no such AES key, or it is another user's",
+        )),
         _ => {
             Err("several AES keys match the URI: narrow it, or name one by its key-reference"
                 .into())

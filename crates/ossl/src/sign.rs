@@ -8,17 +8,17 @@ use std::sync::Arc;
 
 use cryptoki_sys::*;
 use strongroom_crypto::mechanism::{self, Mechanism};
-use strongroom_crypto::{Hash, Hasher, Kind, Params};
+use strongroom_crypto::{Hash, Hasher, MechanismKind, Params};
 use strongroom_pki::{ecdsa_from_der, ecdsa_to_der};
 use strongroom_wire::limits::DATA_BYTES_MAX;
 use strongroom_wire::message::{self, Parameter, PssParameter};
 
-use crate::abi::param::{Given, Value};
-use crate::algorithm::Scheme;
+use crate::abi::param::{InputParams, ParamValue};
+use crate::algorithm::SignatureScheme;
 use crate::digest;
 use crate::error::Result;
 use crate::hsm;
-use crate::key::{Family, Key};
+use crate::key::{Key, KeyFamily};
 use crate::words::{named, number, word};
 
 /// How RSA pads.
@@ -35,38 +35,38 @@ const PADDINGS: [(Padding, i64, &CStr); 3] =
 
 /// How long PSS's salt is. Each but the last by OpenSSL's number and name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Salt {
+enum PssSaltLength {
     /// As long as the digest.
     Digest,
     /// As long as fits. Verification accepts any length.
     Auto,
     /// As long as fits.
     Max,
-    /// As [`Salt::Auto`], and in a new signature no longer than the digest.
+    /// As [`PssSaltLength::Auto`], and in a new signature no longer than the digest.
     AutoDigestMax,
     Bytes(usize),
 }
 
-const SALTS: [(Salt, i64, &CStr); 4] = [
-    (Salt::Digest, -1, c"digest"),
-    (Salt::Auto, -2, c"auto"),
-    (Salt::Max, -3, c"max"),
-    (Salt::AutoDigestMax, -4, c"auto-digestmax"),
+const SALTS: [(PssSaltLength, i64, &CStr); 4] = [
+    (PssSaltLength::Digest, -1, c"digest"),
+    (PssSaltLength::Auto, -2, c"auto"),
+    (PssSaltLength::Max, -3, c"max"),
+    (PssSaltLength::AutoDigestMax, -4, c"auto-digestmax"),
 ];
 
 /// A signature being made or checked.
 #[derive(Clone)]
-pub(crate) struct Signing {
+pub(crate) struct SignatureOperation {
     key: Option<Arc<Key>>,
     verifies: bool,
     hash: Option<Hash>,
     padding: Padding,
-    salt: Salt,
+    salt: PssSaltLength,
     mgf: Option<Hash>,
     hasher: Option<Hasher>,
 }
 
-impl Signing {
+impl SignatureOperation {
     /// Starts without a key, for this version of OpenSSL.
     pub(crate) fn new(openssl: (u32, u32)) -> Self {
         Self {
@@ -75,7 +75,11 @@ impl Signing {
             hash: None,
             padding: Padding::Pkcs1,
             // FIPS 186-4, 5.5: the salt is no longer than the digest. OpenSSL does so from 3.1 on.
-            salt: if openssl >= (3, 1) { Salt::AutoDigestMax } else { Salt::Auto },
+            salt: if openssl >= (3, 1) {
+                PssSaltLength::AutoDigestMax
+            } else {
+                PssSaltLength::Auto
+            },
             mgf: None,
             hasher: None,
         }
@@ -86,7 +90,7 @@ impl Signing {
         &mut self,
         key: Option<Arc<Key>>,
         verifies: bool,
-        given: Given<'_>,
+        given: InputParams<'_>,
     ) -> Result<()> {
         if key.is_some() {
             self.key = key;
@@ -105,11 +109,11 @@ impl Signing {
         key: Option<Arc<Key>>,
         verifies: bool,
         digest: Option<&str>,
-        given: Given<'_>,
+        given: InputParams<'_>,
     ) -> Result<()> {
         let digest = digest.filter(|name| !name.is_empty());
-        self.begin(key, verifies, Given::nothing())?;
-        if self.key()?.family() == Family::Ed25519 {
+        self.begin(key, verifies, InputParams::nothing())?;
+        if self.key()?.family() == KeyFamily::Ed25519 {
             return match digest {
                 None => self.set(given),
                 Some(_) => Err("Ed25519 signs the data itself: do not name a digest".into()),
@@ -129,7 +133,7 @@ impl Signing {
     }
 
     /// Takes parameters.
-    pub(crate) fn set(&mut self, given: Given<'_>) -> Result<()> {
+    pub(crate) fn set(&mut self, given: InputParams<'_>) -> Result<()> {
         if let Some(name) = given.text(c"digest") {
             let hash = digest::known(name)?;
             if self.hasher.as_ref().is_some_and(|hasher| hasher.hash() != hash) {
@@ -147,7 +151,7 @@ impl Signing {
             }
             let bytes = || usize::try_from(number(given, c"saltlen")?).ok();
             self.salt = named(&SALTS, given, c"saltlen")
-                .or_else(|| bytes().map(Salt::Bytes))
+                .or_else(|| bytes().map(PssSaltLength::Bytes))
                 .ok_or("the salt's length is a number, digest, max or auto")?;
         }
         if let Some(name) = given.text(c"mgf1-digest") {
@@ -162,38 +166,40 @@ impl Signing {
     }
 
     /// A parameter's value.
-    pub(crate) fn parameter(&self, name: &CStr) -> Option<Value<'_>> {
+    pub(crate) fn parameter(&self, name: &CStr) -> Option<ParamValue<'_>> {
         let family = self.key.as_ref()?.family();
         Some(match (name.to_str().ok()?, family) {
-            ("algorithm-id", _) => Value::Octets(self.scheme()?.identifier()?.into()),
-            ("digest", Family::Rsa | Family::Ec) => {
-                Value::Text(self.hash.map_or(c"", digest::name))
+            ("algorithm-id", _) => ParamValue::Octets(self.scheme()?.identifier()?.into()),
+            ("digest", KeyFamily::Rsa | KeyFamily::Ec) => {
+                ParamValue::Text(self.hash.map_or(c"", digest::name))
             }
-            ("digest-size", Family::Ec) => Value::Int(self.hash.map_or(0, Hash::len) as i64),
-            ("pad-mode", Family::Rsa) => word(&PADDINGS, self.padding)?,
-            ("saltlen", Family::Rsa) => match self.salt {
-                Salt::Bytes(bytes) => Value::Int(bytes as i64),
+            ("digest-size", KeyFamily::Ec) => {
+                ParamValue::Int(self.hash.map_or(0, Hash::len) as i64)
+            }
+            ("pad-mode", KeyFamily::Rsa) => word(&PADDINGS, self.padding)?,
+            ("saltlen", KeyFamily::Rsa) => match self.salt {
+                PssSaltLength::Bytes(bytes) => ParamValue::Int(bytes as i64),
                 other => word(&SALTS, other)?,
             },
-            ("mgf1-digest", Family::Rsa) => {
-                Value::Text(self.mgf.or(self.hash).map_or(c"", digest::name))
+            ("mgf1-digest", KeyFamily::Rsa) => {
+                ParamValue::Text(self.mgf.or(self.hash).map_or(c"", digest::name))
             }
             _ => return None,
         })
     }
 
     /// How the signature is named in a certificate.
-    fn scheme(&self) -> Option<Scheme> {
+    fn scheme(&self) -> Option<SignatureScheme> {
         let key = self.key.as_ref()?;
         Some(match (key.family(), self.padding) {
-            (Family::Ed25519, _) => Scheme::Ed25519,
-            (Family::Ec, _) => Scheme::Ecdsa(self.hash?),
-            (Family::Rsa, Padding::Pkcs1) => Scheme::RsaPkcs(self.hash?),
-            (Family::Rsa, Padding::Pss) => {
+            (KeyFamily::Ed25519, _) => SignatureScheme::Ed25519,
+            (KeyFamily::Ec, _) => SignatureScheme::Ecdsa(self.hash?),
+            (KeyFamily::Rsa, Padding::Pkcs1) => SignatureScheme::RsaPkcs(self.hash?),
+            (KeyFamily::Rsa, Padding::Pss) => {
                 let (hash, mgf) = (self.hash?, self.mgf.or(self.hash)?);
-                Scheme::RsaPss { hash, mgf, salt_bytes: self.salt_bytes(key, hash) }
+                SignatureScheme::RsaPss { hash, mgf, salt_bytes: self.salt_bytes(key, hash) }
             }
-            (Family::Rsa, Padding::None) => return None,
+            (KeyFamily::Rsa, Padding::None) => return None,
         })
     }
 
@@ -201,10 +207,10 @@ impl Signing {
     fn salt_bytes(&self, key: &Key, hash: Hash) -> usize {
         let most = salt_bytes_max(key, hash);
         match self.salt {
-            Salt::Bytes(bytes) => bytes,
-            Salt::Digest => hash.len(),
-            Salt::Max | Salt::Auto => most,
-            Salt::AutoDigestMax => most.min(hash.len()),
+            PssSaltLength::Bytes(bytes) => bytes,
+            PssSaltLength::Digest => hash.len(),
+            PssSaltLength::Max | PssSaltLength::Auto => most,
+            PssSaltLength::AutoDigestMax => most.min(hash.len()),
         }
     }
 
@@ -240,7 +246,7 @@ impl Signing {
         let key = self.key()?;
         let row = self.mechanism(key, data)?;
         let parameter = match (row.kind, self.hash) {
-            (Kind::RsaPss, Some(hash)) => Some(Parameter::Pss(PssParameter {
+            (MechanismKind::RsaPss, Some(hash)) => Some(Parameter::Pss(PssParameter {
                 hash: hash.mechanism(),
                 mgf: self.mgf.unwrap_or(hash).mgf().ok_or(UNKNOWN)?,
                 salt_length: self.salt_bytes(key, hash) as u64,
@@ -249,7 +255,7 @@ impl Signing {
         };
         let mechanism = message::Mechanism { kind: row.number, parameter };
         let signature = hsm::sign(key.private()?, &mechanism, data, row.hash.is_some())?;
-        if key.family() == Family::Ec {
+        if key.family() == KeyFamily::Ec {
             return ecdsa_to_der(&signature).map_err(|error| error.to_string().into());
         }
         Ok(signature)
@@ -260,7 +266,7 @@ impl Signing {
         let key = self.key()?;
         let row = self.mechanism(key, data)?;
         let raw;
-        let signature = if key.family() == Family::Ec {
+        let signature = if key.family() == KeyFamily::Ec {
             let Some(numbers) = ecdsa_from_der(signature, key.bytes()) else { return Ok(false) };
             raw = numbers;
             &raw
@@ -271,14 +277,14 @@ impl Signing {
             let prehashed = row.hash.is_some();
             strongroom_crypto::verify(key.public(), row, params, data, prehashed, signature).is_ok()
         };
-        let (Kind::RsaPss, Some(hash)) = (row.kind, self.hash) else {
+        let (MechanismKind::RsaPss, Some(hash)) = (row.kind, self.hash) else {
             return Ok(check(&Params::None));
         };
         let mgf = self.mgf.unwrap_or(hash);
         let with_salt = |salt_length: usize| check(&Params::Pss { hash, mgf, salt_length });
         Ok(match self.salt {
             // The likely ones first.
-            Salt::Auto | Salt::AutoDigestMax => {
+            PssSaltLength::Auto | PssSaltLength::AutoDigestMax => {
                 with_salt(hash.len()) || (0..=salt_bytes_max(key, hash)).rev().any(with_salt)
             }
             _ => with_salt(self.salt_bytes(key, hash)),
@@ -288,22 +294,22 @@ impl Signing {
     /// The mechanism for `data`. Checks the data's length.
     fn mechanism(&self, key: &Key, data: &[u8]) -> Result<&'static Mechanism> {
         let (kind, plain) = match (key.family(), self.padding) {
-            (Family::Ed25519, _) if data.len() > DATA_BYTES_MAX => {
+            (KeyFamily::Ed25519, _) if data.len() > DATA_BYTES_MAX => {
                 return Err("Ed25519 takes at most 1 MiB of data here: sign its digest".into());
             }
-            (Family::Ed25519, _) => (Kind::Eddsa, CKM_EDDSA),
-            (Family::Ec, _) => (Kind::Ecdsa, CKM_ECDSA),
-            (Family::Rsa, Padding::Pkcs1) => (Kind::RsaPkcs, CKM_RSA_PKCS),
-            (Family::Rsa, Padding::None) if self.hash.is_some() => {
+            (KeyFamily::Ed25519, _) => (MechanismKind::Eddsa, CKM_EDDSA),
+            (KeyFamily::Ec, _) => (MechanismKind::Ecdsa, CKM_ECDSA),
+            (KeyFamily::Rsa, Padding::Pkcs1) => (MechanismKind::RsaPkcs, CKM_RSA_PKCS),
+            (KeyFamily::Rsa, Padding::None) if self.hash.is_some() => {
                 return Err("RSA without padding takes no digest".into());
             }
-            (Family::Rsa, Padding::None) => (Kind::RsaRaw, CKM_RSA_X_509),
-            (Family::Rsa, Padding::Pss) if self.hash.is_none() => {
+            (KeyFamily::Rsa, Padding::None) => (MechanismKind::RsaRaw, CKM_RSA_X_509),
+            (KeyFamily::Rsa, Padding::Pss) if self.hash.is_none() => {
                 return Err("PSS needs to know the digest".into());
             }
-            (Family::Rsa, Padding::Pss) => (Kind::RsaPss, CKM_RSA_PKCS_PSS),
+            (KeyFamily::Rsa, Padding::Pss) => (MechanismKind::RsaPss, CKM_RSA_PKCS_PSS),
         };
-        let Some(hash) = self.hash.filter(|_| kind != Kind::Eddsa) else {
+        let Some(hash) = self.hash.filter(|_| kind != MechanismKind::Eddsa) else {
             return mechanism::find(plain).ok_or(UNKNOWN.into());
         };
         if data.len() != hash.len() {
@@ -333,8 +339,11 @@ mod tests {
         Arc::new(Key::new(&of.to_spki().unwrap(), Some(7)).unwrap())
     }
 
-    fn verifying(key: Arc<Key>, parameters: &[(&'static CStr, Value<'_>)]) -> Signing {
-        let mut signing = Signing::new((3, 0));
+    fn verifying(
+        key: Arc<Key>,
+        parameters: &[(&'static CStr, ParamValue<'_>)],
+    ) -> SignatureOperation {
+        let mut signing = SignatureOperation::new((3, 0));
         with_given(parameters, |given| {
             signing.begin_data(Some(key), true, Some("SHA2-256"), given)
         })
@@ -361,14 +370,14 @@ mod tests {
         let private = generate_rsa(2048, &[1, 0, 1]).unwrap();
         let row = mechanism::find(CKM_SHA256_RSA_PKCS_PSS).unwrap();
         let hash = Hash::Sha256;
-        let salt = |name| [(c"pad-mode", Value::Text(c"pss")), (c"saltlen", name)];
+        let salt = |name| [(c"pad-mode", ParamValue::Text(c"pss")), (c"saltlen", name)];
         for salt_length in [0, 32, 222] {
             let params = Params::Pss { hash, mgf: hash, salt_length };
             let signature =
                 strongroom_crypto::sign(&private, row, &params, b"some data", false).unwrap();
-            let auto = verifying(key(&private), &salt(Value::Text(c"auto")));
+            let auto = verifying(key(&private), &salt(ParamValue::Text(c"auto")));
             assert_eq!(auto.finish_verify(&signature), Ok(true), "{salt_length}");
-            let exact = verifying(key(&private), &salt(Value::Int(32)));
+            let exact = verifying(key(&private), &salt(ParamValue::Int(32)));
             assert_eq!(exact.finish_verify(&signature), Ok(salt_length == 32));
         }
     }
@@ -376,24 +385,27 @@ mod tests {
     #[test]
     fn parameters_that_contradict_one_another_are_refused() {
         let private = key(&generate_rsa(2048, &[1, 0, 1]).unwrap());
-        let refused = |parameters: &[(&'static CStr, Value<'_>)]| {
-            let mut signing = Signing::new((3, 0));
+        let refused = |parameters: &[(&'static CStr, ParamValue<'_>)]| {
+            let mut signing = SignatureOperation::new((3, 0));
             let key = Some(Arc::clone(&private));
             with_given(parameters, |given| signing.begin(key, false, given)).is_err()
         };
-        assert!(refused(&[(c"saltlen", Value::Int(32))]));
-        assert!(refused(&[(c"pad-mode", Value::Int(4))]), "OAEP signs nothing");
-        assert!(refused(&[(c"digest", Value::Text(c"MD5"))]));
-        assert!(!refused(&[(c"pad-mode", Value::Int(6)), (c"saltlen", Value::Text(c"-1"))]));
+        assert!(refused(&[(c"saltlen", ParamValue::Int(32))]));
+        assert!(refused(&[(c"pad-mode", ParamValue::Int(4))]), "OAEP signs nothing");
+        assert!(refused(&[(c"digest", ParamValue::Text(c"MD5"))]));
+        assert!(!refused(&[
+            (c"pad-mode", ParamValue::Int(6)),
+            (c"saltlen", ParamValue::Text(c"-1"))
+        ]));
         let public = Arc::new(private.copy(false).unwrap());
-        let mut signing = Signing::new((3, 0));
-        assert!(signing.begin(Some(public), false, Given::nothing()).is_err());
+        let mut signing = SignatureOperation::new((3, 0));
+        assert!(signing.begin(Some(public), false, InputParams::nothing()).is_err());
     }
 
     #[test]
     fn the_salt_is_as_long_as_the_openssl_that_runs_makes_it() {
         let key = key(&generate_rsa(2048, &[1, 0, 1]).unwrap());
-        let salt_bytes = |openssl| Signing::new(openssl).salt_bytes(&key, Hash::Sha256);
+        let salt_bytes = |openssl| SignatureOperation::new(openssl).salt_bytes(&key, Hash::Sha256);
         assert_eq!(salt_bytes((3, 0)), 222);
         assert_eq!(salt_bytes((3, 1)), 32);
         assert_eq!(salt_bytes((4, 0)), 32);

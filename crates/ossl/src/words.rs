@@ -2,12 +2,12 @@
 
 use std::ffi::CStr;
 
-use crate::abi::param::{Given, Value};
+use crate::abi::param::{InputParams, ParamValue};
 
 /// The row that a parameter names by its word or by its number.
 pub(crate) fn named<T: Copy>(
     rows: &[(T, i64, &CStr)],
-    given: Given<'_>,
+    given: InputParams<'_>,
     parameter: &CStr,
 ) -> Option<T> {
     let (word, number) = (given.text(parameter), number(given, parameter));
@@ -18,7 +18,7 @@ pub(crate) fn named<T: Copy>(
 }
 
 /// A number, which may come as text: OpenSSL's commands pass on what was typed.
-pub(crate) fn number(given: Given<'_>, parameter: &CStr) -> Option<i64> {
+pub(crate) fn number(given: InputParams<'_>, parameter: &CStr) -> Option<i64> {
     given.int(parameter).or_else(|| given.text(parameter)?.parse().ok())
 }
 
@@ -26,7 +26,7 @@ pub(crate) fn number(given: Given<'_>, parameter: &CStr) -> Option<i64> {
 pub(crate) fn word<T: PartialEq>(
     rows: &[(T, i64, &'static CStr)],
     wanted: T,
-) -> Option<Value<'static>> {
+) -> Option<ParamValue<'static>> {
     let (_, number, word) = rows.iter().find(|row| row.0 == wanted)?;
-    Some(Value::Word(*number, word))
+    Some(ParamValue::Word(*number, word))
 }

@@ -6,17 +6,17 @@
 //! buffer.
 
 use cryptoki_sys::*;
-use strongroom_crypto::mechanism::{self, Kind};
+use strongroom_crypto::mechanism::{self, MechanismKind};
 use strongroom_wire::limits::DATA_BYTES_MAX;
 use strongroom_wire::message::{self, GcmParameter, Parameter};
 
 use crate::abi::mechanism::{AeadWrap, Mechanism};
 use crate::abi::messages::MessageParams;
-use crate::abi::raw::{Input, Output};
+use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::abi::template::Template;
 use crate::error::{Ckr, Result};
 use crate::key;
-use crate::mechanism::{IV_BYTES_MAX, MADE_IV_BYTES, Parsed, is_made, tag_bits};
+use crate::mechanism::{IV_BYTES_MAX, MADE_IV_BYTES, ParsedMechanism, is_made, tag_bits};
 use crate::module::{Module, wide};
 use crate::session::Session;
 
@@ -26,16 +26,16 @@ const INVALID: Ckr = Ckr(CKR_MECHANISM_PARAM_INVALID);
 fn parse<'a>(
     module: &Module,
     given: &Mechanism<'a>,
-    associated: Input<'_>,
+    associated: InputBuffer<'_>,
     usage: CK_FLAGS,
-) -> Result<(Parsed, Option<MessageParams<'a>>)> {
+) -> Result<(ParsedMechanism, Option<MessageParams<'a>>)> {
     let kind = wide(given.kind());
     let entry = mechanism::find(kind).ok_or(Ckr(CKR_MECHANISM_INVALID))?;
     let message = given.message(entry.kind)?;
     let aead = match (&message, entry.kind) {
         (Some(message), _) => of_message(message),
-        (None, Kind::AesGcm) => given.gcm_wrap()?,
-        (None, Kind::AesCcm) => given.ccm_wrap()?,
+        (None, MechanismKind::AesGcm) => given.gcm_wrap()?,
+        (None, MechanismKind::AesCcm) => given.ccm_wrap()?,
         _ => return Err(Ckr(CKR_MECHANISM_INVALID)),
     };
     if module.mechanism(given.kind())?.flags & wide(usage) == 0 {
@@ -46,7 +46,7 @@ fn parse<'a>(
         CKF_WRAP => nonce(module, &aead, iv)?,
         _ => (iv, None),
     };
-    let cloudhsm = module.is_cloudhsm() && entry.kind == Kind::AesGcm;
+    let cloudhsm = module.is_cloudhsm() && entry.kind == MechanismKind::AesGcm;
     let iv_is_made = usage == CKF_WRAP && is_made(&iv, cloudhsm);
     let parameter = Parameter::Gcm(GcmParameter {
         iv,
@@ -55,8 +55,15 @@ fn parse<'a>(
     });
     let wire = message::Mechanism { kind, parameter: Some(parameter) };
     let tag_place = message.as_ref().and_then(|message| message.tag_place);
-    let parsed =
-        Parsed { entry, wire, iv_place, tag_place, iv_is_made, counter_bits: 0, data_bytes: None };
+    let parsed = ParsedMechanism {
+        entry,
+        wire,
+        iv_place,
+        tag_place,
+        iv_is_made,
+        counter_bits: 0,
+        data_bytes: None,
+    };
     Ok((parsed, message))
 }
 
@@ -67,7 +74,7 @@ fn of_message<'a>(message: &MessageParams<'a>) -> AeadWrap<'a> {
         nonce_place: message.nonce_place,
         fixed_bits: message.fixed_bits,
         generator: message.generator,
-        aad: Input::nothing(),
+        aad: InputBuffer::nothing(),
         tag_bits: 8 * message.tag.len() as CK_ULONG,
     }
 }
@@ -78,7 +85,7 @@ fn nonce(
     module: &Module,
     aead: &AeadWrap<'_>,
     given: Vec<u8>,
-) -> Result<(Vec<u8>, Option<crate::abi::raw::IvPlace>)> {
+) -> Result<(Vec<u8>, Option<crate::abi::raw::IvBuffer>)> {
     match aead.generator {
         CKG_NO_GENERATE => {
             let by_hsm = module.is_cloudhsm() && given.iter().all(|&byte| byte == 0);
@@ -94,7 +101,7 @@ fn nonce(
 }
 
 /// The associated data, from the argument or the parameter. If both have it, they must agree.
-fn associated_data(aead: &AeadWrap<'_>, beside: Input<'_>) -> Result<Vec<u8>> {
+fn associated_data(aead: &AeadWrap<'_>, beside: InputBuffer<'_>) -> Result<Vec<u8>> {
     let inside = aead.aad.at_most(DATA_BYTES_MAX, CKR_MECHANISM_PARAM_INVALID)?;
     let beside = beside.at_most(DATA_BYTES_MAX, CKR_ARGUMENTS_BAD)?;
     match (inside, beside) {
@@ -112,8 +119,8 @@ pub(crate) fn wrap(
     given: &Mechanism<'_>,
     wrapping_key: CK_OBJECT_HANDLE,
     key: CK_OBJECT_HANDLE,
-    associated: Input<'_>,
-    output: &mut Output<'_>,
+    associated: InputBuffer<'_>,
+    output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
     let (parsed, _) = parse(module, given, associated, CKF_WRAP)?;
     key::wrap_by(module, session, parsed, wrapping_key, key, output)
@@ -125,9 +132,9 @@ pub(crate) fn unwrap(
     session: &Session,
     given: &Mechanism<'_>,
     unwrapping_key: CK_OBJECT_HANDLE,
-    wrapped: Input<'_>,
+    wrapped: InputBuffer<'_>,
     template: Template<'_>,
-    associated: Input<'_>,
+    associated: InputBuffer<'_>,
 ) -> Result<CK_OBJECT_HANDLE> {
     let (parsed, message) = parse(module, given, associated, CKF_UNWRAP)?;
     let mut wrapped = wrapped.at_most(DATA_BYTES_MAX, CKR_WRAPPED_KEY_LEN_RANGE)?.to_vec();

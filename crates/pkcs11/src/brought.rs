@@ -81,21 +81,21 @@ pub(crate) fn metadata_kinds() -> impl Iterator<Item = u64> {
 
 /// The attribute cache.
 #[derive(Default)]
-pub(crate) struct Brought {
-    known: RwLock<Objects>,
+pub(crate) struct AttributeCache {
+    known: RwLock<CachedObjects>,
     answered: AtomicU64,
 }
 
 #[derive(Default)]
-struct Objects {
+struct CachedObjects {
     /// Counts evictions. The cache ignores a reply to a request from before the last one.
     changes: u64,
-    by_handle: HashMap<u64, Object>,
+    by_handle: HashMap<u64, CachedObject>,
     /// Counts insertions.
     newest: u64,
 }
 
-struct Object {
+struct CachedObject {
     asked: Instant,
     order: u64,
     attributes: FoundAttributes,
@@ -103,12 +103,12 @@ struct Object {
 
 /// The moment of a request.
 #[derive(Clone, Copy)]
-pub(crate) struct Asked {
+pub(crate) struct RequestTime {
     at: Instant,
     changes: u64,
 }
 
-impl Asked {
+impl RequestTime {
     /// The request's time.
     pub(crate) fn at(&self) -> Instant {
         self.at
@@ -117,7 +117,7 @@ impl Asked {
 
 /// The result of a cache look-up.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Answer {
+pub(crate) enum CacheLookup {
     /// A hit for every attribute.
     All(Vec<AttributeReply>),
     /// A miss: a search found the object, but the entry has expired.
@@ -126,16 +126,16 @@ pub(crate) enum Answer {
     None,
 }
 
-impl Brought {
+impl AttributeCache {
     /// Call this before a request whose reply you will cache.
-    pub(crate) fn ask(&self) -> Asked {
-        Asked { at: Instant::now(), changes: read(&self.known).changes }
+    pub(crate) fn ask(&self) -> RequestTime {
+        RequestTime { at: Instant::now(), changes: read(&self.known).changes }
     }
 
     /// Caches the reply to the request that followed `asked`.
     pub(crate) fn keep(
         &self,
-        asked: Asked,
+        asked: RequestTime,
         objects: impl IntoIterator<Item = (u64, FoundAttributes)>,
     ) {
         let mut known = write(&self.known);
@@ -145,7 +145,7 @@ impl Brought {
         for (handle, attributes) in objects {
             known.newest += 1;
             let order = known.newest;
-            known.by_handle.insert(handle, Object { asked: asked.at, order, attributes });
+            known.by_handle.insert(handle, CachedObject { asked: asked.at, order, attributes });
         }
         // Evict at twice the limit, so that the full scan is rare.
         if known.by_handle.len() >= 2 * OBJECTS_MAX {
@@ -155,11 +155,11 @@ impl Brought {
     }
 
     /// Answers for attributes of an object.
-    pub(crate) fn read(&self, handle: u64, kinds: &[u64], now: Instant) -> Answer {
+    pub(crate) fn read(&self, handle: u64, kinds: &[u64], now: Instant) -> CacheLookup {
         let known = read(&self.known);
-        let Some(object) = known.by_handle.get(&handle) else { return Answer::None };
+        let Some(object) = known.by_handle.get(&handle) else { return CacheLookup::None };
         if now.saturating_duration_since(object.asked) >= BELIEVED {
-            return Answer::Old;
+            return CacheLookup::Old;
         }
         let answer = |&kind: &u64| {
             let place = KINDS.iter().position(|&brought| wide(brought) == kind)?;
@@ -174,9 +174,9 @@ impl Brought {
         match kinds.iter().map(answer).collect() {
             Some(answers) => {
                 self.answered.fetch_add(1, Ordering::Relaxed);
-                Answer::All(answers)
+                CacheLookup::All(answers)
             }
-            None => Answer::None,
+            None => CacheLookup::None,
         }
     }
 
@@ -226,47 +226,50 @@ mod tests {
         as_found(&[label])
     }
 
-    fn label(brought: &Brought, handle: u64, now: Instant) -> Answer {
+    fn label(brought: &AttributeCache, handle: u64, now: Instant) -> CacheLookup {
         brought.read(handle, &[wide(CKA_LABEL)], now)
     }
 
-    fn is(label: &[u8]) -> Answer {
+    fn is(label: &[u8]) -> CacheLookup {
         let value = label.to_vec();
-        Answer::All(vec![AttributeReply { kind: wide(CKA_LABEL), status: 0, value }])
+        CacheLookup::All(vec![AttributeReply { kind: wide(CKA_LABEL), status: 0, value }])
     }
 
     #[test]
     fn what_was_brought_answers_until_it_is_as_old_as_an_hsm_may_be() {
-        let brought = Brought::default();
+        let brought = AttributeCache::default();
         let asked = brought.ask();
         brought.keep(asked, [(7, labelled(b"seven"))]);
         assert_eq!(label(&brought, 7, asked.at), is(b"seven"));
-        assert_eq!(label(&brought, 8, asked.at), Answer::None);
-        assert_eq!(brought.read(7, &[wide(CKA_LABEL), wide(CKA_VALUE)], asked.at), Answer::None);
+        assert_eq!(label(&brought, 8, asked.at), CacheLookup::None);
+        assert_eq!(
+            brought.read(7, &[wide(CKA_LABEL), wide(CKA_VALUE)], asked.at),
+            CacheLookup::None
+        );
         let last = asked.at + BELIEVED - Duration::from_millis(1);
         assert_eq!(label(&brought, 7, last), is(b"seven"));
-        assert_eq!(label(&brought, 7, asked.at + BELIEVED), Answer::Old);
+        assert_eq!(label(&brought, 7, asked.at + BELIEVED), CacheLookup::Old);
     }
 
     #[test]
     fn a_search_that_was_under_way_at_a_change_does_not_bring_the_old_value_back() {
-        let brought = Brought::default();
+        let brought = AttributeCache::default();
         let asked = brought.ask();
         brought.remove(7);
         brought.keep(asked, [(7, labelled(b"old"))]);
-        assert_eq!(label(&brought, 7, asked.at), Answer::None);
+        assert_eq!(label(&brought, 7, asked.at), CacheLookup::None);
         let asked = brought.ask();
         brought.keep(asked, [(7, labelled(b"new")), (8, labelled(b"eight"))]);
         brought.remove(7);
-        assert_eq!(label(&brought, 7, asked.at), Answer::None);
+        assert_eq!(label(&brought, 7, asked.at), CacheLookup::None);
         assert_eq!(label(&brought, 8, asked.at), is(b"eight"));
         brought.clear();
-        assert_eq!(label(&brought, 8, asked.at), Answer::None);
+        assert_eq!(label(&brought, 8, asked.at), CacheLookup::None);
     }
 
     #[test]
     fn memory_is_bounded_and_the_newest_stay() {
-        let brought = Brought::default();
+        let brought = AttributeCache::default();
         let asked = brought.ask();
         let all = 3 * OBJECTS_MAX as u64;
         for page in 0..all / 1024 {

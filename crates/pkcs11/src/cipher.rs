@@ -9,16 +9,16 @@
 use std::sync::Arc;
 
 use cryptoki_sys::*;
-use strongroom_crypto::mechanism::{Chain, Cut, Form, Mechanism as Entry};
+use strongroom_crypto::mechanism::{ChainingState, Chunking, Mechanism as Entry, ParameterForm};
 use strongroom_wire::limits::DATA_BYTES_MAX;
 use strongroom_wire::message::{self, Decrypt, Encrypt, Operation, Parameter};
 use strongroom_wire::wipe::Wiped;
 
 use crate::abi::mechanism::Mechanism;
-use crate::abi::raw::IvPlace;
+use crate::abi::raw::IvBuffer;
 use crate::error::{Ckr, Result};
 use crate::key_info::{self, KeyInfo};
-use crate::mechanism::{self, Parsed};
+use crate::mechanism::{self, ParsedMechanism};
 use crate::module::{Module, wide};
 
 /// Encryption or decryption.
@@ -31,18 +31,18 @@ pub(crate) enum Direction {
 }
 
 /// An operation between C_EncryptInit or C_DecryptInit and its end.
-pub(crate) struct Cipher {
+pub(crate) struct CipherOperation {
     key: u64,
     direction: Direction,
     entry: &'static Entry,
-    cut: Cut,
+    cut: Chunking,
     /// The bytes that encryption adds: the tag, and an IV in front.
     more: usize,
     /// The plaintext length that the parameter declares.
     expected: Option<u64>,
     parameter: Option<Parameter>,
-    chain: Chain,
-    iv_place: Option<IvPlace>,
+    chain: ChainingState,
+    iv_place: Option<IvBuffer>,
     iv_is_made: bool,
     info: Arc<KeyInfo>,
     /// Unprocessed input from Update calls.
@@ -54,19 +54,19 @@ pub(crate) struct Cipher {
 
 /// The HSM and session that requests go to.
 #[derive(Clone, Copy)]
-pub(crate) struct Target<'a> {
+pub(crate) struct RequestTarget<'a> {
     pub(crate) module: &'a Module,
     pub(crate) session: u64,
 }
 
-impl Cipher {
+impl CipherOperation {
     pub(crate) fn begin(
-        target: Target<'_>,
+        target: RequestTarget<'_>,
         direction: Direction,
         given: &Mechanism<'_>,
         key: CK_OBJECT_HANDLE,
     ) -> Result<Self> {
-        let Target { module, session } = target;
+        let RequestTarget { module, session } = target;
         let parsed = mechanism::parse(given, module.is_cloudhsm())?;
         let usage = match direction {
             Direction::Encrypt => CKF_ENCRYPT,
@@ -80,17 +80,24 @@ impl Cipher {
         Self::new(direction, parsed, wide(key), info)
     }
 
-    fn new(direction: Direction, parsed: Parsed, key: u64, info: Arc<KeyInfo>) -> Result<Self> {
+    fn new(
+        direction: Direction,
+        parsed: ParsedMechanism,
+        key: u64,
+        info: Arc<KeyInfo>,
+    ) -> Result<Self> {
         let cut = parsed.entry.kind.facts().cut;
         let more = match (&parsed.wire.parameter, cut) {
-            (Some(Parameter::Gcm(gcm)), Cut::Sealed(front)) => front + gcm.tag_bits as usize / 8,
+            (Some(Parameter::Gcm(gcm)), Chunking::Sealed(front)) => {
+                front + gcm.tag_bits as usize / 8
+            }
             _ => 0,
         };
         let iv = match &parsed.wire.parameter {
             Some(Parameter::Iv(iv)) => iv.clone(),
             _ => Vec::new(),
         };
-        let chain = Chain::new(parsed.entry, iv, parsed.counter_bits)
+        let chain = ChainingState::new(parsed.entry, iv, parsed.counter_bits)
             .ok_or(Ckr(CKR_MECHANISM_PARAM_INVALID))?;
         Ok(Self {
             key,
@@ -121,29 +128,29 @@ impl Cipher {
 
     /// Whether it is AES-GCM, in either form.
     pub(crate) fn is_gcm(&self) -> bool {
-        self.entry.parameter() == Form::Gcm
+        self.entry.parameter() == ParameterForm::Gcm
     }
 
     /// The output length of an Update with `input` more bytes.
     pub(crate) fn update_length(&self, input: usize) -> usize {
         let all = self.held.len() + input;
         match self.cut {
-            Cut::Whole | Cut::Sealed(_) => 0,
-            Cut::Padded(block, _) if self.direction == Direction::Decrypt => {
+            Chunking::Whole | Chunking::Sealed(_) => 0,
+            Chunking::Padded(block, _) if self.direction == Direction::Decrypt => {
                 all.saturating_sub(1) / block * block
             }
-            Cut::Blocks(block)
-            | Cut::Chained(block)
-            | Cut::Padded(block, _)
-            | Cut::Feedback(block)
-            | Cut::KeyStream(block)
-            | Cut::Counted(block) => all / block * block,
-            Cut::Shifted(_) => all,
+            Chunking::Blocks(block)
+            | Chunking::Chained(block)
+            | Chunking::Padded(block, _)
+            | Chunking::Feedback(block)
+            | Chunking::KeyStream(block)
+            | Chunking::Counted(block) => all / block * block,
+            Chunking::Shifted(_) => all,
         }
     }
 
-    /// Takes a part; gives [`Cipher::update_length`] bytes.
-    pub(crate) fn update(&mut self, target: Target<'_>, input: &[u8]) -> Result<Wiped> {
+    /// Takes a part; gives [`CipherOperation::update_length`] bytes.
+    pub(crate) fn update(&mut self, target: RequestTarget<'_>, input: &[u8]) -> Result<Wiped> {
         self.in_parts = true;
         let now = self.update_length(input.len());
         if now == 0 {
@@ -168,9 +175,11 @@ impl Cipher {
         let all = self.held.len() + input;
         let rsa = self.entry.key_type == Some(wide(CKK_RSA));
         match (self.cut, self.direction) {
-            (Cut::Padded(block, _), Direction::Encrypt) => (all / block * block + block, true),
-            (Cut::Padded(..), Direction::Decrypt) => (all, false),
-            (Cut::Whole, direction) if rsa => (self.info.bytes, direction == Direction::Encrypt),
+            (Chunking::Padded(block, _), Direction::Encrypt) => (all / block * block + block, true),
+            (Chunking::Padded(..), Direction::Decrypt) => (all, false),
+            (Chunking::Whole, direction) if rsa => {
+                (self.info.bytes, direction == Direction::Encrypt)
+            }
             (_, Direction::Encrypt) => (all + self.more, true),
             (_, Direction::Decrypt) => (all.saturating_sub(self.more), true),
         }
@@ -178,12 +187,12 @@ impl Cipher {
 
     /// Processes the buffered data and the final `input`. Changes nothing, so that it can be done again if the caller's
     /// buffer is too small.
-    pub(crate) fn finish(&self, target: Target<'_>, input: &[u8]) -> Result<Wiped> {
+    pub(crate) fn finish(&self, target: RequestTarget<'_>, input: &[u8]) -> Result<Wiped> {
         let all = self.held.len() + input.len();
         let decrypts = self.direction == Direction::Decrypt;
         let whole_blocks = match self.cut {
-            Cut::Blocks(block) | Cut::Chained(block) => all.is_multiple_of(block),
-            Cut::Padded(block, _) if decrypts => all > 0 && all.is_multiple_of(block),
+            Chunking::Blocks(block) | Chunking::Chained(block) => all.is_multiple_of(block),
+            Chunking::Padded(block, _) if decrypts => all > 0 && all.is_multiple_of(block),
             _ => true,
         };
         let as_expected = match self.expected {
@@ -198,17 +207,17 @@ impl Cipher {
         }
         let mut chain = self.chain.clone();
         match self.cut {
-            Cut::Blocks(_)
-            | Cut::Chained(_)
-            | Cut::Counted(_)
-            | Cut::Shifted(_)
-            | Cut::Feedback(_)
-            | Cut::KeyStream(_) => {
+            Chunking::Blocks(_)
+            | Chunking::Chained(_)
+            | Chunking::Counted(_)
+            | Chunking::Shifted(_)
+            | Chunking::Feedback(_)
+            | Chunking::KeyStream(_) => {
                 let mut output = room(all)?;
                 self.shots(target, input, &mut chain, &mut output)?;
                 Ok(output)
             }
-            Cut::Padded(block, _) => {
+            Chunking::Padded(block, _) => {
                 // All but the last piece go without padding. The last has it.
                 let before = all.saturating_sub(1) / DATA_BYTES_MAX * DATA_BYTES_MAX;
                 let mut output = room(all + block)?;
@@ -224,7 +233,7 @@ impl Cipher {
                 output.extend_from_slice(&last);
                 Ok(output)
             }
-            Cut::Whole | Cut::Sealed(_) => {
+            Chunking::Whole | Chunking::Sealed(_) => {
                 let aad = match &self.parameter {
                     Some(Parameter::Gcm(gcm)) => gcm.aad.len(),
                     _ => 0,
@@ -242,9 +251,9 @@ impl Cipher {
     /// most a block.
     fn shots(
         &self,
-        target: Target<'_>,
+        target: RequestTarget<'_>,
         input: &[u8],
-        chain: &mut Chain,
+        chain: &mut ChainingState,
         output: &mut Wiped,
     ) -> Result<()> {
         let (first, rest) = input.split_at(input.len().min(DATA_BYTES_MAX - self.held.len()));
@@ -259,20 +268,20 @@ impl Cipher {
     /// Runs one piece of a streaming mode, and carries its IV or counter on.
     fn piece(
         &self,
-        target: Target<'_>,
+        target: RequestTarget<'_>,
         data: Vec<u8>,
-        chain: &mut Chain,
+        chain: &mut ChainingState,
         output: &mut Wiped,
     ) -> Result<()> {
         let kind = match self.cut {
-            Cut::Padded(_, plain) => plain,
+            Chunking::Padded(_, plain) => plain,
             _ => self.entry.number,
         };
         let iv = chain.iv().to_vec();
         let parameter = (!iv.is_empty()).then_some(Parameter::Iv(iv));
         let length = data.len();
         chain.count(length).ok_or(self.length_error())?;
-        let input = Wiped::from(Chain::tail(&data).to_vec());
+        let input = Wiped::from(ChainingState::tail(&data).to_vec());
         let result = self.shot(target, kind, parameter, data)?;
         if result.len() != length {
             return Err(crate::error::unexpected_reply());
@@ -285,12 +294,12 @@ impl Cipher {
     /// One request.
     fn shot(
         &self,
-        target: Target<'_>,
+        target: RequestTarget<'_>,
         kind: u64,
         parameter: Option<Parameter>,
         data: Vec<u8>,
     ) -> Result<Wiped> {
-        let Target { module, session } = target;
+        let RequestTarget { module, session } = target;
         let mechanism = Some(message::Mechanism { kind, parameter });
         let answer = match self.direction {
             Direction::Encrypt => module

@@ -2,26 +2,26 @@
 //! value needs a request.
 
 use cryptoki_sys::*;
-use strongroom_crypto::mechanism::Kind;
+use strongroom_crypto::mechanism::MechanismKind;
 use strongroom_crypto::{Hash, Hasher, SecretBytes};
 
 use crate::abi::mechanism::Mechanism;
-use crate::abi::raw::{Input, Output};
+use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::error::{Ckr, Result};
 use crate::hsm::key_handle;
 use crate::mechanism;
 use crate::module::{Module, wide};
-use crate::operation::{self, Progress};
+use crate::operation::{self, StepOutcome};
 use crate::session::Session;
 
 /// A digest under way.
-pub(crate) struct Digest {
+pub(crate) struct DigestOperation {
     hash: Hash,
     /// Set from the first C_DigestUpdate on.
     hasher: Option<Hasher>,
 }
 
-impl Digest {
+impl DigestOperation {
     /// Resumes a digest from a saved state.
     pub(crate) fn going_on(hash: Hash, hasher: Hasher) -> Self {
         Self { hash, hasher: Some(hasher) }
@@ -51,38 +51,42 @@ pub(crate) fn init(module: &Module, session: &Session, given: Option<Mechanism<'
         let parsed = mechanism::parse(&given, module.is_cloudhsm())?;
         module.mechanism(given.kind())?;
         match (parsed.entry.kind, parsed.entry.hash) {
-            (Kind::Digest, Some(hash)) => Ok(Digest { hash, hasher: None }),
+            (MechanismKind::Digest, Some(hash)) => Ok(DigestOperation { hash, hasher: None }),
             _ => Err(Ckr(CKR_MECHANISM_INVALID)),
         }
     })
 }
 
 /// C_Digest.
-pub(crate) fn digest(session: &Session, data: Input<'_>, output: &mut Output<'_>) -> Result<()> {
+pub(crate) fn digest(
+    session: &Session,
+    data: InputBuffer<'_>,
+    output: &mut OutputBuffer<'_>,
+) -> Result<()> {
     operation::step(&mut session.operations().digest, |digest| {
         if digest.hasher.is_some() {
             return Err(Ckr(CKR_OPERATION_ACTIVE));
         }
         if !output.announce(digest.hash.len())? {
-            return Ok(Progress::GoesOn);
+            return Ok(StepOutcome::GoesOn);
         }
         let value = digest.hash.digest(data.bytes());
         output.write(&value)?;
-        Ok(Progress::Done)
+        Ok(StepOutcome::Done)
     })
 }
 
 /// C_DigestUpdate.
-pub(crate) fn update(session: &Session, data: Input<'_>) -> Result<()> {
+pub(crate) fn update(session: &Session, data: InputBuffer<'_>) -> Result<()> {
     take(&mut session.operations().digest, data.bytes())
 }
 
 /// C_DigestUpdate, with the session's operations locked.
-pub(crate) fn take(place: &mut Option<Digest>, data: &[u8]) -> Result<()> {
+pub(crate) fn take(place: &mut Option<DigestOperation>, data: &[u8]) -> Result<()> {
     operation::step(place, |digest| {
         let hash = digest.hash;
         digest.hasher.get_or_insert_with(|| Hasher::new(hash)).update(data);
-        Ok(Progress::GoesOn)
+        Ok(StepOutcome::GoesOn)
     })
 }
 
@@ -105,17 +109,17 @@ pub(crate) fn key(module: &Module, session: &Session, key: CK_OBJECT_HANDLE) -> 
 }
 
 /// C_DigestFinal.
-pub(crate) fn finish(session: &Session, output: &mut Output<'_>) -> Result<()> {
+pub(crate) fn finish(session: &Session, output: &mut OutputBuffer<'_>) -> Result<()> {
     operation::step(&mut session.operations().digest, |digest| {
         if !output.announce(digest.hash.len())? {
-            return Ok(Progress::GoesOn);
+            return Ok(StepOutcome::GoesOn);
         }
         let value = match digest.hasher.take() {
             Some(hasher) => hasher.finish(),
             None => digest.hash.digest(&[]),
         };
         output.write(&value)?;
-        Ok(Progress::Done)
+        Ok(StepOutcome::Done)
     })
 }
 

@@ -6,11 +6,11 @@
 
 use cryptoki_sys::*;
 
-use crate::abi::raw::{Input, Output};
-use crate::digest::{self, Digest};
+use crate::abi::raw::{InputBuffer, OutputBuffer};
+use crate::digest::{self, DigestOperation};
 use crate::error::{Ckr, Result};
 use crate::module::Module;
-use crate::operation::Operations;
+use crate::operation::ActiveOperations;
 use crate::session::Session;
 use crate::{encrypt, sign};
 
@@ -19,7 +19,7 @@ fn active(is: bool) -> Result<()> {
 }
 
 /// Feeds the plaintext to the digest.
-fn hash(_: &Module, _: &Session, place: &mut Option<Digest>, plain: &[u8]) -> Result<()> {
+fn hash(_: &Module, _: &Session, place: &mut Option<DigestOperation>, plain: &[u8]) -> Result<()> {
     digest::take(place, plain)
 }
 
@@ -29,10 +29,10 @@ macro_rules! update {
         pub(crate) fn $name(
             module: &Module,
             session: &Session,
-            data: Input<'_>,
-            output: &mut Output<'_>,
+            data: InputBuffer<'_>,
+            output: &mut OutputBuffer<'_>,
         ) -> Result<()> {
-            let Operations { $cipher, $other, .. } = &mut *session.operations();
+            let ActiveOperations { $cipher, $other, .. } = &mut *session.operations();
             active($other.is_some())?;
             let target = encrypt::target(module, session);
             encrypt::update_beside(target, $cipher, data, output, |plain| {
@@ -64,7 +64,7 @@ mod tests {
     const IV: [u8; 16] = [3; 16];
     const DATA: &[u8] = b"forty bytes of data in several pieces...";
 
-    type Update = fn(&Module, &Session, Input<'_>, &mut Output<'_>) -> Result<()>;
+    type Update = fn(&Module, &Session, InputBuffer<'_>, &mut OutputBuffer<'_>) -> Result<()>;
 
     /// Puts `data` through `update` in two pieces, each asked for its length first.
     fn pieces(module: &Module, session: &Session, update: Update, data: &[u8]) -> Vec<u8> {

@@ -3,15 +3,15 @@
 use cryptoki_sys::*;
 
 use crate::abi::mechanism::Mechanism;
-use crate::abi::raw::{Input, Output};
-use crate::cipher::{Cipher, Direction, Target};
+use crate::abi::raw::{InputBuffer, OutputBuffer};
+use crate::cipher::{CipherOperation, Direction, RequestTarget};
 use crate::error::{Ckr, Result};
 use crate::module::Module;
-use crate::operation::{self, Operations, Progress};
+use crate::operation::{self, ActiveOperations, StepOutcome};
 use crate::session::Session;
 
 /// The operation of one direction.
-fn place(operations: &mut Operations, direction: Direction) -> &mut Option<Cipher> {
+fn place(operations: &mut ActiveOperations, direction: Direction) -> &mut Option<CipherOperation> {
     match direction {
         Direction::Encrypt => &mut operations.encrypt,
         Direction::Decrypt => &mut operations.decrypt,
@@ -19,8 +19,8 @@ fn place(operations: &mut Operations, direction: Direction) -> &mut Option<Ciphe
 }
 
 /// The target of a session's requests.
-pub(crate) fn target<'a>(module: &'a Module, session: &Session) -> Target<'a> {
-    Target { module, session: session.handle }
+pub(crate) fn target<'a>(module: &'a Module, session: &Session) -> RequestTarget<'a> {
+    RequestTarget { module, session: session.handle }
 }
 
 /// C_EncryptInit and C_DecryptInit.
@@ -37,7 +37,7 @@ pub(crate) fn init(
         return operation::cancel(place);
     };
     let target = target(module, session);
-    operation::begin(place, || Cipher::begin(target, direction, &given, key))
+    operation::begin(place, || CipherOperation::begin(target, direction, &given, key))
 }
 
 /// C_Encrypt and C_Decrypt.
@@ -45,8 +45,8 @@ pub(crate) fn whole(
     module: &Module,
     session: &Session,
     direction: Direction,
-    data: Input<'_>,
-    output: &mut Output<'_>,
+    data: InputBuffer<'_>,
+    output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
     operation::step(place(&mut session.operations(), direction), |cipher| {
         // Section 5.8, C_Encrypt: "cannot be used to terminate a multi-part operation".
@@ -62,8 +62,8 @@ pub(crate) fn update(
     module: &Module,
     session: &Session,
     direction: Direction,
-    data: Input<'_>,
-    output: &mut Output<'_>,
+    data: InputBuffer<'_>,
+    output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
     let mut operations = session.operations();
     let place = place(&mut operations, direction);
@@ -73,10 +73,10 @@ pub(crate) fn update(
 /// C_EncryptUpdate and C_DecryptUpdate with the operation locked; if they process `data`, `beside` gets the plaintext
 /// of this call, once.
 pub(crate) fn update_beside(
-    target: Target<'_>,
-    place: &mut Option<Cipher>,
-    data: Input<'_>,
-    output: &mut Output<'_>,
+    target: RequestTarget<'_>,
+    place: &mut Option<CipherOperation>,
+    data: InputBuffer<'_>,
+    output: &mut OutputBuffer<'_>,
     beside: impl FnOnce(&[u8]) -> Result<()>,
 ) -> Result<()> {
     operation::step(place, |cipher| {
@@ -89,7 +89,7 @@ pub(crate) fn update_beside(
         }
         operation::pin_given(cipher.waits_for_pin)?;
         if !output.announce_part(cipher.update_length(data.len()), data.len())? {
-            return Ok(Progress::GoesOn);
+            return Ok(StepOutcome::GoesOn);
         }
         let result = cipher.update(target, data.bytes())?;
         // Before anything is written: data and output may be the same memory.
@@ -98,7 +98,7 @@ pub(crate) fn update_beside(
             Direction::Decrypt => beside(&result)?,
         }
         output.write(&result)?;
-        Ok(Progress::GoesOn)
+        Ok(StepOutcome::GoesOn)
     })
 }
 
@@ -107,10 +107,10 @@ pub(crate) fn finish(
     module: &Module,
     session: &Session,
     direction: Direction,
-    output: &mut Output<'_>,
+    output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
     operation::step(place(&mut session.operations(), direction), |cipher| {
-        end(module, session, cipher, Input::nothing(), output)
+        end(module, session, cipher, InputBuffer::nothing(), output)
     })
 }
 
@@ -119,18 +119,18 @@ pub(crate) fn finish(
 fn end(
     module: &Module,
     session: &Session,
-    cipher: &Cipher,
-    data: Input<'_>,
-    output: &mut Output<'_>,
-) -> Result<Progress> {
+    cipher: &CipherOperation,
+    data: InputBuffer<'_>,
+    output: &mut OutputBuffer<'_>,
+) -> Result<StepOutcome> {
     let (most, exact) = cipher.finish_length(data.len());
     if (exact || output.is_query()) && !output.announce(most)? {
-        return Ok(Progress::GoesOn);
+        return Ok(StepOutcome::GoesOn);
     }
     operation::pin_given(cipher.waits_for_pin)?;
     let result = cipher.finish(target(module, session), data.bytes())?;
     output.write(&result)?;
-    Ok(Progress::Done)
+    Ok(StepOutcome::Done)
 }
 
 #[cfg(test)]
@@ -171,7 +171,7 @@ mod tests {
     ) -> Result<Vec<u8>> {
         with_mechanism(kind, parameter, |given| init(module, session, direction, given, AES))?;
         let mut all = Vec::new();
-        let mut call = |body: &dyn Fn(&mut Output<'_>) -> Result<()>| -> Result<()> {
+        let mut call = |body: &dyn Fn(&mut OutputBuffer<'_>) -> Result<()>| -> Result<()> {
             let (asked, length, _) = output(None, body);
             asked?;
             let (result, written, bytes) = output(Some(length), body);

@@ -14,7 +14,7 @@ use strongroom_wire::message::{
 };
 
 use crate::abi::mechanism::Mechanism;
-use crate::abi::raw::{Input, Output};
+use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::error::{Ckr, Result};
 use crate::hsm::Hsm;
 use crate::lock::lock;
@@ -35,9 +35,9 @@ pub(crate) const GENERIC_VALUE: [u8; 40] = [8; 40];
 /// The only right password.
 pub(crate) const PASSWORD: &[u8] = b"password";
 
-/// The state that a [`Fake`] shares with its test.
+/// The state that a [`FakeHsm`] shares with its test.
 #[derive(Default)]
-pub(crate) struct State {
+pub(crate) struct FakeState {
     /// The names of the operations that were asked for.
     pub(crate) asked: Vec<&'static str>,
     /// The logged-in user.
@@ -53,15 +53,15 @@ pub(crate) struct State {
 }
 
 /// The HSM.
-pub(crate) struct Fake {
+pub(crate) struct FakeHsm {
     personality: Personality,
     keys: BTreeMap<u64, Key>,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<FakeState>>,
 }
 
 /// A module over a fake HSM, and the fake's state.
-pub(crate) fn module(personality: Personality) -> (Module, Arc<Mutex<State>>) {
-    let state = Arc::new(Mutex::new(State::default()));
+pub(crate) fn module(personality: Personality) -> (Module, Arc<Mutex<FakeState>>) {
+    let state = Arc::new(Mutex::new(FakeState::default()));
     let private =
         Key::from_stored(KeyKind::EcPrivate(strongroom_crypto::Curve::P256), &[0x5a; 32]).unwrap();
     let public = private.public_key().unwrap();
@@ -72,11 +72,11 @@ pub(crate) fn module(personality: Personality) -> (Module, Arc<Mutex<State>>) {
         (EC_PUBLIC, public),
     ];
     let keys = keys.into_iter().map(|(handle, key)| (wide(handle), key)).collect();
-    (Module::new(0, Box::new(Fake { personality, keys, state: Arc::clone(&state) })), state)
+    (Module::new(0, Box::new(FakeHsm { personality, keys, state: Arc::clone(&state) })), state)
 }
 
 /// A module for generic programs with one read/write session.
-pub(crate) fn token() -> (Module, Arc<Session>, Arc<Mutex<State>>) {
+pub(crate) fn token() -> (Module, Arc<Session>, Arc<Mutex<FakeState>>) {
     let (module, state) = module(Personality::Token);
     let session = session(&module, CKF_SERIAL_SESSION | CKF_RW_SESSION);
     (module, session, state)
@@ -112,22 +112,22 @@ pub(crate) fn with_mechanism<T>(
 }
 
 /// Bytes as a caller passes them.
-pub(crate) fn input(bytes: &[u8]) -> Input<'_> {
+pub(crate) fn input(bytes: &[u8]) -> InputBuffer<'_> {
     // SAFETY: live bytes.
-    unsafe { Input::new(bytes.as_ptr(), bytes.len() as CK_ULONG) }.unwrap()
+    unsafe { InputBuffer::new(bytes.as_ptr(), bytes.len() as CK_ULONG) }.unwrap()
 }
 
 /// Calls a function that gives output: with a buffer of `room` bytes, or none. Returns its result, the reported length,
 /// and the output.
 pub(crate) fn output(
     room: Option<usize>,
-    body: impl FnOnce(&mut Output<'_>) -> Result<()>,
+    body: impl FnOnce(&mut OutputBuffer<'_>) -> Result<()>,
 ) -> (Result<()>, usize, Vec<u8>) {
     let mut buffer = vec![0u8; room.unwrap_or(0)];
     let mut length = buffer.len() as CK_ULONG;
     let pointer = if room.is_some() { buffer.as_mut_ptr() } else { std::ptr::null_mut() };
     // SAFETY: live places.
-    let result = body(&mut unsafe { Output::new(pointer, &raw mut length) }.unwrap());
+    let result = body(&mut unsafe { OutputBuffer::new(pointer, &raw mut length) }.unwrap());
     let length = length as usize;
     if result.is_ok() && room.is_some() {
         buffer.truncate(length);
@@ -135,7 +135,7 @@ pub(crate) fn output(
     (result, length, buffer)
 }
 
-impl Fake {
+impl FakeHsm {
     fn key(&self, handle: u64) -> Result<&Key> {
         self.keys.get(&handle).ok_or(Ckr(CKR_OBJECT_HANDLE_INVALID))
     }
@@ -323,7 +323,7 @@ impl Fake {
     }
 }
 
-impl Hsm for Fake {
+impl Hsm for FakeHsm {
     fn personality(&self) -> Personality {
         self.personality
     }

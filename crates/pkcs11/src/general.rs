@@ -1,8 +1,8 @@
 //! General-purpose functions (PKCS#11 2.40, section 5.4).
 
 use cryptoki_sys::*;
-use strongroom_client::{Client, Config, Options};
-use strongroom_guest::library;
+use strongroom_client::{Client, ClientOptions, Config};
+use strongroom_ffi_support::library;
 
 use crate::error::{Ckr, Result};
 use crate::fork;
@@ -43,7 +43,7 @@ fn connect_all() -> std::result::Result<Library, strongroom_client::Error> {
 }
 
 fn connect(config: Config) -> std::result::Result<Client, strongroom_client::Error> {
-    let options = Options { program: PROGRAM.to_owned(), library_dir: library::folder() };
+    let options = ClientOptions { program: PROGRAM.to_owned(), library_dir: library::folder() };
     let client = Client::open_with(config, options)?;
     let info = client.info();
     tracing::info!("connected to {} of cluster {}", info.hsm_id, info.cluster_id);

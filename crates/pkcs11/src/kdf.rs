@@ -6,7 +6,7 @@ use strongroom_wire::message::{
     Pbkdf2Parameter, RsaAesParameter,
 };
 
-use crate::abi::kdf::Part;
+use crate::abi::kdf::PrfDataParam;
 use crate::abi::mechanism::Mechanism;
 use crate::error::{Ckr, Result};
 use crate::module::wide;
@@ -17,7 +17,7 @@ const BYTES_MAX: usize = 64 * 1024;
 const INVALID: Ckr = Ckr(CKR_MECHANISM_PARAM_INVALID);
 
 /// The role of a part of SP 800-108's input.
-enum Role {
+enum PrfDataRole {
     Counter,
     Length,
     Bytes,
@@ -27,12 +27,12 @@ enum Role {
 
 /// PKCS#11 numbers the parts, and AWS's header does so in two ways of its own (its samples use the first),
 /// with a parameter that has no additional keys.
-fn role(short: bool, part: CK_ULONG) -> Result<Role> {
+fn role(short: bool, part: CK_ULONG) -> Result<PrfDataRole> {
     Ok(match (short, part) {
-        (_, CK_SP800_108_ITERATION_VARIABLE) | (true, 4) => Role::Counter,
-        (false, CK_SP800_108_DKM_LENGTH) | (true, 2 | 7) => Role::Length,
-        (false, CK_SP800_108_BYTE_ARRAY) | (true, 3 | 6 | 8) => Role::Bytes,
-        (true, 5) => Role::Label,
+        (_, CK_SP800_108_ITERATION_VARIABLE) | (true, 4) => PrfDataRole::Counter,
+        (false, CK_SP800_108_DKM_LENGTH) | (true, 2 | 7) => PrfDataRole::Length,
+        (false, CK_SP800_108_BYTE_ARRAY) | (true, 3 | 6 | 8) => PrfDataRole::Bytes,
+        (true, 5) => PrfDataRole::Label,
         _ => return Err(INVALID),
     })
 }
@@ -44,11 +44,11 @@ pub(crate) fn counter_kdf(given: &Mechanism<'_>) -> Result<CounterKdfParameter> 
     for part in &raw.parts {
         let at = u32::try_from(kdf.fixed.len()).map_err(|_| INVALID)?;
         match role(raw.short, part.kind)? {
-            Role::Counter => {
+            PrfDataRole::Counter => {
                 let (little_endian, bits) = part.counter()?;
                 once(&mut kdf.counter, at, bits, little_endian)?;
             }
-            Role::Length => {
+            PrfDataRole::Length => {
                 let (method, little_endian, bits) = part.length()?;
                 kdf.length_of_segments = match method {
                     CK_SP800_108_DKM_LENGTH_SUM_OF_KEYS => false,
@@ -58,8 +58,8 @@ pub(crate) fn counter_kdf(given: &Mechanism<'_>) -> Result<CounterKdfParameter> 
                 kdf.length_first = kdf.counter.is_none();
                 once(&mut kdf.length, at, bits, little_endian)?;
             }
-            Role::Bytes => append(&mut kdf.fixed, part)?,
-            Role::Label => {
+            PrfDataRole::Bytes => append(&mut kdf.fixed, part)?,
+            PrfDataRole::Label => {
                 append(&mut kdf.fixed, part)?;
                 kdf.fixed.push(0);
             }
@@ -68,7 +68,7 @@ pub(crate) fn counter_kdf(given: &Mechanism<'_>) -> Result<CounterKdfParameter> 
     if kdf.counter.is_none() { Err(INVALID) } else { Ok(kdf) }
 }
 
-fn append(fixed: &mut Vec<u8>, part: &Part<'_>) -> Result<()> {
+fn append(fixed: &mut Vec<u8>, part: &PrfDataParam<'_>) -> Result<()> {
     let room = BYTES_MAX.saturating_sub(fixed.len());
     fixed.extend_from_slice(part.value.at_most(room, CKR_MECHANISM_PARAM_INVALID)?);
     Ok(())

@@ -10,19 +10,19 @@ use strongroom_wire::message::{
 };
 
 use crate::abi::mechanism::Mechanism;
-use crate::abi::raw::{Input, Output};
+use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::abi::template::Template;
 use crate::authenticated;
 use crate::error::{Ckr, Result, unexpected_reply};
 use crate::key_info;
-use crate::mechanism::{self, Parsed};
+use crate::mechanism::{self, ParsedMechanism};
 use crate::module::{Module, narrow, wide};
 use crate::object::admit;
 use crate::session::Session;
 use strongroom_wire::message::Outcome;
 
 /// A mechanism that the HSM offers for `usage` (one CKF_ flag).
-fn offered(module: &Module, given: &Mechanism<'_>, usage: CK_FLAGS) -> Result<Parsed> {
+fn offered(module: &Module, given: &Mechanism<'_>, usage: CK_FLAGS) -> Result<ParsedMechanism> {
     let parsed = mechanism::parse(given, module.is_cloudhsm())?;
     if module.mechanism(given.kind())?.flags & wide(usage) == 0 {
         return Err(Ckr(CKR_MECHANISM_INVALID));
@@ -107,10 +107,10 @@ pub(crate) fn wrap(
     given: &Mechanism<'_>,
     wrapping_key_handle: CK_OBJECT_HANDLE,
     key: CK_OBJECT_HANDLE,
-    output: &mut Output<'_>,
+    output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
     if given.has_wrap_parameter() {
-        let nothing = Input::nothing();
+        let nothing = InputBuffer::nothing();
         return authenticated::wrap(
             module,
             session,
@@ -129,10 +129,10 @@ pub(crate) fn wrap(
 pub(crate) fn wrap_by(
     module: &Module,
     session: &Session,
-    parsed: Parsed,
+    parsed: ParsedMechanism,
     wrapping_key_handle: CK_OBJECT_HANDLE,
     key: CK_OBJECT_HANDLE,
-    output: &mut Output<'_>,
+    output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
     parsed.check_iv_place()?;
     wrapping_key(module, session, wrapping_key_handle, parsed.entry, CKF_WRAP)?;
@@ -173,11 +173,11 @@ pub(crate) fn unwrap(
     session: &Session,
     given: &Mechanism<'_>,
     unwrapping_key: CK_OBJECT_HANDLE,
-    wrapped: Input<'_>,
+    wrapped: InputBuffer<'_>,
     template: Template<'_>,
 ) -> Result<CK_OBJECT_HANDLE> {
     if given.has_wrap_parameter() {
-        let nothing = Input::nothing();
+        let nothing = InputBuffer::nothing();
         return authenticated::unwrap(
             module,
             session,
@@ -197,7 +197,7 @@ pub(crate) fn unwrap(
 pub(crate) fn unwrap_by(
     module: &Module,
     session: &Session,
-    parsed: Parsed,
+    parsed: ParsedMechanism,
     unwrapping_key: CK_OBJECT_HANDLE,
     wrapped: Vec<u8>,
     template: Template<'_>,
@@ -242,7 +242,7 @@ pub(crate) fn encapsulate(
     given: &Mechanism<'_>,
     public_key: CK_OBJECT_HANDLE,
     template: Template<'_>,
-    ciphertext: &mut Output<'_>,
+    ciphertext: &mut OutputBuffer<'_>,
 ) -> Result<Option<CK_OBJECT_HANDLE>> {
     let parsed = offered(module, given, CKF_ENCAPSULATE)?;
     let template = template.to_wire()?;
@@ -274,7 +274,7 @@ pub(crate) fn decapsulate(
     given: &Mechanism<'_>,
     private_key: CK_OBJECT_HANDLE,
     template: Template<'_>,
-    ciphertext: Input<'_>,
+    ciphertext: InputBuffer<'_>,
 ) -> Result<CK_OBJECT_HANDLE> {
     let parsed = offered(module, given, CKF_DECAPSULATE)?;
     let ciphertext = ciphertext.at_most(DATA_BYTES_MAX, CKR_WRAPPED_KEY_LEN_RANGE)?.to_vec();

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, RwLock};
 
 use cryptoki_sys::*;
-use strongroom_crypto::mechanism::{Kind, Mechanism};
+use strongroom_crypto::mechanism::{Mechanism, MechanismKind};
 use strongroom_crypto::{Curve, Scheme};
 use strongroom_wire::message::AttributeReply;
 
@@ -113,8 +113,8 @@ impl KeyInfo {
         // CloudHSM's Ed25519 keys are of the type CKK_EC, too.
         let is_ed25519 = self.scheme == Some(Scheme::Ed25519);
         let of_other_curve = match mechanism.kind {
-            Kind::Eddsa => !is_ed25519,
-            Kind::Ecdsa | Kind::Ecdh => is_ed25519,
+            MechanismKind::Eddsa => !is_ed25519,
+            MechanismKind::Ecdsa | MechanismKind::Ecdh => is_ed25519,
             _ => false,
         };
         if of_other_curve {

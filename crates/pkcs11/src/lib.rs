@@ -13,7 +13,7 @@
 //!   session's active operations), `mechanism` and `template` (from C's form to the wire's), `key_info` and `brought`
 //!   (caches of keys and search results), `error`.
 //! - Around them: `fork`, `lock`, `log`, shared with other libraries that are guests in a process
-//!   (`strongroom-guest`).
+//!   (`strongroom-ffi-support`).
 
 mod abi;
 mod authenticated;
@@ -48,4 +48,4 @@ mod state;
 mod template;
 mod verify;
 
-use strongroom_guest::{fork, lock, log};
+use strongroom_ffi_support::{fork, lock, log};

@@ -4,8 +4,8 @@
 //! This module checks only what it needs to send a parameter. The HSM checks whether it suits the key.
 
 use cryptoki_sys::*;
-use strongroom_crypto::mechanism::{self, Form, Kind};
-use strongroom_crypto::{Hash, Tags};
+use strongroom_crypto::mechanism::{self, MechanismKind, ParameterForm};
+use strongroom_crypto::{CcmTagLengths, Hash};
 use strongroom_wire::limits::DATA_BYTES_MAX;
 use strongroom_wire::message::{
     self, EcdhParameter, EddsaParameter, GcmParameter, OaepParameter, Parameter, PssParameter,
@@ -13,7 +13,7 @@ use strongroom_wire::message::{
 };
 
 use crate::abi::mechanism::{Aead, Mechanism};
-use crate::abi::raw::{Input, IvPlace};
+use crate::abi::raw::{InputBuffer, IvBuffer};
 use crate::cipher::Direction;
 use crate::error::{Ckr, Result};
 use crate::kdf;
@@ -29,15 +29,15 @@ pub(crate) const MADE_IV_BYTES: usize = 12;
 const LABEL_BYTES_MAX: usize = 16 * 1024;
 
 /// A mechanism, checked and ready to be sent.
-pub(crate) struct Parsed {
+pub(crate) struct ParsedMechanism {
     /// Its row in the mechanism table.
     pub(crate) entry: &'static mechanism::Mechanism,
     /// Its wire form.
     pub(crate) wire: message::Mechanism,
     /// Receives an IV that the HSM generates.
-    pub(crate) iv_place: Option<IvPlace>,
+    pub(crate) iv_place: Option<IvBuffer>,
     /// Receives a wrapped key's tag, if the tag is not appended.
-    pub(crate) tag_place: Option<IvPlace>,
+    pub(crate) tag_place: Option<IvBuffer>,
     /// Whether the HSM generates the IV and returns it beside the ciphertext.
     pub(crate) iv_is_made: bool,
     /// CK_AES_CTR_PARAMS.ulCounterBits, else 0.
@@ -50,7 +50,7 @@ pub(crate) struct Parsed {
 ///
 /// # Errors
 /// CKR_MECHANISM_INVALID if the library doesn't know it, CKR_MECHANISM_PARAM_INVALID.
-pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<Parsed> {
+pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<ParsedMechanism> {
     let kind = wide(given.kind());
     let entry = mechanism::find(kind).ok_or(Ckr(CKR_MECHANISM_INVALID))?;
     let mut iv_place = None;
@@ -59,23 +59,23 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<Parsed> {
     let mut data_bytes = None;
     let parameter = match entry.parameter() {
         // The parameter is never read.
-        Form::None => None,
-        Form::Pss => Some(Parameter::Pss(pss(given, entry.hash)?)),
-        Form::Oaep => Some(Parameter::Oaep(oaep(given)?)),
-        Form::Ecdh => Some(Parameter::Ecdh(ecdh(given)?)),
-        Form::Eddsa | Form::SigningContext
+        ParameterForm::None => None,
+        ParameterForm::Pss => Some(Parameter::Pss(pss(given, entry.hash)?)),
+        ParameterForm::Oaep => Some(Parameter::Oaep(oaep(given)?)),
+        ParameterForm::Ecdh => Some(Parameter::Ecdh(ecdh(given)?)),
+        ParameterForm::Eddsa | ParameterForm::SigningContext
             if given.parameter().is_ok_and(|parameter| parameter.len() == 0) =>
         {
             None
         }
-        Form::Eddsa => {
+        ParameterForm::Eddsa => {
             let (prehash, context) = given.eddsa()?;
             if !prehash && context.len() == 0 {
                 tell_of_empty_context();
             }
             Some(Parameter::Eddsa(EddsaParameter { prehash, context: signed_context(context)? }))
         }
-        Form::SigningContext => {
+        ParameterForm::SigningContext => {
             let (hedge, context) = given.signing_context()?;
             hedged(hedge)?;
             Some(Parameter::SigningContext(SigningContextParameter {
@@ -84,7 +84,7 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<Parsed> {
                 hash: 0,
             }))
         }
-        Form::HashSigningContext => {
+        ParameterForm::HashSigningContext => {
             let (hedge, context, hash) = given.hash_signing_context()?;
             hedged(hedge)?;
             hash_named(hash)?;
@@ -94,8 +94,8 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<Parsed> {
                 hash: wide(hash),
             }))
         }
-        Form::Iv(length) => Some(Parameter::Iv(iv(given, length)?)),
-        Form::Counter => {
+        ParameterForm::Iv(length) => Some(Parameter::Iv(iv(given, length)?)),
+        ParameterForm::Counter => {
             let ctr = given.ctr()?;
             counter_bits = u32::try_from(ctr.ulCounterBits)
                 .ok()
@@ -103,14 +103,14 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<Parsed> {
                 .ok_or(Ckr(CKR_MECHANISM_PARAM_INVALID))?;
             Some(Parameter::Iv(ctr.cb.to_vec()))
         }
-        Form::Gcm => {
+        ParameterForm::Gcm => {
             let gcm = given.gcm()?;
             let mut iv = gcm.iv.at_most(IV_BYTES_MAX, CKR_MECHANISM_PARAM_INVALID)?.to_vec();
-            iv_is_made = entry.kind == Kind::AesGcm && is_made(&iv, cloudhsm);
+            iv_is_made = entry.kind == MechanismKind::AesGcm && is_made(&iv, cloudhsm);
             if iv_is_made {
                 iv_place = gcm.iv_place;
             }
-            if entry.kind == Kind::AesGcmWithIv {
+            if entry.kind == MechanismKind::AesGcmWithIv {
                 // Zeros are as good as none: the IV is in front of the ciphertext.
                 if !iv.iter().all(|&byte| byte == 0) {
                     return Err(Ckr(CKR_MECHANISM_PARAM_INVALID));
@@ -123,15 +123,15 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<Parsed> {
                 tag_bits: tag_bits(gcm.tag_bits)?,
             }))
         }
-        Form::Ccm => {
+        ParameterForm::Ccm => {
             let ccm = given.ccm()?;
             data_bytes = ccm.data_bytes;
             Some(Parameter::Gcm(aead(&ccm)?))
         }
-        Form::ChaCha20Poly1305 => Some(Parameter::Gcm(aead(&given.chacha20_poly1305()?)?)),
-        Form::ChaCha20 => {
+        ParameterForm::ChaCha20Poly1305 => Some(Parameter::Gcm(aead(&given.chacha20_poly1305()?)?)),
+        ParameterForm::ChaCha20 => {
             let chacha20 = given.chacha20()?;
-            let part = |bytes: &Input<'_>, length: usize| {
+            let part = |bytes: &InputBuffer<'_>, length: usize| {
                 if bytes.len() == length {
                     Ok(bytes.bytes().to_vec())
                 } else {
@@ -141,13 +141,15 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<Parsed> {
             let (counter, nonce) = (part(&chacha20.counter, 4)?, part(&chacha20.nonce, 12)?);
             Some(Parameter::Iv([counter, nonce].concat()))
         }
-        Form::RsaAes => Some(Parameter::RsaAes(kdf::rsa_aes(given)?)),
-        Form::CounterKdf => Some(Parameter::CounterKdf(kdf::counter_kdf(given)?)),
-        Form::Hkdf => Some(Parameter::Hkdf(kdf::hkdf(given)?)),
-        Form::Pbkdf2 => Some(Parameter::Pbkdf2(kdf::pbkdf2(given)?)),
-        Form::EncryptData { iv } => Some(Parameter::EncryptData(kdf::encrypt_data(given, iv)?)),
-        Form::MacLength => Some(Parameter::MacLength(wide(given.ulong()?))),
-        Form::KeyWrapIv => {
+        ParameterForm::RsaAes => Some(Parameter::RsaAes(kdf::rsa_aes(given)?)),
+        ParameterForm::CounterKdf => Some(Parameter::CounterKdf(kdf::counter_kdf(given)?)),
+        ParameterForm::Hkdf => Some(Parameter::Hkdf(kdf::hkdf(given)?)),
+        ParameterForm::Pbkdf2 => Some(Parameter::Pbkdf2(kdf::pbkdf2(given)?)),
+        ParameterForm::EncryptData { iv } => {
+            Some(Parameter::EncryptData(kdf::encrypt_data(given, iv)?))
+        }
+        ParameterForm::MacLength => Some(Parameter::MacLength(wide(given.ulong()?))),
+        ParameterForm::KeyWrapIv => {
             let iv = given.parameter()?;
             let iv = iv.at_most(KEY_WRAP_IV_BYTES_MAX, CKR_MECHANISM_PARAM_INVALID)?;
             (!iv.is_empty()).then(|| Parameter::Iv(iv.to_vec()))
@@ -155,7 +157,15 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<Parsed> {
     };
     let wire = message::Mechanism { kind, parameter };
     let data_bytes = data_bytes.map(wide);
-    Ok(Parsed { entry, wire, iv_place, tag_place: None, iv_is_made, counter_bits, data_bytes })
+    Ok(ParsedMechanism {
+        entry,
+        wire,
+        iv_place,
+        tag_place: None,
+        iv_is_made,
+        counter_bits,
+        data_bytes,
+    })
 }
 
 /// Whether the HSM generates the IV: if this one is empty, or all zeros from a CloudHSM program.
@@ -163,7 +173,7 @@ pub(crate) fn is_made(iv: &[u8], cloudhsm: bool) -> bool {
     iv.is_empty() || cloudhsm && iv.iter().all(|&byte| byte == 0)
 }
 
-impl Parsed {
+impl ParsedMechanism {
     /// How long its tag is, in bytes.
     pub(crate) fn tag_bytes(&self) -> usize {
         match &self.wire.parameter {
@@ -179,9 +189,9 @@ impl Parsed {
     pub(crate) fn check_aead(&self, direction: Direction) -> Result<()> {
         let Some(Parameter::Gcm(given)) = &self.wire.parameter else { return Ok(()) };
         let (nonce_bytes, tags) = match direction {
-            Direction::Encrypt if self.iv_is_made => (MADE_IV_BYTES, Tags::Strong),
-            Direction::Encrypt => (given.iv.len(), Tags::Strong),
-            Direction::Decrypt => (given.iv.len(), Tags::All),
+            Direction::Encrypt if self.iv_is_made => (MADE_IV_BYTES, CcmTagLengths::Strong),
+            Direction::Encrypt => (given.iv.len(), CcmTagLengths::Strong),
+            Direction::Decrypt => (given.iv.len(), CcmTagLengths::All),
         };
         if self.entry.takes_aead(nonce_bytes, given.tag_bits, tags) {
             Ok(())
@@ -266,7 +276,7 @@ fn oaep(given: &Mechanism<'_>) -> Result<OaepParameter> {
 }
 
 /// A context of a signature: at most 255 bytes (RFC 8032, 5.1; FIPS 204, 5.2).
-fn signed_context(context: Input<'_>) -> Result<Vec<u8>> {
+fn signed_context(context: InputBuffer<'_>) -> Result<Vec<u8>> {
     context.at_most(u8::MAX.into(), CKR_MECHANISM_PARAM_INVALID).map(<[u8]>::to_vec)
 }
 
@@ -284,7 +294,7 @@ fn tell_of_empty_context() {
 
 fn ecdh(given: &Mechanism<'_>) -> Result<EcdhParameter> {
     let raw = given.ecdh()?;
-    let bytes = |input: Input<'_>| {
+    let bytes = |input: InputBuffer<'_>| {
         input.at_most(LABEL_BYTES_MAX, CKR_MECHANISM_PARAM_INVALID).map(<[u8]>::to_vec)
     };
     Ok(EcdhParameter {
@@ -299,13 +309,13 @@ mod tests {
     use super::*;
     use crate::abi::mechanism::tests::mechanism;
 
-    fn read(raw: &CK_MECHANISM, cloudhsm: bool) -> Result<Parsed> {
+    fn read(raw: &CK_MECHANISM, cloudhsm: bool) -> Result<ParsedMechanism> {
         // SAFETY: a live mechanism whose pointers are live.
         let given = unsafe { Mechanism::required(raw) }?;
         parse(&given, cloudhsm)
     }
 
-    fn code(result: Result<Parsed>) -> Option<CK_RV> {
+    fn code(result: Result<ParsedMechanism>) -> Option<CK_RV> {
         result.err().map(|Ckr(code)| code)
     }
 

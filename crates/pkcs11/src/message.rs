@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use cryptoki_sys::*;
-use strongroom_crypto::mechanism::{Kind, Mechanism as Entry};
+use strongroom_crypto::mechanism::{Mechanism as Entry, MechanismKind};
 use strongroom_wire::limits::DATA_BYTES_MAX;
 use strongroom_wire::message::{
     self, Decrypt, Encrypt, GcmParameter, Operation, Parameter, Random,
@@ -17,12 +17,12 @@ use strongroom_wire::wipe::Wiped;
 
 use crate::abi::mechanism::Mechanism;
 use crate::abi::messages::MessageParams;
-use crate::abi::raw::{Input, Output};
+use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::cipher::Direction;
 use crate::error::{Ckr, Result, unexpected_reply};
 use crate::key_info::{self, KeyInfo};
 use crate::module::{Module, wide};
-use crate::operation::{self, Operations};
+use crate::operation::{self, ActiveOperations};
 use crate::session::Session;
 use crate::{fork::PerProcess, lock};
 
@@ -39,23 +39,26 @@ const GENERATED_BITS_MIN: u32 = 64;
 static MADE: PerProcess<Mutex<HashMap<u64, u128>>> = PerProcess::new(Mutex::default, |_| ());
 
 /// A process between C_MessageEncryptInit and C_MessageEncryptFinal, or for decryption.
-pub(crate) struct Messages {
+pub(crate) struct MessageCipherOperation {
     key: u64,
     entry: &'static Entry,
     /// The key stays known as long as the process.
     _info: Arc<KeyInfo>,
     /// The message that C_EncryptMessageBegin began.
-    begun: Option<Begun>,
+    begun: Option<PartialMessage>,
 }
 
 /// A message that comes in parts.
-struct Begun {
+struct PartialMessage {
     nonce: Vec<u8>,
     aad: Vec<u8>,
     held: Wiped,
 }
 
-fn place(operations: &mut Operations, direction: Direction) -> &mut Option<Messages> {
+fn place(
+    operations: &mut ActiveOperations,
+    direction: Direction,
+) -> &mut Option<MessageCipherOperation> {
     match direction {
         Direction::Encrypt => &mut operations.message_encrypt,
         Direction::Decrypt => &mut operations.message_decrypt,
@@ -63,7 +66,7 @@ fn place(operations: &mut Operations, direction: Direction) -> &mut Option<Messa
 }
 
 /// The cipher of the process, which decides the form of its messages' parameters.
-pub(crate) fn operation(session: &Session, direction: Direction) -> Result<Kind> {
+pub(crate) fn operation(session: &Session, direction: Direction) -> Result<MechanismKind> {
     let mut operations = session.operations();
     let messages = place(&mut operations, direction).as_ref();
     Ok(messages.ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))?.entry.kind)
@@ -97,7 +100,7 @@ pub(crate) fn init(
             // There is no call between two messages in which the PIN could be given.
             return Err(Ckr(CKR_KEY_FUNCTION_NOT_PERMITTED));
         }
-        Ok(Messages { key: wide(key), entry, _info: info, begun: None })
+        Ok(MessageCipherOperation { key: wide(key), entry, _info: info, begun: None })
     })
 }
 
@@ -107,9 +110,9 @@ pub(crate) fn whole(
     session: &Session,
     direction: Direction,
     params: &MessageParams<'_>,
-    aad: Input<'_>,
-    data: Input<'_>,
-    output: &mut Output<'_>,
+    aad: InputBuffer<'_>,
+    data: InputBuffer<'_>,
+    output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
     let mut operations = session.operations();
     let messages = active(&mut operations, direction)?;
@@ -132,7 +135,7 @@ pub(crate) fn begin(
     session: &Session,
     direction: Direction,
     params: &MessageParams<'_>,
-    aad: Input<'_>,
+    aad: InputBuffer<'_>,
 ) -> Result<()> {
     let mut operations = session.operations();
     let messages = active(&mut operations, direction)?;
@@ -141,7 +144,7 @@ pub(crate) fn begin(
     }
     let aad = aad.at_most(DATA_BYTES_MAX, CKR_MECHANISM_PARAM_INVALID)?.to_vec();
     let nonce = messages.nonce(module, session, direction, params)?;
-    messages.begun = Some(Begun { nonce, aad, held: Wiped::default() });
+    messages.begun = Some(PartialMessage { nonce, aad, held: Wiped::default() });
     Ok(())
 }
 
@@ -151,9 +154,9 @@ pub(crate) fn next(
     session: &Session,
     direction: Direction,
     params: &MessageParams<'_>,
-    data: Input<'_>,
+    data: InputBuffer<'_>,
     last: bool,
-    output: &mut Output<'_>,
+    output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
     let mut operations = session.operations();
     let messages = active(&mut operations, direction)?;
@@ -170,7 +173,7 @@ pub(crate) fn next(
     if !last {
         return output.write(&[]).map(drop);
     }
-    let Some(Begun { nonce, aad, held }) = messages.begun.take() else {
+    let Some(PartialMessage { nonce, aad, held }) = messages.begun.take() else {
         return Err(Ckr(CKR_OPERATION_NOT_INITIALIZED));
     };
     let result = messages.process(module, session, direction, params, nonce, aad, &held)?;
@@ -190,7 +193,10 @@ pub(crate) fn finish(session: &Session, direction: Direction) -> Result<()> {
     ended.map(drop).ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))
 }
 
-fn active(operations: &mut Operations, direction: Direction) -> Result<&mut Messages> {
+fn active(
+    operations: &mut ActiveOperations,
+    direction: Direction,
+) -> Result<&mut MessageCipherOperation> {
     place(operations, direction).as_mut().ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))
 }
 
@@ -205,7 +211,7 @@ fn random_bits_min(generator: CK_GENERATOR_FUNCTION) -> u32 {
     if generator == CKG_GENERATE { GENERATED_BITS_MIN } else { RANDOM_BITS_MIN }
 }
 
-impl Messages {
+impl MessageCipherOperation {
     /// The next message's nonce. A generated one is also written to the caller's buffer.
     fn nonce(
         &self,
@@ -257,7 +263,7 @@ impl Messages {
     }
 
     fn hsm_makes(&self, module: &Module) -> bool {
-        module.is_cloudhsm() && self.entry.kind == Kind::AesGcm
+        module.is_cloudhsm() && self.entry.kind == MechanismKind::AesGcm
     }
 
     /// The next count under this key, which never comes again in this process.
@@ -356,7 +362,11 @@ mod tests {
             let length = size_of_val(&raw) as CK_ULONG;
             // SAFETY: a live structure whose pointers are live and writable.
             let params = unsafe {
-                MessageParams::new(Kind::AesGcm, std::ptr::from_mut(&mut raw).cast(), length)
+                MessageParams::new(
+                    MechanismKind::AesGcm,
+                    std::ptr::from_mut(&mut raw).cast(),
+                    length,
+                )
             };
             act(&params.unwrap())
         }

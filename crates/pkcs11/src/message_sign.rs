@@ -7,22 +7,22 @@
 use cryptoki_sys::*;
 
 use crate::abi::mechanism::Mechanism;
-use crate::abi::raw::{Input, Output};
+use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::error::{Ckr, Result};
 use crate::module::Module;
 use crate::operation;
 use crate::session::Session;
-use crate::sign::{self, Signing};
+use crate::sign::{self, SignOperation};
 use crate::verify;
 
 /// A process between C_MessageSignInit and C_MessageSignFinal, or for verification.
-pub(crate) struct Messages {
-    signing: Signing,
+pub(crate) struct MessageSignOperation {
+    signing: SignOperation,
     /// Whether a message that comes in parts has begun.
     begun: bool,
 }
 
-impl Messages {
+impl MessageSignOperation {
     fn begin(
         module: &Module,
         session: &Session,
@@ -30,7 +30,7 @@ impl Messages {
         key: CK_OBJECT_HANDLE,
         usage: CK_FLAGS,
     ) -> Result<Self> {
-        let signing = Signing::begin(module, session.handle, given, key, usage)?;
+        let signing = SignOperation::begin(module, session.handle, given, key, usage)?;
         if signing.waits_for_pin {
             // There is no call between two messages in which the PIN could be given.
             return Err(Ckr(CKR_KEY_FUNCTION_NOT_PERMITTED));
@@ -39,22 +39,22 @@ impl Messages {
     }
 
     /// For a whole message, or the start of a multi-part one.
-    fn between_messages(&mut self) -> Result<&mut Signing> {
+    fn between_messages(&mut self) -> Result<&mut SignOperation> {
         if self.begun { Err(Ckr(CKR_OPERATION_ACTIVE)) } else { Ok(&mut self.signing) }
     }
 
     /// For a part of a message that has begun.
-    fn in_message(&mut self) -> Result<&mut Signing> {
+    fn in_message(&mut self) -> Result<&mut SignOperation> {
         if self.begun { Ok(&mut self.signing) } else { Err(Ckr(CKR_OPERATION_NOT_INITIALIZED)) }
     }
 }
 
-fn active(place: &mut Option<Messages>) -> Result<&mut Messages> {
+fn active(place: &mut Option<MessageSignOperation>) -> Result<&mut MessageSignOperation> {
     place.as_mut().ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))
 }
 
 /// Refuses a per-message parameter.
-fn without_parameter(parameter: Input<'_>) -> Result<()> {
+fn without_parameter(parameter: InputBuffer<'_>) -> Result<()> {
     if parameter.len() == 0 { Ok(()) } else { Err(Ckr(CKR_MECHANISM_PARAM_INVALID)) }
 }
 
@@ -69,16 +69,16 @@ pub(crate) fn init_sign(
     let Some(given) = given else {
         return operation::cancel(place);
     };
-    operation::begin(place, || Messages::begin(module, session, &given, key, CKF_SIGN))
+    operation::begin(place, || MessageSignOperation::begin(module, session, &given, key, CKF_SIGN))
 }
 
 /// C_SignMessage.
 pub(crate) fn sign(
     module: &Module,
     session: &Session,
-    parameter: Input<'_>,
-    data: Input<'_>,
-    output: &mut Output<'_>,
+    parameter: InputBuffer<'_>,
+    data: InputBuffer<'_>,
+    output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
     let mut operations = session.operations();
     let signing = active(&mut operations.message_sign)?.between_messages()?;
@@ -91,7 +91,7 @@ pub(crate) fn sign(
 }
 
 /// C_SignMessageBegin.
-pub(crate) fn begin_sign(session: &Session, parameter: Input<'_>) -> Result<()> {
+pub(crate) fn begin_sign(session: &Session, parameter: InputBuffer<'_>) -> Result<()> {
     let mut operations = session.operations();
     let messages = active(&mut operations.message_sign)?;
     messages.between_messages()?;
@@ -104,9 +104,9 @@ pub(crate) fn begin_sign(session: &Session, parameter: Input<'_>) -> Result<()> 
 pub(crate) fn next_sign(
     module: &Module,
     session: &Session,
-    parameter: Input<'_>,
-    data: Input<'_>,
-    output: Option<&mut Output<'_>>,
+    parameter: InputBuffer<'_>,
+    data: InputBuffer<'_>,
+    output: Option<&mut OutputBuffer<'_>>,
 ) -> Result<()> {
     let mut operations = session.operations();
     let messages = active(&mut operations.message_sign)?;
@@ -155,16 +155,18 @@ pub(crate) fn init_verify(
     let Some(given) = given else {
         return operation::cancel(place);
     };
-    operation::begin(place, || Messages::begin(module, session, &given, key, CKF_VERIFY))
+    operation::begin(place, || {
+        MessageSignOperation::begin(module, session, &given, key, CKF_VERIFY)
+    })
 }
 
 /// C_VerifyMessage.
 pub(crate) fn verify(
     module: &Module,
     session: &Session,
-    parameter: Input<'_>,
-    data: Input<'_>,
-    signature: Input<'_>,
+    parameter: InputBuffer<'_>,
+    data: InputBuffer<'_>,
+    signature: InputBuffer<'_>,
 ) -> Result<()> {
     let mut operations = session.operations();
     let signing = active(&mut operations.message_verify)?.between_messages()?;
@@ -175,7 +177,7 @@ pub(crate) fn verify(
 }
 
 /// C_VerifyMessageBegin.
-pub(crate) fn begin_verify(session: &Session, parameter: Input<'_>) -> Result<()> {
+pub(crate) fn begin_verify(session: &Session, parameter: InputBuffer<'_>) -> Result<()> {
     let mut operations = session.operations();
     let messages = active(&mut operations.message_verify)?;
     messages.between_messages()?;
@@ -188,9 +190,9 @@ pub(crate) fn begin_verify(session: &Session, parameter: Input<'_>) -> Result<()
 pub(crate) fn next_verify(
     module: &Module,
     session: &Session,
-    parameter: Input<'_>,
-    data: Input<'_>,
-    signature: Option<Input<'_>>,
+    parameter: InputBuffer<'_>,
+    data: InputBuffer<'_>,
+    signature: Option<InputBuffer<'_>>,
 ) -> Result<()> {
     let mut operations = session.operations();
     let messages = active(&mut operations.message_verify)?;

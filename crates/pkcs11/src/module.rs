@@ -8,13 +8,13 @@ use cryptoki_sys::*;
 use strongroom_crypto::mechanism;
 use strongroom_wire::message::{MechanismReply, Personality};
 
-use crate::brought::Brought;
+use crate::brought::AttributeCache;
 use crate::error::{Ckr, Result};
 use crate::fork::PerProcess;
 use crate::hsm::Hsm;
 use crate::key_info::KeyCache;
 use crate::lock::{lock, read, write};
-use crate::session::{Session, Sessions};
+use crate::session::{Session, SessionTable};
 
 /// The state of one slot.
 pub(crate) struct Module {
@@ -22,15 +22,15 @@ pub(crate) struct Module {
     /// The HSM behind it.
     pub(crate) hsm: Box<dyn Hsm>,
     /// Open sessions and the login.
-    pub(crate) sessions: Sessions,
+    pub(crate) sessions: SessionTable,
     /// The key cache.
     pub(crate) keys: KeyCache,
     /// The cache of search results.
-    pub(crate) brought: Brought,
+    pub(crate) brought: AttributeCache,
     personality: Personality,
     mechanisms: OnceLock<Vec<MechanismReply>>,
     /// Each mechanism's place in that list.
-    places: OnceLock<mechanism::ByNumber<usize>>,
+    places: OnceLock<mechanism::MechanismIndex<usize>>,
 }
 
 impl Module {
@@ -39,9 +39,9 @@ impl Module {
             slot,
             personality: hsm.personality(),
             hsm,
-            sessions: Sessions::new(),
+            sessions: SessionTable::new(),
             keys: KeyCache::new(),
-            brought: Brought::default(),
+            brought: AttributeCache::default(),
             mechanisms: OnceLock::new(),
             places: OnceLock::new(),
         }
@@ -137,14 +137,14 @@ pub(crate) fn narrow(value: u64) -> CK_ULONG {
 }
 
 /// Holds this process's library, once it is initialised.
-pub(crate) struct Gate {
+pub(crate) struct LibraryCell {
     /// Held while C_Initialize or C_Finalize runs.
     lifecycle: Mutex<()>,
     library: RwLock<Option<Arc<Library>>>,
 }
 
-static GATE: PerProcess<Gate> = PerProcess::new(
-    || Gate { lifecycle: Mutex::new(()), library: RwLock::new(None) },
+static GATE: PerProcess<LibraryCell> = PerProcess::new(
+    || LibraryCell { lifecycle: Mutex::new(()), library: RwLock::new(None) },
     |parents| {
         // If the parent held the lock at the fork, its sockets stay open, unused, until this child ends.
         if let Ok(library) = parents.library.try_read()

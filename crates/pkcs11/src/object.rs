@@ -7,12 +7,12 @@ use strongroom_wire::message::{
     SetAttributes,
 };
 
-use crate::abi::raw::Array;
-use crate::abi::template::{Template, Wanted};
-use crate::brought::{self, Answer};
+use crate::abi::raw::OutputArray;
+use crate::abi::template::{OutputTemplate, Template};
+use crate::brought::{self, CacheLookup};
 use crate::error::{Ckr, Result};
 use crate::module::{Module, narrow, wide};
-use crate::operation::{self, Progress};
+use crate::operation::{self, StepOutcome};
 use crate::profile;
 use crate::session::Session;
 use crate::template::makes_token_object;
@@ -123,7 +123,7 @@ pub(crate) fn get_attributes(
     module: &Module,
     session: &Session,
     object: CK_OBJECT_HANDLE,
-    wanted: &mut Wanted<'_>,
+    wanted: &mut OutputTemplate<'_>,
 ) -> Result<()> {
     let kinds = wanted.kinds();
     if kinds.is_empty() {
@@ -133,7 +133,7 @@ pub(crate) fn get_attributes(
         Some(answers) => answers,
         None => attributes(module, session, wide(object), kinds)?,
     };
-    let mut failures = Failures::default();
+    let mut failures = AttributeFailures::default();
     for (index, answer) in answers.iter().enumerate() {
         match CK_RV::try_from(answer.status) {
             Ok(CKR_OK) => failures.note(wanted.give(index, &answer.value)),
@@ -155,9 +155,9 @@ fn attributes(
 ) -> Result<Vec<AttributeReply>> {
     let asked = module.brought.ask();
     match module.brought.read(handle, &kinds, asked.at()) {
-        Answer::All(answers) => return Ok(answers),
-        Answer::None => return module.hsm.attributes(session.handle, handle, kinds),
-        Answer::Old => {}
+        CacheLookup::All(answers) => return Ok(answers),
+        CacheLookup::None => return module.hsm.attributes(session.handle, handle, kinds),
+        CacheLookup::Old => {}
     }
     // The program is walking through an older search result, and will read more of this object.
     let wanted = kinds.len();
@@ -177,13 +177,13 @@ fn attributes(
 /// The failed entries, and the call's return code: "If more than one case applies to the call … then the call may
 /// return any of the error codes" (section 5.7). Permanent errors win over a short buffer.
 #[derive(Default)]
-struct Failures {
+struct AttributeFailures {
     sensitive: bool,
     other: Option<Ckr>,
     too_small: bool,
 }
 
-impl Failures {
+impl AttributeFailures {
     fn note(&mut self, result: Result<()>) {
         match result {
             Ok(()) => {}
@@ -204,7 +204,7 @@ impl Failures {
 }
 
 /// A search under way.
-pub(crate) struct Search {
+pub(crate) struct FindOperation {
     template: message::Template,
     /// Found and not yet given, the next one last.
     found: Vec<CK_OBJECT_HANDLE>,
@@ -212,11 +212,11 @@ pub(crate) struct Search {
     more: bool,
     /// How many objects' attributes it has brought.
     brought: usize,
-    /// [`crate::brought::Brought::answered`] at the last page.
+    /// [`crate::brought::AttributeCache::answered`] at the last page.
     answered: u64,
 }
 
-impl Search {
+impl FindOperation {
     fn page(&mut self, module: &Module, session: u64) -> Result<()> {
         // Stop fetching attributes if the program has found many objects and read none.
         let answered = module.brought.answered();
@@ -245,7 +245,8 @@ pub(crate) fn find_init(module: &Module, session: &Session, template: Template<'
     operation::begin(&mut session.operations().search, || {
         let template = template.to_wire()?;
         let (found, answered) = (Vec::new(), module.brought.answered());
-        let mut search = Search { template, found, after: 0, more: false, brought: 0, answered };
+        let mut search =
+            FindOperation { template, found, after: 0, more: false, brought: 0, answered };
         if let Some(profiles) = profile::find(&search.template.attributes) {
             search.found = profiles.into_iter().rev().map(narrow).collect();
             return Ok(search);
@@ -259,7 +260,7 @@ pub(crate) fn find_init(module: &Module, session: &Session, template: Template<'
 pub(crate) fn find(
     module: &Module,
     session: &Session,
-    out: &mut Array<'_, CK_OBJECT_HANDLE>,
+    out: &mut OutputArray<'_, CK_OBJECT_HANDLE>,
 ) -> Result<CK_ULONG> {
     let mut given = 0;
     operation::step(&mut session.operations().search, |search| {
@@ -276,14 +277,14 @@ pub(crate) fn find(
             batch.reverse();
             given += out.push(&batch);
         }
-        Ok(Progress::GoesOn)
+        Ok(StepOutcome::GoesOn)
     })?;
     Ok(narrow(given as u64))
 }
 
 /// C_FindObjectsFinal.
 pub(crate) fn find_final(session: &Session) -> Result<()> {
-    operation::step(&mut session.operations().search, |_| Ok(Progress::Done))
+    operation::step(&mut session.operations().search, |_| Ok(StepOutcome::Done))
 }
 
 #[cfg(test)]
@@ -309,7 +310,7 @@ mod tests {
         loop {
             let mut places = [0; 5];
             // SAFETY: live places.
-            let mut out = unsafe { Array::new(places.as_mut_ptr(), 5) }.unwrap();
+            let mut out = unsafe { OutputArray::new(places.as_mut_ptr(), 5) }.unwrap();
             let count = find(&module, &session, &mut out).unwrap() as usize;
             all.extend_from_slice(&places[..count]);
             if count == 0 {
@@ -343,7 +344,7 @@ mod tests {
         let read = |entries: &mut [CK_ATTRIBUTE]| {
             let count = entries.len() as CK_ULONG;
             // SAFETY: live entries with live values.
-            let mut wanted = unsafe { Wanted::new(entries.as_mut_ptr(), count) }.unwrap();
+            let mut wanted = unsafe { OutputTemplate::new(entries.as_mut_ptr(), count) }.unwrap();
             get_attributes(&module, &session, AES, &mut wanted)
         };
         assert_eq!(read(&mut entries), Err(Ckr(CKR_ATTRIBUTE_SENSITIVE)));
@@ -366,7 +367,7 @@ mod tests {
     ) -> (Result<()>, CK_ULONG) {
         let mut entry = [CK_ATTRIBUTE { type_: kind, pValue: std::ptr::null_mut(), ulValueLen: 0 }];
         // SAFETY: a live entry without a value.
-        let mut wanted = unsafe { Wanted::new(entry.as_mut_ptr(), 1) }.unwrap();
+        let mut wanted = unsafe { OutputTemplate::new(entry.as_mut_ptr(), 1) }.unwrap();
         let result = get_attributes(module, session, object, &mut wanted);
         (result, entry[0].ulValueLen)
     }

@@ -6,48 +6,48 @@
 
 use cryptoki_sys::*;
 
-use crate::cipher::Cipher;
-use crate::digest::Digest;
+use crate::cipher::CipherOperation;
+use crate::digest::DigestOperation;
 use crate::error::{Ckr, Result};
-use crate::message::Messages;
+use crate::message::MessageCipherOperation;
 use crate::message_sign;
-use crate::object::Search;
-use crate::recover::Recover;
-use crate::sign::Signing;
-use crate::verify::Given;
+use crate::object::FindOperation;
+use crate::recover::RecoverOperation;
+use crate::sign::SignOperation;
+use crate::verify::VerifySignatureOperation;
 
 /// One session's operations: at most one of each kind.
 #[derive(Default)]
-pub(crate) struct Operations {
+pub(crate) struct ActiveOperations {
     /// C_FindObjectsInit.
-    pub(crate) search: Option<Search>,
+    pub(crate) search: Option<FindOperation>,
     /// C_EncryptInit.
-    pub(crate) encrypt: Option<Cipher>,
+    pub(crate) encrypt: Option<CipherOperation>,
     /// C_DecryptInit.
-    pub(crate) decrypt: Option<Cipher>,
+    pub(crate) decrypt: Option<CipherOperation>,
     /// C_MessageEncryptInit.
-    pub(crate) message_encrypt: Option<Messages>,
+    pub(crate) message_encrypt: Option<MessageCipherOperation>,
     /// C_MessageDecryptInit.
-    pub(crate) message_decrypt: Option<Messages>,
+    pub(crate) message_decrypt: Option<MessageCipherOperation>,
     /// C_DigestInit.
-    pub(crate) digest: Option<Digest>,
+    pub(crate) digest: Option<DigestOperation>,
     /// C_SignInit.
-    pub(crate) sign: Option<Signing>,
+    pub(crate) sign: Option<SignOperation>,
     /// C_VerifyInit.
-    pub(crate) verify: Option<Signing>,
+    pub(crate) verify: Option<SignOperation>,
     /// C_MessageSignInit.
-    pub(crate) message_sign: Option<message_sign::Messages>,
+    pub(crate) message_sign: Option<message_sign::MessageSignOperation>,
     /// C_MessageVerifyInit.
-    pub(crate) message_verify: Option<message_sign::Messages>,
+    pub(crate) message_verify: Option<message_sign::MessageSignOperation>,
     /// C_SignRecoverInit.
-    pub(crate) sign_recover: Option<Recover>,
+    pub(crate) sign_recover: Option<RecoverOperation>,
     /// C_VerifyRecoverInit.
-    pub(crate) verify_recover: Option<Recover>,
+    pub(crate) verify_recover: Option<RecoverOperation>,
     /// C_VerifySignatureInit.
-    pub(crate) verify_signature: Option<Given>,
+    pub(crate) verify_signature: Option<VerifySignatureOperation>,
 }
 
-impl Operations {
+impl ActiveOperations {
     /// Whether an operation waits for the PIN of CKU_CONTEXT_SPECIFIC.
     pub(crate) fn wait_for_pin(&self) -> bool {
         self.sign.as_ref().is_some_and(|sign| sign.waits_for_pin)
@@ -77,7 +77,7 @@ impl Operations {
     ///
     /// # Errors
     /// CKR_STATE_UNSAVEABLE if one is, CKR_OPERATION_NOT_INITIALIZED if nothing is active.
-    pub(crate) fn saveable(&self) -> Result<&Digest> {
+    pub(crate) fn saveable(&self) -> Result<&DigestOperation> {
         let with_keys = [
             self.encrypt.is_some(),
             self.decrypt.is_some(),
@@ -99,7 +99,7 @@ impl Operations {
     }
 
     /// Replaces every operation but a search with this digest.
-    pub(crate) fn only(&mut self, digest: Digest) {
+    pub(crate) fn only(&mut self, digest: DigestOperation) {
         *self = Self { search: self.search.take(), digest: Some(digest), ..Self::default() };
     }
 
@@ -147,7 +147,7 @@ impl Operations {
 
 /// A successful step's effect on its operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Progress {
+pub(crate) enum StepOutcome {
     /// More may come.
     GoesOn,
     /// It is finished.
@@ -176,13 +176,13 @@ pub(crate) fn pin_given(waits_for_pin: bool) -> Result<()> {
 /// Takes one step of an active operation.
 pub(crate) fn step<T>(
     place: &mut Option<T>,
-    act: impl FnOnce(&mut T) -> Result<Progress>,
+    act: impl FnOnce(&mut T) -> Result<StepOutcome>,
 ) -> Result<()> {
     let operation = place.as_mut().ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))?;
     match act(operation) {
-        Ok(Progress::GoesOn) => Ok(()),
+        Ok(StepOutcome::GoesOn) => Ok(()),
         Err(Ckr(CKR_BUFFER_TOO_SMALL)) => Err(Ckr(CKR_BUFFER_TOO_SMALL)),
-        Ok(Progress::Done) => {
+        Ok(StepOutcome::Done) => {
             *place = None;
             Ok(())
         }
@@ -200,9 +200,9 @@ mod tests {
     #[test]
     fn only_a_small_buffer_and_progress_keep_an_operation() {
         for (answer, stays) in [
-            (Ok(Progress::GoesOn), true),
+            (Ok(StepOutcome::GoesOn), true),
             (Err(Ckr(CKR_BUFFER_TOO_SMALL)), true),
-            (Ok(Progress::Done), false),
+            (Ok(StepOutcome::Done), false),
             (Err(Ckr(CKR_DATA_LEN_RANGE)), false),
             (Err(Ckr(CKR_DEVICE_ERROR)), false),
         ] {
@@ -212,7 +212,7 @@ mod tests {
             assert_eq!(result.is_ok(), answer.is_ok());
         }
         assert_eq!(
-            step(&mut None::<()>, |()| Ok(Progress::Done)),
+            step(&mut None::<()>, |()| Ok(StepOutcome::Done)),
             Err(Ckr(CKR_OPERATION_NOT_INITIALIZED))
         );
     }

@@ -4,13 +4,17 @@ use strongroom_wire::limits::RANDOM_BYTES_MAX;
 use strongroom_wire::message::{Operation, Random};
 use strongroom_wire::wipe::Wiped;
 
-use crate::abi::raw::Array;
+use crate::abi::raw::OutputArray;
 use crate::error::{Result, unexpected_reply};
 use crate::module::Module;
 use crate::session::Session;
 
 /// C_GenerateRandom.
-pub(crate) fn generate(module: &Module, session: &Session, out: &mut Array<'_, u8>) -> Result<()> {
+pub(crate) fn generate(
+    module: &Module,
+    session: &Session,
+    out: &mut OutputArray<'_, u8>,
+) -> Result<()> {
     while out.left() > 0 {
         let length = out.left().min(RANDOM_BYTES_MAX);
         let bytes = u32::try_from(length).map_err(|_| unexpected_reply())?;
@@ -38,7 +42,7 @@ mod tests {
         let mut bytes = vec![0u8; RANDOM_BYTES_MAX + 1];
         let length = bytes.len() as CK_ULONG;
         // SAFETY: a live buffer.
-        let mut out = unsafe { Array::new(bytes.as_mut_ptr(), length) }.unwrap();
+        let mut out = unsafe { OutputArray::new(bytes.as_mut_ptr(), length) }.unwrap();
         generate(&module, &session, &mut out).unwrap();
         assert!(bytes.iter().all(|&byte| byte == 9));
         assert_eq!(lock(&state).asked, ["random"; 2]);

@@ -8,16 +8,16 @@ use strongroom_wire::message::{self, Operation, SignRecover, VerifyRecover};
 use strongroom_wire::wipe::Wiped;
 
 use crate::abi::mechanism::Mechanism;
-use crate::abi::raw::{Input, Output};
+use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::error::{Ckr, Result};
 use crate::key_info;
 use crate::mechanism;
 use crate::module::{Module, wide};
-use crate::operation::{self, Progress};
+use crate::operation::{self, StepOutcome};
 use crate::session::Session;
 
 /// A signature being made, or read.
-pub(crate) struct Recover {
+pub(crate) struct RecoverOperation {
     key: u64,
     mechanism: message::Mechanism,
     /// The modulus's length in bytes. It is the signature's length, and bounds the data.
@@ -26,7 +26,7 @@ pub(crate) struct Recover {
     pub(crate) waits_for_pin: bool,
 }
 
-impl Recover {
+impl RecoverOperation {
     fn begin(
         module: &Module,
         session: &Session,
@@ -62,19 +62,19 @@ pub(crate) fn init(
     let Some(given) = given else {
         return operation::cancel(place);
     };
-    operation::begin(place, || Recover::begin(module, session, &given, key, usage))
+    operation::begin(place, || RecoverOperation::begin(module, session, &given, key, usage))
 }
 
 /// C_SignRecover.
 pub(crate) fn sign(
     module: &Module,
     session: &Session,
-    data: Input<'_>,
-    output: &mut Output<'_>,
+    data: InputBuffer<'_>,
+    output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
     operation::step(&mut session.operations().sign_recover, |sign| {
         if !output.announce(sign.modulus_bytes)? {
-            return Ok(Progress::GoesOn);
+            return Ok(StepOutcome::GoesOn);
         }
         operation::pin_given(sign.waits_for_pin)?;
         let request = Operation::SignRecover(SignRecover {
@@ -84,7 +84,7 @@ pub(crate) fn sign(
         });
         let answer = module.hsm.data(session.handle, request);
         output.write(&key_info::used(module, sign.key, answer)?)?;
-        Ok(Progress::Done)
+        Ok(StepOutcome::Done)
     })
 }
 
@@ -92,8 +92,8 @@ pub(crate) fn sign(
 pub(crate) fn verify(
     module: &Module,
     session: &Session,
-    signature: Input<'_>,
-    output: &mut Output<'_>,
+    signature: InputBuffer<'_>,
+    output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
     operation::step(&mut session.operations().verify_recover, |verify| {
         if signature.len() != verify.modulus_bytes {
@@ -101,7 +101,7 @@ pub(crate) fn verify(
         }
         if output.is_query() {
             output.announce(verify.modulus_bytes)?;
-            return Ok(Progress::GoesOn);
+            return Ok(StepOutcome::GoesOn);
         }
         let request = Operation::VerifyRecover(VerifyRecover {
             handle: verify.key,
@@ -111,6 +111,6 @@ pub(crate) fn verify(
         let answer = module.hsm.data(session.handle, request);
         let data = Wiped::from(key_info::used(module, verify.key, answer)?);
         output.write(&data)?;
-        Ok(Progress::Done)
+        Ok(StepOutcome::Done)
     })
 }

@@ -13,8 +13,8 @@ use strongroom_wire::message::{CloseSession, Operation, Role};
 use crate::error::{Ckr, Result};
 use crate::lock::{lock, read, write};
 use crate::module::{Module, narrow};
-use crate::operation::Operations;
-use crate::sign_many::Pipelines;
+use crate::operation::ActiveOperations;
+use crate::sign_many::SessionPipelines;
 
 /// The next session's handle: never used twice in a process, not even after C_Finalize.
 static NEXT_HANDLE: AtomicU64 = AtomicU64::new(1);
@@ -24,14 +24,14 @@ pub(crate) struct Session {
     pub(crate) handle: u64,
     /// CKF_RW_SESSION.
     pub(crate) read_write: bool,
-    operations: Mutex<Operations>,
-    pub(crate) pipelines: Mutex<Pipelines>,
+    operations: Mutex<ActiveOperations>,
+    pub(crate) pipelines: Mutex<SessionPipelines>,
     made_objects: AtomicBool,
 }
 
 impl Session {
     /// The session's operations, for the length of one call.
-    pub(crate) fn operations(&self) -> MutexGuard<'_, Operations> {
+    pub(crate) fn operations(&self) -> MutexGuard<'_, ActiveOperations> {
         lock(&self.operations)
     }
 
@@ -46,13 +46,13 @@ impl Session {
     }
 }
 
-pub(crate) struct Sessions {
+pub(crate) struct SessionTable {
     table: RwLock<HashMap<u64, Arc<Session>>>,
     /// Held while sessions open or close and while the login changes: their rules depend on each other.
     order: Mutex<()>,
 }
 
-impl Sessions {
+impl SessionTable {
     pub(crate) fn new() -> Self {
         Self { table: RwLock::new(HashMap::new()), order: Mutex::new(()) }
     }

@@ -6,27 +6,27 @@
 use std::sync::Arc;
 
 use cryptoki_sys::*;
-use strongroom_crypto::mechanism::Kind;
+use strongroom_crypto::mechanism::MechanismKind;
 use strongroom_crypto::{Hash, Hasher, MAC_PART_BYTES, Scheme, pss_salt_max};
 use strongroom_wire::limits::DATA_BYTES_MAX;
 use strongroom_wire::message::{self, MacPart, Operation, Parameter, Sign, Verify};
 use strongroom_wire::wipe::Wiped;
 
 use crate::abi::mechanism::Mechanism;
-use crate::abi::raw::{Input, Output};
+use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::cipher::Direction;
 use crate::error::{Ckr, Result};
 use crate::key_info::{self, KeyInfo};
 use crate::mechanism;
 use crate::module::{Module, wide};
-use crate::operation::{self, Progress};
+use crate::operation::{self, StepOutcome};
 use crate::session::Session;
 
 /// A signature being made or checked.
-pub(crate) struct Signing {
+pub(crate) struct SignOperation {
     pub(crate) key: u64,
     mechanism: message::Mechanism,
-    kind: Kind,
+    kind: MechanismKind,
     info: Arc<KeyInfo>,
     hash: Option<Hash>,
     /// The cipher's block size in bytes, which is a full CMAC's length.
@@ -38,13 +38,13 @@ pub(crate) struct Signing {
     /// The state of a MAC of which the first parts were sent, sealed by the HSM.
     state: Vec<u8>,
     /// The input of Update calls; `None` before the first.
-    gathered: Option<Gathered>,
+    gathered: Option<BufferedData>,
     /// Whether C_Login with CKU_CONTEXT_SPECIFIC must come before it is used.
     pub(crate) waits_for_pin: bool,
 }
 
 /// Data that came in pieces.
-enum Gathered {
+enum BufferedData {
     /// Hashed here.
     Hash(Hasher),
     /// Kept for the HSM.
@@ -59,7 +59,7 @@ pub(crate) struct Payload {
     pub(crate) prehashed: bool,
 }
 
-impl Signing {
+impl SignOperation {
     /// Begins, for `usage` CKF_SIGN or CKF_VERIFY.
     pub(crate) fn begin(
         module: &Module,
@@ -118,19 +118,21 @@ impl Signing {
     /// The length of a signature in bytes.
     pub(crate) fn signature_length(&self) -> usize {
         match (self.kind, self.hash) {
-            (Kind::HmacGeneral | Kind::CmacGeneral | Kind::Gmac, _) => self.cut_length(),
-            (Kind::Hmac, Some(hash)) => hash.len(),
-            (Kind::Cmac, _) => self.block,
+            (MechanismKind::HmacGeneral | MechanismKind::CmacGeneral | MechanismKind::Gmac, _) => {
+                self.cut_length()
+            }
+            (MechanismKind::Hmac, Some(hash)) => hash.len(),
+            (MechanismKind::Cmac, _) => self.block,
             // PKCS#11 2.40 mechanisms, section 2.3.1: r and s, each as long as the order of the
             // base point, which has the field's length for the curves offered.
-            (Kind::Ecdsa, _) => 2 * self.info.bytes,
+            (MechanismKind::Ecdsa, _) => 2 * self.info.bytes,
             (
-                Kind::Eddsa
-                | Kind::MlDsa
-                | Kind::HashMlDsa
-                | Kind::MlDsaMu
-                | Kind::SlhDsa
-                | Kind::HashSlhDsa,
+                MechanismKind::Eddsa
+                | MechanismKind::MlDsa
+                | MechanismKind::HashMlDsa
+                | MechanismKind::MlDsaMu
+                | MechanismKind::SlhDsa
+                | MechanismKind::HashSlhDsa,
                 _,
             ) => self.info.scheme.map_or(0, Scheme::signature_bytes),
             _ => self.info.bytes,
@@ -141,7 +143,7 @@ impl Signing {
     pub(crate) fn verifies_length(&self, length: usize) -> bool {
         let whole = self.signature_length();
         // Programs that take r and s from DER may strip leading zeros from both; the halves stay equal.
-        let shorter = self.kind == Kind::Ecdsa && (1..whole).contains(&length);
+        let shorter = self.kind == MechanismKind::Ecdsa && (1..whole).contains(&length);
         length == whole || shorter && length.is_multiple_of(2)
     }
 
@@ -167,15 +169,15 @@ impl Signing {
             self.state.clear();
         }
         let gathered = self.gathered.get_or_insert_with(|| match hash {
-            Some(hash) => Gathered::Hash(Hasher::new(hash)),
-            None => Gathered::Data(Wiped::default()),
+            Some(hash) => BufferedData::Hash(Hasher::new(hash)),
+            None => BufferedData::Data(Wiped::default()),
         });
         let all = match gathered {
-            Gathered::Hash(hasher) => {
+            BufferedData::Hash(hasher) => {
                 hasher.update(data);
                 return Ok(());
             }
-            Gathered::Data(all) => all,
+            BufferedData::Data(all) => all,
         };
         if !self.in_parts {
             if data.len() > DATA_BYTES_MAX - all.len() {
@@ -198,7 +200,7 @@ impl Signing {
             self.state = key_info::used(module, self.key, answer)?;
         }
         all.append(rest);
-        self.gathered = Some(Gathered::Data(all));
+        self.gathered = Some(BufferedData::Data(all));
         Ok(())
     }
 
@@ -243,7 +245,7 @@ impl Signing {
         &mut self,
         module: &Module,
         session: &Session,
-        data: Input<'_>,
+        data: InputBuffer<'_>,
     ) -> Result<Payload> {
         self.not_in_parts()?;
         self.state.clear();
@@ -269,10 +271,10 @@ impl Signing {
     /// The data that came in pieces, for the HSM.
     pub(crate) fn pieces(&mut self) -> Payload {
         match (self.gathered.take(), self.local_hash()) {
-            (Some(Gathered::Hash(hasher)), _) => {
+            (Some(BufferedData::Hash(hasher)), _) => {
                 Payload { data: hasher.finish().into(), prehashed: true }
             }
-            (Some(Gathered::Data(data)), _) => Payload { data, prehashed: false },
+            (Some(BufferedData::Data(data)), _) => Payload { data, prehashed: false },
             (None, Some(hash)) => Payload { data: hash.digest(&[]).into(), prehashed: true },
             (None, None) => Payload { data: Wiped::default(), prehashed: false },
         }
@@ -290,20 +292,20 @@ pub(crate) fn init(
     let Some(given) = given else {
         return operation::cancel(place);
     };
-    operation::begin(place, || Signing::begin(module, session.handle, &given, key, CKF_SIGN))
+    operation::begin(place, || SignOperation::begin(module, session.handle, &given, key, CKF_SIGN))
 }
 
 /// C_Sign.
 pub(crate) fn sign(
     module: &Module,
     session: &Session,
-    data: Input<'_>,
-    output: &mut Output<'_>,
+    data: InputBuffer<'_>,
+    output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
     operation::step(&mut session.operations().sign, |sign| {
         sign.not_in_parts()?;
         if !output.announce(sign.signature_length())? {
-            return Ok(Progress::GoesOn);
+            return Ok(StepOutcome::GoesOn);
         }
         operation::pin_given(sign.waits_for_pin)?;
         let payload = sign.whole(module, session, data)?;
@@ -312,7 +314,7 @@ pub(crate) fn sign(
 }
 
 /// C_SignUpdate.
-pub(crate) fn update(module: &Module, session: &Session, data: Input<'_>) -> Result<()> {
+pub(crate) fn update(module: &Module, session: &Session, data: InputBuffer<'_>) -> Result<()> {
     take(module, session, &mut session.operations().sign, data.bytes())
 }
 
@@ -320,21 +322,25 @@ pub(crate) fn update(module: &Module, session: &Session, data: Input<'_>) -> Res
 pub(crate) fn take(
     module: &Module,
     session: &Session,
-    place: &mut Option<Signing>,
+    place: &mut Option<SignOperation>,
     data: &[u8],
 ) -> Result<()> {
     operation::step(place, |signing| {
         operation::pin_given(signing.waits_for_pin)?;
         signing.update(module, session, data)?;
-        Ok(Progress::GoesOn)
+        Ok(StepOutcome::GoesOn)
     })
 }
 
 /// C_SignFinal.
-pub(crate) fn finish(module: &Module, session: &Session, output: &mut Output<'_>) -> Result<()> {
+pub(crate) fn finish(
+    module: &Module,
+    session: &Session,
+    output: &mut OutputBuffer<'_>,
+) -> Result<()> {
     operation::step(&mut session.operations().sign, |sign| {
         if !output.announce(sign.signature_length())? {
-            return Ok(Progress::GoesOn);
+            return Ok(StepOutcome::GoesOn);
         }
         operation::pin_given(sign.waits_for_pin)?;
         let payload = sign.pieces();
@@ -345,13 +351,13 @@ pub(crate) fn finish(module: &Module, session: &Session, output: &mut Output<'_>
 pub(crate) fn complete(
     module: &Module,
     session: &Session,
-    sign: &mut Signing,
+    sign: &mut SignOperation,
     payload: Payload,
-    output: &mut Output<'_>,
-) -> Result<Progress> {
+    output: &mut OutputBuffer<'_>,
+) -> Result<StepOutcome> {
     let request = sign.request(payload, None);
     let answer = module.hsm.data(session.handle, request);
     let signature = key_info::used(module, sign.key, answer)?;
     output.write(&signature)?;
-    Ok(Progress::Done)
+    Ok(StepOutcome::Done)
 }

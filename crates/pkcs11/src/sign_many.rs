@@ -3,28 +3,28 @@
 use std::os::fd::{AsFd, AsRawFd, RawFd};
 
 use cryptoki_sys::*;
-use strongroom_client::{Answer, Pipeline};
+use strongroom_client::{Pipeline, PipelineReply};
 use strongroom_wire::limits::DATA_BYTES_MAX;
 
 use crate::abi::mechanism::Mechanism;
-use crate::abi::raw::{Input, Output};
+use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::error::{Ckr, Result};
 use crate::hsm::{data_of, key_handle};
 use crate::lock::lock;
 use crate::module::Module;
 use crate::operation;
 use crate::session::Session;
-use crate::sign::Signing;
+use crate::sign::SignOperation;
 
 /// The most open requests of a session, and of a batch.
 const OPEN_MAX: usize = 4096;
 
 /// One signature of a batch, or the reason why it has none.
-pub(crate) type Item<'a> = Result<(Input<'a>, Output<'a>)>;
+pub(crate) type BatchResult<'a> = Result<(InputBuffer<'a>, OutputBuffer<'a>)>;
 
 /// A session's open requests.
 #[derive(Default)]
-pub(crate) struct Pipelines {
+pub(crate) struct SessionPipelines {
     /// Of SR_SignBatch. It is empty between two calls.
     batch: Option<Pipeline>,
     submitted: Option<Pipeline>,
@@ -33,20 +33,20 @@ pub(crate) struct Pipelines {
 }
 
 /// A key and a mechanism in a session.
-pub(crate) struct Signer<'a> {
+pub(crate) struct BatchSigner<'a> {
     module: &'a Module,
     session: &'a Session,
-    signing: Signing,
+    signing: SignOperation,
 }
 
-impl<'a> Signer<'a> {
+impl<'a> BatchSigner<'a> {
     pub(crate) fn new(
         module: &'a Module,
         session: &'a Session,
         given: Option<Mechanism<'_>>,
         key: CK_OBJECT_HANDLE,
     ) -> Result<Self> {
-        let signing = Signing::begin(
+        let signing = SignOperation::begin(
             module,
             session.handle,
             &given.ok_or(Ckr(CKR_ARGUMENTS_BAD))?,
@@ -59,7 +59,7 @@ impl<'a> Signer<'a> {
     }
 
     /// SR_SignBatch.
-    pub(crate) fn batch(mut self, items: &mut [Item<'_>]) -> Result<()> {
+    pub(crate) fn batch(mut self, items: &mut [BatchResult<'_>]) -> Result<()> {
         // An error drops the pipeline, so that no answer reaches a later batch.
         let mut place = lock(&self.session.pipelines).batch.take();
         let pipeline = opened(&mut place, self.module, self.session)?;
@@ -80,7 +80,7 @@ impl<'a> Signer<'a> {
     }
 
     /// SR_SignSubmit.
-    pub(crate) fn submit(mut self, data: Input<'_>, tag: u64) -> Result<()> {
+    pub(crate) fn submit(mut self, data: InputBuffer<'_>, tag: u64) -> Result<()> {
         let mut pipelines = lock(&self.session.pipelines);
         let pipeline = opened(&mut pipelines.submitted, self.module, self.session)?;
         if pipeline.open() >= OPEN_MAX {
@@ -92,7 +92,7 @@ impl<'a> Signer<'a> {
         Ok(())
     }
 
-    fn push(&mut self, pipeline: &mut Pipeline, tag: u64, data: Input<'_>) -> Result<()> {
+    fn push(&mut self, pipeline: &mut Pipeline, tag: u64, data: InputBuffer<'_>) -> Result<()> {
         data.at_most(DATA_BYTES_MAX, CKR_DATA_LEN_RANGE)?;
         let payload = self.signing.whole(self.module, self.session, data)?;
         Ok(pipeline.push(tag, self.signing.request(payload, None))?)
@@ -100,8 +100,8 @@ impl<'a> Signer<'a> {
 }
 
 /// SR_SignPoll: a request's tag and result.
-pub(crate) fn poll(session: &Session, output: &mut Output<'_>) -> Result<(u64, Result<()>)> {
-    let Pipelines { submitted, kept, .. } = &mut *lock(&session.pipelines);
+pub(crate) fn poll(session: &Session, output: &mut OutputBuffer<'_>) -> Result<(u64, Result<()>)> {
+    let SessionPipelines { submitted, kept, .. } = &mut *lock(&session.pipelines);
     if let (None, Some(pipeline)) = (&kept, submitted) {
         match pipeline.poll(false)?.map(signature_of) {
             Some((tag, Ok(signature))) => *kept = Some((tag, signature)),
@@ -133,7 +133,10 @@ fn opened<'a>(
 }
 
 /// Takes a step with an item that has not failed.
-fn attempt(item: &mut Item<'_>, step: impl FnOnce(Input<'_>, &mut Output<'_>) -> Result<()>) {
+fn attempt(
+    item: &mut BatchResult<'_>,
+    step: impl FnOnce(InputBuffer<'_>, &mut OutputBuffer<'_>) -> Result<()>,
+) {
     if let Ok((data, output)) = item
         && let Err(error) = step(*data, output)
     {
@@ -141,6 +144,6 @@ fn attempt(item: &mut Item<'_>, step: impl FnOnce(Input<'_>, &mut Output<'_>) ->
     }
 }
 
-fn signature_of((tag, outcome): Answer) -> (u64, Result<Vec<u8>>) {
+fn signature_of((tag, outcome): PipelineReply) -> (u64, Result<Vec<u8>>) {
     (tag, outcome.map_err(|error| key_handle(error.into())).and_then(data_of))
 }

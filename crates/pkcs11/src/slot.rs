@@ -13,7 +13,7 @@ use strongroom_wire::message::{
     ChangePassword, InitPin, InitToken, MechanismReply, Operation, Role, TokenInfoReply,
 };
 
-use crate::abi::raw::Output;
+use crate::abi::raw::OutputBuffer;
 use crate::error::{Ckr, Result};
 use crate::module::{Library, Module, narrow};
 use crate::session::Session;
@@ -40,7 +40,7 @@ pub(crate) fn version() -> CK_VERSION {
 }
 
 /// C_GetSlotList: a token is always present, so `tokenPresent` changes nothing.
-pub(crate) fn list(library: &Library, output: &mut Output<'_, CK_SLOT_ID>) -> Result<()> {
+pub(crate) fn list(library: &Library, output: &mut OutputBuffer<'_, CK_SLOT_ID>) -> Result<()> {
     let slots: Vec<_> = library.modules.iter().map(|module| module.slot).collect();
     output.write(&slots).map(drop)
 }
@@ -146,7 +146,7 @@ fn token_flags(token: &TokenInfoReply) -> CK_FLAGS {
 /// C_GetMechanismList.
 pub(crate) fn mechanisms(
     module: &Module,
-    output: &mut Output<'_, CK_MECHANISM_TYPE>,
+    output: &mut OutputBuffer<'_, CK_MECHANISM_TYPE>,
 ) -> Result<()> {
     let kinds: Vec<_> = module.mechanisms()?.iter().map(|offered| narrow(offered.kind)).collect();
     output.write(&kinds).map(drop)

@@ -8,8 +8,8 @@ use cryptoki_sys::*;
 use strongroom_crypto::{Hash, Hasher};
 use strongroom_wire::wipe::Wiped;
 
-use crate::abi::raw::{Input, Output};
-use crate::digest::Digest;
+use crate::abi::raw::{InputBuffer, OutputBuffer};
+use crate::digest::DigestOperation;
 use crate::error::{Ckr, Result};
 use crate::session::Session;
 
@@ -21,7 +21,7 @@ const CHECK_BYTES: usize = 8;
 const STATE_BYTES_MAX: usize = 1024;
 
 /// C_GetOperationState.
-pub(crate) fn get(session: &Session, output: &mut Output<'_>) -> Result<()> {
+pub(crate) fn get(session: &Session, output: &mut OutputBuffer<'_>) -> Result<()> {
     let operations = session.operations();
     let digest = operations.saveable()?;
     let state = digest.state().ok_or(Ckr(CKR_STATE_UNSAVEABLE))?;
@@ -35,7 +35,11 @@ pub(crate) fn get(session: &Session, output: &mut Output<'_>) -> Result<()> {
 }
 
 /// C_SetOperationState. Replaces all of the session's operations except a search.
-pub(crate) fn set(session: &Session, state: Input<'_>, keys: [CK_OBJECT_HANDLE; 2]) -> Result<()> {
+pub(crate) fn set(
+    session: &Session,
+    state: InputBuffer<'_>,
+    keys: [CK_OBJECT_HANDLE; 2],
+) -> Result<()> {
     let state = state.at_most(STATE_BYTES_MAX, CKR_SAVED_STATE_INVALID)?;
     let digest = read(state).ok_or(Ckr(CKR_SAVED_STATE_INVALID))?;
     if keys != [0; 2] {
@@ -45,14 +49,14 @@ pub(crate) fn set(session: &Session, state: Input<'_>, keys: [CK_OBJECT_HANDLE; 
     Ok(())
 }
 
-fn read(state: &[u8]) -> Option<Digest> {
+fn read(state: &[u8]) -> Option<DigestOperation> {
     let (all, given) = state.split_last_chunk::<CHECK_BYTES>()?;
     if *given != check(all) {
         return None;
     }
     let (mechanism, state) = all.strip_prefix(FORMAT)?.split_first_chunk::<8>()?;
     let hash = Hash::from_mechanism(u64::from_le_bytes(*mechanism))?;
-    Some(Digest::going_on(hash, Hasher::restored(hash, state)?))
+    Some(DigestOperation::going_on(hash, Hasher::restored(hash, state)?))
 }
 
 fn check(bytes: &[u8]) -> [u8; CHECK_BYTES] {

@@ -12,7 +12,7 @@ use crate::module::{narrow, wide};
 
 /// The type of an attribute's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Form {
+pub(crate) enum ValueType {
     /// Bytes, text, a CK_BBOOL, a date.
     Bytes,
     /// One CK_ULONG.
@@ -25,7 +25,7 @@ pub(crate) enum Form {
 
 /// The form of CKA_ number `kind` (PKCS#11 2.40, section 4, and its mechanisms' chapters).
 #[must_use]
-pub(crate) fn form(kind: u64) -> Form {
+pub(crate) fn form(kind: u64) -> ValueType {
     match narrow(kind) {
         CKA_CLASS
         | CKA_CERTIFICATE_TYPE
@@ -42,11 +42,11 @@ pub(crate) fn form(kind: u64) -> Form {
         | CKA_HW_FEATURE_TYPE
         | CKA_MECHANISM_TYPE
         | CKA_PROFILE_ID
-        | CKA_PARAMETER_SET => Form::Number,
-        _ if kind == CKA_STRONGROOM_VERSION => Form::Number,
-        CKA_ALLOWED_MECHANISMS => Form::Numbers,
-        CKA_WRAP_TEMPLATE | CKA_UNWRAP_TEMPLATE | CKA_DERIVE_TEMPLATE => Form::Template,
-        _ => Form::Bytes,
+        | CKA_PARAMETER_SET => ValueType::Number,
+        _ if kind == CKA_STRONGROOM_VERSION => ValueType::Number,
+        CKA_ALLOWED_MECHANISMS => ValueType::Numbers,
+        CKA_WRAP_TEMPLATE | CKA_UNWRAP_TEMPLATE | CKA_DERIVE_TEMPLATE => ValueType::Template,
+        _ => ValueType::Bytes,
     }
 }
 
@@ -60,14 +60,14 @@ pub(crate) fn standard(kind: u64) -> u64 {
     if kind == CKA_CLOUDHSM_PARAMETER_SET { wide(CKA_PARAMETER_SET) } else { kind }
 }
 
-/// Converts a native value to wire form. `form` is not [`Form::Template`].
+/// Converts a native value to wire form. `form` is not [`ValueType::Template`].
 #[must_use]
-pub(crate) fn to_wire(form: Form, value: &[u8]) -> Vec<u8> {
+pub(crate) fn to_wire(form: ValueType, value: &[u8]) -> Vec<u8> {
     const NATIVE: usize = size_of::<CK_ULONG>();
     let right_length = match form {
-        Form::Number => value.len() == NATIVE,
-        Form::Numbers => value.len().is_multiple_of(NATIVE),
-        Form::Bytes | Form::Template => false,
+        ValueType::Number => value.len() == NATIVE,
+        ValueType::Numbers => value.len().is_multiple_of(NATIVE),
+        ValueType::Bytes | ValueType::Template => false,
     };
     if !right_length {
         return value.to_vec();
@@ -76,13 +76,13 @@ pub(crate) fn to_wire(form: Form, value: &[u8]) -> Vec<u8> {
     numbers.iter().flat_map(|number| wide(CK_ULONG::from_ne_bytes(*number)).to_le_bytes()).collect()
 }
 
-/// Converts a wire value to native form. `form` is not [`Form::Template`].
+/// Converts a wire value to native form. `form` is not [`ValueType::Template`].
 #[must_use]
-pub(crate) fn from_wire(form: Form, value: &[u8]) -> zeroize::Zeroizing<Vec<u8>> {
+pub(crate) fn from_wire(form: ValueType, value: &[u8]) -> zeroize::Zeroizing<Vec<u8>> {
     let right_length = match form {
-        Form::Number => value.len() == 8,
-        Form::Numbers => value.len().is_multiple_of(8),
-        Form::Bytes | Form::Template => false,
+        ValueType::Number => value.len() == 8,
+        ValueType::Numbers => value.len().is_multiple_of(8),
+        ValueType::Bytes | ValueType::Template => false,
     };
     if !right_length {
         return value.to_vec().into();
@@ -114,20 +114,20 @@ mod tests {
         let native = CKO_PRIVATE_KEY.to_ne_bytes();
         let wire = to_wire(form(wide(CKA_CLASS)), &native);
         assert_eq!(wire, 3u64.to_le_bytes());
-        assert_eq!(from_wire(Form::Number, &wire).as_slice(), native);
+        assert_eq!(from_wire(ValueType::Number, &wire).as_slice(), native);
     }
 
     #[test]
     fn a_number_of_the_wrong_length_is_left_for_the_hsm_to_refuse() {
-        assert_eq!(to_wire(Form::Number, &[1, 2, 3]), [1, 2, 3]);
-        assert_eq!(to_wire(Form::Number, &[]), [0u8; 0]);
+        assert_eq!(to_wire(ValueType::Number, &[1, 2, 3]), [1, 2, 3]);
+        assert_eq!(to_wire(ValueType::Number, &[]), [0u8; 0]);
     }
 
     proptest! {
         #[test]
         fn every_value_comes_back_as_it_went(kind in any::<u64>(), value in any::<Vec<u8>>()) {
             let form = form(kind);
-            prop_assume!(form != Form::Template);
+            prop_assume!(form != ValueType::Template);
             let back = from_wire(form, &to_wire(form, &value));
             prop_assert_eq!(back.as_slice(), value.as_slice());
         }

@@ -3,13 +3,13 @@
 use cryptoki_sys::*;
 
 use crate::abi::mechanism::Mechanism;
-use crate::abi::raw::Input;
+use crate::abi::raw::InputBuffer;
 use crate::error::{Ckr, Result};
 use crate::key_info;
 use crate::module::Module;
-use crate::operation::{self, Progress};
+use crate::operation::{self, StepOutcome};
 use crate::session::Session;
-use crate::sign::{self, Payload, Signing};
+use crate::sign::{self, Payload, SignOperation};
 
 /// C_VerifyInit.
 pub(crate) fn init(
@@ -22,15 +22,17 @@ pub(crate) fn init(
     let Some(given) = given else {
         return operation::cancel(place);
     };
-    operation::begin(place, || Signing::begin(module, session.handle, &given, key, CKF_VERIFY))
+    operation::begin(place, || {
+        SignOperation::begin(module, session.handle, &given, key, CKF_VERIFY)
+    })
 }
 
 /// C_Verify.
 pub(crate) fn verify(
     module: &Module,
     session: &Session,
-    data: Input<'_>,
-    signature: Input<'_>,
+    data: InputBuffer<'_>,
+    signature: InputBuffer<'_>,
 ) -> Result<()> {
     operation::step(&mut session.operations().verify, |verify| {
         let signature = checked_length(verify, signature)?;
@@ -40,12 +42,12 @@ pub(crate) fn verify(
 }
 
 /// C_VerifyUpdate.
-pub(crate) fn update(module: &Module, session: &Session, data: Input<'_>) -> Result<()> {
+pub(crate) fn update(module: &Module, session: &Session, data: InputBuffer<'_>) -> Result<()> {
     sign::take(module, session, &mut session.operations().verify, data.bytes())
 }
 
 /// C_VerifyFinal.
-pub(crate) fn finish(module: &Module, session: &Session, signature: Input<'_>) -> Result<()> {
+pub(crate) fn finish(module: &Module, session: &Session, signature: InputBuffer<'_>) -> Result<()> {
     operation::step(&mut session.operations().verify, |verify| {
         let signature = checked_length(verify, signature)?;
         let payload = verify.pieces();
@@ -54,8 +56,8 @@ pub(crate) fn finish(module: &Module, session: &Session, signature: Input<'_>) -
 }
 
 /// A verification whose signature came first (PKCS#11 3.2, section 5.17).
-pub(crate) struct Given {
-    verify: Signing,
+pub(crate) struct VerifySignatureOperation {
+    verify: SignOperation,
     signature: Vec<u8>,
 }
 
@@ -65,21 +67,21 @@ pub(crate) fn init_signature(
     session: &Session,
     given: Option<Mechanism<'_>>,
     key: CK_OBJECT_HANDLE,
-    signature: Input<'_>,
+    signature: InputBuffer<'_>,
 ) -> Result<()> {
     let place = &mut session.operations().verify_signature;
     let Some(given) = given else {
         return operation::cancel(place);
     };
     operation::begin(place, || {
-        let verify = Signing::begin(module, session.handle, &given, key, CKF_VERIFY)?;
+        let verify = SignOperation::begin(module, session.handle, &given, key, CKF_VERIFY)?;
         let signature = checked_length(&verify, signature)?;
-        Ok(Given { verify, signature })
+        Ok(VerifySignatureOperation { verify, signature })
     })
 }
 
 /// C_VerifySignature.
-pub(crate) fn signature(module: &Module, session: &Session, data: Input<'_>) -> Result<()> {
+pub(crate) fn signature(module: &Module, session: &Session, data: InputBuffer<'_>) -> Result<()> {
     operation::step(&mut session.operations().verify_signature, |given| {
         let payload = given.verify.whole(module, session, data)?;
         complete(module, session, &mut given.verify, payload, std::mem::take(&mut given.signature))
@@ -87,10 +89,14 @@ pub(crate) fn signature(module: &Module, session: &Session, data: Input<'_>) -> 
 }
 
 /// C_VerifySignatureUpdate.
-pub(crate) fn update_signature(module: &Module, session: &Session, data: Input<'_>) -> Result<()> {
+pub(crate) fn update_signature(
+    module: &Module,
+    session: &Session,
+    data: InputBuffer<'_>,
+) -> Result<()> {
     operation::step(&mut session.operations().verify_signature, |given| {
         given.verify.update(module, session, data.bytes())?;
-        Ok(Progress::GoesOn)
+        Ok(StepOutcome::GoesOn)
     })
 }
 
@@ -104,7 +110,10 @@ pub(crate) fn finish_signature(module: &Module, session: &Session) -> Result<()>
 
 /// The signature, if it has the length that the key's signatures have: "If the signature can be seen to be invalid
 /// purely on the basis of its length, then CKR_SIGNATURE_LEN_RANGE should be returned" (section 5.12, C_Verify).
-pub(crate) fn checked_length(verify: &Signing, signature: Input<'_>) -> Result<Vec<u8>> {
+pub(crate) fn checked_length(
+    verify: &SignOperation,
+    signature: InputBuffer<'_>,
+) -> Result<Vec<u8>> {
     if !verify.verifies_length(signature.len()) {
         return Err(Ckr(CKR_SIGNATURE_LEN_RANGE));
     }
@@ -114,15 +123,15 @@ pub(crate) fn checked_length(verify: &Signing, signature: Input<'_>) -> Result<V
 pub(crate) fn complete(
     module: &Module,
     session: &Session,
-    verify: &mut Signing,
+    verify: &mut SignOperation,
     payload: Payload,
     signature: Vec<u8>,
-) -> Result<Progress> {
+) -> Result<StepOutcome> {
     let request = verify.request(payload, Some(signature));
     match module.hsm.tell(session.handle, request) {
         // The key served; it is the signature that is wrong.
         Err(wrong @ Ckr(CKR_SIGNATURE_INVALID | CKR_SIGNATURE_LEN_RANGE)) => Err(wrong),
-        answer => key_info::used(module, verify.key, answer).map(|()| Progress::Done),
+        answer => key_info::used(module, verify.key, answer).map(|()| StepOutcome::Done),
     }
 }
 
@@ -272,7 +281,7 @@ mod tests {
         ] {
             lock(&fake).asked.clear();
             begin_sign(&module, &session, kind, handle).unwrap();
-            let sign_whole = |out: &mut crate::abi::raw::Output<'_>| {
+            let sign_whole = |out: &mut crate::abi::raw::OutputBuffer<'_>| {
                 sign::sign(&module, &session, input(&data), out)
             };
             let (_, length, _) = output(None, sign_whole);

@@ -12,7 +12,7 @@ use x509_cert::spki::AlgorithmIdentifierOwned;
 use x509_cert::time::Time;
 
 use crate::calendar::DAY_SECONDS;
-use crate::signature::{self, Fault};
+use crate::signature::{self, SignatureError};
 
 /// Time enough to fetch a CA's key from a safe.
 const WARNING_DAYS: u64 = 90;
@@ -38,15 +38,15 @@ pub(crate) const LEAF_EXTENSIONS: &[ObjectIdentifier] =
 /// The parser's message for a malformed certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Malformed(String);
+pub struct MalformedCertificate(String);
 
-impl Malformed {
+impl MalformedCertificate {
     pub(crate) fn new(words: String) -> Self {
         Self(words)
     }
 }
 
-impl From<der::Error> for Malformed {
+impl From<der::Error> for MalformedCertificate {
     fn from(error: der::Error) -> Self {
         Self(error.to_string())
     }
@@ -54,7 +54,7 @@ impl From<der::Error> for Malformed {
 
 /// A time outside a certificate's validity, with the date of its start or end.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OutOfTime {
+pub enum ValidityError {
     /// The validity period has not begun.
     NotYet(String),
     /// The validity period has ended.
@@ -103,14 +103,14 @@ impl Certificate {
     /// Parses one certificate.
     ///
     /// # Errors
-    /// [`Malformed`].
-    pub fn from_der(der: &[u8]) -> Result<Self, Malformed> {
+    /// [`MalformedCertificate`].
+    pub fn from_der(der: &[u8]) -> Result<Self, MalformedCertificate> {
         let certificate = x509_cert::Certificate::from_der(der)?;
         let tbs = certificate.tbs_certificate();
         // RFC 5280, section 4.1.1.2: "This field MUST contain the same algorithm identifier as the
         // signature field in the sequence tbsCertificate".
         if tbs.signature() != certificate.signature_algorithm() {
-            return Err(Malformed("it names two signature algorithms".to_owned()));
+            return Err(MalformedCertificate("it names two signature algorithms".to_owned()));
         }
         let mut this = Self {
             version: match tbs.version() {
@@ -144,12 +144,12 @@ impl Certificate {
         Ok(this)
     }
 
-    fn read_extension(&mut self, extension: &Extension) -> Result<(), Malformed> {
+    fn read_extension(&mut self, extension: &Extension) -> Result<(), MalformedCertificate> {
         let (id, value) = (extension.extn_id, extension.extn_value.as_bytes());
         // RFC 5280, section 4.2: "A certificate MUST NOT include more than one instance of a
         // particular extension."
         if self.extensions.iter().any(|(seen, _)| *seen == id) {
-            return Err(Malformed(format!("it has the extension {id} twice")));
+            return Err(MalformedCertificate(format!("it has the extension {id} twice")));
         }
         self.extensions.push((id, extension.critical));
         match id {
@@ -216,13 +216,13 @@ impl Certificate {
     /// Whether it is valid at `now`, in seconds since 1970.
     ///
     /// # Errors
-    /// [`OutOfTime`].
-    pub fn check_time(&self, now: u64) -> Result<(), OutOfTime> {
+    /// [`ValidityError`].
+    pub fn check_time(&self, now: u64) -> Result<(), ValidityError> {
         if now < self.not_before.to_unix_duration().as_secs() {
-            return Err(OutOfTime::NotYet(self.not_before.to_string()));
+            return Err(ValidityError::NotYet(self.not_before.to_string()));
         }
         if now > self.not_after.to_unix_duration().as_secs() {
-            return Err(OutOfTime::Expired(self.not_after.to_string()));
+            return Err(ValidityError::Expired(self.not_after.to_string()));
         }
         Ok(())
     }
@@ -248,8 +248,8 @@ impl Certificate {
     /// Whether its own key is of an allowed kind and strength.
     ///
     /// # Errors
-    /// [`Fault::NotAllowed`].
-    pub fn check_key(&self) -> Result<(), Fault> {
+    /// [`SignatureError::NotAllowed`].
+    pub fn check_key(&self) -> Result<(), SignatureError> {
         signature::check_key(&self.public_key)
     }
 
@@ -257,8 +257,8 @@ impl Certificate {
     /// enough. The names are not compared here.
     ///
     /// # Errors
-    /// [`Fault`].
-    pub(crate) fn check_signed_by(&self, issuer: &Self) -> Result<(), Fault> {
+    /// [`SignatureError`].
+    pub(crate) fn check_signed_by(&self, issuer: &Self) -> Result<(), SignatureError> {
         signature::verify(&self.algorithm, &issuer.public_key, &self.signed, &self.signature)
     }
 
@@ -357,8 +357,8 @@ mod tests {
         let (from, until) = (from.to_unix_duration().as_secs(), until.to_unix_duration().as_secs());
         assert_eq!(certificate.check_time(from), Ok(()));
         assert_eq!(certificate.check_time(until), Ok(()));
-        assert!(matches!(certificate.check_time(from - 1), Err(OutOfTime::NotYet(_))));
-        assert!(matches!(certificate.check_time(until + 1), Err(OutOfTime::Expired(_))));
+        assert!(matches!(certificate.check_time(from - 1), Err(ValidityError::NotYet(_))));
+        assert!(matches!(certificate.check_time(until + 1), Err(ValidityError::Expired(_))));
         let warning = |now| certificate.expiry_warning(now).unwrap_or_default();
         assert_eq!(warning(until - 90 * DAY_SECONDS), "");
         assert!(warning(until - 89 * DAY_SECONDS).ends_with("(days left: 89)"));
@@ -390,7 +390,7 @@ mod tests {
         ] {
             let fault = check(options).unwrap_err();
             assert!(
-                matches!(&fault, Fault::NotAllowed(what) if what.contains(named)),
+                matches!(&fault, SignatureError::NotAllowed(what) if what.contains(named)),
                 "{options:?}: {fault}"
             );
         }
@@ -399,9 +399,9 @@ mod tests {
     #[test]
     fn a_signature_by_another_key_is_wrong_and_by_another_kind_of_key_not_allowed() {
         let (one, other) = (p256(&[]), p256(&[]));
-        assert_eq!(one.check_signed_by(&other), Err(Fault::Wrong));
+        assert_eq!(one.check_signed_by(&other), Err(SignatureError::Wrong));
         let rsa = openssl(&["-newkey", "rsa:2048"]);
-        assert!(matches!(one.check_signed_by(&rsa), Err(Fault::NotAllowed(_))));
+        assert!(matches!(one.check_signed_by(&rsa), Err(SignatureError::NotAllowed(_))));
     }
 
     #[test]

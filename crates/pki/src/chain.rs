@@ -1,4 +1,4 @@
-//! The one verifier of certificate chains, with a [`Profile`] for each use.
+//! The one verifier of certificate chains, with a [`ChainProfile`] for each use.
 //!
 //! webpki can't do this: a cluster's or a client's certificate is X.509 v1 if `openssl x509 -req` has made it without
 //! extensions, as AWS's instructions say. Such a certificate does not say what it is for, and customerCA may sign
@@ -8,15 +8,15 @@
 
 use der::asn1::ObjectIdentifier;
 
-use crate::certificate::{CA_EXTENSIONS, Certificate, LEAF_EXTENSIONS, OutOfTime};
-use crate::signature::Fault;
+use crate::certificate::{CA_EXTENSIONS, Certificate, LEAF_EXTENSIONS, ValidityError};
+use crate::signature::SignatureError;
 
 /// The common name of the certificate under which HSMs may join. Only this marks it.
 pub const JOIN_NAME: &str = "Strongroom join key";
 
 /// The use of a chain. Each variant lists the certificates below the anchor, from the top down.
 #[derive(Clone, Copy, Debug)]
-pub enum Profile<'a> {
+pub enum ChainProfile<'a> {
     /// A cluster's certificate, as its owner gives it. The anchor must be a v3 CA.
     Cluster {
         /// Its id.
@@ -69,10 +69,10 @@ pub enum ChainFault {
     Issuer,
     /// The signature is wrong, or its algorithm is not allowed.
     #[error("is not validly signed by its issuer: {0}")]
-    Signature(Fault),
+    Signature(SignatureError),
     /// Its own key is too weak, or of a kind that is not allowed.
     #[error("has a key that is not allowed: {0}")]
-    Key(Fault),
+    Key(SignatureError),
     /// It has a critical extension that we don't check.
     #[error("has a critical extension {0} that is not known")]
     CriticalExtension(ObjectIdentifier),
@@ -116,7 +116,7 @@ pub enum ChainFault {
 /// # Errors
 /// The first check that fails. Dates come last, so that an error about them is about an otherwise good chain.
 pub fn verify(
-    profile: Profile<'_>,
+    profile: ChainProfile<'_>,
     anchor: &Certificate,
     chain: &[&Certificate],
     now: Option<u64>,
@@ -146,7 +146,7 @@ pub fn verify_root(root: &Certificate) -> Result<(), ChainFault> {
     check_link(root, root).and_then(|()| check_may_issue(root, 0))
 }
 
-impl Profile<'_> {
+impl ChainProfile<'_> {
     /// How many of a chain's certificates issue others; `None` if the profile has no chain of this length.
     fn issuers(self, length: usize) -> Option<usize> {
         match (self, length) {
@@ -265,8 +265,8 @@ fn check_extensions(
 /// [`ChainFault::NotYetValid`], [`ChainFault::Expired`].
 pub fn check_dates(certificate: &Certificate, now: u64) -> Result<(), ChainFault> {
     certificate.check_time(now).map_err(|out_of_time| match out_of_time {
-        OutOfTime::NotYet(from) => ChainFault::NotYetValid(from),
-        OutOfTime::Expired(until) => ChainFault::Expired(until),
+        ValidityError::NotYet(from) => ChainFault::NotYetValid(from),
+        ValidityError::Expired(until) => ChainFault::Expired(until),
     })
 }
 

@@ -4,7 +4,7 @@
 //! In: a certificate in DER, as its owner or a peer gives it. Out: a [`Certificate`] with what the
 //! checks need, whether an issuer's key signed it with an allowed algorithm, and the name of an HSM
 //! in it. [`chain`] is the one verifier of chains; the client and the HSM hand it to
-//! [`tls::Verifier`]. Also here: [`Reference`], a private
+//! [`tls::TlsVerifier`]. Also here: [`KeyReference`], a private
 //! key file that names a key in the HSM, and the two forms of an ECDSA signature.
 //!
 //! It must never panic on any input, and never check a signature over anything but the bytes that
@@ -22,11 +22,11 @@ mod request;
 mod signature;
 pub mod tls;
 
-pub use certificate::{Certificate, Malformed, OutOfTime};
+pub use certificate::{Certificate, MalformedCertificate, ValidityError};
 pub use der::Tag;
 pub use der::asn1::ObjectIdentifier;
 pub use ecdsa::{ecdsa_from_der, ecdsa_to_der};
 pub use hsm_name::HsmName;
-pub use reference::Reference;
-pub use request::{NamePart, Request, name_parts};
-pub use signature::{ALLOWED, Fault, check_key, p256_point, verify_message};
+pub use reference::KeyReference;
+pub use request::{CertificateRequest, NamePart, name_parts};
+pub use signature::{ALLOWED, SignatureError, check_key, p256_point, verify_message};

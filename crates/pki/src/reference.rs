@@ -25,7 +25,7 @@ const ED25519_BYTES: usize = 32;
 
 /// A private key in the HSM.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reference {
+pub struct KeyReference {
     /// The private key's handle.
     pub handle: u64,
     /// The pair's public key: SubjectPublicKeyInfo (RFC 5280, section 4.1) in DER.
@@ -64,7 +64,7 @@ struct EcPrivateKey<'a> {
     public_key: Option<BitStringRef<'a>>,
 }
 
-impl Reference {
+impl KeyReference {
     /// PKCS#8 in DER; `None` if there is no such form of the key's algorithm: RSA, elliptic curves and Ed25519 have
     /// one.
     #[must_use]
@@ -184,7 +184,7 @@ mod tests {
         info.to_der().unwrap()
     }
 
-    fn references() -> Vec<Reference> {
+    fn references() -> Vec<KeyReference> {
         let rsa = RsaPublicKey {
             modulus: UintRef::new(&[0xdf; 256]).unwrap(),
             exponent: UintRef::new(&[1, 0, 1]).unwrap(),
@@ -192,7 +192,7 @@ mod tests {
         let point = [&[4][..], &[7; 64]].concat();
         [spki("rsa", &rsa.to_der().unwrap()), spki("ec", &point), spki("ed25519", &[9; 32])]
             .into_iter()
-            .map(|public_key| Reference { handle: 0x0102_0304, public_key })
+            .map(|public_key| KeyReference { handle: 0x0102_0304, public_key })
             .collect()
     }
 
@@ -200,7 +200,7 @@ mod tests {
     fn what_was_written_is_read_again() {
         for reference in references() {
             let der = reference.to_der().unwrap();
-            assert_eq!(Reference::from_der(&der), Some(reference));
+            assert_eq!(KeyReference::from_der(&der), Some(reference));
             let at = der.windows(16).position(|bytes| bytes == MAGIC).unwrap();
             assert_eq!(der[at + 16..at + 24], [0, 0, 0, 0, 1, 2, 3, 4]);
         }
@@ -219,9 +219,9 @@ mod tests {
             let mut der = reference.to_der().unwrap();
             let at = der.windows(16).position(|bytes| bytes == MAGIC).unwrap();
             der[at] ^= 1;
-            assert_eq!(Reference::from_der(&der), None);
+            assert_eq!(KeyReference::from_der(&der), None);
         }
-        assert_eq!(Reference::from_der(&[]), None);
+        assert_eq!(KeyReference::from_der(&[]), None);
     }
 
     proptest! {
@@ -235,9 +235,9 @@ mod tests {
             let mut der = references()[which].to_der().unwrap();
             let at = place.index(der.len());
             der[at] = byte;
-            let _ = Reference::from_der(&der);
-            let _ = Reference::from_der(&der[..at]);
-            let _ = Reference::from_der(&noise);
+            let _ = KeyReference::from_der(&der);
+            let _ = KeyReference::from_der(&der[..at]);
+            let _ = KeyReference::from_der(&noise);
         }
     }
 }

@@ -6,7 +6,7 @@ use strongroom_files::pem;
 use x509_cert::name::Name;
 use x509_cert::request::CertReq;
 
-use crate::certificate::{Malformed, signed_bytes};
+use crate::certificate::{MalformedCertificate, signed_bytes};
 use crate::signature;
 
 /// One part of a name, as in `CN=cluster-1`: names must come out as they went in, byte for byte.
@@ -22,20 +22,22 @@ pub struct NamePart {
 
 /// A request whose key has signed it.
 #[derive(Clone, Debug)]
-pub struct Request {
+pub struct CertificateRequest {
     /// The subject's parts, in order.
     pub subject: Vec<NamePart>,
     /// SubjectPublicKeyInfo, DER.
     pub public_key: Vec<u8>,
 }
 
-impl Request {
+impl CertificateRequest {
     /// Reads the one request in a PEM text.
     ///
     /// # Errors
-    /// [`Malformed`], also if its own key has not signed it.
-    pub fn from_pem(pem: &str) -> Result<Self, Malformed> {
-        let bad = |problem: String| Malformed::new(format!("no certification request: {problem}"));
+    /// [`MalformedCertificate`], also if its own key has not signed it.
+    pub fn from_pem(pem: &str) -> Result<Self, MalformedCertificate> {
+        let bad = |problem: String| {
+            MalformedCertificate::new(format!("no certification request: {problem}"))
+        };
         // The second label is Microsoft's and old OpenSSL's.
         let labels = ["CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST"];
         let der = pem::one(pem.as_bytes(), &labels).map_err(|e| bad(e.to_string()))?;
@@ -51,17 +53,19 @@ impl Request {
 /// The parts of a name, DER.
 ///
 /// # Errors
-/// [`Malformed`], also if one part is several at once (`CN=a+O=b`).
-pub fn name_parts(name: &[u8]) -> Result<Vec<NamePart>, Malformed> {
+/// [`MalformedCertificate`], also if one part is several at once (`CN=a+O=b`).
+pub fn name_parts(name: &[u8]) -> Result<Vec<NamePart>, MalformedCertificate> {
     parts(&Name::from_der(name)?)
 }
 
-fn parts(name: &Name) -> Result<Vec<NamePart>, Malformed> {
+fn parts(name: &Name) -> Result<Vec<NamePart>, MalformedCertificate> {
     let mut parts = Vec::new();
     for relative in name.iter_rdn() {
         let mut attributes = relative.iter();
         let (Some(attribute), None) = (attributes.next(), attributes.next()) else {
-            return Err(Malformed::new("a part of the name is several at once".to_owned()));
+            return Err(MalformedCertificate::new(
+                "a part of the name is several at once".to_owned(),
+            ));
         };
         let text = AnyRef::from(&attribute.value);
         parts.push(NamePart { kind: attribute.oid, tag: text.tag(), text: text.value().to_vec() });
@@ -91,7 +95,7 @@ mod tests {
     #[test]
     fn a_request_of_openssls_is_read_with_its_name_and_key() {
         let pem = openssl(&["-subj", "/C=DE/O=Münze/CN=cluster-1", "-utf8"]);
-        let request = Request::from_pem(&pem).unwrap();
+        let request = CertificateRequest::from_pem(&pem).unwrap();
         let parts: Vec<_> =
             request.subject.iter().map(|part| (part.tag, part.text.as_slice())).collect();
         assert_eq!(
@@ -111,7 +115,7 @@ mod tests {
         let mut der = pem::binary(pem.as_bytes()).unwrap();
         let at = der.windows(9).position(|found| found == b"cluster-1").unwrap();
         der[at + 8] = b'2';
-        let refused = |pem: &str| Request::from_pem(pem).unwrap_err().to_string();
+        let refused = |pem: &str| CertificateRequest::from_pem(pem).unwrap_err().to_string();
         assert!(refused(&pem::encode("CERTIFICATE REQUEST", &der)).contains("signature"));
         assert!(refused(&pem::encode("PRIVATE KEY", &der)).contains("PRIVATE KEY"));
         assert!(refused("no PEM").contains("no certification request"));

@@ -41,7 +41,7 @@ const SHA512: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.
 
 /// Why a key or a signature is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
+pub enum SignatureError {
     /// It is not on the list. Holds its name, with an article.
     #[error("{0} is not allowed ({ALLOWED} are)")]
     NotAllowed(String),
@@ -60,7 +60,7 @@ enum Hash {
 
 /// A signature algorithm on the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Algorithm {
+enum SignatureAlgorithm {
     RsaPkcs1(Hash),
     RsaPss(Hash),
     Ecdsa(Hash),
@@ -80,8 +80,8 @@ enum Key<'a> {
 /// Whether a key, SubjectPublicKeyInfo in DER, is of an allowed kind and strength.
 ///
 /// # Errors
-/// [`Fault::NotAllowed`].
-pub fn check_key(info: &[u8]) -> Result<(), Fault> {
+/// [`SignatureError::NotAllowed`].
+pub fn check_key(info: &[u8]) -> Result<(), SignatureError> {
     Key::parse(info).map(drop)
 }
 
@@ -97,35 +97,41 @@ pub fn p256_point(info: &[u8]) -> Option<Vec<u8>> {
 /// Checks a signature with an issuer's SubjectPublicKeyInfo.
 ///
 /// # Errors
-/// [`Fault`].
+/// [`SignatureError`].
 pub(crate) fn verify(
     algorithm: &AlgorithmIdentifierOwned,
     issuer_key: &[u8],
     signed: &[u8],
     signature: &[u8],
-) -> Result<(), Fault> {
-    let found = Algorithm::of(algorithm)?;
+) -> Result<(), SignatureError> {
+    let found = SignatureAlgorithm::of(algorithm)?;
     let key = Key::parse(issuer_key)?;
     let Some((verification, raw)) = verification(found, key) else {
         let name = name(algorithm.oid);
-        return Err(Fault::NotAllowed(format!("the signature algorithm {name} with such a key")));
+        return Err(SignatureError::NotAllowed(format!(
+            "the signature algorithm {name} with such a key"
+        )));
     };
-    UnparsedPublicKey::new(verification, raw).verify(signed, signature).map_err(|_| Fault::Wrong)
+    UnparsedPublicKey::new(verification, raw)
+        .verify(signed, signature)
+        .map_err(|_| SignatureError::Wrong)
 }
 
 /// Checks a bare signature over a message with a SubjectPublicKeyInfo, DER: RSA by PKCS#1 v1.5 with
 /// SHA-256; ECDSA, in DER, with SHA-256 on P-256, SHA-384 on P-384, SHA-512 on P-521.
 ///
 /// # Errors
-/// [`Fault`].
-pub fn verify_message(key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), Fault> {
+/// [`SignatureError`].
+pub fn verify_message(key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), SignatureError> {
     let (verification, raw): (&dyn VerificationAlgorithm, _) = match Key::parse(key)? {
         Key::Rsa(raw) => (&RSA_PKCS1_2048_8192_SHA256, raw),
         Key::P256(raw) => (&ECDSA_P256_SHA256_ASN1, raw),
         Key::P384(raw) => (&ECDSA_P384_SHA384_ASN1, raw),
         Key::P521(raw) => (&ECDSA_P521_SHA512_ASN1, raw),
     };
-    UnparsedPublicKey::new(verification, raw).verify(message, signature).map_err(|_| Fault::Wrong)
+    UnparsedPublicKey::new(verification, raw)
+        .verify(message, signature)
+        .map_err(|_| SignatureError::Wrong)
 }
 
 /// The hash of a certificate that stands for its TLS connection, as RFC 5929 (section 4.1) has it: by the hash of the
@@ -134,7 +140,8 @@ pub(crate) fn end_point(
     algorithm: &AlgorithmIdentifierOwned,
     certificate: &[u8],
 ) -> Option<Vec<u8>> {
-    let (Algorithm::RsaPkcs1(hash) | Algorithm::Ecdsa(hash)) = Algorithm::of(algorithm).ok()?
+    let (SignatureAlgorithm::RsaPkcs1(hash) | SignatureAlgorithm::Ecdsa(hash)) =
+        SignatureAlgorithm::of(algorithm).ok()?
     else {
         return None;
     };
@@ -146,8 +153,8 @@ pub(crate) fn end_point(
     Some(digest::digest(hash, certificate).as_ref().to_vec())
 }
 
-impl Algorithm {
-    fn of(identifier: &AlgorithmIdentifierOwned) -> Result<Self, Fault> {
+impl SignatureAlgorithm {
+    fn of(identifier: &AlgorithmIdentifierOwned) -> Result<Self, SignatureError> {
         Ok(match identifier.oid {
             RSA_SHA256 => Self::RsaPkcs1(Hash::Sha256),
             RSA_SHA384 => Self::RsaPkcs1(Hash::Sha384),
@@ -156,62 +163,66 @@ impl Algorithm {
             ECDSA_SHA384 => Self::Ecdsa(Hash::Sha384),
             ECDSA_SHA512 => Self::Ecdsa(Hash::Sha512),
             RSASSA_PSS => Self::RsaPss(pss_hash(identifier).ok_or_else(|| {
-                Fault::NotAllowed(
+                SignatureError::NotAllowed(
                     "RSASSA-PSS with another salt length than the hash's, or another hash in MGF1 \
                      (openssl: -sigopt rsa_pss_saltlen:digest)"
                         .to_owned(),
                 )
             })?),
             other => {
-                return Err(Fault::NotAllowed(format!("the signature algorithm {}", name(other))));
+                return Err(SignatureError::NotAllowed(format!(
+                    "the signature algorithm {}",
+                    name(other)
+                )));
             }
         })
     }
 }
 
 impl<'a> Key<'a> {
-    fn parse(info: &'a [u8]) -> Result<Self, Fault> {
-        let unreadable = || Fault::NotAllowed("a public key that does not parse".to_owned());
+    fn parse(info: &'a [u8]) -> Result<Self, SignatureError> {
+        let unreadable =
+            || SignatureError::NotAllowed("a public key that does not parse".to_owned());
         let info = SubjectPublicKeyInfoRef::from_der(info).map_err(|_| unreadable())?;
         let raw = info.subject_public_key.as_bytes().ok_or_else(unreadable)?;
         match info.algorithm.oid {
             RSA_ENCRYPTION => match rsa_bits(raw).ok_or_else(unreadable)? {
                 bits if RSA_BITS.contains(&bits) => Ok(Self::Rsa(raw)),
-                bits => Err(Fault::NotAllowed(format!("an RSA key of {bits} bits"))),
+                bits => Err(SignatureError::NotAllowed(format!("an RSA key of {bits} bits"))),
             },
             EC_PUBLIC_KEY => match info.algorithm.parameters_oid() {
                 Ok(P256) => Ok(Self::P256(raw)),
                 Ok(P384) => Ok(Self::P384(raw)),
                 Ok(P521) => Ok(Self::P521(raw)),
-                Ok(other) => Err(Fault::NotAllowed(format!("the curve {}", name(other)))),
-                Err(_) => Err(Fault::NotAllowed("a curve without a name".to_owned())),
+                Ok(other) => Err(SignatureError::NotAllowed(format!("the curve {}", name(other)))),
+                Err(_) => Err(SignatureError::NotAllowed("a curve without a name".to_owned())),
             },
-            other => Err(Fault::NotAllowed(format!("a key of type {}", name(other)))),
+            other => Err(SignatureError::NotAllowed(format!("a key of type {}", name(other)))),
         }
     }
 }
 
 fn verification<'a>(
-    algorithm: Algorithm,
+    algorithm: SignatureAlgorithm,
     key: Key<'a>,
 ) -> Option<(&'static dyn VerificationAlgorithm, &'a [u8])> {
     use Hash::{Sha256, Sha384, Sha512};
     Some(match (algorithm, key) {
-        (Algorithm::RsaPkcs1(Sha256), Key::Rsa(raw)) => (&RSA_PKCS1_2048_8192_SHA256, raw),
-        (Algorithm::RsaPkcs1(Sha384), Key::Rsa(raw)) => (&RSA_PKCS1_2048_8192_SHA384, raw),
-        (Algorithm::RsaPkcs1(Sha512), Key::Rsa(raw)) => (&RSA_PKCS1_2048_8192_SHA512, raw),
-        (Algorithm::RsaPss(Sha256), Key::Rsa(raw)) => (&RSA_PSS_2048_8192_SHA256, raw),
-        (Algorithm::RsaPss(Sha384), Key::Rsa(raw)) => (&RSA_PSS_2048_8192_SHA384, raw),
-        (Algorithm::RsaPss(Sha512), Key::Rsa(raw)) => (&RSA_PSS_2048_8192_SHA512, raw),
-        (Algorithm::Ecdsa(Sha256), Key::P256(raw)) => (&ECDSA_P256_SHA256_ASN1, raw),
-        (Algorithm::Ecdsa(Sha384), Key::P256(raw)) => (&ECDSA_P256_SHA384_ASN1, raw),
-        (Algorithm::Ecdsa(Sha512), Key::P256(raw)) => (&ECDSA_P256_SHA512_ASN1, raw),
-        (Algorithm::Ecdsa(Sha256), Key::P384(raw)) => (&ECDSA_P384_SHA256_ASN1, raw),
-        (Algorithm::Ecdsa(Sha384), Key::P384(raw)) => (&ECDSA_P384_SHA384_ASN1, raw),
-        (Algorithm::Ecdsa(Sha512), Key::P384(raw)) => (&ECDSA_P384_SHA512_ASN1, raw),
-        (Algorithm::Ecdsa(Sha256), Key::P521(raw)) => (&ECDSA_P521_SHA256_ASN1, raw),
-        (Algorithm::Ecdsa(Sha384), Key::P521(raw)) => (&ECDSA_P521_SHA384_ASN1, raw),
-        (Algorithm::Ecdsa(Sha512), Key::P521(raw)) => (&ECDSA_P521_SHA512_ASN1, raw),
+        (SignatureAlgorithm::RsaPkcs1(Sha256), Key::Rsa(raw)) => (&RSA_PKCS1_2048_8192_SHA256, raw),
+        (SignatureAlgorithm::RsaPkcs1(Sha384), Key::Rsa(raw)) => (&RSA_PKCS1_2048_8192_SHA384, raw),
+        (SignatureAlgorithm::RsaPkcs1(Sha512), Key::Rsa(raw)) => (&RSA_PKCS1_2048_8192_SHA512, raw),
+        (SignatureAlgorithm::RsaPss(Sha256), Key::Rsa(raw)) => (&RSA_PSS_2048_8192_SHA256, raw),
+        (SignatureAlgorithm::RsaPss(Sha384), Key::Rsa(raw)) => (&RSA_PSS_2048_8192_SHA384, raw),
+        (SignatureAlgorithm::RsaPss(Sha512), Key::Rsa(raw)) => (&RSA_PSS_2048_8192_SHA512, raw),
+        (SignatureAlgorithm::Ecdsa(Sha256), Key::P256(raw)) => (&ECDSA_P256_SHA256_ASN1, raw),
+        (SignatureAlgorithm::Ecdsa(Sha384), Key::P256(raw)) => (&ECDSA_P256_SHA384_ASN1, raw),
+        (SignatureAlgorithm::Ecdsa(Sha512), Key::P256(raw)) => (&ECDSA_P256_SHA512_ASN1, raw),
+        (SignatureAlgorithm::Ecdsa(Sha256), Key::P384(raw)) => (&ECDSA_P384_SHA256_ASN1, raw),
+        (SignatureAlgorithm::Ecdsa(Sha384), Key::P384(raw)) => (&ECDSA_P384_SHA384_ASN1, raw),
+        (SignatureAlgorithm::Ecdsa(Sha512), Key::P384(raw)) => (&ECDSA_P384_SHA512_ASN1, raw),
+        (SignatureAlgorithm::Ecdsa(Sha256), Key::P521(raw)) => (&ECDSA_P521_SHA256_ASN1, raw),
+        (SignatureAlgorithm::Ecdsa(Sha384), Key::P521(raw)) => (&ECDSA_P521_SHA384_ASN1, raw),
+        (SignatureAlgorithm::Ecdsa(Sha512), Key::P521(raw)) => (&ECDSA_P521_SHA512_ASN1, raw),
         _ => return None,
     })
 }

@@ -14,18 +14,18 @@ use rustls::{
 
 use crate::Certificate;
 
-type Check = dyn Fn(&[u8], &[CertificateDer<'_>], u64) -> Result<(), Error> + Send + Sync;
+type ChainCheckFn = dyn Fn(&[u8], &[CertificateDer<'_>], u64) -> Result<(), Error> + Send + Sync;
 
 /// Verifies a TLS 1.3 server or client.
-pub struct Verifier {
-    check: Box<Check>,
+pub struct TlsVerifier {
+    check: Box<ChainCheckFn>,
     algorithms: WebPkiSupportedAlgorithms,
     schemes: Vec<SignatureScheme>,
     asked: bool,
     required: bool,
 }
 
-impl Verifier {
+impl TlsVerifier {
     /// `check` gets the peer's certificate, the rest of its chain, and the time in seconds since 1970.
     pub fn new(
         check: impl Fn(&[u8], &[CertificateDer<'_>], u64) -> Result<(), Error> + Send + Sync + 'static,
@@ -56,7 +56,7 @@ impl Verifier {
     }
 }
 
-impl fmt::Debug for Verifier {
+impl fmt::Debug for TlsVerifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Verifier")
     }
@@ -91,7 +91,7 @@ macro_rules! handshake_signatures {
     };
 }
 
-impl ServerCertVerifier for Verifier {
+impl ServerCertVerifier for TlsVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -106,7 +106,7 @@ impl ServerCertVerifier for Verifier {
     handshake_signatures!();
 }
 
-impl ClientCertVerifier for Verifier {
+impl ClientCertVerifier for TlsVerifier {
     fn offer_client_auth(&self) -> bool {
         self.asked
     }

@@ -21,13 +21,13 @@ const NONCE: [u8; 12] = [0; 12];
 
 /// The kind of seal that made a blob.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum BlobKind {
     File = 1,
     Passphrase = 2,
     Token = 3,
 }
 
-impl Kind {
+impl BlobKind {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::File => "file",
@@ -42,7 +42,7 @@ impl Kind {
 }
 
 /// A blob taken apart, not yet opened.
-pub(crate) struct Parsed<'a> {
+pub(crate) struct ParsedBlob<'a> {
     pub(crate) parameters: &'a [u8],
     pub(crate) salt: &'a [u8],
     check: &'a [u8],
@@ -59,7 +59,7 @@ pub(crate) fn salt() -> Result<[u8; SALT_BYTES], Error> {
 
 /// Seals under a key that must be of this salt and these parameters alone.
 pub(crate) fn seal(
-    kind: Kind,
+    kind: BlobKind,
     parameters: &[u8],
     salt: &[u8; SALT_BYTES],
     key: &SecretBytes,
@@ -75,10 +75,10 @@ pub(crate) fn seal(
 
 /// Takes a blob apart that must be of `kind`, with parameters of a known length.
 pub(crate) fn parse(
-    kind: Kind,
+    kind: BlobKind,
     parameters_bytes: usize,
     sealed: &[u8],
-) -> Result<Parsed<'_>, Error> {
+) -> Result<ParsedBlob<'_>, Error> {
     const SHORT: Error = Error::Damaged("the blob is too short");
     let rest = sealed.strip_prefix(MAGIC).ok_or(Error::Damaged("not a sealed blob"))?;
     let (&[format, found], rest) = rest.split_first_chunk::<2>().ok_or(SHORT)?;
@@ -86,7 +86,7 @@ pub(crate) fn parse(
         return Err(Error::Damaged("the blob is of a format that this version does not know"));
     }
     if found != kind as u8 {
-        let found = Kind::from_byte(found).map_or_else(
+        let found = BlobKind::from_byte(found).map_or_else(
             || format!("number {found}, which this version does not know"),
             |kind| kind.name().to_owned(),
         );
@@ -96,12 +96,12 @@ pub(crate) fn parse(
     let (salt, rest) = rest.split_at_checked(SALT_BYTES).ok_or(SHORT)?;
     let (check, ciphertext) = rest.split_at_checked(CHECK_BYTES).ok_or(SHORT)?;
     let header = &sealed[..sealed.len() - ciphertext.len()];
-    Ok(Parsed { parameters, salt, check, header, ciphertext })
+    Ok(ParsedBlob { parameters, salt, check, header, ciphertext })
 }
 
 /// Opens a blob under its key; `wrong` is the error if the key is another.
 pub(crate) fn open(
-    parsed: &Parsed<'_>,
+    parsed: &ParsedBlob<'_>,
     key: &SecretBytes,
     wrong: Error,
 ) -> Result<SecretBytes, Error> {

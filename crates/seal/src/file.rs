@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use strongroom_crypto::symmetric;
 use strongroom_crypto::{SecretBytes, random};
 
-use crate::blob::{self, Kind, SALT_BYTES};
+use crate::blob::{self, BlobKind, SALT_BYTES};
 use crate::write::{destroy, read_bounded, write_atomically};
 use crate::{Error, Seal};
 
@@ -70,16 +70,16 @@ impl FileSeal {
 
 impl Seal for FileSeal {
     fn name(&self) -> &'static str {
-        Kind::File.name()
+        BlobKind::File.name()
     }
 
     fn seal(&self, secret: &[u8]) -> Result<Vec<u8>, Error> {
         let salt: [u8; SALT_BYTES] = blob::salt()?;
-        blob::seal(Kind::File, &[], &salt, &self.key_of(&salt), secret)
+        blob::seal(BlobKind::File, &[], &salt, &self.key_of(&salt), secret)
     }
 
     fn open(&self, sealed: &[u8]) -> Result<SecretBytes, Error> {
-        let parsed = blob::parse(Kind::File, 0, sealed)?;
+        let parsed = blob::parse(BlobKind::File, 0, sealed)?;
         blob::open(&parsed, &self.key_of(parsed.salt), Error::WrongKey)
     }
 

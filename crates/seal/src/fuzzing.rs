@@ -2,7 +2,7 @@
 
 use strongroom_crypto::SecretBytes;
 
-use crate::passphrase::{self, Cost};
+use crate::passphrase::{self, Argon2Cost};
 use crate::{Error, PassphraseSeal, Seal};
 
 /// A blob under a passphrase, at the least cost that Argon2 knows.
@@ -10,7 +10,7 @@ use crate::{Error, PassphraseSeal, Seal};
 /// # Errors
 /// If the passphrase is empty, or the backend fails.
 pub fn cheap_blob(passphrase: &[u8], secret: &[u8]) -> Result<Vec<u8>, Error> {
-    let cost = Cost { memory_kib: 8, passes: 1, lanes: 1 };
+    let cost = Argon2Cost { memory_kib: 8, passes: 1, lanes: 1 };
     PassphraseSeal::at_cost(SecretBytes::new(passphrase.to_vec()), cost)?.seal(secret)
 }
 

@@ -6,7 +6,7 @@ use argon2::{Algorithm, Argon2, Block, Params, Version};
 use strongroom_crypto::SecretBytes;
 use zeroize::Zeroizing;
 
-use crate::blob::{self, Kind, Parsed};
+use crate::blob::{self, BlobKind, ParsedBlob};
 use crate::{Error, Seal};
 
 /// Memory of one hash, in KiB. With [`PASSES`] and [`LANES`]: RFC 9106 section 4, the second
@@ -29,12 +29,12 @@ const KEY_BYTES: usize = 32;
 /// Seals under a passphrase. Opening takes about a quarter of a second and 64 MiB.
 pub struct PassphraseSeal {
     passphrase: SecretBytes,
-    cost: Cost,
+    cost: Argon2Cost,
 }
 
 /// Argon2's cost parameters.
 #[derive(Clone, Copy)]
-pub(crate) struct Cost {
+pub(crate) struct Argon2Cost {
     pub(crate) memory_kib: u32,
     pub(crate) passes: u32,
     pub(crate) lanes: u32,
@@ -46,17 +46,20 @@ impl PassphraseSeal {
     /// # Errors
     /// [`Error::EmptyPassphrase`].
     pub fn new(passphrase: SecretBytes) -> Result<Self, Error> {
-        Self::at_cost(passphrase, Cost { memory_kib: MEMORY_KIB, passes: PASSES, lanes: LANES })
+        Self::at_cost(
+            passphrase,
+            Argon2Cost { memory_kib: MEMORY_KIB, passes: PASSES, lanes: LANES },
+        )
     }
 
-    pub(crate) fn at_cost(passphrase: SecretBytes, cost: Cost) -> Result<Self, Error> {
+    pub(crate) fn at_cost(passphrase: SecretBytes, cost: Argon2Cost) -> Result<Self, Error> {
         if passphrase.as_bytes().is_empty() {
             return Err(Error::EmptyPassphrase);
         }
         Ok(Self { passphrase, cost })
     }
 
-    pub(crate) fn stretch(&self, cost: Cost, salt: &[u8]) -> Result<SecretBytes, Error> {
+    pub(crate) fn stretch(&self, cost: Argon2Cost, salt: &[u8]) -> Result<SecretBytes, Error> {
         let params = Params::new(cost.memory_kib, cost.passes, cost.lanes, Some(KEY_BYTES))
             .map_err(|_| Error::Damaged("the parameters of the passphrase's hash"))?;
         let mut memory = Zeroizing::new(vec![Block::default(); params.block_count()]);
@@ -75,13 +78,13 @@ impl PassphraseSeal {
 
 impl Seal for PassphraseSeal {
     fn name(&self) -> &'static str {
-        Kind::Passphrase.name()
+        BlobKind::Passphrase.name()
     }
 
     fn seal(&self, secret: &[u8]) -> Result<Vec<u8>, Error> {
         let salt = blob::salt()?;
         let key = self.stretch(self.cost, &salt)?;
-        blob::seal(Kind::Passphrase, &self.cost.to_bytes(), &salt, &key, secret)
+        blob::seal(BlobKind::Passphrase, &self.cost.to_bytes(), &salt, &key, secret)
     }
 
     fn open(&self, sealed: &[u8]) -> Result<SecretBytes, Error> {
@@ -92,13 +95,13 @@ impl Seal for PassphraseSeal {
 }
 
 /// Takes a blob apart, and its parameters, which are within their bounds.
-pub(crate) fn parse(sealed: &[u8]) -> Result<(Parsed<'_>, Cost), Error> {
-    let parsed = blob::parse(Kind::Passphrase, PARAMETERS_BYTES, sealed)?;
-    let cost = Cost::from_bytes(parsed.parameters)?;
+pub(crate) fn parse(sealed: &[u8]) -> Result<(ParsedBlob<'_>, Argon2Cost), Error> {
+    let parsed = blob::parse(BlobKind::Passphrase, PARAMETERS_BYTES, sealed)?;
+    let cost = Argon2Cost::from_bytes(parsed.parameters)?;
     Ok((parsed, cost))
 }
 
-impl Cost {
+impl Argon2Cost {
     pub(crate) fn to_bytes(self) -> [u8; PARAMETERS_BYTES] {
         let mut bytes = [0; PARAMETERS_BYTES];
         let numbers = [self.memory_kib, self.passes, self.lanes];
@@ -130,7 +133,7 @@ mod tests {
 
     fn seal_of(passphrase: &[u8]) -> PassphraseSeal {
         // Tests show the blob's handling, not Argon2's strength.
-        let cost = Cost { memory_kib: 64, passes: 1, lanes: 1 };
+        let cost = Argon2Cost { memory_kib: 64, passes: 1, lanes: 1 };
         PassphraseSeal::at_cost(SecretBytes::new(passphrase.to_vec()), cost).unwrap()
     }
 

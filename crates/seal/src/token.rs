@@ -8,7 +8,7 @@ use std::path::Path;
 use strongroom_crypto::memory::LockedBytes;
 use strongroom_crypto::{SecretBytes, symmetric};
 
-use crate::blob::{self, Kind};
+use crate::blob::{self, BlobKind};
 use crate::write::read_bounded;
 use crate::{Error, SEALED_FILE_BYTES_MAX, Seal};
 
@@ -37,7 +37,7 @@ impl TokenSeal {
     /// The file can't be read, or is damaged.
     pub fn wrapped_key(path: &Path) -> Result<Option<WrappedKey>, Error> {
         let Some(sealed) = read_bounded(path, SEALED_FILE_BYTES_MAX)? else { return Ok(None) };
-        match blob::parse(Kind::Token, size_of::<WrappedKey>(), &sealed) {
+        match blob::parse(BlobKind::Token, size_of::<WrappedKey>(), &sealed) {
             Err(Error::OtherSeal { .. }) => Ok(None),
             parsed => Ok(parsed?.parameters.try_into().ok()),
         }
@@ -50,16 +50,16 @@ impl TokenSeal {
 
 impl Seal for TokenSeal {
     fn name(&self) -> &'static str {
-        Kind::Token.name()
+        BlobKind::Token.name()
     }
 
     fn seal(&self, secret: &[u8]) -> Result<Vec<u8>, Error> {
         let salt = blob::salt()?;
-        blob::seal(Kind::Token, &self.wrapped, &salt, &self.key_of(&salt), secret)
+        blob::seal(BlobKind::Token, &self.wrapped, &salt, &self.key_of(&salt), secret)
     }
 
     fn open(&self, sealed: &[u8]) -> Result<SecretBytes, Error> {
-        let parsed = blob::parse(Kind::Token, size_of::<WrappedKey>(), sealed)?;
+        let parsed = blob::parse(BlobKind::Token, size_of::<WrappedKey>(), sealed)?;
         blob::open(&parsed, &self.key_of(parsed.salt), Error::WrongToken)
     }
 }

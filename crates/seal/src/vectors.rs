@@ -3,8 +3,8 @@
 use serde_json::Value;
 use strongroom_crypto::SecretBytes;
 
-use crate::blob::{self, Kind};
-use crate::passphrase::Cost;
+use crate::blob::{self, BlobKind};
+use crate::passphrase::Argon2Cost;
 use crate::{FileSeal, PassphraseSeal, Seal, write_atomically};
 
 fn vector(seal: &str) -> Value {
@@ -29,7 +29,7 @@ fn a_blob_of_a_key_file_is_that_of_the_specification() {
     let (secret, sealed) = (bytes(&vector["secret"]), bytes(&vector["sealed"]));
     assert_eq!(seal.open(&sealed).unwrap().as_bytes(), secret);
     let salt: [u8; 32] = bytes(&vector["salt"]).try_into().unwrap();
-    let again = blob::seal(Kind::File, &[], &salt, &seal.key_of(&salt), &secret);
+    let again = blob::seal(BlobKind::File, &[], &salt, &seal.key_of(&salt), &secret);
     assert_eq!(again.unwrap(), sealed);
 }
 
@@ -41,10 +41,13 @@ fn a_blob_of_a_passphrase_is_that_of_the_specification() {
     let (secret, sealed) = (bytes(&vector["secret"]), bytes(&vector["sealed"]));
     assert_eq!(seal.open(&sealed).unwrap().as_bytes(), secret);
     let number = |name: &str| vector[name].as_u64().unwrap() as u32;
-    let cost =
-        Cost { memory_kib: number("memory_kib"), passes: number("passes"), lanes: number("lanes") };
+    let cost = Argon2Cost {
+        memory_kib: number("memory_kib"),
+        passes: number("passes"),
+        lanes: number("lanes"),
+    };
     let salt: [u8; 32] = bytes(&vector["salt"]).try_into().unwrap();
     let key = seal.stretch(cost, &salt).unwrap();
-    let again = blob::seal(Kind::Passphrase, &cost.to_bytes(), &salt, &key, &secret);
+    let again = blob::seal(BlobKind::Passphrase, &cost.to_bytes(), &salt, &key, &secret);
     assert_eq!(again.unwrap(), sealed);
 }

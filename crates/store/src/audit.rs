@@ -6,21 +6,21 @@
 pub use strongroom_audit::records::{
     ActorKind, AllowanceRecord, ChangeRecord, HeadRecord, InstallRecord, PrunedRecord, StartRecord,
 };
-pub use strongroom_audit::{Chain, Checkpoint, Kind, Record};
+pub use strongroom_audit::{ChainHead, Checkpoint, Record, RecordKind};
 
 use rusqlite::{Connection, Row};
 
 use crate::database::{signed, unsigned};
-use crate::head::Head;
+use crate::head::StoreHead;
 use crate::open::each;
-use crate::sealing::{Opener, Place, Table};
-use crate::{Error, Readers};
+use crate::sealing::{RowAddress, RowOpener, Table};
+use crate::{Error, ReaderPool};
 
 /// A request to drop the exported beginning of a chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Prune {
+pub struct PruneRequest {
     /// The last record that goes, which a checkpoint signs, and its hash.
-    pub up_to: Chain,
+    pub up_to: ChainHead,
     /// Milliseconds since 1970.
     pub time_ms: u64,
     /// The user who asked.
@@ -29,24 +29,24 @@ pub struct Prune {
 
 /// The stored part of a chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Extent {
+pub struct StoredRange {
     /// Identifies the chain among this HSM's.
     pub chain_id: [u8; 16],
     /// The chain's state before the first stored record.
-    pub before: Chain,
+    pub before: ChainHead,
     /// Its end.
-    pub end: Chain,
+    pub end: ChainHead,
     /// Bytes that its rows take.
     pub bytes: u64,
 }
 
 /// Reads the audit records that are committed to disk, from any thread, beside the writer.
 pub struct AuditReader {
-    readers: Readers,
+    readers: ReaderPool,
 }
 
 impl AuditReader {
-    pub(crate) fn new(readers: Readers) -> Self {
+    pub(crate) fn new(readers: ReaderPool) -> Self {
         Self { readers }
     }
 
@@ -66,7 +66,7 @@ impl AuditReader {
 
 fn read(
     connection: &Connection,
-    opener: &Opener,
+    opener: &RowOpener,
     from: u64,
     bytes_max: usize,
 ) -> Result<Vec<Record>, Error> {
@@ -96,8 +96,8 @@ fn read(
 /// Checks the chain from record `from` to the head.
 pub(crate) fn check(
     connection: &Connection,
-    opener: &Opener,
-    head: &Head,
+    opener: &RowOpener,
+    head: &StoreHead,
     from: u64,
 ) -> Result<(), Error> {
     let mut chain = head.audit_pruned;
@@ -133,7 +133,7 @@ pub(crate) fn check(
 /// Up to `count` records from `from` on.
 pub(crate) fn records(
     connection: &Connection,
-    opener: &Opener,
+    opener: &RowOpener,
     from: u64,
     count: usize,
 ) -> Result<Vec<Record>, Error> {
@@ -147,10 +147,10 @@ pub(crate) fn records(
     Ok(records)
 }
 
-fn record(opener: &Opener, row: &Row<'_>) -> Result<Record, Error> {
+fn record(opener: &RowOpener, row: &Row<'_>) -> Result<Record, Error> {
     let (sequence, sealed): (i64, Vec<u8>) = (row.get(0)?, row.get(1)?);
     let sequence = unsigned(sequence);
-    let place = Place { table: Table::Audit, key: &sequence.to_be_bytes(), version: 0 };
+    let place = RowAddress { table: Table::Audit, key: &sequence.to_be_bytes(), version: 0 };
     let plaintext = opener.open(&place, &sealed)?;
     Record::parse(sequence, plaintext.as_bytes())
         .ok_or_else(|| Error::tampered("audit", sequence, "it is malformed"))

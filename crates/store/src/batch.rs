@@ -1,24 +1,24 @@
 //! The content of one transaction.
 
-use strongroom_vault::{Change, LogIndex};
+use strongroom_vault::{LogIndex, StateChange};
 
-use crate::audit::{ChangeRecord, Prune};
-use crate::{LogRow, Position};
+use crate::audit::{ChangeRecord, PruneRequest};
+use crate::{LogPosition, LogRow};
 
 /// An entry that the vault has applied, and its changes.
 #[derive(Clone, Default, PartialEq)]
-pub struct Applied {
+pub struct AppliedEntry {
     /// Its vault index: one after the last.
     pub index: LogIndex,
     /// The vault's changes to write.
-    pub changes: Vec<Change>,
+    pub changes: Vec<StateChange>,
     /// Its audit record.
     pub audit: ChangeRecord,
 }
 
 /// The writes of one transaction, in this order.
 #[derive(Clone, Default, PartialEq)]
-pub struct Batch {
+pub struct WriteBatch {
     /// Truncates the log from this index. It must not be applied yet.
     pub truncate_from: Option<u64>,
     /// The log's next entries.
@@ -26,11 +26,11 @@ pub struct Batch {
     /// Raft's vote, in the replication's form.
     pub vote: Option<Vec<u8>>,
     /// The last entry that Raft knows to be committed.
-    pub committed: Option<Position>,
+    pub committed: Option<LogPosition>,
     /// The vault's entries that were applied, in order. Requires `applied_to`.
-    pub applied: Vec<Applied>,
+    pub applied: Vec<AppliedEntry>,
     /// The log entry up to which all is applied, and the members, in the replication's form, if they have changed.
-    pub applied_to: Option<(Position, Option<Vec<u8>>)>,
+    pub applied_to: Option<(LogPosition, Option<Vec<u8>>)>,
     /// Blocks of key-use records, one audit row each.
     pub uses: Vec<Vec<u8>>,
     /// Audit events without a log entry, one row each.
@@ -38,9 +38,9 @@ pub struct Batch {
     /// From now on, this many key uses may lack a record.
     pub allowance: Option<u64>,
     /// Prunes the audit chain.
-    pub prune: Option<Prune>,
+    pub prune: Option<PruneRequest>,
     /// Signs the audit chain, if it has grown, with this time in milliseconds since 1970.
     pub checkpoint_ms: Option<u64>,
     /// The log forgets its entries up to this one, which is applied.
-    pub purge_to: Option<Position>,
+    pub purge_to: Option<LogPosition>,
 }

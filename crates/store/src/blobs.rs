@@ -3,16 +3,16 @@
 use rusqlite::OptionalExtension;
 use strongroom_vault::ObjectId;
 
-use crate::sealing::{Place, Table};
-use crate::{Error, Readers, database};
+use crate::sealing::{RowAddress, Table};
+use crate::{Error, ReaderPool, database};
 
 /// Reads the blobs that are committed to disk.
 pub struct BlobReader {
-    readers: Readers,
+    readers: ReaderPool,
 }
 
 impl BlobReader {
-    pub(crate) fn new(readers: Readers) -> Self {
+    pub(crate) fn new(readers: ReaderPool) -> Self {
         Self { readers }
     }
 
@@ -29,7 +29,7 @@ impl BlobReader {
                 .optional()?;
             let Some((version, sealed)) = row else { return Ok(None) };
             let version = database::unsigned(version);
-            let place = Place { table: Table::Blobs, key: &id.0, version };
+            let place = RowAddress { table: Table::Blobs, key: &id.0, version };
             // Masked, so no secret any more.
             Ok(Some(opener.open(&place, &sealed)?.into_plain()))
         })

@@ -23,7 +23,7 @@ const FIRST_GENERATION: u64 = 1;
 
 /// The reason for a rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rotation {
+pub enum RotationReason {
     /// Only members hold the older secrets, so data sealed with them stays valid.
     Routine,
     /// A non-member may hold the older secrets. The cluster gets a new key, and clients' copies of session objects
@@ -106,13 +106,13 @@ impl ClusterSecrets {
     ///
     /// # Errors
     /// If the backend fails.
-    pub fn next(&self, rotation: Rotation) -> Result<Self, Error> {
+    pub fn next(&self, rotation: RotationReason) -> Result<Self, Error> {
         let epoch = self.epoch().checked_add(1).ok_or(Error::Bug("the epochs ran out"))?;
         let (ticket, mut cluster_keys) =
             (self.ticket.with_epoch(epoch)?, self.cluster_keys.clone());
         let ticket = match rotation {
-            Rotation::Routine => ticket,
-            Rotation::Exposed { generation } => {
+            RotationReason::Routine => ticket,
+            RotationReason::Exposed { generation } => {
                 if generation <= self.generation() {
                     return Err(Error::Bug("a new generation is not above the last"));
                 }
@@ -291,7 +291,7 @@ impl Drop for KeyMessage {
 mod tests {
     use super::*;
 
-    const EXPOSED: Rotation = Rotation::Exposed { generation: 2 };
+    const EXPOSED: RotationReason = RotationReason::Exposed { generation: 2 };
 
     fn epochs(ring: &KeyRing) -> Vec<u64> {
         ring.iter().map(crate::EpochKey::epoch).collect()
@@ -310,7 +310,7 @@ mod tests {
     #[test]
     fn a_routine_rotation_keeps_what_older_keys_sealed() {
         let first = ClusterSecrets::generate().unwrap();
-        let second = first.next(Rotation::Routine).unwrap();
+        let second = first.next(RotationReason::Routine).unwrap();
         for ring in [&second.masking, &second.log, &second.ticket] {
             assert_eq!(epochs(ring), [1, 2]);
         }
@@ -350,14 +350,14 @@ mod tests {
     fn secrets_stay_short_over_many_rotations() {
         let mut secrets = ClusterSecrets::generate().unwrap();
         for generation in 2..60 {
-            secrets = secrets.next(Rotation::Exposed { generation }).unwrap();
-            secrets = secrets.next(Rotation::Routine).unwrap();
+            secrets = secrets.next(RotationReason::Exposed { generation }).unwrap();
+            secrets = secrets.next(RotationReason::Routine).unwrap();
         }
         // The vault accepts 16 KiB for each member.
         assert!(secrets.to_bytes().len() < 14 * 1024, "{}", secrets.to_bytes().len());
         assert_eq!(epochs(&secrets.log).len() as u64, EPOCHS_KEPT);
         assert!(secrets.cluster_key(59).is_some() && secrets.cluster_key(1).is_none());
-        assert!(secrets.next(Rotation::Exposed { generation: 59 }).is_err());
+        assert!(secrets.next(RotationReason::Exposed { generation: 59 }).is_err());
     }
 
     #[test]

@@ -85,7 +85,7 @@ pub(crate) fn open_reader(path: &Path) -> Result<Connection, Error> {
 }
 
 /// Whether the file is a store already; makes the tables, in the caller's transaction, if it is empty.
-pub(crate) fn prepare(connection: &Connection) -> Result<Existing, Error> {
+pub(crate) fn prepare(connection: &Connection) -> Result<DatabasePresence, Error> {
     let format: i64 = connection.query_row("PRAGMA user_version", [], |row| row.get(0))?;
     let count = |what: &str| -> Result<i64, Error> {
         let query = format!("SELECT count(*) FROM sqlite_schema WHERE {what}");
@@ -96,9 +96,9 @@ pub(crate) fn prepare(connection: &Connection) -> Result<Existing, Error> {
             connection.execute_batch(SCHEMA)?;
             connection.pragma_update(None, "user_version", FORMAT)?;
             connection.pragma_update(None, "application_id", APPLICATION)?;
-            Ok(Existing::No)
+            Ok(DatabasePresence::No)
         }
-        FORMAT if count("type IN ('trigger', 'view')")? == 0 => Ok(Existing::Yes),
+        FORMAT if count("type IN ('trigger', 'view')")? == 0 => Ok(DatabasePresence::Yes),
         0 | FORMAT => Err(Error::tampered("database", FILE, "its tables are not the store's")),
         found => Err(Error::Format { found, known: FORMAT }),
     }
@@ -106,7 +106,7 @@ pub(crate) fn prepare(connection: &Connection) -> Result<Existing, Error> {
 
 /// Whether there was a store.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Existing {
+pub(crate) enum DatabasePresence {
     Yes,
     No,
 }

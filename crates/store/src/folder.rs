@@ -11,12 +11,12 @@ use crate::Error;
 
 /// A data folder that this process alone has, until the value is dropped or the process ends.
 #[derive(Debug)]
-pub struct Folder {
+pub struct DataDirectory {
     path: PathBuf,
     _lock: File,
 }
 
-impl Folder {
+impl DataDirectory {
     /// Makes the folder if it is missing, closes it to other users (mode 0700), and locks it.
     ///
     /// # Errors
@@ -93,19 +93,19 @@ mod tests {
     fn a_second_opening_is_refused_until_the_first_ends() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("hsm");
-        let first = Folder::open(&path).unwrap();
-        let error = Folder::open(&path).unwrap_err();
+        let first = DataDirectory::open(&path).unwrap();
+        let error = DataDirectory::open(&path).unwrap_err();
         assert!(matches!(error, Error::InUse(_)));
         assert!(error.to_string().ends_with("is in use by another process"));
         drop(first);
-        Folder::open(&path).unwrap();
+        DataDirectory::open(&path).unwrap();
     }
 
     #[test]
     fn a_folder_and_its_files_are_for_their_owner_alone() {
         let root = tempfile::tempdir().unwrap();
         std::fs::set_permissions(root.path(), Permissions::from_mode(0o755)).unwrap();
-        let folder = Folder::open(root.path()).unwrap();
+        let folder = DataDirectory::open(root.path()).unwrap();
         let file = folder.private_file("store.db").unwrap();
         let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode(root.path()), 0o700);

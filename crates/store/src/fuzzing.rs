@@ -8,38 +8,38 @@ use strongroom_crypto::SecretBytes;
 
 use strongroom_vault::State;
 
-use crate::audit::{Chain, Kind, Record};
-use crate::head::Head;
-use crate::sealing::{Boot, BootRow, Opener, Place, Sealer};
-use crate::snapshot::stream::{Decoder, Encoder, Item};
-use crate::{CHUNK_BYTES_MAX, Error, LogRow, Secrets, SnapshotHeader, incoming, kept};
+use crate::audit::{ChainHead, Record, RecordKind};
+use crate::head::StoreHead;
+use crate::sealing::{BootInfo, BootRow, RowAddress, RowOpener, RowSealer};
+use crate::snapshot::stream::{SnapshotDecoder, SnapshotEncoder, SnapshotItem};
+use crate::{CHUNK_BYTES_MAX, Error, LogRow, RootSecrets, SnapshotHeader, incoming, kept};
 
 /// One start's rows.
-pub struct Rows {
-    sealer: Sealer,
-    opener: Opener,
+pub struct FuzzRows {
+    sealer: RowSealer,
+    opener: RowOpener,
 }
 
-impl Rows {
+impl FuzzRows {
     /// Uses the first start, with a salt that is always the same: rows open in every process.
     ///
     /// # Errors
     /// If the backend fails.
-    pub fn new(secrets: Secrets) -> Result<Self, Error> {
+    pub fn new(secrets: RootSecrets) -> Result<Self, Error> {
         let secrets = Arc::new(secrets);
         let row = BootRow {
-            boot: Boot { number: 1, salt: [6; 16] },
+            boot: BootInfo { number: 1, salt: [6; 16] },
             state_epoch: secrets.state.current().epoch(),
             audit_epoch: secrets.audit.current().epoch(),
         };
-        Ok(Self { sealer: Sealer::new(&secrets, &row)?, opener: Opener::new(secrets, [row]) })
+        Ok(Self { sealer: RowSealer::new(&secrets, &row)?, opener: RowOpener::new(secrets, [row]) })
     }
 
     /// Seals a row.
     ///
     /// # Errors
     /// If the backend fails.
-    pub fn seal(&mut self, place: &Place<'_>, plaintext: &[u8]) -> Result<Vec<u8>, Error> {
+    pub fn seal(&mut self, place: &RowAddress<'_>, plaintext: &[u8]) -> Result<Vec<u8>, Error> {
         self.sealer.seal(place, plaintext)
     }
 
@@ -47,7 +47,7 @@ impl Rows {
     ///
     /// # Errors
     /// [`Error::Tampered`].
-    pub fn open(&self, place: &Place<'_>, sealed: &[u8]) -> Result<SecretBytes, Error> {
+    pub fn open(&self, place: &RowAddress<'_>, sealed: &[u8]) -> Result<SecretBytes, Error> {
         self.opener.open(place, sealed)
     }
 }
@@ -57,7 +57,7 @@ impl Rows {
 /// # Errors
 /// If the backend fails.
 pub fn head() -> Result<Vec<u8>, Error> {
-    Ok(Head::new()?.to_message().encode_to_vec())
+    Ok(StoreHead::new()?.to_message().encode_to_vec())
 }
 
 /// Reads a head and gives it as this build would write it.
@@ -65,18 +65,18 @@ pub fn head() -> Result<Vec<u8>, Error> {
 /// # Errors
 /// If the bytes are not a head.
 pub fn read_head(bytes: &[u8]) -> Result<Vec<u8>, Error> {
-    Ok(Head::from_bytes(bytes)?.to_message().encode_to_vec())
+    Ok(StoreHead::from_bytes(bytes)?.to_message().encode_to_vec())
 }
 
 /// The first row of an audit chain, unsealed.
 #[must_use]
-pub fn audit_row(kind: Kind, body: &[u8]) -> Vec<u8> {
-    Chain::default().append(kind, body)
+pub fn audit_row(kind: RecordKind, body: &[u8]) -> Vec<u8> {
+    ChainHead::default().append(kind, body)
 }
 
 /// Reads an audit row. If it is valid, returns whether it follows `before`.
 #[must_use]
-pub fn read_audit_row(sequence: u64, row: &[u8], before: &Chain) -> Option<(Record, bool)> {
+pub fn read_audit_row(sequence: u64, row: &[u8], before: &ChainHead) -> Option<(Record, bool)> {
     let record = Record::parse(sequence, row)?;
     let follows = record.follows(before);
     Some((record, follows))
@@ -130,7 +130,7 @@ impl Snapshot {
     /// # Errors
     /// If a row is longer than a snapshot may hold.
     pub fn write(&self) -> Result<Vec<u8>, Error> {
-        let mut encoder = Encoder::new(&self.header)?;
+        let mut encoder = SnapshotEncoder::new(&self.header)?;
         let mut stream = Vec::new();
         for (key, value) in &self.records {
             encoder.record(&crate::write::join_record(key, value))?;
@@ -150,16 +150,18 @@ impl Snapshot {
     /// # Errors
     /// [`Error::Snapshot`] if it is malformed.
     pub fn read(stream: &[u8], chunk_bytes: usize) -> Result<Self, Error> {
-        let mut decoder = Decoder::new();
+        let mut decoder = SnapshotDecoder::new();
         let (mut header, mut records, mut blobs) = (None, Vec::new(), Vec::new());
         for chunk in stream.chunks(chunk_bytes.clamp(1, CHUNK_BYTES_MAX)) {
             decoder.push(chunk)?;
             while let Some(item) = decoder.next()? {
                 match item {
-                    Item::Header(found) => header = Some(found),
-                    Item::Record { key, value } => records.push((key.to_vec(), value.to_vec())),
-                    Item::Blob { id, blob } => blobs.push((id.0, blob.to_vec())),
-                    Item::End { .. } => {}
+                    SnapshotItem::Header(found) => header = Some(found),
+                    SnapshotItem::Record { key, value } => {
+                        records.push((key.to_vec(), value.to_vec()))
+                    }
+                    SnapshotItem::Blob { id, blob } => blobs.push((id.0, blob.to_vec())),
+                    SnapshotItem::End { .. } => {}
                 }
             }
         }
@@ -179,7 +181,7 @@ impl Snapshot {
     }
 }
 
-fn take_all(encoder: &mut Encoder, stream: &mut Vec<u8>) {
+fn take_all(encoder: &mut SnapshotEncoder, stream: &mut Vec<u8>) {
     while let Some(chunk) = encoder.take() {
         stream.extend_from_slice(chunk.as_bytes());
     }

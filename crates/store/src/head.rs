@@ -6,10 +6,10 @@ use strongroom_crypto::symmetric::hmac_sha256;
 use strongroom_vault::LogIndex;
 use zeroize::Zeroize;
 
-use crate::audit::{Chain, Checkpoint};
-use crate::sealing::{Place, Table};
-use crate::tally::Tally;
-use crate::{Error, LogState, Position};
+use crate::audit::{ChainHead, Checkpoint};
+use crate::sealing::{RowAddress, Table};
+use crate::tally::MultisetHash;
+use crate::{Error, LogPosition, LogState};
 
 const FORMAT: u32 = 2;
 const NAME: &str = "head";
@@ -19,26 +19,26 @@ pub(crate) const RECORD_KEY_BYTES: usize = 16;
 
 /// Written with every transaction.
 #[derive(Clone)]
-pub(crate) struct Head {
+pub(crate) struct StoreHead {
     /// The vault's last entry that the rows reflect.
     pub(crate) index: LogIndex,
     /// The last applied log entry. Later entries are applied later, or again.
-    pub(crate) applied: Option<Position>,
+    pub(crate) applied: Option<LogPosition>,
     pub(crate) log: LogState,
-    pub(crate) committed: Option<Position>,
+    pub(crate) committed: Option<LogPosition>,
     pub(crate) vote: Option<Vec<u8>>,
     /// How often the members were written; their row has this version. 0 if there is none.
     pub(crate) memberships: u64,
     /// How often a witness kept a snapshot; its row and file have this version. 0 if there is none.
     pub(crate) kept: u64,
-    pub(crate) records: Tally,
-    pub(crate) blobs: Tally,
-    pub(crate) log_rows: Tally,
-    pub(crate) audit: Chain,
+    pub(crate) records: MultisetHash,
+    pub(crate) blobs: MultisetHash,
+    pub(crate) log_rows: MultisetHash,
+    pub(crate) audit: ChainHead,
     /// Identifies the audit chain among this HSM's.
     pub(crate) audit_chain_id: [u8; 16],
     /// The chain's state before the first stored record.
-    pub(crate) audit_pruned: Chain,
+    pub(crate) audit_pruned: ChainHead,
     /// Bytes of the audit rows.
     pub(crate) audit_bytes: u64,
     /// The number of the next management record.
@@ -63,7 +63,7 @@ struct HeadKeys {
     tally: [u8; 32],
 }
 
-impl Head {
+impl StoreHead {
     /// The head of an empty store.
     pub(crate) fn new() -> Result<Self, Error> {
         let mut keys = HeadKeys { names: [0; 32], tally: [0; 32] };
@@ -79,12 +79,12 @@ impl Head {
             vote: None,
             memberships: 0,
             kept: 0,
-            records: Tally::default(),
-            blobs: Tally::default(),
-            log_rows: Tally::default(),
-            audit: Chain::default(),
+            records: MultisetHash::default(),
+            blobs: MultisetHash::default(),
+            log_rows: MultisetHash::default(),
+            audit: ChainHead::default(),
             audit_chain_id,
-            audit_pruned: Chain::default(),
+            audit_pruned: ChainHead::default(),
             audit_bytes: 0,
             audit_management: 0,
             audit_allowance: 0,
@@ -103,13 +103,13 @@ impl Head {
         short
     }
 
-    /// The key of [`crate::tally::Share`]s.
+    /// The key of [`crate::tally::RowHash`]s.
     pub(crate) fn tally_key(&self) -> &[u8; 32] {
         &self.keys.tally
     }
 
     /// The tally of a table's rows.
-    pub(crate) fn tally(&mut self, table: Table) -> Result<&mut Tally, Error> {
+    pub(crate) fn tally(&mut self, table: Table) -> Result<&mut MultisetHash, Error> {
         match table {
             Table::Log => Ok(&mut self.log_rows),
             Table::Records => Ok(&mut self.records),
@@ -119,8 +119,8 @@ impl Head {
     }
 
     /// The head's place.
-    pub(crate) fn place() -> Place<'static> {
-        Place { table: Table::Meta, key: NAME.as_bytes(), version: 0 }
+    pub(crate) fn place() -> RowAddress<'static> {
+        RowAddress { table: Table::Meta, key: NAME.as_bytes(), version: 0 }
     }
 
     /// Its row's name.
@@ -129,7 +129,7 @@ impl Head {
     }
 
     pub(crate) fn to_message(&self) -> HeadMessage {
-        let position = |position: Option<Position>| position.map(PositionMessage::from);
+        let position = |position: Option<LogPosition>| position.map(PositionMessage::from);
         HeadMessage {
             format: FORMAT,
             index: self.index.0,
@@ -166,27 +166,27 @@ impl Head {
         if message.format != FORMAT {
             return Err(Error::tampered("meta", NAME, "its format differs from the database's"));
         }
-        let tally = |sum: &[u8], rows| Tally::from_parts(sum, rows).ok_or_else(wrong);
+        let tally = |sum: &[u8], rows| MultisetHash::from_parts(sum, rows).ok_or_else(wrong);
         let hash = |bytes: &[u8]| bytes.try_into().map_err(|_| wrong());
         Ok(Self {
             index: LogIndex(message.index),
-            applied: message.applied.map(Position::from),
+            applied: message.applied.map(LogPosition::from),
             log: LogState {
-                purged: message.purged.map(Position::from),
-                last: message.last.map(Position::from),
+                purged: message.purged.map(LogPosition::from),
+                last: message.last.map(LogPosition::from),
             },
-            committed: message.committed.map(Position::from),
+            committed: message.committed.map(LogPosition::from),
             vote: message.vote.clone(),
             memberships: message.memberships,
             kept: message.kept,
             records: tally(&message.records, message.record_rows)?,
             blobs: tally(&message.blobs, message.blob_rows)?,
             log_rows: tally(&message.log, message.log_rows)?,
-            audit: Chain { sequence: message.audit_sequence, hash: hash(&message.audit_hash)? },
+            audit: ChainHead { sequence: message.audit_sequence, hash: hash(&message.audit_hash)? },
             audit_chain_id: message.audit_chain_id.as_slice().try_into().map_err(|_| wrong())?,
             audit_pruned: match message.audit_pruned_sequence {
-                0 => Chain::default(),
-                sequence => Chain { sequence, hash: hash(&message.audit_pruned_hash)? },
+                0 => ChainHead::default(),
+                sequence => ChainHead { sequence, hash: hash(&message.audit_pruned_hash)? },
             },
             audit_bytes: message.audit_bytes,
             audit_management: message.audit_management,
@@ -264,7 +264,7 @@ impl Drop for HeadMessage {
     }
 }
 
-/// A [`Position`], in heads and in snapshots.
+/// A [`LogPosition`], in heads and in snapshots.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct PositionMessage {
     #[prost(uint64, tag = "1")]
@@ -275,13 +275,13 @@ pub(crate) struct PositionMessage {
     leader: u64,
 }
 
-impl From<Position> for PositionMessage {
-    fn from(position: Position) -> Self {
+impl From<LogPosition> for PositionMessage {
+    fn from(position: LogPosition) -> Self {
         Self { index: position.index, term: position.term, leader: position.leader }
     }
 }
 
-impl From<PositionMessage> for Position {
+impl From<PositionMessage> for LogPosition {
     fn from(message: PositionMessage) -> Self {
         Self { index: message.index, term: message.term, leader: message.leader }
     }

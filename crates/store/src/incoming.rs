@@ -23,12 +23,12 @@ const SUFFIX: &str = ".incoming";
 
 /// Receives snapshots, from any thread.
 #[derive(Clone)]
-pub struct Inbox {
+pub struct SnapshotInbox {
     folder: PathBuf,
     count: Arc<AtomicU64>,
 }
 
-impl Inbox {
+impl SnapshotInbox {
     pub(crate) fn new(folder: &Path) -> Self {
         Self { folder: folder.to_owned(), count: Arc::default() }
     }
@@ -37,7 +37,7 @@ impl Inbox {
     ///
     /// # Errors
     /// If the file can't be made.
-    pub fn begin(&self) -> Result<Incoming, Error> {
+    pub fn begin(&self) -> Result<IncomingSnapshot, Error> {
         let number = self.count.fetch_add(1, Ordering::Relaxed);
         let path = self.folder.join(format!("{PREFIX}{number}{SUFFIX}"));
         let file = OpenOptions::new()
@@ -47,18 +47,22 @@ impl Inbox {
             .mode(0o600)
             .open(&path)
             .map_err(Error::io(&path))?;
-        Ok(Incoming { temporary: Temporary(path), file: BufWriter::new(file), chunks: 0 })
+        Ok(IncomingSnapshot {
+            temporary: TemporaryFile(path),
+            file: BufWriter::new(file),
+            chunks: 0,
+        })
     }
 }
 
 /// A snapshot being received.
-pub struct Incoming {
-    temporary: Temporary,
+pub struct IncomingSnapshot {
+    temporary: TemporaryFile,
     file: BufWriter<File>,
     chunks: u64,
 }
 
-impl Incoming {
+impl IncomingSnapshot {
     /// How many chunks have come.
     #[must_use]
     pub fn chunks(&self) -> u64 {
@@ -84,24 +88,24 @@ impl Incoming {
     ///
     /// # Errors
     /// If the file system fails.
-    pub fn finish(mut self) -> Result<Received, Error> {
+    pub fn finish(mut self) -> Result<ReceivedSnapshot, Error> {
         self.file.flush().map_err(Error::io(&self.temporary.0))?;
-        Ok(Received { temporary: self.temporary })
+        Ok(ReceivedSnapshot { temporary: self.temporary })
     }
 }
 
-/// A fully received snapshot. [`crate::Store::install`] validates it.
-pub struct Received {
-    temporary: Temporary,
+/// A fully received snapshot. [`crate::SessionObjectTable::install`] validates it.
+pub struct ReceivedSnapshot {
+    temporary: TemporaryFile,
 }
 
-impl Received {
+impl ReceivedSnapshot {
     /// The chunks in order, as their sender sealed them.
     ///
     /// # Errors
     /// If the file can't be opened.
-    pub fn chunks(&self) -> Result<Chunks, Error> {
-        Chunks::open(&self.temporary.0)
+    pub fn chunks(&self) -> Result<FileChunks, Error> {
+        FileChunks::open(&self.temporary.0)
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -110,9 +114,9 @@ impl Received {
 }
 
 /// A file that goes when the value is dropped.
-struct Temporary(PathBuf);
+struct TemporaryFile(PathBuf);
 
-impl Drop for Temporary {
+impl Drop for TemporaryFile {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_file(&self.0)
             && error.kind() != ErrorKind::NotFound
@@ -123,12 +127,12 @@ impl Drop for Temporary {
 }
 
 /// The chunks of a file.
-pub struct Chunks {
+pub struct FileChunks {
     path: PathBuf,
     file: BufReader<File>,
 }
 
-impl Chunks {
+impl FileChunks {
     pub(crate) fn open(path: &Path) -> Result<Self, Error> {
         let file = File::open(path).map_err(Error::io(path))?;
         Ok(Self { path: path.to_owned(), file: BufReader::new(file) })
@@ -164,7 +168,7 @@ impl From<std::io::Error> for ChunkError {
     }
 }
 
-impl Iterator for Chunks {
+impl Iterator for FileChunks {
     type Item = Result<Vec<u8>, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {

@@ -12,10 +12,10 @@ use prost::Message;
 use rusqlite::{Connection, OptionalExtension};
 use strongroom_crypto::{Hash, Hasher};
 
-use crate::head::{Head, PositionMessage};
-use crate::incoming::{Chunks, PREFIX};
-use crate::sealing::{Opener, Place, Table};
-use crate::{Error, Position, Received, Store};
+use crate::head::{PositionMessage, StoreHead};
+use crate::incoming::{FileChunks, PREFIX};
+use crate::sealing::{RowAddress, RowOpener, Table};
+use crate::{Error, LogPosition, ReceivedSnapshot, Store};
 
 /// Its row's name.
 pub(crate) const NAME: &str = "kept";
@@ -25,17 +25,17 @@ const READ_BYTES: usize = 64 * 1024;
 
 /// A snapshot that is kept as it came.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeptSnapshot {
+pub struct RetainedSnapshot {
     path: PathBuf,
-    position: Position,
+    position: LogPosition,
     membership: Vec<u8>,
     secrets: Vec<u8>,
 }
 
-impl KeptSnapshot {
+impl RetainedSnapshot {
     /// The last log entry that it covers.
     #[must_use]
-    pub fn position(&self) -> Position {
+    pub fn position(&self) -> LogPosition {
         self.position
     }
 
@@ -56,8 +56,8 @@ impl KeptSnapshot {
     ///
     /// # Errors
     /// If the file can't be opened.
-    pub fn chunks(&self) -> Result<Chunks, Error> {
-        Chunks::open(&self.path)
+    pub fn chunks(&self) -> Result<FileChunks, Error> {
+        FileChunks::open(&self.path)
     }
 }
 
@@ -69,10 +69,10 @@ impl Store {
     /// is as it was. Any other error is final, as with [`Store::commit`].
     pub fn keep(
         &mut self,
-        position: Position,
+        position: LogPosition,
         membership: &[u8],
         secrets: &[u8],
-        received: &Received,
+        received: &ReceivedSnapshot,
     ) -> Result<(), Error> {
         if self.head.applied.is_some_and(|applied| applied.index > position.index) {
             return Err(Error::Snapshot("it is older than what is applied"));
@@ -84,8 +84,8 @@ impl Store {
         std::fs::rename(received.path(), &path).map_err(Error::io(&path))?;
         self.folder.sync_file(&path)?;
         let (membership, secrets) = (membership.to_vec(), secrets.to_vec());
-        let kept = KeptSnapshot { path, position, membership, secrets };
-        let row = Row {
+        let kept = RetainedSnapshot { path, position, membership, secrets };
+        let row = RetainedSnapshotMessage {
             length,
             digest,
             position,
@@ -117,14 +117,14 @@ impl Store {
 
     /// The snapshot that is kept; `None` on an HSM, and on a witness that got none yet.
     #[must_use]
-    pub fn kept(&self) -> Option<&KeptSnapshot> {
+    pub fn kept(&self) -> Option<&RetainedSnapshot> {
         self.kept.as_ref()
     }
 }
 
 /// The row's place.
-pub(crate) fn place(version: u64) -> Place<'static> {
-    Place { table: Table::Meta, key: NAME.as_bytes(), version }
+pub(crate) fn place(version: u64) -> RowAddress<'static> {
+    RowAddress { table: Table::Meta, key: NAME.as_bytes(), version }
 }
 
 /// The file of a version.
@@ -135,10 +135,10 @@ pub(crate) fn file_name(version: u64) -> String {
 /// Reads the kept snapshot and checks its file.
 pub(crate) fn read(
     connection: &Connection,
-    opener: &Opener,
-    head: &Head,
+    opener: &RowOpener,
+    head: &StoreHead,
     folder: &Path,
-) -> Result<Option<KeptSnapshot>, Error> {
+) -> Result<Option<RetainedSnapshot>, Error> {
     if head.kept == 0 {
         return Ok(None);
     }
@@ -158,14 +158,21 @@ pub(crate) fn read(
     if digest(&path)? != (row.length, row.digest) {
         return Err(other("it differs from the stored snapshot"));
     }
-    let Row { position, membership, secrets, .. } = row;
-    Ok(Some(KeptSnapshot { path, position, membership, secrets }))
+    let RetainedSnapshotMessage { position, membership, secrets, .. } = row;
+    Ok(Some(RetainedSnapshot { path, position, membership, secrets }))
 }
 
 /// The row's plaintext taken apart.
-fn parse(bytes: &[u8]) -> Option<Row> {
-    let KeptRow { length, digest, position, membership, secrets } = KeptRow::decode(bytes).ok()?;
-    Some(Row { length, digest, position: position?.into(), membership, secrets })
+fn parse(bytes: &[u8]) -> Option<RetainedSnapshotMessage> {
+    let RetainedSnapshotRow { length, digest, position, membership, secrets } =
+        RetainedSnapshotRow::decode(bytes).ok()?;
+    Some(RetainedSnapshotMessage {
+        length,
+        digest,
+        position: position?.into(),
+        membership,
+        secrets,
+    })
 }
 
 /// The row as [`parse`] takes it, and as it is written.
@@ -174,19 +181,19 @@ pub(crate) fn rewritten(bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// The row's content.
-struct Row {
+struct RetainedSnapshotMessage {
     length: u64,
     digest: Vec<u8>,
-    position: Position,
+    position: LogPosition,
     membership: Vec<u8>,
     secrets: Vec<u8>,
 }
 
-impl Row {
+impl RetainedSnapshotMessage {
     fn encode(self) -> Vec<u8> {
         let Self { length, digest, position, membership, secrets } = self;
         let position = Some(position.into());
-        KeptRow { length, digest, position, membership, secrets }.encode_to_vec()
+        RetainedSnapshotRow { length, digest, position, membership, secrets }.encode_to_vec()
     }
 }
 
@@ -207,7 +214,7 @@ fn digest(path: &Path) -> Result<(u64, Vec<u8>), Error> {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct KeptRow {
+struct RetainedSnapshotRow {
     #[prost(uint64, tag = "1")]
     length: u64,
     #[prost(bytes = "vec", tag = "2")]

@@ -5,12 +5,12 @@
 //! never write a key, a name or a label in plaintext, never acknowledge before the disk has, and never go on after a
 //! failed commit.
 //!
-//! - [`Folder`]: the data folder, locked to one process, closed to other users.
-//! - [`Secrets`]: the keys of the HSM and, once it has joined, of its cluster ([`ClusterSecrets`]), in
+//! - [`DataDirectory`]: the data folder, locked to one process, closed to other users.
+//! - [`RootSecrets`]: the keys of the HSM and, once it has joined, of its cluster ([`ClusterSecrets`]), in
 //!   `secrets.sealed`.
 //! - [`Store`]: the SQLite file `store.db` and its one writer. [`BlobReader`] and [`LogReader`]: its
 //!   readers, from any thread.
-//! - [`Salvage`]: a new store from the intact rows of a damaged one.
+//! - [`SalvagedStore`]: a new store from the intact rows of a damaged one.
 //! - [`sealing`]: how one row is sealed, `docs/spec/log.md`; [`audit`]: the rows of the audit chain,
 //!   `docs/spec/audit.md`.
 
@@ -46,20 +46,22 @@ mod tally;
 mod vectors;
 mod write;
 
-pub use batch::{Applied, Batch};
+pub use batch::{AppliedEntry, WriteBatch};
 pub use blobs::BlobReader;
-pub use cluster_secrets::{ClusterSecrets, Rotation};
+pub use cluster_secrets::{ClusterSecrets, RotationReason};
 pub use error::Error;
-pub use folder::Folder;
-pub use incoming::{Chunks, Inbox, Incoming, Received, SEALED_CHUNK_BYTES_MAX};
-pub use kept::KeptSnapshot;
+pub use folder::DataDirectory;
+pub use incoming::{
+    FileChunks, IncomingSnapshot, ReceivedSnapshot, SEALED_CHUNK_BYTES_MAX, SnapshotInbox,
+};
+pub use kept::RetainedSnapshot;
 pub use keys::{EpochKey, KeyRing};
-pub use log::{LogReader, LogRow, LogState, Position};
-pub use reserve::Reserve;
-pub use salvage::Salvage;
-pub use sealing::Boot;
-pub use secrets::{Secrets, random_id};
-pub use snapshot::{Beginning, CHUNK_BYTES_MAX, SnapshotHeader, SnapshotReader, read_state};
+pub use log::{LogPosition, LogReader, LogRow, LogState};
+pub use reserve::DiskReserve;
+pub use salvage::SalvagedStore;
+pub use sealing::BootInfo;
+pub use secrets::{RootSecrets, random_id};
+pub use snapshot::{CHUNK_BYTES_MAX, InitialContent, SnapshotHeader, SnapshotReader, read_state};
 pub use store::Store;
 
-use readers::Readers;
+use readers::ReaderPool;

@@ -10,14 +10,14 @@ use std::ops::Range;
 use rusqlite::Connection;
 
 use crate::database::{signed, unsigned};
-use crate::sealing::{Opener, Place, Table};
-use crate::{Error, Readers};
+use crate::sealing::{RowAddress, RowOpener, Table};
+use crate::{Error, ReaderPool};
 
 const NUMBERS_BYTES: usize = 16;
 
 /// Raft's log id: an entry's index, term and leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Position {
+pub struct LogPosition {
     /// Its number, from 0.
     pub index: u64,
     /// The term of the leader that wrote it.
@@ -43,9 +43,9 @@ pub struct LogRow {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogState {
     /// The last entry that the log no longer holds.
-    pub purged: Option<Position>,
+    pub purged: Option<LogPosition>,
     /// The last entry; `purged` if the log holds none.
-    pub last: Option<Position>,
+    pub last: Option<LogPosition>,
 }
 
 impl LogState {
@@ -62,15 +62,15 @@ impl LogState {
     }
 }
 
-fn next(position: Option<Position>) -> u64 {
+fn next(position: Option<LogPosition>) -> u64 {
     position.map_or(0, |position| position.index.saturating_add(1))
 }
 
 impl LogRow {
     /// Its log id.
     #[must_use]
-    pub fn position(&self) -> Position {
-        Position { index: self.index, term: self.term, leader: self.leader }
+    pub fn position(&self) -> LogPosition {
+        LogPosition { index: self.index, term: self.term, leader: self.leader }
     }
 
     /// The row's plaintext.
@@ -87,7 +87,7 @@ impl LogRow {
     }
 
     /// Opens a row of the database.
-    pub(crate) fn open(opener: &Opener, index: u64, sealed: &[u8]) -> Result<Self, Error> {
+    pub(crate) fn open(opener: &RowOpener, index: u64, sealed: &[u8]) -> Result<Self, Error> {
         let key = index.to_be_bytes();
         let plaintext = opener.open(&place(&key), sealed)?;
         Self::parse(index, plaintext.as_bytes())
@@ -96,14 +96,14 @@ impl LogRow {
 }
 
 /// A row's place; `key` is its index, big-endian.
-pub(crate) fn place(key: &[u8; 8]) -> Place<'_> {
-    Place { table: Table::Log, key, version: 0 }
+pub(crate) fn place(key: &[u8; 8]) -> RowAddress<'_> {
+    RowAddress { table: Table::Log, key, version: 0 }
 }
 
 /// The existing rows of `range`, up to `bytes_max` bytes of payload but at least one.
 pub(crate) fn read(
     connection: &Connection,
-    opener: &Opener,
+    opener: &RowOpener,
     range: &Range<u64>,
     bytes_max: usize,
 ) -> Result<Vec<LogRow>, Error> {
@@ -137,11 +137,11 @@ fn clamped(end: u64) -> i64 {
 
 /// Reads the log entries that are committed to disk, from any thread, beside the writer.
 pub struct LogReader {
-    readers: Readers,
+    readers: ReaderPool,
 }
 
 impl LogReader {
-    pub(crate) fn new(readers: Readers) -> Self {
+    pub(crate) fn new(readers: ReaderPool) -> Self {
         Self { readers }
     }
 
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn a_log_goes_on_after_what_was_purged() {
-        let at = |index| Some(Position { index, term: 1, leader: 1 });
+        let at = |index| Some(LogPosition { index, term: 1, leader: 1 });
         assert_eq!(LogState::default().first_index(), 0);
         assert_eq!(LogState::default().next_index(), 0);
         let state = LogState { purged: at(4), last: at(9) };

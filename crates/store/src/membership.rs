@@ -6,22 +6,22 @@
 use rusqlite::{Connection, OptionalExtension};
 
 use crate::Error;
-use crate::head::Head;
-use crate::sealing::{Opener, Place, Table};
+use crate::head::StoreHead;
+use crate::sealing::{RowAddress, RowOpener, Table};
 
 /// Its row's name.
 pub(crate) const NAME: &str = "membership";
 
 /// The row's place.
-pub(crate) fn place(version: u64) -> Place<'static> {
-    Place { table: Table::Meta, key: NAME.as_bytes(), version }
+pub(crate) fn place(version: u64) -> RowAddress<'static> {
+    RowAddress { table: Table::Meta, key: NAME.as_bytes(), version }
 }
 
 /// The newest, `None` if none was written.
 pub(crate) fn read(
     connection: &Connection,
-    opener: &Opener,
-    head: &Head,
+    opener: &RowOpener,
+    head: &StoreHead,
 ) -> Result<Option<Vec<u8>>, Error> {
     if head.memberships == 0 {
         return Ok(None);

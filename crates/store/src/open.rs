@@ -10,13 +10,15 @@ use strongroom_crypto::SecretBytes;
 use strongroom_vault::{State, codec};
 
 use crate::audit::{self, StartRecord};
-use crate::database::{self, Existing, signed, unsigned};
-use crate::head::Head;
-use crate::sealing::{Boot, BootRow, Opener, Place, Sealer, Table};
+use crate::database::{self, DatabasePresence, signed, unsigned};
+use crate::head::StoreHead;
+use crate::sealing::{BootInfo, BootRow, RowAddress, RowOpener, RowSealer, Table};
 use crate::signer::AuditSigner;
-use crate::tally::{Counting, Share, Tally};
-use crate::write::Writer;
-use crate::{BlobReader, Error, Folder, Inbox, LogRow, Readers, Secrets, Store};
+use crate::tally::{BackgroundHasher, MultisetHash, RowHash};
+use crate::write::TransactionWriter;
+use crate::{
+    BlobReader, DataDirectory, Error, LogRow, ReaderPool, RootSecrets, SnapshotInbox, Store,
+};
 use crate::{incoming, kept, log, membership, quarantine};
 
 /// Audit rows that are checked at each start.
@@ -28,23 +30,26 @@ impl Store {
     /// # Errors
     /// [`Error::Tampered`] with the table and row that fails its check: the HSM must then refuse service.
     /// [`Error::Format`] and [`Error::Newer`] for a newer store, or the database's errors.
-    pub fn open(folder: Folder, secrets: Arc<Secrets>) -> Result<(Self, State, BlobReader), Error> {
+    pub fn open(
+        folder: DataDirectory,
+        secrets: Arc<RootSecrets>,
+    ) -> Result<(Self, State, BlobReader), Error> {
         quarantine::finish(&folder)?;
         let path = folder.private_file(database::FILE)?;
         let mut connection = database::open_writer(&path)?;
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         let existing = database::prepare(&transaction)?;
-        let mut opener = Opener::new(secrets.clone(), boots(&transaction)?);
+        let mut opener = RowOpener::new(secrets.clone(), boots(&transaction)?);
         let (mut head, state) = match existing {
-            Existing::No => (Head::new()?, State::new()),
-            Existing::Yes => check(&transaction, &opener, &path)?,
+            DatabasePresence::No => (StoreHead::new()?, State::new()),
+            DatabasePresence::Yes => check(&transaction, &opener, &path)?,
         };
         let membership = membership::read(&transaction, &opener, &head)?;
         let kept = kept::read(&transaction, &opener, &head, folder.path())?;
 
         let row = BootRow::next(opener.last_boot(), &secrets)?;
         opener.insert(row);
-        let mut sealer = Sealer::new(&secrets, &row)?;
+        let mut sealer = RowSealer::new(&secrets, &row)?;
         insert_boot(&transaction, &row)?;
         let start = StartRecord {
             boot: row.boot.number,
@@ -58,18 +63,19 @@ impl Store {
         head.clean = false;
         head.audit_allowance = 0;
         let signer = AuditSigner::new(&secrets, row.boot)?;
-        let mut writer = Writer::new(&transaction, &opener, &mut sealer, &mut head, &signer);
-        writer.audit(audit::Kind::Start, &prost::Message::encode_to_vec(&start))?;
+        let mut writer =
+            TransactionWriter::new(&transaction, &opener, &mut sealer, &mut head, &signer);
+        writer.audit(audit::RecordKind::Start, &prost::Message::encode_to_vec(&start))?;
         writer.finish()?;
         transaction.commit()?;
         let kept_file = kept.as_ref().map(|_| kept::file_name(head.kept));
         incoming::clean(folder.path(), kept_file.as_deref())?;
 
         let opener = Arc::new(opener);
-        let reader = BlobReader::new(Readers::new(path.clone(), opener.clone()));
+        let reader = BlobReader::new(ReaderPool::new(path.clone(), opener.clone()));
         let store = Self {
             connection,
-            inbox: Inbox::new(folder.path()),
+            inbox: SnapshotInbox::new(folder.path()),
             folder,
             path,
             opener,
@@ -97,7 +103,7 @@ pub(crate) fn boots(connection: &Connection) -> Result<Vec<BootRow>, Error> {
             .try_into()
             .map_err(|_| Error::tampered("boots", number, "its salt is not 16 bytes long"))?;
         boots.push(BootRow {
-            boot: Boot { number, salt },
+            boot: BootInfo { number, salt },
             state_epoch: unsigned(row.get(2)?),
             audit_epoch: unsigned(row.get(3)?),
         });
@@ -122,10 +128,10 @@ pub(crate) fn insert_boot(connection: &Connection, row: &BootRow) -> Result<(), 
 /// many as the records. The caller's transaction blocks writers, so both see the same data.
 pub(crate) fn check(
     connection: &Connection,
-    opener: &Opener,
+    opener: &RowOpener,
     path: &Path,
-) -> Result<(Head, State), Error> {
-    let head = Head::from_bytes(head_row(connection, opener)?.as_bytes())?;
+) -> Result<(StoreHead, State), Error> {
+    let head = StoreHead::from_bytes(head_row(connection, opener)?.as_bytes())?;
     let mut state = State::new();
     std::thread::scope(|scope| {
         let check_blobs = || blobs(&database::open_reader(path)?, opener, &head);
@@ -148,18 +154,18 @@ pub(crate) fn check(
 }
 
 /// The head's plaintext.
-pub(crate) fn head_row(connection: &Connection, opener: &Opener) -> Result<SecretBytes, Error> {
+pub(crate) fn head_row(connection: &Connection, opener: &RowOpener) -> Result<SecretBytes, Error> {
     let sealed: Vec<u8> = connection
-        .query_row("SELECT sealed FROM meta WHERE name = ?1", [Head::name()], |row| row.get(0))
+        .query_row("SELECT sealed FROM meta WHERE name = ?1", [StoreHead::name()], |row| row.get(0))
         .optional()?
-        .ok_or_else(|| Error::tampered("meta", Head::name(), "it is missing"))?;
-    opener.open(&Head::place(), &sealed)
+        .ok_or_else(|| Error::tampered("meta", StoreHead::name(), "it is missing"))?;
+    opener.open(&StoreHead::place(), &sealed)
 }
 
 fn check_audit_and_index(
     connection: &Connection,
-    opener: &Opener,
-    head: &Head,
+    opener: &RowOpener,
+    head: &StoreHead,
     state: &State,
 ) -> Result<(), Error> {
     let checked_from = head.audit.sequence.saturating_sub(AUDIT_ROWS_CHECKED) + 1;
@@ -167,7 +173,7 @@ fn check_audit_and_index(
     if state.applied() != head.index {
         return Err(Error::tampered(
             "meta",
-            Head::name(),
+            StoreHead::name(),
             "the records belong to another log index",
         ));
     }
@@ -177,16 +183,16 @@ fn check_audit_and_index(
 /// Checks the vault's records, and hands each to `load`.
 fn check_records(
     connection: &Connection,
-    opener: &Opener,
-    head: &Head,
+    opener: &RowOpener,
+    head: &StoreHead,
     mut load: impl FnMut(&[u8], &[u8]) -> Result<(), codec::Error>,
 ) -> Result<(), Error> {
     let tally = std::thread::scope(|scope| {
-        let mut counting = Counting::begin(scope, head.tally_key());
+        let mut counting = BackgroundHasher::begin(scope, head.tally_key());
         each(connection, "SELECT key, version, sealed FROM records", |row| {
             let (key, version) = (row.get_ref(0)?.as_blob()?, unsigned(row.get(1)?));
             let sealed = row.get_ref(2)?.as_blob()?;
-            let place = Place { table: Table::Records, key, version };
+            let place = RowAddress { table: Table::Records, key, version };
             let plaintext = opener.open(&place, sealed)?;
             counting.add(&place, sealed);
             let id = || format!("version {version}");
@@ -200,22 +206,22 @@ fn check_records(
     same(tally, head.records, "records")
 }
 
-fn blobs(connection: &Connection, opener: &Opener, head: &Head) -> Result<(), Error> {
-    let mut tally = Tally::default();
+fn blobs(connection: &Connection, opener: &RowOpener, head: &StoreHead) -> Result<(), Error> {
+    let mut tally = MultisetHash::default();
     each(connection, "SELECT id, version, sealed FROM blobs", |row| {
         let (key, version) = (row.get_ref(0)?.as_blob()?, unsigned(row.get(1)?));
         let sealed = row.get_ref(2)?.as_blob()?;
-        let place = Place { table: Table::Blobs, key, version };
+        let place = RowAddress { table: Table::Blobs, key, version };
         opener.open(&place, sealed)?;
-        tally.add(&Share::of(head.tally_key(), &place, sealed));
+        tally.add(&RowHash::of(head.tally_key(), &place, sealed));
         Ok(())
     })?;
     same(tally, head.blobs, "blobs")
 }
 
 /// The log is without gaps between the head's two ends, and the applied position is within it.
-fn check_log(connection: &Connection, opener: &Opener, head: &Head) -> Result<(), Error> {
-    let mut tally = Tally::default();
+fn check_log(connection: &Connection, opener: &RowOpener, head: &StoreHead) -> Result<(), Error> {
+    let mut tally = MultisetHash::default();
     let mut expected = head.log.first_index();
     let mut last = head.log.purged;
     each(connection, "SELECT idx, sealed FROM log ORDER BY idx", |row| {
@@ -224,7 +230,7 @@ fn check_log(connection: &Connection, opener: &Opener, head: &Head) -> Result<()
             return Err(Error::tampered("log", expected, "it is missing"));
         }
         let position = LogRow::open(opener, index, sealed)?.position();
-        tally.add(&Share::of(head.tally_key(), &log::place(&index.to_be_bytes()), sealed));
+        tally.add(&RowHash::of(head.tally_key(), &log::place(&index.to_be_bytes()), sealed));
         last = Some(position);
         expected += 1;
         Ok(())
@@ -239,14 +245,14 @@ fn check_log(connection: &Connection, opener: &Opener, head: &Head) -> Result<()
     if !within {
         return Err(Error::tampered(
             "meta",
-            Head::name(),
+            StoreHead::name(),
             "the applied position is outside the log",
         ));
     }
     Ok(())
 }
 
-fn same(found: Tally, head: Tally, table: &'static str) -> Result<(), Error> {
+fn same(found: MultisetHash, head: MultisetHash, table: &'static str) -> Result<(), Error> {
     if found == head {
         return Ok(());
     }

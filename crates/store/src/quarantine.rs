@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use crate::{Error, Folder, Store, database};
+use crate::{DataDirectory, Error, Store, database};
 
 /// Stores that are kept for an investigation.
 const KEPT_MAX: usize = 2;
@@ -20,7 +20,7 @@ impl Store {
     ///
     /// # Errors
     /// If the file system fails.
-    pub fn set_aside(folder: &Folder) -> Result<Option<PathBuf>, Error> {
+    pub fn set_aside(folder: &DataDirectory) -> Result<Option<PathBuf>, Error> {
         let path = folder.path().join(database::FILE);
         if !path.exists() {
             return Ok(None);
@@ -45,7 +45,7 @@ impl Store {
 
 /// Puts `new` in the place of the folder's store, and returns where the old one is kept. Both must be closed.
 /// The folder has a store at every moment, so a crash leaves the old one or the new one.
-pub(crate) fn replace(folder: &Folder, new: &Path) -> Result<PathBuf, Error> {
+pub(crate) fn replace(folder: &DataDirectory, new: &Path) -> Result<PathBuf, Error> {
     let path = folder.path().join(database::FILE);
     // The last connection removes it when it closes.
     if beside(&path, WAL).metadata().is_ok_and(|wal| wal.len() > 0) {
@@ -67,7 +67,7 @@ pub(crate) fn discard(database: &Path) -> Result<(), Error> {
 
 /// Finishes a move that a power loss may have interrupted: the database moves first, then its write-ahead log, which
 /// must never be taken for that of a new database.
-pub(crate) fn finish(folder: &Folder) -> Result<(), Error> {
+pub(crate) fn finish(folder: &DataDirectory) -> Result<(), Error> {
     let path = folder.path().join(database::FILE);
     if path.exists() {
         return Ok(());

@@ -5,36 +5,36 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use rusqlite::Connection;
 
-use crate::sealing::Opener;
+use crate::sealing::RowOpener;
 use crate::{Error, database};
 
 /// Connections open at a time. Reads are short: more would only take memory.
 const CONNECTIONS_MAX: usize = 8;
 
 /// A pool of connections that read committed data. A thread borrows one for one read.
-pub(crate) struct Readers {
+pub(crate) struct ReaderPool {
     path: PathBuf,
-    opener: Arc<Opener>,
-    pool: Mutex<Pool>,
+    opener: Arc<RowOpener>,
+    pool: Mutex<PoolState>,
     returned: Condvar,
 }
 
 #[derive(Default)]
-struct Pool {
+struct PoolState {
     idle: Vec<Connection>,
     open: usize,
     closed: bool,
 }
 
-impl Readers {
-    pub(crate) fn new(path: PathBuf, opener: Arc<Opener>) -> Self {
+impl ReaderPool {
+    pub(crate) fn new(path: PathBuf, opener: Arc<RowOpener>) -> Self {
         Self { path, opener, pool: Mutex::default(), returned: Condvar::new() }
     }
 
-    /// Reads with a connection of the pool; [`Error::Closed`] after [`Readers::close`].
+    /// Reads with a connection of the pool; [`Error::Closed`] after [`ReaderPool::close`].
     pub(crate) fn with<T>(
         &self,
-        read: impl FnOnce(&Connection, &Opener) -> Result<T, Error>,
+        read: impl FnOnce(&Connection, &RowOpener) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let borrowed = self.borrow()?;
         read(borrowed.connection()?, &self.opener)
@@ -49,20 +49,20 @@ impl Readers {
         self.returned.notify_all();
     }
 
-    fn borrow(&self) -> Result<Borrowed<'_>, Error> {
+    fn borrow(&self) -> Result<PooledConnection<'_>, Error> {
         let mut pool = self.lock();
         loop {
             if pool.closed {
                 return Err(Error::Closed);
             }
             if let Some(connection) = pool.idle.pop() {
-                return Ok(Borrowed { readers: self, connection: Some(connection) });
+                return Ok(PooledConnection { readers: self, connection: Some(connection) });
             }
             if pool.open < CONNECTIONS_MAX {
                 pool.open += 1;
                 drop(pool);
                 // Made first, so that a failure to open gives the place in the pool back.
-                let mut borrowed = Borrowed { readers: self, connection: None };
+                let mut borrowed = PooledConnection { readers: self, connection: None };
                 borrowed.connection = Some(database::open_reader(&self.path)?);
                 return Ok(borrowed);
             }
@@ -70,24 +70,24 @@ impl Readers {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Pool> {
+    fn lock(&self) -> MutexGuard<'_, PoolState> {
         self.pool.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A connection out of the pool, given back when dropped.
-struct Borrowed<'a> {
-    readers: &'a Readers,
+struct PooledConnection<'a> {
+    readers: &'a ReaderPool,
     connection: Option<Connection>,
 }
 
-impl Borrowed<'_> {
+impl PooledConnection<'_> {
     fn connection(&self) -> Result<&Connection, Error> {
         self.connection.as_ref().ok_or(Error::Bug("a reader without a connection"))
     }
 }
 
-impl Drop for Borrowed<'_> {
+impl Drop for PooledConnection<'_> {
     fn drop(&mut self) {
         let mut pool = self.readers.lock();
         match self.connection.take() {

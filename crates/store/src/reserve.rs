@@ -19,11 +19,11 @@ const ROOM_BYTES: u64 = 1 << 20;
 
 /// The reserve of a data folder. It is best effort: without it a full disk only stops more.
 #[derive(Clone, Debug)]
-pub struct Reserve {
+pub struct DiskReserve {
     folder: PathBuf,
 }
 
-impl Reserve {
+impl DiskReserve {
     /// The reserve of this folder.
     #[must_use]
     pub fn of(folder: &Path) -> Self {

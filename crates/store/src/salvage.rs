@@ -12,17 +12,19 @@ use prost::Message;
 use rusqlite::{Connection, OpenFlags, Row, ToSql};
 use strongroom_crypto::SecretBytes;
 use strongroom_files::hex;
-use strongroom_vault::{Handle, Loss, ObjectId, State};
+use strongroom_vault::{Handle, ObjectId, SalvageLoss, State};
 
 use crate::audit::{self, StartRecord};
 use crate::database::{self, unsigned};
-use crate::head::Head;
+use crate::head::StoreHead;
 use crate::open::{self, each};
-use crate::sealing::{BootRow, Opener, Place, Sealer, Table};
+use crate::sealing::{BootRow, RowAddress, RowOpener, RowSealer, Table};
 use crate::signer::AuditSigner;
-use crate::tally::{Share, Tally};
-use crate::write::{Writer, split_record};
-use crate::{Batch, Error, Folder, LogRow, LogState, Secrets, log, membership, quarantine};
+use crate::tally::{MultisetHash, RowHash};
+use crate::write::{TransactionWriter, split_record};
+use crate::{
+    DataDirectory, Error, LogRow, LogState, RootSecrets, WriteBatch, log, membership, quarantine,
+};
 
 /// The new store, until it is complete.
 const NEW_FILE: &str = "store.db.salvaging";
@@ -30,19 +32,19 @@ const NEW_FILE: &str = "store.db.salvaging";
 const NAMED_MAX: usize = 10_000;
 
 /// The intact part of a damaged store.
-pub struct Salvage {
-    folder: Folder,
-    secrets: Arc<Secrets>,
-    old: Damaged,
+pub struct SalvagedStore {
+    folder: DataDirectory,
+    secrets: Arc<RootSecrets>,
+    old: DamagedStore,
     state: State,
     membership: Option<Vec<u8>>,
     /// Log entries that may have been acknowledged, and are not in the records yet.
     pending: Vec<LogRow>,
-    losses: Vec<Loss>,
+    losses: Vec<SalvageLoss>,
 }
 
-impl Salvage {
-    /// Whether a folder has a store. Unlike [`Folder::open`], this leaves a wrong folder untouched.
+impl SalvagedStore {
+    /// Whether a folder has a store. Unlike [`DataDirectory::open`], this leaves a wrong folder untouched.
     #[must_use]
     pub fn has_store(folder: &Path) -> bool {
         folder.join(database::FILE).is_file()
@@ -51,10 +53,13 @@ impl Salvage {
     /// Checks every row of a folder's store, and changes none. Returns `None` if all are intact.
     ///
     /// # Errors
-    /// [`Error::Unsalvageable`] if nothing is safe to keep; otherwise as [`crate::Store::open`].
-    pub fn examine(folder: Folder, secrets: Arc<Secrets>) -> Result<Option<Self>, Error> {
+    /// [`Error::Unsalvageable`] if nothing is safe to keep; otherwise as [`crate::SessionObjectTable::open`].
+    pub fn examine(
+        folder: DataDirectory,
+        secrets: Arc<RootSecrets>,
+    ) -> Result<Option<Self>, Error> {
         let path = folder.path().join(database::FILE);
-        let old = essential(Damaged::open(&path, &secrets), "the store's head is damaged")?;
+        let old = essential(DamagedStore::open(&path, &secrets), "the store's head is damaged")?;
         let membership = membership::read(&old.connection, &old.opener, &old.head);
         let membership = essential(membership, "the list of members is damaged")?;
         let pending = essential(old.pending(), "the newest changes in the log are damaged")?;
@@ -86,7 +91,7 @@ impl Salvage {
 
     /// The items that the new store will lack.
     #[must_use]
-    pub fn losses(&self) -> &[Loss] {
+    pub fn losses(&self) -> &[SalvageLoss] {
         &self.losses
     }
 
@@ -112,18 +117,19 @@ impl Salvage {
         // Starts count on, or the provisioner would take this store for an older copy.
         let row = BootRow::next(self.old.opener.last_boot(), &self.secrets)?;
         open::insert_boot(&transaction, &row)?;
-        let opener = Opener::new(Arc::clone(&self.secrets), [row]);
-        let mut sealer = Sealer::new(&self.secrets, &row)?;
+        let opener = RowOpener::new(Arc::clone(&self.secrets), [row]);
+        let mut sealer = RowSealer::new(&self.secrets, &row)?;
         let signer = AuditSigner::new(&self.secrets, row.boot)?;
         let old = &self.old.head;
-        let mut head = Head::new()?;
+        let mut head = StoreHead::new()?;
         head.index = old.index;
         head.applied = old.applied;
         head.log = LogState { purged: old.applied, last: old.applied };
         let start = self.first_record(row.boot.number, &head);
 
-        let mut writer = Writer::new(&transaction, &opener, &mut sealer, &mut head, &signer);
-        writer.audit(audit::Kind::Start, &start.encode_to_vec())?;
+        let mut writer =
+            TransactionWriter::new(&transaction, &opener, &mut sealer, &mut head, &signer);
+        writer.audit(audit::RecordKind::Start, &start.encode_to_vec())?;
         for (key, value) in self.state.records() {
             writer.insert_record(&key, &value, old.index)?;
         }
@@ -136,7 +142,12 @@ impl Salvage {
             writer.membership(membership)?;
         }
         let (append, vote) = (std::mem::take(&mut self.pending), old.vote.clone());
-        writer.batch(&Batch { append, vote, committed: old.committed, ..Batch::default() })?;
+        writer.batch(&WriteBatch {
+            append,
+            vote,
+            committed: old.committed,
+            ..WriteBatch::default()
+        })?;
         writer.finish()?;
         transaction.commit()?;
         // Only the database file is renamed, so it must hold everything.
@@ -144,7 +155,7 @@ impl Salvage {
         open::check(&connection, &opener, path).map(drop)
     }
 
-    fn first_record(&self, boot: u64, head: &Head) -> StartRecord {
+    fn first_record(&self, boot: u64, head: &StoreHead) -> StartRecord {
         let named = self.losses.iter().take(NAMED_MAX);
         let mut missing: Vec<String> = named.map(|loss| loss.what.clone()).collect();
         if self.losses.len() > NAMED_MAX {
@@ -163,16 +174,16 @@ impl Salvage {
 }
 
 /// The damaged store, open for reading.
-struct Damaged {
+struct DamagedStore {
     connection: Connection,
-    opener: Opener,
-    head: Head,
+    opener: RowOpener,
+    head: StoreHead,
     /// SQLite's row numbers of the blobs: a second way to them if their index is damaged.
     blob_rows: HashMap<ObjectId, i64>,
 }
 
-impl Damaged {
-    fn open(path: &Path, secrets: &Arc<Secrets>) -> Result<Self, Error> {
+impl DamagedStore {
+    fn open(path: &Path, secrets: &Arc<RootSecrets>) -> Result<Self, Error> {
         // Not read-only: SQLite must be able to move a killed HSM's write-ahead log into the file.
         let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
         // With writable_schema SQLite also reads a file that has lost its end.
@@ -180,11 +191,13 @@ impl Damaged {
             "PRAGMA writable_schema = ON; PRAGMA trusted_schema = OFF; PRAGMA cell_size_check = ON;",
         )?;
         // Roll back: this only checks the format.
-        if database::prepare(&*connection.unchecked_transaction()?)? == database::Existing::No {
+        if database::prepare(&*connection.unchecked_transaction()?)?
+            == database::DatabasePresence::No
+        {
             return Err(Error::Unsalvageable("the store is empty"));
         }
-        let opener = Opener::new(Arc::clone(secrets), open::boots(&connection)?);
-        let head = Head::from_bytes(open::head_row(&connection, &opener)?.as_bytes())?;
+        let opener = RowOpener::new(Arc::clone(secrets), open::boots(&connection)?);
+        let head = StoreHead::from_bytes(open::head_row(&connection, &opener)?.as_bytes())?;
         let mut blob_rows = HashMap::new();
         damage(each(&connection, "SELECT id, rowid FROM blobs NOT INDEXED", |row| {
             if let Ok(id) = row.get(0) {
@@ -226,7 +239,7 @@ impl Damaged {
 
     /// Loads the intact records. Returns them with the hashed keys of the damaged ones.
     fn records(&self) -> Result<(State, HashSet<Vec<u8>>), Error> {
-        let (mut state, mut tally) = (State::new(), Tally::default());
+        let (mut state, mut tally) = (State::new(), MultisetHash::default());
         let (mut seen, mut damaged) = (HashSet::new(), HashSet::new());
         damage(each(&self.connection, "SELECT version, sealed, key FROM records", |row| {
             let name: Vec<u8> = row.get(2)?;
@@ -267,15 +280,15 @@ impl Damaged {
     }
 
     /// Opens a row whose first columns are version and ciphertext.
-    fn open_row(&self, table: Table, key: &[u8], row: &Row<'_>) -> Option<(SecretBytes, Share)> {
-        let place = Place { table, key, version: unsigned(row.get(0).ok()?) };
+    fn open_row(&self, table: Table, key: &[u8], row: &Row<'_>) -> Option<(SecretBytes, RowHash)> {
+        let place = RowAddress { table, key, version: unsigned(row.get(0).ok()?) };
         let sealed = row.get_ref(1).ok()?.as_blob().ok()?;
         let plaintext = self.opener.open(&place, sealed).ok()?;
-        Some((plaintext, Share::of(self.head.tally_key(), &place, sealed)))
+        Some((plaintext, RowHash::of(self.head.tally_key(), &place, sealed)))
     }
 
-    fn audit_chain(&self, fault: Option<Error>) -> Loss {
-        Loss::of(format!(
+    fn audit_chain(&self, fault: Option<Error>) -> SalvageLoss {
+        SalvageLoss::of(format!(
             "audit chain {}, records {} to {}, last hash {}{}",
             hex(&self.head.audit_chain_id),
             self.head.audit_pruned.sequence + 1,

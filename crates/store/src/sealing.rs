@@ -15,7 +15,7 @@ use strongroom_crypto::SecretBytes;
 use strongroom_crypto::random;
 use strongroom_crypto::symmetric::{self, AeadKey};
 
-use crate::{Error, KeyRing, Secrets};
+use crate::{Error, KeyRing, RootSecrets};
 
 /// The format that this build writes.
 const FORMAT: u8 = 1;
@@ -55,7 +55,7 @@ impl Table {
 
 /// A row's table, key and version.
 #[derive(Clone, Copy)]
-pub struct Place<'a> {
+pub struct RowAddress<'a> {
     /// The table.
     pub table: Table,
     /// The row's key as the database has it; a number as 8 bytes, big-endian.
@@ -64,7 +64,7 @@ pub struct Place<'a> {
     pub version: u64,
 }
 
-impl Place<'_> {
+impl RowAddress<'_> {
     /// The row for messages to people: text as text, numbers as numbers, others in hexadecimal.
     fn name(&self) -> String {
         match (self.table, self.key.try_into()) {
@@ -81,7 +81,7 @@ impl Place<'_> {
 
 /// One start of the HSM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Boot {
+pub struct BootInfo {
     /// Counts starts on this folder, from 1.
     pub number: u64,
     /// Random: makes the start's keys its own even if the number comes twice.
@@ -91,18 +91,18 @@ pub struct Boot {
 /// A start, with the epochs of the keys that its rows are sealed under.
 #[derive(Clone, Copy)]
 pub(crate) struct BootRow {
-    pub(crate) boot: Boot,
+    pub(crate) boot: BootInfo,
     pub(crate) state_epoch: u64,
     pub(crate) audit_epoch: u64,
 }
 
 impl BootRow {
     /// The next start after `number`.
-    pub(crate) fn next(number: u64, secrets: &Secrets) -> Result<Self, Error> {
+    pub(crate) fn next(number: u64, secrets: &RootSecrets) -> Result<Self, Error> {
         let mut salt = [0; 16];
         random(&mut salt)?;
         Ok(Self {
-            boot: Boot { number: number + 1, salt },
+            boot: BootInfo { number: number + 1, salt },
             state_epoch: secrets.state.current().epoch(),
             audit_epoch: secrets.audit.current().epoch(),
         })
@@ -110,7 +110,7 @@ impl BootRow {
 }
 
 /// The key of one start's rows: HKDF-SHA256 of the root key.
-fn derive(root: &[u8], epoch: u64, boot: &Boot, hsm_id: &str) -> Result<AeadKey, Error> {
+fn derive(root: &[u8], epoch: u64, boot: &BootInfo, hsm_id: &str) -> Result<AeadKey, Error> {
     let info =
         [CONTEXT, &epoch.to_be_bytes(), &boot.number.to_be_bytes(), &boot.salt, hsm_id.as_bytes()]
             .concat();
@@ -124,16 +124,16 @@ fn nonce(counter: u64) -> [u8; 12] {
 }
 
 /// Seals rows: the store's writer has the only one of its start.
-pub(crate) struct Sealer {
+pub(crate) struct RowSealer {
     boot: u64,
     counter: u64,
     state: AeadKey,
     audit: AeadKey,
 }
 
-impl Sealer {
-    pub(crate) fn new(secrets: &Secrets, row: &BootRow) -> Result<Self, Error> {
-        let derived = Derived::new(secrets, row)?;
+impl RowSealer {
+    pub(crate) fn new(secrets: &RootSecrets, row: &BootRow) -> Result<Self, Error> {
+        let derived = BootKeys::new(secrets, row)?;
         Ok(Self { boot: row.boot.number, counter: 0, state: derived.state, audit: derived.audit })
     }
 
@@ -144,7 +144,11 @@ impl Sealer {
     }
 
     /// Seals one row.
-    pub(crate) fn seal(&mut self, place: &Place<'_>, plaintext: &[u8]) -> Result<Vec<u8>, Error> {
+    pub(crate) fn seal(
+        &mut self,
+        place: &RowAddress<'_>,
+        plaintext: &[u8],
+    ) -> Result<Vec<u8>, Error> {
         self.counter = self.counter.checked_add(1).ok_or(Error::Bug("the counter ran out"))?;
         let key = if place.table == Table::Audit { &self.audit } else { &self.state };
         let ciphertext = key.seal(nonce(self.counter), &place.associated_data(), plaintext);
@@ -158,13 +162,13 @@ impl Sealer {
 }
 
 /// Both keys of one start.
-struct Derived {
+struct BootKeys {
     state: AeadKey,
     audit: AeadKey,
 }
 
-impl Derived {
-    fn new(secrets: &Secrets, row: &BootRow) -> Result<Self, Error> {
+impl BootKeys {
+    fn new(secrets: &RootSecrets, row: &BootRow) -> Result<Self, Error> {
         let key = |ring: &KeyRing, epoch| {
             let root = ring.at(epoch).ok_or_else(|| {
                 Error::tampered("boots", row.boot.number, "its keys' epoch is not known")
@@ -179,15 +183,15 @@ impl Derived {
 }
 
 /// Opens rows of all starts, from any thread.
-pub(crate) struct Opener {
-    secrets: std::sync::Arc<Secrets>,
+pub(crate) struct RowOpener {
+    secrets: std::sync::Arc<RootSecrets>,
     /// A start's keys are derived when its first row is opened: a folder has many starts.
-    boots: BTreeMap<u64, (BootRow, OnceLock<Derived>)>,
+    boots: BTreeMap<u64, (BootRow, OnceLock<BootKeys>)>,
 }
 
-impl Opener {
+impl RowOpener {
     pub(crate) fn new(
-        secrets: std::sync::Arc<Secrets>,
+        secrets: std::sync::Arc<RootSecrets>,
         boots: impl IntoIterator<Item = BootRow>,
     ) -> Self {
         let boots =
@@ -205,7 +209,7 @@ impl Opener {
     }
 
     /// Opens one row.
-    pub(crate) fn open(&self, place: &Place<'_>, sealed: &[u8]) -> Result<SecretBytes, Error> {
+    pub(crate) fn open(&self, place: &RowAddress<'_>, sealed: &[u8]) -> Result<SecretBytes, Error> {
         let tampered = |reason| Error::tampered(place.table.name(), place.name(), reason);
         let (header, ciphertext) = sealed
             .split_first_chunk::<HEADER_BYTES>()
@@ -221,7 +225,7 @@ impl Opener {
         let derived = match derived.get() {
             Some(derived) => derived,
             None => {
-                let made = Derived::new(&self.secrets, row)?;
+                let made = BootKeys::new(&self.secrets, row)?;
                 derived.get_or_init(|| made)
             }
         };
@@ -244,14 +248,14 @@ mod tests {
 
     use super::*;
 
-    fn place(key: &[u8], version: u64) -> Place<'_> {
-        Place { table: Table::Records, key, version }
+    fn place(key: &[u8], version: u64) -> RowAddress<'_> {
+        RowAddress { table: Table::Records, key, version }
     }
 
-    fn pair() -> (Sealer, Opener) {
-        let secrets = Arc::new(Secrets::generate().unwrap());
+    fn pair() -> (RowSealer, RowOpener) {
+        let secrets = Arc::new(RootSecrets::generate().unwrap());
         let row = BootRow::next(0, &secrets).unwrap();
-        (Sealer::new(&secrets, &row).unwrap(), Opener::new(secrets, [row]))
+        (RowSealer::new(&secrets, &row).unwrap(), RowOpener::new(secrets, [row]))
     }
 
     #[test]
@@ -266,14 +270,14 @@ mod tests {
             ));
         }
         for table in [Table::Meta, Table::Log, Table::Blobs, Table::Audit] {
-            assert!(opener.open(&Place { table, key: b"row", version: 7 }, &sealed).is_err());
+            assert!(opener.open(&RowAddress { table, key: b"row", version: 7 }, &sealed).is_err());
         }
     }
 
     #[test]
     fn no_nonce_comes_twice_and_equal_rows_look_different() {
         let (mut sealer, _) = pair();
-        let seal = |sealer: &mut Sealer| sealer.seal(&place(b"row", 7), b"value").unwrap();
+        let seal = |sealer: &mut RowSealer| sealer.seal(&place(b"row", 7), b"value").unwrap();
         let (one, two) = (seal(&mut sealer), seal(&mut sealer));
         assert_ne!(one[..HEADER_BYTES], two[..HEADER_BYTES]);
         assert_ne!(one[HEADER_BYTES..], two[HEADER_BYTES..]);
@@ -281,10 +285,10 @@ mod tests {
 
     #[test]
     fn a_folder_put_back_does_not_seal_under_an_old_key_again() {
-        let secrets = Arc::new(Secrets::generate().unwrap());
+        let secrets = Arc::new(RootSecrets::generate().unwrap());
         let rows = [0, 0].map(|number| BootRow::next(number, &secrets).unwrap());
-        let sealed =
-            rows.map(|row| Sealer::new(&secrets, &row).unwrap().seal(&place(b"row", 1), &[0; 64]));
+        let sealed = rows
+            .map(|row| RowSealer::new(&secrets, &row).unwrap().seal(&place(b"row", 1), &[0; 64]));
         let [one, two] = sealed.map(Result::unwrap);
         assert_eq!(one[..HEADER_BYTES], two[..HEADER_BYTES]);
         assert_ne!(one[HEADER_BYTES..], two[HEADER_BYTES..]);

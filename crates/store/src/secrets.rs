@@ -15,7 +15,7 @@ use strongroom_seal::{Seal, destroy, fetch, keep};
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::cluster_secrets::{ClusterSecretsMessage, KeyMessage, ring, ring_message};
-use crate::{ClusterSecrets, Error, Folder, KeyRing, database};
+use crate::{ClusterSecrets, DataDirectory, Error, KeyRing, database};
 
 const FILE: &str = "secrets.sealed";
 const FORMAT: u32 = 2;
@@ -25,7 +25,7 @@ const ID_ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 const ID_CHARS: usize = 11;
 
 /// The root secrets of one HSM.
-pub struct Secrets {
+pub struct RootSecrets {
     /// This HSM: `hsm-…`.
     pub hsm_id: String,
     /// Its device key (P-256), PKCS#8 DER.
@@ -40,16 +40,16 @@ pub struct Secrets {
     pub state: KeyRing,
     cluster: RwLock<Option<Arc<ClusterSecrets>>>,
     /// Held while secrets change, so that the file and memory change in the same order.
-    kept: Mutex<Option<Kept>>,
+    kept: Mutex<Option<SecretsStorage>>,
 }
 
 /// The secrets' storage.
-struct Kept {
+struct SecretsStorage {
     path: PathBuf,
     seal: Arc<dyn Seal>,
 }
 
-impl Secrets {
+impl RootSecrets {
     /// New secrets of a new cluster, for its first HSM.
     ///
     /// # Errors
@@ -92,13 +92,13 @@ impl Secrets {
 
     /// The sealed file in a data folder.
     #[must_use]
-    pub fn file(folder: &Folder) -> std::path::PathBuf {
+    pub fn file(folder: &DataDirectory) -> std::path::PathBuf {
         folder.path().join(FILE)
     }
 
     /// Whether a folder has secrets, before a seal is there to open them.
     #[must_use]
-    pub fn exist(folder: &Folder) -> bool {
+    pub fn exist(folder: &DataDirectory) -> bool {
         folder.path().join(FILE).exists()
     }
 
@@ -107,7 +107,7 @@ impl Secrets {
     /// # Errors
     /// If the seal does not open, or its content has an unknown format. [`Error::Tampered`] if a store is there and its
     /// secrets are not: new ones would not open it.
-    pub fn load(folder: &Folder, seal: Arc<dyn Seal>) -> Result<Option<Self>, Error> {
+    pub fn load(folder: &DataDirectory, seal: Arc<dyn Seal>) -> Result<Option<Self>, Error> {
         let path = folder.path().join(FILE);
         let Some(bytes) = fetch(&*seal, &path)? else {
             if folder.path().join(database::FILE).exists() {
@@ -118,7 +118,7 @@ impl Secrets {
             return Ok(None);
         };
         let secrets = Self::from_bytes(bytes.as_bytes())?;
-        *secrets.lock_kept() = Some(Kept { path, seal });
+        *secrets.lock_kept() = Some(SecretsStorage { path, seal });
         Ok(Some(secrets))
     }
 
@@ -126,19 +126,19 @@ impl Secrets {
     ///
     /// # Errors
     /// If the seal or the file system fails.
-    pub fn save(&self, folder: &Folder, seal: Arc<dyn Seal>) -> Result<(), Error> {
+    pub fn save(&self, folder: &DataDirectory, seal: Arc<dyn Seal>) -> Result<(), Error> {
         let mut kept = self.lock_kept();
         let path = folder.path().join(FILE);
         keep(&*seal, &path, self.to_bytes().as_bytes())?;
-        *kept = Some(Kept { path, seal });
+        *kept = Some(SecretsStorage { path, seal });
         Ok(())
     }
 
     /// Loads a folder's secrets, or generates and saves those of a new cluster.
     ///
     /// # Errors
-    /// As [`Secrets::load`] and [`Secrets::save`].
-    pub fn load_or_generate(folder: &Folder, seal: Arc<dyn Seal>) -> Result<Self, Error> {
+    /// As [`RootSecrets::load`] and [`RootSecrets::save`].
+    pub fn load_or_generate(folder: &DataDirectory, seal: Arc<dyn Seal>) -> Result<Self, Error> {
         if let Some(secrets) = Self::load(folder, Arc::clone(&seal))? {
             return Ok(secrets);
         }
@@ -159,7 +159,7 @@ impl Secrets {
     /// Takes the secrets of the cluster that this HSM joins, durably. Adopting the same cluster's again adds an epoch.
     ///
     /// # Errors
-    /// [`Error::OtherCluster`] if it has another's already; else as [`Secrets::save`].
+    /// [`Error::OtherCluster`] if it has another's already; else as [`RootSecrets::save`].
     pub fn adopt(&self, cluster: ClusterSecrets) -> Result<(), Error> {
         let kept = self.lock_kept();
         match self.cluster() {
@@ -171,7 +171,7 @@ impl Secrets {
     /// Takes a newer epoch of the cluster's secrets, durably. Returns whether it was newer.
     ///
     /// # Errors
-    /// [`Error::NoCluster`] or [`Error::OtherCluster`] if it is not this HSM's cluster's; else as [`Secrets::save`].
+    /// [`Error::NoCluster`] or [`Error::OtherCluster`] if it is not this HSM's cluster's; else as [`RootSecrets::save`].
     pub fn add_epoch(&self, newer: ClusterSecrets) -> Result<bool, Error> {
         let kept = self.lock_kept();
         self.put_newer(&kept, &*self.cluster()?, newer)
@@ -179,7 +179,7 @@ impl Secrets {
 
     fn put_newer(
         &self,
-        kept: &Option<Kept>,
+        kept: &Option<SecretsStorage>,
         present: &ClusterSecrets,
         newer: ClusterSecrets,
     ) -> Result<bool, Error> {
@@ -197,7 +197,7 @@ impl Secrets {
     /// more.
     ///
     /// # Errors
-    /// As [`Secrets::save`].
+    /// As [`RootSecrets::save`].
     pub fn forget_masking_before(&self, epoch: u64) -> Result<(), Error> {
         let kept = self.lock_kept();
         let present = self.cluster()?;
@@ -209,11 +209,11 @@ impl Secrets {
         }
     }
 
-    /// As [`Secrets::destroy_on_disk`], and drops the cluster's secrets from memory after their last reader. The HSM's
+    /// As [`RootSecrets::destroy_on_disk`], and drops the cluster's secrets from memory after their last reader. The HSM's
     /// own stay until the process ends, so it must end.
     ///
     /// # Errors
-    /// As [`Secrets::destroy_on_disk`]; in memory they are gone then, too.
+    /// As [`RootSecrets::destroy_on_disk`]; in memory they are gone then, too.
     pub fn destroy(&self) -> Result<(), Error> {
         *self.cluster.write().unwrap_or_else(PoisonError::into_inner) = None;
         self.destroy_on_disk()
@@ -225,15 +225,15 @@ impl Secrets {
     /// If the file system fails. It still destroys as much as it can.
     pub fn destroy_on_disk(&self) -> Result<(), Error> {
         let mut kept = self.lock_kept();
-        let Some(Kept { path, seal }) = kept.take() else { return Ok(()) };
+        let Some(SecretsStorage { path, seal }) = kept.take() else { return Ok(()) };
         let (file, key) = (destroy(&path), seal.destroy());
         file?;
         Ok(key?)
     }
 
     /// First on disk, then in memory.
-    fn put(&self, kept: &Option<Kept>, cluster: ClusterSecrets) -> Result<(), Error> {
-        if let Some(Kept { path, seal }) = kept {
+    fn put(&self, kept: &Option<SecretsStorage>, cluster: ClusterSecrets) -> Result<(), Error> {
+        if let Some(SecretsStorage { path, seal }) = kept {
             match keep(&**seal, path, self.bytes_with(Some(&cluster)).as_bytes()) {
                 Err(strongroom_seal::Error::Io { source, .. })
                     if source.kind() == std::io::ErrorKind::StorageFull =>
@@ -247,7 +247,7 @@ impl Secrets {
         Ok(())
     }
 
-    fn lock_kept(&self) -> std::sync::MutexGuard<'_, Option<Kept>> {
+    fn lock_kept(&self) -> std::sync::MutexGuard<'_, Option<SecretsStorage>> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -272,7 +272,7 @@ impl Secrets {
         SecretBytes::new(message.encode_to_vec())
     }
 
-    /// Decodes the output of [`Secrets::to_bytes`].
+    /// Decodes the output of [`RootSecrets::to_bytes`].
     ///
     /// # Errors
     /// If the bytes are malformed.
@@ -355,11 +355,11 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::Rotation;
+    use crate::RotationReason;
 
-    fn folder() -> (TempDir, Folder, Arc<dyn Seal>) {
+    fn folder() -> (TempDir, DataDirectory, Arc<dyn Seal>) {
         let root = tempfile::tempdir().unwrap();
-        let folder = Folder::open(root.path()).unwrap();
+        let folder = DataDirectory::open(root.path()).unwrap();
         let seal = FileSeal::open_or_create(&root.path().join("seal.key")).unwrap();
         (root, folder, Arc::new(seal))
     }
@@ -367,9 +367,9 @@ mod tests {
     #[test]
     fn secrets_outlive_the_process_that_made_them() {
         let (_root, folder, seal) = folder();
-        assert!(Secrets::load(&folder, seal.clone()).unwrap().is_none());
-        let made = Secrets::load_or_generate(&folder, seal.clone()).unwrap();
-        let again = Secrets::load_or_generate(&folder, seal).unwrap();
+        assert!(RootSecrets::load(&folder, seal.clone()).unwrap().is_none());
+        let made = RootSecrets::load_or_generate(&folder, seal.clone()).unwrap();
+        let again = RootSecrets::load_or_generate(&folder, seal).unwrap();
         assert!(made.to_bytes().ct_eq(again.to_bytes().as_bytes()));
     }
 
@@ -377,7 +377,7 @@ mod tests {
     fn a_store_without_its_secrets_gets_no_new_ones() {
         let (root, folder, seal) = folder();
         std::fs::write(root.path().join(database::FILE), b"").unwrap();
-        let refused = Secrets::load_or_generate(&folder, seal);
+        let refused = RootSecrets::load_or_generate(&folder, seal);
         assert!(matches!(refused, Err(Error::Tampered { .. })));
         assert!(!root.path().join(FILE).exists());
     }
@@ -385,14 +385,14 @@ mod tests {
     #[test]
     fn a_new_epoch_is_kept_before_it_is_seen_and_readers_keep_theirs() {
         let (_root, folder, seal) = folder();
-        let secrets = Secrets::load_or_generate(&folder, seal.clone()).unwrap();
+        let secrets = RootSecrets::load_or_generate(&folder, seal.clone()).unwrap();
         let before = secrets.cluster().unwrap();
-        let next = before.next(Rotation::Routine).unwrap();
+        let next = before.next(RotationReason::Routine).unwrap();
         assert!(secrets.add_epoch(next.clone()).unwrap());
         assert!(!secrets.add_epoch(next).unwrap());
         assert_eq!(before.epoch(), 1);
         assert_eq!(secrets.cluster().unwrap().epoch(), 2);
-        let loaded = Secrets::load(&folder, seal).unwrap().unwrap();
+        let loaded = RootSecrets::load(&folder, seal).unwrap().unwrap();
         assert!(loaded.to_bytes().ct_eq(secrets.to_bytes().as_bytes()));
         // An older epoch, as from a replayed log, changes nothing.
         assert!(!secrets.add_epoch((*before).clone()).unwrap());
@@ -402,8 +402,8 @@ mod tests {
     #[test]
     fn an_epoch_that_cannot_be_kept_is_not_seen() {
         let (root, folder, seal) = folder();
-        let secrets = Secrets::load_or_generate(&folder, seal).unwrap();
-        let next = secrets.cluster().unwrap().next(Rotation::Routine).unwrap();
+        let secrets = RootSecrets::load_or_generate(&folder, seal).unwrap();
+        let next = secrets.cluster().unwrap().next(RotationReason::Routine).unwrap();
         // Block the temporary file's path.
         std::fs::create_dir(root.path().join("secrets.sealed.new")).unwrap();
         assert!(secrets.add_epoch(next).is_err());
@@ -413,30 +413,30 @@ mod tests {
     #[test]
     fn an_hsm_that_joins_has_its_own_secrets_first_and_adopts_the_clusters() {
         let (_root, folder, seal) = folder();
-        let secrets = Secrets::generate_alone("hsm-2345abcdefg".to_owned()).unwrap();
+        let secrets = RootSecrets::generate_alone("hsm-2345abcdefg".to_owned()).unwrap();
         secrets.save(&folder, seal.clone()).unwrap();
         assert!(matches!(secrets.cluster(), Err(Error::NoCluster)));
         let cluster = ClusterSecrets::generate().unwrap();
         assert!(matches!(secrets.add_epoch(cluster.clone()), Err(Error::NoCluster)));
         secrets.adopt(cluster.clone()).unwrap();
-        let loaded = Secrets::load(&folder, seal).unwrap().unwrap();
+        let loaded = RootSecrets::load(&folder, seal).unwrap().unwrap();
         assert_eq!(loaded.cluster().unwrap().masking_domain, cluster.masking_domain);
         assert_eq!(loaded.sealing_key.public_key(), secrets.sealing_key.public_key());
         let other = ClusterSecrets::generate().unwrap();
         assert!(matches!(loaded.adopt(other), Err(Error::OtherCluster)));
-        loaded.adopt(cluster.next(Rotation::Exposed { generation: 2 }).unwrap()).unwrap();
+        loaded.adopt(cluster.next(RotationReason::Exposed { generation: 2 }).unwrap()).unwrap();
         assert_eq!(loaded.cluster().unwrap().generation(), 2);
     }
 
     #[test]
     fn masking_keys_are_forgotten_for_ever() {
         let (_root, folder, seal) = folder();
-        let secrets = Secrets::load_or_generate(&folder, seal.clone()).unwrap();
-        let next = secrets.cluster().unwrap().next(Rotation::Routine).unwrap();
+        let secrets = RootSecrets::load_or_generate(&folder, seal.clone()).unwrap();
+        let next = secrets.cluster().unwrap().next(RotationReason::Routine).unwrap();
         secrets.add_epoch(next).unwrap();
         secrets.forget_masking_before(2).unwrap();
         secrets.forget_masking_before(2).unwrap();
-        let loaded = Secrets::load(&folder, seal).unwrap().unwrap().cluster().unwrap();
+        let loaded = RootSecrets::load(&folder, seal).unwrap().unwrap().cluster().unwrap();
         assert!(loaded.masking.at(1).is_none() && loaded.masking.at(2).is_some());
         assert!(loaded.log.at(1).is_some());
     }
@@ -444,7 +444,7 @@ mod tests {
     #[test]
     fn destroyed_secrets_are_nowhere() {
         let (root, folder, seal) = folder();
-        let secrets = Secrets::load_or_generate(&folder, seal.clone()).unwrap();
+        let secrets = RootSecrets::load_or_generate(&folder, seal.clone()).unwrap();
         let copy = std::fs::read(root.path().join(FILE)).unwrap();
         secrets.destroy().unwrap();
         secrets.destroy().unwrap();
@@ -453,12 +453,12 @@ mod tests {
         // A copy of the file is of no use without the seal's key.
         std::fs::write(root.path().join(FILE), copy).unwrap();
         let new_seal = FileSeal::open_or_create(&root.path().join("seal.key")).unwrap();
-        assert!(Secrets::load(&folder, Arc::new(new_seal)).is_err());
+        assert!(RootSecrets::load(&folder, Arc::new(new_seal)).is_err());
     }
 
     #[test]
     fn no_two_keys_are_equal() {
-        let secrets = Secrets::generate().unwrap();
+        let secrets = RootSecrets::generate().unwrap();
         let cluster = secrets.cluster().unwrap();
         let rings =
             [&cluster.masking, &cluster.log, &cluster.ticket, &secrets.audit, &secrets.state];
@@ -470,7 +470,7 @@ mod tests {
 
     #[test]
     fn an_id_is_in_the_form_of_aws() {
-        let id = Secrets::generate().unwrap().hsm_id;
+        let id = RootSecrets::generate().unwrap().hsm_id;
         let rest = id.strip_prefix("hsm-").unwrap();
         assert_eq!(rest.len(), 11);
         assert!(rest.bytes().all(|byte| ID_ALPHABET.contains(&byte)));
@@ -478,14 +478,17 @@ mod tests {
 
     #[test]
     fn secrets_without_a_key_are_not_secrets() {
-        let bytes = Secrets::generate().unwrap().to_bytes();
+        let bytes = RootSecrets::generate().unwrap().to_bytes();
         let mut message = SecretsMessage::decode(bytes.as_bytes()).unwrap();
         message.state.clear();
         assert!(matches!(
-            Secrets::from_bytes(&message.encode_to_vec()),
+            RootSecrets::from_bytes(&message.encode_to_vec()),
             Err(Error::Tampered { .. })
         ));
         message.format = 3;
-        assert!(matches!(Secrets::from_bytes(&message.encode_to_vec()), Err(Error::Format { .. })));
+        assert!(matches!(
+            RootSecrets::from_bytes(&message.encode_to_vec()),
+            Err(Error::Format { .. })
+        ));
     }
 }

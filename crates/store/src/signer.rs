@@ -2,8 +2,8 @@
 
 use strongroom_audit::{Checkpoint, SigningKey};
 
-use crate::audit::Chain;
-use crate::{Boot, Error, Secrets};
+use crate::audit::ChainHead;
+use crate::{BootInfo, Error, RootSecrets};
 
 /// Signs checkpoints for one start of the HSM.
 pub(crate) struct AuditSigner {
@@ -14,7 +14,7 @@ pub(crate) struct AuditSigner {
 
 impl AuditSigner {
     /// Uses the audit key of these secrets.
-    pub(crate) fn new(secrets: &Secrets, boot: Boot) -> Result<Self, Error> {
+    pub(crate) fn new(secrets: &RootSecrets, boot: BootInfo) -> Result<Self, Error> {
         let key = SigningKey::from_pkcs8(secrets.audit_key.as_bytes())
             .map_err(|_| Error::tampered("secrets.sealed", "audit key", "it is malformed"))?;
         Ok(Self { hsm_id: secrets.hsm_id.clone(), boot: boot.number, key })
@@ -28,7 +28,7 @@ impl AuditSigner {
     pub(crate) fn sign(
         &self,
         chain_id: [u8; 16],
-        chain: &Chain,
+        chain: &ChainHead,
         time_ms: u64,
     ) -> Result<Checkpoint, Error> {
         Checkpoint::sign(&self.key, &self.hsm_id, chain_id, chain, time_ms, self.boot)

@@ -7,28 +7,29 @@ use std::sync::Arc;
 use rusqlite::{Connection, TransactionBehavior};
 use strongroom_vault::LogIndex;
 
-use crate::audit::{self, AuditReader, Checkpoint, Extent, Record};
-use crate::head::Head;
-use crate::sealing::{Boot, Opener, Sealer};
+use crate::audit::{self, AuditReader, Checkpoint, Record, StoredRange};
+use crate::head::StoreHead;
+use crate::sealing::{BootInfo, RowOpener, RowSealer};
 use crate::signer::AuditSigner;
-use crate::write::Writer;
+use crate::write::TransactionWriter;
 use crate::{
-    Batch, Error, Folder, Inbox, KeptSnapshot, LogReader, LogRow, LogState, Position, Readers, log,
+    DataDirectory, Error, LogPosition, LogReader, LogRow, LogState, ReaderPool, RetainedSnapshot,
+    SnapshotInbox, WriteBatch, log,
 };
 
 /// The one writer of a data folder, which it keeps locked.
 pub struct Store {
     pub(crate) connection: Connection,
-    pub(crate) folder: Folder,
+    pub(crate) folder: DataDirectory,
     /// The database's file.
     pub(crate) path: PathBuf,
-    pub(crate) opener: Arc<Opener>,
-    pub(crate) sealer: Sealer,
-    pub(crate) head: Head,
+    pub(crate) opener: Arc<RowOpener>,
+    pub(crate) sealer: RowSealer,
+    pub(crate) head: StoreHead,
     pub(crate) membership: Option<Vec<u8>>,
-    pub(crate) kept: Option<KeptSnapshot>,
-    pub(crate) inbox: Inbox,
-    pub(crate) boot: Boot,
+    pub(crate) kept: Option<RetainedSnapshot>,
+    pub(crate) inbox: SnapshotInbox,
+    pub(crate) boot: BootInfo,
     pub(crate) signer: AuditSigner,
     pub(crate) failed: bool,
 }
@@ -36,13 +37,13 @@ pub struct Store {
 impl Store {
     /// This start of the HSM.
     #[must_use]
-    pub fn boot(&self) -> Boot {
+    pub fn boot(&self) -> BootInfo {
         self.boot
     }
 
     /// The folder.
     #[must_use]
-    pub fn folder(&self) -> &Folder {
+    pub fn folder(&self) -> &DataDirectory {
         &self.folder
     }
 
@@ -50,7 +51,7 @@ impl Store {
     /// the replication encoded them, and the vault's index. Entries that follow in the log are applied
     /// again when Raft says that they are committed.
     #[must_use]
-    pub fn applied(&self) -> (Option<Position>, Option<&[u8]>, LogIndex) {
+    pub fn applied(&self) -> (Option<LogPosition>, Option<&[u8]>, LogIndex) {
         (self.head.applied, self.membership.as_deref(), self.head.index)
     }
 
@@ -68,7 +69,7 @@ impl Store {
 
     /// The last entry that Raft knew to be committed.
     #[must_use]
-    pub fn committed(&self) -> Option<Position> {
+    pub fn committed(&self) -> Option<LogPosition> {
         self.head.committed
     }
 
@@ -78,7 +79,7 @@ impl Store {
     /// After [`Error::Full`] nothing has changed. Any other error is final, because the disk's content is unknown
     /// (after a failed fsync the kernel may call dirty pages clean): the store takes nothing more, and the process must
     /// end.
-    pub fn commit(&mut self, batch: &Batch) -> Result<(), Error> {
+    pub fn commit(&mut self, batch: &WriteBatch) -> Result<(), Error> {
         self.transact(false, |writer| writer.batch(batch))?;
         if let Some((_, Some(membership))) = &batch.applied_to {
             self.membership = Some(membership.clone());
@@ -97,12 +98,12 @@ impl Store {
     /// A reader of the log, for other threads.
     #[must_use]
     pub fn log_reader(&self) -> LogReader {
-        LogReader::new(Readers::new(self.path.clone(), self.opener.clone()))
+        LogReader::new(ReaderPool::new(self.path.clone(), self.opener.clone()))
     }
 
     /// The inbox for peers' snapshots, for other threads.
     #[must_use]
-    pub fn inbox(&self) -> Inbox {
+    pub fn inbox(&self) -> SnapshotInbox {
         self.inbox.clone()
     }
 
@@ -117,13 +118,13 @@ impl Store {
     /// A reader of the audit chain, for other threads.
     #[must_use]
     pub fn audit_reader(&self) -> AuditReader {
-        AuditReader::new(Readers::new(self.path.clone(), self.opener.clone()))
+        AuditReader::new(ReaderPool::new(self.path.clone(), self.opener.clone()))
     }
 
     /// The audit chain's extent.
     #[must_use]
-    pub fn audit_extent(&self) -> Extent {
-        Extent {
+    pub fn audit_extent(&self) -> StoredRange {
+        StoredRange {
             chain_id: self.head.audit_chain_id,
             before: self.head.audit_pruned,
             end: self.head.audit,
@@ -161,7 +162,7 @@ impl Store {
     pub(crate) fn transact<T>(
         &mut self,
         clean: bool,
-        write: impl FnOnce(&mut Writer<'_>) -> Result<T, Error>,
+        write: impl FnOnce(&mut TransactionWriter<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         if self.failed {
             return Err(Error::Failed);
@@ -179,14 +180,19 @@ impl Store {
     fn try_transact<T>(
         &mut self,
         clean: bool,
-        write: impl FnOnce(&mut Writer<'_>) -> Result<T, Error>,
+        write: impl FnOnce(&mut TransactionWriter<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let mut head = self.head.clone();
         head.clean = clean;
         let transaction =
             self.connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-        let mut writer =
-            Writer::new(&transaction, &self.opener, &mut self.sealer, &mut head, &self.signer);
+        let mut writer = TransactionWriter::new(
+            &transaction,
+            &self.opener,
+            &mut self.sealer,
+            &mut head,
+            &self.signer,
+        );
         let written = match write(&mut writer) {
             Err(error @ (Error::Snapshot(_) | Error::Io { .. })) => {
                 transaction.rollback()?;

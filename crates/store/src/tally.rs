@@ -11,7 +11,7 @@ use std::thread::{Builder, Scope, ScopedJoinHandle};
 
 use strongroom_crypto::symmetric::hmac_sha256;
 
-use crate::sealing::Place;
+use crate::sealing::RowAddress;
 
 /// Rows are handed to the thread that counts them in pieces of this many bytes.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -20,16 +20,16 @@ const PIECES_MAX: usize = 4;
 
 /// The sum over the rows of one table, and how many they are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Tally {
+pub(crate) struct MultisetHash {
     sum: [u8; 32],
     pub(crate) rows: u64,
 }
 
 /// One row's contribution.
-pub(crate) struct Share([u8; 32]);
+pub(crate) struct RowHash([u8; 32]);
 
-impl Share {
-    pub(crate) fn of(key: &[u8; 32], place: &Place<'_>, sealed: &[u8]) -> Self {
+impl RowHash {
+    pub(crate) fn of(key: &[u8; 32], place: &RowAddress<'_>, sealed: &[u8]) -> Self {
         let mut row = Vec::with_capacity(17 + place.key.len() + sealed.len());
         write_row(place, sealed, &mut row);
         Self(hmac_sha256(key, &row))
@@ -42,7 +42,7 @@ impl Share {
 }
 
 /// Writes a row's bytes for hashing.
-fn write_row(place: &Place<'_>, sealed: &[u8], to: &mut Vec<u8>) {
+fn write_row(place: &RowAddress<'_>, sealed: &[u8], to: &mut Vec<u8>) {
     to.push(place.table as u8);
     to.extend_from_slice(&place.version.to_be_bytes());
     to.extend_from_slice(&(place.key.len() as u64).to_be_bytes());
@@ -52,45 +52,45 @@ fn write_row(place: &Place<'_>, sealed: &[u8], to: &mut Vec<u8>) {
 
 /// A batch of rows to count.
 #[derive(Default)]
-struct Piece {
+struct RowBatch {
     bytes: Vec<u8>,
     ends: Vec<usize>,
 }
 
-impl Piece {
-    fn count(&self, key: &[u8; 32], tally: &mut Tally) {
+impl RowBatch {
+    fn count(&self, key: &[u8; 32], tally: &mut MultisetHash) {
         let mut start = 0;
         for end in &self.ends {
-            tally.add(&Share(hmac_sha256(key, &self.bytes[start..*end])));
+            tally.add(&RowHash(hmac_sha256(key, &self.bytes[start..*end])));
             start = *end;
         }
     }
 }
 
 /// Counts the rows of a table while their reader goes on: hashing a row takes as long as opening it.
-pub(crate) struct Counting<'scope> {
+pub(crate) struct BackgroundHasher<'scope> {
     key: &'scope [u8; 32],
-    piece: Piece,
+    piece: RowBatch,
     /// Rows counted here, because no thread could be started.
-    tally: Tally,
-    beside: Option<(SyncSender<Piece>, ScopedJoinHandle<'scope, Tally>)>,
+    tally: MultisetHash,
+    beside: Option<(SyncSender<RowBatch>, ScopedJoinHandle<'scope, MultisetHash>)>,
 }
 
-impl<'scope> Counting<'scope> {
+impl<'scope> BackgroundHasher<'scope> {
     pub(crate) fn begin(scope: &'scope Scope<'scope, '_>, key: &'scope [u8; 32]) -> Self {
-        let (sender, pieces) = sync_channel::<Piece>(PIECES_MAX);
+        let (sender, pieces) = sync_channel::<RowBatch>(PIECES_MAX);
         let count = move || {
-            let mut tally = Tally::default();
+            let mut tally = MultisetHash::default();
             pieces.iter().for_each(|piece| piece.count(key, &mut tally));
             tally
         };
         let thread = Builder::new().name("count".to_owned()).spawn_scoped(scope, count);
         let beside = thread.ok().map(|thread| (sender, thread));
-        Self { key, piece: Piece::default(), tally: Tally::default(), beside }
+        Self { key, piece: RowBatch::default(), tally: MultisetHash::default(), beside }
     }
 
     /// Counts a row in.
-    pub(crate) fn add(&mut self, place: &Place<'_>, sealed: &[u8]) {
+    pub(crate) fn add(&mut self, place: &RowAddress<'_>, sealed: &[u8]) {
         write_row(place, sealed, &mut self.piece.bytes);
         self.piece.ends.push(self.piece.bytes.len());
         if self.piece.bytes.len() >= PIECE_BYTES {
@@ -108,7 +108,7 @@ impl<'scope> Counting<'scope> {
     }
 
     /// The tally of all rows.
-    pub(crate) fn sum(mut self) -> Tally {
+    pub(crate) fn sum(mut self) -> MultisetHash {
         self.pass_on();
         match self.beside {
             Some((sender, thread)) => {
@@ -120,7 +120,7 @@ impl<'scope> Counting<'scope> {
     }
 }
 
-impl Tally {
+impl MultisetHash {
     pub(crate) fn from_parts(sum: &[u8], rows: u64) -> Option<Self> {
         Some(Self { sum: sum.try_into().ok()?, rows })
     }
@@ -130,7 +130,7 @@ impl Tally {
     }
 
     /// Counts a row in.
-    pub(crate) fn add(&mut self, share: &Share) {
+    pub(crate) fn add(&mut self, share: &RowHash) {
         self.rows = self.rows.wrapping_add(1);
         let mut carry = 0;
         for (sum, byte) in self.sum.iter_mut().zip(share.0) {
@@ -141,7 +141,7 @@ impl Tally {
     }
 
     /// Counts a row out.
-    pub(crate) fn remove(&mut self, share: &Share) {
+    pub(crate) fn remove(&mut self, share: &RowHash) {
         self.rows = self.rows.wrapping_sub(1);
         let mut borrow = 0;
         for (sum, byte) in self.sum.iter_mut().zip(share.0) {
@@ -159,8 +159,8 @@ mod tests {
     use super::*;
     use crate::sealing::Table;
 
-    fn share(key: &[u8], version: u64, sealed: &[u8]) -> Share {
-        Share::of(&[7; 32], &Place { table: Table::Records, key, version }, sealed)
+    fn share(key: &[u8], version: u64, sealed: &[u8]) -> RowHash {
+        RowHash::of(&[7; 32], &RowAddress { table: Table::Records, key, version }, sealed)
     }
 
     proptest! {
@@ -168,8 +168,8 @@ mod tests {
         fn the_order_of_rows_does_not_matter_and_removal_undoes(
             one in any::<[u8; 32]>(), two in any::<[u8; 32]>(), sum in any::<[u8; 32]>(),
         ) {
-            let (one, two) = (Share(one), Share(two));
-            let start = Tally { sum, rows: 7 };
+            let (one, two) = (RowHash(one), RowHash(two));
+            let start = MultisetHash { sum, rows: 7 };
             let mut forth = start;
             forth.add(&one);
             forth.add(&two);
@@ -195,13 +195,13 @@ mod tests {
     #[test]
     fn rows_that_are_counted_beside_their_reader_have_the_same_sum() {
         let key = [7; 32];
-        let mut one_by_one = Tally::default();
+        let mut one_by_one = MultisetHash::default();
         let beside = std::thread::scope(|scope| {
-            let mut counting = Counting::begin(scope, &key);
+            let mut counting = BackgroundHasher::begin(scope, &key);
             for version in 0..10_000 {
-                let place = Place { table: Table::Records, key: &[1; 32], version };
+                let place = RowAddress { table: Table::Records, key: &[1; 32], version };
                 let sealed = vec![2; (version % 200) as usize];
-                one_by_one.add(&Share::of(&key, &place, &sealed));
+                one_by_one.add(&RowHash::of(&key, &place, &sealed));
                 counting.add(&place, &sealed);
             }
             counting.sum()
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn a_tally_counts_how_often() {
-        let mut tally = Tally::default();
+        let mut tally = MultisetHash::default();
         tally.add(&share(b"key", 1, b"sealed"));
         let once = tally;
         tally.add(&share(b"key", 1, b"sealed"));

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use serde_json::Value;
 use strongroom_vault::LogIndex;
 
-use crate::audit::{Chain, Kind};
+use crate::audit::{ChainHead, RecordKind};
 use crate::fuzzing::Snapshot;
-use crate::sealing::{Boot, BootRow, Opener, Place, Sealer, Table};
-use crate::tally::{Share, Tally};
-use crate::{KeyRing, LogRow, Position, Secrets, SnapshotHeader};
+use crate::sealing::{BootInfo, BootRow, RowAddress, RowOpener, RowSealer, Table};
+use crate::tally::{MultisetHash, RowHash};
+use crate::{KeyRing, LogPosition, LogRow, RootSecrets, SnapshotHeader};
 
 fn vectors() -> Value {
     serde_json::from_str(include_str!("../../../docs/spec/vectors/log.json")).unwrap()
@@ -35,36 +35,36 @@ fn table(value: &Value) -> Table {
 }
 
 /// A sealer that goes on at the vector's counter, and an opener of its start.
-fn pair(vector: &Value) -> (Sealer, Opener) {
-    let mut secrets = Secrets::generate().unwrap();
+fn pair(vector: &Value) -> (RowSealer, RowOpener) {
+    let mut secrets = RootSecrets::generate().unwrap();
     let (key, epoch) = (bytes(&vector["key"]), number(&vector["epoch"]));
     let ring = || KeyRing::from_keys([(epoch, key.as_slice())]).unwrap().unwrap();
     secrets.state = ring();
     secrets.audit = ring();
     secrets.hsm_id = vector["hsm_id"].as_str().unwrap().to_owned();
     let salt = bytes(&vector["salt"]).try_into().unwrap();
-    let boot = Boot { number: number(&vector["boot"]), salt };
+    let boot = BootInfo { number: number(&vector["boot"]), salt };
     let row = BootRow { boot, state_epoch: epoch, audit_epoch: epoch };
     let secrets = Arc::new(secrets);
-    let sealer = Sealer::new(&secrets, &row).unwrap().at(number(&vector["counter"]));
-    (sealer, Opener::new(secrets, [row]))
+    let sealer = RowSealer::new(&secrets, &row).unwrap().at(number(&vector["counter"]));
+    (sealer, RowOpener::new(secrets, [row]))
 }
 
 #[test]
 fn records_and_their_tally_are_those_of_the_specification() {
     let vectors = vectors();
     let tally_key: [u8; 32] = bytes(&vectors["tally"]["key"]).try_into().unwrap();
-    let mut tally = Tally::default();
+    let mut tally = MultisetHash::default();
     for vector in vectors["records"].as_array().unwrap() {
         let key = bytes(&vector["row_key"]);
         let version = number(&vector["version"]);
-        let place = Place { table: table(&vector["table"]), key: &key, version };
+        let place = RowAddress { table: table(&vector["table"]), key: &key, version };
         let (plaintext, sealed) = (bytes(&vector["plaintext"]), bytes(&vector["sealed"]));
         let (mut sealer, opener) = pair(vector);
         assert_eq!(sealer.seal(&place, &plaintext).unwrap(), sealed);
         assert_eq!(opener.open(&place, &sealed).unwrap().as_bytes(), plaintext);
         if vector.get("share").is_some() {
-            let share = Share::of(&tally_key, &place, &sealed);
+            let share = RowHash::of(&tally_key, &place, &sealed);
             assert_eq!(share.as_bytes(), bytes(&vector["share"]));
             tally.add(&share);
         }
@@ -74,9 +74,9 @@ fn records_and_their_tally_are_those_of_the_specification() {
 
 #[test]
 fn the_audit_chain_is_that_of_the_specification() {
-    let mut chain = Chain::default();
+    let mut chain = ChainHead::default();
     for vector in vectors()["audit"].as_array().unwrap() {
-        let kind = Kind::from_byte(number(&vector["kind"]) as u8).unwrap();
+        let kind = RecordKind::from_byte(number(&vector["kind"]) as u8).unwrap();
         chain = chain.after(kind, &bytes(&vector["body"]));
         assert_eq!(chain.sequence, number(&vector["sequence"]));
         assert_eq!(chain.hash, *bytes(&vector["hash"]));
@@ -106,7 +106,7 @@ fn snapshots_are_those_of_the_specification() {
         let blobs = pairs(&vector["blobs"]).into_iter();
         let blobs: Vec<_> = blobs.map(|(id, blob)| (id.try_into().unwrap(), blob)).collect();
         let header = SnapshotHeader {
-            position: Position {
+            position: LogPosition {
                 index: number(&vector["index"]),
                 term: number(&vector["term"]),
                 leader: number(&vector["leader"]),

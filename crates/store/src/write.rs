@@ -5,31 +5,33 @@ use std::ops::Range;
 
 use prost::Message;
 use rusqlite::{Connection, ErrorCode, OptionalExtension};
-use strongroom_vault::{Change, LogIndex, ObjectId};
+use strongroom_vault::{LogIndex, ObjectId, StateChange};
 use zeroize::Zeroizing;
 
-use crate::audit::{AllowanceRecord, ChangeRecord, Kind, Prune, PrunedRecord};
+use crate::audit::{AllowanceRecord, ChangeRecord, PruneRequest, PrunedRecord, RecordKind};
 use crate::database::{signed, unsigned};
-use crate::head::Head;
-use crate::sealing::{Opener, Place, Sealer, Table};
+use crate::head::StoreHead;
+use crate::sealing::{RowAddress, RowOpener, RowSealer, Table};
 use crate::signer::AuditSigner;
-use crate::tally::{Share, Tally};
-use crate::{Applied, Batch, Error, LogRow, LogState, Position, kept, log, membership};
+use crate::tally::{MultisetHash, RowHash};
+use crate::{
+    AppliedEntry, Error, LogPosition, LogRow, LogState, WriteBatch, kept, log, membership,
+};
 
 /// A row's final value in a batch, with the index that wrote it; `None` if deleted.
-type Latest<'a> = Option<(&'a [u8], LogIndex)>;
+type FinalValue<'a> = Option<(&'a [u8], LogIndex)>;
 
 /// A batch's net changes, since an entry may undo an earlier one.
 #[derive(Default)]
-struct Net<'a> {
+struct NetChanges<'a> {
     /// Whether the batch deletes all earlier rows.
     clear: bool,
-    records: BTreeMap<&'a [u8], Latest<'a>>,
-    blobs: BTreeMap<ObjectId, Latest<'a>>,
+    records: BTreeMap<&'a [u8], FinalValue<'a>>,
+    blobs: BTreeMap<ObjectId, FinalValue<'a>>,
 }
 
-impl<'a> Net<'a> {
-    fn of(entries: &'a [Applied]) -> Self {
+impl<'a> NetChanges<'a> {
+    fn of(entries: &'a [AppliedEntry]) -> Self {
         let mut net = Self::default();
         for entry in entries {
             for change in &entry.changes {
@@ -39,48 +41,48 @@ impl<'a> Net<'a> {
         net
     }
 
-    fn fold(&mut self, index: LogIndex, change: &'a Change) {
+    fn fold(&mut self, index: LogIndex, change: &'a StateChange) {
         match change {
-            Change::Put { key, value } => {
+            StateChange::Put { key, value } => {
                 self.records.insert(key, Some((value, index)));
             }
-            Change::Delete { key } => {
+            StateChange::Delete { key } => {
                 self.records.insert(key, None);
             }
-            Change::PutBlob { id, blob } => {
+            StateChange::PutBlob { id, blob } => {
                 self.blobs.insert(*id, Some((blob, index)));
             }
-            Change::DeleteBlob { id } => {
+            StateChange::DeleteBlob { id } => {
                 self.blobs.insert(*id, None);
             }
-            Change::Clear => *self = Self { clear: true, ..Self::default() },
+            StateChange::Clear => *self = Self { clear: true, ..Self::default() },
         }
     }
 }
 
 /// Writes into one transaction, and into the head that ends it.
-pub(crate) struct Writer<'a> {
+pub(crate) struct TransactionWriter<'a> {
     connection: &'a Connection,
-    opener: &'a Opener,
-    sealer: &'a mut Sealer,
-    pub(crate) head: &'a mut Head,
+    opener: &'a RowOpener,
+    sealer: &'a mut RowSealer,
+    pub(crate) head: &'a mut StoreHead,
     signer: &'a AuditSigner,
 }
 
-impl<'a> Writer<'a> {
+impl<'a> TransactionWriter<'a> {
     /// `connection` must be in a transaction.
     pub(crate) fn new(
         connection: &'a Connection,
-        opener: &'a Opener,
-        sealer: &'a mut Sealer,
-        head: &'a mut Head,
+        opener: &'a RowOpener,
+        sealer: &'a mut RowSealer,
+        head: &'a mut StoreHead,
         signer: &'a AuditSigner,
     ) -> Self {
         Self { connection, opener, sealer, head, signer }
     }
 
     /// Writes a whole batch.
-    pub(crate) fn batch(&mut self, batch: &Batch) -> Result<(), Error> {
+    pub(crate) fn batch(&mut self, batch: &WriteBatch) -> Result<(), Error> {
         if let Some(from) = batch.truncate_from {
             self.truncate(from)?;
         }
@@ -101,13 +103,13 @@ impl<'a> Writer<'a> {
             self.applied_to(*position, membership.as_deref())?;
         }
         for block in &batch.uses {
-            self.audit(Kind::Uses, block)?;
+            self.audit(RecordKind::Uses, block)?;
         }
         for event in &batch.events {
-            self.change(Kind::Event, event)?;
+            self.change(RecordKind::Event, event)?;
         }
         if let Some(uses_max) = batch.allowance {
-            self.audit(Kind::Allowance, &AllowanceRecord { uses_max }.encode_to_vec())?;
+            self.audit(RecordKind::Allowance, &AllowanceRecord { uses_max }.encode_to_vec())?;
             self.head.audit_allowance = uses_max;
         }
         if let Some(prune) = &batch.prune {
@@ -143,7 +145,7 @@ impl<'a> Writer<'a> {
     }
 
     /// A log row's position.
-    fn position(&self, index: u64) -> Result<Position, Error> {
+    fn position(&self, index: u64) -> Result<LogPosition, Error> {
         let sealed: Vec<u8> = self
             .connection
             .prepare_cached("SELECT sealed FROM log WHERE idx = ?1")?
@@ -160,7 +162,7 @@ impl<'a> Writer<'a> {
         let key = row.index.to_be_bytes();
         let place = log::place(&key);
         let sealed = self.sealer.seal(&place, &row.plaintext())?;
-        self.head.log_rows.add(&Share::of(self.head.tally_key(), &place, &sealed));
+        self.head.log_rows.add(&RowHash::of(self.head.tally_key(), &place, &sealed));
         self.connection
             .prepare_cached("INSERT INTO log(idx, sealed) VALUES (?1, ?2)")?
             .execute((signed(row.index)?, sealed))?;
@@ -169,18 +171,18 @@ impl<'a> Writer<'a> {
     }
 
     /// Records, blobs and audit records of applied entries.
-    fn applied(&mut self, entries: &[Applied]) -> Result<(), Error> {
+    fn applied(&mut self, entries: &[AppliedEntry]) -> Result<(), Error> {
         for entry in entries {
             if entry.index.0 != self.head.index.0 + 1 {
                 return Err(Error::Bug("an entry is not the next one"));
             }
-            self.change(Kind::Change, &entry.audit)?;
+            self.change(RecordKind::Change, &entry.audit)?;
             self.head.index = entry.index;
         }
-        self.net(Net::of(entries))
+        self.net(NetChanges::of(entries))
     }
 
-    fn net(&mut self, net: Net<'_>) -> Result<(), Error> {
+    fn net(&mut self, net: NetChanges<'_>) -> Result<(), Error> {
         if net.clear {
             self.clear()?;
         }
@@ -199,12 +201,16 @@ impl<'a> Writer<'a> {
     /// Deletes all records and blobs.
     pub(crate) fn clear(&mut self) -> Result<(), Error> {
         self.connection.execute_batch("DELETE FROM records; DELETE FROM blobs;")?;
-        self.head.records = Tally::default();
-        self.head.blobs = Tally::default();
+        self.head.records = MultisetHash::default();
+        self.head.blobs = MultisetHash::default();
         Ok(())
     }
 
-    fn applied_to(&mut self, position: Position, membership: Option<&[u8]>) -> Result<(), Error> {
+    fn applied_to(
+        &mut self,
+        position: LogPosition,
+        membership: Option<&[u8]>,
+    ) -> Result<(), Error> {
         if self.head.applied.is_some_and(|applied| position.index < applied.index) {
             return Err(Error::Bug("the applied position goes back"));
         }
@@ -232,7 +238,7 @@ impl<'a> Writer<'a> {
     }
 
     /// A snapshot has taken the state's place.
-    pub(crate) fn stands_at(&mut self, snapshot: Position) {
+    pub(crate) fn stands_at(&mut self, snapshot: LogPosition) {
         self.head.applied = Some(snapshot);
         if self.head.committed.is_none_or(|committed| committed.index < snapshot.index) {
             self.head.committed = Some(snapshot);
@@ -240,7 +246,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Appends the record of a change or an event, numbered if it is a management record.
-    fn change(&mut self, kind: Kind, record: &ChangeRecord) -> Result<(), Error> {
+    fn change(&mut self, kind: RecordKind, record: &ChangeRecord) -> Result<(), Error> {
         let mut record = ChangeRecord { boot: self.signer.boot(), ..record.clone() };
         if strongroom_audit::is_management(&record.command) {
             record.management = Some(self.head.audit_management);
@@ -263,7 +269,7 @@ impl<'a> Writer<'a> {
         }
         let checkpoint = self.signer.sign(self.head.audit_chain_id, &self.head.audit, time_ms)?;
         let news = self.head.audit_news;
-        self.audit(Kind::Checkpoint, &checkpoint.encode_to_vec())?;
+        self.audit(RecordKind::Checkpoint, &checkpoint.encode_to_vec())?;
         self.head.audit_news = news;
         self.head.checkpoint = Some(checkpoint);
         Ok(())
@@ -271,8 +277,8 @@ impl<'a> Writer<'a> {
 
     /// Drops the chain's beginning and records that. The caller has checked that the records exist. Does nothing if
     /// they were pruned meanwhile.
-    fn prune(&mut self, prune: &Prune) -> Result<(), Error> {
-        let Prune { up_to, time_ms, user_name } = prune;
+    fn prune(&mut self, prune: &PruneRequest) -> Result<(), Error> {
+        let PruneRequest { up_to, time_ms, user_name } = prune;
         if up_to.sequence <= self.head.audit_pruned.sequence
             || up_to.sequence >= self.head.audit.sequence
         {
@@ -293,14 +299,14 @@ impl<'a> Writer<'a> {
             time_ms: *time_ms,
             user_name: user_name.clone(),
         };
-        self.audit(Kind::Pruned, &record.encode_to_vec())
+        self.audit(RecordKind::Pruned, &record.encode_to_vec())
     }
 
     /// Appends an audit record.
-    pub(crate) fn audit(&mut self, kind: Kind, body: &[u8]) -> Result<(), Error> {
+    pub(crate) fn audit(&mut self, kind: RecordKind, body: &[u8]) -> Result<(), Error> {
         let plaintext = self.head.audit.append(kind, body);
         let sequence = self.head.audit.sequence;
-        let place = Place { table: Table::Audit, key: &sequence.to_be_bytes(), version: 0 };
+        let place = RowAddress { table: Table::Audit, key: &sequence.to_be_bytes(), version: 0 };
         let sealed = self.sealer.seal(&place, &plaintext)?;
         self.head.audit_news = sequence;
         self.head.audit_bytes = self.head.audit_bytes.saturating_add(sealed.len() as u64);
@@ -311,7 +317,7 @@ impl<'a> Writer<'a> {
     }
 
     /// The log forgets its beginning, up to `to`.
-    fn purge(&mut self, to: Position) -> Result<(), Error> {
+    fn purge(&mut self, to: LogPosition) -> Result<(), Error> {
         if !self.is_applied(to.index) {
             return Err(Error::Bug("an entry is forgotten that was not applied"));
         }
@@ -329,7 +335,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Trims the log after a snapshot. Later entries stay only if the log has the snapshot's entry.
-    pub(crate) fn forget_log_up_to(&mut self, snapshot: Position) -> Result<(), Error> {
+    pub(crate) fn forget_log_up_to(&mut self, snapshot: LogPosition) -> Result<(), Error> {
         let LogState { purged, last } = self.head.log;
         let (first, next) = (self.head.log.first_index(), self.head.log.next_index());
         let has_it = purged == Some(snapshot)
@@ -352,7 +358,7 @@ impl<'a> Writer<'a> {
         while let Some(row) = rows.next()? {
             let key = unsigned(row.get(0)?).to_be_bytes();
             let share =
-                Share::of(self.head.tally_key(), &log::place(&key), row.get_ref(1)?.as_blob()?);
+                RowHash::of(self.head.tally_key(), &log::place(&key), row.get_ref(1)?.as_blob()?);
             self.head.log_rows.remove(&share);
         }
         self.connection
@@ -364,8 +370,8 @@ impl<'a> Writer<'a> {
     /// Writes the head: the last thing before the commit.
     pub(crate) fn finish(self) -> Result<(), Error> {
         let plaintext = Zeroizing::new(self.head.to_message().encode_to_vec());
-        let sealed = self.sealer.seal(&Head::place(), &plaintext)?;
-        self.meta(Head::name(), sealed)
+        let sealed = self.sealer.seal(&StoreHead::place(), &plaintext)?;
+        self.meta(StoreHead::name(), sealed)
     }
 
     fn meta(&self, name: &str, sealed: Vec<u8>) -> Result<(), Error> {
@@ -393,16 +399,16 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes, replaces or deletes a row that is tallied.
-    fn put(&mut self, table: Table, key: &[u8], latest: Latest<'_>) -> Result<(), Error> {
-        let statements = Statements::of(table)?;
+    fn put(&mut self, table: Table, key: &[u8], latest: FinalValue<'_>) -> Result<(), Error> {
+        let statements = TableStatements::of(table)?;
         let old: Option<(i64, Vec<u8>)> = self
             .connection
             .prepare_cached(statements.select)?
             .query_row([key], |row| Ok((row.get(0)?, row.get(1)?)))
             .optional()?;
         if let Some((version, sealed)) = &old {
-            let place = Place { table, key, version: unsigned(*version) };
-            let share = Share::of(self.head.tally_key(), &place, sealed);
+            let place = RowAddress { table, key, version: unsigned(*version) };
+            let share = RowHash::of(self.head.tally_key(), &place, sealed);
             self.head.tally(table)?.remove(&share);
         }
         match latest {
@@ -429,7 +435,8 @@ impl<'a> Writer<'a> {
     ) -> Result<(), Error> {
         let sealed = self.sealed(table, key, plaintext, index)?;
         let row = (key, signed(index.0)?, sealed);
-        let inserted = self.connection.prepare_cached(Statements::of(table)?.insert)?.execute(row);
+        let inserted =
+            self.connection.prepare_cached(TableStatements::of(table)?.insert)?.execute(row);
         match inserted {
             Err(error) if error.sqlite_error_code() == Some(ErrorCode::ConstraintViolation) => {
                 Err(Error::Snapshot("a row comes twice"))
@@ -446,23 +453,23 @@ impl<'a> Writer<'a> {
         plaintext: &[u8],
         index: LogIndex,
     ) -> Result<Vec<u8>, Error> {
-        let place = Place { table, key, version: index.0 };
+        let place = RowAddress { table, key, version: index.0 };
         let sealed = self.sealer.seal(&place, plaintext)?;
-        let share = Share::of(self.head.tally_key(), &place, &sealed);
+        let share = RowHash::of(self.head.tally_key(), &place, &sealed);
         self.head.tally(table)?.add(&share);
         Ok(sealed)
     }
 }
 
 /// The statements of a table that is tallied.
-struct Statements {
+struct TableStatements {
     select: &'static str,
     insert: &'static str,
     put: &'static str,
     delete: &'static str,
 }
 
-impl Statements {
+impl TableStatements {
     fn of(table: Table) -> Result<Self, Error> {
         match table {
             Table::Records => Ok(Self {
@@ -498,21 +505,21 @@ pub(crate) fn split_record(plaintext: &[u8]) -> Option<(&[u8], &[u8])> {
 mod tests {
     use super::*;
 
-    fn applied(index: u64, changes: Vec<Change>) -> Applied {
-        Applied { index: LogIndex(index), changes, ..Applied::default() }
+    fn applied(index: u64, changes: Vec<StateChange>) -> AppliedEntry {
+        AppliedEntry { index: LogIndex(index), changes, ..AppliedEntry::default() }
     }
 
-    fn put(key: &[u8], value: &[u8]) -> Change {
-        Change::Put { key: key.to_vec(), value: value.to_vec() }
+    fn put(key: &[u8], value: &[u8]) -> StateChange {
+        StateChange::Put { key: key.to_vec(), value: value.to_vec() }
     }
 
     #[test]
     fn the_last_change_of_a_batch_stands() {
         let entries = [
             applied(1, vec![put(b"a", b"1"), put(b"b", b"1")]),
-            applied(2, vec![put(b"a", b"2"), Change::Delete { key: b"b".to_vec() }]),
+            applied(2, vec![put(b"a", b"2"), StateChange::Delete { key: b"b".to_vec() }]),
         ];
-        let net = Net::of(&entries);
+        let net = NetChanges::of(&entries);
         assert!(!net.clear);
         assert_eq!(net.records[&b"a"[..]], Some((&b"2"[..], LogIndex(2))));
         assert_eq!(net.records[&b"b"[..]], None);
@@ -522,10 +529,10 @@ mod tests {
     fn what_follows_a_clear_stays() {
         let id = ObjectId([1; 16]);
         let entries = [
-            applied(1, vec![put(b"a", b"1"), Change::PutBlob { id, blob: b"x".to_vec() }]),
-            applied(2, vec![Change::Clear, put(b"b", b"2")]),
+            applied(1, vec![put(b"a", b"1"), StateChange::PutBlob { id, blob: b"x".to_vec() }]),
+            applied(2, vec![StateChange::Clear, put(b"b", b"2")]),
         ];
-        let net = Net::of(&entries);
+        let net = NetChanges::of(&entries);
         assert!(net.clear);
         assert_eq!(net.records.keys().collect::<Vec<_>>(), [b"b"]);
         assert!(net.blobs.is_empty());

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
-use strongroom_control::Quota;
+use strongroom_control::ClusterQuota;
 use strongroom_wire::admin::{
     AddHsm, AddHsmReply, AdminOperation, AdminReply, AdminRequest, ConfirmClock, DeviceInfo,
     Initialize, Join, Leave, Load, LoadReply, ManagementLog, ManagementLogReply, RaiseLevel,
@@ -222,8 +222,8 @@ impl Administration {
     ///
     /// # Errors
     /// If the cluster has no majority, or the HSM does not answer.
-    pub(crate) fn set_quota(&mut self, quota: Quota) -> Result<(), Error> {
-        let Quota { keys, asymmetric_keys, users } = quota;
+    pub(crate) fn set_quota(&mut self, quota: ClusterQuota) -> Result<(), Error> {
+        let ClusterQuota { keys, asymmetric_keys, users } = quota;
         self.ask(AdminOperation::SetQuota(SetQuota { keys, asymmetric_keys, users }))?;
         Ok(())
     }

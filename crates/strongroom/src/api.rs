@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use strongroom_cli::ControlPlane;
-use strongroom_control::{Access, ENV_CALLER};
+use strongroom_control::{ENV_CALLER, RegionAccess};
 
 use crate::error::Error;
 use crate::region::{Region, read_json, write_json};
@@ -63,8 +63,8 @@ impl Api {
         format!("http://{}", SocketAddr::new(address, self.listen.port()))
     }
 
-    pub(crate) fn access(&self) -> Result<Access, Error> {
-        Ok(Access::read(&self.region_file)?)
+    pub(crate) fn access(&self) -> Result<RegionAccess, Error> {
+        Ok(RegionAccess::read(&self.region_file)?)
     }
 
     /// The variables that AWS's tools need, for the first account.

@@ -5,7 +5,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use strongroom_client::config::{Cluster, Config, Document, Server, Switch, Target, copy_aside};
+use strongroom_client::config::{
+    ClusterConfig, ClusterFlag, Config, ConfigDocument, ConnectTarget, ServerAddress, copy_aside,
+};
 use strongroom_seal::write_atomically;
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::message::{ClusterPhase, Personality};
@@ -41,11 +43,11 @@ pub(crate) fn complete(
     let (mut document, problem) = open_own(region, description);
     let found = document.clone();
     let hsms = description.serving();
-    if found == Document::new(&path) {
+    if found == ConfigDocument::new(&path) {
         document.set_personality(Some(Personality::CloudHsm));
         if hsms.len() == 1 {
             // One HSM has every key at once.
-            document.set_option(Switch::DisableKeyAvailabilityCheck, true);
+            document.set_option(ClusterFlag::DisableKeyAvailabilityCheck, true);
         }
     }
     document.set_hsm_ca_file(&region.customer_ca().certificate);
@@ -66,8 +68,8 @@ pub(crate) fn complete(
 }
 
 /// The file, ready to edit the region's own cluster.
-fn open(region: &Region, description: &Description) -> Result<Document, Error> {
-    let mut document = Document::open(region.client_config())?;
+fn open(region: &Region, description: &Description) -> Result<ConfigDocument, Error> {
+    let mut document = ConfigDocument::open(region.client_config())?;
     if document.clusters().len() > 1 {
         document.add_cluster(&description.cluster_id)?;
     }
@@ -75,10 +77,12 @@ fn open(region: &Region, description: &Description) -> Result<Document, Error> {
 }
 
 /// The same without anything that belongs to another cluster, and what was wrong with the file.
-fn open_own(region: &Region, description: &Description) -> (Document, Option<String>) {
+fn open_own(region: &Region, description: &Description) -> (ConfigDocument, Option<String>) {
     let mut document = match open(region, description) {
         Ok(document) => document,
-        Err(error) => return (Document::new(region.client_config()), Some(error.to_string())),
+        Err(error) => {
+            return (ConfigDocument::new(region.client_config()), Some(error.to_string()));
+        }
     };
     let named = document.clusters();
     if named.is_empty() || named.contains(&description.cluster_id) {
@@ -119,7 +123,7 @@ pub(crate) fn renew(
 
     let path = region.client_config();
     let mut document = open(region, description)?;
-    let Target::Cluster(cluster) = document.config()?.target else { return Ok(()) };
+    let ConnectTarget::Cluster(cluster) = document.config()?.target else { return Ok(()) };
     let mut unpinned = cluster.clone();
     unpinned.cluster_keys.clear();
     let speaks = hsms.iter().find(|hsm| hsm.hsm_id == status.hsm_id).map(server);
@@ -149,9 +153,9 @@ pub(crate) fn renew(
 
 /// Waits until no HSM shows an older key: the pin for that is taken away next. One that does not answer
 /// now shows the new key when it has caught up.
-fn wait_until_shown(key: &[u8; 32], cluster: &Cluster) {
+fn wait_until_shown(key: &[u8; 32], cluster: &ClusterConfig) {
     let deadline = Instant::now() + PATIENCE;
-    let is_older = |server: &Server| {
+    let is_older = |server: &ServerAddress| {
         strongroom_client::identify(cluster, server).is_ok_and(|who| who.cluster_key != *key)
     };
     while cluster.servers.iter().any(is_older) && Instant::now() < deadline {
@@ -160,19 +164,19 @@ fn wait_until_shown(key: &[u8; 32], cluster: &Cluster) {
 }
 
 /// The HSM's address for a client on this machine.
-pub(crate) fn server(hsm: &HsmDescription) -> Server {
+pub(crate) fn server(hsm: &HsmDescription) -> ServerAddress {
     // An HSM that listens on all addresses, as in a container, is reachable on loopback, also through a published port.
     let address = match hsm.address {
         IpAddr::V4(all) if all.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(all) if all.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
         address => address,
     };
-    Server::new(address.to_string(), hsm.clients().port())
+    ServerAddress::new(address.to_string(), hsm.clients().port())
 }
 
 /// Records the cluster's key if none is pinned yet, as `configure-… -a` does.
-fn pin(document: &mut Document, steps: &mut Steps) -> Result<(), Error> {
-    let Target::Cluster(cluster) = document.config()?.target else { return Ok(()) };
+fn pin(document: &mut ConfigDocument, steps: &mut Steps) -> Result<(), Error> {
+    let ConnectTarget::Cluster(cluster) = document.config()?.target else { return Ok(()) };
     let (true, Some(server)) = (cluster.cluster_keys.is_empty(), cluster.servers.first()) else {
         return Ok(());
     };

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
-use strongroom_control::{Access, Config, Control};
-use strongroom_hsm::{Log, Starter, start_detached};
+use strongroom_control::{Config, ControlPlane, RegionAccess};
+use strongroom_hsm::{LogDestination, ParentLink, start_detached};
 use strongroom_seal::write_atomically;
 use zeroize::Zeroizing;
 
@@ -47,7 +47,7 @@ const START_AGAIN: Duration = Duration::from_secs(5);
 /// # Errors
 /// Why it did not start.
 pub(crate) fn run(options: &ControlOptions) -> Result<(), Error> {
-    let starter = options.detached.then(Starter::leave_session);
+    let starter = options.detached.then(ParentLink::leave_session);
     let started = start(options);
     match starter {
         Some(starter) => {
@@ -67,7 +67,7 @@ pub(crate) fn run(options: &ControlOptions) -> Result<(), Error> {
     Ok(())
 }
 
-fn start(options: &ControlOptions) -> Result<(Control, UnixStream), Error> {
+fn start(options: &ControlOptions) -> Result<(ControlPlane, UnixStream), Error> {
     let region = options.region.region();
     private_folder::make(region.dir())?;
     private_folder::make(&region.control())?;
@@ -80,7 +80,7 @@ fn start(options: &ControlOptions) -> Result<(Control, UnixStream), Error> {
     };
     fleet::check_seal(&options.seal)?;
     let machine = |settings| Arc::new(Machine::new(&region, settings, options.seal.clone()));
-    let control = Control::start(&config, machine)?;
+    let control = ControlPlane::start(&config, machine)?;
     let region_file =
         std::path::absolute(&config.region_file).map_err(Error::file(&config.region_file))?;
     Api { listen: config.listen, region_file, console: control.console_url() }.note(&region)?;
@@ -151,7 +151,7 @@ pub(crate) fn start_beside(
             description.seal.name().into(),
         ];
         let log = region.control().join("control.log");
-        let log = if foreground { Log::Inherited } else { Log::File(&log) };
+        let log = if foreground { LogDestination::Inherited } else { LogDestination::File(&log) };
         let mut environment = description.seal.environment();
         environment.extend(strongroom_control::outbound_variables(&file(region)));
         Ok::<_, Error>(start_detached(arguments, None, log, environment)?)
@@ -164,7 +164,7 @@ pub(crate) fn start_beside(
         }
         Err(e) => {
             // A service outlasts a database that is late at boot. The HSMs run, so systemd restarts nothing.
-            if foreground && Access::read(&file(region)).is_ok_and(|it| it.has_database()) {
+            if foreground && RegionAccess::read(&file(region)).is_ok_and(|it| it.has_database()) {
                 let region = region.clone();
                 std::thread::spawn(move || {
                     while !runs(&region) && start().is_err() {

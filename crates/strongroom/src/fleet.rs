@@ -6,7 +6,9 @@ use std::process::Child;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use strongroom_hsm::{Log, Reserve, mode_name, passphrase_credential, start_detached};
+use strongroom_hsm::{
+    DiskReserve, LogDestination, mode_name, passphrase_credential, start_detached,
+};
 use strongroom_seal::write_atomically;
 
 use crate::administration::Administration;
@@ -109,7 +111,7 @@ fn start_one(
     }
     check_seal(&description.seal)?;
     let log = region.hsm_log(hsm);
-    let log = if foreground { Log::Inherited } else { Log::File(&log) };
+    let log = if foreground { LogDestination::Inherited } else { LogDestination::File(&log) };
     launch(region, description, hsm, &region.provisioner().certificate, log).map(Started::Now)
 }
 
@@ -122,7 +124,7 @@ pub(crate) fn launch(
     description: &Description,
     hsm: &HsmDescription,
     provisioner: &Path,
-    log: Log<'_>,
+    log: LogDestination<'_>,
 ) -> Result<Child, Error> {
     let check_backup_key = || {
         description.fleet.iter().try_for_each(|folder| remembered::check_backup_key(region, folder))
@@ -148,7 +150,7 @@ pub(crate) fn disk_trouble(region: &Region, hsm: &HsmDescription) -> Option<&'st
     if disk.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY) {
         return Some("its disk is read-only");
     }
-    Reserve::of(&folder).disk_is_full().then_some("disk full")
+    DiskReserve::of(&folder).disk_is_full().then_some("disk full")
 }
 
 /// Whether an HSM of this machine has no process.

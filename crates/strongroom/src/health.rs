@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use strongroom_client::config::{Config, Target};
+use strongroom_client::config::{Config, ConnectTarget};
 use strongroom_files::pem;
 use strongroom_hsm::SETUP_WARNINGS;
 use strongroom_pki::{Certificate, calendar};
@@ -93,11 +93,11 @@ fn connect(region: &Region, hsm: &HsmDescription) -> Result<(), strongroom_clien
         Config::cluster(region.customer_ca().certificate, Vec::new())
     };
     match &config.target {
-        Target::Cluster(cluster) if configured => {
+        ConnectTarget::Cluster(cluster) if configured => {
             strongroom_client::greet(cluster, &server, PROGRAM).map(drop)
         }
         // A control plane has no client certificate, so it stops after the HSM's half of the handshake.
-        Target::Cluster(cluster) => strongroom_client::identify(cluster, &server).map(drop),
+        ConnectTarget::Cluster(cluster) => strongroom_client::identify(cluster, &server).map(drop),
         _ => Ok(()),
     }
 }

@@ -4,7 +4,9 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use strongroom_hsm::{Config, Endpoint, FirstJoinPolicy, Notes, PassphraseSource, SealKind};
+use strongroom_hsm::{
+    Config, Endpoint, FirstJoinPolicy, PassphraseSource, RollbackMarker, SealKind,
+};
 use strongroom_vault::Personality;
 
 use crate::arguments::{HsmOptions, JoinPolicyArgument, ModeArgument, PersonalityArgument};
@@ -60,7 +62,11 @@ fn config(options: &HsmOptions) -> Result<Config, Error> {
         fleet: options.fleet.clone(),
         tamper_input: options.tamper_input.clone(),
         audit_bytes_max: options.audit_bytes_max,
-        notes: options.notes.as_deref().map(Notes::at).or_else(|| remembered::beside(&options.dir)),
+        notes: options
+            .notes
+            .as_deref()
+            .map(RollbackMarker::at)
+            .or_else(|| remembered::beside(&options.dir)),
         detached: options.detached,
     })
 }

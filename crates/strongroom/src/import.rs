@@ -6,7 +6,9 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use strongroom_client::{Client, Config};
 use strongroom_crypto::memory;
-use strongroom_import::{Inventory, Line, Passwords, Plan, Status, cloudhsm, key_files, softhsm2};
+use strongroom_import::{
+    ImportPlan, ImportStatus, Inventory, Passwords, ReportLine, cloudhsm, key_files, softhsm2,
+};
 use zeroize::Zeroizing;
 
 use crate::error::Error;
@@ -123,12 +125,13 @@ impl Source {
 }
 
 fn import(client: &Client, inventory: Inventory, options: &ImportOptions) -> Result<(), Error> {
-    let mut plan = Plan::new(client, inventory)?;
+    let mut plan = ImportPlan::new(client, inventory)?;
     let applied = if options.apply { plan.apply() } else { Ok(()) };
     let (lines, cluster) = (plan.report(), client.info().cluster_id);
     let count = |status| lines.iter().filter(|line| line.status == status).count();
     let [new, imported, present, refused] =
-        [Status::New, Status::Imported, Status::Present, Status::Refused].map(count);
+        [ImportStatus::New, ImportStatus::Imported, ImportStatus::Present, ImportStatus::Refused]
+            .map(count);
     if options.json {
         say(format_args!(
             "{:#}",
@@ -151,7 +154,7 @@ fn import(client: &Client, inventory: Inventory, options: &ImportOptions) -> Res
     }
 }
 
-fn print(lines: &[Line]) {
+fn print(lines: &[ReportLine]) {
     for lines in lines.chunk_by(|a, b| a.source == b.source) {
         say(lines[0].source.replace(strongroom_files::escape::is_unprintable, "?"));
         for line in lines {

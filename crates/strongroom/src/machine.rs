@@ -14,8 +14,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use rcgen::PublicKeyData as _;
 use strongroom_control::request::ClusterRequest;
 use strongroom_control::{
-    Failure, Found, Health, HsmPlace, HsmSettings, JoinPolicy, Look, NoPlace, Owner, Provisioner,
-    Quota, Removed, Search, stop_point,
+    ClusterHealth, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement, HsmSettings, JoinPolicy,
+    OwnerCertificates, PlacementConstraints, PlacementError, ProvisionError, Provisioner,
+    RemovalOutcome, stop_point,
 };
 use strongroom_hsm::check_owner_certificates;
 use strongroom_seal::write_atomically;
@@ -53,20 +54,20 @@ pub(crate) struct Machine {
     impaired: Mutex<BTreeMap<String, String>>,
 }
 
-pub(crate) type Result<T> = std::result::Result<T, Failure>;
+pub(crate) type Result<T> = std::result::Result<T, ProvisionError>;
 
 /// Only an HSM's own refusal is final. Other errors may pass.
-pub(crate) fn failure(error: Error) -> Failure {
+pub(crate) fn failure(error: Error) -> ProvisionError {
     match error {
-        Error::Refused(words) => Failure::Refused(words),
-        other => Failure::Later(other.to_string()),
+        Error::Refused(words) => ProvisionError::Refused(words),
+        other => ProvisionError::Later(other.to_string()),
     }
 }
 
-pub(crate) fn later(error: Error) -> Failure {
+pub(crate) fn later(error: Error) -> ProvisionError {
     match error {
-        Error::HostAway { .. } => Failure::Away(error.to_string()),
-        other => Failure::Later(other.to_string()),
+        Error::HostAway { .. } => ProvisionError::Away(error.to_string()),
+        other => ProvisionError::Later(other.to_string()),
     }
 }
 
@@ -112,7 +113,7 @@ impl Machine {
         &self,
         region: &Region,
         description: &mut Description,
-        place: &HsmPlace,
+        place: &HsmPlacement,
         policy: JoinPolicy,
         joins: bool,
     ) -> Result<()> {
@@ -138,10 +139,13 @@ impl Machine {
         Ok(())
     }
 
-    fn new_hsm(&self, place: &HsmPlace, joins: bool) -> Result<HsmDescription> {
+    fn new_hsm(&self, place: &HsmPlacement, joins: bool) -> Result<HsmDescription> {
         let host = self.hosts.of(place.address).map_err(later)?;
         if host.is_none() && self.here_max == 0 {
-            return Err(Failure::Later(format!("no host has the address {}", place.address)));
+            return Err(ProvisionError::Later(format!(
+                "no host has the address {}",
+                place.address
+            )));
         }
         Ok(HsmDescription {
             hsm_id: place.hsm_id.clone(),
@@ -204,7 +208,7 @@ impl Machine {
     /// An HSM of the cluster that answers.
     pub(crate) fn one_of(&self, region: &Region) -> Result<(Administration, StatusReply)> {
         let hsms = region.description().map_err(later)?.serving();
-        let mut why = Failure::Later("the cluster has no HSM".to_owned());
+        let mut why = ProvisionError::Later("the cluster has no HSM".to_owned());
         for hsm in &hsms {
             let answers = Administration::connect(region, hsm).and_then(|mut administration| {
                 let status = administration.status()?;
@@ -215,7 +219,7 @@ impl Machine {
                     return Ok((administration, status));
                 }
                 Ok((_, status)) => {
-                    why = Failure::Later(format!(
+                    why = ProvisionError::Later(format!(
                         "{} is {}",
                         hsm.hsm_id,
                         members::word(status.state())
@@ -248,7 +252,7 @@ impl Provisioner for Machine {
         make().map_err(later)
     }
 
-    fn add_hsm(&self, cluster_id: &str, place: &HsmPlace, policy: JoinPolicy) -> Result<()> {
+    fn add_hsm(&self, cluster_id: &str, place: &HsmPlacement, policy: JoinPolicy) -> Result<()> {
         let region = self.folder(cluster_id);
         let mut description = region.description().map_err(later)?;
         let joins = !description.hsms.is_empty();
@@ -259,9 +263,11 @@ impl Provisioner for Machine {
         let status = added.map(|hsm| Administration::connect(&region, hsm)?.status());
         match status {
             Some(Ok(status)) if status.state() == HsmState::Serving => Ok(()),
-            Some(Ok(status)) => Err(Failure::Later(members::word(status.state()).to_owned())),
+            Some(Ok(status)) => {
+                Err(ProvisionError::Later(members::word(status.state()).to_owned()))
+            }
             Some(Err(e)) => Err(later(e)),
-            None => Err(Failure::Later("it has left meanwhile".to_owned())),
+            None => Err(ProvisionError::Later("it has left meanwhile".to_owned())),
         }
     }
 
@@ -278,7 +284,7 @@ impl Provisioner for Machine {
         Ok(())
     }
 
-    fn replace_hsm(&self, cluster_id: &str, old: &str, new: &HsmPlace) -> Result<()> {
+    fn replace_hsm(&self, cluster_id: &str, old: &str, new: &HsmPlacement) -> Result<()> {
         let region = self.folder(cluster_id);
         let mut description = region.description().map_err(later)?;
         let is_new = description.hsms.iter().all(|hsm| hsm.hsm_id != new.hsm_id);
@@ -296,12 +302,12 @@ impl Provisioner for Machine {
         self.settle(&region, &mut description)
     }
 
-    fn remove_hsm(&self, cluster_id: &str, hsm_id: &str) -> Result<Removed> {
+    fn remove_hsm(&self, cluster_id: &str, hsm_id: &str) -> Result<RemovalOutcome> {
         let region = self.folder(cluster_id);
         let mut description = region.description().map_err(later)?;
         let staying = description.staying();
         let Some(hsm) = description.hsms.iter_mut().find(|hsm| hsm.hsm_id == hsm_id) else {
-            return Ok(Removed::Gone);
+            return Ok(RemovalOutcome::Gone);
         };
         if staying.iter().all(|other| other.hsm_id == hsm_id) {
             let hsm = hsm.clone();
@@ -309,7 +315,7 @@ impl Provisioner for Machine {
             stopped.pop().transpose().map_err(later)?;
             self.reap();
             self.mark_parked(cluster_id)?;
-            return Ok(Removed::Parked);
+            return Ok(RemovalOutcome::Parked);
         }
         let force = match Administration::connect(&region, hsm).and_then(|mut hsm| hsm.status()) {
             Ok(status) => match status.state() {
@@ -319,16 +325,18 @@ impl Provisioner for Machine {
                 state => {
                     // After `down`, the tasks that restart the others wait behind this one.
                     let _ = self.restart_all(&region, cluster_id);
-                    return Err(Failure::Later(members::word(state).to_owned()));
+                    return Err(ProvisionError::Later(members::word(state).to_owned()));
                 }
             },
             // Force the removal only if it does not start again.
             Err(_) => match self.restart_hsm(cluster_id, hsm_id) {
                 Ok(()) => {
-                    return Err(Failure::Later("it is started, to leave by itself".to_owned()));
+                    return Err(ProvisionError::Later(
+                        "it is started, to leave by itself".to_owned(),
+                    ));
                 }
-                Err(Failure::Away(words)) if !self.hosts.has_lost(hsm.host.as_deref()) => {
-                    return Err(Failure::Later(words));
+                Err(ProvisionError::Away(words)) if !self.hosts.has_lost(hsm.host.as_deref()) => {
+                    return Err(ProvisionError::Later(words));
                 }
                 Err(_) => true,
             },
@@ -338,7 +346,7 @@ impl Provisioner for Machine {
         stop_point("remove-hsm:described");
         self.settle(&region, &mut description)?;
         self.reap();
-        Ok(Removed::Gone)
+        Ok(RemovalOutcome::Gone)
     }
 
     fn mark_parked(&self, cluster_id: &str) -> Result<()> {
@@ -351,13 +359,17 @@ impl Provisioner for Machine {
         hsm.cluster_request().map_err(later)
     }
 
-    fn check_owner(&self, cluster_id: &str, owner: &Owner<'_>) -> std::result::Result<(), String> {
+    fn check_owner(
+        &self,
+        cluster_id: &str,
+        owner: &OwnerCertificates<'_>,
+    ) -> std::result::Result<(), String> {
         let key = ClusterRequest::from_pem(owner.request)?.key.subject_public_key_info();
         check_owner_certificates(&key, cluster_id, owner.signed_certificate, owner.trust_anchor)
             .map_err(|e| e.to_string())
     }
 
-    fn initialise(&self, cluster_id: &str, owner: &Owner<'_>) -> Result<()> {
+    fn initialise(&self, cluster_id: &str, owner: &OwnerCertificates<'_>) -> Result<()> {
         let region = self.folder(cluster_id);
         // Before initialisation, nothing else restarts a dead HSM.
         self.restart_all(&region, cluster_id)?;
@@ -373,7 +385,7 @@ impl Provisioner for Machine {
         hsm.initialize(given.0, given.1).map_err(failure)
     }
 
-    fn set_quota(&self, cluster_id: &str, quota: Quota) -> Result<()> {
+    fn set_quota(&self, cluster_id: &str, quota: ClusterQuota) -> Result<()> {
         let region = self.folder(cluster_id);
         // A change needs a majority, and no other task starts HSMs while this one waits for it.
         self.restart_all(&region, cluster_id)?;
@@ -396,11 +408,11 @@ impl Provisioner for Machine {
         remove(&region)
     }
 
-    fn look(&self, cluster_id: &str) -> Look {
+    fn look(&self, cluster_id: &str) -> ClusterHealth {
         self.reap();
         let region = self.any_folder(cluster_id);
-        let Ok(description) = region.description() else { return Look::default() };
-        let mut look = Look::default();
+        let Ok(description) = region.description() else { return ClusterHealth::default() };
+        let mut look = ClusterHealth::default();
         let hsms = description.serving();
         let statuses = members::statuses(&region, &hsms);
         let heard = heard(&statuses);
@@ -415,9 +427,9 @@ impl Provisioner for Machine {
                     let is_lost = self.hosts.has_lost(hsm.host.as_deref());
                     // If the others hear it, only our route to it is broken.
                     if is_lost && !heard.contains(&hsm.hsm_id) {
-                        Health::Stranded(words)
+                        HsmHealth::Stranded(words)
                     } else {
-                        Health::Away(words)
+                        HsmHealth::Away(words)
                     }
                 }
                 Ok(status) => {
@@ -427,29 +439,29 @@ impl Provisioner for Machine {
                         look.certificate = Some(status.cluster_certificate.clone());
                     }
                     match status.state() {
-                        HsmState::Retired | HsmState::Waiting => Health::Lost(format!(
+                        HsmState::Retired | HsmState::Waiting => HsmHealth::Lost(format!(
                             "{} is {}",
                             hsm.hsm_id,
                             members::word(status.state())
                         )),
                         _ => crate::trouble::of(&region, &status)
-                            .map_or(Health::Well, Health::Impaired),
+                            .map_or(HsmHealth::Well, HsmHealth::Impaired),
                     }
                 }
                 Err(_) if region.zeroised_record(hsm).exists() => {
-                    Health::Lost(format!("{} has destroyed its secrets", hsm.hsm_id))
+                    HsmHealth::Lost(format!("{} has destroyed its secrets", hsm.hsm_id))
                 }
                 Err(_) if !region.device_certificate(hsm).exists() => {
-                    Health::Lost(format!("{} has lost its data", hsm.hsm_id))
+                    HsmHealth::Lost(format!("{} has lost its data", hsm.hsm_id))
                 }
                 Err(e) => match fleet::disk_trouble(&region, hsm) {
-                    Some(trouble) => Health::Impaired(format!("{e}: {trouble}")),
-                    None => Health::Down(e.to_string()),
+                    Some(trouble) => HsmHealth::Impaired(format!("{e}: {trouble}")),
+                    None => HsmHealth::Down(e.to_string()),
                 },
             };
             let mut impaired = self.impaired.lock().unwrap_or_else(PoisonError::into_inner);
             match &health {
-                Health::Impaired(words) => impaired.insert(hsm.hsm_id.clone(), words.clone()),
+                HsmHealth::Impaired(words) => impaired.insert(hsm.hsm_id.clone(), words.clone()),
                 _ => impaired.remove(&hsm.hsm_id),
             };
             look.hsms.push((hsm.hsm_id.clone(), health));
@@ -461,7 +473,10 @@ impl Provisioner for Machine {
         self.impaired.lock().unwrap_or_else(PoisonError::into_inner).get(hsm_id).cloned()
     }
 
-    fn find_place(&self, search: &Search<'_>) -> std::result::Result<IpAddr, NoPlace> {
+    fn find_place(
+        &self,
+        search: &PlacementConstraints<'_>,
+    ) -> std::result::Result<IpAddr, PlacementError> {
         let kept = search.kept.and_then(|kept| {
             let description = self.folder(search.cluster_id).find().ok().flatten()?;
             description.hsms.into_iter().find(|hsm| hsm.hsm_id == kept)
@@ -472,22 +487,22 @@ impl Provisioner for Machine {
             return Ok(address);
         }
         if let Some(Some(host)) = only {
-            return Err(NoPlace::Elsewhere(host.to_owned()));
+            return Err(PlacementError::Elsewhere(host.to_owned()));
         }
         let is_elsewhere = |address: &IpAddr| hosts.iter().any(|host| host.has(*address));
         let here = search.taken.iter().filter(|address| !is_elsewhere(address)).count();
         if here >= self.here_max {
-            return Err(NoPlace::Full);
+            return Err(PlacementError::Full);
         }
         let is_free = |address: &&IpAddr| {
             !search.taken.contains(address) && !is_elsewhere(address) && self.is_free(**address)
         };
-        search.addresses.iter().find(is_free).copied().ok_or(NoPlace::Taken)
+        search.addresses.iter().find(is_free).copied().ok_or(PlacementError::Taken)
     }
 
-    fn found(&self) -> Vec<Found> {
+    fn found(&self) -> Vec<ExistingCluster> {
         let Ok(Some(description)) = self.region.find() else { return Vec::new() };
-        let place = |hsm: HsmDescription| HsmPlace {
+        let place = |hsm: HsmDescription| HsmPlacement {
             hsm_id: hsm.hsm_id,
             address: hsm.address,
             address_v6: hsm.address_v6,
@@ -495,7 +510,7 @@ impl Provisioner for Machine {
             zone: hsm.zone,
         };
         let hsms = description.serving().into_iter().map(place).collect();
-        vec![Found { cluster_id: description.cluster_id, fips: description.fips, hsms }]
+        vec![ExistingCluster { cluster_id: description.cluster_id, fips: description.fips, hsms }]
     }
 }
 
@@ -511,7 +526,7 @@ fn heard(statuses: &[std::result::Result<StatusReply, Error>]) -> BTreeSet<Strin
 fn remove(region: &Region) -> Result<()> {
     match fs::remove_dir_all(region.dir()) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
-            Err(Failure::Later(format!("{}: {e}", region.dir().display())))
+            Err(ProvisionError::Later(format!("{}: {e}", region.dir().display())))
         }
         _ => Ok(()),
     }

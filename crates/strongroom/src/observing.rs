@@ -2,7 +2,9 @@
 
 use prost::Message as _;
 use strongroom_audit::records::ChangeRecord;
-use strongroom_control::{Failure, Heard, Latency, LogPage, Observer, Readings};
+use strongroom_control::{
+    HsmObserver, HsmReadings, HsmReport, LatencyBucket, LogPage, ProvisionError,
+};
 use strongroom_wire::admin::{LoadReply, ManagementLogReply, StatusReply};
 
 use crate::administration::Administration;
@@ -11,23 +13,23 @@ use crate::machine::Machine;
 use crate::region::Region;
 
 impl Machine {
-    fn ask(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<Heard, Error> {
+    fn ask(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<HsmReport, Error> {
         let region = self.any_folder(cluster_id);
         let hsms = region.description()?.serving();
         let hsm = hsms.iter().find(|hsm| hsm.hsm_id == hsm_id);
         let hsm = hsm.ok_or_else(|| Error::NotRunning(hsm_id.to_owned()))?;
         let mut hsm = Administration::connect(&region, hsm)?;
         let (status, load) = hsm.load()?;
-        Ok(Heard {
+        Ok(HsmReport {
             log: page(hsm.management_log(from)?)?,
             readings: readings(&region, &status, &load),
         })
     }
 }
 
-impl Observer for Machine {
-    fn hear(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<Heard, Failure> {
-        self.ask(cluster_id, hsm_id, from).map_err(|e| Failure::Later(e.to_string()))
+impl HsmObserver for Machine {
+    fn hear(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<HsmReport, ProvisionError> {
+        self.ask(cluster_id, hsm_id, from).map_err(|e| ProvisionError::Later(e.to_string()))
     }
 }
 
@@ -38,12 +40,12 @@ fn page(log: ManagementLogReply) -> Result<LogPage, Error> {
     Ok(LogPage { chain_id: log.chain_id, changes, next: log.next, last: log.last })
 }
 
-fn readings(region: &Region, status: &StatusReply, load: &LoadReply) -> Readings {
-    let latencies = load
-        .latencies
-        .iter()
-        .map(|latency| Latency { below_us: latency.below_microseconds, count: latency.count });
-    Readings {
+fn readings(region: &Region, status: &StatusReply, load: &LoadReply) -> HsmReadings {
+    let latencies = load.latencies.iter().map(|latency| LatencyBucket {
+        below_us: latency.below_microseconds,
+        count: latency.count,
+    });
+    HsmReadings {
         connections: status.connections,
         session_objects: load.session_objects,
         token_objects: status.objects,

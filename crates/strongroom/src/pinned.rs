@@ -7,7 +7,7 @@ use rustls::crypto::aws_lc_rs as backend;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ServerConfig};
 use strongroom_files::hex;
-use strongroom_pki::tls::Verifier;
+use strongroom_pki::tls::TlsVerifier;
 
 use crate::error::Error;
 use crate::owner;
@@ -24,7 +24,7 @@ pub(crate) fn fingerprint(certificate: &[u8]) -> String {
 /// If a file does not read.
 pub(crate) fn client(server: String, own: &KeyFiles) -> Result<Arc<ClientConfig>, Error> {
     let provider = Arc::new(backend::default_provider());
-    let verifier = Verifier::accepting(move |shown| fingerprint(shown.der()) == server);
+    let verifier = TlsVerifier::accepting(move |shown| fingerprint(shown.der()) == server);
     let (certificate, key) = identity(own)?;
     let config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
@@ -43,7 +43,7 @@ pub(crate) fn client(server: String, own: &KeyFiles) -> Result<Arc<ClientConfig>
 /// If a file does not read.
 pub(crate) fn server(own: &KeyFiles) -> Result<Arc<ServerConfig>, Error> {
     let provider = Arc::new(backend::default_provider());
-    let verifier = Verifier::accepting(|_| true);
+    let verifier = TlsVerifier::accepting(|_| true);
     let (certificate, key) = identity(own)?;
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])

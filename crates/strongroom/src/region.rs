@@ -24,7 +24,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use strongroom_hsm::{DEVICE_CERTIFICATE_FILE, LOG_FILE, Notes, ZEROISED_FILE};
+use strongroom_hsm::{DEVICE_CERTIFICATE_FILE, LOG_FILE, RollbackMarker, ZEROISED_FILE};
 use strongroom_seal::write_atomically;
 use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS};
 use zeroize::{Zeroize, ZeroizeOnDrop};
@@ -250,8 +250,8 @@ impl Region {
         self.dir.join("recovery.statement")
     }
 
-    pub(crate) fn notes(&self, hsm: &HsmDescription) -> Notes {
-        Notes::at(&self.remembered().join(&hsm.hsm_id))
+    pub(crate) fn notes(&self, hsm: &HsmDescription) -> RollbackMarker {
+        RollbackMarker::at(&self.remembered().join(&hsm.hsm_id))
     }
 
     /// Whether `up` has ever finished here. It makes users and example keys only until then.

@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use strongroom_hsm::{BACKUP_KEY_FILE, Notes};
+use strongroom_hsm::{BACKUP_KEY_FILE, RollbackMarker};
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::position::DiskPosition;
 
@@ -19,11 +19,11 @@ use crate::{clusters, control, fleet, private_folder};
 const HAS_BACKUP_KEY: &str = "has-backup-key";
 
 /// The notes of the HSM with this data folder, if it is a region's: also when a person starts it by hand.
-pub(crate) fn beside(hsm_folder: &Path) -> Option<Notes> {
+pub(crate) fn beside(hsm_folder: &Path) -> Option<RollbackMarker> {
     let folder = std::path::absolute(hsm_folder).ok()?;
     let region = Region::at(folder.parent().filter(|hsms| hsms.ends_with("hsms"))?.parent()?);
     let notes = region.remembered().join(folder.file_name()?);
-    notes.is_dir().then(|| Notes::at(&notes))
+    notes.is_dir().then(|| RollbackMarker::at(&notes))
 }
 
 /// Notes how far the disk of an HSM on another host has come.

@@ -6,7 +6,7 @@ use crate::UserId;
 
 /// A token key's sharing and quorum. Without this record, only the owner has access, and needs no quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Access {
+pub struct KeyPermissions {
     /// Crypto users that may use it: not export, wrap, derive, change, share or delete it.
     pub shared: BTreeSet<UserId>,
     /// Approvals for wrap, unwrap, share, unshare and attributes; below 2: none.
@@ -15,7 +15,7 @@ pub struct Access {
     pub use_quorum: u32,
 }
 
-impl Access {
+impl KeyPermissions {
     /// Whether it equals the default.
     pub(crate) fn is_plain(&self) -> bool {
         *self == Self::default()

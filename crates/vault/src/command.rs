@@ -5,11 +5,11 @@ use std::net::Ipv6Addr;
 
 use crate::quorum::{Approval, Service, SignerChange, SignerKey};
 use crate::rules::{Network, Rules, RulesChange};
-use crate::user_records::Transaction;
+use crate::user_records::RecordTransaction;
 use crate::{
-    Access, AuditHead, AuditPolicy, ClientId, Endorsement, Fingerprint, Handle, JoinPolicy,
-    LogIndex, LoginId, Member, Meta, NodeId, ObjectId, PasswordVerifier, Personality, Quota, Role,
-    SecurityDomain, Signer, User, UserId,
+    AuditHead, AuditPolicy, ClientId, Endorsement, Fingerprint, Handle, JoinPolicy, KeyPermissions,
+    LogIndex, LoginId, Member, NodeId, ObjectId, ObjectMetadata, PasswordVerifier, Personality,
+    Quota, Role, SecurityDomain, Signer, User, UserId,
 };
 
 /// The authority behind an entry. `authorise` runs on it again when it is applied.
@@ -181,7 +181,7 @@ pub enum Command {
         /// The object's version that the proposer saw: refused if it has changed.
         version: u64,
         /// The new metadata, made by [`crate::attributes::change`] and checked again when applied.
-        meta: Meta,
+        meta: ObjectMetadata,
     },
     /// A new member of the cluster (`System`): the first one, one that the join policy lets in, or one
     /// that rejoins because it fell behind what it once knew.
@@ -364,7 +364,7 @@ pub enum Command {
         /// In order of their handles.
         objects: Vec<NewObject>,
         /// The access to each such key.
-        access: Access,
+        access: KeyPermissions,
     },
     /// Lets a crypto user use a key, or no longer.
     ShareObject {
@@ -409,7 +409,7 @@ pub enum Command {
         /// The key.
         object: NewObject,
         /// The users who share it.
-        access: Access,
+        access: KeyPermissions,
         /// Its policy and tags.
         rules: Box<Rules>,
     },
@@ -436,7 +436,7 @@ pub enum Command {
     /// Changes a crypto user's records, and makes or destroys their keys (that user).
     WriteRecords {
         /// The conditions and the changes.
-        transaction: Transaction,
+        transaction: RecordTransaction,
     },
     /// Carries out the actions that are due for a user's record (`System`).
     RunSchedule {
@@ -492,7 +492,7 @@ pub struct NewObject {
     /// The owner.
     pub owner: UserId,
     /// Metadata.
-    pub meta: Meta,
+    pub meta: ObjectMetadata,
     /// Key material and immutable attributes, sealed under the masking key.
     pub blob: Vec<u8>,
 }
@@ -530,7 +530,7 @@ pub enum Outcome {
 
 /// A write that keeps the disk equal to memory after an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum StateChange {
     /// Put a record: its key, and its value as [`crate::codec`] encodes it.
     Put {
         /// See [`crate::codec`].

@@ -26,12 +26,12 @@ pub fn schedule_by(scheduler: Option<Rc<dyn Scheduler>>) {
 
 /// A condition to wait for.
 #[derive(Debug, Default)]
-pub struct Gate {
+pub struct WaitCondition {
     lock: Mutex<()>,
     moved: Condvar,
 }
 
-impl Gate {
+impl WaitCondition {
     /// A gate at which nobody waits.
     #[must_use]
     pub const fn new() -> Self {
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn who_waits_goes_on_when_told() {
-        let (gate, open) = (Gate::new(), AtomicBool::new(false));
+        let (gate, open) = (WaitCondition::new(), AtomicBool::new(false));
         assert!(!gate.wait(Duration::ZERO, || open.load(Ordering::Acquire)));
         std::thread::scope(|scope| {
             let wait = || gate.wait(Duration::from_secs(60), || open.load(Ordering::Acquire));
@@ -92,7 +92,7 @@ mod tests {
         }
         let waits = std::thread::spawn(|| {
             schedule_by(Some(Rc::new(Never)));
-            Gate::new().wait(Duration::from_secs(3600), || false)
+            WaitCondition::new().wait(Duration::from_secs(3600), || false)
         });
         assert!(waits.join().is_ok_and(|ready| !ready));
     }

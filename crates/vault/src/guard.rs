@@ -10,7 +10,7 @@ use std::cell::Cell;
 
 /// One guard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Guard {
+pub enum AttackGuard {
     /// The value of a sensitive or unextractable key is not read.
     Sensitive,
     /// A key whose CKA_EXTRACTABLE is false is not wrapped.
@@ -40,25 +40,25 @@ thread_local! {
 
 /// Whether a guard is active. It always is, except in its own test.
 #[must_use]
-pub fn stands(guard: Guard) -> bool {
+pub fn stands(guard: AttackGuard) -> bool {
     TAKEN_AWAY.get() & bit(guard) == 0
 }
 
 /// Runs `attack` on this thread without a guard. For tests.
-pub fn without<T>(guard: Guard, attack: impl FnOnce() -> T) -> T {
-    struct PutBack(u32);
-    impl Drop for PutBack {
+pub fn without<T>(guard: AttackGuard, attack: impl FnOnce() -> T) -> T {
+    struct RestoreOnDrop(u32);
+    impl Drop for RestoreOnDrop {
         fn drop(&mut self) {
             TAKEN_AWAY.set(self.0);
         }
     }
     let before = TAKEN_AWAY.get();
-    let _put_back = PutBack(before);
+    let _put_back = RestoreOnDrop(before);
     TAKEN_AWAY.set(before | bit(guard));
     attack()
 }
 
-const fn bit(guard: Guard) -> u32 {
+const fn bit(guard: AttackGuard) -> u32 {
     1 << guard as u32
 }
 
@@ -68,15 +68,15 @@ mod tests {
 
     #[test]
     fn a_guard_is_away_for_one_closure_on_one_thread() {
-        let elsewhere = || std::thread::spawn(|| stands(Guard::OneWay)).join().unwrap();
-        without(Guard::OneWay, || {
-            assert!(!stands(Guard::OneWay));
-            assert!(stands(Guard::Sensitive));
+        let elsewhere = || std::thread::spawn(|| stands(AttackGuard::OneWay)).join().unwrap();
+        without(AttackGuard::OneWay, || {
+            assert!(!stands(AttackGuard::OneWay));
+            assert!(stands(AttackGuard::Sensitive));
             assert!(elsewhere());
         });
-        assert!(stands(Guard::OneWay));
-        let panics = || without(Guard::OneWay, || panic!("on purpose"));
+        assert!(stands(AttackGuard::OneWay));
+        let panics = || without(AttackGuard::OneWay, || panic!("on purpose"));
         assert!(std::panic::catch_unwind(panics).is_err());
-        assert!(stands(Guard::OneWay));
+        assert!(stands(AttackGuard::OneWay));
     }
 }

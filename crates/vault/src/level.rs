@@ -94,7 +94,7 @@ pub(crate) fn check_knows(member: &Member, level: u32) -> Result<(), Refusal> {
 mod tests {
     use super::*;
     use crate::testing::members::{member, witness};
-    use crate::testing::{World, ckr};
+    use crate::testing::{TestVault, ckr};
     use crate::{Actor, Command, NodeId, Outcome};
 
     fn update(node: u64, level: u32) -> Command {
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn a_level_is_raised_when_every_hsm_knows_it_and_never_lowered() {
-        let mut world = World::cluster(3);
+        let mut world = TestVault::cluster(3);
         assert!(world.add(witness(9)).is_ok());
         let raise = |level| Command::RaiseLevel { level };
         for node in 1..=2 {
@@ -135,12 +135,12 @@ mod tests {
     #[test]
     fn a_token_keeps_its_serial_number_when_its_first_hsm_goes() {
         let remove = |node| Command::RemoveMember { node: NodeId(node), receipt: true };
-        let mut begun = World::cloudhsm();
+        let mut begun = TestVault::cloudhsm();
         for number in 1..=3 {
             assert!(begun.add(Member { level: 1, ..member(number) }).is_ok());
         }
         assert_eq!(begun.state.level(), 1, "as its first HSM knows it");
-        let mut raised = World::cluster(3);
+        let mut raised = TestVault::cluster(3);
         raised.must(Actor::System, remove(1));
         assert_eq!(raised.state.serial_number(), Some("hsm-2"));
         for node in 2..=3 {
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn who_joins_knows_the_clusters_level() {
-        let mut world = World::cluster(1);
+        let mut world = TestVault::cluster(1);
         world.must(Actor::System, update(1, 1));
         world.must(Actor::System, Command::RaiseLevel { level: 1 });
         assert_eq!(ckr(world.add(member(2))), CKR_ACTION_PROHIBITED);

@@ -1,7 +1,7 @@
 //! The HSM's replicated state as a pure state machine: users, logins, objects, attributes,
 //! and which HSMs are its members.
 //!
-//! In: one [`Entry`] at a time, in log order. Out: an [`Outcome`] or a [`Refusal`], and the [`Change`]s that make the
+//! In: one [`Entry`] at a time, in log order. Out: an [`Outcome`] or a [`Refusal`], and the [`StateChange`]s that make the
 //! state on disk equal to the one in memory. The same entries give the same state on every HSM, so there is no I/O
 //! here, no clock, no randomness and no thread: the proposer puts random values and times into the entry.
 //!
@@ -44,20 +44,20 @@ mod testing;
 mod user;
 pub mod user_records;
 
-pub use access::Access;
+pub use access::KeyPermissions;
 pub use audit::{AuditHead, AuditPolicy};
 pub use authorise::{Action, Principal};
-pub use command::{Actor, Change, Command, Entry, NewObject, Outcome};
-pub use gate::Gate;
+pub use command::{Actor, Command, Entry, NewObject, Outcome, StateChange};
+pub use gate::WaitCondition;
 pub use ids::{ClientId, Handle, LogIndex, LoginId, NodeId, ObjectId, UserId};
 pub use level::LEVEL;
 pub use member::{Endorsement, Fingerprint, JoinPolicy, JoinRequest, Member};
-pub use object::{Flags, Meta, Object};
+pub use object::{AttributeFlags, Object, ObjectMetadata};
 pub use quota::Quota;
 pub use refusal::Refusal;
-pub use replicator::{Committed, Contact, ReplicationError, Replicator, SharedState};
-pub use restore::Difference;
-pub use salvage::{Loss, Unsalvageable};
-pub use security_domain::{Holder, SecurityDomain};
+pub use replicator::{CommittedEntry, MajorityContact, ReplicationError, Replicator, SharedState};
+pub use restore::RestoreDifference;
+pub use salvage::{SalvageError, SalvageLoss};
+pub use security_domain::{SecurityDomain, ShareHolder};
 pub use state::{Personality, Phase, State};
 pub use user::{Login, PasswordVerifier, Role, Signer, User};

@@ -7,11 +7,11 @@ use crate::{Handle, ObjectId, UserId};
 
 /// The boolean attributes of an object, one bit each.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Flags(pub u32);
+pub struct AttributeFlags(pub u32);
 
 macro_rules! flags {
     ($($(#[$doc:meta])* $name:ident = $bit:expr,)+) => {
-        impl Flags {
+        impl AttributeFlags {
             $($(#[$doc])* pub const $name: Self = Self(1 << $bit);)+
         }
     };
@@ -68,7 +68,7 @@ flags! {
     DECAPSULATE = 23,
 }
 
-impl Flags {
+impl AttributeFlags {
     /// All bits that have a meaning.
     pub const ALL: Self = Self((1 << 24) - 1);
 
@@ -88,7 +88,7 @@ impl Flags {
     }
 }
 
-impl std::ops::BitOr for Flags {
+impl std::ops::BitOr for AttributeFlags {
     type Output = Self;
 
     fn bitor(self, other: Self) -> Self {
@@ -98,13 +98,13 @@ impl std::ops::BitOr for Flags {
 
 /// An object's unsealed metadata. At most about 500 bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Meta {
+pub struct ObjectMetadata {
     /// CKA_CLASS (CKO_…).
     pub class: u64,
     /// CKA_KEY_TYPE (CKK_…) of a key, CKA_CERTIFICATE_TYPE of a certificate, else `None`.
     pub key_type: Option<u64>,
     /// The boolean attributes.
-    pub flags: Flags,
+    pub flags: AttributeFlags,
     /// CKA_LABEL.
     pub label: Vec<u8>,
     /// CKA_ID.
@@ -119,10 +119,10 @@ pub struct Meta {
     pub more: BTreeMap<u64, Vec<u8>>,
 }
 
-impl Meta {
+impl ObjectMetadata {
     /// The first part that is outside its limit, named; `None` if all are within.
     pub(crate) fn over_limit(&self) -> Option<&'static str> {
-        if self.flags.0 & !Flags::ALL.0 != 0 {
+        if self.flags.0 & !AttributeFlags::ALL.0 != 0 {
             Some("flags")
         } else if self.label.len() > LABEL_BYTES_MAX {
             Some("label")
@@ -150,5 +150,5 @@ pub struct Object {
     /// Rises with each change of `meta`: caches compare it.
     pub version: u64,
     /// Metadata.
-    pub meta: Meta,
+    pub meta: ObjectMetadata,
 }

@@ -3,7 +3,7 @@
 use cryptoki_sys::{CKO_PRIVATE_KEY, CKO_PUBLIC_KEY, CKO_SECRET_KEY, CKR_DEVICE_MEMORY};
 
 use crate::limits::{OBJECTS_MAX, USERS_MAX};
-use crate::{Meta, Refusal, State};
+use crate::{ObjectMetadata, Refusal, State};
 
 /// A cluster's quota. 0 means the limit in [`crate::limits`]. Lowering it deletes nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl State {
     /// CKR_DEVICE_MEMORY.
     pub(crate) fn has_room_for<'a>(
         &self,
-        new: impl Iterator<Item = &'a Meta>,
+        new: impl Iterator<Item = &'a ObjectMetadata>,
     ) -> Result<(), Refusal> {
         let full = |words: String| Err(Refusal::new(CKR_DEVICE_MEMORY, words));
         let new: Vec<u64> = new.map(|meta| meta.class).collect();
@@ -76,15 +76,16 @@ mod tests {
     use cryptoki_sys::CKR_FUNCTION_FAILED;
 
     use super::*;
-    use crate::testing::{World, aes, ckr, create_user, public_key};
-    use crate::{Actor, Command, Flags, Handle, Personality, Role};
+    use crate::testing::{TestVault, aes, ckr, create_user, public_key};
+    use crate::{Actor, AttributeFlags, Command, Handle, Personality, Role};
 
     #[test]
     fn a_quota_holds_for_what_is_new() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let (admin, alice) = (world.admin(), world.crypto_user("alice"));
-        let key = |world: &mut World| world.creation(alice, aes(Personality::CloudHsm));
-        let public = |world: &mut World| world.creation(alice, public_key(Flags::VERIFY));
+        let key = |world: &mut TestVault| world.creation(alice, aes(Personality::CloudHsm));
+        let public =
+            |world: &mut TestVault| world.creation(alice, public_key(AttributeFlags::VERIFY));
         for _ in 0..3 {
             world.object(alice, aes(Personality::CloudHsm));
         }

@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
-use crate::{Entry, Gate, LogIndex, ObjectId, Outcome, Refusal, State};
+use crate::{Entry, LogIndex, ObjectId, Outcome, Refusal, State, WaitCondition};
 
 /// A committed entry: on disk on a majority and applied here.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Committed {
+pub struct CommittedEntry {
     /// Its number.
     pub index: LogIndex,
     /// Its result. A refusal is committed too: a retry gets the same answer.
@@ -39,7 +39,7 @@ pub enum ReplicationError {
 
 /// Whether an HSM is in touch with the majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Contact {
+pub enum MajorityContact {
     /// A leader was heard within a second; on the leader, a majority was.
     Connected,
     /// No such contact.
@@ -55,7 +55,7 @@ pub trait Replicator: Send + Sync {
     ///
     /// # Errors
     /// If nothing was committed, or it is not known.
-    fn propose(&self, entry: Entry) -> Result<Committed, ReplicationError>;
+    fn propose(&self, entry: Entry) -> Result<CommittedEntry, ReplicationError>;
 
     /// Waits until every entry committed before the call is applied here.
     ///
@@ -73,8 +73,8 @@ pub trait Replicator: Send + Sync {
     fn blob(&self, id: ObjectId) -> Result<Option<Vec<u8>>, ReplicationError>;
 
     /// Whether this HSM is in touch with the majority.
-    fn contact(&self) -> Contact {
-        Contact::Connected
+    fn contact(&self) -> MajorityContact {
+        MajorityContact::Connected
     }
 
     /// The leader's HSM id, if one is known: for messages.
@@ -105,7 +105,7 @@ pub trait Replicator: Send + Sync {
 pub struct SharedState {
     state: RwLock<State>,
     durable: AtomicU64,
-    published: Gate,
+    published: WaitCondition,
 }
 
 impl SharedState {
@@ -113,7 +113,7 @@ impl SharedState {
     #[must_use]
     pub fn new(state: State) -> Self {
         let durable = AtomicU64::new(state.applied().0);
-        Self { state: RwLock::new(state), durable, published: Gate::new() }
+        Self { state: RwLock::new(state), durable, published: WaitCondition::new() }
     }
 
     /// The last entry that is applied and on disk. Wait-free: an authorisation at this index holds until it rises.

@@ -4,8 +4,8 @@
 
 use aws_lc_rs::digest::{Context, SHA256};
 
-use crate::codec::Key;
-use crate::state::{Audit, Members, Replies};
+use crate::codec::RecordKey;
+use crate::state::{AuditState, MemberTable, ReplyCache};
 use crate::{Handle, Member, NodeId, Object, Role, State};
 
 /// A restored cluster gives no handle that a later key of its source may have had: a program that remembers one finds
@@ -14,7 +14,7 @@ pub(crate) const HANDLES_LEFT_OUT: u64 = 1 << 20;
 
 /// The things that a restore would bring back, and those that it would lose.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Difference {
+pub struct RestoreDifference {
     /// Users of the old state that are gone by now.
     pub users_back: Vec<(String, Role)>,
     /// Users whose old password would work again.
@@ -36,12 +36,12 @@ impl State {
         let serial_number = self.serial_number().map(str::to_owned);
         self.logins.clear();
         self.quorum.tokens.clear();
-        self.replies = Replies::default();
-        self.audit = Audit { policy: self.audit.policy, ..Audit::default() };
+        self.replies = ReplyCache::default();
+        self.audit = AuditState { policy: self.audit.policy, ..AuditState::default() };
         let node = Self::FIRST_NODE;
         let level = first.level;
         let revoked = std::mem::take(&mut self.members.revoked);
-        self.members = Members { revoked, ..Members::default() };
+        self.members = MemberTable { revoked, ..MemberTable::default() };
         self.members.present.insert(node, Member { node, ..first });
         self.progress.next_node = NodeId(node.0 + 1);
         self.skip_lost_handles();
@@ -69,7 +69,7 @@ impl State {
     #[must_use]
     pub fn lasting_digest(&self) -> [u8; 32] {
         let mut context = Context::new(&SHA256);
-        for (key, value) in self.records().filter(|(key, _)| Key::is_lasting(key)) {
+        for (key, value) in self.records().filter(|(key, _)| RecordKey::is_lasting(key)) {
             for part in [&key, &value] {
                 context.update(&(part.len() as u64).to_be_bytes());
                 context.update(part);
@@ -82,7 +82,7 @@ impl State {
 
     /// The differences that restoring `old` would make.
     #[must_use]
-    pub fn if_restored(&self, old: &Self) -> Difference {
+    pub fn if_restored(&self, old: &Self) -> RestoreDifference {
         let users = |of: &Self, not_in: &Self| -> Vec<(String, Role)> {
             let gone = of.users().filter(|user| not_in.user(user.id).is_none());
             gone.map(|user| (user.name.clone(), user.role)).collect()
@@ -91,7 +91,7 @@ impl State {
             let now = self.user(user.id);
             now.is_some_and(|now| now.verifier != user.verifier) && user.verifier.is_some()
         });
-        Difference {
+        RestoreDifference {
             users_back: users(old, self),
             passwords_back: changed.map(|user| (user.name.clone(), user.role)).collect(),
             users_lost: users(self, old),
@@ -114,19 +114,19 @@ impl State {
 mod tests {
     use super::*;
     use crate::testing::members::member;
-    use crate::testing::{World, aes, create_user, verifier};
+    use crate::testing::{TestVault, aes, create_user, verifier};
     use crate::{Actor, Command, Personality};
 
     /// The state as a store has it.
-    fn copy(world: &World) -> State {
+    fn copy(world: &TestVault) -> State {
         let mut copy = State::new();
         world.state.records().for_each(|(key, value)| copy.load(&key, &value).unwrap());
         copy.finish_load().unwrap();
         copy
     }
 
-    fn filled() -> (World, Actor, Actor, Handle) {
-        let mut world = World::cluster(3);
+    fn filled() -> (TestVault, Actor, Actor, Handle) {
+        let mut world = TestVault::cluster(3);
         let admin = world.admin();
         let alice = world.crypto_user("alice");
         let key = world.object(alice, aes(Personality::CloudHsm));
@@ -170,7 +170,7 @@ mod tests {
     fn what_would_come_back_is_told() {
         let (mut world, admin, alice, key) = filled();
         let old = copy(&world);
-        assert_eq!(world.state.if_restored(&old), Difference::default());
+        assert_eq!(world.state.if_restored(&old), RestoreDifference::default());
         world.must(alice, Command::DestroyObject { handle: key });
         let new = world.object(alice, aes(Personality::CloudHsm));
         world.must(admin, create_user("bob", Role::CryptoUser));

@@ -18,7 +18,7 @@ use crate::limits::{
     PERIOD_SECONDS_MAX, POLICY_MECHANISMS_MAX, POLICY_NETWORKS_MAX, ROTATION_SECONDS_MAX,
     ROTATION_SECONDS_MIN, TAG_KEY_BYTES_MAX, TAG_VALUE_BYTES_MAX, TAGS_MAX,
 };
-use crate::{Flags, Handle, LogIndex, Meta, Refusal};
+use crate::{AttributeFlags, Handle, LogIndex, ObjectMetadata, Refusal};
 
 /// The version of a key, as an attribute (CK_ULONG; from 1). In a search: just this version, and with an
 /// empty value all of them. The wire's `vendor` module has the same number.
@@ -32,24 +32,24 @@ const MATERIAL: [u64; 6] =
     [CKA_UNIQUE_ID, CKA_VALUE, CKA_CHECK_VALUE, CKA_MODULUS, CKA_EC_POINT, CKA_PUBLIC_KEY_INFO];
 
 /// Uses that protect something new. An expired key does none of them, and still opens existing data.
-const PROTECTS: Flags = Flags(
-    Flags::SIGN.0
-        | Flags::SIGN_RECOVER.0
-        | Flags::ENCRYPT.0
-        | Flags::WRAP.0
-        | Flags::DERIVE.0
-        | Flags::ENCAPSULATE.0,
+const PROTECTS: AttributeFlags = AttributeFlags(
+    AttributeFlags::SIGN.0
+        | AttributeFlags::SIGN_RECOVER.0
+        | AttributeFlags::ENCRYPT.0
+        | AttributeFlags::WRAP.0
+        | AttributeFlags::DERIVE.0
+        | AttributeFlags::ENCAPSULATE.0,
 );
 
 /// A key's policy, tags and version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
     /// How it may be used.
-    pub policy: Policy,
+    pub policy: KeyPolicy,
     /// By name.
     pub tags: BTreeMap<String, String>,
     /// `None` for a key that has only ever had one version.
-    pub version: Option<Version>,
+    pub version: Option<KeyVersion>,
     /// A new version is made after this many seconds; 0: never by itself.
     pub rotate_every_s: u64,
     /// When the next version is due, in applied time; 0 if none is.
@@ -58,7 +58,7 @@ pub struct Rules {
 
 /// A key's version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Version {
+pub struct KeyVersion {
     /// The handle that the first version has, or had.
     pub first: Handle,
     /// Counted from 1.
@@ -69,7 +69,7 @@ pub struct Version {
 
 /// How a key may be used. Empty and 0 mean no limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Policy {
+pub struct KeyPolicy {
     /// CKM_ numbers.
     pub mechanisms: BTreeSet<u64>,
     /// No use before this time, in milliseconds since 1970.
@@ -83,12 +83,12 @@ pub struct Policy {
     /// Uses altogether, from when this was set.
     pub uses_max: u64,
     /// Uses in each period.
-    pub rate: Rate,
+    pub rate: RateLimit,
 }
 
 /// A limit on uses per period. Each period begins with its first use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Rate {
+pub struct RateLimit {
     /// Uses; 0 for no limit.
     pub uses: u64,
     /// The period.
@@ -104,11 +104,11 @@ pub struct Network {
 
 /// A key use, as a policy sees it.
 #[derive(Clone, Copy, Debug)]
-pub struct Asked {
+pub struct KeyUseRequest {
     /// CKM_…
     pub mechanism: u64,
     /// The kind of use.
-    pub flag: Flags,
+    pub flag: AttributeFlags,
     /// Now, in milliseconds since 1970.
     pub now_ms: u64,
     /// The client's address, if known.
@@ -118,20 +118,20 @@ pub struct Asked {
 /// A change to a key's rules. `None` keeps a value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RulesChange {
-    /// As [`Policy::mechanisms`].
+    /// As [`KeyPolicy::mechanisms`].
     pub mechanisms: Option<BTreeSet<u64>>,
-    /// As [`Policy::not_before_ms`].
+    /// As [`KeyPolicy::not_before_ms`].
     pub not_before_ms: Option<u64>,
-    /// As [`Policy::not_after_ms`].
+    /// As [`KeyPolicy::not_after_ms`].
     pub not_after_ms: Option<u64>,
-    /// As [`Policy::expires_ms`].
+    /// As [`KeyPolicy::expires_ms`].
     pub expires_ms: Option<u64>,
-    /// As [`Policy::networks`].
+    /// As [`KeyPolicy::networks`].
     pub networks: Option<BTreeSet<Network>>,
-    /// As [`Policy::uses_max`]; the count restarts.
+    /// As [`KeyPolicy::uses_max`]; the count restarts.
     pub uses_max: Option<u64>,
-    /// As [`Policy::rate`]; the count restarts.
-    pub rate: Option<Rate>,
+    /// As [`KeyPolicy::rate`]; the count restarts.
+    pub rate: Option<RateLimit>,
     /// As [`Rules::rotate_every_s`].
     pub rotate_every_s: Option<u64>,
     /// Tags to set.
@@ -142,7 +142,7 @@ pub struct RulesChange {
 
 /// The uses of a limited key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Ledger {
+pub struct UseLedger {
     /// The entry that set the limits. Earlier leases are void.
     pub since: LogIndex,
     /// Uses that HSMs have taken and not given back.
@@ -152,12 +152,12 @@ pub struct Ledger {
     /// Uses taken in it.
     pub period_leased: u64,
     /// Blocks that may still be given back, by the entry that leased it.
-    pub leases: BTreeMap<LogIndex, Lease>,
+    pub leases: BTreeMap<LogIndex, UseLease>,
 }
 
 /// A block of uses that one HSM has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lease {
+pub struct UseLease {
     /// The number of uses.
     pub uses: u64,
     /// Their period.
@@ -202,7 +202,7 @@ impl Network {
     }
 }
 
-impl Policy {
+impl KeyPolicy {
     /// Whether uses are counted.
     #[must_use]
     pub fn is_limited(&self) -> bool {
@@ -213,7 +213,7 @@ impl Policy {
     ///
     /// # Errors
     /// CKR_MECHANISM_INVALID, CKR_KEY_FUNCTION_NOT_PERMITTED.
-    pub fn check(&self, asked: &Asked) -> Result<(), Refusal> {
+    pub fn check(&self, asked: &KeyUseRequest) -> Result<(), Refusal> {
         if !self.mechanisms.is_empty() && !self.mechanisms.contains(&asked.mechanism) {
             return Err(Refusal::new(
                 CKR_MECHANISM_INVALID,
@@ -342,16 +342,16 @@ impl Rules {
     }
 }
 
-impl Ledger {
+impl UseLedger {
     /// How many uses are left to lease at a time.
     #[must_use]
-    pub fn left(&self, policy: &Policy, now_ms: u64) -> u64 {
+    pub fn left(&self, policy: &KeyPolicy, now_ms: u64) -> u64 {
         let altogether = match policy.uses_max {
             0 => u64::MAX,
             max => max.saturating_sub(self.leased),
         };
         let in_period = match policy.rate {
-            Rate { uses: 0, .. } => u64::MAX,
+            RateLimit { uses: 0, .. } => u64::MAX,
             rate if self.is_over(rate, now_ms) => rate.uses,
             rate => rate.uses.saturating_sub(self.period_leased),
         };
@@ -359,17 +359,17 @@ impl Ledger {
     }
 
     /// Whether the present period has ended.
-    pub(crate) fn is_over(&self, rate: Rate, now_ms: u64) -> bool {
+    pub(crate) fn is_over(&self, rate: RateLimit, now_ms: u64) -> bool {
         now_ms >= self.period_end_ms(rate)
     }
 
-    pub(crate) fn period_end_ms(&self, rate: Rate) -> u64 {
+    pub(crate) fn period_end_ms(&self, rate: RateLimit) -> u64 {
         self.period_ms.saturating_add(rate.seconds.saturating_mul(1000))
     }
 }
 
 /// Whether an object is a key, and so can have rules.
-pub(crate) fn is_key(meta: &Meta) -> bool {
+pub(crate) fn is_key(meta: &ObjectMetadata) -> bool {
     matches!(meta.class, CKO_SECRET_KEY | CKO_PUBLIC_KEY | CKO_PRIVATE_KEY)
 }
 
@@ -390,8 +390,8 @@ mod tests {
         Network::new(text.parse().expect("an address"), prefix).expect("a prefix")
     }
 
-    fn asked(flag: Flags, now_ms: u64, client: &str) -> Asked {
-        Asked { mechanism: 1, flag, now_ms, client: client.parse().ok() }
+    fn asked(flag: AttributeFlags, now_ms: u64, client: &str) -> KeyUseRequest {
+        KeyUseRequest { mechanism: 1, flag, now_ms, client: client.parse().ok() }
     }
 
     #[test]
@@ -411,11 +411,22 @@ mod tests {
 
     #[test]
     fn an_expired_key_opens_what_there_is_and_protects_nothing_new() {
-        let policy = Policy { expires_ms: 100, ..Policy::default() };
-        for flag in [Flags::DECRYPT, Flags::VERIFY, Flags::UNWRAP, Flags::DECAPSULATE] {
+        let policy = KeyPolicy { expires_ms: 100, ..KeyPolicy::default() };
+        for flag in [
+            AttributeFlags::DECRYPT,
+            AttributeFlags::VERIFY,
+            AttributeFlags::UNWRAP,
+            AttributeFlags::DECAPSULATE,
+        ] {
             assert!(policy.check(&asked(flag, 100, "")).is_ok());
         }
-        for flag in [Flags::SIGN, Flags::ENCRYPT, Flags::WRAP, Flags::DERIVE, Flags::ENCAPSULATE] {
+        for flag in [
+            AttributeFlags::SIGN,
+            AttributeFlags::ENCRYPT,
+            AttributeFlags::WRAP,
+            AttributeFlags::DERIVE,
+            AttributeFlags::ENCAPSULATE,
+        ] {
             assert!(policy.check(&asked(flag, 99, "")).is_ok());
             let refused = policy.check(&asked(flag, 100, "")).expect_err("expired");
             assert_eq!(refused.ckr, CKR_KEY_FUNCTION_NOT_PERMITTED);
@@ -424,30 +435,31 @@ mod tests {
 
     #[test]
     fn a_policy_says_when_where_and_by_which_mechanism() {
-        let policy = Policy {
+        let policy = KeyPolicy {
             mechanisms: [1, 2].into(),
             not_before_ms: 10,
             not_after_ms: 20,
             networks: [network("10.0.0.0", 8)].into(),
-            ..Policy::default()
+            ..KeyPolicy::default()
         };
-        let good = asked(Flags::DECRYPT, 10, "10.0.0.1");
+        let good = asked(AttributeFlags::DECRYPT, 10, "10.0.0.1");
         assert!(policy.check(&good).is_ok());
-        assert!(policy.check(&Asked { now_ms: 9, ..good }).is_err());
-        assert!(policy.check(&Asked { now_ms: 20, ..good }).is_err());
-        assert!(policy.check(&Asked { client: None, ..good }).is_err());
-        assert!(policy.check(&asked(Flags::DECRYPT, 10, "192.0.2.1")).is_err());
-        let other = policy.check(&Asked { mechanism: 3, ..good }).expect_err("not named");
+        assert!(policy.check(&KeyUseRequest { now_ms: 9, ..good }).is_err());
+        assert!(policy.check(&KeyUseRequest { now_ms: 20, ..good }).is_err());
+        assert!(policy.check(&KeyUseRequest { client: None, ..good }).is_err());
+        assert!(policy.check(&asked(AttributeFlags::DECRYPT, 10, "192.0.2.1")).is_err());
+        let other = policy.check(&KeyUseRequest { mechanism: 3, ..good }).expect_err("not named");
         assert_eq!(other.ckr, CKR_MECHANISM_INVALID);
     }
 
     #[test]
     fn what_is_left_is_the_lesser_of_both_limits() {
-        let rate = Rate { uses: 5, seconds: 1 };
-        let policy = Policy { uses_max: 8, rate, ..Policy::default() };
-        let ledger = Ledger { leased: 5, period_leased: 4, period_ms: 1000, ..Ledger::default() };
+        let rate = RateLimit { uses: 5, seconds: 1 };
+        let policy = KeyPolicy { uses_max: 8, rate, ..KeyPolicy::default() };
+        let ledger =
+            UseLedger { leased: 5, period_leased: 4, period_ms: 1000, ..UseLedger::default() };
         assert_eq!(ledger.left(&policy, 1999), 1);
         assert_eq!(ledger.left(&policy, 2000), 3);
-        assert_eq!(Ledger::default().left(&Policy::default(), 0), u64::MAX);
+        assert_eq!(UseLedger::default().left(&KeyPolicy::default(), 0), u64::MAX);
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::codec::Key;
+use crate::codec::RecordKey;
 use crate::restore::HANDLES_LEFT_OUT;
 use crate::{Handle, LogIndex, LoginId, NodeId, ObjectId, Role, State, UserId};
 
@@ -16,14 +16,14 @@ const SEQUENCES_TRIED: u64 = 1024;
 
 /// Something that a salvaged store lacks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Loss {
+pub struct SalvageLoss {
     /// Each missing thing with its reason, in words.
     pub what: String,
     /// A lost object's label, if known. Kept apart because audit logs hold no labels.
     pub label: Vec<u8>,
 }
 
-impl Loss {
+impl SalvageLoss {
     /// A loss without a label.
     pub fn of(what: impl Into<String>) -> Self {
         Self { what: what.into(), label: Vec::new() }
@@ -32,11 +32,11 @@ impl Loss {
 
 /// The reason why no part of a state is safe to keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Unsalvageable(pub &'static str);
+pub struct SalvageError(pub &'static str);
 
 /// The items to remove.
 #[derive(Default)]
-struct Casualties {
+struct DamagedItems {
     /// The lost users, each with the reason.
     users: BTreeMap<UserId, &'static str>,
     objects: BTreeMap<Handle, &'static str>,
@@ -58,19 +58,19 @@ impl State {
         damaged: usize,
         is_damaged: impl Fn(&[u8]) -> bool,
         mut has_body: impl FnMut(ObjectId) -> bool,
-    ) -> Result<Vec<Loss>, Unsalvageable> {
+    ) -> Result<Vec<SalvageLoss>, SalvageError> {
         self.objects.loaded();
-        if is_damaged(&Key::Progress.to_bytes()) {
+        if is_damaged(&RecordKey::Progress.to_bytes()) {
             self.restart_counters(applied);
         }
         let keys = self.possible_keys().filter(|key| is_damaged(&key.to_bytes()));
-        let keys: Vec<Key> = keys.take(damaged).collect();
+        let keys: Vec<RecordKey> = keys.take(damaged).collect();
         if keys.len() < damaged {
-            return Err(Unsalvageable(
+            return Err(SalvageError(
                 "a damaged record can't be identified, and may have restricted any key",
             ));
         }
-        let mut lost = Casualties::default();
+        let mut lost = DamagedItems::default();
         for key in keys {
             self.account_for(key, &mut lost)?;
         }
@@ -83,7 +83,7 @@ impl State {
         }
         let losses = self.remove(lost);
         if self.applied() != applied || self.check_consistency().is_err() {
-            return Err(Unsalvageable("the intact records contradict one another"));
+            return Err(SalvageError("the intact records contradict one another"));
         }
         Ok(losses)
     }
@@ -101,78 +101,99 @@ impl State {
     }
 
     /// The record keys that follow from the counters and the intact records, each once.
-    fn possible_keys(&self) -> impl Iterator<Item = Key> {
+    fn possible_keys(&self) -> impl Iterator<Item = RecordKey> {
         let single = [
-            Key::Progress,
-            Key::Cluster,
-            Key::Topology,
-            Key::AuditPolicy,
-            Key::Quorum,
-            Key::Mtls,
-            Key::SecurityDomain,
+            RecordKey::Progress,
+            RecordKey::Cluster,
+            RecordKey::Topology,
+            RecordKey::AuditPolicy,
+            RecordKey::Quorum,
+            RecordKey::Mtls,
+            RecordKey::SecurityDomain,
         ];
         let of_node = |node| {
-            let sealed = (0..=self.secrets_epoch()).map(move |epoch| Key::Sealed(epoch, node));
-            sealed.chain([Key::Member(node), Key::AuditHead(node)])
+            let sealed =
+                (0..=self.secrets_epoch()).map(move |epoch| RecordKey::Sealed(epoch, node));
+            sealed.chain([RecordKey::Member(node), RecordKey::AuditHead(node)])
         };
         let of_object = |handle| {
-            [Key::Object, Key::Access, Key::Rules, Key::Ledger, Key::UserRecord]
-                .map(|key| key(handle))
+            [
+                RecordKey::Object,
+                RecordKey::Access,
+                RecordKey::Rules,
+                RecordKey::Ledger,
+                RecordKey::UserRecord,
+            ]
+            .map(|key| key(handle))
         };
         let of_clients = self.replies.iter().flat_map(|(client, record, _)| {
             let sequences = record.floor..record.floor.saturating_add(SEQUENCES_TRIED);
-            sequences.map(move |at| Key::Reply(client, at)).chain([Key::Client(client)])
+            sequences.map(move |at| RecordKey::Reply(client, at)).chain([RecordKey::Client(client)])
         });
         single
             .into_iter()
-            .chain((0..self.progress.next_user.0).map(UserId).map(Key::User))
+            .chain((0..self.progress.next_user.0).map(UserId).map(RecordKey::User))
             .chain((0..self.progress.next_node.0).map(NodeId).flat_map(of_node))
-            .chain((0..self.quorum.record.unwrap_or_default().next_token).map(Key::Token))
+            .chain((0..self.quorum.record.unwrap_or_default().next_token).map(RecordKey::Token))
             .chain((Handle::FIRST.0..self.progress.next_handle.0).map(Handle).flat_map(of_object))
             .chain(of_clients)
-            .chain((0..=self.applied().0).rev().map(LoginId).map(Key::Login))
+            .chain((0..=self.applied().0).rev().map(LoginId).map(RecordKey::Login))
     }
 
     /// Notes what the loss of one record costs.
-    fn account_for(&mut self, key: Key, lost: &mut Casualties) -> Result<(), Unsalvageable> {
+    fn account_for(&mut self, key: RecordKey, lost: &mut DamagedItems) -> Result<(), SalvageError> {
         match key {
-            Key::Cluster | Key::Topology | Key::Mtls | Key::Member(_) | Key::Revoked(_) => {
-                return Err(Unsalvageable(
+            RecordKey::Cluster
+            | RecordKey::Topology
+            | RecordKey::Mtls
+            | RecordKey::Member(_)
+            | RecordKey::Revoked(_) => {
+                return Err(SalvageError(
                     "a record of the cluster's identity, members or access rules is damaged",
                 ));
             }
-            Key::User(id) => _ = lost.users.insert(id, "the user's record is damaged"),
-            Key::Quorum => {
+            RecordKey::User(id) => _ = lost.users.insert(id, "the user's record is damaged"),
+            RecordKey::Quorum => {
                 let admins = self.users().filter(|user| user.role == Role::Admin);
                 lost.users.extend(admins.map(|user| (user.id, "the admins' quorum is damaged")));
                 self.quorum.tokens.clear();
             }
-            Key::Object(key) => _ = lost.objects.insert(key, "its record is damaged"),
-            Key::Access(key) => _ = lost.objects.insert(key, "its sharing and quorum are damaged"),
-            Key::Rules(key) => _ = lost.objects.insert(key, "its rules are damaged"),
-            Key::Ledger(key) => _ = lost.objects.insert(key, "its use counter is damaged"),
-            Key::Client(_) | Key::Reply(..) => {
+            RecordKey::Object(key) => _ = lost.objects.insert(key, "its record is damaged"),
+            RecordKey::Access(key) => {
+                _ = lost.objects.insert(key, "its sharing and quorum are damaged")
+            }
+            RecordKey::Rules(key) => _ = lost.objects.insert(key, "its rules are damaged"),
+            RecordKey::Ledger(key) => _ = lost.objects.insert(key, "its use counter is damaged"),
+            RecordKey::Client(_) | RecordKey::Reply(..) => {
                 self.replies.clear();
                 lost.others.insert("the replies kept for retries");
             }
-            Key::Progress => _ = lost.others.insert("the counters: new handles skip ahead"),
-            Key::Login(_) => _ = lost.others.insert("an open login"),
-            Key::Token(_) => _ = lost.others.insert("an unused quorum token"),
-            Key::Waiting(_) => _ = lost.others.insert("a request to join"),
-            Key::Sealed(..) => _ = lost.others.insert("a spare copy of the cluster's secrets"),
-            Key::AuditHead(_) => _ = lost.others.insert("the agreed end of an audit log"),
-            Key::AuditPolicy => _ = lost.others.insert("the audit policy: each use is recorded"),
-            Key::UserRecord(_) => _ = lost.others.insert("a KMS key, alias, grant or access key"),
-            Key::SecurityDomain => _ = lost.others.insert("the security domain: set it again"),
+            RecordKey::Progress => _ = lost.others.insert("the counters: new handles skip ahead"),
+            RecordKey::Login(_) => _ = lost.others.insert("an open login"),
+            RecordKey::Token(_) => _ = lost.others.insert("an unused quorum token"),
+            RecordKey::Waiting(_) => _ = lost.others.insert("a request to join"),
+            RecordKey::Sealed(..) => {
+                _ = lost.others.insert("a spare copy of the cluster's secrets")
+            }
+            RecordKey::AuditHead(_) => _ = lost.others.insert("the agreed end of an audit log"),
+            RecordKey::AuditPolicy => {
+                _ = lost.others.insert("the audit policy: each use is recorded")
+            }
+            RecordKey::UserRecord(_) => {
+                _ = lost.others.insert("a KMS key, alias, grant or access key")
+            }
+            RecordKey::SecurityDomain => {
+                _ = lost.others.insert("the security domain: set it again")
+            }
         }
         Ok(())
     }
 
-    fn remove(&mut self, lost: Casualties) -> Vec<Loss> {
-        let mut losses: Vec<Loss> = lost.others.into_iter().map(Loss::of).collect();
+    fn remove(&mut self, lost: DamagedItems) -> Vec<SalvageLoss> {
+        let mut losses: Vec<SalvageLoss> = lost.others.into_iter().map(SalvageLoss::of).collect();
         for (id, why) in lost.users {
             let name = self.user(id).map_or_else(|| id.0.to_string(), |user| user.name.clone());
-            losses.push(Loss::of(format!("user {name}: {why}")));
+            losses.push(SalvageLoss::of(format!("user {name}: {why}")));
             self.users.remove(id);
             self.logins.retain(|_, login| login.user != id);
             // They may carry the user's approval.
@@ -199,7 +220,7 @@ impl State {
         for (handle, why) in lost.objects {
             let label = self.objects.remove(handle).map(|object| object.meta.label);
             let what = format!("object {:#018x}: {why}", handle.0);
-            losses.push(Loss { what, label: label.unwrap_or_default() });
+            losses.push(SalvageLoss { what, label: label.unwrap_or_default() });
             self.accesses.remove(handle);
             self.rulebook.remove(handle);
             self.rulebook.remove_ledger(handle);

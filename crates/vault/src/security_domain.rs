@@ -19,12 +19,12 @@ pub struct SecurityDomain {
     /// The number of holders needed.
     pub threshold: u32,
     /// The holders of shares.
-    pub holders: Vec<Holder>,
+    pub holders: Vec<ShareHolder>,
 }
 
 /// Somebody who has a share.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Holder {
+pub struct ShareHolder {
     /// SubjectPublicKeyInfo, DER.
     pub public_key: Vec<u8>,
     /// The share, sealed to it.
@@ -43,7 +43,7 @@ impl SecurityDomain {
     /// The reason why it is invalid, if any.
     pub(crate) fn invalid(&self) -> Option<&'static str> {
         let within = |bytes: &[u8], max| !bytes.is_empty() && bytes.len() <= max;
-        let sound = |holder: &Holder| {
+        let sound = |holder: &ShareHolder| {
             within(&holder.public_key, HOLDER_KEY_BYTES_MAX)
                 && within(&holder.share, DOMAIN_SHARE_BYTES_MAX)
         };

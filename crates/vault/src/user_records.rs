@@ -7,7 +7,7 @@
 use crate::clock::ClusterTime;
 use crate::{Handle, LogIndex, NewObject, UserId};
 
-/// The refusal of a request whose [`Condition`]s no longer hold.
+/// The refusal of a request whose [`VersionCondition`]s no longer hold.
 pub const CKR_RECORD_CHANGED: u64 = cryptoki_sys::CKR_VENDOR_DEFINED | 0x5352_0001;
 
 /// One record.
@@ -22,7 +22,7 @@ pub struct UserRecord {
     /// The entry that changed it last.
     pub version: LogIndex,
     /// The part that the owner writes.
-    pub content: Content,
+    pub content: UserRecordContent,
     /// The running time before which the cluster does not delete it, whatever the wall clock says.
     pub ends_running_ms: u64,
     /// Its keys, by rising number.
@@ -31,7 +31,7 @@ pub struct UserRecord {
 
 /// The part of a record that a write replaces. Times are milliseconds since 1970.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Content {
+pub struct UserRecordContent {
     /// The record with which this one ends, or empty. A parent has no parent.
     pub parent: String,
     /// The front's own bytes.
@@ -64,26 +64,26 @@ pub struct HeldKey {
 }
 
 /// A record's name, and the version that it must have: 0 if it must not exist.
-pub type Condition = (String, LogIndex);
+pub type VersionCondition = (String, LogIndex);
 
 /// Changes that happen together or not at all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Transaction {
+pub struct RecordTransaction {
     /// All must hold.
-    pub conditions: Vec<Condition>,
+    pub conditions: Vec<VersionCondition>,
     /// Records to make or replace, parents before their children.
-    pub puts: Vec<Put>,
+    pub puts: Vec<RecordWrite>,
     /// Records to delete, with their keys and children.
     pub deletes: Vec<String>,
 }
 
 /// Makes or replaces one record. The keys that it holds stay, unless they are named here.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Put {
+pub struct RecordWrite {
     /// The record's name.
     pub name: String,
     /// Replaces the old content.
-    pub content: Content,
+    pub content: UserRecordContent,
     /// The numbers of keys to destroy.
     pub destroy: Vec<u32>,
     /// Keys to make, under numbers that are free after that.
@@ -132,7 +132,7 @@ impl UserRecord {
     }
 }
 
-impl Content {
+impl UserRecordContent {
     /// About the memory that a record takes, with its places in the indexes.
     pub(crate) fn weight_bytes(&self, name: &str) -> usize {
         256 + 3 * name.len() + 2 * self.parent.len() + self.value.len()

@@ -6,7 +6,9 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use strongroom_vault::attributes::table::{Changing, Form, Place, Row, Sort, TABLE, Uses};
+use strongroom_vault::attributes::table::{
+    AttributeSources, AttributeSpec, AttributeStorage, Mutability, ObjectKind, TABLE, ValueType,
+};
 
 const HEAD: &str = "\
 # Attributes
@@ -73,7 +75,7 @@ fn the_attributes_page_equals_the_table() {
     let mut text = String::from(HEAD);
     for row in TABLE {
         let cli = if row.cli_name.is_empty() { "–" } else { row.cli_name };
-        let secret = if row.place == Place::Secret { ", *secret*" } else { "" };
+        let secret = if row.place == AttributeStorage::Secret { ", *secret*" } else { "" };
         let (value, objects, changes) = (form(row.form), objects(row), changing(row.changing));
         let name = row.name;
         writeln!(text, "| {name} | {cli} | {value}{secret} | {objects} | {changes} |")
@@ -97,52 +99,52 @@ fn the_attributes_page_equals_the_table() {
     assert!(kept == text, "docs/manual/attributes.md is old: run the test with STRONGROOM_BLESS=1");
 }
 
-fn uses(text: &mut String, name: &str, uses: &Uses) {
+fn uses(text: &mut String, name: &str, uses: &AttributeSources) {
     let [pair, generate, create, unwrap, derive] = letters(uses);
     writeln!(text, "| {name} | `{pair}` | `{generate}` | `{create}` | `{unwrap}` | `{derive}` |")
         .expect("a string");
 }
 
 /// The columns of the page.
-fn letters(uses: &Uses) -> [String; 5] {
+fn letters(uses: &AttributeSources) -> [String; 5] {
     [&uses.pair[..], uses.generate, uses.create, uses.unwrap, uses.derive]
         .map(|column| column.iter().map(|letter| char::from(*letter)).collect())
 }
 
-fn form(form: Form) -> &'static str {
+fn form(form: ValueType) -> &'static str {
     match form {
-        Form::Boolean => "CK_BBOOL",
-        Form::Number => "CK_ULONG",
-        Form::Bytes => "bytes",
-        Form::Date => "CK_DATE",
-        Form::Mechanisms => "mechanisms",
-        Form::Template => "template",
+        ValueType::Boolean => "CK_BBOOL",
+        ValueType::Number => "CK_ULONG",
+        ValueType::Bytes => "bytes",
+        ValueType::Date => "CK_DATE",
+        ValueType::Mechanisms => "mechanisms",
+        ValueType::Template => "template",
     }
 }
 
-fn changing(changing: Changing) -> &'static str {
+fn changing(changing: Mutability) -> &'static str {
     match changing {
-        Changing::Never => "–",
-        Changing::Free => "freely",
-        Changing::UntilTrusted => "until trusted",
-        Changing::OnlyOn => "false to true",
-        Changing::OnlyOff => "true to false",
-        Changing::ByAdmin => "by an admin",
+        Mutability::Never => "–",
+        Mutability::Free => "freely",
+        Mutability::UntilTrusted => "until trusted",
+        Mutability::OnlyOn => "false to true",
+        Mutability::OnlyOff => "true to false",
+        Mutability::ByAdmin => "by an admin",
     }
 }
 
-fn objects(row: &Row) -> String {
-    const SORTS: [(Sort, &str); 10] = [
-        (Sort::EcPrivate, "ec"),
-        (Sort::EcPublic, "EC"),
-        (Sort::RsaPrivate, "rsa"),
-        (Sort::RsaPublic, "RSA"),
-        (Sort::PqPrivate, "pq"),
-        (Sort::PqPublic, "PQ"),
-        (Sort::Aes, "a"),
-        (Sort::Generic, "g"),
-        (Sort::Certificate, "c"),
-        (Sort::Data, "d"),
+fn objects(row: &AttributeSpec) -> String {
+    const SORTS: [(ObjectKind, &str); 10] = [
+        (ObjectKind::EcPrivate, "ec"),
+        (ObjectKind::EcPublic, "EC"),
+        (ObjectKind::RsaPrivate, "rsa"),
+        (ObjectKind::RsaPublic, "RSA"),
+        (ObjectKind::PqPrivate, "pq"),
+        (ObjectKind::PqPublic, "PQ"),
+        (ObjectKind::Aes, "a"),
+        (ObjectKind::Generic, "g"),
+        (ObjectKind::Certificate, "c"),
+        (ObjectKind::Data, "d"),
     ];
     let having: Vec<&str> =
         SORTS.iter().filter(|(sort, _)| row.is_of(*sort)).map(|(_, name)| *name).collect();

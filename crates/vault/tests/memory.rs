@@ -4,7 +4,7 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use cryptoki_sys::*;
-use strongroom_vault::attributes::{Attribute, Origin, draft};
+use strongroom_vault::attributes::{Attribute, CreationMethod, draft};
 use strongroom_vault::{
     Actor, ClientId, Command, Entry, JoinPolicy, LogIndex, LoginId, NewObject, ObjectId, Outcome,
     PasswordVerifier, Personality, Role, State, UserId,
@@ -106,7 +106,7 @@ fn an_object_takes_five_hundred_bytes_at_most_also_after_a_restart() {
         ];
         let (class, key_type) = (Some(CKO_SECRET_KEY), Some(CKK_AES));
         let by = Some(CKM_AES_KEY_GEN);
-        let (origin, personality) = (Origin::Generate, Personality::CloudHsm);
+        let (origin, personality) = (CreationMethod::Generate, Personality::CloudHsm);
         let mut meta =
             draft(origin, personality, class, key_type, by, &template).expect("a draft").meta;
         (meta.size_bits, meta.check_value) = (256, Some([1, 2, 3]));

@@ -77,11 +77,11 @@ fn append<M: prost::Message>(
 
 /// A connection's frames on their way out. They leave in one write, and are wiped.
 #[derive(Default)]
-pub struct Outgoing {
+pub struct WriteBuffer {
     bytes: Wiped,
 }
 
-impl Outgoing {
+impl WriteBuffer {
     /// The length of all frames that wait.
     #[must_use]
     pub fn bytes(&self) -> usize {
@@ -121,7 +121,7 @@ pub fn write<M: prost::Message>(
     message: &M,
     limit: usize,
 ) -> Result<(), FrameError> {
-    let mut outgoing = Outgoing::default();
+    let mut outgoing = WriteBuffer::default();
     outgoing.push(message, limit)?;
     outgoing.flush(|frame| stream.write_all(frame))?;
     Ok(stream.flush()?)
@@ -190,7 +190,7 @@ mod tests {
     #[test]
     fn frames_leave_in_one_write_and_large_buffers_shrink() {
         let message = Data { data: vec![7; BYTES_KEPT] };
-        let mut outgoing = Outgoing::default();
+        let mut outgoing = WriteBuffer::default();
         outgoing.push(&message, usize::MAX).unwrap();
         assert!(matches!(outgoing.push(&message, 999), Err(FrameError::TooLong { .. })));
         outgoing.push(&message, usize::MAX).unwrap();

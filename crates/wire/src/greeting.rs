@@ -8,7 +8,7 @@ use prost::{Enumeration, Message};
 
 use crate::frame::FrameError;
 use crate::limits::{PEER_FRAME_BYTES_MAX, PEER_SMALL_FRAME_BYTES_MAX, PEER_TEXT_BYTES_MAX};
-use crate::peer::{PeerOperation, PeerRequest, Purpose};
+use crate::peer::{PeerOperation, PeerRequest, TrafficClass};
 
 /// The sender and the lane.
 #[derive(Clone, PartialEq, Message)]
@@ -48,13 +48,15 @@ impl Lane {
     #[must_use]
     pub fn of(request: &PeerRequest) -> Self {
         match (request.purpose(), &request.operation) {
-            (Purpose::Raft, Some(PeerOperation::Append(append))) if !append.entries.is_empty() => {
+            (TrafficClass::Raft, Some(PeerOperation::Append(append)))
+                if !append.entries.is_empty() =>
+            {
                 Self::Append
             }
-            (Purpose::Raft, _) => Self::Raft,
-            (Purpose::Forward, _) => Self::Forward,
-            (Purpose::Snapshot, _) => Self::Snapshot,
-            (Purpose::Membership, _) => Self::Membership,
+            (TrafficClass::Raft, _) => Self::Raft,
+            (TrafficClass::Forward, _) => Self::Forward,
+            (TrafficClass::Snapshot, _) => Self::Snapshot,
+            (TrafficClass::Membership, _) => Self::Membership,
         }
     }
 
@@ -108,12 +110,15 @@ impl Greeting {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::{Append, LogEntry};
+    use crate::peer::{AppendEntries, LogEntry};
 
     #[test]
     fn a_heartbeat_does_not_wait_behind_entries() {
         let with = |entries| PeerRequest {
-            operation: Some(PeerOperation::Append(Append { entries, ..Append::default() })),
+            operation: Some(PeerOperation::Append(AppendEntries {
+                entries,
+                ..AppendEntries::default()
+            })),
             ..PeerRequest::default()
         };
         assert_eq!(Lane::of(&with(vec![])), Lane::Raft);

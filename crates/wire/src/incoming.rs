@@ -11,13 +11,13 @@ use crate::wipe::{Wiped, wipe};
 
 /// Received bytes that are not yet handled.
 #[derive(Default)]
-pub struct Incoming {
+pub struct ReadBuffer {
     bytes: Wiped,
     /// Where the first frame begins. The bytes before it are zero.
     start: usize,
 }
 
-impl Incoming {
+impl ReadBuffer {
     /// Appends received bytes.
     pub fn extend(&mut self, plaintext: &[u8]) {
         if self.start > 0 {
@@ -50,7 +50,7 @@ impl Incoming {
     /// Takes the first frame's message, `None` while it is not whole.
     ///
     /// # Errors
-    /// As [`Incoming::payload`]. After [`FrameError::Malformed`] you can go on with the next frame.
+    /// As [`ReadBuffer::payload`]. After [`FrameError::Malformed`] you can go on with the next frame.
     pub fn message<M: Message + Default>(&mut self, limit: usize) -> Result<Option<M>, FrameError> {
         let Some(length) = self.payload(limit)?.map(<[u8]>::len) else { return Ok(None) };
         let from = self.start + HEADER_BYTES;
@@ -88,7 +88,7 @@ mod tests {
     fn frames_come_out_whole_however_they_arrive() {
         let sent = [framed(b"one"), framed(b""), framed(&[7; 70_000])].concat();
         for step in [1, 3, 4096, sent.len()] {
-            let mut buffer = Incoming::default();
+            let mut buffer = ReadBuffer::default();
             let mut got = Vec::new();
             for piece in sent.chunks(step) {
                 buffer.extend(piece);
@@ -107,7 +107,7 @@ mod tests {
     fn a_message_is_overwritten_where_it_arrived() {
         let sent = crate::message::Data { data: b"canary".to_vec() };
         let frame = framed(&sent.encode_to_vec());
-        let mut buffer = Incoming::default();
+        let mut buffer = ReadBuffer::default();
         buffer.extend(&[&frame[..], &[9]].concat());
         let place = buffer.bytes.as_ptr();
         assert_eq!(buffer.message(100).unwrap(), Some(sent));
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn a_header_over_the_limit_is_refused_before_the_payload_comes() {
-        let mut buffer = Incoming::default();
+        let mut buffer = ReadBuffer::default();
         buffer.extend(&[0, 1, 0, 1]);
         assert!(matches!(
             buffer.payload(65_536),
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn memory_of_a_large_frame_is_given_back() {
-        let mut buffer = Incoming::default();
+        let mut buffer = ReadBuffer::default();
         buffer.extend(&framed(&vec![1; 1_000_000]));
         buffer.consume(1_000_000);
         assert!(buffer.bytes.capacity() <= BYTES_KEPT);

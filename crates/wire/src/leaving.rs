@@ -25,14 +25,14 @@ pub struct LeaveAnswer {
     /// Why it does not leave; empty if it has.
     #[prost(string, tag = "1")]
     pub refusal: String,
-    /// An encoded [`Receipt`].
+    /// An encoded [`ZeroisationReceipt`].
     #[prost(bytes = "vec", tag = "2")]
     pub receipt: Vec<u8>,
 }
 
 /// An HSM's signed statement that its secrets are destroyed.
 #[derive(Clone, PartialEq, Message)]
-pub struct Receipt {
+pub struct ZeroisationReceipt {
     /// An encoded [`ReceiptStatement`].
     #[prost(bytes = "vec", tag = "1")]
     pub statement: Vec<u8>,
@@ -82,7 +82,7 @@ impl LeaveAnswer {
     }
 }
 
-impl Receipt {
+impl ZeroisationReceipt {
     /// Decodes it and checks its length.
     ///
     /// # Errors

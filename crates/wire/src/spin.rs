@@ -20,19 +20,19 @@ const REST_MAX: Duration = Duration::from_secs(1);
 
 /// One connection's account.
 #[derive(Debug)]
-pub struct Spin {
+pub struct SpinBudget {
     credit: Duration,
     next_rest: Duration,
     rests_until: Option<Instant>,
 }
 
-impl Default for Spin {
+impl Default for SpinBudget {
     fn default() -> Self {
         Self { credit: CREDIT_FIRST, next_rest: REST_MIN, rests_until: None }
     }
 }
 
-impl Spin {
+impl SpinBudget {
     /// Whether to spin now.
     #[must_use]
     pub fn pays(&self, now: Instant) -> bool {
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     /// How many of 100,000 waits spin, if every `period`th loses a time slice.
-    fn spinning(spin: &mut Spin, now: &mut Instant, period: usize) -> usize {
+    fn spinning(spin: &mut SpinBudget, now: &mut Instant, period: usize) -> usize {
         let spins = |call: &usize| {
             let begun = *now;
             *now += Duration::from_micros(if call.is_multiple_of(period) { 3000 } else { 40 });
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn spinning_stops_beside_busy_programs_and_starts_again_without_them() {
-        let (mut spin, mut now) = (Spin::default(), Instant::now());
+        let (mut spin, mut now) = (SpinBudget::default(), Instant::now());
         assert_eq!(spinning(&mut spin, &mut now, 5000), 100_000);
         assert!(spinning(&mut spin, &mut now, 75) < 2000);
         assert!(spinning(&mut spin, &mut now, 5000) > 70_000);

@@ -1,16 +1,17 @@
 //! An exported audit log from an untrusted source.
 
-use strongroom_audit::file::Header;
+use strongroom_audit::file::FileHeader;
 use strongroom_audit::{
-    Chain, Checkpoint, Kind, Record, SigningKey, Trust, Verifier, show, text, uses,
+    ChainHead, Checkpoint, LogVerifier, Record, RecordKind, SigningKey, TrustAnchors, show, text,
+    uses,
 };
 
 /// A file, line by line, and every record as people see it.
 pub(super) fn file(data: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(data) else { return false };
     let mut lines = text.lines();
-    let trust = Trust::default().and_key(key_sha256());
-    let Some(Ok(mut verifier)) = lines.next().map(|line| Verifier::new(trust, line)) else {
+    let trust = TrustAnchors::default().and_key(key_sha256());
+    let Some(Ok(mut verifier)) = lines.next().map(|line| LogVerifier::new(trust, line)) else {
         return false;
     };
     for line in lines {
@@ -32,7 +33,7 @@ pub(super) fn block(data: &[u8]) -> bool {
 }
 
 pub(super) fn block_seeds() -> Vec<Vec<u8>> {
-    let one = uses::Use {
+    let one = uses::KeyUse {
         time_ms: 1,
         last_ms: 2,
         count: 1,
@@ -42,7 +43,7 @@ pub(super) fn block_seeds() -> Vec<Vec<u8>> {
         handle: 6,
         mechanism: 0x1041,
         status: 0,
-        function: uses::Function::Sign,
+        function: uses::KeyOperation::Sign,
     };
     vec![
         [&[uses::BLOCK_VERSION][..], &one.encode()].concat(),
@@ -51,28 +52,28 @@ pub(super) fn block_seeds() -> Vec<Vec<u8>> {
 }
 
 pub(super) fn file_seeds() -> Vec<Vec<u8>> {
-    let header = Header {
+    let header = FileHeader {
         hsm_id: HSM.to_owned(),
         cluster_id: "cluster-abcdefghijk".to_owned(),
         chain_id: [1; 16],
-        before: Chain::default(),
+        before: ChainHead::default(),
         certificates: Vec::new(),
         heads: Vec::new(),
     };
-    let mut chain = Chain::default();
+    let mut chain = ChainHead::default();
     let mut lines = vec![header.to_line()];
     let mut add = |kind, body: Vec<u8>| {
         chain = chain.after(kind, &body);
-        let Chain { sequence, hash } = chain;
+        let ChainHead { sequence, hash } = chain;
         lines.push(Record { sequence, kind, hash, body }.to_line());
         chain
     };
     for block in block_seeds() {
-        add(Kind::Uses, block);
+        add(RecordKind::Uses, block);
     }
-    let end = add(Kind::Allowance, vec![8, 0]);
+    let end = add(RecordKind::Allowance, vec![8, 0]);
     let checkpoint = Checkpoint::sign(&signing_key(), HSM, [1; 16], &end, 7, 1).expect("a key");
-    add(Kind::Checkpoint, prost::Message::encode_to_vec(&checkpoint));
+    add(RecordKind::Checkpoint, prost::Message::encode_to_vec(&checkpoint));
     vec![(lines.join("\n") + "\n").into_bytes()]
 }
 

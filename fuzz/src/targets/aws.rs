@@ -1,8 +1,8 @@
 //! What anyone can send to the control plane or a gateway: signed requests, and CBOR bodies.
 
 use strongroom_aws::cbor;
-use strongroom_aws::document::{Document, Members};
-use strongroom_aws::sigv4::{self, Request, Secret, Signer};
+use strongroom_aws::document::{Document, DocumentBuilder};
+use strongroom_aws::sigv4::{self, Request, SecretAccessKey, Signer};
 
 const SIGNER: Signer<'static> = Signer {
     key: "AKIDEXAMPLE000000000",
@@ -26,7 +26,7 @@ pub(super) fn sigv4(data: &[u8]) -> bool {
     let headers: Vec<_> = lines.filter_map(header).collect();
     let request = Request { method: "POST", path: &path, query: &query, headers: &headers, body };
     let _ = (sigv4::claimed_key(&request), sigv4::claimed_region(&request));
-    let secret = Secret::of(SIGNER.secret);
+    let secret = SecretAccessKey::of(SIGNER.secret);
     let secret_of = |id: &str| (id == SIGNER.key).then_some(&secret);
     let is_verified =
         sigv4::verify(&request, SIGNER.region, SIGNER.service, SIGNER.time, secret_of).is_ok();
@@ -64,7 +64,7 @@ pub(super) fn cbor_seeds() -> Vec<Vec<u8>> {
         Document::Null,
         Document::Time(1_800_000_000_123),
     ];
-    let document = Members::default()
+    let document = DocumentBuilder::default()
         .text("ClusterId", "cluster-abc")
         .blob("Data", b"\x00\x01")
         .list("Items", items);

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use strongroom_client::config::{
-    Document, LogLevel, LogRotation, RetryMode, Server, Switch, Target,
+    ClusterFlag, ConfigDocument, ConnectTarget, LogLevel, LogRotation, RetryMode, ServerAddress,
 };
-use strongroom_client::trust::Anchor;
+use strongroom_client::trust::TrustAnchor;
 use strongroom_client::{Config, Error};
 
 use crate::certificates::{ca, cluster, pem, signed_part};
@@ -52,20 +52,20 @@ pub(super) fn chain_seeds() -> Vec<Vec<u8>> {
     ]
 }
 
-fn anchor() -> &'static Anchor {
-    static ANCHOR: OnceLock<Anchor> = OnceLock::new();
+fn anchor() -> &'static TrustAnchor {
+    static ANCHOR: OnceLock<TrustAnchor> = OnceLock::new();
     ANCHOR.get_or_init(|| open_anchor(&pem(fixed::CA)).expect("a good anchor"))
 }
 
 /// The anchor in a PEM text.
 ///
 /// # Errors
-/// As [`Anchor::open`].
-pub(super) fn open_anchor(pem: &str) -> Result<Anchor, Error> {
+/// As [`TrustAnchor::open`].
+pub(super) fn open_anchor(pem: &str) -> Result<TrustAnchor, Error> {
     let path = written("customerCA.crt", pem.as_bytes());
-    let config = Config::cluster(path, vec![Server::new("127.0.0.1", 2223)]);
+    let config = Config::cluster(path, vec![ServerAddress::new("127.0.0.1", 2223)]);
     match &config.target {
-        Target::Cluster(cluster) => Anchor::open(cluster),
+        ConnectTarget::Cluster(cluster) => TrustAnchor::open(cluster),
         _ => unreachable!("a cluster was configured"),
     }
 }
@@ -113,15 +113,18 @@ pub(super) fn anchor_file_seeds() -> Vec<Vec<u8>> {
 pub(super) fn config(data: &[u8]) -> bool {
     let path = written("client.json", data);
     let config = Config::read(&path);
-    let Ok(mut document) = Document::open(&path) else {
+    let Ok(mut document) = ConfigDocument::open(&path) else {
         assert!(config.is_err(), "what cannot be edited cannot be used");
         return false;
     };
     let usable = config.is_ok();
     assert_eq!(document.config().ok(), config.ok(), "reading writes nothing else");
     edit(&mut document);
-    assert_eq!(document.servers(), [Server::new("::1", 1), Server::new("10.0.0.9", 2223)]);
-    let again = Document::open(written("edited.json", document.to_json().as_bytes()));
+    assert_eq!(
+        document.servers(),
+        [ServerAddress::new("::1", 1), ServerAddress::new("10.0.0.9", 2223)]
+    );
+    let again = ConfigDocument::open(written("edited.json", document.to_json().as_bytes()));
     assert_eq!(again.map(|again| again.to_json()).ok(), Some(document.to_json()));
     // Other keys may still be wrong: then the file stays refused.
     let _ = document.config();
@@ -129,13 +132,13 @@ pub(super) fn config(data: &[u8]) -> bool {
 }
 
 /// Everything that the configure tools do.
-fn edit(document: &mut Document) {
-    document.set_servers(&[Server::new("10.0.0.1", 2223), Server::new("::1", 1)]);
-    document.add_server(&Server::new("10.0.0.9", 2223));
-    document.remove_server(&Server::new("10.0.0.1", 2223));
+fn edit(document: &mut ConfigDocument) {
+    document.set_servers(&[ServerAddress::new("10.0.0.1", 2223), ServerAddress::new("::1", 1)]);
+    document.add_server(&ServerAddress::new("10.0.0.9", 2223));
+    document.remove_server(&ServerAddress::new("10.0.0.1", 2223));
     document.set_hsm_ca_file(Path::new("customerCA.crt"));
-    document.set_option(Switch::DisableKeyAvailabilityCheck, true);
-    document.set_option(Switch::ValidateKeyAtInit, false);
+    document.set_option(ClusterFlag::DisableKeyAvailabilityCheck, true);
+    document.set_option(ClusterFlag::ValidateKeyAtInit, false);
     document.set_retry_mode(RetryMode::Off);
     document.set_log_terminal(true);
     document.set_log_file(Path::new("run.log"));
@@ -147,7 +150,7 @@ fn edit(document: &mut Document) {
 }
 
 pub(super) fn config_seeds() -> Vec<Vec<u8>> {
-    let mut edited = Document::new("client.json");
+    let mut edited = ConfigDocument::new("client.json");
     edit(&mut edited);
     let full = r#"{"clusters":[{"type":"hsm1","cluster":{"hsm_ca_file":"ca.crt",
         "servers":[{"hostname":"10.0.1.10","port":2223,"enable":true},{"hostname":"h","enable":false}],

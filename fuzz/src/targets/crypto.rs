@@ -4,11 +4,11 @@ use std::sync::OnceLock;
 
 use cryptoki_sys::*;
 use strongroom_crypto::{
-    Curve, Hash, Key, KeyKind, Kind, Mechanism, Params, Scheme, SlhDsaSet, decrypt, encrypt,
-    mechanism, sign, unwrap, verify, wrap,
+    Curve, Hash, Key, KeyKind, Mechanism, MechanismKind, Params, Scheme, SlhDsaSet, decrypt,
+    encrypt, mechanism, sign, unwrap, verify, wrap,
 };
 
-use strongroom_crypto::mechanism::Form;
+use strongroom_crypto::mechanism::ParameterForm;
 
 use crate::fixed;
 use crate::input::{Fields, long, short};
@@ -296,13 +296,15 @@ impl Seed<'_> {
 fn uses_of(number: usize, mechanism: &Mechanism, place: usize, key: &Key) -> Vec<Vec<u8>> {
     let hash = mechanism.hash.unwrap_or(Hash::Sha256);
     let (form, iv) = match mechanism.parameter() {
-        Form::Iv(length) => (1, vec![9; length]),
-        Form::Counter | Form::ChaCha20 => (1, vec![9; 16]),
-        Form::Gcm if mechanism.kind == Kind::AesGcmWithIv => (2, Vec::new()),
-        Form::Gcm | Form::Ccm | Form::ChaCha20Poly1305 => (2, vec![9; 12]),
-        Form::Pss => (3, Vec::new()),
-        Form::Oaep => (4, Vec::new()),
-        Form::MacLength => (5, Vec::new()),
+        ParameterForm::Iv(length) => (1, vec![9; length]),
+        ParameterForm::Counter | ParameterForm::ChaCha20 => (1, vec![9; 16]),
+        ParameterForm::Gcm if mechanism.kind == MechanismKind::AesGcmWithIv => (2, Vec::new()),
+        ParameterForm::Gcm | ParameterForm::Ccm | ParameterForm::ChaCha20Poly1305 => {
+            (2, vec![9; 12])
+        }
+        ParameterForm::Pss => (3, Vec::new()),
+        ParameterForm::Oaep => (4, Vec::new()),
+        ParameterForm::MacLength => (5, Vec::new()),
         _ => (0, Vec::new()),
     };
     let params = match form {

@@ -7,7 +7,7 @@ use cryptoki_sys::*;
 use strongroom_crypto::{Curve, Key};
 use strongroom_engine::fuzzing;
 use strongroom_vault::attributes::Attribute;
-use strongroom_vault::{Flags, Meta};
+use strongroom_vault::{AttributeFlags, ObjectMetadata};
 
 use crate::fixed;
 use crate::input::{Fields, long};
@@ -58,9 +58,15 @@ pub(super) fn body(data: &[u8]) -> bool {
     true
 }
 
-fn meta(class: u64, key_type: Option<u64>) -> Meta {
-    let flags = Flags::TOKEN | Flags::SENSITIVE | Flags::SIGN;
-    Meta { class, key_type, flags, generated_by: Some(CKM_AES_KEY_GEN), ..Meta::default() }
+fn meta(class: u64, key_type: Option<u64>) -> ObjectMetadata {
+    let flags = AttributeFlags::TOKEN | AttributeFlags::SENSITIVE | AttributeFlags::SIGN;
+    ObjectMetadata {
+        class,
+        key_type,
+        flags,
+        generated_by: Some(CKM_AES_KEY_GEN),
+        ..ObjectMetadata::default()
+    }
 }
 
 pub(super) fn body_seeds() -> Vec<Vec<u8>> {
@@ -94,15 +100,19 @@ pub(super) fn session_object(data: &[u8]) -> bool {
 pub(super) fn session_object_seeds() -> Vec<Vec<u8>> {
     let secret = |flags| {
         let key = Key::from_secret(CKK_AES, vec![1; 32]).expect("a good key");
-        let meta = Meta { flags, ..meta(CKO_SECRET_KEY, Some(CKK_AES)) };
+        let meta = ObjectMetadata { flags, ..meta(CKO_SECRET_KEY, Some(CKK_AES)) };
         fuzzing::session_object(meta, Some(key), vec![Attribute::new(0x8000_0001, *b"note")])
     };
-    let data = Meta { flags: Flags::PRIVATE, generated_by: None, ..meta(CKO_DATA, None) };
+    let data = ObjectMetadata {
+        flags: AttributeFlags::PRIVATE,
+        generated_by: None,
+        ..meta(CKO_DATA, None)
+    };
     let value = vec![Attribute::new(CKA_VALUE, [0x30, 0])];
     let became = vec![0x28, 0x81, 0x80, 0xa0, 0x03];
     vec![
-        secret(Flags::PRIVATE | Flags::SIGN),
-        secret(Flags::SIGN),
+        secret(AttributeFlags::PRIVATE | AttributeFlags::SIGN),
+        secret(AttributeFlags::SIGN),
         fuzzing::session_object(data, None, value),
         became,
     ]

@@ -1,10 +1,11 @@
 //! Histories of two clusters, one of each personality, with a command of every kind. They seed the vault's targets.
 
 use cryptoki_sys::*;
-use strongroom_vault::attributes::{self, Attribute, Origin};
+use strongroom_vault::attributes::{self, Attribute, CreationMethod};
 use strongroom_vault::{
     Actor, ClientId, Command, Endorsement, Entry, Handle, JoinPolicy, LogIndex, LoginId, Member,
-    Meta, NewObject, NodeId, ObjectId, Outcome, PasswordVerifier, Personality, Role, State, UserId,
+    NewObject, NodeId, ObjectId, ObjectMetadata, Outcome, PasswordVerifier, Personality, Role,
+    State, UserId,
 };
 
 use crate::disk::Disk;
@@ -23,7 +24,7 @@ pub(super) fn all() -> [History; 2] {
 }
 
 /// Metadata of an AES key of the personality's defaults, a token object.
-pub(super) fn aes(personality: Personality) -> Meta {
+pub(super) fn aes(personality: Personality) -> ObjectMetadata {
     let template = [
         Attribute::boolean(CKA_TOKEN, true),
         Attribute::number(CKA_VALUE_LEN, 32),
@@ -34,8 +35,8 @@ pub(super) fn aes(personality: Personality) -> Meta {
     ];
     let (class, key_type) = (Some(CKO_SECRET_KEY), Some(CKK_AES));
     let mechanism = Some(CKM_AES_KEY_GEN);
-    attributes::draft(Origin::Generate, personality, class, key_type, mechanism, &template)
-        .map(|draft| Meta { size_bits: 256, check_value: Some([1, 2, 3]), ..draft.meta })
+    attributes::draft(CreationMethod::Generate, personality, class, key_type, mechanism, &template)
+        .map(|draft| ObjectMetadata { size_bits: 256, check_value: Some([1, 2, 3]), ..draft.meta })
         .expect("a template that programs use")
 }
 
@@ -192,7 +193,7 @@ impl History {
         };
         self.must(actor, Command::CreateObjects { objects: vec![object(1), object(2)] });
         let label = b"another label".to_vec();
-        let meta = Meta { label, ..meta };
+        let meta = ObjectMetadata { label, ..meta };
         self.must(actor, Command::SetMeta { handle: Handle::FIRST, version: 1, meta });
         let second = Handle(Handle::FIRST.0 + 1);
         self.must(actor, Command::DestroyObject { handle: second });

@@ -3,8 +3,8 @@
 use prost::Message as _;
 use strongroom_cluster::fuzzing;
 use strongroom_wire::peer::{
-    PeerOperation, PeerReply, PeerRequest, PeerResult, PreVote, Seen, SeenReply, SnapshotChunk,
-    VoteReply,
+    PeerOperation, PeerReply, PeerRequest, PeerResult, PreVote, SnapshotChunk, StartupProbe,
+    StartupProbeReply, VoteReply,
 };
 
 use super::wire::stable;
@@ -35,7 +35,7 @@ pub(super) fn request_seeds() -> Vec<Vec<u8>> {
     [
         PeerOperation::Append(fuzzing::appends()),
         PeerOperation::PreVote(PreVote { term: 3, last: None }),
-        PeerOperation::Seen(Seen { boot: 2, compare: Some(1), ..Seen::default() }),
+        PeerOperation::Seen(StartupProbe { boot: 2, compare: Some(1), ..StartupProbe::default() }),
         PeerOperation::SnapshotChunk(chunk),
     ]
     .into_iter()
@@ -45,7 +45,7 @@ pub(super) fn request_seeds() -> Vec<Vec<u8>> {
 }
 
 pub(super) fn reply_seeds() -> Vec<Vec<u8>> {
-    [PeerResult::Vote(VoteReply::default()), PeerResult::Seen(SeenReply::default())]
+    [PeerResult::Vote(VoteReply::default()), PeerResult::Seen(StartupProbeReply::default())]
         .into_iter()
         .map(|result| PeerReply { fence: 1, clock_ms: 2, result: Some(result) }.encode_to_vec())
         .collect()

@@ -10,12 +10,14 @@ use strongroom_cluster::sealing::{self as entries, EntrySealer};
 use strongroom_crypto::memory::LockedBytes;
 use strongroom_crypto::sealing::SealingKeyPair;
 use strongroom_store::audit::{
-    ActorKind, AllowanceRecord, Chain, ChangeRecord, Checkpoint, InstallRecord, Kind, PrunedRecord,
-    StartRecord,
+    ActorKind, AllowanceRecord, ChainHead, ChangeRecord, Checkpoint, InstallRecord, PrunedRecord,
+    RecordKind, StartRecord,
 };
-use strongroom_store::fuzzing::{self, Rows, Snapshot};
-use strongroom_store::sealing::{Place, Table};
-use strongroom_store::{Boot, ClusterSecrets, KeyRing, LogRow, Position, Secrets, SnapshotHeader};
+use strongroom_store::fuzzing::{self, FuzzRows, Snapshot};
+use strongroom_store::sealing::{RowAddress, Table};
+use strongroom_store::{
+    BootInfo, ClusterSecrets, KeyRing, LogPosition, LogRow, RootSecrets, SnapshotHeader,
+};
 use strongroom_vault::{Entry, LogIndex, State};
 
 use super::history;
@@ -24,7 +26,7 @@ use crate::disk::Disk;
 use crate::fixed;
 use crate::input::{Fields, framed, short};
 
-fn secrets() -> Secrets {
+fn secrets() -> RootSecrets {
     let ring = |byte| {
         let (old, new) = ([byte; 32], [byte + 1; 32]);
         let ring = KeyRing::from_keys([(1, &old[..]), (4, &new)]);
@@ -35,7 +37,7 @@ fn secrets() -> Secrets {
     cluster.masking_domain = [7; 16];
     (cluster.masking, cluster.log, cluster.ticket) = (ring(0x10), ring(0x20), ring(0x30));
     let mut secrets =
-        Secrets::generate_alone("hsm-2345abcdefg".to_owned()).expect("an HSM's secrets");
+        RootSecrets::generate_alone("hsm-2345abcdefg".to_owned()).expect("an HSM's secrets");
     secrets.device_key = LockedBytes::copied(fixed::CA_KEY).expect("memory");
     secrets.sealing_key = SealingKeyPair::from_secret_bytes(&[9; 32]).expect("a key");
     (secrets.audit, secrets.state) = (ring(0x40), ring(0x50));
@@ -44,9 +46,10 @@ fn secrets() -> Secrets {
 
 /// The secrets file's content.
 pub(super) fn secrets_file(data: &[u8]) -> bool {
-    let Ok(secrets) = Secrets::from_bytes(data) else { return false };
+    let Ok(secrets) = RootSecrets::from_bytes(data) else { return false };
     let bytes = secrets.to_bytes();
-    let again = Secrets::from_bytes(bytes.as_bytes()).expect("secrets as this build writes them");
+    let again =
+        RootSecrets::from_bytes(bytes.as_bytes()).expect("secrets as this build writes them");
     assert!(again.to_bytes().ct_eq(bytes.as_bytes()));
     true
 }
@@ -64,7 +67,7 @@ pub(super) fn row(data: &[u8]) -> bool {
     let table = TABLES[usize::from(fields.byte()) % TABLES.len()];
     let (version, key) = (fields.number(), fields.short());
     let sealed = fields.rest();
-    let opened = rows().0.open(&Place { table, key, version }, sealed);
+    let opened = rows().0.open(&RowAddress { table, key, version }, sealed);
     if opened.is_ok() {
         let written = rows().1.iter().any(|(known, place, row)| {
             *known == table && *place == (version, key) && row == sealed
@@ -76,14 +79,15 @@ pub(super) fn row(data: &[u8]) -> bool {
 
 type Row = (Table, (u64, &'static [u8]), Vec<u8>);
 
-fn rows() -> &'static (Rows, Vec<Row>) {
-    static ROWS: OnceLock<(Rows, Vec<Row>)> = OnceLock::new();
+fn rows() -> &'static (FuzzRows, Vec<Row>) {
+    static ROWS: OnceLock<(FuzzRows, Vec<Row>)> = OnceLock::new();
     ROWS.get_or_init(|| {
-        let mut rows = Rows::new(secrets()).expect("rows");
+        let mut rows = FuzzRows::new(secrets()).expect("rows");
         let sealed = TABLES.map(|table| {
             let place = (9, &b"a row's key"[..]);
             let (version, key) = place;
-            let row = rows.seal(&Place { table, key, version }, b"a value").expect("a sealed row");
+            let row =
+                rows.seal(&RowAddress { table, key, version }, b"a value").expect("a sealed row");
             (table, place, row)
         });
         (rows, sealed.to_vec())
@@ -110,20 +114,20 @@ pub(super) fn head_seeds() -> Vec<Vec<u8>> {
 
 /// A row of the audit log.
 pub(super) fn audit(data: &[u8]) -> bool {
-    let before = Chain::default();
+    let before = ChainHead::default();
     let Some((record, follows)) = fuzzing::read_audit_row(1, data, &before) else { return false };
     if follows {
         assert_eq!(fuzzing::audit_row(record.kind, &record.body), data);
     }
     match record.kind {
-        Kind::Start => stable::<StartRecord>(&record.body),
-        Kind::Change => stable::<ChangeRecord>(&record.body),
-        Kind::Install => stable::<InstallRecord>(&record.body),
-        Kind::Checkpoint => stable::<Checkpoint>(&record.body),
-        Kind::Allowance => stable::<AllowanceRecord>(&record.body),
-        Kind::Event => stable::<ChangeRecord>(&record.body),
-        Kind::Pruned => stable::<PrunedRecord>(&record.body),
-        Kind::Uses => follows,
+        RecordKind::Start => stable::<StartRecord>(&record.body),
+        RecordKind::Change => stable::<ChangeRecord>(&record.body),
+        RecordKind::Install => stable::<InstallRecord>(&record.body),
+        RecordKind::Checkpoint => stable::<Checkpoint>(&record.body),
+        RecordKind::Allowance => stable::<AllowanceRecord>(&record.body),
+        RecordKind::Event => stable::<ChangeRecord>(&record.body),
+        RecordKind::Pruned => stable::<PrunedRecord>(&record.body),
+        RecordKind::Uses => follows,
     }
 }
 
@@ -156,14 +160,17 @@ pub(super) fn audit_seeds() -> Vec<Vec<u8>> {
     let pruned = PrunedRecord { sequence: 9, hash: vec![1; 32], ..PrunedRecord::default() };
     let install = InstallRecord { before: 3, index: 7, digest: vec![1; 32] };
     vec![
-        fuzzing::audit_row(Kind::Install, &install.encode_to_vec()),
-        fuzzing::audit_row(Kind::Change, &change.encode_to_vec()),
-        fuzzing::audit_row(Kind::Start, &start.encode_to_vec()),
-        fuzzing::audit_row(Kind::Uses, &[1; 53]),
-        fuzzing::audit_row(Kind::Event, &change.encode_to_vec()),
-        fuzzing::audit_row(Kind::Checkpoint, &checkpoint.encode_to_vec()),
-        fuzzing::audit_row(Kind::Allowance, &AllowanceRecord { uses_max: 1024 }.encode_to_vec()),
-        fuzzing::audit_row(Kind::Pruned, &pruned.encode_to_vec()),
+        fuzzing::audit_row(RecordKind::Install, &install.encode_to_vec()),
+        fuzzing::audit_row(RecordKind::Change, &change.encode_to_vec()),
+        fuzzing::audit_row(RecordKind::Start, &start.encode_to_vec()),
+        fuzzing::audit_row(RecordKind::Uses, &[1; 53]),
+        fuzzing::audit_row(RecordKind::Event, &change.encode_to_vec()),
+        fuzzing::audit_row(RecordKind::Checkpoint, &checkpoint.encode_to_vec()),
+        fuzzing::audit_row(
+            RecordKind::Allowance,
+            &AllowanceRecord { uses_max: 1024 }.encode_to_vec(),
+        ),
+        fuzzing::audit_row(RecordKind::Pruned, &pruned.encode_to_vec()),
     ]
 }
 
@@ -232,7 +239,7 @@ fn snapshot_of(entries: &[Entry]) -> Vec<u8> {
     let mut blobs: Vec<_> = disk.blobs.into_iter().map(|(id, blob)| (id.0, blob)).collect();
     blobs.sort();
     let header = SnapshotHeader {
-        position: Position { index: 9, term: 2, leader: 1 },
+        position: LogPosition { index: 9, term: 2, leader: 1 },
         membership: b"members".to_vec(),
         index: state.applied(),
         records: records.len() as u64,
@@ -253,7 +260,7 @@ pub(super) fn sealed_entry(data: &[u8]) -> bool {
 }
 
 pub(super) fn sealed_entry_seeds() -> Vec<Vec<u8>> {
-    let mut sealer = EntrySealer::new(Arc::new(secrets()), Boot { number: 3, salt: [9; 16] })
+    let mut sealer = EntrySealer::new(Arc::new(secrets()), BootInfo { number: 3, salt: [9; 16] })
         .expect("a sealer of entries");
     [&b"entry"[..], b"", &[7; 200]]
         .map(|entry| sealer.seal(entry).expect("a sealed entry"))

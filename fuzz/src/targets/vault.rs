@@ -4,12 +4,13 @@
 
 use cryptoki_sys::*;
 use prost::Message as _;
-use strongroom_vault::attributes::{self, Attribute, Origin, Reading, table};
+use strongroom_vault::attributes::{self, Attribute, AttributeValue, CreationMethod, table};
 use strongroom_vault::codec::{
     decode_entry, decode_meta, decode_result, encode_entry, encode_meta, encode_result,
 };
 use strongroom_vault::{
-    Flags, Handle, LoginId, Meta, NodeId, Outcome, Personality, Refusal, State, UserId,
+    AttributeFlags, Handle, LoginId, NodeId, ObjectMetadata, Outcome, Personality, Refusal, State,
+    UserId,
 };
 use strongroom_wire::message::Template;
 
@@ -60,42 +61,42 @@ pub(super) fn meta(data: &[u8]) -> bool {
 }
 
 /// A readable attribute matches itself, and an unreadable one matches nothing.
-fn read_all(meta: &Meta) {
+fn read_all(meta: &ObjectMetadata) {
     for row in table::TABLE {
         let kind = row.kind;
         match attributes::read(meta, kind) {
-            Reading::Value(value) => {
+            AttributeValue::Value(value) => {
                 let same = Attribute::new(kind, value);
                 assert_eq!(attributes::matches(meta, &same), Some(true), "{}", row.name);
             }
-            Reading::Body => assert_eq!(matches(meta, kind), None, "{}", row.name),
-            Reading::Sensitive | Reading::Invalid => {
+            AttributeValue::Body => assert_eq!(matches(meta, kind), None, "{}", row.name),
+            AttributeValue::Sensitive | AttributeValue::Invalid => {
                 assert_eq!(matches(meta, kind), Some(false), "{}", row.name);
             }
         }
     }
 }
 
-fn matches(meta: &Meta, kind: u64) -> Option<bool> {
+fn matches(meta: &ObjectMetadata, kind: u64) -> Option<bool> {
     attributes::matches(meta, &Attribute::new(kind, [1]))
 }
 
 pub(super) fn meta_seeds() -> Vec<Vec<u8>> {
-    let mut rich = Meta {
+    let mut rich = ObjectMetadata {
         class: CKO_PRIVATE_KEY,
         key_type: Some(CKK_RSA),
-        flags: Flags::ALL,
+        flags: AttributeFlags::ALL,
         label: b"label".to_vec(),
         cka_id: vec![1, 2, 3],
         size_bits: 2048,
         check_value: Some([1, 2, 3]),
         generated_by: Some(CKM_RSA_PKCS_KEY_PAIR_GEN),
-        ..Meta::default()
+        ..ObjectMetadata::default()
     };
     rich.more.insert(CKA_SUBJECT, b"CN=x".to_vec());
     rich.more.insert(CKA_ALLOWED_MECHANISMS, CKM_RSA_PKCS.to_le_bytes().to_vec());
     rich.more.insert(CKA_START_DATE, b"20261124".to_vec());
-    let metas = [Meta::default(), history::aes(Personality::CloudHsm), rich];
+    let metas = [ObjectMetadata::default(), history::aes(Personality::CloudHsm), rich];
     metas.iter().map(encode_meta).collect()
 }
 
@@ -124,13 +125,13 @@ pub(super) fn record_seeds() -> Vec<Vec<u8>> {
     records.map(|(key, value)| [short(&key), value].concat()).collect()
 }
 
-const ORIGINS: [Origin; 6] = [
-    Origin::Generate,
-    Origin::GeneratePublic,
-    Origin::GeneratePrivate,
-    Origin::Create,
-    Origin::Unwrap,
-    Origin::Derive,
+const ORIGINS: [CreationMethod; 6] = [
+    CreationMethod::Generate,
+    CreationMethod::GeneratePublic,
+    CreationMethod::GeneratePrivate,
+    CreationMethod::Create,
+    CreationMethod::Unwrap,
+    CreationMethod::Derive,
 ];
 
 /// The attributes that a mechanism implies: class, key type, and its own number.

@@ -7,8 +7,8 @@ use rcgen::{
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData as _, SanType,
     SigningKey as _, date_time_ymd,
 };
-use strongroom_attestation::{ATTESTATION_KEY_USAGE, Claim, Claims};
-use strongroom_client::config::{Config, Target};
+use strongroom_attestation::{ATTESTATION_KEY_USAGE, Claim, KeyClaims};
+use strongroom_client::config::{Config, ConnectTarget};
 use strongroom_files::pem;
 use strongroom_hsm::fuzzing;
 use strongroom_pki::{calendar, chain::JOIN_NAME};
@@ -58,12 +58,12 @@ const CALLERS: [Caller; 7] = [
         accepts: |chain| {
             let file = tempfile::NamedTempFile::new().unwrap();
             std::fs::write(&file, text(&chain.anchor)).unwrap();
-            let Target::Cluster(cluster) =
+            let ConnectTarget::Cluster(cluster) =
                 Config::cluster(file.path().to_owned(), Vec::new()).target
             else {
                 panic!()
             };
-            let anchor = strongroom_client::trust::Anchor::open(&cluster);
+            let anchor = strongroom_client::trust::TrustAnchor::open(&cluster);
             anchor.is_ok_and(|anchor| {
                 anchor.check(&chain.leaf, &[&chain.middle], calendar::now()).is_ok()
             })
@@ -75,7 +75,7 @@ const CALLERS: [Caller; 7] = [
         leaf: Some(("/audit", Vec::new)),
         checks_dates: false,
         accepts: |chain| {
-            let mut trust = strongroom_audit::Trust::under(&chain.anchor).unwrap();
+            let mut trust = strongroom_audit::TrustAnchors::under(&chain.anchor).unwrap();
             trust.admit(&chain.leaf, &chain.middle, chain.cluster_id).is_ok()
         },
     },
@@ -89,7 +89,7 @@ const CALLERS: [Caller; 7] = [
         })),
         checks_dates: true,
         accepts: |chain| {
-            let mut claims = Claims::default();
+            let mut claims = KeyClaims::default();
             claims.text(Claim::CLUSTER, chain.cluster_id);
             claims.timestamp(calendar::now());
             claims.public_key(Claim::AK_SPKI, &chain.leaf_key.subject_public_key_info());

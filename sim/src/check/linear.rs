@@ -39,7 +39,7 @@ const CONFIGURATIONS_MAX: usize = 2_000_000;
 
 /// A check's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum CheckResult {
     /// A valid order exists.
     Linearizable,
     /// No valid order exists.
@@ -49,7 +49,7 @@ pub enum Verdict {
 }
 
 /// Checks one object's history.
-pub fn check<M: Model>(model: &M, mut calls: Vec<Call<M::Operation>>) -> Verdict {
+pub fn check<M: Model>(model: &M, mut calls: Vec<Call<M::Operation>>) -> CheckResult {
     calls.sort_by_key(|call| (call.from, call.until.unwrap_or(u64::MAX)));
     let has_reply = |at: &usize| calls[*at].until.is_some();
     // Operations after the last answered one need not have happened.
@@ -59,13 +59,13 @@ pub fn check<M: Model>(model: &M, mut calls: Vec<Call<M::Operation>>) -> Verdict
     while let Some((skipped, next, state)) = open.pop() {
         // All operations before `next` are placed, but for those in `skipped`.
         if next >= answered && !skipped.iter().any(has_reply) {
-            return Verdict::Linearizable;
+            return CheckResult::Linearizable;
         }
         if !seen.insert((skipped.clone(), next, state.clone())) {
             continue;
         }
         if seen.len() > CONFIGURATIONS_MAX {
-            return Verdict::Unknown;
+            return CheckResult::Unknown;
         }
         // The next operation must begin before any remaining one ends.
         let left = skipped.iter().copied().chain(next..calls.len());
@@ -110,7 +110,7 @@ pub fn check<M: Model>(model: &M, mut calls: Vec<Call<M::Operation>>) -> Verdict
             }
         }
     }
-    Verdict::Impossible
+    CheckResult::Impossible
 }
 
 #[cfg(test)]
@@ -153,21 +153,21 @@ mod tests {
     fn overlapping_operations_may_be_in_either_order() {
         for read in [0, 1] {
             let history = vec![call(0, 10, Do::Write(1)), call(5, 8, Do::Read(read))];
-            assert_eq!(check(&Register, history), Verdict::Linearizable);
+            assert_eq!(check(&Register, history), CheckResult::Linearizable);
         }
     }
 
     #[test]
     fn a_read_after_a_write_sees_it() {
         let history = vec![call(0, 10, Do::Write(1)), call(11, 12, Do::Read(0))];
-        assert_eq!(check(&Register, history), Verdict::Impossible);
+        assert_eq!(check(&Register, history), CheckResult::Impossible);
     }
 
     #[test]
     fn a_value_once_seen_does_not_go_back() {
         let history =
             vec![call(0, 100, Do::Write(1)), call(10, 20, Do::Read(1)), call(30, 40, Do::Read(0))];
-        assert_eq!(check(&Register, history), Verdict::Impossible);
+        assert_eq!(check(&Register, history), CheckResult::Impossible);
     }
 
     #[test]
@@ -177,11 +177,11 @@ mod tests {
             for (at, read) in (10..).step_by(10).zip(reads) {
                 history.push(call(at, at + 5, Do::Read(read)));
             }
-            assert_eq!(check(&Register, history), Verdict::Linearizable);
+            assert_eq!(check(&Register, history), CheckResult::Linearizable);
         }
         let history =
             vec![lost(0, Do::Write(1)), call(10, 15, Do::Read(1)), call(20, 25, Do::Read(0))];
-        assert_eq!(check(&Register, history), Verdict::Impossible);
+        assert_eq!(check(&Register, history), CheckResult::Impossible);
     }
 
     #[test]
@@ -206,9 +206,9 @@ mod tests {
         history.extend(
             (1..=20).map(|read| call(100 + read * 10, 105 + read * 10, Do::Read(2 * read))),
         );
-        assert_eq!(check(&Counter, history.clone()), Verdict::Linearizable);
+        assert_eq!(check(&Counter, history.clone()), CheckResult::Linearizable);
         history.push(call(1000, 1001, Do::Read(41)));
-        assert_eq!(check(&Counter, history), Verdict::Impossible);
+        assert_eq!(check(&Counter, history), CheckResult::Impossible);
     }
 
     #[test]
@@ -220,6 +220,6 @@ mod tests {
             }
             history.push(call(round * 10 + 9, round * 10 + 10, Do::Read(round)));
         }
-        assert_eq!(check(&Register, history), Verdict::Linearizable);
+        assert_eq!(check(&Register, history), CheckResult::Linearizable);
     }
 }

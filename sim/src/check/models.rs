@@ -3,11 +3,11 @@
 use super::linear::Model;
 
 /// One token key, named by a unique label; or one login, which is made, used and ended.
-pub struct Key;
+pub struct KeyModel;
 
 /// A key's state, and how many keys carry its label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Life {
+pub enum KeyLifecycle {
     /// Not made yet.
     Never,
     /// It exists.
@@ -33,23 +33,25 @@ pub enum KeyOperation {
     MaybeDestroyed,
 }
 
-impl Model for Key {
-    type State = Life;
+impl Model for KeyModel {
+    type State = KeyLifecycle;
     type Operation = KeyOperation;
 
-    fn initial(&self) -> Life {
-        Life::Never
+    fn initial(&self) -> KeyLifecycle {
+        KeyLifecycle::Never
     }
 
-    fn step(&self, life: &Life, operation: &KeyOperation) -> Vec<Life> {
+    fn step(&self, life: &KeyLifecycle, operation: &KeyOperation) -> Vec<KeyLifecycle> {
         use KeyOperation as K;
         match (operation, life) {
             // A key is never created twice, and never comes back.
-            (K::Created, Life::Never) => vec![Life::Present],
-            (K::Found(1) | K::Used, Life::Present) => vec![Life::Present],
-            (K::Found(0) | K::Missing, Life::Never | Life::Gone) => vec![*life],
-            (K::Destroyed, Life::Present) => vec![Life::Gone],
-            (K::MaybeDestroyed, Life::Present) => vec![Life::Present, Life::Gone],
+            (K::Created, KeyLifecycle::Never) => vec![KeyLifecycle::Present],
+            (K::Found(1) | K::Used, KeyLifecycle::Present) => vec![KeyLifecycle::Present],
+            (K::Found(0) | K::Missing, KeyLifecycle::Never | KeyLifecycle::Gone) => vec![*life],
+            (K::Destroyed, KeyLifecycle::Present) => vec![KeyLifecycle::Gone],
+            (K::MaybeDestroyed, KeyLifecycle::Present) => {
+                vec![KeyLifecycle::Present, KeyLifecycle::Gone]
+            }
             (K::MaybeDestroyed, _) => vec![*life],
             _ => vec![],
         }
@@ -57,7 +59,7 @@ impl Model for Key {
 }
 
 /// One user, whose passwords are numbers.
-pub struct User {
+pub struct UserModel {
     /// Failed logins in a row that lock.
     pub failures_max: u32,
     /// The most concurrent logins. Each is charged before it is checked, so the user may seem locked that many failures
@@ -67,7 +69,7 @@ pub struct User {
 
 /// A user's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Account {
+pub struct UserState {
     /// Password; `None`: no such user.
     pub password: Option<u64>,
     /// Failed logins since the last good one.
@@ -97,28 +99,28 @@ pub enum UserOperation {
     Absent,
 }
 
-impl Model for User {
-    type State = Account;
+impl Model for UserModel {
+    type State = UserState;
     type Operation = UserOperation;
 
-    fn initial(&self) -> Account {
-        Account { password: None, failures: 0 }
+    fn initial(&self) -> UserState {
+        UserState { password: None, failures: 0 }
     }
 
-    fn step(&self, account: &Account, operation: &UserOperation) -> Vec<Account> {
+    fn step(&self, account: &UserState, operation: &UserOperation) -> Vec<UserState> {
         use UserOperation as U;
-        let Account { password, failures } = *account;
+        let UserState { password, failures } = *account;
         let open = failures < self.failures_max;
-        let charged = Account { failures: failures + 1, ..*account };
-        let refunded = Account { failures: 0, ..*account };
+        let charged = UserState { failures: failures + 1, ..*account };
+        let refunded = UserState { failures: 0, ..*account };
         match *operation {
             U::Created(new) if password.is_none() => {
-                vec![Account { password: Some(new), failures: 0 }]
+                vec![UserState { password: Some(new), failures: 0 }]
             }
             U::Changed(new) if password.is_some() => {
-                vec![Account { password: Some(new), failures: 0 }]
+                vec![UserState { password: Some(new), failures: 0 }]
             }
-            U::Deleted if password.is_some() => vec![Account { password: None, failures: 0 }],
+            U::Deleted if password.is_some() => vec![UserState { password: None, failures: 0 }],
             U::LoggedIn(given) if password == Some(given) && open => vec![refunded],
             U::Refused(_) if password.is_none() => vec![*account],
             // The HSM charges first and compares later, so the password may have changed in between.
@@ -143,7 +145,7 @@ impl Model for User {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::linear::{Call, Verdict, check};
+    use crate::check::linear::{Call, CheckResult, check};
 
     fn after_each_other<O: Clone>(operations: &[O]) -> Vec<Call<O>> {
         (0..)
@@ -160,7 +162,7 @@ mod tests {
     fn a_destroyed_key_does_not_come_back() {
         use KeyOperation as K;
         let life = [K::Created, K::Used, K::Found(1), K::Destroyed, K::Missing, K::Found(0)];
-        assert_eq!(check(&Key, after_each_other(&life)), Verdict::Linearizable);
+        assert_eq!(check(&KeyModel, after_each_other(&life)), CheckResult::Linearizable);
         for wrong in [
             &[K::Created, K::Destroyed, K::Used][..],
             &[K::Created, K::Missing],
@@ -168,22 +170,26 @@ mod tests {
             &[K::Created, K::Created],
             &[K::Used],
         ] {
-            assert_eq!(check(&Key, after_each_other(wrong)), Verdict::Impossible, "{wrong:?}");
+            assert_eq!(
+                check(&KeyModel, after_each_other(wrong)),
+                CheckResult::Impossible,
+                "{wrong:?}"
+            );
         }
     }
 
     #[test]
     fn a_sixth_guess_is_refused_before_it_is_looked_at() {
         use UserOperation as U;
-        let user = User { failures_max: 5, at_once: 1 };
+        let user = UserModel { failures_max: 5, at_once: 1 };
         let mut history = vec![U::Created(1)];
         history.extend([U::Refused(2); 5]);
         history.extend([U::Locked, U::Changed(3), U::LoggedIn(3)]);
-        assert_eq!(check(&user, after_each_other(&history)), Verdict::Linearizable);
+        assert_eq!(check(&user, after_each_other(&history)), CheckResult::Linearizable);
         let mut reset = vec![U::Created(1)];
         reset.extend([U::Refused(2); 6]);
-        assert_eq!(check(&user, after_each_other(&reset)), Verdict::Impossible);
+        assert_eq!(check(&user, after_each_other(&reset)), CheckResult::Impossible);
         let stale = [U::Created(1), U::Changed(2), U::LoggedIn(1)];
-        assert_eq!(check(&user, after_each_other(&stale)), Verdict::Impossible);
+        assert_eq!(check(&user, after_each_other(&stale)), CheckResult::Impossible);
     }
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::sync::Arc;
 
 use cryptoki_sys::CKM_ECDSA;
-use strongroom_store::{Error, Folder, Position, Rotation, Secrets, Store};
+use strongroom_store::{DataDirectory, Error, LogPosition, RootSecrets, RotationReason, Store};
 use strongroom_tests::{Load, MountNamespace, Region, logged_in, program, stop};
 
 #[test]
@@ -131,8 +131,8 @@ fn new_secrets_and_a_witnesss_snapshot_can_be_written_again_when_there_is_room()
     let mounts = MountNamespace::enter();
     let scratch = strongroom_tests::Scratch::new("no-reserve");
     let disk = mounts.small_disk(&scratch, 4);
-    let folder = Folder::open(&disk.path().join("hsm")).expect("a folder");
-    let secrets = Arc::new(Secrets::generate().expect("secrets"));
+    let folder = DataDirectory::open(&disk.path().join("hsm")).expect("a folder");
+    let secrets = Arc::new(RootSecrets::generate().expect("secrets"));
     let seal = strongroom_seal::FileSeal::open_or_create(&scratch.file("seal")).expect("a seal");
     secrets.save(&folder, Arc::new(seal)).expect("room");
     let (mut store, ..) = Store::open(folder, secrets.clone()).expect("a store");
@@ -140,8 +140,8 @@ fn new_secrets_and_a_witnesss_snapshot_can_be_written_again_when_there_is_room()
     incoming.push(b"sealed").expect("room");
     let received = incoming.finish().expect("room");
     let mut keep =
-        || store.keep(Position { index: 5, term: 1, leader: 1 }, b"members", b"", &received);
-    let rotate = || secrets.add_epoch(secrets.cluster()?.next(Rotation::Routine)?);
+        || store.keep(LogPosition { index: 5, term: 1, leader: 1 }, b"members", b"", &received);
+    let rotate = || secrets.add_epoch(secrets.cluster()?.next(RotationReason::Routine)?);
 
     let filler = disk.fill();
     assert!(matches!(keep(), Err(Error::Full)));

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use strongroom_seal::FileSeal;
-use strongroom_store::{Folder, Secrets};
+use strongroom_store::{DataDirectory, RootSecrets};
 use strongroom_tests::{Load, Region, kill_hard, logged_in, stop};
 
 const WITNESS: usize = 2;
@@ -40,8 +40,9 @@ fn two_hsms_and_a_witness_lose_one_hsm_and_nothing_else() {
     assert!(bytes > 100_000, "it has kept the log: {bytes} bytes");
     {
         let seal = FileSeal::open_or_create(&folder.join("seal.key")).expect("its seal");
-        let opened = Folder::open(&folder).expect("nobody uses it");
-        let secrets = Secrets::load(&opened, Arc::new(seal)).expect("they open").expect("its own");
+        let opened = DataDirectory::open(&folder).expect("nobody uses it");
+        let secrets =
+            RootSecrets::load(&opened, Arc::new(seal)).expect("they open").expect("its own");
         assert!(secrets.cluster().is_err(), "it has none of the cluster's secrets");
     }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use strongroom_seal::FileSeal;
-use strongroom_store::{Applied, Batch, Folder, Secrets, Store};
+use strongroom_store::{AppliedEntry, DataDirectory, RootSecrets, Store, WriteBatch};
 use strongroom_tests::{ByHand, Region, clock_library, command_line, program, spawn};
 use strongroom_vault::limits::{LOGIN_FAILURES_MAX, LOGINS_MAX};
 use strongroom_vault::{Actor, ClientId, Command, Entry, LogIndex, LoginId};
@@ -41,9 +41,9 @@ fn an_hsm_that_is_full_of_idle_logins_makes_room_within_minutes() {
 
 /// Writes into a stopped HSM's store what that many killed programs leave. Their password hashes would take an hour.
 fn fill_with_logins(path: &Path) {
-    let folder = Folder::open(path).expect("its folder");
+    let folder = DataDirectory::open(path).expect("its folder");
     let seal = Arc::new(FileSeal::open_or_create(&path.join("seal.key")).expect("its seal"));
-    let secrets = Secrets::load(&folder, seal).expect("its secrets").expect("they exist");
+    let secrets = RootSecrets::load(&folder, seal).expect("its secrets").expect("they exist");
     let (mut store, mut state, _) = Store::open(folder, Arc::new(secrets)).expect("its store");
     let user = state.user_by_name("crypto_user").expect("made by up");
     let (user, epoch, client, actor) = (user.id, user.epoch, ClientId::default(), Actor::System);
@@ -54,11 +54,11 @@ fn fill_with_logins(path: &Path) {
         let index = LogIndex(state.applied().0 + 1);
         let (result, changes) = state.apply(index, entry);
         result.expect("a login");
-        Applied { index, changes, audit: Default::default() }
+        AppliedEntry { index, changes, audit: Default::default() }
     });
     let applied_to = store.applied().0.map(|position| (position, None));
     store
-        .commit(&Batch { applied: applied.collect(), applied_to, ..Batch::default() })
+        .commit(&WriteBatch { applied: applied.collect(), applied_to, ..WriteBatch::default() })
         .expect("written");
     store.close().expect("closed");
 }

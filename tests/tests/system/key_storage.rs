@@ -16,7 +16,7 @@ use strongroom_tests::{
 const ROUNDS: u32 = 400;
 
 /// Where the test's program runs.
-struct Place {
+struct WineSetup {
     /// Uses the provider's table.
     client: PathBuf,
     /// Uses the public functions, behind which the provider is.
@@ -26,7 +26,7 @@ struct Place {
     prefix: Option<PathBuf>,
 }
 
-impl Place {
+impl WineSetup {
     fn linux(scratch: &Scratch) -> Self {
         let client = compile("key_storage", scratch);
         let cng = compile_with("cng", &["ncrypt"], scratch);
@@ -95,7 +95,7 @@ fn wine(program: Program, prefix: &Path) -> Program {
 }
 
 /// Every function of the table, then outside checks of the signatures, then the loss of an HSM.
-fn exercise(region: &Region, place: &Place) {
+fn exercise(region: &Region, place: &WineSetup) {
     for id in ["71", "72"] {
         let kind = ["--keypairgen", "--key-type", "EC:prime256v1"];
         region.pkcs11_tool().args(kind).args(["--label", "twice", "--id", id]).ok();
@@ -130,7 +130,7 @@ fn exercise(region: &Region, place: &Place) {
 }
 
 /// It knows the provider by its name alone: `ncrypt.dll`, or what stands in for it, does the rest.
-fn a_program_of_the_public_api_works(region: &Region, place: &Place) {
+fn a_program_of_the_public_api_works(region: &Region, place: &WineSetup) {
     let run = place.started(region, &place.cng).env("KEY_STORAGE_PROVIDER", &place.library);
     assert!(run.arg(".").text().contains("all of it"));
     verify(region, "cng-rsa", "cng-rsa", &["digest:sha256"]);
@@ -162,7 +162,7 @@ fn verify(region: &Region, key: &str, file: &str, options: &[&str]) {
 }
 
 /// Four threads sign with one key handle, and no signature fails.
-fn lose_each_hsm(region: &Region, place: &Place) {
+fn lose_each_hsm(region: &Region, place: &WineSetup) {
     let mut command = place.program(region).arg("load").into_command();
     let mut child =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the test's program");
@@ -183,7 +183,7 @@ fn lose_each_hsm(region: &Region, place: &Place) {
 }
 
 /// A name that two keys share is invalid until a file assigns it.
-fn a_file_gives_a_key_its_name(region: &Region, place: &Place) {
+fn a_file_gives_a_key_its_name(region: &Region, place: &WineSetup) {
     let open = || place.program(region).arg("load").input("");
     open().ok();
     let kind = ["--keypairgen", "--key-type", "EC:prime256v1"];
@@ -201,7 +201,7 @@ fn a_file_gives_a_key_its_name(region: &Region, place: &Place) {
 }
 
 /// Without CLOUDHSM_PIN the provider logs in by what `set_cloudhsm_credentials` has stored.
-fn credentials_are_stored_for_the_account(region: &Region, place: &Place) {
+fn credentials_are_stored_for_the_account(region: &Region, place: &WineSetup) {
     let open = || place.program(region).without("CLOUDHSM_PIN").arg("load");
     let refused = open().fails();
     assert!(refused.contains("0x80090020"), "no credentials is NTE_FAIL: {refused}");
@@ -222,14 +222,14 @@ fn credentials_are_stored_for_the_account(region: &Region, place: &Place) {
 #[test]
 fn keys_are_made_used_found_and_deleted_as_cng_does_it_while_hsms_die() {
     let region = Region::cluster("ksp", 3);
-    exercise(&region, &Place::linux(&region.scratch));
+    exercise(&region, &WineSetup::linux(&region.scratch));
 }
 
 #[test]
 #[ignore = "a long form that needs wine installed: cargo xtask test --full --system"]
 fn the_dll_does_the_same_under_wine() {
     let region = Region::cluster("ksp-wine", 3);
-    let place = Place::windows(&region.scratch);
+    let place = WineSetup::windows(&region.scratch);
     exercise(&region, &place);
     credentials_are_stored_for_the_account(&region, &place);
     place.stop();

@@ -44,7 +44,7 @@ impl Wanted {
         };
         let mut packages = BTreeSet::new();
         for file in tidy::tracked()? {
-            let Some(place) = Place::of(&file) else { continue };
+            let Some(place) = TestTarget::of(&file) else { continue };
             let text = fs::read_to_string(root().join(&file)).unwrap_or_default();
             if !tests(&text)
                 .any(|test| this.has(&place.package, &format!("{}{test}", place.module)))
@@ -95,7 +95,7 @@ impl Wanted {
 }
 
 /// Where a source file's tests end up.
-struct Place {
+struct TestTarget {
     /// Its package's folder.
     package: String,
     /// As in `state::objects::`, before the names of its tests.
@@ -104,7 +104,7 @@ struct Place {
     target: Vec<String>,
 }
 
-impl Place {
+impl TestTarget {
     fn of(file: &Path) -> Option<Self> {
         let words: Vec<&str> = file.iter().filter_map(|part| part.to_str()).collect();
         let (package, rest) = match words.as_slice() {
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     fn place(file: &str) -> Option<(String, String, String)> {
-        let place = Place::of(Path::new(file))?;
+        let place = TestTarget::of(Path::new(file))?;
         Some((place.cargo_package(), place.module, place.target.join(" ")))
     }
 

@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
-use strongroom_audit::{Checkpoint, Fault, Record, Report, Trust, Verifier};
+use strongroom_audit::{Checkpoint, LogVerifier, Record, TrustAnchors, VerifyError, VerifyReport};
 use strongroom_files::from_hex;
 
 fn vectors() -> Value {
@@ -34,8 +34,8 @@ fn lines(vectors: &Value) -> Vec<String> {
     std::iter::once(header.to_string()).chain(records).collect()
 }
 
-fn verify(lines: &[String], key: [u8; 32]) -> Result<Report, Fault> {
-    let mut verifier = Verifier::new(Trust::default().and_key(key), &lines[0])?;
+fn verify(lines: &[String], key: [u8; 32]) -> Result<VerifyReport, VerifyError> {
+    let mut verifier = LogVerifier::new(TrustAnchors::default().and_key(key), &lines[0])?;
     for line in &lines[1..] {
         verifier.line(line)?;
     }

@@ -3,14 +3,14 @@
 use proptest::prelude::*;
 use prost::Message as _;
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
-use strongroom_audit::file::{Header, SignedHead};
+use strongroom_audit::file::{FileHeader, SignedHead};
 use strongroom_audit::records::{
     AllowanceRecord, ChangeRecord, HeadRecord, PrunedRecord, StartRecord,
 };
-use strongroom_audit::uses::{BLOCK_VERSION, Function, Use};
+use strongroom_audit::uses::{BLOCK_VERSION, KeyOperation, KeyUse};
 use strongroom_audit::{
-    Chain, Checkpoint, Fault, Finding, Kind, Record, Report, SigningKey, Trust, Verifier, compare,
-    key_sha256,
+    ChainHead, Checkpoint, Finding, LogVerifier, Record, RecordKind, SigningKey, TrustAnchors,
+    VerifyError, VerifyReport, compare, key_sha256,
 };
 
 const HSM: &str = "hsm-abcdefghijk";
@@ -20,7 +20,7 @@ const CHAIN_ID: [u8; 16] = [7; 16];
 struct Log {
     key: SigningKey,
     hsm_id: String,
-    chain: Chain,
+    chain: ChainHead,
     records: Vec<Record>,
 }
 
@@ -29,33 +29,33 @@ impl Log {
         let pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
         let key = SigningKey::from_pkcs8(&pair.serialize_der()).unwrap();
         let hsm_id = hsm_id.to_owned();
-        let mut log = Self { key, hsm_id, chain: Chain::default(), records: Vec::new() };
+        let mut log = Self { key, hsm_id, chain: ChainHead::default(), records: Vec::new() };
         log.start(true, 0);
         log
     }
 
-    fn add(&mut self, kind: Kind, body: Vec<u8>) {
+    fn add(&mut self, kind: RecordKind, body: Vec<u8>) {
         self.chain = self.chain.after(kind, &body);
-        let Chain { sequence, hash } = self.chain;
+        let ChainHead { sequence, hash } = self.chain;
         self.records.push(Record { sequence, kind, hash, body });
     }
 
     fn start(&mut self, after_clean_stop: bool, uses_lost_max: u64) {
         let start = StartRecord { boot: 1, after_clean_stop, uses_lost_max, ..Default::default() };
-        self.add(Kind::Start, start.encode_to_vec());
+        self.add(RecordKind::Start, start.encode_to_vec());
     }
 
     fn allow(&mut self, uses_max: u64) {
-        self.add(Kind::Allowance, AllowanceRecord { uses_max }.encode_to_vec());
+        self.add(RecordKind::Allowance, AllowanceRecord { uses_max }.encode_to_vec());
     }
 
     fn change(&mut self, index: u64) {
         let change = ChangeRecord { index, command: "set-meta".to_owned(), ..Default::default() };
-        self.add(Kind::Change, change.encode_to_vec());
+        self.add(RecordKind::Change, change.encode_to_vec());
     }
 
     fn uses(&mut self) {
-        let one = Use {
+        let one = KeyUse {
             time_ms: 1,
             last_ms: 1,
             count: 1,
@@ -65,15 +65,15 @@ impl Log {
             handle: 5,
             mechanism: 6,
             status: 0,
-            function: Function::Sign,
+            function: KeyOperation::Sign,
         };
-        self.add(Kind::Uses, [&[BLOCK_VERSION][..], &one.encode(), &one.encode()].concat());
+        self.add(RecordKind::Uses, [&[BLOCK_VERSION][..], &one.encode(), &one.encode()].concat());
     }
 
     fn sign(&mut self) -> Checkpoint {
         let checkpoint =
             Checkpoint::sign(&self.key, &self.hsm_id, CHAIN_ID, &self.chain, 9, 1).unwrap();
-        self.add(Kind::Checkpoint, checkpoint.encode_to_vec());
+        self.add(RecordKind::Checkpoint, checkpoint.encode_to_vec());
         checkpoint
     }
 
@@ -86,31 +86,35 @@ impl Log {
             chain: checkpoint.chain_id.clone(),
         };
         let change = ChangeRecord { head: Some(head), ..Default::default() };
-        self.add(Kind::Change, change.encode_to_vec());
+        self.add(RecordKind::Change, change.encode_to_vec());
     }
 
-    fn header(&self) -> Header {
-        Header {
+    fn header(&self) -> FileHeader {
+        FileHeader {
             hsm_id: self.hsm_id.clone(),
             cluster_id: "cluster-abcdefghijk".to_owned(),
             chain_id: CHAIN_ID,
-            before: Chain::default(),
+            before: ChainHead::default(),
             certificates: Vec::new(),
             heads: Vec::new(),
         }
     }
 
-    fn trust(&self) -> Trust {
-        Trust::default().and_key(key_sha256(self.key.public_key()))
+    fn trust(&self) -> TrustAnchors {
+        TrustAnchors::default().and_key(key_sha256(self.key.public_key()))
     }
 
-    fn verify(&self, records: &[Record]) -> Result<Report, Fault> {
+    fn verify(&self, records: &[Record]) -> Result<VerifyReport, VerifyError> {
         verify(self.trust(), &self.header(), records)
     }
 }
 
-fn verify(trust: Trust, header: &Header, records: &[Record]) -> Result<Report, Fault> {
-    let mut verifier = Verifier::new(trust, &header.to_line())?;
+fn verify(
+    trust: TrustAnchors,
+    header: &FileHeader,
+    records: &[Record],
+) -> Result<VerifyReport, VerifyError> {
+    let mut verifier = LogVerifier::new(trust, &header.to_line())?;
     for record in records {
         verifier.line(&record.to_line())?;
     }
@@ -133,7 +137,7 @@ fn a_log() -> Log {
 
 /// Recomputes the hashes, as an attacker without a key can.
 fn chained_again(records: &mut [Record]) {
-    let mut chain = Chain::default();
+    let mut chain = ChainHead::default();
     for record in records {
         chain = chain.after(record.kind, &record.body);
         (record.sequence, record.hash) = (chain.sequence, chain.hash);
@@ -191,14 +195,16 @@ fn tamper(records: &mut Vec<Record>, tampering: &Tampering) -> Option<u64> {
     }
 }
 
-fn position(fault: &Fault, due: u64) -> u64 {
+fn position(fault: &VerifyError, due: u64) -> u64 {
     match fault {
-        Fault::Missing { position }
-        | Fault::Changed { position }
-        | Fault::Unsigned { position } => *position,
+        VerifyError::Missing { position }
+        | VerifyError::Changed { position }
+        | VerifyError::Unsigned { position } => *position,
         // Report the expected position, since the record there has another number.
-        Fault::OutOfOrder { due, .. } => *due,
-        Fault::Malformed { position, .. } | Fault::Checkpoint { position, .. } => *position,
+        VerifyError::OutOfOrder { due, .. } => *due,
+        VerifyError::Malformed { position, .. } | VerifyError::Checkpoint { position, .. } => {
+            *position
+        }
         _ => due + 1000,
     }
 }
@@ -226,13 +232,13 @@ proptest! {
         chained_again(&mut records);
         if let (Some(due), true) = (due, records != log.records) {
             match log.verify(&records) {
-                Err(Fault::Checkpoint { position, after }) => {
+                Err(VerifyError::Checkpoint { position, after }) => {
                     prop_assert!(after <= due && due <= position, "{after} {due} {position}");
                 }
-                Err(Fault::Malformed { position, .. } | Fault::Unsigned { position }) => {
+                Err(VerifyError::Malformed { position, .. } | VerifyError::Unsigned { position }) => {
                     prop_assert!(position <= due);
                 }
-                Err(Fault::LostUses { .. }) => {}
+                Err(VerifyError::LostUses { .. }) => {}
                 other => prop_assert!(false, "{other:?}"),
             }
         }
@@ -254,9 +260,9 @@ fn a_log_that_does_not_end_with_a_checkpoint_is_not_signed_to_its_end() {
     let signed = log.chain.sequence;
     log.change(99);
     let fault = log.verify(&log.records).unwrap_err();
-    assert_eq!(fault, Fault::Unsigned { position: signed + 1 });
+    assert_eq!(fault, VerifyError::Unsigned { position: signed + 1 });
     let none = log.verify(&log.records[..1]).unwrap_err();
-    assert_eq!(none, Fault::Unsigned { position: 1 });
+    assert_eq!(none, VerifyError::Unsigned { position: 1 });
 }
 
 #[test]
@@ -264,13 +270,13 @@ fn a_log_of_another_key_or_hsm_is_nobodys_word() {
     let log = a_log();
     let stranger = Log::new(HSM);
     let fault = verify(stranger.trust(), &log.header(), &log.records).unwrap_err();
-    assert!(matches!(fault, Fault::Checkpoint { .. }), "{fault:?}");
+    assert!(matches!(fault, VerifyError::Checkpoint { .. }), "{fault:?}");
     for header in [
-        Header { hsm_id: "hsm-bbbbbbbbbbb".to_owned(), ..log.header() },
-        Header { chain_id: [8; 16], ..log.header() },
+        FileHeader { hsm_id: "hsm-bbbbbbbbbbb".to_owned(), ..log.header() },
+        FileHeader { chain_id: [8; 16], ..log.header() },
     ] {
         let fault = verify(log.trust(), &header, &log.records).unwrap_err();
-        assert!(matches!(fault, Fault::Checkpoint { .. }), "{fault:?}");
+        assert!(matches!(fault, VerifyError::Checkpoint { .. }), "{fault:?}");
     }
 }
 
@@ -289,22 +295,22 @@ fn a_crash_says_how_many_uses_it_may_have_lost_and_cannot_say_less() {
     log.start(false, 0);
     log.sign();
     let fault = log.verify(&log.records).unwrap_err();
-    assert_eq!(fault, Fault::LostUses { position: 3, said: 0, allowed: 2048 });
+    assert_eq!(fault, VerifyError::LostUses { position: 3, said: 0, allowed: 2048 });
 }
 
 #[test]
 fn a_beginning_that_is_missing_is_one_that_the_log_itself_gave_away() {
     let mut log = a_log();
     let before = log.records[9].chain();
-    let header = Header { before, ..log.header() };
+    let header = FileHeader { before, ..log.header() };
     let fault = verify(log.trust(), &header, &log.records[10..]).unwrap_err();
-    assert_eq!(fault, Fault::Missing { position: 1 });
+    assert_eq!(fault, VerifyError::Missing { position: 1 });
     let pruned = PrunedRecord {
         sequence: before.sequence,
         hash: before.hash.to_vec(),
         ..PrunedRecord::default()
     };
-    log.add(Kind::Pruned, pruned.encode_to_vec());
+    log.add(RecordKind::Pruned, pruned.encode_to_vec());
     log.sign();
     let report = verify(log.trust(), &header, &log.records[10..]).unwrap();
     assert_eq!(report.findings, [Finding::Begins { position: 11 }]);
@@ -338,7 +344,7 @@ fn a_head_of_another_chain_than_the_file_is_found() {
     other.sign();
     let reports = [log.verify(&log.records).unwrap(), other.verify(&other.records).unwrap()];
     let position = forged.sequence;
-    let fault = Fault::OtherHead { position, hsm_id: HSM.to_owned() };
+    let fault = VerifyError::OtherHead { position, hsm_id: HSM.to_owned() };
     assert_eq!(compare(&reports), Err(fault));
 }
 
@@ -349,12 +355,12 @@ fn heads_of_the_first_line_count_where_they_are_signed() {
     log.change(97);
     let checkpoint = log.sign();
     let head = SignedHead { checkpoint, certificates: Default::default() };
-    let header = Header { heads: vec![head.clone()], ..log.header() };
+    let header = FileHeader { heads: vec![head.clone()], ..log.header() };
     let report = verify(log.trust(), &header, &log.records[..whole]).unwrap();
     assert!(matches!(report.findings[..], [Finding::TailMissing { .. }]), "{report:?}");
     let mut forged = head;
     forged.checkpoint.sequence += 1;
-    let header = Header { heads: vec![forged], ..log.header() };
+    let header = FileHeader { heads: vec![forged], ..log.header() };
     assert_eq!(verify(log.trust(), &header, &log.records[..whole]).unwrap().findings, []);
 }
 
@@ -364,7 +370,8 @@ fn files_join_only_if_they_tell_one_history() {
     let file = |log: &Log, from: usize, to: usize| {
         let before = log.records[..from].last().map(Record::chain).unwrap_or_default();
         let mut verifier =
-            Verifier::new(log.trust(), &Header { before, ..log.header() }.to_line()).unwrap();
+            LogVerifier::new(log.trust(), &FileHeader { before, ..log.header() }.to_line())
+                .unwrap();
         log.records[from..to].iter().for_each(|record| verifier.record(record).unwrap());
         verifier.finish_part().unwrap()
     };
@@ -373,7 +380,7 @@ fn files_join_only_if_they_tell_one_history() {
         let mut runs = vec![file(&log, 0, 21)];
         assert_eq!(
             strongroom_audit::join(&mut runs, file(&other, from, to)),
-            Err(Fault::Changed { position: 21 })
+            Err(VerifyError::Changed { position: 21 })
         );
         strongroom_audit::join(&mut runs, file(&log, from, to)).unwrap();
         assert_eq!((runs.len(), runs[0].last), (1, to as u64));

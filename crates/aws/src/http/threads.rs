@@ -20,14 +20,14 @@ tokio::task_local! {
 }
 
 /// Shares a runtime's blocking threads among the connections of its servers.
-pub struct Threads {
+pub struct BlockingPool {
     runtime: Handle,
     own: Arc<Semaphore>,
     /// Each request of a connection without its own thread holds a clone.
     handed_over: Arc<()>,
 }
 
-impl Threads {
+impl BlockingPool {
     /// Up to `own_max` connections get their own. The runtime must have more blocking threads than that.
     pub fn new(runtime: Handle, own_max: usize) -> Self {
         Self { runtime, own: Arc::new(Semaphore::new(own_max)), handed_over: Arc::default() }
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn a_connection_blocks_its_own_thread_only_while_no_other_has_to_queue() {
         let runtime = Builder::new_current_thread().build().unwrap();
-        let threads = Arc::new(Threads::new(runtime.handle().clone(), 1));
+        let threads = Arc::new(BlockingPool::new(runtime.handle().clone(), 1));
         let runs_here = || {
             let worker = OWN_THREAD.scope((), threads.blocking(|| thread::current().id()));
             runtime.block_on(worker).unwrap() == thread::current().id()

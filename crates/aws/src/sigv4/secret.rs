@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 /// The secret of an access key.
 #[derive(Clone, Deserialize)]
 #[serde(from = "String")]
-pub struct Secret {
+pub struct SecretAccessKey {
     text: Zeroizing<String>,
     /// Deriving a signing key takes four HMACs, and its scope lasts a day.
     last: Arc<Mutex<Option<ScopedKey>>>,
@@ -20,13 +20,13 @@ struct ScopedKey {
     key: Arc<hmac::Key>,
 }
 
-impl From<String> for Secret {
+impl From<String> for SecretAccessKey {
     fn from(text: String) -> Self {
         Self { text: Zeroizing::new(text), last: Arc::default() }
     }
 }
 
-impl Secret {
+impl SecretAccessKey {
     /// The secret as bytes.
     pub fn bytes(&self) -> &[u8] {
         self.text.as_bytes()
@@ -57,7 +57,7 @@ impl Secret {
     }
 }
 
-impl std::fmt::Debug for Secret {
+impl std::fmt::Debug for SecretAccessKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Secret(…)")
     }
@@ -69,12 +69,12 @@ mod tests {
 
     #[test]
     fn a_kept_signing_key_serves_only_its_own_scope() {
-        let mac = |secret: &Secret, scope| {
+        let mac = |secret: &SecretAccessKey, scope| {
             hmac::sign(&secret.signing_key(scope), b"request").as_ref().to_vec()
         };
-        let (used, today) = (Secret::of("secret"), "20261224/here/kms/aws4_request");
+        let (used, today) = (SecretAccessKey::of("secret"), "20261224/here/kms/aws4_request");
         for scope in [today, today, "20261225/here/kms/aws4_request", today] {
-            assert_eq!(mac(&used, scope), mac(&Secret::of("secret"), scope));
+            assert_eq!(mac(&used, scope), mac(&SecretAccessKey::of("secret"), scope));
         }
     }
 }

@@ -5,11 +5,11 @@ use aws_lc_rs::hmac;
 use strongroom_files::hex;
 use strongroom_pki::calendar::basic_time;
 
-use super::{ALGORITHM, Request, Secret, TERMINATOR, canonical_request};
+use super::{ALGORITHM, Request, SecretAccessKey, TERMINATOR, canonical_request};
 
 /// A request that can be changed after it is signed.
 #[derive(Clone)]
-pub struct Sent {
+pub struct SignedRequest {
     /// As in [`Request`].
     pub path: String,
     /// As in [`Request`].
@@ -38,7 +38,7 @@ pub struct Signer<'a> {
 
 impl Signer<'_> {
     /// Signs as the SDKs do.
-    pub fn sign(&self, path: &str, extra: &[(&str, &str)], body: &[u8]) -> Sent {
+    pub fn sign(&self, path: &str, extra: &[(&str, &str)], body: &[u8]) -> SignedRequest {
         let date = basic_time(self.time);
         let mut headers = vec![("x-amz-date".to_owned(), date.clone().into_bytes())];
         headers.extend(
@@ -52,7 +52,7 @@ impl Signer<'_> {
         let canonical = hex(digest(&SHA256, canonical.as_bytes()).as_ref());
         let scope = format!("{}/{}/{}/{TERMINATOR}", &date[..8], self.region, self.service);
         let to_sign = format!("{ALGORITHM}\n{date}\n{scope}\n{canonical}");
-        let key = Secret::of(self.secret).signing_key(&scope);
+        let key = SecretAccessKey::of(self.secret).signing_key(&scope);
         let signature = hex(hmac::sign(&key, to_sign.as_bytes()).as_ref());
         let authorization = format!(
             "{ALGORITHM} Credential={}/{scope}, SignedHeaders={}, Signature={signature}",
@@ -60,6 +60,6 @@ impl Signer<'_> {
             signed.join(";"),
         );
         headers.push(("authorization".to_owned(), authorization.into_bytes()));
-        Sent { path: path.to_owned(), query: String::new(), headers, body: body.to_vec() }
+        SignedRequest { path: path.to_owned(), query: String::new(), headers, body: body.to_vec() }
     }
 }

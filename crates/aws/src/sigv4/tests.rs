@@ -8,13 +8,13 @@ const REGION: &str = "sr-central-1";
 const SERVICE: &str = "cloudhsm";
 const TARGET: &str = "BaldrApiService.DescribeClusters";
 
-impl Sent {
+impl SignedRequest {
     fn header(&mut self, name: &str) -> &mut Vec<u8> {
         &mut self.headers.iter_mut().find(|(known, _)| known == name).unwrap().1
     }
 
     fn verified(&self, now: u64) -> Result<String, ApiError> {
-        let secret = Secret::of(SECRET);
+        let secret = SecretAccessKey::of(SECRET);
         let request = Request {
             method: "POST",
             path: &self.path,
@@ -25,7 +25,7 @@ impl Sent {
         verify(&request, REGION, SERVICE, now, |id| (id == KEY).then_some(&secret))
     }
 
-    fn refused(&self, now: u64) -> Code {
+    fn refused(&self, now: u64) -> ErrorCode {
         self.verified(now).expect_err("it is refused").code
     }
 }
@@ -43,7 +43,7 @@ const HEADERS: [(&str, &str); 3] = [
     ("x-amz-target", TARGET),
 ];
 
-fn signed() -> Sent {
+fn signed() -> SignedRequest {
     Signer::usual(NOW).sign("/", &HEADERS, b"{}")
 }
 
@@ -81,7 +81,7 @@ fn a_request_counts_for_five_minutes_before_and_after_and_may_be_sent_again_with
     }
     for now in [NOW - WINDOW_SECONDS - 1, NOW + WINDOW_SECONDS + 1, NOW + 86_400] {
         let error = sent.verified(now).unwrap_err();
-        assert_eq!(error.code, Code::InvalidSignature);
+        assert_eq!(error.code, ErrorCode::InvalidSignature);
         let says = ["Signature expired: ", "Signature not yet current: "];
         assert!(says.iter().any(|says| error.message.starts_with(says)), "{}", error.message);
     }
@@ -89,10 +89,10 @@ fn a_request_counts_for_five_minutes_before_and_after_and_may_be_sent_again_with
 
 #[test]
 fn what_was_changed_after_signing_is_refused() {
-    let change = |change: &dyn Fn(&mut Sent)| {
+    let change = |change: &dyn Fn(&mut SignedRequest)| {
         let mut sent = signed();
         change(&mut sent);
-        assert_eq!(sent.refused(NOW), Code::InvalidSignature);
+        assert_eq!(sent.refused(NOW), ErrorCode::InvalidSignature);
     };
     change(&|sent| sent.body = b"{\"MaxResults\":1}".to_vec());
     change(&|sent| sent.path = "/service/BaldrApiService/operation/DeleteCluster".to_owned());
@@ -118,10 +118,16 @@ fn what_was_changed_after_signing_is_refused() {
 fn another_secret_region_service_or_day_is_refused() {
     let sign = |signer: Signer<'_>| signer.sign("/", &HEADERS, b"{}").refused(NOW);
     let usual = || Signer::usual(NOW);
-    assert_eq!(sign(Signer { secret: "x".repeat(40).as_str(), ..usual() }), Code::InvalidSignature);
-    assert_eq!(sign(Signer { region: "us-east-1", ..usual() }), Code::InvalidSignature);
-    assert_eq!(sign(Signer { service: "kms", ..usual() }), Code::InvalidSignature);
-    assert_eq!(sign(Signer { key: "AKIDOTHER00000000000", ..usual() }), Code::UnrecognizedClient);
+    assert_eq!(
+        sign(Signer { secret: "x".repeat(40).as_str(), ..usual() }),
+        ErrorCode::InvalidSignature
+    );
+    assert_eq!(sign(Signer { region: "us-east-1", ..usual() }), ErrorCode::InvalidSignature);
+    assert_eq!(sign(Signer { service: "kms", ..usual() }), ErrorCode::InvalidSignature);
+    assert_eq!(
+        sign(Signer { key: "AKIDOTHER00000000000", ..usual() }),
+        ErrorCode::UnrecognizedClient
+    );
 }
 
 #[test]
@@ -129,7 +135,7 @@ fn what_decides_about_a_request_must_be_signed() {
     for unsigned in ["x-amz-target", "host", "x-amz-date"] {
         let signer = Signer { unsigned: &[unsigned], ..Signer::usual(NOW) };
         let sent = signer.sign("/", &HEADERS, b"{}");
-        assert_eq!(sent.refused(NOW), Code::InvalidSignature, "{unsigned}");
+        assert_eq!(sent.refused(NOW), ErrorCode::InvalidSignature, "{unsigned}");
     }
     // Irrelevant headers may be unsigned, as the user agent is in SDKs.
     let more = [HEADERS.as_slice(), &[("user-agent", "aws-cli")]].concat();
@@ -140,18 +146,18 @@ fn what_decides_about_a_request_must_be_signed() {
 #[test]
 fn a_signature_in_the_query_is_refused() {
     for query in ["X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Signature=0", "x-amz-signature=0"] {
-        let sent = Sent { query: query.to_owned(), ..signed() };
-        assert_eq!(sent.refused(NOW), Code::IncompleteSignature);
+        let sent = SignedRequest { query: query.to_owned(), ..signed() };
+        assert_eq!(sent.refused(NOW), ErrorCode::IncompleteSignature);
     }
-    let sent = Sent { query: "Action=DescribeClusters".to_owned(), ..signed() };
-    assert_eq!(sent.refused(NOW), Code::MalformedHttpRequest);
+    let sent = SignedRequest { query: "Action=DescribeClusters".to_owned(), ..signed() };
+    assert_eq!(sent.refused(NOW), ErrorCode::MalformedHttpRequest);
 }
 
 #[test]
 fn no_signature_half_a_one_and_temporary_credentials_are_refused() {
     let mut none = signed();
     none.headers.retain(|(name, _)| name != "authorization");
-    assert_eq!(none.refused(NOW), Code::MissingAuthenticationToken);
+    assert_eq!(none.refused(NOW), ErrorCode::MissingAuthenticationToken);
     for header in [
         "AWS4-HMAC-SHA256",
         "Basic YWRtaW46YWRtaW4=",
@@ -162,10 +168,13 @@ fn no_signature_half_a_one_and_temporary_credentials_are_refused() {
     ] {
         let mut sent = signed();
         *sent.header("authorization") = header.as_bytes().to_vec();
-        assert_eq!(sent.refused(NOW), Code::IncompleteSignature, "{header}");
+        assert_eq!(sent.refused(NOW), ErrorCode::IncompleteSignature, "{header}");
     }
     let more = [HEADERS.as_slice(), &[("x-amz-security-token", "token")]].concat();
-    assert_eq!(Signer::usual(NOW).sign("/", &more, b"{}").refused(NOW), Code::UnrecognizedClient);
+    assert_eq!(
+        Signer::usual(NOW).sign("/", &more, b"{}").refused(NOW),
+        ErrorCode::UnrecognizedClient
+    );
 }
 
 #[test]

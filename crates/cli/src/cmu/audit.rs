@@ -3,17 +3,17 @@
 use std::io::{BufWriter, Write as _};
 use std::path::Path;
 
-use strongroom_audit::{Kind, Record, text};
+use strongroom_audit::{Record, RecordKind, text};
 use strongroom_wire::message::{AuditStatus, Operation, Outcome, ReadAudit};
 
-use super::Cmu;
+use super::CloudHsmMgmtUtil;
 use super::table::COMMANDS;
 use crate::commands::Session;
 use crate::error::Error;
 use crate::key_file;
 use crate::legacy::table;
 
-pub(super) fn get_logs(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn get_logs(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [folder] = *arguments else { return Err(table::find(COMMANDS, "getAuditLogs")?.wrong()) };
     let folder = Path::new(folder);
     std::fs::create_dir_all(folder).map_err(Error::file(folder))?;
@@ -44,7 +44,7 @@ fn write(session: &mut Session, hsm_id: &str, path: &Path) -> Result<u64, Error>
         let Some(last) = page.records.last() else { break };
         next = last.sequence + 1;
         for record in page.records {
-            let kind = u8::try_from(record.kind).ok().and_then(Kind::from_byte);
+            let kind = u8::try_from(record.kind).ok().and_then(RecordKind::from_byte);
             let kind = kind.ok_or(Error::Answer("ReadAudit"))?;
             let (sequence, body) = (record.sequence, record.body);
             if let Some(text) = text::of_record(&Record { sequence, kind, hash: [0; 32], body }) {

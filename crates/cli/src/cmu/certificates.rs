@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use super::Cmu;
+use super::CloudHsmMgmtUtil;
 use super::table::COMMANDS;
 use crate::error::Error;
 use crate::key_file;
 use crate::legacy::{certificates, table};
 
-pub(super) fn get(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn get(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [file, kind] = *arguments else {
         return Err(table::find(COMMANDS, "getCert")?.wrong());
     };

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use strongroom_crypto::Hash;
 use strongroom_wire::message::{GenerateQuorumToken, Operation, Outcome, QuorumService, SignerKey};
 
-use super::Cmu;
+use super::CloudHsmMgmtUtil;
 use crate::commands::files;
 use crate::error::Error;
-use crate::legacy::Asks;
+use crate::legacy::InputSource;
 
 const VERSION: &str = "1.0";
 const OPTION: &str = "-2fa";
@@ -29,7 +29,7 @@ pub(super) fn split<'a, 'b>(arguments: &'b [&'a str]) -> (&'b [&'a str], Option<
 
 /// Asks the user to sign the data's digest. Returns the signature and the completed file.
 pub(super) fn sign(
-    asks: &mut dyn Asks,
+    asks: &mut dyn InputSource,
     out: &mut dyn Write,
     (path, hsm_id): (&Path, &str),
     data: &[u8],
@@ -61,7 +61,7 @@ pub(super) fn sign(
     Ok((signature.ok_or_else(|| wrong("it has no signature"))?, file))
 }
 
-impl Cmu {
+impl CloudHsmMgmtUtil {
     /// A user's new second factor.
     pub(super) fn new_factor(&mut self, path: &Path) -> Result<SignerKey, Error> {
         let service = QuorumService::Registration.into();

@@ -2,10 +2,10 @@
 
 use strongroom_wire::message::{HsmInfo, Operation, Outcome};
 
-use super::{Cmu, Login};
+use super::{CloudHsmMgmtUtil, Login};
 use crate::error::Error;
 
-impl Cmu {
+impl CloudHsmMgmtUtil {
     /// The number of a server, as it is typed.
     fn server_number(&self, text: &str) -> Result<usize, Error> {
         text.parse()
@@ -15,7 +15,7 @@ impl Cmu {
     }
 }
 
-pub(super) fn enter_server(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn enter_server(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [number] = *arguments else { return Err(Error::usage("Usage: server <number>")) };
     let number = cmu.server_number(number)?;
     if !cmu.nodes[number].connected {
@@ -26,14 +26,14 @@ pub(super) fn enter_server(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Erro
     Ok(())
 }
 
-pub(super) fn leave_server(cmu: &mut Cmu, _: &[&str]) -> Result<(), Error> {
+pub(super) fn leave_server(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
     match cmu.only.take() {
         Some(_) => Ok(()),
         None => Err(Error::usage("Not in server mode: quit ends the program")),
     }
 }
 
-pub(super) fn server_info(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn server_info(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let ["server", number] = *arguments else {
         return Err(Error::usage("Usage: info server <number>"));
     };
@@ -51,7 +51,7 @@ pub(super) fn server_info(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error
     Ok(())
 }
 
-pub(super) fn hsm_info(cmu: &mut Cmu, _: &[&str]) -> Result<(), Error> {
+pub(super) fn hsm_info(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
     let Some(Outcome::HsmInfo(hsm)) = cmu.session.call(Operation::HsmInfo(HsmInfo {}))? else {
         return Err(Error::Answer("HsmInfo"));
     };

@@ -3,11 +3,11 @@
 use strongroom_crypto::Hash;
 use strongroom_wire::message::{Operation, SetAttributes, Template};
 
-use super::Cmu;
+use super::CloudHsmMgmtUtil;
 use super::table::COMMANDS;
 use crate::attributes::{attribute, to_hex};
 use crate::error::Error;
-use crate::legacy::constants::{self, Constant};
+use crate::legacy::constants::{self, AttributeConstant};
 use crate::legacy::keys::{dump, handle};
 use crate::legacy::table;
 
@@ -15,7 +15,7 @@ fn wrong(command: &str) -> Error {
     table::find(COMMANDS, command).map_or_else(|error| error, |command| command.wrong())
 }
 
-pub(super) fn find_all(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn find_all(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let (id, hash, file) = match *arguments {
         [id, hash] => (id, hash, None),
         [id, hash, file] => (id, hash, Some(file)),
@@ -58,7 +58,7 @@ pub(super) fn find_all(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
 }
 
 /// A hash of the key data that an officer may see.
-fn digest(cmu: &mut Cmu, keys: &[(String, u64)]) -> Result<String, Error> {
+fn digest(cmu: &mut CloudHsmMgmtUtil, keys: &[(String, u64)]) -> Result<String, Error> {
     let mut known = String::new();
     for (shown, handle) in keys {
         known += shown;
@@ -68,7 +68,7 @@ fn digest(cmu: &mut Cmu, keys: &[(String, u64)]) -> Result<String, Error> {
     Ok(to_hex(&Hash::Sha256.digest(known.as_bytes())))
 }
 
-pub(super) fn info(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn info(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [key] = *arguments else { return Err(wrong("getKeyInfo")) };
     let owned = cmu.session.owned(handle(key)?)?;
     for (number, node) in cmu.servers() {
@@ -78,7 +78,7 @@ pub(super) fn info(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
     Ok(())
 }
 
-pub(super) fn get_attribute(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn get_attribute(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [key, number] = *arguments else { return Err(wrong("getAttribute")) };
     let (text, ..) = dump(&mut cmu.session, handle(key)?, number)?;
     for (number, node) in cmu.servers() {
@@ -87,9 +87,9 @@ pub(super) fn get_attribute(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Err
     Ok(())
 }
 
-pub(super) fn set_attribute(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn set_attribute(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [key, number, value] = *arguments else { return Err(wrong("setAttribute")) };
-    let (handle, row) = (handle(key)?, Constant::find(number)?);
+    let (handle, row) = (handle(key)?, AttributeConstant::find(number)?);
     let attributes = vec![attribute(row.cka, row.parse(value)?)];
     if !cmu.agreed()? {
         return Ok(());
@@ -99,12 +99,12 @@ pub(super) fn set_attribute(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Err
     cmu.change("setAttribute", |session| session.call(change).map(drop))
 }
 
-pub(super) fn list_attributes(cmu: &mut Cmu, _: &[&str]) -> Result<(), Error> {
+pub(super) fn list_attributes(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
     write!(cmu.out, "{}", constants::list())?;
     Ok(())
 }
 
-pub(super) fn sync(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn sync(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [key, _] = *arguments else { return Err(wrong("syncKey")) };
     let handle = handle(key)?;
     // An error if there is no such key.

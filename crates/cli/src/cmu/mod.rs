@@ -20,12 +20,12 @@ use std::process::ExitCode;
 
 use serde_json::Value;
 use strongroom_client::Config;
-use strongroom_client::config::{Document, Server, Target};
+use strongroom_client::config::{ConfigDocument, ConnectTarget, ServerAddress};
 
 use crate::commands::Session;
 use crate::error::Error;
-use crate::legacy::nodes::{self, Node};
-use crate::legacy::{self, Asks, errors};
+use crate::legacy::nodes::{self, HsmNode};
+use crate::legacy::{self, InputSource, errors};
 use crate::terminal::Terminal;
 use crate::words;
 
@@ -35,14 +35,14 @@ pub(crate) use table::{COMMANDS, HEAD};
 const CLIENT_NAME: &str = concat!("cloudhsm_mgmt_util ", env!("CARGO_PKG_VERSION"));
 
 /// The tool while it runs.
-pub(crate) struct Cmu {
+pub(crate) struct CloudHsmMgmtUtil {
     session: Session,
     config: Option<Config>,
-    nodes: Vec<Node>,
+    nodes: Vec<HsmNode>,
     /// The selected server, in server mode.
     only: Option<usize>,
     login: Login,
-    asks: Box<dyn Asks>,
+    asks: Box<dyn InputSource>,
     out: Box<dyn Write>,
     ended: bool,
 }
@@ -80,7 +80,9 @@ fn talk(path: Option<&Path>) -> Result<bool, Error> {
     let terminal = Terminal::with_editor(legacy::completion(COMMANDS), is_open)?;
     let person = terminal.is_interactive();
     let config = configuration(path)?;
-    let all_good = Cmu::connect(config, Box::new(terminal), Box::new(std::io::stdout()))?.run()?;
+    let all_good =
+        CloudHsmMgmtUtil::connect(config, Box::new(terminal), Box::new(std::io::stdout()))?
+            .run()?;
     // A person has seen what failed; a script learns it from the exit code.
     Ok(all_good || person)
 }
@@ -94,21 +96,21 @@ fn configuration(path: Option<&Path>) -> Result<Config, Error> {
         return Ok(Config::read(path)?);
     };
     let config = Config::load()?;
-    let (Some(source), Target::Cluster(cluster)) = (&config.source, &config.target) else {
+    let (Some(source), ConnectTarget::Cluster(cluster)) = (&config.source, &config.target) else {
         return Err(Error::usage("There is no client configuration: run configure -a first"));
     };
     let port = cluster.servers.first().map_or(strongroom_wire::PORT_CLIENTS, |server| server.port);
     let names = servers.iter().filter_map(|server| server.get("hostname")?.as_str());
-    let servers: Vec<Server> = names.map(|name| Server::new(name, port)).collect();
-    let mut document = Document::open(source)?;
+    let servers: Vec<ServerAddress> = names.map(|name| ServerAddress::new(name, port)).collect();
+    let mut document = ConfigDocument::open(source)?;
     document.set_servers(&servers);
     Ok(document.config()?)
 }
 
-impl Cmu {
+impl CloudHsmMgmtUtil {
     fn connect(
         config: Config,
-        asks: Box<dyn Asks>,
+        asks: Box<dyn InputSource>,
         mut out: Box<dyn Write>,
     ) -> Result<Self, Error> {
         writeln!(
@@ -126,12 +128,12 @@ impl Cmu {
     pub(crate) fn new(
         session: Session,
         config: Option<Config>,
-        nodes: Vec<Node>,
-        asks: Box<dyn Asks>,
+        nodes: Vec<HsmNode>,
+        asks: Box<dyn InputSource>,
         mut out: Box<dyn Write>,
     ) -> Result<Self, Error> {
         for node in &nodes {
-            let Node { address, port, connected, .. } = node;
+            let HsmNode { address, port, connected, .. } = node;
             let place = format!("server '{address}': hostname '{address}', port {port}");
             writeln!(out, "Connecting to {place}...")?;
             match connected {
@@ -182,7 +184,7 @@ impl Cmu {
 
     /// The servers that a command's answer is printed for: those that are connected, or the one of
     /// server mode.
-    fn servers(&self) -> Vec<(usize, Node)> {
+    fn servers(&self) -> Vec<(usize, HsmNode)> {
         let all = self.nodes.iter().cloned().enumerate();
         all.filter(|(number, node)| match self.only {
             Some(only) => only == *number,
@@ -244,13 +246,13 @@ impl Cmu {
 }
 
 /// `quit`
-fn quit(cmu: &mut Cmu, _: &[&str]) -> Result<(), Error> {
+fn quit(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
     cmu.ended = true;
     Ok(())
 }
 
 /// `help`
-fn help(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+fn help(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let text = match arguments.first() {
         Some(name) => legacy::table::find(COMMANDS, name)?.help(),
         None => legacy::table::overview(COMMANDS),

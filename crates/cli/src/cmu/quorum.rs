@@ -13,7 +13,7 @@ use strongroom_wire::message::{
 };
 
 use super::table::COMMANDS;
-use super::{Cmu, Login};
+use super::{CloudHsmMgmtUtil, Login};
 use crate::commands::files::{binary, public_key, read, small};
 use crate::error::Error;
 use crate::legacy::keys::handle;
@@ -41,7 +41,7 @@ fn number(service: QuorumService) -> &'static str {
     SERVICES.iter().find(|(.., known)| *known == service).map_or("-", |(number, ..)| *number)
 }
 
-pub(super) fn share(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn share(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [key, id, share] = *arguments else { return Err(wrong("shareKey")) };
     let share = match share {
         "1" => true,
@@ -59,7 +59,7 @@ pub(super) fn share(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
     cmu.change("shareKey", |session| session.call(Operation::ShareKey(request)).map(drop))
 }
 
-pub(super) fn get_value(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn get_value(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [number] = *arguments else { return Err(wrong("getMValue")) };
     let (name, service) = service(number)?;
     let Some(Outcome::QuorumValues(values)) =
@@ -78,7 +78,7 @@ pub(super) fn get_value(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> 
     Ok(())
 }
 
-pub(super) fn set_value(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn set_value(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [number, value] = *arguments else { return Err(wrong("setMValue")) };
     let (_, service) = service(number)?;
     let value = value.parse().map_err(|_| wrong("setMValue"))?;
@@ -91,7 +91,7 @@ pub(super) fn set_value(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> 
     cmu.change("setMValue", |session| session.call(Operation::SetQuorumValue(set)).map(drop))
 }
 
-pub(super) fn get_token(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn get_token(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [number, user, file] = *arguments else { return Err(wrong("getToken")) };
     let (_, service) = service(number)?;
     if !matches!(&cmu.login, Login::User(_, name) if name.eq_ignore_ascii_case(user)) {
@@ -118,7 +118,7 @@ pub(super) fn get_token(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> 
     Ok(())
 }
 
-fn tokens(cmu: &mut Cmu) -> Result<Vec<QuorumTokenInfo>, Error> {
+fn tokens(cmu: &mut CloudHsmMgmtUtil) -> Result<Vec<QuorumTokenInfo>, Error> {
     match cmu.session.call(Operation::ListQuorumTokens(ListQuorumTokens {}))? {
         Some(Outcome::QuorumTokens(reply)) => Ok(reply.tokens),
         _ => Err(Error::Answer("ListQuorumTokens")),
@@ -135,7 +135,7 @@ fn describe(token: &QuorumTokenInfo) -> String {
     )
 }
 
-pub(super) fn list_tokens(cmu: &mut Cmu, _: &[&str]) -> Result<(), Error> {
+pub(super) fn list_tokens(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
     let tokens = tokens(cmu)?;
     for (server, node) in cmu.servers() {
         let line = "=".repeat(21);
@@ -151,7 +151,7 @@ pub(super) fn list_tokens(cmu: &mut Cmu, _: &[&str]) -> Result<(), Error> {
     Ok(())
 }
 
-pub(super) fn delete_tokens(cmu: &mut Cmu, _: &[&str]) -> Result<(), Error> {
+pub(super) fn delete_tokens(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
     if !cmu.agreed()? {
         return Ok(());
     }
@@ -159,7 +159,7 @@ pub(super) fn delete_tokens(cmu: &mut Cmu, _: &[&str]) -> Result<(), Error> {
     cmu.change("deleteToken", |session| session.call(delete).map(drop))
 }
 
-pub(super) fn approve(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn approve(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [file] = *arguments else { return Err(wrong("approveToken")) };
     let approval = approval(&read(Path::new(file), strongroom_files::text::decode)?)?;
     let count = approval.signatures.len();
@@ -201,7 +201,7 @@ fn approval(text: &str) -> Result<Approval, Error> {
     Ok(approval)
 }
 
-pub(super) fn register(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn register(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [kind, name, token, signature, key] = *arguments else {
         return Err(wrong("registerQuorumPubKey"));
     };

@@ -1,6 +1,6 @@
 //! The commands of `cloudhsm_mgmt_util`.
 
-use super::{Cmu, audit, certificates, help, info, keys, quit, quorum, users};
+use super::{CloudHsmMgmtUtil, audit, certificates, help, info, keys, quit, quorum, users};
 use crate::legacy::table::Command;
 
 /// The head of the tool's help.
@@ -34,7 +34,7 @@ const ATTRIBUTE: &str = "\
 macro_rules! commands {
     ($($name:literal $usage:literal $about:literal $details:expr, $run:path;)+) => {
         /// In the order of their names.
-        pub(crate) static COMMANDS: &[Command<Cmu>] = &[$(Command {
+        pub(crate) static COMMANDS: &[Command<CloudHsmMgmtUtil>] = &[$(Command {
             name: $name, usage: $usage, about: $about, details: $details, run: $run,
         },)+];
     };

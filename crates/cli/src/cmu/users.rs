@@ -6,7 +6,7 @@ use strongroom_wire::message::{
 };
 
 use super::table::COMMANDS;
-use super::{Cmu, Login, factor};
+use super::{CloudHsmMgmtUtil, Login, factor};
 use crate::error::Error;
 use crate::grammar::Password;
 use crate::legacy::users::yes;
@@ -16,7 +16,7 @@ use crate::legacy::{HIDDEN_PASSWORD, errors, table, users};
 const FIRST_OFFICER: (&str, &[u8]) = ("admin", b"password");
 
 /// `<user-type> <user-name> <password|-hpswd>`
-struct Named {
+struct UserArguments {
     kind: String,
     role: Role,
     name: String,
@@ -27,9 +27,14 @@ fn wrong(command: &str) -> Error {
     table::find(COMMANDS, command).map_or_else(|error| error, |command| command.wrong())
 }
 
-impl Cmu {
+impl CloudHsmMgmtUtil {
     /// The arguments of `command`; a password that was not given is asked for, twice if it is new.
-    fn named(&mut self, command: &str, arguments: &[&str], new: bool) -> Result<Named, Error> {
+    fn named(
+        &mut self,
+        command: &str,
+        arguments: &[&str],
+        new: bool,
+    ) -> Result<UserArguments, Error> {
         let (kind, name, given) = match *arguments {
             [kind, name] => (kind, name, HIDDEN_PASSWORD),
             [kind, name, password] => (kind, name, password),
@@ -40,7 +45,7 @@ impl Cmu {
             HIDDEN_PASSWORD => self.hidden(new)?,
             given => Password::new(given.as_bytes().to_vec()),
         };
-        Ok(Named { kind: kind.to_uppercase(), role, name: name.to_lowercase(), password })
+        Ok(UserArguments { kind: kind.to_uppercase(), role, name: name.to_lowercase(), password })
     }
 
     fn hidden(&mut self, new: bool) -> Result<Password, Error> {
@@ -59,7 +64,7 @@ impl Cmu {
     }
 }
 
-pub(super) fn login(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn login(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let (arguments, path) = factor::split(arguments);
     let user = cmu.named("loginHSM", arguments, false)?;
     if user.role == Role::UnactivatedAdmin {
@@ -68,7 +73,7 @@ pub(super) fn login(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
     let logged_in = match path {
         None => cmu.session.login_as(&user.name, user.role, &user.password),
         Some(path) => {
-            let Cmu { session, nodes, asks, out, .. } = cmu;
+            let CloudHsmMgmtUtil { session, nodes, asks, out, .. } = cmu;
             let hsm_id = nodes.first().map_or("", |node| &node.hsm_id);
             session.login_signed_as(&user.name, user.role, &user.password, &mut |data| {
                 let signed = factor::sign(&mut **asks, &mut **out, (path, hsm_id), data);
@@ -92,7 +97,7 @@ pub(super) fn login(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
 
 /// Before activation the first officer has no password: the first caller sets it. The tool asks for the guide's
 /// default, so that the guide's steps work.
-fn login_unactivated(cmu: &mut Cmu, user: &Named) -> Result<(), Error> {
+fn login_unactivated(cmu: &mut CloudHsmMgmtUtil, user: &UserArguments) -> Result<(), Error> {
     let fresh = cmu.session.phase()? == ClusterPhase::Initialized;
     if fresh && (user.name.as_str(), user.password.as_bytes()) == FIRST_OFFICER {
         cmu.login = Login::Unactivated;
@@ -106,7 +111,7 @@ fn login_unactivated(cmu: &mut Cmu, user: &Named) -> Result<(), Error> {
     }))
 }
 
-pub(super) fn logout(cmu: &mut Cmu, _: &[&str]) -> Result<(), Error> {
+pub(super) fn logout(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
     if std::mem::replace(&mut cmu.login, Login::Nobody) == Login::Nobody {
         return Err(Error::usage("logoutHSM failed: nobody is logged in"));
     }
@@ -114,7 +119,7 @@ pub(super) fn logout(cmu: &mut Cmu, _: &[&str]) -> Result<(), Error> {
     cmu.on_each("logoutHSM success")
 }
 
-pub(super) fn create(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn create(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let (arguments, path) = factor::split(arguments);
     let user = cmu.named("createUser", arguments, true)?;
     if !cmu.agreed()? {
@@ -130,7 +135,7 @@ pub(super) fn create(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
     })
 }
 
-pub(super) fn change_password(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn change_password(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let (arguments, path) = factor::split(arguments);
     let user = cmu.named("changePswd", arguments, true)?;
     if !cmu.agreed()? {
@@ -166,7 +171,7 @@ pub(super) fn change_password(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), E
     })
 }
 
-pub(super) fn delete(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn delete(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [kind, name] = *arguments else { return Err(wrong("deleteUser")) };
     let role = users::role(kind)?;
     let name = name.to_lowercase();
@@ -181,7 +186,7 @@ pub(super) fn delete(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
     })
 }
 
-pub(super) fn list(cmu: &mut Cmu, _: &[&str]) -> Result<(), Error> {
+pub(super) fn list(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
     let users = cmu.session.users()?;
     for (number, node) in cmu.servers() {
         writeln!(cmu.out, "Users on server {number}({}):", node.address)?;
@@ -211,7 +216,7 @@ fn row(user: &UserReply) -> String {
     )
 }
 
-pub(super) fn sync(cmu: &mut Cmu, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn sync(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [id, _] = *arguments else { return Err(wrong("syncUser")) };
     let id: u32 = id.parse().map_err(|_| Error::usage(format!("{id} is not a user's number")))?;
     if !cmu.session.users()?.iter().any(|user| user.id == id) {

@@ -8,7 +8,7 @@ use strongroom_wire::message::{AttestKey, Operation, Outcome};
 use super::Session;
 use crate::error::Error;
 use crate::grammar::AttestArgs;
-use crate::key::Key;
+use crate::key::KeyAttributes;
 
 pub(super) fn run(session: &mut Session, args: &AttestArgs) -> Result<Value, Error> {
     let handle = session.find_one(&args.filter)?;
@@ -17,7 +17,8 @@ pub(super) fn run(session: &mut Session, args: &AttestArgs) -> Result<Value, Err
         return Err(Error::Answer("AttestKey"));
     };
     let evidence = pem::encode(PEM_LABEL, &evidence.data);
-    let mut data = json!({ "key-reference": Key::reference_of(handle), "notice": NOTICE });
+    let mut data =
+        json!({ "key-reference": KeyAttributes::reference_of(handle), "notice": NOTICE });
     match &args.path {
         Some(path) => {
             std::fs::write(path, evidence).map_err(Error::file(path))?;

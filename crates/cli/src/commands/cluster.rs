@@ -9,7 +9,7 @@ use strongroom_wire::message::{
     SetCutOffPolicy, SetJoinPolicy, SetRecoveryKeys, SetSecurityGroup,
 };
 
-use super::{Prompt, Session, confirmed, files};
+use super::{PasswordPrompt, Session, confirmed, files};
 use crate::error::Error;
 use crate::grammar::{
     AuditPolicyCommand, CertificateCommand, ClusterCommand, CutOffPolicyCommand, JoinCommand,
@@ -19,7 +19,7 @@ use crate::grammar::{
 pub(super) fn run(
     session: &mut Session,
     command: &ClusterCommand,
-    prompt: &mut dyn Prompt,
+    prompt: &mut dyn PasswordPrompt,
 ) -> Result<Value, Error> {
     match command {
         ClusterCommand::Activate { password } => {

@@ -11,7 +11,7 @@ use base64::prelude::BASE64_STANDARD;
 use cryptoki_sys::*;
 use serde_json::{Value, json};
 use strongroom_crypto::mechanism::CKM_CLOUDHSM_EXT_MU_ML_DSA;
-use strongroom_crypto::{Hash, Hasher, Kind};
+use strongroom_crypto::{Hash, Hasher, MechanismKind};
 use strongroom_wire::limits::DATA_BYTES_MAX;
 use strongroom_wire::message::{
     EddsaParameter, Mechanism, Operation, Outcome, Parameter, PssParameter, Sign, Verify,
@@ -19,16 +19,16 @@ use strongroom_wire::message::{
 
 use super::{Session, files};
 use crate::error::Error;
-use crate::filter::Criterion;
+use crate::filter::FilterCriterion;
 use crate::grammar::{
     CryptoCommand, DataArgs, DataInput, DataType, MlDsaArgs, MlDsaData, PlainArgs, PssArgs,
     SignCommand, SignatureArgs, VerifyCommand,
 };
-use crate::key::Key;
+use crate::key::KeyAttributes;
 
 /// The signature schemes that hash here.
 #[derive(Clone, Copy)]
-enum Scheme<'a> {
+enum SignatureScheme<'a> {
     Ecdsa,
     Ed25519ph,
     RsaPkcs,
@@ -36,8 +36,8 @@ enum Scheme<'a> {
 }
 
 /// A request to sign or verify.
-struct Question<'a> {
-    filter: &'a [Criterion],
+struct SignatureRequest<'a> {
+    filter: &'a [FilterCriterion],
     mechanism: Mechanism,
     data: Vec<u8>,
     prehashed: bool,
@@ -47,30 +47,32 @@ pub(super) fn run(session: &mut Session, command: &CryptoCommand) -> Result<Valu
     match command {
         CryptoCommand::Sign(command) => {
             let question = match command {
-                SignCommand::Ecdsa(data) => hashing(Scheme::Ecdsa, data),
+                SignCommand::Ecdsa(data) => hashing(SignatureScheme::Ecdsa, data),
                 SignCommand::Ed25519(data) => ed25519(data),
-                SignCommand::Ed25519ph(data) => hashing(Scheme::Ed25519ph, data),
+                SignCommand::Ed25519ph(data) => hashing(SignatureScheme::Ed25519ph, data),
                 SignCommand::MlDsa(data) => ml_dsa(data),
-                SignCommand::RsaPkcs(data) => hashing(Scheme::RsaPkcs, data),
-                SignCommand::RsaPkcsPss { data, pss } => hashing(Scheme::RsaPss(pss), data),
+                SignCommand::RsaPkcs(data) => hashing(SignatureScheme::RsaPkcs, data),
+                SignCommand::RsaPkcsPss { data, pss } => {
+                    hashing(SignatureScheme::RsaPss(pss), data)
+                }
             };
             sign(session, question?)
         }
         CryptoCommand::Verify(command) => {
             let (question, signature) = match command {
                 VerifyCommand::Ecdsa { data, signature } => {
-                    (hashing(Scheme::Ecdsa, data), signature)
+                    (hashing(SignatureScheme::Ecdsa, data), signature)
                 }
                 VerifyCommand::Ed25519 { data, signature } => (ed25519(data), signature),
                 VerifyCommand::Ed25519ph { data, signature } => {
-                    (hashing(Scheme::Ed25519ph, data), signature)
+                    (hashing(SignatureScheme::Ed25519ph, data), signature)
                 }
                 VerifyCommand::MlDsa { data, signature } => (ml_dsa(data), signature),
                 VerifyCommand::RsaPkcs { data, signature } => {
-                    (hashing(Scheme::RsaPkcs, data), signature)
+                    (hashing(SignatureScheme::RsaPkcs, data), signature)
                 }
                 VerifyCommand::RsaPkcsPss { data, pss, signature } => {
-                    (hashing(Scheme::RsaPss(pss), data), signature)
+                    (hashing(SignatureScheme::RsaPss(pss), data), signature)
                 }
             };
             verify(session, question?, signature)
@@ -78,44 +80,47 @@ pub(super) fn run(session: &mut Session, command: &CryptoCommand) -> Result<Valu
     }
 }
 
-fn hashing<'a>(scheme: Scheme<'_>, args: &'a DataArgs) -> Result<Question<'a>, Error> {
+fn hashing<'a>(
+    scheme: SignatureScheme<'_>,
+    args: &'a DataArgs,
+) -> Result<SignatureRequest<'a>, Error> {
     let mechanism = scheme.mechanism(args.hash_function)?;
     let data = scheme.digest(args)?;
-    Ok(Question { filter: &args.key_filter, mechanism, data, prehashed: true })
+    Ok(SignatureRequest { filter: &args.key_filter, mechanism, data, prehashed: true })
 }
 
-fn ed25519(args: &PlainArgs) -> Result<Question<'_>, Error> {
+fn ed25519(args: &PlainArgs) -> Result<SignatureRequest<'_>, Error> {
     let mechanism = Mechanism { kind: CKM_EDDSA, parameter: None };
     let data = whole(&args.input)?;
-    Ok(Question { filter: &args.key_filter, mechanism, data, prehashed: false })
+    Ok(SignatureRequest { filter: &args.key_filter, mechanism, data, prehashed: false })
 }
 
-fn ml_dsa(args: &MlDsaArgs) -> Result<Question<'_>, Error> {
+fn ml_dsa(args: &MlDsaArgs) -> Result<SignatureRequest<'_>, Error> {
     let kind = match args.data_type {
         MlDsaData::Raw => CKM_ML_DSA,
         MlDsaData::ExternalMu => CKM_CLOUDHSM_EXT_MU_ML_DSA,
     };
     let data = whole(&args.plain.input)?;
     let mechanism = Mechanism { kind, parameter: None };
-    Ok(Question { filter: &args.plain.key_filter, mechanism, data, prehashed: false })
+    Ok(SignatureRequest { filter: &args.plain.key_filter, mechanism, data, prehashed: false })
 }
 
-fn sign(session: &mut Session, question: Question<'_>) -> Result<Value, Error> {
-    let Question { filter, mechanism, data, prehashed } = question;
+fn sign(session: &mut Session, question: SignatureRequest<'_>) -> Result<Value, Error> {
+    let SignatureRequest { filter, mechanism, data, prehashed } = question;
     let handle = session.find_one(filter)?;
     let signature = session.sign(handle, mechanism, data, prehashed)?;
     Ok(json!({
-        "key-reference": Key::reference_of(handle),
+        "key-reference": KeyAttributes::reference_of(handle),
         "signature": BASE64_STANDARD.encode(signature)
     }))
 }
 
 fn verify(
     session: &mut Session,
-    question: Question<'_>,
+    question: SignatureRequest<'_>,
     signature: &SignatureArgs,
 ) -> Result<Value, Error> {
-    let Question { filter, mechanism, data, prehashed } = question;
+    let SignatureRequest { filter, mechanism, data, prehashed } = question;
     let signature =
         files::bytes_or_base64(&signature.signature, &signature.signature_path, "--signature")?;
     let handle = session.find_one(filter)?;
@@ -147,7 +152,7 @@ impl Session {
     }
 }
 
-impl Scheme<'_> {
+impl SignatureScheme<'_> {
     /// The mechanism that hashes with `hash`, for a digest of it.
     fn mechanism(self, hash: Hash) -> Result<Mechanism, Error> {
         let operation = match self {
@@ -159,9 +164,9 @@ impl Scheme<'_> {
                 let parameter = Some(Parameter::Eddsa(prehash));
                 return Ok(Mechanism { kind: CKM_EDDSA, parameter });
             }
-            Self::Ecdsa => Kind::Ecdsa,
-            Self::RsaPkcs => Kind::RsaPkcs,
-            Self::RsaPss(_) => Kind::RsaPss,
+            Self::Ecdsa => MechanismKind::Ecdsa,
+            Self::RsaPkcs => MechanismKind::RsaPkcs,
+            Self::RsaPss(_) => MechanismKind::RsaPss,
         };
         let named = strongroom_crypto::mechanism::hashing(operation, hash, CKF_SIGN);
         let kind = named.ok_or_else(|| Error::usage("No such hash function here"))?.number;

@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use strongroom_files::{Unreadable, json, key, pem};
+use strongroom_files::{ParseError, json, key, pem};
 use zeroize::Zeroizing;
 
 use crate::error::Error;
-use crate::grammar::Base64;
+use crate::grammar::Base64Bytes;
 
 /// Anything bigger is the wrong file.
 const SMALL_FILE_BYTES_MAX: usize = 64 * 1024;
@@ -15,7 +15,7 @@ const SMALL_FILE_BYTES_MAX: usize = 64 * 1024;
 /// Reads a small file with one of the readers of `strongroom_files`.
 pub(crate) fn read<T>(
     path: &Path,
-    reader: impl FnOnce(&[u8]) -> Result<T, Unreadable>,
+    reader: impl FnOnce(&[u8]) -> Result<T, ParseError>,
 ) -> Result<T, Error> {
     reader(&small(path)?).map_err(|why| Error::file(path)(why.into()))
 }
@@ -37,7 +37,7 @@ pub(crate) fn binary(path: &Path) -> Result<Vec<u8>, Error> {
 
 /// The value of `option`, or else the content of the file that `option-path` names.
 pub(super) fn bytes_or_base64(
-    given: &Option<Base64>,
+    given: &Option<Base64Bytes>,
     path: &Option<PathBuf>,
     option: &str,
 ) -> Result<Vec<u8>, Error> {

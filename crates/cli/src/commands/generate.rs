@@ -7,14 +7,16 @@ use strongroom_wire::message::{
 };
 
 use super::Session;
-use crate::attributes::{Kind, attribute, template, ulong};
+use crate::attributes::{KeyKind, attribute, template, ulong};
 use crate::error::Error;
 use crate::grammar::{PairCommand, SymmetricCommand};
 
 pub(super) fn symmetric(session: &mut Session, command: &SymmetricCommand) -> Result<Value, Error> {
     let (kind, mechanism, args) = match command {
-        SymmetricCommand::Aes(args) => (Kind::Aes, CKM_AES_KEY_GEN, args),
-        SymmetricCommand::GenericSecret(args) => (Kind::Generic, CKM_GENERIC_SECRET_KEY_GEN, args),
+        SymmetricCommand::Aes(args) => (KeyKind::Aes, CKM_AES_KEY_GEN, args),
+        SymmetricCommand::GenericSecret(args) => {
+            (KeyKind::Generic, CKM_GENERIC_SECRET_KEY_GEN, args)
+        }
     };
     let mut attributes = template(kind, &args.label, args.session, &args.attributes);
     attributes.push(attribute(CKA_VALUE_LEN, ulong(args.key_length_bytes)));
@@ -49,10 +51,10 @@ pub(super) fn pair(session: &mut Session, command: &PairCommand) -> Result<Value
         }
     };
     let mut public =
-        template(Kind::Public, &args.public_label, args.session, &args.public_attributes);
+        template(KeyKind::Public, &args.public_label, args.session, &args.public_attributes);
     public.extend(specific);
     let private =
-        template(Kind::Private, &args.private_label, args.session, &args.private_attributes);
+        template(KeyKind::Private, &args.private_label, args.session, &args.private_attributes);
     let operation = Operation::GenerateKeyPair(GenerateKeyPair {
         mechanism: Some(Mechanism { kind: mechanism, parameter: None }),
         public_template: Some(Template { attributes: public }),

@@ -8,14 +8,14 @@ use strongroom_crypto::{Key, Scheme};
 use strongroom_wire::message::{Attribute, CreateObject, Operation, Outcome, Template};
 
 use super::{Session, files};
-use crate::attributes::{Kind, attribute, template, ulong};
+use crate::attributes::{KeyKind, attribute, template, ulong};
 use crate::der;
 use crate::error::Error;
 use crate::grammar::{ImportCommand, PublicKeyTypeClass};
 
 pub(super) fn run(session: &mut Session, command: &ImportCommand) -> Result<Value, Error> {
     let ImportCommand::Pem { path, label, key_type_class, attributes } = command;
-    let mut wanted = template(Kind::Public, label, false, attributes);
+    let mut wanted = template(KeyKind::Public, label, false, attributes);
     wanted.extend(material(path, *key_type_class)?);
     let handle = session.create(wanted)?;
     Ok(json!({ "key": session.show(handle)?, "message": "Successfully imported key" }))

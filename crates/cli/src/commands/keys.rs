@@ -16,9 +16,9 @@ use strongroom_wire::message::{
 use super::{Session, attest, rules};
 use crate::attributes::{self, ulong};
 use crate::error::Error;
-use crate::filter::{Criterion, Filter};
-use crate::grammar::{Encoding, KeyCommand, Role, ShareArgs};
-use crate::key::Key;
+use crate::filter::{FilterCriterion, KeyFilter};
+use crate::grammar::{KeyCommand, KeyFileEncoding, Role, ShareArgs};
+use crate::key::KeyAttributes;
 use crate::key_file::{self, PublicPart};
 
 pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value, Error> {
@@ -31,16 +31,19 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value, 
             session.call(Operation::DestroyObject(DestroyObject { handle }))?;
             Ok(json!({ "message": "Key deleted successfully" }))
         }
-        KeyCommand::GenerateFile { encoding: Encoding::KspKeyReference, path, filter, all } => {
-            name_keys(session, path, filter, *all)
-        }
+        KeyCommand::GenerateFile {
+            encoding: KeyFileEncoding::KspKeyReference,
+            path,
+            filter,
+            all,
+        } => name_keys(session, path, filter, *all),
         KeyCommand::GenerateFile { all: true, .. } => {
             Err(Error::usage("--all goes with ksp-key-reference"))
         }
         KeyCommand::GenerateFile { encoding, path, filter, .. } => {
             let handle = session.find_one(filter)?;
             let (text, mode) = match encoding {
-                Encoding::Pem => (session.public_pem(handle)?, 0o644),
+                KeyFileEncoding::Pem => (session.public_pem(handle)?, 0o644),
                 _ => (session.reference_pem(handle)?, 0o600),
             };
             key_file::write(path, &text, mode)?;
@@ -81,7 +84,7 @@ fn share(session: &mut Session, args: &ShareArgs, share: bool) -> Result<(), Err
 
 fn set_attribute(
     session: &mut Session,
-    criteria: &[Criterion],
+    criteria: &[FilterCriterion],
     name: &str,
     value: &str,
 ) -> Result<Value, Error> {
@@ -94,7 +97,7 @@ fn set_attribute(
 
 fn list(
     session: &mut Session,
-    criteria: &[Criterion],
+    criteria: &[FilterCriterion],
     start: usize,
     max_items: usize,
     verbose: bool,
@@ -108,7 +111,7 @@ fn list(
         matched.push(if verbose {
             session.show(*handle)?
         } else {
-            Key::read_some(&mut *session.backend, *handle, vec![CKA_LABEL])?.brief()
+            KeyAttributes::read_some(&mut *session.backend, *handle, vec![CKA_LABEL])?.brief()
         });
     }
     let mut data = json!({
@@ -127,17 +130,18 @@ fn list(
 fn name_keys(
     session: &mut Session,
     folder: &Path,
-    criteria: &[Criterion],
+    criteria: &[FilterCriterion],
     all: bool,
 ) -> Result<Value, Error> {
     let private = ulong(CKO_PRIVATE_KEY);
     let handles = match all {
-        true => session.find(&[Criterion::Attribute(attributes::find("class")?, private)])?,
+        true => session.find(&[FilterCriterion::Attribute(attributes::find("class")?, private)])?,
         false => vec![session.find_one(criteria)?],
     };
     let mut named = BTreeMap::new();
     for handle in handles {
-        let key = Key::read_some(&mut *session.backend, handle, vec![CKA_CLASS, CKA_LABEL])?;
+        let key =
+            KeyAttributes::read_some(&mut *session.backend, handle, vec![CKA_CLASS, CKA_LABEL])?;
         let label = String::from_utf8_lossy(key.value(CKA_LABEL).unwrap_or_default()).into_owned();
         if key.class() != Some(CKO_PRIVATE_KEY) || label.is_empty() {
             return Err(Error::usage("ksp-key-reference is for private keys with a label"));
@@ -159,7 +163,7 @@ fn name_keys(
 impl Session {
     /// A key in its long form.
     pub(super) fn show(&mut self, handle: u64) -> Result<Value, Error> {
-        let key = Key::read(&mut *self.backend, handle)?;
+        let key = KeyAttributes::read(&mut *self.backend, handle)?;
         Ok(key.full(&self.key_info(handle)?))
     }
 
@@ -172,7 +176,7 @@ impl Session {
     }
 
     /// The one key that the filter names.
-    pub(super) fn find_one(&mut self, criteria: &[Criterion]) -> Result<u64, Error> {
+    pub(super) fn find_one(&mut self, criteria: &[FilterCriterion]) -> Result<u64, Error> {
         match self.find(criteria)?.as_slice() {
             [handle] => Ok(*handle),
             many => Err(Error::Selection { matched: many.len() }),
@@ -181,13 +185,13 @@ impl Session {
 
     /// The file of a key's public half.
     fn public_pem(&mut self, handle: u64) -> Result<String, Error> {
-        let key = Key::read(&mut *self.backend, handle)?;
+        let key = KeyAttributes::read(&mut *self.backend, handle)?;
         Ok(pem::encode("PUBLIC KEY", &self.public_part(&key)?.spki()))
     }
 
     /// A private key's file that names it instead of holding it.
     pub(crate) fn reference_pem(&mut self, handle: u64) -> Result<String, Error> {
-        let key = Key::read(&mut *self.backend, handle)?;
+        let key = KeyAttributes::read(&mut *self.backend, handle)?;
         if key.class() != Some(CKO_PRIVATE_KEY) {
             return Err(Error::usage("reference-pem is for private keys"));
         }
@@ -200,8 +204,8 @@ impl Session {
     }
 
     /// All keys that the filter names, by rising handle.
-    pub(crate) fn find(&mut self, criteria: &[Criterion]) -> Result<Vec<u64>, Error> {
-        let filter = Filter::new(criteria)?;
+    pub(crate) fn find(&mut self, criteria: &[FilterCriterion]) -> Result<Vec<u64>, Error> {
+        let filter = KeyFilter::new(criteria)?;
         let mut handles = Vec::new();
         // A search without a class would find certificates and data objects too.
         match filter.search.iter().any(|attribute| attribute.kind == CKA_CLASS) {
@@ -221,7 +225,7 @@ impl Session {
         }
         let mut admitted = Vec::new();
         for handle in handles {
-            if filter.admits(&Key::read(&mut *self.backend, handle)?.attributes()) {
+            if filter.admits(&KeyAttributes::read(&mut *self.backend, handle)?.attributes()) {
                 admitted.push(handle);
             }
         }
@@ -230,7 +234,7 @@ impl Session {
 
     fn search(
         &mut self,
-        filter: &Filter,
+        filter: &KeyFilter,
         class: Option<u64>,
         handles: &mut Vec<u64>,
     ) -> Result<(), Error> {
@@ -263,7 +267,7 @@ impl Session {
 
     /// The public half of a key of a pair. A private EC key of PKCS#11 does not carry its point:
     /// the public key that was made with it (same curve, same check value) does.
-    fn public_part(&mut self, key: &Key) -> Result<PublicPart, Error> {
+    fn public_part(&mut self, key: &KeyAttributes) -> Result<PublicPart, Error> {
         if let Some(public) = key.public_part() {
             return Ok(public);
         }
@@ -276,12 +280,12 @@ impl Session {
         };
         let search = [(CKA_EC_PARAMS, params), (CKA_CHECK_VALUE, check_value)]
             .map(|(cka, value)| attributes::attribute(cka, value.to_vec()));
-        let filter = Filter { search: search.into(), ..Filter::default() };
+        let filter = KeyFilter { search: search.into(), ..KeyFilter::default() };
         let mut handles = Vec::new();
         self.search(&filter, Some(CKO_PUBLIC_KEY), &mut handles)?;
         let mut found: Option<PublicPart> = None;
         for handle in handles {
-            let public = Key::read(&mut *self.backend, handle)?.public_part();
+            let public = KeyAttributes::read(&mut *self.backend, handle)?.public_part();
             match (&found, public) {
                 (None, public) => found = public,
                 // A check value is only three bytes: two different keys that share it leave no

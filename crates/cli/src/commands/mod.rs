@@ -1,5 +1,5 @@
 //! The commands. Each asks the HSM through a [`Backend`] and answers with the `data` of the output. Passwords come from
-//! a [`Prompt`].
+//! a [`PasswordPrompt`].
 
 mod attest;
 mod cluster;
@@ -20,19 +20,19 @@ pub(crate) mod wrapping;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use strongroom_client::Beside;
+use strongroom_client::CallOptions;
 use strongroom_wire::message as wire;
 use strongroom_wire::message::{ClusterPhase, Operation, Outcome};
 
-use crate::backend::{Backend, Sign};
+use crate::backend::{Backend, ChallengeSigner};
 use crate::error::Error;
 use crate::grammar::{
-    ChangeMfaCommand, ChangeQuorumCommand, Command, Credentials, Factor, KeyCommand, Password,
+    ChangeMfaCommand, ChangeQuorumCommand, Command, Credentials, KeyCommand, MfaFactor, Password,
     QuorumCommand, Role, UserArg, UserCommand,
 };
 
 /// A source of passwords.
-pub(crate) trait Prompt {
+pub(crate) trait PasswordPrompt {
     /// Asks for one line, which is not shown.
     fn password(&mut self, prompt: &str) -> Result<Password, Error>;
     /// Asks for one line that is not a secret.
@@ -47,13 +47,13 @@ pub(crate) struct Session {
     /// The logged-in user.
     name: String,
     /// The approvals and key access for the running command.
-    beside: Beside,
+    beside: CallOptions,
 }
 
 impl Session {
     /// Nobody is logged in yet.
     pub(crate) fn new(backend: Box<dyn Backend>) -> Self {
-        Self { backend, role: None, name: String::new(), beside: Beside::default() }
+        Self { backend, role: None, name: String::new(), beside: CallOptions::default() }
     }
 
     /// The cluster's id.
@@ -97,7 +97,7 @@ impl Session {
         user: &UserArg,
         password: &Password,
         token: &Path,
-        prompt: &mut dyn Prompt,
+        prompt: &mut dyn PasswordPrompt,
     ) -> Result<(), Error> {
         self.login_signed_as(&user.username, user.role.wire(), password, &mut |data| {
             tokens::write_factor(token, data)?;
@@ -114,7 +114,7 @@ impl Session {
         user: &str,
         role: wire::Role,
         password: &Password,
-        sign: Sign<'_>,
+        sign: ChallengeSigner<'_>,
     ) -> Result<(), Error> {
         let shown = role_of(role)?;
         self.close();
@@ -173,7 +173,7 @@ impl Session {
     pub(crate) fn run(
         &mut self,
         command: &Command,
-        prompt: &mut dyn Prompt,
+        prompt: &mut dyn PasswordPrompt,
     ) -> Result<Value, Error> {
         if command.needs_login() && self.role.is_none() {
             return Err(Error::usage(
@@ -183,24 +183,28 @@ impl Session {
         }
         let approvals = command.approvals();
         let approvals = approvals.iter().map(|path| tokens::read_approval(path));
-        self.beside = Beside {
+        self.beside = CallOptions {
             approvals: approvals.collect::<Result<_, _>>()?,
             access: command.access(),
-            ..Beside::default()
+            ..CallOptions::default()
         };
         let result = self.run_command(command, prompt);
-        self.beside = Beside::default();
+        self.beside = CallOptions::default();
         result
     }
 
-    fn run_command(&mut self, command: &Command, prompt: &mut dyn Prompt) -> Result<Value, Error> {
+    fn run_command(
+        &mut self,
+        command: &Command,
+        prompt: &mut dyn PasswordPrompt,
+    ) -> Result<Value, Error> {
         match command {
             Command::Login { credentials, factor } => {
                 let password = asked(credentials, prompt, false)?;
                 let user = &credentials.user;
                 match factor {
                     None => self.login(&user.username, user.role, &password)?,
-                    Some(Factor::MfaTokenSign { token }) => {
+                    Some(MfaFactor::MfaTokenSign { token }) => {
                         self.login_signed(user, &password, token, prompt)?;
                     }
                 }
@@ -268,7 +272,11 @@ fn role_of(role: wire::Role) -> Result<Role, Error> {
 }
 
 /// The password given on the command line, or asked for.
-fn asked(credentials: &Credentials, prompt: &mut dyn Prompt, new: bool) -> Result<Password, Error> {
+fn asked(
+    credentials: &Credentials,
+    prompt: &mut dyn PasswordPrompt,
+    new: bool,
+) -> Result<Password, Error> {
     match &credentials.password.password {
         Some(given) => Ok(given.clone()),
         None if new => confirmed(prompt),
@@ -277,7 +285,7 @@ fn asked(credentials: &Credentials, prompt: &mut dyn Prompt, new: bool) -> Resul
 }
 
 /// A new password, asked for twice.
-fn confirmed(prompt: &mut dyn Prompt) -> Result<Password, Error> {
+fn confirmed(prompt: &mut dyn PasswordPrompt) -> Result<Password, Error> {
     let first = prompt.password("Enter password: ")?;
     let again = prompt.password("Confirm password: ")?;
     // Both come from the same person: nothing can be learnt from how long this takes.

@@ -10,10 +10,10 @@ use strongroom_wire::message::{
     SetTokenTimeouts, SignerKey,
 };
 
-use super::{Prompt, Session, files, tokens, users};
+use super::{PasswordPrompt, Session, files, tokens, users};
 use crate::error::Error;
-use crate::grammar::{ChangeMfaArgs, RegisterCommand, Scope, TimeoutArgs, TokenCommand};
-use crate::key::Key;
+use crate::grammar::{ChangeMfaArgs, RegisterCommand, TimeoutArgs, TokenCommand, TokenScope};
+use crate::key::KeyAttributes;
 
 pub(super) fn run(session: &mut Session, command: &TokenCommand) -> Result<Value, Error> {
     match command {
@@ -39,7 +39,7 @@ pub(super) fn run(session: &mut Session, command: &TokenCommand) -> Result<Value
         }
         TokenCommand::List => list(session),
         TokenCommand::Delete { scope } => {
-            let all = *scope == Scope::All;
+            let all = *scope == TokenScope::All;
             session.call(Operation::DeleteQuorumTokens(DeleteQuorumTokens { all }))?;
             Ok(json!("Deletion of quorum token(s) successful"))
         }
@@ -99,7 +99,7 @@ fn list(session: &mut Session) -> Result<Value, Error> {
         json!({
             "username": user,
             "service": service,
-            "key-reference": Key::reference_of(handle),
+            "key-reference": KeyAttributes::reference_of(handle),
             "minimum-token-count": count
         })
     }));
@@ -119,7 +119,7 @@ pub(super) fn register(session: &mut Session, command: &RegisterCommand) -> Resu
 pub(super) fn change_mfa(
     session: &mut Session,
     args: &ChangeMfaArgs,
-    prompt: &mut dyn Prompt,
+    prompt: &mut dyn PasswordPrompt,
 ) -> Result<Value, Error> {
     // MFA registers its key for quorum in any case.
     let ChangeMfaArgs { user, token, change_password, change_quorum: _, .. } = args;
@@ -161,7 +161,7 @@ fn check_there(session: &mut Session, name: &str) -> Result<(), Error> {
 
 /// Asks for a path. An empty answer means `default`.
 pub(super) fn asked_path(
-    prompt: &mut dyn Prompt,
+    prompt: &mut dyn PasswordPrompt,
     question: &str,
     default: &Path,
 ) -> Result<PathBuf, Error> {

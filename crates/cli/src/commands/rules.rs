@@ -11,7 +11,7 @@ use strongroom_wire::message::{
 
 use super::Session;
 use crate::error::Error;
-use crate::filter::Criterion;
+use crate::filter::FilterCriterion;
 use crate::grammar::{PolicyArgs, RotateArgs, RotationArgs, TagArgs, UntagArgs};
 use crate::times;
 
@@ -73,7 +73,11 @@ pub(super) fn rotate(session: &mut Session, args: &RotateArgs) -> Result<Value, 
     }
 }
 
-fn set(session: &mut Session, filter: &[Criterion], change: SetKeyRules) -> Result<(), Error> {
+fn set(
+    session: &mut Session,
+    filter: &[FilterCriterion],
+    change: SetKeyRules,
+) -> Result<(), Error> {
     let handle = session.find_one(filter)?;
     session.call(Operation::SetKeyRules(SetKeyRules { handle, ..change }))?;
     Ok(())

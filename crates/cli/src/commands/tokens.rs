@@ -13,7 +13,7 @@ use strongroom_wire::limits::APPROVAL_SIGNATURES_MAX;
 use strongroom_wire::message::{Approval, ApprovalSignature, QuorumService, SignerKey};
 
 use crate::error::Error;
-use crate::key::Key;
+use crate::key::KeyAttributes;
 
 const VERSION: &str = "2.0";
 
@@ -46,7 +46,7 @@ pub(super) fn write_approval(
     file.insert("version".into(), json!(VERSION));
     if let Some(handle) = key {
         file.insert("service".into(), json!(service_name(service)));
-        file.insert("key_reference".into(), json!(Key::reference_of(handle)));
+        file.insert("key_reference".into(), json!(KeyAttributes::reference_of(handle)));
     }
     file.insert("approval_data".into(), json!(BASE64_STANDARD.encode(approval_data)));
     file.insert("token".into(), json!(token_of(approval_data)));

@@ -17,12 +17,12 @@ use strongroom_wire::vendor::{
 };
 
 use super::{Session, files};
-use crate::attributes::{self, Kind, attribute, template, ulong};
+use crate::attributes::{self, KeyKind, attribute, template, ulong};
 use crate::error::Error;
 use crate::grammar::{
     GcmArgs, KeyTypeClass, OaepArgs, UnwrapArgs, UnwrapCommand, WrapArgs, WrapCommand,
 };
-use crate::key::Key;
+use crate::key::KeyAttributes;
 
 /// The one-time key of CKM_RSA_AES_KEY_WRAP, in bits.
 const ONE_TIME_KEY_BITS: u32 = 256;
@@ -46,8 +46,8 @@ fn wrap_by(session: &mut Session, mechanism: Mechanism, args: &WrapArgs) -> Resu
     let wrapping = session.find_one(&args.wrapping_filter)?;
     let wrapped = session.wrap(wrapping, mechanism, payload)?;
     let mut data = json!({
-        "payload_key_reference": Key::reference_of(payload),
-        "wrapping_key_reference": Key::reference_of(wrapping)
+        "payload_key_reference": KeyAttributes::reference_of(payload),
+        "wrapping_key_reference": KeyAttributes::reference_of(wrapping)
     });
     if !wrapped.iv.is_empty() {
         data["iv"] = json!(attributes::to_hex(&wrapped.iv));
@@ -83,11 +83,11 @@ fn unwrap_by(
 ) -> Result<Value, Error> {
     let wrapped = files::bytes_or_base64(&args.wrapped.data, &args.wrapped.data_path, "--data")?;
     let (kind, class, key_type) = match args.key_type_class {
-        KeyTypeClass::Aes => (Kind::Aes, CKO_SECRET_KEY, CKK_AES),
-        KeyTypeClass::Des3 => (Kind::Aes, CKO_SECRET_KEY, CKK_DES3),
-        KeyTypeClass::GenericSecret => (Kind::Generic, CKO_SECRET_KEY, CKK_GENERIC_SECRET),
-        KeyTypeClass::EcPrivate => (Kind::Private, CKO_PRIVATE_KEY, CKK_EC),
-        KeyTypeClass::RsaPrivate => (Kind::Private, CKO_PRIVATE_KEY, CKK_RSA),
+        KeyTypeClass::Aes => (KeyKind::Aes, CKO_SECRET_KEY, CKK_AES),
+        KeyTypeClass::Des3 => (KeyKind::Aes, CKO_SECRET_KEY, CKK_DES3),
+        KeyTypeClass::GenericSecret => (KeyKind::Generic, CKO_SECRET_KEY, CKK_GENERIC_SECRET),
+        KeyTypeClass::EcPrivate => (KeyKind::Private, CKO_PRIVATE_KEY, CKK_EC),
+        KeyTypeClass::RsaPrivate => (KeyKind::Private, CKO_PRIVATE_KEY, CKK_RSA),
     };
     let mut attributes = template(kind, &args.label, args.session, &args.attributes);
     attributes.push(attribute(CKA_CLASS, ulong(class)));

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
-use strongroom_client::config::Server;
+use strongroom_client::config::ServerAddress;
 use strongroom_pki::{Certificate, calendar};
 use zeroize::Zeroizing;
 
@@ -26,16 +26,16 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
 
 /// A cluster, and the control plane to ask.
-pub(super) struct Question<'a> {
+pub(super) struct ClusterQuery<'a> {
     pub(super) cluster_id: &'a str,
     pub(super) region: Option<&'a str>,
     pub(super) endpoint: Option<&'a str>,
 }
 
 /// The addresses of a cluster's HSMs.
-pub(super) struct Found {
+pub(super) struct ClusterAddresses {
     /// Their addresses, with the port of clients.
-    pub(super) servers: Vec<Server>,
+    pub(super) servers: Vec<ServerAddress>,
     /// For a restored cluster: the original cluster's id, which its certificate carries.
     pub(super) certified_id: Option<String>,
 }
@@ -68,7 +68,7 @@ impl ControlPlane<'_> {
 }
 
 /// The addresses of the cluster's HSMs.
-pub(super) fn servers(question: &Question<'_>) -> Result<Found, Error> {
+pub(super) fn servers(question: &ClusterQuery<'_>) -> Result<ClusterAddresses, Error> {
     let endpoint = match question.endpoint.map(str::to_owned) {
         Some(endpoint) => endpoint,
         None => variable("AWS_ENDPOINT_URL_CLOUDHSM_V2").ok_or_else(|| {
@@ -176,7 +176,7 @@ fn read(answer: &[u8], operation: &str) -> Result<Value, Error> {
 }
 
 /// The servers of a cluster that DescribeClusters has described.
-fn found(body: &Value, cluster_id: &str) -> Result<Found, Error> {
+fn found(body: &Value, cluster_id: &str) -> Result<ClusterAddresses, Error> {
     let clusters = body["Clusters"].as_array().ok_or_else(odd)?;
     let cluster = clusters.iter().find(|cluster| cluster["ClusterId"] == cluster_id);
     let cluster =
@@ -187,12 +187,12 @@ fn found(body: &Value, cluster_id: &str) -> Result<Found, Error> {
         .filter(|hsm| !matches!(hsm["State"].as_str(), Some("DELETED" | "DELETE_IN_PROGRESS")))
         .filter_map(|hsm| hsm["EniIp"].as_str().or(hsm["EniIpV6"].as_str()))
         .filter_map(|address| address.parse::<IpAddr>().ok());
-    let servers: Vec<Server> = addresses
-        .map(|address| Server::new(address.to_string(), strongroom_wire::PORT_CLIENTS))
+    let servers: Vec<ServerAddress> = addresses
+        .map(|address| ServerAddress::new(address.to_string(), strongroom_wire::PORT_CLIENTS))
         .collect();
     match servers.is_empty() {
         true => Err(Error::usage(format!("Cluster {cluster_id} has no HSMs"))),
-        false => Ok(Found { servers, certified_id: other_id(cluster, cluster_id) }),
+        false => Ok(ClusterAddresses { servers, certified_id: other_id(cluster, cluster_id) }),
     }
 }
 
@@ -273,7 +273,7 @@ mod tests {
         {"EniIp": "127.0.1.10", "State": "ACTIVE"}, {"EniIp": "127.0.2.10", "State": "DELETED"},
         {"EniIpV6": "fd00::1", "State": "ACTIVE"}, {"EniIp": "nonsense"}]}]}"#;
 
-    fn answer(head: &str, body: &str) -> Result<Vec<Server>, String> {
+    fn answer(head: &str, body: &str) -> Result<Vec<ServerAddress>, String> {
         let text = format!("HTTP/1.1 {head}\r\n\r\n{body}");
         let body = read(text.as_bytes(), "DescribeClusters");
         let found = body.and_then(|body| found(&body, "cluster-2"));
@@ -282,7 +282,7 @@ mod tests {
 
     #[test]
     fn the_addresses_of_the_hsms_that_are_there_are_read() {
-        let wanted = [Server::new("127.0.1.10", 2223), Server::new("fd00::1", 2223)];
+        let wanted = [ServerAddress::new("127.0.1.10", 2223), ServerAddress::new("fd00::1", 2223)];
         assert_eq!(answer("200 OK\r\ncontent-type: x", BODY).unwrap(), wanted);
         let (one, two) = BODY.split_at(40);
         let chunks =

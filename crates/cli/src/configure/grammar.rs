@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use strongroom_client::config::{self, Server};
+use strongroom_client::config::{self, ServerAddress};
 
-use super::settled::Settled;
+use super::settled::ResolvedOptions;
 use crate::attributes;
 
 /// Write the configuration that the clients of a cluster read.
@@ -34,7 +34,7 @@ pub(super) struct Options {
     #[arg(long)]
     pub(super) enable_validate_key_at_init: bool,
     #[command(flatten)]
-    pub(super) settled: Settled,
+    pub(super) settled: ResolvedOptions,
     /// Java's getEncoded gives the value of an extractable key.
     #[arg(long, conflicts_with = "disable_clear_key_extraction_in_software")]
     pub(super) enable_clear_key_extraction_in_software: bool,
@@ -80,7 +80,7 @@ pub(super) struct ClusterOptions {
     /// Addresses of the cluster's HSMs, with or without a port (10.0.1.10, 10.0.1.10:2223). The tool pins the cluster
     /// key that they show.
     #[arg(short, value_name = "HSM IP", num_args = 1.., value_parser = server)]
-    pub(super) address: Vec<Server>,
+    pub(super) address: Vec<ServerAddress>,
     /// The customer's CA certificate, which signed the cluster's.
     #[arg(long, value_name = "FILE")]
     pub(super) hsm_ca_cert: Option<PathBuf>,
@@ -182,18 +182,18 @@ impl From<LogRotation> for config::LogRotation {
 }
 
 /// An address, with or without a port.
-pub(super) fn server(text: &str) -> Result<Server, String> {
+pub(super) fn server(text: &str) -> Result<ServerAddress, String> {
     let default = strongroom_wire::PORT_CLIENTS;
     // An IPv6 address without brackets is all colons and has no port.
     if text.parse::<std::net::Ipv6Addr>().is_ok() {
-        return Ok(Server::new(text, default));
+        return Ok(ServerAddress::new(text, default));
     }
     let (host, port) = match text.rsplit_once(':') {
         Some((host, port)) => (host, port.parse().map_err(|_| format!("'{port}' is not a port"))?),
         None => (text, default),
     };
     let host = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
-    if host.is_empty() { Err("no address".into()) } else { Ok(Server::new(host, port)) }
+    if host.is_empty() { Err("no address".into()) } else { Ok(ServerAddress::new(host, port)) }
 }
 
 fn pin(text: &str) -> Result<[u8; 32], String> {
@@ -223,7 +223,7 @@ mod tests {
             ("[fd00::1]:3000", "fd00::1", 3000),
             ("hsm.example", "hsm.example", 2223),
         ] {
-            assert_eq!(server(text), Ok(Server::new(host, port)), "{text}");
+            assert_eq!(server(text), Ok(ServerAddress::new(host, port)), "{text}");
         }
         assert!(server("").is_err());
         assert!(server("host:port").is_err());

@@ -17,8 +17,10 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches};
-use strongroom_client::config::{Document, Environment, Server, Switch, Target};
-use strongroom_client::trust::Identity;
+use strongroom_client::config::{
+    ClusterFlag, ConfigDocument, ConnectTarget, Environment, ServerAddress,
+};
+use strongroom_client::trust::PeerIdentity;
 
 use crate::error::Error;
 pub use control_plane::ControlPlane;
@@ -59,22 +61,26 @@ fn parse<T: CommandFactory + FromArgMatches>(
 }
 
 /// Asks one HSM who it is: connects as the document says, and checks its chain.
-type Probe<'a> = &'a dyn Fn(&Document, &Server) -> Result<Identity, strongroom_client::Error>;
+type HsmProbe<'a> =
+    &'a dyn Fn(&ConfigDocument, &ServerAddress) -> Result<PeerIdentity, strongroom_client::Error>;
 
-fn probe(document: &Document, server: &Server) -> Result<Identity, strongroom_client::Error> {
+fn probe(
+    document: &ConfigDocument,
+    server: &ServerAddress,
+) -> Result<PeerIdentity, strongroom_client::Error> {
     match document.config()?.target {
-        Target::Cluster(cluster) => strongroom_client::identify(&cluster, server),
+        ConnectTarget::Cluster(cluster) => strongroom_client::identify(&cluster, server),
         _ => Err(strongroom_client::Error::Config("no cluster is named".into())),
     }
 }
 
 /// Edits the configuration and tells what was done.
-fn run(options: &Options, environment: &Environment, probe: Probe<'_>) -> Result<String, Error> {
+fn run(options: &Options, environment: &Environment, probe: HsmProbe<'_>) -> Result<String, Error> {
     let path = match &options.config {
         Some(path) => path.clone(),
         None => place::of(environment)?,
     };
-    let mut document = Document::open(&path)?;
+    let mut document = ConfigDocument::open(&path)?;
     let before = document.clone();
     let mut report = options.settled.report();
     match &options.command {
@@ -115,8 +121,8 @@ fn run(options: &Options, environment: &Environment, probe: Probe<'_>) -> Result
 /// The trust anchors, and the addresses and identities of the HSMs.
 fn place_cluster(
     options: &ClusterOptions,
-    document: &mut Document,
-    probe: Probe<'_>,
+    document: &mut ConfigDocument,
+    probe: HsmProbe<'_>,
     report: &mut String,
 ) -> Result<(), Error> {
     if let Some(path) = &options.hsm_ca_cert {
@@ -140,7 +146,7 @@ fn place_cluster(
         ([], None) => return Ok(()),
         ([], Some(cluster_id)) => {
             let (region, endpoint) = (options.region.as_deref(), options.endpoint.as_deref());
-            let question = control_plane::Question { cluster_id, region, endpoint };
+            let question = control_plane::ClusterQuery { cluster_id, region, endpoint };
             let found = control_plane::servers(&question)?;
             certified_id = found.certified_id;
             found.servers
@@ -162,22 +168,22 @@ fn place_cluster(
 }
 
 /// Everything that needs no connection.
-fn apply(options: &Options, document: &mut Document) -> Result<(), Error> {
+fn apply(options: &Options, document: &mut ConfigDocument) -> Result<(), Error> {
     for (on, off, switch) in [
         (
             options.disable_key_availability_check,
             options.enable_key_availability_check,
-            Switch::DisableKeyAvailabilityCheck,
+            ClusterFlag::DisableKeyAvailabilityCheck,
         ),
         (
             options.enable_validate_key_at_init,
             options.disable_validate_key_at_init,
-            Switch::ValidateKeyAtInit,
+            ClusterFlag::ValidateKeyAtInit,
         ),
         (
             options.enable_clear_key_extraction_in_software,
             options.disable_clear_key_extraction_in_software,
-            Switch::ClearKeyExtraction,
+            ClusterFlag::ClearKeyExtraction,
         ),
     ] {
         if on || off {
@@ -206,11 +212,11 @@ fn apply(options: &Options, document: &mut Document) -> Result<(), Error> {
 /// key, and only reports a silent HSM.
 fn bootstrap(
     options: &ClusterOptions,
-    (servers, expected): (&[Server], Option<&str>),
-    document: &mut Document,
-    probe: Probe<'_>,
+    (servers, expected): (&[ServerAddress], Option<&str>),
+    document: &mut ConfigDocument,
+    probe: HsmProbe<'_>,
     report: &mut String,
-) -> Result<Option<Identity>, Error> {
+) -> Result<Option<PeerIdentity>, Error> {
     document.set_servers(servers);
     let pinned = !options.cluster_key.is_empty();
     if !pinned {
@@ -218,7 +224,7 @@ fn bootstrap(
     }
     // The certificate check refuses an HSM of another cluster.
     document.set_cluster_id(expected);
-    let mut known: Option<Identity> = None;
+    let mut known: Option<PeerIdentity> = None;
     for server in servers {
         let identity = match probe(document, server) {
             Ok(identity) => identity,
@@ -255,8 +261,8 @@ mod tests {
 
     use super::*;
 
-    fn identity(key: u8) -> Identity {
-        Identity {
+    fn identity(key: u8) -> PeerIdentity {
+        PeerIdentity {
             cluster_id: format!("cluster-{key}"),
             hsm_id: "hsm-1".into(),
             cluster_key: [key; 32],
@@ -275,7 +281,7 @@ mod tests {
             Self(path)
         }
 
-        fn configure(&self, options: &str, probe: Probe<'_>) -> Result<String, Error> {
+        fn configure(&self, options: &str, probe: HsmProbe<'_>) -> Result<String, Error> {
             let ca = self.0.join("customerCA.crt").display().to_string();
             let file = self.0.join("client.json").display().to_string();
             let words: Vec<String> = format!("configure-cli {options} --config {file}")
@@ -299,7 +305,10 @@ mod tests {
         }
     }
 
-    fn nobody(_: &Document, _: &Server) -> Result<Identity, strongroom_client::Error> {
+    fn nobody(
+        _: &ConfigDocument,
+        _: &ServerAddress,
+    ) -> Result<PeerIdentity, strongroom_client::Error> {
         Err(strongroom_client::Error::Connection("refused".into()))
     }
 
@@ -324,7 +333,7 @@ mod tests {
     fn nothing_is_written_where_an_hsm_cannot_be_trusted_or_reached() {
         let folder = Folder::new("nothing");
         assert!(folder.configure("-a 127.0.1.10 --hsm-ca-cert CA", &nobody).is_err());
-        let split = |_: &Document, server: &Server| {
+        let split = |_: &ConfigDocument, server: &ServerAddress| {
             Ok(identity(if server.hostname == "127.0.1.10" { 1 } else { 2 }))
         };
         assert!(folder.configure("-a 127.0.1.10 127.0.2.10 --hsm-ca-cert CA", &split).is_err());
@@ -340,7 +349,7 @@ mod tests {
         assert!(report.contains("Not reached"), "{report}");
         assert_eq!(folder.json()["cluster_key"], pin);
         // Another cluster's answer is refused by the client, which has the pin by then.
-        let refused = |document: &Document, _: &Server| {
+        let refused = |document: &ConfigDocument, _: &ServerAddress| {
             assert!(document.to_json().contains(&"ab".repeat(32)));
             Err(strongroom_client::Error::Trust("cluster key".into()))
         };
@@ -380,7 +389,7 @@ mod tests {
     #[test]
     fn clusters_are_added_and_removed_each_with_its_pins() {
         let folder = Folder::new("several");
-        let met = |document: &Document, server: &Server| {
+        let met = |document: &ConfigDocument, server: &ServerAddress| {
             // The document has the requested id by now, and the certificate is checked against it.
             let key = u8::from(server.hostname == "127.0.2.10") + 1;
             assert!(document.to_json().contains(&format!("cluster-{key}")) || key == 1);

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Parser;
 use serde_json::{Value, json};
-use strongroom_client::config::{Document, Environment, Server};
+use strongroom_client::config::{ConfigDocument, Environment, ServerAddress};
 
 use super::grammar::{self, Options};
-use super::{Probe, place};
+use super::{HsmProbe, place};
 use crate::error::Error;
 use crate::key_file;
 
@@ -24,13 +24,13 @@ const CMU_FILE: &str = "cloudhsm_mgmt_util.cfg";
 pub(super) struct Sdk3Options {
     /// Address of an HSM of the cluster, for all clients.
     #[arg(short, value_name = "HSM IP", value_parser = grammar::server)]
-    address: Option<Server>,
+    address: Option<ServerAddress>,
     /// Write cloudhsm_mgmt_util.cfg out of the client configuration.
     #[arg(short = 'm')]
     management: bool,
     /// Write cloudhsm_mgmt_util.cfg with this HSM first.
     #[arg(long, value_name = "HSM IP", value_parser = grammar::server)]
-    cmu: Option<Server>,
+    cmu: Option<ServerAddress>,
     /// The customer's CA certificate, which signed the cluster's.
     #[arg(long, value_name = "FILE")]
     hsm_ca_cert: Option<PathBuf>,
@@ -42,7 +42,7 @@ pub(super) struct Sdk3Options {
 pub(super) fn run(
     options: &Sdk3Options,
     environment: &Environment,
-    probe: Probe<'_>,
+    probe: HsmProbe<'_>,
 ) -> Result<String, Error> {
     let path = match &options.config {
         Some(path) => path.clone(),
@@ -61,13 +61,17 @@ pub(super) fn run(
     }
     if options.management || options.cmu.is_some() {
         let file = path.with_file_name(CMU_FILE);
-        write_cmu(&Document::open(&path)?, options.cmu.as_ref(), &file)?;
+        write_cmu(&ConfigDocument::open(&path)?, options.cmu.as_ref(), &file)?;
         report += &format!("Written:     {}\n", file.display());
     }
     Ok(report)
 }
 
-fn write_cmu(document: &Document, first: Option<&Server>, file: &Path) -> Result<(), Error> {
+fn write_cmu(
+    document: &ConfigDocument,
+    first: Option<&ServerAddress>,
+    file: &Path,
+) -> Result<(), Error> {
     let mut servers = document.servers();
     if let Some(first) = first {
         servers.retain(|server| server != first);
@@ -76,7 +80,7 @@ fn write_cmu(document: &Document, first: Option<&Server>, file: &Path) -> Result
     if servers.is_empty() {
         return Err(Error::usage("The client configuration names no HSM: give -a first"));
     }
-    let entry = |server: &Server| {
+    let entry = |server: &ServerAddress| {
         json!({
             "name": server.hostname,
             "hostname": server.hostname,

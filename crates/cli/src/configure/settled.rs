@@ -20,9 +20,9 @@ const SETTLED: [([&str; 2], &str); 3] = [
 
 /// The options that were given.
 #[derive(Default)]
-pub(super) struct Settled(Vec<(&'static str, &'static str)>);
+pub(super) struct ResolvedOptions(Vec<(&'static str, &'static str)>);
 
-impl Settled {
+impl ResolvedOptions {
     /// A line for each.
     pub(super) fn report(&self) -> String {
         let lines = self.0.iter().map(|(option, why)| format!("No effect:   --{option}: {why}\n"));
@@ -30,7 +30,7 @@ impl Settled {
     }
 }
 
-impl Args for Settled {
+impl Args for ResolvedOptions {
     fn augment_args(command: Command) -> Command {
         let arguments = SETTLED.iter().flat_map(|(options, why)| {
             let [on, off] = *options;
@@ -50,7 +50,7 @@ impl Args for Settled {
     }
 }
 
-impl FromArgMatches for Settled {
+impl FromArgMatches for ResolvedOptions {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let all = SETTLED.iter().flat_map(|(options, why)| options.map(|option| (option, *why)));
         Ok(Self(all.filter(|(option, _)| matches.get_flag(option)).collect()))

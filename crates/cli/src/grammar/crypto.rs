@@ -6,8 +6,8 @@ use clap::{Args, Subcommand};
 use strongroom_crypto::Hash;
 
 use super::ApprovalArg;
-use super::values::{Base64, DataType, MlDsaData, hash_parser, mgf_parser};
-use crate::filter::Criterion;
+use super::values::{Base64Bytes, DataType, MlDsaData, hash_parser, mgf_parser};
+use crate::filter::FilterCriterion;
 
 /// `crypto …`
 #[derive(Subcommand)]
@@ -96,7 +96,7 @@ pub(crate) enum VerifyCommand {
 pub(crate) struct DataArgs {
     /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 1.., required = true)]
-    pub(crate) key_filter: Vec<Criterion>,
+    pub(crate) key_filter: Vec<FilterCriterion>,
     /// The hash function.
     #[arg(long, value_parser = hash_parser())]
     pub(crate) hash_function: Hash,
@@ -114,7 +114,7 @@ pub(crate) struct DataArgs {
 pub(crate) struct PlainArgs {
     /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 1.., required = true)]
-    pub(crate) key_filter: Vec<Criterion>,
+    pub(crate) key_filter: Vec<FilterCriterion>,
     #[command(flatten)]
     pub(crate) input: DataInput,
     #[command(flatten)]
@@ -157,7 +157,7 @@ pub(crate) struct DataInput {
     pub(crate) data_path: Option<PathBuf>,
     /// The data, in Base64.
     #[arg(long)]
-    pub(crate) data: Option<Base64>,
+    pub(crate) data: Option<Base64Bytes>,
 }
 
 /// `--signature` or `--signature-path`
@@ -169,7 +169,7 @@ pub(crate) struct SignatureArgs {
     pub(crate) signature_path: Option<PathBuf>,
     /// The signature, in Base64.
     #[arg(long)]
-    pub(crate) signature: Option<Base64>,
+    pub(crate) signature: Option<Base64Bytes>,
 }
 
 /// Parameters of RSASSA-PSS.

@@ -6,11 +6,11 @@ use clap::{Args, Subcommand};
 use strongroom_wire::message::KeyAccess;
 
 use super::rules::{AttestArgs, PolicyArgs, RotateArgs, RotationArgs, TagArgs, UntagArgs};
-use super::values::{Encoding, PublicKeyTypeClass, curve_parser, ml_dsa_parser};
+use super::values::{KeyFileEncoding, PublicKeyTypeClass, curve_parser, ml_dsa_parser};
 use super::wrapping::{UnwrapCommand, WrapCommand};
 use super::{ApprovalArg, BetweenArgs, UserArg};
-use crate::attributes::Assignment;
-use crate::filter::Criterion;
+use crate::attributes::AttributeAssignment;
+use crate::filter::FilterCriterion;
 
 /// `key …`
 #[derive(Subcommand)]
@@ -20,7 +20,7 @@ pub(crate) enum KeyCommand {
         /// Which keys: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE, tag.NAME=VALUE, tag.NAME,
         /// version=N or version=all. All filters must match. Without a version you get only the newest.
         #[arg(long, num_args = 0..)]
-        filter: Vec<Criterion>,
+        filter: Vec<FilterCriterion>,
         /// The most keys to print. If there are more, the output has a next_token.
         #[arg(long, default_value_t = 10)]
         max_items: usize,
@@ -41,13 +41,13 @@ pub(crate) enum KeyCommand {
     Delete {
         /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
         #[arg(long, num_args = 1.., required = true)]
-        filter: Vec<Criterion>,
+        filter: Vec<FilterCriterion>,
     },
     /// Set an attribute of one key. Only an admin sets trusted.
     SetAttribute {
         /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
         #[arg(long, num_args = 1.., required = true)]
-        filter: Vec<Criterion>,
+        filter: Vec<FilterCriterion>,
         /// The attribute's name.
         #[arg(long, value_name = "KEY_ATTRIBUTE_NAME")]
         name: String,
@@ -79,7 +79,7 @@ pub(crate) enum KeyCommand {
         /// Which key of the source cluster: key-reference=0x… or
         /// attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
         #[arg(long, num_args = 1.., required = true)]
-        filter: Vec<Criterion>,
+        filter: Vec<FilterCriterion>,
         #[command(flatten)]
         clusters: BetweenArgs,
     },
@@ -96,13 +96,13 @@ pub(crate) enum KeyCommand {
     GenerateFile {
         /// The file's format.
         #[arg(long)]
-        encoding: Encoding,
+        encoding: KeyFileEncoding,
         /// Where to write it; for ksp-key-reference a folder.
         #[arg(long)]
         path: PathBuf,
         /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
         #[arg(long, num_args = 1.., required_unless_present = "all")]
-        filter: Vec<Criterion>,
+        filter: Vec<FilterCriterion>,
         /// With ksp-key-reference: a file for each private key.
         #[arg(long, conflicts_with = "filter")]
         all: bool,
@@ -159,7 +159,7 @@ fn access(users: &[String], manage: Option<u32>, uses: Option<u32>) -> Option<Ke
 pub(crate) struct ShareArgs {
     /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 1.., required = true)]
-    pub(crate) filter: Vec<Criterion>,
+    pub(crate) filter: Vec<FilterCriterion>,
     #[command(flatten)]
     pub(crate) user: UserArg,
     #[command(flatten)]
@@ -209,7 +209,7 @@ pub(crate) struct SymmetricArgs {
     pub(crate) key_length_bytes: u64,
     /// Attributes of the key, each as KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 0.., value_name = "KEY_ATTRIBUTES")]
-    pub(crate) attributes: Vec<Assignment>,
+    pub(crate) attributes: Vec<AttributeAssignment>,
     #[command(flatten)]
     pub(crate) access: AccessArgs,
 }
@@ -262,7 +262,7 @@ pub(crate) enum ImportCommand {
         key_type_class: PublicKeyTypeClass,
         /// Attributes of the key, each as KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
         #[arg(long, num_args = 0.., value_name = "PUBLIC_KEY_ATTRIBUTES")]
-        attributes: Vec<Assignment>,
+        attributes: Vec<AttributeAssignment>,
     },
 }
 
@@ -280,10 +280,10 @@ pub(crate) struct PairArgs {
     pub(crate) session: bool,
     /// Attributes of the public key, each as KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 0.., value_name = "PUBLIC_KEY_ATTRIBUTES")]
-    pub(crate) public_attributes: Vec<Assignment>,
+    pub(crate) public_attributes: Vec<AttributeAssignment>,
     /// Attributes of the private key, each as KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 0.., value_name = "PRIVATE_KEY_ATTRIBUTES")]
-    pub(crate) private_attributes: Vec<Assignment>,
+    pub(crate) private_attributes: Vec<AttributeAssignment>,
     /// Crypto users that may use the private key.
     #[arg(long, num_args = 1.., value_name = "USERNAME")]
     pub(crate) share_crypto_users: Vec<String>,

@@ -30,29 +30,30 @@ pub(crate) use crypto::{
 };
 pub(crate) use key::{ImportCommand, KeyCommand, PairCommand, ShareArgs, SymmetricCommand};
 pub(crate) use quorum::{
-    ChangeMfaArgs, ChangeMfaCommand, ChangeQuorumCommand, QuorumCommand, RegisterCommand, Scope,
-    TimeoutArgs, TokenCommand,
+    ChangeMfaArgs, ChangeMfaCommand, ChangeQuorumCommand, QuorumCommand, RegisterCommand,
+    TimeoutArgs, TokenCommand, TokenScope,
 };
 pub(crate) use rules::{AttestArgs, PolicyArgs, RotateArgs, RotationArgs, TagArgs, UntagArgs};
 pub(crate) use security_domain::SecurityDomainCommand;
 pub(crate) use values::{
-    Base64, DataType, Encoding, KeyTypeClass, MlDsaData, Password, PublicKeyTypeClass, Role,
+    Base64Bytes, DataType, KeyFileEncoding, KeyTypeClass, MlDsaData, Password, PublicKeyTypeClass,
+    Role,
 };
 pub(crate) use wrapping::{GcmArgs, OaepArgs, UnwrapArgs, UnwrapCommand, WrapArgs, WrapCommand};
 
 /// Manage the users and keys of a cluster of HSMs.
 #[derive(Parser)]
 #[command(name = "cloudhsm-cli", version, max_term_width = 100)]
-pub(crate) struct Invocation {
+pub(crate) struct CommandLine {
     #[command(flatten)]
     pub(crate) cluster: ClusterArg,
     #[command(subcommand)]
-    pub(crate) command: Start,
+    pub(crate) command: TopLevelCommand,
 }
 
 /// The commands of the shell's command line.
 #[derive(Subcommand)]
-pub(crate) enum Start {
+pub(crate) enum TopLevelCommand {
     /// Start an interactive session: one login, many commands.
     Interactive,
     #[command(flatten)]
@@ -63,7 +64,7 @@ pub(crate) enum Start {
 #[derive(Parser)]
 #[command(name = "cloudhsm-cli", no_binary_name = true, max_term_width = 100)]
 #[command(override_usage = "[OPTIONS] <COMMAND>")]
-pub(crate) struct Line {
+pub(crate) struct InteractiveLine {
     #[command(flatten)]
     pub(crate) cluster: ClusterArg,
     #[command(subcommand)]
@@ -96,7 +97,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         credentials: Credentials,
         #[command(subcommand)]
-        factor: Option<Factor>,
+        factor: Option<MfaFactor>,
     },
     /// Log out of the cluster.
     Logout,
@@ -159,7 +160,7 @@ impl Command {
 
 /// A second factor.
 #[derive(Subcommand)]
-pub(crate) enum Factor {
+pub(crate) enum MfaFactor {
     /// Log in with a password and a signed token.
     MfaTokenSign {
         /// The file to write the unsigned token to.
@@ -283,14 +284,14 @@ mod tests {
 
     use super::*;
 
-    fn parse(line: &str) -> Result<Invocation, clap::Error> {
-        Invocation::try_parse_from(line.split(' '))
+    fn parse(line: &str) -> Result<CommandLine, clap::Error> {
+        CommandLine::try_parse_from(line.split(' '))
     }
 
     #[test]
     fn the_grammar_is_consistent() {
-        Invocation::command().debug_assert();
-        Line::command().debug_assert();
+        CommandLine::command().debug_assert();
+        InteractiveLine::command().debug_assert();
     }
 
     /// `debug_assert` checks nothing unless clap itself was built with debug assertions.
@@ -427,12 +428,13 @@ mod tests {
 
     #[test]
     fn user_names_are_lower_case_and_a_line_has_no_program_name() {
-        let line = Line::try_parse_from(["login", "--username", "Alice", "--role", "admin"]);
+        let line =
+            InteractiveLine::try_parse_from(["login", "--username", "Alice", "--role", "admin"]);
         let LineCommand::Command(command) = line.ok().unwrap().command else {
             panic!("a command was written");
         };
         let Command::Login { credentials, .. } = *command else { panic!("login was written") };
         assert_eq!(credentials.user.username, "alice");
-        assert!(Line::try_parse_from(["quit"]).is_ok());
+        assert!(InteractiveLine::try_parse_from(["quit"]).is_ok());
     }
 }

@@ -7,7 +7,7 @@ use strongroom_wire::message::QuorumService;
 
 use super::values::Password;
 use super::{ApprovalArg, UserArg};
-use crate::filter::Criterion;
+use crate::filter::FilterCriterion;
 
 /// `quorum …`
 #[derive(Subcommand)]
@@ -31,7 +31,7 @@ pub(crate) enum TokenCommand {
         /// For key-usage and key-management: the key, by key-reference=0x… or
         /// attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
         #[arg(long, num_args = 1..)]
-        filter: Vec<Criterion>,
+        filter: Vec<FilterCriterion>,
     },
     /// List the valid tokens.
     List,
@@ -39,7 +39,7 @@ pub(crate) enum TokenCommand {
     Delete {
         /// Your own tokens, or everybody's.
         #[arg(long)]
-        scope: Scope,
+        scope: TokenScope,
     },
     /// List how many admins must approve each service.
     ListQuorumValues,
@@ -148,7 +148,7 @@ impl QuorumStrategy {
 
 /// The tokens to delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Scope {
+pub(crate) enum TokenScope {
     /// Your own.
     User,
     /// Everybody's.

@@ -3,8 +3,8 @@
 use clap::{ArgGroup, Args};
 
 use super::ApprovalArg;
-use super::values::Hex;
-use crate::filter::Criterion;
+use super::values::HexBytes;
+use crate::filter::FilterCriterion;
 use crate::times;
 
 /// `key set-policy`
@@ -13,7 +13,7 @@ use crate::times;
 pub(crate) struct PolicyArgs {
     /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 1.., required = true)]
-    pub(crate) filter: Vec<Criterion>,
+    pub(crate) filter: Vec<FilterCriterion>,
     /// The allowed mechanisms, by PKCS#11's names (CKM_AES_GCM), or `any`.
     #[arg(long, num_args = 1.., value_name = "MECHANISM", group = "policy")]
     pub(crate) mechanisms: Vec<String>,
@@ -44,10 +44,10 @@ pub(crate) struct PolicyArgs {
 pub(crate) struct AttestArgs {
     /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 1.., required = true)]
-    pub(crate) filter: Vec<Criterion>,
+    pub(crate) filter: Vec<FilterCriterion>,
     /// The verifier's nonce: 8 to 64 bytes, in hexadecimal.
     #[arg(long)]
-    pub(crate) nonce: Hex,
+    pub(crate) nonce: HexBytes,
     /// File for the evidence; then the output does not have it.
     #[arg(long)]
     pub(crate) path: Option<std::path::PathBuf>,
@@ -58,7 +58,7 @@ pub(crate) struct AttestArgs {
 pub(crate) struct TagArgs {
     /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 1.., required = true)]
-    pub(crate) filter: Vec<Criterion>,
+    pub(crate) filter: Vec<FilterCriterion>,
     /// One or more tags, as NAME=VALUE.
     #[arg(long, num_args = 1.., required = true, value_name = "NAME=VALUE", value_parser = tag)]
     pub(crate) tags: Vec<(String, String)>,
@@ -71,7 +71,7 @@ pub(crate) struct TagArgs {
 pub(crate) struct UntagArgs {
     /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 1.., required = true)]
-    pub(crate) filter: Vec<Criterion>,
+    pub(crate) filter: Vec<FilterCriterion>,
     /// One or more tag names.
     #[arg(long, num_args = 1.., required = true, value_name = "NAME")]
     pub(crate) tag_names: Vec<String>,
@@ -84,7 +84,7 @@ pub(crate) struct UntagArgs {
 pub(crate) struct RotateArgs {
     /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 1.., required = true)]
-    pub(crate) filter: Vec<Criterion>,
+    pub(crate) filter: Vec<FilterCriterion>,
     #[command(flatten)]
     pub(crate) approval: ApprovalArg,
 }
@@ -94,7 +94,7 @@ pub(crate) struct RotateArgs {
 pub(crate) struct RotationArgs {
     /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 1.., required = true)]
-    pub(crate) filter: Vec<Criterion>,
+    pub(crate) filter: Vec<FilterCriterion>,
     /// The time between rotations (90d, 12h, 30m, 45s), or `none`.
     #[arg(long, value_name = "PERIOD", value_parser = times::period)]
     pub(crate) every: u64,

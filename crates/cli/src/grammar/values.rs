@@ -48,7 +48,7 @@ impl Role {
 
 /// The output format of `key generate-file`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Encoding {
+pub(crate) enum KeyFileEncoding {
     /// A private key file that names the key in the HSM instead of holding it.
     ReferencePem,
     /// The same: programs find the key by either.
@@ -103,9 +103,9 @@ pub(crate) enum KeyTypeClass {
 
 /// Bytes given in hexadecimal, with or without `0x`.
 #[derive(Clone)]
-pub(crate) struct Hex(pub(crate) Vec<u8>);
+pub(crate) struct HexBytes(pub(crate) Vec<u8>);
 
-impl std::str::FromStr for Hex {
+impl std::str::FromStr for HexBytes {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -120,9 +120,9 @@ impl std::str::FromStr for Hex {
 
 /// Bytes given in Base64.
 #[derive(Clone)]
-pub(crate) struct Base64(pub(crate) Vec<u8>);
+pub(crate) struct Base64Bytes(pub(crate) Vec<u8>);
 
-impl std::str::FromStr for Base64 {
+impl std::str::FromStr for Base64Bytes {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {

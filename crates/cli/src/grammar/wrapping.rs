@@ -7,9 +7,9 @@ use strongroom_crypto::Hash;
 
 use super::ApprovalArg;
 use super::key::AccessArgs;
-use super::values::{Base64, Hex, KeyTypeClass, hash_parser, mgf_parser};
-use crate::attributes::Assignment;
-use crate::filter::Criterion;
+use super::values::{Base64Bytes, HexBytes, KeyTypeClass, hash_parser, mgf_parser};
+use crate::attributes::AttributeAssignment;
+use crate::filter::FilterCriterion;
 
 /// `key wrap …`
 #[derive(Subcommand)]
@@ -63,7 +63,7 @@ pub(crate) enum UnwrapCommand {
         gcm: GcmArgs,
         /// The IV that wrapping gave, in hexadecimal.
         #[arg(long)]
-        iv: Hex,
+        iv: HexBytes,
     },
     /// Unwrap with AES key wrap without padding (RFC 3394).
     AesNoPad(UnwrapArgs),
@@ -101,10 +101,10 @@ pub(crate) enum UnwrapCommand {
 pub(crate) struct WrapArgs {
     /// The key to wrap: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 1.., required = true)]
-    pub(crate) payload_filter: Vec<Criterion>,
+    pub(crate) payload_filter: Vec<FilterCriterion>,
     /// The key that wraps: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 1.., required = true)]
-    pub(crate) wrapping_filter: Vec<Criterion>,
+    pub(crate) wrapping_filter: Vec<FilterCriterion>,
     /// File for the wrapped key's bytes; then the output does not have them.
     #[arg(long)]
     pub(crate) path: Option<PathBuf>,
@@ -157,7 +157,7 @@ impl UnwrapCommand {
 pub(crate) struct UnwrapArgs {
     /// The key that unwraps: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 1.., required = true)]
-    pub(crate) filter: Vec<Criterion>,
+    pub(crate) filter: Vec<FilterCriterion>,
     #[command(flatten)]
     pub(crate) wrapped: WrappedKey,
     /// Type and class of the wrapped key.
@@ -171,7 +171,7 @@ pub(crate) struct UnwrapArgs {
     pub(crate) session: bool,
     /// Attributes of the new key, each as KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 0.., value_name = "UNWRAPPED_KEY_ATTRIBUTES")]
-    pub(crate) attributes: Vec<Assignment>,
+    pub(crate) attributes: Vec<AttributeAssignment>,
     #[command(flatten)]
     pub(crate) access: AccessArgs,
     #[command(flatten)]
@@ -187,7 +187,7 @@ pub(crate) struct WrappedKey {
     pub(crate) data_path: Option<PathBuf>,
     /// The wrapped key, in Base64.
     #[arg(long)]
-    pub(crate) data: Option<Base64>,
+    pub(crate) data: Option<Base64Bytes>,
 }
 
 /// Parameters of AES-GCM.
@@ -198,7 +198,7 @@ pub(crate) struct GcmArgs {
     pub(crate) tag_length_bits: u32,
     /// Additional authenticated data, in hexadecimal.
     #[arg(long)]
-    pub(crate) aad: Option<Hex>,
+    pub(crate) aad: Option<HexBytes>,
 }
 
 /// Parameters of RSA-OAEP.

@@ -7,8 +7,8 @@ use strongroom_wire::message::{
 };
 
 use super::options::Options;
-use super::{Kmu, options};
-use crate::attributes::{Assignment, Kind, attribute, template, ulong};
+use super::{KeyMgmtUtil, options};
+use crate::attributes::{AttributeAssignment, KeyKind, attribute, template, ulong};
 use crate::commands::wrapping::plain;
 use crate::error::Error;
 
@@ -26,32 +26,32 @@ const CURVES: [(&str, Curve); 5] = [
 ];
 
 /// The attributes of a new key, by the options `-l -id -nex -sess`.
-pub(super) fn new_key(kind: Kind, options: &Options<'_>) -> Result<Vec<Attribute>, Error> {
+pub(super) fn new_key(kind: KeyKind, options: &Options<'_>) -> Result<Vec<Attribute>, Error> {
     let mut wanted: Vec<String> = match kind {
-        Kind::Generic => vec!["sign=true".into(), "verify=true".into()],
+        KeyKind::Generic => vec!["sign=true".into(), "verify=true".into()],
         _ => uses(kind).map(str::to_owned).collect(),
     };
     if let Some(id) = options.value("-id") {
         wanted.push(format!("id={id}"));
     }
-    if options.has("-nex") && kind != Kind::Public {
+    if options.has("-nex") && kind != KeyKind::Public {
         wanted.push("extractable=false".into());
     }
-    let wanted = wanted.iter().map(|text| text.parse::<Assignment>());
+    let wanted = wanted.iter().map(|text| text.parse::<AttributeAssignment>());
     let wanted = wanted.collect::<Result<Vec<_>, _>>()?;
     Ok(template(kind, options.required("-l")?, options.has("-sess"), &wanted))
 }
 
 /// The usages of a kind of key.
-fn uses(kind: Kind) -> impl Iterator<Item = &'static str> {
+fn uses(kind: KeyKind) -> impl Iterator<Item = &'static str> {
     USES.into_iter().filter(move |name| match kind {
-        Kind::Public => ["encrypt", "wrap", "verify"].iter().any(|use_| name.starts_with(use_)),
-        Kind::Private => ["decrypt", "unwrap", "sign"].iter().any(|use_| name.starts_with(use_)),
-        Kind::Aes | Kind::Generic => true,
+        KeyKind::Public => ["encrypt", "wrap", "verify"].iter().any(|use_| name.starts_with(use_)),
+        KeyKind::Private => ["decrypt", "unwrap", "sign"].iter().any(|use_| name.starts_with(use_)),
+        KeyKind::Aes | KeyKind::Generic => true,
     })
 }
 
-impl Kmu {
+impl KeyMgmtUtil {
     /// The names of the users whose numbers `-u` gives.
     pub(super) fn users(&mut self, options: &Options<'_>) -> Result<Vec<String>, Error> {
         let Some(numbers) = options.value("-u") else { return Ok(Vec::new()) };
@@ -94,8 +94,8 @@ impl Kmu {
     ) -> Result<(), Error> {
         self.enough_servers(options)?;
         self.share(options)?;
-        let mut public = new_key(Kind::Public, options)?;
-        let mut private = new_key(Kind::Private, options)?;
+        let mut public = new_key(KeyKind::Public, options)?;
+        let mut private = new_key(KeyKind::Private, options)?;
         for half in [&mut public, &mut private] {
             half.retain(|attribute| !drop.contains(&attribute.kind));
         }
@@ -118,12 +118,12 @@ impl Kmu {
     }
 }
 
-pub(super) fn symmetric(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn symmetric(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("genSymKey", words)?;
     let (kind, mechanism) = match options.required("-t")? {
-        "16" => (Kind::Generic, CKM_GENERIC_SECRET_KEY_GEN),
-        "21" => (Kind::Aes, CKM_DES3_KEY_GEN),
-        "31" => (Kind::Aes, CKM_AES_KEY_GEN),
+        "16" => (KeyKind::Generic, CKM_GENERIC_SECRET_KEY_GEN),
+        "21" => (KeyKind::Aes, CKM_DES3_KEY_GEN),
+        "31" => (KeyKind::Aes, CKM_AES_KEY_GEN),
         other => return Err(Error::usage(format!("-t {other}: 16, 21 or 31"))),
     };
     let size = options.number("-s")?.unwrap_or_default();
@@ -144,7 +144,7 @@ pub(super) fn symmetric(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
     kmu.cluster_status()
 }
 
-pub(super) fn rsa(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn rsa(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("genRSAKeyPair", words)?;
     let bits = options.number("-m")?.unwrap_or_default();
     let exponent = options.number("-e")?.unwrap_or_default().to_be_bytes();
@@ -156,7 +156,7 @@ pub(super) fn rsa(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
     kmu.pair(CKM_RSA_X9_31_KEY_PAIR_GEN, &options, specific, &[])
 }
 
-pub(super) fn ec(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn ec(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("genECCKeyPair", words)?;
     let number = options.required("-i")?;
     let curve = CURVES.iter().find(|(known, _)| *known == number);

@@ -3,42 +3,42 @@
 use std::path::Path;
 
 use cryptoki_sys::*;
-use strongroom_pki::Reference;
+use strongroom_pki::KeyReference;
 use strongroom_wire::message::{DestroyObject, Operation, Outcome, SetAttributes, Template};
 
-use super::{Kmu, files, options};
+use super::{KeyMgmtUtil, files, options};
 use crate::attributes::{self, attribute, ulong};
 use crate::commands::files::read;
 use crate::error::Error;
-use crate::filter::Criterion;
+use crate::filter::FilterCriterion;
 use crate::legacy::constants;
 use crate::legacy::keys::{dump, join};
 
-pub(super) fn find(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn find(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("findKey", words)?;
     let mut criteria = Vec::new();
     for (option, name) in [("-c", "class"), ("-t", "key-type")] {
         if let Some(number) = options.number(option)? {
-            criteria.push(Criterion::Attribute(attributes::find(name)?, ulong(number)));
+            criteria.push(FilterCriterion::Attribute(attributes::find(name)?, ulong(number)));
         }
     }
     for (option, name) in [("-l", "label"), ("-id", "id"), ("-kcv", "check-value")] {
         if let Some(text) = options.value(option) {
             let row = attributes::find(name)?;
-            criteria.push(Criterion::Attribute(row, row.parse(text)?));
+            criteria.push(FilterCriterion::Attribute(row, row.parse(text)?));
         }
     }
     match options.value("-sess") {
         None => {}
         Some(on @ ("0" | "1")) => {
             let token = vec![u8::from(on == "0")];
-            criteria.push(Criterion::Attribute(attributes::find("token")?, token));
+            criteria.push(FilterCriterion::Attribute(attributes::find("token")?, token));
         }
         Some(_) => return Err(Error::usage("-sess is 0 or 1")),
     }
     if let Some(path) = options.value("-m") {
         let modulus = files::modulus(Path::new(path))?;
-        criteria.push(Criterion::Attribute(attributes::find("modulus")?, modulus));
+        criteria.push(FilterCriterion::Attribute(attributes::find("modulus")?, modulus));
     }
     let sharers = kmu.users(&options)?;
     let found = kmu.session.find(&criteria);
@@ -56,7 +56,7 @@ pub(super) fn find(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
 }
 
 /// `getCaviumPrivKey`
-pub(super) fn write_reference(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn write_reference(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("getCaviumPrivKey", words)?;
     let (handle, path) = (options.handle("-k")?, Path::new(options.required("-out")?));
     let pem = match kmu.session.reference_pem(handle) {
@@ -71,11 +71,11 @@ pub(super) fn write_reference(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error
 }
 
 /// `IsValidKeyHandlefile`
-pub(super) fn check_file(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn check_file(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("IsValidKeyHandlefile", words)?;
     let path = Path::new(options.required("-f")?);
-    match Reference::from_der(&read(path, strongroom_files::key::private)?) {
-        Some(Reference { handle, .. }) => {
+    match KeyReference::from_der(&read(path, strongroom_files::key::private)?) {
+        Some(KeyReference { handle, .. }) => {
             writeln!(kmu.out, "\n\tInput file has key handle: {handle}\n")?;
         }
         None => writeln!(kmu.out, "\n\tInput key file has real private key\n")?,
@@ -83,20 +83,20 @@ pub(super) fn check_file(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
     Ok(())
 }
 
-pub(super) fn find_single(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn find_single(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let handle = options("findSingleKey", words)?.handle("-k")?;
     kmu.step("Cfm3FindKey", |session| session.owned(handle))?;
     kmu.cluster_status()
 }
 
-pub(super) fn info(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn info(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let handle = options("getKeyInfo", words)?.handle("-k")?;
     let owned = kmu.step("Cfm3GetKey", |session| session.owned(handle))?;
     writeln!(kmu.out, "\n{}", owned.text())?;
     Ok(())
 }
 
-pub(super) fn get_attribute(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn get_attribute(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("getAttribute", words)?;
     let (handle, number) = (options.handle("-o")?, options.required("-a")?);
     let path = Path::new(options.required("-out")?);
@@ -122,7 +122,7 @@ pub(super) fn get_attribute(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> 
     Ok(())
 }
 
-pub(super) fn set_attribute(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn set_attribute(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("setAttribute", words)?;
     let handle = options.handle("-o")?;
     if options.required("-a")? != "1" {
@@ -137,12 +137,12 @@ pub(super) fn set_attribute(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> 
     kmu.cluster_status()
 }
 
-pub(super) fn list_attributes(kmu: &mut Kmu, _: &[&str]) -> Result<(), Error> {
+pub(super) fn list_attributes(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
     write!(kmu.out, "{}", constants::list())?;
     Ok(())
 }
 
-pub(super) fn delete(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn delete(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let handle = options("deleteKey", words)?.handle("-k")?;
     let destroy = Operation::DestroyObject(DestroyObject { handle });
     kmu.step("Cfm3DeleteKey", |session| session.call(destroy))?;

@@ -23,9 +23,9 @@ use zeroize::Zeroizing;
 
 use crate::commands::Session;
 use crate::error::Error;
-use crate::legacy::nodes::{self, Node};
+use crate::legacy::nodes::{self, HsmNode};
 use crate::legacy::table::{find, overview};
-use crate::legacy::{self, Asks, errors};
+use crate::legacy::{self, InputSource, errors};
 use crate::terminal::Terminal;
 use crate::words;
 
@@ -37,11 +37,11 @@ const CLIENT_NAME: &str = concat!("key_mgmt_util ", env!("CARGO_PKG_VERSION"));
 const PROMPT: &str = "Command:  ";
 
 /// The tool while it runs.
-pub(crate) struct Kmu {
+pub(crate) struct KeyMgmtUtil {
     session: Session,
     config: Option<Config>,
-    nodes: Vec<Node>,
-    asks: Box<dyn Asks>,
+    nodes: Vec<HsmNode>,
+    asks: Box<dyn InputSource>,
     out: Box<dyn Write>,
     ended: bool,
 }
@@ -79,22 +79,22 @@ fn talk() -> Result<bool, Error> {
     Ok(connect(terminal)?.interactive()? || person)
 }
 
-fn connect(terminal: Terminal<std::io::Stdin>) -> Result<Kmu, Error> {
+fn connect(terminal: Terminal<std::io::Stdin>) -> Result<KeyMgmtUtil, Error> {
     let config = Config::load()?;
     let client = crate::backend::connect(config.clone(), CLIENT_NAME)?;
     let mut session = Session::new(Box::new(client));
     let nodes = nodes::of(&mut session, &|node| nodes::answers(&config, node))?;
     let (asks, out) = (Box::new(terminal), Box::new(std::io::stdout()));
-    Ok(Kmu::new(session, Some(config), nodes, asks, out))
+    Ok(KeyMgmtUtil::new(session, Some(config), nodes, asks, out))
 }
 
-impl Kmu {
+impl KeyMgmtUtil {
     /// With the servers that were found.
     pub(crate) fn new(
         session: Session,
         config: Option<Config>,
-        nodes: Vec<Node>,
-        asks: Box<dyn Asks>,
+        nodes: Vec<HsmNode>,
+        asks: Box<dyn InputSource>,
         out: Box<dyn Write>,
     ) -> Self {
         Self { session, config, nodes, asks, out, ended: false }
@@ -199,13 +199,13 @@ fn options<'a>(command: &str, words: &[&'a str]) -> Result<Options<'a>, Error> {
 }
 
 /// `exit`
-fn exit(kmu: &mut Kmu, _: &[&str]) -> Result<(), Error> {
+fn exit(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
     kmu.ended = true;
     Ok(())
 }
 
 /// `help`
-fn help(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+fn help(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let text = match words.first() {
         Some(name) => find(COMMANDS, name)?.help(),
         None => overview(COMMANDS),

@@ -5,10 +5,10 @@ use std::io::Read as _;
 use std::path::Path;
 
 use cryptoki_sys::*;
-use strongroom_crypto::{Hash, Hasher, Kind, mechanism};
+use strongroom_crypto::{Hash, Hasher, MechanismKind, mechanism};
 use strongroom_wire::message::{Mechanism, Operation, Parameter, PssParameter, Verify};
 
-use super::{Kmu, files, options};
+use super::{KeyMgmtUtil, files, options};
 use crate::commands::files::binary;
 use crate::error::Error;
 
@@ -22,13 +22,13 @@ fn of(number: &str) -> Result<(Mechanism, Hash), Error> {
     let unknown = || Error::usage(format!("-m {number}: 0 to 9, or 15 to 19"));
     let at: usize = number.parse().map_err(|_| unknown())?;
     let (kind, hash) = match at {
-        0..=4 => (Kind::RsaPkcs, HASHES[at]),
-        5..=9 => (Kind::RsaPss, HASHES[at - 5]),
-        15..=19 => (Kind::Ecdsa, HASHES_OF_ECDSA[at - 15]),
+        0..=4 => (MechanismKind::RsaPkcs, HASHES[at]),
+        5..=9 => (MechanismKind::RsaPss, HASHES[at - 5]),
+        15..=19 => (MechanismKind::Ecdsa, HASHES_OF_ECDSA[at - 15]),
         _ => return Err(unknown()),
     };
     let parameter = match (kind, hash.mgf()) {
-        (Kind::RsaPss, Some(mgf)) => Some(Parameter::Pss(PssParameter {
+        (MechanismKind::RsaPss, Some(mgf)) => Some(Parameter::Pss(PssParameter {
             hash: hash.mechanism(),
             mgf,
             salt_length: hash.len() as u64,
@@ -51,7 +51,7 @@ fn digest(path: &Path, hash: Hash) -> Result<Vec<u8>, Error> {
     }
 }
 
-pub(super) fn sign(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn sign(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("sign", words)?;
     let (mechanism, hash) = of(options.required("-m")?)?;
     let (key, path) = (options.handle("-k")?, Path::new(options.required("-out")?));
@@ -62,7 +62,7 @@ pub(super) fn sign(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
     kmu.cluster_status()
 }
 
-pub(super) fn verify(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn verify(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("verify", words)?;
     let (mechanism, hash) = of(options.required("-m")?)?;
     let handle = options.handle("-k")?;

@@ -1,6 +1,6 @@
 //! The commands of `key_mgmt_util`. Their usages are their grammar.
 
-use super::{Kmu, exit, generate, help, keys, sign, transfer, users, wrap};
+use super::{KeyMgmtUtil, exit, generate, help, keys, sign, transfer, users, wrap};
 use crate::legacy::table::Command;
 
 /// The head of the tool's help.
@@ -41,7 +41,7 @@ const HOST: &str = "\
 macro_rules! commands {
     ($($name:literal $usage:literal $about:literal $details:expr, $run:path;)+) => {
         /// In the order of their names.
-        pub(crate) static COMMANDS: &[Command<Kmu>] = &[$(Command {
+        pub(crate) static COMMANDS: &[Command<KeyMgmtUtil>] = &[$(Command {
             name: $name, usage: $usage, about: $about, details: $details, run: $run,
         },)+];
     };

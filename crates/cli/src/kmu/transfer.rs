@@ -16,8 +16,8 @@ use strongroom_wire::message::{
 use strongroom_wire::vendor::CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD;
 use zeroize::Zeroizing;
 
-use super::{Kmu, files, generate, options};
-use crate::attributes::{Kind, attribute, ulong};
+use super::{KeyMgmtUtil, files, generate, options};
+use crate::attributes::{KeyKind, attribute, ulong};
 use crate::commands::Session;
 use crate::commands::files::{public_key, read, small};
 use crate::commands::import::public_attributes;
@@ -86,7 +86,7 @@ impl Session {
     }
 }
 
-impl Kmu {
+impl KeyMgmtUtil {
     /// Fails if the command line's wrapping key is invalid.
     fn wraps(&mut self, function: &str, handle: u64, flag: u64) -> Result<(), Error> {
         let key = match self.session.read(handle, vec![flag]) {
@@ -136,7 +136,7 @@ impl Kmu {
     }
 }
 
-pub(super) fn export_symmetric(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn export_symmetric(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("exSymKey", words)?;
     let path = Path::new(options.required("-out")?);
     let (key, wrapping) = (options.handle("-k")?, options.handle("-w")?);
@@ -149,7 +149,7 @@ pub(super) fn export_symmetric(kmu: &mut Kmu, words: &[&str]) -> Result<(), Erro
     Ok(())
 }
 
-pub(super) fn export_private(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn export_private(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("exportPrivateKey", words)?;
     let path = Path::new(options.required("-out")?);
     let (key, wrapping) = (options.handle("-k")?, options.handle("-w")?);
@@ -163,7 +163,7 @@ pub(super) fn export_private(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error>
     Ok(())
 }
 
-pub(super) fn export_public(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn export_public(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("exportPubKey", words)?;
     let path = Path::new(options.required("-out")?);
     let handle = options.handle("-k")?;
@@ -178,12 +178,12 @@ pub(super) fn export_public(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> 
     Ok(())
 }
 
-pub(super) fn import_symmetric(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn import_symmetric(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("imSymKey", words)?;
     let (kind, key_type) = match options.required("-t")? {
-        "16" => (Kind::Generic, CKK_GENERIC_SECRET),
-        "21" => (Kind::Aes, CKK_DES3),
-        "31" => (Kind::Aes, CKK_AES),
+        "16" => (KeyKind::Generic, CKK_GENERIC_SECRET),
+        "21" => (KeyKind::Aes, CKK_DES3),
+        "31" => (KeyKind::Aes, CKK_AES),
         other => return Err(Error::usage(format!("-t {other}: 16, 21 or 31"))),
     };
     let bytes = small(Path::new(options.required("-f")?))?;
@@ -195,14 +195,14 @@ pub(super) fn import_symmetric(kmu: &mut Kmu, words: &[&str]) -> Result<(), Erro
     kmu.cluster_status()
 }
 
-pub(super) fn import_private(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn import_private(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("importPrivateKey", words)?;
     let path = Path::new(options.required("-f")?);
     let pkcs8 = read(path, key::private)?;
     let key = Key::from_pkcs8(&pkcs8).map_err(|_| {
         Error::usage(format!("{} has a key of an unsupported type", path.display()))
     })?;
-    let mut attributes = generate::new_key(Kind::Private, &options)?;
+    let mut attributes = generate::new_key(KeyKind::Private, &options)?;
     let key_type = key.kind().key_type();
     if key_type != CKK_RSA {
         attributes.retain(|a| !matches!(a.kind, CKA_DECRYPT | CKA_UNWRAP));
@@ -215,14 +215,14 @@ pub(super) fn import_private(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error>
     kmu.cluster_status()
 }
 
-pub(super) fn import_public(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn import_public(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("importPubKey", words)?;
     let path = Path::new(options.required("-f")?);
     let unknown =
         || Error::usage(format!("{} has a public key of an unsupported type", path.display()));
     let key = Key::from_spki(&public_key(path)?).map_err(|_| unknown())?;
     let (_, material) = public_attributes(&key).ok_or_else(unknown)?;
-    let mut attributes = generate::new_key(Kind::Public, &options)?;
+    let mut attributes = generate::new_key(KeyKind::Public, &options)?;
     if key.kind().key_type() != CKK_RSA {
         attributes.retain(|a| !matches!(a.kind, CKA_ENCRYPT | CKA_WRAP));
     }
@@ -232,7 +232,7 @@ pub(super) fn import_public(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> 
     kmu.cluster_status()
 }
 
-fn class(kmu: &mut Kmu, function: &str, handle: u64) -> Result<Option<u64>, Error> {
+fn class(kmu: &mut KeyMgmtUtil, function: &str, handle: u64) -> Result<Option<u64>, Error> {
     match kmu.session.read(handle, vec![CKA_CLASS]) {
         Ok(key) => Ok(key.class()),
         Err(error) => kmu.step(function, |_| Err(error)),
@@ -241,7 +241,7 @@ fn class(kmu: &mut Kmu, function: &str, handle: u64) -> Result<Option<u64>, Erro
 
 /// AES key wrap works only on keys, so the file's bytes pass through a generic secret of this session, in both
 /// directions.
-pub(super) fn aes_wrap_unwrap(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn aes_wrap_unwrap(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("aesWrapUnwrap", words)?;
     let wrapping = options.handle("-w")?;
     let path = options.required("-f")?;

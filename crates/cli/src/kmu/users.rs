@@ -4,12 +4,12 @@ use std::path::Path;
 
 use strongroom_wire::message::{HsmInfo, Operation, Outcome};
 
-use super::{Kmu, files, options};
+use super::{KeyMgmtUtil, files, options};
 use crate::error::Error;
 use crate::grammar::Password;
 use crate::legacy::{HIDDEN_PASSWORD, certificates, errors, hsm, users};
 
-pub(super) fn login(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn login(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("loginHSM", words)?;
     let role = users::role(options.required("-u")?)?;
     let name = options.required("-s")?.to_lowercase();
@@ -21,7 +21,7 @@ pub(super) fn login(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
     kmu.cluster_status()
 }
 
-pub(super) fn logout(kmu: &mut Kmu, _: &[&str]) -> Result<(), Error> {
+pub(super) fn logout(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
     kmu.step("Cfm3LogoutHSM", |session| {
         session.close();
         Ok(())
@@ -29,7 +29,7 @@ pub(super) fn logout(kmu: &mut Kmu, _: &[&str]) -> Result<(), Error> {
     kmu.cluster_status()
 }
 
-pub(super) fn list(kmu: &mut Kmu, _: &[&str]) -> Result<(), Error> {
+pub(super) fn list(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
     let found = kmu.session.users()?;
     writeln!(kmu.out, "\n\tNumber Of Users found {}\n", found.len())?;
     writeln!(
@@ -55,7 +55,7 @@ pub(super) fn list(kmu: &mut Kmu, _: &[&str]) -> Result<(), Error> {
     Ok(())
 }
 
-pub(super) fn hsm_info(kmu: &mut Kmu, _: &[&str]) -> Result<(), Error> {
+pub(super) fn hsm_info(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
     let Some(Outcome::HsmInfo(info)) = kmu.session.call(Operation::HsmInfo(HsmInfo {}))? else {
         return Err(Error::Answer("HsmInfo"));
     };
@@ -67,7 +67,7 @@ pub(super) fn hsm_info(kmu: &mut Kmu, _: &[&str]) -> Result<(), Error> {
     Ok(())
 }
 
-pub(super) fn certificate(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn certificate(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("getCert", words)?;
     let (path, kind) = (Path::new(options.required("-f")?), options.required("-t")?);
     let node = kmu.nodes.iter().find(|node| node.connected);
@@ -80,7 +80,7 @@ pub(super) fn certificate(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
     Ok(())
 }
 
-pub(super) fn error_to_string(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn error_to_string(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("Error2String", words)?;
     let text = options.required("-r")?;
     let number = match text.strip_prefix("0x") {

@@ -14,8 +14,8 @@ use strongroom_wire::vendor::{
 };
 
 use super::options::Options;
-use super::{Kmu, files, generate, options};
-use crate::attributes::{Kind, attribute, ulong};
+use super::{KeyMgmtUtil, files, generate, options};
+use crate::attributes::{KeyKind, attribute, ulong};
 use crate::commands::files::binary;
 use crate::commands::wrapping::{plain, rsa_aes_mechanism};
 use crate::error::Error;
@@ -51,7 +51,7 @@ fn mechanism(options: &Options<'_>) -> Result<Mechanism, Error> {
     })
 }
 
-pub(super) fn wrap(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn wrap(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("wrapKey", words)?;
     let (key, wrapping) = (options.handle("-k")?, options.handle("-w")?);
     let (mechanism, path) = (mechanism(&options)?, Path::new(options.required("-out")?));
@@ -79,7 +79,7 @@ pub(super) fn wrap(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
     Ok(())
 }
 
-pub(super) fn unwrap(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
+pub(super) fn unwrap(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     let options = options("unWrapKey", words)?;
     let wrapping = options.handle("-w")?;
     let mechanism = mechanism(&options)?;
@@ -102,9 +102,9 @@ pub(super) fn unwrap(kmu: &mut Kmu, words: &[&str]) -> Result<(), Error> {
         }
     };
     let kind = match (class, key_type) {
-        (CKO_PRIVATE_KEY, _) => Kind::Private,
-        (_, CKK_GENERIC_SECRET) => Kind::Generic,
-        _ => Kind::Aes,
+        (CKO_PRIVATE_KEY, _) => KeyKind::Private,
+        (_, CKK_GENERIC_SECRET) => KeyKind::Generic,
+        _ => KeyKind::Aes,
     };
     let mut attributes = generate::new_key(kind, &options)?;
     if key_type == CKK_EC {

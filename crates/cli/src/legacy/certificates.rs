@@ -1,22 +1,22 @@
 //! The certificates that say who an HSM is, by the older tools' numbers.
 
 use strongroom_client::Config;
-use strongroom_client::config::{Server, Target};
+use strongroom_client::config::{ConnectTarget, ServerAddress};
 
-use super::nodes::Node;
+use super::nodes::HsmNode;
 use crate::commands::files;
 use crate::error::Error;
 
 /// A certificate as PEM.
-pub(crate) fn pem(config: Option<&Config>, node: &Node, kind: &str) -> Result<String, Error> {
-    let Some(Target::Cluster(cluster)) = config.map(|config| &config.target) else {
+pub(crate) fn pem(config: Option<&Config>, node: &HsmNode, kind: &str) -> Result<String, Error> {
+    let Some(ConnectTarget::Cluster(cluster)) = config.map(|config| &config.target) else {
         return Err(Error::usage("A local HSM has no certificates"));
     };
     match kind {
         "4" => files::certificates(&cluster.hsm_ca_file),
         // As this HSM shows it.
         "8" => {
-            let server = Server::new(&node.address, node.port);
+            let server = ServerAddress::new(&node.address, node.port);
             let identity = strongroom_client::identify(cluster, &server)?;
             Ok(strongroom_files::pem::encode("CERTIFICATE", &identity.cluster_certificate))
         }

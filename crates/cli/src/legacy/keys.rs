@@ -3,10 +3,10 @@
 use cryptoki_sys::*;
 use strongroom_wire::message::UserReply;
 
-use super::constants::{self, CONSTANTS, Constant};
+use super::constants::{self, AttributeConstant, CONSTANTS};
 use crate::commands::Session;
 use crate::error::Error;
-use crate::key::Key;
+use crate::key::KeyAttributes;
 
 /// A handle as it is typed: decimal, or hexadecimal with its prefix.
 pub(crate) fn handle(text: &str) -> Result<u64, Error> {
@@ -28,9 +28,9 @@ pub(crate) fn dump(
     handle: u64,
     attribute: &str,
 ) -> Result<(String, usize, usize), Error> {
-    let wanted: Vec<&Constant> = match attribute {
+    let wanted: Vec<&AttributeConstant> = match attribute {
         all if all == constants::ALL.to_string() => CONSTANTS.iter().collect(),
-        one => vec![Constant::find(one)?],
+        one => vec![AttributeConstant::find(one)?],
     };
     let key = session.read(handle, wanted.iter().map(|row| row.cka).collect())?;
     let mut text = String::new();
@@ -49,7 +49,7 @@ pub(crate) fn dump(
 }
 
 /// A key's owner and sharers, by user number.
-pub(crate) struct Owned {
+pub(crate) struct KeyOwnership {
     pub(crate) owner: u32,
     /// Crypto users who may use it.
     pub(crate) shared: Vec<u32>,
@@ -59,7 +59,7 @@ pub(crate) struct Owned {
     pub(crate) quorum: (u32, u32),
 }
 
-impl Owned {
+impl KeyOwnership {
     /// Its text in both tools.
     pub(crate) fn text(&self) -> String {
         let mut text = match self.token {
@@ -81,8 +81,8 @@ impl Owned {
 
 impl Session {
     /// Some attributes of a key.
-    pub(crate) fn read(&mut self, handle: u64, kinds: Vec<u64>) -> Result<Key, Error> {
-        Key::read_some(self.backend_mut(), handle, kinds)
+    pub(crate) fn read(&mut self, handle: u64, kinds: Vec<u64>) -> Result<KeyAttributes, Error> {
+        KeyAttributes::read_some(self.backend_mut(), handle, kinds)
     }
 
     /// The given keys that are shared with all of these users.
@@ -105,18 +105,22 @@ impl Session {
     }
 
     /// A key's owner and sharers.
-    pub(crate) fn owned(&mut self, handle: u64) -> Result<Owned, Error> {
+    pub(crate) fn owned(&mut self, handle: u64) -> Result<KeyOwnership, Error> {
         let users = self.users()?;
         self.owned_by(handle, &users)
     }
 
     /// The same, if the users are known already.
-    pub(crate) fn owned_by(&mut self, handle: u64, users: &[UserReply]) -> Result<Owned, Error> {
+    pub(crate) fn owned_by(
+        &mut self,
+        handle: u64,
+        users: &[UserReply],
+    ) -> Result<KeyOwnership, Error> {
         let key = self.read(handle, vec![CKA_TOKEN])?;
         let info = self.key_info(handle)?;
         let access = info.access.unwrap_or_default();
         let id = |name: &String| users.iter().find(|user| user.user == *name).map(|user| user.id);
-        Ok(Owned {
+        Ok(KeyOwnership {
             owner: id(&info.owner).unwrap_or(0),
             shared: access.shared_users.iter().filter_map(id).collect(),
             token: key.value(CKA_TOKEN) != Some(&[0]),

@@ -18,13 +18,13 @@ use std::os::fd::AsFd;
 
 use zeroize::Zeroizing;
 
-use crate::commands::Prompt;
-use crate::editor::Complete;
+use crate::commands::PasswordPrompt;
+use crate::editor::CompleteFn;
 use crate::error::Error;
 use crate::terminal::Terminal;
 
 /// Somebody who types lines and passwords, or a pipe.
-pub(crate) trait Asks: Prompt {
+pub(crate) trait InputSource: PasswordPrompt {
     /// The next line, after `prompt` if a person reads it; `None` at the end.
     fn next_line(&mut self, prompt: &str) -> Result<Option<Zeroizing<String>>, Error>;
 
@@ -36,7 +36,7 @@ pub(crate) trait Asks: Prompt {
     ) -> Result<Option<Zeroizing<String>>, Error>;
 }
 
-impl<I: AsFd> Asks for Terminal<I> {
+impl<I: AsFd> InputSource for Terminal<I> {
     fn next_line(&mut self, prompt: &str) -> Result<Option<Zeroizing<String>>, Error> {
         self.line(prompt)
     }
@@ -62,7 +62,7 @@ pub(crate) fn is_open<T>(table: &[table::Command<T>], line: &str) -> bool {
 }
 
 /// The Tab completion.
-pub(crate) fn completion<T>(table: &'static [table::Command<T>]) -> Complete {
+pub(crate) fn completion<T>(table: &'static [table::Command<T>]) -> CompleteFn {
     let names: Vec<&str> = table.iter().map(|command| command.name).collect();
     Box::new(move |line| crate::completion::of_names(&names, line))
 }

@@ -1,6 +1,6 @@
 //! The HSMs as numbered servers.
 
-use strongroom_client::config::{Cluster, Config, Server, Target};
+use strongroom_client::config::{ClusterConfig, Config, ConnectTarget, ServerAddress};
 use strongroom_wire::message::{ClusterInfo, Operation, Outcome};
 
 use crate::commands::Session;
@@ -8,7 +8,7 @@ use crate::error::Error;
 
 /// One HSM.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Node {
+pub(crate) struct HsmNode {
     /// Its address.
     pub(crate) address: String,
     /// The port of clients.
@@ -20,16 +20,19 @@ pub(crate) struct Node {
 }
 
 /// The cluster's HSMs in order of creation, without witnesses. `probe` says whether each is reachable.
-pub(crate) fn of(session: &mut Session, probe: &dyn Fn(&Node) -> bool) -> Result<Vec<Node>, Error> {
+pub(crate) fn of(
+    session: &mut Session,
+    probe: &dyn Fn(&HsmNode) -> bool,
+) -> Result<Vec<HsmNode>, Error> {
     let Some(Outcome::ClusterInfo(info)) = session.call(Operation::ClusterInfo(ClusterInfo {}))?
     else {
         return Err(Error::Answer("ClusterInfo"));
     };
-    let mut nodes: Vec<Node> = info
+    let mut nodes: Vec<HsmNode> = info
         .members
         .into_iter()
         .filter(|member| !member.witness)
-        .map(|member| Node {
+        .map(|member| HsmNode {
             address: member.address,
             port: u16::try_from(member.port).unwrap_or(strongroom_wire::PORT_CLIENTS),
             hsm_id: member.hsm_id,
@@ -46,18 +49,18 @@ pub(crate) fn of(session: &mut Session, probe: &dyn Fn(&Node) -> bool) -> Result
 }
 
 /// The HSM on this machine that serves one user.
-fn local() -> Node {
-    Node { address: "localhost".into(), port: 0, hsm_id: "hsm-local".into(), connected: false }
+fn local() -> HsmNode {
+    HsmNode { address: "localhost".into(), port: 0, hsm_id: "hsm-local".into(), connected: false }
 }
 
 /// Whether an HSM answers as one of the configured cluster.
-pub(crate) fn answers(config: &Config, node: &Node) -> bool {
+pub(crate) fn answers(config: &Config, node: &HsmNode) -> bool {
     match &config.target {
-        Target::Cluster(cluster) => identify(cluster, node),
+        ConnectTarget::Cluster(cluster) => identify(cluster, node),
         _ => true,
     }
 }
 
-fn identify(cluster: &Cluster, node: &Node) -> bool {
-    strongroom_client::identify(cluster, &Server::new(&node.address, node.port)).is_ok()
+fn identify(cluster: &ClusterConfig, node: &HsmNode) -> bool {
+    strongroom_client::identify(cluster, &ServerAddress::new(&node.address, node.port)).is_ok()
 }

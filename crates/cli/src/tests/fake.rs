@@ -12,12 +12,12 @@ use strongroom_crypto::Curve;
 use strongroom_wire::message::*;
 
 use crate::attributes::{attribute, ulong};
-use strongroom_client::Beside;
+use strongroom_client::CallOptions;
 
-use crate::backend::{Backend, Sign};
-use crate::commands::{Prompt, Session};
+use crate::backend::{Backend, ChallengeSigner};
+use crate::commands::{PasswordPrompt, Session};
 use crate::error::Error;
-use crate::grammar::{Line, LineCommand, Password};
+use crate::grammar::{InteractiveLine, LineCommand, Password};
 use crate::{der, output};
 
 /// A [`Fake`]'s state, shared with the test.
@@ -36,7 +36,7 @@ pub(super) struct State {
     /// The last request that was to change the cluster.
     pub(super) governed: Option<Operation>,
     /// The extra data of the last change.
-    pub(super) beside: Beside,
+    pub(super) beside: CallOptions,
     /// The signature of the last login with a second factor.
     pub(super) signed_factor: Option<Vec<u8>>,
     /// The last request about people: quorum, shared keys, trust anchors.
@@ -56,7 +56,7 @@ pub(super) struct State {
 impl Default for State {
     fn default() -> Self {
         Self {
-            beside: Beside::default(),
+            beside: CallOptions::default(),
             signed_factor: None,
             people: None,
             users: Vec::new(),
@@ -381,7 +381,7 @@ impl Backend for Fake {
     fn call_with(
         &mut self,
         operation: Operation,
-        beside: Beside,
+        beside: CallOptions,
     ) -> Result<Option<Outcome>, Error> {
         let mut state = self.0.borrow_mut();
         if operation.is_change() || !beside.approvals.is_empty() {
@@ -395,7 +395,7 @@ impl Backend for Fake {
         user: &str,
         role: Role,
         password: &[u8],
-        sign: Sign<'_>,
+        sign: ChallengeSigner<'_>,
     ) -> Result<(), Error> {
         let signature = sign(b"challenge")?;
         self.0.borrow_mut().signed_factor = Some(signature);
@@ -418,7 +418,7 @@ impl Backend for Fake {
 /// Passwords that a person would type.
 pub(super) struct Typed(pub(super) Vec<&'static str>);
 
-impl Prompt for Typed {
+impl PasswordPrompt for Typed {
     fn password(&mut self, _: &str) -> Result<Password, Error> {
         if self.0.is_empty() {
             return Err(Error::usage("No password was given"));
@@ -441,7 +441,7 @@ pub(super) fn run_typing(
     passwords: &[&'static str],
 ) -> Result<Value, Error> {
     let words = crate::words::split(line)?;
-    let parsed = Line::try_parse_from(words.iter().map(|word| &**word));
+    let parsed = InteractiveLine::try_parse_from(words.iter().map(|word| &**word));
     match parsed.map_err(|error| crate::interactive::misunderstood(&error))?.command {
         LineCommand::Command(command) => session.run(&command, &mut Typed(passwords.to_vec())),
         LineCommand::Quit => Err(Error::usage("quit")),

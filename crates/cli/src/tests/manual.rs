@@ -7,7 +7,7 @@ use std::path::Path;
 
 use clap::{Arg, Command, CommandFactory as _};
 
-use crate::grammar::Line;
+use crate::grammar::InteractiveLine;
 use crate::legacy::table;
 use crate::{cmu, kmu};
 
@@ -97,7 +97,7 @@ other programs can read a command line. You then type the password, or give it a
 #[test]
 fn the_pages_of_commands_equal_the_tables() {
     let mut text = String::from(CLI_HEAD);
-    let mut line = Line::command();
+    let mut line = InteractiveLine::command();
     line.build();
     for command in line.get_subcommands() {
         leaves(command, "", &mut text);
@@ -229,7 +229,7 @@ fn every_command_and_option_is_explained() {
             explained(below, &format!("{name} {}", below.get_name()));
         }
     }
-    let mut line = Line::command();
+    let mut line = InteractiveLine::command();
     line.build();
     for command in line.get_subcommands() {
         explained(command, command.get_name());

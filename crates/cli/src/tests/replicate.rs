@@ -5,7 +5,7 @@ use std::io::Write as _;
 use serde_json::{Value, json};
 
 use super::fake::Fake;
-use crate::clusters::Clusters;
+use crate::clusters::ClusterSessions;
 use crate::interactive;
 use crate::terminal::Terminal;
 
@@ -22,7 +22,7 @@ fn script(text: &str) -> (Fake, Vec<Value>) {
     writer.write_all(text.as_bytes()).unwrap();
     drop(writer);
     let mut out = Vec::new();
-    let mut clusters = Clusters::new(here.session(), connect);
+    let mut clusters = ClusterSessions::new(here.session(), connect);
     interactive::run(&mut clusters, &mut Terminal::new(reader), &mut out).unwrap();
     let objects = serde_json::Deserializer::from_slice(&out).into_iter::<Value>();
     (there, objects.map_while(Result::ok).collect())

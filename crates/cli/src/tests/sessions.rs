@@ -9,7 +9,7 @@ use strongroom_wire::message::Parameter;
 
 use super::fake::{Fake, print, run_typing};
 use crate::attributes::ulong;
-use crate::clusters::Clusters;
+use crate::clusters::ClusterSessions;
 use crate::error::Error;
 use crate::interactive;
 use crate::terminal::Terminal;
@@ -22,7 +22,7 @@ fn script(fake: &Fake, text: &str) -> (Vec<Value>, String, bool) {
     drop(writer);
     let mut out = Vec::new();
     let none = Box::new(|id: &str| Err(Error::usage(format!("Cluster {id} is not configured"))));
-    let mut clusters = Clusters::new(fake.session(), none);
+    let mut clusters = ClusterSessions::new(fake.session(), none);
     let good = interactive::run(&mut clusters, &mut Terminal::new(reader), &mut out).unwrap();
     let text = String::from_utf8(out).unwrap();
     let objects = serde_json::Deserializer::from_str(&text)

@@ -9,13 +9,13 @@ use strongroom_wire::message::ClusterPhase;
 use zeroize::Zeroizing;
 
 use super::fake::{Fake, Typed};
-use crate::cmu::Cmu;
-use crate::commands::Prompt;
+use crate::cmu::CloudHsmMgmtUtil;
+use crate::commands::PasswordPrompt;
 use crate::error::Error;
 use crate::grammar::Password;
-use crate::kmu::Kmu;
-use crate::legacy::Asks;
-use crate::legacy::nodes::{self, Node};
+use crate::kmu::KeyMgmtUtil;
+use crate::legacy::InputSource;
+use crate::legacy::nodes::{self, HsmNode};
 
 /// Lines, and the passwords between them.
 struct Script {
@@ -23,7 +23,7 @@ struct Script {
     passwords: Typed,
 }
 
-impl Prompt for Script {
+impl PasswordPrompt for Script {
     fn password(&mut self, prompt: &str) -> Result<Password, Error> {
         self.passwords.password(prompt)
     }
@@ -33,7 +33,7 @@ impl Prompt for Script {
     }
 }
 
-impl Asks for Script {
+impl InputSource for Script {
     fn next_line(&mut self, _: &str) -> Result<Option<Zeroizing<String>>, Error> {
         Ok(self.lines.pop_front().map(|line| Zeroizing::new(line.to_owned())))
     }
@@ -61,23 +61,29 @@ impl Write for Paper {
     }
 }
 
-fn script(lines: &[&'static str], passwords: &[&'static str]) -> Box<dyn Asks> {
+fn script(lines: &[&'static str], passwords: &[&'static str]) -> Box<dyn InputSource> {
     Box::new(Script {
         lines: lines.iter().copied().collect(),
         passwords: Typed(passwords.to_vec()),
     })
 }
 
-fn node(number: u8, connected: bool) -> Node {
-    Node { address: format!("10.0.{number}.10"), port: 2223, hsm_id: "hsm-abc".into(), connected }
+fn node(number: u8, connected: bool) -> HsmNode {
+    HsmNode {
+        address: format!("10.0.{number}.10"),
+        port: 2223,
+        hsm_id: "hsm-abc".into(),
+        connected,
+    }
 }
 
 fn cmu(fake: &Fake, lines: &[&'static str], passwords: &[&'static str]) -> (String, bool) {
     let paper = Paper::default();
     let nodes = vec![node(1, true), node(2, false)];
     let asks = script(lines, passwords);
-    let mut cmu =
-        Cmu::new(fake.session(), None, nodes, asks, Box::new(paper.clone())).ok().unwrap();
+    let mut cmu = CloudHsmMgmtUtil::new(fake.session(), None, nodes, asks, Box::new(paper.clone()))
+        .ok()
+        .unwrap();
     let good = cmu.run().unwrap();
     let text = String::from_utf8(paper.0.take()).unwrap();
     (text, good)
@@ -157,7 +163,7 @@ fn a_single_command_of_the_key_tool_runs_after_its_login() {
     let paper = Paper::default();
     let nodes = vec![node(1, true), node(2, false)];
     let asks = script(&[], &["typed-password"]);
-    let mut kmu = Kmu::new(fake.session(), None, nodes, asks, Box::new(paper.clone()));
+    let mut kmu = KeyMgmtUtil::new(fake.session(), None, nodes, asks, Box::new(paper.clone()));
     let words = "loginHSM -u CU -s cu1 genSymKey -t 31 -s 32 -l a -min_srv 1".split(' ');
     assert!(kmu.single(&words.collect::<Vec<_>>()).ok().unwrap());
     let text = String::from_utf8(paper.0.take()).unwrap();

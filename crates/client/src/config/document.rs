@@ -10,13 +10,13 @@ use serde_json::{Map, Value, json};
 use strongroom_files::hex;
 use strongroom_wire::message::Personality;
 
-use super::{Config, LogLevel, LogRotation, RetryMode, Server, environment::read_trusted};
+use super::{Config, LogLevel, LogRotation, RetryMode, ServerAddress, environment::read_trusted};
 use crate::{Error, system::new_public_file};
 
 /// A configuration file that is being edited. It may be incomplete until it is used: [`Config`]
 /// does the checks.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Document {
+pub struct ConfigDocument {
     path: PathBuf,
     root: Value,
     /// The index of the cluster being edited.
@@ -25,7 +25,7 @@ pub struct Document {
 
 /// An option of a cluster that is on or off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Switch {
+pub enum ClusterFlag {
     /// `disable_key_availability_check`.
     DisableKeyAvailabilityCheck,
     /// `validate_key_at_init`.
@@ -34,7 +34,7 @@ pub enum Switch {
     ClearKeyExtraction,
 }
 
-impl Document {
+impl ConfigDocument {
     /// The file's content, or an empty document if there is no file yet.
     ///
     /// # Errors
@@ -141,7 +141,7 @@ impl Document {
 
     /// The HSMs named, enabled or not.
     #[must_use]
-    pub fn servers(&self) -> Vec<Server> {
+    pub fn servers(&self) -> Vec<ServerAddress> {
         let pointer = format!("/clusters/{}/cluster/servers", self.at);
         let list = self.root.pointer(&pointer).and_then(Value::as_array);
         list.into_iter()
@@ -149,7 +149,7 @@ impl Document {
             .filter_map(|server| {
                 let port = server.get("port").and_then(Value::as_u64);
                 let port = port.and_then(|port| u16::try_from(port).ok());
-                Some(Server::new(
+                Some(ServerAddress::new(
                     server.get("hostname")?.as_str()?,
                     port.unwrap_or(strongroom_wire::PORT_CLIENTS),
                 ))
@@ -158,13 +158,13 @@ impl Document {
     }
 
     /// Names these HSMs and no others (`-a`).
-    pub fn set_servers(&mut self, servers: &[Server]) {
+    pub fn set_servers(&mut self, servers: &[ServerAddress]) {
         let list: Vec<Value> = servers.iter().map(server_value).collect();
         self.cluster().insert("servers".into(), list.into());
     }
 
     /// Adds an HSM; one that is named already is enabled.
-    pub fn add_server(&mut self, server: &Server) {
+    pub fn add_server(&mut self, server: &ServerAddress) {
         self.remove_server(server);
         let servers = self.cluster().entry("servers").or_insert_with(|| json!([]));
         match servers.as_array_mut() {
@@ -174,7 +174,7 @@ impl Document {
     }
 
     /// Removes an HSM. Returns whether it was named.
-    pub fn remove_server(&mut self, server: &Server) -> bool {
+    pub fn remove_server(&mut self, server: &ServerAddress) -> bool {
         let default = u64::from(strongroom_wire::PORT_CLIENTS);
         let same = |value: &Value| {
             value.get("hostname").and_then(Value::as_str) == Some(&server.hostname)
@@ -206,11 +206,11 @@ impl Document {
     }
 
     /// Switches an option on or off.
-    pub fn set_option(&mut self, option: Switch, on: bool) {
+    pub fn set_option(&mut self, option: ClusterFlag, on: bool) {
         let key = match option {
-            Switch::DisableKeyAvailabilityCheck => "disable_key_availability_check",
-            Switch::ValidateKeyAtInit => "validate_key_at_init",
-            Switch::ClearKeyExtraction => "enable_clear_key_extraction_in_software",
+            ClusterFlag::DisableKeyAvailabilityCheck => "disable_key_availability_check",
+            ClusterFlag::ValidateKeyAtInit => "validate_key_at_init",
+            ClusterFlag::ClearKeyExtraction => "enable_clear_key_extraction_in_software",
         };
         object(self.cluster().entry("options")).insert(key.into(), on.into());
     }
@@ -297,7 +297,7 @@ impl Document {
         Config::parse_for(&self.to_json(), &self.path, entry.and_then(cluster_id))
     }
 
-    /// The text that [`Document::save`] writes.
+    /// The text that [`ConfigDocument::save`] writes.
     #[must_use]
     pub fn to_json(&self) -> String {
         format!("{:#}\n", self.root)
@@ -394,6 +394,6 @@ fn object(entry: serde_json::map::Entry<'_>) -> &mut Map<String, Value> {
     root(entry.or_insert_with(|| json!({})))
 }
 
-fn server_value(server: &Server) -> Value {
+fn server_value(server: &ServerAddress) -> Value {
     json!({"hostname": server.hostname, "port": server.port, "enable": true})
 }

@@ -10,7 +10,7 @@ use std::{
 use strongroom_wire::message::Personality;
 use zeroize::Zeroizing;
 
-use super::{Config, SLOTS_MAX, Target, parse};
+use super::{Config, ConnectTarget, SLOTS_MAX, parse};
 use crate::{Error, identity, kept, system};
 
 /// The size limit of a configuration file, far above any real one.
@@ -80,7 +80,7 @@ impl Config {
             config.zone.clone_from(zone);
         }
         if let Some(text) = &environment.slots
-            && matches!(config.target, Target::Local { .. })
+            && matches!(config.target, ConnectTarget::Local { .. })
         {
             let count = text.parse().ok().filter(|count| (1..=SLOTS_MAX).contains(count));
             config.slots = count.ok_or_else(|| {
@@ -107,7 +107,7 @@ impl Config {
     /// As [`Config::load`].
     pub fn load_slots_from(environment: &Environment) -> Result<Vec<Self>, Error> {
         if environment.cluster.is_none()
-            && let Place::File(path) = place(environment)?
+            && let ConfigLocation::File(path) = place(environment)?
             && let Ok(text) = read_trusted(&path)
         {
             let clusters = parse::several_clusters(&text, &path)?;
@@ -120,17 +120,20 @@ impl Config {
             }
         }
         let config = Self::load_from(environment)?;
-        let Target::Local { dir } = &config.target else { return Ok(vec![config]) };
+        let ConnectTarget::Local { dir } = &config.target else { return Ok(vec![config]) };
         let folder = |slot| if slot == 0 { dir.clone() } else { dir.join(format!("slot-{slot}")) };
-        let one =
-            |slot| Self { target: Target::Local { dir: folder(slot) }, slots: 1, ..config.clone() };
+        let one = |slot| Self {
+            target: ConnectTarget::Local { dir: folder(slot) },
+            slots: 1,
+            ..config.clone()
+        };
         Ok((0..config.slots).map(one).collect())
     }
 
     /// Reads the files that the configuration names, for a program that connects later: a server may have
     /// another root folder and another user by then. Errors show when it connects.
     pub fn read_ahead(&self) {
-        let Target::Cluster(cluster) = &self.target else { return };
+        let ConnectTarget::Cluster(cluster) = &self.target else { return };
         let _ = read_trusted_bytes(&cluster.hsm_ca_file);
         if let Some(own) = &cluster.client_certificate {
             let _ = identity::read(&own.certificate_file);
@@ -159,27 +162,27 @@ impl Config {
 
 fn find(environment: &Environment) -> Result<Config, Error> {
     match place(environment)? {
-        Place::File(path) => Config::read_for(&path, environment.cluster.as_deref()),
-        Place::Folder(dir) => Ok(Config::local(dir)),
+        ConfigLocation::File(path) => Config::read_for(&path, environment.cluster.as_deref()),
+        ConfigLocation::Folder(dir) => Ok(Config::local(dir)),
     }
 }
 
 /// The configuration's location.
-enum Place {
+enum ConfigLocation {
     /// In a file.
     File(PathBuf),
     /// There is no file: use the local HSM in this folder.
     Folder(PathBuf),
 }
 
-fn place(environment: &Environment) -> Result<Place, Error> {
+fn place(environment: &Environment) -> Result<ConfigLocation, Error> {
     if let Some(path) = &environment.config {
-        return Ok(Place::File(path.clone()));
+        return Ok(ConfigLocation::File(path.clone()));
     }
     if let Some(dir) = &environment.dir {
         let region = dir.join("client.json");
         if exists(&region)? {
-            return Ok(Place::File(region));
+            return Ok(ConfigLocation::File(region));
         }
         let is_region =
             ["region.json", "control/clusters"].iter().any(|name| dir.join(name).exists());
@@ -189,16 +192,16 @@ fn place(environment: &Environment) -> Result<Place, Error> {
                 region.display()
             )));
         }
-        return Ok(Place::Folder(dir.clone()));
+        return Ok(ConfigLocation::Folder(dir.clone()));
     }
     let user = environment.config_home.as_ref().map(|home| home.join("strongroom/client.json"));
     for path in user.iter().chain([&environment.system]) {
         if exists(path)? {
-            return Ok(Place::File(path.clone()));
+            return Ok(ConfigLocation::File(path.clone()));
         }
     }
     match &environment.data_home {
-        Some(home) => Ok(Place::Folder(home.join("strongroom"))),
+        Some(home) => Ok(ConfigLocation::Folder(home.join("strongroom"))),
         None => Err(Error::Config(
             "there is no configuration, and no folder for a local HSM: set STRONGROOM_CONFIG, \
              STRONGROOM_DIR or HOME"

@@ -9,8 +9,8 @@ use serde_json::Value;
 use strongroom_wire::{PORT_CLIENTS, message::Personality};
 
 use super::{
-    ANSWER_TIMEOUT_DEFAULT, ClientCertificate, Cluster, Config, HsmOptions, LogLevel, LogRotation,
-    Logging, PATIENCE_DEFAULT, RetryMode, SLOTS_MAX, Server, Target,
+    ANSWER_TIMEOUT_DEFAULT, ClientCertificate, ClusterConfig, Config, ConnectTarget, HsmOptions,
+    LogConfig, LogLevel, LogRotation, PATIENCE_DEFAULT, RetryMode, SLOTS_MAX, ServerAddress,
 };
 use crate::{Error, fleet::PONG};
 
@@ -37,7 +37,7 @@ impl Config {
     /// As [`Config::parse`].
     pub fn parse_for(text: &str, path: &Path, wanted: Option<&str>) -> Result<Self, Error> {
         let value = json(text, path)?;
-        let root = Node { file: path, key: String::new(), value: &value };
+        let root = JsonNode { file: path, key: String::new(), value: &value };
         root.object()?;
         let in_file = |what: String| format!("{}: {what}", path.display());
         let ignored =
@@ -77,12 +77,12 @@ fn json(text: &str, path: &Path) -> Result<Value, Error> {
 /// The ids of the clusters in `text`, if it names more than one; else nothing.
 pub(super) fn several_clusters(text: &str, path: &Path) -> Result<Vec<String>, Error> {
     let value = json(text, path)?;
-    let root = Node { file: path, key: String::new(), value: &value };
+    let root = JsonNode { file: path, key: String::new(), value: &value };
     let clusters = root.get("clusters").map_or(Ok(Vec::new()), |clusters| clusters.array())?;
     if clusters.len() < 2 {
         return Ok(Vec::new());
     }
-    let id = |entry: &Node| -> Result<String, Error> {
+    let id = |entry: &JsonNode| -> Result<String, Error> {
         Ok(entry.required("cluster")?.required("cluster_id")?.string()?.to_owned())
     };
     clusters.iter().map(id).collect()
@@ -96,7 +96,7 @@ pub(super) fn personality(name: &str) -> Option<Personality> {
     }
 }
 
-fn target(root: &Node, wanted: Option<&str>) -> Result<(Target, HsmOptions), Error> {
+fn target(root: &JsonNode, wanted: Option<&str>) -> Result<(ConnectTarget, HsmOptions), Error> {
     match (root.get("clusters"), root.get("local")) {
         (Some(_), Some(local)) => Err(local.error("cannot stand beside \"clusters\"")),
         (Some(clusters), None) => {
@@ -111,11 +111,12 @@ fn target(root: &Node, wanted: Option<&str>) -> Result<(Target, HsmOptions), Err
                 several => one_of_several(&clusters, several, wanted)?,
             };
             let options = options(&cluster)?;
-            Ok((Target::Cluster(one_cluster(root, &cluster)?), options))
+            Ok((ConnectTarget::Cluster(one_cluster(root, &cluster)?), options))
         }
-        (None, Some(local)) => {
-            Ok((Target::Local { dir: local.required("dir")?.path()? }, HsmOptions::default()))
-        }
+        (None, Some(local)) => Ok((
+            ConnectTarget::Local { dir: local.required("dir")?.path()? },
+            HsmOptions::default(),
+        )),
         (None, None) => Err(Error::Config(format!(
             "{}: has neither \"clusters\" nor \"local\": run `configure-pkcs11 -a <HSM address>`, \
              or name a local HSM's folder",
@@ -126,10 +127,10 @@ fn target(root: &Node, wanted: Option<&str>) -> Result<(Target, HsmOptions), Err
 
 /// Picks the wanted cluster. Each of the clusters must have an id.
 fn one_of_several<'a>(
-    clusters: &Node<'a>,
-    several: &[Node<'a>],
+    clusters: &JsonNode<'a>,
+    several: &[JsonNode<'a>],
     wanted: Option<&str>,
-) -> Result<Node<'a>, Error> {
+) -> Result<JsonNode<'a>, Error> {
     let mut ids = Vec::new();
     for entry in several {
         let cluster = entry.required("cluster")?;
@@ -146,7 +147,7 @@ fn one_of_several<'a>(
     )))
 }
 
-fn one_cluster(root: &Node, cluster: &Node) -> Result<Cluster, Error> {
+fn one_cluster(root: &JsonNode, cluster: &JsonNode) -> Result<ClusterConfig, Error> {
     let list = cluster.required("servers")?;
     let nodes = list.array()?;
     if nodes.len() > SERVERS_MAX {
@@ -164,7 +165,7 @@ fn one_cluster(root: &Node, cluster: &Node) -> Result<Cluster, Error> {
             Some(port) => port.port()?,
         };
         if node.get("enable").map_or(Ok(true), |enable| enable.boolean())? {
-            servers.push(Server::new(name, port));
+            servers.push(ServerAddress::new(name, port));
         }
     }
     if servers.is_empty() {
@@ -176,7 +177,7 @@ fn one_cluster(root: &Node, cluster: &Node) -> Result<Cluster, Error> {
         let id = cluster.get(key).or_else(|| root.get(key));
         id.map(|id| Ok(id.string()?.to_owned())).transpose()
     };
-    Ok(Cluster {
+    Ok(ClusterConfig {
         hsm_ca_file: cluster.required("hsm_ca_file")?.path()?,
         servers,
         cluster_keys: match cluster.get("cluster_key").or_else(|| root.get("cluster_key")) {
@@ -189,7 +190,7 @@ fn one_cluster(root: &Node, cluster: &Node) -> Result<Cluster, Error> {
     })
 }
 
-fn client_certificate(cluster: &Node) -> Result<Option<ClientCertificate>, Error> {
+fn client_certificate(cluster: &JsonNode) -> Result<Option<ClientCertificate>, Error> {
     const CERTIFICATE: &str = "client_cert_hsm_tls_file";
     const KEY: &str = "client_key_hsm_tls_file";
     match (cluster.get(CERTIFICATE), cluster.get(KEY)) {
@@ -204,7 +205,7 @@ fn client_certificate(cluster: &Node) -> Result<Option<ClientCertificate>, Error
     }
 }
 
-fn options(cluster: &Node) -> Result<HsmOptions, Error> {
+fn options(cluster: &JsonNode) -> Result<HsmOptions, Error> {
     let mut options = HsmOptions::default();
     let Some(node) = cluster.get("options") else { return Ok(options) };
     node.object()?;
@@ -224,8 +225,8 @@ fn options(cluster: &Node) -> Result<HsmOptions, Error> {
     Ok(options)
 }
 
-fn logging(root: &Node) -> Result<Logging, Error> {
-    let mut logging = Logging::default();
+fn logging(root: &JsonNode) -> Result<LogConfig, Error> {
+    let mut logging = LogConfig::default();
     let Some(node) = root.get("logging") else { return Ok(logging) };
     node.object()?;
     if let Some(value) = node.get("log_level") {
@@ -257,7 +258,7 @@ fn logging(root: &Node) -> Result<Logging, Error> {
     Ok(logging)
 }
 
-fn slots(root: &Node) -> Result<usize, Error> {
+fn slots(root: &JsonNode) -> Result<usize, Error> {
     let Some(node) = root.get("local").and_then(|local| local.get("slots")) else { return Ok(1) };
     let count = node.value.as_u64().and_then(|count| usize::try_from(count).ok());
     count
@@ -265,7 +266,7 @@ fn slots(root: &Node) -> Result<usize, Error> {
         .ok_or_else(|| node.error(&format!("must be a number from 1 to {SLOTS_MAX}")))
 }
 
-fn milliseconds(root: &Node, key: &str, default: Duration) -> Result<Duration, Error> {
+fn milliseconds(root: &JsonNode, key: &str, default: Duration) -> Result<Duration, Error> {
     let Some(node) = root.get(key) else { return Ok(default) };
     match node.value.as_u64() {
         Some(ms @ 1..=WAIT_MS_MAX) => Ok(Duration::from_millis(ms)),
@@ -274,25 +275,25 @@ fn milliseconds(root: &Node, key: &str, default: Duration) -> Result<Duration, E
 }
 
 /// A JSON value with its path.
-struct Node<'a> {
+struct JsonNode<'a> {
     file: &'a Path,
     key: String,
     value: &'a Value,
 }
 
-impl<'a> Node<'a> {
-    fn child(&self, key: &str, value: &'a Value) -> Node<'a> {
+impl<'a> JsonNode<'a> {
+    fn child(&self, key: &str, value: &'a Value) -> JsonNode<'a> {
         let key = if self.key.is_empty() { key.to_owned() } else { format!("{}.{key}", self.key) };
-        Node { file: self.file, key, value }
+        JsonNode { file: self.file, key, value }
     }
 
     /// A key's value; null counts as absent.
-    fn get(&self, key: &str) -> Option<Node<'a>> {
+    fn get(&self, key: &str) -> Option<JsonNode<'a>> {
         let value = self.value.get(key).filter(|value| !value.is_null())?;
         Some(self.child(key, value))
     }
 
-    fn required(&self, key: &str) -> Result<Node<'a>, Error> {
+    fn required(&self, key: &str) -> Result<JsonNode<'a>, Error> {
         self.object()?;
         self.get(key).ok_or_else(|| self.child(key, &Value::Null).error("is missing"))
     }
@@ -306,9 +307,10 @@ impl<'a> Node<'a> {
         self.value.as_object().ok_or_else(|| self.error("must be an object {…}"))
     }
 
-    fn array(&self) -> Result<Vec<Node<'a>>, Error> {
+    fn array(&self) -> Result<Vec<JsonNode<'a>>, Error> {
         let items = self.value.as_array().ok_or_else(|| self.error("must be a list […]"))?;
-        let node = |(i, value)| Node { file: self.file, key: format!("{}[{i}]", self.key), value };
+        let node =
+            |(i, value)| JsonNode { file: self.file, key: format!("{}[{i}]", self.key), value };
         Ok(items.iter().enumerate().map(node).collect())
     }
 
@@ -356,7 +358,7 @@ impl<'a> Node<'a> {
         if keys.is_empty() || keys.len() > CLUSTER_KEYS_MAX {
             return Err(self.error(&format!("must have 1 to {CLUSTER_KEYS_MAX} entries")));
         }
-        keys.iter().map(Node::sha256).collect()
+        keys.iter().map(JsonNode::sha256).collect()
     }
 
     fn sha256(&self) -> Result<[u8; 32], Error> {

@@ -5,10 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Document, Server};
+use super::{ConfigDocument, ServerAddress};
 use crate::Error;
 
-impl Document {
+impl ConfigDocument {
     /// Call this before you save a document that was opened as `before`. If it no longer names the same cluster, or
     /// any of the same HSMs, this copies the old file aside and returns a sentence for the user.
     ///
@@ -32,7 +32,7 @@ impl Document {
         let what = if !lost.is_empty() {
             lost.join(", ")
         } else if moved {
-            old.iter().map(Server::to_string).collect::<Vec<_>>().join(", ")
+            old.iter().map(ServerAddress::to_string).collect::<Vec<_>>().join(", ")
         } else if before.is_local() && !self.is_local() {
             "a local HSM".to_owned()
         } else {

@@ -73,9 +73,9 @@ fn fault(text: &str) -> String {
 #[test]
 fn a_file_of_cloudhsm_is_understood() {
     let config = parse(CLOUDHSM).unwrap();
-    let Target::Cluster(cluster) = &config.target else { panic!("no cluster") };
+    let ConnectTarget::Cluster(cluster) = &config.target else { panic!("no cluster") };
     assert_eq!(cluster.hsm_ca_file, Path::new("/opt/cloudhsm/etc/customerCA.crt"));
-    assert_eq!(cluster.servers, [Server::new("10.0.1.10", 2223)]);
+    assert_eq!(cluster.servers, [ServerAddress::new("10.0.1.10", 2223)]);
     assert!(config.options.disable_key_availability_check);
     assert!(config.options.validate_key_at_init);
     assert_eq!(config.options.retry, RetryMode::Standard);
@@ -97,9 +97,9 @@ fn our_own_keys_are_understood() {
             "patience_ms": 250, "answer_timeout_ms": 500}}"#
     ))
     .unwrap();
-    let Target::Cluster(cluster) = &config.target else { panic!("no cluster") };
+    let ConnectTarget::Cluster(cluster) = &config.target else { panic!("no cluster") };
     assert_eq!(cluster.hsm_ca_file, Path::new("/somewhere/ca.crt"));
-    assert_eq!(cluster.servers, [Server::new("h", 2223)]);
+    assert_eq!(cluster.servers, [ServerAddress::new("h", 2223)]);
     assert_eq!(cluster.cluster_keys, [[0xab; 32]]);
     assert_eq!(cluster.cluster_id.as_deref(), Some("cluster-1"));
     assert_eq!(config.personality, Some(Personality::Token));
@@ -112,7 +112,7 @@ fn our_own_keys_are_understood() {
     assert_eq!(config.answer_timeout, Duration::from_millis(500));
 
     let local = parse(r#"{"local": {"dir": "/data"}, "personality": "cloudhsm"}"#).unwrap();
-    assert_eq!(local.target, Target::Local { dir: "/data".into() });
+    assert_eq!(local.target, ConnectTarget::Local { dir: "/data".into() });
     assert_eq!(local.personality, Some(Personality::CloudHsm));
 }
 
@@ -175,8 +175,8 @@ fn the_first_place_that_has_a_configuration_counts() {
     let system = folder.write("system.json", &local("/system"));
     folder.write("region/client.json", &local("/region"));
     let dir = |environment: &Environment| match Config::load_from(environment).unwrap().target {
-        Target::Local { dir } => dir,
-        Target::Cluster(_) => panic!("a cluster"),
+        ConnectTarget::Local { dir } => dir,
+        ConnectTarget::Cluster(_) => panic!("a cluster"),
     };
 
     let mut environment = Environment {
@@ -291,14 +291,17 @@ fn each_local_hsm_and_each_cluster_that_is_configured_is_a_slot() {
     let dirs = |environment: &Environment| -> Vec<PathBuf> {
         let configs = Config::load_slots_from(environment).unwrap();
         let dir = |config: Config| match config.target {
-            Target::Local { dir } => dir,
-            Target::Cluster(cluster) => cluster.cluster_id.unwrap().into(),
+            ConnectTarget::Local { dir } => dir,
+            ConnectTarget::Cluster(cluster) => cluster.cluster_id.unwrap().into(),
         };
         configs.into_iter().map(dir).collect()
     };
     let mut environment = named(r#"{"local": {"dir": "/d", "slots": 2}}"#);
     assert_eq!(dirs(&environment), [Path::new("/d"), Path::new("/d/slot-1")]);
-    assert_eq!(Config::load_from(&environment).unwrap().target, Target::Local { dir: "/d".into() });
+    assert_eq!(
+        Config::load_from(&environment).unwrap().target,
+        ConnectTarget::Local { dir: "/d".into() }
+    );
     environment.slots = Some("1".into());
     assert_eq!(dirs(&environment), [Path::new("/d")]);
     environment.slots = Some("many".into());
@@ -349,8 +352,8 @@ fn no_member_is_ignored_in_silence() {
 fn a_number_that_is_not_touched_does_not_drift() {
     let folder = Folder::new();
     let text = r#"{"unknown": 100888888888888880000}"#;
-    let once = Document::open(folder.write("once.json", text)).unwrap().to_json();
-    let twice = Document::open(folder.write("twice.json", &once)).unwrap().to_json();
+    let once = ConfigDocument::open(folder.write("once.json", text)).unwrap().to_json();
+    let twice = ConfigDocument::open(folder.write("twice.json", &once)).unwrap().to_json();
     assert_eq!(once, twice);
 }
 
@@ -358,14 +361,14 @@ fn a_number_that_is_not_touched_does_not_drift() {
 fn editing_keeps_what_it_does_not_touch() {
     let folder = Folder::new();
     let path = folder.write("client.json", CLOUDHSM);
-    let mut document = Document::open(&path).unwrap();
-    document.add_server(&Server::new("10.0.3.10", 2223));
-    document.add_server(&Server::new("10.0.2.10", 2223));
-    assert!(document.remove_server(&Server::new("10.0.1.10", 2223)));
-    assert!(!document.remove_server(&Server::new("10.0.1.10", 2223)));
+    let mut document = ConfigDocument::open(&path).unwrap();
+    document.add_server(&ServerAddress::new("10.0.3.10", 2223));
+    document.add_server(&ServerAddress::new("10.0.2.10", 2223));
+    assert!(document.remove_server(&ServerAddress::new("10.0.1.10", 2223)));
+    assert!(!document.remove_server(&ServerAddress::new("10.0.1.10", 2223)));
     document.set_hsm_ca_file(Path::new("/ca.crt"));
-    document.set_option(Switch::DisableKeyAvailabilityCheck, false);
-    document.set_option(Switch::ValidateKeyAtInit, false);
+    document.set_option(ClusterFlag::DisableKeyAvailabilityCheck, false);
+    document.set_option(ClusterFlag::ValidateKeyAtInit, false);
     document.set_retry_mode(RetryMode::Off);
     document.set_log_terminal(true);
     document.set_log_level(LogLevel::Debug);
@@ -380,8 +383,11 @@ fn editing_keeps_what_it_does_not_touch() {
     assert!(text.contains("something_new") && text.contains("something_else"), "{text}");
     let config = Config::read(&path).unwrap();
     assert_eq!(config, document.config().unwrap());
-    let Target::Cluster(cluster) = &config.target else { panic!("no cluster") };
-    assert_eq!(cluster.servers, [Server::new("10.0.3.10", 2223), Server::new("10.0.2.10", 2223)]);
+    let ConnectTarget::Cluster(cluster) = &config.target else { panic!("no cluster") };
+    assert_eq!(
+        cluster.servers,
+        [ServerAddress::new("10.0.3.10", 2223), ServerAddress::new("10.0.2.10", 2223)]
+    );
     assert_eq!(cluster.hsm_ca_file, Path::new("/ca.crt"));
     assert_eq!(cluster.cluster_keys, [[0xab; 32]]);
     assert_eq!(cluster.cluster_id.as_deref(), Some("cluster-1"));
@@ -403,15 +409,15 @@ fn editing_keeps_what_it_does_not_touch() {
 fn a_new_document_becomes_a_configuration_step_by_step() {
     let folder = Folder::new();
     let path = folder.0.join("new/client.json");
-    let mut document = Document::open(&path).unwrap();
+    let mut document = ConfigDocument::open(&path).unwrap();
     assert_eq!(document.servers(), []);
     document.config().unwrap_err();
-    document.set_servers(&[Server::new("127.0.1.10", 2323)]);
+    document.set_servers(&[ServerAddress::new("127.0.1.10", 2323)]);
     document.set_hsm_ca_file(Path::new("/ca.crt"));
     document.save().unwrap();
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o022, 0);
-    let read = Document::open(&path).unwrap();
-    assert_eq!(read.servers(), [Server::new("127.0.1.10", 2323)]);
+    let read = ConfigDocument::open(&path).unwrap();
+    assert_eq!(read.servers(), [ServerAddress::new("127.0.1.10", 2323)]);
     Config::read(&path).unwrap();
 }
 
@@ -437,11 +443,11 @@ proptest! {
         let text = CLOUDHSM.replacen(originals[place], &value, 1);
         let _ = parse(&text);
         let folder = Folder::new();
-        let mut document = Document::open(folder.write("c.json", &text)).unwrap();
-        document.add_server(&Server::new("h", 1));
+        let mut document = ConfigDocument::open(folder.write("c.json", &text)).unwrap();
+        document.add_server(&ServerAddress::new("h", 1));
         document.set_retry_mode(RetryMode::Off);
         document.set_log_terminal(true);
-        prop_assert!(document.servers().contains(&Server::new("h", 1)));
+        prop_assert!(document.servers().contains(&ServerAddress::new("h", 1)));
     }
 
     #[test]
@@ -454,25 +460,25 @@ proptest! {
 fn of_several_clusters_the_wanted_one_is_used_with_its_own_pins() {
     let folder = Folder::new();
     let path = folder.0.join("client.json");
-    let mut document = Document::new(&path);
-    document.set_servers(&[Server::new("10.0.1.10", 2223)]);
+    let mut document = ConfigDocument::new(&path);
+    document.set_servers(&[ServerAddress::new("10.0.1.10", 2223)]);
     document.set_hsm_ca_file(Path::new("/first.crt"));
     document.set_cluster_keys(&[[1; 32]]);
     document.set_cluster_id(Some("cluster-1"));
     document.add_cluster("cluster-2").unwrap();
-    document.set_servers(&[Server::new("10.0.2.10", 2223)]);
+    document.set_servers(&[ServerAddress::new("10.0.2.10", 2223)]);
     document.set_hsm_ca_file(Path::new("/second.crt"));
     document.set_cluster_keys(&[[2; 32]]);
     document.save().unwrap();
 
     let cluster = |wanted| match Config::read_for(&path, Some(wanted)).unwrap().target {
-        Target::Cluster(cluster) => cluster,
-        Target::Local { .. } => panic!("a cluster"),
+        ConnectTarget::Cluster(cluster) => cluster,
+        ConnectTarget::Local { .. } => panic!("a cluster"),
     };
     for (id, host, key) in [("cluster-1", "10.0.1.10", 1), ("cluster-2", "10.0.2.10", 2)] {
         let found = cluster(id);
         assert_eq!(found.cluster_id.as_deref(), Some(id));
-        assert_eq!(found.servers, [Server::new(host, 2223)]);
+        assert_eq!(found.servers, [ServerAddress::new(host, 2223)]);
         assert_eq!(found.cluster_keys, [[key; 32]]);
     }
     let said = Config::read(&path).unwrap_err().to_string();
@@ -483,16 +489,18 @@ fn of_several_clusters_the_wanted_one_is_used_with_its_own_pins() {
         cluster: Some("cluster-2".into()),
         ..Environment::default()
     };
-    let Target::Cluster(found) = Config::load_from(&environment).unwrap().target else {
+    let ConnectTarget::Cluster(found) = Config::load_from(&environment).unwrap().target else {
         panic!("a cluster");
     };
     assert_eq!(found.cluster_id.as_deref(), Some("cluster-2"));
 
-    let mut document = Document::open(&path).unwrap();
+    let mut document = ConfigDocument::open(&path).unwrap();
     assert_eq!(document.clusters(), ["cluster-1", "cluster-2"]);
     assert!(document.remove_cluster("cluster-1") && !document.remove_cluster("cluster-1"));
     document.save().unwrap();
-    let Target::Cluster(left) = Config::read(&path).unwrap().target else { panic!("a cluster") };
+    let ConnectTarget::Cluster(left) = Config::read(&path).unwrap().target else {
+        panic!("a cluster")
+    };
     assert_eq!(
         (left.cluster_id.as_deref(), &left.cluster_keys),
         (Some("cluster-2"), &vec![[2; 32]])
@@ -501,8 +509,8 @@ fn of_several_clusters_the_wanted_one_is_used_with_its_own_pins() {
 
 #[test]
 fn a_second_cluster_wants_to_know_which_the_first_is() {
-    let mut document = Document::new("/nowhere/client.json");
-    document.set_servers(&[Server::new("10.0.1.10", 2223)]);
+    let mut document = ConfigDocument::new("/nowhere/client.json");
+    document.set_servers(&[ServerAddress::new("10.0.1.10", 2223)]);
     let said = document.add_cluster("cluster-2").unwrap_err().to_string();
     assert!(said.contains("configure -a"), "{said}");
 }

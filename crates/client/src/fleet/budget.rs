@@ -10,9 +10,9 @@ const RETRIES_MAX: u32 = 100;
 
 /// The available retries, counted in answered requests.
 #[derive(Debug)]
-pub(crate) struct Budget(u32);
+pub(crate) struct RetryBudget(u32);
 
-impl Budget {
+impl RetryBudget {
     pub(crate) fn new() -> Self {
         Self(RETRIES_FIRST * REQUESTS_PER_RETRY)
     }
@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn a_tenth_of_the_answers_may_be_retried() {
-        let mut budget = Budget::new();
+        let mut budget = RetryBudget::new();
         while budget.pay() {}
         budget.earn(250);
         assert_eq!((0..1000).filter(|_| budget.pay()).count(), 25);
@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn a_long_good_time_does_not_save_up_a_storm() {
-        let mut budget = Budget::new();
+        let mut budget = RetryBudget::new();
         budget.earn(u32::MAX);
         budget.earn(u32::MAX);
         assert_eq!((0..1000).filter(|_| budget.pay()).count(), RETRIES_MAX as usize);

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::{Event, Fleet, HsmKey, Moment, jittered};
+use super::{HealthEvent, HsmKey, LoadBalancer, Timestamp, jittered};
 use crate::config::RetryMode;
 
 /// How long a client asks again while HSMs answer but can't serve. An election takes less. With the half second that an
@@ -19,14 +19,14 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// How an attempt failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Setback {
+pub enum AttemptError {
     /// No connection could be made.
     NotConnected,
     /// The peer is not an HSM of this cluster. If no other peer is either, the caller must learn of it.
     Untrusted,
     /// The connection broke.
     Broken,
-    /// The HSM is silent: [`super::Look::Leave`], or a ping without an answer.
+    /// The HSM is silent: [`super::StallAction::Leave`], or a ping without an answer.
     Silent,
     /// `Retry::Elsewhere`: the HSM stops, is cut off or behind. Nothing was done.
     Elsewhere,
@@ -36,19 +36,19 @@ pub enum Setback {
 
 /// A request's next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
-    /// Send it to this HSM. Begin the request on [`Fleet::load`] before you unlock the fleet, so that the next choice
+pub enum RetryDecision {
+    /// Send it to this HSM. Begin the request on [`LoadBalancer::load`] before you unlock the fleet, so that the next choice
     /// counts it.
     Go(HsmKey),
     /// Wait this long first.
     Pause(Duration),
     /// Give it up.
-    GiveUp(Reason),
+    GiveUp(GiveUpReason),
 }
 
 /// Why a request is given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum GiveUpReason {
     /// The configuration says that nothing is sent twice.
     NotAgain,
     /// HSMs answer, but none can serve. The last one's message says why.
@@ -61,23 +61,23 @@ pub enum Reason {
 
 /// The retry state of one request.
 #[derive(Debug)]
-pub struct Journey {
+pub struct RetryState {
     patience: Duration,
     retry: RetryMode,
     /// The HSMs tried in this round.
     pub(super) tried: Vec<HsmKey>,
     refused: bool,
     untrusted: bool,
-    first_setback: Option<Moment>,
+    first_setback: Option<Timestamp>,
     /// The time of the first refusal.
-    refused_since: Option<Moment>,
+    refused_since: Option<Timestamp>,
     pause: Duration,
     /// The next attempt needs no pause: it has just paused, or a healthy HSM has just failed.
     free: bool,
     stop: bool,
 }
 
-impl Journey {
+impl RetryState {
     /// A request that gives up `patience` after its first setback.
     #[must_use]
     pub fn new(patience: Duration, retry: RetryMode) -> Self {
@@ -104,13 +104,13 @@ impl Journey {
     /// Decides the next step. `current` is the HSM that the caller's thread was on.
     pub fn next(
         &mut self,
-        fleet: &mut Fleet,
-        now: Moment,
+        fleet: &mut LoadBalancer,
+        now: Timestamp,
         random: u64,
         current: Option<HsmKey>,
-    ) -> Step {
+    ) -> RetryDecision {
         if self.stop {
-            return Step::GiveUp(Reason::NotAgain);
+            return RetryDecision::GiveUp(GiveUpReason::NotAgain);
         }
         let mut left = Duration::MAX;
         if let Some(first) = self.first_setback {
@@ -120,7 +120,7 @@ impl Journey {
             };
             left = patience.saturating_sub(now.saturating_sub(since));
             if left.is_zero() {
-                return Step::GiveUp(self.reason());
+                return RetryDecision::GiveUp(self.reason());
             }
         }
         let choice = fleet.choose(now, random, current, &self.tried);
@@ -129,10 +129,12 @@ impl Journey {
         match choice {
             Some(key) if self.free || fleet.pay_for_retry() => {
                 self.free = false;
-                Step::Go(key)
+                RetryDecision::Go(key)
             }
             Some(_) => self.wait(left, random),
-            None if self.untrusted && !self.refused => Step::GiveUp(Reason::Untrusted),
+            None if self.untrusted && !self.refused => {
+                RetryDecision::GiveUp(GiveUpReason::Untrusted)
+            }
             None => {
                 if !self.refused {
                     self.refused_since = None;
@@ -149,21 +151,21 @@ impl Journey {
     /// fleet too.
     pub fn setback(
         &mut self,
-        fleet: &mut Fleet,
+        fleet: &mut LoadBalancer,
         key: HsmKey,
-        now: Moment,
+        now: Timestamp,
         random: u64,
-        (setback, sent): (Setback, bool),
-    ) -> Option<Event> {
+        (setback, sent): (AttemptError, bool),
+    ) -> Option<HealthEvent> {
         self.first_setback.get_or_insert(now);
         self.tried.push(key);
         match setback {
-            Setback::Elsewhere | Setback::Again => {
+            AttemptError::Elsewhere | AttemptError::Again => {
                 self.refused = true;
                 self.refused_since.get_or_insert(now);
             }
-            Setback::Untrusted => self.untrusted = true,
-            Setback::NotConnected | Setback::Broken | Setback::Silent => {}
+            AttemptError::Untrusted => self.untrusted = true,
+            AttemptError::NotConnected | AttemptError::Broken | AttemptError::Silent => {}
         }
         self.stop = sent && self.retry == RetryMode::Off;
         // The first failure of a healthy HSM earns a free retry.
@@ -171,18 +173,18 @@ impl Journey {
         fleet.failed(key, now, random, setback)
     }
 
-    fn reason(&self) -> Reason {
+    fn reason(&self) -> GiveUpReason {
         match (self.refused_since, self.untrusted) {
-            (Some(_), _) => Reason::Refused,
-            (None, true) => Reason::Untrusted,
-            (None, false) => Reason::Unreachable,
+            (Some(_), _) => GiveUpReason::Refused,
+            (None, true) => GiveUpReason::Untrusted,
+            (None, false) => GiveUpReason::Unreachable,
         }
     }
 
-    fn wait(&mut self, left: Duration, random: u64) -> Step {
+    fn wait(&mut self, left: Duration, random: u64) -> RetryDecision {
         self.free = true;
         let pause = jittered(self.pause, random).min(left);
         self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
-        Step::Pause(pause)
+        RetryDecision::Pause(pause)
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 /// One HSM's health, as its open connections see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Standing {
+pub enum Liveness {
     /// It answers.
     Good = 0,
     /// A connection broke, or the HSM redirected a request. Open connections stay; new ones prefer other HSMs.
@@ -18,7 +18,7 @@ pub enum Standing {
 /// One HSM's load and standing.
 #[derive(Debug)]
 #[repr(align(128))]
-pub struct Load {
+pub struct HsmLoad {
     /// Requests begun in the upper half, those under way in the lower.
     counts: AtomicU64,
     standing: AtomicU8,
@@ -27,13 +27,13 @@ pub struct Load {
 const ONE_BEGUN: u64 = 1 << 32;
 const ONE_UNDER_WAY: u64 = 1;
 
-impl Load {
+impl HsmLoad {
     pub(crate) fn new() -> Self {
-        Self { counts: AtomicU64::new(0), standing: AtomicU8::new(Standing::Good as u8) }
+        Self { counts: AtomicU64::new(0), standing: AtomicU8::new(Liveness::Good as u8) }
     }
 
-    /// Counts a new request; end it with [`Load::answered`] or [`Load::failed`]. Returns the answer count, for a
-    /// [`super::Watch`].
+    /// Counts a new request; end it with [`HsmLoad::answered`] or [`HsmLoad::failed`]. Returns the answer count, for a
+    /// [`super::StallDetector`].
     pub fn begin(&self) -> u32 {
         answers(self.counts.fetch_add(ONE_BEGUN + ONE_UNDER_WAY, Ordering::Relaxed))
     }
@@ -50,15 +50,15 @@ impl Load {
 
     /// The HSM's health.
     #[must_use]
-    pub fn standing(&self) -> Standing {
+    pub fn standing(&self) -> Liveness {
         match self.standing.load(Ordering::Acquire) {
-            0 => Standing::Good,
-            1 => Standing::Doubtful,
-            _ => Standing::Gone,
+            0 => Liveness::Good,
+            1 => Liveness::Doubtful,
+            _ => Liveness::Gone,
         }
     }
 
-    pub(crate) fn set_standing(&self, standing: Standing) {
+    pub(crate) fn set_standing(&self, standing: Liveness) {
         self.standing.store(standing as u8, Ordering::Release);
     }
 
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn only_answers_are_signs_of_life() {
-        let load = Load::new();
+        let load = HsmLoad::new();
         load.begin();
         load.begin();
         assert_eq!((load.under_way(), load.answers()), (2, 0));

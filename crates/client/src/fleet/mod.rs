@@ -4,10 +4,10 @@
 //! thread or randomness of its own: the caller passes in the time and a random number. So the same code runs in
 //! programs and in the simulation.
 //!
-//! - [`Fleet`]: the HSMs. One for each client, behind a lock that no request takes while all is well.
-//! - [`Load`]: the state of one HSM that threads read without that lock.
-//! - [`Watch`]: for one request that waits: when to ping, when to leave.
-//! - [`Journey`]: for one request that met trouble: where to go next, when to give up.
+//! - [`LoadBalancer`]: the HSMs. One for each client, behind a lock that no request takes while all is well.
+//! - [`HsmLoad`]: the state of one HSM that threads read without that lock.
+//! - [`StallDetector`]: for one request that waits: when to ping, when to leave.
+//! - [`RetryState`]: for one request that met trouble: where to go next, when to give up.
 //!
 //! An HSM is *alive*, *suspect* (a connection broke, or it sent a request elsewhere; others are preferred for new
 //! connections) or *dead* (nothing is sent to it). One thread probes a suspect or dead HSM, with growing pauses; any
@@ -29,16 +29,16 @@ use std::{
 
 use strongroom_wire::{limits::TOPOLOGY_HSMS_MAX, message::TopologyReply};
 
-use self::budget::Budget;
+use self::budget::RetryBudget;
 pub use self::{
-    journey::{Journey, Reason, Setback, Step},
-    load::{Load, Standing},
-    watch::{Look, OVERDUE, PONG, Watch},
+    journey::{AttemptError, GiveUpReason, RetryDecision, RetryState},
+    load::{HsmLoad, Liveness},
+    watch::{OVERDUE, PONG, StallAction, StallDetector},
 };
-use crate::config::Server;
+use crate::config::ServerAddress;
 
 /// The time since a fixed origin.
-pub type Moment = Duration;
+pub type Timestamp = Duration;
 
 /// Pause before a suspect or dead HSM is tried for the first time; each later one is twice as long.
 const PROBE_PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -59,7 +59,7 @@ pub struct HsmKey(u32);
 
 /// An event to log, once for each death and each return.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Event {
+pub enum HealthEvent {
     /// An HSM counts as dead from now on.
     Died(String),
     /// A dead HSM answers again.
@@ -68,7 +68,7 @@ pub enum Event {
 
 /// The changes that a topology brought.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Learned {
+pub struct TopologyChanges {
     /// HSMs that were not known.
     pub added: Vec<String>,
     /// HSMs that have left the cluster.
@@ -77,8 +77,8 @@ pub struct Learned {
 
 /// The HSMs of one cluster, as one client knows them.
 #[derive(Debug)]
-pub struct Fleet {
-    hsms: BTreeMap<HsmKey, Hsm>,
+pub struct LoadBalancer {
+    hsms: BTreeMap<HsmKey, HsmEntry>,
     next_key: u32,
     /// The client's zone; empty if not configured.
     zone: String,
@@ -86,13 +86,13 @@ pub struct Fleet {
     over_v6: bool,
     /// The version of the newest known topology, 0 for none.
     topology: u64,
-    budget: Budget,
+    budget: RetryBudget,
 }
 
 #[derive(Debug)]
-struct Hsm {
+struct HsmEntry {
     /// The first is tried next. Empty for the local HSM.
-    addresses: Vec<Server>,
+    addresses: Vec<ServerAddress>,
     /// Known once it has greeted, or from a topology.
     hsm_id: Option<String>,
     zone: String,
@@ -100,50 +100,50 @@ struct Hsm {
     configured: bool,
     /// Named by the newest topology.
     listed: bool,
-    health: Health,
+    health: HsmHealth,
     /// When it last answered a ping.
-    heard: Moment,
+    heard: Timestamp,
     /// When a ping was sent that has no answer yet.
-    pinged: Option<Moment>,
+    pinged: Option<Timestamp>,
     /// How many of `load`'s answers the budget has credited.
     counted: u32,
-    load: Arc<Load>,
+    load: Arc<HsmLoad>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Health {
+enum HsmHealth {
     Alive,
-    Suspect(Probe),
-    Dead(Probe),
+    Suspect(ProbeSchedule),
+    Dead(ProbeSchedule),
 }
 
 /// When to try again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Probe {
-    at: Moment,
+struct ProbeSchedule {
+    at: Timestamp,
     /// The pause before jitter.
     pause: Duration,
 }
 
 /// An HSM's rank; the lowest wins.
-type Rank = (u8, bool, u32, u64);
+type HsmRank = (u8, bool, u32, u64);
 
-impl Fleet {
+impl LoadBalancer {
     /// The configured HSMs of a cluster, for a client in `zone` (empty for none).
     #[must_use]
-    pub fn new(servers: &[Server], zone: &str) -> Self {
-        let is_v6 = |server: &Server| server.hostname.parse::<Ipv6Addr>().is_ok();
+    pub fn new(servers: &[ServerAddress], zone: &str) -> Self {
+        let is_v6 = |server: &ServerAddress| server.hostname.parse::<Ipv6Addr>().is_ok();
         let mut fleet = Self {
             over_v6: !servers.is_empty() && servers.iter().all(is_v6),
             hsms: BTreeMap::new(),
             next_key: 0,
             zone: zone.to_owned(),
             topology: 0,
-            budget: Budget::new(),
+            budget: RetryBudget::new(),
         };
         for server in servers {
             if !fleet.hsms.values().any(|hsm| hsm.addresses.contains(server)) {
-                let hsm = Hsm { configured: true, ..Hsm::new(vec![server.clone()]) };
+                let hsm = HsmEntry { configured: true, ..HsmEntry::new(vec![server.clone()]) };
                 fleet.insert(hsm);
             }
         }
@@ -154,11 +154,11 @@ impl Fleet {
     #[must_use]
     pub fn local() -> Self {
         let mut fleet = Self::new(&[], "");
-        fleet.insert(Hsm { configured: true, ..Hsm::new(Vec::new()) });
+        fleet.insert(HsmEntry { configured: true, ..HsmEntry::new(Vec::new()) });
         fleet
     }
 
-    fn insert(&mut self, hsm: Hsm) -> HsmKey {
+    fn insert(&mut self, hsm: HsmEntry) -> HsmKey {
         let key = HsmKey(self.next_key);
         self.next_key += 1;
         self.hsms.insert(key, hsm);
@@ -172,13 +172,13 @@ impl Fleet {
 
     /// The next address to try; `None` for the local HSM, and for one that is gone.
     #[must_use]
-    pub fn address(&self, key: HsmKey) -> Option<Server> {
+    pub fn address(&self, key: HsmKey) -> Option<ServerAddress> {
         self.hsms.get(&key)?.addresses.first().cloned()
     }
 
     /// Its load, while it is known.
     #[must_use]
-    pub fn load(&self, key: HsmKey) -> Option<Arc<Load>> {
+    pub fn load(&self, key: HsmKey) -> Option<Arc<HsmLoad>> {
         self.hsms.get(&key).map(|hsm| Arc::clone(&hsm.load))
     }
 
@@ -189,8 +189,8 @@ impl Fleet {
     }
 
     /// Adopts a topology, unless it is older than the known one.
-    pub fn learn(&mut self, topology: &TopologyReply) -> Learned {
-        let mut learned = Learned::default();
+    pub fn learn(&mut self, topology: &TopologyReply) -> TopologyChanges {
+        let mut learned = TopologyChanges::default();
         if topology.version < self.topology {
             return learned;
         }
@@ -209,20 +209,21 @@ impl Fleet {
             };
             let v6 = told.address_v6.parse::<Ipv6Addr>().ok().filter(|_| self.over_v6);
             let address = v6.map_or(address, IpAddr::V6);
-            let server = Server::new(address.to_string(), port);
-            let by_id = |hsm: &Hsm| hsm.hsm_id.as_ref() == Some(&told.hsm_id);
-            let by_address = |hsm: &Hsm| hsm.hsm_id.is_none() && hsm.addresses.contains(&server);
+            let server = ServerAddress::new(address.to_string(), port);
+            let by_id = |hsm: &HsmEntry| hsm.hsm_id.as_ref() == Some(&told.hsm_id);
+            let by_address =
+                |hsm: &HsmEntry| hsm.hsm_id.is_none() && hsm.addresses.contains(&server);
             let known = self.find(by_id).or_else(|| self.find(by_address));
             let key = known.unwrap_or_else(|| {
                 learned.added.push(format!("{} ({server})", told.hsm_id));
-                self.insert(Hsm::new(Vec::new()))
+                self.insert(HsmEntry::new(Vec::new()))
             });
             let Some(hsm) = self.hsms.get_mut(&key) else { continue };
             hsm.hsm_id = Some(told.hsm_id.clone());
             hsm.zone.clone_from(&told.zone);
             hsm.listed = true;
-            if hsm.load.standing() == Standing::Gone && !matches!(hsm.health, Health::Dead(_)) {
-                hsm.load.set_standing(Standing::Good);
+            if hsm.load.standing() == Liveness::Gone && !matches!(hsm.health, HsmHealth::Dead(_)) {
+                hsm.load.set_standing(Liveness::Good);
             }
             if !hsm.addresses.contains(&server) {
                 // A configured address that works stays first.
@@ -235,12 +236,12 @@ impl Fleet {
     }
 
     /// Forgets HSMs that have left the cluster. Configured ones stay as entry points.
-    fn let_go(&mut self, learned: &mut Learned) {
+    fn let_go(&mut self, learned: &mut TopologyChanges) {
         self.hsms.retain(|_, hsm| {
             // A configured HSM that has not identified itself may be any of those listed.
             let known_as_gone = !hsm.listed && hsm.hsm_id.is_some();
-            if known_as_gone && hsm.load.standing() != Standing::Gone {
-                hsm.load.set_standing(Standing::Gone);
+            if known_as_gone && hsm.load.standing() != Liveness::Gone {
+                hsm.load.set_standing(Liveness::Gone);
                 learned.removed.push(hsm.name());
             }
             hsm.listed || hsm.configured
@@ -251,11 +252,11 @@ impl Fleet {
         self.find(|hsm| hsm.hsm_id.as_deref() == Some(hsm_id))
     }
 
-    fn find(&self, fits: impl Fn(&Hsm) -> bool) -> Option<HsmKey> {
+    fn find(&self, fits: impl Fn(&HsmEntry) -> bool) -> Option<HsmKey> {
         self.hsms.iter().find(|(_, hsm)| fits(hsm)).map(|(key, _)| *key)
     }
 
-    /// Records the identity of the HSM that answered at [`Fleet::address`] of `key`. Returns its key from now on, which
+    /// Records the identity of the HSM that answered at [`LoadBalancer::address`] of `key`. Returns its key from now on, which
     /// differs if two addresses lead to one HSM.
     pub fn greeted(&mut self, key: HsmKey, hsm_id: &str, zone: &str) -> HsmKey {
         let same = self.named(hsm_id);
@@ -265,7 +266,7 @@ impl Fleet {
                 let address = (!hsm.addresses.is_empty()).then(|| hsm.addresses.remove(0));
                 let configured = hsm.configured;
                 if hsm.addresses.is_empty() {
-                    hsm.load.set_standing(Standing::Gone);
+                    hsm.load.set_standing(Liveness::Gone);
                     self.hsms.remove(&key);
                 }
                 if let Some(known) = self.hsms.get_mut(&same) {
@@ -290,7 +291,7 @@ impl Fleet {
     /// stays there unless another HSM is clearly better. `None` if `avoid` has them all.
     pub fn choose(
         &self,
-        now: Moment,
+        now: Timestamp,
         random: u64,
         current: Option<HsmKey>,
         avoid: &[HsmKey],
@@ -310,12 +311,12 @@ impl Fleet {
         Some(if clearly_better { best } else { current })
     }
 
-    fn rank(&self, key: HsmKey, hsm: &Hsm, now: Moment, random: u64) -> Rank {
+    fn rank(&self, key: HsmKey, hsm: &HsmEntry, now: Timestamp, random: u64) -> HsmRank {
         let health = match hsm.health {
-            Health::Alive => 0,
-            Health::Suspect(_) => 1,
-            Health::Dead(probe) if probe.at <= now => 3,
-            Health::Dead(_) => 4,
+            HsmHealth::Alive => 0,
+            HsmHealth::Suspect(_) => 1,
+            HsmHealth::Dead(probe) if probe.at <= now => 3,
+            HsmHealth::Dead(_) => 4,
         };
         // An HSM that the topology does not list is a last resort.
         let tier = if self.topology > 0 && !hsm.listed { health + 2 } else { health };
@@ -324,78 +325,79 @@ impl Fleet {
     }
 
     /// Hands one caller a suspect or dead HSM whose probe is due; others get it only after a pause. The caller
-    /// connects, then calls [`Fleet::answered`] or [`Fleet::failed`].
-    pub fn due_probe(&mut self, now: Moment, random: u64) -> Option<HsmKey> {
-        let named = |topology: u64, hsm: &Hsm| hsm.listed || topology == 0;
+    /// connects, then calls [`LoadBalancer::answered`] or [`LoadBalancer::failed`].
+    pub fn due_probe(&mut self, now: Timestamp, random: u64) -> Option<HsmKey> {
+        let named = |topology: u64, hsm: &HsmEntry| hsm.listed || topology == 0;
         let topology = self.topology;
         let due = self.hsms.iter_mut().find(|(_, hsm)| {
             named(topology, hsm)
-                && matches!(hsm.health, Health::Suspect(probe) | Health::Dead(probe) if probe.at <= now)
+                && matches!(hsm.health, HsmHealth::Suspect(probe) | HsmHealth::Dead(probe) if probe.at <= now)
         });
         let (key, hsm) = due?;
-        if let Health::Suspect(probe) | Health::Dead(probe) = &mut hsm.health {
+        if let HsmHealth::Suspect(probe) | HsmHealth::Dead(probe) = &mut hsm.health {
             probe.at = now + jittered(PROBE_TAKEN, random);
         }
         Some(*key)
     }
 
     /// An HSM has answered, on whatever connection.
-    pub fn answered(&mut self, key: HsmKey, now: Moment) -> Option<Event> {
+    pub fn answered(&mut self, key: HsmKey, now: Timestamp) -> Option<HealthEvent> {
         let hsm = self.hsms.get_mut(&key)?;
         hsm.heard = hsm.heard.max(now);
         hsm.pinged = None;
-        let was = std::mem::replace(&mut hsm.health, Health::Alive);
+        let was = std::mem::replace(&mut hsm.health, HsmHealth::Alive);
         let removed = self.topology > 0 && !hsm.listed && hsm.hsm_id.is_some();
-        hsm.load.set_standing(if removed { Standing::Gone } else { Standing::Good });
-        matches!(was, Health::Dead(_)).then(|| Event::Returned(hsm.name()))
+        hsm.load.set_standing(if removed { Liveness::Gone } else { Liveness::Good });
+        matches!(was, HsmHealth::Dead(_)).then(|| HealthEvent::Returned(hsm.name()))
     }
 
-    /// Records an HSM's failure; see [`Setback`].
+    /// Records an HSM's failure; see [`AttemptError`].
     pub fn failed(
         &mut self,
         key: HsmKey,
-        now: Moment,
+        now: Timestamp,
         random: u64,
-        setback: Setback,
-    ) -> Option<Event> {
+        setback: AttemptError,
+    ) -> Option<HealthEvent> {
         let hsm = self.hsms.get_mut(&key)?;
         match setback {
-            Setback::Again => None,
-            Setback::Broken | Setback::Elsewhere => {
-                if hsm.health == Health::Alive {
+            AttemptError::Again => None,
+            AttemptError::Broken | AttemptError::Elsewhere => {
+                if hsm.health == HsmHealth::Alive {
                     // After a broken connection, probe again at once.
-                    let wait = setback == Setback::Elsewhere;
+                    let wait = setback == AttemptError::Elsewhere;
                     let pause = if wait { PROBE_PAUSE_MIN } else { Duration::ZERO };
-                    hsm.health = Health::Suspect(Probe { at: now + pause, pause });
-                    hsm.load.set_standing(Standing::Doubtful);
+                    hsm.health = HsmHealth::Suspect(ProbeSchedule { at: now + pause, pause });
+                    hsm.load.set_standing(Liveness::Doubtful);
                 }
                 None
             }
-            Setback::NotConnected | Setback::Untrusted | Setback::Silent => {
+            AttemptError::NotConnected | AttemptError::Untrusted | AttemptError::Silent => {
                 hsm.pinged = None;
-                if setback != Setback::Silent && hsm.addresses.len() > 1 {
+                if setback != AttemptError::Silent && hsm.addresses.len() > 1 {
                     hsm.addresses.rotate_left(1);
                 }
                 let last = match hsm.health {
-                    Health::Dead(probe) => Some(probe.pause),
-                    Health::Alive | Health::Suspect(_) => None,
+                    HsmHealth::Dead(probe) => Some(probe.pause),
+                    HsmHealth::Alive | HsmHealth::Suspect(_) => None,
                 };
                 let pause = last.map_or(PROBE_PAUSE_MIN, |last| (last * 2).min(PROBE_PAUSE_MAX));
-                hsm.health = Health::Dead(Probe { at: now + jittered(pause, random), pause });
-                hsm.load.set_standing(Standing::Gone);
-                last.is_none().then(|| Event::Died(hsm.name()))
+                hsm.health =
+                    HsmHealth::Dead(ProbeSchedule { at: now + jittered(pause, random), pause });
+                hsm.load.set_standing(Liveness::Gone);
+                last.is_none().then(|| HealthEvent::Died(hsm.name()))
             }
         }
     }
 
     /// Whether there is somewhere else to go than `key`.
     #[must_use]
-    pub fn has_alternative(&self, key: HsmKey, now: Moment) -> bool {
+    pub fn has_alternative(&self, key: HsmKey, now: Timestamp) -> bool {
         self.hsms.iter().any(|(other, hsm)| {
             *other != key
                 && match hsm.health {
-                    Health::Alive | Health::Suspect(_) => true,
-                    Health::Dead(probe) => probe.at <= now,
+                    HsmHealth::Alive | HsmHealth::Suspect(_) => true,
+                    HsmHealth::Dead(probe) => probe.at <= now,
                 }
         })
     }
@@ -409,33 +411,33 @@ impl Fleet {
         self.budget.pay()
     }
 
-    fn is_dead_for_now(&self, key: HsmKey, now: Moment) -> bool {
+    fn is_dead_for_now(&self, key: HsmKey, now: Timestamp) -> bool {
         let health = self.hsms.get(&key).map(|hsm| hsm.health);
-        matches!(health, Some(Health::Dead(probe)) if probe.at > now)
+        matches!(health, Some(HsmHealth::Dead(probe)) if probe.at > now)
     }
 
     fn is_alive(&self, key: HsmKey) -> bool {
-        self.hsms.get(&key).is_some_and(|hsm| hsm.health == Health::Alive)
+        self.hsms.get(&key).is_some_and(|hsm| hsm.health == HsmHealth::Alive)
     }
 
     fn is_dead(&self, key: HsmKey) -> bool {
-        self.hsms.get(&key).is_none_or(|hsm| matches!(hsm.health, Health::Dead(_)))
+        self.hsms.get(&key).is_none_or(|hsm| matches!(hsm.health, HsmHealth::Dead(_)))
     }
 }
 
-impl Hsm {
-    fn new(addresses: Vec<Server>) -> Self {
+impl HsmEntry {
+    fn new(addresses: Vec<ServerAddress>) -> Self {
         Self {
             addresses,
             hsm_id: None,
             zone: String::new(),
             configured: false,
             listed: false,
-            health: Health::Alive,
-            heard: Moment::ZERO,
+            health: HsmHealth::Alive,
+            heard: Timestamp::ZERO,
             pinged: None,
             counted: 0,
-            load: Arc::new(Load::new()),
+            load: Arc::new(HsmLoad::new()),
         }
     }
 

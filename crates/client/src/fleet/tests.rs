@@ -8,12 +8,12 @@ use crate::config::RetryMode;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
-fn ms(milliseconds: u64) -> Moment {
+fn ms(milliseconds: u64) -> Timestamp {
     Duration::from_millis(milliseconds)
 }
 
-fn server(number: u16) -> Server {
-    Server::new(format!("127.0.{number}.10"), 2223)
+fn server(number: u16) -> ServerAddress {
+    ServerAddress::new(format!("127.0.{number}.10"), 2223)
 }
 
 fn hsm(number: u16, zone: &str) -> TopologyHsm {
@@ -31,41 +31,41 @@ fn topology(version: u64, hsms: Vec<TopologyHsm>) -> TopologyReply {
 }
 
 /// HSMs 1 to 3, in zones a to c.
-fn three() -> (Fleet, [HsmKey; 3]) {
+fn three() -> (LoadBalancer, [HsmKey; 3]) {
     three_in("")
 }
 
-fn three_in(zone: &str) -> (Fleet, [HsmKey; 3]) {
-    let mut fleet = Fleet::new(&[server(1)], zone);
+fn three_in(zone: &str) -> (LoadBalancer, [HsmKey; 3]) {
+    let mut fleet = LoadBalancer::new(&[server(1)], zone);
     fleet.learn(&topology(5, vec![hsm(1, "a"), hsm(2, "b"), hsm(3, "c")]));
     let keys = [1, 2, 3].map(|number| key(&fleet, number));
     (fleet, keys)
 }
 
-fn key(fleet: &Fleet, number: u16) -> HsmKey {
+fn key(fleet: &LoadBalancer, number: u16) -> HsmKey {
     fleet.find(|hsm| hsm.hsm_id == Some(format!("hsm-{number}"))).unwrap()
 }
 
-fn journey() -> Journey {
-    Journey::new(PATIENCE, RetryMode::Standard)
+fn journey() -> RetryState {
+    RetryState::new(PATIENCE, RetryMode::Standard)
 }
 
-fn go(step: Step) -> HsmKey {
-    let Step::Go(key) = step else { panic!("{step:?}") };
+fn go(step: RetryDecision) -> HsmKey {
+    let RetryDecision::Go(key) = step else { panic!("{step:?}") };
     key
 }
 
 /// The next HSM, after any pauses.
 fn go_in_time(
-    journey: &mut Journey,
-    fleet: &mut Fleet,
-    now: &mut Moment,
-) -> Result<HsmKey, Reason> {
+    journey: &mut RetryState,
+    fleet: &mut LoadBalancer,
+    now: &mut Timestamp,
+) -> Result<HsmKey, GiveUpReason> {
     loop {
         match journey.next(fleet, *now, 7, None) {
-            Step::Go(key) => return Ok(key),
-            Step::Pause(pause) => *now += pause.max(ms(1)),
-            Step::GiveUp(reason) => return Err(reason),
+            RetryDecision::Go(key) => return Ok(key),
+            RetryDecision::Pause(pause) => *now += pause.max(ms(1)),
+            RetryDecision::GiveUp(reason) => return Err(reason),
         }
     }
 }
@@ -81,7 +81,7 @@ fn one_configured_server_is_enough_to_know_all_hsms() {
 #[test]
 fn an_older_topology_changes_nothing() {
     let (mut fleet, _) = three();
-    assert_eq!(fleet.learn(&topology(4, vec![hsm(9, "")])), Learned::default());
+    assert_eq!(fleet.learn(&topology(4, vec![hsm(9, "")])), TopologyChanges::default());
     assert_eq!((fleet.keys().count(), fleet.topology()), (3, 5));
 }
 
@@ -92,7 +92,7 @@ fn an_added_hsm_gets_requests_and_a_removed_one_none() {
     let learned = fleet.learn(&topology(6, vec![hsm(1, ""), hsm(2, ""), hsm(4, "")]));
     assert_eq!(learned.added, ["hsm-4 (127.0.4.10:2223)"]);
     assert_eq!(learned.removed, ["hsm-3 (127.0.3.10:2223)"]);
-    assert_eq!(load.standing(), Standing::Gone);
+    assert_eq!(load.standing(), Liveness::Gone);
     for busy in [first, key(&fleet, 2)] {
         fleet.load(busy).unwrap().begin();
     }
@@ -103,7 +103,7 @@ fn an_added_hsm_gets_requests_and_a_removed_one_none() {
 fn a_configured_hsm_that_the_cluster_has_no_more_is_the_last_way_in() {
     let (mut fleet, [first, ..]) = three();
     fleet.learn(&topology(6, vec![hsm(2, ""), hsm(3, "")]));
-    assert_eq!(fleet.load(first).unwrap().standing(), Standing::Gone);
+    assert_eq!(fleet.load(first).unwrap().standing(), Liveness::Gone);
     for random in 0..20 {
         assert_ne!(fleet.choose(ms(0), random, None, &[]), Some(first));
     }
@@ -113,7 +113,7 @@ fn a_configured_hsm_that_the_cluster_has_no_more_is_the_last_way_in() {
 
 #[test]
 fn two_addresses_of_one_hsm_are_one_hsm() {
-    let mut fleet = Fleet::new(&[Server::new("localhost", 2223), server(2)], "");
+    let mut fleet = LoadBalancer::new(&[ServerAddress::new("localhost", 2223), server(2)], "");
     let by_name = fleet.find(|hsm| hsm.addresses[0].hostname == "localhost").unwrap();
     fleet.learn(&topology(1, vec![hsm(1, ""), hsm(2, "")]));
     assert_eq!(fleet.keys().count(), 3);
@@ -122,7 +122,7 @@ fn two_addresses_of_one_hsm_are_one_hsm() {
     assert_eq!(fleet.keys().count(), 2);
     // The address that worked comes first; the other is the fallback.
     assert_eq!(fleet.address(known).unwrap().hostname, "localhost");
-    fleet.failed(known, ms(0), 0, Setback::NotConnected);
+    fleet.failed(known, ms(0), 0, AttemptError::NotConnected);
     assert_eq!(fleet.address(known), Some(server(1)));
 }
 
@@ -132,14 +132,14 @@ fn an_hsm_is_found_at_its_new_address() {
     let moved = TopologyHsm { address: "127.0.9.9".into(), ..hsm(1, "a") };
     fleet.learn(&topology(6, vec![moved, hsm(2, "b"), hsm(3, "c")]));
     assert_eq!(key(&fleet, 1), first);
-    fleet.failed(first, ms(0), 0, Setback::NotConnected);
+    fleet.failed(first, ms(0), 0, AttemptError::NotConnected);
     assert_eq!(fleet.address(first).unwrap().hostname, "127.0.9.9");
 }
 
 #[test]
 fn a_client_of_ipv6_addresses_finds_the_other_hsms_by_theirs() {
     for (configured, second) in [("fd00::1", "fd00::2"), ("127.0.1.10", "127.0.2.10")] {
-        let mut fleet = Fleet::new(&[Server::new(configured, 2223)], "");
+        let mut fleet = LoadBalancer::new(&[ServerAddress::new(configured, 2223)], "");
         let with_both =
             |number| TopologyHsm { address_v6: format!("fd00::{number}"), ..hsm(number, "") };
         fleet.learn(&topology(1, vec![with_both(1), with_both(2)]));
@@ -177,7 +177,7 @@ fn the_own_zone_comes_first_and_then_the_fewest_requests() {
     }
     assert_eq!(fleet.choose(ms(0), 3, None, &[]), Some(second));
     fleet.load(first).unwrap().begin();
-    fleet.failed(second, ms(0), 0, Setback::Silent);
+    fleet.failed(second, ms(0), 0, AttemptError::Silent);
     assert_eq!(fleet.choose(ms(0), 3, None, &[]), Some(third));
     // The client returns to its own zone when that HSM recovers.
     fleet.answered(second, ms(1));
@@ -215,23 +215,23 @@ fn one_thread_does_not_wander() {
 fn a_silent_hsm_is_found_dead_in_less_than_100_ms_and_a_slow_one_is_not() {
     let (mut fleet, [first, ..]) = three();
     let load = fleet.load(first).unwrap();
-    let mut watch = Watch::new(ms(1000), load.answers());
-    assert_eq!(watch.look(&mut fleet, first, ms(1000)), Look::Wait(OVERDUE));
-    assert_eq!(watch.look(&mut fleet, first, ms(1050)), Look::Ping);
+    let mut watch = StallDetector::new(ms(1000), load.answers());
+    assert_eq!(watch.look(&mut fleet, first, ms(1000)), StallAction::Wait(OVERDUE));
+    assert_eq!(watch.look(&mut fleet, first, ms(1050)), StallAction::Ping);
     // Answered: it is slow.
     assert_eq!(fleet.answered(first, ms(1051)), None);
-    assert_eq!(watch.look(&mut fleet, first, ms(1051)), Look::Wait(OVERDUE));
-    assert_eq!(watch.look(&mut fleet, first, ms(1101)), Look::Ping);
+    assert_eq!(watch.look(&mut fleet, first, ms(1051)), StallAction::Wait(OVERDUE));
+    assert_eq!(watch.look(&mut fleet, first, ms(1101)), StallAction::Ping);
     // Not answered: it is dead, for all threads that wait for it.
-    let died = fleet.failed(first, ms(1101) + PONG, 0, Setback::Silent);
-    assert!(matches!(died, Some(Event::Died(_))), "{died:?}");
-    assert_eq!(watch.look(&mut fleet, first, ms(1142)), Look::Leave);
-    let mut other = Watch::new(ms(1090), load.answers());
-    assert_eq!(other.look(&mut fleet, first, ms(1142)), Look::Leave);
+    let died = fleet.failed(first, ms(1101) + PONG, 0, AttemptError::Silent);
+    assert!(matches!(died, Some(HealthEvent::Died(_))), "{died:?}");
+    assert_eq!(watch.look(&mut fleet, first, ms(1142)), StallAction::Leave);
+    let mut other = StallDetector::new(ms(1090), load.answers());
+    assert_eq!(other.look(&mut fleet, first, ms(1142)), StallAction::Leave);
     assert!(OVERDUE + PONG < ms(100));
     // Once is enough for the log.
-    assert_eq!(fleet.failed(first, ms(1143), 0, Setback::Silent), None);
-    assert!(matches!(fleet.answered(first, ms(1200)), Some(Event::Returned(_))));
+    assert_eq!(fleet.failed(first, ms(1143), 0, AttemptError::Silent), None);
+    assert!(matches!(fleet.answered(first, ms(1200)), Some(HealthEvent::Returned(_))));
     assert_eq!(fleet.answered(first, ms(1201)), None);
 }
 
@@ -239,30 +239,30 @@ fn a_silent_hsm_is_found_dead_in_less_than_100_ms_and_a_slow_one_is_not() {
 fn answers_to_other_threads_are_signs_of_life() {
     let (mut fleet, [first, ..]) = three();
     let load = fleet.load(first).unwrap();
-    let mut watch = Watch::new(ms(0), load.answers());
+    let mut watch = StallDetector::new(ms(0), load.answers());
     load.begin();
     load.answered();
-    assert_eq!(watch.look(&mut fleet, first, ms(50)), Look::Wait(OVERDUE));
-    assert_eq!(watch.look(&mut fleet, first, ms(100)), Look::Ping);
+    assert_eq!(watch.look(&mut fleet, first, ms(50)), StallAction::Wait(OVERDUE));
+    assert_eq!(watch.look(&mut fleet, first, ms(100)), StallAction::Ping);
 }
 
 #[test]
 fn a_request_that_takes_long_is_looked_after_less_often() {
     let (mut fleet, [first, ..]) = three();
-    let mut watch = Watch::new(ms(0), fleet.load(first).unwrap().answers());
+    let mut watch = StallDetector::new(ms(0), fleet.load(first).unwrap().answers());
     let (mut now, mut pings) = (ms(50), Vec::new());
     while now < ms(10_000) {
         match watch.look(&mut fleet, first, now) {
-            Look::Wait(patience) => now += patience,
-            Look::Ping => {
+            StallAction::Wait(patience) => now += patience,
+            StallAction::Ping => {
                 pings.push(now);
                 assert_eq!(fleet.answered(first, now), None);
             }
-            Look::Leave => panic!("it has answered"),
+            StallAction::Leave => panic!("it has answered"),
         }
     }
     assert_eq!(pings[..4], [50, 100, 150, 200].map(ms));
-    let in_time = |two: &[Moment]| two[1] - two[0] <= OVERDUE.max(two[1] / 4 + ms(1));
+    let in_time = |two: &[Timestamp]| two[1] - two[0] <= OVERDUE.max(two[1] / 4 + ms(1));
     assert!(pings.windows(2).all(in_time), "{pings:?}");
     assert!(pings.len() < 25, "{pings:?}");
 }
@@ -271,25 +271,30 @@ fn a_request_that_takes_long_is_looked_after_less_often() {
 fn one_thread_pings_and_the_others_wait_for_what_it_finds() {
     let (mut fleet, [first, ..]) = three();
     let load = fleet.load(first).unwrap();
-    let mut watches = [Watch::new(ms(0), load.answers()); 3];
+    let mut watches = [StallDetector::new(ms(0), load.answers()); 3];
     let looks = watches.each_mut().map(|watch| watch.look(&mut fleet, first, ms(50)));
-    assert_eq!(looks[0], Look::Ping);
-    assert!(looks[1..].iter().all(|look| matches!(look, Look::Wait(_))), "{looks:?}");
+    assert_eq!(looks[0], StallAction::Ping);
+    assert!(looks[1..].iter().all(|look| matches!(look, StallAction::Wait(_))), "{looks:?}");
 }
 
 #[test]
 fn nobody_leaves_where_there_is_nowhere_else_to_go() {
-    let mut fleet = Fleet::new(&[server(1)], "");
+    let mut fleet = LoadBalancer::new(&[server(1)], "");
     let key = fleet.keys().next().unwrap();
-    let mut watch = Watch::new(ms(0), fleet.load(key).unwrap().answers());
+    let mut watch = StallDetector::new(ms(0), fleet.load(key).unwrap().answers());
     for now in [50, 100, 60_000] {
-        assert!(matches!(watch.look(&mut fleet, key, ms(now)), Look::Wait(_)));
+        assert!(matches!(watch.look(&mut fleet, key, ms(now)), StallAction::Wait(_)));
     }
 }
 
 #[test]
 fn a_lost_request_goes_elsewhere_at_once() {
-    for setback in [Setback::Broken, Setback::Silent, Setback::NotConnected, Setback::Elsewhere] {
+    for setback in [
+        AttemptError::Broken,
+        AttemptError::Silent,
+        AttemptError::NotConnected,
+        AttemptError::Elsewhere,
+    ] {
         let (mut fleet, _) = three();
         let mut journey = journey();
         let first = go(journey.next(&mut fleet, ms(0), 1, None));
@@ -303,18 +308,18 @@ fn a_lost_request_goes_elsewhere_at_once() {
 
 #[test]
 fn a_connection_that_had_died_unnoticed_is_replaced_at_once_also_where_there_is_one_hsm() {
-    let mut fleet = Fleet::local();
+    let mut fleet = LoadBalancer::local();
     let mut journey = journey();
     let key = go(journey.next(&mut fleet, ms(0), 1, None));
-    journey.setback(&mut fleet, key, ms(0), 1, (Setback::Broken, true));
-    assert_eq!(journey.next(&mut fleet, ms(0), 1, None), Step::Pause(ms(0)));
+    journey.setback(&mut fleet, key, ms(0), 1, (AttemptError::Broken, true));
+    assert_eq!(journey.next(&mut fleet, ms(0), 1, None), RetryDecision::Pause(ms(0)));
     assert_eq!(go(journey.next(&mut fleet, ms(0), 1, None)), key);
 }
 
 #[test]
 fn a_dead_hsm_is_tried_by_one_at_a_time_and_ever_less_often() {
     let (mut fleet, [first, ..]) = three();
-    fleet.failed(first, ms(0), u64::MAX, Setback::Silent);
+    fleet.failed(first, ms(0), u64::MAX, AttemptError::Silent);
     assert_eq!(fleet.due_probe(ms(99), 0), None);
     let mut now = ms(0);
     let mut pauses = Vec::new();
@@ -325,7 +330,7 @@ fn a_dead_hsm_is_tried_by_one_at_a_time_and_ever_less_often() {
         }
         pauses.push((now - before).as_millis());
         assert_eq!(fleet.due_probe(now, u64::MAX), None, "one at a time");
-        assert_eq!(fleet.failed(first, now, u64::MAX, Setback::NotConnected), None);
+        assert_eq!(fleet.failed(first, now, u64::MAX, AttemptError::NotConnected), None);
     }
     assert_eq!(pauses, [100, 200, 400, 800, 1600, 3200, 5000, 5000, 5000]);
     fleet.answered(first, now);
@@ -340,14 +345,14 @@ fn all_dead_then_back_is_an_answer_and_no_failure() {
     let mut attempts = 0;
     while now < ms(9_000) {
         let key = go_in_time(&mut journey, &mut fleet, &mut now).unwrap();
-        journey.setback(&mut fleet, key, now, 7, (Setback::NotConnected, false));
+        journey.setback(&mut fleet, key, now, 7, (AttemptError::NotConnected, false));
         attempts += 1;
     }
     // Patient, not frantic.
     assert!(attempts < 200, "{attempts}");
     let key = go_in_time(&mut journey, &mut fleet, &mut now).unwrap();
     assert!(keys.contains(&key));
-    assert!(matches!(fleet.answered(key, now), Some(Event::Returned(_))));
+    assert!(matches!(fleet.answered(key, now), Some(HealthEvent::Returned(_))));
 }
 
 #[test]
@@ -358,18 +363,18 @@ fn patience_ends() {
     let reason = loop {
         match go_in_time(&mut journey, &mut fleet, &mut now) {
             Ok(key) => {
-                journey.setback(&mut fleet, key, now, 7, (Setback::NotConnected, false));
+                journey.setback(&mut fleet, key, now, 7, (AttemptError::NotConnected, false));
             }
             Err(reason) => break reason,
         }
     };
-    assert_eq!(reason, Reason::Unreachable);
+    assert_eq!(reason, GiveUpReason::Unreachable);
     assert!(now >= ms(500) + PATIENCE && now < ms(600) + PATIENCE, "{now:?}");
 }
 
 #[test]
 fn without_a_majority_the_hsms_words_come_after_an_elections_time() {
-    for (setback, one_is_dead) in [(Setback::Elsewhere, false), (Setback::Again, true)] {
+    for (setback, one_is_dead) in [(AttemptError::Elsewhere, false), (AttemptError::Again, true)] {
         let (mut fleet, [first, ..]) = three();
         let mut journey = journey();
         let mut now = ms(0);
@@ -377,7 +382,7 @@ fn without_a_majority_the_hsms_words_come_after_an_elections_time() {
         let reason = loop {
             match go_in_time(&mut journey, &mut fleet, &mut now) {
                 Ok(key) if one_is_dead && key == first => {
-                    journey.setback(&mut fleet, key, now, 7, (Setback::NotConnected, false));
+                    journey.setback(&mut fleet, key, now, 7, (AttemptError::NotConnected, false));
                 }
                 Ok(key) => {
                     tried.insert(key);
@@ -386,7 +391,7 @@ fn without_a_majority_the_hsms_words_come_after_an_elections_time() {
                 Err(reason) => break reason,
             }
         };
-        assert_eq!(reason, Reason::Refused);
+        assert_eq!(reason, GiveUpReason::Refused);
         assert!(now >= ms(2_200) && now < ms(2_300), "{now:?}");
         assert!(tried.len() >= 2);
     }
@@ -394,14 +399,14 @@ fn without_a_majority_the_hsms_words_come_after_an_elections_time() {
 
 #[test]
 fn an_hsm_that_said_it_stops_and_then_is_gone_is_waited_for_as_long_as_any() {
-    let mut fleet = Fleet::local();
+    let mut fleet = LoadBalancer::local();
     let mut journey = journey();
     let mut now = ms(0);
     let key = go_in_time(&mut journey, &mut fleet, &mut now).unwrap();
-    journey.setback(&mut fleet, key, now, 7, (Setback::Elsewhere, true));
+    journey.setback(&mut fleet, key, now, 7, (AttemptError::Elsewhere, true));
     while now < ms(6_000) {
         let key = go_in_time(&mut journey, &mut fleet, &mut now).unwrap();
-        journey.setback(&mut fleet, key, now, 7, (Setback::NotConnected, false));
+        journey.setback(&mut fleet, key, now, 7, (AttemptError::NotConnected, false));
     }
 }
 
@@ -410,23 +415,29 @@ fn where_nobody_is_to_be_trusted_that_is_said_at_once() {
     let (mut fleet, _) = three();
     let mut journey = journey();
     let mut now = ms(0);
-    for setback in [Setback::NotConnected, Setback::Untrusted, Setback::Untrusted] {
+    for setback in [AttemptError::NotConnected, AttemptError::Untrusted, AttemptError::Untrusted] {
         let key = go_in_time(&mut journey, &mut fleet, &mut now).unwrap();
         journey.setback(&mut fleet, key, now, 7, (setback, false));
     }
-    assert_eq!(journey.next(&mut fleet, now, 7, None), Step::GiveUp(Reason::Untrusted));
+    assert_eq!(
+        journey.next(&mut fleet, now, 7, None),
+        RetryDecision::GiveUp(GiveUpReason::Untrusted)
+    );
     assert_eq!(now, ms(0));
 }
 
 #[test]
 fn with_retry_mode_off_nothing_is_sent_twice() {
     let (mut fleet, _) = three();
-    let mut journey = Journey::new(PATIENCE, RetryMode::Off);
+    let mut journey = RetryState::new(PATIENCE, RetryMode::Off);
     let first = go(journey.next(&mut fleet, ms(0), 1, None));
-    journey.setback(&mut fleet, first, ms(0), 1, (Setback::NotConnected, false));
+    journey.setback(&mut fleet, first, ms(0), 1, (AttemptError::NotConnected, false));
     let second = go(journey.next(&mut fleet, ms(0), 1, None));
-    journey.setback(&mut fleet, second, ms(0), 1, (Setback::Broken, true));
-    assert_eq!(journey.next(&mut fleet, ms(0), 1, None), Step::GiveUp(Reason::NotAgain));
+    journey.setback(&mut fleet, second, ms(0), 1, (AttemptError::Broken, true));
+    assert_eq!(
+        journey.next(&mut fleet, ms(0), 1, None),
+        RetryDecision::GiveUp(GiveUpReason::NotAgain)
+    );
 }
 
 #[test]
@@ -437,12 +448,12 @@ fn retries_beyond_the_budget_wait_and_the_first_after_a_death_never_does() {
     loop {
         let mut journey = journey();
         for key in [first, second] {
-            journey.setback(&mut fleet, key, ms(0), 1, (Setback::Elsewhere, true));
+            journey.setback(&mut fleet, key, ms(0), 1, (AttemptError::Elsewhere, true));
         }
         match journey.next(&mut fleet, ms(0), 1, None) {
-            Step::Go(_) => paid += 1,
+            RetryDecision::Go(_) => paid += 1,
             step => {
-                assert!(matches!(step, Step::Pause(_)), "{step:?}");
+                assert!(matches!(step, RetryDecision::Pause(_)), "{step:?}");
                 break;
             }
         }
@@ -450,14 +461,14 @@ fn retries_beyond_the_budget_wait_and_the_first_after_a_death_never_does() {
     }
     // A good HSM dies: its request goes elsewhere at once.
     let mut journey = journey();
-    journey.setback(&mut fleet, third, ms(0), 1, (Setback::Broken, true));
+    journey.setback(&mut fleet, third, ms(0), 1, (AttemptError::Broken, true));
     go(journey.next(&mut fleet, ms(0), 1, None));
 }
 
 #[derive(Clone, Debug)]
 enum Happening {
     Answer,
-    Setback(Setback),
+    Setback(AttemptError),
     Topology(u64, Vec<u16>),
     Greeting(u16),
     Time(u64),
@@ -465,7 +476,7 @@ enum Happening {
 }
 
 fn happening() -> impl Strategy<Value = Happening> {
-    use Setback::{Again, Broken, Elsewhere, NotConnected, Silent, Untrusted};
+    use AttemptError::{Again, Broken, Elsewhere, NotConnected, Silent, Untrusted};
     prop_oneof![
         3 => Just(Happening::Answer),
         3 => prop::sample::select(vec![Again, Broken, Elsewhere, NotConnected, Silent, Untrusted])
@@ -484,7 +495,7 @@ proptest! {
         configured in vec(1..6_u16, 1..4),
     ) {
         let servers: Vec<_> = configured.iter().map(|number| server(*number)).collect();
-        let mut fleet = Fleet::new(&servers, "b");
+        let mut fleet = LoadBalancer::new(&servers, "b");
         let mut now = ms(0);
         let mut journey = journey();
         for (happening, random) in happenings {
@@ -492,27 +503,27 @@ proptest! {
             prop_assert!(chosen.is_some());
             let chosen = chosen.unwrap();
             prop_assert!(fleet.address(chosen).is_some());
-            let named = |hsm: &Hsm| hsm.listed || fleet.topology == 0;
-            let alive = fleet.hsms.values().any(|hsm| named(hsm) && hsm.health == Health::Alive);
+            let named = |hsm: &HsmEntry| hsm.listed || fleet.topology == 0;
+            let alive = fleet.hsms.values().any(|hsm| named(hsm) && hsm.health == HsmHealth::Alive);
             prop_assert!(!alive || (fleet.is_alive(chosen) && named(&fleet.hsms[&chosen])));
             match happening {
                 Happening::Answer => {
                     fleet.answered(chosen, now);
                     prop_assert!(fleet.is_alive(chosen));
-                    journey = Journey::new(PATIENCE, RetryMode::Standard);
+                    journey = RetryState::new(PATIENCE, RetryMode::Standard);
                 }
                 Happening::Setback(setback) => {
                     let tried = journey.tried.clone();
                     match journey.next(&mut fleet, now, random, Some(chosen)) {
-                        Step::Go(key) => {
+                        RetryDecision::Go(key) => {
                             prop_assert!(!tried.contains(&key), "twice in a round");
                             journey.setback(&mut fleet, key, now, random, (setback, true));
                         }
-                        Step::Pause(pause) => {
+                        RetryDecision::Pause(pause) => {
                             prop_assert!(pause <= ms(500));
                             now += pause;
                         }
-                        Step::GiveUp(_) => journey = Journey::new(PATIENCE, RetryMode::Standard),
+                        RetryDecision::GiveUp(_) => journey = RetryState::new(PATIENCE, RetryMode::Standard),
                     }
                 }
                 Happening::Topology(version, numbers) => {
@@ -526,8 +537,8 @@ proptest! {
                 Happening::Time(passed) => now += ms(passed),
                 Happening::Probe => {
                     if let Some(key) = fleet.due_probe(now, random) {
-                        fleet.failed(key, now, random, Setback::NotConnected);
-                        prop_assert_eq!(fleet.load(key).unwrap().standing(), Standing::Gone);
+                        fleet.failed(key, now, random, AttemptError::NotConnected);
+                        prop_assert_eq!(fleet.load(key).unwrap().standing(), Liveness::Gone);
                     }
                 }
             }

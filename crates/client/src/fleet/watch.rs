@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::{Fleet, HsmKey, Moment};
+use super::{HsmKey, LoadBalancer, Timestamp};
 
 /// The client pings an HSM that has been silent for this long.
 pub const OVERDUE: Duration = Duration::from_millis(50);
@@ -20,11 +20,11 @@ const RECHECK: Duration = Duration::from_millis(10);
 
 /// The next step for a waiting request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Look {
+pub enum StallAction {
     /// Wait this long, then look again.
     Wait(Duration),
-    /// Ping the HSM on another connection and tell: [`Fleet::answered`], or [`Fleet::failed`] with
-    /// [`super::Setback::Silent`] if nothing came for [`PONG`]; then look again.
+    /// Ping the HSM on another connection and tell: [`LoadBalancer::answered`], or [`LoadBalancer::failed`] with
+    /// [`super::AttemptError::Silent`] if nothing came for [`PONG`]; then look again.
     Ping,
     /// The HSM is dead: take the request elsewhere.
     Leave,
@@ -32,28 +32,28 @@ pub enum Look {
 
 /// One request's wait.
 #[derive(Clone, Copy, Debug)]
-pub struct Watch {
-    begun: Moment,
-    quiet_since: Moment,
+pub struct StallDetector {
+    begun: Timestamp,
+    quiet_since: Timestamp,
     answers: u32,
 }
 
-impl Watch {
-    /// Watches a request sent at `now`. `answers` comes from [`super::Load::begin`].
+impl StallDetector {
+    /// Watches a request sent at `now`. `answers` comes from [`super::HsmLoad::begin`].
     #[must_use]
-    pub fn new(now: Moment, answers: u32) -> Self {
+    pub fn new(now: Timestamp, answers: u32) -> Self {
         Self { begun: now, quiet_since: now, answers }
     }
 
     /// Decides the next step.
-    pub fn look(&mut self, fleet: &mut Fleet, key: HsmKey, now: Moment) -> Look {
+    pub fn look(&mut self, fleet: &mut LoadBalancer, key: HsmKey, now: Timestamp) -> StallAction {
         if !fleet.has_alternative(key, now) {
-            return Look::Wait(OVERDUE);
+            return StallAction::Wait(OVERDUE);
         }
         if fleet.is_dead(key) {
-            return Look::Leave;
+            return StallAction::Leave;
         }
-        let Some(hsm) = fleet.hsms.get_mut(&key) else { return Look::Leave };
+        let Some(hsm) = fleet.hsms.get_mut(&key) else { return StallAction::Leave };
         let answers = hsm.load.answers();
         if answers != self.answers {
             self.answers = answers;
@@ -63,16 +63,16 @@ impl Watch {
         let quiet = now.saturating_sub(self.quiet_since);
         let overdue = OVERDUE.max(now.saturating_sub(self.begun) / OF_ITS_TIME);
         if quiet < overdue {
-            return Look::Wait(overdue - quiet);
+            return StallAction::Wait(overdue - quiet);
         }
         match hsm.pinged {
             None => {
                 hsm.pinged = Some(now);
-                Look::Ping
+                StallAction::Ping
             }
             Some(since) => {
                 let left = (since + PONG).saturating_sub(now);
-                Look::Wait(left.clamp(Duration::from_millis(1), RECHECK))
+                StallAction::Wait(left.clamp(Duration::from_millis(1), RECHECK))
             }
         }
     }

@@ -41,13 +41,13 @@ pub(crate) fn new_public_file() -> fs::OpenOptions {
 
 /// Changes with a file's content, or when another file takes its place.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Stamp {
+pub(crate) struct FileVersion {
     file: (u64, u64),
     length: u64,
     changed: (i64, i64),
 }
 
-impl Stamp {
+impl FileVersion {
     pub(crate) fn of(metadata: &fs::Metadata) -> Self {
         Self {
             file: (metadata.dev(), metadata.ino()),
@@ -60,12 +60,12 @@ impl Stamp {
 
 /// The process's root folder and user, which decide what it can read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Standpoint {
+pub(crate) struct ProcessIdentity {
     root: Option<(u64, u64)>,
     user: rustix::process::Uid,
 }
 
-impl Standpoint {
+impl ProcessIdentity {
     pub(crate) fn now() -> Self {
         let root = fs::metadata("/").ok().map(|root| (root.dev(), root.ino()));
         Self { root, user: rustix::process::geteuid() }

@@ -34,13 +34,13 @@ pub(crate) fn new_public_file() -> fs::OpenOptions {
 
 /// Changes with a file's content, or when another file takes its place.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Stamp {
+pub(crate) struct FileVersion {
     made: u64,
     length: u64,
     changed: u64,
 }
 
-impl Stamp {
+impl FileVersion {
     pub(crate) fn of(metadata: &fs::Metadata) -> Self {
         Self {
             made: metadata.creation_time(),
@@ -52,9 +52,9 @@ impl Stamp {
 
 /// A process's root folder and user never change on Windows.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Standpoint;
+pub(crate) struct ProcessIdentity;
 
-impl Standpoint {
+impl ProcessIdentity {
     pub(crate) fn now() -> Self {
         Self
     }

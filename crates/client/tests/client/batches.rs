@@ -11,7 +11,7 @@ use strongroom_client::{Client, Config, Error};
 use strongroom_wire::message::{Data, Decrypt, Mechanism, Operation, Outcome, Reply, Retry};
 
 use crate::{
-    fake::{Action, FakeHsm, Seen},
+    fake::{Action, FakeHsm, ReceivedRequest},
     folder::Folder,
 };
 
@@ -61,7 +61,7 @@ fn call_from_threads(client: &Client) {
     });
 }
 
-fn assert_retried_under_own_sequences(seen: &[Seen]) {
+fn assert_retried_under_own_sequences(seen: &[ReceivedRequest]) {
     assert!(seen.iter().filter(|seen| seen.batched).count() > 20, "no batch was cut");
     assert_eq!(
         BTreeSet::from_iter(seen.iter().map(|seen| seen.sequence)).len() as u64,
@@ -77,7 +77,7 @@ fn threads_get_their_own_answers_from_batches_that_break() {
     let seen = hsm.requests();
     assert_retried_under_own_sequences(&seen);
     let mut sessions = BTreeMap::new();
-    let for_another = |seen: &Seen| {
+    let for_another = |seen: &ReceivedRequest| {
         *sessions.entry(seen.connection).or_insert(seen.session) != seen.session && seen.batched
     };
     assert!(seen.iter().any(for_another), "no thread carried another's request");

@@ -28,7 +28,7 @@ use crate::pki::{CLUSTER_ID, HSM_ID};
 
 /// One request, as the fake saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct ReceivedRequest {
     /// Connections are counted from 0.
     pub(crate) connection: usize,
     /// The operation's name.
@@ -61,7 +61,7 @@ pub(crate) fn refuse(status: u64) -> Action {
     Action::Answer(Reply { status, message: "refused".into(), ..Reply::default() })
 }
 
-type Script = dyn Fn(&Seen, &Operation) -> Action + Send + Sync;
+type Script = dyn Fn(&ReceivedRequest, &Operation) -> Action + Send + Sync;
 
 /// The running fake.
 pub(crate) struct FakeHsm {
@@ -101,7 +101,7 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    seen: Vec<Seen>,
+    seen: Vec<ReceivedRequest>,
     passwords: Vec<Vec<u8>>,
     /// Connections are taken, and nothing is answered.
     frozen: bool,
@@ -123,14 +123,14 @@ impl FakeHsm {
     /// In the data folder of a local HSM.
     pub(crate) fn local(
         dir: &Path,
-        script: impl Fn(&Seen, &Operation) -> Action + Send + Sync + 'static,
+        script: impl Fn(&ReceivedRequest, &Operation) -> Action + Send + Sync + 'static,
     ) -> Self {
         Self::unix(&dir.join("hsm.sock"), script)
     }
 
     pub(crate) fn unix(
         path: &Path,
-        script: impl Fn(&Seen, &Operation) -> Action + Send + Sync + 'static,
+        script: impl Fn(&ReceivedRequest, &Operation) -> Action + Send + Sync + 'static,
     ) -> Self {
         let listener = UnixListener::bind(path).unwrap();
         let fake = Self {
@@ -158,7 +158,7 @@ impl FakeHsm {
     /// On a loopback address, with certificates.
     pub(crate) fn tls(
         config: ServerConfig,
-        script: impl Fn(&Seen, &Operation) -> Action + Send + Sync + 'static,
+        script: impl Fn(&ReceivedRequest, &Operation) -> Action + Send + Sync + 'static,
     ) -> Self {
         Self::member(Arc::default(), HSM_ID, "", config, script)
     }
@@ -169,7 +169,7 @@ impl FakeHsm {
         hsm_id: &str,
         zone: &str,
         config: ServerConfig,
-        script: impl Fn(&Seen, &Operation) -> Action + Send + Sync + 'static,
+        script: impl Fn(&ReceivedRequest, &Operation) -> Action + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let fake = Self {
@@ -253,12 +253,12 @@ impl FakeHsm {
     }
 
     /// All requests so far.
-    pub(crate) fn seen(&self) -> Vec<Seen> {
+    pub(crate) fn seen(&self) -> Vec<ReceivedRequest> {
         self.shared.state.lock().unwrap().seen.clone()
     }
 
     /// The requests of the application.
-    pub(crate) fn requests(&self) -> Vec<Seen> {
+    pub(crate) fn requests(&self) -> Vec<ReceivedRequest> {
         let mut seen = self.seen();
         let own = ["Hello", "Attach", "Ping", "Topology"];
         seen.retain(|seen| !own.contains(&seen.name.as_str()));
@@ -303,7 +303,7 @@ impl Drop for FakeHsm {
 
 impl Shared {
     fn new(
-        script: impl Fn(&Seen, &Operation) -> Action + Send + Sync + 'static,
+        script: impl Fn(&ReceivedRequest, &Operation) -> Action + Send + Sync + 'static,
         common: Arc<Common>,
         hsm_id: &str,
         zone: &str,
@@ -363,7 +363,7 @@ impl Shared {
             self.wait_while_frozen();
             let operation = request.operation.expect("a request asks for something");
             let debug = format!("{operation:?}");
-            let mut seen = Seen {
+            let mut seen = ReceivedRequest {
                 connection,
                 name: debug.split('(').next().unwrap_or_default().to_owned(),
                 sequence: request.sequence,

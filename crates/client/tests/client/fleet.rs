@@ -11,14 +11,14 @@ use std::{
 };
 
 use cryptoki_sys::{CKR_DEVICE_ERROR, CKR_USER_NOT_LOGGED_IN};
-use strongroom_client::{Client, Config, Error, config::Server};
+use strongroom_client::{Client, Config, Error, config::ServerAddress};
 use strongroom_wire::message::{
     Data, FindObjects, FoundReply, GenerateKey, ObjectReply, Operation, Outcome, Random, Reply,
     Retry, Role, TopologyHsm, TopologyReply,
 };
 
 use crate::{
-    fake::{Action, Common, FakeHsm, Seen, answer},
+    fake::{Action, Common, FakeHsm, ReceivedRequest, answer},
     pki::Pki,
     tls::server_config,
 };
@@ -47,7 +47,7 @@ fn pki() -> &'static Pki {
 impl Cluster {
     /// `script` learns which HSM is asked, from 0.
     pub(crate) fn new(
-        script: impl Fn(usize, &Seen, &Operation) -> Action + Send + Sync + 'static,
+        script: impl Fn(usize, &ReceivedRequest, &Operation) -> Action + Send + Sync + 'static,
     ) -> Self {
         let (common, script) = (Arc::<Common>::default(), Arc::new(script));
         let hsms = (0..3).map(|number| {
@@ -58,7 +58,9 @@ impl Cluster {
                 HSM_IDS[number],
                 ZONES[number],
                 config,
-                move |seen: &Seen, operation: &Operation| script(number, seen, operation),
+                move |seen: &ReceivedRequest, operation: &Operation| {
+                    script(number, seen, operation)
+                },
             )
         });
         let cluster = Self { hsms: hsms.collect(), common };
@@ -85,7 +87,7 @@ impl Cluster {
     pub(crate) fn config(&self, named: &[usize]) -> Config {
         let servers = named.iter().map(|&number| {
             let address = self.hsms[number].address();
-            Server::new(address.ip().to_string(), address.port())
+            ServerAddress::new(address.ip().to_string(), address.port())
         });
         let mut config = Config::cluster(pki().file("ca"), servers.collect());
         // Long, so that the time-out never ends a test's wait.
@@ -100,7 +102,7 @@ impl Cluster {
     }
 
     /// The requests of a name, with the HSM that they came to.
-    pub(crate) fn requests(&self, name: &str) -> Vec<(usize, Seen)> {
+    pub(crate) fn requests(&self, name: &str) -> Vec<(usize, ReceivedRequest)> {
         let of = |number: usize| self.hsms[number].requests().into_iter().map(move |r| (number, r));
         (0..3).flat_map(of).filter(|(_, seen)| seen.name == name).collect()
     }

@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
 
-use strongroom_client::{Client, Config, Error, Options};
+use strongroom_client::{Client, ClientOptions, Config, Error};
 use strongroom_wire::message::{Operation, Random};
 
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The folder's script stands for the `strongroom` program.
-fn options(folder: &Folder, script: &str) -> Options {
+fn options(folder: &Folder, script: &str) -> ClientOptions {
     let path = folder.join("strongroom");
     // Written under another name and moved, so that no other test's fork holds it open for writing.
     let text = format!("#!/bin/sh\n{script}\n");
@@ -24,7 +24,7 @@ fn options(folder: &Folder, script: &str) -> Options {
     assert!(status.success());
     fs::rename(temporary, &path).unwrap();
     assert!(fs::metadata(&path).unwrap().permissions().mode() & 0o111 != 0);
-    Options { program: "test".into(), library_dir: Some(folder.path().to_owned()) }
+    ClientOptions { program: "test".into(), library_dir: Some(folder.path().to_owned()) }
 }
 
 fn data(folder: &Folder) -> PathBuf {

@@ -8,7 +8,7 @@ use strongroom_client::{Client, Config};
 use strongroom_wire::message::{DestroyObject, Operation, Random, Role};
 
 use crate::{
-    fake::{Action, FakeHsm, Seen, answer, refuse},
+    fake::{Action, FakeHsm, ReceivedRequest, answer, refuse},
     folder::Folder,
 };
 
@@ -16,11 +16,11 @@ fn random() -> Operation {
     Operation::Random(Random { bytes: 1 })
 }
 
-fn willing(_: &Seen, _: &Operation) -> Action {
+fn willing(_: &ReceivedRequest, _: &Operation) -> Action {
     answer(None)
 }
 
-fn needs_login(seen: &Seen, operation: &Operation) -> Action {
+fn needs_login(seen: &ReceivedRequest, operation: &Operation) -> Action {
     match operation {
         Operation::Login(_) => answer(None),
         _ if !seen.logged_in => refuse(CKR_USER_NOT_LOGGED_IN),

@@ -2,11 +2,11 @@
 
 use std::{fs, sync::Arc, time::Duration};
 
-use strongroom_client::{Client, Config, Error, config::Server};
+use strongroom_client::{Client, Config, Error, config::ServerAddress};
 use strongroom_wire::message::Operation;
 
 use crate::{
-    fake::{Common, FakeHsm, Seen},
+    fake::{Common, FakeHsm, ReceivedRequest},
     fleet::{HSM_IDS, random, willing},
     pki::Pki,
     tls::server_config,
@@ -32,7 +32,7 @@ impl Generations {
             let name = format!("{key}-hsm");
             pki.hsm_of_id(&name, key, id);
             let config = server_config(&pki, &[&name, key]);
-            let script = |_: &Seen, operation: &Operation| willing(operation);
+            let script = |_: &ReceivedRequest, operation: &Operation| willing(operation);
             FakeHsm::member(Arc::clone(&common), id, "", config, script)
         });
         let pins = names.map(|key| pki.pin(key).iter().map(|b| format!("{b:02x}")).collect());
@@ -47,7 +47,7 @@ impl Generations {
         let servers: Vec<String> = self
             .hsms
             .iter()
-            .map(|hsm| Server::new(hsm.address().ip().to_string(), hsm.address().port()))
+            .map(|hsm| ServerAddress::new(hsm.address().ip().to_string(), hsm.address().port()))
             .map(|s| format!(r#"{{"hostname": "{}", "port": {}}}"#, s.hostname, s.port))
             .collect();
         let (ca, servers) = (self.pki.file("ca").display().to_string(), servers.join(", "));

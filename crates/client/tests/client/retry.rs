@@ -17,7 +17,7 @@ use strongroom_wire::message::{
 };
 
 use crate::{
-    fake::{Action, End, FakeHsm, Seen, answer, refuse},
+    fake::{Action, End, FakeHsm, ReceivedRequest, answer, refuse},
     folder::Folder,
 };
 
@@ -38,7 +38,7 @@ fn bytes() -> Action {
 }
 
 /// Cuts the connection at the first request of a name, after it has arrived.
-fn cut_first(name: &'static str) -> impl Fn(&Seen, &Operation) -> Action + Send + Sync {
+fn cut_first(name: &'static str) -> impl Fn(&ReceivedRequest, &Operation) -> Action + Send + Sync {
     let count = AtomicUsize::new(0);
     move |seen, operation| {
         if seen.name == name && count.fetch_add(1, Ordering::Relaxed) == 0 {

@@ -10,7 +10,7 @@ use rustls::{
 };
 use strongroom_client::{
     Client, Config,
-    config::{Server, Target},
+    config::{ConnectTarget, ServerAddress},
 };
 use strongroom_wire::{
     limits::{DATA_BYTES_MAX, FRAME_BYTES_MAX},
@@ -50,7 +50,10 @@ fn hsm(pki: &Pki) -> FakeHsm {
 
 fn config(pki: &Pki, hsm: &FakeHsm) -> Config {
     let address = hsm.address();
-    Config::cluster(pki.file("ca"), vec![Server::new(address.ip().to_string(), address.port())])
+    Config::cluster(
+        pki.file("ca"),
+        vec![ServerAddress::new(address.ip().to_string(), address.port())],
+    )
 }
 
 #[test]
@@ -113,9 +116,9 @@ fn another_hsm_answers_where_the_first_is_gone() {
     let pki = Pki::new();
     let (first, second) = (hsm(&pki), hsm(&pki));
     let mut config = config(&pki, &first);
-    let Target::Cluster(cluster) = &mut config.target else { panic!("no cluster") };
+    let ConnectTarget::Cluster(cluster) = &mut config.target else { panic!("no cluster") };
     let address = second.address();
-    cluster.servers.push(Server::new(address.ip().to_string(), address.port()));
+    cluster.servers.push(ServerAddress::new(address.ip().to_string(), address.port()));
     let client = Client::open(config, "test").unwrap();
     client.login("user", Role::CryptoUser, b"1234").unwrap();
     let (used, other) = if second.seen().is_empty() { (first, second) } else { (second, first) };

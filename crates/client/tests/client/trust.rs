@@ -13,9 +13,9 @@ use std::{
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use strongroom_client::{
     Client, Config, Error,
-    config::{Cluster, Server, Target},
+    config::{ClusterConfig, ConnectTarget, ServerAddress},
     identify,
-    trust::{Anchor, Identity},
+    trust::{PeerIdentity, TrustAnchor},
 };
 
 use crate::{
@@ -50,13 +50,13 @@ impl Listener {
 }
 
 fn config(pki: &Pki, anchor: &str, address: SocketAddr) -> Config {
-    let server = Server::new(address.ip().to_string(), address.port());
+    let server = ServerAddress::new(address.ip().to_string(), address.port());
     Config::cluster(pki.file(anchor), vec![server])
 }
 
-fn cluster(config: &mut Config) -> &mut Cluster {
+fn cluster(config: &mut Config) -> &mut ClusterConfig {
     match &mut config.target {
-        Target::Cluster(cluster) => cluster,
+        ConnectTarget::Cluster(cluster) => cluster,
         _ => panic!("no cluster"),
     }
 }
@@ -78,12 +78,12 @@ fn refused_with(pki: &Pki, chain: &[&str], check: &str, config: impl FnOnce(Sock
     assert_eq!(listener.received.join().unwrap(), b"", "{chain:?}");
 }
 
-fn accepted(pki: &Pki, anchor: &str, chain: &[&str]) -> Identity {
+fn accepted(pki: &Pki, anchor: &str, chain: &[&str]) -> PeerIdentity {
     let listener = Listener::start(server_config(pki, chain));
     identified(&mut config(pki, anchor, listener.address))
 }
 
-fn identified(config: &mut Config) -> Identity {
+fn identified(config: &mut Config) -> PeerIdentity {
     let cluster = cluster(config);
     identify(cluster, &cluster.servers[0]).unwrap()
 }
@@ -318,7 +318,7 @@ fn each_certificate_counts_only_in_its_time() {
     let pki = Pki::new();
     pki.sign("cluster", "ca", None, &["-days", "1000"]);
     let mut config = config(&pki, "ca", ([127, 0, 0, 1], 1).into());
-    let anchor = Anchor::open(cluster(&mut config)).unwrap();
+    let anchor = TrustAnchor::open(cluster(&mut config)).unwrap();
     let (leaf, cluster) = (pki.der("hsm"), pki.der("cluster"));
     let today = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
     let at = |days: i64| {
@@ -340,7 +340,7 @@ fn each_certificate_counts_only_in_its_time() {
 fn a_changed_byte_anywhere_is_never_trusted() {
     let pki = Pki::new();
     let mut config = config(&pki, "ca", ([127, 0, 0, 1], 1).into());
-    let anchor = Anchor::open(cluster(&mut config)).unwrap();
+    let anchor = TrustAnchor::open(cluster(&mut config)).unwrap();
     let (leaf, cluster) = (pki.der("hsm").to_vec(), pki.der("cluster").to_vec());
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
     anchor.check(&leaf, &[&cluster], now).unwrap();

@@ -14,17 +14,17 @@ use std::time::Duration;
 
 use openraft::storage::LogFlushed;
 use strongroom_crypto::SecretBytes;
-use strongroom_store::audit::{ChangeRecord, Checkpoint, Extent, Prune};
-use strongroom_store::{Applied, LogRow, LogState, Position};
+use strongroom_store::audit::{ChangeRecord, Checkpoint, PruneRequest, StoredRange};
+use strongroom_store::{AppliedEntry, LogPosition, LogRow, LogState};
 use strongroom_vault::{ReplicationError, State};
 use strongroom_wire::position::DiskPosition;
 use tokio::sync::oneshot;
 
-use self::owner::Owner;
-use self::transaction::Work;
-use crate::disk::{Disk, SnapshotSource, Spooled};
+use self::owner::DiskWorker;
+use self::transaction::DiskJob;
+use crate::disk::{Disk, SnapshotSource, SpooledSnapshot};
 use crate::options::StorageExecutor;
-use crate::overlay::Overlay;
+use crate::overlay::WriteOverlay;
 use crate::raft::{LogId, TypeConfig, Vote};
 use crate::{Error, payload};
 
@@ -36,14 +36,14 @@ pub(crate) type PlainChunks =
     Box<dyn Iterator<Item = Result<SecretBytes, strongroom_store::Error>> + Send>;
 
 /// The result of installing a snapshot: the state, if any, and the log's extent.
-pub(crate) type Installed = Result<(Option<State>, LogState), strongroom_store::Error>;
+pub(crate) type InstalledSnapshot = Result<(Option<State>, LogState), strongroom_store::Error>;
 
 /// A snapshot that replaces the state.
-pub(crate) enum Incoming {
+pub(crate) enum IncomingSnapshot {
     /// For an HSM. It reads the chunks again if the disk was full.
     Install(Box<dyn Fn() -> Result<PlainChunks, strongroom_store::Error> + Send>),
     /// For a witness: with its members, and the secrets that each HSM needs to open it.
-    Keep { members: Vec<u8>, secrets: Vec<u8>, chunks: Spooled },
+    Keep { members: Vec<u8>, secrets: Vec<u8>, chunks: SpooledSnapshot },
 }
 
 /// A command for the audit log.
@@ -53,14 +53,14 @@ pub(crate) enum AuditWork {
     /// The chain is signed, at this time.
     Sign(u64),
     /// The chain loses its beginning.
-    Prune(Prune),
+    Prune(PruneRequest),
 }
 
 /// The positions that would survive a crash.
 #[derive(Clone, Debug)]
-pub(crate) struct Durable {
+pub(crate) struct DurablePositions {
     /// The audit chain's extent.
-    pub(crate) extent: Extent,
+    pub(crate) extent: StoredRange,
     /// The chain's newest checkpoint since the start.
     pub(crate) checkpoint: Option<Checkpoint>,
     pub(crate) vote: Vote,
@@ -68,7 +68,7 @@ pub(crate) struct Durable {
     pub(crate) last: Option<LogId>,
 }
 
-impl Durable {
+impl DurablePositions {
     pub(crate) fn of(disk: &dyn Disk) -> Self {
         let (extent, checkpoint) = disk.audit();
         // A vote that does not decode keeps the log from opening.
@@ -94,7 +94,7 @@ impl Durable {
 
 /// The handle of the disk's owner.
 pub(crate) struct Storage {
-    owner: Arc<Owner>,
+    owner: Arc<DiskWorker>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -106,10 +106,10 @@ impl Storage {
     pub(crate) fn start(
         disk: Box<dyn Disk>,
         executor: StorageExecutor,
-        overlay: Arc<Overlay>,
+        overlay: Arc<WriteOverlay>,
         fatal: Arc<dyn Fn(&Error) + Send + Sync>,
     ) -> Result<Self, Error> {
-        let owner = Arc::new(Owner::new(&*disk, overlay, fatal));
+        let owner = Arc::new(DiskWorker::new(&*disk, overlay, fatal));
         let running = owner.clone();
         let thread = match executor {
             StorageExecutor::Thread => {
@@ -130,65 +130,65 @@ impl Storage {
     /// Truncates the log. On disk when it resolves.
     pub(crate) fn truncate(&self, from: u64) -> oneshot::Receiver<()> {
         let (done, flushed) = oneshot::channel();
-        self.owner.add(Work::Truncate(from, done));
+        self.owner.add(DiskJob::Truncate(from, done));
         flushed
     }
 
     /// Appends to the log; openraft is told when it is on disk.
     pub(crate) fn append(&self, rows: Vec<LogRow>, flushed: LogFlushed<TypeConfig>) {
-        self.owner.add(Work::Append(rows, flushed));
+        self.owner.add(DiskJob::Append(rows, flushed));
     }
 
     /// Keeps the vote. On disk when it resolves.
     pub(crate) fn vote(&self, vote: Vec<u8>) -> oneshot::Receiver<()> {
         let (done, flushed) = oneshot::channel();
-        self.owner.add(Work::Vote(vote, done));
+        self.owner.add(DiskJob::Vote(vote, done));
         flushed
     }
 
     /// Queues a write of the commit position.
-    pub(crate) fn committed(&self, position: Position) {
-        self.owner.add(Work::Committed(position));
+    pub(crate) fn committed(&self, position: LogPosition) {
+        self.owner.add(DiskJob::Committed(position));
     }
 
     /// Queues the rows of applied entries.
     pub(crate) fn applied(
         &self,
-        entries: Vec<Applied>,
-        to: Position,
+        entries: Vec<AppliedEntry>,
+        to: LogPosition,
         members: Option<Vec<u8>>,
         bytes: usize,
     ) {
-        self.owner.add(Work::Applied { entries, to, members, bytes });
+        self.owner.add(DiskJob::Applied { entries, to, members, bytes });
     }
 
     /// Forgets the log's beginning, soon.
-    pub(crate) fn purge(&self, to: Position) {
-        self.owner.add(Work::Purge(to));
+    pub(crate) fn purge(&self, to: LogPosition) {
+        self.owner.add(DiskJob::Purge(to));
     }
 
     /// Resolves when everything before is on disk.
     pub(crate) fn flush(&self) -> oneshot::Receiver<()> {
         let (done, flushed) = oneshot::channel();
-        self.owner.add(Work::Flush(done));
+        self.owner.add(DiskJob::Flush(done));
         flushed
     }
 
     /// The state as it is on disk.
     pub(crate) fn snapshot(&self) -> oneshot::Receiver<Option<SnapshotSource>> {
         let (done, taken) = oneshot::channel();
-        self.owner.add(Work::Snapshot(done));
+        self.owner.add(DiskJob::Snapshot(done));
         taken
     }
 
     /// Replaces the state with a snapshot.
     pub(crate) fn install(
         &self,
-        position: Position,
-        incoming: Incoming,
-    ) -> oneshot::Receiver<Installed> {
+        position: LogPosition,
+        incoming: IncomingSnapshot,
+    ) -> oneshot::Receiver<InstalledSnapshot> {
         let (done, installed) = oneshot::channel();
-        self.owner.add(Work::Install(position, incoming, done));
+        self.owner.add(DiskJob::Install(position, incoming, done));
         installed
     }
 
@@ -203,7 +203,7 @@ impl Storage {
                     return Err(reason.clone());
                 }
                 if waiting.has_room_for(bytes) {
-                    waiting.push(Work::Uses(block));
+                    waiting.push(DiskJob::Uses(block));
                     self.owner.wake();
                     return Ok(());
                 }
@@ -217,18 +217,18 @@ impl Storage {
 
     /// Adds an event of the audit log, with the records of key use.
     pub(crate) fn append_event(&self, event: ChangeRecord) {
-        self.owner.add(Work::Event(Box::new(event)));
+        self.owner.add(DiskJob::Event(Box::new(event)));
     }
 
     /// Runs an audit command. On disk when it resolves.
     pub(crate) fn audit(&self, work: AuditWork) -> oneshot::Receiver<()> {
         let (done, flushed) = oneshot::channel();
-        self.owner.add(Work::Audit(work, done));
+        self.owner.add(DiskJob::Audit(work, done));
         flushed
     }
 
     /// The positions on disk.
-    pub(crate) fn durable(&self) -> Durable {
+    pub(crate) fn durable(&self) -> DurablePositions {
         self.owner.durable.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 

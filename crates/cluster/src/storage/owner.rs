@@ -6,61 +6,61 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use strongroom_audit::uses;
 use strongroom_store::Error as DiskError;
-use strongroom_vault::{Gate, ReplicationError};
+use strongroom_vault::{ReplicationError, WaitCondition};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::queue::{Next, Queue};
-use super::transaction::{Transaction, Work};
-use super::{Durable, Incoming};
+use super::queue::{NextAction, WriteQueue};
+use super::transaction::{DiskJob, Transaction};
+use super::{DurablePositions, IncomingSnapshot};
 use crate::disk::Disk;
-use crate::options::Latency;
-use crate::overlay::Overlay;
+use crate::options::DiskLatency;
+use crate::overlay::WriteOverlay;
 use crate::raft::LogId;
 use crate::{Error, payload};
 
 /// The state that the owner shares with its handle.
-pub(super) struct Owner {
-    queue: Mutex<Queue>,
+pub(super) struct DiskWorker {
+    queue: Mutex<WriteQueue>,
     arrived: Condvar,
     arrived_in_task: Notify,
     /// Work was taken, or the queue closed.
-    pub(super) emptied: Gate,
+    pub(super) emptied: WaitCondition,
     pub(super) ended: AtomicBool,
     pub(super) full: AtomicBool,
     pub(super) transactions: AtomicU64,
     /// Uses of keys whose records are on disk, since the start.
     pub(super) uses_kept: AtomicU64,
-    pub(super) durable: Mutex<Durable>,
+    pub(super) durable: Mutex<DurablePositions>,
     /// The last entry that was appended since the start, once it is on disk.
     pub(super) kept: Mutex<Option<LogId>>,
-    overlay: Arc<Overlay>,
+    overlay: Arc<WriteOverlay>,
     fatal: Arc<dyn Fn(&Error) + Send + Sync>,
 }
 
-impl Owner {
+impl DiskWorker {
     pub(super) fn new(
         disk: &dyn Disk,
-        overlay: Arc<Overlay>,
+        overlay: Arc<WriteOverlay>,
         fatal: Arc<dyn Fn(&Error) + Send + Sync>,
     ) -> Self {
         Self {
             queue: Mutex::default(),
             arrived: Condvar::new(),
             arrived_in_task: Notify::new(),
-            emptied: Gate::new(),
+            emptied: WaitCondition::new(),
             ended: false.into(),
             full: false.into(),
             transactions: 0.into(),
             uses_kept: 0.into(),
-            durable: Mutex::new(Durable::of(disk)),
+            durable: Mutex::new(DurablePositions::of(disk)),
             kept: Mutex::default(),
             overlay,
             fatal,
         }
     }
 
-    pub(super) fn add(&self, work: Work) {
+    pub(super) fn add(&self, work: DiskJob) {
         let mut queue = self.lock();
         // After the end the caller sees its sender dropped.
         if !self.ended.load(Ordering::Acquire) {
@@ -74,7 +74,7 @@ impl Owner {
         self.arrived_in_task.notify_one();
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, Queue> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, WriteQueue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -83,47 +83,47 @@ impl Owner {
             loop {
                 let mut queue = self.lock();
                 match self.next(&mut queue) {
-                    Next::Write(transaction) => {
+                    NextAction::Write(transaction) => {
                         drop(queue);
                         self.write(&mut *disk, transaction)?;
                     }
-                    Next::LookForRoom => {
+                    NextAction::LookForRoom => {
                         drop(queue);
                         self.look_for_room(&mut *disk);
                     }
-                    Next::Wait(Some(due)) => {
+                    NextAction::Wait(Some(due)) => {
                         drop(self.arrived.wait_timeout(queue, due - Instant::now()))
                     }
-                    Next::Wait(None) => drop(self.arrived.wait(queue)),
-                    Next::End => return Ok(()),
+                    NextAction::Wait(None) => drop(self.arrived.wait(queue)),
+                    NextAction::End => return Ok(()),
                 }
             }
         }));
         self.end(disk, ended.unwrap_or(Err(Error::Panicked)));
     }
 
-    pub(super) async fn run_task(&self, mut disk: Box<dyn Disk>, latency: Latency) {
+    pub(super) async fn run_task(&self, mut disk: Box<dyn Disk>, latency: DiskLatency) {
         let ended = loop {
             let next = self.next(&mut self.lock());
             match next {
-                Next::Write(transaction) => {
+                NextAction::Write(transaction) => {
                     tokio::time::sleep(latency(&transaction.batch)).await;
                     if let Err(error) = self.write(&mut *disk, transaction) {
                         break Err(error);
                     }
                 }
-                Next::LookForRoom => self.look_for_room(&mut *disk),
-                Next::Wait(Some(due)) => {
+                NextAction::LookForRoom => self.look_for_room(&mut *disk),
+                NextAction::Wait(Some(due)) => {
                     drop(tokio::time::timeout_at(due, self.arrived_in_task.notified()).await)
                 }
-                Next::Wait(None) => self.arrived_in_task.notified().await,
-                Next::End => break Ok(()),
+                NextAction::Wait(None) => self.arrived_in_task.notified().await,
+                NextAction::End => break Ok(()),
             }
         };
         self.end(disk, ended);
     }
 
-    fn next(&self, queue: &mut Queue) -> Next {
+    fn next(&self, queue: &mut WriteQueue) -> NextAction {
         match (self.full.swap(queue.is_full(), Ordering::AcqRel), queue.is_full()) {
             (false, true) => {
                 tracing::error!("disk full: this HSM takes no change until there is room")
@@ -187,7 +187,7 @@ impl Owner {
             }
         }
         work_alone(disk, &mut transaction.alone)?;
-        *self.durable.lock().unwrap_or_else(PoisonError::into_inner) = Durable::of(disk);
+        *self.durable.lock().unwrap_or_else(PoisonError::into_inner) = DurablePositions::of(disk);
         Ok(())
     }
 
@@ -217,22 +217,24 @@ impl Owner {
 }
 
 /// Reads or installs a snapshot. The work stays in place if the disk is full.
-fn work_alone(disk: &mut dyn Disk, work: &mut Option<Work>) -> Result<(), DiskError> {
+fn work_alone(disk: &mut dyn Disk, work: &mut Option<DiskJob>) -> Result<(), DiskError> {
     let installed = match work {
-        Some(Work::Install(position, Incoming::Install(read), _)) => {
+        Some(DiskJob::Install(position, IncomingSnapshot::Install(read), _)) => {
             read().and_then(|mut chunks| disk.install(*position, &mut chunks)).map(Some)
         }
-        Some(Work::Install(position, Incoming::Keep { members, secrets, chunks }, _)) => {
-            disk.keep(*position, members, secrets, chunks).map(|()| None)
-        }
+        Some(DiskJob::Install(
+            position,
+            IncomingSnapshot::Keep { members, secrets, chunks },
+            _,
+        )) => disk.keep(*position, members, secrets, chunks).map(|()| None),
         _ => Ok(None),
     };
     if matches!(installed, Err(DiskError::Full)) {
         return Err(DiskError::Full);
     }
     match work.take() {
-        Some(Work::Snapshot(done)) => drop(done.send(disk.snapshot()?)),
-        Some(Work::Install(_, _, done)) => {
+        Some(DiskJob::Snapshot(done)) => drop(done.send(disk.snapshot()?)),
+        Some(DiskJob::Install(_, _, done)) => {
             drop(done.send(installed.map(|state| (state, disk.log_state()))))
         }
         _ => {}

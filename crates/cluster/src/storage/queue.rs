@@ -10,13 +10,13 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use strongroom_store::Position;
+use strongroom_store::LogPosition;
 use strongroom_vault::ReplicationError;
 use strongroom_wire::limits::{AUDIT_DELAY_MS_MAX, AUDIT_QUEUE_BYTES_MAX};
 use tokio::time::Instant;
 
 use super::AuditWork;
-use super::transaction::{Transaction, Work};
+use super::transaction::{DiskJob, Transaction};
 
 /// Applied rows wait at most this long to be batched. A larger batch would hold up the log for longer.
 const APPLIED_DELAY: Duration = Duration::from_millis(100);
@@ -31,7 +31,7 @@ const LOOK_FOR_ROOM: Duration = Duration::from_millis(250);
 const WAITING_MAX: usize = 100_000;
 
 /// The owner's next step.
-pub(super) enum Next {
+pub(super) enum NextAction {
     Write(Box<Transaction>),
     LookForRoom,
     /// Wait until then, or until work arrives.
@@ -41,8 +41,8 @@ pub(super) enum Next {
 
 /// All pending disk work.
 #[derive(Default)]
-pub(super) struct Queue {
-    work: VecDeque<Work>,
+pub(super) struct WriteQueue {
+    work: VecDeque<DiskJob>,
     urgent: bool,
     /// How long the work that came since the owner last looked may wait. The thread that adds work may not know
     /// the runtime's clock.
@@ -51,61 +51,61 @@ pub(super) struct Queue {
     due: Option<Instant>,
     applied_bytes: usize,
     uses_bytes: usize,
-    full: Option<Full>,
+    full: Option<DiskFullState>,
     /// Transactions that found no room. They go first when there is some.
     held: VecDeque<Box<Transaction>>,
-    pub(super) purge_to: Option<Position>,
+    pub(super) purge_to: Option<LogPosition>,
     pub(super) closed: Option<ReplicationError>,
 }
 
 #[derive(Default)]
-struct Full {
+struct DiskFullState {
     next_look: Option<Instant>,
     reserve_is_spent: bool,
 }
 
-impl Queue {
-    pub(super) fn push(&mut self, work: Work) {
+impl WriteQueue {
+    pub(super) fn push(&mut self, work: DiskJob) {
         match &work {
-            Work::Committed(_) | Work::Purge(_) => self.may_wait(APPLIED_DELAY),
-            Work::Applied { bytes, .. } => {
+            DiskJob::Committed(_) | DiskJob::Purge(_) => self.may_wait(APPLIED_DELAY),
+            DiskJob::Applied { bytes, .. } => {
                 self.applied_bytes += bytes;
                 self.may_wait(APPLIED_DELAY);
             }
-            Work::Event(event) => {
+            DiskJob::Event(event) => {
                 self.applied_bytes += event.command.len();
                 self.may_wait(AUDIT_DELAY);
             }
-            Work::Uses(block) => {
+            DiskJob::Uses(block) => {
                 self.uses_bytes += block.len();
                 self.may_wait(AUDIT_DELAY);
             }
-            Work::Truncate(..)
-            | Work::Append(..)
-            | Work::Vote(..)
-            | Work::Audit(..)
-            | Work::Flush(_)
-            | Work::Snapshot(_)
-            | Work::Install(..) => self.urgent = true,
+            DiskJob::Truncate(..)
+            | DiskJob::Append(..)
+            | DiskJob::Vote(..)
+            | DiskJob::Audit(..)
+            | DiskJob::Flush(_)
+            | DiskJob::Snapshot(_)
+            | DiskJob::Install(..) => self.urgent = true,
         }
         self.work.push_back(work);
     }
 
-    pub(super) fn next(&mut self, now: Instant) -> Next {
+    pub(super) fn next(&mut self, now: Instant) -> NextAction {
         if self.closed.is_some() {
             let last =
                 self.held.pop_front().or_else(|| (!self.work.is_empty()).then(|| self.take_all()));
             // Nothing can wait for room any more.
-            return last.map_or(Next::End, |mut last| {
+            return last.map_or(NextAction::End, |mut last| {
                 last.essential = true;
-                Next::Write(last)
+                NextAction::Write(last)
             });
         }
         if self.full.is_some() {
             return self.next_while_full(now);
         }
         if let Some(held) = self.held.pop_front() {
-            return Next::Write(held);
+            return NextAction::Write(held);
         }
         if let Some(delay) = self.delay.take() {
             self.due = Some(self.due.map_or(now + delay, |earlier| earlier.min(now + delay)));
@@ -114,10 +114,11 @@ impl Queue {
             || self.uses_bytes >= USES_BYTES_ENOUGH
             || self.due.is_some_and(|due| due <= now);
         if !rest_is_due && !self.urgent {
-            return Next::Wait(self.due);
+            return NextAction::Wait(self.due);
         }
-        let only_log = !rest_is_due && self.due.is_some() && !self.work.iter().any(Work::needs_all);
-        Next::Write(if only_log { self.take(Work::is_of_log) } else { self.take_all() })
+        let only_log =
+            !rest_is_due && self.due.is_some() && !self.work.iter().any(DiskJob::needs_all);
+        NextAction::Write(if only_log { self.take(DiskJob::is_of_log) } else { self.take_all() })
     }
 
     /// A block that is larger than all the room is taken alone.
@@ -162,21 +163,21 @@ impl Queue {
         self.held.clear();
     }
 
-    fn next_while_full(&mut self, now: Instant) -> Next {
+    fn next_while_full(&mut self, now: Instant) -> NextAction {
         if let Some(essential) = self.take_essential() {
-            return Next::Write(essential);
+            return NextAction::Write(essential);
         }
         let full = self.full.get_or_insert_default();
         if full.next_look.take_if(|look| *look <= now).is_some() {
-            return Next::LookForRoom;
+            return NextAction::LookForRoom;
         }
-        Next::Wait(Some(*full.next_look.get_or_insert(now + LOOK_FOR_ROOM)))
+        NextAction::Wait(Some(*full.next_look.get_or_insert(now + LOOK_FOR_ROOM)))
     }
 
     fn take_essential(&mut self) -> Option<Box<Transaction>> {
         if self.urgent {
             self.work.retain(|work| {
-                !matches!(work, Work::Audit(AuditWork::Sign(_) | AuditWork::Prune(_), _))
+                !matches!(work, DiskJob::Audit(AuditWork::Sign(_) | AuditWork::Prune(_), _))
             });
         }
         if self.reserve_is_spent() {
@@ -190,9 +191,9 @@ impl Queue {
         }
         // The log must not overtake a snapshot that replaces it.
         let waiting = self.held.iter().filter_map(|held| held.alone.as_ref());
-        let installs = waiting.chain(&self.work).any(|work| matches!(work, Work::Install(..)));
+        let installs = waiting.chain(&self.work).any(|work| matches!(work, DiskJob::Install(..)));
         let mut taken =
-            self.take(|work| matches!(work, Work::Audit(..)) || (work.is_of_log() && !installs));
+            self.take(|work| matches!(work, DiskJob::Audit(..)) || (work.is_of_log() && !installs));
         taken.essential = true;
         taken.written.then_some(taken)
     }
@@ -213,7 +214,7 @@ impl Queue {
     }
 
     /// As much of the wanted work as fits into one transaction.
-    fn take(&mut self, wanted: impl Fn(&Work) -> bool) -> Box<Transaction> {
+    fn take(&mut self, wanted: impl Fn(&DiskJob) -> bool) -> Box<Transaction> {
         let (mut work, mut rest): (VecDeque<_>, _) =
             std::mem::take(&mut self.work).into_iter().partition(wanted);
         let mut transaction = Box::<Transaction>::default();
@@ -240,42 +241,42 @@ mod tests {
 
     use super::*;
 
-    fn queue(work: impl IntoIterator<Item = Work>) -> Queue {
-        let mut queue = Queue::default();
+    fn queue(work: impl IntoIterator<Item = DiskJob>) -> WriteQueue {
+        let mut queue = WriteQueue::default();
         work.into_iter().for_each(|work| queue.push(work));
         queue
     }
 
-    fn written(queue: &mut Queue, now: Instant) -> Box<Transaction> {
-        let Next::Write(transaction) = queue.next(now) else { panic!("nothing is written") };
+    fn written(queue: &mut WriteQueue, now: Instant) -> Box<Transaction> {
+        let NextAction::Write(transaction) = queue.next(now) else { panic!("nothing is written") };
         transaction
     }
 
-    fn vote() -> Work {
-        Work::Vote(vec![7], channel().0)
+    fn vote() -> DiskJob {
+        DiskJob::Vote(vec![7], channel().0)
     }
 
     #[test]
     fn a_vote_goes_at_once_and_records_of_use_when_they_are_due() {
-        let (mut queue, now) = (queue([Work::Uses(vec![1]), vote()]), Instant::now());
+        let (mut queue, now) = (queue([DiskJob::Uses(vec![1]), vote()]), Instant::now());
         let first = written(&mut queue, now).batch;
         assert_eq!((first.vote, first.uses.len()), (Some(vec![7]), 0));
-        assert!(matches!(queue.next(now), Next::Wait(Some(due)) if due == now + AUDIT_DELAY));
+        assert!(matches!(queue.next(now), NextAction::Wait(Some(due)) if due == now + AUDIT_DELAY));
         assert_eq!(written(&mut queue, now + AUDIT_DELAY).batch.uses, [[1]]);
-        assert!(matches!(queue.next(now + AUDIT_DELAY), Next::Wait(None)));
+        assert!(matches!(queue.next(now + AUDIT_DELAY), NextAction::Wait(None)));
     }
 
     #[test]
     fn a_flush_or_enough_bytes_end_the_wait() {
-        for last in [Work::Flush(channel().0), Work::Uses(vec![0; USES_BYTES_ENOUGH])] {
-            let mut queue = queue([Work::Uses(vec![1]), last]);
+        for last in [DiskJob::Flush(channel().0), DiskJob::Uses(vec![0; USES_BYTES_ENOUGH])] {
+            let mut queue = queue([DiskJob::Uses(vec![1]), last]);
             assert_eq!(written(&mut queue, Instant::now()).batch.uses[0], [1]);
         }
     }
 
     #[test]
     fn a_truncation_begins_a_transaction() {
-        let (mut queue, now) = (queue([vote(), Work::Truncate(5, channel().0)]), Instant::now());
+        let (mut queue, now) = (queue([vote(), DiskJob::Truncate(5, channel().0)]), Instant::now());
         assert_eq!(written(&mut queue, now).batch.truncate_from, None);
         assert_eq!(written(&mut queue, now).batch.truncate_from, Some(5));
     }
@@ -283,7 +284,7 @@ mod tests {
     #[test]
     fn a_full_disk_gets_the_essential_work_and_the_rest_in_order_when_it_has_room() {
         let (sign, mut signed) = channel();
-        let work = [Work::Uses(vec![1]), vote(), Work::Audit(AuditWork::Sign(9), sign)];
+        let work = [DiskJob::Uses(vec![1]), vote(), DiskJob::Audit(AuditWork::Sign(9), sign)];
         let (mut queue, now) = (queue(work), Instant::now());
         let failed = written(&mut queue, now);
         queue.hold(failed);
@@ -291,28 +292,28 @@ mod tests {
         let first = written(&mut queue, now);
         assert!(first.essential && first.batch.vote.is_some() && first.batch.uses.is_empty());
 
-        queue.push(Work::Uses(vec![2]));
-        queue.push(Work::Audit(AuditWork::Allow(1024), channel().0));
+        queue.push(DiskJob::Uses(vec![2]));
+        queue.push(DiskJob::Audit(AuditWork::Allow(1024), channel().0));
         let allowance = written(&mut queue, now);
         assert!(allowance.batch.allowance == Some(1024) && allowance.batch.uses.is_empty());
         assert!(queue.takes_uses());
         queue.hold(allowance);
         assert!(!queue.takes_uses(), "the reserve is spent");
-        assert!(matches!(queue.next(now), Next::Wait(Some(_))));
-        assert!(matches!(queue.next(now + LOOK_FOR_ROOM), Next::LookForRoom));
+        assert!(matches!(queue.next(now), NextAction::Wait(Some(_))));
+        assert!(matches!(queue.next(now + LOOK_FOR_ROOM), NextAction::LookForRoom));
 
         queue.found_room();
         assert_eq!(written(&mut queue, now).batch.allowance, Some(1024));
         assert!(queue.is_full());
         assert_eq!(written(&mut queue, now).batch.uses, [[1]]);
         assert!(!queue.is_full());
-        queue.push(Work::Flush(channel().0));
+        queue.push(DiskJob::Flush(channel().0));
         assert_eq!(written(&mut queue, now).batch.uses, [[2]]);
     }
 
     #[test]
     fn keys_are_refused_before_their_records_would_block() {
-        let queue = queue([Work::Uses(vec![0; AUDIT_QUEUE_BYTES_MAX / 2])]);
+        let queue = queue([DiskJob::Uses(vec![0; AUDIT_QUEUE_BYTES_MAX / 2])]);
         assert!(!queue.takes_uses() && queue.has_room_for(1 << 20));
     }
 }

@@ -4,22 +4,22 @@ use std::mem::take;
 
 use openraft::storage::LogFlushed;
 use strongroom_store::audit::ChangeRecord;
-use strongroom_store::{Applied, LogRow, Position};
+use strongroom_store::{AppliedEntry, LogPosition, LogRow};
 use tokio::sync::oneshot;
 
-use super::{AuditWork, Incoming, Installed};
-use crate::disk::{Batch, SnapshotSource};
+use super::{AuditWork, IncomingSnapshot, InstalledSnapshot};
+use crate::disk::{SnapshotSource, WriteBatch};
 use crate::raft::TypeConfig;
 
 /// A piece of disk work.
-pub(super) enum Work {
+pub(super) enum DiskJob {
     Truncate(u64, oneshot::Sender<()>),
     Append(Vec<LogRow>, LogFlushed<TypeConfig>),
     Vote(Vec<u8>, oneshot::Sender<()>),
-    Committed(Position),
+    Committed(LogPosition),
     Applied {
-        entries: Vec<Applied>,
-        to: Position,
+        entries: Vec<AppliedEntry>,
+        to: LogPosition,
         members: Option<Vec<u8>>,
         bytes: usize,
     },
@@ -27,14 +27,14 @@ pub(super) enum Work {
     Event(Box<ChangeRecord>),
     /// An audit command, and its waiting caller.
     Audit(AuditWork, oneshot::Sender<()>),
-    Purge(Position),
+    Purge(LogPosition),
     /// Waits until all earlier work is on disk.
     Flush(oneshot::Sender<()>),
     Snapshot(oneshot::Sender<Option<SnapshotSource>>),
-    Install(Position, Incoming, oneshot::Sender<Installed>),
+    Install(LogPosition, IncomingSnapshot, oneshot::Sender<InstalledSnapshot>),
 }
 
-impl Work {
+impl DiskJob {
     /// Whether it writes the log or the vote, which a caller waits for.
     pub(super) fn is_of_log(&self) -> bool {
         matches!(self, Self::Truncate(..) | Self::Append(..) | Self::Vote(..))
@@ -49,15 +49,15 @@ impl Work {
 /// One transaction, and the callers that wait for it.
 #[derive(Default)]
 pub(super) struct Transaction {
-    pub(super) batch: Batch,
+    pub(super) batch: WriteBatch,
     /// The log may forget up to here when that is applied on disk.
-    pub(super) purge_to: Option<Position>,
+    pub(super) purge_to: Option<LogPosition>,
     /// Whether the batch has anything.
     pub(super) written: bool,
     /// It may use the reserve of a full disk.
     pub(super) essential: bool,
     /// Work that needs the disk for itself.
-    pub(super) alone: Option<Work>,
+    pub(super) alone: Option<DiskJob>,
     flushed: Vec<LogFlushed<TypeConfig>>,
     /// These wait for the log, the vote or the allowance.
     done: Vec<oneshot::Sender<()>>,
@@ -69,51 +69,53 @@ pub(super) struct Transaction {
 
 impl Transaction {
     /// Gives the work back if it has to wait for the next transaction.
-    pub(super) fn add(&mut self, work: Work) -> Option<Work> {
+    pub(super) fn add(&mut self, work: DiskJob) -> Option<DiskJob> {
         match work {
             // A transaction truncates before it appends.
-            Work::Truncate(from, done) => {
+            DiskJob::Truncate(from, done) => {
                 if self.written {
-                    return Some(Work::Truncate(from, done));
+                    return Some(DiskJob::Truncate(from, done));
                 }
                 self.batch.truncate_from = Some(from);
                 self.done.push(done);
             }
-            Work::Append(rows, flushed) => {
+            DiskJob::Append(rows, flushed) => {
                 self.batch.append.extend(rows);
                 self.flushed.push(flushed);
             }
-            Work::Vote(vote, done) => {
+            DiskJob::Vote(vote, done) => {
                 self.batch.vote = Some(vote);
                 self.done.push(done);
             }
-            Work::Committed(position) => self.batch.committed = Some(position),
-            Work::Applied { entries, to, members, bytes: _ } => {
+            DiskJob::Committed(position) => self.batch.committed = Some(position),
+            DiskJob::Applied { entries, to, members, bytes: _ } => {
                 self.batch.applied.extend(entries);
                 let before = self.batch.applied_to.take().and_then(|(_, members)| members);
                 self.batch.applied_to = Some((to, members.or(before)));
             }
-            Work::Uses(block) => self.batch.uses.push(block),
-            Work::Event(event) => self.batch.events.push(*event),
-            Work::Audit(AuditWork::Allow(uses_max), done) => {
+            DiskJob::Uses(block) => self.batch.uses.push(block),
+            DiskJob::Event(event) => self.batch.events.push(*event),
+            DiskJob::Audit(AuditWork::Allow(uses_max), done) => {
                 self.batch.allowance = Some(uses_max);
                 self.done.push(done);
             }
-            Work::Audit(AuditWork::Sign(time_ms), done) => {
+            DiskJob::Audit(AuditWork::Sign(time_ms), done) => {
                 self.batch.checkpoint_ms = Some(time_ms);
                 self.audited.push(done);
             }
-            Work::Audit(AuditWork::Prune(_), _) if self.batch.prune.is_some() => return Some(work),
-            Work::Audit(AuditWork::Prune(prune), done) => {
+            DiskJob::Audit(AuditWork::Prune(_), _) if self.batch.prune.is_some() => {
+                return Some(work);
+            }
+            DiskJob::Audit(AuditWork::Prune(prune), done) => {
                 self.batch.prune = Some(prune);
                 self.audited.push(done);
             }
-            Work::Purge(to) => self.purge_to = Some(to),
-            Work::Flush(done) => {
+            DiskJob::Purge(to) => self.purge_to = Some(to),
+            DiskJob::Flush(done) => {
                 self.all_done.push(done);
                 return None;
             }
-            Work::Snapshot(_) | Work::Install(..) => {
+            DiskJob::Snapshot(_) | DiskJob::Install(..) => {
                 if self.written {
                     return Some(work);
                 }
@@ -133,12 +135,12 @@ impl Transaction {
         if self.flushed.is_empty() && self.done.is_empty() {
             return None;
         }
-        let batch = Batch {
+        let batch = WriteBatch {
             truncate_from: self.batch.truncate_from.take(),
             append: take(&mut self.batch.append),
             vote: self.batch.vote.take(),
             allowance: self.batch.allowance.take(),
-            ..Batch::default()
+            ..WriteBatch::default()
         };
         let (flushed, done) = (take(&mut self.flushed), take(&mut self.done));
         Some(Self { batch, flushed, done, written: true, essential: true, ..Self::default() })

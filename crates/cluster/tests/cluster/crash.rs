@@ -13,8 +13,8 @@ use std::sync::Mutex;
 
 use crate::alone::Alone;
 use crate::common::{Owner, blob_of, created, entry, new_key, set_up};
-use strongroom_cluster::Options;
-use strongroom_store::Folder;
+use strongroom_cluster::NodeOptions;
+use strongroom_store::DataDirectory;
 use strongroom_vault::{Command, Handle, LoginId, Outcome, Replicator, UserId};
 
 const FOLDER: &str = "STRONGROOM_TEST_FOLDER";
@@ -25,9 +25,9 @@ const THREADS: usize = 4;
 const SIGABRT: i32 = 6;
 
 fn start(path: &Path) -> Alone {
-    let folder = Folder::open(path).unwrap();
+    let folder = DataDirectory::open(path).unwrap();
     let secrets = crate::common::secrets(&folder);
-    Alone::open(folder, secrets, Options::default()).unwrap()
+    Alone::open(folder, secrets, NodeOptions::default()).unwrap()
 }
 
 /// In a process that [`writer`] started, writes until the process dies. Otherwise returns at once.

@@ -6,22 +6,22 @@ use std::sync::{Arc, Barrier, Mutex};
 
 use crate::alone::Alone;
 use crate::common::{CANARY, Owner, blob_of, created, entry, new_key, new_object, set_up};
-use strongroom_cluster::{Error, Options};
-use strongroom_store::audit::{ActorKind, ChangeRecord, Kind, Record};
-use strongroom_store::{Folder, Secrets, Store};
+use strongroom_cluster::{Error, NodeOptions};
+use strongroom_store::audit::{ActorKind, ChangeRecord, Record, RecordKind};
+use strongroom_store::{DataDirectory, RootSecrets, Store};
 use strongroom_vault::limits::{BLOB_BYTES_MAX, ENTRY_BYTES_MAX};
 use strongroom_vault::{
-    Actor, ClientId, Command, Committed, Entry, Handle, Outcome, ReplicationError, Replicator,
+    Actor, ClientId, Command, CommittedEntry, Entry, Handle, Outcome, ReplicationError, Replicator,
     Role, State,
 };
 use tempfile::TempDir;
 
 fn start(path: &Path) -> Alone {
-    start_with(path, Options::default())
+    start_with(path, NodeOptions::default())
 }
 
-fn start_with(path: &Path, options: Options) -> Alone {
-    let folder = Folder::open(path).unwrap();
+fn start_with(path: &Path, options: NodeOptions) -> Alone {
+    let folder = DataDirectory::open(path).unwrap();
     let secrets = crate::common::secrets(&folder);
     Alone::open(folder, secrets, options).unwrap()
 }
@@ -35,7 +35,7 @@ fn create(voter: &Alone, owner: Owner, label: &str) -> Handle {
 }
 
 /// A running HSM with a user.
-fn running(options: Options) -> (TempDir, PathBuf, Alone, Owner) {
+fn running(options: NodeOptions) -> (TempDir, PathBuf, Alone, Owner) {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("hsm");
     let voter = start_with(&path, options);
@@ -44,8 +44,8 @@ fn running(options: Options) -> (TempDir, PathBuf, Alone, Owner) {
 }
 
 /// The store of an HSM that does not run.
-fn stopped(path: &Path) -> (Store, State, Arc<Secrets>) {
-    let folder = Folder::open(path).unwrap();
+fn stopped(path: &Path) -> (Store, State, Arc<RootSecrets>) {
+    let folder = DataDirectory::open(path).unwrap();
     let secrets = crate::common::secrets(&folder);
     let (store, state, _) = Store::open(folder, secrets.clone()).unwrap();
     (store, state, secrets)
@@ -75,7 +75,7 @@ fn create_from_threads(voter: &Alone, owner: Owner, threads: usize, each: usize)
 
 #[test]
 fn many_threads_share_transactions_and_see_what_they_wrote() {
-    let (_root, path, voter, owner) = running(Options::default());
+    let (_root, path, voter, owner) = running(NodeOptions::default());
     let before = voter.counters();
     create_from_threads(&voter, owner, 16, 63);
     let after = voter.counters();
@@ -90,7 +90,7 @@ fn many_threads_share_transactions_and_see_what_they_wrote() {
 
 #[test]
 fn a_cut_log_keeps_the_state() {
-    let options = Options { log_entries_kept: 100, ..Options::default() };
+    let options = NodeOptions { log_entries_kept: 100, ..NodeOptions::default() };
     let (_root, path, voter, owner) = running(options);
     create_from_threads(&voter, owner, 8, 200);
     let digest = voter.state().read().digest();
@@ -106,7 +106,7 @@ fn a_cut_log_keeps_the_state() {
 
 #[test]
 fn a_retry_after_a_restart_gets_the_first_answer() {
-    let (_root, path, voter, owner) = running(Options::default());
+    let (_root, path, voter, owner) = running(NodeOptions::default());
     let client = ClientId([9; 16]);
     let request = || Entry { client, sequence: 5, ..entry(owner.actor(), new_key(owner, "once")) };
     let first = voter.propose(request()).unwrap();
@@ -121,10 +121,11 @@ fn a_retry_after_a_restart_gets_the_first_answer() {
 #[test]
 fn the_leader_stamps_time_and_time_never_goes_back() {
     let clock = Arc::new(|| 2_000_000_000_000);
-    let (_root, path, voter, _) = running(Options { clock, ..Options::default() });
+    let (_root, path, voter, _) = running(NodeOptions { clock, ..NodeOptions::default() });
     assert_eq!(voter.state().read().time_ms(), 2_000_000_000_000);
     voter.stop();
-    let earlier = start_with(&path, Options { clock: Arc::new(|| 1), ..Options::default() });
+    let earlier =
+        start_with(&path, NodeOptions { clock: Arc::new(|| 1), ..NodeOptions::default() });
     let close = Command::CloseLogins { logins: Vec::new() };
     apply(&earlier, Entry { time_ms: u64::MAX, ..entry(Actor::System, close) });
     assert_eq!(earlier.state().read().time_ms(), 2_000_000_000_000);
@@ -132,11 +133,11 @@ fn the_leader_stamps_time_and_time_never_goes_back() {
 
 #[test]
 fn after_a_stop_nothing_is_taken_and_the_folder_is_free() {
-    let (_root, path, voter, owner) = running(Options::default());
+    let (_root, path, voter, owner) = running(NodeOptions::default());
     let object = new_object(owner, "one");
     let id = object.id;
     apply(&voter, entry(owner.actor(), Command::CreateObjects { objects: vec![object] }));
-    assert!(matches!(Folder::open(&path), Err(strongroom_store::Error::InUse(_))));
+    assert!(matches!(DataDirectory::open(&path), Err(strongroom_store::Error::InUse(_))));
     voter.stop();
     voter.stop();
     let late = voter.propose(entry(owner.actor(), new_key(owner, "two")));
@@ -150,9 +151,9 @@ fn after_a_stop_nothing_is_taken_and_the_folder_is_free() {
 
 #[test]
 fn a_stop_finishes_what_waits() {
-    let (_root, path, voter, owner) = running(Options::default());
+    let (_root, path, voter, owner) = running(NodeOptions::default());
     voter.append_use_records(b"last uses".to_vec()).unwrap();
-    let answers: Vec<Result<Committed, ReplicationError>> = std::thread::scope(|scope| {
+    let answers: Vec<Result<CommittedEntry, ReplicationError>> = std::thread::scope(|scope| {
         let proposers: Vec<_> = (0..8)
             .map(|n| {
                 let voter = &voter;
@@ -178,7 +179,7 @@ fn records(store: &Store) -> Vec<Record> {
 
 #[test]
 fn every_change_is_recorded_with_who_what_and_result() {
-    let (_root, path, voter, owner) = running(Options::default());
+    let (_root, path, voter, owner) = running(NodeOptions::default());
     let handle = create(&voter, owner, "one");
     let delete = Command::DeleteUser { name: "nobody".into(), role: Role::CryptoUser };
     let refused = voter.propose(entry(owner.actor(), delete)).unwrap().result.unwrap_err();
@@ -189,7 +190,7 @@ fn every_change_is_recorded_with_who_what_and_result() {
     let (store, state, _) = stopped(&path);
     let changes: Vec<ChangeRecord> = records(&store)
         .iter()
-        .filter(|record| record.kind == Kind::Change)
+        .filter(|record| record.kind == RecordKind::Change)
         .map(|record| prost::Message::decode(record.body.as_slice()).unwrap())
         .collect();
     let indexes: Vec<_> = changes.iter().map(|change| change.index).collect();
@@ -217,7 +218,7 @@ fn every_change_is_recorded_with_who_what_and_result() {
 
 #[test]
 fn uses_of_keys_are_recorded_without_waiting() {
-    let (_root, path, voter, owner) = running(Options::default());
+    let (_root, path, voter, owner) = running(NodeOptions::default());
     voter.append_use_records(b"uses 1".to_vec()).unwrap();
     voter.append_use_records(b"uses 2".to_vec()).unwrap();
     // They go with the next transaction, and without one when they are due.
@@ -225,7 +226,7 @@ fn uses_of_keys_are_recorded_without_waiting() {
     voter.stop();
     let (store, _, _) = stopped(&path);
     let uses: Vec<_> =
-        records(&store).into_iter().filter(|record| record.kind == Kind::Uses).collect();
+        records(&store).into_iter().filter(|record| record.kind == RecordKind::Uses).collect();
     assert_eq!(
         uses.iter().map(|record| record.body.as_slice()).collect::<Vec<_>>(),
         [b"uses 1", b"uses 2"]
@@ -241,7 +242,7 @@ fn a_failed_commit_is_fatal_and_nobody_hears_of_success() {
         FATAL.store(true, Ordering::SeqCst);
         told.lock().unwrap().push(error.to_string());
     });
-    let (_root, path, voter, owner) = running(Options { fatal, ..Options::default() });
+    let (_root, path, voter, owner) = running(NodeOptions { fatal, ..NodeOptions::default() });
     create(&voter, owner, "one");
     let digest = voter.state().read().digest();
     let durable = voter.state().durable();
@@ -265,7 +266,7 @@ fn a_failed_commit_is_fatal_and_nobody_hears_of_success() {
 
 #[test]
 fn an_entry_that_no_log_may_hold_is_not_taken() {
-    let (_root, _path, voter, owner) = running(Options::default());
+    let (_root, _path, voter, owner) = running(NodeOptions::default());
     let mut objects = Vec::new();
     for n in 0..ENTRY_BYTES_MAX / BLOB_BYTES_MAX + 1 {
         let mut object = new_object(owner, &n.to_string());

@@ -2,16 +2,16 @@
 
 use crate::alone::Alone;
 use crate::common::{entry, new_key, set_up};
-use strongroom_cluster::Options;
-use strongroom_store::Folder;
+use strongroom_cluster::NodeOptions;
+use strongroom_store::DataDirectory;
 use strongroom_vault::Replicator;
 
 #[test]
 fn sixteen_threads_share_fsyncs() {
     let root = tempfile::tempdir().unwrap();
-    let folder = Folder::open(&root.path().join("hsm")).unwrap();
+    let folder = DataDirectory::open(&root.path().join("hsm")).unwrap();
     let secrets = crate::common::secrets(&folder);
-    let node = Alone::open(folder, secrets, Options::default()).unwrap();
+    let node = Alone::open(folder, secrets, NodeOptions::default()).unwrap();
     let owner = set_up(|entry| node.propose(entry).unwrap().result.unwrap());
     let before = node.counters();
     let started = std::time::Instant::now();

@@ -4,28 +4,28 @@ use maud::{Markup, html};
 use strongroom_files::hex;
 use strongroom_wire::message::{JoinPolicy, JoinRequestInfo};
 
-use crate::inspector::{Sample, Tone};
+use crate::inspector::{HsmSample, StatusLevel};
 use crate::reply::Result;
 use crate::shapes::Cluster;
-use crate::view::layout::{Page, Section};
+use crate::view::layout::{NavigationItem, Page};
 use crate::view::widgets::{badge, banner, commands, fingerprint, heading};
-use crate::visit::Visit;
+use crate::visit::RequestContext;
 
-pub(super) fn page(visit: &Visit<'_>) -> Result<Page> {
+pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
     let cards: Vec<_> =
         visit.clusters()?.iter().flat_map(|cluster| waiting_hsms(visit, cluster)).collect();
     let body = html! {
         (heading("Approvals", "You approve in a terminal, because the console has no HSM user's login."))
         @if cards.is_empty() {
-            (banner(Tone::Good, "No HSM waits to join", "A new HSM appears here if it needs the owner's or the admins' approval."))
+            (banner(StatusLevel::Good, "No HSM waits to join", "A new HSM appears here if it needs the owner's or the admins' approval."))
         }
         @for card in cards { (card) }
         (quorum_tokens())
     };
-    Ok(Page::live(Section::Approvals, "Approvals", body))
+    Ok(Page::live(NavigationItem::Approvals, "Approvals", body))
 }
 
-fn waiting_hsms(visit: &Visit<'_>, cluster: &Cluster) -> Vec<Markup> {
+fn waiting_hsms(visit: &RequestContext<'_>, cluster: &Cluster) -> Vec<Markup> {
     let health = visit.health(cluster);
     let Some((status, rule)) =
         health.status().and_then(|status| Some((status, status.join_policy?)))
@@ -41,7 +41,7 @@ fn waiting_hsms(visit: &Visit<'_>, cluster: &Cluster) -> Vec<Markup> {
             .collect(),
         JoinPolicy::Owner => {
             let how = by_owner(visit, cluster);
-            let card = |it: &Sample| {
+            let card = |it: &HsmSample| {
                 card(cluster, &it.status.hsm_id, &it.fingerprint, "Needs the owner", &how)
             };
             health.newcomers().map(card).collect()
@@ -52,7 +52,7 @@ fn waiting_hsms(visit: &Visit<'_>, cluster: &Cluster) -> Vec<Markup> {
 fn card(cluster: &Cluster, hsm_id: &str, device_key: &[u8], state: &str, how: &Markup) -> Markup {
     html! {
         section.card.stack id={ "join-" (hex(device_key)) } {
-            div.spread { h2 { (hsm_id) " waits to join " (cluster.name()) } (badge(Tone::Warning, state)) }
+            div.spread { h2 { (hsm_id) " waits to join " (cluster.name()) } (badge(StatusLevel::Warning, state)) }
             p { "It will get all keys. First compare this fingerprint with the one in the HSM's log, on its host:" }
             (fingerprint(device_key))
             (how)
@@ -61,7 +61,7 @@ fn card(cluster: &Cluster, hsm_id: &str, device_key: &[u8], state: &str, how: &M
 }
 
 fn by_admins(
-    visit: &Visit<'_>,
+    visit: &RequestContext<'_>,
     cluster: &Cluster,
     request: &JoinRequestInfo,
     needed: u32,
@@ -76,7 +76,7 @@ fn by_admins(
     card(cluster, &request.hsm_id, &request.fingerprint, &state, &how)
 }
 
-fn by_owner(visit: &Visit<'_>, cluster: &Cluster) -> Markup {
+fn by_owner(visit: &RequestContext<'_>, cluster: &Cluster) -> Markup {
     html! {
         p {
             "Then run this in the folder with " code { "customerCA.key" } ". It enrols the control plane's machine for a year. \

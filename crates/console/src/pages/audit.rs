@@ -10,26 +10,26 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 use strongroom_aws::encoding::percent;
 
-use super::records::{self, BATCH, Batch, Record};
+use super::records::{self, BATCH, EventPage, EventRow};
 use crate::api::Service;
-use crate::inspector::{ClusterFolder, Tone};
-use crate::reply::{Download, Problem, Result};
+use crate::inspector::{ClusterFolder, StatusLevel};
+use crate::reply::{Download, PageError, Result};
 use crate::shapes::Cluster;
-use crate::view::layout::{Page, Section};
+use crate::view::layout::{NavigationItem, Page};
 use crate::view::text;
 use crate::view::widgets::{badge, commands, heading, waiting};
-use crate::visit::Visit;
+use crate::visit::RequestContext;
 
 const VERIFIER: &str = "audit-verify.py";
 const CUSTOMER_CA: &str = "customerCA.crt";
 
-pub(super) fn page(visit: &Visit<'_>) -> Result<Page> {
+pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
     let clusters = visit.clusters()?;
     let title =
         heading("Audit", "Each HSM logs every change and every use of a key, and signs its log.");
     let Some((cluster, hsm_id)) = chosen(visit, &clusters) else {
         return Ok(Page::still(
-            Section::Audit,
+            NavigationItem::Audit,
             "Audit",
             html! { (title) p.card.empty { "There is no HSM to show a log of." } },
         ));
@@ -55,17 +55,17 @@ pub(super) fn page(visit: &Visit<'_>) -> Result<Page> {
         (records::list(visit, "/audit.csv", &filter, |token| fetch(visit, cluster, hsm_id, token))?)
     };
     // Otherwise the list stands still, so that you can read it.
-    Ok(Page { is_live: is_verifying, ..Page::still(Section::Audit, "Audit", body) })
+    Ok(Page { is_live: is_verifying, ..Page::still(NavigationItem::Audit, "Audit", body) })
 }
 
-pub(super) fn csv(visit: &Visit<'_>) -> Result<Download> {
+pub(super) fn csv(visit: &RequestContext<'_>) -> Result<Download> {
     let clusters = visit.clusters()?;
-    let (cluster, hsm_id) = chosen(visit, &clusters).ok_or_else(|| Problem::not_found("HSM"))?;
+    let (cluster, hsm_id) = chosen(visit, &clusters).ok_or_else(|| PageError::not_found("HSM"))?;
     records::export(visit, &format!("{hsm_id}.csv"), |token| fetch(visit, cluster, hsm_id, token))
 }
 
 /// One of the files that the page lists. The name is only compared, and never becomes a path.
-pub(super) fn file(visit: &Visit<'_>, cluster: &Cluster, name: &str) -> Result<Download> {
+pub(super) fn file(visit: &RequestContext<'_>, cluster: &Cluster, name: &str) -> Result<Download> {
     let folder = visit.folder(cluster);
     let path = match name {
         VERIFIER => {
@@ -81,9 +81,9 @@ pub(super) fn file(visit: &Visit<'_>, cluster: &Cluster, name: &str) -> Result<D
             .find(|export| percent(&export.name, b"") == name)
             .map(|export| &export.path),
     };
-    let file =
-        File::open(path.ok_or_else(|| Problem::not_found("file"))?).map_err(Problem::internal)?;
-    let bytes = file.metadata().map_err(Problem::internal)?.len();
+    let file = File::open(path.ok_or_else(|| PageError::not_found("file"))?)
+        .map_err(PageError::internal)?;
+    let bytes = file.metadata().map_err(PageError::internal)?.len();
     Ok(Download { name: name.to_owned(), bytes, content: Box::new(file) })
 }
 
@@ -91,11 +91,14 @@ pub(super) fn file(visit: &Visit<'_>, cluster: &Cluster, name: &str) -> Result<D
 fn customer_ca(folder: &ClusterFolder) -> Result<Download> {
     let pem =
         strongroom_files::read(&folder.customer_ca, strongroom_files::pem::strict_certificates);
-    Ok(Download::text(CUSTOMER_CA, pem.map_err(|_| Problem::not_found("certificate"))?))
+    Ok(Download::text(CUSTOMER_CA, pem.map_err(|_| PageError::not_found("certificate"))?))
 }
 
 /// The HSM that the query names, or the first if it names none.
-fn chosen<'a>(visit: &Visit<'_>, clusters: &'a [Cluster]) -> Option<(&'a Cluster, &'a str)> {
+fn chosen<'a>(
+    visit: &RequestContext<'_>,
+    clusters: &'a [Cluster],
+) -> Option<(&'a Cluster, &'a str)> {
     let mut hsms = clusters
         .iter()
         .flat_map(|cluster| cluster.hsms.iter().map(move |hsm| (cluster, hsm.id.as_str())));
@@ -103,7 +106,7 @@ fn chosen<'a>(visit: &Visit<'_>, clusters: &'a [Cluster]) -> Option<(&'a Cluster
 }
 
 /// The card of signed logs, and whether one is still being verified.
-fn exports(visit: &Visit<'_>, cluster: &Cluster) -> (Markup, bool) {
+fn exports(visit: &RequestContext<'_>, cluster: &Cluster) -> (Markup, bool) {
     let folder = visit.folder(cluster);
     let verifications: Vec<_> =
         folder.exports.iter().map(|export| visit.verification(cluster, export)).collect();
@@ -116,9 +119,9 @@ fn exports(visit: &Visit<'_>, cluster: &Cluster) -> (Markup, bool) {
                     span { (link(&export.name)) " " small { (text::bytes(export.bytes)) } }
                     @match verification {
                         None => (waiting("Verifying…")),
-                        Some(Err(fault)) => (badge(Tone::Bad, html! { "Not valid: " (fault) })),
+                        Some(Err(fault)) => (badge(StatusLevel::Bad, html! { "Not valid: " (fault) })),
                         Some(Ok(verified)) => div {
-                            (badge(Tone::Good, html! {
+                            (badge(StatusLevel::Good, html! {
                                 "Verified up to record " (text::number(verified.last)) ", " (text::time(verified.time)) " UTC"
                             }))
                             @for remark in &verified.remarks { p.hint { (remark) } }
@@ -127,7 +130,7 @@ fn exports(visit: &Visit<'_>, cluster: &Cluster) -> (Markup, bool) {
                 }
             }
             @if folder.exports.is_empty() {
-                p { (badge(Tone::Neutral, "Nothing is verified yet.")) }
+                p { (badge(StatusLevel::Neutral, "Nothing is verified yet.")) }
                 (how_to_share(&folder))
             } @else {
                 p {
@@ -157,22 +160,27 @@ fn how_to_share(folder: &ClusterFolder) -> Markup {
     }
 }
 
-fn fetch(visit: &Visit<'_>, cluster: &Cluster, hsm_id: &str, token: Option<&str>) -> Result<Batch> {
+fn fetch(
+    visit: &RequestContext<'_>,
+    cluster: &Cluster,
+    hsm_id: &str,
+    token: Option<&str>,
+) -> Result<EventPage> {
     let group = format!("/aws/cloudhsm/{}", cluster.id);
     let input = json!({ "logGroupName": group, "logStreamName": hsm_id, "limit": BATCH, "nextToken": token });
     let found: Value = match visit.call(Service::Logs, "GetLogEvents", &input) {
         // A new HSM has no stream for some seconds.
-        Err(problem) if problem.status == StatusCode::NOT_FOUND => return Ok(Batch::default()),
+        Err(problem) if problem.status == StatusCode::NOT_FOUND => return Ok(EventPage::default()),
         found => found?,
     };
     let records: Vec<_> =
         found["events"].as_array().into_iter().flatten().rev().map(record).collect();
     let older = found["nextBackwardToken"].as_str().filter(|_| records.len() == BATCH);
-    Ok(Batch { records, older: older.map(str::to_owned) })
+    Ok(EventPage { records, older: older.map(str::to_owned) })
 }
 
 /// Reads CloudHSM's text form, whose lines are `Name : value`.
-fn record(event: &Value) -> Record {
+fn record(event: &Value) -> EventRow {
     let text = event["message"].as_str().unwrap_or_default().trim_end();
     let field =
         |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(" : "));
@@ -183,7 +191,7 @@ fn record(event: &Value) -> Record {
         _ => (None, field("User Name")),
     };
     let key = field("Priv/Secret Key Handle").map(|handle| format!("key {handle}"));
-    Record {
+    EventRow {
         time: event["timestamp"].as_u64().unwrap_or_default() / 1000,
         what: opcode.to_owned(),
         user: actor.unwrap_or_default().to_owned(),

@@ -3,18 +3,18 @@
 use maud::{Markup, html};
 use serde_json::json;
 
-use crate::inspector::{Drill, Tone};
-use crate::reply::{Problem, Result};
+use crate::inspector::{DrillResult, StatusLevel};
+use crate::reply::{PageError, Result};
 use crate::shapes::{Backup, Cluster};
-use crate::view::layout::{Page, Section};
+use crate::view::layout::{NavigationItem, Page};
 use crate::view::widgets::{badge, banner, commands, fact, heading, waiting};
 use crate::view::{forms, text};
-use crate::visit::Visit;
+use crate::visit::RequestContext;
 
 /// A drill that is older than this shows red.
 const DRILL_DAYS: u64 = 30;
 
-pub(super) fn list(visit: &Visit<'_>) -> Result<Page> {
+pub(super) fn list(visit: &RequestContext<'_>) -> Result<Page> {
     let clusters = visit.clusters()?;
     let listed = visit.backups(&json!({ "NextToken": visit.query.filled("older") }))?;
     let body = html! {
@@ -22,7 +22,7 @@ pub(super) fn list(visit: &Visit<'_>) -> Result<Page> {
         @if visit.catalogue().makes_backups {
             div.columns { @for cluster in clusters.iter().filter(|cluster| !cluster.needs_setup()) { (summary(visit, cluster)?) } }
         } @else {
-            (banner(Tone::Bad, "This region makes no backups", "Ask the operator to add “backups” to the region file."))
+            (banner(StatusLevel::Bad, "This region makes no backups", "Ask the operator to add “backups” to the region file."))
         }
         div.card.rows {
             div.row.titles aria-hidden="true" { @for column in ["Time (UTC)", "Backup", "Age", "Cluster", "State"] { span { (column) } } }
@@ -31,19 +31,19 @@ pub(super) fn list(visit: &Visit<'_>) -> Result<Page> {
         }
         @if let Some(token) = &listed.next_token { p { a.button href=(visit.query.link_with("older", token)) { "Older backups" } } }
     };
-    Ok(Page::live(Section::Backups, "Backups", body))
+    Ok(Page::live(NavigationItem::Backups, "Backups", body))
 }
 
-pub(super) fn page(visit: &Visit<'_>, id: &str) -> Result<Page> {
+pub(super) fn page(visit: &RequestContext<'_>, id: &str) -> Result<Page> {
     let found = visit.backups(&json!({ "Filters": { "backupIds": [id] } }))?.backups.pop();
-    let backup = found.ok_or_else(|| Problem::not_found("backup"))?;
+    let backup = found.ok_or_else(|| PageError::not_found("backup"))?;
     let body = html! {
         (heading(id, html! {
             "Made " (text::ago(backup.create_timestamp as u64, visit.now)) " from " (backup.cluster_id)
             @if let Some(region) = &backup.source_region { " in " (region) }
         }))
         @if let Some(end) = backup.delete_timestamp {
-            (banner(Tone::Warning, "This backup will be deleted", html! { "You can keep it until " (text::time(end as u64)) " UTC." }))
+            (banner(StatusLevel::Warning, "This backup will be deleted", html! { "You can keep it until " (text::time(end as u64)) " UTC." }))
             (forms::change(visit, "RestoreBackup", &[("backup", id)], html! { button.primary { "Keep this backup" } }))
         } @else if backup.state == "READY" {
             div.columns {
@@ -59,10 +59,10 @@ pub(super) fn page(visit: &Visit<'_>, id: &str) -> Result<Page> {
             (waiting("An HSM is writing this backup…"))
         }
     };
-    Ok(Page::live(Section::Backups, id, body))
+    Ok(Page::live(NavigationItem::Backups, id, body))
 }
 
-fn summary(visit: &Visit<'_>, cluster: &Cluster) -> Result<Markup> {
+fn summary(visit: &RequestContext<'_>, cluster: &Cluster) -> Result<Markup> {
     let input =
         json!({ "Filters": { "clusterIds": [cluster.id], "states": ["READY"] }, "MaxResults": 1 });
     let (newest, folder) = (visit.backups(&input)?.backups.pop(), visit.folder(cluster));
@@ -75,7 +75,7 @@ fn summary(visit: &Visit<'_>, cluster: &Cluster) -> Result<Markup> {
             dl.facts {
                 @match newest {
                     Some(backup) => (fact("Newest backup", text::ago(backup.create_timestamp as u64, visit.now))),
-                    None => (fact("Newest backup", badge(Tone::Bad, "None"))),
+                    None => (fact("Newest backup", badge(StatusLevel::Bad, "None"))),
                 }
                 (fact("Last drill", drill(folder.drill.as_ref(), visit.now)))
             }
@@ -87,15 +87,17 @@ fn summary(visit: &Visit<'_>, cluster: &Cluster) -> Result<Markup> {
     })
 }
 
-fn drill(drill: Option<&Drill>, now: u64) -> Markup {
-    let Some(Drill { time, failure }) = drill else { return badge(Tone::Bad, "Never") };
+fn drill(drill: Option<&DrillResult>, now: u64) -> Markup {
+    let Some(DrillResult { time, failure }) = drill else {
+        return badge(StatusLevel::Bad, "Never");
+    };
     let when = text::ago(*time, now);
     match failure {
-        Some(why) => badge(Tone::Bad, format!("Failed {when}: {why}")),
+        Some(why) => badge(StatusLevel::Bad, format!("Failed {when}: {why}")),
         None if now.saturating_sub(*time) > DRILL_DAYS * text::DAY_SECONDS => {
-            badge(Tone::Bad, format!("Overdue: {when}"))
+            badge(StatusLevel::Bad, format!("Overdue: {when}"))
         }
-        None => badge(Tone::Good, format!("Passed {when}")),
+        None => badge(StatusLevel::Good, format!("Passed {when}")),
     }
 }
 
@@ -108,15 +110,15 @@ fn row(backup: &Backup, clusters: &[Cluster], now: u64) -> Markup {
             span { (text::ago(backup.create_timestamp as u64, now)) }
             span.hint { (cluster.map_or(backup.cluster_id.as_str(), Cluster::name)) }
             @match backup.state.as_str() {
-                "READY" => (badge(Tone::Good, "Ready")),
-                "CREATE_IN_PROGRESS" => (badge(Tone::Neutral, "Writing")),
-                _ => (badge(Tone::Warning, "Deleting")),
+                "READY" => (badge(StatusLevel::Good, "Ready")),
+                "CREATE_IN_PROGRESS" => (badge(StatusLevel::Neutral, "Writing")),
+                _ => (badge(StatusLevel::Warning, "Deleting")),
             }
         }
     }
 }
 
-fn copy(visit: &Visit<'_>, id: &str) -> Markup {
+fn copy(visit: &RequestContext<'_>, id: &str) -> Markup {
     let regions = visit.catalogue().other_regions;
     html! {
         section.card.stack {

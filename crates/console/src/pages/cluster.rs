@@ -5,19 +5,19 @@ use std::collections::BTreeSet;
 use maud::{Markup, html};
 use strongroom_pki::Certificate;
 
-use crate::health::{Health, Node};
-use crate::inspector::{ClusterFolder, Silence, Tone};
+use crate::health::{ClusterView, NodeView};
+use crate::inspector::{ClusterFolder, SampleError, StatusLevel};
 use crate::shapes::Cluster;
 use crate::view::chart::{LATENCY, OPERATIONS};
-use crate::view::layout::{Page, Section};
+use crate::view::layout::{NavigationItem, Page};
 use crate::view::widgets::{badge, banner, commands, fact, heading};
 use crate::view::{forms, text};
-use crate::visit::Visit;
+use crate::visit::RequestContext;
 
 /// The control plane restarts a dead HSM within a second, which is easy to miss. Its tile says so for this long.
 const JUST_STARTED_SECONDS: u64 = 60;
 
-pub(super) fn page(visit: &Visit<'_>, cluster: &Cluster) -> Page {
+pub(super) fn page(visit: &RequestContext<'_>, cluster: &Cluster) -> Page {
     let (health, folder) = (visit.health(cluster), visit.folder(cluster));
     let (verdict, history) = (health.verdict(), health.history());
     let body = html! {
@@ -27,14 +27,14 @@ pub(super) fn page(visit: &Visit<'_>, cluster: &Cluster) -> Page {
             @for tag in cluster.tag_list.iter().filter(|tag| tag.key != "Name") { " · " (tag.key) ": " (tag.value) }
         }))
         @if cluster.needs_setup() {
-            (banner(Tone::Neutral, "Setup is not finished", html! {
+            (banner(StatusLevel::Neutral, "Setup is not finished", html! {
                 "Programs can't use this cluster yet. " a href={ (cluster.path()) "/setup" } { "Continue the setup" }
             }))
         } @else {
             (banner(verdict.tone, &verdict.headline, &verdict.detail))
         }
         @if health.awaits_approval() {
-            p #approval { (badge(Tone::Warning, html! { "An HSM waits to join. " a href="/approvals" { "Approve it" } })) }
+            p #approval { (badge(StatusLevel::Warning, html! { "An HSM waits to join. " a href="/approvals" { "Approve it" } })) }
         }
         (zones(visit, cluster, &health, &folder))
         div.columns {
@@ -48,10 +48,15 @@ pub(super) fn page(visit: &Visit<'_>, cluster: &Cluster) -> Page {
                 "This destroys the cluster's keys and users. Only a backup can bring them back."))
         }
     };
-    Page::live(Section::Clusters, cluster.name(), body)
+    Page::live(NavigationItem::Clusters, cluster.name(), body)
 }
 
-fn zones(visit: &Visit<'_>, cluster: &Cluster, health: &Health, folder: &ClusterFolder) -> Markup {
+fn zones(
+    visit: &RequestContext<'_>,
+    cluster: &Cluster,
+    health: &ClusterView,
+    folder: &ClusterFolder,
+) -> Markup {
     let in_use = health.nodes.iter().map(|node| &node.hsm.zone);
     let zones: BTreeSet<_> = cluster.subnet_mapping.keys().chain(in_use).collect();
     let can_grow = !folder.is_managed_by_up
@@ -74,7 +79,7 @@ fn zones(visit: &Visit<'_>, cluster: &Cluster, health: &Health, folder: &Cluster
     }
 }
 
-fn tile(cluster: &Cluster, node: &Node, now: u64) -> Markup {
+fn tile(cluster: &Cluster, node: &NodeView, now: u64) -> Markup {
     let (tone, condition) = node.condition();
     let status = node.sample().map(|sample| &sample.status);
     let figure = |value: Option<u64>| value.map_or_else(|| "–".to_owned(), text::number);
@@ -103,7 +108,7 @@ fn tile(cluster: &Cluster, node: &Node, now: u64) -> Markup {
     }
 }
 
-fn facts(health: &Health, folder: &ClusterFolder, now: u64) -> Markup {
+fn facts(health: &ClusterView, folder: &ClusterFolder, now: u64) -> Markup {
     let customer_ca =
         strongroom_files::read(&folder.customer_ca, strongroom_files::pem::certificate);
     html! {
@@ -124,14 +129,14 @@ fn expiry(name: &str, der: &[u8], now: u64) -> Markup {
     let Some(warning) = certificate.expiry_warning(now) else {
         return fact(name, format!("until {}", text::date(certificate.expires())));
     };
-    let tone = if certificate.expires() < now { Tone::Bad } else { Tone::Warning };
+    let tone = if certificate.expires() < now { StatusLevel::Bad } else { StatusLevel::Warning };
     fact(name, badge(tone, html! { (warning) ". Run " code { "strongroom renew" } }))
 }
 
-fn advice(health: &Health, folder: &ClusterFolder) -> Markup {
+fn advice(health: &ClusterView, folder: &ClusterFolder) -> Markup {
     let warnings = health.warnings();
     let is_any_down =
-        health.nodes.iter().any(|node| matches!(node.reading.sample, Err(Silence::Stopped)));
+        health.nodes.iter().any(|node| matches!(node.reading.sample, Err(SampleError::Stopped)));
     html! {
         @if folder.is_managed_by_up && is_any_down {
             section #restart .card.stack {

@@ -2,14 +2,14 @@
 
 use maud::html;
 
-use crate::inspector::Tone;
+use crate::inspector::StatusLevel;
 use crate::reply::Result;
-use crate::view::layout::{Page, Section};
+use crate::view::layout::{NavigationItem, Page};
 use crate::view::text::{counted, kind};
 use crate::view::widgets::{badge, heading};
-use crate::visit::Visit;
+use crate::visit::RequestContext;
 
-pub(super) fn page(visit: &Visit<'_>) -> Result<Page> {
+pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
     let clusters = visit.clusters()?;
     let body = html! {
         div.spread {
@@ -24,7 +24,7 @@ pub(super) fn page(visit: &Visit<'_>) -> Result<Page> {
                     p.hint { (counted(cluster.hsms.len() as u64, "HSM")) " · " (kind(&cluster.hsm_type, &cluster.mode)) }
                 }
                 @if cluster.needs_setup() {
-                    (badge(Tone::Neutral, "Setup is not finished"))
+                    (badge(StatusLevel::Neutral, "Setup is not finished"))
                 } @else {
                     @let verdict = visit.health(cluster).verdict();
                     (badge(verdict.tone, verdict.headline))
@@ -32,5 +32,5 @@ pub(super) fn page(visit: &Visit<'_>) -> Result<Page> {
             }
         }
     };
-    Ok(Page::live(Section::Clusters, "Clusters", body))
+    Ok(Page::live(NavigationItem::Clusters, "Clusters", body))
 }

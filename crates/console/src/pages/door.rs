@@ -3,7 +3,7 @@
 use hyper::StatusCode;
 use maud::{Markup, html};
 
-use crate::reply::Problem;
+use crate::reply::PageError;
 use crate::view::layout::bare;
 use crate::view::widgets::commands;
 
@@ -23,7 +23,7 @@ pub(crate) fn sign_in(code: Option<&str>) -> Markup {
     bare("Sign in", &content)
 }
 
-pub(crate) fn problem(problem: &Problem) -> Markup {
+pub(crate) fn problem(problem: &PageError) -> Markup {
     if problem.status == StatusCode::UNAUTHORIZED {
         return bare("Sign in", &html! { p { strong { (problem.message) } } (how_to_sign_in()) });
     }

@@ -3,15 +3,15 @@
 use maud::html;
 use serde_json::{Value, json};
 
-use super::records::{self, BATCH, Batch, Record};
+use super::records::{self, BATCH, EventPage, EventRow};
 use crate::api::Service;
 use crate::reply::{Download, Result};
 use crate::view::forms;
-use crate::view::layout::{Page, Section};
+use crate::view::layout::{NavigationItem, Page};
 use crate::view::widgets::heading;
-use crate::visit::Visit;
+use crate::visit::RequestContext;
 
-pub(super) fn page(visit: &Visit<'_>) -> Result<Page> {
+pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
     let filter = forms::select(
         "Show",
         "show",
@@ -22,14 +22,14 @@ pub(super) fn page(visit: &Visit<'_>) -> Result<Page> {
         (heading("Events", "Who did what to your clusters, backups and HSM users. Open a row to see its whole record."))
         (records::list(visit, "/events.csv", &filter, |token| fetch(visit, token))?)
     };
-    Ok(Page::still(Section::Events, "Events", body))
+    Ok(Page::still(NavigationItem::Events, "Events", body))
 }
 
-pub(super) fn csv(visit: &Visit<'_>) -> Result<Download> {
+pub(super) fn csv(visit: &RequestContext<'_>) -> Result<Download> {
     records::export(visit, "events.csv", |token| fetch(visit, token))
 }
 
-fn fetch(visit: &Visit<'_>, token: Option<&str>) -> Result<Batch> {
+fn fetch(visit: &RequestContext<'_>, token: Option<&str>) -> Result<EventPage> {
     let mut input = json!({ "MaxResults": BATCH, "NextToken": token });
     if visit.query.text("show") != "all" {
         input["LookupAttributes"] =
@@ -37,16 +37,16 @@ fn fetch(visit: &Visit<'_>, token: Option<&str>) -> Result<Batch> {
     }
     let found: Value = visit.call(Service::CloudTrail, "LookupEvents", &input)?;
     let records = found["Events"].as_array().into_iter().flatten().map(record).collect();
-    Ok(Batch { records, older: text(&found["NextToken"]) })
+    Ok(EventPage { records, older: text(&found["NextToken"]) })
 }
 
-fn record(event: &Value) -> Record {
+fn record(event: &Value) -> EventRow {
     let whole: Value = serde_json::from_str(event["CloudTrailEvent"].as_str().unwrap_or_default())
         .unwrap_or_default();
     let hsm_user =
         || text(&whole["serviceEventDetails"]["user"]["name"]).map(|name| name + " (HSM user)");
     let resources = event["Resources"].as_array().into_iter().flatten();
-    Record {
+    EventRow {
         time: event["EventTime"].as_f64().unwrap_or_default() as u64,
         what: text(&event["EventName"]).unwrap_or_default(),
         user: text(&event["Username"]).or_else(hsm_user).unwrap_or_default(),

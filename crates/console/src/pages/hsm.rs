@@ -2,23 +2,23 @@
 
 use maud::{Markup, html};
 
-use crate::health::Node;
-use crate::inspector::{Checkup, HostReport, Sample};
-use crate::reply::{Problem, Result};
+use crate::health::NodeView;
+use crate::inspector::{Diagnostics, HostReport, HsmSample};
+use crate::reply::{PageError, Result};
 use crate::shapes::Cluster;
 use crate::view::chart::{ERRORS, LATENCY, OPERATIONS, PROCESSOR};
-use crate::view::layout::{Page, Section};
+use crate::view::layout::{NavigationItem, Page};
 use crate::view::widgets::{badge, banner, fact, heading, waiting};
 use crate::view::{forms, text};
-use crate::visit::Visit;
+use crate::visit::RequestContext;
 
-pub(super) fn page(visit: &Visit<'_>, cluster: &Cluster, hsm_id: &str) -> Result<Page> {
+pub(super) fn page(visit: &RequestContext<'_>, cluster: &Cluster, hsm_id: &str) -> Result<Page> {
     let health = visit.health(cluster);
     let node = health
         .nodes
         .iter()
         .find(|node| node.hsm.id == hsm_id)
-        .ok_or_else(|| Problem::not_found("HSM"))?;
+        .ok_or_else(|| PageError::not_found("HSM"))?;
     let checkup = visit.checkup(cluster, &node.hsm);
     let report = checkup.as_ref().map(|(checkup, _)| &checkup.report);
     let (tone, condition) = node.condition();
@@ -65,10 +65,10 @@ pub(super) fn page(visit: &Visit<'_>, cluster: &Cluster, hsm_id: &str) -> Result
             (forms::delete(visit, "DeleteHsm", &[("cluster", &cluster.id), ("hsm", hsm_id)], hsm_id, consequence))
         }
     };
-    Ok(Page::live(Section::Clusters, hsm_id, body))
+    Ok(Page::live(NavigationItem::Clusters, hsm_id, body))
 }
 
-fn explanation(node: &Node) -> &str {
+fn explanation(node: &NodeView) -> &str {
     let trouble = node.sample().and_then(|sample| sample.trouble.as_deref());
     trouble.or(node.hsm.state_message.as_deref()).unwrap_or(match &node.member {
         _ if node.sample().is_none() => {
@@ -81,7 +81,7 @@ fn explanation(node: &Node) -> &str {
     })
 }
 
-fn details(Sample { status, load, .. }: &Sample) -> Markup {
+fn details(HsmSample { status, load, .. }: &HsmSample) -> Markup {
     html! {
         (fact("Version", status.release()))
         (fact("Running for", text::duration(status.uptime_seconds)))
@@ -99,7 +99,7 @@ fn share(used: u64, all: u64) -> String {
     format!("{} of {} used", text::bytes(used), text::bytes(all))
 }
 
-fn findings(checkup: &Checkup, when: &str) -> Markup {
+fn findings(checkup: &Diagnostics, when: &str) -> Markup {
     html! {
         @for finding in &checkup.findings {
             div.finding {

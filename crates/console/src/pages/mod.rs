@@ -11,19 +11,19 @@ mod hsm;
 mod records;
 mod setup;
 
-use crate::reply::{Download, Problem, Result};
+use crate::reply::{Download, PageError, Result};
 use crate::view::layout::Page;
-use crate::visit::Visit;
+use crate::visit::RequestContext;
 
 /// A path's target.
-pub(crate) enum Content {
+pub(crate) enum RouteTarget {
     Page(Page),
     Download(Download),
     Redirect(String),
 }
 
-pub(crate) fn route(visit: &Visit<'_>, path: &str) -> Result<Content> {
-    use Content::{Download, Page, Redirect};
+pub(crate) fn route(visit: &RequestContext<'_>, path: &str) -> Result<RouteTarget> {
+    use RouteTarget::{Download, Page, Redirect};
     let segments: Vec<_> = path.split('/').filter(|segment| !segment.is_empty()).collect();
     Ok(match segments[..] {
         [] => Redirect(home(visit)?),
@@ -41,12 +41,12 @@ pub(crate) fn route(visit: &Visit<'_>, path: &str) -> Result<Content> {
         ["backups"] => Page(backups::list(visit)?),
         ["backups", id] => Page(backups::page(visit, id)?),
         ["approvals"] => Page(approvals::page(visit)?),
-        _ => return Err(Problem::not_found("page")),
+        _ => return Err(PageError::not_found("page")),
     })
 }
 
 /// The most useful page to begin with.
-fn home(visit: &Visit<'_>) -> Result<String> {
+fn home(visit: &RequestContext<'_>) -> Result<String> {
     Ok(match &visit.clusters()?[..] {
         [] if visit.session.viewer.may_change => "/clusters/new".to_owned(),
         [only] => only.path(),

@@ -4,11 +4,11 @@ use maud::{Markup, html};
 use strongroom_files::escape;
 
 use crate::csv;
-use crate::inspector::Tone;
+use crate::inspector::StatusLevel;
 use crate::reply::{Download, Result};
 use crate::view::widgets::badge;
 use crate::view::{forms, text};
-use crate::visit::Visit;
+use crate::visit::RequestContext;
 
 /// The API gives at most this many events in a call.
 pub(super) const BATCH: usize = 50;
@@ -17,7 +17,7 @@ const SEARCHED_MAX: usize = 500;
 const EXPORTED_MAX: usize = 10_000;
 const COLUMNS: [&str; 5] = ["Time (UTC)", "What", "User", "About", "Result"];
 
-pub(super) struct Record {
+pub(super) struct EventRow {
     /// Seconds since 1970.
     pub(super) time: u64,
     pub(super) what: String,
@@ -30,20 +30,20 @@ pub(super) struct Record {
 
 /// Some records, and the token that leads to older ones.
 #[derive(Default)]
-pub(super) struct Batch {
-    pub(super) records: Vec<Record>,
+pub(super) struct EventPage {
+    pub(super) records: Vec<EventRow>,
     pub(super) older: Option<String>,
 }
 
 /// The search form with the page's own `filter`, and the records that fit. `fetch` gives the batch behind a token.
 pub(super) fn list(
-    visit: &Visit<'_>,
+    visit: &RequestContext<'_>,
     csv_path: &str,
     filter: &Markup,
-    fetch: impl Fn(Option<&str>) -> Result<Batch>,
+    fetch: impl Fn(Option<&str>) -> Result<EventPage>,
 ) -> Result<Markup> {
     let query = visit.query;
-    let Batch { records, older } = search(visit, BATCH, SEARCHED_MAX, fetch)?;
+    let EventPage { records, older } = search(visit, BATCH, SEARCHED_MAX, fetch)?;
     Ok(html! {
         form.filters role="search" {
             label { "Search" input type="search" name="search" value=(query.text("search")); }
@@ -64,13 +64,13 @@ pub(super) fn list(
 }
 
 pub(super) fn export(
-    visit: &Visit<'_>,
+    visit: &RequestContext<'_>,
     name: &str,
-    fetch: impl Fn(Option<&str>) -> Result<Batch>,
+    fetch: impl Fn(Option<&str>) -> Result<EventPage>,
 ) -> Result<Download> {
-    let Batch { records, older } = search(visit, EXPORTED_MAX, EXPORTED_MAX, fetch)?;
+    let EventPage { records, older } = search(visit, EXPORTED_MAX, EXPORTED_MAX, fetch)?;
     let mut file = csv::line(COLUMNS);
-    for Record { time, what, user, about, error, .. } in &records {
+    for EventRow { time, what, user, about, error, .. } in &records {
         file +=
             &csv::line([&text::time(*time), what, user, about, error.as_deref().unwrap_or("OK")]);
     }
@@ -88,20 +88,20 @@ pub(super) fn export(
 
 /// Fetches batches until `enough` records fit the query, or `read_max` were read.
 fn search(
-    visit: &Visit<'_>,
+    visit: &RequestContext<'_>,
     enough: usize,
     read_max: usize,
-    fetch: impl Fn(Option<&str>) -> Result<Batch>,
-) -> Result<Batch> {
+    fetch: impl Fn(Option<&str>) -> Result<EventPage>,
+) -> Result<EventPage> {
     let words = visit.query.text("search").to_lowercase();
     let only_refused = visit.query.text("result") == "refused";
-    let fits = |record: &Record| {
+    let fits = |record: &EventRow| {
         let text = record.text.to_lowercase();
         (record.error.is_some() || !only_refused)
             && words.split_whitespace().all(|word| text.contains(word))
     };
     let mut found =
-        Batch { records: Vec::new(), older: visit.query.filled("older").map(str::to_owned) };
+        EventPage { records: Vec::new(), older: visit.query.filled("older").map(str::to_owned) };
     for _ in 0..read_max / BATCH {
         let batch = fetch(found.older.as_deref())?;
         found.records.extend(batch.records.into_iter().filter(fits));
@@ -113,7 +113,7 @@ fn search(
     Ok(found)
 }
 
-fn row(record: &Record) -> Markup {
+fn row(record: &EventRow) -> Markup {
     html! {
         details {
             summary.row {
@@ -121,7 +121,7 @@ fn row(record: &Record) -> Markup {
                 strong { (record.what) }
                 span { (escape::line(&record.user)) }
                 span.hint { (escape::line(&record.about)) }
-                @if record.error.is_some() { (badge(Tone::Bad, "Refused")) } @else { (badge(Tone::Good, "OK")) }
+                @if record.error.is_some() { (badge(StatusLevel::Bad, "Refused")) } @else { (badge(StatusLevel::Good, "OK")) }
             }
             pre { (escape::lines(&record.text)) }
         }

@@ -6,17 +6,17 @@ use maud::{Markup, html};
 use strongroom_files::hex;
 use strongroom_wire::PORT_CLIENTS;
 
-use crate::health::Health;
-use crate::inspector::Tone;
-use crate::reply::{Download, Problem, Result};
+use crate::health::ClusterView;
+use crate::inspector::StatusLevel;
+use crate::reply::{Download, PageError, Result};
 use crate::shapes::{Cluster, Hsm};
 use crate::view::forms;
-use crate::view::layout::{Page, Section};
+use crate::view::layout::{NavigationItem, Page};
 use crate::view::widgets::{badge, banner, commands, fingerprint, heading, waiting};
-use crate::visit::Visit;
+use crate::visit::RequestContext;
 
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
-enum Step {
+enum SetupStep {
     Create,
     StartHsm,
     Compare,
@@ -26,52 +26,53 @@ enum Step {
     Finished,
 }
 
-const STEPS: [(Step, &str); 6] = [
-    (Step::Create, "Create the cluster"),
-    (Step::StartHsm, "Start its first HSM"),
-    (Step::Compare, "Compare the fingerprint"),
-    (Step::Certify, "Sign the request, and upload the certificate"),
-    (Step::Activate, "Activate the cluster"),
-    (Step::Use, "Make a first signature"),
+const STEPS: [(SetupStep, &str); 6] = [
+    (SetupStep::Create, "Create the cluster"),
+    (SetupStep::StartHsm, "Start its first HSM"),
+    (SetupStep::Compare, "Compare the fingerprint"),
+    (SetupStep::Certify, "Sign the request, and upload the certificate"),
+    (SetupStep::Activate, "Activate the cluster"),
+    (SetupStep::Use, "Make a first signature"),
 ];
 
-pub(super) fn first_page(visit: &Visit<'_>) -> Page {
+pub(super) fn first_page(visit: &RequestContext<'_>) -> Page {
     let title = "Set up a cluster";
     let body = html! {
         (heading(title, "Six steps to your first signature. You need a terminal with Strongroom and OpenSSL."))
-        (steps(Step::Create, &forms::new_cluster(visit, None)))
+        (steps(SetupStep::Create, &forms::new_cluster(visit, None)))
     };
-    Page::still(Section::Clusters, title, body)
+    Page::still(NavigationItem::Clusters, title, body)
 }
 
-pub(super) fn page(visit: &Visit<'_>, cluster: &Cluster) -> Result<Page> {
+pub(super) fn page(visit: &RequestContext<'_>, cluster: &Cluster) -> Result<Page> {
     let (step, content) = current_step(visit, cluster)?;
     let title = format!("Set up {}", cluster.name());
     let body = html! {
         (heading(&title, html! { "You can leave, and continue later from " a href=(cluster.path()) { "the cluster's page" } "." }))
-        @if step == Step::Finished { (content) }
+        @if step == SetupStep::Finished { (content) }
         (steps(step, &content))
     };
-    Ok(Page::live(Section::Clusters, &title, body))
+    Ok(Page::live(NavigationItem::Clusters, &title, body))
 }
 
 pub(super) fn request(cluster: Cluster) -> Result<Download> {
-    let pem = cluster.certificates.cluster_csr.ok_or_else(|| Problem::not_found("request"))?;
+    let pem = cluster.certificates.cluster_csr.ok_or_else(|| PageError::not_found("request"))?;
     Ok(Download::text("cluster.csr", pem))
 }
 
-fn current_step(visit: &Visit<'_>, cluster: &Cluster) -> Result<(Step, Markup)> {
+fn current_step(visit: &RequestContext<'_>, cluster: &Cluster) -> Result<(SetupStep, Markup)> {
     let health = visit.health(cluster);
     Ok(match (cluster.state.as_str(), cluster.hsms.first(), &cluster.certificates.cluster_csr) {
         ("CREATE_IN_PROGRESS", ..) => {
-            (Step::Create, progress("Creating the cluster…", cluster.state_message.as_deref()))
+            (SetupStep::Create, progress("Creating the cluster…", cluster.state_message.as_deref()))
         }
-        (_, None, _) => (Step::StartHsm, start_hsm(visit, cluster)),
+        (_, None, _) => (SetupStep::StartHsm, start_hsm(visit, cluster)),
         ("UNINITIALIZED", Some(hsm), None) => {
-            (Step::StartHsm, progress("Starting the HSM…", hsm.state_message.as_deref()))
+            (SetupStep::StartHsm, progress("Starting the HSM…", hsm.state_message.as_deref()))
         }
         ("UNINITIALIZED", Some(hsm), Some(request)) => {
-            let request = strongroom_pki::Request::from_pem(request).map_err(Problem::internal)?;
+            let request = strongroom_pki::CertificateRequest::from_pem(request)
+                .map_err(PageError::internal)?;
             let key = strongroom_audit::key_sha256(&request.public_key);
             // People paste the digits, or the log's whole line.
             if visit
@@ -81,24 +82,24 @@ fn current_step(visit: &Visit<'_>, cluster: &Cluster) -> Result<(Step, Markup)> 
                 .replace([' ', ':'], "")
                 .contains(&hex(&key))
             {
-                (Step::Certify, certify(visit, cluster))
+                (SetupStep::Certify, certify(visit, cluster))
             } else {
-                (Step::Compare, compare(visit, cluster, hsm, &key))
+                (SetupStep::Compare, compare(visit, cluster, hsm, &key))
             }
         }
         ("INITIALIZE_IN_PROGRESS", ..) => (
-            Step::Certify,
+            SetupStep::Certify,
             progress("Installing the certificate…", cluster.state_message.as_deref()),
         ),
-        ("INITIALIZED", ..) => (Step::Activate, activate(&health)),
+        ("INITIALIZED", ..) => (SetupStep::Activate, activate(&health)),
         _ if health.samples().any(|sample| sample.load.key_uses > 0) => {
-            (Step::Finished, finished(cluster))
+            (SetupStep::Finished, finished(cluster))
         }
-        _ => (Step::Use, first_signature()),
+        _ => (SetupStep::Use, first_signature()),
     })
 }
 
-fn steps(current: Step, content: &Markup) -> Markup {
+fn steps(current: SetupStep, content: &Markup) -> Markup {
     html! {
         ol.steps {
             @for (step, title) in STEPS {
@@ -120,7 +121,7 @@ fn progress(what: &str, message: Option<&str>) -> Markup {
     html! { (waiting(what)) @if let Some(message) = message { p { (message) } } }
 }
 
-fn start_hsm(visit: &Visit<'_>, cluster: &Cluster) -> Markup {
+fn start_hsm(visit: &RequestContext<'_>, cluster: &Cluster) -> Markup {
     let zones = cluster.subnet_mapping.keys().map(|zone| (zone.as_str(), zone.as_str()));
     let fields = html! {
         p { "The first HSM makes the cluster's key, and a request for you to sign it." }
@@ -130,7 +131,7 @@ fn start_hsm(visit: &Visit<'_>, cluster: &Cluster) -> Markup {
     forms::change(visit, "CreateHsm", &[("cluster", &cluster.id)], fields)
 }
 
-fn compare(visit: &Visit<'_>, cluster: &Cluster, hsm: &Hsm, key: &[u8]) -> Markup {
+fn compare(visit: &RequestContext<'_>, cluster: &Cluster, hsm: &Hsm, key: &[u8]) -> Markup {
     html! {
         p { "Before you sign, make sure that the request comes from your HSM. The request's key has this fingerprint:" }
         (fingerprint(key))
@@ -147,16 +148,16 @@ fn compare(visit: &Visit<'_>, cluster: &Cluster, hsm: &Hsm, key: &[u8]) -> Marku
         form.stack {
             label { "Paste what the host printed" input name="fingerprint" required autocomplete="off"; }
             @if visit.query.filled("fingerprint").is_some() {
-                p role="alert" { (badge(Tone::Bad, "The fingerprints differ. If you pasted all 64 digits, don't sign this request.")) }
+                p role="alert" { (badge(StatusLevel::Bad, "The fingerprints differ. If you pasted all 64 digits, don't sign this request.")) }
             }
             button.primary { "Compare" }
         }
     }
 }
 
-fn certify(visit: &Visit<'_>, cluster: &Cluster) -> Markup {
+fn certify(visit: &RequestContext<'_>, cluster: &Cluster) -> Markup {
     html! {
-        p { (badge(Tone::Good, "The fingerprints match.")) }
+        p { (badge(StatusLevel::Good, "The fingerprints match.")) }
         @if let Some(message) = &cluster.state_message { p { (message) } }
         p { "Your signature makes you the cluster's owner. Save the request in an empty folder:" }
         a.button download href={ (cluster.path()) "/cluster.csr" } { "Download cluster.csr" }
@@ -185,7 +186,7 @@ fn upload(name: &str, file: &str) -> Markup {
     }
 }
 
-fn activate(health: &Health) -> Markup {
+fn activate(health: &ClusterView) -> Markup {
     let Some(member) = health.status().and_then(|status| status.members.first()) else {
         return waiting("Waiting for the HSM to answer…");
     };
@@ -207,7 +208,7 @@ fn activate(health: &Health) -> Markup {
 
 fn first_signature() -> Markup {
     html! {
-        p { (badge(Tone::Good, "The cluster is active.")) }
+        p { (badge(StatusLevel::Good, "The cluster is active.")) }
         p { "In the same terminal, open the CLI:" }
         (commands(&["cloudhsm-cli interactive"]))
         p { "Admins manage users, and crypto users own keys. Enter these one by one; some ask for a password." }
@@ -226,5 +227,5 @@ fn finished(cluster: &Cluster) -> Markup {
     let next = html! {
         "A program has used a key. To survive a failure, " a href=(cluster.path()) { "add HSMs in other zones" } "."
     };
-    banner(Tone::Good, "Your cluster works", next)
+    banner(StatusLevel::Good, "Your cluster works", next)
 }

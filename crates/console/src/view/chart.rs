@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::text;
-use crate::monitor::{HISTORY_SECONDS, History, Rates};
+use crate::monitor::{HISTORY_SECONDS, RateHistory, RequestRates};
 
 /// In the SVG's units. One unit of width is one second.
 const HEIGHT: f64 = 100.0;
@@ -11,7 +11,7 @@ const HEIGHT: f64 = 100.0;
 /// One quantity.
 pub(crate) struct Chart {
     title: &'static str,
-    value: fn(&Rates) -> Option<f64>,
+    value: fn(&RequestRates) -> Option<f64>,
     text: fn(f64) -> String,
     /// The scale reaches at least this far, so that an idle HSM looks idle.
     top_min: f64,
@@ -47,14 +47,14 @@ pub(crate) const LATENCY: Chart = Chart {
 
 impl Chart {
     /// The value of the last second. The current one still lacks some HSMs' samples.
-    pub(crate) fn latest(&self, history: &History, now: u64) -> String {
+    pub(crate) fn latest(&self, history: &RateHistory, now: u64) -> String {
         history
             .get(&now.saturating_sub(1))
             .and_then(self.value)
             .map_or_else(|| "–".to_owned(), self.text)
     }
 
-    pub(crate) fn card(&self, history: &History, now: u64) -> Markup {
+    pub(crate) fn card(&self, history: &RateHistory, now: u64) -> Markup {
         let first = now.saturating_sub(HISTORY_SECONDS + 1);
         let point = |(second, rates): (&u64, _)| Some((second - first, (self.value)(rates)?));
         let points: Vec<_> = history.range(first..now).filter_map(point).collect();

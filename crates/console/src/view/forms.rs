@@ -4,11 +4,11 @@ use maud::{Markup, html};
 
 use super::text;
 use crate::shapes::Backup;
-use crate::visit::Visit;
+use crate::visit::RequestContext;
 
 /// A form for one operation of the API, with the ids that it is about. It posts to its own page.
 pub(crate) fn change(
-    visit: &Visit<'_>,
+    visit: &RequestContext<'_>,
     operation: &str,
     ids: &[(&str, &str)],
     fields: Markup,
@@ -25,7 +25,7 @@ pub(crate) fn change(
 
 /// A folded form that deletes something once you have typed its name.
 pub(crate) fn delete(
-    visit: &Visit<'_>,
+    visit: &RequestContext<'_>,
     operation: &str,
     ids: &[(&str, &str)],
     name: &str,
@@ -59,7 +59,7 @@ pub(crate) fn select<'a>(
 }
 
 /// The form for a cluster that is empty, or restored from a backup.
-pub(crate) fn new_cluster(visit: &Visit<'_>, backup: Option<&Backup>) -> Markup {
+pub(crate) fn new_cluster(visit: &RequestContext<'_>, backup: Option<&Backup>) -> Markup {
     let catalogue = visit.catalogue();
     let Some(first) = catalogue.subnets.first() else {
         return html! { p { "Your account has no subnet. Ask the operator to add one to the region file." } };

@@ -3,12 +3,12 @@
 use maud::{DOCTYPE, Markup, html};
 
 use super::widgets::badge;
-use crate::inspector::Tone;
-use crate::visit::Visit;
+use crate::inspector::StatusLevel;
+use crate::visit::RequestContext;
 
 /// A page without its frame.
 pub(crate) struct Page {
-    pub(crate) section: Section,
+    pub(crate) section: NavigationItem,
     pub(crate) title: String,
     pub(crate) body: Markup,
     /// Whether the browser keeps it up to date.
@@ -16,18 +16,18 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    pub(crate) fn live(section: Section, title: &str, body: Markup) -> Self {
+    pub(crate) fn live(section: NavigationItem, title: &str, body: Markup) -> Self {
         Self { section, title: title.to_owned(), body, is_live: true }
     }
 
-    pub(crate) fn still(section: Section, title: &str, body: Markup) -> Self {
+    pub(crate) fn still(section: NavigationItem, title: &str, body: Markup) -> Self {
         Self { is_live: false, ..Self::live(section, title, body) }
     }
 }
 
 /// An entry of the navigation.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Section {
+pub(crate) enum NavigationItem {
     Clusters,
     Events,
     Audit,
@@ -35,16 +35,20 @@ pub(crate) enum Section {
     Approvals,
 }
 
-const NAVIGATION: [(Section, &str, &str); 5] = [
-    (Section::Clusters, "/clusters", "Clusters"),
-    (Section::Events, "/events", "Events"),
-    (Section::Audit, "/audit", "Audit"),
-    (Section::Backups, "/backups", "Backups"),
-    (Section::Approvals, "/approvals", "Approvals"),
+const NAVIGATION: [(NavigationItem, &str, &str); 5] = [
+    (NavigationItem::Clusters, "/clusters", "Clusters"),
+    (NavigationItem::Events, "/events", "Events"),
+    (NavigationItem::Audit, "/audit", "Audit"),
+    (NavigationItem::Backups, "/backups", "Backups"),
+    (NavigationItem::Approvals, "/approvals", "Approvals"),
 ];
 
 /// A page for a signed-in viewer, with the result of their last change.
-pub(crate) fn frame(visit: &Visit<'_>, page: &Page, notice: Option<(Tone, &str)>) -> Markup {
+pub(crate) fn frame(
+    visit: &RequestContext<'_>,
+    page: &Page,
+    notice: Option<(StatusLevel, &str)>,
+) -> Markup {
     let viewer = &visit.session.viewer;
     let body = html! {
         header {
@@ -63,7 +67,7 @@ pub(crate) fn frame(visit: &Visit<'_>, page: &Page, notice: Option<(Tone, &str)>
         }
         main {
             p #offline .notice.warning role="alert" hidden {
-                (badge(Tone::Warning, "The control plane does not answer, so this page is out of date. Clusters run without it."))
+                (badge(StatusLevel::Warning, "The control plane does not answer, so this page is out of date. Clusters run without it."))
             }
             @if !viewer.may_change { p.notice.neutral { "Your access key is read-only. You can look, but not change anything." } }
             @if let Some((tone, text)) = notice { p.notice.(tone) role="alert" { (badge(tone, text)) } }

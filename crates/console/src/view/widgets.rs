@@ -2,10 +2,10 @@
 
 use maud::{Markup, Render, html};
 
-use crate::inspector::Tone;
+use crate::inspector::StatusLevel;
 
 /// A tone renders as its CSS class.
-impl Render for Tone {
+impl Render for StatusLevel {
     fn render_to(&self, buffer: &mut String) {
         buffer.push_str(match self {
             Self::Good => "good",
@@ -21,21 +21,21 @@ pub(crate) fn heading(title: &str, subtitle: impl Render) -> Markup {
 }
 
 /// The page's main news. Screen readers announce it when it changes.
-pub(crate) fn banner(tone: Tone, headline: &str, detail: impl Render) -> Markup {
+pub(crate) fn banner(tone: StatusLevel, headline: &str, detail: impl Render) -> Markup {
     html! { div.banner.(tone) role="status" { (icon(tone)) div { strong { (headline) } p { (detail) } } } }
 }
 
-pub(crate) fn badge(tone: Tone, text: impl Render) -> Markup {
+pub(crate) fn badge(tone: StatusLevel, text: impl Render) -> Markup {
     html! { span.badge.(tone) { (icon(tone)) span { (text) } } }
 }
 
 /// Each tone has its own shape, so that nothing depends on colour alone.
-fn icon(tone: Tone) -> Markup {
+fn icon(tone: StatusLevel) -> Markup {
     let sign = match tone {
-        Tone::Good => "M6 10.3l2.8 2.8 5.2-5.8",
-        Tone::Neutral => "M6 10h0M10 10h0M14 10h0",
-        Tone::Warning => "M10 5.5v5M10 14.2h0",
-        Tone::Bad => "M7 7l6 6M13 7l-6 6",
+        StatusLevel::Good => "M6 10.3l2.8 2.8 5.2-5.8",
+        StatusLevel::Neutral => "M6 10h0M10 10h0M14 10h0",
+        StatusLevel::Warning => "M10 5.5v5M10 14.2h0",
+        StatusLevel::Bad => "M7 7l6 6M13 7l-6 6",
     };
     html! { svg.icon viewBox="0 0 20 20" aria-hidden="true" { circle cx="10" cy="10" r="10" {} path d=(sign) {} } }
 }
@@ -57,5 +57,5 @@ pub(crate) fn fingerprint(bytes: &[u8]) -> Markup {
 
 /// Something that is under way.
 pub(crate) fn waiting(text: &str) -> Markup {
-    html! { p { (badge(Tone::Neutral, text)) span.without-script { " Reload the page to see the result." } } }
+    html! { p { (badge(StatusLevel::Neutral, text)) span.without-script { " Reload the page to see the result." } } }
 }

@@ -1,15 +1,15 @@
 //! The backup operations: describe, create, modify, delete, undelete, copy and share.
 
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::{Input, TAGS_MAX, missing};
 
-use super::page::Page;
-use super::{Api, Call, Result, clusters, shapes, shared, shown};
+use super::page::PageRequest;
+use super::{Api, ApiCall, Result, clusters, shapes, shared, shown};
 use crate::api_error::ApiError;
 use crate::ids;
 use crate::state::{
-    self, Backup, BackupRange, BackupState, Cluster, ClusterState, Copy, Hsm, Restore, Transaction,
-    tags,
+    self, Backup, BackupRange, BackupState, Cluster, ClusterState, Hsm, PendingCopy,
+    PendingRestore, Transaction, tags,
 };
 
 const ID_PATTERN: &str = "backup-[2-7a-zA-Z]{11,16}";
@@ -26,7 +26,7 @@ pub(super) fn not_found(id: &str) -> ApiError {
 }
 
 /// A backup of the caller's account. Another account's looks like a missing one.
-pub(super) fn of_account(state: &Transaction<'_>, call: &Call<'_>, id: &str) -> Result<Backup> {
+pub(super) fn of_account(state: &Transaction<'_>, call: &ApiCall<'_>, id: &str) -> Result<Backup> {
     let found = Backup::find(state, id)?;
     found.filter(|backup| backup.account == call.caller.account).ok_or_else(|| not_found(id))
 }
@@ -35,7 +35,7 @@ pub(super) fn of_account(state: &Transaction<'_>, call: &Call<'_>, id: &str) -> 
 pub(super) fn to_restore(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     named: &str,
 ) -> Result<Backup> {
     let id = ids::backup_id(named).unwrap_or_default();
@@ -63,7 +63,7 @@ fn arn(api: &Api, backup: &Backup) -> String {
 
 /// `Backup`.
 fn shape(api: &Api, state: &Transaction<'_>, backup: &Backup) -> Result<Document> {
-    let mut members = Members::default()
+    let mut members = DocumentBuilder::default()
         .text("BackupId", backup.id.as_str())
         .text("BackupArn", arn(api, backup))
         .text("BackupState", backup.state.name())
@@ -88,17 +88,17 @@ fn shape(api: &Api, state: &Transaction<'_>, backup: &Backup) -> Result<Document
 }
 
 fn reply(api: &Api, state: &Transaction<'_>, backup: &Backup) -> Result<Document> {
-    Ok(Members::default().with("Backup", shape(api, state, backup)?).done())
+    Ok(DocumentBuilder::default().with("Backup", shape(api, state, backup)?).done())
 }
 
 /// DescribeBackups.
 pub(super) fn describe(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
-    let page = Page::of(&api.state, call, input, PAGE_MAX)?;
+    let page = PageRequest::of(&api.state, call, input, PAGE_MAX)?;
     let known = ["backupIds", "sourceBackupIds", "clusterIds", "states", "neverExpires"];
     let filters = input.filters(&known)?;
     for (field, values) in &filters {
@@ -143,7 +143,7 @@ pub(super) fn describe(
         count: page.size + 1,
     };
     let name = |backup: &Backup| format!("{:020}{}", turn(backup.created_ms), backup.id);
-    let (backups, out) = page.end(fitting(state, range, fits)?, name, Members::default());
+    let (backups, out) = page.end(fitting(state, range, fits)?, name, DocumentBuilder::default());
     let backups = backups.iter().map(|backup| shape(api, state, backup));
     Ok(out.with("Backups", Document::List(backups.collect::<Result<_>>()?)).done())
 }
@@ -180,7 +180,7 @@ fn passes(backup: &Backup, field: &str, values: &[&str]) -> bool {
     values.contains(&value)
 }
 
-fn named(state: &Transaction<'_>, call: &Call<'_>, input: Input<'_>) -> Result<Backup> {
+fn named(state: &Transaction<'_>, call: &ApiCall<'_>, input: Input<'_>) -> Result<Backup> {
     let id = input.must_match("BackupId", ID_PATTERN, |id| ids::is_base32_id(id, "backup-"))?;
     of_account(state, call, id)
 }
@@ -189,7 +189,7 @@ fn named(state: &Transaction<'_>, call: &Call<'_>, input: Input<'_>) -> Result<B
 pub(super) fn create(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let cluster = clusters::named(state, call, input)?;
@@ -246,7 +246,7 @@ pub(crate) fn schedule(
 pub(super) fn copy(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let pattern = r"[a-z]{2}(-(gov))?-(east|west|north|south|central){1,2}-\d";
@@ -265,25 +265,25 @@ pub(super) fn copy(
         None => tags::of(state, &backup.id)?,
     };
     let (backup_id, region) = (backup.id.clone(), region.to_owned());
-    Copy { backup_id, region, tags, at_ms: call.now_ms }.put(state)?;
-    let copied = Members::default()
+    PendingCopy { backup_id, region, tags, at_ms: call.now_ms }.put(state)?;
+    let copied = DocumentBuilder::default()
         .with("CreateTimestamp", Document::Time(call.now_ms))
         .text("SourceRegion", api.file.region.as_str())
         .text("SourceBackup", backup.id.as_str())
         .text("SourceCluster", backup.cluster_id.as_str());
-    Ok(Members::default().with("DestinationBackup", copied.done()).done())
+    Ok(DocumentBuilder::default().with("DestinationBackup", copied.done()).done())
 }
 
 /// DeleteBackup.
 pub(super) fn delete(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let mut backup = named(state, call, input)?;
     ready(&backup)?;
-    if Restore::needs(state, &backup.id)? {
+    if PendingRestore::needs(state, &backup.id)? {
         return Err(ApiError::invalid(format!(
             "A cluster is waiting to restore the backup {}. Create its first HSM before you delete the \
              backup, or delete the cluster.",
@@ -300,7 +300,7 @@ pub(super) fn delete(
 pub(super) fn undelete(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let mut backup = named(state, call, input)?;
@@ -326,7 +326,7 @@ pub(super) fn undelete(
 pub(super) fn modify(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let never = input.truth("NeverExpires")?.ok_or_else(|| missing("NeverExpires"))?;
@@ -339,7 +339,7 @@ pub(super) fn modify(
 fn named_by_arn(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Backup> {
     let named =
@@ -349,8 +349,8 @@ fn named_by_arn(
     if is_it { Ok(backup) } else { Err(not_found(named)) }
 }
 
-fn policy_of(api: &Api, backup: &Backup) -> Members {
-    Members::default()
+fn policy_of(api: &Api, backup: &Backup) -> DocumentBuilder {
+    DocumentBuilder::default()
         .text("ResourceArn", arn(api, backup))
         .text_if("Policy", backup.policy.as_deref())
 }
@@ -359,18 +359,18 @@ fn policy_of(api: &Api, backup: &Backup) -> Members {
 pub(super) fn policy(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let backup = named_by_arn(api, state, call, input)?;
-    Ok(Members::default().text_if("Policy", backup.policy).done())
+    Ok(DocumentBuilder::default().text_if("Policy", backup.policy).done())
 }
 
 /// PutResourcePolicy.
 pub(super) fn put_policy(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let policy = input.must_text("Policy")?;
@@ -393,7 +393,7 @@ pub(super) fn put_policy(
 pub(super) fn delete_policy(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let mut backup = named_by_arn(api, state, call, input)?;

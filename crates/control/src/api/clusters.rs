@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::{Input, missing, tag_error};
 use strongroom_pki::{Certificate, calendar};
 
-use super::page::Page;
-use super::{Api, Call, Result, shapes, shown};
-use crate::api_error::{ApiError, Code};
+use super::page::PageRequest;
+use super::{Api, ApiCall, Result, shapes, shown};
+use crate::api_error::{ApiError, ErrorCode};
 use crate::ids;
-use crate::provisioner::Owner;
+use crate::provisioner::OwnerCertificates;
 use crate::state::clusters::STATES_OF_THE_MODEL;
-use crate::state::{Cluster, ClusterState, Hsm, Restore, Task, TaskKind, Transaction, tags};
+use crate::state::{Cluster, ClusterState, Hsm, PendingRestore, Task, TaskKind, Transaction, tags};
 
 const CLUSTER_PATTERN: &str = "cluster-[2-7a-zA-Z]{11,16}";
 const SUBNET_PATTERN: &str = "subnet-[0-9a-fA-F]{8,17}";
@@ -23,14 +23,18 @@ const RETENTION_DAYS: std::ops::RangeInclusive<u32> = 7..=379;
 const RETENTION_DAYS_DEFAULT: u32 = 90;
 
 /// A cluster of the caller's account that an input names.
-pub(super) fn named(state: &Transaction<'_>, call: &Call<'_>, input: Input<'_>) -> Result<Cluster> {
+pub(super) fn named(
+    state: &Transaction<'_>,
+    call: &ApiCall<'_>,
+    input: Input<'_>,
+) -> Result<Cluster> {
     let id =
         input.must_match("ClusterId", CLUSTER_PATTERN, |id| ids::is_base32_id(id, "cluster-"))?;
     of_account(state, call, id)
 }
 
 /// A cluster of the caller's account. Another account's looks like a missing one.
-pub(super) fn of_account(state: &Transaction<'_>, call: &Call<'_>, id: &str) -> Result<Cluster> {
+pub(super) fn of_account(state: &Transaction<'_>, call: &ApiCall<'_>, id: &str) -> Result<Cluster> {
     let found = Cluster::find(state, id)?;
     found
         .filter(|cluster| cluster.account == call.caller.account)
@@ -41,7 +45,7 @@ pub(super) fn of_account(state: &Transaction<'_>, call: &Call<'_>, id: &str) -> 
 pub(super) fn create(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let account = &call.caller.account;
@@ -112,7 +116,7 @@ pub(super) fn create(
     };
     cluster.insert(state)?;
     if let Some(backup) = &backup {
-        Restore::begin(state, &cluster.id, &backup.id)?;
+        PendingRestore::begin(state, &cluster.id, &backup.id)?;
     }
     for (key, value) in tags {
         tags::set(state, &cluster.id, key, value)?;
@@ -175,10 +179,10 @@ fn retention(input: Input<'_>) -> Result<Option<u32>> {
 pub(super) fn describe(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
-    let page = Page::of(&api.state, call, input, PAGE_MAX)?;
+    let page = PageRequest::of(&api.state, call, input, PAGE_MAX)?;
     let filters = input.filters(&["clusterIds", "vpcIds", "states"])?;
     for (field, values) in &filters {
         let unknown = values.iter().find(|value| !STATES_OF_THE_MODEL.contains(value));
@@ -199,7 +203,7 @@ pub(super) fn describe(
     let mut clusters = Cluster::all(state, Some(&call.caller.account))?;
     clusters.retain(passes);
     let name = |cluster: &Cluster| format!("{:020}{}", cluster.created_ms, cluster.id);
-    let (clusters, out) = page.cut(clusters, name, Members::default());
+    let (clusters, out) = page.cut(clusters, name, DocumentBuilder::default());
     let clusters = clusters.iter().map(|cluster| shapes::cluster(api, state, cluster));
     Ok(out.with("Clusters", Document::List(clusters.collect::<Result<_>>()?)).done())
 }
@@ -208,7 +212,7 @@ pub(super) fn describe(
 pub(super) fn modify(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let mut cluster = named(state, call, input)?;
@@ -272,7 +276,7 @@ fn change_type(
 pub(super) fn delete(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let mut cluster = named(state, call, input)?;
@@ -299,7 +303,7 @@ pub(super) fn delete(
 pub(super) fn initialise(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let mut cluster = named(state, call, input)?;
@@ -317,7 +321,7 @@ pub(super) fn initialise(
             "The cluster has no certificate signing request yet. Create an HSM in it first.",
         ));
     };
-    let owner = Owner { request, signed_certificate: signed, trust_anchor: anchor };
+    let owner = OwnerCertificates { request, signed_certificate: signed, trust_anchor: anchor };
     api.provisioner.check_owner(&cluster.id, &owner).map_err(ApiError::invalid)?;
     let message = &*format!(
         "Cluster is initializing. State will change to INITIALIZED upon completion.{}{}",
@@ -330,7 +334,10 @@ pub(super) fn initialise(
     cluster.trust_anchor = Some(anchor.to_owned());
     cluster.update(state)?;
     Task::add(state, &cluster.id, TaskKind::Initialise, None, None)?;
-    Ok(Members::default().text("State", cluster.state.name()).text("StateMessage", message).done())
+    Ok(DocumentBuilder::default()
+        .text("State", cluster.state.name())
+        .text("StateMessage", message)
+        .done())
 }
 
 /// Without `-days`, `openssl` makes certificates that last 30 days.
@@ -374,7 +381,7 @@ pub(super) fn not_going(cluster: &Cluster) -> Result<()> {
 
 fn reply(api: &Api, state: &Transaction<'_>, cluster: &Cluster) -> Result<Document> {
     let cluster = shapes::cluster(api, state, cluster)?;
-    Ok(Members::default().with("Cluster", cluster).done())
+    Ok(DocumentBuilder::default().with("Cluster", cluster).done())
 }
 
 /// Tags of a request on top of those that a resource has.
@@ -389,7 +396,7 @@ pub(super) fn add_tags(
     }
     if tags::of(state, id)?.len() > max {
         let message = format!("A resource can have {max} tags.");
-        return Err(ApiError::new(Code::ResourceLimitExceeded, message));
+        return Err(ApiError::new(ErrorCode::ResourceLimitExceeded, message));
     }
     if tags.is_empty() { Err(tag_error("The request has no tag.")) } else { Ok(()) }
 }

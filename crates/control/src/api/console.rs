@@ -1,12 +1,12 @@
 //! CreateConsoleLink, which AWS does not have.
 
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::Input;
-use strongroom_console::Viewer;
+use strongroom_console::SignedInUser;
 
-use super::{Api, Call, Result};
+use super::{Api, ApiCall, Result};
 use crate::api_error::ApiError;
-use crate::region_file::Policy;
+use crate::region_file::AccessPolicy;
 use crate::state::Transaction;
 
 /// A link that signs the caller in. It must count as a read: every key may ask, and neither the state nor an event may keep
@@ -14,19 +14,19 @@ use crate::state::Transaction;
 pub(super) fn create_link(
     api: &Api,
     _: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     _: Input<'_>,
 ) -> Result<Document> {
     let sessions = api
         .console
         .as_ref()
         .map_err(|why| ApiError::invalid(format!("The console does not run: {why}.")))?;
-    let viewer = Viewer {
+    let viewer = SignedInUser {
         access_key: call.caller.access_key.clone(),
         user: call.caller.user.clone(),
         account: call.caller.account.clone(),
         region: api.file.region.clone(),
-        may_change: call.caller.policy == Policy::Full,
+        may_change: call.caller.policy == AccessPolicy::Full,
     };
-    Ok(Members::default().text("Link", sessions.invite(viewer, call.now_ms / 1000)?).done())
+    Ok(DocumentBuilder::default().text("Link", sessions.invite(viewer, call.now_ms / 1000)?).done())
 }

@@ -2,14 +2,14 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::Input;
 
-use super::{Api, Call, Result, backups, clusters, shapes};
-use crate::api_error::{ApiError, Code};
+use super::{Api, ApiCall, Result, backups, clusters, shapes};
+use crate::api_error::{ApiError, ErrorCode};
 use crate::ids;
-use crate::placing::{self, Wanted};
-use crate::provisioner::NoPlace;
+use crate::placing::{self, PlacementRequest};
+use crate::provisioner::PlacementError;
 use crate::region_file::JoinPolicy;
 use crate::state::{Cluster, ClusterState, Hsm, HsmState, Task, TaskKind, Transaction};
 
@@ -19,7 +19,7 @@ const ZONE_PATTERN: &str = r"[a-z]{2}(-(gov))?-(east|west|north|south|central){1
 pub(super) fn create(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let mut cluster = clusters::named(state, call, input)?;
@@ -38,7 +38,12 @@ pub(super) fn create(
         )));
     };
     let parked = cluster.parked_hsm.take();
-    let wanted = Wanted { cluster: &cluster, kept: parked.as_deref(), zone, subnet_id: &subnet_id };
+    let wanted = PlacementRequest {
+        cluster: &cluster,
+        kept: parked.as_deref(),
+        zone,
+        subnet_id: &subnet_id,
+    };
     let (address, address_v6) = address(api, state, &wanted, asked)?;
     let hsm = Hsm {
         // A parked HSM has the keys, and keeps its id.
@@ -59,7 +64,7 @@ pub(super) fn create(
     hsm.insert(state)?;
     cluster.update(state)?;
     Task::add(state, &cluster.id, TaskKind::CreateHsm, Some(&hsm.id), None)?;
-    Ok(Members::default().with("Hsm", shapes::hsm(&hsm, Some(&cluster.hsm_type))).done())
+    Ok(DocumentBuilder::default().with("Hsm", shapes::hsm(&hsm, Some(&cluster.hsm_type))).done())
 }
 
 /// Whether a cluster can have another HSM now.
@@ -88,7 +93,12 @@ fn may_grow(api: &Api, cluster: &Cluster, hsms: &[Hsm]) -> Result<()> {
     }
 }
 
-fn check_quotas(api: &Api, state: &Transaction<'_>, call: &Call<'_>, hsms: &[Hsm]) -> Result<()> {
+fn check_quotas(
+    api: &Api,
+    state: &Transaction<'_>,
+    call: &ApiCall<'_>,
+    hsms: &[Hsm],
+) -> Result<()> {
     let quotas = api.file.quotas;
     if hsms.len() >= quotas.hsms_per_cluster {
         let message = format!("The cluster has {} HSMs, as many as it can have.", hsms.len());
@@ -107,7 +117,7 @@ fn check_quotas(api: &Api, state: &Transaction<'_>, call: &Call<'_>, hsms: &[Hsm
 fn address(
     api: &Api,
     state: &Transaction<'_>,
-    wanted: &Wanted<'_>,
+    wanted: &PlacementRequest<'_>,
     asked: Option<&str>,
 ) -> Result<(IpAddr, Option<Ipv6Addr>)> {
     let subnet_id = wanted.subnet_id;
@@ -127,12 +137,14 @@ fn address(
     };
     let found = placing::find(state, &*api.provisioner, wanted, &addresses)?;
     let address = found.map_err(|why| match why {
-        NoPlace::Full => {
-            ApiError::new(Code::Service, "The region's hosts have no room for another HSM.")
+        PlacementError::Full => {
+            ApiError::new(ErrorCode::Service, "The region's hosts have no room for another HSM.")
         }
-        NoPlace::Taken if asked.is_some() => ApiError::invalid("The IP address is in use."),
-        NoPlace::Taken => ApiError::invalid(format!("The subnet {subnet_id} has no free address.")),
-        NoPlace::Elsewhere(host) => ApiError::invalid(format!(
+        PlacementError::Taken if asked.is_some() => ApiError::invalid("The IP address is in use."),
+        PlacementError::Taken => {
+            ApiError::invalid(format!("The subnet {subnet_id} has no free address."))
+        }
+        PlacementError::Elsewhere(host) => ApiError::invalid(format!(
             "The cluster's keys are kept on the host {host}. Create the HSM in its zone."
         )),
     })?;
@@ -143,7 +155,7 @@ fn address(
 pub(super) fn delete(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let cluster = clusters::named(state, call, input)?;
@@ -189,5 +201,5 @@ pub(super) fn delete(
         hsm.update(state)?;
         Task::add(state, &cluster.id, TaskKind::DeleteHsm, Some(&hsm.id), None)?;
     }
-    Ok(Members::default().text("HsmId", hsm.id).done())
+    Ok(DocumentBuilder::default().text("HsmId", hsm.id).done())
 }

@@ -19,31 +19,31 @@ use aws_lc_rs::digest::{SHA256, digest};
 use strongroom_aws::document::Document;
 use strongroom_aws::error::shown;
 use strongroom_aws::input::Input;
-use strongroom_console::Sessions;
+use strongroom_console::SessionStore;
 
-use crate::api_error::{ApiError, Code};
-use crate::backups::Shelf;
-use crate::identity::Identity;
+use crate::api_error::{ApiError, ErrorCode};
+use crate::backups::BackupStore;
+use crate::identity::HardwareIdentity;
 use crate::provisioner::Provisioner;
-use crate::region_file::{Policy, RegionFile};
-use crate::state::{Invocation, State, Transaction};
+use crate::region_file::{AccessPolicy, RegionFile};
+use crate::state::{SdkInvocation, StateDatabase, Transaction};
 use crate::stop_points::stop_point;
-use crate::work::Wake;
+use crate::work::WorkSignal;
 
 /// An invocation's id of SDKs is a UUID; longer ones are not remembered.
 const INVOCATION_CHARS_MAX: usize = 64;
 
 /// Answers the API's calls.
 pub(crate) struct Api {
-    pub(crate) state: Arc<State>,
+    pub(crate) state: Arc<StateDatabase>,
     pub(crate) file: Arc<RegionFile>,
-    pub(crate) identity: Arc<Identity>,
+    pub(crate) identity: Arc<HardwareIdentity>,
     pub(crate) provisioner: Arc<dyn Provisioner>,
     /// `None` if the region makes no backups.
-    pub(crate) shelf: Option<Arc<Shelf>>,
-    pub(crate) wake: Wake,
+    pub(crate) shelf: Option<Arc<BackupStore>>,
+    pub(crate) wake: WorkSignal,
     /// The console's sessions, or why it does not run.
-    pub(crate) console: std::result::Result<Arc<Sessions>, String>,
+    pub(crate) console: std::result::Result<Arc<SessionStore>, String>,
 }
 
 /// An authenticated caller.
@@ -52,7 +52,7 @@ pub(crate) struct Caller {
     pub(crate) account: String,
     pub(crate) access_key: String,
     pub(crate) user: String,
-    pub(crate) policy: Policy,
+    pub(crate) policy: AccessPolicy,
 }
 
 impl Caller {
@@ -67,7 +67,7 @@ impl Caller {
 }
 
 /// One call.
-pub(crate) struct Call<'a> {
+pub(crate) struct ApiCall<'a> {
     pub(crate) caller: &'a Caller,
     pub(crate) operation: &'a str,
     pub(crate) input: &'a Document,
@@ -81,13 +81,13 @@ pub(crate) struct Call<'a> {
 type Result<T> = std::result::Result<T, ApiError>;
 
 /// Reads, and answers.
-type Reading = fn(&Api, &Transaction<'_>, &Call<'_>, Input<'_>) -> Result<Document>;
+type ReadHandler = fn(&Api, &Transaction<'_>, &ApiCall<'_>, Input<'_>) -> Result<Document>;
 /// Changes, and answers.
-type Changing = fn(&Api, &Transaction<'_>, &Call<'_>, Input<'_>) -> Result<Document>;
+type WriteHandler = fn(&Api, &Transaction<'_>, &ApiCall<'_>, Input<'_>) -> Result<Document>;
 
 enum Operation {
-    Reads(Reading),
-    Changes(Changing),
+    Reads(ReadHandler),
+    Changes(WriteHandler),
 }
 
 /// The operations of the model, CreateBackup and CreateConsoleLink.
@@ -116,18 +116,18 @@ const OPERATIONS: [(&str, Operation); 20] = [
 
 impl Api {
     /// Answers a call.
-    pub(crate) fn call(&self, call: &Call<'_>) -> Result<Document> {
+    pub(crate) fn call(&self, call: &ApiCall<'_>) -> Result<Document> {
         let known = OPERATIONS.iter().find(|(name, _)| *name == call.operation);
         let Some((name, operation)) = known else {
             return Err(ApiError::new(
-                Code::UnknownOperation,
+                ErrorCode::UnknownOperation,
                 format!("There is no operation {}.", shown(call.operation)),
             ));
         };
         let input = Input::of(call.input);
         match operation {
             Operation::Reads(answer) => self.state.read(|state| answer(self, state, call, input)),
-            Operation::Changes(_) if call.caller.policy == Policy::ReadOnly => {
+            Operation::Changes(_) if call.caller.policy == AccessPolicy::ReadOnly => {
                 Err(self.denied(call.caller, name))
             }
             Operation::Changes(change) => {
@@ -146,14 +146,14 @@ impl Api {
     /// Changes something once, however often the call is sent.
     fn change(
         &self,
-        call: &Call<'_>,
+        call: &ApiCall<'_>,
         name: &str,
         change: impl FnOnce(&Transaction<'_>) -> Result<Document>,
     ) -> Result<Document> {
         let request = digest(&SHA256, &[name.as_bytes(), b"\0", call.body].concat());
         let id = call.invocation.filter(|id| !id.is_empty() && id.len() <= INVOCATION_CHARS_MAX);
         let access_key = &call.caller.access_key;
-        let invocation = id.map(|id| Invocation { access_key, id, request: request.as_ref() });
+        let invocation = id.map(|id| SdkInvocation { access_key, id, request: request.as_ref() });
         let reply = self.state.change(|state| {
             let before = invocation.map(|invocation| invocation.answered(state)).transpose()?;
             if let Some(reply) = before.flatten() {
@@ -172,7 +172,7 @@ impl Api {
 
     fn denied(&self, caller: &Caller, operation: &str) -> ApiError {
         ApiError::new(
-            Code::AccessDenied,
+            ErrorCode::AccessDenied,
             format!(
                 "User: {} is not authorized to perform: cloudhsm:{operation} \
                  because no identity-based policy allows the cloudhsm:{operation} action",

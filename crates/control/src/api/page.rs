@@ -1,29 +1,29 @@
 //! Paging. Only this region can make a page token, and it is valid only for the same request and account.
 
-use strongroom_aws::document::Members;
+use strongroom_aws::document::DocumentBuilder;
 use strongroom_aws::input::Input;
-use strongroom_aws::page::Tokens;
+use strongroom_aws::page::PageTokenCodec;
 
-use super::{Call, Result};
+use super::{ApiCall, Result};
 use crate::api_error::ApiError;
-use crate::state::State;
+use crate::state::StateDatabase;
 
 /// The requested part of a list.
-pub(super) struct Page<'a> {
-    tokens: Tokens<'a>,
+pub(super) struct PageRequest<'a> {
+    tokens: PageTokenCodec<'a>,
     pub(super) size: usize,
     /// The previous page's last item.
     pub(super) after: Option<String>,
 }
 
-impl<'a> Page<'a> {
+impl<'a> PageRequest<'a> {
     /// Reads the paging members of a call's input.
     ///
     /// # Errors
     /// The token belongs to another request.
     pub(super) fn of(
-        state: &'a State,
-        call: &Call<'_>,
+        state: &'a StateDatabase,
+        call: &ApiCall<'_>,
         input: Input<'_>,
         size_max: i64,
     ) -> Result<Self> {
@@ -40,7 +40,7 @@ impl<'a> Page<'a> {
         let resource = input.text("ResourceId")?;
         let asked = (&call.caller.account, call.operation, resource, &filters);
         let question = format!("{asked:?}").into_bytes();
-        let tokens = Tokens { key: state.token_key(), question };
+        let tokens = PageTokenCodec { key: state.token_key(), question };
         let mut page = Self { tokens, size, after: None };
         if let Some(token) = input.text("NextToken")? {
             let bad = || ApiError::invalid("The NextToken is not valid for this request.");
@@ -55,8 +55,8 @@ impl<'a> Page<'a> {
         &self,
         items: Vec<T>,
         name: impl Fn(&T) -> String,
-        out: Members,
-    ) -> (Vec<T>, Members) {
+        out: DocumentBuilder,
+    ) -> (Vec<T>, DocumentBuilder) {
         let is_later = |item: &T| self.after.as_ref().is_none_or(|after| name(item) > *after);
         self.end(items.into_iter().filter(is_later).collect(), name, out)
     }
@@ -66,8 +66,8 @@ impl<'a> Page<'a> {
         &self,
         mut items: Vec<T>,
         name: impl Fn(&T) -> String,
-        out: Members,
-    ) -> (Vec<T>, Members) {
+        out: DocumentBuilder,
+    ) -> (Vec<T>, DocumentBuilder) {
         let more = items.len() > self.size;
         items.truncate(self.size);
         match items.last() {

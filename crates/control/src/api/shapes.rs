@@ -1,13 +1,13 @@
 //! Builds the model's structures from rows.
 
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 
 use super::{Api, Result};
-use crate::state::{Cluster, ClusterState, Hsm, HsmState, Restore, Transaction, tags};
+use crate::state::{Cluster, ClusterState, Hsm, HsmState, PendingRestore, Transaction, tags};
 
 /// `Cluster`.
 pub(super) fn cluster(api: &Api, state: &Transaction<'_>, cluster: &Cluster) -> Result<Document> {
-    let restore = Restore::find(state, &cluster.id)?;
+    let restore = PendingRestore::find(state, &cluster.id)?;
     let mut hsms = Hsm::of_cluster(state, &cluster.id)?;
     for hsm in hsms.iter_mut().filter(|hsm| hsm.state == HsmState::Active) {
         if let Some(words) = api.provisioner.impairment(&hsm.id) {
@@ -17,12 +17,12 @@ pub(super) fn cluster(api: &Api, state: &Transaction<'_>, cluster: &Cluster) -> 
     let hsms = hsms.iter().map(|found| hsm(found, Some(&cluster.hsm_type))).collect();
     let subnets =
         cluster.subnets.iter().map(|(zone, id)| (zone.clone(), Document::text(id.as_str())));
-    let retention = Members::default()
+    let retention = DocumentBuilder::default()
         .text("Type", "DAYS")
         .text("Value", cluster.retention_days.to_string())
         .done();
     let until = cluster.rollback.as_ref().map(|(_, until_ms)| Document::Time(*until_ms));
-    Ok(Members::default()
+    Ok(DocumentBuilder::default()
         .text("BackupPolicy", "DEFAULT")
         .with("BackupRetentionPolicy", retention)
         .text("ClusterId", cluster.id.as_str())
@@ -46,7 +46,7 @@ pub(super) fn cluster(api: &Api, state: &Transaction<'_>, cluster: &Cluster) -> 
 /// `Certificates`: before the initialisation those that the owner checks the request by, after it the
 /// cluster's own.
 fn certificates(api: &Api, cluster: &Cluster) -> Document {
-    let members = Members::default();
+    let members = DocumentBuilder::default();
     match cluster.state {
         ClusterState::Uninitialized if cluster.csr.is_some() => members
             .text_if("ClusterCsr", cluster.csr.as_deref())
@@ -63,7 +63,7 @@ fn certificates(api: &Api, cluster: &Cluster) -> Document {
 
 /// `Hsm`.
 pub(super) fn hsm(hsm: &Hsm, hsm_type: Option<&str>) -> Document {
-    Members::default()
+    DocumentBuilder::default()
         .text("AvailabilityZone", hsm.zone.as_str())
         .text("ClusterId", hsm.cluster_id.as_str())
         .text("SubnetId", hsm.subnet_id.as_str())
@@ -80,7 +80,7 @@ pub(super) fn hsm(hsm: &Hsm, hsm_type: Option<&str>) -> Document {
 /// `TagList`.
 pub(super) fn tag_list(tags: &[(String, String)]) -> Document {
     let tag = |(key, value): &(String, String)| {
-        Members::default().text("Key", key.as_str()).text("Value", value.as_str()).done()
+        DocumentBuilder::default().text("Key", key.as_str()).text("Value", value.as_str()).done()
     };
     Document::List(tags.iter().map(tag).collect())
 }

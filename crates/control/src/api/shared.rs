@@ -113,7 +113,7 @@ pub(super) fn allows(backup: &Backup, caller: &Caller, action: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::region_file::Policy;
+    use crate::region_file::AccessPolicy;
     use crate::state::BackupState;
 
     fn backup(policy: String) -> Backup {
@@ -144,7 +144,7 @@ mod tests {
             account: "444455556666".to_owned(),
             access_key: String::new(),
             user: "bob".to_owned(),
-            policy: Policy::Full,
+            policy: AccessPolicy::Full,
         };
         check(&policy).is_ok() && allows(&backup(policy), &caller, "CreateCluster")
     }

@@ -1,17 +1,17 @@
 //! Tags of clusters and backups.
 
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::{Input, TAGS_MAX, missing};
 
-use super::page::Page;
-use super::{Api, Call, Result, backups, clusters, shapes};
+use super::page::PageRequest;
+use super::{Api, ApiCall, Result, backups, clusters, shapes};
 use crate::ids;
 use crate::state::{Transaction, tags};
 
 const PAGE_MAX: i64 = 100;
 
 /// The resource that an input names, if the caller's account has it.
-fn resource<'a>(state: &Transaction<'_>, call: &Call<'_>, input: Input<'a>) -> Result<&'a str> {
+fn resource<'a>(state: &Transaction<'_>, call: &ApiCall<'_>, input: Input<'a>) -> Result<&'a str> {
     let id = input.must_match("ResourceId", "(?:cluster|backup)-[2-7a-zA-Z]{11,16}", |id| {
         ids::is_base32_id(id, "cluster-") || ids::is_base32_id(id, "backup-")
     })?;
@@ -27,20 +27,20 @@ fn resource<'a>(state: &Transaction<'_>, call: &Call<'_>, input: Input<'a>) -> R
 pub(super) fn tag(
     _: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let tags = input.tags("TagList")?.ok_or_else(|| missing("TagList"))?;
     let id = resource(state, call, input)?;
     clusters::add_tags(state, id, &tags, TAGS_MAX)?;
-    Ok(Members::default().done())
+    Ok(DocumentBuilder::default().done())
 }
 
 /// UntagResource.
 pub(super) fn untag(
     _: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let keys = input.tag_keys("TagKeyList")?;
@@ -48,21 +48,22 @@ pub(super) fn untag(
     for key in keys {
         tags::remove(state, id, key)?;
     }
-    Ok(Members::default().done())
+    Ok(DocumentBuilder::default().done())
 }
 
 /// ListTags.
 pub(super) fn list(
     api: &Api,
     state: &Transaction<'_>,
-    call: &Call<'_>,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
-    let page = Page::of(&api.state, call, input, PAGE_MAX)?;
+    let page = PageRequest::of(&api.state, call, input, PAGE_MAX)?;
     let id = resource(state, call, input)?;
     let found: Vec<_> = tags::of(state, id)?.into_iter().enumerate().collect();
     // Keys are too long for a token, so it holds a position.
-    let (found, out) = page.cut(found, |(number, _)| format!("{number:03}"), Members::default());
+    let (found, out) =
+        page.cut(found, |(number, _)| format!("{number:03}"), DocumentBuilder::default());
     let found: Vec<_> = found.into_iter().map(|(_, tag)| tag).collect();
     Ok(out.with("TagList", shapes::tag_list(&found)).done())
 }

@@ -8,11 +8,11 @@ use std::cell::Cell;
 use strongroom_aws::json;
 
 use super::*;
-use crate::provisioner::{Failure, Health, HsmPlace};
+use crate::provisioner::{HsmHealth, HsmPlacement, ProvisionError};
 use crate::retention::RetentionClock;
 use crate::state::HsmState;
-use crate::testing::{Fake, REGION_FILE};
-use crate::work::Work;
+use crate::testing::{FakeProvisioner, REGION_FILE};
+use crate::work::WorkerState;
 
 const NOW: u64 = 1_795_532_400_000;
 const SUBNETS: &str = r#"["subnet-0a1b2c3d4e5f60701","subnet-0a1b2c3d4e5f60702"]"#;
@@ -20,8 +20,8 @@ const SUBNETS: &str = r#"["subnet-0a1b2c3d4e5f60701","subnet-0a1b2c3d4e5f60702"]
 /// A region in memory.
 struct World {
     api: Api,
-    work: Arc<Work>,
-    fake: Arc<Fake>,
+    work: Arc<WorkerState>,
+    fake: Arc<FakeProvisioner>,
     retention: Arc<RetentionClock>,
     _folder: tempfile::TempDir,
 }
@@ -57,19 +57,19 @@ impl World {
     fn with(file: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let file = Arc::new(RegionFile::parse(file.as_bytes()).unwrap());
-        let state = Arc::new(State::in_memory(&file.region));
-        let identity = Arc::new(Identity::open(folder.path()).unwrap());
-        let fake = Arc::new(Fake::default());
+        let state = Arc::new(StateDatabase::in_memory(&file.region));
+        let identity = Arc::new(HardwareIdentity::open(folder.path()).unwrap());
+        let fake = Arc::new(FakeProvisioner::default());
         let provisioner: Arc<dyn Provisioner> = Arc::clone(&fake) as _;
         let shelf = file.backups.as_ref().map(|settings| {
-            let shelf = Shelf::open(&folder.path().join("shelf")).unwrap();
+            let shelf = BackupStore::open(&folder.path().join("shelf")).unwrap();
             Arc::new(shelf.reaching(settings, &|_| None).unwrap())
         });
-        let wake = Wake::default();
+        let wake = WorkSignal::default();
         let api =
             Api { state, file, identity, provisioner, shelf, wake, console: Err(String::new()) };
         let retention = Arc::new(RetentionClock::open(folder.path(), None));
-        let work = Arc::new(Work::new(&api, clock, Arc::clone(&retention)));
+        let work = Arc::new(WorkerState::new(&api, clock, Arc::clone(&retention)));
         Self { api, work, fake, retention, _folder: folder }
     }
 
@@ -88,7 +88,7 @@ impl World {
             policy: access.policy,
         };
         let document = json::decode(input.as_bytes()).unwrap();
-        self.api.call(&Call {
+        self.api.call(&ApiCall {
             caller: &caller,
             operation,
             input: &document,
@@ -106,7 +106,7 @@ impl World {
         self.call(operation, input).unwrap_or_else(|e| panic!("{operation} {input}: {}", e.message))
     }
 
-    fn fails(&self, operation: &str, input: &str) -> Code {
+    fn fails(&self, operation: &str, input: &str) -> ErrorCode {
         match self.call(operation, input) {
             Ok(document) => panic!("{operation} {input}: {document:?}"),
             Err(e) => e.code,
@@ -206,22 +206,22 @@ fn a_cluster_lives_from_its_creation_to_its_deletion() {
     let described = world.describe(&cluster);
     assert_eq!(text(&described, &["Certificates", "ClusterCertificate"]), "AA");
     assert!(member(&described, &["Certificates", "ClusterCsr"]).is_none());
-    assert_eq!(world.fails("InitializeCluster", &owner), Code::InvalidRequest);
+    assert_eq!(world.fails("InitializeCluster", &owner), ErrorCode::InvalidRequest);
     world.fake.look.lock().unwrap().active = true;
     world.work.watch();
     assert_eq!(world.state_of(&cluster), "ACTIVE");
 
     let delete = format!(r#"{{"ClusterId":"{cluster}"}}"#);
-    assert_eq!(world.fails("DeleteCluster", &delete), Code::InvalidRequest);
+    assert_eq!(world.fails("DeleteCluster", &delete), ErrorCode::InvalidRequest);
     world.ok("DeleteHsm", &format!(r#"{{"ClusterId":"{cluster}","HsmId":"{hsm}"}}"#));
     assert_eq!(text(&world.hsms(&cluster)[0], &["State"]), "DELETE_IN_PROGRESS");
     world.work.finish();
     assert!(world.hsms(&cluster).is_empty());
     let out = world.ok("DeleteCluster", &delete);
     assert_eq!(text(&out, &["Cluster", "StateMessage"]), "The cluster is being deleted.");
-    assert_eq!(world.fails("DeleteCluster", &delete), Code::InvalidRequest);
+    assert_eq!(world.fails("DeleteCluster", &delete), ErrorCode::InvalidRequest);
     world.work.finish();
-    assert_eq!(world.fails("DeleteCluster", &delete), Code::ResourceNotFound);
+    assert_eq!(world.fails("DeleteCluster", &delete), ErrorCode::ResourceNotFound);
     assert_eq!(world.describe(&cluster), Document::Null);
 }
 
@@ -264,12 +264,12 @@ fn nobody_sees_or_touches_what_another_account_has() {
     ] {
         assert_eq!(
             other(operation, &input).unwrap_err().code,
-            Code::ResourceNotFound,
+            ErrorCode::ResourceNotFound,
             "{operation}"
         );
     }
     let theirs = format!(r#"{{"HsmType":"hsm2m.medium","SubnetIds":{SUBNETS}}}"#);
-    assert_eq!(other("CreateCluster", &theirs).unwrap_err().code, Code::InvalidRequest);
+    assert_eq!(other("CreateCluster", &theirs).unwrap_err().code, ErrorCode::InvalidRequest);
 }
 
 #[test]
@@ -285,7 +285,7 @@ fn a_key_that_may_only_read_changes_nothing() {
     for (operation, kind) in &OPERATIONS {
         if let Operation::Changes(_) = kind {
             let error = reader(operation, "{}").unwrap_err();
-            assert_eq!(error.code, Code::AccessDenied, "{operation}");
+            assert_eq!(error.code, ErrorCode::AccessDenied, "{operation}");
             assert!(error.message.contains("user/auditor is not authorized"), "{}", error.message);
         }
     }
@@ -372,13 +372,17 @@ fn what_the_model_forbids_is_refused_before_anything_happens() {
     ];
     let before = world.ok("DescribeClusters", "{}");
     for (operation, input) in refused {
-        assert_eq!(world.fails(operation, &input), Code::InvalidRequest, "{operation} {input}");
+        assert_eq!(
+            world.fails(operation, &input),
+            ErrorCode::InvalidRequest,
+            "{operation} {input}"
+        );
     }
     assert_eq!(world.ok("DescribeClusters", "{}"), before);
     for input in [r#"{"ClusterId":7}"#, r#"{"ClusterId":["cluster-abcdefghijk"]}"#] {
-        assert_eq!(world.fails("DeleteCluster", input), Code::Serialization, "{input}");
+        assert_eq!(world.fails("DeleteCluster", input), ErrorCode::Serialization, "{input}");
     }
-    assert_eq!(world.fails("RebootHsm", "{}"), Code::UnknownOperation);
+    assert_eq!(world.fails("RebootHsm", "{}"), ErrorCode::UnknownOperation);
 }
 
 #[test]
@@ -406,7 +410,7 @@ fn what_is_not_there_is_not_found() {
         ("CreateCluster", &restored),
         ("DeleteHsm", &no_hsm),
     ] {
-        assert_eq!(world.fails(operation, input), Code::ResourceNotFound, "{operation}");
+        assert_eq!(world.fails(operation, input), ErrorCode::ResourceNotFound, "{operation}");
     }
     assert!(list(&world.ok("DescribeBackups", "{}"), "Backups").is_empty());
 }
@@ -430,11 +434,11 @@ fn pages_and_filters_show_every_cluster_once() {
     // Another account, another question, and a changed token get nothing by it.
     let input = format!(r#"{{"NextToken":"{token}"}}"#);
     let other = world.call_as("AKIDOTHER00000000000", "DescribeClusters", &input, None);
-    assert_eq!(other.unwrap_err().code, Code::InvalidRequest);
+    assert_eq!(other.unwrap_err().code, ErrorCode::InvalidRequest);
     let filtered = format!(r#"{{"NextToken":"{token}","Filters":{{"states":["ACTIVE"]}}}}"#);
-    assert_eq!(world.fails("DescribeClusters", &filtered), Code::InvalidRequest);
+    assert_eq!(world.fails("DescribeClusters", &filtered), ErrorCode::InvalidRequest);
     let changed = format!(r#"{{"NextToken":"{token}A"}}"#);
-    assert_eq!(world.fails("DescribeClusters", &changed), Code::InvalidRequest);
+    assert_eq!(world.fails("DescribeClusters", &changed), ErrorCode::InvalidRequest);
 
     let count = |filter: &str| {
         list(&world.ok("DescribeClusters", &format!(r#"{{"Filters":{filter}}}"#)), "Clusters").len()
@@ -451,17 +455,17 @@ fn quotas_hold_for_clusters_and_hsms() {
     let world = World::new();
     let clusters: Vec<String> = (0..4).map(|_| world.cluster()).collect();
     let create = format!(r#"{{"HsmType":"hsm2m.medium","SubnetIds":{SUBNETS}}}"#);
-    assert_eq!(world.fails("CreateCluster", &create), Code::InvalidRequest);
+    assert_eq!(world.fails("CreateCluster", &create), ErrorCode::InvalidRequest);
     (0..6).for_each(|n| drop(world.hsm(&clusters[n % 3])));
     let more = format!(r#"{{"ClusterId":"{}","AvailabilityZone":"sr-central-1a"}}"#, clusters[3]);
-    assert_eq!(world.fails("CreateHsm", &more), Code::InvalidRequest);
+    assert_eq!(world.fails("CreateHsm", &more), ErrorCode::InvalidRequest);
 
     let full = World::new();
     let cluster = full.cluster();
     full.hsm(&cluster);
     *full.fake.full.lock().unwrap() = true;
     let more = format!(r#"{{"ClusterId":"{cluster}","AvailabilityZone":"sr-central-1a"}}"#);
-    assert_eq!(full.fails("CreateHsm", &more), Code::Service);
+    assert_eq!(full.fails("CreateHsm", &more), ErrorCode::Service);
 }
 
 #[test]
@@ -470,7 +474,7 @@ fn where_the_owner_says_who_joins_the_second_hsm_waits_for_the_owner() {
     let cluster = world.cluster();
     world.hsm(&cluster);
     let more = format!(r#"{{"ClusterId":"{cluster}","AvailabilityZone":"sr-central-1b"}}"#);
-    assert_eq!(world.fails("CreateHsm", &more), Code::InvalidRequest);
+    assert_eq!(world.fails("CreateHsm", &more), ErrorCode::InvalidRequest);
 }
 
 #[test]
@@ -483,10 +487,10 @@ fn tags_are_set_listed_in_pages_and_removed() {
     for bad in
         [r#"{"Key":"c","Value":"1"},{"Key":"c","Value":"2"}"#, r#"{"Key":"AWS:x","Value":"1"}"#]
     {
-        assert_eq!(world.fails("TagResource", &tag(bad)), Code::Tag);
+        assert_eq!(world.fails("TagResource", &tag(bad)), ErrorCode::Tag);
     }
     let many: Vec<String> = (0..49).map(|n| format!(r#"{{"Key":"k{n}","Value":""}}"#)).collect();
-    assert_eq!(world.fails("TagResource", &tag(&many.join(","))), Code::ResourceLimitExceeded);
+    assert_eq!(world.fails("TagResource", &tag(&many.join(","))), ErrorCode::ResourceLimitExceeded);
     let page = world.ok("ListTags", &format!(r#"{{"ResourceId":"{cluster}","MaxResults":1}}"#));
     assert_eq!(text(&list(&page, "TagList")[0], &["Key"]), "Größe a");
     let token = text(&page, &["NextToken"]);
@@ -509,8 +513,8 @@ fn bad_owner_certificates_are_refused_and_a_refusal_of_the_hsms_takes_the_cluste
     let owner = |cert: &str| {
         format!(r#"{{"ClusterId":"{cluster}","SignedCert":"{cert}","TrustAnchor":"B"}}"#)
     };
-    assert_eq!(world.fails("InitializeCluster", &owner("bad")), Code::InvalidRequest);
-    *world.fake.fails.lock().unwrap() = Some(Failure::Refused("expired".to_owned()));
+    assert_eq!(world.fails("InitializeCluster", &owner("bad")), ErrorCode::InvalidRequest);
+    *world.fake.fails.lock().unwrap() = Some(ProvisionError::Refused("expired".to_owned()));
     world.ok("InitializeCluster", &owner("good"));
     world.work.finish();
     assert_eq!(world.state_of(&cluster), "UNINITIALIZED");
@@ -539,7 +543,7 @@ fn what_is_asked_while_a_step_is_under_way_is_not_forgotten_at_its_end() {
 fn a_step_that_fails_says_so_and_is_done_later() {
     let world = World::new();
     let cluster = world.cluster();
-    *world.fake.fails.lock().unwrap() = Some(Failure::Later("the port is taken".to_owned()));
+    *world.fake.fails.lock().unwrap() = Some(ProvisionError::Later("the port is taken".to_owned()));
     world.ok(
         "CreateHsm",
         &format!(r#"{{"ClusterId":"{cluster}","AvailabilityZone":"sr-central-1a"}}"#),
@@ -561,23 +565,23 @@ fn an_hsm_that_fails_is_started_again_and_one_that_is_lost_replaced_at_its_addre
     let world = World::new();
     let (cluster, first) = world.active();
     let second = world.hsm(&cluster);
-    let ill = |id: &str, health: Health| {
+    let ill = |id: &str, health: HsmHealth| {
         let mut look = world.fake.look.lock().unwrap();
         let found = look.hsms.iter_mut().find(|(known, _)| known == id).unwrap();
         found.1 = health;
     };
-    ill(&second, Health::Down("it does not run".to_owned()));
+    ill(&second, HsmHealth::Down("it does not run".to_owned()));
     world.work.watch();
     let state = |n: usize| text(&world.hsms(&cluster)[n], &["State"]);
     let at = |id: &str| world.hsms(&cluster).iter().position(|hsm| text(hsm, &["HsmId"]) == id);
     assert_eq!(state(at(&second).unwrap()), HsmState::Degraded.name());
-    ill(&second, Health::Well);
+    ill(&second, HsmHealth::Well);
     world.work.finish();
     assert_eq!(state(at(&second).unwrap()), "ACTIVE");
     assert!(world.fake.done.lock().unwrap().contains(&format!("restart {second}")));
 
     let before = world.hsms(&cluster)[at(&first).unwrap()].clone();
-    ill(&first, Health::Lost("it has destroyed its secrets".to_owned()));
+    ill(&first, HsmHealth::Lost("it has destroyed its secrets".to_owned()));
     world.work.watch();
     world.work.watch();
     world.work.finish();
@@ -595,7 +599,7 @@ fn an_hsm_whose_host_is_away_waits_for_it_and_one_whose_host_is_lost_goes_elsewh
     let world = World::new();
     let (cluster, first) = world.active();
     let second = world.hsm(&cluster);
-    let becomes = |health: Health| {
+    let becomes = |health: HsmHealth| {
         let mut look = world.fake.look.lock().unwrap();
         look.hsms.iter_mut().find(|(known, _)| *known == first).unwrap().1 = health;
         drop(look);
@@ -607,12 +611,12 @@ fn an_hsm_whose_host_is_away_waits_for_it_and_one_whose_host_is_lost_goes_elsewh
         hsms.into_iter().find(|hsm| text(hsm, &["HsmId"]) != second).unwrap()
     };
     let before = found();
-    becomes(Health::Away("its host does not answer".to_owned()));
+    becomes(HsmHealth::Away("its host does not answer".to_owned()));
     assert_eq!(text(&found(), &["State"]), "DEGRADED");
-    becomes(Health::Well);
+    becomes(HsmHealth::Well);
     assert_eq!(found(), before, "nothing was done with it");
 
-    becomes(Health::Stranded("its host does not answer".to_owned()));
+    becomes(HsmHealth::Stranded("its host does not answer".to_owned()));
     let successor = found();
     assert_ne!(text(&successor, &["HsmId"]), first);
     assert_ne!(text(&successor, &["EniIp"]), text(&before, &["EniIp"]));
@@ -629,7 +633,7 @@ fn an_hsm_whose_host_is_away_waits_for_it_and_one_whose_host_is_lost_goes_elsewh
 fn the_only_hsm_is_never_replaced() {
     let world = World::new();
     let (cluster, hsm) = world.active();
-    world.fake.look.lock().unwrap().hsms[0].1 = Health::Lost("its folder is gone".to_owned());
+    world.fake.look.lock().unwrap().hsms[0].1 = HsmHealth::Lost("its folder is gone".to_owned());
     world.work.watch();
     world.work.finish();
     let only = &world.hsms(&cluster)[0];
@@ -640,14 +644,14 @@ fn the_only_hsm_is_never_replaced() {
 #[test]
 fn a_cluster_of_up_is_shown_as_it_is_and_left_alone() {
     let world = World::new();
-    let place = |id: &str, n: u8| HsmPlace {
+    let place = |id: &str, n: u8| HsmPlacement {
         hsm_id: id.to_owned(),
         address_v6: None,
         address: [127, 0, n, 10].into(),
         port_offset: 0,
         zone: "sr-central-1a".to_owned(),
     };
-    let found = |hsms: Vec<HsmPlace>| crate::provisioner::Found {
+    let found = |hsms: Vec<HsmPlacement>| crate::provisioner::ExistingCluster {
         fips: true,
         cluster_id: "cluster-abcdefghijk".to_owned(),
         hsms,
@@ -674,6 +678,6 @@ fn a_cluster_of_up_is_shown_as_it_is_and_left_alone() {
         ("DeleteCluster", ""),
     ] {
         let input = format!(r#"{{"ClusterId":"cluster-abcdefghijk"{more}}}"#);
-        assert_eq!(world.fails(operation, &input), Code::InvalidRequest, "{operation}");
+        assert_eq!(world.fails(operation, &input), ErrorCode::InvalidRequest, "{operation}");
     }
 }

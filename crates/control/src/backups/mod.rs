@@ -1,33 +1,33 @@
 //! Backups as the region has them: files that only HSMs can open.
 //!
-//! - [`Backups`]: the provisioner's operations to make and restore one.
+//! - [`BackupOperations`]: the provisioner's operations to make and restore one.
 //! - [`BackupSettings`]: the region file's settings.
-//! - [`Shelf`]: if the files are, and how they come from other regions.
+//! - [`BackupStore`]: if the files are, and how they come from other regions.
 
 mod settings;
 mod shelf;
 
 pub(crate) use settings::BackupSettings;
-pub(crate) use shelf::{Arrival, Shelf};
+pub(crate) use shelf::{BackupStore, CopiedBackup};
 
 use std::path::Path;
 
-use crate::provisioner::{Failure, HsmPlace};
+use crate::provisioner::{HsmPlacement, ProvisionError};
 use crate::region_file::JoinPolicy;
 
 /// A provisioner's backup operations. Each can be repeated.
-pub trait Backups: Send + Sync {
+pub trait BackupOperations: Send + Sync {
     /// Tells an HSM of the cluster to write a backup, replacing the file.
     ///
     /// # Errors
     /// The backup failed.
-    fn back_up(&self, cluster_id: &str, file: &Path) -> Result<(), Failure>;
+    fn back_up(&self, cluster_id: &str, file: &Path) -> Result<(), ProvisionError>;
 
     /// Reads a backup's public metadata.
     ///
     /// # Errors
     /// The file is not a backup.
-    fn describe(&self, file: &Path) -> Result<BackupFacts, String>;
+    fn describe(&self, file: &Path) -> Result<BackupMetadata, String>;
 
     /// Restores a backup on a cluster's first HSM, which then serves.
     ///
@@ -36,15 +36,15 @@ pub trait Backups: Send + Sync {
     fn restore_hsm(
         &self,
         cluster_id: &str,
-        hsm: &HsmPlace,
+        hsm: &HsmPlacement,
         policy: JoinPolicy,
         file: &Path,
-    ) -> Result<(), Failure>;
+    ) -> Result<(), ProvisionError>;
 }
 
 /// A backup's public metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BackupFacts {
+pub struct BackupMetadata {
     /// The cluster's mode: `FIPS` or `NON_FIPS`.
     pub mode: String,
     /// The cluster's certificate, PEM.

@@ -30,17 +30,17 @@ const LETTER: &str = "json";
 const LETTER_BYTES_MAX: u64 = 256 * 1024;
 
 /// The region's backups.
-pub(crate) struct Shelf {
+pub(crate) struct BackupStore {
     folder: PathBuf,
     bucket: Option<Bucket>,
     /// Where other regions find copies.
-    others: BTreeMap<String, Place>,
+    others: BTreeMap<String, BackupLocation>,
     /// When the bucket was last asked for copies of other regions.
     asked: Mutex<Option<Instant>>,
 }
 
 /// Another region's backups.
-enum Place {
+enum BackupLocation {
     Folder(PathBuf),
     Bucket(Box<Bucket>),
 }
@@ -48,7 +48,7 @@ enum Place {
 /// The metadata of a backup that another region has copied here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Arrival {
+pub(crate) struct CopiedBackup {
     /// The account, the same in both regions.
     pub(crate) account: String,
     pub(crate) source_region: String,
@@ -61,7 +61,7 @@ pub(crate) struct Arrival {
     pub(crate) tags: Vec<(String, String)>,
 }
 
-impl Shelf {
+impl BackupStore {
     /// Opens the folder, made if it is missing.
     pub(crate) fn open(folder: &Path) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(folder.join(ARRIVALS))?;
@@ -85,8 +85,10 @@ impl Shelf {
         self.bucket = settings.bucket.as_ref().map(|it| Bucket::open(it, variable)).transpose()?;
         for region in &settings.regions {
             let place = match (&region.folder, &region.bucket) {
-                (Some(folder), _) => Place::Folder(folder.clone()),
-                (None, Some(bucket)) => Place::Bucket(Bucket::open(bucket, variable)?.into()),
+                (Some(folder), _) => BackupLocation::Folder(folder.clone()),
+                (None, Some(bucket)) => {
+                    BackupLocation::Bucket(Bucket::open(bucket, variable)?.into())
+                }
                 (None, None) => continue,
             };
             self.others.insert(region.name.clone(), place);
@@ -140,13 +142,18 @@ impl Shelf {
     }
 
     /// Puts a copy of a backup where another region finds it. Idempotent.
-    pub(crate) fn send(&self, backup_id: &str, region: &str, arrival: &Arrival) -> io::Result<()> {
+    pub(crate) fn send(
+        &self,
+        backup_id: &str,
+        region: &str,
+        arrival: &CopiedBackup,
+    ) -> io::Result<()> {
         let backup = self.fetch(backup_id)?;
         let name = format!("{}-{backup_id}-{}", arrival.source_region, arrival.copied_ms);
         let letter = serde_json::to_vec(arrival)?;
         let folder = match self.others.get(region) {
-            Some(Place::Folder(folder)) => folder.join(ARRIVALS),
-            Some(Place::Bucket(bucket)) => {
+            Some(BackupLocation::Folder(folder)) => folder.join(ARRIVALS),
+            Some(BackupLocation::Bucket(bucket)) => {
                 bucket.put(&format!("{ARRIVALS}/{name}"), &backup)?;
                 return bucket.write(&format!("{ARRIVALS}/{name}.{LETTER}"), letter);
             }
@@ -163,7 +170,7 @@ impl Shelf {
     }
 
     /// Backups that have come, by their names.
-    pub(crate) fn arrivals(&self) -> io::Result<Vec<(String, Arrival)>> {
+    pub(crate) fn arrivals(&self) -> io::Result<Vec<(String, CopiedBackup)>> {
         let mut found = Vec::new();
         for entry in fs::read_dir(self.folder.join(ARRIVALS))? {
             let path = entry?.path();
@@ -249,8 +256,8 @@ fn remove(path: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    fn arrival() -> Arrival {
-        Arrival {
+    fn arrival() -> CopiedBackup {
+        CopiedBackup {
             account: "111122223333".to_owned(),
             source_region: "sr-east-1".to_owned(),
             source_backup: "backup-abcdefghijk".to_owned(),
@@ -266,8 +273,8 @@ mod tests {
     fn a_backup_goes_from_one_region_to_another() {
         let dir = tempfile::tempdir().unwrap();
         let [mut east, west] =
-            ["east", "west"].map(|name| Shelf::open(&dir.path().join(name)).unwrap());
-        east.others.insert("sr-west-1".to_owned(), Place::Folder(dir.path().join("west")));
+            ["east", "west"].map(|name| BackupStore::open(&dir.path().join(name)).unwrap());
+        east.others.insert("sr-west-1".to_owned(), BackupLocation::Folder(dir.path().join("west")));
         fs::write(east.partial("backup-abcdefghijk"), b"sealed").unwrap();
         for _ in 0..2 {
             east.keep("backup-abcdefghijk").unwrap();

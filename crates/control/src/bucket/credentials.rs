@@ -14,7 +14,7 @@ use ureq::Agent;
 use ureq::http::Request;
 
 use crate::http;
-use crate::region_file::Secret;
+use crate::region_file::SecretAccessKey;
 use crate::xml;
 
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -30,13 +30,13 @@ const ANSWER_BYTES_MAX: u64 = 1 << 20;
 /// An access key, with its session token if it is temporary.
 pub(super) struct Credentials {
     pub(super) id: String,
-    pub(super) secret: Secret,
-    pub(super) token: Option<Secret>,
+    pub(super) secret: SecretAccessKey,
+    pub(super) token: Option<SecretAccessKey>,
 }
 
 /// A source of temporary credentials.
 #[derive(Debug, PartialEq, Eq)]
-enum Source {
+enum CredentialSource {
     WebIdentity { endpoint: String, role: String, session: String, token_file: String },
     Container { url: String, token_file: Option<String> },
     Machine { endpoint: String },
@@ -44,15 +44,15 @@ enum Source {
 }
 
 /// Fixed credentials, or a source of temporary ones.
-pub(super) struct Provider {
+pub(super) struct CredentialProvider {
     /// `None` for permanent credentials.
-    source: Option<Source>,
+    source: Option<CredentialSource>,
     /// Cached credentials and their expiry, in seconds since 1970.
     kept: Mutex<Option<(Arc<Credentials>, u64)>>,
     agent: Agent,
 }
 
-impl Provider {
+impl CredentialProvider {
     /// Sends no request yet.
     pub(super) fn find(
         given: Option<Credentials>,
@@ -63,13 +63,13 @@ impl Provider {
             Some(Credentials {
                 id: variable("AWS_ACCESS_KEY_ID")?,
                 secret: variable("AWS_SECRET_ACCESS_KEY")?.into(),
-                token: variable("AWS_SESSION_TOKEN").map(Secret::from),
+                token: variable("AWS_SESSION_TOKEN").map(SecretAccessKey::from),
             })
         });
-        let source = lasting.is_none().then(|| Source::find(region, variable));
+        let source = lasting.is_none().then(|| CredentialSource::find(region, variable));
         // Local endpoints bypass the proxy; AWS's token service may need one.
         let agent = match source {
-            Some(Source::WebIdentity { .. }) => http::agent(PATIENCE),
+            Some(CredentialSource::WebIdentity { .. }) => http::agent(PATIENCE),
             _ => http::local_agent(PATIENCE),
         };
         let lasting = lasting.map(|credentials| (Arc::new(credentials), u64::MAX));
@@ -103,7 +103,7 @@ impl Provider {
     }
 }
 
-impl Source {
+impl CredentialSource {
     fn find(region: &str, variable: &dyn Fn(&str) -> Option<String>) -> Self {
         let identity = variable("AWS_WEB_IDENTITY_TOKEN_FILE").zip(variable("AWS_ROLE_ARN"));
         if let Some((token_file, role)) = identity {
@@ -144,7 +144,8 @@ impl Source {
                 ];
                 let answered = agent.post(endpoint).send_form(form);
                 let text = body(answered.map_err(io::Error::other)?)?;
-                Given::in_xml(text.text()).and_then(Given::into_credentials)
+                CredentialResponse::in_xml(text.text())
+                    .and_then(CredentialResponse::into_credentials)
             }
             Self::Container { url, token_file } => {
                 let token = token_file.as_deref().map(read).transpose()?;
@@ -168,15 +169,15 @@ impl Source {
 /// The fields of such an answer.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Given {
+struct CredentialResponse {
     access_key_id: String,
-    secret_access_key: Secret,
-    token: Option<Secret>,
+    secret_access_key: SecretAccessKey,
+    token: Option<SecretAccessKey>,
     /// `2026-11-24T15:00:00Z`
     expiration: String,
 }
 
-impl Given {
+impl CredentialResponse {
     fn in_xml(text: &str) -> io::Result<Self> {
         let part = |name| {
             xml::element(text, name).ok_or_else(|| {
@@ -203,14 +204,16 @@ impl Given {
     }
 }
 
-fn json(text: &Secret) -> io::Result<(Credentials, u64)> {
-    serde_json::from_str::<Given>(text.text()).map_err(io::Error::other)?.into_credentials()
+fn json(text: &SecretAccessKey) -> io::Result<(Credentials, u64)> {
+    serde_json::from_str::<CredentialResponse>(text.text())
+        .map_err(io::Error::other)?
+        .into_credentials()
 }
 
-fn read(file: &str) -> io::Result<Secret> {
+fn read(file: &str) -> io::Result<SecretAccessKey> {
     let text = strongroom_files::read(file.as_ref(), strongroom_files::text::decode)
         .map_err(|e| io::Error::other(format!("{file}: {e}")))?;
-    Ok(Secret::from(text.trim().to_owned()))
+    Ok(SecretAccessKey::from(text.trim().to_owned()))
 }
 
 fn send<'a>(
@@ -218,7 +221,7 @@ fn send<'a>(
     method: &str,
     url: &str,
     headers: impl IntoIterator<Item = (&'a str, &'a str)>,
-) -> io::Result<Secret> {
+) -> io::Result<SecretAccessKey> {
     let mut request = Request::builder().method(method).uri(url);
     for (name, value) in headers {
         request = request.header(name, value);
@@ -230,10 +233,10 @@ fn send<'a>(
     body(agent.run(request.body(()).map_err(io::Error::other)?).map_err(io::Error::other)?)
 }
 
-fn body(mut answered: ureq::http::Response<ureq::Body>) -> io::Result<Secret> {
+fn body(mut answered: ureq::http::Response<ureq::Body>) -> io::Result<SecretAccessKey> {
     let status = answered.status();
     let text = answered.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_string();
-    let text = Secret::from(text.map_err(io::Error::other)?);
+    let text = SecretAccessKey::from(text.map_err(io::Error::other)?);
     // The token service's error has a useful message.
     if status.is_success() || text.text().contains("<Message>") {
         Ok(text)
@@ -249,9 +252,11 @@ mod tests {
     use super::super::tests::{Server, ok};
     use super::*;
 
-    fn provider(variables: &[(&str, &str)]) -> Provider {
+    fn provider(variables: &[(&str, &str)]) -> CredentialProvider {
         let variables: BTreeMap<_, _> = variables.iter().copied().collect();
-        Provider::find(None, "eu-central-1", &|name| variables.get(name).map(|it| (*it).to_owned()))
+        CredentialProvider::find(None, "eu-central-1", &|name| {
+            variables.get(name).map(|it| (*it).to_owned())
+        })
     }
 
     const JSON: &str = r#"{"AccessKeyId": "ASIAROLE", "SecretAccessKey": "secret", "Token": "token",

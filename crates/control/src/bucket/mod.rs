@@ -14,12 +14,12 @@ use std::path::Path;
 
 use serde::Deserialize;
 
-use crate::region_file::Secret;
+use crate::region_file::SecretAccessKey;
 use crate::xml;
-use credentials::{Credentials, Provider};
+use credentials::{CredentialProvider, Credentials};
 pub use environment::{ENV_CALLER, outbound_variables};
 pub(crate) use environment::{Environment, environment};
-use request::{Asked, Service};
+use request::{S3Endpoint, S3Request};
 
 /// A larger backup goes up and down in pieces of this size: S3 wants 5 MiB at least.
 const PIECE_BYTES: u64 = 8 << 20;
@@ -42,10 +42,10 @@ pub(crate) struct BucketSettings {
     #[serde(default)]
     access_key_id: Option<String>,
     #[serde(default)]
-    secret_access_key: Option<Secret>,
+    secret_access_key: Option<SecretAccessKey>,
     /// For a temporary access key.
     #[serde(default)]
-    session_token: Option<Secret>,
+    session_token: Option<SecretAccessKey>,
 }
 
 impl BucketSettings {
@@ -75,7 +75,7 @@ impl std::fmt::Debug for BucketSettings {
 
 /// A bucket's client.
 pub struct Bucket {
-    service: Service,
+    service: S3Endpoint,
     name: String,
     prefix: String,
 }
@@ -115,13 +115,13 @@ impl Bucket {
             .or_else(|| variable("AWS_ENDPOINT_URL_S3"))
             .or_else(|| variable("AWS_ENDPOINT_URL"))
             .unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
-        let provider = Provider::find(settings.credentials()?, &region, variable);
+        let provider = CredentialProvider::find(settings.credentials()?, &region, variable);
         let prefix = settings.prefix.trim_matches('/').to_owned();
         if prefix.split('/').any(|part| [".", ".."].contains(&part)) || prefix.contains("//") {
             let problem = format!("the prefix `{prefix}` has an empty part, `.` or `..`");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, problem));
         }
-        let service = Service::new(&endpoint, &settings.name, region, provider)?;
+        let service = S3Endpoint::new(&endpoint, &settings.name, region, provider)?;
         Ok(Self { service, name: settings.name.clone(), prefix })
     }
 
@@ -140,13 +140,13 @@ impl Bucket {
         if file.metadata()?.len() <= PIECE_BYTES {
             return self.write(name, next_piece(&mut file)?);
         }
-        let begun = self.service.ask(&Asked::post(&key, &[("uploads", "")], b""))?;
+        let begun = self.service.ask(&S3Request::post(&key, &[("uploads", "")], b""))?;
         let upload = xml::element(&begun.text(), "UploadId")
             .ok_or_else(|| io::Error::other("the bucket returned no UploadId"))?;
         let sent = self.put_pieces(&key, &upload, &mut file);
         if sent.is_err() {
             // An unfinished upload costs its owner money.
-            let _ = self.service.ask(&Asked::delete(&key, &[("uploadId", &upload)]));
+            let _ = self.service.ask(&S3Request::delete(&key, &[("uploadId", &upload)]));
         }
         sent
     }
@@ -159,12 +159,13 @@ impl Bucket {
                 break;
             }
             let of_upload = [("partNumber", &*number.to_string()), ("uploadId", upload)];
-            let tag = self.service.ask(&Asked::put(key, &of_upload, &piece))?.tag;
+            let tag = self.service.ask(&S3Request::put(key, &of_upload, &piece))?.tag;
             let tag = xml::escaped(&tag.unwrap_or_default());
             parts += &format!("<Part><PartNumber>{number}</PartNumber><ETag>{tag}</ETag></Part>");
         }
         let end = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
-        let ended = self.service.ask(&Asked::post(key, &[("uploadId", upload)], end.as_bytes()))?;
+        let ended =
+            self.service.ask(&S3Request::post(key, &[("uploadId", upload)], end.as_bytes()))?;
         // The server may report an error in a successful response.
         match xml::element(&ended.text(), "Code") {
             Some(code) => Err(io::Error::other(format!("the upload failed to complete: {code}"))),
@@ -174,7 +175,7 @@ impl Bucket {
 
     /// Puts some bytes there.
     pub(crate) fn write(&self, name: &str, bytes: Vec<u8>) -> io::Result<()> {
-        self.service.ask(&Asked::put(&self.key(name), &[], &bytes)).map(drop)
+        self.service.ask(&S3Request::put(&self.key(name), &[], &bytes)).map(drop)
     }
 
     /// The same, with metadata: names and values.
@@ -186,25 +187,25 @@ impl Bucket {
     ) -> io::Result<()> {
         let metadata = metadata.map(|(name, value)| (format!("x-amz-meta-{name}"), value));
         let key = self.key(name);
-        self.service.ask(&Asked::put(&key, &[], &bytes).with(&metadata)).map(drop)
+        self.service.ask(&S3Request::put(&key, &[], &bytes).with(&metadata)).map(drop)
     }
 
     /// A small object.
     pub(crate) fn read(&self, name: &str) -> io::Result<Vec<u8>> {
-        Ok(self.service.ask(&Asked::get(&self.key(name), &[]))?.body)
+        Ok(self.service.ask(&S3Request::get(&self.key(name), &[]))?.body)
     }
 
     /// Writes an object into a file, and the file to the disk.
     pub fn get(&self, name: &str, to: &Path) -> io::Result<()> {
         let key = self.key(name);
         let mut file = File::create(to)?;
-        let size = self.service.ask(&Asked::head(&key))?.length;
+        let size = self.service.ask(&S3Request::head(&key))?.length;
         let size = size.ok_or_else(|| io::Error::other(format!("{name} has no length")))?;
         let mut begin = 0;
         while begin < size {
             let end = size.min(begin + PIECE_BYTES);
             let range = [("range".to_owned(), format!("bytes={begin}-{}", end - 1))];
-            let piece = self.service.ask(&Asked::get(&key, &[]).with(&range))?.body;
+            let piece = self.service.ask(&S3Request::get(&key, &[]).with(&range))?.body;
             if piece.len() as u64 != end - begin {
                 return Err(io::Error::other(format!(
                     "{name}: the bucket returned the wrong range"
@@ -222,7 +223,7 @@ impl Bucket {
     /// whoever has our credentials, so we only say so.
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
         let key = self.key(name);
-        match self.service.ask(&Asked::delete(&key, &[])) {
+        match self.service.ask(&S3Request::delete(&key, &[])) {
             Ok(answer) if answer.is_delete_marker => tracing::warn!(
                 "the bucket keeps {key} as a noncurrent version, with the keys in it: expire such versions with a \
                  lifecycle rule"
@@ -241,7 +242,7 @@ impl Bucket {
         loop {
             let mut query = vec![("delimiter", "/"), ("list-type", "2"), ("prefix", &*folder)];
             query.extend(next.as_deref().map(|next| ("continuation-token", next)));
-            let page = self.service.ask(&Asked::get("", &query))?.text();
+            let page = self.service.ask(&S3Request::get("", &query))?.text();
             for object in xml::elements(&page, "Contents") {
                 let (key, size) = (xml::element(object, "Key"), xml::element(object, "Size"));
                 let name = key.and_then(|key| Some(key.strip_prefix(&folder)?.to_owned()));

@@ -17,7 +17,7 @@ use ureq::Agent;
 use ureq::http::{Request, header};
 
 use super::PIECE_BYTES;
-use super::credentials::{Credentials, Provider};
+use super::credentials::{CredentialProvider, Credentials};
 use crate::{http, xml};
 
 /// The time-out of one request.
@@ -29,7 +29,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(100);
 
 /// A request. Each is safe to repeat.
 #[derive(Clone, Copy)]
-pub(super) struct Asked<'a> {
+pub(super) struct S3Request<'a> {
     method: &'a str,
     /// An object's name; empty for the bucket itself.
     key: &'a str,
@@ -38,7 +38,7 @@ pub(super) struct Asked<'a> {
     body: Option<&'a [u8]>,
 }
 
-impl<'a> Asked<'a> {
+impl<'a> S3Request<'a> {
     pub(super) fn get(key: &'a str, query: &'a [(&'a str, &'a str)]) -> Self {
         Self { method: "GET", key, query, headers: &[], body: None }
     }
@@ -66,7 +66,7 @@ impl<'a> Asked<'a> {
 }
 
 /// A response.
-pub(super) struct Answer {
+pub(super) struct S3Response {
     /// `Content-Length`.
     pub(super) length: Option<u64>,
     /// `ETag`.
@@ -76,14 +76,14 @@ pub(super) struct Answer {
     pub(super) body: Vec<u8>,
 }
 
-impl Answer {
+impl S3Response {
     pub(super) fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 }
 
 /// A bucket's endpoint and credentials.
-pub(super) struct Service {
+pub(super) struct S3Endpoint {
     /// `https://s3.eu-central-1.amazonaws.com`
     origin: String,
     /// `Host`.
@@ -91,18 +91,18 @@ pub(super) struct Service {
     /// The path before an object's name.
     path: String,
     region: String,
-    provider: Provider,
+    provider: CredentialProvider,
     agent: Agent,
 }
 
-impl Service {
+impl S3Endpoint {
     /// # Errors
     /// If the endpoint is not a server's URL.
     pub(super) fn new(
         endpoint: &str,
         bucket: &str,
         region: String,
-        provider: Provider,
+        provider: CredentialProvider,
     ) -> io::Result<Self> {
         let wrong = |problem: &str| {
             io::Error::new(
@@ -127,7 +127,7 @@ impl Service {
     ///
     /// # Errors
     /// [`io::ErrorKind::NotFound`] if there is no such object; else what the server says, or why there is no answer.
-    pub(super) fn ask(&self, asked: &Asked<'_>) -> io::Result<Answer> {
+    pub(super) fn ask(&self, asked: &S3Request<'_>) -> io::Result<S3Response> {
         let begun = Instant::now();
         let mut pause = FIRST_PAUSE;
         let mut retries = 0;
@@ -146,7 +146,11 @@ impl Service {
         }
     }
 
-    fn ask_once(&self, asked: &Asked<'_>, credentials: &Credentials) -> io::Result<(u16, Answer)> {
+    fn ask_once(
+        &self,
+        asked: &S3Request<'_>,
+        credentials: &Credentials,
+    ) -> io::Result<(u16, S3Response)> {
         let path = match asked.key {
             "" => self.path.clone(),
             key => format!("{}/{}", self.path, percent(key, b"/")),
@@ -165,7 +169,7 @@ impl Service {
             // Object Lock demands a checksum, and every S3 server knows this one. The signed SHA-256 protects the body.
             headers.push(("content-md5".to_owned(), STANDARD.encode(Md5::digest(body))));
         }
-        let request = Unsigned {
+        let request = UnsignedRequest {
             method: asked.method,
             path: &path,
             query: &query,
@@ -197,12 +201,12 @@ impl Service {
         let body = answered.body_mut().with_config().limit(PIECE_BYTES + 1).read_to_vec();
         Ok((
             status,
-            Answer { length, tag, is_delete_marker, body: body.map_err(io::Error::other)? },
+            S3Response { length, tag, is_delete_marker, body: body.map_err(io::Error::other)? },
         ))
     }
 }
 
-fn refusal(asked: &Asked<'_>, status: u16, answer: &Answer) -> io::Error {
+fn refusal(asked: &S3Request<'_>, status: u16, answer: &S3Response) -> io::Error {
     let text = answer.text();
     let part = |name| xml::element(&text, name).unwrap_or_default();
     let words =
@@ -212,7 +216,7 @@ fn refusal(asked: &Asked<'_>, status: u16, answer: &Answer) -> io::Error {
 }
 
 /// The signed parts of a request, besides its headers.
-struct Unsigned<'a> {
+struct UnsignedRequest<'a> {
     method: &'a str,
     /// Encoded, as it is sent.
     path: &'a str,
@@ -223,7 +227,7 @@ struct Unsigned<'a> {
     region: &'a str,
 }
 
-impl Unsigned<'_> {
+impl UnsignedRequest<'_> {
     /// Adds the signature headers.
     fn sign(&self, headers: &mut Vec<(String, String)>, credentials: &Credentials) {
         let content = hex(digest(&SHA256, self.body).as_ref());
@@ -259,7 +263,7 @@ impl Unsigned<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::region_file::Secret;
+    use crate::region_file::SecretAccessKey;
 
     /// Amazon S3 API Reference, "Signature Calculations for the Authorization Header", GET Object and
     /// GET Bucket (List Objects).
@@ -267,7 +271,7 @@ mod tests {
     fn requests_are_signed_as_awss_examples_are() {
         let credentials = Credentials {
             id: "AKIAIOSFODNN7EXAMPLE".to_owned(),
-            secret: Secret::of("wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"),
+            secret: SecretAccessKey::of("wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"),
             token: None,
         };
         let signature = |path: &str, query: &str, more: &[(&str, &str)]| {
@@ -275,7 +279,7 @@ mod tests {
             let mut headers: Vec<_> =
                 more.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
             let (time, region) = ("20130524T000000Z", "us-east-1");
-            Unsigned { method: "GET", path, query, body: b"", time, region }
+            UnsignedRequest { method: "GET", path, query, body: b"", time, region }
                 .sign(&mut headers, &credentials);
             let signed = headers.pop().unwrap().1;
             signed.rsplit('=').next().unwrap().to_owned()

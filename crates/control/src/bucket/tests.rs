@@ -69,7 +69,7 @@ fn settings(endpoint: &str) -> BucketSettings {
         region: None,
         endpoint: Some(endpoint.to_owned()),
         access_key_id: Some("AKIA".to_owned()),
-        secret_access_key: Some(Secret::of("secret")),
+        secret_access_key: Some(SecretAccessKey::of("secret")),
         session_token: None,
     }
 }
@@ -165,8 +165,10 @@ fn the_region_files_endpoint_key_and_token_win_over_the_environments() {
     };
     for token in [None, Some("of-the-file")] {
         let server = Server::answering(vec![ok("")]);
-        let settings =
-            BucketSettings { session_token: token.map(Secret::of), ..settings(&server.url()) };
+        let settings = BucketSettings {
+            session_token: token.map(SecretAccessKey::of),
+            ..settings(&server.url())
+        };
         Bucket::open(&settings, &variable).unwrap().write("one", Vec::new()).unwrap();
         let asked = &server.asked()[0];
         assert!(asked.contains("Credential=AKIA/") && !asked.contains("of-the-shell"), "{asked}");

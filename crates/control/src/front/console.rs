@@ -5,44 +5,44 @@ use std::sync::PoisonError;
 
 use serde_json::Value;
 use strongroom_aws::json;
-use strongroom_console::{self as console, Catalogue, Subnet, Viewer};
+use strongroom_console::{self as console, AccountResources, SignedInUser, Subnet};
 
 use super::operation::Protocol;
-use super::{Front, Service, new_request_id};
-use crate::api::Call;
-use crate::api::records::{Effect, effect};
-use crate::api_error::{ApiError, Code};
-use crate::trail::Called;
+use super::{ApiServer, AwsService, new_request_id};
+use crate::api::ApiCall;
+use crate::api::records::{CallEffect, effect};
+use crate::api_error::{ApiError, ErrorCode};
+use crate::trail::CallRecord;
 
 /// The user agent in events.
 const AGENT: &str = "strongroom-console";
 
-impl console::Api for Front {
+impl console::Api for ApiServer {
     fn call(
         &self,
-        viewer: &Viewer,
+        viewer: &SignedInUser,
         from: IpAddr,
         service: console::Service,
         operation: &str,
         input: &Value,
     ) -> Result<Value, ApiError> {
         let service = match service {
-            console::Service::CloudHsm => Service::CloudHsm,
-            console::Service::CloudTrail => Service::CloudTrail,
-            console::Service::Logs => Service::Logs,
+            console::Service::CloudHsm => AwsService::CloudHsm,
+            console::Service::CloudTrail => AwsService::CloudTrail,
+            console::Service::Logs => AwsService::Logs,
         };
-        let gone = || ApiError::new(Code::UnrecognizedClient, "The access key is gone.");
+        let gone = || ApiError::new(ErrorCode::UnrecognizedClient, "The access key is gone.");
         let caller = &self.caller(&viewer.access_key).ok_or_else(gone)?;
         let (body, now_ms) = (&input.to_string().into_bytes(), (self.clock)());
         let input = &Protocol::Json.decode(body)?;
         let answer = || {
             self.dispatch(
                 service,
-                &Call { caller, operation, input, body, invocation: None, now_ms },
+                &ApiCall { caller, operation, input, body, invocation: None, now_ms },
             )
         };
         // A live page reads twice a second. That must neither push other events out nor use up the key's rate.
-        if effect(service, operation) != Effect::Changes {
+        if effect(service, operation) != CallEffect::Changes {
             return Ok(json::value(&answer()?));
         }
         if !self
@@ -51,10 +51,13 @@ impl console::Api for Front {
             .unwrap_or_else(PoisonError::into_inner)
             .admits(&caller.access_key, now_ms)
         {
-            return Err(ApiError::new(Code::Throttling, "Rate exceeded. Try again in a moment."));
+            return Err(ApiError::new(
+                ErrorCode::Throttling,
+                "Rate exceeded. Try again in a moment.",
+            ));
         }
         let request_id = &new_request_id();
-        let called = Called {
+        let called = CallRecord {
             service,
             operation,
             caller,
@@ -68,7 +71,7 @@ impl console::Api for Front {
         Ok(json::value(&self.trail.changing(&called, answer)?))
     }
 
-    fn catalogue(&self, viewer: &Viewer) -> Catalogue {
+    fn catalogue(&self, viewer: &SignedInUser) -> AccountResources {
         let account = self.file.accounts.iter().filter(|account| account.id == viewer.account);
         let subnets = account.flat_map(|account| &account.vpcs).flat_map(|vpc| {
             vpc.subnets.iter().map(|it| Subnet {
@@ -79,7 +82,7 @@ impl console::Api for Front {
         });
         let types = self.file.hsm_types.iter().filter(|it| it.creatable);
         let regions = self.file.backups.iter().flat_map(|backups| &backups.regions);
-        Catalogue {
+        AccountResources {
             subnets: subnets.collect(),
             kinds: types
                 .flat_map(|it| it.modes.iter().map(|mode| (it.name.clone(), mode.name())))

@@ -10,40 +10,40 @@ mod service;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-pub(crate) use scrapes::Scrapes;
+pub(crate) use scrapes::MetricsEndpoint;
 pub(crate) use server::serve;
-pub(crate) use service::Service;
-pub(crate) use strongroom_aws::throttle::Throttle;
+pub(crate) use service::AwsService;
+pub(crate) use strongroom_aws::throttle::RateLimiter;
 
 use strongroom_aws::document::Document;
 use strongroom_aws::sigv4::{self, Request};
 
 use crate::api::records::metrics::query_name;
-use crate::api::records::{Effect, Records, effect};
-use crate::api::{Api, Call, Caller};
-use crate::api_error::{self, ApiError, Code};
-use crate::front::operation::{FORM, Head, Protocol};
+use crate::api::records::{CallEffect, MonitoringApi, effect};
+use crate::api::{Api, ApiCall, Caller};
+use crate::api_error::{self, ApiError, ErrorCode};
+use crate::front::operation::{FORM, Protocol, RequestHead};
 use crate::region_file::RegionFile;
-use crate::trail::{Called, Trail};
+use crate::trail::{CallRecord, Trail};
 use crate::{ids, query};
 
 /// The largest body: two certificates of 20,000 characters, or a policy of 20,000, plus overhead.
 pub(crate) const BODY_BYTES_MAX: usize = 128 * 1024;
 
 /// Answers requests.
-pub(crate) struct Front {
+pub(crate) struct ApiServer {
     file: Arc<RegionFile>,
     api: Api,
-    records: Records,
+    records: MonitoringApi,
     trail: Trail,
-    scrapes: Scrapes,
-    throttle: Mutex<Throttle>,
+    scrapes: MetricsEndpoint,
+    throttle: Mutex<RateLimiter>,
     /// Milliseconds since 1970.
     clock: fn() -> u64,
 }
 
 /// A request that has arrived whole.
-pub(crate) struct Arrived {
+pub(crate) struct HttpRequest {
     pub(crate) from: IpAddr,
     pub(crate) method: String,
     pub(crate) path: String,
@@ -54,7 +54,7 @@ pub(crate) struct Arrived {
 }
 
 /// A response.
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     pub(crate) protocol: Protocol,
     pub(crate) request_id: String,
@@ -63,7 +63,7 @@ pub(crate) struct Answer {
     pub(crate) body: Vec<u8>,
 }
 
-impl Answer {
+impl HttpResponse {
     /// Refuses a request whose operation is unknown.
     pub(crate) fn refusal(protocol: Protocol, error: ApiError) -> Self {
         Self::new(protocol, "", new_request_id(), Err(error))
@@ -98,7 +98,7 @@ impl Answer {
 }
 
 /// The caller that a request's access key belongs to.
-struct Known {
+struct KnownCaller {
     caller: Caller,
     /// Whether its secret has signed the request.
     is_proved: bool,
@@ -110,16 +110,16 @@ fn new_request_id() -> String {
     ids::new_uuid().unwrap_or_default()
 }
 
-impl Arrived {
+impl HttpRequest {
     fn text(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|(known, _)| known == name);
         found.and_then(|(_, value)| std::str::from_utf8(value).ok())
     }
 
-    pub(crate) fn head(&self) -> Head<'_> {
+    pub(crate) fn head(&self) -> RequestHead<'_> {
         let content_type = self.text("content-type");
         let is_form = content_type.is_some_and(|of| of.starts_with(FORM));
-        Head {
+        RequestHead {
             method: &self.method,
             path: &self.path,
             target: self.text("x-amz-target"),
@@ -130,45 +130,48 @@ impl Arrived {
     }
 }
 
-impl Front {
+impl ApiServer {
     pub(crate) fn new(
         api: Api,
-        records: Records,
+        records: MonitoringApi,
         trail: Trail,
-        scrapes: Scrapes,
+        scrapes: MetricsEndpoint,
         clock: fn() -> u64,
     ) -> Self {
         let file = Arc::clone(&api.file);
-        let throttle = Mutex::new(Throttle::new(file.rate));
+        let throttle = Mutex::new(RateLimiter::new(file.rate));
         Self { file, api, records, trail, scrapes, throttle, clock }
     }
 
     /// Answers one request.
-    pub(crate) fn answer(&self, arrived: &Arrived) -> Answer {
+    pub(crate) fn answer(&self, arrived: &HttpRequest) -> HttpResponse {
         let head = arrived.head();
         let request_id = new_request_id();
         let result = self.result(arrived, head, &request_id);
-        let (service, operation) = head.operation().unwrap_or((Service::CloudHsm, ""));
-        let is_metrics = |_: &&ApiError| service == Service::CloudWatch;
+        let (service, operation) = head.operation().unwrap_or((AwsService::CloudHsm, ""));
+        let is_metrics = |_: &&ApiError| service == AwsService::CloudWatch;
         let query_error = result.as_ref().err().filter(is_metrics).map(|error| {
             let (name, status) = api_error::name_and_status(error.code);
             let fault = if status < 500 { "Sender" } else { "Receiver" };
             format!("{};{fault}", query_name(name))
         });
-        Answer { query_error, ..Answer::new(head.protocol(), operation, request_id, result) }
+        HttpResponse {
+            query_error,
+            ..HttpResponse::new(head.protocol(), operation, request_id, result)
+        }
     }
 
     fn result(
         &self,
-        arrived: &Arrived,
-        head: Head<'_>,
+        arrived: &HttpRequest,
+        head: RequestHead<'_>,
         request_id: &str,
     ) -> Result<Document, ApiError> {
         let now_ms = (self.clock)();
         let (service, operation) = head.operation()?;
         let effect = effect(service, operation);
-        let Known { caller, is_proved, refusal } = self.know(arrived, service, now_ms)?;
-        let called = Called {
+        let KnownCaller { caller, is_proved, refusal } = self.know(arrived, service, now_ms)?;
+        let called = CallRecord {
             service,
             operation,
             caller: &caller,
@@ -180,15 +183,15 @@ impl Front {
             now_ms,
         };
         if let Some(error) = refusal {
-            if effect != Effect::Unrecorded {
-                self.trail.refused(&called, effect == Effect::Reads, &error);
+            if effect != CallEffect::Unrecorded {
+                self.trail.refused(&called, effect == CallEffect::Reads, &error);
             }
             return Err(error);
         }
         let input = head.protocol().decode(&arrived.body);
-        let called = Called { input: input.as_ref().ok(), ..called };
+        let called = CallRecord { input: input.as_ref().ok(), ..called };
         let answer = || {
-            let call = Call {
+            let call = ApiCall {
                 caller: &caller,
                 operation,
                 input: input.as_ref().map_err(Clone::clone)?,
@@ -202,18 +205,19 @@ impl Front {
             self.dispatch(service, &call)
         };
         match effect {
-            Effect::Changes => self.trail.changing(&called, answer),
-            Effect::Reads => self.trail.reading(&called, answer),
-            Effect::Unrecorded => answer(),
+            CallEffect::Changes => self.trail.changing(&called, answer),
+            CallEffect::Reads => self.trail.reading(&called, answer),
+            CallEffect::Unrecorded => answer(),
         }
     }
 
-    fn dispatch(&self, service: Service, call: &Call<'_>) -> Result<Document, ApiError> {
+    fn dispatch(&self, service: AwsService, call: &ApiCall<'_>) -> Result<Document, ApiError> {
         match service {
-            Service::CloudHsm => self.api.call(call),
-            Service::CloudTrail | Service::Logs | Service::CloudWatch | Service::Sts => {
-                self.records.call(service, call)
-            }
+            AwsService::CloudHsm => self.api.call(call),
+            AwsService::CloudTrail
+            | AwsService::Logs
+            | AwsService::CloudWatch
+            | AwsService::Sts => self.records.call(service, call),
         }
     }
 
@@ -221,7 +225,12 @@ impl Front {
     ///
     /// # Errors
     /// The refusal of a request that names no access key of the region.
-    fn know(&self, arrived: &Arrived, service: Service, now_ms: u64) -> Result<Known, ApiError> {
+    fn know(
+        &self,
+        arrived: &HttpRequest,
+        service: AwsService,
+        now_ms: u64,
+    ) -> Result<KnownCaller, ApiError> {
         let request = Request {
             method: &arrived.method,
             path: &arrived.path,
@@ -237,18 +246,18 @@ impl Front {
             Err(error) => {
                 let claimed = sigv4::claimed_key(&request).and_then(|id| self.caller(id));
                 let Some(caller) = claimed else { return Err(error) };
-                return Ok(Known { caller, is_proved: false, refusal: Some(error) });
+                return Ok(KnownCaller { caller, is_proved: false, refusal: Some(error) });
             }
         };
-        let caller = self
-            .caller(&key_id)
-            .ok_or_else(|| ApiError::new(Code::UnrecognizedClient, "The access key is gone."))?;
+        let caller = self.caller(&key_id).ok_or_else(|| {
+            ApiError::new(ErrorCode::UnrecognizedClient, "The access key is gone.")
+        })?;
         let admitted = {
             let mut throttle = self.throttle.lock().unwrap_or_else(PoisonError::into_inner);
             throttle.admits(&key_id, now_ms)
         };
-        let throttled = || ApiError::new(Code::Throttling, "Rate exceeded");
-        Ok(Known { caller, is_proved: true, refusal: (!admitted).then(throttled) })
+        let throttled = || ApiError::new(ErrorCode::Throttling, "Rate exceeded");
+        Ok(KnownCaller { caller, is_proved: true, refusal: (!admitted).then(throttled) })
     }
 
     fn caller(&self, key_id: &str) -> Option<Caller> {

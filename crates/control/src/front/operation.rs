@@ -3,8 +3,8 @@
 use strongroom_aws::document::Document;
 use strongroom_aws::{cbor, json};
 
-use super::service::Service;
-use crate::api_error::{ApiError, Code};
+use super::service::AwsService;
+use crate::api_error::{ApiError, ErrorCode};
 use crate::query;
 
 /// The type of a form.
@@ -61,12 +61,12 @@ impl Protocol {
 }
 
 fn serialization(message: &str) -> ApiError {
-    ApiError::new(Code::Serialization, message)
+    ApiError::new(ErrorCode::Serialization, message)
 }
 
 /// The relevant parts of a request's head.
 #[derive(Clone, Copy)]
-pub(crate) struct Head<'a> {
+pub(crate) struct RequestHead<'a> {
     pub(crate) method: &'a str,
     pub(crate) path: &'a str,
     pub(crate) target: Option<&'a str>,
@@ -77,7 +77,7 @@ pub(crate) struct Head<'a> {
     pub(crate) action: Option<&'a str>,
 }
 
-impl<'a> Head<'a> {
+impl<'a> RequestHead<'a> {
     /// The protocol in which to answer, even if the request is a bad one.
     pub(crate) fn protocol(self) -> Protocol {
         if self.smithy.is_some() || self.path.starts_with("/service/") {
@@ -95,8 +95,9 @@ impl<'a> Head<'a> {
     ///
     /// # Errors
     /// If it names none.
-    pub(crate) fn operation(self) -> Result<(Service, &'a str), ApiError> {
-        let unknown = || ApiError::new(Code::UnknownOperation, "The request names no operation.");
+    pub(crate) fn operation(self) -> Result<(AwsService, &'a str), ApiError> {
+        let unknown =
+            || ApiError::new(ErrorCode::UnknownOperation, "The request names no operation.");
         if self.method != "POST" {
             return Err(unknown());
         }
@@ -112,9 +113,9 @@ impl<'a> Head<'a> {
             }
             Protocol::Query => None,
         };
-        let named = named.and_then(|(service, name)| Some((Service::named(service)?, name)));
+        let named = named.and_then(|(service, name)| Some((AwsService::named(service)?, name)));
         let by_form = self.action.filter(|_| protocol == Protocol::Query && self.path == "/");
-        let named = named.or(by_form.map(|action| (Service::of_action(action), action)));
+        let named = named.or(by_form.map(|action| (AwsService::of_action(action), action)));
         let (service, name) = named.ok_or_else(unknown)?;
         let type_fits = match protocol {
             Protocol::Query => true,
@@ -138,7 +139,7 @@ impl<'a> Head<'a> {
 mod tests {
     use super::*;
 
-    const JSON: Head<'static> = Head {
+    const JSON: RequestHead<'static> = RequestHead {
         method: "POST",
         path: "/",
         target: Some("BaldrApiService.ListTags"),
@@ -146,7 +147,7 @@ mod tests {
         smithy: None,
         action: None,
     };
-    const CBOR: Head<'static> = Head {
+    const CBOR: RequestHead<'static> = RequestHead {
         method: "POST",
         path: "/service/BaldrApiService/operation/ListTags",
         target: None,
@@ -157,12 +158,12 @@ mod tests {
 
     #[test]
     fn both_protocols_name_an_operation() {
-        let tags = Ok((Service::CloudHsm, "ListTags"));
+        let tags = Ok((AwsService::CloudHsm, "ListTags"));
         assert_eq!(JSON.operation(), tags);
         assert_eq!(JSON.protocol(), Protocol::Json);
         assert_eq!(CBOR.operation(), tags);
         assert_eq!(CBOR.protocol(), Protocol::Cbor);
-        let bare = Head { content_type: None, ..CBOR };
+        let bare = RequestHead { content_type: None, ..CBOR };
         assert_eq!(bare.operation(), tags, "a request without a body has no type");
     }
 
@@ -170,32 +171,33 @@ mod tests {
     fn each_service_is_found_by_its_own_name() {
         let named = |target, version| {
             let content_type = format!("application/x-amz-json-{version}");
-            let head = Head { target: Some(target), content_type: Some(&content_type), ..JSON };
+            let head =
+                RequestHead { target: Some(target), content_type: Some(&content_type), ..JSON };
             head.operation().map(|(service, _)| service)
         };
         let trail = "com.amazonaws.cloudtrail.v20131101.CloudTrail_20131101.LookupEvents";
-        assert_eq!(named(trail, "1.1"), Ok(Service::CloudTrail));
-        assert_eq!(named("CloudTrail_20131101.LookupEvents", "1.1"), Ok(Service::CloudTrail));
-        assert_eq!(named("Logs_20140328.GetLogEvents", "1.1"), Ok(Service::Logs));
+        assert_eq!(named(trail, "1.1"), Ok(AwsService::CloudTrail));
+        assert_eq!(named("CloudTrail_20131101.LookupEvents", "1.1"), Ok(AwsService::CloudTrail));
+        assert_eq!(named("Logs_20140328.GetLogEvents", "1.1"), Ok(AwsService::Logs));
         let metrics = "GraniteServiceVersion20100801.ListMetrics";
-        assert_eq!(named(metrics, "1.0"), Ok(Service::CloudWatch));
+        assert_eq!(named(metrics, "1.0"), Ok(AwsService::CloudWatch));
         assert!(named(metrics, "1.1").is_err());
-        let form = Head { content_type: Some(FORM), action: Some("ListMetrics"), ..JSON };
-        assert_eq!(form.operation(), Ok((Service::CloudWatch, "ListMetrics")));
-        assert!(Head { action: None, target: None, ..form }.operation().is_err());
+        let form = RequestHead { content_type: Some(FORM), action: Some("ListMetrics"), ..JSON };
+        assert_eq!(form.operation(), Ok((AwsService::CloudWatch, "ListMetrics")));
+        assert!(RequestHead { action: None, target: None, ..form }.operation().is_err());
     }
 
     #[test]
     fn what_names_none_is_refused() {
         let heads = [
-            Head { method: "GET", ..JSON },
-            Head { path: "/x", ..JSON },
-            Head { target: None, ..JSON },
-            Head { target: Some("CloudHsmFrontendService.ListHsms"), ..JSON },
-            Head { content_type: Some("text/plain"), ..JSON },
-            Head { smithy: None, ..CBOR },
-            Head { path: "/service/Other/operation/ListTags", ..CBOR },
-            Head { content_type: Some("application/json"), ..CBOR },
+            RequestHead { method: "GET", ..JSON },
+            RequestHead { path: "/x", ..JSON },
+            RequestHead { target: None, ..JSON },
+            RequestHead { target: Some("CloudHsmFrontendService.ListHsms"), ..JSON },
+            RequestHead { content_type: Some("text/plain"), ..JSON },
+            RequestHead { smithy: None, ..CBOR },
+            RequestHead { path: "/service/Other/operation/ListTags", ..CBOR },
+            RequestHead { content_type: Some("application/json"), ..CBOR },
         ];
         for head in heads {
             assert!(head.operation().is_err());
@@ -205,7 +207,7 @@ mod tests {
     #[test]
     fn a_body_is_a_structure() {
         for (protocol, body) in [(Protocol::Json, b"[]".as_slice()), (Protocol::Cbor, b"\x80")] {
-            assert_eq!(protocol.decode(body).unwrap_err().code, Code::Serialization);
+            assert_eq!(protocol.decode(body).unwrap_err().code, ErrorCode::Serialization);
             assert_eq!(protocol.decode(b""), Ok(Document::Map(Vec::new())));
         }
     }

@@ -9,25 +9,25 @@ use strongroom_seal::write_atomically;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-use super::Arrived;
+use super::HttpRequest;
 use crate::error::Error;
 use crate::ids;
-use crate::metrics::Latest;
+use crate::metrics::LatestReadings;
 
 const PATH: &str = "/metrics";
 
 /// Answers scrapes.
-pub(crate) struct Scrapes {
+pub(crate) struct MetricsEndpoint {
     token: Zeroizing<String>,
-    latest: Arc<Latest>,
+    latest: Arc<LatestReadings>,
 }
 
-impl Scrapes {
+impl MetricsEndpoint {
     /// Reads the token file, or creates it.
     ///
     /// # Errors
     /// If it does not read, or cannot be made.
-    pub(crate) fn open(file: &Path, latest: Arc<Latest>) -> Result<Self, Error> {
+    pub(crate) fn open(file: &Path, latest: Arc<LatestReadings>) -> Result<Self, Error> {
         let token = match strongroom_files::read(file, strongroom_files::text::decode) {
             Ok(text) => Zeroizing::new(text.trim().to_owned()),
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
@@ -52,7 +52,7 @@ impl Scrapes {
     }
 
     /// The status and text for a scrape; `None` for any other request.
-    pub(super) fn answer(&self, arrived: &Arrived, now_ms: u64) -> Option<(u16, String)> {
+    pub(super) fn answer(&self, arrived: &HttpRequest, now_ms: u64) -> Option<(u16, String)> {
         if arrived.path != PATH || arrived.method != "GET" {
             return None;
         }

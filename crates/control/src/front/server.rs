@@ -6,28 +6,33 @@ use std::sync::Arc;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::{Request, Response};
-use strongroom_aws::http::{self, Server};
+use strongroom_aws::http::{self, HttpServer};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::{Answer, Arrived, BODY_BYTES_MAX, Front};
-use crate::api_error::{ApiError, Code};
+use super::{ApiServer, BODY_BYTES_MAX, HttpRequest, HttpResponse};
+use crate::api_error::{ApiError, ErrorCode};
 
 const CONNECTIONS_MAX: u32 = 256;
 
 /// Serves until `stop` says so.
-pub(crate) async fn serve(listener: TcpListener, front: Arc<Front>, stop: watch::Receiver<bool>) {
-    let server = Server { listener, tls: None, connections_max: CONNECTIONS_MAX, threads: None };
+pub(crate) async fn serve(
+    listener: TcpListener,
+    front: Arc<ApiServer>,
+    stop: watch::Receiver<bool>,
+) {
+    let server =
+        HttpServer { listener, tls: None, connections_max: CONNECTIONS_MAX, threads: None };
     server.serve(move |request, from| handle(request, from, Arc::clone(&front)), stop).await;
 }
 
 async fn handle(
     request: Request<Incoming>,
     from: SocketAddr,
-    front: Arc<Front>,
+    front: Arc<ApiServer>,
 ) -> Response<Full<Bytes>> {
     let (parts, body) = request.into_parts();
-    let mut arrived = Arrived {
+    let mut arrived = HttpRequest {
         from: from.ip(),
         method: parts.method.as_str().to_owned(),
         path: parts.uri.path().to_owned(),
@@ -38,7 +43,7 @@ async fn handle(
     match http::read_body(body, BODY_BYTES_MAX).await {
         Ok(body) => arrived.body = body,
         Err(error) => {
-            let answer = Answer::refusal(arrived.head().protocol(), error);
+            let answer = HttpResponse::refusal(arrived.head().protocol(), error);
             // The rest of the request is unread, so the connection must close.
             let mut response = response(answer);
             response.headers_mut().insert("connection", "close".parse().expect("a header's value"));
@@ -55,14 +60,16 @@ async fn handle(
     let protocol = arrived.head().protocol();
     let answered = tokio::task::spawn_blocking(move || front.answer(&arrived)).await;
     let bug = |_| {
-        let failure =
-            ApiError::new(Code::InternalFailure, "The control plane has a bug; its log has more.");
-        Answer::refusal(protocol, failure)
+        let failure = ApiError::new(
+            ErrorCode::InternalFailure,
+            "The control plane has a bug; its log has more.",
+        );
+        HttpResponse::refusal(protocol, failure)
     };
     response(answered.unwrap_or_else(bug))
 }
 
-fn response(answer: Answer) -> Response<Full<Bytes>> {
+fn response(answer: HttpResponse) -> Response<Full<Bytes>> {
     let mut builder = Response::builder()
         .status(answer.status)
         .header("content-type", answer.protocol.content_type())

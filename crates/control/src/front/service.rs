@@ -3,7 +3,7 @@
 use super::operation::Protocol;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Service {
+pub(crate) enum AwsService {
     CloudHsm,
     CloudTrail,
     /// CloudWatch Logs.
@@ -13,7 +13,7 @@ pub(crate) enum Service {
     Sts,
 }
 
-impl Service {
+impl AwsService {
     /// The one that a request names: before the operation's name in X-Amz-Target, and in the path of
     /// RPC v2.
     pub(super) fn named(target: &str) -> Option<Self> {

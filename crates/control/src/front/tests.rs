@@ -3,50 +3,55 @@
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 
-use strongroom_aws::document::Members;
-use strongroom_aws::sigv4::{Sent, Signer};
+use strongroom_aws::document::DocumentBuilder;
+use strongroom_aws::sigv4::{SignedRequest, Signer};
 use strongroom_aws::{cbor, json};
 
 use super::*;
-use crate::history::History;
-use crate::identity::Identity;
-use crate::metrics::Latest;
-use crate::observer::Readings;
+use crate::history::HistoryDatabase;
+use crate::identity::HardwareIdentity;
+use crate::metrics::LatestReadings;
+use crate::observer::HsmReadings;
 use crate::provisioner::Provisioner;
-use crate::state::State;
-use crate::testing::{Fake, REGION_FILE};
-use crate::trail::Delivery;
-use crate::work::Wake;
+use crate::state::StateDatabase;
+use crate::testing::{FakeProvisioner, REGION_FILE};
+use crate::trail::TrailDelivery;
+use crate::work::WorkSignal;
 
 const NOW: u64 = 1_795_532_400;
 
-fn front(file: &str) -> Arc<Front> {
+fn front(file: &str) -> Arc<ApiServer> {
     let folder = tempfile::tempdir().unwrap();
     let file = Arc::new(RegionFile::parse(file.as_bytes()).unwrap());
-    let state = Arc::new(State::in_memory(&file.region));
-    let identity = Arc::new(Identity::open(folder.path()).unwrap());
-    let provisioner: Arc<dyn Provisioner> = Arc::new(Fake::default());
-    let history = Arc::new(History::in_memory());
+    let state = Arc::new(StateDatabase::in_memory(&file.region));
+    let identity = Arc::new(HardwareIdentity::open(folder.path()).unwrap());
+    let provisioner: Arc<dyn Provisioner> = Arc::new(FakeProvisioner::default());
+    let history = Arc::new(HistoryDatabase::in_memory());
     let trail = Trail::new(Arc::clone(&history), &file.region).unwrap();
-    let delivery = Delivery::new(
+    let delivery = TrailDelivery::new(
         Arc::clone(&history),
         &file.region,
         (folder.path().join("trail"), None),
         folder.path().join("trail.key"),
     );
-    let records = Records {
+    let records = MonitoringApi {
         state: Arc::clone(&state),
         file: Arc::clone(&file),
         history,
         delivery: Arc::new(delivery),
     };
-    let latest = Arc::new(Latest::default());
-    latest.note("cluster-abcdefghijk", "hsm-abcdefghijk", Some(Readings::default()), NOW * 1_000);
-    let scrapes = Scrapes::open(&folder.path().join("token"), latest).unwrap();
-    let wake = Wake::default();
+    let latest = Arc::new(LatestReadings::default());
+    latest.note(
+        "cluster-abcdefghijk",
+        "hsm-abcdefghijk",
+        Some(HsmReadings::default()),
+        NOW * 1_000,
+    );
+    let scrapes = MetricsEndpoint::open(&folder.path().join("token"), latest).unwrap();
+    let wake = WorkSignal::default();
     let api =
         Api { state, file, identity, provisioner, shelf: None, wake, console: Err(String::new()) };
-    Arc::new(Front::new(api, records, trail, scrapes, || NOW * 1_000))
+    Arc::new(ApiServer::new(api, records, trail, scrapes, || NOW * 1_000))
 }
 
 fn signer() -> Signer<'static> {
@@ -60,13 +65,13 @@ fn signer() -> Signer<'static> {
     }
 }
 
-fn arrived(sent: Sent) -> Arrived {
-    let Sent { path, query, headers, body } = sent;
+fn arrived(sent: SignedRequest) -> HttpRequest {
+    let SignedRequest { path, query, headers, body } = sent;
     let from = [127, 0, 0, 1].into();
-    Arrived { from, method: "POST".to_owned(), path, query, headers, body }
+    HttpRequest { from, method: "POST".to_owned(), path, query, headers, body }
 }
 
-fn by_json(operation: &str, body: &[u8]) -> Arrived {
+fn by_json(operation: &str, body: &[u8]) -> HttpRequest {
     let target = format!("BaldrApiService.{operation}");
     let headers = [
         ("content-type", "application/x-amz-json-1.1"),
@@ -76,7 +81,7 @@ fn by_json(operation: &str, body: &[u8]) -> Arrived {
     arrived(signer().sign("/", &headers, body))
 }
 
-fn by_cbor(operation: &str, body: &[u8]) -> Arrived {
+fn by_cbor(operation: &str, body: &[u8]) -> HttpRequest {
     let path = format!("/service/BaldrApiService/operation/{operation}");
     let headers = [
         ("content-type", "application/cbor"),
@@ -95,7 +100,7 @@ fn both_protocols_say_the_same() {
     assert_eq!(json::decode(&json.body), cbor::decode(&cbor.body));
     let failing = br#"{"ClusterId":"cluster-abcdefghijk"}"#;
     let json = front.answer(&by_json("DeleteCluster", failing));
-    let input = Members::default().text("ClusterId", "cluster-abcdefghijk").done();
+    let input = DocumentBuilder::default().text("ClusterId", "cluster-abcdefghijk").done();
     let cbor = front.answer(&by_cbor("DeleteCluster", &cbor::encode(&input)));
     assert_eq!((json.status, cbor.status), (400, 400));
     assert_eq!(json::decode(&json.body), cbor::decode(&cbor.body));
@@ -241,7 +246,7 @@ fn prometheus_is_answered_with_its_token_alone() {
         let headers = vec![("authorization".to_owned(), format!("Bearer {token}").into_bytes())];
         let (from, body, query) = ([127, 0, 0, 1].into(), Vec::new(), String::new());
         let (method, path) = ("GET".to_owned(), "/metrics".to_owned());
-        let arrived = Arrived { from, method, path, query, headers, body };
+        let arrived = HttpRequest { from, method, path, query, headers, body };
         front.scrapes.answer(&arrived, NOW * 1_000).unwrap()
     };
     assert_eq!(scrape("").0, 401);

@@ -35,7 +35,7 @@ CREATE INDEX resources_by_name ON resources (name);
 
 /// One event.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Event {
+pub(crate) struct TrailEvent {
     /// A UUID.
     pub(crate) id: String,
     pub(crate) account: String,
@@ -56,14 +56,14 @@ pub(crate) struct Event {
 
 /// An event with its place in the history.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Found {
+pub(crate) struct StoredEvent {
     pub(crate) number: i64,
-    pub(crate) event: Event,
+    pub(crate) event: TrailEvent,
 }
 
 /// The attributes for looking up events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Attribute {
+pub(crate) enum LookupAttribute {
     EventId,
     EventName,
     ReadOnly,
@@ -74,7 +74,7 @@ pub(crate) enum Attribute {
     AccessKeyId,
 }
 
-impl Attribute {
+impl LookupAttribute {
     pub(crate) const ALL: [(&'static str, Self); 8] = [
         ("EventId", Self::EventId),
         ("EventName", Self::EventName),
@@ -101,19 +101,19 @@ impl Attribute {
 }
 
 /// An event query. The newest events come first.
-pub(crate) struct Lookup<'a> {
+pub(crate) struct EventQuery<'a> {
     pub(crate) account: &'a str,
     /// Milliseconds since 1970, both included.
     pub(crate) from_ms: u64,
     pub(crate) to_ms: u64,
-    pub(crate) attribute: Option<(Attribute, &'a str)>,
+    pub(crate) attribute: Option<(LookupAttribute, &'a str)>,
     /// Time and number of the last one that was given before.
     pub(crate) after: Option<(i64, i64)>,
     pub(crate) count: usize,
 }
 
-impl Lookup<'_> {
-    pub(crate) fn run(&self, db: &Connection) -> rusqlite::Result<Vec<Found>> {
+impl EventQuery<'_> {
+    pub(crate) fn run(&self, db: &Connection) -> rusqlite::Result<Vec<StoredEvent>> {
         let condition = self.attribute.map_or("?6 IS NULL", |(which, _)| which.condition());
         let mut query = db.prepare_cached(&format!(
             "SELECT {COLUMNS} FROM events WHERE account = ?1 AND time_ms BETWEEN ?2 AND ?3 \
@@ -147,9 +147,9 @@ fn clamped(ms: u64) -> i64 {
 const COLUMNS: &str =
     "number, event_id, account, time_ms, source, name, read_only, user, access_key, record";
 
-fn found(row: &Row<'_>) -> rusqlite::Result<Found> {
+fn found(row: &Row<'_>) -> rusqlite::Result<StoredEvent> {
     let record = row.get_ref(9)?.as_str()?;
-    let event = Event {
+    let event = TrailEvent {
         id: row.get(1)?,
         account: row.get(2)?,
         time_ms: row.get::<_, i64>(3)?.unsigned_abs(),
@@ -161,7 +161,7 @@ fn found(row: &Row<'_>) -> rusqlite::Result<Found> {
         resources: Vec::new(),
         record: super::known(serde_json::from_str(record).ok(), record)?,
     };
-    Ok(Found { number: row.get(0)?, event })
+    Ok(StoredEvent { number: row.get(0)?, event })
 }
 
 fn resources(db: &Connection, number: i64) -> rusqlite::Result<Vec<(String, String)>> {
@@ -170,7 +170,7 @@ fn resources(db: &Connection, number: i64) -> rusqlite::Result<Vec<(String, Stri
     query.query_map([number], |row| Ok((row.get(0)?, row.get(1)?)))?.collect()
 }
 
-impl Event {
+impl TrailEvent {
     /// Inserts the event, or adds the result to an open one. A closed event never changes.
     pub(crate) fn write(&self, db: &Connection, open: bool) -> rusqlite::Result<()> {
         let number: Option<i64> = {
@@ -220,7 +220,7 @@ impl Event {
         db: &Connection,
         account: &str,
         count: usize,
-    ) -> rusqlite::Result<Vec<Found>> {
+    ) -> rusqlite::Result<Vec<StoredEvent>> {
         let mut query = db.prepare_cached(&format!(
             "SELECT {COLUMNS} FROM events WHERE account = ?1 AND delivered = 0 AND open = 0 \
              ORDER BY number LIMIT ?2"
@@ -229,7 +229,7 @@ impl Event {
     }
 
     /// Marks events as delivered.
-    pub(crate) fn delivered(db: &Connection, events: &[Found]) -> rusqlite::Result<()> {
+    pub(crate) fn delivered(db: &Connection, events: &[StoredEvent]) -> rusqlite::Result<()> {
         let mut update = db.prepare_cached("UPDATE events SET delivered = 1 WHERE number = ?1")?;
         events.iter().try_for_each(|found| update.execute([found.number]).map(drop))
     }
@@ -263,12 +263,12 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::history::History;
+    use crate::history::HistoryDatabase;
 
     const ACCOUNT: &str = "111122223333";
 
-    fn event(number: u64, name: &str, read_only: bool) -> Event {
-        Event {
+    fn event(number: u64, name: &str, read_only: bool) -> TrailEvent {
+        TrailEvent {
             id: format!("event-{number}"),
             account: ACCOUNT.to_owned(),
             time_ms: 1_000 + number / 2,
@@ -282,18 +282,18 @@ mod tests {
         }
     }
 
-    fn all() -> Lookup<'static> {
+    fn all() -> EventQuery<'static> {
         let (from_ms, to_ms) = (0, u64::MAX);
-        Lookup { account: ACCOUNT, from_ms, to_ms, attribute: None, after: None, count: 100 }
+        EventQuery { account: ACCOUNT, from_ms, to_ms, attribute: None, after: None, count: 100 }
     }
 
-    fn ids(history: &History, lookup: &Lookup<'_>) -> Vec<String> {
+    fn ids(history: &HistoryDatabase, lookup: &EventQuery<'_>) -> Vec<String> {
         let found = history.read(|db| lookup.run(db)).unwrap();
         found.into_iter().map(|found| found.event.id).collect()
     }
 
-    fn filled() -> History {
-        let history = History::in_memory();
+    fn filled() -> HistoryDatabase {
+        let history = HistoryDatabase::in_memory();
         for number in 0..6 {
             let name = if number % 2 == 0 { "CreateHsm" } else { "DescribeClusters" };
             let event = event(number, name, number % 2 == 1);
@@ -308,7 +308,7 @@ mod tests {
         let mut pages = Vec::new();
         let mut after = None;
         loop {
-            let lookup = Lookup { after, count: 4, ..all() };
+            let lookup = EventQuery { after, count: 4, ..all() };
             let found = history.read(|db| lookup.run(db)).unwrap();
             let Some(last) = found.last() else { break };
             after = Some((last.event.time_ms as i64, last.number));
@@ -321,33 +321,33 @@ mod tests {
     fn each_attribute_finds_its_events() {
         let history = filled();
         for (attribute, value, count) in [
-            (Attribute::EventId, "event-3", 1),
-            (Attribute::EventName, "CreateHsm", 3),
-            (Attribute::ReadOnly, "true", 3),
-            (Attribute::ReadOnly, "false", 3),
-            (Attribute::Username, "admin", 6),
-            (Attribute::Username, "mallory", 0),
-            (Attribute::ResourceType, "AWS::CloudHSM::Cluster", 6),
-            (Attribute::ResourceName, "cluster-2", 1),
-            (Attribute::EventSource, "logs.amazonaws.com", 0),
-            (Attribute::AccessKeyId, "AKIDEXAMPLE000000000", 6),
+            (LookupAttribute::EventId, "event-3", 1),
+            (LookupAttribute::EventName, "CreateHsm", 3),
+            (LookupAttribute::ReadOnly, "true", 3),
+            (LookupAttribute::ReadOnly, "false", 3),
+            (LookupAttribute::Username, "admin", 6),
+            (LookupAttribute::Username, "mallory", 0),
+            (LookupAttribute::ResourceType, "AWS::CloudHSM::Cluster", 6),
+            (LookupAttribute::ResourceName, "cluster-2", 1),
+            (LookupAttribute::EventSource, "logs.amazonaws.com", 0),
+            (LookupAttribute::AccessKeyId, "AKIDEXAMPLE000000000", 6),
         ] {
-            let lookup = Lookup { attribute: Some((attribute, value)), ..all() };
+            let lookup = EventQuery { attribute: Some((attribute, value)), ..all() };
             assert_eq!(ids(&history, &lookup).len(), count, "{attribute:?} {value}");
         }
-        let other = Lookup { account: "444455556666", ..all() };
+        let other = EventQuery { account: "444455556666", ..all() };
         assert!(ids(&history, &other).is_empty(), "another account's are not shown");
-        let early = Lookup { from_ms: 1_001, to_ms: 1_001, ..all() };
+        let early = EventQuery { from_ms: 1_001, to_ms: 1_001, ..all() };
         assert_eq!(ids(&history, &early), ["event-3", "event-2"]);
     }
 
     #[test]
     fn an_open_event_is_shown_once_it_is_closed_and_then_stays() {
-        let history = History::in_memory();
+        let history = HistoryDatabase::in_memory();
         let mut one = event(1, "CreateHsm", false);
         history.change(|db| one.write(db, true)).unwrap();
         assert!(ids(&history, &all()).is_empty());
-        assert_eq!(history.read(Event::left_open).unwrap().len(), 1);
+        assert_eq!(history.read(TrailEvent::left_open).unwrap().len(), 1);
         one.record = json!({ "errorCode": "x" });
         history.change(|db| one.write(db, false)).unwrap();
         one.record = json!({});
@@ -365,10 +365,10 @@ mod tests {
             let event = event(number, "DescribeClusters", true);
             history.change(|db| event.write(db, false)).unwrap();
         }
-        history.change(|db| Event::forget(db, ACCOUNT, 0, 3)).unwrap();
+        history.change(|db| TrailEvent::forget(db, ACCOUNT, 0, 3)).unwrap();
         let left = ids(&history, &all());
         assert_eq!(left, ["event-49", "event-48", "event-47", "event-4", "event-2", "event-0"]);
-        history.change(|db| Event::forget(db, ACCOUNT, 1_002, 3)).unwrap();
+        history.change(|db| TrailEvent::forget(db, ACCOUNT, 1_002, 3)).unwrap();
         assert_eq!(ids(&history, &all()).len(), 4);
     }
 }

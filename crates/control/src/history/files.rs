@@ -25,13 +25,13 @@ CREATE TABLE digests (
 ";
 
 /// A file still to be written. The row stays until then, so a crash at worst writes the same content twice.
-pub(crate) struct Outgoing {
+pub(crate) struct PendingFile {
     /// Below the trail's folder.
     pub(crate) path: String,
     pub(crate) body: Vec<u8>,
 }
 
-impl Outgoing {
+impl PendingFile {
     pub(crate) fn insert(&self, db: &Connection) -> rusqlite::Result<()> {
         db.execute("INSERT INTO outgoing VALUES (?1, ?2)", (&self.path, &self.body)).map(drop)
     }

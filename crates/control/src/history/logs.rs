@@ -28,12 +28,12 @@ CREATE INDEX log_records_by_time ON log_records (cluster_id, time_ms, number);
 
 /// How far an HSM's audit log is known here.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct LogCursor {
     pub(crate) chain: Vec<u8>,
     pub(crate) next: u64,
 }
 
-impl Place {
+impl LogCursor {
     /// `None` for an HSM that has no stream yet.
     pub(crate) fn find(
         db: &Connection,
@@ -67,7 +67,7 @@ impl Place {
 
 /// An HSM's stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Stream {
+pub(crate) struct LogStream {
     pub(crate) cluster_id: String,
     pub(crate) hsm_id: String,
     /// Milliseconds since 1970, as all here.
@@ -77,7 +77,7 @@ pub(crate) struct Stream {
     pub(crate) times: Option<(u64, u64, u64)>,
 }
 
-impl Stream {
+impl LogStream {
     /// The streams of an account's clusters, in the order of their names.
     pub(crate) fn of_account(db: &Connection, account: &str) -> rusqlite::Result<Vec<Self>> {
         let mut query = db.prepare_cached(
@@ -117,7 +117,7 @@ pub(crate) struct LogRecord {
 
 /// A record query.
 #[derive(Clone, Copy)]
-pub(crate) struct Seek<'a> {
+pub(crate) struct LogQuery<'a> {
     pub(crate) cluster_id: &'a str,
     /// The range in milliseconds since 1970. Its end is exclusive.
     pub(crate) from_ms: u64,
@@ -125,7 +125,7 @@ pub(crate) struct Seek<'a> {
     pub(crate) count: usize,
 }
 
-impl Seek<'_> {
+impl LogQuery<'_> {
     /// A stream's records after a number, or the last ones before it; in the order of the HSM's log.
     pub(crate) fn of_stream(
         &self,
@@ -221,16 +221,16 @@ impl LogRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::History;
+    use crate::history::HistoryDatabase;
 
     const CLUSTER: &str = "cluster-abcdefghijk";
 
-    fn filled() -> History {
-        let history = History::in_memory();
+    fn filled() -> HistoryDatabase {
+        let history = HistoryDatabase::in_memory();
         history
             .change(|db| {
                 for hsm_id in ["hsm-a", "hsm-b"] {
-                    Place::default().keep(db, "111122223333", CLUSTER, hsm_id, 5)?;
+                    LogCursor::default().keep(db, "111122223333", CLUSTER, hsm_id, 5)?;
                 }
                 (0..8_u64).try_for_each(|n| {
                     let hsm_id = if n % 2 == 0 { "hsm-a" } else { "hsm-b" };
@@ -245,8 +245,8 @@ mod tests {
         history
     }
 
-    fn all() -> Seek<'static> {
-        Seek { cluster_id: CLUSTER, from_ms: 0, to_ms: u64::MAX, count: 3 }
+    fn all() -> LogQuery<'static> {
+        LogQuery { cluster_id: CLUSTER, from_ms: 0, to_ms: u64::MAX, count: 3 }
     }
 
     fn messages(records: &[LogRecord]) -> String {
@@ -263,12 +263,12 @@ mod tests {
                 assert_eq!(messages(&seek.of_stream(db, "hsm-a", i64::MAX, true)?), "246");
                 assert_eq!(messages(&seek.of_group(db, (-1, 0))?), "012");
                 assert_eq!(messages(&seek.of_group(db, (102, 3))?), "345");
-                let some = Seek { from_ms: 103, to_ms: 105, ..seek };
+                let some = LogQuery { from_ms: 103, to_ms: 105, ..seek };
                 assert_eq!(messages(&some.of_group(db, (-1, 0))?), "34");
-                let streams = Stream::of_account(db, "111122223333")?;
+                let streams = LogStream::of_account(db, "111122223333")?;
                 assert_eq!(streams.len(), 2);
                 assert_eq!((streams[0].bytes, streams[0].times), (4, Some((100, 106, 0))));
-                assert!(Stream::of_account(db, "444455556666")?.is_empty());
+                assert!(LogStream::of_account(db, "444455556666")?.is_empty());
                 Ok::<_, rusqlite::Error>(())
             })
             .unwrap();
@@ -279,7 +279,7 @@ mod tests {
         let left = |before_ms, max| {
             let history = filled();
             history.change(|db| LogRecord::forget(db, before_ms, max)).unwrap();
-            let seek = Seek { count: 100, ..all() };
+            let seek = LogQuery { count: 100, ..all() };
             messages(&history.read(|db| seek.of_group(db, (-1, 0))).unwrap())
         };
         assert_eq!(left(0, 100), "01234567");

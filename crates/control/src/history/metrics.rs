@@ -2,8 +2,8 @@
 
 use rusqlite::{Connection, OptionalExtension};
 
-use crate::metrics::{METRICS, Minute, Statistics};
-use crate::observer::Latency;
+use crate::metrics::{METRICS, MinuteStatistics, StatisticSet};
+use crate::observer::LatencyBucket;
 
 pub(super) const SCHEMA: &str = "
 CREATE TABLE metered (
@@ -25,14 +25,14 @@ CREATE TABLE minutes (
 
 /// An HSM that has metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Metered {
+pub(crate) struct MeteredHsm {
     pub(crate) cluster_id: String,
     pub(crate) hsm_id: String,
     /// The time of its last value, in milliseconds since 1970.
     pub(crate) last_ms: u64,
 }
 
-impl Metered {
+impl MeteredHsm {
     pub(crate) fn of_account(db: &Connection, account: &str) -> rusqlite::Result<Vec<Self>> {
         let mut query = db.prepare_cached(
             "SELECT cluster_id, hsm_id, last_ms FROM metered WHERE account = ?1 \
@@ -49,7 +49,7 @@ impl Metered {
     }
 }
 
-impl Minute {
+impl MinuteStatistics {
     /// Changes an HSM's minute, and notes that the HSM has metrics.
     pub(crate) fn change(
         db: &Connection,
@@ -110,9 +110,9 @@ impl Minute {
     }
 }
 
-fn encode(minute: &Minute) -> Vec<u8> {
+fn encode(minute: &MinuteStatistics) -> Vec<u8> {
     let mut bytes = vec![METRICS.len() as u8];
-    for Statistics { count, sum, min, max } in minute.statistics {
+    for StatisticSet { count, sum, min, max } in minute.statistics {
         [count, sum, min, max].iter().for_each(|value| bytes.extend(value.to_le_bytes()));
     }
     for latency in &minute.latencies {
@@ -123,16 +123,16 @@ fn encode(minute: &Minute) -> Vec<u8> {
 }
 
 /// Reads a row, also of a program that knew fewer metrics, or more.
-fn decode(bytes: &[u8]) -> Option<Minute> {
+fn decode(bytes: &[u8]) -> Option<MinuteStatistics> {
     let (count, rest) = bytes.split_first()?;
     let (values, rest) = rest.split_at_checked(usize::from(*count) * 32)?;
     let (values, latencies) = (values.as_chunks::<8>().0, rest.as_chunks::<8>().0);
-    let mut minute = Minute::default();
+    let mut minute = MinuteStatistics::default();
     for (statistics, values) in minute.statistics.iter_mut().zip(values.chunks_exact(4)) {
         let value = |at: usize| f64::from_le_bytes(values[at]);
-        *statistics = Statistics { count: value(0), sum: value(1), min: value(2), max: value(3) };
+        *statistics = StatisticSet { count: value(0), sum: value(1), min: value(2), max: value(3) };
     }
-    let latency = |pair: &[[u8; 8]]| Latency {
+    let latency = |pair: &[[u8; 8]]| LatencyBucket {
         below_us: u64::from_le_bytes(pair[0]),
         count: u64::from_le_bytes(pair[1]),
     };
@@ -143,19 +143,19 @@ fn decode(bytes: &[u8]) -> Option<Minute> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::History;
+    use crate::history::HistoryDatabase;
 
     const HSM: (&str, &str) = ("cluster-abcdefghijk", "hsm-abcdefghijk");
 
     #[test]
     fn minutes_are_kept_for_a_time_and_found_by_cluster_and_hsm() {
-        let history = History::in_memory();
-        let latency = Latency { below_us: 16, count: 2 };
+        let history = HistoryDatabase::in_memory();
+        let latency = LatencyBucket { below_us: 16, count: 2 };
         history
             .change(|db| {
                 for (hsm, minute) in [(HSM, 5), (HSM, 5), (HSM, 6), ((HSM.0, "hsm-b"), 6)] {
-                    Minute::change(db, "111122223333", hsm, minute * 60_000, |now| {
-                        now.statistics[0].add(&Statistics::of(1.0));
+                    MinuteStatistics::change(db, "111122223333", hsm, minute * 60_000, |now| {
+                        now.statistics[0].add(&StatisticSet::of(1.0));
                         now.latencies = vec![latency];
                     })?;
                 }
@@ -164,26 +164,26 @@ mod tests {
             .unwrap();
         let counts = |hsm, span| {
             let mut found = Vec::new();
-            let each = |minute, now: &Minute| {
+            let each = |minute, now: &MinuteStatistics| {
                 assert_eq!(now.latencies, [latency]);
                 found.push((minute, now.statistics[0].count));
             };
-            history.read(|db| Minute::each(db, (HSM.0, hsm), span, each)).unwrap();
+            history.read(|db| MinuteStatistics::each(db, (HSM.0, hsm), span, each)).unwrap();
             found
         };
         assert_eq!(counts(Some(HSM.1), (0, 100)), [(5, 2.0), (6, 1.0)]);
         assert_eq!(counts(None, (6, u64::MAX)), [(6, 1.0), (6, 1.0)]);
         assert_eq!(counts(None, (0, 5)), []);
-        history.change(|db| Minute::forget(db, 6)).unwrap();
+        history.change(|db| MinuteStatistics::forget(db, 6)).unwrap();
         assert_eq!(counts(Some(HSM.1), (0, 100)), [(6, 1.0)]);
-        let metered = history.read(|db| Metered::of_account(db, "111122223333")).unwrap();
+        let metered = history.read(|db| MeteredHsm::of_account(db, "111122223333")).unwrap();
         assert_eq!(metered.len(), 2);
     }
 
     #[test]
     fn rows_of_programs_that_know_other_metrics_are_read() {
-        let mut minute = Minute::default();
-        minute.statistics[0] = Statistics::of(7.0);
+        let mut minute = MinuteStatistics::default();
+        minute.statistics[0] = StatisticSet::of(7.0);
         let mut bytes = encode(&minute);
         bytes.truncate(1 + 32);
         bytes[0] = 1;

@@ -13,10 +13,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rusqlite::{Connection, Transaction, TransactionBehavior};
 
-pub(crate) use events::{Attribute, Event, Lookup};
-pub(crate) use files::{DigestRow, LogFile, Outgoing};
-pub(crate) use logs::{LogRecord, Place, Seek, Stream};
-pub(crate) use metrics::Metered;
+pub(crate) use events::{EventQuery, LookupAttribute, TrailEvent};
+pub(crate) use files::{DigestRow, LogFile, PendingFile};
+pub(crate) use logs::{LogCursor, LogQuery, LogRecord, LogStream};
+pub(crate) use metrics::MeteredHsm;
 
 use crate::error::Error;
 
@@ -24,13 +24,13 @@ use crate::error::Error;
 const VERSION: u32 = 1;
 
 /// The database.
-pub(crate) struct History {
+pub(crate) struct HistoryDatabase {
     writer: Mutex<Connection>,
     /// A second connection, so that a long query does not block writes. `None` in memory.
     reader: Option<Mutex<Connection>>,
 }
 
-impl History {
+impl HistoryDatabase {
     /// Opens the database, made if it is missing.
     ///
     /// # Errors
@@ -64,11 +64,11 @@ impl History {
         Ok(result)
     }
 
-    /// As [`History::change`], but without waiting for the disk, for frequent data of little value. A kill of the
+    /// As [`HistoryDatabase::change`], but without waiting for the disk, for frequent data of little value. A kill of the
     /// process loses nothing, a power cut the last seconds.
     ///
     /// # Errors
-    /// As [`History::change`].
+    /// As [`HistoryDatabase::change`].
     pub(crate) fn change_lazily<T>(
         &self,
         change: impl FnOnce(&Transaction<'_>) -> rusqlite::Result<T>,

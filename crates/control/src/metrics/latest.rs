@@ -4,32 +4,32 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::observer::Readings;
+use crate::observer::HsmReadings;
 
 /// An HSM that has not been asked for this long counts as gone.
 const FORGOTTEN_MS: u64 = 60_000;
 
 /// Each HSM's latest readings.
 #[derive(Default)]
-pub(crate) struct Latest(Mutex<BTreeMap<Name, Seen>>);
+pub(crate) struct LatestReadings(Mutex<BTreeMap<HsmKey, PollResult>>);
 
 /// A cluster's id and an HSM's.
-pub(super) type Name = (String, String);
+pub(super) type HsmKey = (String, String);
 
 /// One poll of an HSM.
 #[derive(Clone, Default)]
-pub(crate) struct Seen {
+pub(crate) struct PollResult {
     /// When, in milliseconds since 1970.
     pub(crate) at_ms: u64,
     /// Its readings then, or its last ones if it did not answer.
-    pub(crate) readings: Option<Readings>,
+    pub(crate) readings: Option<HsmReadings>,
     pub(crate) answers: bool,
 }
 
 /// A family of Prometheus's: its name, type and help, and its value, which is NaN if the HSM has none.
-type Family = (&'static str, &'static str, &'static str, fn(&Readings) -> f64);
+type MetricFamily = (&'static str, &'static str, &'static str, fn(&HsmReadings) -> f64);
 
-pub(super) const FAMILIES: [Family; 13] = [
+pub(super) const FAMILIES: [MetricFamily; 13] = [
     ("connections", "gauge", "Open connections of clients.", |now| now.connections as f64),
     ("session_objects", "gauge", "Session objects.", |now| now.session_objects as f64),
     ("token_objects", "gauge", "Token objects of the cluster.", |now| now.token_objects as f64),
@@ -52,22 +52,22 @@ pub(super) const FAMILIES: [Family; 13] = [
 /// Bounds of the latencies' histogram: powers of two, in microseconds, as the HSM's own buckets have them.
 pub(super) const BOUNDS: std::ops::RangeInclusive<u32> = 4..=24;
 
-impl Latest {
+impl LatestReadings {
     /// Records a poll, and returns the previous one.
     pub(crate) fn note(
         &self,
         cluster_id: &str,
         hsm_id: &str,
-        readings: Option<Readings>,
+        readings: Option<HsmReadings>,
         at_ms: u64,
-    ) -> Option<Seen> {
+    ) -> Option<PollResult> {
         let name = (cluster_id.to_owned(), hsm_id.to_owned());
         let mut all = self.lock();
         let before = all.get(&name).cloned();
         let answers = readings.is_some();
         let known = || before.as_ref().and_then(|before| before.readings.clone());
         let readings = readings.or_else(known);
-        all.insert(name, Seen { at_ms, readings, answers });
+        all.insert(name, PollResult { at_ms, readings, answers });
         before
     }
 
@@ -77,31 +77,36 @@ impl Latest {
     }
 
     /// Runs `make` on the current HSMs' latest polls.
-    pub(super) fn seen<T>(&self, now_ms: u64, make: impl FnOnce(&BTreeMap<Name, Seen>) -> T) -> T {
+    pub(super) fn seen<T>(
+        &self,
+        now_ms: u64,
+        make: impl FnOnce(&BTreeMap<HsmKey, PollResult>) -> T,
+    ) -> T {
         let mut all = self.lock();
         all.retain(|_, seen| now_ms.saturating_sub(seen.at_ms) < FORGOTTEN_MS);
         make(&all)
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Name, Seen>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<HsmKey, PollResult>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn text(all: &BTreeMap<Name, Seen>) -> String {
+fn text(all: &BTreeMap<HsmKey, PollResult>) -> String {
     let mut text = String::new();
-    let labels = |(cluster, hsm): &Name| format!("cluster_id=\"{cluster}\",hsm_id=\"{hsm}\"");
+    let labels = |(cluster, hsm): &HsmKey| format!("cluster_id=\"{cluster}\",hsm_id=\"{hsm}\"");
     // Writing to a String has no error.
-    let mut family = |name: &str, kind: &str, help: &str, value: &dyn Fn(&Seen) -> Option<f64>| {
-        let _ = writeln!(text, "# HELP strongroom_hsm_{name} {help}");
-        let _ = writeln!(text, "# TYPE strongroom_hsm_{name} {kind}");
-        for (hsm, seen) in all.iter() {
-            if let Some(value) = value(seen).filter(|value| !value.is_nan()) {
-                let _ = writeln!(text, "strongroom_hsm_{name}{{{}}} {value}", labels(hsm));
+    let mut family =
+        |name: &str, kind: &str, help: &str, value: &dyn Fn(&PollResult) -> Option<f64>| {
+            let _ = writeln!(text, "# HELP strongroom_hsm_{name} {help}");
+            let _ = writeln!(text, "# TYPE strongroom_hsm_{name} {kind}");
+            for (hsm, seen) in all.iter() {
+                if let Some(value) = value(seen).filter(|value| !value.is_nan()) {
+                    let _ = writeln!(text, "strongroom_hsm_{name}{{{}}} {value}", labels(hsm));
+                }
             }
-        }
-    };
-    let up = |seen: &Seen| Some(f64::from(u8::from(seen.answers)));
+        };
+    let up = |seen: &PollResult| Some(f64::from(u8::from(seen.answers)));
     family("up", "gauge", "1 while the HSM answers.", &up);
     for (name, kind, help, value) in FAMILIES {
         family(name, kind, help, &|seen| seen.readings.as_ref().map(value));

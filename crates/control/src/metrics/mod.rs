@@ -6,29 +6,29 @@
 mod latest;
 mod otlp;
 
-pub(crate) use latest::Latest;
-pub(crate) use otlp::{Otlp, OtlpSettings};
+pub(crate) use latest::LatestReadings;
+pub(crate) use otlp::{OtlpExporter, OtlpSettings};
 
-use crate::observer::{Latency, Readings};
+use crate::observer::{HsmReadings, LatencyBucket};
 
 /// One metric.
 pub(crate) struct Metric {
     pub(crate) name: &'static str,
     /// Its unit, as CloudWatch names it.
     pub(crate) unit: &'static str,
-    kind: Kind,
+    kind: MetricKind,
 }
 
 /// How a reading counts.
-enum Kind {
+enum MetricKind {
     /// 1 while the HSM does not answer.
     Unhealthy,
     /// A gauge.
-    Level(fn(&Readings) -> u64),
+    Level(fn(&HsmReadings) -> u64),
     /// The same for a value that not every HSM has.
-    Optional(fn(&Readings) -> Option<u64>),
+    Optional(fn(&HsmReadings) -> Option<u64>),
     /// How much a counter has risen in a minute.
-    PerMinute(fn(&Readings) -> u64),
+    PerMinute(fn(&HsmReadings) -> u64),
     /// Processor use between two readings, in percent of one core.
     Processor,
     /// How long requests took.
@@ -39,47 +39,51 @@ enum Kind {
 ///
 /// HsmTemperature and InterfaceEth2Octets… have no meaning here; AWS gives none for hsm2m.medium either.
 pub(crate) const METRICS: [Metric; 14] = [
-    metric("HsmUnhealthy", "Count", Kind::Unhealthy),
-    metric("HsmSessionCount", "Count", Kind::Level(|now| now.connections)),
-    metric("HsmSslCtxsOccupied", "Count", Kind::Level(|now| now.connections)),
-    metric("HsmKeysSessionOccupied", "Count", Kind::Level(|now| now.session_objects)),
-    metric("HsmKeysTokenOccupied", "Count", Kind::Level(|now| now.token_objects)),
+    metric("HsmUnhealthy", "Count", MetricKind::Unhealthy),
+    metric("HsmSessionCount", "Count", MetricKind::Level(|now| now.connections)),
+    metric("HsmSslCtxsOccupied", "Count", MetricKind::Level(|now| now.connections)),
+    metric("HsmKeysSessionOccupied", "Count", MetricKind::Level(|now| now.session_objects)),
+    metric("HsmKeysTokenOccupied", "Count", MetricKind::Level(|now| now.token_objects)),
     metric(
         "HsmUsersAvailable",
         "Count",
-        Kind::Level(|now| now.users_max.saturating_sub(now.users)),
+        MetricKind::Level(|now| now.users_max.saturating_sub(now.users)),
     ),
-    metric("HsmUsersMax", "Count", Kind::Level(|now| now.users_max)),
-    metric("HsmCpuUtilization", "Percent", Kind::Processor),
-    metric("HsmMemoryUsed", "Bytes", Kind::Level(|now| now.memory_bytes)),
-    metric("HsmOperations", "Count", Kind::PerMinute(|now| now.requests)),
-    metric("HsmOperationErrors", "Count", Kind::PerMinute(|now| now.refused)),
-    metric("HsmOperationLatency", "Microseconds", Kind::Latency),
-    metric("HsmAuditLogUsed", "Bytes", Kind::Level(|now| now.audit_bytes)),
-    metric("HsmCertificateTimeLeft", "Seconds", Kind::Optional(|now| now.certificate_seconds_left)),
+    metric("HsmUsersMax", "Count", MetricKind::Level(|now| now.users_max)),
+    metric("HsmCpuUtilization", "Percent", MetricKind::Processor),
+    metric("HsmMemoryUsed", "Bytes", MetricKind::Level(|now| now.memory_bytes)),
+    metric("HsmOperations", "Count", MetricKind::PerMinute(|now| now.requests)),
+    metric("HsmOperationErrors", "Count", MetricKind::PerMinute(|now| now.refused)),
+    metric("HsmOperationLatency", "Microseconds", MetricKind::Latency),
+    metric("HsmAuditLogUsed", "Bytes", MetricKind::Level(|now| now.audit_bytes)),
+    metric(
+        "HsmCertificateTimeLeft",
+        "Seconds",
+        MetricKind::Optional(|now| now.certificate_seconds_left),
+    ),
 ];
 
-const fn metric(name: &'static str, unit: &'static str, kind: Kind) -> Metric {
+const fn metric(name: &'static str, unit: &'static str, kind: MetricKind) -> Metric {
     Metric { name, unit, kind }
 }
 
 impl Metric {
     /// Whether it is the one that has percentiles.
     pub(crate) fn is_latency(&self) -> bool {
-        matches!(self.kind, Kind::Latency)
+        matches!(self.kind, MetricKind::Latency)
     }
 }
 
 /// CloudWatch's statistic set of some values.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Statistics {
+pub(crate) struct StatisticSet {
     pub(crate) count: f64,
     pub(crate) sum: f64,
     pub(crate) min: f64,
     pub(crate) max: f64,
 }
 
-impl Statistics {
+impl StatisticSet {
     pub(crate) fn of(value: f64) -> Self {
         Self { count: 1.0, sum: value, min: value, max: value }
     }
@@ -101,51 +105,51 @@ impl Statistics {
 
 /// One HSM's statistics for one minute.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Minute {
+pub(crate) struct MinuteStatistics {
     /// In the order of [`METRICS`].
-    pub(crate) statistics: [Statistics; METRICS.len()],
+    pub(crate) statistics: [StatisticSet; METRICS.len()],
     /// In the order of their bounds.
-    pub(crate) latencies: Vec<Latency>,
+    pub(crate) latencies: Vec<LatencyBucket>,
 }
 
-impl Minute {
+impl MinuteStatistics {
     /// Adds a reading; `None` if the HSM did not answer. Counters count from the previous reading, or from zero after a
     /// restart.
     pub(crate) fn read(
         &mut self,
-        before: Option<&Readings>,
-        now: Option<&Readings>,
+        before: Option<&HsmReadings>,
+        now: Option<&HsmReadings>,
         passed_ms: u64,
     ) {
         let unhealthy = if now.is_none() { 1.0 } else { 0.0 };
         let mut latencies = Vec::new();
         for (metric, statistics) in METRICS.iter().zip(&mut self.statistics) {
-            if let Kind::Unhealthy = metric.kind {
-                statistics.add(&Statistics::of(unhealthy));
+            if let MetricKind::Unhealthy = metric.kind {
+                statistics.add(&StatisticSet::of(unhealthy));
                 continue;
             }
             let Some(now) = now else { continue };
             match metric.kind {
-                Kind::Unhealthy => {}
-                Kind::Level(level) => statistics.add(&Statistics::of(level(now) as f64)),
-                Kind::Optional(level) => {
+                MetricKind::Unhealthy => {}
+                MetricKind::Level(level) => statistics.add(&StatisticSet::of(level(now) as f64)),
+                MetricKind::Optional(level) => {
                     let Some(level) = level(now) else { continue };
-                    statistics.add(&Statistics::of(level as f64));
+                    statistics.add(&StatisticSet::of(level as f64));
                 }
-                Kind::PerMinute(counter) => {
+                MetricKind::PerMinute(counter) => {
                     let Some(before) = before else { continue };
                     let more = counter(now).checked_sub(counter(before)).unwrap_or(counter(now));
                     // One value for the minute, which grows.
-                    *statistics = Statistics::of(statistics.sum + more as f64);
+                    *statistics = StatisticSet::of(statistics.sum + more as f64);
                 }
-                Kind::Processor => {
+                MetricKind::Processor => {
                     let worked = before.and_then(|before| now.cpu_ms.checked_sub(before.cpu_ms));
                     if let Some(worked) = worked.filter(|_| passed_ms > 0) {
                         let percent = worked as f64 * 100.0 / passed_ms as f64;
-                        statistics.add(&Statistics::of(percent));
+                        statistics.add(&StatisticSet::of(percent));
                     }
                 }
-                Kind::Latency => {
+                MetricKind::Latency => {
                     let Some(before) = before else { continue };
                     latencies = since(&before.latencies, &now.latencies);
                     statistics.add(&of_latencies(&latencies, before, now));
@@ -178,14 +182,14 @@ impl Minute {
 }
 
 /// The difference between two readings; all of the second if the HSM has restarted.
-fn since(before: &[Latency], now: &[Latency]) -> Vec<Latency> {
-    let count = |latencies: &[Latency], bound: u64| {
+fn since(before: &[LatencyBucket], now: &[LatencyBucket]) -> Vec<LatencyBucket> {
+    let count = |latencies: &[LatencyBucket], bound: u64| {
         let found = latencies.iter().find(|latency| latency.below_us == bound);
         found.map_or(0, |latency| latency.count)
     };
     let restarted = before.iter().any(|latency| count(now, latency.below_us) < latency.count);
     let before = if restarted { &[] } else { before };
-    let more = now.iter().map(|latency| Latency {
+    let more = now.iter().map(|latency| LatencyBucket {
         below_us: latency.below_us,
         count: latency.count - count(before, latency.below_us),
     });
@@ -193,11 +197,15 @@ fn since(before: &[Latency], now: &[Latency]) -> Vec<Latency> {
 }
 
 /// The sum is exact; the least and the greatest are bounds of their buckets.
-fn of_latencies(latencies: &[Latency], before: &Readings, now: &Readings) -> Statistics {
+fn of_latencies(
+    latencies: &[LatencyBucket],
+    before: &HsmReadings,
+    now: &HsmReadings,
+) -> StatisticSet {
     let (Some(first), Some(last)) = (latencies.first(), latencies.last()) else {
-        return Statistics::default();
+        return StatisticSet::default();
     };
-    Statistics {
+    StatisticSet {
         count: latencies.iter().map(|latency| latency.count).sum::<u64>() as f64,
         sum: now.microseconds.checked_sub(before.microseconds).unwrap_or(now.microseconds) as f64,
         min: first.below_us as f64,
@@ -205,7 +213,7 @@ fn of_latencies(latencies: &[Latency], before: &Readings, now: &Readings) -> Sta
     }
 }
 
-fn add(into: &mut Vec<Latency>, more: &[Latency]) {
+fn add(into: &mut Vec<LatencyBucket>, more: &[LatencyBucket]) {
     for latency in more {
         match into.binary_search_by_key(&latency.below_us, |known| known.below_us) {
             Ok(at) => into[at].count += latency.count,
@@ -218,25 +226,26 @@ fn add(into: &mut Vec<Latency>, more: &[Latency]) {
 mod tests {
     use super::*;
 
-    fn readings(requests: u64, cpu_ms: u64, latencies: &[(u64, u64)]) -> Readings {
-        let latencies = latencies.iter().map(|&(below_us, count)| Latency { below_us, count });
-        Readings {
+    fn readings(requests: u64, cpu_ms: u64, latencies: &[(u64, u64)]) -> HsmReadings {
+        let latencies =
+            latencies.iter().map(|&(below_us, count)| LatencyBucket { below_us, count });
+        HsmReadings {
             requests,
             cpu_ms,
             microseconds: requests * 10,
             connections: 3,
             latencies: latencies.collect(),
-            ..Readings::default()
+            ..HsmReadings::default()
         }
     }
 
-    fn of(minute: &Minute, name: &str) -> Statistics {
+    fn of(minute: &MinuteStatistics, name: &str) -> StatisticSet {
         minute.statistics[METRICS.iter().position(|metric| metric.name == name).unwrap()]
     }
 
     #[test]
     fn a_minute_has_what_was_so_and_what_came_in_it() {
-        let mut minute = Minute::default();
+        let mut minute = MinuteStatistics::default();
         let first = readings(100, 1_000, &[(16, 100)]);
         let second = readings(140, 3_500, &[(16, 110), (32, 30)]);
         let third = readings(160, 3_500, &[(16, 110), (32, 50)]);
@@ -245,9 +254,9 @@ mod tests {
         minute.read(Some(&second), Some(&third), 5_000);
         minute.read(Some(&third), None, 5_000);
         let (count, sum, min, max) = (4.0, 1.0, 0.0, 1.0);
-        assert_eq!(of(&minute, "HsmUnhealthy"), Statistics { count, sum, min, max });
+        assert_eq!(of(&minute, "HsmUnhealthy"), StatisticSet { count, sum, min, max });
         assert_eq!(of(&minute, "HsmSessionCount").sum, 9.0);
-        assert_eq!(of(&minute, "HsmOperations"), Statistics::of(60.0));
+        assert_eq!(of(&minute, "HsmOperations"), StatisticSet::of(60.0));
         assert_eq!(of(&minute, "HsmCpuUtilization").max, 50.0);
         let latency = of(&minute, "HsmOperationLatency");
         assert_eq!(
@@ -256,15 +265,15 @@ mod tests {
         );
         assert_eq!(minute.latency(10.0), Some(16.0));
         assert_eq!(minute.latency(50.0), Some(32.0));
-        assert_eq!(Minute::default().latency(50.0), None);
+        assert_eq!(MinuteStatistics::default().latency(50.0), None);
     }
 
     #[test]
     fn an_hsm_that_has_started_again_counts_from_nothing() {
-        let mut minute = Minute::default();
+        let mut minute = MinuteStatistics::default();
         let (before, now) = (readings(100, 900, &[(16, 100)]), readings(7, 10, &[(16, 7)]));
         minute.read(Some(&before), Some(&now), 5_000);
-        assert_eq!(of(&minute, "HsmOperations"), Statistics::of(7.0));
+        assert_eq!(of(&minute, "HsmOperations"), StatisticSet::of(7.0));
         assert_eq!(of(&minute, "HsmOperationLatency").count, 7.0);
         assert_eq!(of(&minute, "HsmCpuUtilization").count, 0.0);
     }

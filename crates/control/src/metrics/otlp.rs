@@ -12,10 +12,10 @@ use ureq::Agent;
 use ureq::http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use ureq::http::{Request, Uri};
 
-use super::Latest;
-use super::latest::{BOUNDS, FAMILIES, Name, Seen};
+use super::LatestReadings;
+use super::latest::{BOUNDS, FAMILIES, HsmKey, PollResult};
 use crate::http;
-use crate::region_file::Secret;
+use crate::region_file::SecretAccessKey;
 
 /// A collector that does not answer misses no more than some readings.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -33,7 +33,7 @@ pub(crate) struct OtlpSettings {
     endpoint: String,
     /// Sent with each request, as for its authorization.
     #[serde(default)]
-    headers: BTreeMap<String, Secret>,
+    headers: BTreeMap<String, SecretAccessKey>,
     #[serde(default = "every_seconds")]
     every_seconds: u64,
 }
@@ -43,24 +43,24 @@ fn every_seconds() -> u64 {
 }
 
 /// Exports to a collector.
-pub(crate) struct Otlp {
+pub(crate) struct OtlpExporter {
     /// The time between two exports.
     pub(crate) every_seconds: u64,
     agent: Agent,
     url: Uri,
     headers: HeaderMap,
     runtime: Handle,
-    latest: Arc<Latest>,
+    latest: Arc<LatestReadings>,
 }
 
-impl Otlp {
+impl OtlpExporter {
     /// Sends nothing yet.
     ///
     /// # Errors
     /// If the settings are invalid, in words.
     pub(crate) fn open(
         settings: &OtlpSettings,
-        latest: Arc<Latest>,
+        latest: Arc<LatestReadings>,
         runtime: &Handle,
     ) -> Result<Self, String> {
         let mut headers = HeaderMap::new();
@@ -121,13 +121,13 @@ fn partial_success(answer: &[u8]) -> Option<(u64, String)> {
 }
 
 /// An ExportMetricsServiceRequest; none if there is nothing to tell.
-fn request(all: &BTreeMap<Name, Seen>) -> Option<Value> {
+fn request(all: &BTreeMap<HsmKey, PollResult>) -> Option<Value> {
     let resources: Vec<Value> = all.iter().map(|(name, seen)| resource(name, seen)).collect();
     (!resources.is_empty()).then(|| json!({ "resourceMetrics": resources }))
 }
 
 /// One HSM.
-fn resource((cluster_id, hsm_id): &Name, seen: &Seen) -> Value {
+fn resource((cluster_id, hsm_id): &HsmKey, seen: &PollResult) -> Value {
     let time = (seen.at_ms * 1_000_000).to_string();
     let number = |value: f64| json!([{ "timeUnixNano": time, "asDouble": value }]);
     let mut metrics = vec![json!({
@@ -179,7 +179,7 @@ fn resource((cluster_id, hsm_id): &Name, seen: &Seen) -> Value {
 }
 
 /// Numbers of 64 bits are texts in this form.
-fn latencies(readings: &crate::observer::Readings, time: &str) -> Value {
+fn latencies(readings: &crate::observer::HsmReadings, time: &str) -> Value {
     let mut counts = vec![0_u64; BOUNDS.count() + 1];
     for latency in &readings.latencies {
         let at = BOUNDS.into_iter().position(|power| latency.below_us <= 1 << power);

@@ -67,13 +67,13 @@ pub(crate) struct Backup {
     pub(crate) cluster_certificate: String,
     pub(crate) trust_anchor: String,
     pub(crate) delete_ms: Option<u64>,
-    pub(crate) source: Option<Source>,
+    pub(crate) source: Option<CopySource>,
     pub(crate) policy: Option<String>,
 }
 
 /// The origin of a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Source {
+pub(crate) struct CopySource {
     pub(crate) copy_ms: u64,
     pub(crate) region: String,
     pub(crate) backup_id: String,
@@ -124,7 +124,7 @@ const COLUMNS: &str = "backup_id, account, cluster_id, state, created_ms, never_
 impl Backup {
     fn of(row: &Row) -> Result<Self> {
         let source = match row.get(12)? {
-            Some(copy_ms) => Some(Source {
+            Some(copy_ms) => Some(CopySource {
                 copy_ms,
                 region: row.get(13)?,
                 backup_id: row.get(14)?,
@@ -274,12 +274,12 @@ impl Backup {
 }
 
 /// A cluster that begins from a backup.
-pub(crate) struct Restore {
+pub(crate) struct PendingRestore {
     pub(crate) backup_id: String,
     pub(crate) done: bool,
 }
 
-impl Restore {
+impl PendingRestore {
     /// A cluster's restore, if any.
     pub(crate) fn find(db: &Transaction<'_>, cluster_id: &str) -> Result<Option<Self>> {
         let query = "SELECT backup_id, done FROM restores WHERE cluster_id = ?1";
@@ -306,7 +306,7 @@ impl Restore {
 }
 
 /// A pending copy of a backup to another region.
-pub(crate) struct Copy {
+pub(crate) struct PendingCopy {
     pub(crate) backup_id: String,
     pub(crate) region: String,
     pub(crate) tags: Vec<(String, String)>,
@@ -314,7 +314,7 @@ pub(crate) struct Copy {
     pub(crate) at_ms: u64,
 }
 
-impl Copy {
+impl PendingCopy {
     /// The pending copies.
     pub(crate) fn all(db: &Transaction<'_>) -> Result<Vec<Self>> {
         let of = |row: &Row| {

@@ -16,26 +16,28 @@ pub(crate) mod tags;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-pub(crate) use backups::{Backup, BackupRange, BackupState, Copy, Restore, Source};
+pub(crate) use backups::{
+    Backup, BackupRange, BackupState, CopySource, PendingCopy, PendingRestore,
+};
 pub(crate) use clusters::{Cluster, ClusterState};
 pub use database::DatabaseError;
 use database::{Database, Postgres, values};
 pub(crate) use database::{PostgresSettings, Result, Transaction};
 pub(crate) use hsms::{Hsm, HsmState};
 pub(crate) use journal::{Task, TaskKind};
-pub(crate) use replies::Invocation;
+pub(crate) use replies::SdkInvocation;
 
 use crate::error::Error;
 use crate::ids;
 use schema::STEPS;
 
 /// The database, which one thread uses at a time.
-pub(crate) struct State {
+pub(crate) struct StateDatabase {
     database: Mutex<Database>,
     token_key: [u8; 32],
 }
 
-impl State {
+impl StateDatabase {
     /// Opens or creates the state, in PostgreSQL if configured, else in a file. An existing file's rows move to the
     /// server once.
     ///
@@ -150,9 +152,9 @@ mod tests {
     fn a_state_is_opened_again_and_not_by_another_region() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("control.db");
-        let key = *State::open(&path, None, "sr-central-1").unwrap().token_key();
-        assert_eq!(*State::open(&path, None, "sr-central-1").unwrap().token_key(), key);
-        assert!(State::open(&path, None, "us-east-1").is_err());
+        let key = *StateDatabase::open(&path, None, "sr-central-1").unwrap().token_key();
+        assert_eq!(*StateDatabase::open(&path, None, "sr-central-1").unwrap().token_key(), key);
+        assert!(StateDatabase::open(&path, None, "us-east-1").is_err());
     }
 
     #[test]
@@ -165,7 +167,7 @@ mod tests {
         old.pragma_update(None, "user_version", 1).unwrap();
         drop(old);
         for _ in 0..2 {
-            let state = State::open(&path, None, "sr-central-1").unwrap();
+            let state = StateDatabase::open(&path, None, "sr-central-1").unwrap();
             assert!(state.read(|state| Backup::to_delete(state, 0)).unwrap().is_empty());
             assert_eq!(*state.token_key(), [7; 32]);
         }
@@ -175,11 +177,11 @@ mod tests {
     fn a_state_of_a_newer_program_is_left_alone() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("control.db");
-        drop(State::open(&path, None, "sr-central-1").unwrap());
+        drop(StateDatabase::open(&path, None, "sr-central-1").unwrap());
         rusqlite::Connection::open(&path)
             .unwrap()
             .pragma_update(None, "user_version", STEPS.len() as u32 + 1)
             .unwrap();
-        assert!(State::open(&path, None, "sr-central-1").is_err());
+        assert!(StateDatabase::open(&path, None, "sr-central-1").is_err());
     }
 }

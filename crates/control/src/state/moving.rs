@@ -79,19 +79,19 @@ fn insertion(table: &str, columns: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::State;
+    use crate::state::StateDatabase;
 
     #[test]
     fn a_state_that_is_elsewhere_is_not_begun_anew() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("control.db");
         let mut other = in_file(&dir.path().join("other.db")).unwrap();
-        let key = *State::open(&file, None, "sr-central-1").unwrap().token_key();
+        let key = *StateDatabase::open(&file, None, "sr-central-1").unwrap().token_key();
         // The rest is the same for every destination.
         for _ in 0..2 {
             move_in(&mut other, &file).unwrap();
             assert!(!file.exists());
-            assert!(State::open(&file, None, "sr-central-1").is_err());
+            assert!(StateDatabase::open(&file, None, "sr-central-1").is_err());
         }
         let kept = |row: &Row| row.get::<Vec<u8>>(1);
         let there = other.begin().unwrap().first(REGION, values![], kept).unwrap();
@@ -102,7 +102,7 @@ mod tests {
     fn of_two_states_none_is_taken() {
         let dir = tempfile::tempdir().unwrap();
         let [file, other] = ["control.db", "other.db"].map(|name| dir.path().join(name));
-        drop([&file, &other].map(|path| State::open(path, None, "sr-central-1").unwrap()));
+        drop([&file, &other].map(|path| StateDatabase::open(path, None, "sr-central-1").unwrap()));
         assert!(move_in(&mut in_file(&other).unwrap(), &file).is_err());
         assert!(file.exists());
     }

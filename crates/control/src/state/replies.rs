@@ -12,14 +12,14 @@ const KEPT_MS: u64 = 15 * 60 * 1000;
 
 /// One call of an SDK.
 #[derive(Clone, Copy)]
-pub(crate) struct Invocation<'a> {
+pub(crate) struct SdkInvocation<'a> {
     pub(crate) access_key: &'a str,
     pub(crate) id: &'a str,
     /// SHA-256 over the operation and the body: the same id with another request is another call.
     pub(crate) request: &'a [u8],
 }
 
-impl Invocation<'_> {
+impl SdkInvocation<'_> {
     /// The earlier answer, if any.
     pub(crate) fn answered(&self, db: &Transaction<'_>) -> Result<Option<Document>> {
         let query = "SELECT reply FROM replies \

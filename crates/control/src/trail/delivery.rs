@@ -27,7 +27,7 @@ use super::record::time;
 use super::{BUCKET, TRAIL};
 use crate::bucket::Bucket;
 use crate::error::Error;
-use crate::history::{DigestRow, Event, History, LogFile, Outgoing};
+use crate::history::{DigestRow, HistoryDatabase, LogFile, PendingFile, TrailEvent};
 use crate::ids;
 
 /// The most events in one file.
@@ -38,8 +38,8 @@ const HOUR_S: u64 = 3_600;
 const DAY_S: u64 = 86_400;
 
 /// Writes the files.
-pub(crate) struct Delivery {
-    history: Arc<History>,
+pub(crate) struct TrailDelivery {
+    history: Arc<HistoryDatabase>,
     region: String,
     folder: PathBuf,
     bucket: Option<Bucket>,
@@ -48,9 +48,9 @@ pub(crate) struct Delivery {
     key: Mutex<Option<Arc<TrailKey>>>,
 }
 
-impl Delivery {
+impl TrailDelivery {
     pub(crate) fn new(
-        history: Arc<History>,
+        history: Arc<HistoryDatabase>,
         region: &str,
         (folder, bucket): (PathBuf, Option<Bucket>),
         key_file: PathBuf,
@@ -101,7 +101,7 @@ impl Delivery {
             );
             let path = format!("{}/{name}", self.place(account, "CloudTrail", now_s));
             let count = self.history.change(|db| {
-                let events = Event::undelivered(db, account, EVENTS_MAX)?;
+                let events = TrailEvent::undelivered(db, account, EVENTS_MAX)?;
                 let times = || events.iter().map(|found| found.event.time_ms);
                 let (Some(oldest_ms), Some(newest_ms)) = (times().min(), times().max()) else {
                     return Ok::<_, Error>(0);
@@ -110,8 +110,8 @@ impl Delivery {
                 let text = json!({ "Records": records }).to_string();
                 let hash = sha256(text.as_bytes());
                 LogFile { path: path.clone(), hash, oldest_ms, newest_ms }.insert(db, account)?;
-                Outgoing { path, body: packed(text.as_bytes())? }.insert(db)?;
-                Event::delivered(db, &events)?;
+                PendingFile { path, body: packed(text.as_bytes())? }.insert(db)?;
+                TrailEvent::delivered(db, &events)?;
                 Ok(events.len())
             })?;
             self.write()?;
@@ -125,7 +125,7 @@ impl Delivery {
     /// there are any.
     ///
     /// # Errors
-    /// As [`Delivery::deliver`], or if the key fails.
+    /// As [`TrailDelivery::deliver`], or if the key fails.
     pub(crate) fn sign(&self, account: &str, now_s: u64, now: bool) -> Result<(), Error> {
         let (before, files) = self.history.read(|db| {
             let files = LogFile::of_account(db, account)?;
@@ -190,8 +190,8 @@ impl Delivery {
         let body = packed(text.as_bytes())?;
         self.history.change(|db| {
             let signed = format!("{path}{SIGNATURE}");
-            Outgoing { path: path.clone(), body }.insert(db)?;
-            Outgoing { path: signed, body: signature.clone().into_bytes() }.insert(db)?;
+            PendingFile { path: path.clone(), body }.insert(db)?;
+            PendingFile { path: signed, body: signature.clone().into_bytes() }.insert(db)?;
             DigestRow { path, hash, signature, end_s: now_s }.keep(db, account)
         })?;
         self.write()
@@ -222,7 +222,7 @@ impl Delivery {
     /// # Errors
     /// If the history or the folder fails.
     pub(crate) fn write(&self) -> Result<(), Error> {
-        while let Some(file) = self.history.read(Outgoing::next)? {
+        while let Some(file) = self.history.read(PendingFile::next)? {
             let path = self.folder.join(&file.path);
             if let Some(folder) = path.parent() {
                 std::fs::create_dir_all(folder).map_err(Error::io(folder.display().to_string()))?;
@@ -237,7 +237,7 @@ impl Delivery {
     }
 
     /// Puts a file into the bucket; a digest with its signature, which is the object's metadata there.
-    fn send(&self, bucket: &Bucket, file: &Outgoing) -> std::io::Result<()> {
+    fn send(&self, bucket: &Bucket, file: &PendingFile) -> std::io::Result<()> {
         let Some(digest) = file.path.strip_suffix(SIGNATURE) else {
             let waits = file.path.contains("/CloudTrail-Digest/");
             return if waits { Ok(()) } else { bucket.write(&file.path, file.body.clone()) };

@@ -7,7 +7,7 @@ use strongroom_audit::text;
 use strongroom_files::hex;
 
 use super::record::{VERSION, failed, time};
-use crate::history::Event;
+use crate::history::TrailEvent;
 
 const SOURCE: &str = "cloudhsm.amazonaws.com";
 
@@ -24,7 +24,7 @@ const COMMANDS: [(&str, &str); 8] = [
 ];
 
 /// A record's cluster and HSM.
-pub(crate) struct Origin<'a> {
+pub(crate) struct RecordOrigin<'a> {
     pub(crate) region: &'a str,
     pub(crate) account: &'a str,
     pub(crate) cluster_id: &'a str,
@@ -33,9 +33,9 @@ pub(crate) struct Origin<'a> {
 
 /// The event of a record, if it is about users. Each HSM of a cluster has a record of the same change; their events
 /// have the same id.
-pub(crate) fn of_change(origin: &Origin<'_>, change: &ChangeRecord) -> Option<Event> {
+pub(crate) fn of_change(origin: &RecordOrigin<'_>, change: &ChangeRecord) -> Option<TrailEvent> {
     let (_, name) = COMMANDS.iter().find(|(command, _)| *command == change.command)?;
-    let Origin { region, account, cluster_id, hsm_id } = *origin;
+    let RecordOrigin { region, account, cluster_id, hsm_id } = *origin;
     let id = event_id(cluster_id, change);
     let opcode = text::opcode(change);
     let user = |name: &str, role: u32| {
@@ -65,7 +65,7 @@ pub(crate) fn of_change(origin: &Origin<'_>, change: &ChangeRecord) -> Option<Ev
         },
         "eventCategory": "Management",
     });
-    let mut event = Event {
+    let mut event = TrailEvent {
         id,
         account: account.to_owned(),
         time_ms: change.time_ms,

@@ -1,7 +1,7 @@
 //! CloudTrail's part: an event for each call of the region's API, and for each change to an HSM user.
 //!
 //! The trail records a changing call before it runs, and its result before it answers. So even a crash leaves no change
-//! without an event. `api::records` finds events; [`Delivery`] writes them into files.
+//! without an event. `api::records` finds events; [`TrailDelivery`] writes them into files.
 
 mod delivery;
 mod hsm_users;
@@ -11,17 +11,17 @@ mod record;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-pub(crate) use delivery::Delivery;
-pub(crate) use hsm_users::{Origin, of_change};
+pub(crate) use delivery::TrailDelivery;
+pub(crate) use hsm_users::{RecordOrigin, of_change};
 
 use strongroom_aws::document::Document;
 
 use crate::api::Caller;
-use crate::api_error::{ApiError, Code};
-use crate::front::{Service, Throttle};
-use crate::history::{Event, History};
+use crate::api_error::{ApiError, ErrorCode};
+use crate::front::{AwsService, RateLimiter};
+use crate::history::{HistoryDatabase, TrailEvent};
 use crate::ids;
-use crate::region_file::Rate;
+use crate::region_file::RateLimit;
 
 /// The trail's name. Its files also use it as the bucket's name if the region has no bucket.
 pub(crate) const TRAIL: &str = "strongroom";
@@ -29,21 +29,21 @@ const BUCKET: &str = "strongroom-trail";
 
 /// Calls that are refused before anything is looked at are recorded up to this rate for each access key:
 /// a flood of them must not push other events out.
-const REFUSALS: Rate = Rate { per_second: 1, burst: 100 };
+const REFUSALS: RateLimit = RateLimit { per_second: 1, burst: 100 };
 
 type Result<T> = std::result::Result<T, ApiError>;
 
 /// Records calls.
 pub(crate) struct Trail {
-    history: Arc<History>,
+    history: Arc<HistoryDatabase>,
     region: String,
-    refusals: Mutex<Throttle>,
+    refusals: Mutex<RateLimiter>,
 }
 
 /// A call, as far as it is known before it is answered.
 #[derive(Clone, Copy)]
-pub(crate) struct Called<'a> {
-    pub(crate) service: Service,
+pub(crate) struct CallRecord<'a> {
+    pub(crate) service: AwsService,
     pub(crate) operation: &'a str,
     pub(crate) caller: &'a Caller,
     /// Whether the caller has signed it: else somebody has only named the access key.
@@ -59,11 +59,11 @@ pub(crate) struct Called<'a> {
 impl Trail {
     /// # Errors
     /// If the history fails.
-    pub(crate) fn new(history: Arc<History>, region: &str) -> rusqlite::Result<Self> {
+    pub(crate) fn new(history: Arc<HistoryDatabase>, region: &str) -> rusqlite::Result<Self> {
         let trail = Self {
             history,
             region: region.to_owned(),
-            refusals: Mutex::new(Throttle::new(REFUSALS)),
+            refusals: Mutex::new(RateLimiter::new(REFUSALS)),
         };
         trail.close_left_open()?;
         Ok(trail)
@@ -72,7 +72,7 @@ impl Trail {
     /// Answers a call that only reads, and records it.
     pub(crate) fn reading(
         &self,
-        called: &Called<'_>,
+        called: &CallRecord<'_>,
         answer: impl FnOnce() -> Result<Document>,
     ) -> Result<Document> {
         let answer = answer();
@@ -85,7 +85,7 @@ impl Trail {
     /// Records a changing call, then answers it.
     pub(crate) fn changing(
         &self,
-        called: &Called<'_>,
+        called: &CallRecord<'_>,
         answer: impl FnOnce() -> Result<Document>,
     ) -> Result<Document> {
         let mut event = record::begun(called, ids::new_uuid()?, &self.region, false);
@@ -100,7 +100,7 @@ impl Trail {
     }
 
     /// Records a call that was refused before anything was looked at.
-    pub(crate) fn refused(&self, called: &Called<'_>, read_only: bool, error: &ApiError) {
+    pub(crate) fn refused(&self, called: &CallRecord<'_>, read_only: bool, error: &ApiError) {
         let admitted = {
             let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
             refusals.admits(&called.caller.access_key, called.now_ms)
@@ -116,7 +116,7 @@ impl Trail {
     /// Closes the events of calls that a crash interrupted.
     fn close_left_open(&self) -> rusqlite::Result<()> {
         self.history.change(|db| {
-            for mut event in Event::left_open(db)? {
+            for mut event in TrailEvent::left_open(db)? {
                 record::failed(
                     &mut event,
                     "InternalFailure",
@@ -134,10 +134,10 @@ fn not_recorded(error: rusqlite::Error) -> ApiError {
     if error.sqlite_error_code() == Some(rusqlite::ErrorCode::DiskFull) {
         let words =
             "The call cannot be recorded: disk full. Free some space on the control plane's disk.";
-        return ApiError::new(Code::InternalFailure, words);
+        return ApiError::new(ErrorCode::InternalFailure, words);
     }
     ApiError::new(
-        Code::InternalFailure,
+        ErrorCode::InternalFailure,
         "The call cannot be recorded now, so it is not answered; the control plane's log says why.",
     )
 }

@@ -4,9 +4,9 @@ use serde_json::{Map, Value, json};
 use strongroom_aws::document::Document;
 use strongroom_pki::calendar::extended_time;
 
-use super::Called;
+use super::CallRecord;
 use crate::api_error::{self, ApiError};
-use crate::history::Event;
+use crate::history::TrailEvent;
 
 /// The record format's version.
 pub(super) const VERSION: &str = "1.11";
@@ -17,7 +17,12 @@ const AGENT_CHARS_MAX: usize = 1_000;
 const HIDDEN: &str = "HIDDEN_DUE_TO_SECURITY_REASONS";
 
 /// A call that is not answered yet.
-pub(super) fn begun(called: &Called<'_>, id: String, region: &str, read_only: bool) -> Event {
+pub(super) fn begun(
+    called: &CallRecord<'_>,
+    id: String,
+    region: &str,
+    read_only: bool,
+) -> TrailEvent {
     let caller = called.caller;
     let source = called.service.source();
     let input = called.input.cloned().unwrap_or(Document::Null);
@@ -58,7 +63,7 @@ pub(super) fn begun(called: &Called<'_>, id: String, region: &str, read_only: bo
     });
     let mut resources = Vec::new();
     find_resources(&input, &mut resources);
-    Event {
+    TrailEvent {
         id,
         account: caller.account.clone(),
         time_ms: called.now_ms,
@@ -73,7 +78,7 @@ pub(super) fn begun(called: &Called<'_>, id: String, region: &str, read_only: bo
 }
 
 /// Adds the call's result.
-pub(super) fn ended(event: &mut Event, answer: &Result<Document, ApiError>) {
+pub(super) fn ended(event: &mut TrailEvent, answer: &Result<Document, ApiError>) {
     match answer {
         // A read's output is not recorded.
         Ok(_) if event.read_only => {}
@@ -86,7 +91,7 @@ pub(super) fn ended(event: &mut Event, answer: &Result<Document, ApiError>) {
 }
 
 /// Adds that it failed.
-pub(super) fn failed(event: &mut Event, code: &str, message: &str) {
+pub(super) fn failed(event: &mut TrailEvent, code: &str, message: &str) {
     let Value::Object(members) = &mut event.record else { return };
     // CloudTrail puts them before the parameters.
     let at = members.keys().position(|name| name == "requestParameters").unwrap_or(members.len());

@@ -1,11 +1,11 @@
 //! The content of events, and when they are written.
 
 use serde_json::Value;
-use strongroom_aws::document::Members;
+use strongroom_aws::document::DocumentBuilder;
 
 use super::*;
-use crate::history::Lookup;
-use crate::region_file::Policy;
+use crate::history::EventQuery;
+use crate::region_file::AccessPolicy;
 
 const NOW: u64 = 1_795_532_400_000;
 
@@ -14,13 +14,13 @@ fn caller() -> Caller {
         account: "111122223333".to_owned(),
         access_key: "AKIDEXAMPLE000000000".to_owned(),
         user: "alice".to_owned(),
-        policy: Policy::Full,
+        policy: AccessPolicy::Full,
     }
 }
 
-fn called<'a>(caller: &'a Caller, operation: &'a str, input: &'a Document) -> Called<'a> {
-    Called {
-        service: Service::CloudHsm,
+fn called<'a>(caller: &'a Caller, operation: &'a str, input: &'a Document) -> CallRecord<'a> {
+    CallRecord {
+        service: AwsService::CloudHsm,
         operation,
         caller,
         is_proved: true,
@@ -32,16 +32,16 @@ fn called<'a>(caller: &'a Caller, operation: &'a str, input: &'a Document) -> Ca
     }
 }
 
-fn trail() -> (Arc<History>, Trail) {
-    let history = Arc::new(History::in_memory());
+fn trail() -> (Arc<HistoryDatabase>, Trail) {
+    let history = Arc::new(HistoryDatabase::in_memory());
     let trail = Trail::new(Arc::clone(&history), "sr-central-1").unwrap();
     (history, trail)
 }
 
-fn events(history: &History) -> Vec<Event> {
+fn events(history: &HistoryDatabase) -> Vec<TrailEvent> {
     let (from_ms, to_ms) = (0, u64::MAX);
     let account = "111122223333";
-    let all = Lookup { account, from_ms, to_ms, attribute: None, after: None, count: 1_000 };
+    let all = EventQuery { account, from_ms, to_ms, attribute: None, after: None, count: 1_000 };
     history.read(|db| all.run(db)).unwrap().into_iter().map(|found| found.event).collect()
 }
 
@@ -49,16 +49,16 @@ fn events(history: &History) -> Vec<Event> {
 fn an_event_is_as_in_awss_guide() {
     let (history, trail) = trail();
     let caller = caller();
-    let input = Members::default()
+    let input = DocumentBuilder::default()
         .text("AvailabilityZone", "sr-central-1b")
         .text("ClusterId", "cluster-abcdefghijk")
         .done();
-    let hsm = Members::default()
+    let hsm = DocumentBuilder::default()
         .text("ClusterId", "cluster-abcdefghijk")
         .text("HsmId", "hsm-abcdefghijk")
         .text("State", "CREATE_IN_PROGRESS")
         .done();
-    let output = Members::default().with("Hsm", hsm).done();
+    let output = DocumentBuilder::default().with("Hsm", hsm).done();
     trail.changing(&called(&caller, "CreateHsm", &input), || Ok(output)).unwrap();
     let event = events(&history).remove(0);
     // "get-api-logs-using-cloudtrail": lower-case first letters, with request and response.
@@ -78,8 +78,8 @@ fn no_secret_is_in_an_event_wherever_it_was_put() {
     let (history, trail) = trail();
     let caller = caller();
     let key = "-----BEGIN PRIVATE KEY-----\nMIGHAgEAMBMGByqGSM49\n-----END PRIVATE KEY-----";
-    let tag = Members::default().text("Key", "a").text("Value", key).done();
-    let input = Members::default()
+    let tag = DocumentBuilder::default().text("Key", "a").text("Value", key).done();
+    let input = DocumentBuilder::default()
         .text("TrustAnchor", key)
         .text("PreCoPassword", "hunter2hunter2")
         .with("TagList", Document::List(vec![tag]))
@@ -95,11 +95,11 @@ fn no_secret_is_in_an_event_wherever_it_was_put() {
 fn a_change_is_recorded_before_it_is_made_and_one_that_was_cut_short_says_so() {
     let (history, trail) = trail();
     let caller = caller();
-    let input = Members::default().done();
+    let input = DocumentBuilder::default().done();
     let call = called(&caller, "CreateCluster", &input);
     let cut_short = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         trail.changing(&call, || {
-            assert_eq!(history.read(Event::left_open).unwrap().len(), 1);
+            assert_eq!(history.read(TrailEvent::left_open).unwrap().len(), 1);
             panic!("as a kill would end it")
         })
     }));
@@ -114,9 +114,9 @@ fn a_change_is_recorded_before_it_is_made_and_one_that_was_cut_short_says_so() {
 fn who_only_names_an_access_key_is_told_of_but_fills_nothing() {
     let (history, trail) = trail();
     let caller = caller();
-    let input = Members::default().done();
-    let call = Called { is_proved: false, ..called(&caller, "DeleteCluster", &input) };
-    let error = ApiError::new(Code::InvalidSignature, "no");
+    let input = DocumentBuilder::default().done();
+    let call = CallRecord { is_proved: false, ..called(&caller, "DeleteCluster", &input) };
+    let error = ApiError::new(ErrorCode::InvalidSignature, "no");
     (0..1_000).for_each(|_| trail.refused(&call, false, &error));
     let events = events(&history);
     assert_eq!(events.len(), REFUSALS.burst as usize);

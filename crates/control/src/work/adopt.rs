@@ -1,21 +1,21 @@
 //! The clusters of `strongroom up`: shown as they are, to the first account, and left alone.
 
-use super::Work;
+use super::WorkerState;
 use crate::error::Error;
 use crate::ids;
-use crate::provisioner::{Found, HsmPlace};
-use crate::region_file::{HsmType, Mode, Vpc};
+use crate::provisioner::{ExistingCluster, HsmPlacement};
+use crate::region_file::{ClusterMode, HsmType, Vpc};
 use crate::state::{Cluster, ClusterState, DatabaseError, Hsm, HsmState, Transaction};
 
 /// AWS's default.
 const RETENTION_DAYS: u32 = 90;
 
-impl Work {
+impl WorkerState {
     /// Makes the rows match a cluster of `up`.
     ///
     /// # Errors
     /// If the state fails.
-    pub(super) fn adopt(&self, found: &Found) -> Result<(), Error> {
+    pub(super) fn adopt(&self, found: &ExistingCluster) -> Result<(), Error> {
         let Some(account) = self.file.accounts.first() else { return Ok(()) };
         let (Some(vpc), Some(hsm_type)) = (account.vpcs.first(), self.file.hsm_types.first())
         else {
@@ -39,7 +39,7 @@ impl Work {
 }
 
 /// Whether the rows match the HSMs.
-fn are(hsms: &[Hsm], places: &[HsmPlace]) -> bool {
+fn are(hsms: &[Hsm], places: &[HsmPlacement]) -> bool {
     let is_there = |hsm: &Hsm| {
         places.iter().any(|place| place.hsm_id == hsm.id && place.address == hsm.address)
     };
@@ -47,7 +47,7 @@ fn are(hsms: &[Hsm], places: &[HsmPlace]) -> bool {
 }
 
 fn cluster(
-    found: &Found,
+    found: &ExistingCluster,
     account: &str,
     vpc: &Vpc,
     hsm_type: &HsmType,
@@ -64,7 +64,7 @@ fn cluster(
         next_type: None,
         rollback: None,
         dual_stack: false,
-        mode: if found.fips { Mode::Fips } else { Mode::NonFips }.name().to_owned(),
+        mode: if found.fips { ClusterMode::Fips } else { ClusterMode::NonFips }.name().to_owned(),
         retention_days: RETENTION_DAYS,
         vpc_id: vpc.id.clone(),
         security_group: ids::new_hex("sg-")?,
@@ -82,7 +82,7 @@ fn cluster(
 /// Rows for the HSMs that there are, and for no others.
 fn follow(
     state: &Transaction<'_>,
-    found: &Found,
+    found: &ExistingCluster,
     vpc: &Vpc,
     hsms: &[Hsm],
     now_ms: u64,

@@ -2,15 +2,15 @@
 
 use std::sync::PoisonError;
 
-use super::{AGAIN_MS, Work};
+use super::{AGAIN_MS, WorkerState};
 use crate::api::backups::{DELETION_MS, schedule, tag};
-use crate::backups::{Arrival, Shelf};
+use crate::backups::{BackupStore, CopiedBackup};
 use crate::error::Error;
 use crate::ids;
-use crate::provisioner::Failure;
+use crate::provisioner::ProvisionError;
 use crate::state::{
-    Backup, BackupState, Cluster, ClusterState, Copy, DatabaseError, Hsm, HsmState, Restore,
-    Source, Task,
+    Backup, BackupState, Cluster, ClusterState, CopySource, DatabaseError, Hsm, HsmState,
+    PendingCopy, PendingRestore, Task,
 };
 use crate::stop_points::stop_point;
 
@@ -20,9 +20,9 @@ const ATTEMPTS_MAX: u32 = 4;
 const ANEW_MS: u64 = 10 * 60 * 1000;
 const HOUR_MS: u64 = 3600 * 1000;
 
-impl Work {
+impl WorkerState {
     /// Does the task of a cluster's backup that is under way.
-    pub(super) fn back_up(&self, task: &Task, cluster: &Cluster) -> Result<(), Failure> {
+    pub(super) fn back_up(&self, task: &Task, cluster: &Cluster) -> Result<(), ProvisionError> {
         let found = self.state.read(|state| Backup::of_cluster(state, &cluster.id))?;
         let is_due = |backup: &Backup| {
             backup.state == BackupState::CreateInProgress && backup.source.is_none()
@@ -38,10 +38,11 @@ impl Work {
         };
         let made = made.and_then(|()| {
             stop_point("back-up:made");
-            shelf.keep(&backup.id).map_err(|e| Failure::Later(e.to_string()))
+            shelf.keep(&backup.id).map_err(|e| ProvisionError::Later(e.to_string()))
         });
         stop_point("back-up:kept");
-        match made.and_then(|()| self.provisioner.describe(&file).map_err(Failure::Refused)) {
+        match made.and_then(|()| self.provisioner.describe(&file).map_err(ProvisionError::Refused))
+        {
             Ok(facts) => self.end(task, |state| {
                 Backup {
                     state: BackupState::Ready,
@@ -52,7 +53,7 @@ impl Work {
                 }
                 .put(state)
             }),
-            Err(Failure::Later(words)) if task.attempts + 1 < ATTEMPTS_MAX => {
+            Err(ProvisionError::Later(words)) if task.attempts + 1 < ATTEMPTS_MAX => {
                 tracing::warn!(cluster = cluster.id, "back-up: {words}");
                 let due_ms = (self.clock)() + AGAIN_MS * u64::from(task.attempts + 1);
                 Ok(self.state.change(|state| task.postpone(state, due_ms))?)
@@ -60,7 +61,7 @@ impl Work {
             Err(failure) => {
                 tracing::error!(cluster = cluster.id, "no backup: {}", failure.words());
                 self.pause(&cluster.id);
-                shelf.remove(&backup.id).map_err(|e| Failure::Later(e.to_string()))?;
+                shelf.remove(&backup.id).map_err(|e| ProvisionError::Later(e.to_string()))?;
                 self.end(task, |state| backup.delete(state))
             }
         }
@@ -79,9 +80,9 @@ impl Work {
     }
 
     /// The backup that a cluster's first HSM must restore.
-    pub(super) fn to_restore(&self, cluster: &Cluster) -> Result<Option<Backup>, Failure> {
+    pub(super) fn to_restore(&self, cluster: &Cluster) -> Result<Option<Backup>, ProvisionError> {
         Ok(self.state.read(|state| {
-            let restore = Restore::find(state, &cluster.id)?.filter(|restore| !restore.done);
+            let restore = PendingRestore::find(state, &cluster.id)?.filter(|restore| !restore.done);
             match restore {
                 Some(restore) => Backup::find(state, &restore.backup_id),
                 None => Ok::<_, DatabaseError>(None),
@@ -140,7 +141,7 @@ impl Work {
     }
 
     /// Expires old backups, which you can undelete for a week, and deletes them after that.
-    fn throw_away(&self, shelf: &Shelf) -> Result<(), Error> {
+    fn throw_away(&self, shelf: &BackupStore) -> Result<(), Error> {
         let (now_ms, mut held) = ((self.clock)(), Vec::new());
         // The time that it would be if the clock had skipped nothing since then.
         let seen_ms =
@@ -172,13 +173,13 @@ impl Work {
         self.retention.save(held, now_ms)
     }
 
-    fn send(&self, shelf: &Shelf) -> Result<(), Error> {
-        for copy in self.state.read(Copy::all)? {
+    fn send(&self, shelf: &BackupStore) -> Result<(), Error> {
+        for copy in self.state.read(PendingCopy::all)? {
             let settings = self.file.backups.iter().flat_map(|settings| &settings.regions);
             let region = settings.into_iter().find(|region| region.name == copy.region);
             let backup = self.state.read(|state| Backup::find(state, &copy.backup_id))?;
             if let (Some(region), Some(backup)) = (region, backup) {
-                let arrival = Arrival {
+                let arrival = CopiedBackup {
                     account: backup.account.clone(),
                     source_region: self.file.region.clone(),
                     source_backup: backup.id.clone(),
@@ -197,7 +198,7 @@ impl Work {
         Ok(())
     }
 
-    fn receive(&self, shelf: &Shelf) -> Result<(), Error> {
+    fn receive(&self, shelf: &BackupStore) -> Result<(), Error> {
         for (name, arrival) in shelf.arrivals().map_err(Error::io("backups that arrive"))? {
             let known = self.state.read(|state| Backup::arrived(state, &name))?;
             let backup = match known {
@@ -224,9 +225,9 @@ impl Work {
     /// The row for an arrived copy; `None` if it is not a backup or its account is unknown.
     fn arrived(
         &self,
-        shelf: &Shelf,
+        shelf: &BackupStore,
         name: &str,
-        arrival: &Arrival,
+        arrival: &CopiedBackup,
     ) -> Result<Option<Backup>, Error> {
         let file = shelf.arrived(name).map_err(Error::io(name.to_owned()))?;
         let facts = self.provisioner.describe(&file);
@@ -254,7 +255,7 @@ impl Work {
             cluster_certificate: facts.cluster_certificate,
             trust_anchor: facts.trust_anchor,
             delete_ms: None,
-            source: Some(Source {
+            source: Some(CopySource {
                 copy_ms: (self.clock)(),
                 region: arrival.source_region.clone(),
                 backup_id: arrival.source_backup.clone(),

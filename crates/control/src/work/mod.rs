@@ -15,12 +15,12 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use crate::api::Api;
-use crate::backups::Shelf;
-use crate::identity::Identity;
+use crate::backups::BackupStore;
+use crate::identity::HardwareIdentity;
 use crate::provisioner::Provisioner;
 use crate::region_file::RegionFile;
 use crate::retention::RetentionClock;
-use crate::state::{State, Task};
+use crate::state::{StateDatabase, Task};
 
 /// The polling interval for the journal and the HSMs.
 const TICK: Duration = Duration::from_secs(1);
@@ -30,9 +30,9 @@ const AGAIN_MS_MAX: u64 = 30_000;
 
 /// Tells the workers that the journal has something new.
 #[derive(Clone, Default)]
-pub(crate) struct Wake(Arc<(Mutex<bool>, Condvar)>);
+pub(crate) struct WorkSignal(Arc<(Mutex<bool>, Condvar)>);
 
-impl Wake {
+impl WorkSignal {
     pub(crate) fn wake(&self) {
         *self.0.0.lock().unwrap_or_else(PoisonError::into_inner) = true;
         self.0.1.notify_all();
@@ -47,13 +47,13 @@ impl Wake {
 }
 
 /// The workers' shared state.
-pub(crate) struct Work {
-    pub(crate) state: Arc<State>,
+pub(crate) struct WorkerState {
+    pub(crate) state: Arc<StateDatabase>,
     pub(crate) file: Arc<RegionFile>,
-    pub(crate) identity: Arc<Identity>,
+    pub(crate) identity: Arc<HardwareIdentity>,
     pub(crate) provisioner: Arc<dyn Provisioner>,
-    pub(crate) shelf: Option<Arc<Shelf>>,
-    pub(crate) wake: Wake,
+    pub(crate) shelf: Option<Arc<BackupStore>>,
+    pub(crate) wake: WorkSignal,
     pub(crate) clock: fn() -> u64,
     retention: Arc<RetentionClock>,
     /// Clusters that a thread works on.
@@ -62,10 +62,10 @@ pub(crate) struct Work {
     pauses: Mutex<HashMap<String, u64>>,
     stopped: AtomicBool,
     /// Wakes the watch only to stop it.
-    end: Wake,
+    end: WorkSignal,
 }
 
-impl Work {
+impl WorkerState {
     /// Shares the API's state and provisioner.
     pub(crate) fn new(api: &Api, clock: fn() -> u64, retention: Arc<RetentionClock>) -> Self {
         Self {
@@ -80,7 +80,7 @@ impl Work {
             busy: Mutex::default(),
             pauses: Mutex::default(),
             stopped: AtomicBool::new(false),
-            end: Wake::default(),
+            end: WorkSignal::default(),
         }
     }
 
@@ -122,7 +122,7 @@ impl Work {
             let work = Arc::clone(self);
             thread::spawn(move || {
                 let cluster_id = task.cluster_id.clone();
-                let _end = End { work: &work, cluster_id: &cluster_id };
+                let _end = ClusterGuard { work: &work, cluster_id: &cluster_id };
                 work.perform(&task);
             });
         }
@@ -168,12 +168,12 @@ impl Work {
 }
 
 /// Releases the cluster, even after a panic.
-struct End<'a> {
-    work: &'a Work,
+struct ClusterGuard<'a> {
+    work: &'a WorkerState,
     cluster_id: &'a str,
 }
 
-impl Drop for End<'_> {
+impl Drop for ClusterGuard<'_> {
     fn drop(&mut self) {
         self.work.busy.lock().unwrap_or_else(PoisonError::into_inner).remove(self.cluster_id);
         self.work.wake.wake();

@@ -1,12 +1,15 @@
 //! Runs each kind of task: first the provisioner's part, which can be repeated, then the change of the state together
 //! with the task's end.
 
-use super::{AGAIN_MS, AGAIN_MS_MAX, Work};
+use super::{AGAIN_MS, AGAIN_MS_MAX, WorkerState};
 use crate::api::backups::schedule;
-use crate::provisioner::{Failure, HsmPlace, Owner, Quota, Removed};
-use crate::region_file::Mode;
+use crate::provisioner::{
+    ClusterQuota, HsmPlacement, OwnerCertificates, ProvisionError, RemovalOutcome,
+};
+use crate::region_file::ClusterMode;
 use crate::state::{
-    self, Cluster, ClusterState, DatabaseError, Hsm, HsmState, Restore, Task, TaskKind, Transaction,
+    self, Cluster, ClusterState, DatabaseError, Hsm, HsmState, PendingRestore, Task, TaskKind,
+    Transaction,
 };
 use crate::stop_points::stop_point;
 
@@ -16,15 +19,15 @@ const MESSAGE_CHARS_MAX: usize = 300;
 /// How long a change of HSM type can be rolled back.
 const ROLLBACK_MS: u64 = 24 * 3600 * 1000;
 
-type Result<T> = std::result::Result<T, Failure>;
+type Result<T> = std::result::Result<T, ProvisionError>;
 
-impl From<DatabaseError> for Failure {
+impl From<DatabaseError> for ProvisionError {
     fn from(error: DatabaseError) -> Self {
         Self::Later(format!("the region's state: {error}"))
     }
 }
 
-impl Work {
+impl WorkerState {
     /// Does a task, or puts it off.
     pub(super) fn perform(&self, task: &Task) {
         let kind = task.kind.name();
@@ -47,7 +50,7 @@ impl Work {
         let Some(cluster) = found else { return Ok(()) };
         match task.kind {
             TaskKind::CreateCluster => {
-                let fips = cluster.mode == Mode::Fips.name();
+                let fips = cluster.mode == ClusterMode::Fips.name();
                 self.provisioner.create_cluster(&cluster.id, fips)?;
                 self.end(task, |state| {
                     change(state, &cluster.id, |now| {
@@ -90,8 +93,8 @@ impl Work {
     }
 
     /// The place of this HSM or its successor.
-    fn place(&self, hsm: &Hsm, hsm_id: &str) -> HsmPlace {
-        HsmPlace {
+    fn place(&self, hsm: &Hsm, hsm_id: &str) -> HsmPlacement {
+        HsmPlacement {
             hsm_id: hsm_id.to_owned(),
             address: hsm.address,
             address_v6: hsm.address_v6,
@@ -105,7 +108,8 @@ impl Work {
         let place = self.place(&hsm, &hsm.id);
         let restores = match (self.to_restore(cluster)?, &self.shelf) {
             (Some(backup), Some(shelf)) => {
-                let file = shelf.fetch(&backup.id).map_err(|e| Failure::Later(e.to_string()))?;
+                let file =
+                    shelf.fetch(&backup.id).map_err(|e| ProvisionError::Later(e.to_string()))?;
                 let policy = self.file.join_policy;
                 self.provisioner.restore_hsm(&cluster.id, &place, policy, &file)?;
                 true
@@ -124,7 +128,7 @@ impl Work {
         let request = if is_first {
             let request = self.provisioner.cluster_request(&cluster.id)?;
             let attested = self.identity.attest(&hsm.id, &request);
-            Some((request, attested.map_err(|e| Failure::Later(e.to_string()))?))
+            Some((request, attested.map_err(|e| ProvisionError::Later(e.to_string()))?))
         } else {
             None
         };
@@ -136,7 +140,7 @@ impl Work {
                 })?;
             }
             if restores {
-                Restore::end(state, &cluster.id)?;
+                PendingRestore::end(state, &cluster.id)?;
             } else if self.shelf.is_some() && cluster.state == ClusterState::Active {
                 schedule(state, cluster, (self.clock)()).map_err(state_error)?;
             }
@@ -145,7 +149,7 @@ impl Work {
     }
 
     /// How much a cluster of this HSM type holds.
-    fn quota(&self, hsm_type: &str) -> Quota {
+    fn quota(&self, hsm_type: &str) -> ClusterQuota {
         self.file.hsm_type(hsm_type).map(|known| known.quota).unwrap_or_default()
     }
 
@@ -175,12 +179,12 @@ impl Work {
         let (Some(request), Some(signed_certificate), Some(trust_anchor)) =
             (&cluster.csr, &cluster.cluster_certificate, &cluster.trust_anchor)
         else {
-            return Err(Failure::Later("the owner's certificates are gone".to_owned()));
+            return Err(ProvisionError::Later("the owner's certificates are gone".to_owned()));
         };
-        let owner = Owner { request, signed_certificate, trust_anchor };
+        let owner = OwnerCertificates { request, signed_certificate, trust_anchor };
         let refused = match self.provisioner.initialise(&cluster.id, &owner) {
             Ok(()) => None,
-            Err(Failure::Refused(words)) => Some(message(&words)),
+            Err(ProvisionError::Refused(words)) => Some(message(&words)),
             Err(later) => return Err(later),
         };
         stop_point("initialise:given");
@@ -202,7 +206,7 @@ impl Work {
         let removed = self.provisioner.remove_hsm(&cluster.id, &hsm.id)?;
         stop_point("delete-hsm:removed");
         self.end(task, |state| {
-            if removed == Removed::Parked {
+            if removed == RemovalOutcome::Parked {
                 change(state, &cluster.id, |now| now.parked_hsm = Some(hsm.id.clone()))?;
             }
             hsm.delete(state)
@@ -214,7 +218,7 @@ impl Work {
         let (now, words) = match self.provisioner.restart_hsm(&cluster.id, &hsm.id) {
             Ok(()) => (HsmState::Active, None),
             // The watch says whether its host comes back.
-            Err(Failure::Away(words)) => (HsmState::Degraded, Some(message(&words))),
+            Err(ProvisionError::Away(words)) => (HsmState::Degraded, Some(message(&words))),
             Err(other) => return Err(other),
         };
         self.end(task, |state| Hsm { state: now, message: words, ..hsm.clone() }.update(state))
@@ -248,7 +252,7 @@ impl Work {
     }
 
     /// Tries again later, and says on the HSM or the cluster why.
-    fn put_off(&self, task: &Task, failure: &Failure) -> Result<()> {
+    fn put_off(&self, task: &Task, failure: &ProvisionError) -> Result<()> {
         let pause = AGAIN_MS.saturating_mul(u64::from(task.attempts) + 1).min(AGAIN_MS_MAX);
         let due_ms = (self.clock)() + pause;
         let words = Some(message(failure.words()));
@@ -263,7 +267,7 @@ impl Work {
                 },
             }
         });
-        noted.map_err(|e: DatabaseError| Failure::from(e))
+        noted.map_err(|e: DatabaseError| ProvisionError::from(e))
     }
 }
 

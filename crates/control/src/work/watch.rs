@@ -5,17 +5,17 @@ use std::sync::PoisonError;
 
 use strongroom_files::pem;
 
-use super::Work;
+use super::WorkerState;
 use super::tasks::message;
 use crate::ids;
 use crate::placing;
-use crate::provisioner::{Failure, Health};
+use crate::provisioner::{HsmHealth, ProvisionError};
 use crate::state::{self, Cluster, ClusterState, Hsm, HsmState, Task, TaskKind};
 
 /// Failed restarts before an HSM is replaced.
 const RESTARTS_MAX: u32 = 3;
 
-impl Work {
+impl WorkerState {
     /// Looks at everything once.
     pub(crate) fn watch(&self) {
         for found in self.provisioner.found() {
@@ -54,7 +54,7 @@ impl Work {
     }
 
     /// Marks the clusters whose last HSM is parked: version 0.1.0 left no mark. Call it before any task runs.
-    pub(crate) fn mark_parked(&self) -> Result<(), Failure> {
+    pub(crate) fn mark_parked(&self) -> Result<(), ProvisionError> {
         self.state.read(|state| {
             for cluster in Cluster::all(state, None)? {
                 if cluster.parked_hsm.is_some() && Hsm::of_cluster(state, &cluster.id)?.is_empty() {
@@ -96,15 +96,15 @@ impl Work {
         for (hsm_id, health) in &look.hsms {
             let row = has_hsms.iter().find(|hsm| &hsm.id == hsm_id);
             match health {
-                Health::Well if row.is_some_and(|hsm| hsm.state == HsmState::Degraded) => {
+                HsmHealth::Well if row.is_some_and(|hsm| hsm.state == HsmState::Degraded) => {
                     self.is_back(hsm_id, &cluster.id)?;
                 }
-                Health::Well => {}
-                Health::Down(words)
-                | Health::Impaired(words)
-                | Health::Away(words)
-                | Health::Lost(words)
-                | Health::Stranded(words) => self.heal(cluster, hsm_id, words, health)?,
+                HsmHealth::Well => {}
+                HsmHealth::Down(words)
+                | HsmHealth::Impaired(words)
+                | HsmHealth::Away(words)
+                | HsmHealth::Lost(words)
+                | HsmHealth::Stranded(words) => self.heal(cluster, hsm_id, words, health)?,
             }
         }
         self.give_up_restarting(cluster)?;
@@ -148,7 +148,7 @@ impl Work {
         cluster: &Cluster,
         hsm_id: &str,
         words: &str,
-        health: &Health,
+        health: &HsmHealth,
     ) -> state::Result<()> {
         let successor = ids::new_base32("hsm-").ok();
         self.state.change(|state| {
@@ -174,14 +174,14 @@ impl Work {
                 Task::add(state, &cluster.id, kind, Some(hsm_id), successor.as_deref())
             };
             match health {
-                Health::Well | Health::Impaired(_) | Health::Away(_) => Ok(()),
-                Health::Down(_) => {
+                HsmHealth::Well | HsmHealth::Impaired(_) | HsmHealth::Away(_) => Ok(()),
+                HsmHealth::Down(_) => {
                     Task::add(state, &cluster.id, TaskKind::RestartHsm, Some(hsm_id), None)
                 }
                 // Nobody else has the keys.
-                Health::Lost(_) | Health::Stranded(_) if is_alone => Ok(()),
-                Health::Lost(_) => replaced(),
-                Health::Stranded(_) => {
+                HsmHealth::Lost(_) | HsmHealth::Stranded(_) if is_alone => Ok(()),
+                HsmHealth::Lost(_) => replaced(),
+                HsmHealth::Stranded(_) => {
                     let provisioner = &*self.provisioner;
                     match placing::elsewhere(state, provisioner, &self.file, cluster, &failed)? {
                         Some(moved) => moved.update(state).and_then(|()| replaced()),

@@ -4,12 +4,12 @@
 use std::ffi::c_int;
 use std::ptr;
 
-use super::{Failed, Owned, failed, ok, sys, written};
+use super::{BackendError, OwnedPointer, failed, ok, sys, written};
 use crate::SecretBytes;
 
 /// A key prepared for one algorithm and tag length.
 pub(crate) struct Aead {
-    context: Owned<sys::EVP_AEAD_CTX>,
+    context: OwnedPointer<sys::EVP_AEAD_CTX>,
     tag_bytes: usize,
 }
 
@@ -22,25 +22,25 @@ unsafe impl Sync for Aead {}
 
 impl Aead {
     /// Prepares an AES key (16, 24 or 32 bytes) for GCM with tags of `tag_bytes` (1 to 16).
-    pub(crate) fn new(key: &[u8], tag_bytes: usize) -> Result<Self, Failed> {
+    pub(crate) fn new(key: &[u8], tag_bytes: usize) -> Result<Self, BackendError> {
         // SAFETY: these take nothing and return pointers to statics.
         let algorithm = unsafe {
             match key.len() {
                 16 => sys::EVP_aead_aes_128_gcm(),
                 24 => sys::EVP_aead_aes_192_gcm(),
                 32 => sys::EVP_aead_aes_256_gcm(),
-                _ => return Err(Failed),
+                _ => return Err(BackendError),
             }
         };
         // 0 would be aws-lc's "default length".
         if tag_bytes == 0 {
-            return Err(Failed);
+            return Err(BackendError);
         }
         Self::prepare(algorithm, key, tag_bytes)
     }
 
     /// Prepares a key for ChaCha20-Poly1305 with its tags of 16 bytes.
-    pub(crate) fn chacha20_poly1305(key: &[u8; 32]) -> Result<Self, Failed> {
+    pub(crate) fn chacha20_poly1305(key: &[u8; 32]) -> Result<Self, BackendError> {
         // SAFETY: takes nothing and returns a pointer to a static.
         Self::prepare(unsafe { sys::EVP_aead_chacha20_poly1305() }, key, 16)
     }
@@ -49,10 +49,10 @@ impl Aead {
         algorithm: *const sys::EVP_AEAD,
         key: &[u8],
         tag_bytes: usize,
-    ) -> Result<Self, Failed> {
+    ) -> Result<Self, BackendError> {
         // SAFETY: the key is read by its length and copied; the new context is ours.
         let context = unsafe {
-            Owned::new(sys::EVP_AEAD_CTX_new(algorithm, key.as_ptr(), key.len(), tag_bytes))?
+            OwnedPointer::new(sys::EVP_AEAD_CTX_new(algorithm, key.as_ptr(), key.len(), tag_bytes))?
         };
         Ok(Self { context, tag_bytes })
     }
@@ -65,7 +65,7 @@ impl Aead {
         nonce: &[u8],
         aad: &[u8],
         plaintext: &[u8],
-    ) -> Result<Vec<u8>, Failed> {
+    ) -> Result<Vec<u8>, BackendError> {
         let room = plaintext.len() + self.tag_bytes;
         let mut length = 0;
         // SAFETY: the buffer has room for the prefix and then for plaintext and tag; `seal` writes
@@ -96,7 +96,7 @@ impl Aead {
         nonce: &[u8],
         aad: &[u8],
         sealed: &[u8],
-    ) -> Result<SecretBytes, Failed> {
+    ) -> Result<SecretBytes, BackendError> {
         let mut length = 0;
         // SAFETY: the buffer has the length of the input, and `open` writes at most that many
         // bytes and reports how many. On failure it wipes what it wrote ("in the event of an
@@ -132,7 +132,7 @@ pub(crate) struct Ccm<'a> {
 
 impl Ccm<'_> {
     /// `ciphertext || tag`.
-    pub(crate) fn seal(&self, plaintext: &[u8]) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn seal(&self, plaintext: &[u8]) -> Result<Vec<u8>, BackendError> {
         let context = self.begin(None, plaintext.len())?;
         let mut out = vec![0; plaintext.len() + self.tag_bytes];
         let (front, tag) = out.split_at_mut(plaintext.len());
@@ -150,8 +150,8 @@ impl Ccm<'_> {
     }
 
     /// The plaintext of `ciphertext || tag`, if the tag verifies.
-    pub(crate) fn open(&self, sealed: &[u8]) -> Result<SecretBytes, Failed> {
-        let length = sealed.len().checked_sub(self.tag_bytes).ok_or(Failed)?;
+    pub(crate) fn open(&self, sealed: &[u8]) -> Result<SecretBytes, BackendError> {
+        let length = sealed.len().checked_sub(self.tag_bytes).ok_or(BackendError)?;
         let (ciphertext, tag) = sealed.split_at(length);
         let context = self.begin(Some(tag), length)?;
         let mut out = SecretBytes::zeroed(length);
@@ -164,24 +164,24 @@ impl Ccm<'_> {
         &self,
         tag: Option<&[u8]>,
         length: usize,
-    ) -> Result<Owned<sys::EVP_CIPHER_CTX>, Failed> {
+    ) -> Result<OwnedPointer<sys::EVP_CIPHER_CTX>, BackendError> {
         // SAFETY: these take nothing and return pointers to statics.
         let cipher = unsafe {
             match self.key.len() {
                 16 => sys::EVP_aes_128_ccm(),
                 24 => sys::EVP_aes_192_ccm(),
                 32 => sys::EVP_aes_256_ccm(),
-                _ => return Err(Failed),
+                _ => return Err(BackendError),
             }
         };
-        let number = |length: usize| c_int::try_from(length).map_err(|_| Failed);
+        let number = |length: usize| c_int::try_from(length).map_err(|_| BackendError);
         let encrypt = c_int::from(tag.is_none());
         let tag_start = tag.map_or(ptr::null(), <[u8]>::as_ptr).cast_mut();
         let mut done = 0;
         // SAFETY: the context is fresh and ours; the key has the cipher's length, the nonce the length
         // that was set, the tag is read by its own; associated data likewise.
         unsafe {
-            let context = Owned::new(sys::EVP_CIPHER_CTX_new())?;
+            let context = OwnedPointer::new(sys::EVP_CIPHER_CTX_new())?;
             let at = context.as_ptr();
             let (none, no_bytes) = (ptr::null_mut(), ptr::null());
             ok(sys::EVP_CipherInit_ex(at, cipher, none, no_bytes, no_bytes, encrypt))?;
@@ -209,11 +209,11 @@ impl Ccm<'_> {
     }
 
     fn pass(
-        context: &Owned<sys::EVP_CIPHER_CTX>,
+        context: &OwnedPointer<sys::EVP_CIPHER_CTX>,
         input: &[u8],
         output: &mut [u8],
-    ) -> Result<(), Failed> {
-        let length = c_int::try_from(input.len()).map_err(|_| Failed)?;
+    ) -> Result<(), BackendError> {
+        let length = c_int::try_from(input.len()).map_err(|_| BackendError)?;
         let mut done = 0;
         // SAFETY: as many bytes are written as are read, and the output is as long as the input. With
         // a wrong tag the backend wipes what it wrote.

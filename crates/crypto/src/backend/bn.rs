@@ -2,35 +2,35 @@
 
 use std::ptr;
 
-use super::{Failed, Owned, ok, sys};
+use super::{BackendError, OwnedPointer, ok, sys};
 use crate::SecretBytes;
 
 /// An owned number.
-pub(crate) type Number = Owned<sys::BIGNUM>;
+pub(crate) type BigNum = OwnedPointer<sys::BIGNUM>;
 
 /// Parses big-endian `bytes`.
-pub(crate) fn number(bytes: &[u8]) -> Result<Number, Failed> {
+pub(crate) fn number(bytes: &[u8]) -> Result<BigNum, BackendError> {
     // SAFETY: the bytes are read by their length; a null result makes a new number, ours.
-    unsafe { Owned::new(sys::BN_bin2bn(bytes.as_ptr(), bytes.len(), ptr::null_mut())) }
+    unsafe { OwnedPointer::new(sys::BN_bin2bn(bytes.as_ptr(), bytes.len(), ptr::null_mut())) }
 }
 
 /// A new number, 0.
-pub(crate) fn zero() -> Result<Number, Failed> {
+pub(crate) fn zero() -> Result<BigNum, BackendError> {
     // SAFETY: a new number is ours.
-    unsafe { Owned::new(sys::BN_new()) }
+    unsafe { OwnedPointer::new(sys::BN_new()) }
 }
 
 /// Scratch space for arithmetic.
-pub(crate) fn scratch() -> Result<Owned<sys::BN_CTX>, Failed> {
+pub(crate) fn scratch() -> Result<OwnedPointer<sys::BN_CTX>, BackendError> {
     // SAFETY: a new context is ours.
-    unsafe { Owned::new(sys::BN_CTX_new()) }
+    unsafe { OwnedPointer::new(sys::BN_CTX_new()) }
 }
 
 /// Big-endian bytes of a number, without leading zeros.
 ///
 /// # Safety
 /// `number` is valid.
-pub(super) unsafe fn to_bytes(number: *const sys::BIGNUM) -> Result<SecretBytes, Failed> {
+pub(super) unsafe fn to_bytes(number: *const sys::BIGNUM) -> Result<SecretBytes, BackendError> {
     // SAFETY: the number is valid by this function's contract.
     let length = unsafe { sys::BN_num_bytes(number) } as usize;
     let mut out = SecretBytes::zeroed(length);
@@ -43,7 +43,10 @@ pub(super) unsafe fn to_bytes(number: *const sys::BIGNUM) -> Result<SecretBytes,
 ///
 /// # Safety
 /// `number` is valid.
-pub(super) unsafe fn to_padded(number: *const sys::BIGNUM, out: &mut [u8]) -> Result<(), Failed> {
+pub(super) unsafe fn to_padded(
+    number: *const sys::BIGNUM,
+    out: &mut [u8],
+) -> Result<(), BackendError> {
     // SAFETY: the number is valid by this function's contract; `out` is written by its length, and
     // a number that doesn't fit is an error.
     ok(unsafe { sys::BN_bn2bin_padded(out.as_mut_ptr(), out.len(), number) })

@@ -3,7 +3,7 @@
 use std::mem::MaybeUninit;
 use std::slice;
 
-use super::{Failed, failed, ok, sys};
+use super::{BackendError, failed, ok, sys};
 use crate::SecretBytes;
 
 /// The bytes that `write` allocates through its two out-pointers, copied, and C's copy wiped and
@@ -12,8 +12,8 @@ use crate::SecretBytes;
 /// # Safety
 /// When `write` returns `Ok`, it has set the pointers to an allocation of aws-lc and its length.
 pub(super) unsafe fn allocated(
-    write: impl FnOnce(*mut *mut u8, *mut usize) -> Result<(), Failed>,
-) -> Result<SecretBytes, Failed> {
+    write: impl FnOnce(*mut *mut u8, *mut usize) -> Result<(), BackendError>,
+) -> Result<SecretBytes, BackendError> {
     let mut start = std::ptr::null_mut();
     let mut length = 0;
     write(&mut start, &mut length)?;
@@ -31,8 +31,8 @@ pub(super) unsafe fn allocated(
 
 /// The DER that `write` makes.
 pub(super) fn to_der(
-    write: impl FnOnce(*mut sys::CBB) -> Result<(), Failed>,
-) -> Result<SecretBytes, Failed> {
+    write: impl FnOnce(*mut sys::CBB) -> Result<(), BackendError>,
+) -> Result<SecretBytes, BackendError> {
     let mut writer = MaybeUninit::<sys::CBB>::zeroed();
     // SAFETY: the writer's memory is ours.
     ok(unsafe { sys::CBB_init(writer.as_mut_ptr(), 256) })?;
@@ -50,9 +50,9 @@ pub(super) fn to_der(
 /// Runs `parse` on `der`, which it must consume completely.
 pub(super) fn from_der<T>(
     der: &[u8],
-    parse: impl FnOnce(*mut sys::CBS) -> Result<T, Failed>,
-) -> Result<T, Failed> {
+    parse: impl FnOnce(*mut sys::CBS) -> Result<T, BackendError>,
+) -> Result<T, BackendError> {
     let mut reader = sys::CBS { data: der.as_ptr(), len: der.len() };
     let value = parse(&mut reader)?;
-    if reader.len == 0 { Ok(value) } else { Err(Failed) }
+    if reader.len == 0 { Ok(value) } else { Err(BackendError) }
 }

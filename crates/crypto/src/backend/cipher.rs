@@ -3,7 +3,7 @@
 use std::ffi::c_int;
 use std::ptr;
 
-use super::{Failed, Owned, ok, sys};
+use super::{BackendError, OwnedPointer, ok, sys};
 use crate::SecretBytes;
 
 /// The block length of AES in bytes.
@@ -13,7 +13,7 @@ const DES_BLOCK: usize = 8;
 
 /// A cipher in a mode of operation. The cipher is AES unless named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub(crate) enum CipherMode {
     /// Each block alone; no IV.
     Ecb,
     /// Chained blocks, IV of one block.
@@ -34,7 +34,7 @@ pub(crate) enum Mode {
     Des3Cbc,
 }
 
-impl Mode {
+impl CipherMode {
     /// The cipher's block, in bytes.
     pub(crate) fn block(self) -> usize {
         if matches!(self, Self::Des3Ecb | Self::Des3Cbc) { DES_BLOCK } else { BLOCK }
@@ -53,31 +53,31 @@ pub(crate) enum Direction {
     Decrypt,
 }
 
-fn description(mode: Mode, key_bytes: usize) -> Option<*const sys::EVP_CIPHER> {
+fn description(mode: CipherMode, key_bytes: usize) -> Option<*const sys::EVP_CIPHER> {
     // SAFETY: these take nothing and return pointers to statics.
     unsafe {
         Some(match (mode, key_bytes) {
-            (Mode::Ecb, 16) => sys::EVP_aes_128_ecb(),
-            (Mode::Ecb, 24) => sys::EVP_aes_192_ecb(),
-            (Mode::Ecb, 32) => sys::EVP_aes_256_ecb(),
-            (Mode::Cbc, 16) => sys::EVP_aes_128_cbc(),
-            (Mode::Cbc, 24) => sys::EVP_aes_192_cbc(),
-            (Mode::Cbc, 32) => sys::EVP_aes_256_cbc(),
-            (Mode::Ctr, 16) => sys::EVP_aes_128_ctr(),
-            (Mode::Ctr, 24) => sys::EVP_aes_192_ctr(),
-            (Mode::Ctr, 32) => sys::EVP_aes_256_ctr(),
-            (Mode::Cfb8, 16) => sys::EVP_aes_128_cfb8(),
-            (Mode::Cfb8, 24) => sys::EVP_aes_192_cfb8(),
-            (Mode::Cfb8, 32) => sys::EVP_aes_256_cfb8(),
-            (Mode::Cfb128, 16) => sys::EVP_aes_128_cfb128(),
-            (Mode::Cfb128, 24) => sys::EVP_aes_192_cfb128(),
-            (Mode::Cfb128, 32) => sys::EVP_aes_256_cfb128(),
-            (Mode::Ofb, 16) => sys::EVP_aes_128_ofb(),
-            (Mode::Ofb, 24) => sys::EVP_aes_192_ofb(),
-            (Mode::Ofb, 32) => sys::EVP_aes_256_ofb(),
-            (Mode::Xts, 64) => sys::EVP_aes_256_xts(),
-            (Mode::Des3Ecb, 24) => sys::EVP_des_ede3_ecb(),
-            (Mode::Des3Cbc, 24) => sys::EVP_des_ede3_cbc(),
+            (CipherMode::Ecb, 16) => sys::EVP_aes_128_ecb(),
+            (CipherMode::Ecb, 24) => sys::EVP_aes_192_ecb(),
+            (CipherMode::Ecb, 32) => sys::EVP_aes_256_ecb(),
+            (CipherMode::Cbc, 16) => sys::EVP_aes_128_cbc(),
+            (CipherMode::Cbc, 24) => sys::EVP_aes_192_cbc(),
+            (CipherMode::Cbc, 32) => sys::EVP_aes_256_cbc(),
+            (CipherMode::Ctr, 16) => sys::EVP_aes_128_ctr(),
+            (CipherMode::Ctr, 24) => sys::EVP_aes_192_ctr(),
+            (CipherMode::Ctr, 32) => sys::EVP_aes_256_ctr(),
+            (CipherMode::Cfb8, 16) => sys::EVP_aes_128_cfb8(),
+            (CipherMode::Cfb8, 24) => sys::EVP_aes_192_cfb8(),
+            (CipherMode::Cfb8, 32) => sys::EVP_aes_256_cfb8(),
+            (CipherMode::Cfb128, 16) => sys::EVP_aes_128_cfb128(),
+            (CipherMode::Cfb128, 24) => sys::EVP_aes_192_cfb128(),
+            (CipherMode::Cfb128, 32) => sys::EVP_aes_256_cfb128(),
+            (CipherMode::Ofb, 16) => sys::EVP_aes_128_ofb(),
+            (CipherMode::Ofb, 24) => sys::EVP_aes_192_ofb(),
+            (CipherMode::Ofb, 32) => sys::EVP_aes_256_ofb(),
+            (CipherMode::Xts, 64) => sys::EVP_aes_256_xts(),
+            (CipherMode::Des3Ecb, 24) => sys::EVP_des_ede3_ecb(),
+            (CipherMode::Des3Cbc, 24) => sys::EVP_des_ede3_cbc(),
             _ => return None,
         })
     }
@@ -87,17 +87,17 @@ fn description(mode: Mode, key_bytes: usize) -> Option<*const sys::EVP_CIPHER> {
 /// any length encrypts; without, `data` is whole blocks for ECB and CBC, a block or more for XTS, and of
 /// any length for the others.
 pub(crate) fn run(
-    mode: Mode,
+    mode: CipherMode,
     direction: Direction,
     key: &[u8],
     iv: &[u8],
     data: &[u8],
     padding: bool,
-) -> Result<SecretBytes, Failed> {
-    let cipher = description(mode, key.len()).ok_or(Failed)?;
-    let length = c_int::try_from(data.len()).map_err(|_| Failed)?;
+) -> Result<SecretBytes, BackendError> {
+    let cipher = description(mode, key.len()).ok_or(BackendError)?;
+    let length = c_int::try_from(data.len()).map_err(|_| BackendError)?;
     if iv.len() != mode.iv() || length > c_int::MAX - BLOCK as c_int {
-        return Err(Failed);
+        return Err(BackendError);
     }
     let mut out = SecretBytes::zeroed(data.len() + BLOCK);
     let (mut first, mut last) = (0, 0);
@@ -105,7 +105,7 @@ pub(crate) fn run(
     // most the input's length plus one block less one byte, and with Final no more than the
     // input's length plus one block in all: the buffer's size.
     unsafe {
-        let context = Owned::new(sys::EVP_CIPHER_CTX_new())?;
+        let context = OwnedPointer::new(sys::EVP_CIPHER_CTX_new())?;
         let iv = if iv.is_empty() { ptr::null() } else { iv.as_ptr() };
         let encrypt = c_int::from(direction == Direction::Encrypt);
         ok(sys::EVP_CipherInit_ex(
@@ -143,31 +143,31 @@ pub(crate) fn chacha20(key: &[u8; 32], counter: u32, nonce: &[u8; 12], data: &[u
 }
 
 /// CMAC (SP 800-38B) of `data` under an AES key, or a triple-DES key if `des3`. One block comes out.
-pub(crate) fn cmac(key: &[u8], des3: bool, data: &[u8]) -> Result<SecretBytes, Failed> {
-    let mode = if des3 { Mode::Des3Cbc } else { Mode::Cbc };
-    let cipher = description(mode, key.len()).ok_or(Failed)?;
+pub(crate) fn cmac(key: &[u8], des3: bool, data: &[u8]) -> Result<SecretBytes, BackendError> {
+    let mode = if des3 { CipherMode::Des3Cbc } else { CipherMode::Cbc };
+    let cipher = description(mode, key.len()).ok_or(BackendError)?;
     let mut out = SecretBytes::zeroed(mode.block());
     let mut length = 0;
     // SAFETY: the context is fresh and ours; the key has the cipher's length; `data` is read by its
     // length; one block is written, which is the buffer.
     unsafe {
-        let context = Owned::new(sys::CMAC_CTX_new())?;
+        let context = OwnedPointer::new(sys::CMAC_CTX_new())?;
         let key_start = key.as_ptr().cast();
         ok(sys::CMAC_Init(context.as_ptr(), key_start, key.len(), cipher, ptr::null_mut()))?;
         ok(sys::CMAC_Update(context.as_ptr(), data.as_ptr(), data.len()))?;
         ok(sys::CMAC_Final(context.as_ptr(), out.as_mut_bytes().as_mut_ptr(), &mut length))?;
     }
-    if length != mode.block() { Err(Failed) } else { Ok(out) }
+    if length != mode.block() { Err(BackendError) } else { Ok(out) }
 }
 
 /// An expanded AES key, wiped on drop. Boxed, because a move would leave a copy on the stack.
-pub(super) struct Schedule(Box<sys::AES_KEY>);
+pub(super) struct AesKeySchedule(Box<sys::AES_KEY>);
 
-impl Schedule {
+impl AesKeySchedule {
     /// Expands `key` (16, 24 or 32 bytes) for one direction.
-    pub(super) fn new(key: &[u8], direction: Direction) -> Result<Self, Failed> {
+    pub(super) fn new(key: &[u8], direction: Direction) -> Result<Self, BackendError> {
         if !matches!(key.len(), 16 | 24 | 32) {
-            return Err(Failed);
+            return Err(BackendError);
         }
         let mut schedule = Self(Box::new(sys::AES_KEY { rd_key: [0; 60], rounds: 0 }));
         let bits = 8 * key.len() as u32;
@@ -189,7 +189,7 @@ impl Schedule {
     }
 }
 
-impl Drop for Schedule {
+impl Drop for AesKeySchedule {
     fn drop(&mut self) {
         // SAFETY: the structure is exclusively ours, and all zeros is a valid value.
         unsafe { sys::OPENSSL_cleanse((&raw mut *self.0).cast(), size_of::<sys::AES_KEY>()) }
@@ -197,8 +197,8 @@ impl Drop for Schedule {
 }
 
 /// Encrypts one block.
-pub(crate) fn encrypt_block(key: &[u8], block: &[u8; BLOCK]) -> Result<[u8; BLOCK], Failed> {
-    let schedule = Schedule::new(key, Direction::Encrypt)?;
+pub(crate) fn encrypt_block(key: &[u8], block: &[u8; BLOCK]) -> Result<[u8; BLOCK], BackendError> {
+    let schedule = AesKeySchedule::new(key, Direction::Encrypt)?;
     let mut out = [0; BLOCK];
     // SAFETY: one block is read and one written; the schedule is for encryption.
     unsafe { sys::AES_encrypt(block.as_ptr(), out.as_mut_ptr(), schedule.as_ptr()) };

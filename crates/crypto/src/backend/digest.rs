@@ -3,7 +3,7 @@
 use std::ffi::{c_int, c_uint, c_void};
 use std::ptr;
 
-use super::{Failed, Owned, ok, sys};
+use super::{BackendError, OwnedPointer, ok, sys};
 use crate::SecretBytes;
 use crate::hash::{Hash, LONGEST};
 
@@ -50,20 +50,20 @@ pub(crate) fn once(hash: Hash, data: &[u8], out: &mut [u8; LONGEST]) {
 }
 
 /// A hash in progress.
-pub(crate) struct Context {
-    context: Owned<sys::EVP_MD_CTX>,
+pub(crate) struct DigestContext {
+    context: OwnedPointer<sys::EVP_MD_CTX>,
     hash: Hash,
 }
 
 // SAFETY: the context is owned memory without ties to a thread.
-unsafe impl Send for Context {}
+unsafe impl Send for DigestContext {}
 // SAFETY: through a shared reference it can only be copied, which reads it.
-unsafe impl Sync for Context {}
+unsafe impl Sync for DigestContext {}
 
-impl Context {
+impl DigestContext {
     fn empty(hash: Hash) -> Self {
         // SAFETY: a fresh context is ours.
-        let context = unsafe { Owned::new(sys::EVP_MD_CTX_new()) };
+        let context = unsafe { OwnedPointer::new(sys::EVP_MD_CTX_new()) };
         let context = context.expect("hashing failed: out of memory");
         Self { context, hash }
     }
@@ -88,7 +88,7 @@ impl Context {
         });
     }
 
-    /// The state for [`Context::restored`]; `None` for SHA-3, whose state aws-lc keeps to itself.
+    /// The state for [`DigestContext::restored`]; `None` for SHA-3, whose state aws-lc keeps to itself.
     pub(crate) fn state(&self) -> Option<SecretBytes> {
         // SAFETY: the context is initialised for `hash`, and only read.
         unsafe { save(self.hash, (*self.context.as_ptr()).md_data).ok() }
@@ -112,7 +112,7 @@ impl Context {
     }
 }
 
-impl Clone for Context {
+impl Clone for DigestContext {
     fn clone(&self) -> Self {
         let copy = Self::empty(self.hash);
         // SAFETY: both are valid, and the copy is exclusively ours.
@@ -127,7 +127,7 @@ pub(crate) fn hmac(
     key: &[u8],
     data: &[u8],
     out: &mut [u8; LONGEST],
-) -> Result<usize, Failed> {
+) -> Result<usize, BackendError> {
     let mut length: c_uint = 0;
     // SAFETY: key and data are read by their lengths; no hash here writes more than LONGEST bytes.
     let result = unsafe {
@@ -155,16 +155,16 @@ pub(crate) fn hmac_part(
     state: Option<&[u8]>,
     data: &[u8],
     last: bool,
-) -> Result<SecretBytes, Failed> {
+) -> Result<SecretBytes, BackendError> {
     if chaining_words(hash).is_none() || !(last || data.len().is_multiple_of(128)) {
-        return Err(Failed);
+        return Err(BackendError);
     }
     let mut tag = SecretBytes::zeroed(hash.len());
     let mut length: c_uint = 0;
     // SAFETY: the context is fresh, ours and initialised; key and data are read by their lengths; the tag
     // has the hash's length. The context's hash is of the family that its union is accessed as.
     unsafe {
-        let context = Owned::new(sys::HMAC_CTX_new())?;
+        let context = OwnedPointer::new(sys::HMAC_CTX_new())?;
         let at = context.as_ptr();
         let (key_start, engine) = (key.as_ptr().cast(), ptr::null_mut());
         ok(sys::HMAC_Init_ex(at, key_start, key.len(), description(hash), engine))?;
@@ -179,7 +179,7 @@ pub(crate) fn hmac_part(
         }
         ok(sys::HMAC_Final(at, tag.as_mut_bytes().as_mut_ptr(), &mut length))?;
     }
-    if length as usize == tag.len() { Ok(tag) } else { Err(Failed) }
+    if length as usize == tag.len() { Ok(tag) } else { Err(BackendError) }
 }
 
 /// The chaining value's words and their bytes.
@@ -202,14 +202,14 @@ fn block_bytes(width: usize) -> usize {
 ///
 /// # Safety
 /// At `context` is aws-lc's state of `hash`, and nothing else uses it meanwhile.
-unsafe fn restore(hash: Hash, context: *mut c_void, state: &[u8]) -> Result<(), Failed> {
-    let (words, width) = chaining_words(hash).ok_or(Failed)?;
-    let (count, rest) = state.split_first_chunk::<8>().ok_or(Failed)?;
+unsafe fn restore(hash: Hash, context: *mut c_void, state: &[u8]) -> Result<(), BackendError> {
+    let (words, width) = chaining_words(hash).ok_or(BackendError)?;
+    let (count, rest) = state.split_first_chunk::<8>().ok_or(BackendError)?;
     let count = u64::from_le_bytes(*count);
-    let bits = count.checked_mul(8).ok_or(Failed)?;
-    let (chaining, begun) = rest.split_at_checked(words * width).ok_or(Failed)?;
+    let bits = count.checked_mul(8).ok_or(BackendError)?;
+    let (chaining, begun) = rest.split_at_checked(words * width).ok_or(BackendError)?;
     if begun.len() as u64 != count % block_bytes(width) as u64 {
-        return Err(Failed);
+        return Err(BackendError);
     }
     let narrow = || {
         chaining.chunks_exact(4).map(|word| u32::from_le_bytes(word.try_into().unwrap_or([0; 4])))
@@ -254,8 +254,8 @@ unsafe fn restore(hash: Hash, context: *mut c_void, state: &[u8]) -> Result<(), 
 ///
 /// # Safety
 /// At `context` is aws-lc's state of `hash`, and nothing writes it meanwhile.
-unsafe fn save(hash: Hash, context: *const c_void) -> Result<SecretBytes, Failed> {
-    let (words, width) = chaining_words(hash).ok_or(Failed)?;
+unsafe fn save(hash: Hash, context: *const c_void) -> Result<SecretBytes, BackendError> {
+    let (words, width) = chaining_words(hash).ok_or(BackendError)?;
     let chained = 8 + words * width;
     let mut state = SecretBytes::zeroed(chained + block_bytes(width));
     let out = state.as_mut_bytes();
@@ -301,7 +301,7 @@ unsafe fn save(hash: Hash, context: *const c_void) -> Result<SecretBytes, Failed
 }
 
 /// HKDF-SHA256 (RFC 5869, extract and expand) with an empty salt.
-pub(crate) fn hkdf_sha256(key: &[u8], info: &[u8], out: &mut [u8]) -> Result<(), Failed> {
+pub(crate) fn hkdf_sha256(key: &[u8], info: &[u8], out: &mut [u8]) -> Result<(), BackendError> {
     // SAFETY: all slices are read or written by their lengths; a null salt has length 0.
     ok(unsafe {
         sys::HKDF(
@@ -319,7 +319,11 @@ pub(crate) fn hkdf_sha256(key: &[u8], info: &[u8], out: &mut [u8]) -> Result<(),
 }
 
 /// HKDF-Extract of RFC 5869.
-pub(crate) fn hkdf_extract(hash: Hash, salt: &[u8], key: &[u8]) -> Result<SecretBytes, Failed> {
+pub(crate) fn hkdf_extract(
+    hash: Hash,
+    salt: &[u8],
+    key: &[u8],
+) -> Result<SecretBytes, BackendError> {
     let mut out = SecretBytes::zeroed(hash.len());
     let mut length = out.len();
     // SAFETY: salt and key are read by their lengths; the hash's length is written, which fills the buffer.
@@ -343,7 +347,7 @@ pub(crate) fn hkdf_expand(
     key: &[u8],
     info: &[u8],
     length: usize,
-) -> Result<SecretBytes, Failed> {
+) -> Result<SecretBytes, BackendError> {
     let mut out = SecretBytes::zeroed(length);
     // SAFETY: key and info are read by their lengths, and the output has the stated length.
     ok(unsafe {
@@ -366,7 +370,7 @@ pub(crate) fn one_step_kdf(
     secret: &[u8],
     info: &[u8],
     length: usize,
-) -> Result<SecretBytes, Failed> {
+) -> Result<SecretBytes, BackendError> {
     let mut out = SecretBytes::zeroed(length);
     // SAFETY: secret and info are read by their lengths, and the output has the stated length.
     ok(unsafe {
@@ -390,7 +394,7 @@ pub(crate) fn pbkdf2(
     salt: &[u8],
     iterations: u32,
     length: usize,
-) -> Result<SecretBytes, Failed> {
+) -> Result<SecretBytes, BackendError> {
     let mut out = SecretBytes::zeroed(length);
     // SAFETY: password and salt are read by their lengths, and the output has the stated length.
     ok(unsafe {
@@ -432,7 +436,8 @@ fn keccak(description: *const sys::EVP_MD, parts: &[&[u8]], length: usize) -> Se
     // SAFETY: a fresh context is ours and initialised with a static description; the parts are read by their lengths;
     // the output has the hash's length, or the one passed to FinalXOF.
     unsafe {
-        let context = Owned::new(sys::EVP_MD_CTX_new()).expect("hashing failed: out of memory");
+        let context =
+            OwnedPointer::new(sys::EVP_MD_CTX_new()).expect("hashing failed: out of memory");
         must(sys::EVP_DigestInit_ex(context.as_ptr(), description, ptr::null_mut()));
         for part in parts {
             must(sys::EVP_DigestUpdate(context.as_ptr(), part.as_ptr().cast(), part.len()));

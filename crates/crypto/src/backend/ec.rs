@@ -7,7 +7,7 @@ use std::ffi::c_int;
 use std::ptr;
 
 use super::bn;
-use super::{Failed, Owned, failed, ok, sys};
+use super::{BackendError, OwnedPointer, failed, ok, sys};
 use crate::{Curve, SecretBytes};
 
 fn nid(curve: Curve) -> c_int {
@@ -22,7 +22,7 @@ fn nid(curve: Curve) -> c_int {
 
 /// An EC key, private (with its public point) or public.
 pub(crate) struct EcKey {
-    key: Owned<sys::EC_KEY>,
+    key: OwnedPointer<sys::EC_KEY>,
     curve: Curve,
 }
 
@@ -34,23 +34,23 @@ unsafe impl Send for EcKey {}
 unsafe impl Sync for EcKey {}
 
 impl EcKey {
-    fn empty(curve: Curve) -> Result<Self, Failed> {
+    fn empty(curve: Curve) -> Result<Self, BackendError> {
         // SAFETY: a new key is ours.
-        let key = unsafe { Owned::new(sys::EC_KEY_new_by_curve_name(nid(curve)))? };
+        let key = unsafe { OwnedPointer::new(sys::EC_KEY_new_by_curve_name(nid(curve)))? };
         Ok(Self { key, curve })
     }
 
     /// Takes over a key that nobody mutates any more, if it is on one of our curves.
-    pub(super) fn adopt(key: Owned<sys::EC_KEY>) -> Result<Self, Failed> {
+    pub(super) fn adopt(key: OwnedPointer<sys::EC_KEY>) -> Result<Self, BackendError> {
         // SAFETY: the key is valid; its group is null or lives as long as it.
         let name = unsafe {
             let group = sys::EC_KEY_get0_group(key.as_ptr());
             if group.is_null() {
-                return Err(Failed);
+                return Err(BackendError);
             }
             sys::EC_GROUP_get_curve_name(group)
         };
-        let curve = Curve::ALL.into_iter().find(|curve| nid(*curve) == name).ok_or(Failed)?;
+        let curve = Curve::ALL.into_iter().find(|curve| nid(*curve) == name).ok_or(BackendError)?;
         Ok(Self { key, curve })
     }
 
@@ -65,7 +65,7 @@ impl EcKey {
     }
 
     /// Generates a key, pairwise consistency test included.
-    pub(crate) fn generate(curve: Curve) -> Result<Self, Failed> {
+    pub(crate) fn generate(curve: Curve) -> Result<Self, BackendError> {
         let key = Self::empty(curve)?;
         // SAFETY: the key is ours and not shared yet.
         ok(unsafe { sys::EC_KEY_generate_key_fips(key.as_ptr()) })?;
@@ -73,14 +73,14 @@ impl EcKey {
     }
 
     /// A private key from its scalar (big-endian, 1 to order - 1), its public point computed.
-    pub(crate) fn from_scalar(curve: Curve, scalar: &[u8]) -> Result<Self, Failed> {
+    pub(crate) fn from_scalar(curve: Curve, scalar: &[u8]) -> Result<Self, BackendError> {
         let key = Self::empty(curve)?;
         let scalar = bn::number(scalar)?;
         // SAFETY: all objects are valid; key and point are ours and not shared yet, and the key
         // copies scalar and point. EC_KEY_set_private_key refuses 0 and the order and above.
         unsafe {
             ok(sys::EC_KEY_set_private_key(key.as_ptr(), scalar.as_ptr()))?;
-            let point = Owned::new(sys::EC_POINT_new(key.group()))?;
+            let point = OwnedPointer::new(sys::EC_POINT_new(key.group()))?;
             ok(sys::EC_POINT_mul(
                 key.group(),
                 point.as_ptr(),
@@ -96,13 +96,13 @@ impl EcKey {
 
     /// A public key from its encoded point (SEC 1, compressed or not), which must be on the curve
     /// and not at infinity.
-    pub(crate) fn from_point(curve: Curve, encoded: &[u8]) -> Result<Self, Failed> {
+    pub(crate) fn from_point(curve: Curve, encoded: &[u8]) -> Result<Self, BackendError> {
         let key = Self::empty(curve)?;
         // SAFETY: all objects are valid; key and point are ours and not shared yet, and the key
         // copies the point. EC_POINT_oct2point refuses a point off the curve, and
         // EC_KEY_set_public_key the one at infinity.
         unsafe {
-            let point = Owned::new(sys::EC_POINT_new(key.group()))?;
+            let point = OwnedPointer::new(sys::EC_POINT_new(key.group()))?;
             ok(sys::EC_POINT_oct2point(
                 key.group(),
                 point.as_ptr(),
@@ -121,13 +121,13 @@ impl EcKey {
     }
 
     /// The scalar of a private key, of the field's length.
-    pub(crate) fn scalar(&self) -> Result<SecretBytes, Failed> {
+    pub(crate) fn scalar(&self) -> Result<SecretBytes, BackendError> {
         let mut out = SecretBytes::zeroed(self.curve.field_bytes());
         // SAFETY: the key is valid; the number is null or lives as long as the key.
         unsafe {
             let scalar = sys::EC_KEY_get0_private_key(self.as_ptr());
             if scalar.is_null() {
-                return Err(Failed);
+                return Err(BackendError);
             }
             bn::to_padded(scalar, out.as_mut_bytes())?;
         }
@@ -135,7 +135,7 @@ impl EcKey {
     }
 
     /// The public point: 0x04 || x || y.
-    pub(crate) fn point(&self) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn point(&self) -> Result<Vec<u8>, BackendError> {
         let mut out = vec![0; 1 + 2 * self.curve.field_bytes()];
         // SAFETY: the key is valid and has its point, which lives as long as it; the output is
         // written by its length.
@@ -153,7 +153,7 @@ impl EcKey {
     }
 
     /// ECDH with a public key on the same curve: the shared point's x, of the field's length.
-    pub(crate) fn agree(&self, peer: &EcKey) -> Result<SecretBytes, Failed> {
+    pub(crate) fn agree(&self, peer: &EcKey) -> Result<SecretBytes, BackendError> {
         let mut out = SecretBytes::zeroed(self.curve.field_bytes());
         // SAFETY: both keys are valid and const; the peer has its point, which lives as long as it;
         // without a KDF at most the output's length is written.
@@ -170,15 +170,18 @@ impl EcKey {
     }
 
     /// ECDSA over a hash of any length (its leftmost bits count): r || s.
-    pub(crate) fn sign(&self, hashed: &[u8]) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn sign(&self, hashed: &[u8]) -> Result<Vec<u8>, BackendError> {
         let field = self.curve.field_bytes();
         let mut out = vec![0; 2 * field];
         let (r_out, s_out) = out.split_at_mut(field);
         // SAFETY: the hash is read by its length, the key is const; the signature is ours, and its
         // numbers live as long as it.
         unsafe {
-            let signature =
-                Owned::new(sys::ECDSA_do_sign(hashed.as_ptr(), hashed.len(), self.as_ptr()))?;
+            let signature = OwnedPointer::new(sys::ECDSA_do_sign(
+                hashed.as_ptr(),
+                hashed.len(),
+                self.as_ptr(),
+            ))?;
             let (mut r, mut s) = (ptr::null(), ptr::null());
             sys::ECDSA_SIG_get0(signature.as_ptr(), &mut r, &mut s);
             bn::to_padded(r, r_out)?;
@@ -188,12 +191,12 @@ impl EcKey {
     }
 
     /// Whether r and s are a signature over a hash.
-    pub(crate) fn verify(&self, hashed: &[u8], r: &[u8], s: &[u8]) -> Result<(), Failed> {
+    pub(crate) fn verify(&self, hashed: &[u8], r: &[u8], s: &[u8]) -> Result<(), BackendError> {
         let (r, s) = (bn::number(r)?, bn::number(s)?);
         // SAFETY: the new signature is ours and takes over both numbers (`set0` fails only for
         // null); hash and key are read.
         unsafe {
-            let signature = Owned::new(sys::ECDSA_SIG_new())?;
+            let signature = OwnedPointer::new(sys::ECDSA_SIG_new())?;
             ok(sys::ECDSA_SIG_set0(signature.as_ptr(), r.into_raw(), s.into_raw()))?;
             ok(sys::ECDSA_do_verify(
                 hashed.as_ptr(),

@@ -2,7 +2,7 @@
 
 use std::ptr;
 
-use super::{Failed, Owned, ok, sys};
+use super::{BackendError, OwnedPointer, ok, sys};
 use crate::SecretBytes;
 
 /// Bytes of an ML-KEM-768 seed, d || z.
@@ -15,7 +15,7 @@ pub(crate) const CIPHERTEXT_BYTES: usize = 1088;
 pub(crate) const SECRET_BYTES: usize = 32;
 
 /// An ML-KEM-768 key: a pair, or its public half.
-pub(crate) struct MlKem(Owned<sys::EVP_PKEY>);
+pub(crate) struct MlKem(OwnedPointer<sys::EVP_PKEY>);
 
 // SAFETY: the key is owned memory without ties to a thread.
 unsafe impl Send for MlKem {}
@@ -24,24 +24,25 @@ unsafe impl Sync for MlKem {}
 
 impl MlKem {
     /// The pair of a seed (FIPS 203, algorithm 16).
-    pub(crate) fn from_seed(seed: &[u8; SEED_BYTES]) -> Result<Self, Failed> {
+    pub(crate) fn from_seed(seed: &[u8; SEED_BYTES]) -> Result<Self, BackendError> {
         let (mut key, mut length) = (ptr::null_mut(), seed.len());
         // SAFETY: the context is ours; the seed is read by its length; the new key is ours.
         unsafe {
-            let owned = Owned::new(sys::EVP_PKEY_CTX_new_id(sys::EVP_PKEY_KEM, ptr::null_mut()))?;
+            let owned =
+                OwnedPointer::new(sys::EVP_PKEY_CTX_new_id(sys::EVP_PKEY_KEM, ptr::null_mut()))?;
             let context = owned.as_ptr();
             ok(sys::EVP_PKEY_CTX_kem_set_params(context, sys::NID_MLKEM768))?;
             ok(sys::EVP_PKEY_keygen_init(context))?;
             ok(sys::EVP_PKEY_keygen_deterministic(context, &mut key, seed.as_ptr(), &mut length))?;
-            Owned::new(key).map(Self)
+            OwnedPointer::new(key).map(Self)
         }
     }
 
     /// A public key. Its coefficients are range-checked at use.
-    pub(crate) fn from_public(public: &[u8; PUBLIC_BYTES]) -> Result<Self, Failed> {
+    pub(crate) fn from_public(public: &[u8; PUBLIC_BYTES]) -> Result<Self, BackendError> {
         // SAFETY: the key is read by its length and copied; the new object is ours.
         unsafe {
-            Owned::new(sys::EVP_PKEY_kem_new_raw_public_key(
+            OwnedPointer::new(sys::EVP_PKEY_kem_new_raw_public_key(
                 sys::NID_MLKEM768,
                 public.as_ptr(),
                 public.len(),
@@ -50,24 +51,27 @@ impl MlKem {
         .map(Self)
     }
 
-    pub(crate) fn public(&self) -> Result<[u8; PUBLIC_BYTES], Failed> {
+    pub(crate) fn public(&self) -> Result<[u8; PUBLIC_BYTES], BackendError> {
         let mut public = [0; PUBLIC_BYTES];
         let mut length = public.len();
         // SAFETY: the key is valid; at most `length` bytes are written.
         ok(unsafe {
             sys::EVP_PKEY_get_raw_public_key(self.0.as_ptr(), public.as_mut_ptr(), &mut length)
         })?;
-        if length == PUBLIC_BYTES { Ok(public) } else { Err(Failed) }
+        if length == PUBLIC_BYTES { Ok(public) } else { Err(BackendError) }
     }
 
     /// A fresh secret, and its ciphertext for the holder of the private key.
-    pub(crate) fn encapsulate(&self) -> Result<(SecretBytes, [u8; CIPHERTEXT_BYTES]), Failed> {
+    pub(crate) fn encapsulate(
+        &self,
+    ) -> Result<(SecretBytes, [u8; CIPHERTEXT_BYTES]), BackendError> {
         let (mut secret, mut ciphertext) =
             (SecretBytes::zeroed(SECRET_BYTES), [0; CIPHERTEXT_BYTES]);
         let (mut secret_length, mut ciphertext_length) = (secret.len(), ciphertext.len());
         // SAFETY: the context takes its own reference to the key; both outputs have the stated lengths.
         unsafe {
-            let context = Owned::new(sys::EVP_PKEY_CTX_new(self.0.as_ptr(), ptr::null_mut()))?;
+            let context =
+                OwnedPointer::new(sys::EVP_PKEY_CTX_new(self.0.as_ptr(), ptr::null_mut()))?;
             ok(sys::EVP_PKEY_encapsulate(
                 context.as_ptr(),
                 ciphertext.as_mut_ptr(),
@@ -79,7 +83,7 @@ impl MlKem {
         if (secret_length, ciphertext_length) == (SECRET_BYTES, CIPHERTEXT_BYTES) {
             Ok((secret, ciphertext))
         } else {
-            Err(Failed)
+            Err(BackendError)
         }
     }
 
@@ -88,13 +92,14 @@ impl MlKem {
     pub(crate) fn decapsulate(
         &self,
         ciphertext: &[u8; CIPHERTEXT_BYTES],
-    ) -> Result<SecretBytes, Failed> {
+    ) -> Result<SecretBytes, BackendError> {
         let mut secret = SecretBytes::zeroed(SECRET_BYTES);
         let mut length = secret.len();
         // SAFETY: the context takes its own reference to the key; the ciphertext is read by its length, and the output
         // has the stated length.
         unsafe {
-            let context = Owned::new(sys::EVP_PKEY_CTX_new(self.0.as_ptr(), ptr::null_mut()))?;
+            let context =
+                OwnedPointer::new(sys::EVP_PKEY_CTX_new(self.0.as_ptr(), ptr::null_mut()))?;
             ok(sys::EVP_PKEY_decapsulate(
                 context.as_ptr(),
                 secret.as_mut_bytes().as_mut_ptr(),
@@ -103,7 +108,7 @@ impl MlKem {
                 ciphertext.len(),
             ))?;
         }
-        if length == SECRET_BYTES { Ok(secret) } else { Err(Failed) }
+        if length == SECRET_BYTES { Ok(secret) } else { Err(BackendError) }
     }
 }
 
@@ -119,7 +124,7 @@ pub(crate) fn x25519_public(private: &[u8; SECRET_BYTES]) -> [u8; SECRET_BYTES] 
 pub(crate) fn x25519(
     private: &[u8; SECRET_BYTES],
     peer: &[u8; SECRET_BYTES],
-) -> Result<SecretBytes, Failed> {
+) -> Result<SecretBytes, BackendError> {
     let mut secret = SecretBytes::zeroed(SECRET_BYTES);
     // SAFETY: all three are 32 bytes, as the function reads and writes.
     ok(unsafe {

@@ -2,14 +2,14 @@
 
 use std::ffi::c_int;
 
-use super::cipher::{Direction, Schedule};
-use super::{Failed, failed, ok, sys, written};
+use super::cipher::{AesKeySchedule, Direction};
+use super::{BackendError, failed, ok, sys, written};
 use crate::SecretBytes;
 
 /// RFC 3394 with its default initial value. `material` is 16 bytes or more, in whole 8-byte
 /// blocks.
-pub(crate) fn wrap(key: &[u8], material: &[u8]) -> Result<Vec<u8>, Failed> {
-    let schedule = Schedule::new(key, Direction::Encrypt)?;
+pub(crate) fn wrap(key: &[u8], material: &[u8]) -> Result<Vec<u8>, BackendError> {
+    let schedule = AesKeySchedule::new(key, Direction::Encrypt)?;
     // SAFETY: the schedule is for encryption, a null IV is the default one, and the output is 8
     // bytes longer than the input.
     unsafe {
@@ -26,8 +26,8 @@ pub(crate) fn wrap(key: &[u8], material: &[u8]) -> Result<Vec<u8>, Failed> {
 }
 
 /// The inverse of [`wrap`].
-pub(crate) fn unwrap(key: &[u8], wrapped: &[u8]) -> Result<SecretBytes, Failed> {
-    let schedule = Schedule::new(key, Direction::Decrypt)?;
+pub(crate) fn unwrap(key: &[u8], wrapped: &[u8]) -> Result<SecretBytes, BackendError> {
+    let schedule = AesKeySchedule::new(key, Direction::Decrypt)?;
     let mut out = SecretBytes::zeroed(wrapped.len());
     // SAFETY: the schedule is for decryption, a null IV is the default one, and the output is 8
     // bytes shorter than the input.
@@ -45,8 +45,8 @@ pub(crate) fn unwrap(key: &[u8], wrapped: &[u8]) -> Result<SecretBytes, Failed> 
 }
 
 /// RFC 5649. `material` may have any length but 0.
-pub(crate) fn wrap_padded(key: &[u8], material: &[u8]) -> Result<Vec<u8>, Failed> {
-    let schedule = Schedule::new(key, Direction::Encrypt)?;
+pub(crate) fn wrap_padded(key: &[u8], material: &[u8]) -> Result<Vec<u8>, BackendError> {
+    let schedule = AesKeySchedule::new(key, Direction::Encrypt)?;
     let room = material.len() + 15;
     let mut length = 0;
     // SAFETY: the schedule is for encryption; at most `room` bytes are written.
@@ -66,8 +66,8 @@ pub(crate) fn wrap_padded(key: &[u8], material: &[u8]) -> Result<Vec<u8>, Failed
 }
 
 /// The inverse of [`wrap_padded`].
-pub(crate) fn unwrap_padded(key: &[u8], wrapped: &[u8]) -> Result<SecretBytes, Failed> {
-    let schedule = Schedule::new(key, Direction::Decrypt)?;
+pub(crate) fn unwrap_padded(key: &[u8], wrapped: &[u8]) -> Result<SecretBytes, BackendError> {
+    let schedule = AesKeySchedule::new(key, Direction::Decrypt)?;
     let mut out = SecretBytes::zeroed(wrapped.len());
     let mut length = 0;
     // SAFETY: the schedule is for decryption; at most the input's length is written.
@@ -86,6 +86,6 @@ pub(crate) fn unwrap_padded(key: &[u8], wrapped: &[u8]) -> Result<SecretBytes, F
 }
 
 /// These return a length, or -1.
-fn length(code: c_int) -> Result<usize, Failed> {
+fn length(code: c_int) -> Result<usize, BackendError> {
     usize::try_from(code).map_err(|_| failed())
 }

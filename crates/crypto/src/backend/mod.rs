@@ -1,7 +1,7 @@
 //! aws-lc behind safe functions: all of the crate's calls into C.
 //!
-//! Slices and owned handles come in, owned values or [`Failed`] go out. Each C object is owned by
-//! one [`Owned`], freed on drop; aws-lc's own `OPENSSL_free` wipes what it frees. The functions
+//! Slices and owned handles come in, owned values or [`BackendError`] go out. Each C object is owned by
+//! one [`OwnedPointer`], freed on drop; aws-lc's own `OPENSSL_free` wipes what it frees. The functions
 //! here know nothing of mechanisms or PKCS#11: their callers check types, lengths and limits, and
 //! give a failure its meaning.
 
@@ -30,23 +30,23 @@ use aws_lc_sys as sys;
 
 /// The backend refused or failed. What it means depends on the call: its caller knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Failed;
+pub(crate) struct BackendError;
 
 /// aws-lc's 1 for success. A failure also empties the thread's error queue, which nobody reads and
 /// which would otherwise hold the last failure until the thread ends.
-fn ok(code: c_int) -> Result<(), Failed> {
+fn ok(code: c_int) -> Result<(), BackendError> {
     if code == 1 { Ok(()) } else { Err(failed()) }
 }
 
 #[cold]
-fn failed() -> Failed {
+fn failed() -> BackendError {
     // SAFETY: touches only this thread's error queue.
     unsafe { sys::ERR_clear_error() };
-    Failed
+    BackendError
 }
 
 /// A C type with its destructor.
-pub(crate) trait Release {
+pub(crate) trait ForeignFree {
     /// Frees `object`.
     ///
     /// # Safety
@@ -56,7 +56,7 @@ pub(crate) trait Release {
 
 macro_rules! release {
     ($($object:ident by $free:ident,)+) => {
-        $(impl Release for sys::$object {
+        $(impl ForeignFree for sys::$object {
             unsafe fn release(object: *mut Self) {
                 // SAFETY: the caller owns `object`, and this is its type's destructor.
                 unsafe { sys::$free(object) }
@@ -84,14 +84,14 @@ release! {
 }
 
 /// A C object that is ours to free.
-pub(crate) struct Owned<T: Release>(NonNull<T>);
+pub(crate) struct OwnedPointer<T: ForeignFree>(NonNull<T>);
 
-impl<T: Release> Owned<T> {
+impl<T: ForeignFree> OwnedPointer<T> {
     /// Takes over what an allocating function returned; null is its failure.
     ///
     /// # Safety
     /// `object` is null or allocated by aws-lc and owned by nobody else.
-    pub(crate) unsafe fn new(object: *mut T) -> Result<Self, Failed> {
+    pub(crate) unsafe fn new(object: *mut T) -> Result<Self, BackendError> {
         NonNull::new(object).map(Self).ok_or_else(failed)
     }
 
@@ -109,7 +109,7 @@ impl<T: Release> Owned<T> {
     }
 }
 
-impl<T: Release> Drop for Owned<T> {
+impl<T: ForeignFree> Drop for OwnedPointer<T> {
     fn drop(&mut self) {
         // SAFETY: `new`'s contract makes us the owner, and `self` ends here.
         unsafe { T::release(self.0.as_ptr()) }
@@ -140,8 +140,8 @@ pub(crate) fn cleanse_vec(bytes: &mut Vec<u8>) {
 /// isn't above `capacity`. It writes nothing beyond `capacity` bytes.
 unsafe fn written(
     capacity: usize,
-    write: impl FnOnce(*mut u8) -> Result<usize, Failed>,
-) -> Result<Vec<u8>, Failed> {
+    write: impl FnOnce(*mut u8) -> Result<usize, BackendError>,
+) -> Result<Vec<u8>, BackendError> {
     let mut out = Vec::with_capacity(capacity);
     let length = write(out.as_mut_ptr())?;
     assert!(length <= capacity, "the backend wrote beyond its buffer");
@@ -151,7 +151,7 @@ unsafe fn written(
 }
 
 /// Fills `out` with random bytes.
-pub(crate) fn random(out: &mut [u8]) -> Result<(), Failed> {
+pub(crate) fn random(out: &mut [u8]) -> Result<(), BackendError> {
     // SAFETY: pointer and length are those of a writable slice.
     ok(unsafe { sys::RAND_bytes(out.as_mut_ptr(), out.len()) })
 }
@@ -170,7 +170,7 @@ pub(crate) fn in_fips_mode() -> bool {
 }
 
 /// Runs all known-answer tests.
-pub(crate) fn self_test() -> Result<(), Failed> {
+pub(crate) fn self_test() -> Result<(), BackendError> {
     // SAFETY: takes nothing, and may run at any time.
     ok(unsafe { sys::BORINGSSL_self_test() })
 }

@@ -7,7 +7,7 @@ use super::ec::EcKey;
 use super::raw_key::RawKey;
 use super::rsa::RsaKey;
 use super::slh_dsa::SlhDsaKey;
-use super::{Failed, Owned, digest, ok, sys};
+use super::{BackendError, OwnedPointer, digest, ok, sys};
 use crate::{Hash, Scheme, SecretBytes};
 
 /// A key of a type that this crate knows.
@@ -18,39 +18,39 @@ pub(crate) enum AnyKey {
 }
 
 /// A private key from PKCS#8 (RFC 5208), checked for consistency by the backend.
-pub(crate) fn from_pkcs8(der: &[u8]) -> Result<AnyKey, Failed> {
+pub(crate) fn from_pkcs8(der: &[u8]) -> Result<AnyKey, BackendError> {
     if let Ok((set, key)) = SlhDsaKey::from_pkcs8(der) {
         return Ok(AnyKey::Raw(RawKey::of_slh_dsa(Scheme::SlhDsa(set), key)));
     }
     from_der(der, |reader| {
         // SAFETY: the reader covers `der`; a returned key is ours.
-        let key = unsafe { Owned::new(sys::EVP_parse_private_key(reader))? };
+        let key = unsafe { OwnedPointer::new(sys::EVP_parse_private_key(reader))? };
         classify(key)
     })
 }
 
 /// A public key from SubjectPublicKeyInfo (RFC 5280).
-pub(crate) fn from_spki(der: &[u8]) -> Result<AnyKey, Failed> {
+pub(crate) fn from_spki(der: &[u8]) -> Result<AnyKey, BackendError> {
     if let Ok((set, key)) = SlhDsaKey::from_spki(der) {
         return Ok(AnyKey::Raw(RawKey::of_slh_dsa(Scheme::SlhDsa(set), key)));
     }
     from_der(der, |reader| {
         // SAFETY: the reader covers `der`; a returned key is ours.
-        let key = unsafe { Owned::new(sys::EVP_parse_public_key(reader))? };
+        let key = unsafe { OwnedPointer::new(sys::EVP_parse_public_key(reader))? };
         classify(key)
     })
 }
 
-fn classify(key: Owned<sys::EVP_PKEY>) -> Result<AnyKey, Failed> {
+fn classify(key: OwnedPointer<sys::EVP_PKEY>) -> Result<AnyKey, BackendError> {
     // SAFETY: the key is valid; `get1` returns a reference of our own, or null if the type differs.
     unsafe {
         match sys::EVP_PKEY_id(key.as_ptr()) {
             sys::EVP_PKEY_RSA => {
-                let rsa = Owned::new(sys::EVP_PKEY_get1_RSA(key.as_ptr()))?;
+                let rsa = OwnedPointer::new(sys::EVP_PKEY_get1_RSA(key.as_ptr()))?;
                 Ok(AnyKey::Rsa(RsaKey::adopt(rsa)))
             }
             sys::EVP_PKEY_EC => {
-                let ec = Owned::new(sys::EVP_PKEY_get1_EC_KEY(key.as_ptr()))?;
+                let ec = OwnedPointer::new(sys::EVP_PKEY_get1_EC_KEY(key.as_ptr()))?;
                 Ok(AnyKey::Ec(EcKey::adopt(ec)?))
             }
             _ => RawKey::adopt(key).map(AnyKey::Raw),
@@ -59,53 +59,53 @@ fn classify(key: Owned<sys::EVP_PKEY>) -> Result<AnyKey, Failed> {
 }
 
 /// An `EVP_PKEY` that shares `rsa`.
-fn wrap_rsa(rsa: &RsaKey) -> Result<Owned<sys::EVP_PKEY>, Failed> {
+fn wrap_rsa(rsa: &RsaKey) -> Result<OwnedPointer<sys::EVP_PKEY>, BackendError> {
     // SAFETY: `set1` takes a reference of its own (an atomic count) and leaves the key as it is.
     unsafe {
-        let key = Owned::new(sys::EVP_PKEY_new())?;
+        let key = OwnedPointer::new(sys::EVP_PKEY_new())?;
         ok(sys::EVP_PKEY_set1_RSA(key.as_ptr(), rsa.as_ptr()))?;
         Ok(key)
     }
 }
 
 /// An `EVP_PKEY` that shares `ec`.
-fn wrap_ec(ec: &EcKey) -> Result<Owned<sys::EVP_PKEY>, Failed> {
+fn wrap_ec(ec: &EcKey) -> Result<OwnedPointer<sys::EVP_PKEY>, BackendError> {
     // SAFETY: `set1` takes a reference of its own (an atomic count) and leaves the key as it is.
     unsafe {
-        let key = Owned::new(sys::EVP_PKEY_new())?;
+        let key = OwnedPointer::new(sys::EVP_PKEY_new())?;
         ok(sys::EVP_PKEY_set1_EC_KEY(key.as_ptr(), ec.as_ptr()))?;
         Ok(key)
     }
 }
 
-fn private_der(key: &Owned<sys::EVP_PKEY>) -> Result<SecretBytes, Failed> {
+fn private_der(key: &OwnedPointer<sys::EVP_PKEY>) -> Result<SecretBytes, BackendError> {
     // SAFETY: writer and key are valid.
     to_der(|writer| ok(unsafe { sys::EVP_marshal_private_key(writer, key.as_ptr()) }))
 }
 
-fn public_der(key: &Owned<sys::EVP_PKEY>) -> Result<Vec<u8>, Failed> {
+fn public_der(key: &OwnedPointer<sys::EVP_PKEY>) -> Result<Vec<u8>, BackendError> {
     // SAFETY: writer and key are valid.
     let der = to_der(|writer| ok(unsafe { sys::EVP_marshal_public_key(writer, key.as_ptr()) }))?;
     Ok(der.into_plain())
 }
 
 /// PKCS#8 of an RSA private key.
-pub(crate) fn rsa_to_pkcs8(rsa: &RsaKey) -> Result<SecretBytes, Failed> {
+pub(crate) fn rsa_to_pkcs8(rsa: &RsaKey) -> Result<SecretBytes, BackendError> {
     private_der(&wrap_rsa(rsa)?)
 }
 
 /// PKCS#8 of an EC private key.
-pub(crate) fn ec_to_pkcs8(ec: &EcKey) -> Result<SecretBytes, Failed> {
+pub(crate) fn ec_to_pkcs8(ec: &EcKey) -> Result<SecretBytes, BackendError> {
     private_der(&wrap_ec(ec)?)
 }
 
 /// SubjectPublicKeyInfo of an RSA key.
-pub(crate) fn rsa_to_spki(rsa: &RsaKey) -> Result<Vec<u8>, Failed> {
+pub(crate) fn rsa_to_spki(rsa: &RsaKey) -> Result<Vec<u8>, BackendError> {
     public_der(&wrap_rsa(rsa)?)
 }
 
 /// SubjectPublicKeyInfo of an EC key.
-pub(crate) fn ec_to_spki(ec: &EcKey) -> Result<Vec<u8>, Failed> {
+pub(crate) fn ec_to_spki(ec: &EcKey) -> Result<Vec<u8>, BackendError> {
     public_der(&wrap_ec(ec)?)
 }
 
@@ -118,7 +118,7 @@ pub(crate) struct Oaep<'a> {
 
 impl Oaep<'_> {
     /// Sets padding, hashes and label of an operation that was just initialised.
-    fn configure(&self, context: &Owned<sys::EVP_PKEY_CTX>) -> Result<(), Failed> {
+    fn configure(&self, context: &OwnedPointer<sys::EVP_PKEY_CTX>) -> Result<(), BackendError> {
         let context = context.as_ptr();
         // SAFETY: the context is valid and initialised for encryption or decryption.
         unsafe {
@@ -145,14 +145,14 @@ impl Oaep<'_> {
     }
 
     /// Encrypts `data` to `rsa`.
-    pub(crate) fn encrypt(&self, rsa: &RsaKey, data: &[u8]) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn encrypt(&self, rsa: &RsaKey, data: &[u8]) -> Result<Vec<u8>, BackendError> {
         let key = wrap_rsa(rsa)?;
         let mut out = vec![0; rsa.size()];
         let mut length = out.len();
         // SAFETY: the context takes its own reference to the key; at most `length` bytes, the
         // modulus's length, are written.
         unsafe {
-            let context = Owned::new(sys::EVP_PKEY_CTX_new(key.as_ptr(), ptr::null_mut()))?;
+            let context = OwnedPointer::new(sys::EVP_PKEY_CTX_new(key.as_ptr(), ptr::null_mut()))?;
             ok(sys::EVP_PKEY_encrypt_init(context.as_ptr()))?;
             self.configure(&context)?;
             ok(sys::EVP_PKEY_encrypt(
@@ -169,13 +169,13 @@ impl Oaep<'_> {
 
     /// Decrypts `data` with `rsa`. aws-lc checks the padding in constant time and has one failure
     /// for all of its faults, so there is nothing for Manger's attack to see.
-    pub(crate) fn decrypt(&self, rsa: &RsaKey, data: &[u8]) -> Result<SecretBytes, Failed> {
+    pub(crate) fn decrypt(&self, rsa: &RsaKey, data: &[u8]) -> Result<SecretBytes, BackendError> {
         let key = wrap_rsa(rsa)?;
         let mut out = SecretBytes::zeroed(rsa.size());
         let mut length = out.len();
         // SAFETY: as in `encrypt`.
         unsafe {
-            let context = Owned::new(sys::EVP_PKEY_CTX_new(key.as_ptr(), ptr::null_mut()))?;
+            let context = OwnedPointer::new(sys::EVP_PKEY_CTX_new(key.as_ptr(), ptr::null_mut()))?;
             ok(sys::EVP_PKEY_decrypt_init(context.as_ptr()))?;
             self.configure(&context)?;
             ok(sys::EVP_PKEY_decrypt(

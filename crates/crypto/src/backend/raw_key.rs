@@ -5,19 +5,19 @@ use std::ptr;
 
 use super::bytes::{from_der, to_der};
 use super::slh_dsa::SlhDsaKey;
-use super::{Failed, Owned, ok, sys, written};
+use super::{BackendError, OwnedPointer, ok, sys, written};
 use crate::module::FIPS_BUILD;
 use crate::{Scheme, SecretBytes};
 
 /// A key, private or public.
 pub(crate) struct RawKey {
-    key: Holder,
+    key: KeyBackend,
     scheme: Scheme,
 }
 
 /// The library that holds the key.
-enum Holder {
-    AwsLc(Owned<sys::EVP_PKEY>),
+enum KeyBackend {
+    AwsLc(OwnedPointer<sys::EVP_PKEY>),
     SlhDsa(SlhDsaKey),
     /// This build lacks the scheme, so every operation fails.
     Nobody,
@@ -84,9 +84,9 @@ fn seed_prefix(scheme: Scheme) -> [u8; 22] {
 
 impl RawKey {
     /// The private key of a seed, with its public half.
-    pub(crate) fn from_seed(scheme: Scheme, seed: &[u8]) -> Result<Self, Failed> {
+    pub(crate) fn from_seed(scheme: Scheme, seed: &[u8]) -> Result<Self, BackendError> {
         if seed.len() != scheme.seed_bytes() {
-            return Err(Failed);
+            return Err(BackendError);
         }
         let key = match scheme {
             Scheme::SlhDsa(set) => {
@@ -94,8 +94,8 @@ impl RawKey {
             }
             // SAFETY: the seed is read by its length and copied; the new object is ours.
             Scheme::Ed25519 | Scheme::X25519 => unsafe {
-                Owned::new(sys::EVP_PKEY_new_raw_private_key(
-                    nid(scheme).ok_or(Failed)?,
+                OwnedPointer::new(sys::EVP_PKEY_new_raw_private_key(
+                    nid(scheme).ok_or(BackendError)?,
                     ptr::null_mut(),
                     seed.as_ptr(),
                     seed.len(),
@@ -109,15 +109,15 @@ impl RawKey {
                 rest.copy_from_slice(seed);
                 from_der(der.as_bytes(), |reader| {
                     // SAFETY: the reader covers `der`; a returned key is ours.
-                    unsafe { Owned::new(sys::EVP_parse_private_key(reader)) }
+                    unsafe { OwnedPointer::new(sys::EVP_parse_private_key(reader)) }
                 })?
             }
         };
-        Ok(Self { key: Holder::AwsLc(key), scheme })
+        Ok(Self { key: KeyBackend::AwsLc(key), scheme })
     }
 
     /// As [`RawKey::from_seed`], for a stored key that was already checked.
-    pub(crate) fn kept(scheme: Scheme, seed: &[u8]) -> Result<Self, Failed> {
+    pub(crate) fn kept(scheme: Scheme, seed: &[u8]) -> Result<Self, BackendError> {
         match scheme {
             Scheme::SlhDsa(set) => Ok(Self::of_slh_dsa(scheme, SlhDsaKey::kept(set, seed)?)),
             _ => Self::from_seed(scheme, seed),
@@ -128,42 +128,42 @@ impl RawKey {
     /// restored, so that another build can use it later.
     pub(crate) fn left_out(scheme: Scheme) -> Option<Self> {
         (nid(scheme).is_none() && !scheme.is_slh_dsa())
-            .then_some(Self { key: Holder::Nobody, scheme })
+            .then_some(Self { key: KeyBackend::Nobody, scheme })
     }
 
     /// A key of SLH-DSA.
     pub(crate) fn of_slh_dsa(scheme: Scheme, key: SlhDsaKey) -> Self {
-        Self { key: Holder::SlhDsa(key), scheme }
+        Self { key: KeyBackend::SlhDsa(key), scheme }
     }
 
     /// The key, if it is one of SLH-DSA.
     pub(crate) fn slh_dsa(&self) -> Option<&SlhDsaKey> {
         match &self.key {
-            Holder::SlhDsa(key) => Some(key),
-            Holder::AwsLc(_) | Holder::Nobody => None,
+            KeyBackend::SlhDsa(key) => Some(key),
+            KeyBackend::AwsLc(_) | KeyBackend::Nobody => None,
         }
     }
 
-    fn aws_lc(&self) -> Result<*mut sys::EVP_PKEY, Failed> {
+    fn aws_lc(&self) -> Result<*mut sys::EVP_PKEY, BackendError> {
         match &self.key {
-            Holder::AwsLc(key) => Ok(key.as_ptr()),
-            Holder::SlhDsa(_) | Holder::Nobody => Err(Failed),
+            KeyBackend::AwsLc(key) => Ok(key.as_ptr()),
+            KeyBackend::SlhDsa(_) | KeyBackend::Nobody => Err(BackendError),
         }
     }
 
     /// A public key. ML-KEM's coefficients are range-checked at use.
-    pub(crate) fn from_public(scheme: Scheme, public: &[u8]) -> Result<Self, Failed> {
+    pub(crate) fn from_public(scheme: Scheme, public: &[u8]) -> Result<Self, BackendError> {
         if public.len() != scheme.public_bytes() {
-            return Err(Failed);
+            return Err(BackendError);
         }
         if let Scheme::SlhDsa(set) = scheme {
             return Ok(Self::of_slh_dsa(scheme, SlhDsaKey::from_public(set, public)?));
         }
-        let nid = nid(scheme).ok_or(Failed)?;
+        let nid = nid(scheme).ok_or(BackendError)?;
         let (start, length) = (public.as_ptr(), public.len());
         // SAFETY: the key is read by its length and copied; the new object is ours.
         let key = unsafe {
-            Owned::new(match scheme {
+            OwnedPointer::new(match scheme {
                 Scheme::Ed25519 | Scheme::X25519 => {
                     sys::EVP_PKEY_new_raw_public_key(nid, ptr::null_mut(), start, length)
                 }
@@ -173,11 +173,11 @@ impl RawKey {
                 _ => sys::EVP_PKEY_kem_new_raw_public_key(nid, start, length),
             })?
         };
-        Ok(Self { key: Holder::AwsLc(key), scheme })
+        Ok(Self { key: KeyBackend::AwsLc(key), scheme })
     }
 
     /// Takes over a key that was parsed, if it belongs to one of our schemes.
-    pub(super) fn adopt(key: Owned<sys::EVP_PKEY>) -> Result<Self, Failed> {
+    pub(super) fn adopt(key: OwnedPointer<sys::EVP_PKEY>) -> Result<Self, BackendError> {
         // SAFETY: the key is valid, and each function is called only on keys of its own type.
         let kind = unsafe {
             match sys::EVP_PKEY_id(key.as_ptr()) {
@@ -187,7 +187,7 @@ impl RawKey {
             }
         };
         let scheme = Scheme::ALL.into_iter().find(|scheme| nid(*scheme) == Some(kind));
-        Ok(Self { key: Holder::AwsLc(key), scheme: scheme.ok_or(Failed)? })
+        Ok(Self { key: KeyBackend::AwsLc(key), scheme: scheme.ok_or(BackendError)? })
     }
 
     pub(crate) fn scheme(&self) -> Scheme {
@@ -195,7 +195,7 @@ impl RawKey {
     }
 
     /// The public key.
-    pub(crate) fn public(&self) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn public(&self) -> Result<Vec<u8>, BackendError> {
         if let Some(key) = self.slh_dsa() {
             return Ok(key.public().to_vec());
         }
@@ -208,11 +208,11 @@ impl RawKey {
                 Ok(length)
             })?
         };
-        if public.len() == room { Ok(public) } else { Err(Failed) }
+        if public.len() == room { Ok(public) } else { Err(BackendError) }
     }
 
     /// The seed of a private key that was parsed; a failure if it came without one.
-    pub(crate) fn seed(&self) -> Result<SecretBytes, Failed> {
+    pub(crate) fn seed(&self) -> Result<SecretBytes, BackendError> {
         if let Some(key) = self.slh_dsa() {
             return key.private();
         }
@@ -228,11 +228,11 @@ impl RawKey {
                 _ => sys::EVP_PKEY_get_private_seed(self.aws_lc()?, out, &mut length),
             }
         })?;
-        if length == seed.len() { Ok(seed) } else { Err(Failed) }
+        if length == seed.len() { Ok(seed) } else { Err(BackendError) }
     }
 
     /// The private key in the form of FIPS 203 to 205. ML-KEM and ML-DSA expand it from the seed.
-    pub(crate) fn expanded(&self) -> Result<SecretBytes, Failed> {
+    pub(crate) fn expanded(&self) -> Result<SecretBytes, BackendError> {
         if let Some(key) = self.slh_dsa() {
             return key.private();
         }
@@ -245,11 +245,11 @@ impl RawKey {
         let out = expanded.as_mut_bytes().as_mut_ptr();
         // SAFETY: the key is valid; at most `length` bytes are written.
         ok(unsafe { sys::EVP_PKEY_get_raw_private_key(self.aws_lc()?, out, &mut length) })?;
-        if length == expanded.len() { Ok(expanded) } else { Err(Failed) }
+        if length == expanded.len() { Ok(expanded) } else { Err(BackendError) }
     }
 
     /// PKCS#8 of a private key: its seed.
-    pub(crate) fn to_pkcs8(&self) -> Result<SecretBytes, Failed> {
+    pub(crate) fn to_pkcs8(&self) -> Result<SecretBytes, BackendError> {
         if let Some(key) = self.slh_dsa() {
             return key.to_pkcs8();
         }
@@ -258,7 +258,7 @@ impl RawKey {
     }
 
     /// SubjectPublicKeyInfo.
-    pub(crate) fn to_spki(&self) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn to_spki(&self) -> Result<Vec<u8>, BackendError> {
         if let Some(key) = self.slh_dsa() {
             return Ok(key.to_spki());
         }
@@ -269,13 +269,17 @@ impl RawKey {
     }
 
     /// ML-DSA of a message with a context of at most 255 bytes, hedged.
-    pub(crate) fn ml_dsa_sign(&self, message: &[u8], context: &[u8]) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn ml_dsa_sign(
+        &self,
+        message: &[u8],
+        context: &[u8],
+    ) -> Result<Vec<u8>, BackendError> {
         let room = self.scheme.signature_bytes();
         let mut length = room;
         // SAFETY: the digest context is ours and keeps its own reference to the key; `inner` is owned
         // by it; message and context are read by their lengths, and at most `length` bytes written.
         unsafe {
-            let digest = Owned::new(sys::EVP_MD_CTX_new())?;
+            let digest = OwnedPointer::new(sys::EVP_MD_CTX_new())?;
             let mut inner = ptr::null_mut();
             ok(sys::EVP_DigestSignInit(
                 digest.as_ptr(),
@@ -304,10 +308,10 @@ impl RawKey {
         message: &[u8],
         context: &[u8],
         signature: &[u8],
-    ) -> Result<(), Failed> {
+    ) -> Result<(), BackendError> {
         // SAFETY: as in `ml_dsa_sign`; the signature is read by its length.
         unsafe {
-            let digest = Owned::new(sys::EVP_MD_CTX_new())?;
+            let digest = OwnedPointer::new(sys::EVP_MD_CTX_new())?;
             let mut inner = ptr::null_mut();
             ok(sys::EVP_DigestVerifyInit(
                 digest.as_ptr(),
@@ -328,13 +332,14 @@ impl RawKey {
     }
 
     /// ML-DSA of a message's representative mu (FIPS 204, algorithm 7), hedged.
-    pub(crate) fn ml_dsa_sign_mu(&self, mu: &[u8; 64]) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn ml_dsa_sign_mu(&self, mu: &[u8; 64]) -> Result<Vec<u8>, BackendError> {
         let room = self.scheme.signature_bytes();
         let mut length = room;
         // SAFETY: the context is ours and keeps its own reference to the key; mu is read by its
         // length, and at most `length` bytes are written.
         unsafe {
-            let context = Owned::new(sys::EVP_PKEY_CTX_new(self.aws_lc()?, ptr::null_mut()))?;
+            let context =
+                OwnedPointer::new(sys::EVP_PKEY_CTX_new(self.aws_lc()?, ptr::null_mut()))?;
             ok(sys::EVP_PKEY_sign_init(context.as_ptr()))?;
             written(room, |out| {
                 ok(sys::EVP_PKEY_sign(context.as_ptr(), out, &mut length, mu.as_ptr(), mu.len()))?;
@@ -344,10 +349,15 @@ impl RawKey {
     }
 
     /// Whether an ML-DSA signature of mu verifies.
-    pub(crate) fn ml_dsa_verify_mu(&self, mu: &[u8; 64], signature: &[u8]) -> Result<(), Failed> {
+    pub(crate) fn ml_dsa_verify_mu(
+        &self,
+        mu: &[u8; 64],
+        signature: &[u8],
+    ) -> Result<(), BackendError> {
         // SAFETY: as in `ml_dsa_sign_mu`; the signature is read by its length.
         unsafe {
-            let context = Owned::new(sys::EVP_PKEY_CTX_new(self.aws_lc()?, ptr::null_mut()))?;
+            let context =
+                OwnedPointer::new(sys::EVP_PKEY_CTX_new(self.aws_lc()?, ptr::null_mut()))?;
             ok(sys::EVP_PKEY_verify_init(context.as_ptr()))?;
             ok(sys::EVP_PKEY_verify(
                 context.as_ptr(),
@@ -360,13 +370,14 @@ impl RawKey {
     }
 
     /// A fresh secret by ML-KEM, and its ciphertext for the holder of the private key.
-    pub(crate) fn encapsulate(&self) -> Result<(SecretBytes, Vec<u8>), Failed> {
+    pub(crate) fn encapsulate(&self) -> Result<(SecretBytes, Vec<u8>), BackendError> {
         let room = self.scheme.ciphertext_bytes();
         let mut secret = SecretBytes::zeroed(SHARED_BYTES);
         let (mut secret_length, mut length) = (secret.len(), room);
         // SAFETY: the context is ours and keeps its own reference to the key; both outputs have the stated lengths.
         let ciphertext = unsafe {
-            let context = Owned::new(sys::EVP_PKEY_CTX_new(self.aws_lc()?, ptr::null_mut()))?;
+            let context =
+                OwnedPointer::new(sys::EVP_PKEY_CTX_new(self.aws_lc()?, ptr::null_mut()))?;
             let secret = secret.as_mut_bytes().as_mut_ptr();
             written(room, |out| {
                 ok(sys::EVP_PKEY_encapsulate(
@@ -382,22 +393,23 @@ impl RawKey {
         if (secret_length, ciphertext.len()) == (SHARED_BYTES, room) {
             Ok((secret, ciphertext))
         } else {
-            Err(Failed)
+            Err(BackendError)
         }
     }
 
     /// The secret of an ML-KEM ciphertext. One that was not made for this key gives another secret,
     /// not a failure (FIPS 203's implicit rejection).
-    pub(crate) fn decapsulate(&self, ciphertext: &[u8]) -> Result<SecretBytes, Failed> {
+    pub(crate) fn decapsulate(&self, ciphertext: &[u8]) -> Result<SecretBytes, BackendError> {
         if ciphertext.len() != self.scheme.ciphertext_bytes() {
-            return Err(Failed);
+            return Err(BackendError);
         }
         let mut secret = SecretBytes::zeroed(SHARED_BYTES);
         let mut length = secret.len();
         // SAFETY: the context is ours and keeps its own reference to the key; the ciphertext is read by its length, and
         // the output has the stated length.
         unsafe {
-            let context = Owned::new(sys::EVP_PKEY_CTX_new(self.aws_lc()?, ptr::null_mut()))?;
+            let context =
+                OwnedPointer::new(sys::EVP_PKEY_CTX_new(self.aws_lc()?, ptr::null_mut()))?;
             ok(sys::EVP_PKEY_decapsulate(
                 context.as_ptr(),
                 secret.as_mut_bytes().as_mut_ptr(),
@@ -406,7 +418,7 @@ impl RawKey {
                 ciphertext.len(),
             ))?;
         }
-        if length == SHARED_BYTES { Ok(secret) } else { Err(Failed) }
+        if length == SHARED_BYTES { Ok(secret) } else { Err(BackendError) }
     }
 }
 
@@ -417,7 +429,7 @@ const SHARED_BYTES: usize = 32;
 ///
 /// # Safety
 /// `inner` is the key context of a live digest context.
-unsafe fn set_context(inner: *mut sys::EVP_PKEY_CTX, context: &[u8]) -> Result<(), Failed> {
+unsafe fn set_context(inner: *mut sys::EVP_PKEY_CTX, context: &[u8]) -> Result<(), BackendError> {
     if context.is_empty() {
         return Ok(());
     }
@@ -427,7 +439,7 @@ unsafe fn set_context(inner: *mut sys::EVP_PKEY_CTX, context: &[u8]) -> Result<(
 
 /// The three signatures of RFC 8032 with Ed25519.
 #[derive(Clone, Copy)]
-pub(crate) enum Eddsa<'a> {
+pub(crate) enum EddsaVariant<'a> {
     /// Signs a message.
     Pure(&'a [u8]),
     /// Signs a message in a context.
@@ -436,11 +448,11 @@ pub(crate) enum Eddsa<'a> {
     Prehashed(&'a [u8; 64], &'a [u8]),
 }
 
-impl Eddsa<'_> {
+impl EddsaVariant<'_> {
     /// Signs with a seed and its public key.
-    pub(crate) fn sign(&self, seed: &[u8], public: &[u8]) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn sign(&self, seed: &[u8], public: &[u8]) -> Result<Vec<u8>, BackendError> {
         if (seed.len(), public.len()) != (32, 32) {
-            return Err(Failed);
+            return Err(BackendError);
         }
         let mut private = SecretBytes::zeroed(64);
         private.as_mut_bytes()[..32].copy_from_slice(seed);
@@ -475,9 +487,9 @@ impl Eddsa<'_> {
     }
 
     /// Whether a signature verifies.
-    pub(crate) fn verify(&self, public: &[u8], signature: &[u8]) -> Result<(), Failed> {
+    pub(crate) fn verify(&self, public: &[u8], signature: &[u8]) -> Result<(), BackendError> {
         if (public.len(), signature.len()) != (32, 64) {
-            return Err(Failed);
+            return Err(BackendError);
         }
         let (public, start) = (public.as_ptr(), signature.as_ptr());
         // SAFETY: the signature has 64 bytes and the public key 32; the rest is read by its length.

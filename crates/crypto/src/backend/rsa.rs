@@ -19,13 +19,13 @@
 use std::ffi::c_int;
 use std::ptr;
 
-use super::bn::{self, Number};
+use super::bn::{self, BigNum};
 use super::bytes::allocated;
-use super::{Failed, Owned, digest, ok, sys, written};
+use super::{BackendError, OwnedPointer, digest, ok, sys, written};
 use crate::{Hash, SecretBytes};
 
 /// An RSA key, private or public.
-pub(crate) struct RsaKey(Owned<sys::RSA>);
+pub(crate) struct RsaKey(OwnedPointer<sys::RSA>);
 
 // SAFETY: the object is owned memory without ties to a thread.
 unsafe impl Send for RsaKey {}
@@ -37,7 +37,7 @@ unsafe impl Sync for RsaKey {}
 
 /// A number of a private key.
 #[derive(Clone, Copy)]
-pub(crate) enum Part {
+pub(crate) enum RsaComponent {
     PrivateExponent,
     Prime1,
     Prime2,
@@ -48,7 +48,7 @@ pub(crate) enum Part {
 
 impl RsaKey {
     /// Takes over an object that nobody mutates any more.
-    pub(super) fn adopt(rsa: Owned<sys::RSA>) -> Self {
+    pub(super) fn adopt(rsa: OwnedPointer<sys::RSA>) -> Self {
         Self(rsa)
     }
 
@@ -57,11 +57,11 @@ impl RsaKey {
     }
 
     /// Generates a key with exponent 65537 by FIPS 186-5's algorithm, pairwise test included.
-    pub(crate) fn generate_fips(bits: u32) -> Result<Self, Failed> {
-        let bits = c_int::try_from(bits).map_err(|_| Failed)?;
+    pub(crate) fn generate_fips(bits: u32) -> Result<Self, BackendError> {
+        let bits = c_int::try_from(bits).map_err(|_| BackendError)?;
         // SAFETY: the new object is ours; the callback may be null.
         unsafe {
-            let rsa = Owned::new(sys::RSA_new())?;
+            let rsa = OwnedPointer::new(sys::RSA_new())?;
             ok(sys::RSA_generate_key_fips(rsa.as_ptr(), bits, ptr::null_mut()))?;
             Ok(Self(rsa))
         }
@@ -70,13 +70,13 @@ impl RsaKey {
     /// The same with another public exponent, which aws-lc's FIPS function doesn't take: its
     /// generator and its checks are the same two calls. Those checks refuse an exponent of up to 16 bits, so
     /// there the pair is tried here: aws-lc verifies each signature before it gives it.
-    pub(crate) fn generate_with_exponent(bits: u32, exponent: &[u8]) -> Result<Self, Failed> {
-        let bits = c_int::try_from(bits).map_err(|_| Failed)?;
+    pub(crate) fn generate_with_exponent(bits: u32, exponent: &[u8]) -> Result<Self, BackendError> {
+        let bits = c_int::try_from(bits).map_err(|_| BackendError)?;
         let small = exponent.len() <= 2;
         let exponent = bn::number(exponent)?;
         // SAFETY: the new object is ours, the exponent valid; the callback may be null.
         let key = unsafe {
-            let rsa = Owned::new(sys::RSA_new())?;
+            let rsa = OwnedPointer::new(sys::RSA_new())?;
             ok(sys::RSA_generate_key_ex(rsa.as_ptr(), bits, exponent.as_ptr(), ptr::null_mut()))?;
             if small {
                 ok(sys::RSA_check_key(rsa.as_ptr()))?;
@@ -92,27 +92,34 @@ impl RsaKey {
     }
 
     /// A public key of its two numbers.
-    pub(crate) fn public(modulus: &Number, exponent: &Number) -> Result<Self, Failed> {
+    pub(crate) fn public(modulus: &BigNum, exponent: &BigNum) -> Result<Self, BackendError> {
         // SAFETY: the numbers are valid and are copied; the new object is ours.
         unsafe {
-            Ok(Self(Owned::new(sys::RSA_new_public_key(modulus.as_ptr(), exponent.as_ptr()))?))
+            Ok(Self(OwnedPointer::new(sys::RSA_new_public_key(
+                modulus.as_ptr(),
+                exponent.as_ptr(),
+            ))?))
         }
     }
 
     /// A private key from PKCS#1 DER, checked for consistency (RSA_check_key).
-    pub(crate) fn from_private_der(der: &[u8]) -> Result<Self, Failed> {
+    pub(crate) fn from_private_der(der: &[u8]) -> Result<Self, BackendError> {
         // SAFETY: the bytes are read by their length; the new object is ours.
-        unsafe { Ok(Self(Owned::new(sys::RSA_private_key_from_bytes(der.as_ptr(), der.len()))?)) }
+        unsafe {
+            Ok(Self(OwnedPointer::new(sys::RSA_private_key_from_bytes(der.as_ptr(), der.len()))?))
+        }
     }
 
     /// A public key from PKCS#1 DER.
-    pub(crate) fn from_public_der(der: &[u8]) -> Result<Self, Failed> {
+    pub(crate) fn from_public_der(der: &[u8]) -> Result<Self, BackendError> {
         // SAFETY: the bytes are read by their length; the new object is ours.
-        unsafe { Ok(Self(Owned::new(sys::RSA_public_key_from_bytes(der.as_ptr(), der.len()))?)) }
+        unsafe {
+            Ok(Self(OwnedPointer::new(sys::RSA_public_key_from_bytes(der.as_ptr(), der.len()))?))
+        }
     }
 
     /// PKCS#1 DER of the private key.
-    pub(crate) fn private_der(&self) -> Result<SecretBytes, Failed> {
+    pub(crate) fn private_der(&self) -> Result<SecretBytes, BackendError> {
         // SAFETY: the key is valid, and an allocation is handed over.
         unsafe {
             allocated(|start, length| {
@@ -122,7 +129,7 @@ impl RsaKey {
     }
 
     /// PKCS#1 DER of the public key.
-    pub(crate) fn public_der(&self) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn public_der(&self) -> Result<Vec<u8>, BackendError> {
         // SAFETY: the key is valid, and an allocation is handed over.
         let der = unsafe {
             allocated(|start, length| {
@@ -145,36 +152,36 @@ impl RsaKey {
     }
 
     /// The modulus, big-endian.
-    pub(crate) fn modulus(&self) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn modulus(&self) -> Result<Vec<u8>, BackendError> {
         // SAFETY: a key always has its modulus, which lives as long as it.
         Ok(unsafe { bn::to_bytes(sys::RSA_get0_n(self.as_ptr()))? }.into_plain())
     }
 
     /// The public exponent, big-endian.
-    pub(crate) fn public_exponent(&self) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn public_exponent(&self) -> Result<Vec<u8>, BackendError> {
         // SAFETY: no constructor here makes a key without a public exponent.
         Ok(unsafe { bn::to_bytes(sys::RSA_get0_e(self.as_ptr()))? }.into_plain())
     }
 
     /// A number of the private key, big-endian; an error if the key hasn't got it.
-    pub(crate) fn part(&self, part: Part) -> Result<SecretBytes, Failed> {
+    pub(crate) fn part(&self, part: RsaComponent) -> Result<SecretBytes, BackendError> {
         // SAFETY: the key is valid; the number is null or lives as long as the key.
         unsafe {
             let number = match part {
-                Part::PrivateExponent => sys::RSA_get0_d(self.as_ptr()),
-                Part::Prime1 => sys::RSA_get0_p(self.as_ptr()),
-                Part::Prime2 => sys::RSA_get0_q(self.as_ptr()),
-                Part::Exponent1 => sys::RSA_get0_dmp1(self.as_ptr()),
-                Part::Exponent2 => sys::RSA_get0_dmq1(self.as_ptr()),
-                Part::Coefficient => sys::RSA_get0_iqmp(self.as_ptr()),
+                RsaComponent::PrivateExponent => sys::RSA_get0_d(self.as_ptr()),
+                RsaComponent::Prime1 => sys::RSA_get0_p(self.as_ptr()),
+                RsaComponent::Prime2 => sys::RSA_get0_q(self.as_ptr()),
+                RsaComponent::Exponent1 => sys::RSA_get0_dmp1(self.as_ptr()),
+                RsaComponent::Exponent2 => sys::RSA_get0_dmq1(self.as_ptr()),
+                RsaComponent::Coefficient => sys::RSA_get0_iqmp(self.as_ptr()),
             };
-            if number.is_null() { Err(Failed) } else { bn::to_bytes(number) }
+            if number.is_null() { Err(BackendError) } else { bn::to_bytes(number) }
         }
     }
 
     /// RSASSA-PKCS1-v1_5 of an encoded DigestInfo (or whatever the caller has), up to
     /// [`RsaKey::size`] less 11 bytes.
-    pub(crate) fn sign_pkcs1(&self, encoded: &[u8]) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn sign_pkcs1(&self, encoded: &[u8]) -> Result<Vec<u8>, BackendError> {
         let room = self.size();
         let mut length = 0;
         // SAFETY: the data is read by its length; at most `room` bytes are written.
@@ -195,7 +202,7 @@ impl RsaKey {
     }
 
     /// The bare private-key operation on `data`, of [`RsaKey::size`] bytes and below the modulus.
-    pub(crate) fn sign_raw(&self, data: &[u8]) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn sign_raw(&self, data: &[u8]) -> Result<Vec<u8>, BackendError> {
         let room = self.size();
         let mut length = 0;
         // SAFETY: the data is read by its length; at most `room` bytes are written.
@@ -216,16 +223,16 @@ impl RsaKey {
     }
 
     /// The bare public-key operation on `data`, of [`RsaKey::size`] bytes and below the modulus.
-    pub(crate) fn encrypt_raw(&self, data: &[u8]) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn encrypt_raw(&self, data: &[u8]) -> Result<Vec<u8>, BackendError> {
         self.recover(data, sys::RSA_NO_PADDING)
     }
 
     /// Recovers the data of an RSASSA-PKCS1-v1_5 signature.
-    pub(crate) fn recover_pkcs1(&self, signature: &[u8]) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn recover_pkcs1(&self, signature: &[u8]) -> Result<Vec<u8>, BackendError> {
         self.recover(signature, sys::RSA_PKCS1_PADDING)
     }
 
-    fn recover(&self, signature: &[u8], padding: c_int) -> Result<Vec<u8>, Failed> {
+    fn recover(&self, signature: &[u8], padding: c_int) -> Result<Vec<u8>, BackendError> {
         let room = self.size();
         let mut length = 0;
         // SAFETY: the signature is read by its length; at most `room` bytes are written.
@@ -252,9 +259,9 @@ impl RsaKey {
         mgf: Hash,
         salt_length: usize,
         hashed: &[u8],
-    ) -> Result<Vec<u8>, Failed> {
+    ) -> Result<Vec<u8>, BackendError> {
         // Negative lengths are aws-lc's special values, so they must not be reached.
-        let salt_length = c_int::try_from(salt_length).map_err(|_| Failed)?;
+        let salt_length = c_int::try_from(salt_length).map_err(|_| BackendError)?;
         let room = self.size();
         let mut length = 0;
         // SAFETY: the hash is read by its length; at most `room` bytes are written.
@@ -284,8 +291,8 @@ impl RsaKey {
         salt_length: usize,
         hashed: &[u8],
         signature: &[u8],
-    ) -> Result<(), Failed> {
-        let salt_length = c_int::try_from(salt_length).map_err(|_| Failed)?;
+    ) -> Result<(), BackendError> {
+        let salt_length = c_int::try_from(salt_length).map_err(|_| BackendError)?;
         // SAFETY: hash and signature are read by their lengths.
         ok(unsafe {
             sys::RSA_verify_pss_mgf1(
@@ -302,7 +309,7 @@ impl RsaKey {
     }
 
     /// RSAES-PKCS1-v1_5 encryption of up to [`RsaKey::size`] less 11 bytes.
-    pub(crate) fn encrypt_pkcs1(&self, data: &[u8]) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn encrypt_pkcs1(&self, data: &[u8]) -> Result<Vec<u8>, BackendError> {
         let room = self.size();
         let mut length = 0;
         // SAFETY: the data is read by its length; at most `room` bytes are written.
@@ -324,7 +331,7 @@ impl RsaKey {
 
     /// The bare private-key operation on `data` (of [`RsaKey::size`] bytes), with its padding still
     /// on: for [`crate::pkcs1`], which takes it off without telling whether it was right.
-    pub(crate) fn decrypt_raw(&self, data: &[u8]) -> Result<SecretBytes, Failed> {
+    pub(crate) fn decrypt_raw(&self, data: &[u8]) -> Result<SecretBytes, BackendError> {
         let mut out = SecretBytes::zeroed(self.size());
         let mut length = 0;
         // SAFETY: the data is read by its length; at most the modulus's length is written.

@@ -4,13 +4,13 @@
 //! A key without them would work in aws-lc, and be six times slower. The result is checked as a whole by
 //! `RSA_new_private_key`: n = p q, d is e's inverse, and the CRT numbers agree.
 
-use super::bn::{self, Number};
+use super::bn::{self, BigNum};
 use super::rsa::RsaKey;
-use super::{Failed, Owned, ok, sys};
+use super::{BackendError, OwnedPointer, ok, sys};
 
 /// The numbers that a private key comes with. Its caller has checked that `modulus` and
 /// `public_exponent` are odd and of a supported size, and that nothing is longer than the modulus.
-pub(crate) struct Components<'a> {
+pub(crate) struct RsaComponents<'a> {
     pub(crate) modulus: &'a [u8],
     pub(crate) public_exponent: &'a [u8],
     pub(crate) private_exponent: &'a [u8],
@@ -21,7 +21,7 @@ pub(crate) struct Components<'a> {
 }
 
 /// A private key of its numbers, or an error if they don't belong together.
-pub(crate) fn private_key(components: &Components<'_>) -> Result<RsaKey, Failed> {
+pub(crate) fn private_key(components: &RsaComponents<'_>) -> Result<RsaKey, BackendError> {
     let n = bn::number(components.modulus)?;
     let e = bn::number(components.public_exponent)?;
     let d = bn::number(components.private_exponent)?;
@@ -35,7 +35,7 @@ pub(crate) fn private_key(components: &Components<'_>) -> Result<RsaKey, Failed>
     };
     // SAFETY: the numbers are valid and are copied; the new object is ours.
     unsafe {
-        Ok(RsaKey::adopt(Owned::new(sys::RSA_new_private_key(
+        Ok(RsaKey::adopt(OwnedPointer::new(sys::RSA_new_private_key(
             n.as_ptr(),
             e.as_ptr(),
             d.as_ptr(),
@@ -49,9 +49,9 @@ pub(crate) fn private_key(components: &Components<'_>) -> Result<RsaKey, Failed>
 }
 
 /// d mod (p - 1), d mod (q - 1), and the inverse of q modulo p.
-fn crt(d: &Number, p: &Number, q: &Number) -> Result<[Number; 3], Failed> {
+fn crt(d: &BigNum, p: &BigNum, q: &BigNum) -> Result<[BigNum; 3], BackendError> {
     let scratch = bn::scratch()?;
-    let reduced = |prime: &Number| -> Result<Number, Failed> {
+    let reduced = |prime: &BigNum| -> Result<BigNum, BackendError> {
         let (less_one, out) = (bn::zero()?, bn::zero()?);
         // SAFETY: all numbers are valid, those written to are ours; the quotient may be null.
         unsafe {
@@ -68,7 +68,7 @@ fn crt(d: &Number, p: &Number, q: &Number) -> Result<[Number; 3], Failed> {
     };
     // SAFETY: all numbers are valid; a null result makes a new number, ours.
     let q_inverse = unsafe {
-        Owned::new(sys::BN_mod_inverse(
+        OwnedPointer::new(sys::BN_mod_inverse(
             std::ptr::null_mut(),
             q.as_ptr(),
             p.as_ptr(),
@@ -83,7 +83,7 @@ fn crt(d: &Number, p: &Number, q: &Number) -> Result<[Number; 3], Failed> {
 /// there is a square root of 1 other than ±1, which shares a factor with n when 1 is taken off.
 ///
 /// Not in constant time: the key's owner runs it once, at import.
-fn factor(n: &Number, e: &Number, d: &Number) -> Result<(Number, Number), Failed> {
+fn factor(n: &BigNum, e: &BigNum, d: &BigNum) -> Result<(BigNum, BigNum), BackendError> {
     // "If no factor is found in 100 iterations, output an error": then d isn't e's inverse.
     const ATTEMPTS: u32 = 100;
     // For a real key t is below 20, or below 64 with the luck of 2^60 draws. A made-up one could have thousands, and
@@ -99,18 +99,19 @@ fn factor(n: &Number, e: &Number, d: &Number) -> Result<(Number, Number), Failed
         ok(sys::BN_sub_word(k.as_ptr(), 1))?;
         // With e odd, an odd d makes k even, as it must be; 0 has no factor to find.
         if sys::BN_is_odd(k.as_ptr()) == 1 || sys::BN_is_zero(k.as_ptr()) == 1 {
-            return Err(Failed);
+            return Err(BackendError);
         }
         let t = sys::BN_count_low_zero_bits(k.as_ptr());
         if t > TWOS_MAX {
-            return Err(Failed);
+            return Err(BackendError);
         }
         ok(sys::BN_rshift(r.as_ptr(), k.as_ptr(), t))?;
         t
     };
     // SAFETY: n is valid and odd (its caller checked), and the context is ours.
-    let montgomery =
-        unsafe { Owned::new(sys::BN_MONT_CTX_new_for_modulus(n.as_ptr(), scratch.as_ptr()))? };
+    let montgomery = unsafe {
+        OwnedPointer::new(sys::BN_MONT_CTX_new_for_modulus(n.as_ptr(), scratch.as_ptr()))?
+    };
     let (mut x, mut y) = (bn::zero()?, bn::zero()?);
     for _ in 0..ATTEMPTS {
         // SAFETY: all numbers are valid, and those written to are ours and not shared.
@@ -139,19 +140,19 @@ fn factor(n: &Number, e: &Number, d: &Number) -> Result<(Number, Number), Failed
             // g^(e d - 1) is 1 for each g if d is e's inverse: another number is refused at once, not after a hundred
             // exponentiations.
             if !minus_one && sys::BN_is_one(y.as_ptr()) == 0 {
-                return Err(Failed);
+                return Err(BackendError);
             }
         }
     }
-    Err(Failed)
+    Err(BackendError)
 }
 
 /// The factors of n, the larger first, from a square root of 1 modulo n other than ±1.
 fn split(
-    n: &Number,
-    root: &Number,
-    scratch: &Owned<sys::BN_CTX>,
-) -> Result<(Number, Number), Failed> {
+    n: &BigNum,
+    root: &BigNum,
+    scratch: &OwnedPointer<sys::BN_CTX>,
+) -> Result<(BigNum, BigNum), BackendError> {
     let (p, q, rest) = (bn::zero()?, bn::zero()?, bn::zero()?);
     // SAFETY: all numbers are valid, and those written to are ours and not shared.
     unsafe {

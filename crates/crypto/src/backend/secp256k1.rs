@@ -9,22 +9,22 @@ use k256::ecdsa::signature::hazmat::RandomizedPrehashSigner;
 use k256::ecdsa::{Signature, SigningKey};
 use k256::elliptic_curve::rand_core::{TryCryptoRng, TryRng};
 
-use super::Failed;
+use super::BackendError;
 
 /// A private scalar, prepared for signing. k256 wipes it on drop.
 pub(crate) struct Signer(SigningKey);
 
 impl Signer {
     /// Makes a signer from the scalar (32 bytes, 1 to order - 1).
-    pub(crate) fn new(scalar: &[u8]) -> Result<Self, Failed> {
-        SigningKey::from_slice(scalar).map(Self).map_err(|_| Failed)
+    pub(crate) fn new(scalar: &[u8]) -> Result<Self, BackendError> {
+        SigningKey::from_slice(scalar).map(Self).map_err(|_| BackendError)
     }
 
     /// ECDSA over a hash of any length: r || s, with the lower s.
     ///
     /// The nonce is RFC 6979's, with fresh random bytes mixed in, so that neither a weak generator
     /// nor a fault that repeats a computation gives the key away.
-    pub(crate) fn sign(&self, hashed: &[u8]) -> Result<Vec<u8>, Failed> {
+    pub(crate) fn sign(&self, hashed: &[u8]) -> Result<Vec<u8>, BackendError> {
         // k256 wants at least 16 bytes. A shorter hash is the same number with zeros in front.
         let mut padded = [0; 32];
         let hashed = match hashed.len() {
@@ -35,7 +35,7 @@ impl Signer {
             _ => &hashed[..32],
         };
         let signature: Signature =
-            self.0.sign_prehash_with_rng(&mut BackendRandom, hashed).map_err(|_| Failed)?;
+            self.0.sign_prehash_with_rng(&mut BackendRandom, hashed).map_err(|_| BackendError)?;
         Ok(signature.to_bytes().to_vec())
     }
 }

@@ -6,7 +6,7 @@
 
 use fips205::{CryptoRng, RngCore, RngError};
 
-use super::Failed;
+use super::BackendError;
 use crate::scheme::SlhDsaSet;
 use crate::{SecretBytes, random};
 
@@ -50,7 +50,7 @@ mod sets {
 
     use fips205::traits::{KeyGen, SerDes, Signer, Verifier};
 
-    use super::{Failed, Random, SecretBytes, SlhDsaInput};
+    use super::{BackendError, Random, SecretBytes, SlhDsaInput};
 
     macro_rules! set {
         ($($name:ident: $module:ident;)+) => {$(
@@ -60,11 +60,11 @@ mod sets {
                 /// The public key of the three seeds that a private key begins with (FIPS 205,
                 /// algorithm 18).
                 #[inline(never)]
-                pub(super) fn public_of(private: &[u8]) -> Result<Vec<u8>, Failed> {
+                pub(super) fn public_of(private: &[u8]) -> Result<Vec<u8>, BackendError> {
                     const N: usize = fips205::$module::N;
-                    let (seed, rest) = private.split_first_chunk::<N>().ok_or(Failed)?;
-                    let (prf, rest) = rest.split_first_chunk().ok_or(Failed)?;
-                    let public_seed = rest.first_chunk().ok_or(Failed)?;
+                    let (seed, rest) = private.split_first_chunk::<N>().ok_or(BackendError)?;
+                    let (prf, rest) = rest.split_first_chunk().ok_or(BackendError)?;
+                    let public_seed = rest.first_chunk().ok_or(BackendError)?;
                     let (public, _) =
                         fips205::$module::KG::keygen_from_seed(seed, prf, public_seed);
                     Ok(public.into_bytes().to_vec())
@@ -76,11 +76,11 @@ mod sets {
                     input: SlhDsaInput<'_>,
                     context: &[u8],
                     hedged: bool,
-                ) -> Result<Vec<u8>, Failed> {
-                    let mut bytes = *private.as_bytes().first_chunk().ok_or(Failed)?;
+                ) -> Result<Vec<u8>, BackendError> {
+                    let mut bytes = *private.as_bytes().first_chunk().ok_or(BackendError)?;
                     let key = fips205::$module::PrivateKey::try_from_bytes(bytes);
                     crate::backend::cleanse(&mut bytes);
-                    let key = key.map_err(|_| Failed)?;
+                    let key = key.map_err(|_| BackendError)?;
                     let random = &mut Random;
                     match input {
                         SlhDsaInput::Message(message) => {
@@ -91,7 +91,7 @@ mod sets {
                         }
                     }
                     .map(|signature| signature.to_vec())
-                    .map_err(|_| Failed)
+                    .map_err(|_| BackendError)
                 }
 
                 #[inline(never)]
@@ -100,18 +100,18 @@ mod sets {
                     input: SlhDsaInput<'_>,
                     context: &[u8],
                     signature: &[u8],
-                ) -> Result<(), Failed> {
-                    let public = public.try_into().map_err(|_| Failed)?;
+                ) -> Result<(), BackendError> {
+                    let public = public.try_into().map_err(|_| BackendError)?;
                     let key = fips205::$module::PublicKey::try_from_bytes(public);
-                    let key = key.map_err(|_| Failed)?;
-                    let signature = signature.try_into().map_err(|_| Failed)?;
+                    let key = key.map_err(|_| BackendError)?;
+                    let signature = signature.try_into().map_err(|_| BackendError)?;
                     let good = match input {
                         SlhDsaInput::Message(message) => key.verify(message, signature, context),
                         SlhDsaInput::Hash { identifier, hash } => {
                             key.hash_verify(hash, signature, context, identifier)
                         }
                     };
-                    if good { Ok(()) } else { Err(Failed) }
+                    if good { Ok(()) } else { Err(BackendError) }
                 }
             }
         )+};
@@ -135,10 +135,10 @@ mod sets {
 
 impl SlhDsaKey {
     /// A new private key.
-    pub(crate) fn generate(set: SlhDsaSet) -> Result<Self, Failed> {
+    pub(crate) fn generate(set: SlhDsaSet) -> Result<Self, BackendError> {
         let mut private = SecretBytes::zeroed(set.private_bytes());
         let seeds = private.len() - set.security_bytes();
-        random(&mut private.as_mut_bytes()[..seeds]).map_err(|_| Failed)?;
+        random(&mut private.as_mut_bytes()[..seeds]).map_err(|_| BackendError)?;
         let public = with_set!(set, public_of(private.as_bytes()))?;
         let root = &public[set.security_bytes()..];
         private.as_mut_bytes()[seeds..].copy_from_slice(root);
@@ -146,25 +146,25 @@ impl SlhDsaKey {
     }
 
     /// A private key as FIPS 205 has it, whose root is right.
-    pub(crate) fn from_private(set: SlhDsaSet, private: &[u8]) -> Result<Self, Failed> {
+    pub(crate) fn from_private(set: SlhDsaSet, private: &[u8]) -> Result<Self, BackendError> {
         let key = Self::kept(set, private)?;
         let public: Vec<u8> = with_set!(set, public_of(private))?;
-        if public == key.public { Ok(key) } else { Err(Failed) }
+        if public == key.public { Ok(key) } else { Err(BackendError) }
     }
 
     /// A private key that was checked before it was kept.
-    pub(crate) fn kept(set: SlhDsaSet, private: &[u8]) -> Result<Self, Failed> {
+    pub(crate) fn kept(set: SlhDsaSet, private: &[u8]) -> Result<Self, BackendError> {
         if private.len() != set.private_bytes() {
-            return Err(Failed);
+            return Err(BackendError);
         }
         let public = private[private.len() / 2..].to_vec();
         Ok(Self { set, private: Some(SecretBytes::copied(private)), public })
     }
 
     /// A public key. Any bytes of the right length are one.
-    pub(crate) fn from_public(set: SlhDsaSet, public: &[u8]) -> Result<Self, Failed> {
+    pub(crate) fn from_public(set: SlhDsaSet, public: &[u8]) -> Result<Self, BackendError> {
         if public.len() != set.public_bytes() {
-            return Err(Failed);
+            return Err(BackendError);
         }
         Ok(Self { set, private: None, public: public.to_vec() })
     }
@@ -173,14 +173,18 @@ impl SlhDsaKey {
         &self.public
     }
 
-    pub(crate) fn private(&self) -> Result<SecretBytes, Failed> {
-        let private = self.private.as_ref().ok_or(Failed)?;
+    pub(crate) fn private(&self) -> Result<SecretBytes, BackendError> {
+        let private = self.private.as_ref().ok_or(BackendError)?;
         Ok(SecretBytes::copied(private.as_bytes()))
     }
 
     /// Signs, hedged (FIPS 205, algorithms 22 and 23).
-    pub(crate) fn sign(&self, input: SlhDsaInput<'_>, context: &[u8]) -> Result<Vec<u8>, Failed> {
-        let private = self.private.as_ref().ok_or(Failed)?;
+    pub(crate) fn sign(
+        &self,
+        input: SlhDsaInput<'_>,
+        context: &[u8],
+    ) -> Result<Vec<u8>, BackendError> {
+        let private = self.private.as_ref().ok_or(BackendError)?;
         with_set!(self.set, sign(private, input, context, true))
     }
 
@@ -189,8 +193,8 @@ impl SlhDsaKey {
         &self,
         input: SlhDsaInput<'_>,
         context: &[u8],
-    ) -> Result<Vec<u8>, Failed> {
-        let private = self.private.as_ref().ok_or(Failed)?;
+    ) -> Result<Vec<u8>, BackendError> {
+        let private = self.private.as_ref().ok_or(BackendError)?;
         with_set!(self.set, sign(private, input, context, false))
     }
 
@@ -200,13 +204,13 @@ impl SlhDsaKey {
         input: SlhDsaInput<'_>,
         context: &[u8],
         signature: &[u8],
-    ) -> Result<(), Failed> {
+    ) -> Result<(), BackendError> {
         with_set!(self.set, verify(&self.public, input, context, signature))
     }
 
     /// PKCS#8 (RFC 9909, 6): version 0, the algorithm, and the key in an octet string.
-    pub(crate) fn to_pkcs8(&self) -> Result<SecretBytes, Failed> {
-        let private = self.private.as_ref().ok_or(Failed)?;
+    pub(crate) fn to_pkcs8(&self) -> Result<SecretBytes, BackendError> {
+        let private = self.private.as_ref().ok_or(BackendError)?;
         let front = pkcs8_front(self.set);
         let mut der = SecretBytes::zeroed(front.len() + private.len());
         let (first, rest) = der.as_mut_bytes().split_at_mut(front.len());
@@ -221,20 +225,20 @@ impl SlhDsaKey {
     }
 
     /// A private key from the output of [`SlhDsaKey::to_pkcs8`].
-    pub(crate) fn from_pkcs8(der: &[u8]) -> Result<(SlhDsaSet, Self), Failed> {
+    pub(crate) fn from_pkcs8(der: &[u8]) -> Result<(SlhDsaSet, Self), BackendError> {
         SlhDsaSet::ALL
             .into_iter()
             .find_map(|set| Some((set, der.strip_prefix(&pkcs8_front(set)[..])?)))
-            .ok_or(Failed)
+            .ok_or(BackendError)
             .and_then(|(set, private)| Ok((set, Self::from_private(set, private)?)))
     }
 
     /// A public key from the output of [`SlhDsaKey::to_spki`].
-    pub(crate) fn from_spki(der: &[u8]) -> Result<(SlhDsaSet, Self), Failed> {
+    pub(crate) fn from_spki(der: &[u8]) -> Result<(SlhDsaSet, Self), BackendError> {
         SlhDsaSet::ALL
             .into_iter()
             .find_map(|set| Some((set, der.strip_prefix(&spki_front(set)[..])?)))
-            .ok_or(Failed)
+            .ok_or(BackendError)
             .and_then(|(set, public)| Ok((set, Self::from_public(set, public)?)))
     }
 }

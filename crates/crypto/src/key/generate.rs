@@ -9,7 +9,7 @@ use crate::backend::rsa::RsaKey;
 use crate::mechanism::{
     GENERIC_SECRET_BYTES_MAX, RSA_BITS_MAX, RSA_BITS_MIN, RSA_BITS_MIN_TOKEN, RSA_BITS_STEP,
 };
-use crate::{Curve, Error, Kind, Scheme, SecretBytes, random, self_test};
+use crate::{Curve, Error, MechanismKind, Scheme, SecretBytes, random, self_test};
 
 /// 65537, the public exponent that everybody uses.
 const F4: &[u8] = &[1, 0, 1];
@@ -20,7 +20,7 @@ pub fn generate_secret(key_type: u64, length: usize) -> Result<Key, Error> {
     if length > GENERIC_SECRET_BYTES_MAX {
         return Err(Error::KeySize);
     }
-    self_test::before_kind(Kind::GenerateGeneric, None)?;
+    self_test::before_kind(MechanismKind::GenerateGeneric, None)?;
     let mut bytes = SecretBytes::zeroed(length);
     random(bytes.as_mut_bytes())?;
     if matches!(key_type, ck::CKK_DES2 | ck::CKK_DES3) {
@@ -43,7 +43,7 @@ pub fn generate_rsa(bits: u32, public_exponent: &[u8]) -> Result<Key, Error> {
     if !(RSA_BITS_MIN_TOKEN..=RSA_BITS_MAX).contains(&bits) || !bits.is_multiple_of(RSA_BITS_STEP) {
         return Err(Error::KeySize);
     }
-    self_test::before_kind(Kind::GenerateRsa, None)?;
+    self_test::before_kind(MechanismKind::GenerateRsa, None)?;
     let exponent = trim(public_exponent);
     // aws-lc's FIPS function makes none below 2048 bits.
     let key = if exponent == F4 && bits >= RSA_BITS_MIN {
@@ -65,7 +65,7 @@ pub fn generate_rsa(bits: u32, public_exponent: &[u8]) -> Result<Key, Error> {
 
 /// A new private key on `curve`, its pairwise consistency tested.
 pub fn generate_ec(curve: Curve) -> Result<Key, Error> {
-    self_test::before_kind(Kind::GenerateEc, None)?;
+    self_test::before_kind(MechanismKind::GenerateEc, None)?;
     let key = EcKey::generate(curve).map_err(Error::backend("EC key generation"))?;
     let key = EcPrivate::checked(key)?;
     // aws-lc has tried its own signature; the one that will be used is k256's.
@@ -81,11 +81,11 @@ pub fn generate_ec(curve: Curve) -> Result<Key, Error> {
 /// A new private key of a scheme, its pairwise consistency tested.
 pub fn generate_scheme(scheme: Scheme) -> Result<Key, Error> {
     let kind = match scheme.key_type() {
-        ck::CKK_EC_EDWARDS => Kind::GenerateEdwards,
-        ck::CKK_EC_MONTGOMERY => Kind::GenerateMontgomery,
-        ck::CKK_ML_DSA => Kind::GenerateMlDsa,
-        ck::CKK_ML_KEM => Kind::GenerateMlKem,
-        _ => Kind::GenerateSlhDsa,
+        ck::CKK_EC_EDWARDS => MechanismKind::GenerateEdwards,
+        ck::CKK_EC_MONTGOMERY => MechanismKind::GenerateMontgomery,
+        ck::CKK_ML_DSA => MechanismKind::GenerateMlDsa,
+        ck::CKK_ML_KEM => MechanismKind::GenerateMlKem,
+        _ => MechanismKind::GenerateSlhDsa,
     };
     self_test::before_kind(kind, None)?;
     SchemePrivate::generate(scheme).map(Key::SchemePrivate)

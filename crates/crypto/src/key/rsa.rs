@@ -4,8 +4,8 @@ use std::sync::OnceLock;
 
 use super::trim;
 use crate::backend::bn;
-use crate::backend::rsa::{Part, RsaKey};
-use crate::backend::rsa_import::{self, Components};
+use crate::backend::rsa::{RsaComponent, RsaKey};
+use crate::backend::rsa_import::{self, RsaComponents};
 use crate::mechanism::{RSA_BITS_MAX, RSA_BITS_MIN_TOKEN};
 use crate::{Error, SecretBytes, pkcs1};
 
@@ -128,7 +128,7 @@ impl RsaPrivate {
             }
             _ => None,
         };
-        rsa_import::private_key(&Components {
+        rsa_import::private_key(&RsaComponents {
             modulus,
             public_exponent,
             private_exponent: bounded(parts.private_exponent)?,
@@ -146,7 +146,7 @@ impl RsaPrivate {
     /// Accepts a key that the backend parsed, completing it if it came without primes.
     pub(super) fn checked(key: RsaKey) -> Result<Self, Error> {
         check_parsed(&key)?;
-        let complete = key.part(Part::Coefficient).is_ok_and(|number| !number.is_empty());
+        let complete = key.part(RsaComponent::Coefficient).is_ok_and(|number| !number.is_empty());
         if complete {
             return Ok(Self::adopt(key));
         }
@@ -155,7 +155,7 @@ impl RsaPrivate {
             modulus: &key.modulus().map_err(&read)?,
             public_exponent: &key.public_exponent().map_err(&read)?,
             private_exponent: key
-                .part(Part::PrivateExponent)
+                .part(RsaComponent::PrivateExponent)
                 .map_err(|_| Error::KeyInvalid)?
                 .as_bytes(),
             prime_1: None,
@@ -169,12 +169,12 @@ impl RsaPrivate {
     pub(super) fn parts(&self) -> Result<RsaParts, Error> {
         let part = |part| self.key.part(part).map_err(Error::backend("reading an RSA key"));
         Ok(RsaParts {
-            d: part(Part::PrivateExponent)?,
-            p: part(Part::Prime1)?,
-            q: part(Part::Prime2)?,
-            dp: part(Part::Exponent1)?,
-            dq: part(Part::Exponent2)?,
-            qinv: part(Part::Coefficient)?,
+            d: part(RsaComponent::PrivateExponent)?,
+            p: part(RsaComponent::Prime1)?,
+            q: part(RsaComponent::Prime2)?,
+            dp: part(RsaComponent::Exponent1)?,
+            dq: part(RsaComponent::Exponent2)?,
+            qinv: part(RsaComponent::Coefficient)?,
         })
     }
 }

@@ -1,6 +1,6 @@
 //! Keys of a [`Scheme`].
 
-use crate::backend::raw_key::{Eddsa, RawKey};
+use crate::backend::raw_key::{EddsaVariant, RawKey};
 use crate::backend::slh_dsa::{SlhDsaInput, SlhDsaKey};
 use crate::{Error, Scheme, SecretBytes, random};
 
@@ -53,7 +53,7 @@ impl SchemePrivate {
         let failed = Error::backend("a new key's pairwise test");
         match scheme {
             Scheme::Ed25519 => {
-                let message = Eddsa::Pure(b"pairwise");
+                let message = EddsaVariant::Pure(b"pairwise");
                 let signature = message.sign(key.seed().as_bytes(), &key.public);
                 signature.and_then(|s| message.verify(&public.public, &s)).map_err(failed)?;
             }

@@ -6,7 +6,7 @@ use cryptoki_sys as ck;
 use subtle::ConstantTimeEq;
 
 use crate::backend::aead::Aead;
-use crate::backend::cipher::{self, BLOCK, Direction, Mode, run};
+use crate::backend::cipher::{self, BLOCK, CipherMode, Direction, run};
 use crate::mechanism::GENERIC_SECRET_BYTES_MAX;
 use crate::{Error, SecretBytes};
 
@@ -95,7 +95,8 @@ impl SecretKey {
 
     pub(super) fn check_value(&self) -> Option<[u8; 3]> {
         if let Ok(key) = self.of_type(ck::CKK_DES3) {
-            let block = run(Mode::Des3Ecb, Direction::Encrypt, key, &[], &[0; 8], false).ok()?;
+            let block =
+                run(CipherMode::Des3Ecb, Direction::Encrypt, key, &[], &[0; 8], false).ok()?;
             return block.as_bytes().first_chunk().copied();
         }
         let block = cipher::encrypt_block(self.aes().ok()?, &[0; BLOCK]).ok()?;

@@ -3,29 +3,29 @@
 //! The HSM knows only single requests. A client with more data keeps the chaining state itself, so it can go on with
 //! another HSM.
 
-use super::{Cut, Form, Mechanism};
+use super::{Chunking, Mechanism, ParameterForm};
 
 /// The longest block of any cipher that chains, in bytes.
 const BLOCK_MAX: usize = 16;
 
 /// The state for the next part.
 #[derive(Clone, Debug)]
-pub struct Chain {
-    cut: Cut,
+pub struct ChainingState {
+    cut: Chunking,
     iv: Vec<u8>,
-    counter: Option<Counter>,
+    counter: Option<IvCounter>,
 }
 
 /// A counter in an IV.
 #[derive(Clone, Copy, Debug)]
-struct Counter {
+struct IvCounter {
     /// ChaCha20's, in front; else the last bits of a block, this many.
     bits: Option<u32>,
     /// Blocks until it would wrap.
     left: u128,
 }
 
-impl Chain {
+impl ChainingState {
     /// The initial state, with the IV of the mechanism's parameter: empty if it has none. The counter is the block's
     /// last `counter_bits` bits, 1 to 128.
     ///
@@ -33,14 +33,14 @@ impl Chain {
     pub fn new(mechanism: &Mechanism, iv: Vec<u8>, counter_bits: u32) -> Option<Self> {
         let cut = mechanism.kind.facts().cut;
         let counter = match cut {
-            Cut::Counted(_) if mechanism.parameter() == Form::ChaCha20 => {
+            Chunking::Counted(_) if mechanism.parameter() == ParameterForm::ChaCha20 => {
                 let left = u128::from(u32::MAX - chacha20_counter(&iv)?) + 1;
-                Some(Counter { bits: None, left })
+                Some(IvCounter { bits: None, left })
             }
-            Cut::Counted(_) => {
+            Chunking::Counted(_) => {
                 let mask = counter_mask(counter_bits);
                 let left = (mask - (counter(&iv)? & mask)).saturating_add(1);
-                Some(Counter { bits: Some(counter_bits), left })
+                Some(IvCounter { bits: Some(counter_bits), left })
             }
             _ => None,
         };
@@ -55,7 +55,7 @@ impl Chain {
     /// Counts the blocks of a part of this many bytes. `None` if the counter would wrap within it: "the counter …
     /// wrap\[s\]" is data out of range (PKCS#11 2.40 mechanisms, section 2.10.3).
     pub fn count(&mut self, bytes: usize) -> Option<()> {
-        let (Cut::Counted(block), Some(state)) = (self.cut, &mut self.counter) else {
+        let (Chunking::Counted(block), Some(state)) = (self.cut, &mut self.counter) else {
             return Some(());
         };
         let blocks = bytes.div_ceil(block) as u128;
@@ -85,22 +85,22 @@ impl Chain {
         let (input, output) = (Self::tail(input), Self::tail(output));
         let ciphertext = if encrypts { output } else { input };
         match self.cut {
-            Cut::Chained(block) | Cut::Padded(block, _) | Cut::Feedback(block) => {
+            Chunking::Chained(block) | Chunking::Padded(block, _) | Chunking::Feedback(block) => {
                 if let Some(at) = ciphertext.len().checked_sub(block) {
                     self.iv = ciphertext[at..].to_vec();
                 }
             }
-            Cut::Shifted(register) => {
+            Chunking::Shifted(register) => {
                 let mut shifted = [&self.iv, ciphertext].concat();
                 self.iv = shifted.split_off(shifted.len().saturating_sub(register));
             }
-            Cut::KeyStream(block) => {
+            Chunking::KeyStream(block) => {
                 if let Some(at) = output.len().checked_sub(block) {
                     let pairs = output[at..].iter().zip(&input[at..]);
                     self.iv = pairs.map(|(one, other)| one ^ other).collect();
                 }
             }
-            Cut::Whole | Cut::Sealed(_) | Cut::Blocks(_) | Cut::Counted(_) => {}
+            Chunking::Whole | Chunking::Sealed(_) | Chunking::Blocks(_) | Chunking::Counted(_) => {}
         }
     }
 }
@@ -127,8 +127,8 @@ mod tests {
     use super::*;
     use crate::mechanism::find;
 
-    fn chain(kind: u64, iv: &[u8], counter_bits: u32) -> Chain {
-        Chain::new(find(kind).unwrap(), iv.to_vec(), counter_bits).unwrap()
+    fn chain(kind: u64, iv: &[u8], counter_bits: u32) -> ChainingState {
+        ChainingState::new(find(kind).unwrap(), iv.to_vec(), counter_bits).unwrap()
     }
 
     #[test]
@@ -156,6 +156,6 @@ mod tests {
     #[test]
     fn an_iv_without_room_for_its_counter_is_refused() {
         let ctr = find(ck::CKM_AES_CTR).unwrap();
-        assert!(Chain::new(ctr, vec![0; 15], 128).is_none());
+        assert!(ChainingState::new(ctr, vec![0; 15], 128).is_none());
     }
 }

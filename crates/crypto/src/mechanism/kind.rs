@@ -1,7 +1,7 @@
 //! The facts that mechanisms of one kind share: the implementation, the keys, the parameter, how data may be cut, and
 //! what the manual says.
 //!
-//! A new kind is one row in [`Kind::facts`] and its function in `cipher`, `sign`, `wrap`, `derive` or
+//! A new kind is one row in [`MechanismKind::facts`] and its function in `cipher`, `sign`, `wrap`, `derive` or
 //! `key`; the engine, the client library and the manual follow from the row.
 
 use cryptoki_sys as ck;
@@ -10,7 +10,7 @@ use super::{GENERIC_SECRET_BYTES_MAX, RSA_BITS_MAX, RSA_BITS_MIN};
 
 /// The implementation that a mechanism selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Kind {
+pub enum MechanismKind {
     /// [`crate::generate_secret`] of an AES key.
     GenerateAes,
     /// [`crate::generate_secret`] of a generic secret.
@@ -130,7 +130,7 @@ pub enum Kind {
 
 /// The keys of a kind: their type, and their sizes in the unit that PKCS#11 gives the mechanism.
 #[derive(Clone, Copy, Debug)]
-pub struct Keys {
+pub struct KeyConstraints {
     /// `CKK_…`; `None` if the mechanism has no key.
     pub key_type: Option<u64>,
     /// Smallest.
@@ -139,28 +139,29 @@ pub struct Keys {
     pub max: u64,
 }
 
-const fn keys(key_type: u64, min: u64, max: u64) -> Keys {
-    Keys { key_type: Some(key_type), min, max }
+const fn keys(key_type: u64, min: u64, max: u64) -> KeyConstraints {
+    KeyConstraints { key_type: Some(key_type), min, max }
 }
 
-const RSA: Keys = keys(ck::CKK_RSA, RSA_BITS_MIN as u64, RSA_BITS_MAX as u64);
-const EC: Keys = keys(ck::CKK_EC, 224, 521);
-const EDWARDS: Keys = keys(ck::CKK_EC_EDWARDS, 255, 255);
-const MONTGOMERY: Keys = keys(ck::CKK_EC_MONTGOMERY, 255, 255);
-const ML_DSA: Keys = keys(ck::CKK_ML_DSA, 1312, 2592);
-const SLH_DSA: Keys = keys(ck::CKK_SLH_DSA, 32, 64);
-const ML_KEM: Keys = keys(ck::CKK_ML_KEM, 800, 1568);
-const AES: Keys = keys(ck::CKK_AES, 16, 32);
-const SECRET: Keys = keys(ck::CKK_GENERIC_SECRET, 1, GENERIC_SECRET_BYTES_MAX as u64);
-const SECRET_BITS: Keys = keys(ck::CKK_GENERIC_SECRET, 8, 8 * GENERIC_SECRET_BYTES_MAX as u64);
-const DES3: Keys = keys(ck::CKK_DES3, 24, 24);
-const CHACHA20: Keys = keys(ck::CKK_CHACHA20, 256, 256);
-const AES_XTS: Keys = keys(ck::CKK_AES_XTS, 64, 64);
-const NO_KEY: Keys = Keys { key_type: None, min: 0, max: 0 };
+const RSA: KeyConstraints = keys(ck::CKK_RSA, RSA_BITS_MIN as u64, RSA_BITS_MAX as u64);
+const EC: KeyConstraints = keys(ck::CKK_EC, 224, 521);
+const EDWARDS: KeyConstraints = keys(ck::CKK_EC_EDWARDS, 255, 255);
+const MONTGOMERY: KeyConstraints = keys(ck::CKK_EC_MONTGOMERY, 255, 255);
+const ML_DSA: KeyConstraints = keys(ck::CKK_ML_DSA, 1312, 2592);
+const SLH_DSA: KeyConstraints = keys(ck::CKK_SLH_DSA, 32, 64);
+const ML_KEM: KeyConstraints = keys(ck::CKK_ML_KEM, 800, 1568);
+const AES: KeyConstraints = keys(ck::CKK_AES, 16, 32);
+const SECRET: KeyConstraints = keys(ck::CKK_GENERIC_SECRET, 1, GENERIC_SECRET_BYTES_MAX as u64);
+const SECRET_BITS: KeyConstraints =
+    keys(ck::CKK_GENERIC_SECRET, 8, 8 * GENERIC_SECRET_BYTES_MAX as u64);
+const DES3: KeyConstraints = keys(ck::CKK_DES3, 24, 24);
+const CHACHA20: KeyConstraints = keys(ck::CKK_CHACHA20, 256, 256);
+const AES_XTS: KeyConstraints = keys(ck::CKK_AES_XTS, 64, 64);
+const NO_KEY: KeyConstraints = KeyConstraints { key_type: None, min: 0, max: 0 };
 
 /// The form of a mechanism's parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
+pub enum ParameterForm {
     /// None.
     None,
     /// Exactly this many bytes.
@@ -208,7 +209,7 @@ pub enum Form {
 
 /// How the data of an encryption can be cut into requests that run separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cut {
+pub enum Chunking {
     /// The data can't be split.
     Whole,
     /// The data can't be split; encryption adds the tag, and this many bytes of IV in front.
@@ -217,7 +218,7 @@ pub enum Cut {
     Blocks(usize),
     /// Into whole blocks, each with the ciphertext block before it for its IV.
     Chained(usize),
-    /// As [`Cut::Chained`], and a padded last block: all before it goes by the mechanism that is
+    /// As [`Chunking::Chained`], and a padded last block: all before it goes by the mechanism that is
     /// named, which doesn't pad.
     Padded(usize, u64),
     /// At blocks of a key stream that an incremented counter block makes.
@@ -232,7 +233,7 @@ pub enum Cut {
 
 /// The sections of the manual's page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Family {
+pub enum MechanismFamily {
     /// Making keys.
     Generation,
     /// RSA.
@@ -261,7 +262,7 @@ pub enum Family {
     Des3,
 }
 
-impl Family {
+impl MechanismFamily {
     /// All, in the page's order, with their titles.
     pub const ALL: &[(Self, &str)] = &[
         (Self::Generation, "Making keys"),
@@ -280,178 +281,184 @@ impl Family {
     ];
 }
 
-/// One row of [`Kind::facts`].
+/// One row of [`MechanismKind::facts`].
 #[derive(Clone, Copy, Debug)]
-pub struct Facts {
+pub struct MechanismProperties {
     /// Its section in the manual.
-    pub family: Family,
+    pub family: MechanismFamily,
     /// Its keys.
-    pub keys: Keys,
+    pub keys: KeyConstraints,
     /// Its parameter.
-    pub parameter: Form,
+    pub parameter: ParameterForm,
     /// How its data can be cut.
-    pub cut: Cut,
+    pub cut: Chunking,
     /// Its note in the manual; may be empty.
     pub note: &'static str,
 }
 
-const fn facts(family: Family, keys: Keys, parameter: Form, cut: Cut, note: &'static str) -> Facts {
-    Facts { family, keys, parameter, cut, note }
+const fn facts(
+    family: MechanismFamily,
+    keys: KeyConstraints,
+    parameter: ParameterForm,
+    cut: Chunking,
+    note: &'static str,
+) -> MechanismProperties {
+    MechanismProperties { family, keys, parameter, cut, note }
 }
 
-impl Kind {
+impl MechanismKind {
     /// The facts that all mechanisms of this kind share.
     #[rustfmt::skip] // one row each
-    pub const fn facts(self) -> Facts {
-        use Cut::{Blocks, Chained, Counted, Feedback, KeyStream, Padded, Sealed, Shifted, Whole};
+    pub const fn facts(self) -> MechanismProperties {
+        use Chunking::{Blocks, Chained, Counted, Feedback, KeyStream, Padded, Sealed, Shifted, Whole};
         match self {
-            Self::GenerateAes => facts(Family::Generation, AES, Form::None, Whole,
+            Self::GenerateAes => facts(MechanismFamily::Generation, AES, ParameterForm::None, Whole,
                 "CKM_AES_KEY_GEN: CKA_VALUE_LEN is 16, 24 or 32."),
-            Self::GenerateGeneric => facts(Family::Generation, SECRET_BITS, Form::None, Whole,
+            Self::GenerateGeneric => facts(MechanismFamily::Generation, SECRET_BITS, ParameterForm::None, Whole,
                 "CKM_GENERIC_SECRET_KEY_GEN: CKA_VALUE_LEN is in bytes."),
-            Self::GenerateRsa => facts(Family::Generation, RSA, Form::None, Whole,
+            Self::GenerateRsa => facts(MechanismFamily::Generation, RSA, ParameterForm::None, Whole,
                 "CKM_RSA_PKCS_KEY_PAIR_GEN and CKM_RSA_X9_31_KEY_PAIR_GEN are the same generator: \
                  probable primes as FIPS 186-5 has them, not X9.31's auxiliary primes. CKA_PUBLIC_EXPONENT \
                  is odd, from 65,537 up to 4 bytes; without it, it is 65,537. Personality `token` makes keys with smaller \
                  ones from 3, for tests of others, but not in FIPS mode."),
-            Self::GenerateEc => facts(Family::Generation, EC, Form::None, Whole,
+            Self::GenerateEc => facts(MechanismFamily::Generation, EC, ParameterForm::None, Whole,
                 "CKM_EC_KEY_PAIR_GEN: CKA_EC_PARAMS is the DER object identifier of a named curve, or its name as a \
                  PrintableString; with that of Ed25519 it makes such a pair of the type CKK_EC, as CloudHSM does."),
-            Self::RsaPkcs => facts(Family::Rsa, RSA, Form::None, Whole,
+            Self::RsaPkcs => facts(MechanismFamily::Rsa, RSA, ParameterForm::None, Whole,
                 "CKM_RSA_PKCS signs its input as it is, usually a DER DigestInfo. For bad \
                  padding, decryption and unwrapping return unrelated bytes instead of an error (implicit \
                  rejection), so an attacker learns nothing. C_SignRecover and C_VerifyRecover want CKA_SIGN_RECOVER and CKA_VERIFY_RECOVER."),
-            Self::RsaRaw => facts(Family::Rsa, RSA, Form::None, Whole,
+            Self::RsaRaw => facts(MechanismFamily::Rsa, RSA, ParameterForm::None, Whole,
                 "CKM_RSA_X_509 is the bare function: data is filled up with zeros in front, and must be below the \
                  modulus. A user who can sign with it can also decrypt. Use CKA_ALLOWED_MECHANISMS to forbid it for a key."),
-            Self::RsaPss => facts(Family::Rsa, RSA, Form::Pss, Whole,
+            Self::RsaPss => facts(MechanismFamily::Rsa, RSA, ParameterForm::Pss, Whole,
                 "PSS: hashAlg is the mechanism's hash, mgf any of CKG_MGF1_SHA1 to SHA512, the salt up to \
                  what the modulus has room for. CKM_RSA_PKCS_PSS takes the digest."),
-            Self::RsaOaep => facts(Family::Rsa, RSA, Form::Oaep, Whole,
+            Self::RsaOaep => facts(MechanismFamily::Rsa, RSA, ParameterForm::Oaep, Whole,
                 "OAEP: any hash and mask function of SHA-1 to SHA-512, and a label."),
-            Self::Ecdsa => facts(Family::Ecdsa, EC, Form::None, Whole,
+            Self::Ecdsa => facts(MechanismFamily::Ecdsa, EC, ParameterForm::None, Whole,
                 "ECDSA signatures are r || s, each as long as the curve's field. CKM_ECDSA takes the digest, of \
                  which the leftmost bits count (FIPS 186-5, 6.4)."),
-            Self::GenerateEdwards => facts(Family::Generation, EDWARDS, Form::None, Whole,
+            Self::GenerateEdwards => facts(MechanismFamily::Generation, EDWARDS, ParameterForm::None, Whole,
                 "CKM_EC_EDWARDS_KEY_PAIR_GEN: CKA_EC_PARAMS names Ed25519, by object identifier or as `edwards25519`. \
                  Ed448 is left out: the backend lacks it."),
-            Self::GenerateMontgomery => facts(Family::Generation, MONTGOMERY, Form::None, Whole,
+            Self::GenerateMontgomery => facts(MechanismFamily::Generation, MONTGOMERY, ParameterForm::None, Whole,
                 "CKM_EC_MONTGOMERY_KEY_PAIR_GEN: CKA_EC_PARAMS names X25519, by object identifier or as \
                  `curve25519`. X448 is left out: the backend lacks it."),
-            Self::GenerateMlDsa => facts(Family::Generation, ML_DSA, Form::None, Whole,
+            Self::GenerateMlDsa => facts(MechanismFamily::Generation, ML_DSA, ParameterForm::None, Whole,
                 "CKM_ML_DSA_KEY_PAIR_GEN and CKM_ML_KEM_KEY_PAIR_GEN: put CKA_PARAMETER_SET in the public key's \
                  template. Sizes are of the public key, in bytes. A private key is kept as its seed (CKA_SEED)."),
-            Self::GenerateSlhDsa => facts(Family::Generation, SLH_DSA, Form::None, Whole,
+            Self::GenerateSlhDsa => facts(MechanismFamily::Generation, SLH_DSA, ParameterForm::None, Whole,
                 "CKM_SLH_DSA_KEY_PAIR_GEN: all twelve parameter sets of FIPS 205, by CKA_PARAMETER_SET in the public \
                  key's template. A private key has CKA_VALUE, as FIPS 205 has it. The HSM tests a new pair, so \
                  generation takes a little longer than a signature."),
-            Self::SlhDsa => facts(Family::PostQuantum, SLH_DSA, Form::SigningContext, Whole,
+            Self::SlhDsa => facts(MechanismFamily::PostQuantum, SLH_DSA, ParameterForm::SigningContext, Whole,
                 "CKM_SLH_DSA signs the message itself, of 1 MiB at most, in the context of CK_SIGN_ADDITIONAL_CONTEXT or \
                  none, hedged. A signature takes from 15 ms (SHA2-128f) to 4 s (SHAKE-192s) on the machine of \
                  performance.md: the sets of SHA2 are some five times as fast as SHAKE's, and `f` twenty times as `s`."),
-            Self::HashSlhDsa => facts(Family::PostQuantum, SLH_DSA, Form::SigningContext, Whole,
+            Self::HashSlhDsa => facts(MechanismFamily::PostQuantum, SLH_DSA, ParameterForm::SigningContext, Whole,
                 "CKM_HASH_SLH_DSA_SHA256 and others hash the message in the library; CKM_HASH_SLH_DSA takes the digest, \
                  of the hash in CK_HASH_SIGN_ADDITIONAL_CONTEXT. SHA-1 is refused; SHAKE is left out."),
-            Self::GenerateMlKem => facts(Family::Generation, ML_KEM, Form::None, Whole, ""),
-            Self::Eddsa => facts(Family::Eddsa, EDWARDS, Form::Eddsa, Whole,
+            Self::GenerateMlKem => facts(MechanismFamily::Generation, ML_KEM, ParameterForm::None, Whole, ""),
+            Self::Eddsa => facts(MechanismFamily::Eddsa, EDWARDS, ParameterForm::Eddsa, Whole,
                 "CKM_EDDSA (each signature is verified before it leaves): without a parameter or a context Ed25519, with a context in CK_EDDSA_PARAMS Ed25519ctx, and if phFlag is true \
                  Ed25519ph, whose message is hashed in the library. A context has at most 255 bytes."),
-            Self::MlDsa => facts(Family::PostQuantum, ML_DSA, Form::SigningContext, Whole,
+            Self::MlDsa => facts(MechanismFamily::PostQuantum, ML_DSA, ParameterForm::SigningContext, Whole,
                 "CKM_ML_DSA: a parameter may give a context of at most 255 bytes. Signatures are always hedged: \
                  CKH_DETERMINISTIC_REQUIRED is CKR_MECHANISM_PARAM_INVALID, because the backend has no other."),
-            Self::HashMlDsa => facts(Family::PostQuantum, ML_DSA, Form::SigningContext, Whole,
+            Self::HashMlDsa => facts(MechanismFamily::PostQuantum, ML_DSA, ParameterForm::SigningContext, Whole,
                 "HashML-DSA: the message is hashed in the library, so it may be of any size. CKM_HASH_ML_DSA takes \
                  the digest, and in its parameter the hash; SHA-1 is refused."),
-            Self::MlDsaMu => facts(Family::PostQuantum, ML_DSA, Form::None, Whole,
+            Self::MlDsaMu => facts(MechanismFamily::PostQuantum, ML_DSA, ParameterForm::None, Whole,
                 "CKM_CLOUDHSM_EXT_MU_ML_DSA: the data is the 64 bytes of mu."),
-            Self::MlKem => facts(Family::PostQuantum, ML_KEM, Form::None, Whole,
+            Self::MlKem => facts(MechanismFamily::PostQuantum, ML_KEM, ParameterForm::None, Whole,
                 "CKM_ML_KEM: the new key has 32 bytes, or the first of them if CKA_VALUE_LEN says 14 or more. A ciphertext of the right length that is not for the key \
                  gives another key and no error (implicit rejection)."),
-            Self::Ecdh => facts(Family::Agreement, EC, Form::Ecdh, Whole,
+            Self::Ecdh => facts(MechanismFamily::Agreement, EC, ParameterForm::Ecdh, Whole,
                 "CKM_ECDH1_DERIVE: pPublicData is the peer's point, bare or in its OCTET STRING; one off the curve \
                  is CKR_MECHANISM_PARAM_INVALID. The KDF is CKD_NULL (the last bytes of the secret, without shared \
                  data), CKD_SHA1_KDF to CKD_SHA512_KDF (ANSI X9.63) or CKD_SHA1_KDF_SP800 to \
                  CKD_SHA512_KDF_SP800 (SP 800-56C); the last ten want CKA_VALUE_LEN. A derived key has 14 \
                  bytes at least. X25519 keys serve as well. All curves have the cofactor 1, so CKM_ECDH1_COFACTOR_DERIVE is the same."),
-            Self::RsaAesKeyWrap => facts(Family::Rsa, RSA, Form::RsaAes, Whole,
+            Self::RsaAesKeyWrap => facts(MechanismFamily::Rsa, RSA, ParameterForm::RsaAes, Whole,
                 "CKM_RSA_AES_KEY_WRAP: OAEP of an AES key that is made for it (128, 192 or 256 bits), then RFC 5649 \
                  under that key: private keys and secrets of any length."),
-            Self::CounterKdf => facts(Family::Derivation, SECRET, Form::CounterKdf, Whole,
+            Self::CounterKdf => facts(MechanismFamily::Derivation, SECRET, ParameterForm::CounterKdf, Whole,
                 "CKM_SP800_108_COUNTER_KDF and CloudHSM's number for it: HMAC of a generic secret or an AES \
                  key, or CKM_AES_CMAC of an AES key; byte arrays, one counter of 8 to 32 bits and at most one \
                  length of 8 to 64, in any order. Additional derived keys are refused. A derived key has 14 bytes at least."),
-            Self::Hkdf => facts(Family::Derivation, SECRET, Form::Hkdf, Whole,
+            Self::Hkdf => facts(MechanismFamily::Derivation, SECRET, ParameterForm::Hkdf, Whole,
                 "CKM_HKDF_DERIVE: extract, expand or both, with any hash here; the salt null or bytes, not a key. \
                  CKM_HKDF_DATA gives the same as a CKO_DATA object, of any length, which you can read. Its base key must \
                  have CKA_WRAP_WITH_TRUSTED false, and in personality `cloudhsm` CKA_EXTRACTABLE true."),
-            Self::AesEcbData => facts(Family::Derivation, AES, Form::EncryptData { iv: false }, Whole,
+            Self::AesEcbData => facts(MechanismFamily::Derivation, AES, ParameterForm::EncryptData { iv: false }, Whole,
                 "CKM_AES_ECB_ENCRYPT_DATA and CKM_AES_CBC_ENCRYPT_DATA: the new key is the caller's data, whole blocks \
                  of 16 bytes, encrypted by the base key; of a shorter one, the first bytes. FIPS mode has neither."),
-            Self::AesCbcData => facts(Family::Derivation, AES, Form::EncryptData { iv: true }, Whole, ""),
-            Self::HashDerive => facts(Family::Derivation, SECRET, Form::None, Whole,
+            Self::AesCbcData => facts(MechanismFamily::Derivation, AES, ParameterForm::EncryptData { iv: true }, Whole, ""),
+            Self::HashDerive => facts(MechanismFamily::Derivation, SECRET, ParameterForm::None, Whole,
                 "CKM_…_KEY_DERIVATION: the hash of an AES key's or generic secret's value, of which the first \
                  bytes are the key if CKA_VALUE_LEN says so."),
-            Self::Shake128Derive | Self::Shake256Derive => facts(Family::Derivation, SECRET, Form::None, Whole, ""),
-            Self::Pbkdf2 => facts(Family::Generation, NO_KEY, Form::Pbkdf2, Whole,
+            Self::Shake128Derive | Self::Shake256Derive => facts(MechanismFamily::Derivation, SECRET, ParameterForm::None, Whole, ""),
+            Self::Pbkdf2 => facts(MechanismFamily::Generation, NO_KEY, ParameterForm::Pbkdf2, Whole,
                 "CKM_PKCS5_PBKD2: C_GenerateKey makes a key from a password. CKA_KEY_TYPE defaults to \
                  CKK_GENERIC_SECRET. 1 to 2,000,000 iterations; FIPS mode wants 1,000 and a salt of 16 bytes (SP 800-132)."),
-            Self::GenerateFixed => facts(Family::Generation, NO_KEY, Form::None, Whole,
+            Self::GenerateFixed => facts(MechanismFamily::Generation, NO_KEY, ParameterForm::None, Whole,
                 "Key types of one length (triple-DES of three keys and of two, ChaCha20, AES-XTS): CKA_VALUE_LEN may be left out."),
-            Self::Hmac => facts(Family::Macs, SECRET, Form::None, Whole,
+            Self::Hmac => facts(MechanismFamily::Macs, SECRET, ParameterForm::None, Whole,
                 "HMAC takes generic secrets, and keys of its own type (CKK_SHA256_HMAC for CKM_SHA256_HMAC). \
                  CKM_…_KEY_GEN makes those."),
-            Self::HmacGeneral => facts(Family::Macs, SECRET, Form::MacLength, Whole,
+            Self::HmacGeneral => facts(MechanismFamily::Macs, SECRET, ParameterForm::MacLength, Whole,
                 "CKM_…_GENERAL: a MAC of 4 bytes at least; a shorter one is guessed too soon (SP 800-224)."),
-            Self::Cmac => facts(Family::Macs, AES, Form::None, Whole, ""),
-            Self::CmacGeneral => facts(Family::Macs, AES, Form::MacLength, Whole, ""),
-            Self::Gmac => facts(Family::Macs, AES, Form::Gcm, Whole,
+            Self::Cmac => facts(MechanismFamily::Macs, AES, ParameterForm::None, Whole, ""),
+            Self::CmacGeneral => facts(MechanismFamily::Macs, AES, ParameterForm::MacLength, Whole, ""),
+            Self::Gmac => facts(MechanismFamily::Macs, AES, ParameterForm::Gcm, Whole,
                 "CKM_AES_GMAC: CK_GCM_PARAMS with the caller's IV, no pAAD, and a tag of 96 to 128 bits. An IV \
                  must never come twice under one key."),
-            Self::Digest => facts(Family::Digests, NO_KEY, Form::None, Whole,
+            Self::Digest => facts(MechanismFamily::Digests, NO_KEY, ParameterForm::None, Whole,
                 "Digests are made in the library and need no login."),
-            Self::AesGcm => facts(Family::Aes, AES, Form::Gcm, Sealed(0),
+            Self::AesGcm => facts(MechanismFamily::Aes, AES, ParameterForm::Gcm, Sealed(0),
                 "CKM_AES_GCM in personality `cloudhsm`: the HSM makes the IV. Give 12 zero bytes, into \
                  which it is written. In personality `token` the caller's IV counts, of 1 to 1,024 bytes. \
                  ulTagBits is 96, 104, 112, 120 or 128. Ciphertext and tag are one piece; decryption \
                  gives nothing before the tag is checked."),
-            Self::AesGcmWithIv => facts(Family::Aes, AES, Form::Gcm, Sealed(12),
+            Self::AesGcmWithIv => facts(MechanismFamily::Aes, AES, ParameterForm::Gcm, Sealed(12),
                 "CKM_CLOUDHSM_AES_GCM puts the HSM's IV, 12 bytes, in front of the ciphertext, and expects \
                  it there."),
-            Self::AesCbc => facts(Family::Aes, AES, Form::Iv(16), Chained(16),
+            Self::AesCbc => facts(MechanismFamily::Aes, AES, ParameterForm::Iv(16), Chained(16),
                 "CKM_AES_CBC and CKM_AES_ECB take whole blocks of 16 bytes. CKM_AES_CBC unwraps secret keys that \
                  others have wrapped, and wraps none. The key that unwraps by it has CKA_DECRYPT too."),
-            Self::AesCbcPad => facts(Family::Aes, AES, Form::Iv(16), Padded(16, ck::CKM_AES_CBC),
+            Self::AesCbcPad => facts(MechanismFamily::Aes, AES, ParameterForm::Iv(16), Padded(16, ck::CKM_AES_CBC),
                 "CKM_AES_CBC_PAD pads as PKCS#7. The key that unwraps by it has CKA_DECRYPT too."),
-            Self::AesEcb => facts(Family::Aes, AES, Form::None, Blocks(16), ""),
-            Self::AesCtr => facts(Family::Aes, AES, Form::Counter, Counted(16),
+            Self::AesEcb => facts(MechanismFamily::Aes, AES, ParameterForm::None, Blocks(16), ""),
+            Self::AesCtr => facts(MechanismFamily::Aes, AES, ParameterForm::Counter, Counted(16),
                 "CKM_AES_CTR: ulCounterBits from 1 to 128; a counter never wraps within an operation."),
-            Self::AesCfb8 => facts(Family::Aes, AES, Form::Iv(16), Shifted(16), ""),
-            Self::AesCfb128 => facts(Family::Aes, AES, Form::Iv(16), Feedback(16), ""),
-            Self::AesOfb => facts(Family::Aes, AES, Form::Iv(16), KeyStream(16), ""),
-            Self::AesXts => facts(Family::Aes, AES_XTS, Form::Iv(16), Whole,
+            Self::AesCfb8 => facts(MechanismFamily::Aes, AES, ParameterForm::Iv(16), Shifted(16), ""),
+            Self::AesCfb128 => facts(MechanismFamily::Aes, AES, ParameterForm::Iv(16), Feedback(16), ""),
+            Self::AesOfb => facts(MechanismFamily::Aes, AES, ParameterForm::Iv(16), KeyStream(16), ""),
+            Self::AesXts => facts(MechanismFamily::Aes, AES_XTS, ParameterForm::Iv(16), Whole,
                 "CKM_AES_XTS: CKK_AES_XTS keys of 64 bytes (two AES-256 keys), the parameter the tweak; one \
                  operation is one data unit, of 16 bytes at least. The backend has no XTS with \
                  AES-128."),
-            Self::AesCcm => facts(Family::Aes, AES, Form::Ccm, Sealed(0),
+            Self::AesCcm => facts(MechanismFamily::Aes, AES, ParameterForm::Ccm, Sealed(0),
                 "CKM_AES_CCM: a nonce of 7 to 13 bytes that never comes twice under one key, a MAC of 8 to 16 \
                  bytes (decryption: 4 to 16), and ulDataLen as long as the plaintext. To wrap a key, ulDataLen is not looked \
                  at: its length is the HSM's to know."),
-            Self::ChaCha20 => facts(Family::ChaCha20, CHACHA20, Form::ChaCha20, Counted(64),
+            Self::ChaCha20 => facts(MechanismFamily::ChaCha20, CHACHA20, ParameterForm::ChaCha20, Counted(64),
                 "CKM_CHACHA20: the nonce has 96 bits and the counter 32 (RFC 8439); other widths are refused."),
-            Self::ChaCha20Poly1305 => facts(Family::ChaCha20, CHACHA20, Form::ChaCha20Poly1305, Sealed(0),
+            Self::ChaCha20Poly1305 => facts(MechanismFamily::ChaCha20, CHACHA20, ParameterForm::ChaCha20Poly1305, Sealed(0),
                 "CKM_CHACHA20_POLY1305: a nonce of 12 bytes that never comes twice under one key; the tag has \
                  16 bytes and follows the ciphertext."),
-            Self::Des3Ecb => facts(Family::Des3, DES3, Form::None, Blocks(8),
+            Self::Des3Ecb => facts(MechanismFamily::Des3, DES3, ParameterForm::None, Blocks(8),
                 "Triple-DES is for legacy data: FIPS mode decrypts with it and does nothing else. The \
                  three keys must differ from one to the next. Existing two-key keys (CKK_DES2) work too."),
-            Self::Des3Cbc => facts(Family::Des3, DES3, Form::Iv(8), Chained(8), ""),
-            Self::Des3CbcPad => facts(Family::Des3, DES3, Form::Iv(8), Padded(8, ck::CKM_DES3_CBC), ""),
-            Self::AesKeyWrap => facts(Family::AesKeyWrap, AES, Form::KeyWrapIv, Whole,
+            Self::Des3Cbc => facts(MechanismFamily::Des3, DES3, ParameterForm::Iv(8), Chained(8), ""),
+            Self::Des3CbcPad => facts(MechanismFamily::Des3, DES3, ParameterForm::Iv(8), Padded(8, ck::CKM_DES3_CBC), ""),
+            Self::AesKeyWrap => facts(MechanismFamily::AesKeyWrap, AES, ParameterForm::KeyWrapIv, Whole,
                 "CKM_AES_KEY_WRAP (RFC 3394): the wrapped key must have whole blocks of 8 bytes. Key wrap works on keys only: a key \
                  that could also C_Decrypt would reveal the keys that it wrapped."),
-            Self::AesKeyWrapPad => facts(Family::AesKeyWrap, AES, Form::None, Whole,
+            Self::AesKeyWrapPad => facts(MechanismFamily::AesKeyWrap, AES, ParameterForm::None, Whole,
                 "CKM_AES_KEY_WRAP_KWP (RFC 5649). CKM_AES_KEY_WRAP_PAD, whose padding PKCS#11 2.40 leaves open, is the same."),
-            Self::AesKeyWrapPkcs5 => facts(Family::AesKeyWrap, AES, Form::KeyWrapIv, Whole,
+            Self::AesKeyWrapPkcs5 => facts(MechanismFamily::AesKeyWrap, AES, ParameterForm::KeyWrapIv, Whole,
                 "CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD: RFC 3394 after PKCS#5 padding to 8 bytes."),
         }
     }

@@ -14,8 +14,10 @@ use cryptoki_sys as ck;
 
 use crate::{Hash, module};
 
-pub use chain::Chain;
-pub use kind::{Cut, Facts, Family, Form, Keys, Kind};
+pub use chain::ChainingState;
+pub use kind::{
+    Chunking, KeyConstraints, MechanismFamily, MechanismKind, MechanismProperties, ParameterForm,
+};
 
 // AWS CloudHSM's own numbers, as its public header `cloudhsm_pkcs11_vendor_defs.h` names them.
 // The wire crate's `vendor` module has the same ones for everybody else: this crate depends on
@@ -67,7 +69,7 @@ pub struct Mechanism {
     /// The hash that the mechanism's name fixes.
     pub hash: Option<Hash>,
     /// Its implementation.
-    pub kind: Kind,
+    pub kind: MechanismKind,
 }
 
 impl Mechanism {
@@ -82,14 +84,16 @@ impl Mechanism {
         self.key_type == Some(key_type)
             || match self.kind {
                 // CloudHSM's Ed25519 keys are of this type.
-                Kind::Eddsa => key_type == ck::CKK_EC,
-                Kind::Ecdh => key_type == ck::CKK_EC_MONTGOMERY,
-                Kind::CounterKdf
-                | Kind::HashDerive
-                | Kind::Shake128Derive
-                | Kind::Shake256Derive => key_type == ck::CKK_AES,
-                Kind::Hkdf => key_type == ck::CKK_HKDF,
-                Kind::Des3Ecb | Kind::Des3Cbc | Kind::Des3CbcPad => key_type == ck::CKK_DES2,
+                MechanismKind::Eddsa => key_type == ck::CKK_EC,
+                MechanismKind::Ecdh => key_type == ck::CKK_EC_MONTGOMERY,
+                MechanismKind::CounterKdf
+                | MechanismKind::HashDerive
+                | MechanismKind::Shake128Derive
+                | MechanismKind::Shake256Derive => key_type == ck::CKK_AES,
+                MechanismKind::Hkdf => key_type == ck::CKK_HKDF,
+                MechanismKind::Des3Ecb | MechanismKind::Des3Cbc | MechanismKind::Des3CbcPad => {
+                    key_type == ck::CKK_DES2
+                }
                 kind => {
                     kind.is_mac() && self.hash.is_some_and(|hash| hash.hmac_key_type() == key_type)
                 }
@@ -97,9 +101,11 @@ impl Mechanism {
     }
 
     /// The form of its parameter. CKM_HASH_ML_DSA's and CKM_HASH_SLH_DSA's name the hash that others of its kind fix.
-    pub fn parameter(&self) -> Form {
+    pub fn parameter(&self) -> ParameterForm {
         match self.kind {
-            Kind::HashMlDsa | Kind::HashSlhDsa if self.hash.is_none() => Form::HashSigningContext,
+            MechanismKind::HashMlDsa | MechanismKind::HashSlhDsa if self.hash.is_none() => {
+                ParameterForm::HashSigningContext
+            }
             kind => kind.facts().parameter,
         }
     }
@@ -142,15 +148,15 @@ pub fn find(number: u64) -> Option<&'static Mechanism> {
 }
 
 /// The mechanism of a kind that hashes with `hash` and offers `flags`, if there is one.
-pub fn hashing(kind: Kind, hash: Hash, flags: u64) -> Option<&'static Mechanism> {
+pub fn hashing(kind: MechanismKind, hash: Hash, flags: u64) -> Option<&'static Mechanism> {
     MECHANISMS.iter().find(|row| row.kind == kind && row.hash == Some(hash) && row.offers(flags))
 }
 
-static BY_NUMBER: LazyLock<ByNumber<&'static Mechanism>> =
+static BY_NUMBER: LazyLock<MechanismIndex<&'static Mechanism>> =
     LazyLock::new(|| MECHANISMS.iter().map(|row| (row.number, row)).collect());
 
 /// A map by mechanism number, for the path of every request. Its keys are ours, so the hash needs no secret.
-pub type ByNumber<V> = HashMap<u64, V, BuildHasherDefault<NumberHasher>>;
+pub type MechanismIndex<V> = HashMap<u64, V, BuildHasherDefault<NumberHasher>>;
 
 /// One multiplication for each number.
 #[derive(Default)]
@@ -199,8 +205,8 @@ const DERIVE: u64 = ck::CKF_DERIVE;
 const ENCAPSULATE: u64 = ck::CKF_ENCAPSULATE | ck::CKF_DECAPSULATE;
 const EC: u64 = ck::CKF_EC_F_P | ck::CKF_EC_NAMEDCURVE | ck::CKF_EC_UNCOMPRESS;
 
-const fn line(number: u64, name: &'static str, kind: Kind, flags: u64) -> Mechanism {
-    let Keys { key_type, min, max } = kind.facts().keys;
+const fn line(number: u64, name: &'static str, kind: MechanismKind, flags: u64) -> Mechanism {
+    let KeyConstraints { key_type, min, max } = kind.facts().keys;
     Mechanism {
         number,
         name,
@@ -215,7 +221,13 @@ const fn line(number: u64, name: &'static str, kind: Kind, flags: u64) -> Mechan
     }
 }
 
-const fn hashed(number: u64, name: &'static str, kind: Kind, flags: u64, hash: Hash) -> Mechanism {
+const fn hashed(
+    number: u64,
+    name: &'static str,
+    kind: MechanismKind,
+    flags: u64,
+    hash: Hash,
+) -> Mechanism {
     Mechanism { hash: Some(hash), ..line(number, name, kind, flags) }
 }
 
@@ -237,202 +249,202 @@ static BUILT: ([Mechanism; TABLE.len()], usize) = {
 
 #[rustfmt::skip] // one line each
 const TABLE: &[Mechanism] = &[
-    line(ck::CKM_AES_KEY_GEN, "CKM_AES_KEY_GEN", Kind::GenerateAes, GENERATE),
-    line(ck::CKM_GENERIC_SECRET_KEY_GEN, "CKM_GENERIC_SECRET_KEY_GEN", Kind::GenerateGeneric, GENERATE),
-    line(ck::CKM_SHA_1_KEY_GEN, "CKM_SHA_1_KEY_GEN", Kind::GenerateGeneric, GENERATE).of(ck::CKK_SHA_1_HMAC, 8, SECRET_BITS_MAX),
-    line(ck::CKM_SHA224_KEY_GEN, "CKM_SHA224_KEY_GEN", Kind::GenerateGeneric, GENERATE).of(ck::CKK_SHA224_HMAC, 8, SECRET_BITS_MAX),
-    line(ck::CKM_SHA256_KEY_GEN, "CKM_SHA256_KEY_GEN", Kind::GenerateGeneric, GENERATE).of(ck::CKK_SHA256_HMAC, 8, SECRET_BITS_MAX),
-    line(ck::CKM_SHA384_KEY_GEN, "CKM_SHA384_KEY_GEN", Kind::GenerateGeneric, GENERATE).of(ck::CKK_SHA384_HMAC, 8, SECRET_BITS_MAX),
-    line(ck::CKM_SHA512_KEY_GEN, "CKM_SHA512_KEY_GEN", Kind::GenerateGeneric, GENERATE).of(ck::CKK_SHA512_HMAC, 8, SECRET_BITS_MAX),
-    line(ck::CKM_SHA512_224_KEY_GEN, "CKM_SHA512_224_KEY_GEN", Kind::GenerateGeneric, GENERATE).of(ck::CKK_SHA512_224_HMAC, 8, SECRET_BITS_MAX),
-    line(ck::CKM_SHA512_256_KEY_GEN, "CKM_SHA512_256_KEY_GEN", Kind::GenerateGeneric, GENERATE).of(ck::CKK_SHA512_256_HMAC, 8, SECRET_BITS_MAX),
-    line(ck::CKM_SHA3_224_KEY_GEN, "CKM_SHA3_224_KEY_GEN", Kind::GenerateGeneric, GENERATE).of(ck::CKK_SHA3_224_HMAC, 8, SECRET_BITS_MAX),
-    line(ck::CKM_SHA3_256_KEY_GEN, "CKM_SHA3_256_KEY_GEN", Kind::GenerateGeneric, GENERATE).of(ck::CKK_SHA3_256_HMAC, 8, SECRET_BITS_MAX),
-    line(ck::CKM_SHA3_384_KEY_GEN, "CKM_SHA3_384_KEY_GEN", Kind::GenerateGeneric, GENERATE).of(ck::CKK_SHA3_384_HMAC, 8, SECRET_BITS_MAX),
-    line(ck::CKM_SHA3_512_KEY_GEN, "CKM_SHA3_512_KEY_GEN", Kind::GenerateGeneric, GENERATE).of(ck::CKK_SHA3_512_HMAC, 8, SECRET_BITS_MAX),
-    line(ck::CKM_HKDF_KEY_GEN, "CKM_HKDF_KEY_GEN", Kind::GenerateGeneric, GENERATE).of(ck::CKK_HKDF, 8, SECRET_BITS_MAX),
-    line(ck::CKM_PKCS5_PBKD2, "CKM_PKCS5_PBKD2", Kind::Pbkdf2, GENERATE),
-    line(ck::CKM_DES3_KEY_GEN, "CKM_DES3_KEY_GEN", Kind::GenerateFixed, GENERATE).of(ck::CKK_DES3, 24, 24).not_fips(GENERATE),
-    line(ck::CKM_DES2_KEY_GEN, "CKM_DES2_KEY_GEN", Kind::GenerateFixed, GENERATE).of(ck::CKK_DES2, 16, 16).weak(),
-    line(ck::CKM_CHACHA20_KEY_GEN, "CKM_CHACHA20_KEY_GEN", Kind::GenerateFixed, GENERATE).of(ck::CKK_CHACHA20, 256, 256).not_fips(GENERATE),
-    line(ck::CKM_AES_XTS_KEY_GEN, "CKM_AES_XTS_KEY_GEN", Kind::GenerateFixed, GENERATE).of(ck::CKK_AES_XTS, 64, 64),
-    line(ck::CKM_RSA_PKCS_KEY_PAIR_GEN, "CKM_RSA_PKCS_KEY_PAIR_GEN", Kind::GenerateRsa, GENERATE_PAIR),
+    line(ck::CKM_AES_KEY_GEN, "CKM_AES_KEY_GEN", MechanismKind::GenerateAes, GENERATE),
+    line(ck::CKM_GENERIC_SECRET_KEY_GEN, "CKM_GENERIC_SECRET_KEY_GEN", MechanismKind::GenerateGeneric, GENERATE),
+    line(ck::CKM_SHA_1_KEY_GEN, "CKM_SHA_1_KEY_GEN", MechanismKind::GenerateGeneric, GENERATE).of(ck::CKK_SHA_1_HMAC, 8, SECRET_BITS_MAX),
+    line(ck::CKM_SHA224_KEY_GEN, "CKM_SHA224_KEY_GEN", MechanismKind::GenerateGeneric, GENERATE).of(ck::CKK_SHA224_HMAC, 8, SECRET_BITS_MAX),
+    line(ck::CKM_SHA256_KEY_GEN, "CKM_SHA256_KEY_GEN", MechanismKind::GenerateGeneric, GENERATE).of(ck::CKK_SHA256_HMAC, 8, SECRET_BITS_MAX),
+    line(ck::CKM_SHA384_KEY_GEN, "CKM_SHA384_KEY_GEN", MechanismKind::GenerateGeneric, GENERATE).of(ck::CKK_SHA384_HMAC, 8, SECRET_BITS_MAX),
+    line(ck::CKM_SHA512_KEY_GEN, "CKM_SHA512_KEY_GEN", MechanismKind::GenerateGeneric, GENERATE).of(ck::CKK_SHA512_HMAC, 8, SECRET_BITS_MAX),
+    line(ck::CKM_SHA512_224_KEY_GEN, "CKM_SHA512_224_KEY_GEN", MechanismKind::GenerateGeneric, GENERATE).of(ck::CKK_SHA512_224_HMAC, 8, SECRET_BITS_MAX),
+    line(ck::CKM_SHA512_256_KEY_GEN, "CKM_SHA512_256_KEY_GEN", MechanismKind::GenerateGeneric, GENERATE).of(ck::CKK_SHA512_256_HMAC, 8, SECRET_BITS_MAX),
+    line(ck::CKM_SHA3_224_KEY_GEN, "CKM_SHA3_224_KEY_GEN", MechanismKind::GenerateGeneric, GENERATE).of(ck::CKK_SHA3_224_HMAC, 8, SECRET_BITS_MAX),
+    line(ck::CKM_SHA3_256_KEY_GEN, "CKM_SHA3_256_KEY_GEN", MechanismKind::GenerateGeneric, GENERATE).of(ck::CKK_SHA3_256_HMAC, 8, SECRET_BITS_MAX),
+    line(ck::CKM_SHA3_384_KEY_GEN, "CKM_SHA3_384_KEY_GEN", MechanismKind::GenerateGeneric, GENERATE).of(ck::CKK_SHA3_384_HMAC, 8, SECRET_BITS_MAX),
+    line(ck::CKM_SHA3_512_KEY_GEN, "CKM_SHA3_512_KEY_GEN", MechanismKind::GenerateGeneric, GENERATE).of(ck::CKK_SHA3_512_HMAC, 8, SECRET_BITS_MAX),
+    line(ck::CKM_HKDF_KEY_GEN, "CKM_HKDF_KEY_GEN", MechanismKind::GenerateGeneric, GENERATE).of(ck::CKK_HKDF, 8, SECRET_BITS_MAX),
+    line(ck::CKM_PKCS5_PBKD2, "CKM_PKCS5_PBKD2", MechanismKind::Pbkdf2, GENERATE),
+    line(ck::CKM_DES3_KEY_GEN, "CKM_DES3_KEY_GEN", MechanismKind::GenerateFixed, GENERATE).of(ck::CKK_DES3, 24, 24).not_fips(GENERATE),
+    line(ck::CKM_DES2_KEY_GEN, "CKM_DES2_KEY_GEN", MechanismKind::GenerateFixed, GENERATE).of(ck::CKK_DES2, 16, 16).weak(),
+    line(ck::CKM_CHACHA20_KEY_GEN, "CKM_CHACHA20_KEY_GEN", MechanismKind::GenerateFixed, GENERATE).of(ck::CKK_CHACHA20, 256, 256).not_fips(GENERATE),
+    line(ck::CKM_AES_XTS_KEY_GEN, "CKM_AES_XTS_KEY_GEN", MechanismKind::GenerateFixed, GENERATE).of(ck::CKK_AES_XTS, 64, 64),
+    line(ck::CKM_RSA_PKCS_KEY_PAIR_GEN, "CKM_RSA_PKCS_KEY_PAIR_GEN", MechanismKind::GenerateRsa, GENERATE_PAIR),
     // The same generator (FIPS 186-5, probable primes): see `generate_rsa`.
-    line(ck::CKM_RSA_X9_31_KEY_PAIR_GEN, "CKM_RSA_X9_31_KEY_PAIR_GEN", Kind::GenerateRsa, GENERATE_PAIR),
-    line(ck::CKM_EC_KEY_PAIR_GEN, "CKM_EC_KEY_PAIR_GEN", Kind::GenerateEc, GENERATE_PAIR | EC),
+    line(ck::CKM_RSA_X9_31_KEY_PAIR_GEN, "CKM_RSA_X9_31_KEY_PAIR_GEN", MechanismKind::GenerateRsa, GENERATE_PAIR),
+    line(ck::CKM_EC_KEY_PAIR_GEN, "CKM_EC_KEY_PAIR_GEN", MechanismKind::GenerateEc, GENERATE_PAIR | EC),
 
     // FIPS mode: "RSA PKCS#1 v1.5 wrap, unwrap, encrypt, decrypt refused (signatures stay)".
-    line(ck::CKM_RSA_PKCS, "CKM_RSA_PKCS", Kind::RsaPkcs, SIGN | RECOVER | ENCRYPT | WRAP).not_fips(ENCRYPT | WRAP),
-    hashed(ck::CKM_SHA1_RSA_PKCS, "CKM_SHA1_RSA_PKCS", Kind::RsaPkcs, SIGN, Hash::Sha1),
-    hashed(ck::CKM_SHA224_RSA_PKCS, "CKM_SHA224_RSA_PKCS", Kind::RsaPkcs, SIGN, Hash::Sha224),
-    hashed(ck::CKM_SHA256_RSA_PKCS, "CKM_SHA256_RSA_PKCS", Kind::RsaPkcs, SIGN, Hash::Sha256),
-    hashed(ck::CKM_SHA384_RSA_PKCS, "CKM_SHA384_RSA_PKCS", Kind::RsaPkcs, SIGN, Hash::Sha384),
-    hashed(ck::CKM_SHA512_RSA_PKCS, "CKM_SHA512_RSA_PKCS", Kind::RsaPkcs, SIGN, Hash::Sha512),
-    hashed(ck::CKM_SHA3_224_RSA_PKCS, "CKM_SHA3_224_RSA_PKCS", Kind::RsaPkcs, SIGN, Hash::Sha3_224),
-    hashed(ck::CKM_SHA3_256_RSA_PKCS, "CKM_SHA3_256_RSA_PKCS", Kind::RsaPkcs, SIGN, Hash::Sha3_256),
-    hashed(ck::CKM_SHA3_384_RSA_PKCS, "CKM_SHA3_384_RSA_PKCS", Kind::RsaPkcs, SIGN, Hash::Sha3_384),
-    hashed(ck::CKM_SHA3_512_RSA_PKCS, "CKM_SHA3_512_RSA_PKCS", Kind::RsaPkcs, SIGN, Hash::Sha3_512),
+    line(ck::CKM_RSA_PKCS, "CKM_RSA_PKCS", MechanismKind::RsaPkcs, SIGN | RECOVER | ENCRYPT | WRAP).not_fips(ENCRYPT | WRAP),
+    hashed(ck::CKM_SHA1_RSA_PKCS, "CKM_SHA1_RSA_PKCS", MechanismKind::RsaPkcs, SIGN, Hash::Sha1),
+    hashed(ck::CKM_SHA224_RSA_PKCS, "CKM_SHA224_RSA_PKCS", MechanismKind::RsaPkcs, SIGN, Hash::Sha224),
+    hashed(ck::CKM_SHA256_RSA_PKCS, "CKM_SHA256_RSA_PKCS", MechanismKind::RsaPkcs, SIGN, Hash::Sha256),
+    hashed(ck::CKM_SHA384_RSA_PKCS, "CKM_SHA384_RSA_PKCS", MechanismKind::RsaPkcs, SIGN, Hash::Sha384),
+    hashed(ck::CKM_SHA512_RSA_PKCS, "CKM_SHA512_RSA_PKCS", MechanismKind::RsaPkcs, SIGN, Hash::Sha512),
+    hashed(ck::CKM_SHA3_224_RSA_PKCS, "CKM_SHA3_224_RSA_PKCS", MechanismKind::RsaPkcs, SIGN, Hash::Sha3_224),
+    hashed(ck::CKM_SHA3_256_RSA_PKCS, "CKM_SHA3_256_RSA_PKCS", MechanismKind::RsaPkcs, SIGN, Hash::Sha3_256),
+    hashed(ck::CKM_SHA3_384_RSA_PKCS, "CKM_SHA3_384_RSA_PKCS", MechanismKind::RsaPkcs, SIGN, Hash::Sha3_384),
+    hashed(ck::CKM_SHA3_512_RSA_PKCS, "CKM_SHA3_512_RSA_PKCS", MechanismKind::RsaPkcs, SIGN, Hash::Sha3_512),
 
     // Without padding it decrypts what FIPS mode does not let CKM_RSA_PKCS decrypt.
-    line(ck::CKM_RSA_X_509, "CKM_RSA_X_509", Kind::RsaRaw, SIGN | RECOVER | ENCRYPT).not_fips(ENCRYPT),
+    line(ck::CKM_RSA_X_509, "CKM_RSA_X_509", MechanismKind::RsaRaw, SIGN | RECOVER | ENCRYPT).not_fips(ENCRYPT),
 
-    line(ck::CKM_RSA_PKCS_PSS, "CKM_RSA_PKCS_PSS", Kind::RsaPss, SIGN),
-    hashed(ck::CKM_SHA1_RSA_PKCS_PSS, "CKM_SHA1_RSA_PKCS_PSS", Kind::RsaPss, SIGN, Hash::Sha1),
-    hashed(ck::CKM_SHA224_RSA_PKCS_PSS, "CKM_SHA224_RSA_PKCS_PSS", Kind::RsaPss, SIGN, Hash::Sha224),
-    hashed(ck::CKM_SHA256_RSA_PKCS_PSS, "CKM_SHA256_RSA_PKCS_PSS", Kind::RsaPss, SIGN, Hash::Sha256),
-    hashed(ck::CKM_SHA384_RSA_PKCS_PSS, "CKM_SHA384_RSA_PKCS_PSS", Kind::RsaPss, SIGN, Hash::Sha384),
-    hashed(ck::CKM_SHA512_RSA_PKCS_PSS, "CKM_SHA512_RSA_PKCS_PSS", Kind::RsaPss, SIGN, Hash::Sha512),
-    hashed(ck::CKM_SHA3_224_RSA_PKCS_PSS, "CKM_SHA3_224_RSA_PKCS_PSS", Kind::RsaPss, SIGN, Hash::Sha3_224),
-    hashed(ck::CKM_SHA3_256_RSA_PKCS_PSS, "CKM_SHA3_256_RSA_PKCS_PSS", Kind::RsaPss, SIGN, Hash::Sha3_256),
-    hashed(ck::CKM_SHA3_384_RSA_PKCS_PSS, "CKM_SHA3_384_RSA_PKCS_PSS", Kind::RsaPss, SIGN, Hash::Sha3_384),
-    hashed(ck::CKM_SHA3_512_RSA_PKCS_PSS, "CKM_SHA3_512_RSA_PKCS_PSS", Kind::RsaPss, SIGN, Hash::Sha3_512),
+    line(ck::CKM_RSA_PKCS_PSS, "CKM_RSA_PKCS_PSS", MechanismKind::RsaPss, SIGN),
+    hashed(ck::CKM_SHA1_RSA_PKCS_PSS, "CKM_SHA1_RSA_PKCS_PSS", MechanismKind::RsaPss, SIGN, Hash::Sha1),
+    hashed(ck::CKM_SHA224_RSA_PKCS_PSS, "CKM_SHA224_RSA_PKCS_PSS", MechanismKind::RsaPss, SIGN, Hash::Sha224),
+    hashed(ck::CKM_SHA256_RSA_PKCS_PSS, "CKM_SHA256_RSA_PKCS_PSS", MechanismKind::RsaPss, SIGN, Hash::Sha256),
+    hashed(ck::CKM_SHA384_RSA_PKCS_PSS, "CKM_SHA384_RSA_PKCS_PSS", MechanismKind::RsaPss, SIGN, Hash::Sha384),
+    hashed(ck::CKM_SHA512_RSA_PKCS_PSS, "CKM_SHA512_RSA_PKCS_PSS", MechanismKind::RsaPss, SIGN, Hash::Sha512),
+    hashed(ck::CKM_SHA3_224_RSA_PKCS_PSS, "CKM_SHA3_224_RSA_PKCS_PSS", MechanismKind::RsaPss, SIGN, Hash::Sha3_224),
+    hashed(ck::CKM_SHA3_256_RSA_PKCS_PSS, "CKM_SHA3_256_RSA_PKCS_PSS", MechanismKind::RsaPss, SIGN, Hash::Sha3_256),
+    hashed(ck::CKM_SHA3_384_RSA_PKCS_PSS, "CKM_SHA3_384_RSA_PKCS_PSS", MechanismKind::RsaPss, SIGN, Hash::Sha3_384),
+    hashed(ck::CKM_SHA3_512_RSA_PKCS_PSS, "CKM_SHA3_512_RSA_PKCS_PSS", MechanismKind::RsaPss, SIGN, Hash::Sha3_512),
 
-    line(ck::CKM_RSA_PKCS_OAEP, "CKM_RSA_PKCS_OAEP", Kind::RsaOaep, ENCRYPT | WRAP),
-    line(ck::CKM_RSA_AES_KEY_WRAP, "CKM_RSA_AES_KEY_WRAP", Kind::RsaAesKeyWrap, WRAP),
+    line(ck::CKM_RSA_PKCS_OAEP, "CKM_RSA_PKCS_OAEP", MechanismKind::RsaOaep, ENCRYPT | WRAP),
+    line(ck::CKM_RSA_AES_KEY_WRAP, "CKM_RSA_AES_KEY_WRAP", MechanismKind::RsaAesKeyWrap, WRAP),
 
-    line(ck::CKM_ECDSA, "CKM_ECDSA", Kind::Ecdsa, SIGN | EC),
-    hashed(ck::CKM_ECDSA_SHA1, "CKM_ECDSA_SHA1", Kind::Ecdsa, SIGN | EC, Hash::Sha1),
-    hashed(ck::CKM_ECDSA_SHA224, "CKM_ECDSA_SHA224", Kind::Ecdsa, SIGN | EC, Hash::Sha224),
-    hashed(ck::CKM_ECDSA_SHA256, "CKM_ECDSA_SHA256", Kind::Ecdsa, SIGN | EC, Hash::Sha256),
-    hashed(ck::CKM_ECDSA_SHA384, "CKM_ECDSA_SHA384", Kind::Ecdsa, SIGN | EC, Hash::Sha384),
-    hashed(ck::CKM_ECDSA_SHA512, "CKM_ECDSA_SHA512", Kind::Ecdsa, SIGN | EC, Hash::Sha512),
-    hashed(ck::CKM_ECDSA_SHA3_224, "CKM_ECDSA_SHA3_224", Kind::Ecdsa, SIGN | EC, Hash::Sha3_224),
-    hashed(ck::CKM_ECDSA_SHA3_256, "CKM_ECDSA_SHA3_256", Kind::Ecdsa, SIGN | EC, Hash::Sha3_256),
-    hashed(ck::CKM_ECDSA_SHA3_384, "CKM_ECDSA_SHA3_384", Kind::Ecdsa, SIGN | EC, Hash::Sha3_384),
-    hashed(ck::CKM_ECDSA_SHA3_512, "CKM_ECDSA_SHA3_512", Kind::Ecdsa, SIGN | EC, Hash::Sha3_512),
+    line(ck::CKM_ECDSA, "CKM_ECDSA", MechanismKind::Ecdsa, SIGN | EC),
+    hashed(ck::CKM_ECDSA_SHA1, "CKM_ECDSA_SHA1", MechanismKind::Ecdsa, SIGN | EC, Hash::Sha1),
+    hashed(ck::CKM_ECDSA_SHA224, "CKM_ECDSA_SHA224", MechanismKind::Ecdsa, SIGN | EC, Hash::Sha224),
+    hashed(ck::CKM_ECDSA_SHA256, "CKM_ECDSA_SHA256", MechanismKind::Ecdsa, SIGN | EC, Hash::Sha256),
+    hashed(ck::CKM_ECDSA_SHA384, "CKM_ECDSA_SHA384", MechanismKind::Ecdsa, SIGN | EC, Hash::Sha384),
+    hashed(ck::CKM_ECDSA_SHA512, "CKM_ECDSA_SHA512", MechanismKind::Ecdsa, SIGN | EC, Hash::Sha512),
+    hashed(ck::CKM_ECDSA_SHA3_224, "CKM_ECDSA_SHA3_224", MechanismKind::Ecdsa, SIGN | EC, Hash::Sha3_224),
+    hashed(ck::CKM_ECDSA_SHA3_256, "CKM_ECDSA_SHA3_256", MechanismKind::Ecdsa, SIGN | EC, Hash::Sha3_256),
+    hashed(ck::CKM_ECDSA_SHA3_384, "CKM_ECDSA_SHA3_384", MechanismKind::Ecdsa, SIGN | EC, Hash::Sha3_384),
+    hashed(ck::CKM_ECDSA_SHA3_512, "CKM_ECDSA_SHA3_512", MechanismKind::Ecdsa, SIGN | EC, Hash::Sha3_512),
 
-    line(ck::CKM_EC_EDWARDS_KEY_PAIR_GEN, "CKM_EC_EDWARDS_KEY_PAIR_GEN", Kind::GenerateEdwards, GENERATE_PAIR).not_fips(GENERATE_PAIR),
-    line(ck::CKM_EC_MONTGOMERY_KEY_PAIR_GEN, "CKM_EC_MONTGOMERY_KEY_PAIR_GEN", Kind::GenerateMontgomery, GENERATE_PAIR).not_fips(GENERATE_PAIR),
-    line(ck::CKM_ML_DSA_KEY_PAIR_GEN, "CKM_ML_DSA_KEY_PAIR_GEN", Kind::GenerateMlDsa, GENERATE_PAIR),
-    line(CKM_CLOUDHSM_ML_DSA_KEY_PAIR_GEN, "CKM_CLOUDHSM_ML_DSA_KEY_PAIR_GEN", Kind::GenerateMlDsa, GENERATE_PAIR),
-    line(ck::CKM_SLH_DSA_KEY_PAIR_GEN, "CKM_SLH_DSA_KEY_PAIR_GEN", Kind::GenerateSlhDsa, GENERATE_PAIR),
-    line(ck::CKM_ML_KEM_KEY_PAIR_GEN, "CKM_ML_KEM_KEY_PAIR_GEN", Kind::GenerateMlKem, GENERATE_PAIR),
+    line(ck::CKM_EC_EDWARDS_KEY_PAIR_GEN, "CKM_EC_EDWARDS_KEY_PAIR_GEN", MechanismKind::GenerateEdwards, GENERATE_PAIR).not_fips(GENERATE_PAIR),
+    line(ck::CKM_EC_MONTGOMERY_KEY_PAIR_GEN, "CKM_EC_MONTGOMERY_KEY_PAIR_GEN", MechanismKind::GenerateMontgomery, GENERATE_PAIR).not_fips(GENERATE_PAIR),
+    line(ck::CKM_ML_DSA_KEY_PAIR_GEN, "CKM_ML_DSA_KEY_PAIR_GEN", MechanismKind::GenerateMlDsa, GENERATE_PAIR),
+    line(CKM_CLOUDHSM_ML_DSA_KEY_PAIR_GEN, "CKM_CLOUDHSM_ML_DSA_KEY_PAIR_GEN", MechanismKind::GenerateMlDsa, GENERATE_PAIR),
+    line(ck::CKM_SLH_DSA_KEY_PAIR_GEN, "CKM_SLH_DSA_KEY_PAIR_GEN", MechanismKind::GenerateSlhDsa, GENERATE_PAIR),
+    line(ck::CKM_ML_KEM_KEY_PAIR_GEN, "CKM_ML_KEM_KEY_PAIR_GEN", MechanismKind::GenerateMlKem, GENERATE_PAIR),
 
     // CloudHSM's FIPS mode has neither Ed25519 nor X25519.
-    line(ck::CKM_EDDSA, "CKM_EDDSA", Kind::Eddsa, SIGN).not_fips(SIGN),
-    line(CKM_CLOUDHSM_EDDSA, "CKM_CLOUDHSM_EDDSA", Kind::Eddsa, SIGN).not_fips(SIGN),
+    line(ck::CKM_EDDSA, "CKM_EDDSA", MechanismKind::Eddsa, SIGN).not_fips(SIGN),
+    line(CKM_CLOUDHSM_EDDSA, "CKM_CLOUDHSM_EDDSA", MechanismKind::Eddsa, SIGN).not_fips(SIGN),
 
-    line(ck::CKM_ML_DSA, "CKM_ML_DSA", Kind::MlDsa, SIGN),
-    line(CKM_CLOUDHSM_ML_DSA, "CKM_CLOUDHSM_ML_DSA", Kind::MlDsa, SIGN),
-    line(CKM_CLOUDHSM_EXT_MU_ML_DSA, "CKM_CLOUDHSM_EXT_MU_ML_DSA", Kind::MlDsaMu, SIGN),
-    line(ck::CKM_HASH_ML_DSA, "CKM_HASH_ML_DSA", Kind::HashMlDsa, SIGN),
-    hashed(ck::CKM_HASH_ML_DSA_SHA224, "CKM_HASH_ML_DSA_SHA224", Kind::HashMlDsa, SIGN, Hash::Sha224),
-    hashed(ck::CKM_HASH_ML_DSA_SHA256, "CKM_HASH_ML_DSA_SHA256", Kind::HashMlDsa, SIGN, Hash::Sha256),
-    hashed(ck::CKM_HASH_ML_DSA_SHA384, "CKM_HASH_ML_DSA_SHA384", Kind::HashMlDsa, SIGN, Hash::Sha384),
-    hashed(ck::CKM_HASH_ML_DSA_SHA512, "CKM_HASH_ML_DSA_SHA512", Kind::HashMlDsa, SIGN, Hash::Sha512),
-    hashed(ck::CKM_HASH_ML_DSA_SHA3_224, "CKM_HASH_ML_DSA_SHA3_224", Kind::HashMlDsa, SIGN, Hash::Sha3_224),
-    hashed(ck::CKM_HASH_ML_DSA_SHA3_256, "CKM_HASH_ML_DSA_SHA3_256", Kind::HashMlDsa, SIGN, Hash::Sha3_256),
-    hashed(ck::CKM_HASH_ML_DSA_SHA3_384, "CKM_HASH_ML_DSA_SHA3_384", Kind::HashMlDsa, SIGN, Hash::Sha3_384),
-    hashed(ck::CKM_HASH_ML_DSA_SHA3_512, "CKM_HASH_ML_DSA_SHA3_512", Kind::HashMlDsa, SIGN, Hash::Sha3_512),
-    line(ck::CKM_SLH_DSA, "CKM_SLH_DSA", Kind::SlhDsa, SIGN),
-    line(ck::CKM_HASH_SLH_DSA, "CKM_HASH_SLH_DSA", Kind::HashSlhDsa, SIGN),
-    hashed(ck::CKM_HASH_SLH_DSA_SHA224, "CKM_HASH_SLH_DSA_SHA224", Kind::HashSlhDsa, SIGN, Hash::Sha224),
-    hashed(ck::CKM_HASH_SLH_DSA_SHA256, "CKM_HASH_SLH_DSA_SHA256", Kind::HashSlhDsa, SIGN, Hash::Sha256),
-    hashed(ck::CKM_HASH_SLH_DSA_SHA384, "CKM_HASH_SLH_DSA_SHA384", Kind::HashSlhDsa, SIGN, Hash::Sha384),
-    hashed(ck::CKM_HASH_SLH_DSA_SHA512, "CKM_HASH_SLH_DSA_SHA512", Kind::HashSlhDsa, SIGN, Hash::Sha512),
-    hashed(ck::CKM_HASH_SLH_DSA_SHA3_224, "CKM_HASH_SLH_DSA_SHA3_224", Kind::HashSlhDsa, SIGN, Hash::Sha3_224),
-    hashed(ck::CKM_HASH_SLH_DSA_SHA3_256, "CKM_HASH_SLH_DSA_SHA3_256", Kind::HashSlhDsa, SIGN, Hash::Sha3_256),
-    hashed(ck::CKM_HASH_SLH_DSA_SHA3_384, "CKM_HASH_SLH_DSA_SHA3_384", Kind::HashSlhDsa, SIGN, Hash::Sha3_384),
-    hashed(ck::CKM_HASH_SLH_DSA_SHA3_512, "CKM_HASH_SLH_DSA_SHA3_512", Kind::HashSlhDsa, SIGN, Hash::Sha3_512),
-    line(ck::CKM_ML_KEM, "CKM_ML_KEM", Kind::MlKem, ENCAPSULATE),
+    line(ck::CKM_ML_DSA, "CKM_ML_DSA", MechanismKind::MlDsa, SIGN),
+    line(CKM_CLOUDHSM_ML_DSA, "CKM_CLOUDHSM_ML_DSA", MechanismKind::MlDsa, SIGN),
+    line(CKM_CLOUDHSM_EXT_MU_ML_DSA, "CKM_CLOUDHSM_EXT_MU_ML_DSA", MechanismKind::MlDsaMu, SIGN),
+    line(ck::CKM_HASH_ML_DSA, "CKM_HASH_ML_DSA", MechanismKind::HashMlDsa, SIGN),
+    hashed(ck::CKM_HASH_ML_DSA_SHA224, "CKM_HASH_ML_DSA_SHA224", MechanismKind::HashMlDsa, SIGN, Hash::Sha224),
+    hashed(ck::CKM_HASH_ML_DSA_SHA256, "CKM_HASH_ML_DSA_SHA256", MechanismKind::HashMlDsa, SIGN, Hash::Sha256),
+    hashed(ck::CKM_HASH_ML_DSA_SHA384, "CKM_HASH_ML_DSA_SHA384", MechanismKind::HashMlDsa, SIGN, Hash::Sha384),
+    hashed(ck::CKM_HASH_ML_DSA_SHA512, "CKM_HASH_ML_DSA_SHA512", MechanismKind::HashMlDsa, SIGN, Hash::Sha512),
+    hashed(ck::CKM_HASH_ML_DSA_SHA3_224, "CKM_HASH_ML_DSA_SHA3_224", MechanismKind::HashMlDsa, SIGN, Hash::Sha3_224),
+    hashed(ck::CKM_HASH_ML_DSA_SHA3_256, "CKM_HASH_ML_DSA_SHA3_256", MechanismKind::HashMlDsa, SIGN, Hash::Sha3_256),
+    hashed(ck::CKM_HASH_ML_DSA_SHA3_384, "CKM_HASH_ML_DSA_SHA3_384", MechanismKind::HashMlDsa, SIGN, Hash::Sha3_384),
+    hashed(ck::CKM_HASH_ML_DSA_SHA3_512, "CKM_HASH_ML_DSA_SHA3_512", MechanismKind::HashMlDsa, SIGN, Hash::Sha3_512),
+    line(ck::CKM_SLH_DSA, "CKM_SLH_DSA", MechanismKind::SlhDsa, SIGN),
+    line(ck::CKM_HASH_SLH_DSA, "CKM_HASH_SLH_DSA", MechanismKind::HashSlhDsa, SIGN),
+    hashed(ck::CKM_HASH_SLH_DSA_SHA224, "CKM_HASH_SLH_DSA_SHA224", MechanismKind::HashSlhDsa, SIGN, Hash::Sha224),
+    hashed(ck::CKM_HASH_SLH_DSA_SHA256, "CKM_HASH_SLH_DSA_SHA256", MechanismKind::HashSlhDsa, SIGN, Hash::Sha256),
+    hashed(ck::CKM_HASH_SLH_DSA_SHA384, "CKM_HASH_SLH_DSA_SHA384", MechanismKind::HashSlhDsa, SIGN, Hash::Sha384),
+    hashed(ck::CKM_HASH_SLH_DSA_SHA512, "CKM_HASH_SLH_DSA_SHA512", MechanismKind::HashSlhDsa, SIGN, Hash::Sha512),
+    hashed(ck::CKM_HASH_SLH_DSA_SHA3_224, "CKM_HASH_SLH_DSA_SHA3_224", MechanismKind::HashSlhDsa, SIGN, Hash::Sha3_224),
+    hashed(ck::CKM_HASH_SLH_DSA_SHA3_256, "CKM_HASH_SLH_DSA_SHA3_256", MechanismKind::HashSlhDsa, SIGN, Hash::Sha3_256),
+    hashed(ck::CKM_HASH_SLH_DSA_SHA3_384, "CKM_HASH_SLH_DSA_SHA3_384", MechanismKind::HashSlhDsa, SIGN, Hash::Sha3_384),
+    hashed(ck::CKM_HASH_SLH_DSA_SHA3_512, "CKM_HASH_SLH_DSA_SHA3_512", MechanismKind::HashSlhDsa, SIGN, Hash::Sha3_512),
+    line(ck::CKM_ML_KEM, "CKM_ML_KEM", MechanismKind::MlKem, ENCAPSULATE),
 
-    line(ck::CKM_ECDH1_DERIVE, "CKM_ECDH1_DERIVE", Kind::Ecdh, DERIVE | EC),
+    line(ck::CKM_ECDH1_DERIVE, "CKM_ECDH1_DERIVE", MechanismKind::Ecdh, DERIVE | EC),
     // The same: all curves here have the cofactor 1.
-    line(ck::CKM_SP800_108_COUNTER_KDF, "CKM_SP800_108_COUNTER_KDF", Kind::CounterKdf, DERIVE),
-    line(CKM_CLOUDHSM_SP800_108_COUNTER_KDF, "CKM_CLOUDHSM_SP800_108_COUNTER_KDF", Kind::CounterKdf, DERIVE),
-    line(ck::CKM_HKDF_DERIVE, "CKM_HKDF_DERIVE", Kind::Hkdf, DERIVE),
-    line(ck::CKM_HKDF_DATA, "CKM_HKDF_DATA", Kind::Hkdf, DERIVE),
-    line(ck::CKM_AES_ECB_ENCRYPT_DATA, "CKM_AES_ECB_ENCRYPT_DATA", Kind::AesEcbData, DERIVE).not_fips(DERIVE),
-    line(ck::CKM_AES_CBC_ENCRYPT_DATA, "CKM_AES_CBC_ENCRYPT_DATA", Kind::AesCbcData, DERIVE).not_fips(DERIVE),
-    hashed(ck::CKM_SHA1_KEY_DERIVATION, "CKM_SHA1_KEY_DERIVATION", Kind::HashDerive, DERIVE, Hash::Sha1),
-    hashed(ck::CKM_SHA224_KEY_DERIVATION, "CKM_SHA224_KEY_DERIVATION", Kind::HashDerive, DERIVE, Hash::Sha224),
-    hashed(ck::CKM_SHA256_KEY_DERIVATION, "CKM_SHA256_KEY_DERIVATION", Kind::HashDerive, DERIVE, Hash::Sha256),
-    hashed(ck::CKM_SHA384_KEY_DERIVATION, "CKM_SHA384_KEY_DERIVATION", Kind::HashDerive, DERIVE, Hash::Sha384),
-    hashed(ck::CKM_SHA512_KEY_DERIVATION, "CKM_SHA512_KEY_DERIVATION", Kind::HashDerive, DERIVE, Hash::Sha512),
-    hashed(ck::CKM_SHA512_224_KEY_DERIVATION, "CKM_SHA512_224_KEY_DERIVATION", Kind::HashDerive, DERIVE, Hash::Sha512_224),
-    hashed(ck::CKM_SHA512_256_KEY_DERIVATION, "CKM_SHA512_256_KEY_DERIVATION", Kind::HashDerive, DERIVE, Hash::Sha512_256),
-    hashed(ck::CKM_SHA3_224_KEY_DERIVATION, "CKM_SHA3_224_KEY_DERIVATION", Kind::HashDerive, DERIVE, Hash::Sha3_224),
-    hashed(ck::CKM_SHA3_256_KEY_DERIVATION, "CKM_SHA3_256_KEY_DERIVATION", Kind::HashDerive, DERIVE, Hash::Sha3_256),
-    hashed(ck::CKM_SHA3_384_KEY_DERIVATION, "CKM_SHA3_384_KEY_DERIVATION", Kind::HashDerive, DERIVE, Hash::Sha3_384),
-    hashed(ck::CKM_SHA3_512_KEY_DERIVATION, "CKM_SHA3_512_KEY_DERIVATION", Kind::HashDerive, DERIVE, Hash::Sha3_512),
-    line(ck::CKM_SHAKE_128_KEY_DERIVATION, "CKM_SHAKE_128_KEY_DERIVATION", Kind::Shake128Derive, DERIVE),
-    line(ck::CKM_SHAKE_256_KEY_DERIVATION, "CKM_SHAKE_256_KEY_DERIVATION", Kind::Shake256Derive, DERIVE),
-    line(ck::CKM_ECDH1_COFACTOR_DERIVE, "CKM_ECDH1_COFACTOR_DERIVE", Kind::Ecdh, DERIVE | EC),
+    line(ck::CKM_SP800_108_COUNTER_KDF, "CKM_SP800_108_COUNTER_KDF", MechanismKind::CounterKdf, DERIVE),
+    line(CKM_CLOUDHSM_SP800_108_COUNTER_KDF, "CKM_CLOUDHSM_SP800_108_COUNTER_KDF", MechanismKind::CounterKdf, DERIVE),
+    line(ck::CKM_HKDF_DERIVE, "CKM_HKDF_DERIVE", MechanismKind::Hkdf, DERIVE),
+    line(ck::CKM_HKDF_DATA, "CKM_HKDF_DATA", MechanismKind::Hkdf, DERIVE),
+    line(ck::CKM_AES_ECB_ENCRYPT_DATA, "CKM_AES_ECB_ENCRYPT_DATA", MechanismKind::AesEcbData, DERIVE).not_fips(DERIVE),
+    line(ck::CKM_AES_CBC_ENCRYPT_DATA, "CKM_AES_CBC_ENCRYPT_DATA", MechanismKind::AesCbcData, DERIVE).not_fips(DERIVE),
+    hashed(ck::CKM_SHA1_KEY_DERIVATION, "CKM_SHA1_KEY_DERIVATION", MechanismKind::HashDerive, DERIVE, Hash::Sha1),
+    hashed(ck::CKM_SHA224_KEY_DERIVATION, "CKM_SHA224_KEY_DERIVATION", MechanismKind::HashDerive, DERIVE, Hash::Sha224),
+    hashed(ck::CKM_SHA256_KEY_DERIVATION, "CKM_SHA256_KEY_DERIVATION", MechanismKind::HashDerive, DERIVE, Hash::Sha256),
+    hashed(ck::CKM_SHA384_KEY_DERIVATION, "CKM_SHA384_KEY_DERIVATION", MechanismKind::HashDerive, DERIVE, Hash::Sha384),
+    hashed(ck::CKM_SHA512_KEY_DERIVATION, "CKM_SHA512_KEY_DERIVATION", MechanismKind::HashDerive, DERIVE, Hash::Sha512),
+    hashed(ck::CKM_SHA512_224_KEY_DERIVATION, "CKM_SHA512_224_KEY_DERIVATION", MechanismKind::HashDerive, DERIVE, Hash::Sha512_224),
+    hashed(ck::CKM_SHA512_256_KEY_DERIVATION, "CKM_SHA512_256_KEY_DERIVATION", MechanismKind::HashDerive, DERIVE, Hash::Sha512_256),
+    hashed(ck::CKM_SHA3_224_KEY_DERIVATION, "CKM_SHA3_224_KEY_DERIVATION", MechanismKind::HashDerive, DERIVE, Hash::Sha3_224),
+    hashed(ck::CKM_SHA3_256_KEY_DERIVATION, "CKM_SHA3_256_KEY_DERIVATION", MechanismKind::HashDerive, DERIVE, Hash::Sha3_256),
+    hashed(ck::CKM_SHA3_384_KEY_DERIVATION, "CKM_SHA3_384_KEY_DERIVATION", MechanismKind::HashDerive, DERIVE, Hash::Sha3_384),
+    hashed(ck::CKM_SHA3_512_KEY_DERIVATION, "CKM_SHA3_512_KEY_DERIVATION", MechanismKind::HashDerive, DERIVE, Hash::Sha3_512),
+    line(ck::CKM_SHAKE_128_KEY_DERIVATION, "CKM_SHAKE_128_KEY_DERIVATION", MechanismKind::Shake128Derive, DERIVE),
+    line(ck::CKM_SHAKE_256_KEY_DERIVATION, "CKM_SHAKE_256_KEY_DERIVATION", MechanismKind::Shake256Derive, DERIVE),
+    line(ck::CKM_ECDH1_COFACTOR_DERIVE, "CKM_ECDH1_COFACTOR_DERIVE", MechanismKind::Ecdh, DERIVE | EC),
 
-    hashed(ck::CKM_MD5_HMAC, "CKM_MD5_HMAC", Kind::Hmac, SIGN, Hash::Md5).weak(),
-    hashed(ck::CKM_MD5_HMAC_GENERAL, "CKM_MD5_HMAC_GENERAL", Kind::HmacGeneral, SIGN, Hash::Md5).weak(),
-    hashed(ck::CKM_SHA_1_HMAC, "CKM_SHA_1_HMAC", Kind::Hmac, SIGN, Hash::Sha1),
-    hashed(ck::CKM_SHA224_HMAC, "CKM_SHA224_HMAC", Kind::Hmac, SIGN, Hash::Sha224),
-    hashed(ck::CKM_SHA256_HMAC, "CKM_SHA256_HMAC", Kind::Hmac, SIGN, Hash::Sha256),
-    hashed(ck::CKM_SHA384_HMAC, "CKM_SHA384_HMAC", Kind::Hmac, SIGN, Hash::Sha384),
-    hashed(ck::CKM_SHA512_HMAC, "CKM_SHA512_HMAC", Kind::Hmac, SIGN, Hash::Sha512),
-    hashed(ck::CKM_SHA512_224_HMAC, "CKM_SHA512_224_HMAC", Kind::Hmac, SIGN, Hash::Sha512_224),
-    hashed(ck::CKM_SHA512_256_HMAC, "CKM_SHA512_256_HMAC", Kind::Hmac, SIGN, Hash::Sha512_256),
-    hashed(ck::CKM_SHA3_224_HMAC, "CKM_SHA3_224_HMAC", Kind::Hmac, SIGN, Hash::Sha3_224),
-    hashed(ck::CKM_SHA3_256_HMAC, "CKM_SHA3_256_HMAC", Kind::Hmac, SIGN, Hash::Sha3_256),
-    hashed(ck::CKM_SHA3_384_HMAC, "CKM_SHA3_384_HMAC", Kind::Hmac, SIGN, Hash::Sha3_384),
-    hashed(ck::CKM_SHA3_512_HMAC, "CKM_SHA3_512_HMAC", Kind::Hmac, SIGN, Hash::Sha3_512),
-    hashed(ck::CKM_SHA_1_HMAC_GENERAL, "CKM_SHA_1_HMAC_GENERAL", Kind::HmacGeneral, SIGN, Hash::Sha1),
-    hashed(ck::CKM_SHA224_HMAC_GENERAL, "CKM_SHA224_HMAC_GENERAL", Kind::HmacGeneral, SIGN, Hash::Sha224),
-    hashed(ck::CKM_SHA256_HMAC_GENERAL, "CKM_SHA256_HMAC_GENERAL", Kind::HmacGeneral, SIGN, Hash::Sha256),
-    hashed(ck::CKM_SHA384_HMAC_GENERAL, "CKM_SHA384_HMAC_GENERAL", Kind::HmacGeneral, SIGN, Hash::Sha384),
-    hashed(ck::CKM_SHA512_HMAC_GENERAL, "CKM_SHA512_HMAC_GENERAL", Kind::HmacGeneral, SIGN, Hash::Sha512),
-    hashed(ck::CKM_SHA512_224_HMAC_GENERAL, "CKM_SHA512_224_HMAC_GENERAL", Kind::HmacGeneral, SIGN, Hash::Sha512_224),
-    hashed(ck::CKM_SHA512_256_HMAC_GENERAL, "CKM_SHA512_256_HMAC_GENERAL", Kind::HmacGeneral, SIGN, Hash::Sha512_256),
-    hashed(ck::CKM_SHA3_224_HMAC_GENERAL, "CKM_SHA3_224_HMAC_GENERAL", Kind::HmacGeneral, SIGN, Hash::Sha3_224),
-    hashed(ck::CKM_SHA3_256_HMAC_GENERAL, "CKM_SHA3_256_HMAC_GENERAL", Kind::HmacGeneral, SIGN, Hash::Sha3_256),
-    hashed(ck::CKM_SHA3_384_HMAC_GENERAL, "CKM_SHA3_384_HMAC_GENERAL", Kind::HmacGeneral, SIGN, Hash::Sha3_384),
-    hashed(ck::CKM_SHA3_512_HMAC_GENERAL, "CKM_SHA3_512_HMAC_GENERAL", Kind::HmacGeneral, SIGN, Hash::Sha3_512),
-    line(ck::CKM_AES_CMAC, "CKM_AES_CMAC", Kind::Cmac, SIGN),
-    line(ck::CKM_AES_CMAC_GENERAL, "CKM_AES_CMAC_GENERAL", Kind::CmacGeneral, SIGN),
+    hashed(ck::CKM_MD5_HMAC, "CKM_MD5_HMAC", MechanismKind::Hmac, SIGN, Hash::Md5).weak(),
+    hashed(ck::CKM_MD5_HMAC_GENERAL, "CKM_MD5_HMAC_GENERAL", MechanismKind::HmacGeneral, SIGN, Hash::Md5).weak(),
+    hashed(ck::CKM_SHA_1_HMAC, "CKM_SHA_1_HMAC", MechanismKind::Hmac, SIGN, Hash::Sha1),
+    hashed(ck::CKM_SHA224_HMAC, "CKM_SHA224_HMAC", MechanismKind::Hmac, SIGN, Hash::Sha224),
+    hashed(ck::CKM_SHA256_HMAC, "CKM_SHA256_HMAC", MechanismKind::Hmac, SIGN, Hash::Sha256),
+    hashed(ck::CKM_SHA384_HMAC, "CKM_SHA384_HMAC", MechanismKind::Hmac, SIGN, Hash::Sha384),
+    hashed(ck::CKM_SHA512_HMAC, "CKM_SHA512_HMAC", MechanismKind::Hmac, SIGN, Hash::Sha512),
+    hashed(ck::CKM_SHA512_224_HMAC, "CKM_SHA512_224_HMAC", MechanismKind::Hmac, SIGN, Hash::Sha512_224),
+    hashed(ck::CKM_SHA512_256_HMAC, "CKM_SHA512_256_HMAC", MechanismKind::Hmac, SIGN, Hash::Sha512_256),
+    hashed(ck::CKM_SHA3_224_HMAC, "CKM_SHA3_224_HMAC", MechanismKind::Hmac, SIGN, Hash::Sha3_224),
+    hashed(ck::CKM_SHA3_256_HMAC, "CKM_SHA3_256_HMAC", MechanismKind::Hmac, SIGN, Hash::Sha3_256),
+    hashed(ck::CKM_SHA3_384_HMAC, "CKM_SHA3_384_HMAC", MechanismKind::Hmac, SIGN, Hash::Sha3_384),
+    hashed(ck::CKM_SHA3_512_HMAC, "CKM_SHA3_512_HMAC", MechanismKind::Hmac, SIGN, Hash::Sha3_512),
+    hashed(ck::CKM_SHA_1_HMAC_GENERAL, "CKM_SHA_1_HMAC_GENERAL", MechanismKind::HmacGeneral, SIGN, Hash::Sha1),
+    hashed(ck::CKM_SHA224_HMAC_GENERAL, "CKM_SHA224_HMAC_GENERAL", MechanismKind::HmacGeneral, SIGN, Hash::Sha224),
+    hashed(ck::CKM_SHA256_HMAC_GENERAL, "CKM_SHA256_HMAC_GENERAL", MechanismKind::HmacGeneral, SIGN, Hash::Sha256),
+    hashed(ck::CKM_SHA384_HMAC_GENERAL, "CKM_SHA384_HMAC_GENERAL", MechanismKind::HmacGeneral, SIGN, Hash::Sha384),
+    hashed(ck::CKM_SHA512_HMAC_GENERAL, "CKM_SHA512_HMAC_GENERAL", MechanismKind::HmacGeneral, SIGN, Hash::Sha512),
+    hashed(ck::CKM_SHA512_224_HMAC_GENERAL, "CKM_SHA512_224_HMAC_GENERAL", MechanismKind::HmacGeneral, SIGN, Hash::Sha512_224),
+    hashed(ck::CKM_SHA512_256_HMAC_GENERAL, "CKM_SHA512_256_HMAC_GENERAL", MechanismKind::HmacGeneral, SIGN, Hash::Sha512_256),
+    hashed(ck::CKM_SHA3_224_HMAC_GENERAL, "CKM_SHA3_224_HMAC_GENERAL", MechanismKind::HmacGeneral, SIGN, Hash::Sha3_224),
+    hashed(ck::CKM_SHA3_256_HMAC_GENERAL, "CKM_SHA3_256_HMAC_GENERAL", MechanismKind::HmacGeneral, SIGN, Hash::Sha3_256),
+    hashed(ck::CKM_SHA3_384_HMAC_GENERAL, "CKM_SHA3_384_HMAC_GENERAL", MechanismKind::HmacGeneral, SIGN, Hash::Sha3_384),
+    hashed(ck::CKM_SHA3_512_HMAC_GENERAL, "CKM_SHA3_512_HMAC_GENERAL", MechanismKind::HmacGeneral, SIGN, Hash::Sha3_512),
+    line(ck::CKM_AES_CMAC, "CKM_AES_CMAC", MechanismKind::Cmac, SIGN),
+    line(ck::CKM_AES_CMAC_GENERAL, "CKM_AES_CMAC_GENERAL", MechanismKind::CmacGeneral, SIGN),
     // SP 800-131A allows verifying a triple-DES MAC, but not making one.
-    line(ck::CKM_DES3_CMAC, "CKM_DES3_CMAC", Kind::Cmac, SIGN).of(ck::CKK_DES3, 24, 24).not_fips(ck::CKF_SIGN),
-    line(ck::CKM_DES3_CMAC_GENERAL, "CKM_DES3_CMAC_GENERAL", Kind::CmacGeneral, SIGN).of(ck::CKK_DES3, 24, 24).not_fips(ck::CKF_SIGN),
-    line(ck::CKM_AES_GMAC, "CKM_AES_GMAC", Kind::Gmac, SIGN),
+    line(ck::CKM_DES3_CMAC, "CKM_DES3_CMAC", MechanismKind::Cmac, SIGN).of(ck::CKK_DES3, 24, 24).not_fips(ck::CKF_SIGN),
+    line(ck::CKM_DES3_CMAC_GENERAL, "CKM_DES3_CMAC_GENERAL", MechanismKind::CmacGeneral, SIGN).of(ck::CKK_DES3, 24, 24).not_fips(ck::CKF_SIGN),
+    line(ck::CKM_AES_GMAC, "CKM_AES_GMAC", MechanismKind::Gmac, SIGN),
 
-    hashed(ck::CKM_SHA_1, "CKM_SHA_1", Kind::Digest, DIGEST, Hash::Sha1),
-    hashed(ck::CKM_SHA224, "CKM_SHA224", Kind::Digest, DIGEST, Hash::Sha224),
-    hashed(ck::CKM_SHA256, "CKM_SHA256", Kind::Digest, DIGEST, Hash::Sha256),
-    hashed(ck::CKM_SHA384, "CKM_SHA384", Kind::Digest, DIGEST, Hash::Sha384),
-    hashed(ck::CKM_SHA512, "CKM_SHA512", Kind::Digest, DIGEST, Hash::Sha512),
-    hashed(ck::CKM_SHA512_224, "CKM_SHA512_224", Kind::Digest, DIGEST, Hash::Sha512_224),
-    hashed(ck::CKM_SHA512_256, "CKM_SHA512_256", Kind::Digest, DIGEST, Hash::Sha512_256),
-    hashed(ck::CKM_SHA3_224, "CKM_SHA3_224", Kind::Digest, DIGEST, Hash::Sha3_224),
-    hashed(ck::CKM_SHA3_256, "CKM_SHA3_256", Kind::Digest, DIGEST, Hash::Sha3_256),
-    hashed(ck::CKM_SHA3_384, "CKM_SHA3_384", Kind::Digest, DIGEST, Hash::Sha3_384),
-    hashed(ck::CKM_SHA3_512, "CKM_SHA3_512", Kind::Digest, DIGEST, Hash::Sha3_512),
+    hashed(ck::CKM_SHA_1, "CKM_SHA_1", MechanismKind::Digest, DIGEST, Hash::Sha1),
+    hashed(ck::CKM_SHA224, "CKM_SHA224", MechanismKind::Digest, DIGEST, Hash::Sha224),
+    hashed(ck::CKM_SHA256, "CKM_SHA256", MechanismKind::Digest, DIGEST, Hash::Sha256),
+    hashed(ck::CKM_SHA384, "CKM_SHA384", MechanismKind::Digest, DIGEST, Hash::Sha384),
+    hashed(ck::CKM_SHA512, "CKM_SHA512", MechanismKind::Digest, DIGEST, Hash::Sha512),
+    hashed(ck::CKM_SHA512_224, "CKM_SHA512_224", MechanismKind::Digest, DIGEST, Hash::Sha512_224),
+    hashed(ck::CKM_SHA512_256, "CKM_SHA512_256", MechanismKind::Digest, DIGEST, Hash::Sha512_256),
+    hashed(ck::CKM_SHA3_224, "CKM_SHA3_224", MechanismKind::Digest, DIGEST, Hash::Sha3_224),
+    hashed(ck::CKM_SHA3_256, "CKM_SHA3_256", MechanismKind::Digest, DIGEST, Hash::Sha3_256),
+    hashed(ck::CKM_SHA3_384, "CKM_SHA3_384", MechanismKind::Digest, DIGEST, Hash::Sha3_384),
+    hashed(ck::CKM_SHA3_512, "CKM_SHA3_512", MechanismKind::Digest, DIGEST, Hash::Sha3_512),
 
-    line(ck::CKM_AES_GCM, "CKM_AES_GCM", Kind::AesGcm, ENCRYPT | MESSAGES | WRAP),
-    line(CKM_CLOUDHSM_AES_GCM, "CKM_CLOUDHSM_AES_GCM", Kind::AesGcmWithIv, ENCRYPT | WRAP),
-    line(ck::CKM_AES_CBC, "CKM_AES_CBC", Kind::AesCbc, ENCRYPT | ck::CKF_UNWRAP),
-    line(ck::CKM_AES_CBC_PAD, "CKM_AES_CBC_PAD", Kind::AesCbcPad, ENCRYPT | WRAP),
-    line(ck::CKM_AES_ECB, "CKM_AES_ECB", Kind::AesEcb, ENCRYPT),
-    line(ck::CKM_AES_CTR, "CKM_AES_CTR", Kind::AesCtr, ENCRYPT),
-    line(ck::CKM_AES_CFB8, "CKM_AES_CFB8", Kind::AesCfb8, ENCRYPT),
-    line(ck::CKM_AES_CFB128, "CKM_AES_CFB128", Kind::AesCfb128, ENCRYPT),
-    line(ck::CKM_AES_OFB, "CKM_AES_OFB", Kind::AesOfb, ENCRYPT),
-    line(ck::CKM_AES_XTS, "CKM_AES_XTS", Kind::AesXts, ENCRYPT),
-    line(ck::CKM_AES_CCM, "CKM_AES_CCM", Kind::AesCcm, ENCRYPT | MESSAGES | WRAP),
+    line(ck::CKM_AES_GCM, "CKM_AES_GCM", MechanismKind::AesGcm, ENCRYPT | MESSAGES | WRAP),
+    line(CKM_CLOUDHSM_AES_GCM, "CKM_CLOUDHSM_AES_GCM", MechanismKind::AesGcmWithIv, ENCRYPT | WRAP),
+    line(ck::CKM_AES_CBC, "CKM_AES_CBC", MechanismKind::AesCbc, ENCRYPT | ck::CKF_UNWRAP),
+    line(ck::CKM_AES_CBC_PAD, "CKM_AES_CBC_PAD", MechanismKind::AesCbcPad, ENCRYPT | WRAP),
+    line(ck::CKM_AES_ECB, "CKM_AES_ECB", MechanismKind::AesEcb, ENCRYPT),
+    line(ck::CKM_AES_CTR, "CKM_AES_CTR", MechanismKind::AesCtr, ENCRYPT),
+    line(ck::CKM_AES_CFB8, "CKM_AES_CFB8", MechanismKind::AesCfb8, ENCRYPT),
+    line(ck::CKM_AES_CFB128, "CKM_AES_CFB128", MechanismKind::AesCfb128, ENCRYPT),
+    line(ck::CKM_AES_OFB, "CKM_AES_OFB", MechanismKind::AesOfb, ENCRYPT),
+    line(ck::CKM_AES_XTS, "CKM_AES_XTS", MechanismKind::AesXts, ENCRYPT),
+    line(ck::CKM_AES_CCM, "CKM_AES_CCM", MechanismKind::AesCcm, ENCRYPT | MESSAGES | WRAP),
 
-    line(ck::CKM_CHACHA20, "CKM_CHACHA20", Kind::ChaCha20, ENCRYPT).not_fips(ENCRYPT),
-    line(ck::CKM_CHACHA20_POLY1305, "CKM_CHACHA20_POLY1305", Kind::ChaCha20Poly1305, ENCRYPT | MESSAGES).not_fips(ENCRYPT | MESSAGES),
+    line(ck::CKM_CHACHA20, "CKM_CHACHA20", MechanismKind::ChaCha20, ENCRYPT).not_fips(ENCRYPT),
+    line(ck::CKM_CHACHA20_POLY1305, "CKM_CHACHA20_POLY1305", MechanismKind::ChaCha20Poly1305, ENCRYPT | MESSAGES).not_fips(ENCRYPT | MESSAGES),
 
     // FIPS mode after 2023: "3DES key generation and 3DES encryption refused (3DES decryption stays
     // allowed)".
-    line(ck::CKM_DES3_ECB, "CKM_DES3_ECB", Kind::Des3Ecb, ENCRYPT).not_fips(ck::CKF_ENCRYPT),
-    line(ck::CKM_DES3_CBC, "CKM_DES3_CBC", Kind::Des3Cbc, ENCRYPT).not_fips(ck::CKF_ENCRYPT),
-    line(ck::CKM_DES3_CBC_PAD, "CKM_DES3_CBC_PAD", Kind::Des3CbcPad, ENCRYPT).not_fips(ck::CKF_ENCRYPT),
+    line(ck::CKM_DES3_ECB, "CKM_DES3_ECB", MechanismKind::Des3Ecb, ENCRYPT).not_fips(ck::CKF_ENCRYPT),
+    line(ck::CKM_DES3_CBC, "CKM_DES3_CBC", MechanismKind::Des3Cbc, ENCRYPT).not_fips(ck::CKF_ENCRYPT),
+    line(ck::CKM_DES3_CBC_PAD, "CKM_DES3_CBC_PAD", MechanismKind::Des3CbcPad, ENCRYPT).not_fips(ck::CKF_ENCRYPT),
 
     // Only for keys: with C_Decrypt on them, a key that may both unwrap and decrypt would lay
     // every wrapped key open (Clulow, CHES 2003).
-    line(ck::CKM_AES_KEY_WRAP, "CKM_AES_KEY_WRAP", Kind::AesKeyWrap, WRAP),
-    line(ck::CKM_AES_KEY_WRAP_KWP, "CKM_AES_KEY_WRAP_KWP", Kind::AesKeyWrapPad, WRAP),
+    line(ck::CKM_AES_KEY_WRAP, "CKM_AES_KEY_WRAP", MechanismKind::AesKeyWrap, WRAP),
+    line(ck::CKM_AES_KEY_WRAP_KWP, "CKM_AES_KEY_WRAP_KWP", MechanismKind::AesKeyWrapPad, WRAP),
     // PKCS#11 v2.40 left its padding open; SoftHSM2 and v3.0's CKM_AES_KEY_WRAP_KWP read RFC 5649.
-    line(ck::CKM_AES_KEY_WRAP_PAD, "CKM_AES_KEY_WRAP_PAD", Kind::AesKeyWrapPad, WRAP),
-    line(ck::CKM_AES_KEY_WRAP_PKCS7, "CKM_AES_KEY_WRAP_PKCS7", Kind::AesKeyWrapPkcs5, WRAP),
-    line(CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD, "CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD", Kind::AesKeyWrap, WRAP),
-    line(CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD, "CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD", Kind::AesKeyWrapPad, WRAP),
-    line(CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD, "CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD", Kind::AesKeyWrapPkcs5, WRAP),
+    line(ck::CKM_AES_KEY_WRAP_PAD, "CKM_AES_KEY_WRAP_PAD", MechanismKind::AesKeyWrapPad, WRAP),
+    line(ck::CKM_AES_KEY_WRAP_PKCS7, "CKM_AES_KEY_WRAP_PKCS7", MechanismKind::AesKeyWrapPkcs5, WRAP),
+    line(CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD, "CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD", MechanismKind::AesKeyWrap, WRAP),
+    line(CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD, "CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD", MechanismKind::AesKeyWrapPad, WRAP),
+    line(CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD, "CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD", MechanismKind::AesKeyWrapPkcs5, WRAP),
 ];
 
 #[cfg(test)]

@@ -204,8 +204,8 @@ fn a_faulty_eddsa_signature_would_tell_the_key_and_does_not_leave() {
     let faulty_public: Vec<u8> =
         public.iter().enumerate().map(|(at, byte)| byte ^ u8::from(at == 3)).collect();
     // The signatures that an HSM without the check would return.
-    let right = Eddsa::Pure(b"message").sign(&seed, &public).expect("a signature");
-    let faulty = Eddsa::Pure(b"message").sign(&seed, &faulty_public).expect("a signature");
+    let right = EddsaVariant::Pure(b"message").sign(&seed, &public).expect("a signature");
+    let faulty = EddsaVariant::Pure(b"message").sign(&seed, &faulty_public).expect("a signature");
     assert_eq!(right[..32], faulty[..32], "one nonce");
     let order = BigUint::parse_bytes(
         b"1000000000000000000000000000000014def9dea2f79cd65812631a5cf5d3ed",

@@ -139,25 +139,27 @@ fn each_wrapping_mechanism_wraps_unwraps_and_detects_alteration() {
             continue;
         }
         let (params, wrapping, unwrapping) = match mechanism.kind {
-            Kind::RsaPkcs => (Params::None, &public, &private),
-            Kind::RsaOaep => (
+            MechanismKind::RsaPkcs => (Params::None, &public, &private),
+            MechanismKind::RsaOaep => (
                 Params::Oaep { hash: Hash::Sha256, mgf: Hash::Sha256, label: b"" },
                 &public,
                 &private,
             ),
-            Kind::RsaAesKeyWrap => (
+            MechanismKind::RsaAesKeyWrap => (
                 Params::RsaAes { aes_bits: 192, hash: Hash::Sha1, mgf: Hash::Sha256, label: b"l" },
                 &public,
                 &private,
             ),
-            Kind::AesGcm => (Params::Gcm { iv: &iv, aad: b"a", tag_bits: 128 }, &secret, &secret),
-            Kind::AesCcm => {
+            MechanismKind::AesGcm => {
+                (Params::Gcm { iv: &iv, aad: b"a", tag_bits: 128 }, &secret, &secret)
+            }
+            MechanismKind::AesCcm => {
                 (Params::Gcm { iv: &iv[..12], aad: b"a", tag_bits: 64 }, &secret, &secret)
             }
-            Kind::AesGcmWithIv => {
+            MechanismKind::AesGcmWithIv => {
                 (Params::Gcm { iv: &[], aad: b"a", tag_bits: 96 }, &secret, &secret)
             }
-            Kind::AesCbcPad => (Params::Iv(&iv), &secret, &secret),
+            MechanismKind::AesCbcPad => (Params::Iv(&iv), &secret, &secret),
             _ => (Params::None, &secret, &secret),
         };
         let wrapped = wrap(wrapping, mechanism, &params, &material).expect(mechanism.name);
@@ -168,7 +170,7 @@ fn each_wrapping_mechanism_wraps_unwraps_and_detects_alteration() {
         let unwrapped = plain(unwrap(unwrapping, mechanism, &params, &altered));
         match mechanism.kind {
             // Says nothing, and gives something else.
-            Kind::RsaPkcs => assert_ne!(unwrapped, Ok(material.to_vec())),
+            MechanismKind::RsaPkcs => assert_ne!(unwrapped, Ok(material.to_vec())),
             _ => assert_eq!(unwrapped, Err(Error::WrappedKeyInvalid), "{}", mechanism.name),
         }
     }

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use cryptoki_sys::*;
 use strongroom_crypto::Hash;
-use strongroom_crypto::mechanism::{Family, MECHANISMS, Mechanism};
+use strongroom_crypto::mechanism::{MECHANISMS, Mechanism, MechanismFamily};
 
 const HEAD: &str = "\
 # Mechanisms
@@ -65,7 +65,7 @@ difference.
 #[test]
 fn the_mechanisms_page_equals_the_table() {
     let mut text = String::from(HEAD);
-    for (family, title) in Family::ALL {
+    for (family, title) in MechanismFamily::ALL {
         write!(text, "\n## {title}\n\n").expect("a string");
         text.push_str("| mechanism | number | key | size | functions |\n|---|---|---|---|---|\n");
         let rows = MECHANISMS.iter().filter(|row| row.kind.facts().family == *family);
@@ -107,7 +107,7 @@ fn the_mechanisms_page_equals_the_table() {
 fn every_family_has_its_section() {
     for mechanism in MECHANISMS {
         let family = mechanism.kind.facts().family;
-        let sections = Family::ALL.iter().filter(|(other, _)| *other == family).count();
+        let sections = MechanismFamily::ALL.iter().filter(|(other, _)| *other == family).count();
         assert_eq!(sections, 1, "{}", mechanism.name);
     }
 }

@@ -30,7 +30,11 @@ fn hash(function: HashFunction) -> Option<Hash> {
 }
 
 /// The mechanism of one kind that fixes this hash.
-fn hashed(operation: strongroom_crypto::Kind, hash: Hash, function: u64) -> &'static Mechanism {
+fn hashed(
+    operation: strongroom_crypto::MechanismKind,
+    hash: Hash,
+    function: u64,
+) -> &'static Mechanism {
     mechanism::MECHANISMS
         .iter()
         .find(|m| m.kind == operation && m.hash == Some(hash) && m.offers(function))
@@ -243,7 +247,7 @@ fn ecdsa() {
         for group in TestSet::load(name).expect("a set").test_groups {
             let key = Key::from_spki(&group.der).expect("a public key");
             let hash = hash(group.hash).expect("one of ours");
-            let mechanism = hashed(strongroom_crypto::Kind::Ecdsa, hash, ck::CKF_VERIFY);
+            let mechanism = hashed(strongroom_crypto::MechanismKind::Ecdsa, hash, ck::CKF_VERIFY);
             for test in group.tests {
                 let verified = verify(&key, mechanism, &Params::None, &test.msg, false, &test.sig);
                 // PKCS#11 lets r and s be shorter than the order, if both are equally long.
@@ -279,7 +283,7 @@ fn rsa_pkcs1_signatures() {
         for group in TestSet::load(name).expect("a set").test_groups {
             let key = Key::from_spki(&group.der).expect("a public key");
             let hash = hash(group.hash).expect("one of ours");
-            let mechanism = hashed(strongroom_crypto::Kind::RsaPkcs, hash, ck::CKF_VERIFY);
+            let mechanism = hashed(strongroom_crypto::MechanismKind::RsaPkcs, hash, ck::CKF_VERIFY);
             for test in group.tests {
                 let verified = verify(&key, mechanism, &Params::None, &test.msg, false, &test.sig);
                 judge(mechanism.name, test.tc_id, test.result, verified.is_ok());
@@ -315,7 +319,7 @@ fn rsa_pss_signatures() {
                 assert!(!SIZES.contains(&group.key_size), "{} bits", group.key_size);
                 continue;
             };
-            let mechanism = hashed(strongroom_crypto::Kind::RsaPss, hash, ck::CKF_VERIFY);
+            let mechanism = hashed(strongroom_crypto::MechanismKind::RsaPss, hash, ck::CKF_VERIFY);
             let params = Params::Pss { hash, mgf, salt_length: group.salt_size };
             for test in group.tests {
                 let verified = verify(&key, mechanism, &params, &test.msg, false, &test.sig);

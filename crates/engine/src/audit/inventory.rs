@@ -1,17 +1,19 @@
 //! Writes the cluster's inventory into this HSM's audit log.
 
 use cryptoki_sys::*;
-use strongroom_audit::inventory::{COMMAND, Cluster, Hsm, Key, Page, User};
+use strongroom_audit::inventory::{
+    COMMAND, ClusterInventory, HsmEntry, InventoryPage, KeyEntry, UserEntry,
+};
 use strongroom_audit::records::ChangeRecord;
 use strongroom_crypto::KeyKind;
-use strongroom_vault::attributes::table::{Place, TABLE};
+use strongroom_vault::attributes::table::{AttributeStorage, TABLE};
 use strongroom_vault::limits::LOGIN_FAILURES_MAX;
-use strongroom_vault::{Flags, Handle, JoinPolicy, Object, Personality, State, UserId};
+use strongroom_vault::{AttributeFlags, Handle, JoinPolicy, Object, Personality, State, UserId};
 
 use crate::audit::reading::refused;
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::keys::objects::Seen;
+use crate::keys::objects::VisibleObject;
 
 /// With the longest labels and ids, a page still fits into one reply.
 const PAGE_OBJECTS: usize = 64;
@@ -26,8 +28,8 @@ impl Connection {
         let id = u32::from_le_bytes(id);
         let (seal, fips_mode) =
             (self.engine.host.seal().to_owned(), self.engine.identity.fips_mode);
-        let cluster = Cluster { seal, fips_mode, ..self.glance(cluster) };
-        self.record_page(Page { id, cluster: Some(cluster), ..Page::default() });
+        let cluster = ClusterInventory { seal, fips_mode, ..self.glance(cluster) };
+        self.record_page(InventoryPage { id, cluster: Some(cluster), ..InventoryPage::default() });
         let (mut next, mut pages) = (with_keys.then_some(Handle(0)), 0_usize);
         while let Some(after) = next {
             let objects: Vec<_> = self.glance(|state| {
@@ -41,10 +43,10 @@ impl Connection {
             let keys = objects
                 .into_iter()
                 .filter_map(|(object, key)| {
-                    key.map(|key| Key { algorithm: self.algorithm(object), ..key })
+                    key.map(|key| KeyEntry { algorithm: self.algorithm(object), ..key })
                 })
                 .collect();
-            self.record_page(Page { id, cluster: None, keys, is_last: next.is_none() });
+            self.record_page(InventoryPage { id, cluster: None, keys, is_last: next.is_none() });
             pages += 1;
             if pages.is_multiple_of(QUEUED_PAGES_MAX) {
                 self.engine.host.audit_standing(true).map_err(refused)?;
@@ -53,7 +55,7 @@ impl Connection {
         Ok(())
     }
 
-    fn record_page(&mut self, page: Page) {
+    fn record_page(&mut self, page: InventoryPage) {
         self.event(ChangeRecord {
             command: COMMAND.to_owned(),
             inventory: Some(Box::new(page)),
@@ -71,7 +73,7 @@ impl Connection {
             Some(CKK_AES_XTS) => format!("AES-XTS-{bits}"),
             _ if object.meta.class == CKO_SECRET_KEY => format!("generic-{bits}"),
             // Only the key itself knows its curve or parameter set. It may have been destroyed just now.
-            _ => match Seen::Token(Box::new(object))
+            _ => match VisibleObject::Token(Box::new(object))
                 .content(self)
                 .and_then(|content| Ok(content.key()?.kind()))
             {
@@ -93,15 +95,15 @@ pub(crate) fn join_policy(state: &State) -> String {
     }
 }
 
-fn cluster(state: &State) -> Cluster {
+fn cluster(state: &State) -> ClusterInventory {
     let (quorum, domain) = (state.quorum_values(), state.security_domain());
-    let hsms = state.members().map(|member| Hsm {
+    let hsms = state.members().map(|member| HsmEntry {
         hsm_id: member.hsm_id.clone(),
         zone: member.zone.clone(),
         address: member.address.clone(),
         witness: member.witness,
     });
-    let users = state.users().map(|user| User {
+    let users = state.users().map(|user| UserEntry {
         id: user.id.0,
         name: user.name.clone(),
         role: user.role as u32,
@@ -109,7 +111,7 @@ fn cluster(state: &State) -> Cluster {
         mfa: user.has_mfa(),
         approver: user.approver().is_some(),
     });
-    Cluster {
+    ClusterInventory {
         cluster_id: state.cluster_id().to_owned(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         join_policy: join_policy(state),
@@ -121,12 +123,12 @@ fn cluster(state: &State) -> Cluster {
         key_holders_needed: domain.map_or(0, |domain| domain.threshold),
         hsms: hsms.collect(),
         users: users.collect(),
-        ..Cluster::default()
+        ..ClusterInventory::default()
     }
 }
 
 /// All but the algorithm; `None` for certificates and data.
-fn key(state: &State, Object { handle, owner, meta, .. }: &Object) -> Option<Key> {
+fn key(state: &State, Object { handle, owner, meta, .. }: &Object) -> Option<KeyEntry> {
     let class = match meta.class {
         CKO_PRIVATE_KEY => "private",
         CKO_PUBLIC_KEY => "public",
@@ -135,18 +137,18 @@ fn key(state: &State, Object { handle, owner, meta, .. }: &Object) -> Option<Key
     };
     // A token's SO reads the audit log, and PKCS#11 hides private objects from the SO.
     let is_hidden =
-        state.personality() == Personality::Token && meta.flags.contains(Flags::PRIVATE);
+        state.personality() == Personality::Token && meta.flags.contains(AttributeFlags::PRIVATE);
     let (label, id): (&[u8], &[u8]) =
         if is_hidden { (&[], &[]) } else { (&meta.label, &meta.cka_id) };
     let name = |id: &UserId| state.user(*id).map(|user| user.name.clone());
     let flags = TABLE.iter().filter(|row| {
         !row.cli_name.is_empty()
-            && matches!(row.place, Place::Flag(flag) if meta.flags.contains(flag))
+            && matches!(row.place, AttributeStorage::Flag(flag) if meta.flags.contains(flag))
     });
     let (access, rules) =
         (state.access(*handle).cloned().unwrap_or_default(), state.rules(*handle));
     let ends = rules.iter().flat_map(|rules| [rules.policy.expires_ms, rules.policy.not_after_ms]);
-    Some(Key {
+    Some(KeyEntry {
         handle: handle.0,
         label: String::from_utf8_lossy(label).into_owned(),
         id: strongroom_files::hex(id),

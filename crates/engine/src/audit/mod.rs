@@ -4,4 +4,4 @@ pub(crate) mod inventory;
 pub(crate) mod reading;
 pub(crate) mod uses;
 
-pub use uses::{BLOCK_VERSION, Function, RECORD_BYTES, UseLog};
+pub use uses::{BLOCK_VERSION, KeyOperation, RECORD_BYTES, UseLog};

@@ -2,7 +2,7 @@
 //!
 //! Each HSM has its own log. A request names the HSM, and any other HSM redirects it.
 
-use strongroom_audit::{Chain, Kind};
+use strongroom_audit::{ChainHead, RecordKind};
 use strongroom_vault::{Action, AuditPolicy, Command};
 use strongroom_wire::message::{
     AuditCertificates, AuditHead, AuditPage, AuditRecord, AuditStatus, AuditStatusReply, AuditUses,
@@ -95,13 +95,13 @@ impl Connection {
         let records = self.engine.host.audit_records(request.sequence, 0).map_err(refused)?;
         let record = records.first().filter(|record| record.sequence == request.sequence);
         let record = record.ok_or_else(|| Error::arguments("the log has no such record"))?;
-        if record.kind != Kind::Checkpoint || record.hash[..] != request.hash {
+        if record.kind != RecordKind::Checkpoint || record.hash[..] != request.hash {
             return Err(Error::arguments("only up to a checkpoint that was exported, by its hash"));
         }
         let user = self.login().map(|login| login.user);
         let name = self
             .glance(|state| user.and_then(|user| state.user(user)).map(|user| user.name.clone()));
-        let up_to = Chain { sequence: record.sequence, hash: record.hash };
+        let up_to = ChainHead { sequence: record.sequence, hash: record.hash };
         self.engine.host.prune_audit(up_to, name.unwrap_or_default()).map_err(refused)
     }
 
@@ -129,13 +129,13 @@ impl Connection {
 
 /// The status of an HSM's audit log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AuditStanding {
+pub struct AuditLogStatus {
     /// The chain's id.
     pub chain_id: [u8; 16],
     /// The chain's state before the first stored record.
-    pub before: Chain,
+    pub before: ChainHead,
     /// Its end.
-    pub end: Chain,
+    pub end: ChainHead,
     /// Bytes that it takes.
     pub bytes: u64,
     /// The size at which it is full.

@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use strongroom_audit::records::ChangeRecord;
 use strongroom_audit::uses::COUNTS_VERSION;
-pub(crate) use strongroom_audit::uses::Use;
-pub use strongroom_audit::uses::{BLOCK_VERSION, Function, RECORD_BYTES};
+pub(crate) use strongroom_audit::uses::KeyUse;
+pub use strongroom_audit::uses::{BLOCK_VERSION, KeyOperation, RECORD_BYTES};
 
 /// A connection's buffer is handed on when it holds more than this, in bytes.
 const BUFFER_BYTES_MAX: usize = 64 * 1024;
@@ -57,33 +57,33 @@ pub trait UseLog: Send + Sync {
 
 /// One connection's records that are not in the log yet.
 #[derive(Default)]
-pub(crate) struct UseBuffer(Mutex<Pending>);
+pub(crate) struct UseBuffer(Mutex<PendingUses>);
 
 #[derive(Default)]
-struct Pending {
+struct PendingUses {
     block: Vec<u8>,
-    counts: HashMap<Counted, Count>,
+    counts: HashMap<UseCounterKey, UseCount>,
 }
 
 /// A counter's key.
 #[derive(PartialEq, Eq, Hash)]
-struct Counted {
+struct UseCounterKey {
     user: u32,
     handle: u64,
     mechanism: u64,
     status: u32,
-    function: Function,
+    function: KeyOperation,
 }
 
-struct Count {
+struct UseCount {
     count: u64,
     first_ms: u64,
     last_ms: u64,
 }
 
-impl Pending {
+impl PendingUses {
     /// Adds a use. Returns whether the buffer is full.
-    fn add(&mut self, record: &Use) -> bool {
+    fn add(&mut self, record: &KeyUse) -> bool {
         if self.block.is_empty() {
             self.block.push(BLOCK_VERSION);
         }
@@ -91,10 +91,10 @@ impl Pending {
         self.block.len() > BUFFER_BYTES_MAX
     }
 
-    fn count(&mut self, record: &Use) -> bool {
-        let Use { user, handle, mechanism, status, function, time_ms, .. } = *record;
-        let counted = Counted { user, handle, mechanism, status, function };
-        let first = Count { count: 0, first_ms: time_ms, last_ms: time_ms };
+    fn count(&mut self, record: &KeyUse) -> bool {
+        let KeyUse { user, handle, mechanism, status, function, time_ms, .. } = *record;
+        let counted = UseCounterKey { user, handle, mechanism, status, function };
+        let first = UseCount { count: 0, first_ms: time_ms, last_ms: time_ms };
         let count = self.counts.entry(counted).or_insert(first);
         count.count += 1;
         count.last_ms = count.last_ms.max(time_ms);
@@ -108,8 +108,8 @@ impl Pending {
             if counts.is_empty() {
                 counts.push(COUNTS_VERSION);
             }
-            let Counted { user, handle, mechanism, status, function } = counted;
-            let one = Use {
+            let UseCounterKey { user, handle, mechanism, status, function } = counted;
+            let one = KeyUse {
                 time_ms: count.first_ms,
                 last_ms: count.last_ms,
                 count: count.count,
@@ -129,7 +129,7 @@ impl Pending {
 
 impl UseBuffer {
     /// Adds a record, and hands the buffer on if it is full.
-    pub(crate) fn record(&self, record: &Use, all: &UseBuffers) {
+    pub(crate) fn record(&self, record: &KeyUse, all: &UseBuffers) {
         all.take_one();
         let full = {
             let mut pending = self.lock();
@@ -145,11 +145,11 @@ impl UseBuffer {
         }
     }
 
-    fn take(&self) -> Pending {
+    fn take(&self) -> PendingUses {
         std::mem::take(&mut *self.lock())
     }
 
-    fn lock(&self) -> MutexGuard<'_, Pending> {
+    fn lock(&self) -> MutexGuard<'_, PendingUses> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -164,12 +164,12 @@ pub(crate) struct UseBuffers {
     taken: AtomicU64,
     /// How many of them the allowance covers, as it was last looked at.
     limit: AtomicU64,
-    allowance: Mutex<Allowance>,
+    allowance: Mutex<UnrecordedUseLimit>,
 }
 
 /// How many uses may be without a record.
 #[derive(Default)]
-struct Allowance {
+struct UnrecordedUseLimit {
     uses_max: u64,
     /// The most unrecorded uses since it was last lowered.
     peak: u64,
@@ -232,7 +232,7 @@ impl UseBuffers {
         self.append(joined);
     }
 
-    fn hand_on(&self, pending: Pending) {
+    fn hand_on(&self, pending: PendingUses) {
         self.append(pending.blocks());
     }
 
@@ -292,7 +292,7 @@ impl UseBuffers {
         }
     }
 
-    fn lock_allowance(&self) -> MutexGuard<'_, Allowance> {
+    fn lock_allowance(&self) -> MutexGuard<'_, UnrecordedUseLimit> {
         self.allowance.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -327,8 +327,8 @@ mod tests {
         }
     }
 
-    fn a_use(handle: u64) -> Use {
-        Use {
+    fn a_use(handle: u64) -> KeyUse {
+        KeyUse {
             time_ms: 0x0102_0304,
             last_ms: 0x0102_0304,
             count: 1,
@@ -338,7 +338,7 @@ mod tests {
             handle,
             mechanism: 0x1041,
             status: 0x101,
-            function: Function::Sign,
+            function: KeyOperation::Sign,
         }
     }
 

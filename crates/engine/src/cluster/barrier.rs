@@ -6,40 +6,40 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use strongroom_vault::{Gate, LogIndex, ReplicationError};
+use strongroom_vault::{LogIndex, ReplicationError, WaitCondition};
 
 /// Longer than two barriers take.
 const PATIENCE: Duration = Duration::from_secs(4);
 
 /// The threads that wait, and for which barrier.
 #[derive(Default)]
-pub(crate) struct Barriers {
-    progress: Mutex<Progress>,
-    ended: Gate,
+pub(crate) struct ReadBarriers {
+    progress: Mutex<BarrierState>,
+    ended: WaitCondition,
 }
 
 #[derive(Default)]
-struct Progress {
+struct BarrierState {
     started: u64,
     running: bool,
     /// The number of the last one that ended, and its result.
     last: Option<(u64, Result<LogIndex, ReplicationError>)>,
 }
 
-impl Progress {
+impl BarrierState {
     fn ended(&self, number: u64) -> bool {
         self.last.as_ref().is_some_and(|(ended, _)| *ended >= number)
     }
 }
 
 /// Ends a barrier, even if it panicked.
-struct Running<'a> {
-    barriers: &'a Barriers,
+struct BarrierGuard<'a> {
+    barriers: &'a ReadBarriers,
     number: u64,
     result: Result<LogIndex, ReplicationError>,
 }
 
-impl Drop for Running<'_> {
+impl Drop for BarrierGuard<'_> {
     fn drop(&mut self) {
         let mut progress = self.barriers.progress();
         progress.running = false;
@@ -49,7 +49,7 @@ impl Drop for Running<'_> {
     }
 }
 
-impl Barriers {
+impl ReadBarriers {
     /// The index of a barrier that began after the call did: by `run` on this thread or on another's.
     pub(crate) fn pass(
         &self,
@@ -74,7 +74,7 @@ impl Barriers {
             };
             if let Some(number) = number {
                 let result = Err(ReplicationError::NoQuorum);
-                let mut running = Running { barriers: self, number, result };
+                let mut running = BarrierGuard { barriers: self, number, result };
                 running.result = run();
                 return running.result.clone();
             }
@@ -88,7 +88,7 @@ impl Barriers {
         }
     }
 
-    fn progress(&self) -> MutexGuard<'_, Progress> {
+    fn progress(&self) -> MutexGuard<'_, BarrierState> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn each_alone_runs_its_own() {
-        let barriers = Barriers::default();
+        let barriers = ReadBarriers::default();
         let runs = AtomicU64::new(0);
         let run = || Ok(LogIndex(runs.fetch_add(1, Ordering::Relaxed) + 1));
         assert_eq!(barriers.pass(run), Ok(LogIndex(1)));
@@ -112,10 +112,10 @@ mod tests {
 
     #[test]
     fn all_who_come_while_one_runs_share_the_next() {
-        let barriers = Barriers::default();
+        let barriers = ReadBarriers::default();
         let runs = AtomicU64::new(0);
         let (first_runs, may_end) = (AtomicBool::new(false), AtomicBool::new(false));
-        let gate = Gate::new();
+        let gate = WaitCondition::new();
         let wait = |flag: &AtomicBool| {
             assert!(gate.wait(Duration::from_secs(60), || flag.load(Ordering::Acquire)));
         };
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn a_barrier_that_panics_leaves_nobody_waiting() {
-        let barriers = Barriers::default();
+        let barriers = ReadBarriers::default();
         let panicked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             barriers.pass(|| panic!("as a bug would"))
         }));

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use strongroom_vault::{Contact, LogIndex, ReplicationError};
+use strongroom_vault::{LogIndex, MajorityContact, ReplicationError};
 
 use crate::engine::Engine;
 use crate::error::Error;
@@ -18,7 +18,7 @@ const LAG_MAX: Duration = Duration::from_millis(100);
 impl Engine {
     /// Whether this HSM is cut off from the majority.
     pub(crate) fn is_cut_off(&self) -> bool {
-        self.replicator.contact() != Contact::Connected
+        self.replicator.contact() != MajorityContact::Connected
     }
 
     /// Refuses key use once the HSM has been cut off for longer than the policy allows.
@@ -26,7 +26,7 @@ impl Engine {
     /// # Errors
     /// [`Error::CutOff`].
     pub(crate) fn check_contact(&self) -> Result<(), Error> {
-        let Contact::CutOff { for_ } = self.replicator.contact() else { return Ok(()) };
+        let MajorityContact::CutOff { for_ } = self.replicator.contact() else { return Ok(()) };
         if !self.uses.log().takes_more() {
             return Err(Error::CutOff(
                 "disk full: this HSM can't record more uses of keys. Free some space on its disk"

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use strongroom_vault::{
-    Action, Command, Contact, JoinPolicy, LogIndex, Member, NodeId, Personality, Phase, State,
+    Action, Command, JoinPolicy, LogIndex, MajorityContact, Member, NodeId, Personality, Phase,
+    State,
 };
 use strongroom_wire::PORT_CLIENTS;
 use strongroom_wire::message::{
@@ -12,7 +13,7 @@ use strongroom_wire::message::{
     SetRecoveryKeys, SetSecurityGroup, TopologyHsm, TopologyReply,
 };
 
-use crate::cluster::host::Standing;
+use crate::cluster::host::RaftStatus;
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::keys::rules;
@@ -81,8 +82,8 @@ impl Connection {
                 SetRecoveryKeys { keys: keys.to_vec(), threshold }
             }),
             cut_off_ms: match contact {
-                Contact::Connected => 0,
-                Contact::CutOff { for_ } => {
+                MajorityContact::Connected => 0,
+                MajorityContact::CutOff { for_ } => {
                     u64::try_from(for_.as_millis()).unwrap_or(u64::MAX).max(1)
                 }
             },
@@ -193,7 +194,7 @@ pub(crate) fn hsms_and_zone(state: &State, hsm_id: &str) -> (u32, String) {
     (hsms.max(1), own.map(|member| member.zone.clone()).unwrap_or_default())
 }
 
-fn member_info(member: &Member, standings: &[Standing]) -> MemberInfo {
+fn member_info(member: &Member, standings: &[RaftStatus]) -> MemberInfo {
     let standing = standings.iter().find(|standing| standing.node == member.node);
     MemberInfo {
         hsm_id: member.hsm_id.clone(),
@@ -218,7 +219,12 @@ fn wire_policy(policy: JoinPolicy) -> SetJoinPolicy {
 }
 
 /// Warnings for the operator.
-fn warnings(state: &State, contact: Contact, standings: &[Standing], lost: bool) -> Vec<String> {
+fn warnings(
+    state: &State,
+    contact: MajorityContact,
+    standings: &[RaftStatus],
+    lost: bool,
+) -> Vec<String> {
     let mut warnings = Vec::new();
     if lost {
         warnings.push(
@@ -227,7 +233,7 @@ fn warnings(state: &State, contact: Contact, standings: &[Standing], lost: bool)
                 .to_owned(),
         );
     }
-    if let Contact::CutOff { for_ } = contact {
+    if let MajorityContact::CutOff { for_ } = contact {
         warnings.push(format!(
             "this HSM has been cut off from the majority for {} s: nothing can be changed here",
             for_.as_secs()

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use strongroom_audit::{Chain, Record};
+use strongroom_audit::{ChainHead, Record};
 use strongroom_vault::{NodeId, UserId};
 use strongroom_wire::message::MemberRole;
 
-use crate::audit::reading::AuditStanding;
+use crate::audit::reading::AuditLogStatus;
 
 /// The part of the HSM that keeps the cluster's key and takes part in agreement.
-pub trait Host: Send + Sync {
+pub trait EngineEnvironment: Send + Sync {
     /// A request for a certificate of the cluster's newest key (PEM), and the key's generation.
     ///
     /// # Errors
@@ -36,7 +36,7 @@ pub trait Host: Send + Sync {
     fn check_trust_anchor(&self, pem: &str) -> Result<(), String>;
 
     /// Each member's Raft role, as this HSM knows it.
-    fn standings(&self) -> Vec<Standing>;
+    fn standings(&self) -> Vec<RaftStatus>;
 
     /// The name of the seal that keeps this HSM's secrets on disk.
     fn seal(&self) -> &'static str {
@@ -47,7 +47,7 @@ pub trait Host: Send + Sync {
     ///
     /// # Errors
     /// The reason, for the user.
-    fn attest(&self, _claims: strongroom_attestation::Claims) -> Result<Vec<u8>, String> {
+    fn attest(&self, _claims: strongroom_attestation::KeyClaims) -> Result<Vec<u8>, String> {
         Err("this HSM has no key to sign evidence with".to_owned())
     }
 
@@ -55,7 +55,7 @@ pub trait Host: Send + Sync {
     ///
     /// # Errors
     /// A message for the admin.
-    fn audit_standing(&self, sign: bool) -> Result<AuditStanding, String> {
+    fn audit_standing(&self, sign: bool) -> Result<AuditLogStatus, String> {
         let _ = sign;
         Err(NO_LOG.to_owned())
     }
@@ -73,7 +73,7 @@ pub trait Host: Send + Sync {
     ///
     /// # Errors
     /// A message for the admin.
-    fn prune_audit(&self, up_to: Chain, user_name: String) -> Result<(), String> {
+    fn prune_audit(&self, up_to: ChainHead, user_name: String) -> Result<(), String> {
         let _ = (up_to, user_name);
         Err(NO_LOG.to_owned())
     }
@@ -83,7 +83,7 @@ const NO_LOG: &str = "this HSM keeps no audit log that could be read";
 
 /// One member's Raft role and lag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct RaftStatus {
     /// The member.
     pub node: NodeId,
     /// Its role.
@@ -120,11 +120,11 @@ pub trait LocalCounters: Send + Sync {
 }
 
 /// The host of an HSM without a cluster.
-pub(crate) struct Standalone;
+pub(crate) struct StandaloneEnvironment;
 
 const ALONE: &str = "this HSM has no cluster key of an owner";
 
-impl Host for Standalone {
+impl EngineEnvironment for StandaloneEnvironment {
     fn csr(&self) -> Result<(String, u64), String> {
         Err(ALONE.to_owned())
     }
@@ -141,11 +141,11 @@ impl Host for Standalone {
         Err(ALONE.to_owned())
     }
 
-    fn standings(&self) -> Vec<Standing> {
+    fn standings(&self) -> Vec<RaftStatus> {
         Vec::new()
     }
 }
 
-pub(crate) fn standalone() -> Arc<dyn Host> {
-    Arc::new(Standalone)
+pub(crate) fn standalone() -> Arc<dyn EngineEnvironment> {
+    Arc::new(StandaloneEnvironment)
 }

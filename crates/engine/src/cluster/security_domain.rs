@@ -7,7 +7,7 @@ use cryptoki_sys::CKM_RSA_PKCS_OAEP;
 use strongroom_crypto::sealing::SealingKeyPair;
 use strongroom_crypto::{Hash, Key, KeyKind, Mechanism, Params, SecretBytes, mechanism, shares};
 use strongroom_vault::limits::{DOMAIN_HOLDERS_MAX, HOLDER_KEY_BYTES_MAX};
-use strongroom_vault::{Action, Command, Holder, SecurityDomain};
+use strongroom_vault::{Action, Command, SecurityDomain, ShareHolder};
 use strongroom_wire::message::{DomainHolder, Outcome, SecurityDomainReply, SetSecurityDomain};
 
 use crate::connection::Connection;
@@ -85,7 +85,7 @@ impl Connection {
             let Some(domain) = state.security_domain() else {
                 return SecurityDomainReply::default();
             };
-            let holder = |holder: &Holder| DomainHolder {
+            let holder = |holder: &ShareHolder| DomainHolder {
                 public_key: holder.public_key.clone(),
                 share: holder.share.clone(),
             };
@@ -118,7 +118,7 @@ fn new_domain(holders: &[Vec<u8>], threshold: u32) -> Result<SecurityDomain, Err
     for ((share, key), public_key) in shares.into_iter().zip(keys).zip(holders) {
         // At most 20.
         let share = DomainShare { domain: domain.id(), threshold: threshold as u8, share };
-        let holder = Holder { public_key: public_key.clone(), share: share.seal_to(&key)? };
+        let holder = ShareHolder { public_key: public_key.clone(), share: share.seal_to(&key)? };
         domain.holders.push(holder);
     }
     Ok(domain)

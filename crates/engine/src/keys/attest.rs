@@ -1,9 +1,9 @@
 //! An attestation's claims about a key. The host adds its signature.
 
 use cryptoki_sys::CKO_PRIVATE_KEY;
-use strongroom_attestation::{Claim, Claims, NOTICE, Purpose};
+use strongroom_attestation::{Claim, KeyCapability, KeyClaims, NOTICE};
 use strongroom_audit::records::ChangeRecord;
-use strongroom_vault::{Flags, Handle, Refusal};
+use strongroom_vault::{AttributeFlags, Handle, Refusal};
 use strongroom_wire::limits::ATTESTATION_NONCE_BYTES;
 use strongroom_wire::message::{AttestKey, Data, Outcome};
 
@@ -12,18 +12,18 @@ use crate::audit::reading::refused;
 use crate::connection::Connection;
 use crate::error::Error;
 
-const FLAGS: [(Claim, Flags); 4] = [
-    (Claim::EXTRACTABLE, Flags::EXTRACTABLE),
-    (Claim::SENSITIVE, Flags::SENSITIVE),
-    (Claim::NEVER_EXTRACTABLE, Flags::NEVER_EXTRACTABLE),
-    (Claim::LOCAL, Flags::LOCAL),
+const FLAGS: [(Claim, AttributeFlags); 4] = [
+    (Claim::EXTRACTABLE, AttributeFlags::EXTRACTABLE),
+    (Claim::SENSITIVE, AttributeFlags::SENSITIVE),
+    (Claim::NEVER_EXTRACTABLE, AttributeFlags::NEVER_EXTRACTABLE),
+    (Claim::LOCAL, AttributeFlags::LOCAL),
 ];
-const PURPOSES: [(Purpose, Flags); 5] = [
-    (Purpose::Decrypt, Flags::DECRYPT),
-    (Purpose::Unwrap, Flags::UNWRAP),
-    (Purpose::Sign, Flags::SIGN),
-    (Purpose::SignRecover, Flags::SIGN_RECOVER),
-    (Purpose::Derive, Flags::DERIVE),
+const PURPOSES: [(KeyCapability, AttributeFlags); 5] = [
+    (KeyCapability::Decrypt, AttributeFlags::DECRYPT),
+    (KeyCapability::Unwrap, AttributeFlags::UNWRAP),
+    (KeyCapability::Sign, AttributeFlags::SIGN),
+    (KeyCapability::SignRecover, AttributeFlags::SIGN_RECOVER),
+    (KeyCapability::Derive, AttributeFlags::DERIVE),
 ];
 
 impl Connection {
@@ -50,7 +50,7 @@ impl Connection {
         let (cluster_id, join_policy) =
             self.glance(|state| (state.cluster_id().to_owned(), join_policy(state)));
 
-        let mut claims = Claims::default();
+        let mut claims = KeyClaims::default();
         claims.bytes(Claim::NONCE, &request.nonce);
         claims.timestamp((self.engine.clock)() / 1000);
         claims.text(Claim::SOFTWARE_NAME, "Strongroom");

@@ -6,11 +6,11 @@
 
 use cryptoki_sys::*;
 use strongroom_crypto::mechanism::{RSA_BITS_MIN, RSA_BITS_MIN_TOKEN};
-use strongroom_crypto::{Hash, Key, Kind, Mechanism, Params, Scheme, mechanism};
-use strongroom_vault::attributes::{self, Attribute, Draft, Origin};
+use strongroom_crypto::{Hash, Key, Mechanism, MechanismKind, Params, Scheme, mechanism};
+use strongroom_vault::attributes::{self, Attribute, CreationMethod, ObjectDraft};
 use strongroom_vault::{
-    Action, Command, Flags, Handle, Meta, NewObject, Object, ObjectId, Outcome, Personality,
-    Principal, UserId,
+    Action, AttributeFlags, Command, Handle, NewObject, Object, ObjectId, ObjectMetadata, Outcome,
+    Personality, Principal, UserId,
 };
 use strongroom_wire::message::{
     self, CreateObject, GenerateKey, GenerateKeyPair, ObjectReply, PairReply,
@@ -19,13 +19,13 @@ use strongroom_wire::message::{
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::keys::{material, template};
-use crate::masking::content::{Content, ENCAPSULATED};
+use crate::masking::content::{ENCAPSULATED, ObjectContent};
 use crate::mechanisms::{operations, parameters};
 use crate::sessions::objects::SessionObject;
 
 /// An object about to be created.
-pub(crate) struct New {
-    pub(crate) meta: Meta,
+pub(crate) struct PendingObject {
+    pub(crate) meta: ObjectMetadata,
     pub(crate) key: Option<Key>,
     pub(crate) attributes: Vec<Attribute>,
 }
@@ -34,11 +34,11 @@ impl Connection {
     /// C_GenerateKey.
     pub(crate) fn generate_key(&mut self, request: GenerateKey) -> Result<message::Outcome, Error> {
         let mechanism = self.generator(request.mechanism.as_ref(), CKF_GENERATE)?;
-        if mechanism.kind == Kind::Pbkdf2 {
+        if mechanism.kind == MechanismKind::Pbkdf2 {
             return self.key_of_password(mechanism, request);
         }
         let mut draft = attributes::draft(
-            Origin::Generate,
+            CreationMethod::Generate,
             self.personality(),
             Some(CKO_SECRET_KEY),
             mechanism.key_type,
@@ -68,7 +68,7 @@ impl Connection {
         material::generic_secret_unless_said(&mut given);
         let personality = self.personality();
         let mut draft = attributes::draft(
-            Origin::Derive,
+            CreationMethod::Derive,
             personality,
             Some(CKO_SECRET_KEY),
             None,
@@ -94,7 +94,7 @@ impl Connection {
         else {
             return Err(Error::Bug("PBKDF2's parameter"));
         };
-        draft.meta.flags.set(Flags::LOCAL, true);
+        draft.meta.flags.set(AttributeFlags::LOCAL, true);
         draft.meta.generated_by = Some(mechanism.number);
         let secret = strongroom_crypto::pbkdf2(hash, password, salt, iterations, length)?;
         let key = Key::from_secret(material::stored_type(key_type), secret.into_plain())?;
@@ -108,7 +108,7 @@ impl Connection {
         request: GenerateKeyPair,
     ) -> Result<message::Outcome, Error> {
         let mechanism = self.generator(request.mechanism.as_ref(), CKF_GENERATE_KEY_PAIR)?;
-        let draft = |origin, class, template| -> Result<Draft, Error> {
+        let draft = |origin, class, template| -> Result<ObjectDraft, Error> {
             Ok(attributes::draft(
                 origin,
                 self.personality(),
@@ -118,9 +118,10 @@ impl Connection {
                 &template::attributes(template)?,
             )?)
         };
-        let mut public = draft(Origin::GeneratePublic, CKO_PUBLIC_KEY, request.public_template)?;
+        let mut public =
+            draft(CreationMethod::GeneratePublic, CKO_PUBLIC_KEY, request.public_template)?;
         let mut private =
-            draft(Origin::GeneratePrivate, CKO_PRIVATE_KEY, request.private_template)?;
+            draft(CreationMethod::GeneratePrivate, CKO_PRIVATE_KEY, request.private_template)?;
         if let Some(made) = self.made_before(&[&public.meta, &private.meta])? {
             return pair_reply(&made);
         }
@@ -156,8 +157,8 @@ impl Connection {
     ) -> Result<Key, Error> {
         let mut params = || template::require(public, CKA_EC_PARAMS, "CKA_EC_PARAMS");
         Ok(match mechanism.kind {
-            Kind::GenerateRsa => generate_rsa(public, self.takes_weak())?,
-            Kind::GenerateEc => {
+            MechanismKind::GenerateRsa => generate_rsa(public, self.takes_weak())?,
+            MechanismKind::GenerateEc => {
                 let params = params()?;
                 match Scheme::from_params(&params) {
                     // CloudHSM has them "hsm2m non-FIPS only; also CKK_EC, curve given by
@@ -168,11 +169,13 @@ impl Connection {
                     _ => strongroom_crypto::generate_ec(material::curve(&params)?)?,
                 }
             }
-            Kind::GenerateEdwards | Kind::GenerateMontgomery => {
+            MechanismKind::GenerateEdwards | MechanismKind::GenerateMontgomery => {
                 let scheme = material::scheme_of_curve(mechanism.key_type, &params()?)?;
                 strongroom_crypto::generate_scheme(scheme)?
             }
-            Kind::GenerateMlDsa | Kind::GenerateMlKem | Kind::GenerateSlhDsa => {
+            MechanismKind::GenerateMlDsa
+            | MechanismKind::GenerateMlKem
+            | MechanismKind::GenerateSlhDsa => {
                 let scheme = material::parameter_set(mechanism.key_type, public)?;
                 // CloudHSM's programs say it in both templates.
                 let same = template::take(private, CKA_PARAMETER_SET).is_none_or(|set| {
@@ -197,14 +200,20 @@ impl Connection {
         request: CreateObject,
     ) -> Result<message::Outcome, Error> {
         let given = template::attributes(request.template)?;
-        let draft =
-            attributes::draft(Origin::Create, self.personality(), None, None, None, &given)?;
+        let draft = attributes::draft(
+            CreationMethod::Create,
+            self.personality(),
+            None,
+            None,
+            None,
+            &given,
+        )?;
         drop(given);
         if let Some(made) = self.made_before(&[&draft.meta])? {
             return object_reply(&made);
         }
         self.may_create(&draft.meta)?;
-        let Draft { mut meta, given: mut attributes } = draft;
+        let ObjectDraft { mut meta, given: mut attributes } = draft;
         self.engine.self_tested()?;
         let key = material::imported(&meta, &mut attributes)?;
         match &key {
@@ -221,7 +230,7 @@ impl Connection {
             }
             None => {}
         }
-        let made = self.make(vec![New { meta, key, attributes }])?;
+        let made = self.make(vec![PendingObject { meta, key, attributes }])?;
         object_reply(&made)
     }
 
@@ -243,18 +252,21 @@ impl Connection {
     }
 
     /// Whether the vault would take such an object, before its key is made.
-    pub(crate) fn may_create(&mut self, meta: &Meta) -> Result<(), Error> {
+    pub(crate) fn may_create(&mut self, meta: &ObjectMetadata) -> Result<(), Error> {
         self.may(&Action::Create { meta })
     }
 
     /// The handles from this request's first run, if it is a retry.
-    pub(crate) fn made_before(&mut self, metas: &[&Meta]) -> Result<Option<Vec<Handle>>, Error> {
+    pub(crate) fn made_before(
+        &mut self,
+        metas: &[&ObjectMetadata],
+    ) -> Result<Option<Vec<Handle>>, Error> {
         let sequence = self.call.sequence;
         if sequence == 0 {
             return Ok(None);
         }
         let is_token: Vec<bool> =
-            metas.iter().map(|meta| meta.flags.contains(Flags::TOKEN)).collect();
+            metas.iter().map(|meta| meta.flags.contains(AttributeFlags::TOKEN)).collect();
         let tokens = is_token.iter().filter(|token| **token).count();
         let other = || Error::arguments("another request already used this sequence number");
         let token = match tokens {
@@ -286,16 +298,21 @@ impl Connection {
 
     /// Makes an object of another's content. A token object's material is sealed again, under the
     /// new object's own key.
-    pub(crate) fn make_of(&mut self, meta: Meta, content: &Content) -> Result<Handle, Error> {
+    pub(crate) fn make_of(
+        &mut self,
+        meta: ObjectMetadata,
+        content: &ObjectContent,
+    ) -> Result<Handle, Error> {
         let key = content.key.as_ref().map(copy_of).transpose()?;
         // Data kept for another request's retry does not carry over.
         let given = content.attributes.iter().filter(|attribute| attribute.kind != ENCAPSULATED);
-        let made = self.make(vec![New { meta, key, attributes: given.cloned().collect() }])?;
+        let made =
+            self.make(vec![PendingObject { meta, key, attributes: given.cloned().collect() }])?;
         made.first().copied().ok_or(Error::Bug("one handle expected"))
     }
 
     /// Makes objects: all or none. Handles come in the order of the objects.
-    pub(crate) fn make(&mut self, objects: Vec<New>) -> Result<Vec<Handle>, Error> {
+    pub(crate) fn make(&mut self, objects: Vec<PendingObject>) -> Result<Vec<Handle>, Error> {
         self.check_sizes(&objects)?;
         let (domain, owner) = self.view(|state, who| {
             let owner = match who {
@@ -307,10 +324,10 @@ impl Connection {
         let mut is_token = Vec::with_capacity(objects.len());
         let mut contents = Vec::new();
         let (mut token, mut session) = (Vec::new(), Vec::new());
-        for New { meta, key, attributes } in objects {
-            let content = Content::new(&meta, key, attributes);
-            is_token.push(meta.flags.contains(Flags::TOKEN));
-            if meta.flags.contains(Flags::TOKEN) {
+        for PendingObject { meta, key, attributes } in objects {
+            let content = ObjectContent::new(&meta, key, attributes);
+            is_token.push(meta.flags.contains(AttributeFlags::TOKEN));
+            if meta.flags.contains(AttributeFlags::TOKEN) {
                 let id = object_id()?;
                 let blob = self.engine.masking.mask(&domain, id, &content)?;
                 token.push(NewObject { id, owner, meta, blob });
@@ -380,7 +397,7 @@ impl Connection {
     }
 
     /// Short RSA keys and two-key triple-DES are for generic programs only.
-    fn check_sizes(&self, objects: &[New]) -> Result<(), Error> {
+    fn check_sizes(&self, objects: &[PendingObject]) -> Result<(), Error> {
         let least = self.rsa_bits_min();
         if !self.takes_weak() && objects.iter().any(|new| new.meta.key_type == Some(CKK_DES2)) {
             return Err(Error::caller(
@@ -388,7 +405,7 @@ impl Connection {
                 "CKK_DES2 is too weak a key type",
             ));
         }
-        let short = |new: &New| {
+        let short = |new: &PendingObject| {
             let rsa = new.meta.key_type == Some(CKK_RSA);
             rsa && new.key.as_ref().is_some_and(|key| key.size_bits() < least)
         };
@@ -424,14 +441,14 @@ fn generate_rsa(given: &mut Vec<Attribute>, weak_too: bool) -> Result<Key, Error
     })
 }
 
-fn generated(draft: Draft, key: Key) -> New {
-    let Draft { mut meta, given } = draft;
+fn generated(draft: ObjectDraft, key: Key) -> PendingObject {
+    let ObjectDraft { mut meta, given } = draft;
     describe(&mut meta, &key);
-    New { meta, key: Some(key), attributes: given }
+    PendingObject { meta, key: Some(key), attributes: given }
 }
 
 /// Metadata that follows from the key.
-pub(crate) fn describe(meta: &mut Meta, key: &Key) {
+pub(crate) fn describe(meta: &mut ObjectMetadata, key: &Key) {
     meta.size_bits = key.size_bits();
     meta.check_value = key.check_value();
 }

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use strongroom_vault::rules::Policy;
-use strongroom_vault::{Command, Gate, Handle, LogIndex, Outcome, ReplicationError};
+use strongroom_vault::rules::KeyPolicy;
+use strongroom_vault::{Command, Handle, LogIndex, Outcome, ReplicationError, WaitCondition};
 
 use crate::engine::Engine;
 use crate::error::Error;
@@ -22,10 +22,10 @@ const PATIENCE: Duration = Duration::from_secs(4);
 
 /// The blocks that this HSM has.
 #[derive(Default)]
-pub(crate) struct Leases(Mutex<HashMap<Handle, Arc<Lease>>>);
+pub(crate) struct UseLeases(Mutex<HashMap<Handle, Arc<UseLease>>>);
 
 /// This HSM's block of one key's uses.
-pub(crate) struct Lease {
+pub(crate) struct UseLease {
     handle: Handle,
     /// The entry that set the limits. New limits void the lease.
     since: LogIndex,
@@ -39,36 +39,36 @@ pub(crate) struct Lease {
     used: AtomicBool,
     /// One thread asks for another block, or gives this one back.
     busy: AtomicBool,
-    settled: Gate,
+    settled: WaitCondition,
 }
 
-impl Leases {
+impl UseLeases {
     /// The block of a key under the limits of an entry.
-    pub(crate) fn of(&self, handle: Handle, since: LogIndex) -> Arc<Lease> {
+    pub(crate) fn of(&self, handle: Handle, since: LogIndex) -> Arc<UseLease> {
         let mut leases = self.lock();
-        let lease = leases.entry(handle).or_insert_with(|| Arc::new(Lease::new(handle, since)));
+        let lease = leases.entry(handle).or_insert_with(|| Arc::new(UseLease::new(handle, since)));
         if lease.since != since {
-            *lease = Arc::new(Lease::new(handle, since));
+            *lease = Arc::new(UseLease::new(handle, since));
         }
         Arc::clone(lease)
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Handle, Arc<Lease>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Handle, Arc<UseLease>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Ends a thread's turn with a lease, even if it panicked.
-struct Turn<'a>(&'a Lease);
+struct LeaseGuard<'a>(&'a UseLease);
 
-impl Drop for Turn<'_> {
+impl Drop for LeaseGuard<'_> {
     fn drop(&mut self) {
         self.0.busy.store(false, Ordering::Release);
         self.0.settled.notify();
     }
 }
 
-impl Lease {
+impl UseLease {
     fn new(handle: Handle, since: LogIndex) -> Self {
         Self {
             handle,
@@ -79,7 +79,7 @@ impl Lease {
             wanted: AtomicU64::new(WANTED_MIN),
             used: AtomicBool::new(false),
             busy: AtomicBool::new(false),
-            settled: Gate::new(),
+            settled: WaitCondition::new(),
         }
     }
 
@@ -87,7 +87,7 @@ impl Lease {
     ///
     /// # Errors
     /// CKR_KEY_EXHAUSTED if none is left; a replication error if the cluster does not answer.
-    pub(crate) fn take(&self, engine: &Engine, policy: &Policy) -> Result<(), Error> {
+    pub(crate) fn take(&self, engine: &Engine, policy: &KeyPolicy) -> Result<(), Error> {
         loop {
             if self.take_here((engine.clock)()) {
                 return Ok(());
@@ -119,13 +119,13 @@ impl Lease {
         taken
     }
 
-    fn turn(&self) -> Option<Turn<'_>> {
+    fn turn(&self) -> Option<LeaseGuard<'_>> {
         // A guard must exist only for the winner: dropping one ends the turn.
-        if self.busy.swap(true, Ordering::AcqRel) { None } else { Some(Turn(self)) }
+        if self.busy.swap(true, Ordering::AcqRel) { None } else { Some(LeaseGuard(self)) }
     }
 
     /// Asks for another block.
-    fn renew(&self, engine: &Engine, policy: &Policy) -> Result<(), Error> {
+    fn renew(&self, engine: &Engine, policy: &KeyPolicy) -> Result<(), Error> {
         let now_ms = (engine.clock)();
         if self.holds(now_ms) && self.left.load(Ordering::Acquire) > 0 {
             // Another thread has just renewed it.
@@ -181,7 +181,7 @@ impl Lease {
 impl Engine {
     /// Returns the blocks that were idle since the last call, or all if this HSM is stopping.
     pub(crate) fn settle_leases(&self) {
-        let all: Vec<Arc<Lease>> = self.leases.lock().values().map(Arc::clone).collect();
+        let all: Vec<Arc<UseLease>> = self.leases.lock().values().map(Arc::clone).collect();
         for lease in all {
             let idle = !lease.used.swap(false, Ordering::Relaxed);
             if (idle || self.is_draining())

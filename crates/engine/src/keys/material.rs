@@ -2,7 +2,7 @@
 
 use cryptoki_sys::*;
 use strongroom_crypto::{Curve, Key, KeyKind, RsaImport, Scheme, SecretBytes};
-use strongroom_vault::Meta;
+use strongroom_vault::ObjectMetadata;
 use strongroom_vault::attributes::Attribute;
 use zeroize::Zeroizing;
 
@@ -20,7 +20,10 @@ const AES_BLOCK: usize = 16;
 ///
 /// # Errors
 /// CKR_TEMPLATE_INCOMPLETE, CKR_ATTRIBUTE_VALUE_INVALID, CKR_KEY_SIZE_RANGE, CKR_CURVE_NOT_SUPPORTED.
-pub(crate) fn imported(meta: &Meta, given: &mut Vec<Attribute>) -> Result<Option<Key>, Error> {
+pub(crate) fn imported(
+    meta: &ObjectMetadata,
+    given: &mut Vec<Attribute>,
+) -> Result<Option<Key>, Error> {
     let key = match (meta.class, meta.key_type) {
         (CKO_SECRET_KEY, Some(key_type)) => {
             let value = require(given, CKA_VALUE, "CKA_VALUE")?;
@@ -194,7 +197,7 @@ fn fits(own: u64, key_type: u64, scheme: Option<Scheme>) -> bool {
 /// # Errors
 /// CKR_WRAPPED_KEY_INVALID, CKR_WRAPPED_KEY_LEN_RANGE, CKR_TEMPLATE_INCONSISTENT.
 pub(crate) fn unwrapped(
-    meta: &Meta,
+    meta: &ObjectMetadata,
     given: &mut Vec<Attribute>,
     bytes: SecretBytes,
 ) -> Result<Key, Error> {
@@ -239,7 +242,7 @@ pub(crate) fn unwrapped(
 /// # Errors
 /// CKR_ATTRIBUTE_VALUE_INVALID if CKA_VALUE_LEN is not a number.
 pub(crate) fn cut_to_length(
-    meta: &Meta,
+    meta: &ObjectMetadata,
     given: &[Attribute],
     bytes: &mut SecretBytes,
 ) -> Result<(), Error> {

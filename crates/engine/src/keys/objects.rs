@@ -3,30 +3,32 @@
 use std::sync::Arc;
 
 use cryptoki_sys::*;
-use strongroom_vault::attributes::{self, Attribute, Reading};
-use strongroom_vault::{Action, Command, Flags, Handle, Meta, Object, Principal, Refusal, State};
+use strongroom_vault::attributes::{self, Attribute, AttributeValue};
+use strongroom_vault::{
+    Action, AttributeFlags, Command, Handle, Object, ObjectMetadata, Principal, Refusal, State,
+};
 use strongroom_wire::limits;
 use strongroom_wire::message::{
     AttributeReply, AttributesReply, DestroyObject, GetAttributes, Outcome, SetAttributes,
 };
 use strongroom_wire::vendor::CKA_STRONGROOM_OWNER;
 
-use crate::connection::{Call, Connection};
+use crate::connection::{Connection, RequestHeader};
 use crate::error::Error;
 use crate::keys::create;
 use crate::keys::template;
-use crate::masking::content::Content;
-use crate::sessions::objects::{Kept, SessionObject};
+use crate::masking::content::ObjectContent;
+use crate::sessions::objects::{ClientCopy, SessionObject};
 
 /// An object that the caller may see.
-pub(crate) enum Seen {
+pub(crate) enum VisibleObject {
     /// A token object, as of the look-up.
     Token(Box<Object>),
     /// A session object, in this HSM's memory.
     Session(Arc<SessionObject>),
 }
 
-impl Seen {
+impl VisibleObject {
     pub(crate) fn record(&self) -> &Object {
         match self {
             Self::Token(object) => object,
@@ -34,12 +36,12 @@ impl Seen {
         }
     }
 
-    pub(crate) fn meta(&self) -> &Meta {
+    pub(crate) fn meta(&self) -> &ObjectMetadata {
         &self.record().meta
     }
 
     /// The object's unsealed content.
-    pub(crate) fn content(&self, connection: &mut Connection) -> Result<Arc<Content>, Error> {
+    pub(crate) fn content(&self, connection: &mut Connection) -> Result<Arc<ObjectContent>, Error> {
         match self {
             Self::Token(object) => {
                 let domain = connection.glance(State::masking_domain);
@@ -57,7 +59,7 @@ impl Connection {
     ///
     /// # Errors
     /// CKR_OBJECT_HANDLE_INVALID.
-    pub(crate) fn object(&mut self, handle: Handle) -> Result<Seen, Error> {
+    pub(crate) fn object(&mut self, handle: Handle) -> Result<VisibleObject, Error> {
         let (object, ()) = self.look_up(handle, |state, who, object| {
             Ok(state.authorise(who, &Action::See(object))?)
         })?;
@@ -73,19 +75,19 @@ impl Connection {
         &mut self,
         handle: Handle,
         check: impl Fn(&State, &Principal, &Object) -> Result<T, Error>,
-    ) -> Result<(Seen, T), Error> {
+    ) -> Result<(VisibleObject, T), Error> {
         let handle = self.client()?.objects.resolve(handle);
         if handle.is_session() {
             let session = self.client()?.objects.get(handle);
             let session = session.filter(|session| session.is_for(self.login_id()));
             let session = session.ok_or_else(Refusal::no_such_object)?;
             let checked = self.view(|state, who| check(state, who, &session.object))?;
-            return Ok((Seen::Session(session), checked));
+            return Ok((VisibleObject::Session(session), checked));
         }
         let look = |state: &State, who: &Principal| match state.object(handle) {
             Some(object) => {
                 let checked = check(state, who, object)?;
-                Ok(Some((Seen::Token(Box::new(object.clone())), checked)))
+                Ok(Some((VisibleObject::Token(Box::new(object.clone())), checked)))
             }
             None => Ok(None),
         };
@@ -116,10 +118,10 @@ impl Connection {
         for (kind, reading) in request.kinds.iter().zip(readings) {
             let (status, value) = match reading {
                 _ if *kind == CKA_STRONGROOM_OWNER => (CKR_OK, self.owner_name(&object)),
-                Reading::Value(value) => (CKR_OK, value),
-                Reading::Sensitive => (CKR_ATTRIBUTE_SENSITIVE, Vec::new()),
-                Reading::Invalid => (CKR_ATTRIBUTE_TYPE_INVALID, Vec::new()),
-                Reading::Body => {
+                AttributeValue::Value(value) => (CKR_OK, value),
+                AttributeValue::Sensitive => (CKR_ATTRIBUTE_SENSITIVE, Vec::new()),
+                AttributeValue::Invalid => (CKR_ATTRIBUTE_TYPE_INVALID, Vec::new()),
+                AttributeValue::Body => {
                     if content.is_none() {
                         content = Some(object.content(self)?);
                     }
@@ -141,7 +143,7 @@ impl Connection {
 
     /// The name of an object's owner. A user who owns objects cannot be deleted, so there is one
     /// unless the object has gone meanwhile.
-    fn owner_name(&mut self, object: &Seen) -> Vec<u8> {
+    fn owner_name(&mut self, object: &VisibleObject) -> Vec<u8> {
         let owner = object.record().owner;
         self.glance(|state| state.user(owner).map(|user| user.name.clone().into_bytes()))
             .unwrap_or_default()
@@ -160,7 +162,7 @@ impl Connection {
             object => object?,
         };
         match object {
-            Seen::Token(object) => {
+            VisibleObject::Token(object) => {
                 if !self.already_done()? {
                     self.set_token_attributes(&object, &template)?;
                 } else if Handle(request.handle).is_session() {
@@ -170,7 +172,7 @@ impl Connection {
                 }
                 Ok(None)
             }
-            Seen::Session(session) => {
+            VisibleObject::Session(session) => {
                 let becomes_token =
                     template.iter().any(|a| a.kind == CKA_TOKEN && a.as_boolean() == Some(true));
                 if becomes_token {
@@ -216,7 +218,7 @@ impl Connection {
             content: Arc::clone(&session.content),
         };
         let after = Arc::new(after);
-        self.hand_out(&Kept::Object(Arc::clone(&after)))?;
+        self.hand_out(&ClientCopy::Object(Arc::clone(&after)))?;
         if self.client()?.objects.replace(session, after) {
             Ok(())
         } else {
@@ -225,7 +227,11 @@ impl Connection {
     }
 
     /// The metadata after a change that the caller may make.
-    fn changed(&mut self, object: &Object, template: &[Attribute]) -> Result<Meta, Error> {
+    fn changed(
+        &mut self,
+        object: &Object,
+        template: &[Attribute],
+    ) -> Result<ObjectMetadata, Error> {
         let personality = self.personality();
         self.view(|state, who| {
             let new = attributes::change(&object.meta, personality, who, template)?;
@@ -242,13 +248,13 @@ impl Connection {
     ) -> Result<Outcome, Error> {
         template.retain(|attribute| attribute.kind != CKA_TOKEN);
         let mut meta = self.changed(&session.object, &template)?;
-        if !session.object.meta.flags.contains(Flags::MODIFIABLE) {
+        if !session.object.meta.flags.contains(AttributeFlags::MODIFIABLE) {
             return Err(Error::caller(
                 CKR_ACTION_PROHIBITED,
                 "the object's CKA_MODIFIABLE is false: it does not change",
             ));
         }
-        meta.flags.set(Flags::TOKEN, true);
+        meta.flags.set(AttributeFlags::TOKEN, true);
         // Another HSM may have made it, which does not show in the object that the client restored.
         let made = match self.made_before(&[&meta])?.as_deref() {
             Some(&[made]) => made,
@@ -259,7 +265,7 @@ impl Connection {
             }
         };
         let became = self.client()?.objects.became(session, made);
-        self.hand_out(&Kept::Became(became))?;
+        self.hand_out(&ClientCopy::Became(became))?;
         create::object_reply(&[made])
     }
 
@@ -269,7 +275,7 @@ impl Connection {
         if !handle.is_session() && self.already_done()? {
             return Ok(());
         }
-        let Call { sequence, lowest_unanswered, .. } = self.call;
+        let RequestHeader { sequence, lowest_unanswered, .. } = self.call;
         let object = match self.object(handle) {
             Err(_) if handle.is_session() && self.client()?.objects.destroyed_by(sequence) => {
                 return Ok(());
@@ -280,11 +286,11 @@ impl Connection {
         };
         self.may(&Action::Destroy(object.record()))?;
         match object {
-            Seen::Token(object) => {
+            VisibleObject::Token(object) => {
                 self.change(Command::DestroyObject { handle })?;
                 self.engine.contents.drop_object(object.id);
             }
-            Seen::Session(_) => {
+            VisibleObject::Session(_) => {
                 if !self.client()?.objects.destroy(handle, sequence, lowest_unanswered) {
                     return Err(Refusal::no_such_object().into());
                 }
@@ -309,7 +315,7 @@ pub(crate) fn see_for_use(
     state: &State,
     who: &Principal,
     object: &Object,
-    flag: Flags,
+    flag: AttributeFlags,
 ) -> Result<(), Error> {
     let Err(hidden) = state.authorise(who, &Action::See(object)) else { return Ok(()) };
     state.authorise(who, &Action::Use { object, flag })?;

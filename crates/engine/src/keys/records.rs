@@ -4,9 +4,12 @@ use cryptoki_sys::{CKO_SECRET_KEY, CKR_ACTION_PROHIBITED};
 use strongroom_vault::clock::ClusterTime;
 use strongroom_vault::limits::{OBJECTS_PER_ENTRY_MAX, TRANSACTION_RECORDS_MAX};
 use strongroom_vault::user_records::{
-    CKR_RECORD_CHANGED, Content, HeldKey, NewKey, Put, Transaction, UserRecord,
+    CKR_RECORD_CHANGED, HeldKey, NewKey, RecordTransaction, RecordWrite, UserRecord,
+    UserRecordContent,
 };
-use strongroom_vault::{Action, Command, Flags, Handle, LEVEL, LogIndex, NewObject, State};
+use strongroom_vault::{
+    Action, AttributeFlags, Command, Handle, LEVEL, LogIndex, NewObject, State,
+};
 use strongroom_wire::limits::{FIND_HANDLES_MAX, FOUND_BYTES_ENOUGH};
 use strongroom_wire::message::{
     self, Outcome, PutRecord, ReadRecords, RecordContent, RecordsReply, WriteRecords,
@@ -17,7 +20,7 @@ use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::error::Error;
 use crate::keys::create;
-use crate::keys::objects::Seen;
+use crate::keys::objects::VisibleObject;
 
 const _: () = assert!(CKR_RECORD_CHANGED == CKR_STRONGROOM_RECORD_CHANGED);
 
@@ -95,14 +98,15 @@ impl Connection {
             self.conditions.drain(..).map(|it| (it.name, LogIndex(it.version))).collect();
         let puts: Vec<_> =
             puts.into_iter().map(|put| self.put_of(put)).collect::<Result<_, _>>()?;
-        let has_deadline =
-            |put: &Put| put.content.ends_ms != 0 || put.add.iter().any(|key| key.ends_ms != 0);
+        let has_deadline = |put: &RecordWrite| {
+            put.content.ends_ms != 0 || put.add.iter().any(|key| key.ends_ms != 0)
+        };
         if puts.iter().any(has_deadline) {
             // The waiting period counts from the running time that the state has.
             self.engine.tick()?;
         }
         self.change(Command::WriteRecords {
-            transaction: Transaction { conditions, puts, deletes },
+            transaction: RecordTransaction { conditions, puts, deletes },
         })
         .map(drop)
     }
@@ -110,18 +114,21 @@ impl Connection {
     fn put_of(
         &mut self,
         PutRecord { name, content, destroy, add }: PutRecord,
-    ) -> Result<Put, Error> {
+    ) -> Result<RecordWrite, Error> {
         let RecordContent { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled } =
             content.unwrap_or_default();
-        let content = Content { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled };
+        let content =
+            UserRecordContent { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled };
         let add = add.iter().map(|key| self.token_key_of(key)).collect::<Result<_, _>>()?;
-        Ok(Put { name, content, destroy, add })
+        Ok(RecordWrite { name, content, destroy, add })
     }
 
     /// Masks a session key as a token object, if its owner could also set its CKA_TOKEN.
     fn token_key_of(&mut self, key: &message::HeldKey) -> Result<NewKey, Error> {
         let session = match self.object(Handle(key.handle))? {
-            Seen::Session(session) if session.object.meta.flags.contains(Flags::MODIFIABLE) => {
+            VisibleObject::Session(session)
+                if session.object.meta.flags.contains(AttributeFlags::MODIFIABLE) =>
+            {
                 session
             }
             _ => {
@@ -134,8 +141,11 @@ impl Connection {
         self.may(&Action::Own(&session.object))?;
         session.content.key()?;
         let mut meta = session.object.meta.clone();
-        meta.flags.set(Flags::TOKEN, true);
-        meta.flags.set(Flags::MODIFIABLE | Flags::DESTROYABLE | Flags::COPYABLE, false);
+        meta.flags.set(AttributeFlags::TOKEN, true);
+        meta.flags.set(
+            AttributeFlags::MODIFIABLE | AttributeFlags::DESTROYABLE | AttributeFlags::COPYABLE,
+            false,
+        );
         let (id, domain) = (create::object_id()?, self.glance(State::masking_domain));
         let blob = self.engine.masking.mask(&domain, id, &session.content)?;
         let object = NewObject { id, owner: session.object.owner, meta, blob };
@@ -170,7 +180,8 @@ impl Engine {
 fn to_message(record: &UserRecord) -> message::UserRecord {
     let UserRecord { id: _, owner: _, name, version, content, ends_running_ms: _, keys } =
         record.clone();
-    let Content { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled } = content;
+    let UserRecordContent { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled } =
+        content;
     let content =
         Some(RecordContent { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled });
     let key = |HeldKey { number, handle, added_ms, ends_ms, ends_running_ms: _, scheduled }| {

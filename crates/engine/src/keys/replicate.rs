@@ -5,7 +5,7 @@
 //! parcel reveals nothing to its carrier, and never gives a key more rights than it had.
 //!
 //! A parcel is a head ([`FORMAT`]; the masking key's fingerprint, 16 bytes; a random salt, 16 bytes), a nonce
-//! of 12 bytes, and AES-256-GCM's ciphertext and tag of an encoded [`Body`] with the head as associated
+//! of 12 bytes, and AES-256-GCM's ciphertext and tag of an encoded [`ReplicationPayload`] with the head as associated
 //! data. The key is HKDF-SHA256 of the masking key over the masking domain and the salt.
 
 use std::collections::BTreeMap;
@@ -16,8 +16,8 @@ use strongroom_audit::records::ChangeRecord;
 use strongroom_crypto::symmetric::{self, AeadKey};
 use strongroom_vault::rules::Rules;
 use strongroom_vault::{
-    Access, Action, Command, Handle, Meta, NewObject, Object, ObjectId, Outcome, PasswordVerifier,
-    Personality, Role, Signer, State, User, UserId, codec,
+    Action, Command, Handle, KeyPermissions, NewObject, Object, ObjectId, ObjectMetadata, Outcome,
+    PasswordVerifier, Personality, Role, Signer, State, User, UserId, codec,
 };
 use strongroom_wire::limits;
 use strongroom_wire::message::{
@@ -28,8 +28,8 @@ use zeroize::{Zeroize, Zeroizing};
 use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::error::Error;
-use crate::keys::objects::Seen;
-use crate::masking::content::Content;
+use crate::keys::objects::VisibleObject;
+use crate::masking::content::ObjectContent;
 use crate::masking::mask::{self, opaque};
 use crate::people::login::{requested_role, wire_role};
 
@@ -48,7 +48,7 @@ const LOOKS_MAX: usize = 4096;
 /// The sealed content.
 #[derive(PartialEq, Message)]
 #[prost(skip_debug)]
-struct Body {
+struct ReplicationPayload {
     /// The destination cluster.
     #[prost(string, tag = "1")]
     cluster_id: String,
@@ -69,7 +69,7 @@ struct KeyBody {
     #[prost(bytes = "vec", tag = "2")]
     meta: Vec<u8>,
     #[prost(message, optional, tag = "3")]
-    content: Option<mask::Body>,
+    content: Option<mask::MaskedPayload>,
     /// The owner's name.
     #[prost(string, tag = "4")]
     owner: String,
@@ -103,7 +103,7 @@ impl Drop for UserBody {
     }
 }
 
-opaque!(Body, KeyBody, UserBody);
+opaque!(ReplicationPayload, KeyBody, UserBody);
 
 impl Connection {
     pub(crate) fn masking_keys(&mut self) -> Result<message::Outcome, Error> {
@@ -139,7 +139,8 @@ impl Connection {
             handle => (Some(self.key_body(Handle(handle))?), None),
         };
         let time_ms = (self.engine.clock)();
-        let body = Body { cluster_id: request.cluster_id.clone(), time_ms, key, user };
+        let body =
+            ReplicationPayload { cluster_id: request.cluster_id.clone(), time_ms, key, user };
         let domain = self.glance(State::masking_domain);
         let masked = self.engine.masking.pack(&domain, &request.fingerprints, &body)?;
         if masked.len() > limits::DATA_BYTES_MAX {
@@ -149,7 +150,7 @@ impl Connection {
     }
 
     fn key_body(&mut self, handle: Handle) -> Result<KeyBody, Error> {
-        let Seen::Token(object) = self.object(handle)? else {
+        let VisibleObject::Token(object) = self.object(handle)? else {
             return Err(Error::arguments("a session key can't be replicated: use a token key"));
         };
         // An admin sees every key, and may have any replicated, as CloudHSM's do.
@@ -159,7 +160,7 @@ impl Connection {
             }
             let name = |id: UserId| state.user(id).map(|user| user.name.clone());
             // All fields are named, so that a new one can't be left behind unnoticed.
-            let Access { shared, manage_quorum, use_quorum } =
+            let KeyPermissions { shared, manage_quorum, use_quorum } =
                 state.access(object.handle).cloned().unwrap_or_default();
             let shared_users = shared.into_iter().filter_map(name).collect();
             let access = message::KeyAccess { shared_users, manage_quorum, use_quorum };
@@ -169,7 +170,7 @@ impl Connection {
             let rules = Rules { policy, tags, version: None, rotate_every_s: 0, rotate_at_ms: 0 };
             Ok((name(object.owner).unwrap_or_default(), access, codec::encode_rules(&rules)))
         })?;
-        let content = Seen::Token(object.clone()).content(self)?;
+        let content = VisibleObject::Token(object.clone()).content(self)?;
         let Object { id, meta, handle: _, owner: _, version: _ } = &*object;
         Ok(KeyBody {
             id: id.0.to_vec(),
@@ -241,8 +242,8 @@ impl Connection {
     fn insert_key(&mut self, domain: &[u8; 16], body: KeyBody) -> Result<message::Outcome, Error> {
         const DAMAGED: Error = Error::Damaged("a parcel's key is malformed");
         let id = ObjectId::from_slice(&body.id).ok_or(DAMAGED)?;
-        let meta: Meta = codec::decode_meta(&body.meta).map_err(|_| DAMAGED)?;
-        let content: Content = mask::decode(body.content.ok_or(DAMAGED)?)?;
+        let meta: ObjectMetadata = codec::decode_meta(&body.meta).map_err(|_| DAMAGED)?;
+        let content: ObjectContent = mask::decode(body.content.ok_or(DAMAGED)?)?;
         if !content.origin.allows(&meta) {
             return Err(DAMAGED);
         }
@@ -266,7 +267,7 @@ impl Connection {
             };
             let shared = given.shared_users.iter().map(user).collect::<Result<_, _>>()?;
             let (manage_quorum, use_quorum) = (given.manage_quorum, given.use_quorum);
-            Ok((user(&body.owner)?, Access { shared, manage_quorum, use_quorum }))
+            Ok((user(&body.owner)?, KeyPermissions { shared, manage_quorum, use_quorum }))
         })?;
         let blob = self.engine.masking.mask(domain, id, &content)?;
         let object = NewObject { id, owner, meta, blob };
@@ -307,7 +308,7 @@ impl Engine {
     }
 }
 
-impl mask::Masking {
+impl mask::ObjectMasker {
     /// Fingerprints of this HSM's masking keys, by epoch.
     fn fingerprints(&self, domain: &[u8; 16]) -> BTreeMap<u64, [u8; FINGERPRINT_BYTES]> {
         let fingerprint = |epoch| {
@@ -320,7 +321,12 @@ impl mask::Masking {
     }
 
     /// Seals a parcel under the newest key that both clusters have.
-    fn pack(&self, domain: &[u8; 16], theirs: &[Vec<u8>], body: &Body) -> Result<Vec<u8>, Error> {
+    fn pack(
+        &self,
+        domain: &[u8; 16],
+        theirs: &[Vec<u8>],
+        body: &ReplicationPayload,
+    ) -> Result<Vec<u8>, Error> {
         let ours = self.fingerprints(domain);
         let common =
             ours.iter().rev().find(|(_, ours)| theirs.iter().any(|key| key[..] == ours[..]));
@@ -345,7 +351,7 @@ impl mask::Masking {
         Ok(parcel)
     }
 
-    fn unpack(&self, domain: &[u8; 16], parcel: &[u8]) -> Result<Body, Error> {
+    fn unpack(&self, domain: &[u8; 16], parcel: &[u8]) -> Result<ReplicationPayload, Error> {
         let unclear =
             || Error::arguments("the replicated data does not come from a clone of this cluster");
         let (head, rest) = parcel.split_first_chunk::<HEAD_BYTES>().ok_or_else(unclear)?;
@@ -356,7 +362,7 @@ impl mask::Masking {
         let epoch = ours.iter().find(|(_, ours)| ours[..] == *fingerprint).map(|(epoch, _)| *epoch);
         let key = self.parcel_key(epoch.ok_or_else(unclear)?, domain, salt)?;
         let body = key.open(*nonce, head, sealed).map_err(|_| unclear())?;
-        Body::decode(body.as_bytes()).map_err(|_| unclear())
+        ReplicationPayload::decode(body.as_bytes()).map_err(|_| unclear())
     }
 
     fn parcel_key(&self, epoch: u64, domain: &[u8; 16], salt: &[u8]) -> Result<AeadKey, Error> {

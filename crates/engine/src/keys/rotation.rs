@@ -7,17 +7,19 @@
 
 use cryptoki_sys::*;
 use strongroom_crypto::mechanism::MECHANISMS;
-use strongroom_crypto::{Key, KeyKind, Kind, mechanism};
+use strongroom_crypto::{Key, KeyKind, MechanismKind, mechanism};
 use strongroom_vault::attributes;
-use strongroom_vault::{Action, Command, Flags, Handle, NewObject, Object, Outcome, Refusal};
+use strongroom_vault::{
+    Action, AttributeFlags, Command, Handle, NewObject, Object, Outcome, Refusal,
+};
 use strongroom_wire::message::{self, RotateKey};
 
 use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::error::Error;
 use crate::keys::create;
-use crate::keys::objects::Seen;
-use crate::masking::content::Content;
+use crate::keys::objects::VisibleObject;
+use crate::masking::content::ObjectContent;
 
 /// Objects looked at for a private key's public half before the state may change again.
 const LOOKS_MAX: usize = 4096;
@@ -31,7 +33,7 @@ impl Connection {
                 return Err(Error::arguments("another request already used this sequence number"));
             }
             None => {
-                let Seen::Token(object) = self.object(Handle(request.handle))? else {
+                let VisibleObject::Token(object) = self.object(Handle(request.handle))? else {
                     return Err(Error::arguments("a session key has no versions"));
                 };
                 // The vault checks this again, and more.
@@ -95,15 +97,15 @@ fn is_of_another_key(mechanism: u64, error: strongroom_crypto::Error) -> bool {
         mechanism::find(mechanism).is_some_and(|mechanism| {
             matches!(
                 mechanism.kind,
-                Kind::AesGcm
-                    | Kind::AesGcmWithIv
-                    | Kind::AesCcm
-                    | Kind::ChaCha20Poly1305
-                    | Kind::AesKeyWrap
-                    | Kind::AesKeyWrapPad
-                    | Kind::AesKeyWrapPkcs5
-                    | Kind::RsaOaep
-                    | Kind::RsaAesKeyWrap
+                MechanismKind::AesGcm
+                    | MechanismKind::AesGcmWithIv
+                    | MechanismKind::AesCcm
+                    | MechanismKind::ChaCha20Poly1305
+                    | MechanismKind::AesKeyWrap
+                    | MechanismKind::AesKeyWrapPad
+                    | MechanismKind::AesKeyWrapPkcs5
+                    | MechanismKind::RsaOaep
+                    | MechanismKind::RsaAesKeyWrap
             )
         })
     };
@@ -163,7 +165,7 @@ impl Engine {
         let mut meta = attributes::successor(&old.meta, Some(generator(old)?));
         create::describe(&mut meta, &key);
         let id = create::object_id()?;
-        let content = Content::new(&meta, Some(key), Vec::new());
+        let content = ObjectContent::new(&meta, Some(key), Vec::new());
         let blob = self.masking.mask(domain, id, &content)?;
         Ok((old.handle, NewObject { id, owner: old.owner, meta, blob }))
     }
@@ -223,7 +225,9 @@ fn another(old: &Key) -> Result<Key, Error> {
 
 /// The mechanism that makes such a key: the one that did, or the one for its type.
 fn generator(old: &Object) -> Result<u64, Error> {
-    if let Some(kind) = old.meta.generated_by.filter(|_| old.meta.flags.contains(Flags::LOCAL)) {
+    if let Some(kind) =
+        old.meta.generated_by.filter(|_| old.meta.flags.contains(AttributeFlags::LOCAL))
+    {
         return Ok(kind);
     }
     let function =

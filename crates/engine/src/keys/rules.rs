@@ -3,29 +3,36 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use strongroom_vault::rules::{Asked, Network, Policy, Rate, Rules, RulesChange, Version};
-use strongroom_vault::{Command, Flags, Handle, LogIndex, State};
+use strongroom_vault::rules::{
+    KeyPolicy, KeyUseRequest, KeyVersion, Network, RateLimit, Rules, RulesChange,
+};
+use strongroom_vault::{AttributeFlags, Command, Handle, LogIndex, State};
 use strongroom_wire::message::{KeyRules, SetKeyRules, UseRate};
 
 use crate::connection::{Channel, Connection};
 use crate::engine::Engine;
 use crate::error::Error;
-use crate::keys::leases::Lease;
+use crate::keys::leases::UseLease;
 
 /// A key's policy, as it applies to one connection.
-pub(crate) struct Terms {
-    policy: Policy,
+pub(crate) struct EffectivePolicy {
+    policy: KeyPolicy,
     /// The client's address.
     client: Option<IpAddr>,
     /// This HSM's block, if uses are limited.
-    lease: Option<Arc<Lease>>,
+    lease: Option<Arc<UseLease>>,
 }
 
-impl Terms {
+impl EffectivePolicy {
     /// Checks everything but the use count.
-    pub(crate) fn check(&self, engine: &Engine, mechanism: u64, flag: Flags) -> Result<(), Error> {
+    pub(crate) fn check(
+        &self,
+        engine: &Engine,
+        mechanism: u64,
+        flag: AttributeFlags,
+    ) -> Result<(), Error> {
         let (now_ms, client) = ((engine.clock)(), self.client);
-        Ok(self.policy.check(&Asked { mechanism, flag, now_ms, client })?)
+        Ok(self.policy.check(&KeyUseRequest { mechanism, flag, now_ms, client })?)
     }
 
     /// Whether uses are limited, so that one may have to wait for a lease.
@@ -43,9 +50,9 @@ impl Terms {
 }
 
 /// A key's policy with the entry that set its limits, if it has one.
-pub(crate) fn policy_of(state: &State, handle: Handle) -> Option<(Policy, Option<LogIndex>)> {
+pub(crate) fn policy_of(state: &State, handle: Handle) -> Option<(KeyPolicy, Option<LogIndex>)> {
     let rules = state.rules(handle)?;
-    let set = rules.policy != Policy::default();
+    let set = rules.policy != KeyPolicy::default();
     set.then(|| (rules.policy.clone(), state.ledger(handle).map(|ledger| ledger.since)))
 }
 
@@ -63,10 +70,10 @@ impl Connection {
     pub(crate) fn terms(
         &self,
         handle: Handle,
-        (policy, since): (Policy, Option<LogIndex>),
-    ) -> Terms {
+        (policy, since): (KeyPolicy, Option<LogIndex>),
+    ) -> EffectivePolicy {
         let lease = since.map(|since| self.engine.leases.of(handle, since));
-        Terms { policy, client: address_of(&self.channel), lease }
+        EffectivePolicy { policy, client: address_of(&self.channel), lease }
     }
 
     /// Changes a key's policy, tags and rotation.
@@ -90,7 +97,7 @@ fn change_of(request: SetKeyRules) -> Result<RulesChange, Error> {
         expires_ms: request.expires_ms,
         networks: networks.transpose()?,
         uses_max: request.uses_max,
-        rate: request.rate.map(|UseRate { uses, seconds }| Rate { uses, seconds }),
+        rate: request.rate.map(|UseRate { uses, seconds }| RateLimit { uses, seconds }),
         rotate_every_s: request.rotate_every_s,
         tags: request.tags,
         untag: request.untag.into_iter().collect(),
@@ -123,7 +130,7 @@ pub(crate) fn shown_network(network: &Network) -> String {
 /// A key's rules, for users who may see the key.
 pub(crate) fn shown(state: &State, handle: Handle) -> Option<KeyRules> {
     let Rules { policy, tags, version, rotate_every_s, rotate_at_ms } = state.rules(handle)?;
-    let Rate { uses, seconds } = policy.rate;
+    let RateLimit { uses, seconds } = policy.rate;
     let version = version.as_ref();
     Some(KeyRules {
         mechanisms: policy.mechanisms.iter().copied().collect(),
@@ -135,7 +142,7 @@ pub(crate) fn shown(state: &State, handle: Handle) -> Option<KeyRules> {
         uses_taken: state.ledger(handle).map_or(0, |ledger| ledger.leased),
         rate: (uses != 0).then_some(UseRate { uses, seconds }),
         tags: tags.clone(),
-        version: version.map_or(0, |version: &Version| version.number),
+        version: version.map_or(0, |version: &KeyVersion| version.number),
         replaced: version.is_some_and(|version| version.replaced),
         rotate_every_s: *rotate_every_s,
         rotate_at_ms: *rotate_at_ms,

@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
-use strongroom_vault::attributes::{self, Attribute, Reading};
-use strongroom_vault::{Action, Handle, Meta, Object, Principal, State};
+use strongroom_vault::attributes::{self, Attribute, AttributeValue};
+use strongroom_vault::{Action, Handle, Object, ObjectMetadata, Principal, State};
 use strongroom_wire::limits;
 use strongroom_wire::message::{FindObjects, FoundAttributes, FoundReply, Known, Outcome};
 use strongroom_wire::vendor::CKA_STRONGROOM_OWNER;
@@ -15,9 +15,9 @@ use subtle::ConstantTimeEq;
 
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::keys::objects::Seen;
+use crate::keys::objects::VisibleObject;
 use crate::keys::template;
-use crate::masking::content::Content;
+use crate::masking::content::ObjectContent;
 
 /// Objects unsealed for one request before it answers with what it has.
 const UNSEALED_MAX: usize = 1024;
@@ -29,7 +29,7 @@ const LOOKS_MAX: usize = 4096;
 const BROUGHT_STEP: usize = 256;
 
 /// A page that is being filled.
-struct Page {
+struct SearchPage {
     handles: Vec<u64>,
     max: usize,
     /// The attributes to return, and their values so far.
@@ -41,7 +41,7 @@ struct Page {
     unsealed: usize,
 }
 
-impl Page {
+impl SearchPage {
     /// One more than asked for, to know whether there is more; or as much as a reply should hold.
     fn is_full(&self) -> bool {
         self.handles.len() > self.max || self.bytes >= limits::FOUND_BYTES_ENOUGH
@@ -83,9 +83,9 @@ impl Connection {
         after: Handle,
         max: usize,
         kinds: Vec<u64>,
-    ) -> Result<Page, Error> {
+    ) -> Result<SearchPage, Error> {
         let (handles, objects) = (Vec::new(), Vec::new());
-        let mut page = Page { handles, max, kinds, objects, bytes: 0, after, unsealed: 0 };
+        let mut page = SearchPage { handles, max, kinds, objects, bytes: 0, after, unsealed: 0 };
         if !after.is_session() {
             self.find_token_objects(template, &mut page)?;
         }
@@ -96,7 +96,11 @@ impl Connection {
         Ok(page)
     }
 
-    fn find_token_objects(&mut self, template: &[Attribute], page: &mut Page) -> Result<(), Error> {
+    fn find_token_objects(
+        &mut self,
+        template: &[Attribute],
+        page: &mut SearchPage,
+    ) -> Result<(), Error> {
         loop {
             // Steps, so that no seal is opened under the state's lock, and no change waits for long.
             let after = page.after;
@@ -120,7 +124,7 @@ impl Connection {
                 }
                 if let Some(object) = undecided {
                     page.unsealed += 1;
-                    if !self.content_matches(&Seen::Token(object), template)? {
+                    if !self.content_matches(&VisibleObject::Token(object), template)? {
                         continue;
                     }
                 }
@@ -144,7 +148,7 @@ impl Connection {
         &mut self,
         template: &[Attribute],
         after: Handle,
-        page: &mut Page,
+        page: &mut SearchPage,
     ) -> Result<(), Error> {
         let login = self.login_id();
         let mut objects = self.client()?.objects.after(after);
@@ -178,8 +182,12 @@ impl Connection {
         Ok(())
     }
 
-    fn content_matches(&mut self, object: &Seen, template: &[Attribute]) -> Result<bool, Error> {
-        let content: Arc<Content> = match object.content(self) {
+    fn content_matches(
+        &mut self,
+        object: &VisibleObject,
+        template: &[Attribute],
+    ) -> Result<bool, Error> {
+        let content: Arc<ObjectContent> = match object.content(self) {
             Ok(content) => content,
             // Destroyed since it was found.
             Err(error) if error.ckr() == cryptoki_sys::CKR_OBJECT_HANDLE_INVALID => {
@@ -196,12 +204,14 @@ fn brought(state: &State, who: &Principal, object: &Object, kinds: &[u64]) -> Fo
     let mut found = FoundAttributes::default();
     for &kind in kinds {
         match state.read(who, object, kind) {
-            Reading::Value(value) if value.len() <= limits::FOUND_VALUE_BYTES_MAX => {
+            AttributeValue::Value(value) if value.len() <= limits::FOUND_VALUE_BYTES_MAX => {
                 found.push(Known::Value(&value));
             }
-            Reading::Invalid if kind != CKA_STRONGROOM_OWNER => found.push(Known::Invalid),
-            Reading::Sensitive => found.push(Known::Sensitive),
-            Reading::Value(_) | Reading::Body | Reading::Invalid => found.push(Known::Unsaid),
+            AttributeValue::Invalid if kind != CKA_STRONGROOM_OWNER => found.push(Known::Invalid),
+            AttributeValue::Sensitive => found.push(Known::Sensitive),
+            AttributeValue::Value(_) | AttributeValue::Body | AttributeValue::Invalid => {
+                found.push(Known::Unsaid)
+            }
         }
     }
     found
@@ -221,13 +231,13 @@ fn decide(state: &State, who: &Principal, object: &Object, template: &[Attribute
 }
 
 /// Compares the attributes that the vault could not decide. All others have matched.
-fn content_equals(meta: &Meta, content: &Content, template: &[Attribute]) -> bool {
+fn content_equals(meta: &ObjectMetadata, content: &ObjectContent, template: &[Attribute]) -> bool {
     template.iter().all(|attribute| match attributes::read(meta, attribute.kind) {
-        Reading::Body => {
+        AttributeValue::Body => {
             let value = content.attribute(attribute.kind);
             let value = value.as_ref().map_or(&[][..], |value| value.as_slice());
             value.ct_eq(&attribute.value).into()
         }
-        Reading::Value(_) | Reading::Sensitive | Reading::Invalid => true,
+        AttributeValue::Value(_) | AttributeValue::Sensitive | AttributeValue::Invalid => true,
     })
 }

@@ -4,20 +4,20 @@ use std::sync::Arc;
 
 use strongroom_vault::Object;
 
-use crate::masking::mask::Masking;
+use crate::masking::mask::ObjectMasker;
 use crate::masking::secrets::EpochSecrets;
 
 /// Opens masked objects, and reveals only whether that worked.
-pub struct Opener {
-    masking: Masking,
+pub struct MaskedObjectChecker {
+    masking: ObjectMasker,
     domain: [u8; 16],
 }
 
-impl Opener {
+impl MaskedObjectChecker {
     /// Takes the masking keys of a cluster, and its masking domain.
     #[must_use]
     pub fn new(secrets: Arc<dyn EpochSecrets>, domain: [u8; 16]) -> Self {
-        Self { masking: Masking::new(secrets), domain }
+        Self { masking: ObjectMasker::new(secrets), domain }
     }
 
     /// Whether this is the sealed body of the object.

@@ -1,16 +1,16 @@
 //! Unsealed objects that were used lately, so that a key is parsed once and not for each signature.
 //!
-//! [`Contents`] is shared by all connections and owns what it holds: an object that is destroyed is dropped here, and
-//! wiped when the last operation on it ends. [`Hot`] belongs to one connection. It holds an authorisation, its
+//! [`ContentCache`] is shared by all connections and owns what it holds: an object that is destroyed is dropped here, and
+//! wiped when the last operation on it ends. [`CachedAuthorization`] belongs to one connection. It holds an authorisation, its
 //! validity, and a weak reference to the content.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use strongroom_vault::{Flags, Handle, LogIndex, Meta, ObjectId};
+use strongroom_vault::{AttributeFlags, Handle, LogIndex, ObjectId, ObjectMetadata};
 
-use crate::keys::rules::Terms;
-use crate::masking::content::Content;
+use crate::keys::rules::EffectivePolicy;
+use crate::masking::content::ObjectContent;
 
 /// Shards of the shared cache: connections that miss rarely meet in one.
 const SHARDS: usize = 16;
@@ -21,25 +21,25 @@ const HOT_OBJECTS_MAX: usize = 128;
 
 /// The shared cache.
 #[derive(Default)]
-pub(crate) struct Contents {
-    shards: [Mutex<Shard>; SHARDS],
+pub(crate) struct ContentCache {
+    shards: [Mutex<CacheShard>; SHARDS],
 }
 
 #[derive(Default)]
-struct Shard {
+struct CacheShard {
     /// A use counter, for evicting the least recently used object.
     clock: u64,
-    objects: HashMap<ObjectId, Entry>,
+    objects: HashMap<ObjectId, CacheEntry>,
 }
 
-struct Entry {
+struct CacheEntry {
     used: u64,
     handle: Handle,
-    content: Arc<Content>,
+    content: Arc<ObjectContent>,
 }
 
-impl Contents {
-    pub(crate) fn get(&self, id: ObjectId) -> Option<Arc<Content>> {
+impl ContentCache {
+    pub(crate) fn get(&self, id: ObjectId) -> Option<Arc<ObjectContent>> {
         let mut shard = self.shard(id);
         shard.clock += 1;
         let now = shard.clock;
@@ -48,7 +48,7 @@ impl Contents {
         Some(Arc::clone(&entry.content))
     }
 
-    pub(crate) fn put(&self, handle: Handle, id: ObjectId, content: Arc<Content>) {
+    pub(crate) fn put(&self, handle: Handle, id: ObjectId, content: Arc<ObjectContent>) {
         let mut shard = self.shard(id);
         shard.clock += 1;
         let now = shard.clock;
@@ -58,7 +58,7 @@ impl Contents {
                 shard.objects.remove(&oldest);
             }
         }
-        shard.objects.insert(id, Entry { used: now, handle, content });
+        shard.objects.insert(id, CacheEntry { used: now, handle, content });
     }
 
     pub(crate) fn drop_object(&self, id: ObjectId) {
@@ -73,7 +73,7 @@ impl Contents {
         }
     }
 
-    fn shard(&self, id: ObjectId) -> std::sync::MutexGuard<'_, Shard> {
+    fn shard(&self, id: ObjectId) -> std::sync::MutexGuard<'_, CacheShard> {
         // Object ids are random, so any byte spreads them.
         let shard = &self.shards[usize::from(id.0[15]) % SHARDS];
         shard.lock().unwrap_or_else(PoisonError::into_inner)
@@ -82,25 +82,25 @@ impl Contents {
 
 /// One connection's cached authorisation for one object.
 #[derive(Clone)]
-pub(crate) struct Hot {
-    content: Weak<Content>,
+pub(crate) struct CachedAuthorization {
+    content: Weak<ObjectContent>,
     /// The metadata that was authorised.
-    pub(crate) meta: Arc<Meta>,
+    pub(crate) meta: Arc<ObjectMetadata>,
     /// Functions that the vault allowed.
-    allowed: Flags,
+    allowed: AttributeFlags,
     /// Holds while the state is at this index…
     index: LogIndex,
     /// …and the client's session objects at this one.
     session_changes: u64,
     /// The policy's terms; `None` for most keys.
-    pub(crate) terms: Option<Arc<Terms>>,
+    pub(crate) terms: Option<Arc<EffectivePolicy>>,
 }
 
-impl Hot {
+impl CachedAuthorization {
     pub(crate) fn new(
-        content: &Arc<Content>,
-        meta: Arc<Meta>,
-        allowed: Flags,
+        content: &Arc<ObjectContent>,
+        meta: Arc<ObjectMetadata>,
+        allowed: AttributeFlags,
         index: LogIndex,
         session_changes: u64,
     ) -> Self {
@@ -109,24 +109,24 @@ impl Hot {
     }
 
     /// The same for a key with a policy.
-    pub(crate) fn under(self, terms: Option<Arc<Terms>>) -> Self {
+    pub(crate) fn under(self, terms: Option<Arc<EffectivePolicy>>) -> Self {
         Self { terms, ..self }
     }
 }
 
 /// One connection's own cache.
 #[derive(Default)]
-pub(crate) struct HotObjects(HashMap<Handle, Hot>);
+pub(crate) struct AuthorizationCache(HashMap<Handle, CachedAuthorization>);
 
-impl HotObjects {
+impl AuthorizationCache {
     /// The object's content and authorisation, if `function` was allowed at exactly this index.
     pub(crate) fn get(
         &self,
         handle: Handle,
-        function: Flags,
+        function: AttributeFlags,
         index: LogIndex,
         session_changes: u64,
-    ) -> Option<(Arc<Content>, &Hot)> {
+    ) -> Option<(Arc<ObjectContent>, &CachedAuthorization)> {
         let hot = self.0.get(&handle)?;
         let holds = hot.index == index
             && hot.allowed.contains(function)
@@ -138,7 +138,7 @@ impl HotObjects {
     }
 
     /// Caches an authorisation, merged with others from the same index.
-    pub(crate) fn put(&mut self, handle: Handle, mut hot: Hot) {
+    pub(crate) fn put(&mut self, handle: Handle, mut hot: CachedAuthorization) {
         if let Some(before) = self.0.get(&handle) {
             if before.index == hot.index && before.session_changes == hot.session_changes {
                 hot.allowed = hot.allowed | before.allowed;
@@ -163,8 +163,8 @@ impl HotObjects {
 mod tests {
     use super::*;
 
-    fn content() -> Arc<Content> {
-        Content::new(&Meta::default(), None, Vec::new())
+    fn content() -> Arc<ObjectContent> {
+        ObjectContent::new(&ObjectMetadata::default(), None, Vec::new())
     }
 
     fn id(n: u16) -> ObjectId {
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn the_cache_is_bounded_and_keeps_what_is_used() {
-        let cache = Contents::default();
+        let cache = ContentCache::default();
         for n in 0..1000 {
             cache.put(Handle(u64::from(n)), id(n), content());
             assert!(cache.get(id(0)).is_some());
@@ -188,34 +188,54 @@ mod tests {
     #[test]
     fn a_permission_holds_at_its_index_and_for_its_functions_only() {
         let content = content();
-        let mut hot = HotObjects::default();
-        let at = |index, flags| Hot::new(&content, Arc::default(), flags, LogIndex(index), 0);
-        hot.put(Handle(1), at(5, Flags::SIGN));
-        assert!(hot.get(Handle(1), Flags::SIGN, LogIndex(5), 0).is_some());
-        assert!(hot.get(Handle(1), Flags::SIGN, LogIndex(6), 0).is_none());
-        assert!(hot.get(Handle(1), Flags::DECRYPT, LogIndex(5), 0).is_none());
-        hot.put(Handle(1), at(5, Flags::DECRYPT));
-        assert!(hot.get(Handle(1), Flags::SIGN, LogIndex(5), 0).is_some());
-        hot.put(Handle(1), at(6, Flags::DECRYPT));
-        assert!(hot.get(Handle(1), Flags::SIGN, LogIndex(6), 0).is_none());
+        let mut hot = AuthorizationCache::default();
+        let at = |index, flags| {
+            CachedAuthorization::new(&content, Arc::default(), flags, LogIndex(index), 0)
+        };
+        hot.put(Handle(1), at(5, AttributeFlags::SIGN));
+        assert!(hot.get(Handle(1), AttributeFlags::SIGN, LogIndex(5), 0).is_some());
+        assert!(hot.get(Handle(1), AttributeFlags::SIGN, LogIndex(6), 0).is_none());
+        assert!(hot.get(Handle(1), AttributeFlags::DECRYPT, LogIndex(5), 0).is_none());
+        hot.put(Handle(1), at(5, AttributeFlags::DECRYPT));
+        assert!(hot.get(Handle(1), AttributeFlags::SIGN, LogIndex(5), 0).is_some());
+        hot.put(Handle(1), at(6, AttributeFlags::DECRYPT));
+        assert!(hot.get(Handle(1), AttributeFlags::SIGN, LogIndex(6), 0).is_none());
     }
 
     #[test]
     fn a_connections_cache_keeps_no_key_alive() {
-        let mut hot = HotObjects::default();
+        let mut hot = AuthorizationCache::default();
         let content = content();
-        hot.put(Handle(1), Hot::new(&content, Arc::default(), Flags::SIGN, LogIndex(1), 0));
+        hot.put(
+            Handle(1),
+            CachedAuthorization::new(
+                &content,
+                Arc::default(),
+                AttributeFlags::SIGN,
+                LogIndex(1),
+                0,
+            ),
+        );
         drop(content);
-        assert!(hot.get(Handle(1), Flags::SIGN, LogIndex(1), 0).is_none());
+        assert!(hot.get(Handle(1), AttributeFlags::SIGN, LogIndex(1), 0).is_none());
     }
 
     #[test]
     fn a_session_objects_permission_ends_with_any_change_of_the_clients_session_objects() {
         let content = content();
         let handle = Handle(Handle::SESSION_BIT | 1);
-        let mut hot = HotObjects::default();
-        hot.put(handle, Hot::new(&content, Arc::default(), Flags::SIGN, LogIndex(1), 4));
-        assert!(hot.get(handle, Flags::SIGN, LogIndex(1), 4).is_some());
-        assert!(hot.get(handle, Flags::SIGN, LogIndex(1), 5).is_none());
+        let mut hot = AuthorizationCache::default();
+        hot.put(
+            handle,
+            CachedAuthorization::new(
+                &content,
+                Arc::default(),
+                AttributeFlags::SIGN,
+                LogIndex(1),
+                4,
+            ),
+        );
+        assert!(hot.get(handle, AttributeFlags::SIGN, LogIndex(1), 4).is_some());
+        assert!(hot.get(handle, AttributeFlags::SIGN, LogIndex(1), 5).is_none());
     }
 }

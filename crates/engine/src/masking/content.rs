@@ -5,16 +5,19 @@ use std::sync::Arc;
 use cryptoki_sys::*;
 use strongroom_crypto::{Key, KeyKind, Scheme, SecretBytes};
 use strongroom_vault::attributes::Attribute;
-use strongroom_vault::guard::{Guard, stands};
-use strongroom_vault::{Flags, Meta};
+use strongroom_vault::guard::{AttackGuard, stands};
+use strongroom_vault::{AttributeFlags, ObjectMetadata};
 use zeroize::Zeroizing;
 
 use crate::error::Error;
 use crate::keys::der;
 
 /// Flags that are set when an object is made and never change.
-pub(crate) const IMMUTABLE_FLAGS: Flags = Flags(
-    Flags::PRIVATE.0 | Flags::LOCAL.0 | Flags::ALWAYS_SENSITIVE.0 | Flags::NEVER_EXTRACTABLE.0,
+pub(crate) const IMMUTABLE_FLAGS: AttributeFlags = AttributeFlags(
+    AttributeFlags::PRIVATE.0
+        | AttributeFlags::LOCAL.0
+        | AttributeFlags::ALWAYS_SENSITIVE.0
+        | AttributeFlags::NEVER_EXTRACTABLE.0,
 );
 
 /// The attribute that keeps the ciphertext that a key came with, for a retry of its C_EncapsulateKey. It is not a
@@ -24,16 +27,16 @@ pub(crate) const ENCAPSULATED: u64 = 1 << 63;
 /// The metadata that is sealed with the key, so that a changed record can't give an object more rights than it was made
 /// with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Origin {
+pub(crate) struct BoundMetadata {
     pub(crate) class: u64,
     pub(crate) key_type: Option<u64>,
     /// All flags at the object's creation.
-    pub(crate) flags: Flags,
+    pub(crate) flags: AttributeFlags,
     pub(crate) generated_by: Option<u64>,
 }
 
-impl Origin {
-    pub(crate) fn of(meta: &Meta) -> Self {
+impl BoundMetadata {
+    pub(crate) fn of(meta: &ObjectMetadata) -> Self {
         Self {
             class: meta.class,
             key_type: meta.key_type,
@@ -44,31 +47,35 @@ impl Origin {
 
     /// Whether allowed changes can lead from this origin to `meta`. Sensitive, unextractable and wrap-with-trusted are
     /// never undone.
-    pub(crate) fn allows(&self, meta: &Meta) -> bool {
+    pub(crate) fn allows(&self, meta: &ObjectMetadata) -> bool {
         let kept = |flag| meta.flags.contains(flag) || !self.flags.contains(flag);
-        let one_way = kept(Flags::SENSITIVE)
-            && kept(Flags::WRAP_WITH_TRUSTED)
-            && (!meta.flags.contains(Flags::EXTRACTABLE)
-                || self.flags.contains(Flags::EXTRACTABLE));
+        let one_way = kept(AttributeFlags::SENSITIVE)
+            && kept(AttributeFlags::WRAP_WITH_TRUSTED)
+            && (!meta.flags.contains(AttributeFlags::EXTRACTABLE)
+                || self.flags.contains(AttributeFlags::EXTRACTABLE));
         self.class == meta.class
             && self.key_type == meta.key_type
             && self.generated_by == meta.generated_by
             && (self.flags.0 ^ meta.flags.0) & IMMUTABLE_FLAGS.0 == 0
-            && (one_way || !stands(Guard::OneWay))
+            && (one_way || !stands(AttackGuard::OneWay))
     }
 }
 
 /// An object's content, unsealed. Wiped when the last holder drops it.
-pub(crate) struct Content {
-    pub(crate) origin: Origin,
+pub(crate) struct ObjectContent {
+    pub(crate) origin: BoundMetadata,
     pub(crate) key: Option<Key>,
     /// Attributes other than the key's own, as given when the object was made.
     pub(crate) attributes: Vec<Attribute>,
 }
 
-impl Content {
-    pub(crate) fn new(meta: &Meta, key: Option<Key>, attributes: Vec<Attribute>) -> Arc<Self> {
-        Arc::new(Self { origin: Origin::of(meta), key, attributes })
+impl ObjectContent {
+    pub(crate) fn new(
+        meta: &ObjectMetadata,
+        key: Option<Key>,
+        attributes: Vec<Attribute>,
+    ) -> Arc<Self> {
+        Arc::new(Self { origin: BoundMetadata::of(meta), key, attributes })
     }
 
     /// The key.
@@ -160,20 +167,29 @@ fn plain(secret: SecretBytes) -> Zeroizing<Vec<u8>> {
 mod tests {
     use super::*;
 
-    fn meta(flags: Flags) -> Meta {
-        Meta { class: CKO_SECRET_KEY, key_type: Some(CKK_AES), flags, ..Meta::default() }
+    fn meta(flags: AttributeFlags) -> ObjectMetadata {
+        ObjectMetadata {
+            class: CKO_SECRET_KEY,
+            key_type: Some(CKK_AES),
+            flags,
+            ..ObjectMetadata::default()
+        }
     }
 
     #[test]
     fn metadata_may_change_only_in_the_allowed_direction() {
-        let sensitive = Origin::of(&meta(Flags::SENSITIVE));
-        assert!(sensitive.allows(&meta(Flags::SENSITIVE | Flags::SIGN)));
-        assert!(!sensitive.allows(&meta(Flags(0))));
-        assert!(!sensitive.allows(&meta(Flags::SENSITIVE | Flags::EXTRACTABLE)));
-        assert!(!sensitive.allows(&meta(Flags::SENSITIVE | Flags::LOCAL)));
-        let open = Origin::of(&meta(Flags::EXTRACTABLE));
-        assert!(open.allows(&meta(Flags::SENSITIVE)));
-        assert!(!open.allows(&Meta { class: CKO_DATA, ..meta(Flags::EXTRACTABLE) }));
-        assert!(!open.allows(&Meta { key_type: None, ..meta(Flags::EXTRACTABLE) }));
+        let sensitive = BoundMetadata::of(&meta(AttributeFlags::SENSITIVE));
+        assert!(sensitive.allows(&meta(AttributeFlags::SENSITIVE | AttributeFlags::SIGN)));
+        assert!(!sensitive.allows(&meta(AttributeFlags(0))));
+        assert!(!sensitive.allows(&meta(AttributeFlags::SENSITIVE | AttributeFlags::EXTRACTABLE)));
+        assert!(!sensitive.allows(&meta(AttributeFlags::SENSITIVE | AttributeFlags::LOCAL)));
+        let open = BoundMetadata::of(&meta(AttributeFlags::EXTRACTABLE));
+        assert!(open.allows(&meta(AttributeFlags::SENSITIVE)));
+        assert!(
+            !open.allows(&ObjectMetadata { class: CKO_DATA, ..meta(AttributeFlags::EXTRACTABLE) })
+        );
+        assert!(
+            !open.allows(&ObjectMetadata { key_type: None, ..meta(AttributeFlags::EXTRACTABLE) })
+        );
     }
 }

@@ -5,7 +5,7 @@
 //! another masking domain, or as an object of another type.
 //!
 //! A blob is a format byte ([`FORMAT`]), the epoch of the masking key (8 bytes, big-endian), a nonce of
-//! 12 bytes, and AES-256-GCM's ciphertext and tag of an encoded [`Body`].
+//! 12 bytes, and AES-256-GCM's ciphertext and tag of an encoded [`MaskedPayload`].
 //! The key is HKDF-SHA256 of the cluster's masking key over the masking domain
 //! and the object id. One object is sealed a few times in its life at most, so a random nonce under
 //! its own key never repeats.
@@ -16,11 +16,11 @@ use prost::Message;
 use strongroom_crypto::symmetric::{self, AeadKey};
 use strongroom_crypto::{Curve, Key, KeyKind, Scheme, SecretBytes};
 use strongroom_vault::attributes::Attribute;
-use strongroom_vault::{Flags, Meta, ObjectId};
+use strongroom_vault::{AttributeFlags, ObjectId, ObjectMetadata};
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::error::Error;
-use crate::masking::content::{Content, Origin};
+use crate::masking::content::{BoundMetadata, ObjectContent};
 use crate::masking::secrets::EpochSecrets;
 
 /// The format that is written.
@@ -32,7 +32,7 @@ const CONTEXT: &[u8] = b"strongroom masked object 1\0";
 /// The sealed content.
 #[derive(PartialEq, Message)]
 #[prost(skip_debug)]
-pub(crate) struct Body {
+pub(crate) struct MaskedPayload {
     #[prost(uint64, tag = "1")]
     class: u64,
     #[prost(uint64, optional, tag = "2")]
@@ -108,12 +108,12 @@ macro_rules! opaque {
     )+};
 }
 pub(crate) use opaque;
-opaque!(Body, BodyAttribute, BodyKey);
+opaque!(MaskedPayload, BodyAttribute, BodyKey);
 
 /// Seals objects under the cluster's newest masking key, and opens them under the key of their epoch.
-pub(crate) struct Masking(Arc<dyn EpochSecrets>);
+pub(crate) struct ObjectMasker(Arc<dyn EpochSecrets>);
 
-impl Masking {
+impl ObjectMasker {
     pub(crate) fn new(secrets: Arc<dyn EpochSecrets>) -> Self {
         Self(secrets)
     }
@@ -133,7 +133,7 @@ impl Masking {
         &self,
         domain: &[u8; 16],
         id: ObjectId,
-        content: &Content,
+        content: &ObjectContent,
     ) -> Result<Vec<u8>, Error> {
         let body = Zeroizing::new(encode(content).encode_to_vec());
         let mut nonce = [0; NONCE_BYTES];
@@ -158,9 +158,9 @@ impl Masking {
         &self,
         domain: &[u8; 16],
         id: ObjectId,
-        meta: &Meta,
+        meta: &ObjectMetadata,
         blob: &[u8],
-    ) -> Result<Arc<Content>, Error> {
+    ) -> Result<Arc<ObjectContent>, Error> {
         let damaged = || Error::Damaged("a masked object does not open");
         let (epoch, rest) = epoch_of(blob).ok_or_else(damaged)?;
         let (nonce, sealed) = rest.split_first_chunk::<NONCE_BYTES>().ok_or_else(damaged)?;
@@ -169,7 +169,7 @@ impl Masking {
             key.ok_or(Error::Damaged("this HSM lacks the masking key of an object's epoch"))?;
         let associated = associated(domain, id, meta.class, meta.key_type);
         let body = key.open(*nonce, &associated, sealed).map_err(|_| damaged())?;
-        let content = decode(Body::decode(body.as_bytes()).map_err(|_| damaged())?)?;
+        let content = decode(MaskedPayload::decode(body.as_bytes()).map_err(|_| damaged())?)?;
         if !content.origin.allows(meta) {
             return Err(Error::Damaged("an object's record does not match its sealed content"));
         }
@@ -203,8 +203,8 @@ fn associated(domain: &[u8; 16], id: ObjectId, class: u64, key_type: Option<u64>
     out
 }
 
-pub(crate) fn encode(content: &Content) -> Body {
-    Body {
+pub(crate) fn encode(content: &ObjectContent) -> MaskedPayload {
+    MaskedPayload {
         class: content.origin.class,
         key_type: content.origin.key_type,
         flags: content.origin.flags.0,
@@ -235,20 +235,20 @@ fn encode_key(key: &Key) -> BodyKey {
     BodyKey { form, secret_type, curve, scheme, material: key.to_stored().into_plain() }
 }
 
-pub(crate) fn decode(mut body: Body) -> Result<Content, Error> {
+pub(crate) fn decode(mut body: MaskedPayload) -> Result<ObjectContent, Error> {
     let key = body.key.take().map(|key| decode_key(&key)).transpose()?;
     let attributes = body
         .attributes
         .iter_mut()
         .map(|a| Attribute { kind: a.kind, value: std::mem::take(&mut a.value) })
         .collect();
-    let origin = Origin {
+    let origin = BoundMetadata {
         class: body.class,
         key_type: body.key_type,
-        flags: Flags(body.flags),
+        flags: AttributeFlags(body.flags),
         generated_by: body.generated_by,
     };
-    Ok(Content { origin, key, attributes })
+    Ok(ObjectContent { origin, key, attributes })
 }
 
 fn decode_key(key: &BodyKey) -> Result<Key, Error> {
@@ -297,28 +297,28 @@ mod tests {
         }
     }
 
-    fn at(newest: u64, seed: u8) -> Masking {
-        Masking::new(Arc::new(Epochs { newest, seed }))
+    fn at(newest: u64, seed: u8) -> ObjectMasker {
+        ObjectMasker::new(Arc::new(Epochs { newest, seed }))
     }
 
-    fn under(seed: u8) -> Masking {
+    fn under(seed: u8) -> ObjectMasker {
         at(1, seed)
     }
 
-    fn masking() -> Masking {
+    fn masking() -> ObjectMasker {
         under(9)
     }
 
-    fn object() -> (Meta, Arc<Content>) {
-        let meta = Meta {
+    fn object() -> (ObjectMetadata, Arc<ObjectContent>) {
+        let meta = ObjectMetadata {
             class: CKO_SECRET_KEY,
             key_type: Some(CKK_AES),
-            flags: Flags::TOKEN | Flags::SENSITIVE,
-            ..Meta::default()
+            flags: AttributeFlags::TOKEN | AttributeFlags::SENSITIVE,
+            ..ObjectMetadata::default()
         };
         let key = strongroom_crypto::generate_secret(CKK_AES, 32).unwrap();
         let note = Attribute { kind: 0x8000_0001, value: b"note".to_vec() };
-        let content = Content::new(&meta, Some(key), vec![note]);
+        let content = ObjectContent::new(&meta, Some(key), vec![note]);
         (meta, content)
     }
 
@@ -327,7 +327,7 @@ mod tests {
         let (meta, content) = object();
         let blob = masking().mask(&DOMAIN, ID, &content).unwrap();
         let opened = masking().unmask(&DOMAIN, ID, &meta, &blob).unwrap();
-        let value = |content: &Content| content.attribute(CKA_VALUE).unwrap();
+        let value = |content: &ObjectContent| content.attribute(CKA_VALUE).unwrap();
         assert!(value(&opened) == value(&content));
         assert_eq!(opened.given(0x8000_0001), Some(&b"note"[..]));
         let material = value(&content);
@@ -357,7 +357,7 @@ mod tests {
         let (meta, _) = object();
         for key in keys {
             let stored = key.to_stored();
-            let content = Content::new(&meta, Some(key), Vec::new());
+            let content = ObjectContent::new(&meta, Some(key), Vec::new());
             let blob = masking().mask(&DOMAIN, ID, &content).unwrap();
             let opened = masking().unmask(&DOMAIN, ID, &meta, &blob).unwrap();
             assert!(opened.key().unwrap().to_stored().ct_eq(stored.as_bytes()));
@@ -368,14 +368,14 @@ mod tests {
     fn a_blob_opens_only_as_the_object_that_it_was_made_for() {
         let (meta, content) = object();
         let blob = masking().mask(&DOMAIN, ID, &content).unwrap();
-        let fails = |domain: [u8; 16], id, meta: &Meta, blob: &[u8]| {
+        let fails = |domain: [u8; 16], id, meta: &ObjectMetadata, blob: &[u8]| {
             matches!(masking().unmask(&domain, id, meta, blob), Err(Error::Damaged(_)))
         };
         assert!(fails([3; 16], ID, &meta, &blob));
         assert!(fails(DOMAIN, ObjectId([3; 16]), &meta, &blob));
-        let generic = Meta { key_type: Some(CKK_GENERIC_SECRET), ..meta.clone() };
+        let generic = ObjectMetadata { key_type: Some(CKK_GENERIC_SECRET), ..meta.clone() };
         assert!(fails(DOMAIN, ID, &generic, &blob));
-        let open = Meta { flags: Flags::TOKEN, ..meta.clone() };
+        let open = ObjectMetadata { flags: AttributeFlags::TOKEN, ..meta.clone() };
         assert!(fails(DOMAIN, ID, &open, &blob));
         let other = under(8);
         assert!(other.unmask(&DOMAIN, ID, &meta, &blob).is_err());

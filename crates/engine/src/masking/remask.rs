@@ -22,10 +22,10 @@ pub(crate) const LOOKS_MAX: usize = 512;
 
 /// How far the passes have come.
 #[derive(Default)]
-pub(crate) struct Remasking(Mutex<Progress>);
+pub(crate) struct RemaskTask(Mutex<RemaskProgress>);
 
 #[derive(Clone, Copy, Default)]
-struct Progress {
+struct RemaskProgress {
     /// The newest epoch, and when it was first seen here.
     epoch: u64,
     since_ms: u64,
@@ -42,8 +42,8 @@ struct Progress {
     done: bool,
 }
 
-impl Remasking {
-    fn progress(&self) -> MutexGuard<'_, Progress> {
+impl RemaskTask {
+    fn progress(&self) -> MutexGuard<'_, RemaskProgress> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -73,7 +73,7 @@ impl Engine {
         // After the clock was set back, the pause would last until the old time comes again.
         let is_set_back = progress.pause_until_ms > now_ms.saturating_add(SETTLED_MS.max(AGAIN_MS));
         if progress.epoch != epoch || (is_set_back && !progress.done) {
-            progress = Progress { epoch, since_ms: now_ms, ..Progress::default() };
+            progress = RemaskProgress { epoch, since_ms: now_ms, ..RemaskProgress::default() };
         }
         if !progress.done && now_ms >= progress.pause_until_ms {
             // If this fails, the same objects are looked at again.
@@ -85,10 +85,10 @@ impl Engine {
 
     fn look(
         &self,
-        mut progress: Progress,
+        mut progress: RemaskProgress,
         now_ms: u64,
         looks_max: usize,
-    ) -> Result<Progress, Error> {
+    ) -> Result<RemaskProgress, Error> {
         if progress.after == Handle(0) {
             progress.pass_began_ms = now_ms;
             (progress.found, progress.stuck) = (false, false);

@@ -4,27 +4,27 @@
 //! (PKCS#11 v3.1, 6.3.18 and others in the same words).
 
 use cryptoki_sys::*;
-use strongroom_crypto::{AgreementKdf, Key, KeyKind, Kind, Mechanism, Params};
-use strongroom_vault::attributes::{self, Attribute, Origin};
-use strongroom_vault::{Flags, Handle, Meta, Personality};
+use strongroom_crypto::{AgreementKdf, Key, KeyKind, Mechanism, MechanismKind, Params};
+use strongroom_vault::attributes::{self, Attribute, CreationMethod};
+use strongroom_vault::{AttributeFlags, Handle, ObjectMetadata, Personality};
 use strongroom_wire::message::{DeriveKey, Outcome};
 
-use crate::audit::uses::Function;
+use crate::audit::uses::KeyOperation;
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::keys::create::{self, New};
+use crate::keys::create::{self, PendingObject};
 use crate::keys::{der, material, template};
-use crate::mechanisms::operations::{self, Purpose, kind, parameter};
+use crate::mechanisms::operations::{self, KeyFunction, kind, parameter};
 use crate::mechanisms::parameters;
 
-const DERIVE: Purpose = operations::purpose(CKF_DERIVE, Flags::DERIVE);
+const DERIVE: KeyFunction = operations::purpose(CKF_DERIVE, AttributeFlags::DERIVE);
 
 impl Connection {
     /// C_DeriveKey.
     pub(crate) fn derive_key(&mut self, request: DeriveKey) -> Result<Outcome, Error> {
         let (handle, mechanism) = (request.handle, kind(request.mechanism.as_ref()));
         let result = self.derive_unrecorded(request);
-        self.record(Function::Derive, handle, mechanism, result.as_ref().map(drop));
+        self.record(KeyOperation::Derive, handle, mechanism, result.as_ref().map(drop));
         result
     }
 
@@ -44,9 +44,10 @@ impl Connection {
             material::generic_secret_unless_said(&mut given);
         }
         let base_meta = self.object(Handle(request.handle))?.meta().clone();
-        let given = attributes::merge(&given, &attributes::inherited(Origin::Derive, &base_meta))?;
+        let given =
+            attributes::merge(&given, &attributes::inherited(CreationMethod::Derive, &base_meta))?;
         let mut draft = attributes::draft(
-            Origin::Derive,
+            CreationMethod::Derive,
             self.personality(),
             Some(CKO_SECRET_KEY),
             None,
@@ -59,7 +60,7 @@ impl Connection {
             return create::object_reply(&made);
         }
         self.may_create(&draft.meta)?;
-        let attributes::Draft { mut meta, given: mut attributes } = draft;
+        let attributes::ObjectDraft { mut meta, given: mut attributes } = draft;
         let key_type = meta.key_type.ok_or(Error::Bug("key type"))?;
         let fixed = strongroom_crypto::fixed_length(key_type);
         let length = match template::take(&mut attributes, CKA_VALUE_LEN) {
@@ -75,7 +76,7 @@ impl Connection {
         let secret = strongroom_crypto::derive(base.key()?, mechanism, &params, length)?;
         let key = Key::from_secret(material::stored_type(key_type), secret.into_plain())?;
         create::describe(&mut meta, &key);
-        let made = self.make(vec![New { meta, key: Some(key), attributes }])?;
+        let made = self.make(vec![PendingObject { meta, key: Some(key), attributes }])?;
         create::object_reply(&made)
     }
 
@@ -86,12 +87,12 @@ impl Connection {
         mechanism: &Mechanism,
         params: &Params<'_>,
         base: &Key,
-        base_meta: &Meta,
+        base_meta: &ObjectMetadata,
         mut given: Vec<Attribute>,
     ) -> Result<Outcome, Error> {
-        let secret = base_meta.flags.contains(Flags::WRAP_WITH_TRUSTED)
+        let secret = base_meta.flags.contains(AttributeFlags::WRAP_WITH_TRUSTED)
             || self.personality() == Personality::CloudHsm
-                && !base_meta.flags.contains(Flags::EXTRACTABLE);
+                && !base_meta.flags.contains(AttributeFlags::EXTRACTABLE);
         if secret {
             return Err(Error::caller(
                 CKR_KEY_FUNCTION_NOT_PERMITTED,
@@ -100,7 +101,7 @@ impl Connection {
             ));
         }
         if !given.iter().any(|attribute| attribute.kind == CKA_PRIVATE) {
-            let private = base_meta.flags.contains(Flags::PRIVATE);
+            let private = base_meta.flags.contains(AttributeFlags::PRIVATE);
             given.push(Attribute::new(CKA_PRIVATE, [u8::from(private)]));
         }
         let length = match template::take(&mut given, CKA_VALUE_LEN) {
@@ -110,7 +111,7 @@ impl Connection {
         };
         let length = length.map(|length| usize::try_from(length).unwrap_or(usize::MAX));
         let draft = attributes::draft(
-            Origin::Create,
+            CreationMethod::Create,
             self.personality(),
             Some(CKO_DATA),
             None,
@@ -127,10 +128,10 @@ impl Connection {
             return create::object_reply(&made);
         }
         self.may_create(&draft.meta)?;
-        let attributes::Draft { meta, given: mut attributes } = draft;
+        let attributes::ObjectDraft { meta, given: mut attributes } = draft;
         let data = strongroom_crypto::derive(base, mechanism, params, length)?;
         attributes.push(Attribute::new(CKA_VALUE, data.into_plain()));
-        let made = self.make(vec![New { meta, key: None, attributes }])?;
+        let made = self.make(vec![PendingObject { meta, key: None, attributes }])?;
         create::object_reply(&made)
     }
 }
@@ -140,11 +141,13 @@ fn length_missing() -> Error {
 }
 
 /// Sets the flags that the new key inherits.
-fn inherit(flags: &mut Flags, base: Flags) {
-    let sensitive = flags.contains(Flags::SENSITIVE) && base.contains(Flags::ALWAYS_SENSITIVE);
-    let kept = !flags.contains(Flags::EXTRACTABLE) && base.contains(Flags::NEVER_EXTRACTABLE);
-    flags.set(Flags::ALWAYS_SENSITIVE, sensitive);
-    flags.set(Flags::NEVER_EXTRACTABLE, kept);
+fn inherit(flags: &mut AttributeFlags, base: AttributeFlags) {
+    let sensitive = flags.contains(AttributeFlags::SENSITIVE)
+        && base.contains(AttributeFlags::ALWAYS_SENSITIVE);
+    let kept = !flags.contains(AttributeFlags::EXTRACTABLE)
+        && base.contains(AttributeFlags::NEVER_EXTRACTABLE);
+    flags.set(AttributeFlags::ALWAYS_SENSITIVE, sensitive);
+    flags.set(AttributeFlags::NEVER_EXTRACTABLE, kept);
 }
 
 /// Whether the mechanism's output has a natural length.
@@ -153,7 +156,7 @@ fn has_a_length(mechanism: &Mechanism, params: &Params<'_>) -> bool {
         Params::Agreement { kdf, .. } => *kdf == AgreementKdf::None,
         Params::Hkdf(hkdf) => !hkdf.expand,
         Params::EncryptData { .. } => true,
-        _ => mechanism.kind == Kind::HashDerive,
+        _ => mechanism.kind == MechanismKind::HashDerive,
     }
 }
 
@@ -182,12 +185,16 @@ mod tests {
 
     #[test]
     fn a_derived_key_is_no_safer_than_its_base() {
-        let always = Flags::ALWAYS_SENSITIVE | Flags::NEVER_EXTRACTABLE;
+        let always = AttributeFlags::ALWAYS_SENSITIVE | AttributeFlags::NEVER_EXTRACTABLE;
         for (own, base, expected) in [
-            (Flags::SENSITIVE, always, always),
-            (Flags::SENSITIVE, Flags(0), Flags(0)),
-            (Flags::EXTRACTABLE, always, Flags(0)),
-            (Flags::SENSITIVE | Flags::EXTRACTABLE, always, Flags::ALWAYS_SENSITIVE),
+            (AttributeFlags::SENSITIVE, always, always),
+            (AttributeFlags::SENSITIVE, AttributeFlags(0), AttributeFlags(0)),
+            (AttributeFlags::EXTRACTABLE, always, AttributeFlags(0)),
+            (
+                AttributeFlags::SENSITIVE | AttributeFlags::EXTRACTABLE,
+                always,
+                AttributeFlags::ALWAYS_SENSITIVE,
+            ),
         ] {
             let mut flags = own;
             inherit(&mut flags, base);

@@ -6,30 +6,30 @@
 use cryptoki_sys::*;
 use strongroom_crypto::mechanism::DERIVED_BYTES_MIN;
 use strongroom_crypto::{Key, SecretBytes};
-use strongroom_vault::attributes::{self, Attribute, Draft, Origin};
-use strongroom_vault::{Flags, Handle};
+use strongroom_vault::attributes::{self, Attribute, CreationMethod, ObjectDraft};
+use strongroom_vault::{AttributeFlags, Handle};
 use strongroom_wire::message::{
     DecapsulateKey, EncapsulateKey, EncapsulatedReply, Outcome, Template,
 };
 
-use crate::audit::uses::Function;
+use crate::audit::uses::KeyOperation;
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::keys::create::{self, New};
+use crate::keys::create::{self, PendingObject};
 use crate::keys::{material, template};
 use crate::masking::content::ENCAPSULATED;
-use crate::mechanisms::operations::{self, Purpose, kind, parameter};
+use crate::mechanisms::operations::{self, KeyFunction, kind, parameter};
 use crate::mechanisms::parameters;
 
-const ENCAPSULATE: Purpose = operations::purpose(CKF_ENCAPSULATE, Flags::ENCAPSULATE);
-const DECAPSULATE: Purpose = operations::purpose(CKF_DECAPSULATE, Flags::DECAPSULATE);
+const ENCAPSULATE: KeyFunction = operations::purpose(CKF_ENCAPSULATE, AttributeFlags::ENCAPSULATE);
+const DECAPSULATE: KeyFunction = operations::purpose(CKF_DECAPSULATE, AttributeFlags::DECAPSULATE);
 
 impl Connection {
     /// C_EncapsulateKey.
     pub(crate) fn encapsulate_key(&mut self, request: EncapsulateKey) -> Result<Outcome, Error> {
         let (handle, mechanism) = (request.handle, kind(request.mechanism.as_ref()));
         let result = self.encapsulate_unrecorded(request);
-        self.record(Function::Encapsulate, handle, mechanism, result.as_ref().map(drop));
+        self.record(KeyOperation::Encapsulate, handle, mechanism, result.as_ref().map(drop));
         result
     }
 
@@ -64,7 +64,7 @@ impl Connection {
     pub(crate) fn decapsulate_key(&mut self, request: DecapsulateKey) -> Result<Outcome, Error> {
         let (handle, mechanism) = (request.handle, kind(request.mechanism.as_ref()));
         let result = self.decapsulate_unrecorded(request);
-        self.record(Function::Decapsulate, handle, mechanism, result.as_ref().map(drop));
+        self.record(KeyOperation::Decapsulate, handle, mechanism, result.as_ref().map(drop));
         result
     }
 
@@ -75,7 +75,7 @@ impl Connection {
         operations::check_length(&request.ciphertext, CKR_WRAPPED_KEY_LEN_RANGE)?;
         let inherited = {
             let private = self.object(Handle(request.handle))?;
-            attributes::inherited(Origin::Derive, private.meta())
+            attributes::inherited(CreationMethod::Derive, private.meta())
         };
         let draft = self.shared_draft(request.template.take(), &inherited)?;
         if let Some(made) = self.made_before(&[&draft.meta])? {
@@ -96,7 +96,7 @@ impl Connection {
         &self,
         template: Option<Template>,
         inherited: &[Attribute],
-    ) -> Result<Draft, Error> {
+    ) -> Result<ObjectDraft, Error> {
         let mut given = attributes::merge(&template::attributes(template)?, inherited)?;
         let personality = self.personality();
         if !given.iter().any(|attribute| attribute.kind == CKA_EXTRACTABLE) {
@@ -104,16 +104,16 @@ impl Connection {
             given.push(Attribute::new(CKA_EXTRACTABLE, [CK_TRUE]));
         }
         let class = Some(CKO_SECRET_KEY);
-        Ok(attributes::draft(Origin::Derive, personality, class, None, None, &given)?)
+        Ok(attributes::draft(CreationMethod::Derive, personality, class, None, None, &given)?)
     }
 
     fn make_shared(
         &mut self,
-        draft: Draft,
+        draft: ObjectDraft,
         mut secret: SecretBytes,
         ciphertext: Option<&[u8]>,
     ) -> Result<u64, Error> {
-        let Draft { mut meta, given: mut attributes } = draft;
+        let ObjectDraft { mut meta, given: mut attributes } = draft;
         let length = match template::take(&mut attributes, CKA_VALUE_LEN) {
             Some(length) => template::ulong(&length, "CKA_VALUE_LEN")?,
             None => secret.len() as u64,
@@ -128,7 +128,7 @@ impl Connection {
         create::describe(&mut meta, &key);
         let kept = ciphertext.map(|bytes| Attribute { kind: ENCAPSULATED, value: bytes.to_vec() });
         attributes.extend(kept);
-        let made = self.make(vec![New { meta, key: Some(key), attributes }])?;
+        let made = self.make(vec![PendingObject { meta, key: Some(key), attributes }])?;
         made.first().map(|handle| handle.0).ok_or(Error::Bug("one handle expected"))
     }
 }

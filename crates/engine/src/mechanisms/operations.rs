@@ -8,36 +8,36 @@
 use std::sync::Arc;
 
 use cryptoki_sys::*;
-use strongroom_crypto::{Key, Kind, Mechanism, Params, mechanism};
+use strongroom_crypto::{Key, Mechanism, MechanismKind, Params, mechanism};
 use strongroom_vault::quorum::Service;
-use strongroom_vault::{Action, Flags, Handle, Meta, attributes};
+use strongroom_vault::{Action, AttributeFlags, Handle, ObjectMetadata, attributes};
 use strongroom_wire::limits;
 use strongroom_wire::message::{
     self, Data, Decrypt, Encrypt, EncryptedReply, MacPart, Outcome, Random, Sign, Verify,
 };
 
-use crate::audit::uses::Function;
+use crate::audit::uses::KeyOperation;
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::keys::objects::see_for_use;
-use crate::keys::rules::{Terms, policy_of};
-use crate::masking::cache::Hot;
-use crate::masking::content::Content;
+use crate::keys::rules::{EffectivePolicy, policy_of};
+use crate::masking::cache::CachedAuthorization;
+use crate::masking::content::ObjectContent;
 use crate::mechanisms::parameters;
 
 /// A function of a mechanism: as CKF_, and as the key's permission.
 #[derive(Clone, Copy)]
-pub(crate) struct Purpose {
+pub(crate) struct KeyFunction {
     pub(crate) function: u64,
-    pub(crate) permission: Flags,
+    pub(crate) permission: AttributeFlags,
     /// The code for an invalid handle.
     pub(crate) handle_invalid: CK_RV,
     /// The code for a wrong key type.
     pub(crate) type_inconsistent: CK_RV,
 }
 
-pub(crate) const fn purpose(function: u64, permission: Flags) -> Purpose {
-    Purpose {
+pub(crate) const fn purpose(function: u64, permission: AttributeFlags) -> KeyFunction {
+    KeyFunction {
         function,
         permission,
         handle_invalid: CKR_KEY_HANDLE_INVALID,
@@ -45,10 +45,10 @@ pub(crate) const fn purpose(function: u64, permission: Flags) -> Purpose {
     }
 }
 
-const SIGN: Purpose = purpose(CKF_SIGN, Flags::SIGN);
-const VERIFY: Purpose = purpose(CKF_VERIFY, Flags::VERIFY);
-pub(crate) const ENCRYPT: Purpose = purpose(CKF_ENCRYPT, Flags::ENCRYPT);
-pub(crate) const DECRYPT: Purpose = purpose(CKF_DECRYPT, Flags::DECRYPT);
+const SIGN: KeyFunction = purpose(CKF_SIGN, AttributeFlags::SIGN);
+const VERIFY: KeyFunction = purpose(CKF_VERIFY, AttributeFlags::VERIFY);
+pub(crate) const ENCRYPT: KeyFunction = purpose(CKF_ENCRYPT, AttributeFlags::ENCRYPT);
+pub(crate) const DECRYPT: KeyFunction = purpose(CKF_DECRYPT, AttributeFlags::DECRYPT);
 
 pub(crate) fn mechanism_invalid() -> Error {
     Error::caller(CKR_MECHANISM_INVALID, "the HSM does not have this mechanism for this function")
@@ -68,7 +68,7 @@ impl Connection {
     pub(crate) fn sign(&mut self, request: &Sign) -> Result<Outcome, Error> {
         let result = self.sign_unrecorded(request);
         let used = result.as_ref().map(drop);
-        self.record(Function::Sign, request.handle, kind(request.mechanism.as_ref()), used);
+        self.record(KeyOperation::Sign, request.handle, kind(request.mechanism.as_ref()), used);
         result
     }
 
@@ -91,7 +91,7 @@ impl Connection {
     /// FIPS mode "refuses ECDSA with a digest weaker than the key": of less than half as many bits of
     /// security as the curve has in its field.
     fn refuse_weak_hash(&self, mechanism: &Mechanism, key: &Key) -> Result<(), Error> {
-        let (Some(hash), Kind::Ecdsa) = (mechanism.hash, mechanism.kind) else {
+        let (Some(hash), MechanismKind::Ecdsa) = (mechanism.hash, mechanism.kind) else {
             return Ok(());
         };
         // P-521's 260 bits count as 256.
@@ -113,7 +113,7 @@ impl Connection {
             self.or_by_another_version(request.handle, mechanism, first, |connection, handle| {
                 connection.verify_unrecorded(request, handle)
             });
-        self.record(Function::Verify, handle, mechanism, result.as_ref().map(drop));
+        self.record(KeyOperation::Verify, handle, mechanism, result.as_ref().map(drop));
         result
     }
 
@@ -143,7 +143,7 @@ impl Connection {
                     connection.mac_part_unrecorded(request, handle)
                 });
         }
-        let function = if request.verify { Function::Verify } else { Function::Sign };
+        let function = if request.verify { KeyOperation::Verify } else { KeyOperation::Sign };
         self.record(function, handle, mechanism, result.as_ref().map(drop));
         result
     }
@@ -174,7 +174,7 @@ impl Connection {
     pub(crate) fn encrypt(&mut self, request: &Encrypt) -> Result<Outcome, Error> {
         let result = self.encrypt_unrecorded(request);
         let used = result.as_ref().map(drop);
-        self.record(Function::Encrypt, request.handle, kind(request.mechanism.as_ref()), used);
+        self.record(KeyOperation::Encrypt, request.handle, kind(request.mechanism.as_ref()), used);
         result
     }
 
@@ -198,7 +198,7 @@ impl Connection {
             self.or_by_another_version(request.handle, mechanism, first, |connection, handle| {
                 connection.decrypt_unrecorded(request, handle)
             });
-        self.record(Function::Decrypt, handle, mechanism, result.as_ref().map(drop));
+        self.record(KeyOperation::Decrypt, handle, mechanism, result.as_ref().map(drop));
         result
     }
 
@@ -232,10 +232,10 @@ impl Connection {
     /// logged out, nothing is locked.
     pub(crate) fn key_for(
         &mut self,
-        purpose: Purpose,
+        purpose: KeyFunction,
         handle: u64,
         mechanism: Option<&message::Mechanism>,
-    ) -> Result<(&'static Mechanism, Arc<Content>), Error> {
+    ) -> Result<(&'static Mechanism, Arc<ObjectContent>), Error> {
         let mechanism = mechanism.ok_or_else(|| Error::arguments("give a mechanism"))?;
         let mechanism = mechanism::find(mechanism.kind)
             .filter(|found| self.offered(found) & purpose.function != 0)
@@ -276,10 +276,10 @@ impl Connection {
     /// use takes an approval of its own: nothing is remembered as allowed.
     fn authorise(
         &mut self,
-        purpose: Purpose,
+        purpose: KeyFunction,
         mechanism: &Mechanism,
         handle: Handle,
-    ) -> Result<(Arc<Content>, Option<Hot>), Error> {
+    ) -> Result<(Arc<ObjectContent>, Option<CachedAuthorization>), Error> {
         let flag = purpose.permission;
         // Read this first, so that a later change voids the authorisation.
         let session_changes = self.client()?.objects.changes();
@@ -311,23 +311,27 @@ impl Connection {
             return Ok((content, None));
         }
         let meta = Arc::new(object.meta().clone());
-        let hot = Hot::new(&content, meta, flag, index, session_changes);
+        let hot = CachedAuthorization::new(&content, meta, flag, index, session_changes);
         Ok((content, Some(hot.under(terms))))
     }
 }
 
 /// Whether a use takes about as long as a round trip, or less.
-fn is_short(mechanism: &Mechanism, content: &Content, terms: Option<&Terms>) -> bool {
+fn is_short(
+    mechanism: &Mechanism,
+    content: &ObjectContent,
+    terms: Option<&EffectivePolicy>,
+) -> bool {
     let quick = |key: &Key| match mechanism.kind {
-        Kind::Ecdsa | Kind::Eddsa => key.size_bits() == 256,
+        MechanismKind::Ecdsa | MechanismKind::Eddsa => key.size_bits() == 256,
         _ => matches!(key, Key::Secret(_)) && mechanism.key_type != Some(CKK_DES3),
     };
-    content.key().is_ok_and(quick) && !terms.is_some_and(Terms::is_limited)
+    content.key().is_ok_and(quick) && !terms.is_some_and(EffectivePolicy::is_limited)
 }
 
 /// The quorum service of a key use.
-fn service_of(flag: Flags) -> Service {
-    if flag == Flags::WRAP || flag == Flags::UNWRAP {
+fn service_of(flag: AttributeFlags) -> Service {
+    if flag == AttributeFlags::WRAP || flag == AttributeFlags::UNWRAP {
         Service::KeyManagement
     } else {
         Service::KeyUsage
@@ -335,7 +339,11 @@ fn service_of(flag: Flags) -> Service {
 }
 
 /// Checks that the key suits the mechanism.
-fn check_key(purpose: Purpose, mechanism: &Mechanism, meta: &Meta) -> Result<(), Error> {
+fn check_key(
+    purpose: KeyFunction,
+    mechanism: &Mechanism,
+    meta: &ObjectMetadata,
+) -> Result<(), Error> {
     let is_key = matches!(meta.class, CKO_SECRET_KEY | CKO_PUBLIC_KEY | CKO_PRIVATE_KEY);
     if !is_key {
         return Err(Error::caller(purpose.handle_invalid, "this object is not a key"));

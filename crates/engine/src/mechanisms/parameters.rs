@@ -1,9 +1,9 @@
 //! Converts mechanism parameters from their wire form.
 
 use cryptoki_sys::{CKH_HEDGE_PREFERRED, CKH_HEDGE_REQUIRED, CKM_AES_CMAC};
-use strongroom_crypto::mechanism::{self, Form};
+use strongroom_crypto::mechanism::{self, ParameterForm};
 use strongroom_crypto::{
-    AgreementKdf, CounterKdf, Hash, Hkdf, Kind, Mechanism, NumberField, Params, Prf,
+    AgreementKdf, CounterKdf, Hash, Hkdf, Mechanism, MechanismKind, NumberField, Params, Prf,
 };
 use strongroom_vault::Personality;
 use strongroom_wire::message::{
@@ -45,50 +45,58 @@ pub(crate) fn read<'a>(
 ) -> Result<Params<'a>, Error> {
     let wrong = || Error::parameter(format!("{} takes another parameter", mechanism.name));
     match (mechanism.parameter(), parameter) {
-        (Form::None | Form::KeyWrapIv, None) => Ok(Params::None),
-        (Form::None | Form::KeyWrapIv, Some(Parameter::Iv(iv))) if iv.is_empty() => {
+        (ParameterForm::None | ParameterForm::KeyWrapIv, None) => Ok(Params::None),
+        (ParameterForm::None | ParameterForm::KeyWrapIv, Some(Parameter::Iv(iv)))
+            if iv.is_empty() =>
+        {
             Ok(Params::None)
         }
-        (Form::KeyWrapIv, Some(Parameter::Iv(iv))) if iv.len() == KEY_WRAP_IV_BYTES => {
+        (ParameterForm::KeyWrapIv, Some(Parameter::Iv(iv))) if iv.len() == KEY_WRAP_IV_BYTES => {
             Ok(Params::Iv(iv))
         }
-        (Form::Iv(length), Some(Parameter::Iv(iv))) if iv.len() == length => Ok(Params::Iv(iv)),
-        (Form::Counter, Some(Parameter::Iv(iv))) if iv.len() == BLOCK_BYTES => Ok(Params::Iv(iv)),
-        (Form::Gcm, Some(Parameter::Gcm(gcm))) if gcm.iv.len() <= GCM_IV_BYTES_MAX => {
+        (ParameterForm::Iv(length), Some(Parameter::Iv(iv))) if iv.len() == length => {
+            Ok(Params::Iv(iv))
+        }
+        (ParameterForm::Counter, Some(Parameter::Iv(iv))) if iv.len() == BLOCK_BYTES => {
+            Ok(Params::Iv(iv))
+        }
+        (ParameterForm::Gcm, Some(Parameter::Gcm(gcm))) if gcm.iv.len() <= GCM_IV_BYTES_MAX => {
             Ok(read_gcm(gcm))
         }
-        (Form::Ccm | Form::ChaCha20Poly1305, Some(Parameter::Gcm(aead)))
+        (ParameterForm::Ccm | ParameterForm::ChaCha20Poly1305, Some(Parameter::Gcm(aead)))
             if aead.iv.len() <= GCM_IV_BYTES_MAX =>
         {
             Ok(read_gcm(aead))
         }
-        (Form::ChaCha20, Some(Parameter::Iv(state))) if state.len() == CHACHA20_STATE_BYTES => {
+        (ParameterForm::ChaCha20, Some(Parameter::Iv(state)))
+            if state.len() == CHACHA20_STATE_BYTES =>
+        {
             Ok(Params::Iv(state))
         }
-        (Form::MacLength, Some(Parameter::MacLength(length))) => {
+        (ParameterForm::MacLength, Some(Parameter::MacLength(length))) => {
             Ok(Params::MacLength(usize::try_from(*length).map_err(|_| wrong())?))
         }
-        (Form::EncryptData { iv }, Some(Parameter::EncryptData(given)))
+        (ParameterForm::EncryptData { iv }, Some(Parameter::EncryptData(given)))
             if given.iv.len() == if iv { BLOCK_BYTES } else { 0 }
                 && given.data.len() <= KDF_BYTES_MAX =>
         {
             Ok(Params::EncryptData { iv: &given.iv, data: &given.data })
         }
-        (Form::Pss, Some(Parameter::Pss(pss))) => read_pss(mechanism, pss),
-        (Form::Oaep, Some(Parameter::Oaep(oaep))) => read_oaep(oaep),
-        (Form::Ecdh, Some(Parameter::Ecdh(ecdh))) => read_ecdh(ecdh),
-        (Form::Eddsa | Form::SigningContext, None) => Ok(Params::None),
-        (Form::Eddsa, Some(Parameter::Eddsa(eddsa))) => {
+        (ParameterForm::Pss, Some(Parameter::Pss(pss))) => read_pss(mechanism, pss),
+        (ParameterForm::Oaep, Some(Parameter::Oaep(oaep))) => read_oaep(oaep),
+        (ParameterForm::Ecdh, Some(Parameter::Ecdh(ecdh))) => read_ecdh(ecdh),
+        (ParameterForm::Eddsa | ParameterForm::SigningContext, None) => Ok(Params::None),
+        (ParameterForm::Eddsa, Some(Parameter::Eddsa(eddsa))) => {
             Ok(Params::Eddsa { prehash: eddsa.prehash, context: context(&eddsa.context)? })
         }
         (
-            Form::SigningContext | Form::HashSigningContext,
+            ParameterForm::SigningContext | ParameterForm::HashSigningContext,
             Some(Parameter::SigningContext(given)),
         ) => read_signing_context(mechanism.parameter(), given),
-        (Form::RsaAes, Some(Parameter::RsaAes(wrap))) => read_rsa_aes(wrap),
-        (Form::CounterKdf, Some(Parameter::CounterKdf(kdf))) => read_counter_kdf(kdf),
-        (Form::Hkdf, Some(Parameter::Hkdf(hkdf))) => read_hkdf(hkdf),
-        (Form::Pbkdf2, Some(Parameter::Pbkdf2(pbkdf2))) => read_pbkdf2(pbkdf2),
+        (ParameterForm::RsaAes, Some(Parameter::RsaAes(wrap))) => read_rsa_aes(wrap),
+        (ParameterForm::CounterKdf, Some(Parameter::CounterKdf(kdf))) => read_counter_kdf(kdf),
+        (ParameterForm::Hkdf, Some(Parameter::Hkdf(hkdf))) => read_hkdf(hkdf),
+        (ParameterForm::Pbkdf2, Some(Parameter::Pbkdf2(pbkdf2))) => read_pbkdf2(pbkdf2),
         _ => Err(wrong()),
     }
 }
@@ -129,12 +137,15 @@ fn context(bytes: &[u8]) -> Result<&[u8], Error> {
     Ok(bytes)
 }
 
-fn read_signing_context(form: Form, given: &SigningContextParameter) -> Result<Params<'_>, Error> {
+fn read_signing_context(
+    form: ParameterForm,
+    given: &SigningContextParameter,
+) -> Result<Params<'_>, Error> {
     if !matches!(given.hedge, CKH_HEDGE_PREFERRED | CKH_HEDGE_REQUIRED) {
         return Err(Error::parameter("signatures are always hedged here"));
     }
     let hash = match (form, given.hash) {
-        (Form::HashSigningContext, hash) => {
+        (ParameterForm::HashSigningContext, hash) => {
             Some(Hash::from_mechanism(hash).ok_or_else(|| Error::parameter("unknown hash"))?)
         }
         (_, 0) => None,
@@ -167,7 +178,7 @@ fn read_counter_kdf(kdf: &CounterKdfParameter) -> Result<Params<'_>, Error> {
     let prf = match kdf.prf {
         CKM_AES_CMAC => Prf::Cmac,
         other => mechanism::find(other)
-            .filter(|mechanism| mechanism.kind == Kind::Hmac)
+            .filter(|mechanism| mechanism.kind == MechanismKind::Hmac)
             .and_then(|mechanism| mechanism.hash)
             .map(Prf::Hmac)
             .ok_or_else(|| Error::parameter("unknown pseudorandom function"))?,
@@ -251,7 +262,7 @@ pub(crate) fn fresh_gcm_iv(
     params: &Params<'_>,
 ) -> Result<Option<FreshIv>, Error> {
     let Params::Gcm { iv, .. } = params else { return Ok(None) };
-    if mechanism.kind != Kind::AesGcm {
+    if mechanism.kind != MechanismKind::AesGcm {
         // CKM_CLOUDHSM_AES_GCM makes its own and puts it in front of the ciphertext. For the others the
         // nonce is the caller's.
         return Ok(None);
@@ -279,7 +290,7 @@ pub(crate) fn fresh_wrap_iv(
     params: &Params<'_>,
 ) -> Result<Option<FreshIv>, Error> {
     match (mechanism.kind, params) {
-        (Kind::AesCcm, Params::Gcm { iv: [], .. }) => fresh_iv().map(Some),
+        (MechanismKind::AesCcm, Params::Gcm { iv: [], .. }) => fresh_iv().map(Some),
         _ => fresh_gcm_iv(personality, mechanism, params),
     }
 }

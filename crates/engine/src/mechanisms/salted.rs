@@ -10,10 +10,10 @@ use strongroom_wire::message::{
     Data, Mechanism, Outcome, SaltedDecrypt, SaltedEncrypt, SaltedReply,
 };
 
-use crate::audit::uses::Function;
+use crate::audit::uses::KeyOperation;
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::mechanisms::operations::{DECRYPT, ENCRYPT, Purpose};
+use crate::mechanisms::operations::{DECRYPT, ENCRYPT, KeyFunction};
 
 type Nonce = [u8; NONCE_BYTES];
 
@@ -25,13 +25,13 @@ const PLAINTEXT_BYTES_MAX: usize = 64 * 1024;
 impl Connection {
     pub(crate) fn salted_encrypt(&mut self, mut request: SaltedEncrypt) -> Result<Outcome, Error> {
         let result = self.salted_encrypt_unrecorded(&mut request);
-        self.record(Function::Encrypt, request.handle, CKM_AES_GCM, result.as_ref().map(drop));
+        self.record(KeyOperation::Encrypt, request.handle, CKM_AES_GCM, result.as_ref().map(drop));
         result
     }
 
     pub(crate) fn salted_decrypt(&mut self, mut request: SaltedDecrypt) -> Result<Outcome, Error> {
         let result = self.salted_decrypt_unrecorded(&mut request);
-        self.record(Function::Decrypt, request.handle, CKM_AES_GCM, result.as_ref().map(drop));
+        self.record(KeyOperation::Decrypt, request.handle, CKM_AES_GCM, result.as_ref().map(drop));
         result
     }
 
@@ -75,7 +75,7 @@ impl Connection {
 
     fn message_key(
         &mut self,
-        purpose: Purpose,
+        purpose: KeyFunction,
         handle: u64,
         salt: &[u8],
     ) -> Result<AeadKey, Error> {

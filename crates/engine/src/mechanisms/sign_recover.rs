@@ -3,24 +3,24 @@
 //! Signing works as in C_Sign. Both directions have their own permission: CKA_SIGN_RECOVER and CKA_VERIFY_RECOVER.
 
 use cryptoki_sys::*;
-use strongroom_vault::Flags;
+use strongroom_vault::AttributeFlags;
 use strongroom_wire::message::{Data, Outcome, SignRecover, VerifyRecover};
 
-use crate::audit::uses::Function;
+use crate::audit::uses::KeyOperation;
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::mechanisms::operations::{self, Purpose, kind, parameter};
+use crate::mechanisms::operations::{self, KeyFunction, kind, parameter};
 use crate::mechanisms::parameters;
 
-const SIGN: Purpose = operations::purpose(CKF_SIGN_RECOVER, Flags::SIGN_RECOVER);
-const VERIFY: Purpose = operations::purpose(CKF_VERIFY_RECOVER, Flags::VERIFY_RECOVER);
+const SIGN: KeyFunction = operations::purpose(CKF_SIGN_RECOVER, AttributeFlags::SIGN_RECOVER);
+const VERIFY: KeyFunction = operations::purpose(CKF_VERIFY_RECOVER, AttributeFlags::VERIFY_RECOVER);
 
 impl Connection {
     /// C_SignRecover.
     pub(crate) fn sign_recover(&mut self, request: &SignRecover) -> Result<Outcome, Error> {
         let result = self.sign_recover_unrecorded(request);
         let used = result.as_ref().map(drop);
-        self.record(Function::Sign, request.handle, kind(request.mechanism.as_ref()), used);
+        self.record(KeyOperation::Sign, request.handle, kind(request.mechanism.as_ref()), used);
         result
     }
 
@@ -38,7 +38,7 @@ impl Connection {
     pub(crate) fn verify_recover(&mut self, request: &VerifyRecover) -> Result<Outcome, Error> {
         let result = self.verify_recover_unrecorded(request);
         let used = result.as_ref().map(drop);
-        self.record(Function::Verify, request.handle, kind(request.mechanism.as_ref()), used);
+        self.record(KeyOperation::Verify, request.handle, kind(request.mechanism.as_ref()), used);
         result
     }
 

@@ -6,31 +6,31 @@
 
 use cryptoki_sys::*;
 use strongroom_audit::records::ChangeRecord;
-use strongroom_crypto::{Key, KeyKind, Kind, SecretBytes};
-use strongroom_vault::attributes::{self, Origin};
-use strongroom_vault::guard::{self, Guard};
+use strongroom_crypto::{Key, KeyKind, MechanismKind, SecretBytes};
+use strongroom_vault::attributes::{self, CreationMethod};
+use strongroom_vault::guard::{self, AttackGuard};
 use strongroom_vault::quorum::Service;
-use strongroom_vault::{Action, Flags, Handle, Meta};
+use strongroom_vault::{Action, AttributeFlags, Handle, ObjectMetadata};
 use strongroom_wire::message::{Data, EncryptedReply, Outcome, UnwrapKey, WrapKey};
 
-use crate::audit::uses::Function;
+use crate::audit::uses::KeyOperation;
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::keys::create::{self, New};
-use crate::keys::objects::{Seen, see_for_use};
+use crate::keys::create::{self, PendingObject};
+use crate::keys::objects::{VisibleObject, see_for_use};
 use crate::keys::{material, template};
-use crate::mechanisms::operations::{self, Purpose, kind, parameter};
+use crate::mechanisms::operations::{self, KeyFunction, kind, parameter};
 use crate::mechanisms::parameters;
 
-const WRAP: Purpose = Purpose {
+const WRAP: KeyFunction = KeyFunction {
     function: CKF_WRAP,
-    permission: Flags::WRAP,
+    permission: AttributeFlags::WRAP,
     handle_invalid: CKR_WRAPPING_KEY_HANDLE_INVALID,
     type_inconsistent: CKR_WRAPPING_KEY_TYPE_INCONSISTENT,
 };
-const UNWRAP: Purpose = Purpose {
+const UNWRAP: KeyFunction = KeyFunction {
     function: CKF_UNWRAP,
-    permission: Flags::UNWRAP,
+    permission: AttributeFlags::UNWRAP,
     handle_invalid: CKR_UNWRAPPING_KEY_HANDLE_INVALID,
     type_inconsistent: CKR_UNWRAPPING_KEY_TYPE_INCONSISTENT,
 };
@@ -41,9 +41,9 @@ impl Connection {
         let result = self.wrap_unrecorded(request);
         let mechanism = kind(request.mechanism.as_ref());
         let used = result.as_ref().map(drop);
-        self.record(Function::Wrap, request.wrapping_handle, mechanism, used);
+        self.record(KeyOperation::Wrap, request.wrapping_handle, mechanism, used);
         let left = result.as_ref().map(drop);
-        self.record(Function::Export, request.handle, mechanism, left);
+        self.record(KeyOperation::Export, request.handle, mechanism, left);
         if self.login().is_some() {
             self.event(ChangeRecord {
                 command: "wrap-key".to_owned(),
@@ -64,7 +64,7 @@ impl Connection {
             |error: Error| error.renamed(CKR_OBJECT_HANDLE_INVALID, CKR_KEY_HANDLE_INVALID);
         let (target, ()) = self
             .look_up(Handle(request.handle), |state, who, object| {
-                see_for_use(state, who, object, Flags::WRAP)
+                see_for_use(state, who, object, AttributeFlags::WRAP)
             })
             .map_err(invalid)?;
         if !matches!(target.meta().class, CKO_SECRET_KEY | CKO_PRIVATE_KEY) {
@@ -82,7 +82,9 @@ impl Connection {
         let bytes = exported(content.key()?)?;
         let fresh = parameters::fresh_wrap_iv(self.personality(), mechanism, &params)?;
         // With a chosen IV, a known key and the target key would get the same key stream.
-        if matches!(mechanism.kind, Kind::AesGcm | Kind::AesCcm) && fresh.is_none() {
+        if matches!(mechanism.kind, MechanismKind::AesGcm | MechanismKind::AesCcm)
+            && fresh.is_none()
+        {
             self.must_decrypt(&wrapping)?;
         }
         let params = parameters::with_iv(params, fresh.as_ref());
@@ -99,7 +101,7 @@ impl Connection {
     pub(crate) fn unwrap_key(&mut self, request: UnwrapKey) -> Result<Outcome, Error> {
         let (mut handle, mechanism) = (request.wrapping_handle, kind(request.mechanism.as_ref()));
         let result = self.unwrap_unrecorded(request, &mut handle);
-        self.record(Function::Unwrap, handle, mechanism, result.as_ref().map(drop));
+        self.record(KeyOperation::Unwrap, handle, mechanism, result.as_ref().map(drop));
         result
     }
 
@@ -119,14 +121,20 @@ impl Connection {
         }
         let given = template::attributes(request.template.take())?;
         let given = with_unwrap_template(key.meta(), given)?;
-        let draft =
-            attributes::draft(Origin::Unwrap, self.personality(), None, None, None, &given)?;
+        let draft = attributes::draft(
+            CreationMethod::Unwrap,
+            self.personality(),
+            None,
+            None,
+            None,
+            &given,
+        )?;
         drop(given);
         if let Some(made) = self.made_before(&[&draft.meta])? {
             return create::object_reply(&made);
         }
         self.may_create(&draft.meta)?;
-        let attributes::Draft { mut meta, given: mut attributes } = draft;
+        let attributes::ObjectDraft { mut meta, given: mut attributes } = draft;
         let UnwrapKey { mechanism: given_mechanism, wrapped, wrapping_handle, .. } = &request;
         let first = strongroom_crypto::unwrap(unwrapping.key()?, mechanism, &params, wrapped);
         let first = first.map_err(Error::from);
@@ -142,49 +150,49 @@ impl Connection {
             },
         );
         let mut bytes = bytes?;
-        if mechanism.kind == Kind::AesCbc {
+        if mechanism.kind == MechanismKind::AesCbc {
             material::cut_to_length(&meta, &attributes, &mut bytes)?;
         }
         let key = material::unwrapped(&meta, &mut attributes, bytes)?;
         material::check_public_key_info(&mut attributes, &key)?;
         create::describe(&mut meta, &key);
-        let made = self.make(vec![New { meta, key: Some(key), attributes }])?;
+        let made = self.make(vec![PendingObject { meta, key: Some(key), attributes }])?;
         create::object_reply(&made)
     }
 
     /// Refuses a wrapping mechanism that could serve to decrypt, unless the key may decrypt anyway.
-    fn must_decrypt(&mut self, key: &Seen) -> Result<(), Error> {
-        if !guard::stands(Guard::Oracles) {
+    fn must_decrypt(&mut self, key: &VisibleObject) -> Result<(), Error> {
+        if !guard::stands(AttackGuard::Oracles) {
             return Ok(());
         }
-        self.may(&Action::Use { object: key.record(), flag: Flags::DECRYPT })
+        self.may(&Action::Use { object: key.record(), flag: AttributeFlags::DECRYPT })
     }
 }
 
 /// Whether unwrapping an altered ciphertext leaks its content. Without authentication, the padding, the length or the
 /// resulting key does (Vaudenay, EUROCRYPT 2002; against tokens: Bardou and others, CRYPTO 2012). RSA PKCS #1 v1.5 does
 /// not: its wrong padding gives another key.
-fn tells_of_altered(operation: Kind) -> bool {
+fn tells_of_altered(operation: MechanismKind) -> bool {
     !matches!(
         operation,
-        Kind::AesGcm
-            | Kind::AesGcmWithIv
-            | Kind::AesCcm
-            | Kind::AesKeyWrap
-            | Kind::AesKeyWrapPad
-            | Kind::AesKeyWrapPkcs5
-            | Kind::RsaOaep
-            | Kind::RsaAesKeyWrap
-            | Kind::RsaPkcs
+        MechanismKind::AesGcm
+            | MechanismKind::AesGcmWithIv
+            | MechanismKind::AesCcm
+            | MechanismKind::AesKeyWrap
+            | MechanismKind::AesKeyWrapPad
+            | MechanismKind::AesKeyWrapPkcs5
+            | MechanismKind::RsaOaep
+            | MechanismKind::RsaAesKeyWrap
+            | MechanismKind::RsaPkcs
     )
 }
 
 /// The template with the unwrapping key's additions.
 fn with_unwrap_template(
-    unwrapping: &Meta,
+    unwrapping: &ObjectMetadata,
     given: Vec<attributes::Attribute>,
 ) -> Result<Vec<attributes::Attribute>, Error> {
-    let inherited = attributes::inherited(Origin::Unwrap, unwrapping);
+    let inherited = attributes::inherited(CreationMethod::Unwrap, unwrapping);
     let given = attributes::merge(&given, &inherited)?;
     match unwrapping.more.get(&CKA_UNWRAP_TEMPLATE) {
         Some(template) => Ok(attributes::merge(&given, &attributes::decode_template(template)?)?),

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use cryptoki_sys::{CKR_FUNCTION_FAILED, CKR_PIN_INCORRECT, CKR_PIN_LOCKED};
 use strongroom_vault::{
-    Action, Actor, Command, Gate, LoginId, Principal, Refusal, Role, State, User, UserId,
+    Action, Actor, Command, LoginId, Principal, Refusal, Role, State, User, UserId, WaitCondition,
 };
 use strongroom_wire::limits;
 use strongroom_wire::message::{self, Login};
@@ -31,25 +31,25 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A login that the cluster does not know yet.
 #[derive(Clone, Copy)]
-pub(crate) struct ApartLogin {
+pub(crate) struct PartitionLogin {
     pub(crate) user: UserId,
     pub(crate) epoch: u64,
     pub(crate) client_key: [u8; 32],
 }
 
 /// The logins and failures from a cut-off.
-pub(crate) struct Apart {
+pub(crate) struct PartitionLogins {
     /// Without them nobody logs in here while it is cut off.
     counters: Option<Arc<dyn LocalCounters>>,
     failures: Mutex<BTreeMap<UserId, (u64, u32)>>,
-    logins: Mutex<HashMap<LoginId, ApartLogin>>,
+    logins: Mutex<HashMap<LoginId, PartitionLogin>>,
     /// Whether there is anything to settle: read by every login.
     unsettled: AtomicBool,
     settling: AtomicBool,
-    settled: Gate,
+    settled: WaitCondition,
 }
 
-impl Apart {
+impl PartitionLogins {
     pub(crate) fn new(counters: Option<Arc<dyn LocalCounters>>) -> Self {
         let mut failures = BTreeMap::new();
         let counters = counters.filter(|counters| match counters.load() {
@@ -72,12 +72,12 @@ impl Apart {
             logins: Mutex::default(),
             unsettled,
             settling: AtomicBool::new(false),
-            settled: Gate::new(),
+            settled: WaitCondition::new(),
         }
     }
 
     /// A login that the cluster does not know yet.
-    pub(crate) fn login(&self, id: LoginId) -> Option<ApartLogin> {
+    pub(crate) fn login(&self, id: LoginId) -> Option<PartitionLogin> {
         if !id.began_apart() {
             return None;
         }
@@ -125,7 +125,7 @@ impl Apart {
         self.save(&failures)
     }
 
-    fn open(&self, login: ApartLogin) -> Result<LoginId, Error> {
+    fn open(&self, login: PartitionLogin) -> Result<LoginId, Error> {
         let mut random = [0; 8];
         strongroom_crypto::random(&mut random)?;
         let id = LoginId(u64::from_le_bytes(random) | LoginId::APART_BIT);
@@ -176,15 +176,15 @@ impl Apart {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn logins(&self) -> MutexGuard<'_, HashMap<LoginId, ApartLogin>> {
+    fn logins(&self) -> MutexGuard<'_, HashMap<LoginId, PartitionLogin>> {
         self.logins.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The right to settle, for one thread at a time.
-struct Settling<'a>(&'a Apart);
+struct MergeGuard<'a>(&'a PartitionLogins);
 
-impl Drop for Settling<'_> {
+impl Drop for MergeGuard<'_> {
     fn drop(&mut self) {
         self.0.settling.store(false, Ordering::Release);
         self.0.settled.notify();
@@ -208,7 +208,7 @@ impl Engine {
         if !apart.settled.wait(PATIENCE, take) {
             return Err(Error::Behind);
         }
-        let _settling = Settling(apart);
+        let _settling = MergeGuard(apart);
         // Anything added from here on is settled the next time.
         if !apart.unsettled.swap(false, Ordering::AcqRel) {
             return Ok(());
@@ -232,7 +232,7 @@ impl Engine {
             self.apart.merged(&failures)?;
         }
         let logins: Vec<_> = self.apart.logins().iter().map(|(id, login)| (*id, *login)).collect();
-        for (id, ApartLogin { user, epoch, client_key }) in logins {
+        for (id, PartitionLogin { user, epoch, client_key }) in logins {
             match self.propose_own(Command::AdoptLogin { login: id, user, epoch, client_key }) {
                 Ok(_) => {}
                 // The client learns at its next request that the login is gone.
@@ -285,7 +285,7 @@ impl Connection {
         };
         engine.apart.refund(user.id)?;
         drop(turn);
-        let apart = ApartLogin { user: user.id, epoch: user.epoch, client_key };
+        let apart = PartitionLogin { user: user.id, epoch: user.epoch, client_key };
         let id = engine.apart.open(apart)?;
         self.give_ticket(id, &user, client_key)
     }

@@ -14,7 +14,7 @@ use strongroom_wire::message::{self, ChildTicket, Login, LoginReply, MfaProof};
 
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::people::ticket::{Child, Claim};
+use crate::people::ticket::{ChildKey, LoginClaim};
 
 /// The message for every failed login.
 pub(crate) const WRONG: &str = "user name, role or password is wrong";
@@ -64,7 +64,7 @@ impl Connection {
         user: &User,
         client_key: [u8; 32],
     ) -> Result<message::Outcome, Error> {
-        self.issue(Claim { login, user: user.id, role: user.role, client_key, child: None })
+        self.issue(LoginClaim { login, user: user.id, role: user.role, client_key, child: None })
     }
 
     /// Gives a client that has proved its parent's ticket one of its own. Nothing is written.
@@ -73,12 +73,12 @@ impl Connection {
         if self.glance(strongroom_vault::State::level) < CHILD_TICKETS {
             return Err(Error::arguments("tickets for children need `strongroom upgrade --raise`"));
         }
-        let child = Child::endorsed(asked, &parent.client_key, self.client()?.id)
+        let child = ChildKey::endorsed(asked, &parent.client_key, self.client()?.id)
             .map_err(|error| Error::caller(CKR_SIGNATURE_INVALID, error.to_string()))?;
-        self.issue(Claim { child: Some(child), ..parent })
+        self.issue(LoginClaim { child: Some(child), ..parent })
     }
 
-    fn issue(&mut self, claim: Claim) -> Result<message::Outcome, Error> {
+    fn issue(&mut self, claim: LoginClaim) -> Result<message::Outcome, Error> {
         let domain = self.glance(strongroom_vault::State::masking_domain);
         let ticket = self.engine.tickets.issue(claim, &domain)?;
         let role = wire_role(claim.role).into();

@@ -11,7 +11,7 @@ use argon2::password_hash::{Ident, Output, ParamsString, PasswordHash, Salt, Sal
 use argon2::{Algorithm, Argon2, Block, Params, Version};
 use cryptoki_sys::*;
 use strongroom_crypto::{Hash, pbkdf2};
-use strongroom_vault::{Gate, PasswordVerifier, Personality};
+use strongroom_vault::{PasswordVerifier, Personality, WaitCondition};
 use strongroom_wire::limits;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
@@ -83,19 +83,24 @@ pub(crate) fn check_rules(personality: Personality, password: &[u8]) -> Result<(
 }
 
 /// Makes and checks verifiers, a bounded number at a time.
-pub(crate) struct Passwords {
+pub(crate) struct PasswordHasher {
     cost: PasswordCost,
     fips_mode: bool,
     free: AtomicUsize,
-    freed: Gate,
+    freed: WaitCondition,
 }
 
 /// The right to compute one hash.
-pub(crate) struct Turn<'a>(&'a Passwords);
+pub(crate) struct HashPermit<'a>(&'a PasswordHasher);
 
-impl Passwords {
+impl PasswordHasher {
     pub(crate) fn new(cost: PasswordCost, fips_mode: bool) -> Self {
-        Self { cost, fips_mode, free: AtomicUsize::new(HASHES_AT_ONCE), freed: Gate::new() }
+        Self {
+            cost,
+            fips_mode,
+            free: AtomicUsize::new(HASHES_AT_ONCE),
+            freed: WaitCondition::new(),
+        }
     }
 
     /// Waits for a turn. A login holds it from the charge to the comparison, so the rate of
@@ -103,24 +108,24 @@ impl Passwords {
     ///
     /// # Errors
     /// [`Error::Busy`] if too many others wait.
-    pub(crate) fn turn(&self) -> Result<Turn<'_>, Error> {
+    pub(crate) fn turn(&self) -> Result<HashPermit<'_>, Error> {
         let take = |free: usize| free.checked_sub(1);
         let taken = || self.free.fetch_update(Ordering::AcqRel, Ordering::Acquire, take).is_ok();
         if !self.freed.wait(PATIENCE, taken) {
             return Err(Error::Busy);
         }
-        Ok(Turn(self))
+        Ok(HashPermit(self))
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for HashPermit<'_> {
     fn drop(&mut self) {
         self.0.free.fetch_add(1, Ordering::AcqRel);
         self.0.freed.notify();
     }
 }
 
-impl Turn<'_> {
+impl HashPermit<'_> {
     /// A verifier for a new password.
     ///
     /// # Errors
@@ -128,11 +133,11 @@ impl Turn<'_> {
     pub(crate) fn verifier(&self, password: &[u8]) -> Result<PasswordVerifier, Error> {
         let mut salt = [0; SALT_BYTES];
         strongroom_crypto::random(&mut salt)?;
-        let Passwords { cost, fips_mode, .. } = *self.0;
+        let PasswordHasher { cost, fips_mode, .. } = *self.0;
         let function = match fips_mode {
-            true => Function::Pbkdf2 { iterations: cost.iterations },
+            true => HashAlgorithm::Pbkdf2 { iterations: cost.iterations },
             false => Params::new(cost.memory_kib, cost.passes, 1, Some(HASH_BYTES))
-                .map(Function::Argon2id)
+                .map(HashAlgorithm::Argon2id)
                 .map_err(|_| Error::Bug("argon2 parameters"))?,
         };
         let hash = function.hash(password, &salt)?;
@@ -163,14 +168,14 @@ impl Turn<'_> {
             self.verifier(password)?;
             return Ok(false);
         };
-        let stored = Stored::parse(verifier)?;
+        let stored = ParsedVerifier::parse(verifier)?;
         let found = stored.function.hash(password, &stored.salt)?;
         Ok(found[..].ct_eq(stored.hash.as_bytes()).into())
     }
 }
 
 /// A password hash function with its cost.
-enum Function {
+enum HashAlgorithm {
     Argon2id(Params),
     /// PBKDF2 with HMAC-SHA-512.
     Pbkdf2 {
@@ -178,7 +183,7 @@ enum Function {
     },
 }
 
-impl Function {
+impl HashAlgorithm {
     /// Its name and parameters in a PHC string.
     fn described(&self) -> Result<(Ident<'static>, Option<u32>, ParamsString), Error> {
         match self {
@@ -236,13 +241,13 @@ impl Function {
 }
 
 /// A verifier taken apart, within the limits on its cost.
-pub(crate) struct Stored {
-    function: Function,
+pub(crate) struct ParsedVerifier {
+    function: HashAlgorithm,
     salt: Vec<u8>,
     hash: Output,
 }
 
-impl Stored {
+impl ParsedVerifier {
     /// Reads a verifier that an earlier build may have made, with other parameters.
     ///
     /// # Errors
@@ -269,19 +274,21 @@ impl Stored {
     /// A check's cost: KiB of memory times passes over them, or iterations.
     pub(crate) fn cost(&self) -> u64 {
         match &self.function {
-            Function::Argon2id(params) => u64::from(params.m_cost()) * u64::from(params.t_cost()),
-            Function::Pbkdf2 { iterations } => u64::from(*iterations),
+            HashAlgorithm::Argon2id(params) => {
+                u64::from(params.m_cost()) * u64::from(params.t_cost())
+            }
+            HashAlgorithm::Pbkdf2 { iterations } => u64::from(*iterations),
         }
     }
 }
 
-fn pbkdf2_of(stored: &PasswordHash<'_>) -> Option<Function> {
+fn pbkdf2_of(stored: &PasswordHash<'_>) -> Option<HashAlgorithm> {
     let iterations = stored.params.get_decimal(ITERATIONS)?;
     let is_known = stored.version.is_none() && (1..=STORED_ITERATIONS_MAX).contains(&iterations);
-    is_known.then_some(Function::Pbkdf2 { iterations })
+    is_known.then_some(HashAlgorithm::Pbkdf2 { iterations })
 }
 
-fn argon2id_of(stored: &PasswordHash<'_>) -> Option<Function> {
+fn argon2id_of(stored: &PasswordHash<'_>) -> Option<HashAlgorithm> {
     // Looked at first: argon2 multiplies each of them by 8.
     let mut lanes = stored.params.iter().filter(|(name, _)| name.as_str() == "p");
     if lanes.any(|(_, value)| value.decimal().is_ok_and(|lanes| lanes > STORED_LANES_MAX)) {
@@ -292,7 +299,7 @@ fn argon2id_of(stored: &PasswordHash<'_>) -> Option<Function> {
         && stored.version == Some(Version::V0x13.into())
         && params.m_cost() <= STORED_MEMORY_KIB_MAX
         && params.t_cost() <= STORED_PASSES_MAX;
-    is_known.then_some(Function::Argon2id(params))
+    is_known.then_some(HashAlgorithm::Argon2id(params))
 }
 
 #[cfg(test)]
@@ -301,7 +308,7 @@ mod tests {
 
     #[test]
     fn a_verifier_accepts_its_password_and_no_other() {
-        let passwords = Passwords::new(PasswordCost::default(), false);
+        let passwords = PasswordHasher::new(PasswordCost::default(), false);
         let turn = passwords.turn().unwrap();
         let verifier = turn.verifier(b"correct horse").unwrap();
         assert!(verifier.0.starts_with(b"$argon2id$v=19$m=19456,t=2,p=1$"));
@@ -314,7 +321,7 @@ mod tests {
     #[test]
     fn fips_mode_has_a_function_of_its_own_and_reads_the_other_one() {
         let [fips, other] =
-            [true, false].map(|fips_mode| Passwords::new(PasswordCost::default(), fips_mode));
+            [true, false].map(|fips_mode| PasswordHasher::new(PasswordCost::default(), fips_mode));
         for (maker, checker) in [(&fips, &other), (&other, &fips)] {
             let verifier = maker.turn().unwrap().verifier(b"correct horse").unwrap();
             let is_pbkdf2 = verifier.0.starts_with(b"$pbkdf2-sha512$i=210000$");
@@ -327,7 +334,7 @@ mod tests {
 
     #[test]
     fn a_verifier_that_is_no_phc_string_is_damage() {
-        let passwords = Passwords::new(PasswordCost::default(), false);
+        let passwords = PasswordHasher::new(PasswordCost::default(), false);
         let turn = passwords.turn().unwrap();
         for text in [
             &b"\xff"[..],

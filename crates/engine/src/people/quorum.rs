@@ -3,7 +3,7 @@
 
 use cryptoki_sys::*;
 use strongroom_vault::quorum::{self, Approval, Service, SignerChange, SignerKey};
-use strongroom_vault::{Access, Action, Command, Handle, Personality, Role, User, UserId};
+use strongroom_vault::{Action, Command, Handle, KeyPermissions, Personality, Role, User, UserId};
 use strongroom_wire::limits;
 use strongroom_wire::message::{
     self, ChangeMfa, DeleteQuorumTokens, DeregisterTrustAnchor, GenerateQuorumToken, KeyAccess,
@@ -82,7 +82,7 @@ impl Connection {
     }
 
     /// The request's access settings for new keys.
-    pub(crate) fn new_access(&mut self) -> Result<Option<Access>, Error> {
+    pub(crate) fn new_access(&mut self) -> Result<Option<KeyPermissions>, Error> {
         let Some(KeyAccess { shared_users, manage_quorum, use_quorum }) = self.access.take() else {
             return Ok(None);
         };
@@ -100,7 +100,7 @@ impl Connection {
         });
         let shared =
             shared.ok_or_else(|| Error::arguments("a key is shared with other crypto users"))?;
-        Ok(Some(Access { shared, manage_quorum, use_quorum }))
+        Ok(Some(KeyPermissions { shared, manage_quorum, use_quorum }))
     }
 
     pub(crate) fn share_key(&mut self, request: &ShareKey) -> Result<(), Error> {

@@ -1,7 +1,7 @@
 //! Login tickets. Every HSM accepts one from a client that proves it holds the ticket's key.
 //!
 //! A ticket is a format byte, the epoch of the cluster's ticket key (8 bytes, big-endian), an encoded
-//! [`Claims`], and the HMAC-SHA256 of all that under the key. Whether its login is still open is in the
+//! [`TicketClaims`], and the HMAC-SHA256 of all that under the key. Whether its login is still open is in the
 //! state, with `client_public_key`: logout, a new password and a deleted user end it there. It is no
 //! secret: without the private half of that key it opens nothing.
 //!
@@ -29,7 +29,7 @@ const TICKET_BYTES_MAX: usize = 512;
 
 /// A ticket's content.
 #[derive(PartialEq, Message)]
-struct Claims {
+struct TicketClaims {
     #[prost(uint64, tag = "1")]
     login: u64,
     #[prost(uint32, tag = "2")]
@@ -47,23 +47,23 @@ struct Claims {
 
 /// A login as a ticket names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Claim {
+pub(crate) struct LoginClaim {
     pub(crate) login: LoginId,
     pub(crate) user: UserId,
     pub(crate) role: Role,
     /// The state has this key too, so a forged ticket does not match.
     pub(crate) client_key: [u8; 32],
-    pub(crate) child: Option<Child>,
+    pub(crate) child: Option<ChildKey>,
 }
 
 /// The key that proves a child's ticket, in place of the login's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Child {
+pub(crate) struct ChildKey {
     key: [u8; 32],
     endorsement: [u8; 64],
 }
 
-impl Child {
+impl ChildKey {
     /// Checks that the login's key has endorsed this key for this client.
     pub(crate) fn endorsed(
         given: &ChildTicket,
@@ -94,9 +94,9 @@ pub(crate) enum TicketError {
 }
 
 /// Makes and checks tickets.
-pub(crate) struct Tickets(Arc<dyn EpochSecrets>);
+pub(crate) struct TicketIssuer(Arc<dyn EpochSecrets>);
 
-impl Tickets {
+impl TicketIssuer {
     pub(crate) fn new(secrets: Arc<dyn EpochSecrets>) -> Self {
         Self(secrets)
     }
@@ -108,8 +108,8 @@ impl Tickets {
     }
 
     /// A ticket for a login.
-    pub(crate) fn issue(&self, claim: Claim, domain: &[u8; 16]) -> Result<Vec<u8>, Error> {
-        let claims = Claims {
+    pub(crate) fn issue(&self, claim: LoginClaim, domain: &[u8; 16]) -> Result<Vec<u8>, Error> {
+        let claims = TicketClaims {
             login: claim.login.0,
             user: claim.user.0,
             role: claim.role as u32,
@@ -150,16 +150,17 @@ impl Tickets {
         binding: &[u8; 32],
         client: ClientId,
         domain: &[u8; 16],
-    ) -> Result<Claim, TicketError> {
+    ) -> Result<LoginClaim, TicketError> {
         let claims = self.open(ticket, domain).ok_or(TicketError::Forged)?;
         let key: [u8; 32] = claims.client_public_key.try_into().map_err(|_| TicketError::Forged)?;
         let role = role(claims.role).ok_or(TicketError::Forged)?;
         let statement = strongroom_wire::attach_statement(binding, &client.0);
-        let child = claims.child.map(|child| Child::endorsed(&child, &key, client)).transpose()?;
+        let child =
+            claims.child.map(|child| ChildKey::endorsed(&child, &key, client)).transpose()?;
         if !ed25519::verify(&child.map_or(key, |child| child.key), &statement, proof) {
             return Err(TicketError::WrongProof);
         }
-        Ok(Claim {
+        Ok(LoginClaim {
             login: LoginId(claims.login),
             user: UserId(claims.user),
             role,
@@ -168,7 +169,7 @@ impl Tickets {
         })
     }
 
-    fn open(&self, ticket: &[u8], domain: &[u8; 16]) -> Option<Claims> {
+    fn open(&self, ticket: &[u8], domain: &[u8; 16]) -> Option<TicketClaims> {
         if ticket.len() > TICKET_BYTES_MAX {
             return None;
         }
@@ -181,7 +182,7 @@ impl Tickets {
         if key.is_some_and(|key| !symmetric::verify_hmac(key.as_bytes(), signed, mac)) {
             return None;
         }
-        let claims = Claims::decode(encoded).ok()?;
+        let claims = TicketClaims::decode(encoded).ok()?;
         (claims.domain == domain).then_some(claims)
     }
 }
@@ -201,16 +202,16 @@ mod tests {
     const DOMAIN: [u8; 16] = [3; 16];
     const BINDING: [u8; 32] = [5; 32];
     const CLIENT: ClientId = ClientId([7; 16]);
-    fn under(seed: u8) -> Tickets {
+    fn under(seed: u8) -> TicketIssuer {
         let secrets = EngineSecrets {
             masking: SecretBytes::new(vec![0; 32]),
             ticket: SecretBytes::new(vec![seed; 32]),
         };
-        Tickets::new(Arc::new(secrets))
+        TicketIssuer::new(Arc::new(secrets))
     }
 
-    fn claim(pair: &Ed25519KeyPair) -> Claim {
-        Claim {
+    fn claim(pair: &Ed25519KeyPair) -> LoginClaim {
+        LoginClaim {
             login: LoginId(12),
             user: UserId(3),
             role: Role::CryptoUser,
@@ -219,7 +220,7 @@ mod tests {
         }
     }
 
-    fn parts() -> (Tickets, Ed25519KeyPair, Vec<u8>, Vec<u8>) {
+    fn parts() -> (TicketIssuer, Ed25519KeyPair, Vec<u8>, Vec<u8>) {
         let tickets = under(1);
         let pair = Ed25519KeyPair::generate().unwrap();
         let ticket = tickets.issue(claim(&pair), &DOMAIN).unwrap();
@@ -271,7 +272,7 @@ mod tests {
             }
         }
         let (_, pair, ticket, proof) = parts();
-        let rotated = Tickets::new(Arc::new(Rotated(EngineSecrets {
+        let rotated = TicketIssuer::new(Arc::new(Rotated(EngineSecrets {
             masking: SecretBytes::new(vec![0; 32]),
             ticket: SecretBytes::new(vec![2; 32]),
         })));

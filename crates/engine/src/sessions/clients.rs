@@ -51,13 +51,13 @@ struct KnownLogin {
 }
 
 /// All clients of this HSM.
-pub(crate) struct Clients {
+pub(crate) struct ClientTable {
     contexts: Mutex<HashMap<ClientId, Arc<ClientContext>>>,
     logins: Mutex<HashMap<LoginId, KnownLogin>>,
     budget: Arc<ObjectBudget>,
 }
 
-impl Clients {
+impl ClientTable {
     /// `first_handle` is random, so that a handle from before a restart means nothing after it.
     pub(crate) fn new(first_handle: Handle) -> Self {
         Self {
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_client_without_objects_is_forgotten_with_its_last_connection() {
-        let clients = Clients::new(Handle(Handle::SESSION_BIT));
+        let clients = ClientTable::new(Handle(Handle::SESSION_BIT));
         let one = clients.attach(ClientId([1; 16]));
         let two = clients.attach(ClientId([1; 16]));
         assert!(Arc::ptr_eq(&one, &two));
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_login_is_seen_again_while_it_is_used_and_once_after() {
-        let clients = Clients::new(Handle(Handle::SESSION_BIT));
+        let clients = ClientTable::new(Handle(Handle::SESSION_BIT));
         let login = clients.use_login(LoginId(4), UserId(3)).unwrap();
         assert!(clients.seen_again(&open(1000), 1099, 100).is_empty());
         assert_eq!(clients.seen_again(&open(1000), 1100, 100), [LoginId(4)]);
@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn a_login_that_was_logged_out_of_is_of_no_use_and_is_closed_at_the_next_chance() {
-        let clients = Clients::new(Handle(Handle::SESSION_BIT));
+        let clients = ClientTable::new(Handle(Handle::SESSION_BIT));
         let login = clients.use_login(LoginId(4), UserId(3)).unwrap();
         assert!(clients.ended_logins(&open(0)).is_empty());
         login.end();

@@ -7,8 +7,8 @@ use strongroom_wire::message::{Outcome, RestoreObjects};
 
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::sessions::masked_objects::{Holder, epoch_of};
-use crate::sessions::objects::Kept;
+use crate::sessions::masked_objects::{BlobBinding, epoch_of};
+use crate::sessions::objects::ClientCopy;
 
 /// The most objects that one reply resends.
 const GIVEN_ANEW_MAX: usize = 64;
@@ -18,7 +18,7 @@ impl Connection {
     ///
     /// # Errors
     /// CKR_DEVICE_MEMORY if the reply would be larger than a frame.
-    pub(crate) fn hand_out(&mut self, kept: &Kept) -> Result<(), Error> {
+    pub(crate) fn hand_out(&mut self, kept: &ClientCopy) -> Result<(), Error> {
         let domain = self.glance(State::masking_domain);
         let client = self.client()?.id;
         let object = self.engine.keeping.seal(client, domain, kept)?;
@@ -92,7 +92,7 @@ impl Connection {
         let login = self.login_id();
         // Refused if the login has ended.
         let domain = self.view(|state, _| Ok(state.masking_domain()))?;
-        let holder = Holder { client: self.client()?.id, login, domain };
+        let holder = BlobBinding { client: self.client()?.id, login, domain };
         let mut restored = Vec::with_capacity(request.objects.len());
         let keeping = &self.engine.keeping;
         for object in request.objects.iter().filter(|object| !keeping.is_lost(object)) {

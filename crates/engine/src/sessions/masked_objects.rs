@@ -13,14 +13,16 @@ use std::sync::Arc;
 use cryptoki_sys::CKR_OBJECT_HANDLE_INVALID;
 use prost::Message;
 use strongroom_crypto::symmetric::{self, AeadKey};
-use strongroom_vault::{ClientId, Flags, Handle, LoginId, Object, ObjectId, UserId, codec};
+use strongroom_vault::{
+    AttributeFlags, ClientId, Handle, LoginId, Object, ObjectId, UserId, codec,
+};
 use strongroom_wire::{limits, message};
 use zeroize::Zeroizing;
 
 use crate::error::Error;
 use crate::masking::mask;
 use crate::masking::secrets::EpochSecrets;
-use crate::sessions::objects::{Became, Kept, SessionObject};
+use crate::sessions::objects::{ClientCopy, HandleAlias, SessionObject};
 
 const FORMAT: u8 = 1;
 const HEAD_BYTES: usize = 1 + 1 + 8;
@@ -30,7 +32,7 @@ const CONTEXT: &[u8] = b"strongroom session object 1\0";
 /// The sealed content.
 #[derive(PartialEq, Message)]
 #[prost(skip_debug)]
-struct Body {
+struct SessionObjectPayload {
     #[prost(uint32, tag = "1")]
     owner: u32,
     /// The login that it was made under, 0 for none.
@@ -40,13 +42,13 @@ struct Body {
     #[prost(bytes = "vec", tag = "3")]
     meta: Vec<u8>,
     #[prost(message, optional, tag = "4")]
-    content: Option<mask::Body>,
+    content: Option<mask::MaskedPayload>,
     /// The token object that it has become; then there is nothing else.
     #[prost(uint64, optional, tag = "5")]
     became: Option<u64>,
 }
 
-impl std::fmt::Debug for Body {
+impl std::fmt::Debug for SessionObjectPayload {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Body(..)")
     }
@@ -54,7 +56,7 @@ impl std::fmt::Debug for Body {
 
 /// The client, login and domain that a blob is bound to.
 #[derive(Clone, Copy)]
-pub(crate) struct Holder {
+pub(crate) struct BlobBinding {
     pub(crate) client: ClientId,
     /// The login that the connection has.
     pub(crate) login: Option<LoginId>,
@@ -64,9 +66,9 @@ pub(crate) struct Holder {
 
 /// Seals session objects under the cluster's newest ticket key, and opens them under the key of their
 /// epoch.
-pub(crate) struct Keeping(Arc<dyn EpochSecrets>);
+pub(crate) struct SessionObjectSealer(Arc<dyn EpochSecrets>);
 
-impl Keeping {
+impl SessionObjectSealer {
     pub(crate) fn new(secrets: Arc<dyn EpochSecrets>) -> Self {
         Self(secrets)
     }
@@ -90,15 +92,15 @@ impl Keeping {
         &self,
         client: ClientId,
         domain: [u8; 16],
-        kept: &Kept,
+        kept: &ClientCopy,
     ) -> Result<message::SessionObject, Error> {
         let needs = match kept {
-            Kept::Object(kept) => kept.needs(),
-            Kept::Became(became) => became.needs,
+            ClientCopy::Object(kept) => kept.needs(),
+            ClientCopy::Became(became) => became.needs,
         };
         let (handle, version) = (kept.handle(), kept.version());
         let epoch = self.0.epoch();
-        let holder = Holder { client, login: needs, domain };
+        let holder = BlobBinding { client, login: needs, domain };
         let key = self.key(epoch, holder, handle, version)?;
         let key = key.ok_or(Error::Bug("no newest ticket key"))?;
         let mut nonce = [0; NONCE_BYTES];
@@ -118,9 +120,9 @@ impl Keeping {
     /// CKR_OBJECT_HANDLE_INVALID if it is not this client's and login's, or was altered.
     pub(crate) fn open(
         &self,
-        holder: Holder,
+        holder: BlobBinding,
         given: &message::SessionObject,
-    ) -> Result<Kept, Error> {
+    ) -> Result<ClientCopy, Error> {
         self.opened(holder, given)?.ok_or_else(|| {
             Error::caller(
                 CKR_OBJECT_HANDLE_INVALID,
@@ -131,9 +133,9 @@ impl Keeping {
 
     fn opened(
         &self,
-        holder: Holder,
+        holder: BlobBinding,
         given: &message::SessionObject,
-    ) -> Result<Option<Kept>, Error> {
+    ) -> Result<Option<ClientCopy>, Error> {
         let Some((head, rest)) = given.blob.split_first_chunk::<HEAD_BYTES>() else {
             return Ok(None);
         };
@@ -151,7 +153,8 @@ impl Keeping {
         }
         let handle = Handle(given.handle);
         let epoch = u64::from_be_bytes(*epoch);
-        let Some(key) = self.key(epoch, Holder { login, ..holder }, handle, given.version)? else {
+        let Some(key) = self.key(epoch, BlobBinding { login, ..holder }, handle, given.version)?
+        else {
             return Ok(None);
         };
         match key.open(*nonce, &associated(head, given.session), sealed) {
@@ -164,7 +167,7 @@ impl Keeping {
     fn key(
         &self,
         epoch: u64,
-        holder: Holder,
+        holder: BlobBinding,
         handle: Handle,
         version: u64,
     ) -> Result<Option<AeadKey>, Error> {
@@ -195,16 +198,18 @@ fn associated(head: &[u8], session: u64) -> Vec<u8> {
 }
 
 /// Encodes an object for sealing.
-pub(crate) fn encode(kept: &Kept) -> Zeroizing<Vec<u8>> {
+pub(crate) fn encode(kept: &ClientCopy) -> Zeroizing<Vec<u8>> {
     let body = match kept {
-        Kept::Object(kept) => Body {
+        ClientCopy::Object(kept) => SessionObjectPayload {
             owner: kept.object.owner.0,
             login: kept.login.map_or(0, |login| login.0),
             meta: codec::encode_meta(&kept.object.meta),
             content: Some(mask::encode(&kept.content)),
             became: None,
         },
-        Kept::Became(became) => Body { became: Some(became.token.0), ..Body::default() },
+        ClientCopy::Became(became) => {
+            SessionObjectPayload { became: Some(became.token.0), ..SessionObjectPayload::default() }
+        }
     };
     Zeroizing::new(body.encode_to_vec())
 }
@@ -214,8 +219,8 @@ pub(crate) fn decode(
     needs: Option<LoginId>,
     given: &message::SessionObject,
     body: &[u8],
-) -> Option<Kept> {
-    let body = Body::decode(body).ok()?;
+) -> Option<ClientCopy> {
+    let body = SessionObjectPayload::decode(body).ok()?;
     let handle = Handle(given.handle);
     if !handle.is_session() {
         return None;
@@ -223,23 +228,19 @@ pub(crate) fn decode(
     let version = given.version;
     if let Some(token) = body.became {
         let token = Handle(token);
-        return (!token.is_session() && given.session == 0).then_some(Kept::Became(Became {
-            handle,
-            token,
-            version,
-            needs,
-        }));
+        return (!token.is_session() && given.session == 0)
+            .then_some(ClientCopy::Became(HandleAlias { handle, token, version, needs }));
     }
     let meta = codec::decode_meta(&body.meta).ok()?;
     let content = mask::decode(body.content?).ok()?;
     let login = (body.login != 0).then_some(LoginId(body.login));
-    let private = meta.flags.contains(Flags::PRIVATE);
+    let private = meta.flags.contains(AttributeFlags::PRIVATE);
     let sound = content.origin.allows(&meta)
-        && !meta.flags.contains(Flags::TOKEN)
+        && !meta.flags.contains(AttributeFlags::TOKEN)
         && needs == if private { login } else { None };
     sound.then(|| {
         let owner = UserId(body.owner);
-        Kept::Object(Arc::new(SessionObject {
+        ClientCopy::Object(Arc::new(SessionObject {
             object: Object { handle, id: ObjectId::default(), owner, version, meta },
             session: given.session,
             login,
@@ -251,35 +252,35 @@ pub(crate) fn decode(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::masking::content::Content;
+    use crate::masking::content::ObjectContent;
     use crate::masking::secrets::EngineSecrets;
     use cryptoki_sys::*;
     use strongroom_crypto::SecretBytes;
-    use strongroom_vault::Meta;
+    use strongroom_vault::ObjectMetadata;
     use strongroom_vault::attributes::Attribute;
 
-    const HOLDER: Holder =
-        Holder { client: ClientId([1; 16]), login: Some(LoginId(7)), domain: [2; 16] };
+    const HOLDER: BlobBinding =
+        BlobBinding { client: ClientId([1; 16]), login: Some(LoginId(7)), domain: [2; 16] };
 
-    fn keeping(ticket: u8) -> Keeping {
-        Keeping::new(Arc::new(EngineSecrets {
+    fn keeping(ticket: u8) -> SessionObjectSealer {
+        SessionObjectSealer::new(Arc::new(EngineSecrets {
             masking: SecretBytes::new(vec![0; 32]),
             ticket: SecretBytes::new(vec![ticket; 32]),
         }))
     }
 
-    fn object(flags: Flags) -> Kept {
-        let meta = Meta {
+    fn object(flags: AttributeFlags) -> ClientCopy {
+        let meta = ObjectMetadata {
             class: CKO_SECRET_KEY,
             key_type: Some(CKK_AES),
-            flags: flags | Flags::SENSITIVE,
+            flags: flags | AttributeFlags::SENSITIVE,
             label: b"label".to_vec(),
-            ..Meta::default()
+            ..ObjectMetadata::default()
         };
         let key = strongroom_crypto::generate_secret(CKK_AES, 32).unwrap();
         let note = Attribute { kind: 0x8000_0001, value: b"note".to_vec() };
-        let content = Content::new(&meta, Some(key), vec![note]);
-        Kept::Object(Arc::new(SessionObject {
+        let content = ObjectContent::new(&meta, Some(key), vec![note]);
+        ClientCopy::Object(Arc::new(SessionObject {
             object: Object {
                 handle: Handle(Handle::SESSION_BIT | 5),
                 id: ObjectId::default(),
@@ -293,11 +294,11 @@ mod tests {
         }))
     }
 
-    fn seal(kept: &Kept) -> message::SessionObject {
+    fn seal(kept: &ClientCopy) -> message::SessionObject {
         keeping(1).seal(HOLDER.client, HOLDER.domain, kept).unwrap()
     }
 
-    fn opens(holder: Holder, given: &message::SessionObject) -> bool {
+    fn opens(holder: BlobBinding, given: &message::SessionObject) -> bool {
         match keeping(1).open(holder, given) {
             Ok(_) => true,
             Err(error) => {
@@ -309,9 +310,9 @@ mod tests {
 
     #[test]
     fn what_was_sealed_opens_as_the_same_object() {
-        for flags in [Flags::PRIVATE, Flags(0)] {
+        for flags in [AttributeFlags::PRIVATE, AttributeFlags(0)] {
             let kept = object(flags);
-            let (Kept::Object(was), Kept::Object(is)) =
+            let (ClientCopy::Object(was), ClientCopy::Object(is)) =
                 (&kept, &keeping(1).open(HOLDER, &seal(&kept)).unwrap())
             else {
                 panic!("no object")
@@ -320,39 +321,41 @@ mod tests {
             assert_eq!((was.session, was.login), (is.session, is.login));
             assert!(mask::encode(&was.content) == mask::encode(&is.content));
         }
-        let became = Became {
+        let became = HandleAlias {
             handle: Handle(Handle::SESSION_BIT | 5),
             token: Handle::FIRST,
             version: 2,
             needs: HOLDER.login,
         };
-        let given = seal(&Kept::Became(became));
-        assert!(matches!(keeping(1).open(HOLDER, &given), Ok(Kept::Became(is)) if is == became));
+        let given = seal(&ClientCopy::Became(became));
+        assert!(
+            matches!(keeping(1).open(HOLDER, &given), Ok(ClientCopy::Became(is)) if is == became)
+        );
     }
 
     #[test]
     fn a_private_object_opens_for_its_client_and_login_only() {
-        let given = seal(&object(Flags::PRIVATE));
+        let given = seal(&object(AttributeFlags::PRIVATE));
         assert!(opens(HOLDER, &given));
-        assert!(!opens(Holder { client: ClientId([3; 16]), ..HOLDER }, &given));
-        assert!(!opens(Holder { login: Some(LoginId(8)), ..HOLDER }, &given));
-        assert!(!opens(Holder { login: None, ..HOLDER }, &given));
-        assert!(!opens(Holder { domain: [3; 16], ..HOLDER }, &given));
+        assert!(!opens(BlobBinding { client: ClientId([3; 16]), ..HOLDER }, &given));
+        assert!(!opens(BlobBinding { login: Some(LoginId(8)), ..HOLDER }, &given));
+        assert!(!opens(BlobBinding { login: None, ..HOLDER }, &given));
+        assert!(!opens(BlobBinding { domain: [3; 16], ..HOLDER }, &given));
         assert!(keeping(2).open(HOLDER, &given).is_err());
     }
 
     #[test]
     fn a_public_object_opens_for_its_client_with_any_login() {
-        let given = seal(&object(Flags(0)));
+        let given = seal(&object(AttributeFlags(0)));
         for login in [None, Some(LoginId(8))] {
-            assert!(opens(Holder { login, ..HOLDER }, &given));
-            assert!(!opens(Holder { client: ClientId([3; 16]), login, ..HOLDER }, &given));
+            assert!(opens(BlobBinding { login, ..HOLDER }, &given));
+            assert!(!opens(BlobBinding { client: ClientId([3; 16]), login, ..HOLDER }, &given));
         }
     }
 
     #[test]
     fn nothing_opens_with_a_bit_turned_or_cut_short() {
-        for flags in [Flags::PRIVATE, Flags(0)] {
+        for flags in [AttributeFlags::PRIVATE, AttributeFlags(0)] {
             let given = seal(&object(flags));
             for bit in 0..given.blob.len() * 8 {
                 let mut changed = given.clone();

@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cryptoki_sys::CKR_DEVICE_MEMORY;
-use strongroom_vault::{Flags, Handle, LoginId, Object};
+use strongroom_vault::{AttributeFlags, Handle, LoginId, Object};
 use strongroom_wire::limits;
 use strongroom_wire::recent::RecentHandles;
 
 use crate::error::Error;
-use crate::masking::content::Content;
+use crate::masking::content::ObjectContent;
 
 /// Session objects of all clients of one HSM.
 const OBJECTS_OF_ALL_MAX: usize = 16 * limits::SESSION_OBJECTS_MAX;
@@ -26,12 +26,12 @@ pub(crate) struct SessionObject {
     pub(crate) session: u64,
     /// The login that it was made under.
     pub(crate) login: Option<LoginId>,
-    pub(crate) content: Arc<Content>,
+    pub(crate) content: Arc<ObjectContent>,
 }
 
 impl SessionObject {
     pub(crate) fn is_private(&self) -> bool {
-        self.object.meta.flags.contains(Flags::PRIVATE)
+        self.object.meta.flags.contains(AttributeFlags::PRIVATE)
     }
 
     /// The login that the object needs.
@@ -48,7 +48,7 @@ impl SessionObject {
 
 /// The alias of a session object that became a token object. Its old handle keeps working for its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Became {
+pub(crate) struct HandleAlias {
     pub(crate) handle: Handle,
     /// The token object.
     pub(crate) token: Handle,
@@ -60,12 +60,12 @@ pub(crate) struct Became {
 
 /// A client's copy of a session object.
 #[derive(Clone)]
-pub(crate) enum Kept {
+pub(crate) enum ClientCopy {
     Object(Arc<SessionObject>),
-    Became(Became),
+    Became(HandleAlias),
 }
 
-impl Kept {
+impl ClientCopy {
     pub(crate) fn handle(&self) -> Handle {
         match self {
             Self::Object(kept) => kept.object.handle,
@@ -117,14 +117,14 @@ pub(crate) struct SessionObjects {
     changes: AtomicU64,
     /// The epoch of the cluster's secrets in which the client was given all that it keeps.
     given_in: AtomicU64,
-    store: Mutex<Store>,
+    store: Mutex<SessionObjectTable>,
 }
 
 #[derive(Default)]
-struct Store {
+struct SessionObjectTable {
     objects: BTreeMap<Handle, Arc<SessionObject>>,
     /// Session objects that became token objects keep their handle for this client.
-    became: BTreeMap<Handle, Became>,
+    became: BTreeMap<Handle, HandleAlias>,
     /// The epoch and the last handle of the current resend.
     giving: (u64, Handle),
     /// The objects that recent requests made, by sequence, for retries. A destruction has an empty list.
@@ -133,7 +133,7 @@ struct Store {
     destroyed: RecentHandles,
 }
 
-impl Store {
+impl SessionObjectTable {
     /// Remembers a request's objects for its retry. Sequence 0 is never retried.
     fn remember(&mut self, sequence: u64, lowest_unanswered: u64, made: Vec<Handle>) {
         if sequence == 0 {
@@ -153,7 +153,7 @@ impl SessionObjects {
         Self { budget, changes, given_in, store: Mutex::default() }
     }
 
-    /// See [`crate::masking::cache::Hot`].
+    /// See [`crate::masking::cache::CachedAuthorization`].
     pub(crate) fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
     }
@@ -176,14 +176,14 @@ impl SessionObjects {
     }
 
     /// The client's copy of the object with this handle.
-    pub(crate) fn kept(&self, handle: Handle) -> Option<Kept> {
+    pub(crate) fn kept(&self, handle: Handle) -> Option<ClientCopy> {
         let store = self.store();
-        let became = store.became.get(&handle).copied().map(Kept::Became);
-        became.or_else(|| store.objects.get(&handle).cloned().map(Kept::Object))
+        let became = store.became.get(&handle).copied().map(ClientCopy::Became);
+        became.or_else(|| store.objects.get(&handle).cloned().map(ClientCopy::Object))
     }
 
     /// The next object to resend for `epoch`. [`SessionObjects::given`] advances past it.
-    pub(crate) fn to_give(&self, epoch: u64) -> Option<Kept> {
+    pub(crate) fn to_give(&self, epoch: u64) -> Option<ClientCopy> {
         use std::ops::Bound::{Excluded, Unbounded};
         if self.given_in.load(Ordering::Acquire) == epoch {
             return None;
@@ -193,9 +193,11 @@ impl SessionObjects {
             store.giving = (epoch, Handle(0));
         }
         let later = (Excluded(store.giving.1), Unbounded);
-        let object = store.objects.range(later).next().map(|(_, o)| Kept::Object(Arc::clone(o)));
-        let became = store.became.range(later).next().map(|(_, became)| Kept::Became(*became));
-        let next = object.into_iter().chain(became).min_by_key(Kept::handle);
+        let object =
+            store.objects.range(later).next().map(|(_, o)| ClientCopy::Object(Arc::clone(o)));
+        let became =
+            store.became.range(later).next().map(|(_, became)| ClientCopy::Became(*became));
+        let next = object.into_iter().chain(became).min_by_key(ClientCopy::handle);
         if next.is_none() {
             self.given_in.store(epoch, Ordering::Release);
         }
@@ -260,24 +262,24 @@ impl SessionObjects {
     ///
     /// # Errors
     /// CKR_DEVICE_MEMORY over the limits.
-    pub(crate) fn restore(&self, kept: Vec<Kept>) -> Result<(), Error> {
+    pub(crate) fn restore(&self, kept: Vec<ClientCopy>) -> Result<(), Error> {
         let mut store = self.store();
-        let newer = |store: &Store, kept: &Kept| {
+        let newer = |store: &SessionObjectTable, kept: &ClientCopy| {
             let present = store.objects.get(&kept.handle()).map(|present| present.object.version);
             !store.became.contains_key(&kept.handle())
                 && !store.destroyed.contains(kept.handle().0)
                 && present.is_none_or(|present| present < kept.version())
         };
-        let kept: Vec<Kept> = kept.into_iter().filter(|kept| newer(&store, kept)).collect();
+        let kept: Vec<ClientCopy> = kept.into_iter().filter(|kept| newer(&store, kept)).collect();
         let full = || Error::caller(CKR_DEVICE_MEMORY, "too many session objects");
-        let became = kept.iter().filter(|kept| matches!(kept, Kept::Became(_))).count();
+        let became = kept.iter().filter(|kept| matches!(kept, ClientCopy::Became(_))).count();
         if store.became.len() + became > limits::SESSION_OBJECTS_MAX {
             return Err(full());
         }
-        let is_new = |kept: &&Kept| {
-            matches!(kept, Kept::Object(_)) && !store.objects.contains_key(&kept.handle())
+        let is_new = |kept: &&ClientCopy| {
+            matches!(kept, ClientCopy::Object(_)) && !store.objects.contains_key(&kept.handle())
         };
-        let added: BTreeSet<Handle> = kept.iter().filter(is_new).map(Kept::handle).collect();
+        let added: BTreeSet<Handle> = kept.iter().filter(is_new).map(ClientCopy::handle).collect();
         if store.objects.len() + added.len() > limits::SESSION_OBJECTS_MAX {
             return Err(full());
         }
@@ -292,8 +294,8 @@ impl SessionObjects {
                 continue;
             }
             match kept {
-                Kept::Object(kept) => drop(store.objects.insert(kept.object.handle, kept)),
-                Kept::Became(became) => {
+                ClientCopy::Object(kept) => drop(store.objects.insert(kept.object.handle, kept)),
+                ClientCopy::Became(became) => {
                     if store.objects.remove(&became.handle).is_some() {
                         self.budget.count.fetch_sub(1, Ordering::Relaxed);
                     }
@@ -325,10 +327,10 @@ impl SessionObjects {
     }
 
     /// Records that the object became `token`. Returns the client's new copy.
-    pub(crate) fn became(&self, object: &SessionObject, token: Handle) -> Became {
+    pub(crate) fn became(&self, object: &SessionObject, token: Handle) -> HandleAlias {
         let handle = object.object.handle;
         let version = object.object.version + 1;
-        let became = Became { handle, token, version, needs: object.needs() };
+        let became = HandleAlias { handle, token, version, needs: object.needs() };
         let mut store = self.store();
         if store.objects.remove(&handle).is_some() {
             self.budget.count.fetch_sub(1, Ordering::Relaxed);
@@ -383,7 +385,7 @@ impl SessionObjects {
         self.changes.fetch_add(1, Ordering::Release);
     }
 
-    fn store(&self) -> MutexGuard<'_, Store> {
+    fn store(&self) -> MutexGuard<'_, SessionObjectTable> {
         self.store.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -398,10 +400,10 @@ impl Drop for SessionObjects {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use strongroom_vault::{Meta, ObjectId, UserId};
+    use strongroom_vault::{ObjectId, ObjectMetadata, UserId};
 
     fn object(session: u64) -> SessionObject {
-        let meta = Meta::default();
+        let meta = ObjectMetadata::default();
         SessionObject {
             object: Object {
                 handle: Handle(0),
@@ -412,7 +414,7 @@ mod tests {
             },
             session,
             login: None,
-            content: Content::new(&meta, None, Vec::new()),
+            content: ObjectContent::new(&meta, None, Vec::new()),
         }
     }
 
@@ -449,11 +451,11 @@ mod tests {
         assert!(!objects.destroy(one, 11, 11));
     }
 
-    fn version(handle: u64, version: u64) -> Kept {
+    fn version(handle: u64, version: u64) -> ClientCopy {
         let mut object = object(1);
         object.object.handle = Handle(Handle::SESSION_BIT | handle);
         object.object.version = version;
-        Kept::Object(Arc::new(object))
+        ClientCopy::Object(Arc::new(object))
     }
 
     #[test]
@@ -482,8 +484,8 @@ mod tests {
         let objects = objects();
         objects.restore(vec![version(5, 0)]).unwrap();
         let handle = Handle(Handle::SESSION_BIT | 5);
-        let became = Became { handle, token: Handle::FIRST, version: 1, needs: None };
-        objects.restore(vec![Kept::Became(became)]).unwrap();
+        let became = HandleAlias { handle, token: Handle::FIRST, version: 1, needs: None };
+        objects.restore(vec![ClientCopy::Became(became)]).unwrap();
         assert!(objects.get(handle).is_none());
         assert_eq!(objects.resolve(handle), Handle::FIRST);
         assert_eq!(objects.budget.count.load(Ordering::Relaxed), 0);

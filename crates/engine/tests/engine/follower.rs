@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use strongroom_engine::{Host, LocalCounters, LocalFailures, Options, Standing};
+use strongroom_engine::{EngineEnvironment, LocalCounters, LocalFailures, Options, RaftStatus};
 use strongroom_vault::{
-    Committed, Contact, Entry, LogIndex, NodeId, ObjectId, ReplicationError, Replicator,
-    SharedState, State, codec,
+    CommittedEntry, Entry, LogIndex, MajorityContact, NodeId, ObjectId, ReplicationError,
+    Replicator, SharedState, State, codec,
 };
 use strongroom_wire::message::MemberRole;
 
@@ -17,15 +17,15 @@ use crate::support::*;
 pub(crate) struct Follower {
     leader: Arc<Memory>,
     shared: SharedState,
-    contact: Mutex<Contact>,
+    contact: Mutex<MajorityContact>,
     barriers: AtomicU64,
 }
 
 impl Follower {
     /// Cuts it off, as if for this long. `None` reconnects it.
     pub(crate) fn cut_off_for(&self, seconds: Option<u64>) {
-        let cut_off = |seconds| Contact::CutOff { for_: Duration::from_secs(seconds) };
-        *self.contact.lock().unwrap() = seconds.map_or(Contact::Connected, cut_off);
+        let cut_off = |seconds| MajorityContact::CutOff { for_: Duration::from_secs(seconds) };
+        *self.contact.lock().unwrap() = seconds.map_or(MajorityContact::Connected, cut_off);
     }
 
     /// How many read barriers there were.
@@ -49,14 +49,14 @@ impl Follower {
 
     fn check(&self) -> Result<(), ReplicationError> {
         match self.contact() {
-            Contact::Connected => Ok(()),
-            Contact::CutOff { .. } => Err(ReplicationError::CutOff),
+            MajorityContact::Connected => Ok(()),
+            MajorityContact::CutOff { .. } => Err(ReplicationError::CutOff),
         }
     }
 }
 
 impl Replicator for Follower {
-    fn propose(&self, entry: Entry) -> Result<Committed, ReplicationError> {
+    fn propose(&self, entry: Entry) -> Result<CommittedEntry, ReplicationError> {
         self.check()?;
         let committed = self.leader.propose(entry)?;
         self.catch_up();
@@ -77,7 +77,7 @@ impl Replicator for Follower {
         self.leader.blob(id)
     }
 
-    fn contact(&self) -> Contact {
+    fn contact(&self) -> MajorityContact {
         *self.contact.lock().unwrap()
     }
 
@@ -108,7 +108,7 @@ impl LocalCounters for Counters {
 /// An HSM's part in the cluster that knows one certificate and one key.
 pub(crate) struct FakeHost;
 
-impl Host for FakeHost {
+impl EngineEnvironment for FakeHost {
     fn csr(&self) -> Result<(String, u64), String> {
         Ok(("a request".to_owned(), 1))
     }
@@ -125,8 +125,8 @@ impl Host for FakeHost {
         (pem != "bad").then_some(()).ok_or_else(|| "no certificate".to_owned())
     }
 
-    fn standings(&self) -> Vec<Standing> {
-        vec![Standing { node: NodeId(1), role: MemberRole::Leader, lag: 0 }]
+    fn standings(&self) -> Vec<RaftStatus> {
+        vec![RaftStatus { node: NodeId(1), role: MemberRole::Leader, lag: 0 }]
     }
 }
 
@@ -135,7 +135,7 @@ pub(crate) fn follower(hsm: &Hsm, counters: Option<&Arc<Counters>>) -> (Hsm, Arc
     let follower = Arc::new(Follower {
         leader: Arc::clone(&hsm.memory),
         shared: SharedState::new(State::new()),
-        contact: Mutex::new(Contact::Connected),
+        contact: Mutex::new(MajorityContact::Connected),
         barriers: AtomicU64::new(0),
     });
     follower.catch_up();

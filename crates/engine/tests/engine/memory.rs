@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex};
 use strongroom_crypto::SecretBytes;
 use strongroom_engine::{EpochSecrets, UseLog};
 use strongroom_vault::{
-    Actor, Change, ClientId, Command, Committed, Entry, LogIndex, ObjectId, ReplicationError,
-    Replicator, SharedState, State, codec,
+    Actor, ClientId, Command, CommittedEntry, Entry, LogIndex, ObjectId, ReplicationError,
+    Replicator, SharedState, State, StateChange, codec,
 };
 
 thread_local! {
@@ -151,7 +151,7 @@ impl Memory {
 }
 
 impl Replicator for Memory {
-    fn propose(&self, entry: Entry) -> Result<Committed, ReplicationError> {
+    fn propose(&self, entry: Entry) -> Result<CommittedEntry, ReplicationError> {
         if self.fails.load(Ordering::Relaxed) {
             return Err(ReplicationError::NoQuorum);
         }
@@ -167,11 +167,11 @@ impl Replicator for Memory {
             let mut blobs = self.blobs.lock().unwrap();
             for change in changes {
                 match change {
-                    Change::Put { key, value } => drop(records.insert(key, value)),
-                    Change::Delete { key } => drop(records.remove(&key)),
-                    Change::PutBlob { id, blob } => drop(blobs.insert(id, blob)),
-                    Change::DeleteBlob { id } => drop(blobs.remove(&id)),
-                    Change::Clear => {
+                    StateChange::Put { key, value } => drop(records.insert(key, value)),
+                    StateChange::Delete { key } => drop(records.remove(&key)),
+                    StateChange::PutBlob { id, blob } => drop(blobs.insert(id, blob)),
+                    StateChange::DeleteBlob { id } => drop(blobs.remove(&id)),
+                    StateChange::Clear => {
                         records.clear();
                         blobs.clear();
                     }
@@ -182,7 +182,7 @@ impl Replicator for Memory {
         if !self.lags.load(Ordering::Relaxed) {
             self.shared.publish(index);
         }
-        Ok(Committed { index, result })
+        Ok(CommittedEntry { index, result })
     }
 
     fn read_barrier(&self) -> Result<LogIndex, ReplicationError> {

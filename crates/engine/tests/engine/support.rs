@@ -10,7 +10,7 @@ use cryptoki_sys::{
     CKM_EC_KEY_PAIR_GEN, CKM_ECDSA_SHA256,
 };
 use strongroom_engine::{
-    Channel, Connection, Engine, EpochSecrets, Identity, Options, PasswordCost, UseLog,
+    Channel, Connection, Engine, EpochSecrets, HsmIdentity, Options, PasswordCost, UseLog,
 };
 use strongroom_vault::{Command, JoinPolicy, Personality, Replicator};
 use strongroom_wire::message::{
@@ -69,7 +69,7 @@ impl Hsm {
         let engine = Engine::new(
             replicator,
             Arc::clone(&memory.epochs) as Arc<dyn EpochSecrets>,
-            Identity { hsm_id: "hsm-2345abcdefg".to_owned(), fips_mode },
+            HsmIdentity { hsm_id: "hsm-2345abcdefg".to_owned(), fips_mode },
             Arc::clone(&uses) as Arc<dyn UseLog>,
             Options {
                 clock: Arc::new(now_ms),

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use zeroize::Zeroize as _;
 
-use crate::{Unreadable, text};
+use crate::{ParseError, text};
 
 pub use repeated::repeated;
 
@@ -18,7 +18,7 @@ pub use repeated::repeated;
 ///
 /// # Errors
 /// The file is not JSON. The error has the line and the column.
-pub fn value(file: &[u8]) -> Result<Value, Unreadable> {
+pub fn value(file: &[u8]) -> Result<Value, ParseError> {
     let text = text::decode(file)?;
     serde_json::from_str(&text).map_err(|error| {
         let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default();
@@ -28,7 +28,7 @@ pub fn value(file: &[u8]) -> Result<Value, Unreadable> {
             Some(b'\'' | 0x80..) => " (use plain double quotes and spaces)",
             _ => "",
         };
-        Unreadable(format!("not JSON: {error}{hint}"))
+        ParseError(format!("not JSON: {error}{hint}"))
     })
 }
 
@@ -36,10 +36,10 @@ pub fn value(file: &[u8]) -> Result<Value, Unreadable> {
 ///
 /// # Errors
 /// The file is not JSON, or a member is missing, repeated, misspelled or of the wrong type.
-pub fn parse<T: DeserializeOwned>(file: &[u8]) -> Result<(T, Vec<String>), Unreadable> {
+pub fn parse<T: DeserializeOwned>(file: &[u8]) -> Result<(T, Vec<String>), ParseError> {
     let mut value = value(file)?;
     let parsed = match repeated(file).first() {
-        Some(member) => Err(Unreadable(format!("{member}: appears twice: remove one"))),
+        Some(member) => Err(ParseError(format!("{member}: appears twice: remove one"))),
         None => typed::parse(&value),
     };
     wipe(&mut value);
@@ -50,13 +50,13 @@ pub fn parse<T: DeserializeOwned>(file: &[u8]) -> Result<(T, Vec<String>), Unrea
 ///
 /// # Errors
 /// A member resembles a known one.
-pub fn unknown(object: &Value, path: &str, known: &[&str]) -> Result<Vec<String>, Unreadable> {
+pub fn unknown(object: &Value, path: &str, known: &[&str]) -> Result<Vec<String>, ParseError> {
     let names = object.as_object().into_iter().flat_map(|object| object.keys());
     let judge = |name: &String| {
         let member = child(path, name);
         match resembled(name, known) {
             Some(meant) => {
-                Err(Unreadable(format!("{member}: is not known: did you mean \"{meant}\"?")))
+                Err(ParseError(format!("{member}: is not known: did you mean \"{meant}\"?")))
             }
             None => Ok(format!("{member}: is not known, and is ignored")),
         }

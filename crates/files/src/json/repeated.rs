@@ -11,17 +11,17 @@ use crate::text;
 #[must_use]
 pub fn repeated(file: &[u8]) -> Vec<String> {
     let (text, mut found) = (text::decode_lossy(file), Vec::new());
-    let search = Search { path: String::new(), found: &mut found };
+    let search = DuplicateKeyVisitor { path: String::new(), found: &mut found };
     let _ = search.deserialize(&mut serde_json::Deserializer::from_str(&text));
     found
 }
 
-struct Search<'a> {
+struct DuplicateKeyVisitor<'a> {
     path: String,
     found: &'a mut Vec<String>,
 }
 
-impl<'de> DeserializeSeed<'de> for Search<'_> {
+impl<'de> DeserializeSeed<'de> for DuplicateKeyVisitor<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -35,7 +35,7 @@ macro_rules! skip {
     };
 }
 
-impl<'de> Visitor<'de> for Search<'_> {
+impl<'de> Visitor<'de> for DuplicateKeyVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -46,7 +46,8 @@ impl<'de> Visitor<'de> for Search<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         for at in 0usize.. {
-            let item = Search { path: format!("{}[{at}]", self.path), found: self.found };
+            let item =
+                DuplicateKeyVisitor { path: format!("{}[{at}]", self.path), found: self.found };
             if items.next_element_seed(item)?.is_none() {
                 break;
             }
@@ -61,7 +62,7 @@ impl<'de> Visitor<'de> for Search<'_> {
             if !seen.insert(name) {
                 self.found.push(path.clone());
             }
-            members.next_value_seed(Search { path, found: self.found })?;
+            members.next_value_seed(DuplicateKeyVisitor { path, found: self.found })?;
         }
         Ok(())
     }

@@ -7,37 +7,37 @@ use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, Deserializer, Error as _, IntoDeserializer, Visitor};
 use serde_json::{Error, Value};
 
-use crate::Unreadable;
+use crate::ParseError;
 
-pub(super) fn parse<T: DeserializeOwned>(value: &Value) -> Result<(T, Vec<String>), Unreadable> {
+pub(super) fn parse<T: DeserializeOwned>(value: &Value) -> Result<(T, Vec<String>), ParseError> {
     let notes = RefCell::default();
-    let parsed = T::deserialize(Node { value, path: String::new(), notes: &notes });
-    let Notes { warnings, failure } = notes.take();
-    let parsed = parsed.map_err(|error| failure.unwrap_or(Unreadable(error.to_string())))?;
+    let parsed = T::deserialize(JsonNode { value, path: String::new(), notes: &notes });
+    let ParseDiagnostics { warnings, failure } = notes.take();
+    let parsed = parsed.map_err(|error| failure.unwrap_or(ParseError(error.to_string())))?;
     Ok((parsed, warnings))
 }
 
 #[derive(Default)]
-struct Notes {
+struct ParseDiagnostics {
     warnings: Vec<String>,
     /// The innermost error, with its path.
-    failure: Option<Unreadable>,
+    failure: Option<ParseError>,
 }
 
-struct Node<'a> {
+struct JsonNode<'a> {
     value: &'a Value,
     path: String,
-    notes: &'a RefCell<Notes>,
+    notes: &'a RefCell<ParseDiagnostics>,
 }
 
-impl<'a> Node<'a> {
+impl<'a> JsonNode<'a> {
     /// Visits the value. In an object, it visits only the `wanted` members.
     fn visit<V: Visitor<'a>>(
         &self,
         visitor: V,
         wanted: &dyn Fn(&str) -> bool,
     ) -> Result<V::Value, Error> {
-        let node = |path, value| Node { value, path, notes: self.notes };
+        let node = |path, value| JsonNode { value, path, notes: self.notes };
         let visited = match self.value {
             Value::Array(items) => {
                 let item = |(at, item)| node(format!("{}[{at}]", self.path), item);
@@ -65,11 +65,11 @@ impl<'a> Node<'a> {
         self.notes
             .borrow_mut()
             .failure
-            .get_or_insert(Unreadable(format!("{}{colon}{words}", self.path)));
+            .get_or_insert(ParseError(format!("{}{colon}{words}", self.path)));
     }
 }
 
-impl<'a> IntoDeserializer<'a, Error> for Node<'a> {
+impl<'a> IntoDeserializer<'a, Error> for JsonNode<'a> {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
@@ -77,7 +77,7 @@ impl<'a> IntoDeserializer<'a, Error> for Node<'a> {
     }
 }
 
-impl<'a> Deserializer<'a> for Node<'a> {
+impl<'a> Deserializer<'a> for JsonNode<'a> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use strongroom_vault::{Difference, Handle, Replicator as _, Role};
+use strongroom_vault::{Handle, Replicator as _, RestoreDifference, Role};
 use strongroom_wire::backup::BackupContents;
 
 use super::form::BackupError;
-use super::restoring::{Opened, contents};
+use super::restoring::{OpenedBackup, contents};
 use crate::hsm::{Hsm, Member};
 
 /// The most differences of one kind to list.
@@ -22,7 +22,7 @@ pub(super) fn compare(
     path: &Path,
 ) -> Result<BackupContents, BackupError> {
     super::service(member)?;
-    let backup = Opened::new(hsm, path)?;
+    let backup = OpenedBackup::new(hsm, path)?;
     let (_, old) = backup.state()?;
     let state = member.node.state().read();
     if old.masking_domain() != state.masking_domain() {
@@ -32,8 +32,9 @@ pub(super) fn compare(
     Ok(BackupContents { differences, ..contents(&backup.header, &old) })
 }
 
-fn lines(difference: &Difference) -> Vec<String> {
-    let Difference { users_back, passwords_back, users_lost, keys_back, keys_lost } = difference;
+fn lines(difference: &RestoreDifference) -> Vec<String> {
+    let RestoreDifference { users_back, passwords_back, users_lost, keys_back, keys_lost } =
+        difference;
     let mut lines = Vec::new();
     let user = |(name, role): &(String, Role)| {
         format!("{} {name}", if *role == Role::CryptoUser { "crypto user" } else { "admin" })
@@ -61,11 +62,11 @@ mod tests {
     #[test]
     fn what_comes_back_is_told_and_not_without_end() {
         let keys = |count| (0..count).map(|n| (Handle(n), "alice".to_owned())).collect();
-        let difference = Difference {
+        let difference = RestoreDifference {
             users_back: vec![("mallory".to_owned(), Role::CryptoUser)],
             passwords_back: vec![("admin".to_owned(), Role::Admin)],
             keys_back: keys(LINES_MAX as u64 + 7),
-            ..Difference::default()
+            ..RestoreDifference::default()
         };
         let lines = lines(&difference);
         assert_eq!(lines[0], "crypto user mallory comes back");

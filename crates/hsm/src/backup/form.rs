@@ -152,12 +152,12 @@ struct HeaderMessage {
     #[prost(bytes = "vec", tag = "1")]
     description: Vec<u8>,
     #[prost(message, repeated, tag = "2")]
-    recipients: Vec<Recipient>,
+    recipients: Vec<BackupRecipient>,
 }
 
 /// Somebody who may open a backup.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Recipient {
+pub(super) struct BackupRecipient {
     /// One of the kinds in [`super::keys`].
     #[prost(uint32, tag = "1")]
     pub(super) kind: u32,
@@ -171,16 +171,16 @@ pub(super) struct Recipient {
 
 /// A backup's beginning.
 #[derive(Debug)]
-pub(super) struct Header {
+pub(super) struct BackupHeader {
     pub(super) description: BackupDescription,
     /// The hash of the encoded description.
     pub(super) hash: [u8; 32],
-    pub(super) recipients: Vec<Recipient>,
+    pub(super) recipients: Vec<BackupRecipient>,
 }
 
-impl Header {
+impl BackupHeader {
     /// Encodes the header. The backup key is sealed under the description's hash.
-    pub(super) fn encode(description: &[u8], recipients: Vec<Recipient>) -> Vec<u8> {
+    pub(super) fn encode(description: &[u8], recipients: Vec<BackupRecipient>) -> Vec<u8> {
         let description = description.to_vec();
         let header = HeaderMessage { description, recipients }.encode_to_vec();
         [&MAGIC[..], &(header.len() as u32).to_be_bytes(), &header].concat()
@@ -266,13 +266,13 @@ impl PartKey {
 }
 
 /// Iterates over a backup's decrypted parts. It ends after an error.
-pub(super) struct Parts<R> {
+pub(super) struct BackupPartReader<R> {
     file: R,
     key: PartKey,
     ended: bool,
 }
 
-impl<R: Read> Parts<R> {
+impl<R: Read> BackupPartReader<R> {
     pub(super) fn new(file: R, key: PartKey) -> Self {
         Self { file, key, ended: false }
     }
@@ -297,7 +297,7 @@ impl<R: Read> Parts<R> {
     }
 }
 
-impl<R: Read> Iterator for Parts<R> {
+impl<R: Read> Iterator for BackupPartReader<R> {
     type Item = Result<SecretBytes, BackupError>;
 
     fn next(&mut self) -> Option<Self::Item> {

@@ -5,7 +5,7 @@ use strongroom_crypto::symmetric::{AeadKey, NONCE_BYTES, derive};
 use strongroom_crypto::{Hash, SecretBytes};
 use strongroom_store::ClusterSecrets;
 
-use super::form::{BackupError, Header, Recipient};
+use super::form::{BackupError, BackupHeader, BackupRecipient};
 use crate::hsm::Hsm;
 
 /// The region's HSMs; the security domain; the cluster itself.
@@ -28,7 +28,7 @@ pub(super) fn for_fleet(
     fleet: &SealingKeyPair,
     hash: &[u8; 32],
     key: &SecretBytes,
-) -> Result<Recipient, BackupError> {
+) -> Result<BackupRecipient, BackupError> {
     sealed_to(FLEET, fleet.public_key(), hash, key)
 }
 
@@ -37,7 +37,7 @@ pub(super) fn for_domain(
     public_key: &[u8],
     hash: &[u8; 32],
     key: &SecretBytes,
-) -> Result<Recipient, BackupError> {
+) -> Result<BackupRecipient, BackupError> {
     sealed_to(DOMAIN, public_key, hash, key)
 }
 
@@ -46,9 +46,9 @@ fn sealed_to(
     public_key: &[u8],
     hash: &[u8; 32],
     key: &SecretBytes,
-) -> Result<Recipient, BackupError> {
+) -> Result<BackupRecipient, BackupError> {
     let sealed = seal_to(public_key, INFO, hash, key.as_bytes())?;
-    Ok(Recipient { kind, key_id: key_id(public_key), sealed })
+    Ok(BackupRecipient { kind, key_id: key_id(public_key), sealed })
 }
 
 /// The backup key for the cluster itself, as long as it has the masking key of this epoch.
@@ -56,9 +56,9 @@ pub(super) fn for_cluster(
     secrets: &ClusterSecrets,
     hash: &[u8; 32],
     key: &SecretBytes,
-) -> Result<Recipient, BackupError> {
+) -> Result<BackupRecipient, BackupError> {
     let sealed = own_key(secrets, secrets.epoch(), hash)?.seal(NONCE, hash, key.as_bytes());
-    Ok(Recipient { kind: CLUSTER, key_id: secrets.epoch().to_be_bytes().to_vec(), sealed })
+    Ok(BackupRecipient { kind: CLUSTER, key_id: secrets.epoch().to_be_bytes().to_vec(), sealed })
 }
 
 /// The key of one backup under the cluster's masking key.
@@ -74,7 +74,7 @@ fn own_key(secrets: &ClusterSecrets, epoch: u64, hash: &[u8; 32]) -> Result<Aead
 ///
 /// # Errors
 /// If no key fits. The message says which are needed.
-pub(super) fn open(hsm: &Hsm, header: &Header) -> Result<SecretBytes, BackupError> {
+pub(super) fn open(hsm: &Hsm, header: &BackupHeader) -> Result<SecretBytes, BackupError> {
     let own = hsm.secrets.cluster().ok();
     for recipient in &header.recipients {
         let opened = match recipient.kind {
@@ -93,14 +93,14 @@ pub(super) fn open(hsm: &Hsm, header: &Header) -> Result<SecretBytes, BackupErro
     Err(BackupError::NoKey(lacking(hsm, header)))
 }
 
-fn copy(key: &SealingKeyPair, recipient: &Recipient, hash: &[u8; 32]) -> Option<SecretBytes> {
+fn copy(key: &SealingKeyPair, recipient: &BackupRecipient, hash: &[u8; 32]) -> Option<SecretBytes> {
     let is_for_it = key_id(key.public_key()) == recipient.key_id;
     is_for_it.then(|| key.open(INFO, hash, &recipient.sealed).ok()).flatten()
 }
 
 pub(super) fn own_copy(
     secrets: &ClusterSecrets,
-    recipient: &Recipient,
+    recipient: &BackupRecipient,
     hash: &[u8; 32],
 ) -> Option<SecretBytes> {
     let epoch = u64::from_be_bytes(recipient.key_id.as_slice().try_into().ok()?);
@@ -108,7 +108,7 @@ pub(super) fn own_copy(
 }
 
 /// Advice for the operator.
-fn lacking(hsm: &Hsm, header: &Header) -> String {
+fn lacking(hsm: &Hsm, header: &BackupHeader) -> String {
     let description = &header.description;
     let domain = description.domain.as_ref().map(|domain| {
         let (given, _) = hsm.backups.shares().standing();

@@ -2,30 +2,30 @@
 
 use prost::Message as _;
 use strongroom_audit::records::{ActorKind, ChangeRecord};
-use strongroom_cluster::disk::Chunks;
+use strongroom_cluster::disk::OutgoingChunks;
 use strongroom_crypto::{SecretBytes, random};
 use strongroom_vault::{Phase, Replicator as _, SecurityDomain, State};
 use strongroom_wire::backup::BackupPart;
 
 use super::form::{
-    BackupDescription, BackupError, DomainDescription, Header, LEVEL, PartKey, hash,
+    BackupDescription, BackupError, BackupHeader, DomainDescription, LEVEL, PartKey, hash,
 };
 use super::{keys, service};
 use crate::clock;
 use crate::hsm::{Hsm, Member};
 
 /// The plain parts that are still to come.
-type Plain = Box<dyn Iterator<Item = Result<SecretBytes, strongroom_store::Error>> + Send>;
+type PlaintextParts = Box<dyn Iterator<Item = Result<SecretBytes, strongroom_store::Error>> + Send>;
 
 /// A backup that is being made.
-pub(crate) struct Making {
+pub(crate) struct BackupWriter {
     key: PartKey,
     /// One part read ahead: only the next read shows whether it is the last.
     next: Option<SecretBytes>,
-    rest: Plain,
+    rest: PlaintextParts,
 }
 
-impl Making {
+impl BackupWriter {
     /// Begins one, and gives its first part.
     ///
     /// # Errors
@@ -45,7 +45,7 @@ impl Making {
             (_, false) => None,
         };
         let source = member.node.read_all().map_err(crate::Error::from)?;
-        let Chunks::Plain(chunks) = source.chunks else {
+        let OutgoingChunks::Plain(chunks) = source.chunks else {
             return Err(BackupError::Part("a witness, which has no keys"));
         };
         // Read after the snapshot began, so the secrets include its epoch's keys.
@@ -79,7 +79,7 @@ impl Making {
         });
         let key = PartKey::new(&backup_key, hash)?;
         let making = Self { key, next: Some(secrets.to_bytes()), rest: Box::new(chunks) };
-        let bytes = Header::encode(&description, recipients);
+        let bytes = BackupHeader::encode(&description, recipients);
         Ok((making, BackupPart { bytes, last: false }))
     }
 

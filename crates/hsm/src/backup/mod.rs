@@ -30,27 +30,27 @@ use strongroom_crypto::sealing::SealingKeyPair;
 use strongroom_wire::backup::{BackupContents, BackupPart, GiveBackupPart};
 
 pub use form::{BackupDescription, BackupError, DomainDescription};
-pub(crate) use making::Making;
+pub(crate) use making::BackupWriter;
 pub(crate) use restoring::forget_cut_short;
 
 pub use self::fleet::BACKUP_KEY_FILE;
 use crate::Error;
-use crate::hsm::{Hsm, Member, Part};
-use shares::Shares;
+use crate::hsm::{Hsm, Member, MembershipState};
+use shares::ReceivedShares;
 
 /// A backup on its way in, in the data folder.
 const INCOMING: &str = "backup.incoming";
 
 /// An HSM's keys for opening backups, besides its cluster's.
 #[derive(Default)]
-pub(crate) struct Keys {
+pub(crate) struct BackupKeys {
     /// The region's key.
     fleet: Option<SealingKeyPair>,
     /// Shares of a security domain.
-    shares: Mutex<Shares>,
+    shares: Mutex<ReceivedShares>,
 }
 
-impl Keys {
+impl BackupKeys {
     /// Loads the region's key, if a folder is given.
     ///
     /// # Errors
@@ -60,7 +60,7 @@ impl Keys {
     }
 
     /// Shares that were given.
-    pub(crate) fn shares(&self) -> std::sync::MutexGuard<'_, Shares> {
+    pub(crate) fn shares(&self) -> std::sync::MutexGuard<'_, ReceivedShares> {
         self.shares.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 }
@@ -71,16 +71,16 @@ impl Keys {
 /// If this version does not know the file's format.
 pub fn describe_backup(path: &Path) -> Result<BackupDescription, BackupError> {
     let file = File::open(path).map_err(BackupError::Io)?;
-    Ok(form::Header::read(&mut BufReader::new(file))?.description)
+    Ok(form::BackupHeader::read(&mut BufReader::new(file))?.description)
 }
 
 /// Collects a backup's parts from one connection. Dropping it deletes the file.
-pub(crate) struct Taking {
+pub(crate) struct BackupReceiver {
     path: PathBuf,
     file: File,
 }
 
-impl Taking {
+impl BackupReceiver {
     fn begin(hsm: &Hsm) -> Result<Self, String> {
         let path = hsm.path().join(INCOMING);
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&path);
@@ -88,7 +88,7 @@ impl Taking {
     }
 }
 
-impl Drop for Taking {
+impl Drop for BackupReceiver {
     fn drop(&mut self) {
         // A leftover file is sealed, and the next backup overwrites it.
         let _ = std::fs::remove_file(&self.path);
@@ -101,13 +101,13 @@ impl Drop for Taking {
 /// Any error leaves the HSM unchanged.
 pub(crate) fn take(
     hsm: &Arc<Hsm>,
-    taking: &mut Option<Taking>,
+    taking: &mut Option<BackupReceiver>,
     given: GiveBackupPart,
 ) -> Result<Option<BackupContents>, String> {
     let BackupPart { bytes, last } = given.part.ok_or("the request has no part of a backup")?;
     let mut there = match taking.take() {
         Some(there) => there,
-        None => Taking::begin(hsm)?,
+        None => BackupReceiver::begin(hsm)?,
     };
     there.file.write_all(&bytes).map_err(|e| format!("{}: {e}", there.path.display()))?;
     if !last {
@@ -115,20 +115,22 @@ pub(crate) fn take(
         return Ok(None);
     }
     let contents = match (hsm.part(), given.restore) {
-        (Part::Waiting(_), true) => restoring::restore(hsm, &there.path),
-        (Part::Member(member), false) => comparison::compare(hsm, &member, &there.path),
-        (Part::Member(_), true) => Err(BackupError::Part("a member of a cluster already")),
-        (Part::Waiting(_), false) => Err(BackupError::Part("no member of a cluster")),
-        (Part::Retired(why), _) => Err(BackupError::Part(why)),
+        (MembershipState::Waiting(_), true) => restoring::restore(hsm, &there.path),
+        (MembershipState::Member(member), false) => comparison::compare(hsm, &member, &there.path),
+        (MembershipState::Member(_), true) => {
+            Err(BackupError::Part("a member of a cluster already"))
+        }
+        (MembershipState::Waiting(_), false) => Err(BackupError::Part("no member of a cluster")),
+        (MembershipState::Retired(why), _) => Err(BackupError::Part(why)),
     };
     contents.map(Some).map_err(|e| e.to_string())
 }
 
 /// For the fuzz target: whether a backup under this key reads to its end.
 pub(crate) fn reads(mut backup: &[u8], key: &SecretBytes) -> bool {
-    let Ok(header) = form::Header::read(&mut backup) else { return false };
+    let Ok(header) = form::BackupHeader::read(&mut backup) else { return false };
     let Ok(key) = form::PartKey::new(key, header.hash) else { return false };
-    form::Parts::new(backup, key).all(|part| part.is_ok())
+    form::BackupPartReader::new(backup, key).all(|part| part.is_ok())
 }
 
 /// For the fuzz target: a backup of these parts under this key.
@@ -137,10 +139,11 @@ pub(crate) fn written(parts: &[&[u8]], key: &SecretBytes) -> Vec<u8> {
     let description = prost::Message::encode_to_vec(&description);
     let Ok(mut key) = form::PartKey::new(key, form::hash(&description)) else { return Vec::new() };
     let sealed = parts.iter().enumerate().map(|(at, part)| key.seal(part, at + 1 == parts.len()));
-    [form::Header::encode(&description, Vec::new()), sealed.collect::<Vec<_>>().concat()].concat()
+    [form::BackupHeader::encode(&description, Vec::new()), sealed.collect::<Vec<_>>().concat()]
+        .concat()
 }
 
 /// The client service of a member that has keys.
-fn service(member: &Member) -> Result<&crate::hsm::Service, BackupError> {
+fn service(member: &Member) -> Result<&crate::hsm::ClientComponents, BackupError> {
     member.service.as_ref().ok_or(BackupError::Part("a witness, which has no keys"))
 }

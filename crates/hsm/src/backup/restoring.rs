@@ -13,13 +13,15 @@ use std::time::Duration;
 use strongroom_audit::records::{ActorKind, ChangeRecord};
 use strongroom_cluster::Node;
 use strongroom_crypto::SecretBytes;
-use strongroom_engine::Opener;
+use strongroom_engine::MaskedObjectChecker;
 use strongroom_pki::Certificate;
-use strongroom_store::{Beginning, ClusterSecrets, Folder, Secrets, Store, read_state};
+use strongroom_store::{
+    ClusterSecrets, DataDirectory, InitialContent, RootSecrets, Store, read_state,
+};
 use strongroom_vault::{Handle, NodeId, ObjectId, State};
 use strongroom_wire::backup::BackupContents;
 
-use super::form::{BackupError, Header, PartKey, Parts};
+use super::form::{BackupError, BackupHeader, BackupPartReader, PartKey};
 use super::keys;
 use crate::config::mode_name;
 use crate::custody::EngineKeys;
@@ -34,17 +36,18 @@ const FIRST: NodeId = NodeId(1);
 const READY_PATIENCE: Duration = Duration::from_secs(10);
 
 /// A backup that this HSM can open, in its file.
-pub(super) struct Opened<'a> {
+pub(super) struct OpenedBackup<'a> {
     path: &'a Path,
-    pub(super) header: Header,
+    pub(super) header: BackupHeader,
     key: SecretBytes,
 }
 
-impl<'a> Opened<'a> {
+impl<'a> OpenedBackup<'a> {
     /// # Errors
     /// If the backup does not suit this HSM, or no key opens it.
     pub(super) fn new(hsm: &Hsm, path: &'a Path) -> Result<Self, BackupError> {
-        let header = Header::read(&mut BufReader::new(File::open(path).map_err(BackupError::Io)?))?;
+        let header =
+            BackupHeader::read(&mut BufReader::new(File::open(path).map_err(BackupError::Io)?))?;
         let fips = header.description.fips;
         if let Some(own) = hsm.fips_mode.filter(|own| *own != fips) {
             let (backup, own) = (mode_name(fips), mode_name(own));
@@ -62,8 +65,8 @@ impl<'a> Opened<'a> {
         ) -> Result<T, BackupError>,
     ) -> Result<(ClusterSecrets, T), BackupError> {
         let mut file = BufReader::new(File::open(self.path).map_err(BackupError::Io)?);
-        let header = Header::read(&mut file)?;
-        let mut parts = Parts::new(file, PartKey::new(&self.key, header.hash)?);
+        let header = BackupHeader::read(&mut file)?;
+        let mut parts = BackupPartReader::new(file, PartKey::new(&self.key, header.hash)?);
         let first = parts.next().ok_or(BackupError::Damaged("it is empty"))??;
         let secrets = ClusterSecrets::from_bytes(first.as_bytes())?;
         // The store's error can't describe a bad part, so keep the cause here.
@@ -94,8 +97,9 @@ impl<'a> Opened<'a> {
     fn check_objects(&self, secrets: &ClusterSecrets, state: &State) -> Result<(), BackupError> {
         let objects = state.objects_after(Handle(0));
         let handles: HashMap<ObjectId, Handle> = objects.map(|o| (o.id, o.handle)).collect();
-        let keys = Secrets::generate_alone(String::new())?.with_cluster(secrets.clone());
-        let opener = Opener::new(Arc::new(EngineKeys(Arc::new(keys))), state.masking_domain());
+        let keys = RootSecrets::generate_alone(String::new())?.with_cluster(secrets.clone());
+        let opener =
+            MaskedObjectChecker::new(Arc::new(EngineKeys(Arc::new(keys))), state.masking_domain());
         let mut opened = 0;
         self.read(|chunks| {
             let opens = |id: ObjectId, body: &[u8]| {
@@ -119,7 +123,7 @@ impl<'a> Opened<'a> {
 pub(super) fn restore(hsm: &Arc<Hsm>, path: &Path) -> Result<BackupContents, BackupError> {
     let device = hsm.device.as_ref().filter(|device| !device.witness);
     let device = device.ok_or(BackupError::Part("none that can begin a cluster"))?;
-    let backup = Opened::new(hsm, path)?;
+    let backup = OpenedBackup::new(hsm, path)?;
     let (secrets, state) = backup.state()?;
     check_owner(&secrets, &state)?;
     backup.check_objects(&secrets, &state)?;
@@ -134,7 +138,7 @@ pub(super) fn restore(hsm: &Arc<Hsm>, path: &Path) -> Result<BackupContents, Bac
         let (mut store, _, _) = Store::open(folder, Arc::clone(&hsm.secrets))?;
         let begin = |mut state: State| {
             state.restore_to(device.as_member(), secrets.epoch(), clock::now_ms());
-            Ok(Beginning { state, position, membership })
+            Ok(InitialContent { state, position, membership })
         };
         let restored = backup.read(|chunks| Ok(store.restore(chunks, begin)?));
         let closed = store.close();
@@ -172,7 +176,7 @@ fn restored(member: &Member) {
 ///
 /// # Errors
 /// If the file system fails.
-pub(crate) fn forget_cut_short(folder: &Folder) -> Result<(), Error> {
+pub(crate) fn forget_cut_short(folder: &DataDirectory) -> Result<(), Error> {
     if let Some(aside) = Store::set_aside(folder)? {
         tracing::warn!(?aside, "a restore was cut short: its store is set aside");
     }
@@ -184,14 +188,14 @@ pub(crate) fn forget_cut_short(folder: &Folder) -> Result<(), Error> {
 fn check_owner(secrets: &ClusterSecrets, state: &State) -> Result<(), BackupError> {
     let wrong = || BackupError::Damaged("its secrets are not those of its owner's certificate");
     let certificate = state.cluster_certificate().and_then(|der| Certificate::from_der(der).ok());
-    let keys = Secrets::generate_alone(String::new())?.with_cluster(secrets.clone());
+    let keys = RootSecrets::generate_alone(String::new())?.with_cluster(secrets.clone());
     let key = cluster_key(&keys, state.certified_generation()).map_err(|_| wrong())?;
     let matches = certificate.is_some_and(|certificate| certificate.public_key == key.public_key());
     if matches && secrets.masking_domain == state.masking_domain() { Ok(()) } else { Err(wrong()) }
 }
 
 /// Summarises a backup for the provisioner.
-pub(super) fn contents(header: &Header, state: &State) -> BackupContents {
+pub(super) fn contents(header: &BackupHeader, state: &State) -> BackupContents {
     let pem =
         |der: Option<&[u8]>| strongroom_files::pem::encode("CERTIFICATE", der.unwrap_or_default());
     BackupContents {

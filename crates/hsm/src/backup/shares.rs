@@ -16,12 +16,12 @@ const EXPONENT: &[u8] = &[1, 0, 1];
 
 /// The received shares, and the key that they were sealed to.
 #[derive(Default)]
-pub(crate) struct Shares {
+pub(crate) struct ReceivedShares {
     key: Option<Key>,
     given: Vec<DomainShare>,
 }
 
-impl Shares {
+impl ReceivedShares {
     /// How many were given, and how many it takes.
     pub(super) fn standing(&self) -> (usize, usize) {
         (self.given.len(), self.given.first().map_or(0, |share| share.threshold.into()))
@@ -106,13 +106,13 @@ mod tests {
         (domain, parts.into_iter().map(share).collect())
     }
 
-    fn sealed(shares: &mut Shares, share: &DomainShare) -> Vec<u8> {
+    fn sealed(shares: &mut ReceivedShares, share: &DomainShare) -> Vec<u8> {
         share.seal_to(&shares.own_key().unwrap().public_key().unwrap()).unwrap()
     }
 
     #[test]
     fn enough_different_shares_make_the_domains_key() {
-        let mut shares = Shares::default();
+        let mut shares = ReceivedShares::default();
         assert!(shares.describe().unwrap().key.starts_with("-----BEGIN PUBLIC KEY-----"));
         let (id, parts) = domain(2);
         let first = sealed(&mut shares, &parts[0]);
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn a_wrong_share_opens_nothing_and_the_right_one_takes_its_place() {
-        let mut shares = Shares::default();
+        let mut shares = ReceivedShares::default();
         let (id, parts) = domain(2);
         let bad = DomainShare {
             domain: id,

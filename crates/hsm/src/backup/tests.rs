@@ -4,7 +4,7 @@ use serde_json::Value;
 use strongroom_crypto::{SecretBytes, shares};
 use strongroom_store::ClusterSecrets;
 
-use super::form::{BackupError, Header, PartKey, Parts};
+use super::form::{BackupError, BackupHeader, BackupPartReader, PartKey};
 use super::keys;
 
 fn vectors() -> Value {
@@ -24,8 +24,8 @@ fn key() -> SecretBytes {
 
 /// All parts, or why not.
 fn open(mut backup: &[u8]) -> Result<Vec<Vec<u8>>, BackupError> {
-    let header = Header::read(&mut backup)?;
-    let parts = Parts::new(backup, PartKey::new(&key(), header.hash)?);
+    let header = BackupHeader::read(&mut backup)?;
+    let parts = BackupPartReader::new(backup, PartKey::new(&key(), header.hash)?);
     parts.map(|part| Ok(part?.as_bytes().to_vec())).collect()
 }
 
@@ -33,7 +33,7 @@ fn open(mut backup: &[u8]) -> Result<Vec<Vec<u8>>, BackupError> {
 fn a_backup_reads_as_the_specification_has_it() {
     let vectors = vectors();
     let backup = bytes(&vectors["backup"]);
-    let header = Header::read(&mut &backup[..]).unwrap();
+    let header = BackupHeader::read(&mut &backup[..]).unwrap();
     assert_eq!(header.hash[..], bytes(&vectors["description_sha256"])[..]);
     assert_eq!(header.description.cluster_id, "cluster-abcdefghijk");
     let wanted: Vec<_> = vectors["parts"].as_array().unwrap().iter().map(bytes).collect();
@@ -56,7 +56,7 @@ fn no_byte_of_a_backup_can_be_changed_lost_or_added() {
         changed[at] ^= 1;
         let opened = open(&changed);
         // The key does not cover the list of recipients. Another test changes that list.
-        let header = Header::read(&mut &changed[..]);
+        let header = BackupHeader::read(&mut &changed[..]);
         let is_recipient = header.is_ok_and(|header| {
             header.hash[..] == bytes(&vectors()["description_sha256"])[..] && opened.is_ok()
         });
@@ -70,7 +70,7 @@ fn no_byte_of_a_backup_can_be_changed_lost_or_added() {
 fn parts_cannot_change_places_or_come_from_another_backup() {
     let backup = bytes(&vectors()["backup"]);
     let mut rest = &backup[..];
-    let header = Header::read(&mut rest).unwrap();
+    let header = BackupHeader::read(&mut rest).unwrap();
     let head = &backup[..backup.len() - rest.len()];
     let parts = |hash, order: [&[u8]; 3]| {
         let mut key = PartKey::new(&key(), hash).unwrap();
@@ -93,7 +93,7 @@ fn a_newer_form_and_something_else_are_told_apart() {
     assert!(matches!(open(&backup), Err(BackupError::TooNew(2))));
     assert!(matches!(open(b"PK\x03\x04 and so on"), Err(BackupError::NoBackup)));
     let description = super::BackupDescription { level: 9, ..Default::default() };
-    let newer = Header::encode(&prost::Message::encode_to_vec(&description), Vec::new());
+    let newer = BackupHeader::encode(&prost::Message::encode_to_vec(&description), Vec::new());
     assert!(matches!(open(&newer), Err(BackupError::TooNew(9))));
 }
 

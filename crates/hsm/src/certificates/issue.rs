@@ -4,7 +4,7 @@
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyUsagePurpose};
 
 use super::CertificateError;
-use super::check::Owner;
+use super::check::OwnerCertificates;
 use super::key::P256Key;
 
 /// The years of certificates that are pinned, or that nobody outside ever sees.
@@ -39,7 +39,10 @@ pub(crate) fn cluster_request(key: &P256Key, cluster_id: &str) -> Result<String,
 ///
 /// # Errors
 /// If they cannot be made.
-pub(crate) fn own_owner(key: &P256Key, cluster_id: &str) -> Result<Owner, CertificateError> {
+pub(crate) fn own_owner(
+    key: &P256Key,
+    cluster_id: &str,
+) -> Result<OwnerCertificates, CertificateError> {
     const WHAT: &str = "local owner's certificates";
     let ca_key = P256Key::generate(WHAT)?;
     let mut ca = named("Strongroom local owner");
@@ -55,7 +58,7 @@ pub(crate) fn own_owner(key: &P256Key, cluster_id: &str) -> Result<Owner, Certif
         .map_err(making(WHAT))?
         .der()
         .to_vec();
-    Ok(Owner { cluster_certificate, trust_anchor })
+    Ok(OwnerCertificates { cluster_certificate, trust_anchor })
 }
 
 fn named(common_name: &str) -> CertificateParams {

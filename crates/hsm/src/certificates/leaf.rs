@@ -13,7 +13,7 @@ use der::{Decode, Encode, Sequence};
 use rcgen::SigningKey as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::sign::CertifiedKey;
-use strongroom_attestation::{ATTESTATION_KEY_USAGE, Claim, Claims};
+use strongroom_attestation::{ATTESTATION_KEY_USAGE, Claim, KeyClaims};
 use strongroom_pki::HsmName;
 use x509_cert::Certificate;
 use x509_cert::certificate::Version;
@@ -45,7 +45,7 @@ const CLOCK_TOLERANCE: Duration = Duration::from_secs(3600);
 
 /// A leaf's content.
 #[derive(Clone, Debug)]
-pub(crate) struct Leaf {
+pub(crate) struct LeafContent {
     /// `cluster-…`.
     pub(crate) cluster_id: String,
     /// `hsm-…`.
@@ -54,7 +54,7 @@ pub(crate) struct Leaf {
     pub(crate) addresses: Vec<IpAddr>,
 }
 
-impl Leaf {
+impl LeafContent {
     /// The renewal time of a leaf issued at `now`.
     pub(crate) fn renewal(now: SystemTime) -> SystemTime {
         now + VALIDITY / 2
@@ -140,7 +140,7 @@ impl Leaf {
     }
 }
 
-impl Leaf {
+impl LeafContent {
     /// Certifies the HSM's audit key (SubjectPublicKeyInfo, DER). The certificate is long-lived, since logs are checked
     /// for years. No client accepts its name as a server's.
     ///
@@ -161,7 +161,7 @@ impl Leaf {
         &self,
         cluster_key: &P256Key,
         cluster_certificate: &[u8],
-        mut claims: Claims,
+        mut claims: KeyClaims,
     ) -> Result<Vec<u8>, CertificateError> {
         let key = P256Key::generate("attestation key")?;
         let mut extensions = self.signer_extensions("attestation").map_err(making)?;

@@ -20,11 +20,11 @@ use strongroom_pki::Certificate;
 use strongroom_wire::limits::CERTIFICATE_BYTES_MAX;
 
 #[cfg(test)]
-use check::Owner;
+use check::OwnerCertificates;
 pub(crate) use check::{check_cluster_certificate, check_owner, check_renewal};
 pub(crate) use issue::{cluster_request, device_certificate, own_owner};
 pub(crate) use key::P256Key;
-pub(crate) use leaf::{Leaf, certified};
+pub(crate) use leaf::{LeafContent, certified};
 
 /// Whether an owner's certificates, PEM, are good for the key of a cluster's request
 /// (SubjectPublicKeyInfo, DER): the check that the HSM itself makes at the initialisation.
@@ -43,7 +43,7 @@ pub fn check_owner_certificates(
 
 /// The certificate at fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Which {
+pub enum CertificateRole {
     /// The owner's CA.
     TrustAnchor,
     /// The cluster's, signed by it.
@@ -54,7 +54,7 @@ pub enum Which {
     Device,
 }
 
-impl std::fmt::Display for Which {
+impl std::fmt::Display for CertificateRole {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::TrustAnchor => "trust anchor (customerCA)",
@@ -73,7 +73,7 @@ pub enum CertificateError {
     #[error("the {which} is not one certificate in PEM form: {problem}")]
     NotPem {
         /// The certificate at fault.
-        which: Which,
+        which: CertificateRole,
         /// The problem.
         problem: String,
     },
@@ -81,7 +81,7 @@ pub enum CertificateError {
     #[error("the {which} does not parse as X.509: {problem}")]
     Malformed {
         /// The certificate at fault.
-        which: Which,
+        which: CertificateRole,
         /// The parser's message.
         problem: String,
     },
@@ -89,7 +89,7 @@ pub enum CertificateError {
     #[error("the {which} uses {algorithm}; allowed are {}", strongroom_pki::ALLOWED)]
     Algorithm {
         /// The certificate at fault.
-        which: Which,
+        which: CertificateRole,
         /// The algorithm found.
         algorithm: String,
     },
@@ -97,19 +97,19 @@ pub enum CertificateError {
     #[error("the {which} is not signed by the given trust anchor")]
     NotSignedByAnchor {
         /// The certificate at fault.
-        which: Which,
+        which: CertificateRole,
     },
     /// Issuer and subject differ.
     #[error("the issuer named in the {which} is not the trust anchor")]
     IssuerName {
         /// The certificate at fault.
-        which: Which,
+        which: CertificateRole,
     },
     /// Not valid yet.
     #[error("the {which} is not valid yet: from {from}; check the clocks")]
     NotYetValid {
         /// The certificate at fault.
-        which: Which,
+        which: CertificateRole,
         /// Seconds since 1970 as a date.
         from: String,
     },
@@ -117,7 +117,7 @@ pub enum CertificateError {
     #[error("the {which} has expired: {until}; sign it again, or run `strongroom renew`")]
     Expired {
         /// The certificate at fault.
-        which: Which,
+        which: CertificateRole,
         /// In the same format as `from`.
         until: String,
     },
@@ -134,7 +134,7 @@ pub enum CertificateError {
     #[error("the {which} cannot be used: {problem}")]
     NotForThis {
         /// The certificate at fault.
-        which: Which,
+        which: CertificateRole,
         /// The rule of RFC 5280 that it breaks.
         problem: String,
     },
@@ -158,7 +158,10 @@ pub enum CertificateError {
 ///
 /// # Errors
 /// If the text is not exactly one certificate, or is too long.
-pub(crate) fn pem_certificate(which: Which, pem: &str) -> Result<Vec<u8>, CertificateError> {
+pub(crate) fn pem_certificate(
+    which: CertificateRole,
+    pem: &str,
+) -> Result<Vec<u8>, CertificateError> {
     if pem.len() > CERTIFICATE_BYTES_MAX {
         let problem = format!("it has over {CERTIFICATE_BYTES_MAX} bytes");
         return Err(CertificateError::NotPem { which, problem });
@@ -176,10 +179,10 @@ pub(crate) fn pem_certificate(which: Which, pem: &str) -> Result<Vec<u8>, Certif
 /// # Errors
 /// [`CertificateError::Malformed`].
 pub(crate) fn public_key_of(der: &[u8]) -> Result<Vec<u8>, CertificateError> {
-    Ok(parse(Which::Provisioner, der)?.public_key)
+    Ok(parse(CertificateRole::Provisioner, der)?.public_key)
 }
 
-fn parse(which: Which, der: &[u8]) -> Result<Certificate, CertificateError> {
+fn parse(which: CertificateRole, der: &[u8]) -> Result<Certificate, CertificateError> {
     Certificate::from_der(der)
         .map_err(|e| CertificateError::Malformed { which, problem: e.to_string() })
 }

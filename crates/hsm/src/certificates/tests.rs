@@ -72,7 +72,7 @@ impl Fixture {
         );
     }
 
-    fn check_at(&self, now: SystemTime) -> Result<Owner, CertificateError> {
+    fn check_at(&self, now: SystemTime) -> Result<OwnerCertificates, CertificateError> {
         check_owner(
             &self.key.public_key(),
             CLUSTER,
@@ -82,7 +82,7 @@ impl Fixture {
         )
     }
 
-    fn check(&self) -> Result<Owner, CertificateError> {
+    fn check(&self) -> Result<OwnerCertificates, CertificateError> {
         self.check_at(SystemTime::now())
     }
 }
@@ -91,7 +91,7 @@ fn days(days: u64) -> Duration {
     Duration::from_secs(days * 24 * 3600)
 }
 
-fn problem(result: Result<Owner, CertificateError>) -> String {
+fn problem(result: Result<OwnerCertificates, CertificateError>) -> String {
     result.err().expect("it must be refused").to_string()
 }
 
@@ -106,7 +106,7 @@ fn the_v1_certificate_of_openssls_plain_command_is_accepted() {
     let owner = fixture.check().unwrap();
     assert_eq!(
         owner.cluster_certificate,
-        pem_certificate(Which::Cluster, &fixture.pem("cluster.crt")).unwrap()
+        pem_certificate(CertificateRole::Cluster, &fixture.pem("cluster.crt")).unwrap()
     );
 }
 
@@ -154,11 +154,14 @@ fn a_certificate_by_another_ca_of_the_same_name_is_refused() {
     fixture.sign("other", &[]);
     assert!(matches!(
         fixture.check(),
-        Err(CertificateError::NotSignedByAnchor { which: Which::Cluster })
+        Err(CertificateError::NotSignedByAnchor { which: CertificateRole::Cluster })
     ));
     fixture.ca("third", EC, &[]);
     fixture.sign("third", &[]);
-    assert!(matches!(fixture.check(), Err(CertificateError::IssuerName { which: Which::Cluster })));
+    assert!(matches!(
+        fixture.check(),
+        Err(CertificateError::IssuerName { which: CertificateRole::Cluster })
+    ));
 }
 
 #[test]
@@ -178,7 +181,10 @@ fn a_trust_anchor_that_is_not_self_signed_is_refused() {
         &fixture.pem("middle.crt"),
         SystemTime::now(),
     );
-    assert!(matches!(result, Err(CertificateError::IssuerName { which: Which::TrustAnchor })));
+    assert!(matches!(
+        result,
+        Err(CertificateError::IssuerName { which: CertificateRole::TrustAnchor })
+    ));
 }
 
 #[test]
@@ -251,9 +257,9 @@ fn what_is_not_one_pem_certificate_is_refused() {
         );
     }
     let with_words = format!("Certificate:\n    Data:\n{certificate}\n\n");
-    assert!(pem_certificate(Which::Cluster, &with_words).is_ok());
+    assert!(pem_certificate(CertificateRole::Cluster, &with_words).is_ok());
     let windows = certificate.replace('\n', "\r\n");
-    assert!(pem_certificate(Which::Cluster, &windows).is_ok());
+    assert!(pem_certificate(CertificateRole::Cluster, &windows).is_ok());
 }
 
 #[test]
@@ -263,7 +269,7 @@ fn openssl_verifies_the_leaf_under_the_owners_ca() {
     // The CA encodes the subject in its own way: the leaf must name its issuer just so.
     fixture.sign("ca", &["-extfile", "cluster.ext"]);
     let owner = fixture.check().unwrap();
-    let leaf = Leaf {
+    let leaf = LeafContent {
         cluster_id: CLUSTER.to_owned(),
         hsm_id: HSM.to_owned(),
         addresses: vec!["127.0.1.10".parse().unwrap(), "fd00::a".parse().unwrap()],
@@ -288,7 +294,7 @@ fn an_audit_certificate_is_taken_by_openssl_and_by_verifiers_and_by_no_client() 
     let fixture = Fixture::with_ca("-newkey rsa:2048");
     fixture.sign("ca", &[]);
     let owner = fixture.check().unwrap();
-    let leaf = Leaf {
+    let leaf = LeafContent {
         cluster_id: CLUSTER.to_owned(),
         hsm_id: HSM.to_owned(),
         addresses: vec!["127.0.1.10".parse().unwrap(), "fd00::a".parse().unwrap()],
@@ -298,7 +304,7 @@ fn an_audit_certificate_is_taken_by_openssl_and_by_verifiers_and_by_no_client() 
         leaf.issue_for_audit(by, &owner.cluster_certificate, &key.public_key()).unwrap()
     };
     let certificate = issue(&fixture.key);
-    let trust = || strongroom_audit::Trust::under(&owner.trust_anchor).unwrap();
+    let trust = || strongroom_audit::TrustAnchors::under(&owner.trust_anchor).unwrap();
     trust().admit(&certificate, &owner.cluster_certificate, CLUSTER).unwrap();
     // Refused: another cluster's key, or a server's leaf.
     let stranger = P256Key::generate("cluster key of a test").unwrap();
@@ -333,7 +339,7 @@ fn a_local_hsms_own_owner_passes_the_owners_check() {
 fn the_device_certificate_carries_the_devices_key() {
     let key = P256Key::generate("test key").unwrap();
     let pem = device_certificate(&key, HSM).unwrap();
-    let der = pem_certificate(Which::Provisioner, &pem).unwrap();
+    let der = pem_certificate(CertificateRole::Provisioner, &pem).unwrap();
     assert_eq!(public_key_of(&der).unwrap(), key.public_key());
 }
 

@@ -24,7 +24,7 @@ const STATEMENT_BYTES_MAX: usize = CERTIFICATE_BYTES_MAX + 8 * 1024;
 /// Why a statement is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the new HSM's statement {0}")]
-pub(crate) struct Stranger(&'static str);
+pub(crate) struct DeviceVerifyError(&'static str);
 
 /// Signs this HSM's self-description.
 ///
@@ -44,33 +44,34 @@ pub(crate) fn sign_statement(
 /// The member that a statement speaks of, if the device's key has signed it.
 ///
 /// # Errors
-/// [`Stranger`].
-pub(crate) fn verified(signed: &SignedDevice) -> Result<Member, Stranger> {
+/// [`DeviceVerifyError`].
+pub(crate) fn verified(signed: &SignedDevice) -> Result<Member, DeviceVerifyError> {
     if signed.statement.len() > STATEMENT_BYTES_MAX {
-        return Err(Stranger("is too long"));
+        return Err(DeviceVerifyError("is too long"));
     }
     let statement = DeviceStatement::decode(signed.statement.as_slice())
-        .map_err(|_| Stranger("does not decode"))?;
+        .map_err(|_| DeviceVerifyError("does not decode"))?;
     let device_key = public_key_of(&statement.device_certificate)
-        .map_err(|_| Stranger("has no device certificate"))?;
-    let point = device_key.strip_prefix(&P256_INFO).ok_or(Stranger("is not of a P-256 key"))?;
+        .map_err(|_| DeviceVerifyError("has no device certificate"))?;
+    let point =
+        device_key.strip_prefix(&P256_INFO).ok_or(DeviceVerifyError("is not of a P-256 key"))?;
     UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, point)
         .verify(&[DEVICE_CONTEXT, &signed.statement].concat(), &signed.signature)
-        .map_err(|_| Stranger("is not signed by its device key"))?;
+        .map_err(|_| DeviceVerifyError("is not signed by its device key"))?;
     if !is_hsm_id(&statement.hsm_id) || statement.zone.len() > PEER_TEXT_BYTES_MAX {
-        return Err(Stranger("has a malformed HSM id or zone"));
+        return Err(DeviceVerifyError("has a malformed HSM id or zone"));
     }
     let address: IpAddr =
-        statement.address.parse().map_err(|_| Stranger("has a malformed address"))?;
+        statement.address.parse().map_err(|_| DeviceVerifyError("has a malformed address"))?;
     let v6 = &statement.address_v6;
     let address_v6 = if v6.is_empty() { Ok(None) } else { v6.parse().map(Some) };
     Ok(Member {
         hsm_id: statement.hsm_id,
         witness: statement.witness,
         address: address.to_string(),
-        address_v6: address_v6.map_err(|_| Stranger("has a malformed IPv6 address"))?,
+        address_v6: address_v6.map_err(|_| DeviceVerifyError("has a malformed IPv6 address"))?,
         port_offset: u16::try_from(statement.port_offset)
-            .map_err(|_| Stranger("has ports beyond 65535"))?,
+            .map_err(|_| DeviceVerifyError("has ports beyond 65535"))?,
         zone: statement.zone,
         device_key,
         sealing_key: statement.sealing_key,
@@ -82,7 +83,7 @@ pub(crate) fn verified(signed: &SignedDevice) -> Result<Member, Stranger> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::certificates::{Which, device_certificate, pem_certificate};
+    use crate::certificates::{CertificateRole, device_certificate, pem_certificate};
 
     fn statement(key: &P256Key) -> DeviceStatement {
         let pem = device_certificate(key, "hsm-abcdefghijk").unwrap();
@@ -90,7 +91,7 @@ mod tests {
             hsm_id: "hsm-abcdefghijk".to_owned(),
             address: "127.0.2.10".to_owned(),
             zone: "strongroom-1b".to_owned(),
-            device_certificate: pem_certificate(Which::Device, &pem).unwrap(),
+            device_certificate: pem_certificate(CertificateRole::Device, &pem).unwrap(),
             sealing_key: vec![1; 32],
             ..DeviceStatement::default()
         }
@@ -109,12 +110,12 @@ mod tests {
     fn a_statement_that_its_device_did_not_sign_is_refused() {
         let (key, other) = (P256Key::generate("test").unwrap(), P256Key::generate("test").unwrap());
         let by_other = sign_statement(&statement(&key), &other).unwrap();
-        assert_eq!(verified(&by_other), Err(Stranger("is not signed by its device key")));
+        assert_eq!(verified(&by_other), Err(DeviceVerifyError("is not signed by its device key")));
         let mut changed = sign_statement(&statement(&key), &key).unwrap();
         // Another sealing key would be given the secrets.
         let sealing_key = vec![2; 32];
         changed.statement = DeviceStatement { sealing_key, ..statement(&key) }.encode_to_vec();
-        assert_eq!(verified(&changed), Err(Stranger("is not signed by its device key")));
+        assert_eq!(verified(&changed), Err(DeviceVerifyError("is not signed by its device key")));
     }
 
     #[test]

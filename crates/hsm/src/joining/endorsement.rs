@@ -12,7 +12,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use strongroom_pki::Certificate;
-use strongroom_pki::chain::{ChainError, Profile, verify};
+use strongroom_pki::chain::{ChainError, ChainProfile, verify};
 use strongroom_wire::limits::CERTIFICATE_BYTES_MAX;
 
 /// Why an endorsement is refused.
@@ -52,12 +52,11 @@ pub(crate) fn check_endorsement(
         _ => Err(EndorsementError::Certificate(depth, "is too long".to_owned())),
     };
     let chain = (1..).zip(chain).map(parse).collect::<Result<Vec<_>, _>>()?;
-    verify(Profile::Endorsement, &anchor, &chain.iter().collect::<Vec<_>>(), Some(now)).map_err(
-        |ChainError { depth, fault }| match depth {
+    verify(ChainProfile::Endorsement, &anchor, &chain.iter().collect::<Vec<_>>(), Some(now))
+        .map_err(|ChainError { depth, fault }| match depth {
             0 => EndorsementError::Certificate(1, format!("is under a customerCA that {fault}")),
             _ => EndorsementError::Certificate(depth, fault.to_string()),
-        },
-    )?;
+        })?;
     if chain.last().is_some_and(|device| device.public_key != device_key) {
         let problem = "is over another key than the new HSM's device key".to_owned();
         return Err(EndorsementError::Certificate(chain.len(), problem));

@@ -13,9 +13,9 @@ use strongroom_wire::admin::Join;
 use strongroom_wire::joining::{WELCOME_INFO, WelcomeMessage};
 use strongroom_wire::limits::MEMBERS_MAX;
 
-use crate::certificates::{P256Key, Which, check_cluster_certificate, pem_certificate};
+use crate::certificates::{CertificateRole, P256Key, check_cluster_certificate, pem_certificate};
 use crate::folder::is_cluster_id;
-use crate::hsm::{Hsm, Member, Part};
+use crate::hsm::{Hsm, Member, MembershipState};
 use crate::membership::Membership;
 
 /// The provisioner's [`Join`] request, checked.
@@ -42,7 +42,9 @@ impl Invitation {
         let welcomers: Result<_, _> = welcomers.collect();
         let trust_anchor = match join.trust_anchor.as_str() {
             "" => None,
-            pem => Some(pem_certificate(Which::TrustAnchor, pem).map_err(|e| e.to_string())?),
+            pem => Some(
+                pem_certificate(CertificateRole::TrustAnchor, pem).map_err(|e| e.to_string())?,
+            ),
         };
         Ok(Self {
             cluster_id: join.cluster_id.clone(),
@@ -63,16 +65,20 @@ pub(crate) fn accept_welcome(
     message: &WelcomeMessage,
 ) -> Result<(), String> {
     let invitation = match hsm.part() {
-        Part::Waiting(Some(invitation)) => invitation,
-        Part::Waiting(None) => return Err("its provisioner has not invited a welcome".to_owned()),
-        Part::Member(member)
+        MembershipState::Waiting(Some(invitation)) => invitation,
+        MembershipState::Waiting(None) => {
+            return Err("its provisioner has not invited a welcome".to_owned());
+        }
+        MembershipState::Member(member)
             if member.membership.cluster_id == message.cluster_id
                 && member.membership.node().0 == message.node =>
         {
             return take_news(hsm, &member, from, message);
         }
-        Part::Member(_) => return Err("it is a member already, as another one".to_owned()),
-        Part::Retired(why) => return Err(why.to_owned()),
+        MembershipState::Member(_) => {
+            return Err("it is a member already, as another one".to_owned());
+        }
+        MembershipState::Retired(why) => return Err(why.to_owned()),
     };
     let device = hsm.device.as_ref().ok_or("a local HSM joins nothing")?;
     if !invitation.welcomers.contains(from) {

@@ -4,7 +4,7 @@ use std::io;
 
 use prost::Message;
 use strongroom_wire::frame::{self, FrameError};
-use strongroom_wire::incoming::Incoming;
+use strongroom_wire::incoming::ReadBuffer;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// Plaintext of a few TLS records.
@@ -13,13 +13,13 @@ const STAGING_BYTES: usize = 64 * 1024;
 /// The frames that one stream brings.
 pub(super) struct FrameReader<R> {
     stream: R,
-    buffer: Incoming,
+    buffer: ReadBuffer,
     staging: Vec<u8>,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
     pub(super) fn new(stream: R) -> Self {
-        Self { stream, buffer: Incoming::default(), staging: vec![0; STAGING_BYTES] }
+        Self { stream, buffer: ReadBuffer::default(), staging: vec![0; STAGING_BYTES] }
     }
 
     /// The next frame's payload, as `parse` reads it. It is safe to cancel: received bytes are kept.

@@ -25,7 +25,7 @@ use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::Versions;
+use super::PeerVersions;
 use super::frames::{FrameReader, send};
 
 /// The connect time-out. A local network needs milliseconds, and TCP repeats its SYN only after a second.
@@ -43,18 +43,18 @@ const WRITE_PATIENCE: Duration = Duration::from_secs(1);
 const IDLE: Duration = Duration::from_secs(30);
 
 /// A request's result.
-pub(super) type Outcome = Result<PeerReply, TransportError>;
+pub(super) type PeerCallResult = Result<PeerReply, TransportError>;
 
 /// One request.
-pub(super) struct Job {
+pub(super) struct PeerCall {
     /// Encoded.
     pub(super) frame: Vec<u8>,
     /// When its caller stops waiting.
     pub(super) deadline: Instant,
-    pub(super) answer: oneshot::Sender<Outcome>,
+    pub(super) answer: oneshot::Sender<PeerCallResult>,
 }
 
-impl Job {
+impl PeerCall {
     fn fail(self, error: TransportError) {
         // The caller may have gone.
         let _ = self.answer.send(Err(error));
@@ -69,21 +69,21 @@ pub(super) struct Destination {
     pub(super) address: SocketAddr,
     pub(super) lane: Lane,
     pub(super) tls: Arc<ClientConfig>,
-    pub(super) versions: Arc<Versions>,
+    pub(super) versions: Arc<PeerVersions>,
 }
 
 type Stream = TlsStream<TcpStream>;
 
-struct Dialled {
+struct PeerConnection {
     reader: FrameReader<ReadHalf<Stream>>,
     writer: WriteHalf<Stream>,
 }
 
 /// The callers that wait for a reply, in the order of the requests.
-type Waiting = Mutex<VecDeque<(Instant, oneshot::Sender<Outcome>)>>;
+type PendingCalls = Mutex<VecDeque<(Instant, oneshot::Sender<PeerCallResult>)>>;
 
 /// Carries requests until the queue closes or has long been idle.
-pub(super) async fn run(destination: Destination, mut queue: mpsc::Receiver<Job>) {
+pub(super) async fn run(destination: Destination, mut queue: mpsc::Receiver<PeerCall>) {
     let mut pause = PAUSE_MIN;
     loop {
         let Ok(Some(first)) = timeout(IDLE, queue.recv()).await else { return };
@@ -113,12 +113,12 @@ pub(super) async fn run(destination: Destination, mut queue: mpsc::Receiver<Job>
 }
 
 impl Destination {
-    async fn dial(&self) -> Result<Dialled, FrameError> {
+    async fn dial(&self) -> Result<PeerConnection, FrameError> {
         let slow = |_| FrameError::from(std::io::Error::from(std::io::ErrorKind::TimedOut));
         timeout(DIAL_PATIENCE, self.greet()).await.map_err(slow)?
     }
 
-    async fn greet(&self) -> Result<Dialled, FrameError> {
+    async fn greet(&self) -> Result<PeerConnection, FrameError> {
         let socket = match self.source {
             IpAddr::V4(_) => TcpSocket::new_v4()?,
             IpAddr::V6(_) => TcpSocket::new_v6()?,
@@ -138,18 +138,18 @@ impl Destination {
             return Err(std::io::Error::other("no common message set").into());
         }
         self.versions.note(self.device, answer.version);
-        Ok(Dialled { reader, writer })
+        Ok(PeerConnection { reader, writer })
     }
 
     /// Carries requests over one connection until it ends; says why it did.
     async fn carry(
         &self,
-        dialled: Dialled,
-        first: Job,
-        queue: &mut mpsc::Receiver<Job>,
+        dialled: PeerConnection,
+        first: PeerCall,
+        queue: &mut mpsc::Receiver<PeerCall>,
     ) -> FrameError {
-        let Dialled { mut reader, mut writer } = dialled;
-        let waiting = Waiting::default();
+        let PeerConnection { mut reader, mut writer } = dialled;
+        let waiting = PendingCalls::default();
         let ended = tokio::select! {
             ended = write(&mut writer, first, queue, &waiting) => ended,
             ended = self.read(&mut reader, &waiting) => ended,
@@ -164,7 +164,7 @@ impl Destination {
     async fn read(
         &self,
         reader: &mut FrameReader<ReadHalf<Stream>>,
-        waiting: &Waiting,
+        waiting: &PendingCalls,
     ) -> FrameError {
         let mut look = tokio::time::interval(LOOK);
         look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -194,9 +194,9 @@ impl Destination {
 
 async fn write(
     writer: &mut WriteHalf<Stream>,
-    first: Job,
-    queue: &mut mpsc::Receiver<Job>,
-    waiting: &Waiting,
+    first: PeerCall,
+    queue: &mut mpsc::Receiver<PeerCall>,
+    waiting: &PendingCalls,
 ) -> FrameError {
     let mut next = Some(first);
     loop {
@@ -229,7 +229,7 @@ async fn write(
 }
 
 fn lock(
-    waiting: &Waiting,
-) -> std::sync::MutexGuard<'_, VecDeque<(Instant, oneshot::Sender<Outcome>)>> {
+    waiting: &PendingCalls,
+) -> std::sync::MutexGuard<'_, VecDeque<(Instant, oneshot::Sender<PeerCallResult>)>> {
     waiting.lock().unwrap_or_else(PoisonError::into_inner)
 }

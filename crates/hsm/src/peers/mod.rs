@@ -17,7 +17,7 @@ mod transport;
 mod versions;
 
 pub(crate) use nobody::NoTransport;
-pub(crate) use server::{Answer, PeerServer, Responder};
+pub(crate) use server::{PeerServer, Responder, ResponseFuture};
 pub(crate) use tls::DeviceIdentity;
 pub(crate) use transport::PeerTransport;
-pub(crate) use versions::Versions;
+pub(crate) use versions::PeerVersions;

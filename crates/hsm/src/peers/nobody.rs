@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use strongroom_cluster::{Call, Peer, Transport, TransportError};
+use strongroom_cluster::{CallFuture, Peer, Transport, TransportError};
 use strongroom_vault::NodeId;
 use strongroom_wire::peer::PeerRequest;
 
@@ -10,7 +10,13 @@ use strongroom_wire::peer::PeerRequest;
 pub(crate) struct NoTransport;
 
 impl Transport for NoTransport {
-    fn call(&self, _to: NodeId, _peer: &Peer, _request: PeerRequest, _patience: Duration) -> Call {
+    fn call(
+        &self,
+        _to: NodeId,
+        _peer: &Peer,
+        _request: PeerRequest,
+        _patience: Duration,
+    ) -> CallFuture {
         Box::pin(async { Err(TransportError::Unreachable("a local HSM has no peers".to_owned())) })
     }
 }

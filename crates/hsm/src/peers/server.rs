@@ -30,7 +30,7 @@ use tokio_rustls::server::TlsStream;
 
 use super::frames::{FrameReader, send};
 use super::tls::device_key;
-use super::{DeviceIdentity, Versions};
+use super::{DeviceIdentity, PeerVersions};
 use crate::Error;
 
 /// Handshakes and greetings under way.
@@ -46,7 +46,7 @@ const WRITE_PATIENCE: Duration = Duration::from_secs(10);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The future of [`Responder::answer`].
-pub(crate) type Answer = Pin<Box<dyn Future<Output = PeerReply> + Send>>;
+pub(crate) type ResponseFuture = Pin<Box<dyn Future<Output = PeerReply> + Send>>;
 
 /// Admits callers and answers their requests.
 pub(crate) trait Responder: Send + Sync + 'static {
@@ -57,7 +57,7 @@ pub(crate) trait Responder: Send + Sync + 'static {
     fn admits(&self, from: &DeviceKeyHash) -> bool;
 
     /// Answers an admitted HSM.
-    fn answer(&self, from: DeviceKeyHash, request: PeerRequest) -> Answer;
+    fn answer(&self, from: DeviceKeyHash, request: PeerRequest) -> ResponseFuture;
 }
 
 /// Serves port 2225 until dropped.
@@ -72,7 +72,7 @@ impl PeerServer {
         runtime: &Handle,
         listener: TcpListener,
         identity: &DeviceIdentity,
-        versions: Arc<Versions>,
+        versions: Arc<PeerVersions>,
         responder: Arc<dyn Responder>,
     ) -> Result<Self, Error> {
         Self::start_with(runtime, listener, identity, versions, responder, IDLE)
@@ -83,16 +83,16 @@ impl PeerServer {
         runtime: &Handle,
         listener: TcpListener,
         identity: &DeviceIdentity,
-        versions: Arc<Versions>,
+        versions: Arc<PeerVersions>,
         responder: Arc<dyn Responder>,
         idle: Duration,
     ) -> Result<Self, Error> {
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(ServerState {
             acceptor: TlsAcceptor::from(identity.server()?),
             responder,
             versions,
             idle,
-            open: Mutex::new(Open::default()),
+            open: Mutex::new(ConnectionTasks::default()),
         });
         let _context = runtime.enter();
         let listener = tokio::net::TcpListener::from_std(listener)
@@ -108,22 +108,22 @@ impl Drop for PeerServer {
     }
 }
 
-struct Shared {
+struct ServerState {
     acceptor: TlsAcceptor,
     responder: Arc<dyn Responder>,
-    versions: Arc<Versions>,
+    versions: Arc<PeerVersions>,
     idle: Duration,
-    open: Mutex<Open>,
+    open: Mutex<ConnectionTasks>,
 }
 
 /// The connections' tasks, by the number of the connection.
 #[derive(Default)]
-struct Open {
+struct ConnectionTasks {
     strangers: VecDeque<(u64, AbortHandle)>,
     admitted: HashMap<(DeviceKeyHash, Lane), (u64, AbortHandle)>,
 }
 
-impl Open {
+impl ConnectionTasks {
     fn came(&mut self, number: u64, task: AbortHandle) {
         if self.strangers.len() >= STRANGERS_MAX
             && let Some((_, oldest)) = self.strangers.pop_front()
@@ -134,8 +134,8 @@ impl Open {
     }
 }
 
-impl Shared {
-    fn open(&self) -> MutexGuard<'_, Open> {
+impl ServerState {
+    fn open(&self) -> MutexGuard<'_, ConnectionTasks> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -160,7 +160,7 @@ impl Shared {
     }
 }
 
-async fn accept(listener: tokio::net::TcpListener, shared: Arc<Shared>) {
+async fn accept(listener: tokio::net::TcpListener, shared: Arc<ServerState>) {
     let mut connections = JoinSet::new();
     let mut number = 0;
     loop {
@@ -193,7 +193,7 @@ async fn accept(listener: tokio::net::TcpListener, shared: Arc<Shared>) {
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
-enum Ending {
+enum CloseReason {
     #[error("{0}")]
     Frame(#[from] FrameError),
     #[error("no request, greeting or handshake in time")]
@@ -208,14 +208,14 @@ enum Ending {
     Bug,
 }
 
-impl From<std::io::Error> for Ending {
+impl From<std::io::Error> for CloseReason {
     fn from(error: std::io::Error) -> Self {
         Self::Frame(error.into())
     }
 }
 
 struct Connection {
-    shared: Arc<Shared>,
+    shared: Arc<ServerState>,
     number: u64,
 }
 
@@ -226,12 +226,12 @@ impl Drop for Connection {
 }
 
 impl Connection {
-    async fn run(self, stream: TcpStream) -> Result<(), Ending> {
+    async fn run(self, stream: TcpStream) -> Result<(), CloseReason> {
         stream.set_nodelay(true)?;
         let (mut reader, mut writer, device, lane) =
             timeout(HANDSHAKE_PATIENCE, self.greet(stream)).await??;
         if !self.shared.admit(self.number, device, lane) {
-            return Err(Ending::Dropped);
+            return Err(CloseReason::Dropped);
         }
         let (queue, queued) = mpsc::channel(lane.requests_max());
         let under_way = AtomicUsize::new(0);
@@ -241,21 +241,21 @@ impl Connection {
         }
     }
 
-    async fn greet(&self, stream: TcpStream) -> Result<Greeted, Ending> {
+    async fn greet(&self, stream: TcpStream) -> Result<AcceptedPeer, CloseReason> {
         let stream = self.shared.acceptor.accept(stream).await?;
         let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let device = certificates
             .first()
             .and_then(|certificate| device_key(certificate).ok())
             .filter(|device| self.shared.responder.admits(device))
-            .ok_or(Ending::NotAdmitted)?;
+            .ok_or(CloseReason::NotAdmitted)?;
         let (reader, mut writer) = tokio::io::split(stream);
         let mut reader = FrameReader::new(reader);
         let greeting = reader.next(PEER_SMALL_FRAME_BYTES_MAX, Greeting::parse).await?;
-        let lane = Lane::try_from(greeting.lane).map_err(|_| Ending::Version)?;
+        let lane = Lane::try_from(greeting.lane).map_err(|_| CloseReason::Version)?;
         let answer = Greeting::new(env!("CARGO_PKG_VERSION"), lane);
         send(&mut writer, &answer, PEER_SMALL_FRAME_BYTES_MAX).await?;
-        negotiate(greeting.api_level_min, greeting.api_level_max).ok_or(Ending::Version)?;
+        negotiate(greeting.api_level_min, greeting.api_level_max).ok_or(CloseReason::Version)?;
         self.shared.versions.note(device, greeting.version);
         Ok((reader, writer, device, lane))
     }
@@ -268,9 +268,9 @@ impl Connection {
         lane: Lane,
         queue: mpsc::Sender<JoinHandle<PeerReply>>,
         under_way: &AtomicUsize,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), CloseReason> {
         loop {
-            let Ok(place) = queue.reserve().await else { return Err(Ending::Bug) };
+            let Ok(place) = queue.reserve().await else { return Err(CloseReason::Bug) };
             let request = loop {
                 let next = reader.next(lane.frame_bytes_max(), PeerRequest::parse);
                 match timeout(self.shared.idle, next).await {
@@ -281,7 +281,7 @@ impl Connection {
                 }
             };
             if !self.shared.responder.admits(&device) {
-                return Err(Ending::NotAdmitted);
+                return Err(CloseReason::NotAdmitted);
             }
             under_way.fetch_add(1, Ordering::Relaxed);
             place.send(tokio::spawn(self.shared.responder.answer(device, request)));
@@ -290,7 +290,7 @@ impl Connection {
 }
 
 type Reader = tokio::io::ReadHalf<TlsStream<TcpStream>>;
-type Greeted =
+type AcceptedPeer =
     (FrameReader<Reader>, tokio::io::WriteHalf<TlsStream<TcpStream>>, DeviceKeyHash, Lane);
 
 /// Sends replies in the order of their requests.
@@ -299,9 +299,9 @@ async fn reply(
     lane: Lane,
     mut queued: mpsc::Receiver<JoinHandle<PeerReply>>,
     under_way: &AtomicUsize,
-) -> Result<(), Ending> {
+) -> Result<(), CloseReason> {
     while let Some(answer) = queued.recv().await {
-        let reply = answer.await.map_err(|_| Ending::Bug)?;
+        let reply = answer.await.map_err(|_| CloseReason::Bug)?;
         timeout(WRITE_PATIENCE, send(writer, &reply, lane.frame_bytes_max())).await??;
         under_way.fetch_sub(1, Ordering::Relaxed);
     }

@@ -9,15 +9,17 @@ use strongroom_cluster::{DeviceKeyHash, Peer, Transport, TransportError};
 use strongroom_vault::NodeId;
 use strongroom_wire::greeting::Lane;
 use strongroom_wire::peer::{
-    Append, LogEntry, PeerOperation, PeerReply, PeerRequest, PeerResult, PreVote, Received,
-    SnapshotEnd,
+    AppendEntries, LogEntry, PeerOperation, PeerReply, PeerRequest, PeerResult, PreVote,
+    SnapshotAck, SnapshotEnd,
 };
 use tokio::io::AsyncReadExt;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 use super::*;
-use crate::certificates::{P256Key, Which, certified, device_certificate, pem_certificate};
+use crate::certificates::{
+    CertificateRole, P256Key, certified, device_certificate, pem_certificate,
+};
 
 /// Long enough for a busy machine; no test waits for it unless it fails.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -28,7 +30,7 @@ fn identity() -> DeviceIdentity {
     let pkcs8 = pair.to_pkcs8v1().unwrap();
     let key = P256Key::from_pkcs8("test", pkcs8.as_ref()).unwrap();
     let pem = device_certificate(&key, "hsm-abcdefghijk").unwrap();
-    let certificate = pem_certificate(Which::Device, &pem).unwrap();
+    let certificate = pem_certificate(CertificateRole::Device, &pem).unwrap();
     let certified = certified(vec![certificate.into()], pkcs8.as_ref()).unwrap();
     DeviceIdentity::new(certified).unwrap()
 }
@@ -56,7 +58,7 @@ impl Responder for Echo {
         *from == self.member && self.is_member.load(Ordering::Relaxed)
     }
 
-    fn answer(&self, _from: DeviceKeyHash, request: PeerRequest) -> Answer {
+    fn answer(&self, _from: DeviceKeyHash, request: PeerRequest) -> ResponseFuture {
         let gate = Arc::clone(&self.gate);
         Box::pin(async move {
             if let Some(PeerOperation::SnapshotEnd(_)) = request.operation {
@@ -65,7 +67,7 @@ impl Responder for Echo {
             assert_ne!(request.from, 13, "as a bug would");
             PeerReply {
                 clock_ms: request.from,
-                result: Some(PeerResult::Received(Received {})),
+                result: Some(PeerResult::Received(SnapshotAck {})),
                 ..PeerReply::default()
             }
         })
@@ -102,7 +104,7 @@ fn asks(from: u64, operation: PeerOperation) -> PeerRequest {
 }
 
 fn heartbeat(from: u64) -> PeerRequest {
-    asks(from, PeerOperation::Append(Append::default()))
+    asks(from, PeerOperation::Append(AppendEntries::default()))
 }
 
 async fn ask(
@@ -149,7 +151,7 @@ async fn a_connection_lasts_while_a_request_is_under_way() {
 async fn a_member_is_answered_and_each_side_knows_the_others_version() {
     let (a, b) = (identity(), identity());
     let (_server, at) = serve(&b, Echo::for_member(&a));
-    let versions = Arc::new(Versions::default());
+    let versions = Arc::new(PeerVersions::default());
     let transport =
         PeerTransport::new(Handle::current(), a.clone(), Arc::clone(&versions), LOOPBACK);
     assert_eq!(ask(&transport, &at, heartbeat(7)).await, Ok(7));
@@ -212,7 +214,7 @@ async fn a_snapshot_under_way_delays_neither_a_heartbeat_nor_entries() {
         let (transport, at) = (Arc::clone(&transport), at.clone());
         async move { ask(&transport, &at, end).await }
     });
-    let entries = Append { entries: vec![LogEntry::default()], ..Append::default() };
+    let entries = AppendEntries { entries: vec![LogEntry::default()], ..AppendEntries::default() };
     assert_eq!(ask(&transport, &at, asks(4, PeerOperation::Append(entries))).await, Ok(4));
     assert_eq!(ask(&transport, &at, heartbeat(5)).await, Ok(5));
     assert!(!snapshot.is_finished());
@@ -300,7 +302,10 @@ async fn a_request_over_the_lanes_limit_is_not_sent() {
     let (a, b) = (identity(), identity());
     let (_server, at) = serve(&b, Echo::for_member(&a));
     let payload = vec![0; Lane::Append.frame_bytes_max()];
-    let entries = Append { entries: vec![LogEntry { place: None, payload }], ..Append::default() };
+    let entries = AppendEntries {
+        entries: vec![LogEntry { place: None, payload }],
+        ..AppendEntries::default()
+    };
     let refused = ask(&transport(&a), &at, asks(1, PeerOperation::Append(entries))).await;
     assert!(matches!(refused, Err(TransportError::Broken(_))), "{refused:?}");
 }

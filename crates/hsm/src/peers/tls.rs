@@ -10,7 +10,7 @@ use rustls::client::Resumption;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, ServerConfig, SignatureScheme};
 use strongroom_cluster::DeviceKeyHash;
-use strongroom_pki::{Certificate, tls::Verifier};
+use strongroom_pki::{Certificate, tls::TlsVerifier};
 
 use crate::{Error, tls};
 
@@ -76,6 +76,6 @@ impl DeviceIdentity {
 }
 
 /// Device keys are P-256, so no other scheme is offered.
-fn devices(accepts: impl Fn(&Certificate) -> bool + Send + Sync + 'static) -> Arc<Verifier> {
-    Arc::new(Verifier::accepting(accepts).offering(SignatureScheme::ECDSA_NISTP256_SHA256))
+fn devices(accepts: impl Fn(&Certificate) -> bool + Send + Sync + 'static) -> Arc<TlsVerifier> {
+    Arc::new(TlsVerifier::accepting(accepts).offering(SignatureScheme::ECDSA_NISTP256_SHA256))
 }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use strongroom_cluster::{Call, DeviceKeyHash, Peer, Transport, TransportError};
+use strongroom_cluster::{CallFuture, DeviceKeyHash, Peer, Transport, TransportError};
 use strongroom_vault::NodeId;
 use strongroom_wire::frame;
 use strongroom_wire::greeting::Lane;
@@ -15,8 +15,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::lane::{Destination, Job, run};
-use super::{DeviceIdentity, Versions};
+use super::lane::{Destination, PeerCall, run};
+use super::{DeviceIdentity, PeerVersions};
 
 /// The most requests that may wait on a lane. A caller reaches it only by ignoring its answers.
 const WAITING_MAX: usize = 256;
@@ -25,15 +25,15 @@ const WAITING_MAX: usize = 256;
 pub(crate) struct PeerTransport {
     runtime: Handle,
     identity: DeviceIdentity,
-    versions: Arc<Versions>,
+    versions: Arc<PeerVersions>,
     source: IpAddr,
-    lanes: Mutex<Lanes>,
+    lanes: Mutex<LaneTable>,
 }
 
 #[derive(Default)]
-struct Lanes {
+struct LaneTable {
     /// One task for each peer and lane. It holds a connection while in use.
-    tasks: HashMap<(DeviceKeyHash, Lane), (SocketAddr, mpsc::Sender<Job>)>,
+    tasks: HashMap<(DeviceKeyHash, Lane), (SocketAddr, mpsc::Sender<PeerCall>)>,
     /// The operator's address overrides: see [`PeerTransport::moved`].
     moved: HashMap<DeviceKeyHash, SocketAddr>,
 }
@@ -44,7 +44,7 @@ impl PeerTransport {
     pub(crate) fn new(
         runtime: Handle,
         identity: DeviceIdentity,
-        versions: Arc<Versions>,
+        versions: Arc<PeerVersions>,
         source: IpAddr,
     ) -> Arc<Self> {
         Arc::new(Self { runtime, identity, versions, source, lanes: Mutex::default() })
@@ -63,12 +63,12 @@ impl PeerTransport {
         self.lanes().moved.get(device).copied()
     }
 
-    fn lanes(&self) -> MutexGuard<'_, Lanes> {
+    fn lanes(&self) -> MutexGuard<'_, LaneTable> {
         self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The queue for requests to a peer.
-    fn lane(&self, peer: &Peer, lane: Lane) -> Result<mpsc::Sender<Job>, TransportError> {
+    fn lane(&self, peer: &Peer, lane: Lane) -> Result<mpsc::Sender<PeerCall>, TransportError> {
         let mut lanes = self.lanes();
         let listed: SocketAddr = peer.address.parse().map_err(|_| {
             TransportError::Unreachable(format!("{} is not an address", peer.address))
@@ -110,13 +110,13 @@ impl PeerTransport {
         peer: &Peer,
         request: &PeerRequest,
         patience: Duration,
-    ) -> Result<oneshot::Receiver<super::lane::Outcome>, TransportError> {
+    ) -> Result<oneshot::Receiver<super::lane::PeerCallResult>, TransportError> {
         let lane = Lane::of(request);
         let mut bytes = Vec::new();
         frame::encode(request, &mut bytes, lane.frame_bytes_max())
             .map_err(|e| TransportError::Broken(e.to_string()))?;
         let (answer, answered) = oneshot::channel();
-        let job = Job { frame: bytes, deadline: Instant::now() + patience, answer };
+        let job = PeerCall { frame: bytes, deadline: Instant::now() + patience, answer };
         self.lane(peer, lane)?
             .try_send(job)
             .map_err(|_| TransportError::Broken("too many requests wait".to_owned()))?;
@@ -125,7 +125,13 @@ impl PeerTransport {
 }
 
 impl Transport for PeerTransport {
-    fn call(&self, _to: NodeId, peer: &Peer, request: PeerRequest, patience: Duration) -> Call {
+    fn call(
+        &self,
+        _to: NodeId,
+        peer: &Peer,
+        request: PeerRequest,
+        patience: Duration,
+    ) -> CallFuture {
         let sent = self.send(peer, &request, patience);
         Box::pin(async move {
             match tokio::time::timeout(patience, sent?).await {

@@ -8,9 +8,9 @@ use strongroom_wire::limits::MEMBERS_MAX;
 
 /// The newest greeting's version of each HSM.
 #[derive(Default)]
-pub(crate) struct Versions(Mutex<HashMap<DeviceKeyHash, String>>);
+pub(crate) struct PeerVersions(Mutex<HashMap<DeviceKeyHash, String>>);
 
-impl Versions {
+impl PeerVersions {
     /// Records an admitted HSM's version. Those that left are forgotten when there are too many.
     pub(super) fn note(&self, device: DeviceKeyHash, version: String) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);

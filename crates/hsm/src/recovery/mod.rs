@@ -17,13 +17,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use strongroom_cluster::{MemberRole, NodeStatus, Transport as _};
-use strongroom_vault::{Command, Contact, Member as MemberRecord, NodeId, Replicator as _};
+use strongroom_vault::{Command, MajorityContact, Member as MemberRecord, NodeId, Replicator as _};
 use strongroom_wire::admin::{Recover, RecoveryStatement, RecoveryStatementReply};
 use strongroom_wire::limits::RECOVERY_STATEMENT_BYTES_MAX;
-use strongroom_wire::peer::{PeerOperation, PeerRequest, PeerResult, Place, Survey, SurveyReply};
+use strongroom_wire::peer::{
+    LogId, LogPositionReply, LogPositionRequest, PeerOperation, PeerRequest, PeerResult,
+};
 
 pub(crate) use self::statement::RecoveryError;
-use self::statement::{Authority, Statement, Survivor};
+use self::statement::{RecoveryAuthority, Statement, SurvivorReport};
 use crate::administration::propose;
 use crate::device::peer_of;
 use crate::hsm::{Hsm, Member};
@@ -38,13 +40,13 @@ const LEAD_PATIENCE: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(50);
 
 /// How far this HSM has come.
-pub(crate) fn survey(member: &Member) -> SurveyReply {
+pub(crate) fn survey(member: &Member) -> LogPositionReply {
     let status = member.node.status();
     let state = member.node.state().read();
     let seen =
         member.service.as_ref().map_or(0, |service| service.engine.newest_seen_by_clients().0);
-    SurveyReply {
-        last: Some(Place { term: status.last_term, leader: 0, index: status.last_log }),
+    LogPositionReply {
+        last: Some(LogId { term: status.last_term, leader: 0, index: status.last_log }),
         applied: state.applied().0,
         applied_ms: state.time_ms(),
         seen,
@@ -54,8 +56,10 @@ pub(crate) fn survey(member: &Member) -> SurveyReply {
 
 fn cut_off_ms(status: &NodeStatus) -> u64 {
     match status.contact {
-        Contact::Connected => 0,
-        Contact::CutOff { for_ } => u64::try_from(for_.as_millis()).unwrap_or(u64::MAX).max(1),
+        MajorityContact::Connected => 0,
+        MajorityContact::CutOff { for_ } => {
+            u64::try_from(for_.as_millis()).unwrap_or(u64::MAX).max(1)
+        }
     }
 }
 
@@ -71,7 +75,7 @@ pub(crate) fn prepare(
     let status = member.node.status();
     let (members, cluster_id, fence, authority) = {
         let state = member.node.state().read();
-        let authority = Authority::of(&state).map_err(|e| e.to_string())?;
+        let authority = RecoveryAuthority::of(&state).map_err(|e| e.to_string())?;
         let members: Vec<MemberRecord> = state.members().cloned().collect();
         (members, state.cluster_id().to_owned(), state.fence(), authority)
     };
@@ -92,7 +96,7 @@ pub(crate) fn prepare(
         if reply.cut_off_ms == 0 {
             return Err(format!("{} has a majority: there is nothing to recover", survivor.hsm_id));
         }
-        Ok(Survivor {
+        Ok(SurvivorReport {
             node: survivor.node.0,
             hsm_id: survivor.hsm_id.clone(),
             device_key: survivor.fingerprint().to_vec(),
@@ -123,14 +127,14 @@ pub(crate) fn prepare(
     })
 }
 
-fn ask(hsm: &Hsm, member: &Member, survivor: &MemberRecord) -> Result<SurveyReply, String> {
+fn ask(hsm: &Hsm, member: &Member, survivor: &MemberRecord) -> Result<LogPositionReply, String> {
     let transport = hsm.transport.as_ref().ok_or("a local HSM has no peers")?;
     let peer = peer_of(survivor).ok_or("its address is invalid")?;
     let request = PeerRequest {
         fence: member.node.status().fence,
         from: member.membership.node().0,
         to: survivor.node.0,
-        operation: Some(PeerOperation::Survey(Survey {})),
+        operation: Some(PeerOperation::Survey(LogPositionRequest {})),
     };
     let call = transport.call(survivor.node, &peer, request, SURVEY_PATIENCE);
     match hsm.runtime.block_on(call).map_err(|e| e.to_string())?.result {
@@ -142,7 +146,7 @@ fn ask(hsm: &Hsm, member: &Member, survivor: &MemberRecord) -> Result<SurveyRepl
 
 /// Checks that the survivors have no majority.
 fn check_majority_lost(status: &NodeStatus, survivors: &[NodeId]) -> Result<(), RecoveryError> {
-    if status.contact == Contact::Connected {
+    if status.contact == MajorityContact::Connected {
         let words = "this HSM has a majority: there is nothing to recover";
         return Err(RecoveryError::NotNow(words.to_owned()));
     }
@@ -187,7 +191,7 @@ pub(crate) fn recover(hsm: &Arc<Hsm>, member: Arc<Member>, asked: &Recover) -> R
     let statement = Statement::parse(&asked.statement).map_err(|e| e.to_string())?;
     {
         let state = member.node.state().read();
-        let check = statement.check_state(&state).and_then(|()| Authority::of(&state));
+        let check = statement.check_state(&state).and_then(|()| RecoveryAuthority::of(&state));
         let authority = check.map_err(|e| e.to_string())?;
         authority.check(&asked.statement, &asked.signatures).map_err(|e| e.to_string())?;
     }

@@ -14,7 +14,7 @@ use strongroom_wire::limits::{
     MEMBERS_MAX, RECOVERY_SIGNATURE_BYTES_MAX, RECOVERY_SIGNATURES_MAX,
     RECOVERY_STATEMENT_BYTES_MAX,
 };
-use strongroom_wire::peer::Place;
+use strongroom_wire::peer::LogId;
 
 /// A statement's prefix, so that a signature over it is of no use elsewhere.
 const CONTEXT: &[u8] = b"strongroom recovery 1\0";
@@ -38,7 +38,7 @@ pub(crate) enum RecoveryError {
 
 /// A survivor's own report.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Survivor {
+pub(crate) struct SurvivorReport {
     /// Raft's number.
     #[prost(uint64, tag = "1")]
     pub(crate) node: u64,
@@ -50,7 +50,7 @@ pub(crate) struct Survivor {
     pub(crate) device_key: Vec<u8>,
     /// Its last Raft entry.
     #[prost(message, optional, tag = "4")]
-    pub(crate) last: Option<Place>,
+    pub(crate) last: Option<LogId>,
     /// The last of the vault's entries that it has applied.
     #[prost(uint64, tag = "5")]
     pub(crate) applied: u64,
@@ -76,7 +76,7 @@ pub(crate) struct Statement {
     pub(crate) fence: u64,
     /// The remaining members. The first is the most advanced: it restarts the cluster, and the others follow.
     #[prost(message, repeated, tag = "3")]
-    pub(crate) survivors: Vec<Survivor>,
+    pub(crate) survivors: Vec<SurvivorReport>,
     /// `hsm-…` of those that are given up.
     #[prost(string, repeated, tag = "4")]
     pub(crate) given_up: Vec<String>,
@@ -100,7 +100,7 @@ impl Statement {
             .ok_or(RecoveryError::NoStatement)?;
         let statement = Self::decode(encoded).map_err(|_| RecoveryError::NoStatement)?;
         let survivors = &statement.survivors;
-        let complete = |survivor: &Survivor| survivor.device_key.len() == 32;
+        let complete = |survivor: &SurvivorReport| survivor.device_key.len() == 32;
         let within = (1..=MEMBERS_MAX).contains(&survivors.len())
             && statement.given_up.len() <= MEMBERS_MAX
             && survivors.iter().all(complete);
@@ -193,14 +193,14 @@ impl Statement {
 
 /// The keys that may approve a recovery.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Authority {
+pub(crate) struct RecoveryAuthority {
     /// SubjectPublicKeyInfo, DER.
     keys: Vec<Vec<u8>>,
     /// How many of them must sign.
     pub(crate) threshold: u32,
 }
 
-impl Authority {
+impl RecoveryAuthority {
     /// The recovery keys that admins have set, else customerCA.
     ///
     /// # Errors
@@ -290,15 +290,15 @@ mod tests {
         state
     }
 
-    fn survivor(number: u8, term: u64, index: u64) -> Survivor {
-        Survivor {
+    fn survivor(number: u8, term: u64, index: u64) -> SurvivorReport {
+        SurvivorReport {
             node: number.into(),
             hsm_id: format!("hsm-{number}"),
             device_key: member(number).fingerprint().to_vec(),
-            last: Some(Place { term, leader: 1, index }),
+            last: Some(LogId { term, leader: 1, index }),
             applied: index / 2,
             cut_off_ms: 5_000,
-            ..Survivor::default()
+            ..SurvivorReport::default()
         }
     }
 
@@ -376,7 +376,7 @@ mod tests {
     #[test]
     fn without_recovery_keys_only_customer_ca_decides() {
         let mut state = cluster();
-        assert_eq!(Authority::of(&state), Err(RecoveryError::NoAuthority));
+        assert_eq!(RecoveryAuthority::of(&state), Err(RecoveryError::NoAuthority));
         let owner = own_owner(&key(), CLUSTER).unwrap();
         let anchor = Certificate::from_der(&owner.trust_anchor).unwrap();
         apply(
@@ -386,15 +386,17 @@ mod tests {
                 trust_anchor: owner.trust_anchor,
             },
         );
-        let authority = Authority { keys: vec![anchor.public_key], threshold: 1 };
-        assert_eq!(Authority::of(&state), Ok(authority));
+        let authority = RecoveryAuthority { keys: vec![anchor.public_key], threshold: 1 };
+        assert_eq!(RecoveryAuthority::of(&state), Ok(authority));
     }
 
     #[test]
     fn it_takes_as_many_different_recovery_keys_as_the_admins_have_said() {
         let (keys, stranger) = ([key(), key(), key()], key());
-        let authority =
-            Authority { keys: keys.iter().map(P256Key::public_key).collect(), threshold: 2 };
+        let authority = RecoveryAuthority {
+            keys: keys.iter().map(P256Key::public_key).collect(),
+            threshold: 2,
+        };
         let bytes = statement().to_bytes();
         let [one, two, _] = keys.each_ref().map(|key| sign(key, &bytes));
         let check = |signatures: &[RecoverySignature]| authority.check(&bytes, signatures);
@@ -408,6 +410,6 @@ mod tests {
         // Naming a key does not make it the signer.
         let renamed = RecoverySignature { key: two.key, ..one.clone() };
         assert_eq!(check(&[one, renamed]), short(1));
-        assert!(Authority { keys: Vec::new(), threshold: 0 }.check(&bytes, &[]).is_err());
+        assert!(RecoveryAuthority { keys: Vec::new(), threshold: 0 }.check(&bytes, &[]).is_err());
     }
 }

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use prost::Message as _;
 use strongroom_cluster::{MemberRole, Transport as _};
-use strongroom_vault::{Command, Contact, Member as MemberRecord, NodeId, Replicator as _};
+use strongroom_vault::{Command, MajorityContact, Member as MemberRecord, NodeId, Replicator as _};
 use strongroom_wire::admin::{RemovalReply, RemoveHsm};
 use strongroom_wire::leaving::{LeaveAnswer, LeaveMessage, ReceiptStatement};
 use strongroom_wire::peer::{Leave, PeerOperation, PeerRequest, PeerResult};
@@ -151,7 +151,7 @@ pub(crate) fn leave(
     if message.hsm_id != hsm.secrets.hsm_id || message.cluster_id != member.membership.cluster_id {
         return Err("another HSM is meant".to_owned());
     }
-    if member.node.contact() != Contact::Connected {
+    if member.node.contact() != MajorityContact::Connected {
         return Err(
             "it has no contact to the majority, so the cluster could not learn of it".into()
         );

@@ -5,14 +5,14 @@ use prost::Message as _;
 use rcgen::SigningKey as _;
 use strongroom_pki::verify_message;
 use strongroom_vault::Member;
-use strongroom_wire::leaving::{RECEIPT_CONTEXT, Receipt, ReceiptStatement};
+use strongroom_wire::leaving::{RECEIPT_CONTEXT, ReceiptStatement, ZeroisationReceipt};
 
 use crate::certificates::{CertificateError, P256Key};
 
 /// Why a receipt is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the receipt {0}")]
-pub(crate) struct NoReceipt(&'static str);
+pub(crate) struct ReceiptError(&'static str);
 
 /// Signs a receipt.
 ///
@@ -27,28 +27,29 @@ pub(crate) fn sign_receipt(
         what: "receipt of this HSM",
         problem: e.to_string(),
     })?;
-    Ok(Receipt { statement, signature }.encode_to_vec())
+    Ok(ZeroisationReceipt { statement, signature }.encode_to_vec())
 }
 
 /// Checks that a receipt is `member`'s, of this cluster.
 ///
 /// # Errors
-/// [`NoReceipt`].
+/// [`ReceiptError`].
 pub(crate) fn check_receipt(
     receipt: &[u8],
     member: &Member,
     cluster_id: &str,
-) -> Result<ReceiptStatement, NoReceipt> {
-    let receipt = Receipt::parse(receipt).map_err(|_| NoReceipt("does not decode"))?;
+) -> Result<ReceiptStatement, ReceiptError> {
+    let receipt =
+        ZeroisationReceipt::parse(receipt).map_err(|_| ReceiptError("does not decode"))?;
     verify_message(&member.device_key, &signed(&receipt.statement), &receipt.signature)
-        .map_err(|_| NoReceipt("is not signed by the device key of that HSM"))?;
+        .map_err(|_| ReceiptError("is not signed by the device key of that HSM"))?;
     let statement = ReceiptStatement::decode(receipt.statement.as_slice())
-        .map_err(|_| NoReceipt("does not decode"))?;
+        .map_err(|_| ReceiptError("does not decode"))?;
     if statement.hsm_id != member.hsm_id || statement.node != member.node.0 {
-        return Err(NoReceipt("is from another HSM, or from another of its memberships"));
+        return Err(ReceiptError("is from another HSM, or from another of its memberships"));
     }
     if statement.cluster_id != cluster_id {
-        return Err(NoReceipt("is of another cluster"));
+        return Err(ReceiptError("is of another cluster"));
     }
     Ok(statement)
 }

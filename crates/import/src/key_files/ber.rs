@@ -18,14 +18,14 @@ const DEPTH_MAX: usize = 24;
 pub(super) const DAMAGED: &str = "it is damaged or cut short: copy it again, as a binary file";
 
 #[derive(Clone, Copy)]
-pub(super) struct Element<'a> {
+pub(super) struct BerElement<'a> {
     pub(super) tag: u8,
     pub(super) content: &'a [u8],
     /// With tag and length.
     pub(super) encoded: &'a [u8],
 }
 
-impl<'a> Element<'a> {
+impl<'a> BerElement<'a> {
     /// The element at the start of `bytes`.
     pub(super) fn parse(bytes: &'a [u8]) -> Result<Self> {
         Ok(Self::decode(bytes).map_err(|_| DAMAGED)?)
@@ -88,15 +88,15 @@ mod tests {
 
     #[test]
     fn pieces_are_joined_and_endless_nesting_is_refused() {
-        let string = Element::parse(b"\x24\x80\x04\x02\0\0\x24\x80\x04\x01c\0\0\0\0").unwrap();
+        let string = BerElement::parse(b"\x24\x80\x04\x02\0\0\x24\x80\x04\x01c\0\0\0\0").unwrap();
         assert_eq!(*string.octets().unwrap(), b"\0\0c");
-        assert!(Element::parse(&[0x24, 0x80].repeat(100_000)).is_err());
+        assert!(BerElement::parse(&[0x24, 0x80].repeat(100_000)).is_err());
     }
 
     proptest! {
         #[test]
         fn no_length_makes_it_panic(bytes in prop::collection::vec(prop::sample::select(&[0, 1, 2, 4, 0x30, 0x80, 0x84, 0xff_u8][..]), 0..24)) {
-            let _ = Element::parse(&bytes).map(|element| (element.octets(), element.identifier(), element.number()));
+            let _ = BerElement::parse(&bytes).map(|element| (element.octets(), element.identifier(), element.number()));
         }
     }
 }

@@ -3,12 +3,12 @@
 use cryptoki_sys::*;
 use strongroom_crypto::Key;
 
-use super::ber::{DAMAGED, Element, INTEGER};
+use super::ber::{BerElement, DAMAGED, INTEGER};
 use crate::Result;
 use crate::object::Object;
 
 pub(crate) fn fill(object: &mut Object, der: &[u8]) -> Result<()> {
-    let der = Element::parse(der)?.encoded;
+    let der = BerElement::parse(der)?.encoded;
     let [serial, _, issuer, _, subject, _] = fields(der)?;
     object.set_number(CKA_CLASS, CKO_CERTIFICATE);
     object.set_number(CKA_CERTIFICATE_TYPE, CKC_X_509);
@@ -36,8 +36,8 @@ pub(super) fn is_one(der: &[u8]) -> bool {
 }
 
 /// TBSCertificate from serialNumber to subjectPublicKeyInfo (RFC 5280, section 4.1).
-fn fields(der: &[u8]) -> Result<[Element<'_>; 6]> {
-    let fields = Element::parse(der)?.child(0)?.children()?;
+fn fields(der: &[u8]) -> Result<[BerElement<'_>; 6]> {
+    let fields = BerElement::parse(der)?.child(0)?.children()?;
     let serial = fields.iter().position(|field| field.tag == INTEGER).ok_or(DAMAGED)?;
     Ok(*fields[serial..].first_chunk().ok_or(DAMAGED)?)
 }

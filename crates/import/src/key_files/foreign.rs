@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use super::ber::{BIT_STRING, Element, SEQUENCE};
+use super::ber::{BIT_STRING, BerElement, SEQUENCE};
 use crate::has_extension;
 
 const ARCHIVE: &str = "it is an archive, which may hold keys: unpack it, and import its files";
@@ -108,7 +108,7 @@ pub(super) fn is_public_label(label: &str) -> bool {
 
 /// A public key, a request or a CRL.
 fn is_public_der(file: &[u8]) -> bool {
-    let fields = Element::parse(file).and_then(Element::children).unwrap_or_default();
+    let fields = BerElement::parse(file).and_then(BerElement::children).unwrap_or_default();
     let tags: Vec<u8> = fields.iter().map(|field| field.tag).collect();
     matches!(tags[..], [SEQUENCE, BIT_STRING] | [SEQUENCE, SEQUENCE, BIT_STRING])
 }

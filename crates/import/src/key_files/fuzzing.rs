@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
-use super::ber::Element;
-use super::{Options, Reader, foreign};
+use super::ber::BerElement;
+use super::{KeyFileReader, Options, foreign};
 use crate::Passwords;
 
 /// Reads an element and all below it in every way. Returns whether it is BER.
 #[must_use]
 pub fn ber(bytes: &[u8]) -> bool {
-    let Ok(root) = Element::parse(bytes) else { return false };
+    let Ok(root) = BerElement::parse(bytes) else { return false };
     let mut left = vec![root];
     while let Some(element) = left.pop() {
         let _ = (element.identifier(), element.number(), element.octets());
@@ -23,7 +23,7 @@ pub fn ber(bytes: &[u8]) -> bool {
 pub fn key_file(file: &[u8], passwords: &mut Passwords) -> bool {
     let (options, path) =
         (Options { label: None, id: None, extractable: false }, Path::new("file"));
-    let Ok(mut reader) = Reader::new(&options, passwords) else { return false };
+    let Ok(mut reader) = KeyFileReader::new(&options, passwords) else { return false };
     let _ = (reader.content(path, file), foreign::suspicion(path, file));
     reader.inventory.objects.iter().any(|object| object.refusal.is_none())
 }

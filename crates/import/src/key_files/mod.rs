@@ -17,7 +17,7 @@ use cryptoki_sys::*;
 use strongroom_crypto::{Hash, Key, SecretBytes};
 use strongroom_files::pem;
 
-use self::ber::{BIT_STRING, Element, INTEGER, OCTET_STRING, SEQUENCE};
+use self::ber::{BIT_STRING, BerElement, INTEGER, OCTET_STRING, SEQUENCE};
 use crate::object::Object;
 use crate::{
     Error, Inventory, Passwords, Result, all_entries, has_extension, is_hidden, read_file,
@@ -43,7 +43,7 @@ pub struct Options {
 /// # Errors
 /// A path does not exist, or the options name one key and the files have another number.
 pub fn read(paths: &[PathBuf], options: &Options, passwords: &mut Passwords) -> Result<Inventory> {
-    let mut reader = Reader::new(options, passwords)?;
+    let mut reader = KeyFileReader::new(options, passwords)?;
     for path in paths {
         if path.metadata().map_err(Error::at(path))?.is_dir() {
             reader.folder(path, path, false)?;
@@ -73,7 +73,7 @@ fn is_bookkeeping(path: &Path) -> bool {
         || name.starts_with("..")
 }
 
-struct Reader<'a> {
+struct KeyFileReader<'a> {
     inventory: Inventory,
     options: &'a Options,
     passwords: &'a mut Passwords,
@@ -86,7 +86,7 @@ struct Reader<'a> {
     folders: BTreeSet<PathBuf>,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> KeyFileReader<'a> {
     fn new(options: &'a Options, passwords: &'a mut Passwords) -> Result<Self> {
         Ok(Self {
             inventory: Inventory::new()?,
@@ -170,14 +170,14 @@ impl<'a> Reader<'a> {
                 "it is a PKCS#7 bundle: convert it with `openssl pkcs7 -print_certs`".into()
             );
         }
-        let fields = Element::parse(der).and_then(Element::children).unwrap_or_default();
+        let fields = BerElement::parse(der).and_then(BerElement::children).unwrap_or_default();
         match fields.iter().map(|field| field.tag).collect::<Vec<_>>()[..] {
             _ if pkcs12::is_one(der) => self.pkcs12(der)?,
             [SEQUENCE, SEQUENCE, BIT_STRING] if certificate::is_one(der) => {
                 self.certificate(der, None)?
             }
             [SEQUENCE, OCTET_STRING] => {
-                let key = self.decrypt_key(Element::parse(der)?)?;
+                let key = self.decrypt_key(BerElement::parse(der)?)?;
                 self.private_key(key.as_bytes(), None)?;
             }
             // Every form of a private key begins with a short version number, and parameters mostly do not.
@@ -200,7 +200,7 @@ impl<'a> Reader<'a> {
         Ok(true)
     }
 
-    fn decrypt_key(&mut self, info: Element<'_>) -> Result<SecretBytes> {
+    fn decrypt_key(&mut self, info: BerElement<'_>) -> Result<SecretBytes> {
         self.passwords.unlock(&self.source, |password| pbe::decrypt_key(info, password))
     }
 

@@ -15,7 +15,7 @@ use sha2::{Sha256, Sha384, Sha512};
 use strongroom_crypto::SecretBytes;
 use zeroize::Zeroizing;
 
-use super::ber::{DAMAGED, Element, SEQUENCE};
+use super::ber::{BerElement, DAMAGED, SEQUENCE};
 use crate::{Error, Result, decrypt_cbc};
 
 const PBES2: &str = "1.2.840.113549.1.5.13";
@@ -30,13 +30,13 @@ const ITERATIONS_MAX: u32 = 10_000_000;
 type Kdf = fn(&[u8], &[u8], Purpose, i32, usize) -> der::Result<Vec<u8>>;
 
 /// Opens an EncryptedPrivateKeyInfo (RFC 5208). A wrong password gives `None`.
-pub(super) fn decrypt_key(info: Element<'_>, password: &[u8]) -> Result<Option<SecretBytes>> {
+pub(super) fn decrypt_key(info: BerElement<'_>, password: &[u8]) -> Result<Option<SecretBytes>> {
     decrypt(info.child(0)?, &info.child(1)?.octets()?, password)
 }
 
 /// Decrypts an ASN.1 sequence. A wrong password gives `None`.
 pub(super) fn decrypt(
-    algorithm: Element<'_>,
+    algorithm: BerElement<'_>,
     data: &[u8],
     password: &[u8],
 ) -> Result<Option<SecretBytes>> {
@@ -59,13 +59,13 @@ pub(super) fn decrypt(
     };
     // One wrong password in 256 gives a valid padding.
     Ok(plain.filter(|plain| {
-        Element::parse(plain.as_bytes())
+        BerElement::parse(plain.as_bytes())
             .is_ok_and(|whole| whole.tag == SEQUENCE && whole.encoded.len() == plain.len())
     }))
 }
 
 /// Checks PKCS#12's MacData.
-pub(super) fn mac_matches(mac: Element<'_>, data: &[u8], password: &[u8]) -> Result<bool> {
+pub(super) fn mac_matches(mac: BerElement<'_>, data: &[u8], password: &[u8]) -> Result<bool> {
     let (digest_info, salt) = (mac.child(0)?, mac.child(1)?.content);
     let (algorithm, kdf): (_, Kdf) = match digest_info.child(0)?.identifier()?.as_str() {
         "1.3.14.3.2.26" => (hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, derive_key::<Sha1>),
@@ -85,8 +85,8 @@ pub(super) fn mac_matches(mac: Element<'_>, data: &[u8], password: &[u8]) -> Res
 }
 
 fn pbes2(
-    kdf: Element<'_>,
-    cipher: Element<'_>,
+    kdf: BerElement<'_>,
+    cipher: BerElement<'_>,
     data: &[u8],
     password: &[u8],
 ) -> Result<Option<SecretBytes>> {
@@ -95,7 +95,7 @@ fn pbes2(
         other => return Err(unsupported(other)),
     };
     let prf = parameters.children()?.into_iter().find(|field| field.tag == SEQUENCE);
-    let prf = match prf.map(Element::identifier).transpose()?.as_deref() {
+    let prf = match prf.map(BerElement::identifier).transpose()?.as_deref() {
         None | Some("1.2.840.113549.2.7") => pbkdf2::PBKDF2_HMAC_SHA1,
         Some("1.2.840.113549.2.9") => pbkdf2::PBKDF2_HMAC_SHA256,
         Some("1.2.840.113549.2.10") => pbkdf2::PBKDF2_HMAC_SHA384,
@@ -143,7 +143,7 @@ fn derive(
     Ok(kdf(&utf16, salt, purpose, count.get().cast_signed(), length).map_err(|_| DAMAGED)?.into())
 }
 
-fn iterations(count: Element<'_>) -> Result<NonZeroU32> {
+fn iterations(count: BerElement<'_>) -> Result<NonZeroU32> {
     let count = NonZeroU32::new(count.number()?).filter(|count| count.get() <= ITERATIONS_MAX);
     Ok(count.ok_or("its iteration count is not between 1 and 10,000,000: export it again")?)
 }

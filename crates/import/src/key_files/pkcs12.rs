@@ -3,8 +3,8 @@
 use cryptoki_sys::*;
 use strongroom_crypto::{Key, SecretBytes};
 
-use super::ber::{DAMAGED, Element};
-use super::{Reader, pbe};
+use super::ber::{BerElement, DAMAGED};
+use super::{KeyFileReader, pbe};
 use crate::Result;
 use crate::object::UNSUPPORTED;
 
@@ -23,18 +23,18 @@ pub(super) fn is_one(file: &[u8]) -> bool {
         .is_some_and(|content| content.starts_with(&[2, 1, 3, 0x30]))
 }
 
-impl Reader<'_> {
+impl KeyFileReader<'_> {
     pub(super) fn pkcs12(&mut self, file: &[u8]) -> Result<()> {
-        let pfx = Element::parse(file)?;
+        let pfx = BerElement::parse(file)?;
         let safes = pfx.child(1)?.child(1)?.octets()?;
         if let Ok(mac) = pfx.child(2) {
             self.passwords.unlock(&self.source, |password| {
                 Ok(pbe::mac_matches(mac, &safes, password)?.then_some(()))
             })?;
         }
-        for safe in Element::parse(&safes)?.children()? {
+        for safe in BerElement::parse(&safes)?.children()? {
             let bags = self.open_safe(safe)?;
-            for bag in Element::parse(bags.as_bytes())?.children()? {
+            for bag in BerElement::parse(bags.as_bytes())?.children()? {
                 let name = friendly_name(bag);
                 if let Err(error) = self.bag(bag, name.as_deref()) {
                     self.inventory.add(self.object(name.as_deref()), |_, _| Err(error));
@@ -44,7 +44,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn open_safe(&mut self, safe: Element<'_>) -> Result<SecretBytes> {
+    fn open_safe(&mut self, safe: BerElement<'_>) -> Result<SecretBytes> {
         let content = safe.child(1)?.child(0)?;
         match safe.identifier()?.as_str() {
             DATA => Ok(SecretBytes::copied(&content.octets()?)),
@@ -58,7 +58,7 @@ impl Reader<'_> {
         }
     }
 
-    fn bag(&mut self, bag: Element<'_>, name: Option<&str>) -> Result<()> {
+    fn bag(&mut self, bag: BerElement<'_>, name: Option<&str>) -> Result<()> {
         let value = bag.child(1)?.child(0)?;
         match bag.identifier()?.as_str() {
             KEY_BAG => self.private_key(value.encoded, name),
@@ -76,8 +76,8 @@ impl Reader<'_> {
 
     /// Java stores a secret key in the form of an encrypted private key.
     fn java_secret_key(&mut self, encrypted: &[u8], name: Option<&str>) -> Result<()> {
-        let plain = self.decrypt_key(Element::parse(encrypted)?)?;
-        let info = Element::parse(plain.as_bytes())?;
+        let plain = self.decrypt_key(BerElement::parse(encrypted)?)?;
+        let info = BerElement::parse(plain.as_bytes())?;
         let cipher = &[CKA_ENCRYPT, CKA_DECRYPT];
         let (key_type, uses) = match info.child(1)?.identifier()?.as_str() {
             aes if aes.starts_with("2.16.840.1.101.3.4.1") => (CKK_AES, cipher),
@@ -93,12 +93,12 @@ impl Reader<'_> {
     }
 }
 
-fn friendly_name(bag: Element<'_>) -> Option<String> {
-    let attributes = bag.child(2).and_then(Element::children).ok()?;
+fn friendly_name(bag: BerElement<'_>) -> Option<String> {
+    let attributes = bag.child(2).and_then(BerElement::children).ok()?;
     let name = attributes
         .iter()
         .find(|attribute| attribute.identifier().is_ok_and(|kind| kind == FRIENDLY_NAME))?;
-    let utf16 = name.child(1).and_then(Element::octets).ok()?;
+    let utf16 = name.child(1).and_then(BerElement::octets).ok()?;
     let units: Vec<u16> = utf16.as_chunks().0.iter().copied().map(u16::from_be_bytes).collect();
     Some(String::from_utf16_lossy(&units).trim_end_matches('\0').to_owned())
         .filter(|name| !name.is_empty())

@@ -11,9 +11,9 @@ use std::time::SystemTime;
 use cryptoki_sys::*;
 use strongroom_crypto::memory::LockedBytes;
 use strongroom_crypto::{Curve, Hash, Hasher, Key, RsaImport, Scheme, SecretBytes};
-use strongroom_vault::attributes::table::Sort;
+use strongroom_vault::attributes::table::ObjectKind;
 
-use self::object_file::Record;
+use self::object_file::AttributeRecord;
 use crate::key_files::certificate;
 use crate::object::{Object, UNSUPPORTED};
 use crate::{Error, Inventory, Passwords, Result, decrypt_cbc, entries, has_extension, read_file};
@@ -156,14 +156,14 @@ fn object_files(folder: &Path) -> Result<Vec<(PathBuf, Option<SystemTime>)>> {
         .collect())
 }
 
-fn records(path: &Path) -> Result<Vec<Record>> {
+fn records(path: &Path) -> Result<Vec<AttributeRecord>> {
     Ok(object_file::parse(read_file(path)?.as_bytes()).ok_or(DAMAGED)?)
 }
 
 fn open_object(path: &Path, source: &str, master_key: &LockedBytes) -> Result<Object> {
     let records = records(path)?;
     let mut object = Object::new(source);
-    for Record { attribute, .. } in &records {
+    for AttributeRecord { attribute, .. } in &records {
         object.set(attribute.kind, attribute.value.as_slice());
     }
     // A file that is cut between two records still parses. Records rise by type, so a late one must be there.
@@ -176,7 +176,7 @@ fn open_object(path: &Path, source: &str, master_key: &LockedBytes) -> Result<Ob
     }
     if object.flag(CKA_PRIVATE) {
         // SoftHSM2 leaves empty values and dates in the clear. They are shorter than an IV.
-        for Record { attribute, .. } in
+        for AttributeRecord { attribute, .. } in
             records.iter().filter(|record| record.is_bytes && record.attribute.value.len() > 16)
         {
             object.set(
@@ -223,8 +223,8 @@ fn complete(inventory: &Inventory, object: &mut Object) -> Result<()> {
 
 fn secret_key(object: &Object) -> Result<Key> {
     let key_type = object.number(CKA_KEY_TYPE).ok_or(DAMAGED)?;
-    let stored_type = match Sort::of(CKO_SECRET_KEY, Some(key_type)).ok_or(UNSUPPORTED)? {
-        Sort::Generic => CKK_GENERIC_SECRET,
+    let stored_type = match ObjectKind::of(CKO_SECRET_KEY, Some(key_type)).ok_or(UNSUPPORTED)? {
+        ObjectKind::Generic => CKK_GENERIC_SECRET,
         _ => key_type,
     };
     Ok(Key::from_secret(stored_type, object.bytes(CKA_VALUE).to_vec())?)

@@ -9,7 +9,7 @@ const BYTES: u64 = 3;
 const TEMPLATE: u64 = 4;
 const MECHANISMS: u64 = 5;
 
-pub(crate) struct Record {
+pub(crate) struct AttributeRecord {
     /// In the wire's form.
     pub(super) attribute: Attribute,
     /// In a private object, only byte strings are encrypted.
@@ -17,12 +17,12 @@ pub(crate) struct Record {
 }
 
 /// `None` if the file is damaged.
-pub(crate) fn parse(mut file: &[u8]) -> Option<Vec<Record>> {
+pub(crate) fn parse(mut file: &[u8]) -> Option<Vec<AttributeRecord>> {
     let _generation = number(&mut file)?;
     records(file, false)
 }
 
-fn records(mut input: &[u8], is_nested: bool) -> Option<Vec<Record>> {
+fn records(mut input: &[u8], is_nested: bool) -> Option<Vec<AttributeRecord>> {
     let mut found = Vec::new();
     let input = &mut input;
     while !input.is_empty() {
@@ -43,7 +43,7 @@ fn records(mut input: &[u8], is_nested: bool) -> Option<Vec<Record>> {
             }
             _ => return None,
         };
-        found.push(Record { attribute, is_bytes: form == BYTES });
+        found.push(AttributeRecord { attribute, is_bytes: form == BYTES });
     }
     Some(found)
 }

@@ -8,14 +8,14 @@ use strongroom_wire::message::{
 use strongroom_wire::vendor::CKA_STRONGROOM_OWNER;
 use strongroom_wire::wipe::Wiped;
 
-use super::{View, unexpected};
+use super::{Attempt, unexpected};
 use crate::error::{self, Result};
 
 /// A template, attribute by attribute.
 #[derive(Default)]
-pub(crate) struct Attributes(Vec<Attribute>);
+pub(crate) struct TemplateBuilder(Vec<Attribute>);
 
-impl Attributes {
+impl TemplateBuilder {
     /// A session key that allows `uses` and nothing else, and that never leaves the HSM.
     pub(crate) fn key(class: u64, key_type: u64, label: &str, uses: &[u64]) -> Self {
         let mut all = Self::default().number(CKA_CLASS, class).number(CKA_KEY_TYPE, key_type);
@@ -49,7 +49,7 @@ impl Attributes {
     }
 }
 
-/// The plaintext for [`View::salted_encrypt`].
+/// The plaintext for [`Attempt::salted_encrypt`].
 pub(crate) enum Plaintext<'a> {
     Given(&'a [u8]),
     /// This many bytes, made in the HSM.
@@ -63,7 +63,7 @@ pub(crate) fn held(number: u32, handle: u64) -> HeldKey {
     HeldKey { number, handle, ..HeldKey::default() }
 }
 
-impl View<'_> {
+impl Attempt<'_> {
     /// Runs an operation that makes session keys. Returns the key, and the public key if it is a pair.
     pub(crate) fn make(&self, operation: Operation) -> Result<(u64, Option<u64>)> {
         self.open_session();

@@ -1,6 +1,6 @@
 //! The way to the HSMs, and why a cache of records can't give a wrong answer.
 //!
-//! A request runs as a function of a [`View`], which notes the version of each record that it hands out. Every call to
+//! A request runs as a function of a [`Attempt`], which notes the version of each record that it hands out. Every call to
 //! an HSM names those versions, and the HSM refuses if one has changed. The function then runs again on fresh records.
 //! It also runs again if it ends on cached records that no HSM has confirmed, as a refusal does.
 
@@ -15,17 +15,17 @@ use std::time::Duration;
 
 use cryptoki_sys::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED};
 use strongroom_client::pin::{token_user, user_and_password};
-use strongroom_client::{Beside, Client};
+use strongroom_client::{CallOptions, Client};
 use strongroom_wire::message::{
     CloseSession, Operation, Outcome, Personality, RecordVersion, Role,
 };
 use strongroom_wire::vendor::CKR_STRONGROOM_RECORD_CHANGED;
 use zeroize::Zeroizing;
 
-use crate::error::{self, Code, Result, refuse};
-use cache::Cache;
-pub(crate) use keys::{Attributes, Plaintext, held};
-pub(crate) use records::{Listing, Record, Value};
+use crate::error::{self, ErrorCode, Result, refuse};
+use cache::RecordCache;
+pub(crate) use keys::{Plaintext, TemplateBuilder, held};
+pub(crate) use records::{Record, RecordFilter, RecordValue};
 
 const PROGRAM: &str = concat!("strongroom kms ", env!("CARGO_PKG_VERSION"));
 /// How often a request may lose against other writers.
@@ -40,7 +40,7 @@ pub(crate) struct Cluster {
     pin: Mutex<std::result::Result<Zeroizing<String>, u64>>,
     /// The log's level at the last read.
     level: AtomicU32,
-    cache: Cache,
+    cache: RecordCache,
     sessions: AtomicU64,
     /// How many attempts have session keys now.
     open_sessions: AtomicU64,
@@ -50,7 +50,7 @@ pub(crate) struct Cluster {
 
 /// Where a request's first attempt gets its records.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Source {
+pub(crate) enum RecordSource {
     /// From the cache if possible. For requests that end in the use of a key.
     Cached,
     /// From an HSM that has all that the cluster has committed.
@@ -73,7 +73,7 @@ impl Cluster {
             user: user.to_owned(),
             pin: Mutex::new(Ok(pin)),
             level: AtomicU32::new(0),
-            cache: Cache::default(),
+            cache: RecordCache::default(),
             sessions: AtomicU64::new(1),
             open_sessions: AtomicU64::new(0),
             used: AtomicBool::new(false),
@@ -83,12 +83,12 @@ impl Cluster {
     /// Runs `request` until its result rests on current records. A write must be its last call to an HSM.
     pub(crate) fn run<T>(
         &self,
-        mut source: Source,
-        mut request: impl FnMut(&View<'_>) -> Result<T>,
+        mut source: RecordSource,
+        mut request: impl FnMut(&Attempt<'_>) -> Result<T>,
     ) -> Result<T> {
         for attempt in 0..ATTEMPTS_MAX {
-            let standing = Cell::new(Standing::Final);
-            let view = View {
+            let standing = Cell::new(AttemptValidity::Final);
+            let view = Attempt {
                 cluster: self,
                 source,
                 read: RefCell::default(),
@@ -97,15 +97,15 @@ impl Cluster {
                 hsm_time_ms: Cell::new(0),
             };
             let result = request(&view);
-            if view.standing.get() == Standing::Final {
+            if view.standing.get() == AttemptValidity::Final {
                 return result;
             }
-            source = Source::Fresh;
+            source = RecordSource::Fresh;
             // Writers that meet again and again spread out.
             let [jitter] = crate::random()?;
             std::thread::sleep(Duration::from_micros(attempt * 8 * u64::from(jitter)));
         }
-        refuse(Code::Throttling, "Others keep changing this resource. Try again.")
+        refuse(ErrorCode::Throttling, "Others keep changing this resource. Try again.")
     }
 
     /// rustls decrypts in place, so a connection holds its last answer. Closing it has the allocator wipe that.
@@ -147,11 +147,11 @@ impl Drop for Cluster {
 }
 
 /// One attempt at a request.
-pub(crate) struct View<'a> {
+pub(crate) struct Attempt<'a> {
     cluster: &'a Cluster,
-    source: Source,
+    source: RecordSource,
     read: RefCell<Vec<RecordVersion>>,
-    standing: Cell<Standing>,
+    standing: Cell<AttemptValidity>,
     /// The session of the keys that this attempt has made; 0 if none.
     session: Cell<u64>,
     /// The clock of the HSM that has answered its last read; 0 if unknown.
@@ -160,7 +160,7 @@ pub(crate) struct View<'a> {
 
 /// Whether an attempt's result may be given to the caller.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum AttemptValidity {
     Final,
     /// It has read a record that may be old.
     Unconfirmed,
@@ -168,10 +168,11 @@ enum Standing {
     Stale,
 }
 
-impl View<'_> {
+impl Attempt<'_> {
     /// Asks an HSM, on the condition that no record read so far has changed.
     pub(crate) fn call(&self, operation: Operation) -> Result<Option<Outcome>> {
-        let beside = Beside { conditions: self.read.borrow().clone(), ..Beside::default() };
+        let beside =
+            CallOptions { conditions: self.read.borrow().clone(), ..CallOptions::default() };
         let is_use = !matches!(
             operation,
             Operation::ReadRecords(_) | Operation::FindObjects(_) | Operation::GetAttributes(_)
@@ -179,25 +180,25 @@ impl View<'_> {
         let result = self.cluster.client.call_with(self.session.get(), operation, beside);
         self.cluster.used.fetch_or(is_use, Ordering::Relaxed);
         let is_stale = result.as_ref().is_err_and(|e| e.ckr() == CKR_STRONGROOM_RECORD_CHANGED);
-        self.set(if is_stale { Standing::Stale } else { Standing::Final });
+        self.set(if is_stale { AttemptValidity::Stale } else { AttemptValidity::Final });
         result.map_err(|e| error::of_hsm(&e))
     }
 
     /// Says that the refusal that follows does not depend on records.
     pub(crate) fn settle(&self) {
-        self.set(Standing::Final);
+        self.set(AttemptValidity::Final);
     }
 
     /// Notes that the attempt has used something that may be old. Returns false if it must not do that.
     pub(crate) fn use_cache(&self) -> bool {
-        if self.source == Source::Cached {
-            self.set(Standing::Unconfirmed);
+        if self.source == RecordSource::Cached {
+            self.set(AttemptValidity::Unconfirmed);
         }
-        self.source == Source::Cached
+        self.source == RecordSource::Cached
     }
 
-    fn set(&self, standing: Standing) {
-        if self.standing.get() != Standing::Stale {
+    fn set(&self, standing: AttemptValidity) {
+        if self.standing.get() != AttemptValidity::Stale {
             self.standing.set(standing);
         }
     }
@@ -212,7 +213,7 @@ impl View<'_> {
     }
 }
 
-impl Drop for View<'_> {
+impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         if self.session.get() != 0 {
             // If this fails, the client closes the session when it reaches the HSM again.

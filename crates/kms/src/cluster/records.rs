@@ -8,7 +8,7 @@ use strongroom_wire::message::{
     RecordsReply, UserRecord, WriteRecords,
 };
 
-use super::{Source, View, unexpected};
+use super::{Attempt, RecordSource, unexpected};
 use crate::error::{Result, internal};
 
 /// The first byte of a value. A gateway refuses values of a later format, whose new fields it would ignore.
@@ -16,7 +16,7 @@ const FORMAT: u8 = 1;
 const PAGE_RECORDS: u32 = 256;
 
 /// The value of one kind of record (docs/spec/kms.md).
-pub(crate) trait Value: prost::Message + Default + Clone + 'static {
+pub(crate) trait RecordValue: prost::Message + Default + Clone + 'static {
     /// A value that is computed only once for each version.
     type Derived: Send + Sync;
 
@@ -37,7 +37,7 @@ pub(crate) trait Value: prost::Message + Default + Clone + 'static {
 }
 
 /// One version of a record.
-pub(crate) struct Record<T: Value> {
+pub(crate) struct Record<T: RecordValue> {
     pub(crate) name: String,
     pub(crate) version: u64,
     pub(crate) value: T,
@@ -47,7 +47,7 @@ pub(crate) struct Record<T: Value> {
     pub(crate) derived: OnceLock<T::Derived>,
 }
 
-impl<T: Value> Record<T> {
+impl<T: RecordValue> Record<T> {
     fn decode(UserRecord { name, version, content, keys }: UserRecord) -> Result<Self> {
         let mut content = content.unwrap_or_default();
         let bytes = std::mem::take(&mut content.value);
@@ -81,19 +81,22 @@ impl<T: Value> Record<T> {
 
 /// Which records to list. An empty part restricts nothing.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Listing<'a> {
+pub(crate) struct RecordFilter<'a> {
     pub(crate) prefix: &'a str,
     pub(crate) parent: &'a str,
     pub(crate) after: &'a str,
 }
 
-impl View<'_> {
+impl Attempt<'_> {
     /// Reads a record. From now on the attempt depends on its version, or on its absence.
-    pub(crate) fn get<T: Value>(&self, name: &str) -> Result<Option<Arc<Record<T>>>> {
+    pub(crate) fn get<T: RecordValue>(&self, name: &str) -> Result<Option<Arc<Record<T>>>> {
         let cache = &self.cluster.cache;
         let mut found = cache.get(name).filter(|_| self.use_cache());
         if found.is_none() {
-            let first = self.read(Listing { prefix: name, ..Listing::default() }, 1)?.records.pop();
+            let first = self
+                .read(RecordFilter { prefix: name, ..RecordFilter::default() }, 1)?
+                .records
+                .pop();
             match first.filter(|record| record.name == name) {
                 Some(record) => found = Some(cache.put(Record::decode(record)?)),
                 None => cache.remove(name),
@@ -104,7 +107,11 @@ impl View<'_> {
     }
 
     /// Whether a record with this prefix fits. If one does, the attempt depends on it.
-    pub(crate) fn any<T: Value>(&self, prefix: &str, fits: impl Fn(&T) -> bool) -> Result<bool> {
+    pub(crate) fn any<T: RecordValue>(
+        &self,
+        prefix: &str,
+        fits: impl Fn(&T) -> bool,
+    ) -> Result<bool> {
         let cache = &self.cluster.cache;
         let mut known = cache.with_prefix::<T>(prefix);
         if !self.use_cache() {
@@ -117,20 +124,20 @@ impl View<'_> {
     }
 
     /// All records with this prefix.
-    pub(crate) fn all<T: Value>(&self, prefix: &str) -> Result<Vec<Record<T>>> {
-        self.list(Listing { prefix, ..Listing::default() }, usize::MAX, |_| true)
+    pub(crate) fn all<T: RecordValue>(&self, prefix: &str) -> Result<Vec<Record<T>>> {
+        self.list(RecordFilter { prefix, ..RecordFilter::default() }, usize::MAX, |_| true)
     }
 
     /// The first `max` records that fit, in the order of their names. The attempt does not depend on them.
-    pub(crate) fn list<T: Value>(
+    pub(crate) fn list<T: RecordValue>(
         &self,
-        listing: Listing<'_>,
+        listing: RecordFilter<'_>,
         max: usize,
         fits: impl Fn(&Record<T>) -> bool,
     ) -> Result<Vec<Record<T>>> {
         let (mut found, mut after) = (Vec::new(), listing.after.to_owned());
         loop {
-            let page = self.read(Listing { after: &after, ..listing }, PAGE_RECORDS)?;
+            let page = self.read(RecordFilter { after: &after, ..listing }, PAGE_RECORDS)?;
             for record in page.records {
                 after.clone_from(&record.name);
                 found.extend(Some(Record::decode(record)?).filter(&fits));
@@ -163,12 +170,12 @@ impl View<'_> {
 
     fn read(
         &self,
-        Listing { prefix, parent, after }: Listing<'_>,
+        RecordFilter { prefix, parent, after }: RecordFilter<'_>,
         max: u32,
     ) -> Result<RecordsReply> {
         let [prefix, parent, after] = [prefix, parent, after].map(str::to_owned);
         let request =
-            ReadRecords { prefix, after, parent, max, fresh: self.source == Source::Fresh };
+            ReadRecords { prefix, after, parent, max, fresh: self.source == RecordSource::Fresh };
         let Some(Outcome::Records(reply)) = self.call(Operation::ReadRecords(request))? else {
             return Err(unexpected());
         };

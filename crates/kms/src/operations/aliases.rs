@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 
 use super::nothing;
-use super::page::Page;
+use super::page::PageRequest;
 use crate::account::is_word;
-use crate::call::Call;
-use crate::cluster::{Listing, Record, Value as _};
-use crate::error::{ALREADY_EXISTS, ApiError, Code, INVALID_ALIAS_NAME, Result, refuse};
+use crate::call::RequestContext;
+use crate::cluster::{Record, RecordFilter, RecordValue as _};
+use crate::error::{ALREADY_EXISTS, ApiError, ErrorCode, INVALID_ALIAS_NAME, Result, refuse};
 use crate::key::{ALIASES, Alias, KEYS, Key};
 
 const PER_KEY_MAX: usize = 50;
 
-pub(super) fn create(call: &Call<'_>) -> Result<Members> {
+pub(super) fn create(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let name = name(call)?;
     if name.starts_with("alias/aws/") {
         return refuse(INVALID_ALIAS_NAME, "Aliases that begin with alias/aws/ are reserved.");
@@ -30,7 +30,7 @@ pub(super) fn create(call: &Call<'_>) -> Result<Members> {
     call.view.put(alias.put(name, key.record.child())).map(nothing)
 }
 
-pub(super) fn update(call: &Call<'_>) -> Result<Members> {
+pub(super) fn update(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let (alias, old) = existing(call)?;
     let new = target(call, &alias.name)?;
     let kind = |key: &Key| (key.usage, key.spec.secret_bytes().is_some());
@@ -43,32 +43,32 @@ pub(super) fn update(call: &Call<'_>) -> Result<Members> {
     call.view.put(moved.put(&alias.name, new.record.child())).map(nothing)
 }
 
-pub(super) fn delete(call: &Call<'_>) -> Result<Members> {
+pub(super) fn delete(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     call.view.delete(&existing(call)?.0.name).map(nothing)
 }
 
-pub(super) fn list(call: &Call<'_>) -> Result<Members> {
+pub(super) fn list(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     call.authorise_in_account()?;
     let key = call.input.has("KeyId").then(|| call.named_by_id("KeyId")).transpose()?;
     let parent = key.as_ref().map_or("", |key| &key.record.name);
     let show = |alias: &Record<Alias>| {
-        Members::default()
+        DocumentBuilder::default()
             .text("AliasName", &alias.name)
             .text("AliasArn", call.account.arn(&alias.name))
             .text("TargetKeyId", key_id(alias))
             .with("CreationDate", Document::Time(alias.value.created_ms))
             .with("LastUpdatedDate", Document::Time(alias.value.updated_ms))
     };
-    Page::of_records(
+    PageRequest::of_records(
         call,
         "Aliases",
-        Listing { prefix: ALIASES, parent, after: "" },
+        RecordFilter { prefix: ALIASES, parent, after: "" },
         |_| true,
         show,
     )
 }
 
-fn name<'a>(call: &Call<'a>) -> Result<&'a str> {
+fn name<'a>(call: &RequestContext<'a>) -> Result<&'a str> {
     call.authorise_in_account()?;
     call.input.must_match("AliasName", "^alias/[a-zA-Z0-9:/_-]{1,250}$", |name| {
         name.strip_prefix(ALIASES).is_some_and(|rest| is_word(rest, 250, ":/_-"))
@@ -76,7 +76,7 @@ fn name<'a>(call: &Call<'a>) -> Result<&'a str> {
 }
 
 /// The alias of the request, and its present key.
-fn existing(call: &Call<'_>) -> Result<(Arc<Record<Alias>>, Key)> {
+fn existing(call: &RequestContext<'_>) -> Result<(Arc<Record<Alias>>, Key)> {
     let name = name(call)?;
     let alias = call.view.get(name)?.ok_or_else(|| call.no_alias(name))?;
     let key = call.find(key_id(&alias))?;
@@ -85,16 +85,16 @@ fn existing(call: &Call<'_>) -> Result<(Arc<Record<Alias>>, Key)> {
 }
 
 /// The key that is to get the alias.
-fn target(call: &Call<'_>, name: &str) -> Result<Key> {
+fn target(call: &RequestContext<'_>, name: &str) -> Result<Key> {
     let key = call.named_by_id("TargetKeyId")?;
     call.authorise(&key, None)?;
     key.check_not_pending_deletion()?;
-    let listing = Listing { prefix: ALIASES, parent: &key.record.name, after: "" };
+    let listing = RecordFilter { prefix: ALIASES, parent: &key.record.name, after: "" };
     if call.view.list::<Alias>(listing, PER_KEY_MAX, |other| other.name != name)?.len()
         == PER_KEY_MAX
     {
         return refuse(
-            Code::ResourceLimitExceeded,
+            ErrorCode::ResourceLimitExceeded,
             format!("A key has at most {PER_KEY_MAX} aliases."),
         );
     }

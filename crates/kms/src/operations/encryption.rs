@@ -1,46 +1,46 @@
 //! Encryption, data keys and shared secrets.
 
 use cryptoki_sys::*;
-use strongroom_aws::document::Members;
+use strongroom_aws::document::DocumentBuilder;
 use strongroom_aws::input::missing;
 use strongroom_wire::message::{
     DeriveKey, EcdhParameter, Mechanism, Operation, Parameter, Random, SaltedReply,
 };
 
 use super::keys::spec_name;
-use crate::call::Call;
-use crate::ciphertext::{Context, Header, context};
-use crate::cluster::{Attributes, Plaintext};
+use crate::call::RequestContext;
+use crate::ciphertext::{CiphertextHeader, EncryptionContext, context};
+use crate::cluster::{Plaintext, TemplateBuilder};
 use crate::error::{
-    ApiError, Code, INCORRECT_KEY, INVALID_CIPHERTEXT, INVALID_KEY_USAGE, Result,
+    ApiError, ErrorCode, INCORRECT_KEY, INVALID_CIPHERTEXT, INVALID_KEY_USAGE, Result,
     invalid_ciphertext, refuse,
 };
 use crate::key::{Key, PUBLIC};
-use crate::spec::{Algorithm, Form, SYMMETRIC_DEFAULT, Spec, Usage};
+use crate::spec::{Algorithm, KeySpec, KeyUsage, ParameterForm, SYMMETRIC_DEFAULT};
 
 const PLAINTEXT_BYTES_MAX: usize = 4096;
 const CIPHERTEXT_BYTES_MAX: usize = 6144;
 const RANDOM_BYTES_MAX: i64 = 1024;
 
 /// The members that name a key, a context and an algorithm.
-type Names = [&'static str; 3];
-const USUAL: Names = ["KeyId", "EncryptionContext", "EncryptionAlgorithm"];
-const SOURCE: Names = ["SourceKeyId", "SourceEncryptionContext", "SourceEncryptionAlgorithm"];
-const DESTINATION: Names =
+type MemberNames = [&'static str; 3];
+const USUAL: MemberNames = ["KeyId", "EncryptionContext", "EncryptionAlgorithm"];
+const SOURCE: MemberNames = ["SourceKeyId", "SourceEncryptionContext", "SourceEncryptionAlgorithm"];
+const DESTINATION: MemberNames =
     ["DestinationKeyId", "DestinationEncryptionContext", "DestinationEncryptionAlgorithm"];
 
-pub(super) fn encrypt(call: &Call<'_>) -> Result<Members> {
+pub(super) fn encrypt(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let plaintext = call.input.must_blob("Plaintext", 1..=PLAINTEXT_BYTES_MAX)?;
-    let cipher = Cipher::for_encryption(call)?;
+    let cipher = AuthorizedCipher::for_encryption(call)?;
     Ok(cipher
         .output()
         .blob("CiphertextBlob", &cipher.encrypt(&plaintext)?)
         .text(USUAL[2], cipher.algorithm.name))
 }
 
-pub(super) fn decrypt(call: &Call<'_>) -> Result<Members> {
+pub(super) fn decrypt(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let (cipher, ciphertext) = source(call, USUAL)?;
-    let Some(ciphertext) = ciphertext else { return Ok(Members::default()) };
+    let Some(ciphertext) = ciphertext else { return Ok(DocumentBuilder::default()) };
     let (plaintext, material) = cipher.decrypt(&ciphertext)?;
     Ok(cipher
         .output()
@@ -49,10 +49,14 @@ pub(super) fn decrypt(call: &Call<'_>) -> Result<Members> {
         .text_if("KeyMaterialId", cipher.key.material_id(material)))
 }
 
-pub(super) fn re_encrypt(call: &Call<'_>) -> Result<Members> {
+pub(super) fn re_encrypt(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let (from, ciphertext) = source(&call.as_action("ReEncryptFrom"), SOURCE)?;
-    let to = Cipher::new(&call.as_action("ReEncryptTo"), call.named(DESTINATION[0])?, DESTINATION)?;
-    let Some(ciphertext) = ciphertext else { return Ok(Members::default()) };
+    let to = AuthorizedCipher::new(
+        &call.as_action("ReEncryptTo"),
+        call.named(DESTINATION[0])?,
+        DESTINATION,
+    )?;
+    let Some(ciphertext) = ciphertext else { return Ok(DocumentBuilder::default()) };
     let (plaintext, material) = from.decrypt(&ciphertext)?;
     Ok(to
         .output()
@@ -64,7 +68,7 @@ pub(super) fn re_encrypt(call: &Call<'_>) -> Result<Members> {
         .text_if("DestinationKeyMaterialId", to.material_id()))
 }
 
-pub(super) fn data_key(call: &Call<'_>, reveal: bool) -> Result<Members> {
+pub(super) fn data_key(call: &RequestContext<'_>, reveal: bool) -> Result<DocumentBuilder> {
     let spec = call.input.one_of("KeySpec", &["AES_256", "AES_128"])?;
     let bytes = match (spec, call.input.count("NumberOfBytes", RANDOM_BYTES_MAX)?) {
         (Some("AES_128"), None) => 16,
@@ -72,7 +76,7 @@ pub(super) fn data_key(call: &Call<'_>, reveal: bool) -> Result<Members> {
         (None, Some(bytes)) => bytes,
         _ => return Err(ApiError::invalid("Please specify either number of bytes or key spec.")),
     };
-    let cipher = Cipher::for_encryption(call)?;
+    let cipher = AuthorizedCipher::for_encryption(call)?;
     let made = cipher.seal(Plaintext::Random(bytes), reveal)?;
     let output = cipher
         .output()
@@ -81,12 +85,13 @@ pub(super) fn data_key(call: &Call<'_>, reveal: bool) -> Result<Members> {
     Ok(if reveal { output.blob("Plaintext", &made.plaintext) } else { output })
 }
 
-pub(super) fn data_key_pair(call: &Call<'_>, reveal: bool) -> Result<Members> {
+pub(super) fn data_key_pair(call: &RequestContext<'_>, reveal: bool) -> Result<DocumentBuilder> {
     let name = spec_name(call.input, "KeyPairSpec")?.ok_or_else(|| missing("KeyPairSpec"))?;
-    let Some(spec @ (Spec::Rsa(_) | Spec::Ec(_) | Spec::Ed25519)) = Spec::named(name) else {
+    let Some(spec @ (KeySpec::Rsa(_) | KeySpec::Ec(_) | KeySpec::Ed25519)) = KeySpec::named(name)
+    else {
         return Err(ApiError::invalid("KeyPairSpec must name an RSA or ECC key."));
     };
-    let cipher = Cipher::for_encryption(call)?;
+    let cipher = AuthorizedCipher::for_encryption(call)?;
     let made = cipher.seal(Plaintext::PrivateKey(spec.generate_pair("", &[])), reveal)?;
     let output = cipher
         .output()
@@ -97,24 +102,24 @@ pub(super) fn data_key_pair(call: &Call<'_>, reveal: bool) -> Result<Members> {
     Ok(if reveal { output.blob("PrivateKeyPlaintext", &made.plaintext) } else { output })
 }
 
-pub(super) fn random(call: &Call<'_>) -> Result<Members> {
+pub(super) fn random(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let bytes = call
         .input
         .count("NumberOfBytes", RANDOM_BYTES_MAX)?
         .ok_or_else(|| missing("NumberOfBytes"))?;
     call.authorise_in_account()?;
-    Ok(Members::default()
+    Ok(DocumentBuilder::default()
         .blob("Plaintext", &call.view.bytes(Operation::Random(Random { bytes: bytes as u32 }))?))
 }
 
-pub(super) fn shared_secret(call: &Call<'_>) -> Result<Members> {
+pub(super) fn shared_secret(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let peer = call.input.must_blob("PublicKey", 1..=8192)?;
     let key = call.named("KeyId")?;
-    let algorithm = call.allow_use(&key, Usage::Agree, Usage::Agree.member(), None)?;
+    let algorithm = call.allow_use(&key, KeyUsage::Agree, KeyUsage::Agree.member(), None)?;
     let peer = strongroom_crypto::Key::from_spki(&peer)
         .ok()
-        .filter(|peer| Spec::of(peer) == Some(key.spec));
-    let (Spec::Ec(curve), Some(public_data)) = (key.spec, peer.and_then(|peer| peer.ec_point()))
+        .filter(|peer| KeySpec::of(peer) == Some(key.spec));
+    let (KeySpec::Ec(curve), Some(public_data)) = (key.spec, peer.and_then(|peer| peer.ec_point()))
     else {
         return Err(ApiError::invalid(
             "PublicKey must be a DER SubjectPublicKeyInfo on the curve of the KMS key.",
@@ -122,7 +127,7 @@ pub(super) fn shared_secret(call: &Call<'_>) -> Result<Members> {
     };
     let parameter =
         Parameter::Ecdh(EcdhParameter { kdf: CKD_NULL, shared_data: Vec::new(), public_data });
-    let secret = Attributes::default()
+    let secret = TemplateBuilder::default()
         .number(CKA_CLASS, CKO_SECRET_KEY)
         .number(CKA_KEY_TYPE, CKK_GENERIC_SECRET)
         .number(CKA_VALUE_LEN, curve.field_bytes() as u64);
@@ -131,19 +136,22 @@ pub(super) fn shared_secret(call: &Call<'_>) -> Result<Members> {
         mechanism: Some(Mechanism { parameter: Some(parameter), ..algorithm.mechanism() }),
         template: secret.flag(CKA_TOKEN, false).flag(CKA_EXTRACTABLE, true).template(),
     }))?;
-    Ok(Members::default()
+    Ok(DocumentBuilder::default()
         .text("KeyId", &key.arn)
         .blob("SharedSecret", &call.view.value(secret)?)
-        .text(Usage::Agree.member(), algorithm.name)
+        .text(KeyUsage::Agree.member(), algorithm.name)
         .text("KeyOrigin", key.origin()))
 }
 
 /// The cipher for a request's ciphertext, and that ciphertext unless a dry run ignores it.
-fn source<'a>(call: &Call<'a>, names: Names) -> Result<(Cipher<'a>, Option<Vec<u8>>)> {
+fn source<'a>(
+    call: &RequestContext<'a>,
+    names: MemberNames,
+) -> Result<(AuthorizedCipher<'a>, Option<Vec<u8>>)> {
     let [key_member, _, algorithm_member] = names;
     let modifiers = call.input.texts("DryRunModifiers", 0..=1)?.unwrap_or_default();
     if modifiers == ["IGNORE_CIPHERTEXT"] && call.input.truth("DryRun")? == Some(true) {
-        return Ok((Cipher::new(call, call.named(key_member)?, names)?, None));
+        return Ok((AuthorizedCipher::new(call, call.named(key_member)?, names)?, None));
     }
     let ciphertext = call.input.must_blob("CiphertextBlob", 1..=CIPHERTEXT_BYTES_MAX)?;
     let is_symmetric =
@@ -153,13 +161,13 @@ fn source<'a>(call: &Call<'a>, names: Names) -> Result<(Cipher<'a>, Option<Vec<u
     } else {
         call.named(key_member)?
     };
-    Ok((Cipher::new(call, key, names)?, Some(ciphertext)))
+    Ok((AuthorizedCipher::new(call, key, names)?, Some(ciphertext)))
 }
 
 /// The key that a symmetric ciphertext names.
-fn key_of(call: &Call<'_>, ciphertext: &[u8]) -> Result<Key> {
-    call.key(Header::split(ciphertext)?.0.key).map_err(|error| match error.code {
-        Code::ResourceNotFound => ApiError::new(
+fn key_of(call: &RequestContext<'_>, ciphertext: &[u8]) -> Result<Key> {
+    call.key(CiphertextHeader::split(ciphertext)?.0.key).map_err(|error| match error.code {
+        ErrorCode::ResourceNotFound => ApiError::new(
             INVALID_CIPHERTEXT,
             "The ciphertext's key is deleted, or belongs to another account or to AWS.",
         ),
@@ -168,30 +176,31 @@ fn key_of(call: &Call<'_>, ciphertext: &[u8]) -> Result<Key> {
 }
 
 /// A key, a context and an algorithm that the caller may use.
-pub(crate) struct Cipher<'a> {
-    call: Call<'a>,
+pub(crate) struct AuthorizedCipher<'a> {
+    call: RequestContext<'a>,
     pub(crate) key: Key,
-    context: Context<'a>,
+    context: EncryptionContext<'a>,
     algorithm: &'static Algorithm,
 }
 
-impl<'a> Cipher<'a> {
-    pub(crate) fn for_encryption(call: &Call<'a>) -> Result<Self> {
+impl<'a> AuthorizedCipher<'a> {
+    pub(crate) fn for_encryption(call: &RequestContext<'a>) -> Result<Self> {
         Self::new(call, call.named(USUAL[0])?, USUAL)
     }
 
-    pub(crate) fn for_ciphertext(call: &Call<'a>, ciphertext: &[u8]) -> Result<Self> {
+    pub(crate) fn for_ciphertext(call: &RequestContext<'a>, ciphertext: &[u8]) -> Result<Self> {
         Self::new(call, key_of(call, ciphertext)?, USUAL)
     }
 
     fn new(
-        call: &Call<'a>,
+        call: &RequestContext<'a>,
         key: Key,
-        [_, context_member, algorithm_member]: Names,
+        [_, context_member, algorithm_member]: MemberNames,
     ) -> Result<Self> {
         let context = context(call.input, context_member)?;
-        let algorithm = call.allow_use(&key, Usage::Encrypt, algorithm_member, Some(&context))?;
-        if key.spec != Spec::Aes && !context.is_empty() {
+        let algorithm =
+            call.allow_use(&key, KeyUsage::Encrypt, algorithm_member, Some(&context))?;
+        if key.spec != KeySpec::Aes && !context.is_empty() {
             return Err(ApiError::invalid(
                 "An encryption context is not supported with asymmetric keys.",
             ));
@@ -200,7 +209,8 @@ impl<'a> Cipher<'a> {
     }
 
     pub(crate) fn encrypt(&self, plaintext: &[u8]) -> Result<Vec<u8>> {
-        let (Spec::Rsa(bits), Form::Oaep(hash)) = (self.key.spec, self.algorithm.form) else {
+        let (KeySpec::Rsa(bits), ParameterForm::Oaep(hash)) = (self.key.spec, self.algorithm.form)
+        else {
             return Ok(std::mem::take(
                 &mut self.seal(Plaintext::Given(plaintext), false)?.ciphertext,
             ));
@@ -219,10 +229,10 @@ impl<'a> Cipher<'a> {
     /// Returns the plaintext, and the number of the material that opened it.
     pub(crate) fn decrypt(&self, ciphertext: &[u8]) -> Result<(Vec<u8>, u32)> {
         let (view, key) = (self.call.view, &self.key);
-        if key.spec != Spec::Aes {
+        if key.spec != KeySpec::Aes {
             return Ok((view.decrypt(key.handle(1)?, self.algorithm.mechanism(), ciphertext)?, 1));
         }
-        let (header, sealed) = Header::split(ciphertext)?;
+        let (header, sealed) = CiphertextHeader::split(ciphertext)?;
         if header.key != key.id {
             return refuse(
                 INCORRECT_KEY,
@@ -241,13 +251,13 @@ impl<'a> Cipher<'a> {
 
     /// Encrypts under a symmetric key. The reply's ciphertext is the whole `CiphertextBlob`.
     fn seal(&self, plaintext: Plaintext<'_>, reveal: bool) -> Result<SaltedReply> {
-        if self.key.spec != Spec::Aes {
+        if self.key.spec != KeySpec::Aes {
             return refuse(
                 INVALID_KEY_USAGE,
                 "You cannot generate a data key with an asymmetric key.",
             );
         }
-        let header = Header { key: self.key.id, material: self.key.current() };
+        let header = CiphertextHeader { key: self.key.id, material: self.key.current() };
         let (handle, aad) =
             (self.key.handle(header.material)?, header.associated_data(&self.context));
         let mut reply = self.call.view.salted_encrypt(handle, aad, plaintext, reveal)?;
@@ -259,7 +269,7 @@ impl<'a> Cipher<'a> {
         self.key.material_id(self.key.current())
     }
 
-    fn output(&self) -> Members {
-        Members::default().text("KeyId", &self.key.arn)
+    fn output(&self) -> DocumentBuilder {
+        DocumentBuilder::default().text("KeyId", &self.key.arn)
     }
 }

@@ -2,25 +2,25 @@
 
 use std::sync::Arc;
 
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::{Input, missing};
 
 use super::nothing;
-use super::page::Page;
+use super::page::PageRequest;
 use crate::account::is_word;
-use crate::call::Call;
-use crate::cluster::{Listing, Record, Value as _};
-use crate::error::{ApiError, Code, INVALID_ARN, INVALID_GRANT_ID, Result, refuse};
-use crate::grant::{self, GRANTS, Grant, Pairs};
+use crate::call::RequestContext;
+use crate::cluster::{Record, RecordFilter, RecordValue as _};
+use crate::error::{ApiError, ErrorCode, INVALID_ARN, INVALID_GRANT_ID, Result, refuse};
+use crate::grant::{self, ContextPairs, GRANTS, Grant};
 use crate::key::Key;
 use crate::policy::KnownPrincipals;
-use crate::spec::{Spec, Usage};
+use crate::spec::{KeySpec, KeyUsage};
 
 /// A request may have to look at all of them.
 const PER_GRANTEE_MAX: usize = 500;
 const CONSTRAINTS: [&str; 2] = ["EncryptionContextEquals", "EncryptionContextSubset"];
 
-pub(super) fn create(call: &Call<'_>) -> Result<Members> {
+pub(super) fn create(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let grant = requested(call)?;
     let key = call.named_by_id("KeyId")?;
     call.authorise_with(&key, None, |parent| parent.covers(&grant))?;
@@ -33,7 +33,7 @@ pub(super) fn create(call: &Call<'_>) -> Result<Members> {
             "{operation} is no grant operation for this kind of key."
         )));
     }
-    if key.spec != Spec::Aes && (grant.equals.is_some() || grant.subset.is_some()) {
+    if key.spec != KeySpec::Aes && (grant.equals.is_some() || grant.subset.is_some()) {
         return Err(ApiError::invalid(
             "Only symmetric encryption keys have an encryption context to constrain.",
         ));
@@ -49,7 +49,7 @@ pub(super) fn create(call: &Call<'_>) -> Result<Members> {
         && call.view.all::<Grant>(&Grant::prefix(key.id, &grant.grantee))?.len() >= PER_GRANTEE_MAX
     {
         return refuse(
-            Code::ResourceLimitExceeded,
+            ErrorCode::ResourceLimitExceeded,
             format!("A grantee has at most {PER_GRANTEE_MAX} grants for a key."),
         );
     }
@@ -57,13 +57,13 @@ pub(super) fn create(call: &Call<'_>) -> Result<Members> {
     if is_new {
         call.view.put(grant.put(&name, key.record.child()))?;
     }
-    Ok(Members::default()
+    Ok(DocumentBuilder::default()
         .text("GrantToken", grant::token(&name)?)
         .text_if("GrantId", name.rsplit('/').next()))
 }
 
 /// The grant decides who may retire it, not the key's policy.
-pub(super) fn retire(call: &Call<'_>) -> Result<Members> {
+pub(super) fn retire(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let (key, id) = match call.input.text("GrantToken")?.map(grant::open_token).transpose()? {
         Some((key, id)) => (call.key(key)?, id),
         None => (call.named_by_id("KeyId")?, call.input.must_text("GrantId")?.to_owned()),
@@ -82,13 +82,13 @@ pub(super) fn retire(call: &Call<'_>) -> Result<Members> {
     call.view.delete(&record.name).map(nothing)
 }
 
-pub(super) fn revoke(call: &Call<'_>) -> Result<Members> {
+pub(super) fn revoke(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let record = existing(call, &call.managed()?, call.input.must_text("GrantId")?)?;
     call.stop_dry_run()?;
     call.view.delete(&record.name).map(nothing)
 }
 
-pub(super) fn list(call: &Call<'_>) -> Result<Members> {
+pub(super) fn list(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = call.managed()?;
     let (id, grantee) = (
         call.input.text("GrantId")?.map(checked_id).transpose()?,
@@ -98,27 +98,31 @@ pub(super) fn list(call: &Call<'_>) -> Result<Members> {
     page(call, &prefix, |grant| grantee.is_none_or(|grantee| grant.grantee == grantee))
 }
 
-pub(super) fn list_retirable(call: &Call<'_>) -> Result<Members> {
+pub(super) fn list_retirable(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     call.authorise_in_account()?;
     let retiring =
         principal(call.input, "RetiringPrincipal")?.ok_or_else(|| missing("RetiringPrincipal"))?;
     page(call, GRANTS, |grant| grant.retiring == retiring)
 }
 
-fn page(call: &Call<'_>, prefix: &str, fits: impl Fn(&Grant) -> bool) -> Result<Members> {
+fn page(
+    call: &RequestContext<'_>,
+    prefix: &str,
+    fits: impl Fn(&Grant) -> bool,
+) -> Result<DocumentBuilder> {
     let show = |record: &Record<Grant>| {
         let Grant { grantee, retiring, name, operations, equals, subset, created_ms } =
             &record.value;
-        let map = |it: &Pairs| {
+        let map = |it: &ContextPairs| {
             it.pairs
                 .iter()
-                .fold(Members::default(), |all, (key, value)| all.text(key, value))
+                .fold(DocumentBuilder::default(), |all, (key, value)| all.text(key, value))
                 .done()
         };
-        let constraints = Members::default()
+        let constraints = DocumentBuilder::default()
             .with_if(CONSTRAINTS[0], equals.as_ref().map(map))
             .with_if(CONSTRAINTS[1], subset.as_ref().map(map));
-        Members::default()
+        DocumentBuilder::default()
             .text("KeyId", call.account.arn(&record.content.parent))
             .text("GrantId", record.id())
             .text("Name", name)
@@ -132,16 +136,16 @@ fn page(call: &Call<'_>, prefix: &str, fits: impl Fn(&Grant) -> bool) -> Result<
                 (equals.is_some() || subset.is_some()).then(|| constraints.done()),
             )
     };
-    Page::of_records(
+    PageRequest::of_records(
         call,
         "Grants",
-        Listing { prefix, ..Listing::default() },
+        RecordFilter { prefix, ..RecordFilter::default() },
         |record| fits(&record.value),
         show,
     )
 }
 
-fn requested(call: &Call<'_>) -> Result<Grant> {
+fn requested(call: &RequestContext<'_>) -> Result<Grant> {
     let input = call.input;
     let operations = input.texts("Operations", 1..=32)?.ok_or_else(|| missing("Operations"))?;
     let constraints = input.structure("Constraints")?;
@@ -168,7 +172,7 @@ fn requested(call: &Call<'_>) -> Result<Grant> {
     })
 }
 
-fn pairs(constraints: Input<'_>, name: &str) -> Result<Option<Pairs>> {
+fn pairs(constraints: Input<'_>, name: &str) -> Result<Option<ContextPairs>> {
     let Some(given) = constraints.map(name)? else { return Ok(None) };
     if given.len() > 8
         || given.iter().any(|(key, value)| key.chars().count().max(value.chars().count()) > 384)
@@ -177,7 +181,7 @@ fn pairs(constraints: Input<'_>, name: &str) -> Result<Option<Pairs>> {
             "{name} has at most 8 pairs of up to 384 characters."
         )));
     }
-    Ok(Some(Pairs {
+    Ok(Some(ContextPairs {
         pairs: given.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
     }))
 }
@@ -195,19 +199,19 @@ fn can_be_granted(key: &Key, operation: &str) -> bool {
     match operation {
         "CreateGrant" | "RetireGrant" | "DescribeKey" => true,
         "GetPublicKey" => key.spec.secret_bytes().is_none(),
-        "Encrypt" | "Decrypt" | "ReEncryptFrom" | "ReEncryptTo" => key.usage == Usage::Encrypt,
+        "Encrypt" | "Decrypt" | "ReEncryptFrom" | "ReEncryptTo" => key.usage == KeyUsage::Encrypt,
         "GenerateDataKey"
         | "GenerateDataKeyWithoutPlaintext"
         | "GenerateDataKeyPair"
-        | "GenerateDataKeyPairWithoutPlaintext" => key.spec == Spec::Aes,
-        "Sign" | "Verify" => key.usage == Usage::Sign,
-        "GenerateMac" | "VerifyMac" => key.usage == Usage::Mac,
-        "DeriveSharedSecret" => key.usage == Usage::Agree,
+        | "GenerateDataKeyPairWithoutPlaintext" => key.spec == KeySpec::Aes,
+        "Sign" | "Verify" => key.usage == KeyUsage::Sign,
+        "GenerateMac" | "VerifyMac" => key.usage == KeyUsage::Mac,
+        "DeriveSharedSecret" => key.usage == KeyUsage::Agree,
         _ => false,
     }
 }
 
-fn existing(call: &Call<'_>, key: &Key, id: &str) -> Result<Arc<Record<Grant>>> {
+fn existing(call: &RequestContext<'_>, key: &Key, id: &str) -> Result<Arc<Record<Grant>>> {
     let record = call.view.get(&format!("{GRANTS}{}/{}", key.id, checked_id(id)?))?;
     record.ok_or_else(|| ApiError::not_found(format!("Grant ID {id} not found")))
 }

@@ -2,7 +2,7 @@
 
 use cryptoki_sys::*;
 use prost::Message;
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::missing;
 use strongroom_crypto::Curve;
 use strongroom_files::hex;
@@ -12,15 +12,15 @@ use strongroom_wire::message::{
 
 use super::time;
 use crate::DAY_MS;
-use crate::call::Call;
-use crate::cluster::{Value, held};
+use crate::call::RequestContext;
+use crate::cluster::{RecordValue, held};
 use crate::error::{
     ApiError, EXPIRED_IMPORT_TOKEN, INCORRECT_MATERIAL, INVALID_IMPORT_TOKEN, INVALID_STATE,
     Result, UNSUPPORTED, refuse,
 };
-use crate::key::{Imported, Key, PUBLIC, State};
+use crate::key::{ImportedMaterial, Key, KeyState, PUBLIC};
 use crate::policy::WRAPPING_ALGORITHM;
-use crate::spec::{SHA_1, SHA_256, Spec, plain};
+use crate::spec::{KeySpec, SHA_1, SHA_256, plain};
 
 pub(crate) const WRAPPING_ALGORITHMS: [&str; 4] = [
     "RSAES_OAEP_SHA_1",
@@ -33,28 +33,28 @@ const DOES_NOT_EXPIRE: &str = "KEY_MATERIAL_DOES_NOT_EXPIRE";
 
 /// The record `import/TOKEN`. It holds the unwrapping key, and ends after a day.
 #[derive(Clone, PartialEq, Message)]
-struct Parameters {
+struct ImportParameters {
     #[prost(string, tag = "1")]
     algorithm: String,
 }
 
-impl Value for Parameters {
+impl RecordValue for ImportParameters {
     type Derived = ();
 }
 
-pub(super) fn parameters(call: &Call<'_>) -> Result<Members> {
+pub(super) fn parameters(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let algorithm = call
         .input
         .one_of("WrappingAlgorithm", &WRAPPING_ALGORITHMS)?
         .ok_or_else(|| missing("WrappingAlgorithm"))?;
     let wrapping = call.input.one_of("WrappingKeySpec", &["RSA_2048", "RSA_3072", "RSA_4096"])?;
-    let wrapping = wrapping.and_then(Spec::named).ok_or_else(|| missing("WrappingKeySpec"))?;
+    let wrapping = wrapping.and_then(KeySpec::named).ok_or_else(|| missing("WrappingKeySpec"))?;
     let key = external(&call.with_parameter(WRAPPING_ALGORITHM, algorithm))?;
     key.check_not_pending_deletion()?;
     if is_oaep(algorithm)
         && matches!(
             (key.spec, wrapping),
-            (Spec::Rsa(_), _) | (Spec::Ec(Curve::P521), Spec::Rsa(2048))
+            (KeySpec::Rsa(_), _) | (KeySpec::Ec(Curve::P521), KeySpec::Rsa(2048))
         )
     {
         return Err(ApiError::invalid(
@@ -68,16 +68,17 @@ pub(super) fn parameters(call: &Call<'_>) -> Result<Members> {
     // With its key and end, so that an expired token is known as one when its record is gone.
     let token = [&key.id.0[..], &ends_ms.to_be_bytes(), &crate::random::<8>()?].concat();
     let content = RecordContent { ends_ms, ..key.record.child() };
-    let put = Parameters { algorithm: algorithm.to_owned() }.put(record_name(&token), content);
+    let put =
+        ImportParameters { algorithm: algorithm.to_owned() }.put(record_name(&token), content);
     call.view.put(PutRecord { add: vec![held(1, private)], ..put })?;
-    Ok(Members::default()
+    Ok(DocumentBuilder::default()
         .text("KeyId", &key.arn)
         .blob("ImportToken", &token)
         .blob("PublicKey", &public_key)
         .with("ParametersValidTo", Document::Time(ends_ms)))
 }
 
-pub(super) fn import(call: &Call<'_>) -> Result<Members> {
+pub(super) fn import(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let (ends_ms, description) =
         (requested_end(call)?, call.input.sized("KeyMaterialDescription", 0..=256)?);
     let key = external(call)?;
@@ -88,10 +89,10 @@ pub(super) fn import(call: &Call<'_>) -> Result<Members> {
     let number = number_for(call, &key, &id)?;
     let mut put = key.record.changed(|value, _| {
         if key.imported(number).is_none() {
-            value.imported.push(Imported {
+            value.imported.push(ImportedMaterial {
                 id: id.clone(),
                 pending: number > 1,
-                ..Imported::default()
+                ..ImportedMaterial::default()
             });
         }
         if let (Some(text), Some(imported)) =
@@ -102,18 +103,18 @@ pub(super) fn import(call: &Call<'_>) -> Result<Members> {
         if public.is_some() {
             value.public_key = mark;
         }
-        value.disabled &= key.state() != State::PendingImport;
+        value.disabled &= key.state() != KeyState::PendingImport;
     });
     let new = [held(number, material)].into_iter().chain(public.map(|public| held(PUBLIC, public)));
     (put.add, put.destroy) =
         (new.map(|key| HeldKey { ends_ms, ..key }).collect(), objects_of(&key, number));
     call.view.put(put)?;
-    Ok(Members::default()
+    Ok(DocumentBuilder::default()
         .text("KeyId", &key.arn)
-        .text_if("KeyMaterialId", (key.spec == Spec::Aes).then_some(id)))
+        .text_if("KeyMaterialId", (key.spec == KeySpec::Aes).then_some(id)))
 }
 
-pub(super) fn delete(call: &Call<'_>) -> Result<Members> {
+pub(super) fn delete(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = external(call)?;
     let number = match call.input.text("KeyMaterialId")? {
         Some(id) => known_number(&key, id)
@@ -125,17 +126,19 @@ pub(super) fn delete(call: &Call<'_>) -> Result<Members> {
         .record
         .changed(|value, _| value.imported.retain(|it| !it.pending || number <= key.current()));
     call.view.put(PutRecord { destroy: objects_of(&key, number), ..put })?;
-    Ok(Members::default().text("KeyId", &key.arn).text_if("KeyMaterialId", key.material_id(number)))
+    Ok(DocumentBuilder::default()
+        .text("KeyId", &key.arn)
+        .text_if("KeyMaterialId", key.material_id(number)))
 }
 
 /// Adds an imported material's `ExpirationModel` and `ValidTo`.
-pub(super) fn with_expiry(members: Members, material: Option<&HeldKey>) -> Members {
+pub(super) fn with_expiry(members: DocumentBuilder, material: Option<&HeldKey>) -> DocumentBuilder {
     let Some(material) = material else { return members };
     let model = if material.ends_ms == 0 { DOES_NOT_EXPIRE } else { EXPIRES };
     members.text("ExpirationModel", model).with_if("ValidTo", time(material.ends_ms))
 }
 
-fn external(call: &Call<'_>) -> Result<Key> {
+fn external(call: &RequestContext<'_>) -> Result<Key> {
     let key = call.managed()?;
     if !key.value().external {
         return refuse(
@@ -147,7 +150,7 @@ fn external(call: &Call<'_>) -> Result<Key> {
 }
 
 /// When the material expires; 0 for never.
-fn requested_end(call: &Call<'_>) -> Result<u64> {
+fn requested_end(call: &RequestContext<'_>) -> Result<u64> {
     let model =
         call.input.one_of("ExpirationModel", &[EXPIRES, DOES_NOT_EXPIRE])?.unwrap_or(EXPIRES);
     match (model, call.input.time("ValidTo")?) {
@@ -164,7 +167,7 @@ fn requested_end(call: &Call<'_>) -> Result<u64> {
 }
 
 /// Unwraps the request's material into a session key.
-fn unwrap(call: &Call<'_>, key: &Key) -> Result<u64> {
+fn unwrap(call: &RequestContext<'_>, key: &Key) -> Result<u64> {
     let token = call.input.must_blob("ImportToken", 1..=6144)?;
     let wrapped = call.input.must_blob("EncryptedKeyMaterial", 1..=6144)?;
     let invalid = || {
@@ -181,7 +184,8 @@ fn unwrap(call: &Call<'_>, key: &Key) -> Result<u64> {
             "The import token has expired: call GetParametersForImport again.",
         );
     }
-    let parameters = call.view.get::<Parameters>(&record_name(&token))?.ok_or_else(invalid)?;
+    let parameters =
+        call.view.get::<ImportParameters>(&record_name(&token))?.ok_or_else(invalid)?;
     let algorithm = &parameters.value.algorithm;
     let oaep = if algorithm.ends_with("SHA_1") { SHA_1 } else { SHA_256 }.oaep();
     let (kind, parameter) = match is_oaep(algorithm) {
@@ -202,7 +206,7 @@ fn unwrap(call: &Call<'_>, key: &Key) -> Result<u64> {
 
 /// Checks that material has the key's spec. Returns bytes that only this material gives, and for a private key a new
 /// object of its public key. The bytes are then that public key.
-fn examine(call: &Call<'_>, key: &Key, material: u64) -> Result<(Vec<u8>, Option<u64>)> {
+fn examine(call: &RequestContext<'_>, key: &Key, material: u64) -> Result<(Vec<u8>, Option<u64>)> {
     let view = call.view;
     let unfit = || {
         ApiError::new(
@@ -225,14 +229,14 @@ fn examine(call: &Call<'_>, key: &Key, material: u64) -> Result<(Vec<u8>, Option
         .filter(|_| (least..=128).contains(&length))
         .ok_or_else(unfit)?;
     let mark = match key.spec {
-        Spec::Aes => view.encrypt(material, plain(CKM_AES_ECB), &key.id.0)?,
+        KeySpec::Aes => view.encrypt(material, plain(CKM_AES_ECB), &key.id.0)?,
         _ => view.sign(material, algorithm.mechanism(), key.id.0.into(), false)?,
     };
     Ok((mark, None))
 }
 
 /// The number that material with this id gets, if the request may import it.
-fn number_for(call: &Call<'_>, key: &Key, id: &str) -> Result<u32> {
+fn number_for(call: &RequestContext<'_>, key: &Key, id: &str) -> Result<u32> {
     let before = &key.value().imported;
     let kind = call.input.one_of("ImportType", &["NEW_KEY_MATERIAL", "EXISTING_KEY_MATERIAL"])?;
     let is_new = kind.map_or(before.is_empty(), |kind| kind == "NEW_KEY_MATERIAL");
@@ -246,7 +250,7 @@ fn number_for(call: &Call<'_>, key: &Key, id: &str) -> Result<u32> {
             INCORRECT_MATERIAL,
             "The key had this material before: use EXISTING_KEY_MATERIAL.",
         ),
-        (true, None) if key.spec != Spec::Aes && !before.is_empty() => {
+        (true, None) if key.spec != KeySpec::Aes && !before.is_empty() => {
             refuse(UNSUPPORTED, "Only a symmetric encryption key can have a second material.")
         }
         (true, None) if before.iter().any(|material| material.pending) => refuse(

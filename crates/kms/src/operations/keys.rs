@@ -3,26 +3,26 @@
 use std::sync::{Arc, OnceLock};
 
 use cryptoki_sys::CKA_PUBLIC_KEY_INFO;
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::encoding::uuid;
 use strongroom_aws::input::{Input, missing, tag_error};
 use strongroom_wire::message::{PutRecord, RecordContent};
 
-use super::page::Page;
+use super::page::PageRequest;
 use super::{import, nothing, policies, rotation, tags, time, unsupported};
-use crate::call::Call;
+use crate::call::RequestContext;
 use crate::ciphertext::KeyId;
-use crate::cluster::{Listing, Record, held};
+use crate::cluster::{Record, RecordFilter, held};
 use crate::error::{ALREADY_EXISTS, ApiError, INVALID_STATE, Result, UNSUPPORTED, refuse};
-use crate::key::{KEYS, Key, KeyValue, PUBLIC, State};
-use crate::spec::{SPECS, SYMMETRIC_DEFAULT, Spec, Usage};
+use crate::key::{KEYS, Key, KeyState, KeyValue, PUBLIC};
+use crate::spec::{KeySpec, KeyUsage, SPECS, SYMMETRIC_DEFAULT};
 use crate::{DAY_MS, policy};
 
 const DESCRIPTION_CHARS_MAX: usize = 8192;
 /// The tag that chooses a new key's id, for test fixtures. LocalStack has the same one.
 const CUSTOM_ID: &str = "_custom_id_";
 
-pub(super) fn create(call: &Call<'_>) -> Result<Members> {
+pub(super) fn create(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let (key, put) = new_key(call)?;
     call.view.put(put)?;
     // The material's id is known only now. If that read fails, the key exists all the same.
@@ -30,7 +30,7 @@ pub(super) fn create(call: &Call<'_>) -> Result<Members> {
 }
 
 /// Checks a CreateKey request and generates the material. Returns the key, and the write that stores it.
-pub(crate) fn new_key(call: &Call<'_>) -> Result<(Key, PutRecord)> {
+pub(crate) fn new_key(call: &RequestContext<'_>) -> Result<(Key, PutRecord)> {
     call.authorise_in_account()?;
     let value = requested(call)?;
     let id = match value.tags.get(CUSTOM_ID) {
@@ -63,14 +63,14 @@ pub(crate) fn new_key(call: &Call<'_>) -> Result<(Key, PutRecord)> {
             public_key = call.view.attribute(public, CKA_PUBLIC_KEY_INFO)?;
             add.push(held(PUBLIC, public));
         }
-    } else if matches!(key.spec, Spec::MlDsa(_)) {
+    } else if matches!(key.spec, KeySpec::MlDsa(_)) {
         return unsupported("importing ML-DSA keys");
     }
     let put = PutRecord { add, ..key.record.changed(|value, _| value.public_key = public_key) };
     Ok((key, put))
 }
 
-fn requested(call: &Call<'_>) -> Result<KeyValue> {
+fn requested(call: &RequestContext<'_>) -> Result<KeyValue> {
     let input = call.input;
     if input.truth("MultiRegion")? == Some(true) {
         return unsupported("multi-Region keys");
@@ -88,8 +88,8 @@ fn requested(call: &Call<'_>) -> Result<KeyValue> {
         }
         (new, old) => new.or(old).unwrap_or(SYMMETRIC_DEFAULT),
     };
-    let usage = input.one_of("KeyUsage", &Usage::ALL.map(Usage::name))?;
-    let usage = usage.or((spec == SYMMETRIC_DEFAULT).then_some(Usage::Encrypt.name())).ok_or_else(|| {
+    let usage = input.one_of("KeyUsage", &KeyUsage::ALL.map(KeyUsage::name))?;
+    let usage = usage.or((spec == SYMMETRIC_DEFAULT).then_some(KeyUsage::Encrypt.name())).ok_or_else(|| {
         ApiError::invalid("You must specify a KeyUsage value for all KMS keys except for symmetric encryption keys.")
     })?;
     Ok(KeyValue {
@@ -115,13 +115,13 @@ pub(super) fn spec_name<'a>(input: Input<'a>, member: &str) -> Result<Option<&'a
     }
 }
 
-pub(super) fn describe(call: &Call<'_>) -> Result<Members> {
+pub(super) fn describe(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = call.named("KeyId")?;
     call.authorise(&key, None)?;
     Ok(metadata(call, &key))
 }
 
-pub(super) fn public_key(call: &Call<'_>) -> Result<Members> {
+pub(super) fn public_key(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = call.named("KeyId")?;
     call.authorise(&key, None)?;
     key.check_state(&[])?;
@@ -129,20 +129,30 @@ pub(super) fn public_key(call: &Call<'_>) -> Result<Members> {
         return refuse(UNSUPPORTED, format!("{} is symmetric, so it has no public key.", key.arn));
     }
     Ok(with_kind(
-        Members::default().text("KeyId", &key.arn).blob("PublicKey", &key.value().public_key),
+        DocumentBuilder::default()
+            .text("KeyId", &key.arn)
+            .blob("PublicKey", &key.value().public_key),
         &key,
     ))
 }
 
-pub(super) fn list(call: &Call<'_>) -> Result<Members> {
+pub(super) fn list(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     call.authorise_in_account()?;
     let show = |key: &Record<KeyValue>| {
-        Members::default().text("KeyId", key.id()).text("KeyArn", call.account.arn(&key.name))
+        DocumentBuilder::default()
+            .text("KeyId", key.id())
+            .text("KeyArn", call.account.arn(&key.name))
     };
-    Page::of_records(call, "Keys", Listing { prefix: KEYS, ..Listing::default() }, |_| true, show)
+    PageRequest::of_records(
+        call,
+        "Keys",
+        RecordFilter { prefix: KEYS, ..RecordFilter::default() },
+        |_| true,
+        show,
+    )
 }
 
-pub(super) fn update_description(call: &Call<'_>) -> Result<Members> {
+pub(super) fn update_description(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let description = call
         .input
         .sized("Description", 0..=DESCRIPTION_CHARS_MAX)?
@@ -154,13 +164,13 @@ pub(super) fn update_description(call: &Call<'_>) -> Result<Members> {
         .map(nothing)
 }
 
-pub(super) fn set_disabled(call: &Call<'_>, disabled: bool) -> Result<Members> {
+pub(super) fn set_disabled(call: &RequestContext<'_>, disabled: bool) -> Result<DocumentBuilder> {
     let key = call.managed()?;
-    key.check_state(&[State::Disabled])?;
+    key.check_state(&[KeyState::Disabled])?;
     call.view.put(switched(&key, disabled, 0)).map(nothing)
 }
 
-pub(super) fn schedule_deletion(call: &Call<'_>) -> Result<Members> {
+pub(super) fn schedule_deletion(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let days = call.input.natural("PendingWindowInDays")?.unwrap_or(30);
     if !(7..=30).contains(&days) {
         return Err(ApiError::invalid("PendingWindowInDays must be between 7 and 30."));
@@ -169,20 +179,20 @@ pub(super) fn schedule_deletion(call: &Call<'_>) -> Result<Members> {
     key.check_not_pending_deletion()?;
     let ends_ms = call.latest_now_ms() + days * DAY_MS;
     call.view.put(switched(&key, true, ends_ms))?;
-    Ok(Members::default()
+    Ok(DocumentBuilder::default()
         .text("KeyId", &key.arn)
         .with("DeletionDate", Document::Time(ends_ms))
         .text("KeyState", "PendingDeletion")
         .with("PendingWindowInDays", Document::Integer(days as i64)))
 }
 
-pub(super) fn cancel_deletion(call: &Call<'_>) -> Result<Members> {
+pub(super) fn cancel_deletion(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = call.managed()?;
-    if key.state() != State::PendingDeletion {
+    if key.state() != KeyState::PendingDeletion {
         return refuse(INVALID_STATE, format!("{} is not pending deletion.", key.arn));
     }
     call.view.put(switched(&key, true, 0))?;
-    Ok(Members::default().text("KeyId", &key.arn))
+    Ok(DocumentBuilder::default().text("KeyId", &key.arn))
 }
 
 fn switched(key: &Key, disabled: bool, ends_ms: u64) -> PutRecord {
@@ -192,13 +202,13 @@ fn switched(key: &Key, disabled: bool, ends_ms: u64) -> PutRecord {
     })
 }
 
-fn metadata(call: &Call<'_>, key: &Key) -> Members {
-    let all = Members::default()
+fn metadata(call: &RequestContext<'_>, key: &Key) -> DocumentBuilder {
+    let all = DocumentBuilder::default()
         .text("AWSAccountId", &call.account.id)
         .text("KeyId", key.id.to_string())
         .text("Arn", &key.arn)
         .with("CreationDate", Document::Time(key.value().created_ms))
-        .with("Enabled", Document::Bool(key.state() == State::Enabled))
+        .with("Enabled", Document::Bool(key.state() == KeyState::Enabled))
         .text("Description", &key.value().description)
         .text("KeyState", format!("{:?}", key.state()))
         .with_if("DeletionDate", time(key.record.content.ends_ms))
@@ -211,11 +221,11 @@ fn metadata(call: &Call<'_>, key: &Key) -> Members {
         .filter(|_| key.value().external)
         .filter_map(|number| key.material(number));
     let first_to_end = imported.min_by_key(|material| (material.ends_ms == 0, material.ends_ms));
-    Members::default()
+    DocumentBuilder::default()
         .with("KeyMetadata", import::with_expiry(with_kind(all, key), first_to_end).done())
 }
 
-fn with_kind(members: Members, key: &Key) -> Members {
+fn with_kind(members: DocumentBuilder, key: &Key) -> DocumentBuilder {
     let algorithms = key.spec.algorithms(key.usage).map(|algorithm| Document::text(algorithm.name));
     members
         .text("CustomerMasterKeySpec", &key.value().spec)

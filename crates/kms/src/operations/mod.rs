@@ -1,6 +1,6 @@
 //! KMS's operations. A new one is a row in [`OPERATIONS`] and a function.
 //!
-//! A function may run several times for one request (see `cluster`). It authorises its caller through [`Call`], and
+//! A function may run several times for one request (see `cluster`). It authorises its caller through [`RequestContext`], and
 //! writes at most once, at its end.
 
 mod aliases;
@@ -14,13 +14,13 @@ mod rotation;
 mod signing;
 mod tags;
 
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::error::shown;
 
-use crate::call::Call;
-use crate::cluster::Source;
-use crate::credential::Rights::{self, Full, ReadOnly, Use};
-use crate::error::{Code, Result, UNSUPPORTED, refuse};
+use crate::call::RequestContext;
+use crate::cluster::RecordSource;
+use crate::credential::UserRights::{self, Full, ReadOnly, Use};
+use crate::error::{ErrorCode, Result, UNSUPPORTED, refuse};
 use crate::grant;
 pub(crate) use import::WRAPPING_ALGORITHMS;
 pub(crate) use keys::new_key;
@@ -110,16 +110,16 @@ pub(crate) fn actions() -> impl Iterator<Item = (String, bool)> {
     })
 }
 
-type Function = fn(&Call<'_>) -> Result<Members>;
+type Handler = fn(&RequestContext<'_>) -> Result<DocumentBuilder>;
 
 pub(crate) struct Operation {
     pub(crate) name: &'static str,
     /// The least rights that include it.
-    pub(crate) needs: Rights,
-    function: Function,
+    pub(crate) needs: UserRights,
+    function: Handler,
 }
 
-const fn row(name: &'static str, needs: Rights, function: Function) -> Operation {
+const fn row(name: &'static str, needs: UserRights, function: Handler) -> Operation {
     Operation { name, needs, function }
 }
 
@@ -127,16 +127,18 @@ pub(crate) fn find(name: &str) -> Result<&'static Operation> {
     match OPERATIONS.iter().find(|row| row.name == name) {
         Some(row) => Ok(row),
         None if LEFT_OUT.contains(&name) => unsupported(name),
-        None => refuse(Code::UnknownOperation, format!("KMS has no operation '{}'.", shown(name))),
+        None => {
+            refuse(ErrorCode::UnknownOperation, format!("KMS has no operation '{}'.", shown(name)))
+        }
     }
 }
 
 impl Operation {
-    pub(crate) fn source(&self) -> Source {
-        if self.needs == Use { Source::Cached } else { Source::Fresh }
+    pub(crate) fn source(&self) -> RecordSource {
+        if self.needs == Use { RecordSource::Cached } else { RecordSource::Fresh }
     }
 
-    pub(crate) fn run(&self, call: &Call<'_>) -> Result<Document> {
+    pub(crate) fn run(&self, call: &RequestContext<'_>) -> Result<Document> {
         if let Some(member) =
             ["Recipient", "CustomKeyStoreId", "XksKeyId"].into_iter().find(|it| call.input.has(it))
         {
@@ -159,8 +161,8 @@ fn unsupported<T>(what: &str) -> Result<T> {
 }
 
 /// The output of an operation that has none.
-fn nothing((): ()) -> Members {
-    Members::default()
+fn nothing((): ()) -> DocumentBuilder {
+    DocumentBuilder::default()
 }
 
 /// A time, unless it is 0.

@@ -1,25 +1,25 @@
 //! KMS's pages: `Limit` and `Marker` in, `NextMarker` and `Truncated` out.
 
-use strongroom_aws::document::{Document, Members};
-use strongroom_aws::page::Tokens;
+use strongroom_aws::document::{Document, DocumentBuilder};
+use strongroom_aws::page::PageTokenCodec;
 
-use crate::call::Call;
-use crate::cluster::{Listing, Record, Value};
+use crate::call::RequestContext;
+use crate::cluster::{Record, RecordFilter, RecordValue};
 use crate::error::{ApiError, INVALID_MARKER, Result};
 
 /// Every gateway must take every other's markers. A forged one only starts a list that its caller may read anyway.
 const MARKER_KEY: &[u8; 32] = b"strongroom kms page marker key 1";
 
-pub(super) struct Page {
-    tokens: Tokens<'static>,
+pub(super) struct PageRequest {
+    tokens: PageTokenCodec<'static>,
     limit: usize,
     /// The name of the last item that the caller has.
     after: String,
 }
 
-impl Page {
-    pub(super) fn of(call: &Call<'_>) -> Result<Self> {
-        let tokens = Tokens { key: MARKER_KEY, question: call.action.into() };
+impl PageRequest {
+    pub(super) fn of(call: &RequestContext<'_>) -> Result<Self> {
+        let tokens = PageTokenCodec { key: MARKER_KEY, question: call.action.into() };
         let invalid =
             || ApiError::new(INVALID_MARKER, "The Marker is not a NextMarker of this operation.");
         let after = call
@@ -38,28 +38,28 @@ impl Page {
     pub(super) fn cut(
         &self,
         member: &str,
-        items: impl Iterator<Item = (String, Members)>,
-    ) -> Members {
+        items: impl Iterator<Item = (String, DocumentBuilder)>,
+    ) -> DocumentBuilder {
         let mut items = items.filter(|(name, _)| *name > self.after);
         let page: Vec<_> = items.by_ref().take(self.limit).collect();
         let marker = items.next().and(page.last()).map(|(name, _)| self.tokens.seal(name));
-        Members::default()
+        DocumentBuilder::default()
             .list(member, page.into_iter().map(|(_, item)| item.done()))
             .with("Truncated", Document::Bool(marker.is_some()))
             .text_if("NextMarker", marker)
     }
 
     /// The requested page of the records that fit.
-    pub(super) fn of_records<T: Value>(
-        call: &Call<'_>,
+    pub(super) fn of_records<T: RecordValue>(
+        call: &RequestContext<'_>,
         member: &str,
-        listing: Listing<'_>,
+        listing: RecordFilter<'_>,
         fits: impl Fn(&Record<T>) -> bool,
-        show: impl Fn(&Record<T>) -> Members,
-    ) -> Result<Members> {
+        show: impl Fn(&Record<T>) -> DocumentBuilder,
+    ) -> Result<DocumentBuilder> {
         let page = Self::of(call)?;
         let records =
-            call.view.list(Listing { after: &page.after, ..listing }, page.limit + 1, fits)?;
+            call.view.list(RecordFilter { after: &page.after, ..listing }, page.limit + 1, fits)?;
         Ok(page.cut(member, records.iter().map(|record| (record.name.clone(), show(record)))))
     }
 }

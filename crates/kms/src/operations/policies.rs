@@ -1,22 +1,22 @@
 //! Reading and replacing a key's policy.
 
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 
 use super::nothing;
-use crate::call::Call;
-use crate::error::{ApiError, Code, MALFORMED_POLICY, Result, refuse};
+use crate::call::RequestContext;
+use crate::error::{ApiError, ErrorCode, MALFORMED_POLICY, Result, refuse};
 use crate::key::Key;
-use crate::policy::{self, KnownPrincipals, Policy, Verdict};
+use crate::policy::{self, Decision, KnownPrincipals, Policy};
 
 const NAME: &str = "default";
 const BYTES_MAX: usize = 32 * 1024;
 
-pub(super) fn get(call: &Call<'_>) -> Result<Members> {
+pub(super) fn get(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = key_of(call)?;
-    Ok(Members::default().text("Policy", &key.value().policy).text("PolicyName", NAME))
+    Ok(DocumentBuilder::default().text("Policy", &key.value().policy).text("PolicyName", NAME))
 }
 
-pub(super) fn put(call: &Call<'_>) -> Result<Members> {
+pub(super) fn put(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let text = call.input.must_text("Policy")?;
     let key = key_of(call)?;
     check(call, &key, text)?;
@@ -26,18 +26,18 @@ pub(super) fn put(call: &Call<'_>) -> Result<Members> {
     call.view.put(put).map(nothing)
 }
 
-pub(super) fn list(call: &Call<'_>) -> Result<Members> {
+pub(super) fn list(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     call.managed()?;
-    Ok(Members::default()
+    Ok(DocumentBuilder::default()
         .list("PolicyNames", [Document::text(NAME)])
         .with("Truncated", Document::Bool(false)))
 }
 
 /// Checks that a policy is sound, and that its caller could replace it again.
-pub(super) fn check(call: &Call<'_>, key: &Key, text: &str) -> Result<()> {
+pub(super) fn check(call: &RequestContext<'_>, key: &Key, text: &str) -> Result<()> {
     if text.len() > BYTES_MAX {
         return refuse(
-            Code::ResourceLimitExceeded,
+            ErrorCode::ResourceLimitExceeded,
             format!("A key policy has at most {BYTES_MAX} bytes."),
         );
     }
@@ -51,7 +51,7 @@ pub(super) fn check(call: &Call<'_>, key: &Key, text: &str) -> Result<()> {
         return Err(policy::malformed(fault));
     }
     let verdict = call.as_action("PutKeyPolicy").decide(&policy, key, None)?;
-    if verdict != Verdict::Allow
+    if verdict != Decision::Allow
         && call.input.truth("BypassPolicyLockoutSafetyCheck")? != Some(true)
     {
         return refuse(
@@ -62,7 +62,7 @@ pub(super) fn check(call: &Call<'_>, key: &Key, text: &str) -> Result<()> {
     Ok(())
 }
 
-fn key_of(call: &Call<'_>) -> Result<Key> {
+fn key_of(call: &RequestContext<'_>) -> Result<Key> {
     if call.input.text("PolicyName")?.is_some_and(|name| name != NAME) {
         return Err(ApiError::not_found(
             "No such policy exists: a key's one policy is named default.",

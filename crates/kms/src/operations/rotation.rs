@@ -1,16 +1,16 @@
 //! New material for a symmetric key. The old materials stay, so that old ciphertexts open.
 
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_wire::message::PutRecord;
 
-use super::page::Page;
+use super::page::PageRequest;
 use super::{import, nothing, time};
 use crate::DAY_MS;
-use crate::call::Call;
+use crate::call::RequestContext;
 use crate::cluster::held;
-use crate::error::{ApiError, CONFLICT, Code, INVALID_STATE, Result, UNSUPPORTED, refuse};
-use crate::key::{Key, KeyValue, State};
-use crate::spec::Spec;
+use crate::error::{ApiError, CONFLICT, ErrorCode, INVALID_STATE, Result, UNSUPPORTED, refuse};
+use crate::key::{Key, KeyState, KeyValue};
+use crate::spec::KeySpec;
 
 const ON_DEMAND_MAX: usize = 25;
 /// No rotation on demand this shortly before an automatic one.
@@ -21,18 +21,18 @@ pub(super) fn period_ms(value: &KeyValue) -> u64 {
     if value.disabled { 0 } else { value.rotation_days * DAY_MS }
 }
 
-pub(super) fn status(call: &Call<'_>) -> Result<Members> {
+pub(super) fn status(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = call.managed()?;
     let days = Some(key.value().rotation_days)
-        .filter(|days| *days != 0 && key.state() != State::PendingDeletion);
-    Ok(Members::default()
+        .filter(|days| *days != 0 && key.state() != KeyState::PendingDeletion);
+    Ok(DocumentBuilder::default()
         .with("KeyRotationEnabled", Document::Bool(days.is_some()))
         .text("KeyId", &key.arn)
         .with_if("RotationPeriodInDays", days.map(|days| Document::Integer(days as i64)))
         .with_if("NextRotationDate", days.and(time(key.record.content.rotate_at_ms))))
 }
 
-pub(super) fn enable(call: &Call<'_>) -> Result<Members> {
+pub(super) fn enable(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let days = call.input.natural("RotationPeriodInDays")?.unwrap_or(365);
     if !(90..=2560).contains(&days) {
         return Err(ApiError::invalid("RotationPeriodInDays must be between 90 and 2560."));
@@ -40,11 +40,11 @@ pub(super) fn enable(call: &Call<'_>) -> Result<Members> {
     schedule(call, days)
 }
 
-pub(super) fn disable(call: &Call<'_>) -> Result<Members> {
+pub(super) fn disable(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     schedule(call, 0)
 }
 
-fn schedule(call: &Call<'_>, days: u64) -> Result<Members> {
+fn schedule(call: &RequestContext<'_>, days: u64) -> Result<DocumentBuilder> {
     let key = symmetric(call)?;
     if key.value().external {
         return refuse(
@@ -66,7 +66,7 @@ fn schedule(call: &Call<'_>, days: u64) -> Result<Members> {
     call.view.put(put).map(nothing)
 }
 
-pub(super) fn on_demand(call: &Call<'_>) -> Result<Members> {
+pub(super) fn on_demand(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = symmetric(call)?;
     key.check_state(&[])?;
     let next = key.current() + 1;
@@ -74,7 +74,7 @@ pub(super) fn on_demand(call: &Call<'_>) -> Result<Members> {
         >= ON_DEMAND_MAX
     {
         return refuse(
-            Code::ResourceLimitExceeded,
+            ErrorCode::ResourceLimitExceeded,
             format!("A key has at most {ON_DEMAND_MAX} rotations on demand."),
         );
     }
@@ -97,20 +97,20 @@ pub(super) fn on_demand(call: &Call<'_>) -> Result<Members> {
         );
     };
     call.view.put(put)?;
-    Ok(Members::default().text("KeyId", &key.arn))
+    Ok(DocumentBuilder::default().text("KeyId", &key.arn))
 }
 
-pub(super) fn list(call: &Call<'_>) -> Result<Members> {
+pub(super) fn list(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let wanted =
         call.input.one_of("IncludeKeyMaterial", &["ALL_KEY_MATERIAL", "ROTATIONS_ONLY"])?;
     let key = if wanted.is_some() { symmetric(call)? } else { call.managed()? };
     let last = if key.value().external { key.value().imported.len() as u32 } else { key.current() };
     let numbers = if wanted == Some("ALL_KEY_MATERIAL") { 1..=last } else { 2..=key.current() };
-    Ok(Page::of(call)?
+    Ok(PageRequest::of(call)?
         .cut("Rotations", numbers.map(|number| (format!("{number:010}"), entry(&key, number)))))
 }
 
-fn entry(key: &Key, number: u32) -> Members {
+fn entry(key: &Key, number: u32) -> DocumentBuilder {
     let (held, imported) = (key.material(number), key.imported(number));
     let state = match number.cmp(&key.current()) {
         std::cmp::Ordering::Less => "NON_CURRENT",
@@ -120,7 +120,7 @@ fn entry(key: &Key, number: u32) -> Members {
     let rotated_ms = imported.map(|it| it.rotated_ms).or(held.map(|it| it.added_ms));
     let rotated = rotated_ms.filter(|_| number > 1).and_then(time);
     let kind = if held.is_some_and(|it| it.scheduled) { "AUTOMATIC" } else { "ON_DEMAND" };
-    let all = Members::default()
+    let all = DocumentBuilder::default()
         .text("KeyId", &key.arn)
         .text_if("KeyMaterialId", key.material_id(number))
         .text("KeyMaterialState", state)
@@ -132,9 +132,9 @@ fn entry(key: &Key, number: u32) -> Members {
         .text("KeyMaterialDescription", &imported.description)
 }
 
-fn symmetric(call: &Call<'_>) -> Result<Key> {
+fn symmetric(call: &RequestContext<'_>) -> Result<Key> {
     let key = call.managed()?;
-    if key.spec != Spec::Aes {
+    if key.spec != KeySpec::Aes {
         return refuse(
             UNSUPPORTED,
             format!("{} is no symmetric encryption key, so it can't be rotated.", key.arn),

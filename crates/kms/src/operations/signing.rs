@@ -1,45 +1,45 @@
 //! Signatures and MACs.
 
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_crypto::mechanism::CKM_CLOUDHSM_EXT_MU_ML_DSA;
 use strongroom_pki::{ecdsa_from_der, ecdsa_to_der};
 use strongroom_wire::message::{Mechanism, Operation, Verify};
 
-use crate::call::Call;
-use crate::error::{ApiError, Code, INVALID_MAC, INVALID_SIGNATURE, Result, internal};
+use crate::call::RequestContext;
+use crate::error::{ApiError, ErrorCode, INVALID_MAC, INVALID_SIGNATURE, Result, internal};
 use crate::key::{Key, PUBLIC};
-use crate::spec::{Form, Spec, Usage, plain};
+use crate::spec::{KeySpec, KeyUsage, ParameterForm, plain};
 
 const MESSAGE_BYTES_MAX: usize = 4096;
 const SIGNATURE_BYTES_MAX: usize = 6144;
 
-pub(super) fn sign(call: &Call<'_>) -> Result<Members> {
-    Signing::of(call, Usage::Sign)?.sign(call, "Signature")
+pub(super) fn sign(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    SigningRequest::of(call, KeyUsage::Sign)?.sign(call, "Signature")
 }
 
-pub(super) fn verify(call: &Call<'_>) -> Result<Members> {
-    Signing::of(call, Usage::Sign)?.verify(call, "Signature", INVALID_SIGNATURE)
+pub(super) fn verify(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    SigningRequest::of(call, KeyUsage::Sign)?.verify(call, "Signature", INVALID_SIGNATURE)
 }
 
-pub(super) fn generate_mac(call: &Call<'_>) -> Result<Members> {
-    Signing::of(call, Usage::Mac)?.sign(call, "Mac")
+pub(super) fn generate_mac(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    SigningRequest::of(call, KeyUsage::Mac)?.sign(call, "Mac")
 }
 
-pub(super) fn verify_mac(call: &Call<'_>) -> Result<Members> {
-    Signing::of(call, Usage::Mac)?.verify(call, "Mac", INVALID_MAC)
+pub(super) fn verify_mac(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    SigningRequest::of(call, KeyUsage::Mac)?.verify(call, "Mac", INVALID_MAC)
 }
 
 /// An authorised request, in the HSM's terms.
-struct Signing {
+struct SigningRequest {
     key: Key,
     mechanism: Mechanism,
     data: Vec<u8>,
     prehashed: bool,
-    output: Members,
+    output: DocumentBuilder,
 }
 
-impl Signing {
-    fn of(call: &Call<'_>, usage: Usage) -> Result<Self> {
+impl SigningRequest {
+    fn of(call: &RequestContext<'_>, usage: KeyUsage) -> Result<Self> {
         let data = call.input.must_blob("Message", 1..=MESSAGE_BYTES_MAX)?;
         let kind =
             call.input.one_of("MessageType", &["RAW", "DIGEST", "EXTERNAL_MU"])?.unwrap_or("RAW");
@@ -47,12 +47,16 @@ impl Signing {
         let algorithm = call.allow_use(&key, usage, usage.member(), None)?;
         let (mechanism, prehashed) = match (kind, key.spec, algorithm.form) {
             // As at AWS, Ed25519ph takes the digest as its message, and hashes it again.
-            ("DIGEST", _, Form::Prehash) if data.len() == 64 => (algorithm.mechanism(), false),
-            ("DIGEST", Spec::Rsa(_) | Spec::Ec(_), _) => (algorithm.mechanism(), true),
-            ("EXTERNAL_MU", Spec::MlDsa(_), _) if data.len() == 64 => {
+            ("DIGEST", _, ParameterForm::Prehash) if data.len() == 64 => {
+                (algorithm.mechanism(), false)
+            }
+            ("DIGEST", KeySpec::Rsa(_) | KeySpec::Ec(_), _) => (algorithm.mechanism(), true),
+            ("EXTERNAL_MU", KeySpec::MlDsa(_), _) if data.len() == 64 => {
                 (plain(CKM_CLOUDHSM_EXT_MU_ML_DSA), false)
             }
-            ("RAW", _, Form::Plain | Form::Pss(_)) => (algorithm.mechanism(), false),
+            ("RAW", _, ParameterForm::Plain | ParameterForm::Pss(_)) => {
+                (algorithm.mechanism(), false)
+            }
             _ => {
                 let (name, bytes) = (algorithm.name, data.len());
                 return Err(ApiError::invalid(format!(
@@ -61,20 +65,25 @@ impl Signing {
             }
         };
         let output =
-            Members::default().text("KeyId", &key.arn).text(usage.member(), algorithm.name);
+            DocumentBuilder::default().text("KeyId", &key.arn).text(usage.member(), algorithm.name);
         Ok(Self { key, mechanism, data, prehashed, output })
     }
 
-    fn sign(self, call: &Call<'_>, member: &str) -> Result<Members> {
+    fn sign(self, call: &RequestContext<'_>, member: &str) -> Result<DocumentBuilder> {
         let mut signature =
             call.view.sign(self.key.handle(1)?, self.mechanism, self.data, self.prehashed)?;
-        if matches!(self.key.spec, Spec::Ec(_)) {
+        if matches!(self.key.spec, KeySpec::Ec(_)) {
             signature = ecdsa_to_der(&signature).map_err(internal)?;
         }
         Ok(self.output.blob(member, &signature))
     }
 
-    fn verify(self, call: &Call<'_>, member: &str, code: Code) -> Result<Members> {
+    fn verify(
+        self,
+        call: &RequestContext<'_>,
+        member: &str,
+        code: ErrorCode,
+    ) -> Result<DocumentBuilder> {
         let Self { key, mechanism, data, prehashed, output } = self;
         let invalid = || {
             ApiError::new(
@@ -83,10 +92,10 @@ impl Signing {
             )
         };
         let mut signature = call.input.must_blob(member, 1..=SIGNATURE_BYTES_MAX)?;
-        if let Spec::Ec(curve) = key.spec {
+        if let KeySpec::Ec(curve) = key.spec {
             signature = ecdsa_from_der(&signature, curve.field_bytes()).ok_or_else(invalid)?;
         }
-        let handle = key.handle(if key.usage == Usage::Mac { 1 } else { PUBLIC })?;
+        let handle = key.handle(if key.usage == KeyUsage::Mac { 1 } else { PUBLIC })?;
         let verify = Operation::Verify(Verify {
             handle,
             mechanism: Some(mechanism),

@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use super::keys::ConditionKey;
 use super::operator::{Comparison, ConditionOperator, SetOperator};
-use super::pattern::{Template, Token, VariableError};
-use super::{Question, malformed, strings, template};
+use super::pattern::{PatternToken, ValueTemplate, VariableError};
+use super::{AccessRequest, malformed, strings, template};
 use crate::error::Result;
 
 pub(super) struct Condition {
@@ -22,7 +22,7 @@ pub(super) struct Condition {
 pub(super) struct ConditionTest {
     pub(super) operator: ConditionOperator,
     pub(super) key: ConditionKey,
-    pub(super) values: Vec<Template>,
+    pub(super) values: Vec<ValueTemplate>,
 }
 
 impl Condition {
@@ -45,7 +45,7 @@ impl Condition {
     }
 
     /// `None` if the gateway can't evaluate it, or if the request is ambiguous.
-    pub(super) fn holds(&self, question: &Question<'_>) -> Option<bool> {
+    pub(super) fn holds(&self, question: &AccessRequest<'_>) -> Option<bool> {
         let test = self.test.as_ref()?;
         let mut wanted = Vec::with_capacity(test.values.len());
         for value in &test.values {
@@ -78,7 +78,7 @@ impl ConditionTest {
     /// Whether it holds if the request has the values `given`.
     pub(super) fn holds_for(
         &self,
-        wanted: &[Vec<Token>],
+        wanted: &[Vec<PatternToken>],
         given: &[impl AsRef<str>],
     ) -> Option<bool> {
         let ConditionOperator { set, comparison, negated, if_exists } = self.operator;

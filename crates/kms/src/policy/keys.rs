@@ -4,9 +4,9 @@ use std::borrow::Cow;
 
 use strongroom_pki::calendar;
 
-use super::Question;
+use super::AccessRequest;
 use crate::operations::WRAPPING_ALGORITHMS;
-use crate::spec::{SPECS, Usage};
+use crate::spec::{KeyUsage, SPECS};
 
 /// The request parameter of `kms:ScheduleKeyDeletionPendingWindowInDays`.
 pub(crate) const PENDING_WINDOW: &str = "ScheduleKeyDeletionPendingWindowInDays";
@@ -28,7 +28,7 @@ pub(super) enum ConditionKey {
     KeyOrigin,
     RequestAlias,
     ResourceAliases,
-    Algorithm(Usage),
+    Algorithm(KeyUsage),
     WrappingAlgorithm,
     PendingWindow,
     SecureTransport,
@@ -62,10 +62,10 @@ impl ConditionKey {
             "kms:keyorigin" => Self::KeyOrigin,
             "kms:requestalias" => Self::RequestAlias,
             "kms:resourcealiases" => Self::ResourceAliases,
-            "kms:encryptionalgorithm" => Self::Algorithm(Usage::Encrypt),
-            "kms:signingalgorithm" => Self::Algorithm(Usage::Sign),
-            "kms:macalgorithm" => Self::Algorithm(Usage::Mac),
-            "kms:keyagreementalgorithm" => Self::Algorithm(Usage::Agree),
+            "kms:encryptionalgorithm" => Self::Algorithm(KeyUsage::Encrypt),
+            "kms:signingalgorithm" => Self::Algorithm(KeyUsage::Sign),
+            "kms:macalgorithm" => Self::Algorithm(KeyUsage::Mac),
+            "kms:keyagreementalgorithm" => Self::Algorithm(KeyUsage::Agree),
             "kms:wrappingalgorithm" => Self::WrappingAlgorithm,
             "kms:schedulekeydeletionpendingwindowindays" => Self::PendingWindow,
             "aws:securetransport" => Self::SecureTransport,
@@ -117,9 +117,11 @@ impl ConditionKey {
     pub(super) fn domain(&self) -> Option<Vec<String>> {
         let names: Vec<&str> = match self {
             Self::KeySpec => SPECS.iter().map(|(name, _)| *name).chain(SPECS_AT_AWS).collect(),
-            Self::KeyUsage => {
-                Usage::ALL.map(Usage::name).into_iter().chain(["ENCAPSULATE_DECAPSULATE"]).collect()
-            }
+            Self::KeyUsage => KeyUsage::ALL
+                .map(KeyUsage::name)
+                .into_iter()
+                .chain(["ENCAPSULATE_DECAPSULATE"])
+                .collect(),
             Self::KeyOrigin => vec!["AWS_KMS", "EXTERNAL", "AWS_CLOUDHSM", "EXTERNAL_KEY_STORE"],
             Self::Algorithm(usage) => [usage.algorithm_names(), vec!["SM2PKE", "SM2DSA"]].concat(),
             Self::WrappingAlgorithm => {
@@ -133,7 +135,7 @@ impl ConditionKey {
     }
 
     /// The request's values.
-    pub(super) fn values<'a>(&self, question: &Question<'a>) -> Vec<Cow<'a, str>> {
+    pub(super) fn values<'a>(&self, question: &AccessRequest<'a>) -> Vec<Cow<'a, str>> {
         let context = question.context.into_iter().flatten();
         let parameter = |name: &str| {
             question.parameter.filter(|(given, _)| *given == name).map(|(_, value)| value)

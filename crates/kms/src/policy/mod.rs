@@ -20,14 +20,14 @@ use serde_json::{Map, Value, json};
 use strongroom_aws::error::shown;
 
 use crate::account::Account;
-use crate::ciphertext::Context;
+use crate::ciphertext::EncryptionContext;
 use crate::error::{ApiError, MALFORMED_POLICY, Result};
 use crate::key::KeyValue;
 use condition::Condition;
 use keys::ConditionKey;
 pub(crate) use keys::{PENDING_WINDOW, WRAPPING_ALGORITHM};
 pub(crate) use pattern::matches_arn;
-use pattern::{Template, VariableError, matches, matches_tokens};
+use pattern::{ValueTemplate, VariableError, matches, matches_tokens};
 pub(crate) use principal::KnownPrincipals;
 use principal::is_account_id;
 
@@ -48,7 +48,7 @@ pub(crate) fn default(account: &Account) -> String {
 
 /// May this caller do this with this key?
 #[derive(Clone, Copy)]
-pub(crate) struct Question<'a> {
+pub(crate) struct AccessRequest<'a> {
     pub(crate) account: &'a str,
     /// An ARN in that account.
     pub(crate) caller: &'a str,
@@ -58,7 +58,7 @@ pub(crate) struct Question<'a> {
     pub(crate) action: &'a str,
     pub(crate) resource: &'a str,
     pub(crate) key: &'a KeyValue,
-    pub(crate) context: Option<&'a Context<'a>>,
+    pub(crate) context: Option<&'a EncryptionContext<'a>>,
     /// The alias by which the request names the key.
     pub(crate) request_alias: Option<&'a str>,
     /// The key's aliases, if [`Policy::needs_aliases`].
@@ -72,7 +72,7 @@ pub(crate) struct Question<'a> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum Decision {
     Allow,
     Deny,
     /// No statement applies. A grant may still allow it.
@@ -115,16 +115,16 @@ impl Policy {
             .any(|it| it.key == ConditionKey::ResourceAliases)
     }
 
-    pub(crate) fn decide(&self, question: &Question<'_>) -> Verdict {
+    pub(crate) fn decide(&self, question: &AccessRequest<'_>) -> Decision {
         let action = ["kms:", question.action].concat().to_ascii_lowercase();
-        let mut verdict = Verdict::Silent;
+        let mut verdict = Decision::Silent;
         for statement in
             self.statements.iter().filter(|statement| statement.applies(&action, question))
         {
             if statement.denies {
-                return Verdict::Deny;
+                return Decision::Deny;
             }
-            verdict = Verdict::Allow;
+            verdict = Decision::Allow;
         }
         verdict
     }
@@ -133,13 +133,13 @@ impl Policy {
 struct Statement {
     denies: bool,
     /// The AWS principals.
-    principals: Element<String>,
+    principals: PolicyElement<String>,
     /// Whether it also names services or federated users, which never call here.
     names_services: bool,
     /// In lower case.
-    actions: Element<String>,
+    actions: PolicyElement<String>,
     /// Each as it was written, and as a pattern if the gateway knows its variables.
-    resources: Element<(String, Option<Template>)>,
+    resources: PolicyElement<(String, Option<ValueTemplate>)>,
     conditions: Vec<Condition>,
 }
 
@@ -162,7 +162,7 @@ impl Statement {
             Some("Deny") => true,
             _ => return Err(malformed("a statement's Effect must be Allow or Deny")),
         };
-        let principals = Element::parse(members, "Principal", principals)?;
+        let principals = PolicyElement::parse(members, "Principal", principals)?;
         if principals.negated && !denies {
             return Err(malformed("NotPrincipal needs the Effect Deny"));
         }
@@ -181,13 +181,13 @@ impl Statement {
             denies,
             principals,
             names_services: has_names("Service") || has_names("Federated"),
-            actions: Element::parse(members, "Action", actions)?,
-            resources: Element::parse(members, "Resource", resources)?,
+            actions: PolicyElement::parse(members, "Action", actions)?,
+            resources: PolicyElement::parse(members, "Resource", resources)?,
             conditions: conditions.transpose()?.unwrap_or_default(),
         })
     }
 
-    fn applies(&self, action: &str, question: &Question<'_>) -> bool {
+    fn applies(&self, action: &str, question: &AccessRequest<'_>) -> bool {
         // Naming the account denies all its users, allows those who have the right, and exempts none.
         let account_counts = !self.principals.negated && (self.denies || question.has_right);
         let is_account = |name: &str| {
@@ -196,7 +196,7 @@ impl Statement {
                 .unwrap_or(name)
                 == question.account
         };
-        let is_resource = |(_, template): &(String, Option<Template>)| {
+        let is_resource = |(_, template): &(String, Option<ValueTemplate>)| {
             match template.as_ref().map(|template| template.resolve(question)) {
                 Some(Ok(pattern)) => matches_tokens(pattern.iter().copied(), question.resource),
                 Some(Err(VariableError::Absent)) => false,
@@ -216,12 +216,12 @@ impl Statement {
 }
 
 /// `Action` or `NotAction`, and their like.
-struct Element<T> {
+struct PolicyElement<T> {
     negated: bool,
     values: Vec<T>,
 }
 
-impl<T> Element<T> {
+impl<T> PolicyElement<T> {
     fn parse(
         members: &Map<String, Value>,
         name: &str,
@@ -240,8 +240,8 @@ impl<T> Element<T> {
 }
 
 /// `None` if the text has a variable that is unknown, or not allowed in its place.
-fn template(text: &str, has_variables: bool) -> Option<Template> {
-    Template::parse(text).ok().filter(|_| has_variables || !text.contains("${"))
+fn template(text: &str, has_variables: bool) -> Option<ValueTemplate> {
+    ValueTemplate::parse(text).ok().filter(|_| has_variables || !text.contains("${"))
 }
 
 /// The AWS principals. No service or federated user ever calls here.

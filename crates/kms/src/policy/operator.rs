@@ -7,7 +7,7 @@ use ipnet::IpNet;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::pattern::{Token, matches_arn_tokens, matches_tokens};
+use super::pattern::{PatternToken, matches_arn_tokens, matches_tokens};
 
 /// A name such as `ForAnyValue:StringNotLikeIfExists`, taken apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,7 +96,7 @@ impl Comparison {
     }
 
     /// Compares a request's value with a policy's. `None` if one of them is not of the operator's type.
-    pub(super) fn compare(self, wanted: &[Token], given: &str) -> Option<bool> {
+    pub(super) fn compare(self, wanted: &[PatternToken], given: &str) -> Option<bool> {
         let characters = || wanted.iter().map(|token| token.character());
         let text = || characters().collect::<String>();
         Some(match self {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use strongroom_aws::error::shown;
 
 use crate::account::{Account, is_word};
-use crate::cluster::View;
-use crate::credential::{AccessKey, Door};
+use crate::cluster::Attempt;
+use crate::credential::{AccessKey, ListenerKind};
 use crate::error::Result;
 use crate::kubernetes;
 
@@ -18,8 +18,8 @@ impl KnownPrincipals {
         Self(arns.into_iter().collect())
     }
 
-    pub(crate) fn read(view: &View<'_>, account: &Account) -> Result<Self> {
-        let keys = view.all::<AccessKey>(Door::Kms.prefix())?;
+    pub(crate) fn read(view: &Attempt<'_>, account: &Account) -> Result<Self> {
+        let keys = view.all::<AccessKey>(ListenerKind::Kms.prefix())?;
         let users = keys.iter().map(|key| account.principal("user/") + &key.value.user);
         Ok(Self::of(users.chain([account.principal(kubernetes::ROLE)])))
     }

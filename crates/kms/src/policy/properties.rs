@@ -6,10 +6,10 @@ use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
-use super::Verdict::{Allow, Deny, Silent};
+use super::Decision::{Allow, Deny, Silent};
 use super::tests::{ALICE, faults, question};
-use super::{PENDING_WINDOW, Policy, Question, Verdict};
-use crate::ciphertext::Context;
+use super::{AccessRequest, Decision, PENDING_WINDOW, Policy};
+use crate::ciphertext::EncryptionContext;
 use crate::key::KeyValue;
 
 const BOB: &str = "arn:aws:iam::111122223333:user/bob";
@@ -87,11 +87,11 @@ fn policy(statements: &[Value]) -> Policy {
 
 /// The verdicts for every request that the vocabulary can tell apart. With `ambiguous`, also for contexts that have a
 /// name in two spellings, on which every condition denies.
-fn verdicts(statements: &[Value], ambiguous: bool) -> Vec<Verdict> {
+fn verdicts(statements: &[Value], ambiguous: bool) -> Vec<Decision> {
     let (policy, key) = (policy(statements), KeyValue::default());
-    let mut contexts: Vec<Context<'_>> =
+    let mut contexts: Vec<EncryptionContext<'_>> =
         ["alice", "bob", "carol"].map(|name| [("tenant", name)].into()).into();
-    contexts.push(Context::new());
+    contexts.push(EncryptionContext::new());
     contexts.extend(ambiguous.then(|| [("tenant", "alice"), ("TENANT", "bob")].into()));
     let mut verdicts = Vec::new();
     for caller in [ALICE, BOB, "arn:aws:iam::111122223333:user/carol"] {
@@ -100,7 +100,7 @@ fn verdicts(statements: &[Value], ambiguous: bool) -> Vec<Verdict> {
                 for (context, is_secure) in contexts.iter().flat_map(|it| [(it, true), (it, false)])
                 {
                     let parameter = days.map(|days| (PENDING_WINDOW, days));
-                    let asked = Question {
+                    let asked = AccessRequest {
                         caller,
                         action,
                         parameter,

@@ -9,7 +9,7 @@ use strongroom_aws::error::shown;
 use super::condition::{Condition, ConditionTest};
 use super::keys::{ConditionKey, exists_at_aws};
 use super::operator::{Comparison, ConditionOperator, SetOperator, date, number};
-use super::pattern::{Template, Token, has_six_parts, matches, matches_tokens};
+use super::pattern::{PatternToken, ValueTemplate, has_six_parts, matches, matches_tokens};
 use super::principal::{KnownPrincipals, is_account_id};
 use super::{Policy, Statement};
 use crate::operations;
@@ -18,7 +18,7 @@ use crate::operations;
 const CANDIDATES_MAX: usize = 256;
 
 /// The first fault of something.
-type Review = Result<(), String>;
+type PolicyReview = Result<(), String>;
 
 impl Policy {
     /// The first fault of each statement, as the policy of the key `key_arn`.
@@ -54,7 +54,12 @@ impl Policy {
 const NOW_EVALUATED: &str = "always denied, and is evaluated now";
 
 impl Statement {
-    fn review(&self, key_arn: &str, principals: &KnownPrincipals, has_variables: bool) -> Review {
+    fn review(
+        &self,
+        key_arn: &str,
+        principals: &KnownPrincipals,
+        has_variables: bool,
+    ) -> PolicyReview {
         self.review_principals(principals)?;
         self.review_actions()?;
         self.review_resources(key_arn, has_variables)?;
@@ -64,7 +69,7 @@ impl Statement {
         self.review_combinations()
     }
 
-    fn review_principals(&self, known: &KnownPrincipals) -> Review {
+    fn review_principals(&self, known: &KnownPrincipals) -> PolicyReview {
         let names = &self.principals.values;
         if names.is_empty() && !self.names_services {
             return Err("its Principal is empty".to_owned());
@@ -76,7 +81,7 @@ impl Statement {
         arns.find_map(|arn| known.fault(arn)).map_or(Ok(()), Err)
     }
 
-    fn review_actions(&self) -> Review {
+    fn review_actions(&self) -> PolicyReview {
         let actions = &self.actions;
         let is_unknown =
             |pattern: &&String| !operations::actions().any(|(name, _)| matches(pattern, &name));
@@ -93,11 +98,11 @@ impl Statement {
         Ok(())
     }
 
-    fn review_resources(&self, key_arn: &str, has_variables: bool) -> Review {
+    fn review_resources(&self, key_arn: &str, has_variables: bool) -> PolicyReview {
         let mut fixed = Vec::new();
         for (text, template) in &self.resources.values {
             review_variables(text, has_variables)?;
-            fixed.push(template.as_ref().and_then(Template::fixed));
+            fixed.push(template.as_ref().and_then(ValueTemplate::fixed));
         }
         // A pattern with a variable may match or not, whichever lets the statement apply.
         let is_named = fixed.iter().any(|pattern| match pattern {
@@ -115,7 +120,7 @@ impl Statement {
     }
 
     /// Looks for a key whose conditions no value satisfies together.
-    fn review_combinations(&self) -> Review {
+    fn review_combinations(&self) -> PolicyReview {
         let fixed: Vec<FixedCondition<'_>> =
             self.conditions.iter().filter_map(FixedCondition::of).collect();
         for (at, first) in fixed.iter().enumerate() {
@@ -144,7 +149,7 @@ impl Statement {
 struct FixedCondition<'a> {
     condition: &'a Condition,
     test: &'a ConditionTest,
-    patterns: Vec<Vec<Token>>,
+    patterns: Vec<Vec<PatternToken>>,
 }
 
 impl<'a> FixedCondition<'a> {
@@ -153,15 +158,16 @@ impl<'a> FixedCondition<'a> {
         Some(Self {
             condition,
             test,
-            patterns: test.values.iter().map(Template::fixed).collect::<Option<_>>()?,
+            patterns: test.values.iter().map(ValueTemplate::fixed).collect::<Option<_>>()?,
         })
     }
 }
 
 /// Values of which one satisfies all these conditions on `key`, if any value does. `None` if that is not known.
 fn candidates(key: &ConditionKey, group: &[&FixedCondition<'_>]) -> Option<Vec<String>> {
-    let text =
-        |pattern: &Vec<Token>| pattern.iter().map(|token| token.character()).collect::<String>();
+    let text = |pattern: &Vec<PatternToken>| {
+        pattern.iter().map(|token| token.character()).collect::<String>()
+    };
     let has = |comparison: Comparison| {
         group.iter().filter(move |it| {
             it.test.operator.comparison == comparison && !it.test.operator.negated
@@ -200,7 +206,12 @@ impl Condition {
         format!("the condition {} on {}", shown(&self.operator_name), shown(&self.key_name))
     }
 
-    fn review(&self, denies: bool, principals: &KnownPrincipals, has_variables: bool) -> Review {
+    fn review(
+        &self,
+        denies: bool,
+        principals: &KnownPrincipals,
+        has_variables: bool,
+    ) -> PolicyReview {
         let (name, key_name) = (self.name(), self.key_name.to_lowercase());
         let operator = ConditionOperator::parse(&self.operator_name)
             .ok_or_else(|| format!("'{}' is no condition operator", shown(&self.operator_name)))?;
@@ -266,11 +277,11 @@ impl Condition {
     }
 }
 
-fn review_variables(text: &str, has_variables: bool) -> Review {
+fn review_variables(text: &str, has_variables: bool) -> PolicyReview {
     if text.contains("${") && !has_variables {
         return Err(format!("the variable in '{}' needs \"Version\": \"2012-10-17\"", shown(text)));
     }
-    match Template::parse(text) {
+    match ValueTemplate::parse(text) {
         Err(variable) if !exists_at_aws(variable.split(',').next().unwrap_or_default().trim()) => {
             Err(format!("'{}' is no policy variable", shown(variable)))
         }
@@ -304,7 +315,7 @@ fn value_fault(
     value: &str,
     principals: &KnownPrincipals,
 ) -> Option<String> {
-    let pattern = Template::parse(value).ok()?.fixed()?;
+    let pattern = ValueTemplate::parse(value).ok()?.fixed()?;
     let has_wildcards =
         matches!(comparison, Comparison::Like | Comparison::Arn) && value.contains(['*', '?']);
     let (is_text, quoted) = (comparison.takes_variables(), format!("'{}'", shown(value)));

@@ -1,4 +1,4 @@
-use super::Verdict::{Allow, Deny, Silent};
+use super::Decision::{Allow, Deny, Silent};
 use super::*;
 
 const ROOT: &str = "arn:aws:iam::111122223333:root";
@@ -20,8 +20,11 @@ fn policy(statements: &[Value]) -> Policy {
 }
 
 /// Alice asks to decrypt over TLS, on 2027-01-15.
-pub(super) fn question<'a>(key: &'a KeyValue, context: &'a Context<'a>) -> Question<'a> {
-    Question {
+pub(super) fn question<'a>(
+    key: &'a KeyValue,
+    context: &'a EncryptionContext<'a>,
+) -> AccessRequest<'a> {
+    AccessRequest {
         account: "111122223333",
         caller: ALICE,
         has_right: true,
@@ -39,7 +42,7 @@ pub(super) fn question<'a>(key: &'a KeyValue, context: &'a Context<'a>) -> Quest
 }
 
 /// The context has one name in two spellings.
-fn verdict(statements: &[Value], has_right: bool) -> Verdict {
+fn verdict(statements: &[Value], has_right: bool) -> Decision {
     let context = [
         ("App", "shop"),
         ("tenant", "other"),
@@ -50,7 +53,7 @@ fn verdict(statements: &[Value], has_right: bool) -> Verdict {
     ];
     let (key, context, aliases) =
         (KeyValue::default(), context.into(), ["alias/a", "alias/b"].map(String::from));
-    policy(statements).decide(&Question {
+    policy(statements).decide(&AccessRequest {
         has_right,
         aliases: &aliases,
         ..question(&key, &context)

@@ -1,14 +1,14 @@
 //! The external key store's Encrypt and Decrypt (docs/spec/kms.md).
 
 use cryptoki_sys::CKM_AES_GCM;
-use strongroom_aws::document::Members;
+use strongroom_aws::document::DocumentBuilder;
 use strongroom_aws::input::{Input, missing};
 use strongroom_crypto::Hash;
 use strongroom_wire::message::{GcmParameter, Mechanism, Parameter};
 use subtle::ConstantTimeEq as _;
 
-use super::keys::Versions;
-use crate::cluster::{Plaintext, View};
+use super::keys::KeyVersions;
+use crate::cluster::{Attempt, Plaintext};
 use crate::error::{
     ApiError, INVALID_CIPHERTEXT, Result, UNSUPPORTED, internal, invalid_ciphertext, refuse,
 };
@@ -31,7 +31,11 @@ struct Message {
     tag: Vec<u8>,
 }
 
-pub(super) fn encrypt(view: &View<'_>, versions: &Versions, input: Input<'_>) -> Result<Members> {
+pub(super) fn encrypt(
+    view: &Attempt<'_>,
+    versions: &KeyVersions,
+    input: Input<'_>,
+) -> Result<DocumentBuilder> {
     let (aad, plaintext) = aad_and(input, "plaintext")?;
     let wants_integrity =
         input.one_of("ciphertextDataIntegrityValueAlgorithm", &["SHA_256"])?.is_some();
@@ -54,7 +58,7 @@ pub(super) fn encrypt(view: &View<'_>, versions: &Versions, input: Input<'_>) ->
         ciphertext: take(plaintext.len()),
         tag: take(TAG_BYTES),
     };
-    let output = Members::default()
+    let output = DocumentBuilder::default()
         .blob("ciphertext", &message.ciphertext)
         .blob("initializationVector", &message.iv)
         .blob("authenticationTag", &message.tag)
@@ -70,7 +74,11 @@ pub(super) fn encrypt(view: &View<'_>, versions: &Versions, input: Input<'_>) ->
     Ok(output.blob("ciphertextDataIntegrityValue", &integrity))
 }
 
-pub(super) fn decrypt(view: &View<'_>, versions: &Versions, input: Input<'_>) -> Result<Members> {
+pub(super) fn decrypt(
+    view: &Attempt<'_>,
+    versions: &KeyVersions,
+    input: Input<'_>,
+) -> Result<DocumentBuilder> {
     let (aad, ciphertext) = aad_and(input, "ciphertext")?;
     let metadata = input.blob("ciphertextMetadata", 0..=METADATA_BYTES)?.unwrap_or_default();
     let iv = input.must_blob("initializationVector", IV_BYTES..=16)?;
@@ -78,7 +86,7 @@ pub(super) fn decrypt(view: &View<'_>, versions: &Versions, input: Input<'_>) ->
     if ![IV_BYTES, 16].contains(&iv.len()) {
         return Err(ApiError::invalid("The initializationVector has 12 or 16 bytes."));
     }
-    Ok(Members::default()
+    Ok(DocumentBuilder::default()
         .blob("plaintext", &Message { aad, metadata, iv, ciphertext, tag }.open(view, versions)?))
 }
 
@@ -89,14 +97,14 @@ impl Message {
     }
 
     /// Another proxy's metadata can look like ours by chance.
-    fn open(&self, view: &View<'_>, versions: &Versions) -> Result<Vec<u8>> {
+    fn open(&self, view: &Attempt<'_>, versions: &KeyVersions) -> Result<Vec<u8>> {
         match self.open_own(view, versions) {
             Err(error) if error.code == INVALID_CIPHERTEXT => self.open_foreign(view, versions),
             result => result,
         }
     }
 
-    fn open_own(&self, view: &View<'_>, versions: &Versions) -> Result<Vec<u8>> {
+    fn open_own(&self, view: &Attempt<'_>, versions: &KeyVersions) -> Result<Vec<u8>> {
         let Self { aad, metadata, iv, ciphertext, tag } = self;
         match metadata.split_first_chunk() {
             Some((head @ &[FORMAT, high, middle, low], salt))
@@ -118,7 +126,7 @@ impl Message {
 
     /// Opens what another proxy has encrypted directly under the key, which was the oldest version then. AWS's
     /// reference proxy authenticates a hash of the AAD; the specification has the AAD itself.
-    fn open_foreign(&self, view: &View<'_>, versions: &Versions) -> Result<Vec<u8>> {
+    fn open_foreign(&self, view: &Attempt<'_>, versions: &KeyVersions) -> Result<Vec<u8>> {
         let Self { aad, metadata, iv, ciphertext, tag } = self;
         let handle = versions.handles.values().next().ok_or_else(invalid_ciphertext)?;
         let open = |shown: &[u8]| {

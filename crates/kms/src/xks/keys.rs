@@ -11,21 +11,21 @@ use strongroom_wire::limits::FIND_HANDLES_MAX;
 use strongroom_wire::message::{FindObjects, Known, Operation, Outcome};
 use strongroom_wire::vendor::CKA_STRONGROOM_VERSION;
 
-use crate::cluster::{Attributes, View};
+use crate::cluster::{Attempt, TemplateBuilder};
 use crate::error::{ApiError, DEPENDENCY_TIMEOUT, Result, internal};
 
 /// The versions that `cloudhsm-cli key rotate` has made of one key.
-pub(super) struct Versions {
+pub(super) struct KeyVersions {
     /// Number and handle.
     pub(super) newest: (u32, u64),
     pub(super) handles: BTreeMap<u32, u64>,
 }
 
 #[derive(Default)]
-pub(super) struct Handles(RwLock<BTreeMap<String, Arc<Versions>>>);
+pub(super) struct KeyHandleCache(RwLock<BTreeMap<String, Arc<KeyVersions>>>);
 
-impl Handles {
-    pub(super) fn get(&self, view: &View<'_>, label: &str) -> Result<Arc<Versions>> {
+impl KeyHandleCache {
+    pub(super) fn get(&self, view: &Attempt<'_>, label: &str) -> Result<Arc<KeyVersions>> {
         let known = self.0.read().unwrap_or_else(PoisonError::into_inner).get(label).cloned();
         if let Some(known) = known.filter(|_| view.use_cache()) {
             return Ok(known);
@@ -41,7 +41,7 @@ impl Handles {
     }
 
     /// Looks these labels up again, and forgets all others.
-    pub(super) fn refresh(&self, view: &View<'_>, labels: BTreeSet<String>) {
+    pub(super) fn refresh(&self, view: &Attempt<'_>, labels: BTreeSet<String>) {
         self.0
             .write()
             .unwrap_or_else(PoisonError::into_inner)
@@ -54,14 +54,14 @@ impl Handles {
 }
 
 /// Checks that a label can be an external key's id, and names one key.
-pub(crate) fn check_key(view: &View<'_>, label: &str) -> Result<()> {
+pub(crate) fn check_key(view: &Attempt<'_>, label: &str) -> Result<()> {
     super::check_label(label)?;
     find(view, label).map(drop)
 }
 
-fn find(view: &View<'_>, label: &str) -> Result<Versions> {
+fn find(view: &Attempt<'_>, label: &str) -> Result<KeyVersions> {
     let wanted = || {
-        Attributes::default()
+        TemplateBuilder::default()
             .number(CKA_KEY_TYPE, CKK_AES)
             .number(CKA_VALUE_LEN, 32)
             .bytes(CKA_LABEL, label)
@@ -99,5 +99,5 @@ fn find(view: &View<'_>, label: &str) -> Result<Versions> {
         ApiError::not_found(format!("The crypto user owns no AES-256 key with the label {label}."))
     };
     let (&number, &handle) = handles.last_key_value().ok_or_else(missing)?;
-    Ok(Versions { newest: (number, handle), handles })
+    Ok(KeyVersions { newest: (number, handle), handles })
 }

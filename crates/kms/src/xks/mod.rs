@@ -7,56 +7,56 @@ mod cipher;
 mod keys;
 
 use cryptoki_sys::{CKA_DECRYPT, CKA_ENCRYPT};
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::{Input, missing};
 use strongroom_aws::sigv4::{self, Request};
 
 use crate::account::is_word;
-use crate::cluster::{Source, View};
-use crate::credential::{AccessKey, Door, Doorkeeper};
+use crate::cluster::{Attempt, RecordSource};
+use crate::credential::{AccessKey, Authenticator, ListenerKind};
 use crate::error::{
-    ApiError, Code, DEPENDENCY_TIMEOUT, INVALID_CIPHERTEXT, INVALID_KEY_USAGE, INVALID_STATE,
+    ApiError, DEPENDENCY_TIMEOUT, ErrorCode, INVALID_CIPHERTEXT, INVALID_KEY_USAGE, INVALID_STATE,
     KEY_UNAVAILABLE, Result, UNSUPPORTED, internal, refuse,
 };
-use crate::events::Event;
+use crate::events::RequestEvent;
 use crate::front::decode;
 use crate::policy::matches_arn;
-use crate::server::{Front, Gateway};
+use crate::server::{Gateway, HttpProtocol};
 pub(crate) use keys::check_key;
-use keys::{Handles, Versions};
+use keys::{KeyHandleCache, KeyVersions};
 
 /// The end of `XksProxyUriPath`.
 pub const XKS_PATH: &str = "/kms/xks/v1";
-pub(crate) const XKS: Front =
-    Front { name: "xks", content_type: "application/json", answer, refusal };
+pub(crate) const XKS: HttpProtocol =
+    HttpProtocol { name: "xks", content_type: "application/json", answer, refusal };
 
-const INVALID_PATH: Code = Code::Other("InvalidUriPathException", 404);
-const WRONG_METHOD: Code = Code::Other("ValidationException", 405);
+const INVALID_PATH: ErrorCode = ErrorCode::Other("InvalidUriPathException", 404);
+const WRONG_METHOD: ErrorCode = ErrorCode::Other("ValidationException", 405);
 
-pub(crate) struct Proxy {
-    doorkeeper: Doorkeeper,
+pub(crate) struct XksProxy {
+    doorkeeper: Authenticator,
     path: String,
-    handles: Handles,
+    handles: KeyHandleCache,
 }
 
 /// The calls that name a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Action {
+enum XksAction {
     Metadata,
     Encrypt,
     Decrypt,
 }
 
-fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut Event) -> Result<Document> {
+fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) -> Result<Document> {
     let proxy = gateway.xks.as_ref().ok_or_else(|| internal("the proxy is off"))?;
     let parts: Vec<&str> =
         request.path.strip_prefix(&proxy.path).unwrap_or_default().split('/').collect();
     let on_key;
     (event.name, on_key) = match parts[..] {
         ["", "health"] => ("GetHealthStatus", None),
-        ["", "keys", label, "metadata"] => ("GetKeyMetadata", Some((label, Action::Metadata))),
-        ["", "keys", label, "encrypt"] => ("Encrypt", Some((label, Action::Encrypt))),
-        ["", "keys", label, "decrypt"] => ("Decrypt", Some((label, Action::Decrypt))),
+        ["", "keys", label, "metadata"] => ("GetKeyMetadata", Some((label, XksAction::Metadata))),
+        ["", "keys", label, "encrypt"] => ("Encrypt", Some((label, XksAction::Encrypt))),
+        ["", "keys", label, "decrypt"] => ("Decrypt", Some((label, XksAction::Decrypt))),
         _ => {
             return refuse(
                 INVALID_PATH,
@@ -70,7 +70,7 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut Event) -> Result
     event.input = decode(request.body)?;
     // The calling KMS signs with its own region, whichever that is.
     let region = sigv4::claimed_region(request).unwrap_or_default();
-    let output = gateway.cluster.run(Source::Cached, |view| {
+    let output = gateway.cluster.run(RecordSource::Cached, |view| {
         let access = proxy.doorkeeper.admit(view, request, region, event)?;
         let about = Input::of(&event.input)
             .structure("requestMetadata")?
@@ -82,7 +82,7 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut Event) -> Result
         };
         let principal =
             about.sized("awsPrincipalArn", 1..=2048)?.ok_or_else(|| missing("awsPrincipalArn"))?;
-        if action != Action::Metadata {
+        if action != XksAction::Metadata {
             about.must_text("kmsKeyArn")?;
         }
         event.principal.get_or_init(|| principal.to_owned());
@@ -91,35 +91,35 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut Event) -> Result
         let enabled = authorise(&access.value, principal, label)?;
         proxy.act(view, action, label, enabled, Input::of(&event.input))
     });
-    output.map(Members::done)
+    output.map(DocumentBuilder::done)
 }
 
-impl Proxy {
-    pub(crate) fn new(doorkeeper: Doorkeeper, prefix: &str) -> Self {
-        Self { doorkeeper, path: [prefix, XKS_PATH].concat(), handles: Handles::default() }
+impl XksProxy {
+    pub(crate) fn new(doorkeeper: Authenticator, prefix: &str) -> Self {
+        Self { doorkeeper, path: [prefix, XKS_PATH].concat(), handles: KeyHandleCache::default() }
     }
 
     /// Looks up the keys that any access key names.
-    pub(crate) fn refresh(&self, view: &View<'_>) -> Result<()> {
-        let all = view.all::<AccessKey>(Door::Xks.prefix())?;
+    pub(crate) fn refresh(&self, view: &Attempt<'_>) -> Result<()> {
+        let all = view.all::<AccessKey>(ListenerKind::Xks.prefix())?;
         self.handles.refresh(view, all.into_iter().flat_map(|access| access.value.keys).collect());
         Ok(())
     }
 
     fn act(
         &self,
-        view: &View<'_>,
-        action: Action,
+        view: &Attempt<'_>,
+        action: XksAction,
         label: &str,
         enabled: bool,
         input: Input<'_>,
-    ) -> Result<Members> {
+    ) -> Result<DocumentBuilder> {
         let versions = self.handles.get(view, label)?;
         let result = match action {
-            Action::Metadata => metadata(view, &versions, enabled),
+            XksAction::Metadata => metadata(view, &versions, enabled),
             _ if !enabled => refuse(INVALID_STATE, "The key's owner has disabled it."),
-            Action::Encrypt => cipher::encrypt(view, &versions, input),
-            Action::Decrypt => cipher::decrypt(view, &versions, input),
+            XksAction::Encrypt => cipher::encrypt(view, &versions, input),
+            XksAction::Decrypt => cipher::decrypt(view, &versions, input),
         };
         if result.as_ref().is_err_and(|error| error.code == KEY_UNAVAILABLE) {
             // The label may have another key by now: try again without the cache.
@@ -134,7 +134,10 @@ fn authorise(access: &AccessKey, principal: &str, label: &str) -> Result<bool> {
     if !access.principals.is_empty()
         && !access.principals.iter().any(|pattern| matches_arn(pattern, principal))
     {
-        return refuse(Code::AccessDenied, "The key's owner has not allowed this AWS principal.");
+        return refuse(
+            ErrorCode::AccessDenied,
+            "The key's owner has not allowed this AWS principal.",
+        );
     }
     match [&access.disabled, &access.keys].map(|labels| labels.iter().any(|named| named == label)) {
         // The same answer whether or not the HSMs have such a key.
@@ -154,7 +157,7 @@ fn check_label(label: &str) -> Result<()> {
     }
 }
 
-fn metadata(view: &View<'_>, versions: &Versions, enabled: bool) -> Result<Members> {
+fn metadata(view: &Attempt<'_>, versions: &KeyVersions, enabled: bool) -> Result<DocumentBuilder> {
     let mut usage = Vec::new();
     for (name, attribute) in [("ENCRYPT", CKA_ENCRYPT), ("DECRYPT", CKA_DECRYPT)] {
         if view.attribute(versions.newest.1, attribute)? == [1] {
@@ -162,18 +165,18 @@ fn metadata(view: &View<'_>, versions: &Versions, enabled: bool) -> Result<Membe
         }
     }
     let status = if enabled { "ENABLED" } else { "DISABLED" };
-    Ok(Members::default()
+    Ok(DocumentBuilder::default()
         .text("keySpec", "AES_256")
         .list("keyUsage", usage)
         .text("keyStatus", status))
 }
 
-fn health(gateway: &Gateway) -> Members {
+fn health(gateway: &Gateway) -> DocumentBuilder {
     let model = concat!("Strongroom ", env!("CARGO_PKG_VERSION"));
-    let cluster = Members::default()
+    let cluster = DocumentBuilder::default()
         .text("id", gateway.cluster.client.info().cluster_id)
         .text("model", model);
-    Members::default()
+    DocumentBuilder::default()
         // Gateways don't know of one another.
         .with("xksProxyFleetSize", Document::Integer(1))
         .text("xksProxyVendor", "Strongroom")
@@ -184,20 +187,20 @@ fn health(gateway: &Gateway) -> Members {
 
 fn refusal(error: &ApiError) -> (&'static str, u16, Document) {
     let (name, status) = match error.code {
-        Code::InvalidRequest
-        | Code::Serialization
-        | Code::MalformedHttpRequest
-        | Code::RequestTimeout => ("ValidationException", 400),
-        Code::IncompleteSignature
-        | Code::InvalidSignature
-        | Code::MissingAuthenticationToken
-        | Code::UnrecognizedClient => ("AuthenticationFailedException", 401),
-        Code::ResourceNotFound | KEY_UNAVAILABLE => ("KeyNotFoundException", 404),
-        Code::Throttling => ("ThrottlingException", 429),
-        Code::RequestEntityTooLarge | UNSUPPORTED => ("UnsupportedOperationException", 501),
+        ErrorCode::InvalidRequest
+        | ErrorCode::Serialization
+        | ErrorCode::MalformedHttpRequest
+        | ErrorCode::RequestTimeout => ("ValidationException", 400),
+        ErrorCode::IncompleteSignature
+        | ErrorCode::InvalidSignature
+        | ErrorCode::MissingAuthenticationToken
+        | ErrorCode::UnrecognizedClient => ("AuthenticationFailedException", 401),
+        ErrorCode::ResourceNotFound | KEY_UNAVAILABLE => ("KeyNotFoundException", 404),
+        ErrorCode::Throttling => ("ThrottlingException", 429),
+        ErrorCode::RequestEntityTooLarge | UNSUPPORTED => ("UnsupportedOperationException", 501),
         INVALID_STATE => ("InvalidStateException", 400),
         DEPENDENCY_TIMEOUT => ("DependencyTimeoutException", 503),
-        Code::AccessDenied
+        ErrorCode::AccessDenied
         | INVALID_CIPHERTEXT
         | INVALID_KEY_USAGE
         | INVALID_PATH
@@ -206,5 +209,9 @@ fn refusal(error: &ApiError) -> (&'static str, u16, Document) {
     };
     let message: String =
         error.message.chars().filter(|c| (' '..='~').contains(c)).take(511).collect();
-    (name, status, Members::default().text("errorName", name).text("errorMessage", message).done())
+    (
+        name,
+        status,
+        DocumentBuilder::default().text("errorName", name).text("errorMessage", message).done(),
+    )
 }

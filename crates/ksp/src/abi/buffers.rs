@@ -7,27 +7,27 @@ use std::ffi::c_void;
 use std::sync::{Arc, LazyLock, Mutex};
 
 use crate::hsm::lock;
-use crate::list::List;
+use crate::list::KeyEnumeration;
 use crate::status::{Result, Status};
 
 enum Buffer {
     /// Structures with their texts behind them, in words so that they are aligned. Only kept.
     Words { _words: Vec<u64> },
     /// The state of an enumeration; callers see an address and nothing behind it.
-    List { _address: Vec<u64>, list: Arc<Mutex<List>> },
+    List { _address: Vec<u64>, list: Arc<Mutex<KeyEnumeration>> },
 }
 
 static OUT: LazyLock<Mutex<HashMap<usize, Buffer>>> = LazyLock::new(Mutex::default);
 
 /// Structures of C, with the texts that they point to.
-pub(super) struct Packed {
+pub(super) struct PackedStructures {
     words: Vec<u64>,
     texts: Vec<u16>,
     /// Which words are pointers to texts: the units before each.
     pointers: Vec<(usize, usize)>,
 }
 
-impl Packed {
+impl PackedStructures {
     pub(super) fn new() -> Self {
         Self { words: Vec::new(), texts: Vec::new(), pointers: Vec::new() }
     }
@@ -62,7 +62,7 @@ impl Packed {
 }
 
 /// Hands an enumeration's state over.
-pub(super) fn give_list(list: List) -> *mut c_void {
+pub(super) fn give_list(list: KeyEnumeration) -> *mut c_void {
     let mut address = vec![0];
     let start = address.as_mut_ptr();
     let list = Arc::new(Mutex::new(list));
@@ -71,7 +71,7 @@ pub(super) fn give_list(list: List) -> *mut c_void {
 }
 
 /// The enumeration whose state this is.
-pub(super) fn list(state: *mut c_void) -> Result<Arc<Mutex<List>>> {
+pub(super) fn list(state: *mut c_void) -> Result<Arc<Mutex<KeyEnumeration>>> {
     match lock(&OUT).get(&(state as usize)) {
         Some(Buffer::List { list, .. }) => Ok(Arc::clone(list)),
         _ => Err(Status::INVALID_PARAMETER),

@@ -2,7 +2,7 @@
 
 use std::ffi::c_void;
 
-use super::memory::{Output, Text, give, input, required, text};
+use super::memory::{OutputBuffer, WideString, give, input, required, text};
 use super::{MACHINE_KEY, SILENT, guarded, only};
 use crate::algorithm::Algorithm;
 use crate::handles::{self, Handle};
@@ -18,11 +18,11 @@ const NO_VALIDATION: u32 = 0x08;
 const PERSIST: u32 = 0xc000_0000;
 
 /// The type of NCryptExportKey.
-pub(super) type Export = unsafe extern "system" fn(
+pub(super) type ExportKeyFn = unsafe extern "system" fn(
     Handle,
     Handle,
     Handle,
-    Text,
+    WideString,
     *const c_void,
     *mut u8,
     u32,
@@ -31,10 +31,10 @@ pub(super) type Export = unsafe extern "system" fn(
 ) -> Status;
 
 /// The type of NCryptImportKey: wrapping key, kind, its parameters, key, data.
-pub(super) type Import = unsafe extern "system" fn(
+pub(super) type ImportKeyFn = unsafe extern "system" fn(
     Handle,
     Handle,
-    Text,
+    WideString,
     *const c_void,
     *mut Handle,
     *const u8,
@@ -58,7 +58,7 @@ fn check_name(name: &str) -> Result {
 pub(super) unsafe extern "system" fn open(
     provider: Handle,
     key: *mut Handle,
-    name: Text,
+    name: WideString,
     _legacy_specification: u32,
     flags: u32,
 ) -> Status {
@@ -84,8 +84,8 @@ pub(super) unsafe extern "system" fn open(
 pub(super) unsafe extern "system" fn create(
     provider: Handle,
     key: *mut Handle,
-    algorithm: Text,
-    name: Text,
+    algorithm: WideString,
+    name: WideString,
     _legacy_specification: u32,
     flags: u32,
 ) -> Status {
@@ -143,7 +143,7 @@ pub(super) extern "system" fn free(provider: Handle, key: Handle) -> Status {
 pub(super) unsafe extern "system" fn get_property(
     provider: Handle,
     key: Handle,
-    name: Text,
+    name: WideString,
     buffer: *mut u8,
     size: u32,
     count: *mut u32,
@@ -152,7 +152,7 @@ pub(super) unsafe extern "system" fn get_property(
     guarded(|| {
         let key = handles::key(provider, key)?;
         // SAFETY: the caller's promise.
-        let (name, output) = unsafe { (required(name)?, Output::new(buffer, size, count)?) };
+        let (name, output) = unsafe { (required(name)?, OutputBuffer::new(buffer, size, count)?) };
         // A security descriptor's flags select a part. The provider ignores them.
         if name != "Security Descr" {
             only(flags, SILENT | PERSIST)?;
@@ -168,7 +168,7 @@ pub(super) unsafe extern "system" fn get_property(
 pub(super) unsafe extern "system" fn set_property(
     provider: Handle,
     key: Handle,
-    name: Text,
+    name: WideString,
     value: *const u8,
     length: u32,
     flags: u32,
@@ -190,7 +190,7 @@ pub(super) unsafe extern "system" fn export(
     provider: Handle,
     key: Handle,
     wrapping: Handle,
-    kind: Text,
+    kind: WideString,
     _parameters: *const c_void,
     buffer: *mut u8,
     size: u32,
@@ -201,7 +201,7 @@ pub(super) unsafe extern "system" fn export(
         let key = handles::key(provider, key)?;
         only(flags, SILENT)?;
         // SAFETY: the caller's promise.
-        let (kind, output) = unsafe { (required(kind)?, Output::new(buffer, size, count)?) };
+        let (kind, output) = unsafe { (required(kind)?, OutputBuffer::new(buffer, size, count)?) };
         let pair = key.made()?;
         let own = if pair.algorithm.is_rsa() { "RSAPUBLICBLOB" } else { "ECCPUBLICBLOB" };
         // BCRYPT_PUBLIC_KEY_BLOB is whichever of them the key has.
@@ -220,7 +220,7 @@ pub(super) unsafe extern "system" fn export(
 pub(super) unsafe extern "system" fn import(
     provider: Handle,
     wrapping: Handle,
-    kind: Text,
+    kind: WideString,
     _parameters: *const c_void,
     key: *mut Handle,
     data: *const u8,

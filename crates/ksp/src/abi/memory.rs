@@ -9,7 +9,7 @@ use crate::padding::{Hash, Padding};
 use crate::status::{Result, Status};
 
 /// A UTF-16 text with a zero at its end: LPCWSTR.
-pub(super) type Text = *const u16;
+pub(super) type WideString = *const u16;
 
 /// The longest text, in UTF-16 units. The longest useful one is a name.
 const TEXT_UNITS_MAX: usize = 1024;
@@ -28,7 +28,7 @@ pub(super) const PADDINGS: u32 = PAD_NONE | PAD_PKCS1 | PAD_OAEP | PAD_PSS;
 ///
 /// # Safety
 /// `text` is null or readable up to a zero, or for [`TEXT_UNITS_MAX`] units.
-pub(super) unsafe fn text(text: Text) -> Result<Option<String>> {
+pub(super) unsafe fn text(text: WideString) -> Result<Option<String>> {
     if text.is_null() {
         return Ok(None);
     }
@@ -50,7 +50,7 @@ pub(super) unsafe fn text(text: Text) -> Result<Option<String>> {
 ///
 /// # Safety
 /// As [`text`].
-pub(super) unsafe fn required(given: Text) -> Result<String> {
+pub(super) unsafe fn required(given: WideString) -> Result<String> {
     // SAFETY: the caller's promise is the same.
     unsafe { text(given) }?.ok_or(Status::INVALID_PARAMETER)
 }
@@ -89,13 +89,13 @@ pub(super) unsafe fn give<T>(place: *mut T, value: T) -> Result {
 }
 
 /// The caller's output: a buffer, its size, and a pointer for the byte count.
-pub(super) struct Output {
+pub(super) struct OutputBuffer {
     buffer: *mut u8,
     size: usize,
     count: *mut u32,
 }
 
-impl Output {
+impl OutputBuffer {
     /// # Errors
     /// NTE_INVALID_PARAMETER if there is no place for the count.
     ///
@@ -139,21 +139,21 @@ impl Output {
 
 /// BCRYPT_PKCS1_PADDING_INFO.
 #[repr(C)]
-struct Pkcs1 {
-    hash: Text,
+struct Pkcs1PaddingInfo {
+    hash: WideString,
 }
 
 /// BCRYPT_PSS_PADDING_INFO.
 #[repr(C)]
-struct Pss {
-    hash: Text,
+struct PssPaddingInfo {
+    hash: WideString,
     salt_bytes: u32,
 }
 
 /// BCRYPT_OAEP_PADDING_INFO.
 #[repr(C)]
-struct Oaep {
-    hash: Text,
+struct OaepPaddingInfo {
+    hash: WideString,
     label: *const u8,
     label_bytes: u32,
 }
@@ -185,21 +185,23 @@ pub(super) unsafe fn padding(info: *const c_void, flags: u32) -> Result<Padding>
     match flags {
         PAD_PKCS1 => {
             // SAFETY: the flag says which structure it is, and the caller promised that it is there.
-            let Pkcs1 { hash } = unsafe { info.cast::<Pkcs1>().read_unaligned() };
+            let Pkcs1PaddingInfo { hash } =
+                unsafe { info.cast::<Pkcs1PaddingInfo>().read_unaligned() };
             // SAFETY: the caller's string.
             let hash = unsafe { text(hash) }?;
             Ok(Padding::Pkcs1(hash.as_deref().map(Hash::named).transpose()?))
         }
         PAD_PSS => {
             // SAFETY: as above.
-            let Pss { hash, salt_bytes } = unsafe { info.cast::<Pss>().read_unaligned() };
+            let PssPaddingInfo { hash, salt_bytes } =
+                unsafe { info.cast::<PssPaddingInfo>().read_unaligned() };
             // SAFETY: the caller's string.
             let hash = Hash::named(&unsafe { required(hash) }?)?;
             Ok(Padding::Pss { hash, salt_bytes })
         }
         _ => {
             // SAFETY: as above.
-            let oaep = unsafe { info.cast::<Oaep>().read_unaligned() };
+            let oaep = unsafe { info.cast::<OaepPaddingInfo>().read_unaligned() };
             // SAFETY: the caller's string.
             let hash = Hash::named(&unsafe { required(oaep.hash) }?)?;
             // SAFETY: the caller's bytes.

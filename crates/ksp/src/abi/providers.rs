@@ -2,13 +2,13 @@
 
 use std::ffi::c_void;
 
-use super::buffers::{self, Packed};
-use super::memory::{Output, Text, give, input, required};
+use super::buffers::{self, PackedStructures};
+use super::memory::{OutputBuffer, WideString, give, input, required};
 use super::{MACHINE_KEY, SILENT, guarded, only};
 use crate::algorithm::{ALGORITHMS, Algorithm};
 use crate::handles::{self, Handle};
 use crate::hsm::lock;
-use crate::list::List;
+use crate::list::KeyEnumeration;
 use crate::property;
 use crate::provider::Provider;
 use crate::status::Status;
@@ -17,7 +17,11 @@ use crate::status::Status;
 ///
 /// # Safety
 /// `name` is null or a text, `provider` is null or writable.
-pub(super) unsafe extern "system" fn open(provider: *mut Handle, name: Text, flags: u32) -> Status {
+pub(super) unsafe extern "system" fn open(
+    provider: *mut Handle,
+    name: WideString,
+    flags: u32,
+) -> Status {
     guarded(|| {
         only(flags, SILENT)?;
         if provider.is_null() {
@@ -46,7 +50,7 @@ pub(super) extern "system" fn free(provider: Handle) -> Status {
 /// `name` is null or a text; `buffer` is null or writable for `size` bytes, `count` null or writable.
 pub(super) unsafe extern "system" fn get_property(
     provider: Handle,
-    name: Text,
+    name: WideString,
     buffer: *mut u8,
     size: u32,
     count: *mut u32,
@@ -56,7 +60,7 @@ pub(super) unsafe extern "system" fn get_property(
         let provider = handles::provider(provider)?;
         only(flags, SILENT)?;
         // SAFETY: the caller's promise.
-        let (name, output) = unsafe { (required(name)?, Output::new(buffer, size, count)?) };
+        let (name, output) = unsafe { (required(name)?, OutputBuffer::new(buffer, size, count)?) };
         output.write(&property::of_provider(&provider, &name)?)
     })
 }
@@ -67,7 +71,7 @@ pub(super) unsafe extern "system" fn get_property(
 /// `name` is null or a text; `value` is null or readable for `length` bytes.
 pub(super) unsafe extern "system" fn set_property(
     provider: Handle,
-    name: Text,
+    name: WideString,
     value: *const u8,
     length: u32,
     flags: u32,
@@ -87,7 +91,7 @@ pub(super) unsafe extern "system" fn set_property(
 /// `name` is null or a text.
 pub(super) unsafe extern "system" fn is_algorithm_supported(
     provider: Handle,
-    name: Text,
+    name: WideString,
     flags: u32,
 ) -> Status {
     guarded(|| {
@@ -116,7 +120,7 @@ pub(super) unsafe extern "system" fn enum_algorithms(
         if count.is_null() || list.is_null() {
             return Err(Status::INVALID_PARAMETER);
         }
-        let mut found = Packed::new();
+        let mut found = PackedStructures::new();
         let mut number = 0;
         for algorithm in &ALGORITHMS {
             if operations == 0 || algorithm.operations & operations != 0 {
@@ -144,7 +148,7 @@ pub(super) unsafe extern "system" fn enum_algorithms(
 /// the call before has put there.
 pub(super) unsafe extern "system" fn enum_keys(
     provider: Handle,
-    scope: Text,
+    scope: WideString,
     name: *mut *mut c_void,
     state: *mut *mut c_void,
     flags: u32,
@@ -158,14 +162,14 @@ pub(super) unsafe extern "system" fn enum_keys(
         // SAFETY: it is not null, and the caller promised the rest.
         let mut begun = unsafe { state.read_unaligned() };
         if begun.is_null() {
-            begun = buffers::give_list(List::begin(provider.hsm.clone())?);
+            begun = buffers::give_list(KeyEnumeration::begin(provider.hsm.clone())?);
             // SAFETY: as above.
             unsafe { give(state, begun) }?;
         }
         let list = buffers::list(begun)?;
         let next = lock(&list).next()?;
         let (label, algorithm) = next.ok_or(Status::NO_MORE_ITEMS)?;
-        let mut found = Packed::new();
+        let mut found = PackedStructures::new();
         found.text(&label);
         found.text(algorithm.name);
         // No legacy key specification; a key of the machine.

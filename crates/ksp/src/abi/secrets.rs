@@ -2,7 +2,7 @@
 
 use std::ffi::c_void;
 
-use super::memory::{Output, Text, give, input, required};
+use super::memory::{OutputBuffer, WideString, give, input, required};
 use super::{SILENT, guarded, only};
 use crate::derivation;
 use crate::handles::{self, Handle};
@@ -14,10 +14,10 @@ const SECRET_IS_KEY: u32 = 1;
 const BUFFERS_MAX: u32 = 64;
 
 /// The type of NCryptDeriveKey: secret, derivation and its parameters, output.
-pub(super) type Derive = unsafe extern "system" fn(
+pub(super) type DeriveKeyFn = unsafe extern "system" fn(
     Handle,
     Handle,
-    Text,
+    WideString,
     *const BufferList,
     *mut u8,
     u32,
@@ -97,7 +97,7 @@ pub(super) unsafe extern "system" fn agree(
 pub(super) unsafe extern "system" fn derive(
     provider: Handle,
     secret: Handle,
-    kdf: Text,
+    kdf: WideString,
     parameters: *const BufferList,
     buffer: *mut u8,
     size: u32,
@@ -110,7 +110,7 @@ pub(super) unsafe extern "system" fn derive(
         // SAFETY: the caller's promise.
         let (kdf, given) = unsafe { (required(kdf)?, buffers(parameters)?) };
         // SAFETY: the caller's promise.
-        let output = unsafe { Output::new(buffer, size, count) }?;
+        let output = unsafe { OutputBuffer::new(buffer, size, count) }?;
         let derived = derivation::derive(&secret, &kdf, &given, flags & SECRET_IS_KEY != 0)?;
         output.write(&derived)
     })

@@ -2,57 +2,65 @@
 
 use std::ffi::c_void;
 
-use super::memory::{Text, give, required};
+use super::memory::{WideString, give, required};
 use super::{guarded, keys, only, providers, secrets, uses};
 use crate::handles::Handle;
 use crate::status::Status;
 use crate::{NAMES, start_log};
 
-type Property = unsafe extern "system" fn(Handle, Text, *mut u8, u32, *mut u32, u32) -> Status;
-type KeyProperty =
-    unsafe extern "system" fn(Handle, Handle, Text, *mut u8, u32, *mut u32, u32) -> Status;
-type Create = unsafe extern "system" fn(Handle, *mut Handle, Text, Text, u32, u32) -> Status;
-type List =
-    unsafe extern "system" fn(Handle, Text, *mut *mut c_void, *mut *mut c_void, u32) -> Status;
+type GetPropertyFn =
+    unsafe extern "system" fn(Handle, WideString, *mut u8, u32, *mut u32, u32) -> Status;
+type KeyPropertyFn =
+    unsafe extern "system" fn(Handle, Handle, WideString, *mut u8, u32, *mut u32, u32) -> Status;
+type CreateKeyFn =
+    unsafe extern "system" fn(Handle, *mut Handle, WideString, WideString, u32, u32) -> Status;
+type EnumKeysFn = unsafe extern "system" fn(
+    Handle,
+    WideString,
+    *mut *mut c_void,
+    *mut *mut c_void,
+    u32,
+) -> Status;
 
 /// On 64-bit systems the caller cleans up the arguments, so one function can replace all unsupported ones.
-type Unsupported = extern "system" fn() -> Status;
+type UnsupportedFn = extern "system" fn() -> Status;
 
 /// The functions, in the order in which ncrypt.dll finds them.
 #[repr(C)]
-pub(crate) struct Table {
+pub(crate) struct FunctionTable {
     version: (u16, u16),
-    open_provider: unsafe extern "system" fn(*mut Handle, Text, u32) -> Status,
-    open_key: unsafe extern "system" fn(Handle, *mut Handle, Text, u32, u32) -> Status,
-    create_persisted_key: Create,
-    get_provider_property: Property,
-    get_key_property: KeyProperty,
-    set_provider_property: unsafe extern "system" fn(Handle, Text, *const u8, u32, u32) -> Status,
+    open_provider: unsafe extern "system" fn(*mut Handle, WideString, u32) -> Status,
+    open_key: unsafe extern "system" fn(Handle, *mut Handle, WideString, u32, u32) -> Status,
+    create_persisted_key: CreateKeyFn,
+    get_provider_property: GetPropertyFn,
+    get_key_property: KeyPropertyFn,
+    set_provider_property:
+        unsafe extern "system" fn(Handle, WideString, *const u8, u32, u32) -> Status,
     set_key_property:
-        unsafe extern "system" fn(Handle, Handle, Text, *const u8, u32, u32) -> Status,
+        unsafe extern "system" fn(Handle, Handle, WideString, *const u8, u32, u32) -> Status,
     finalize_key: extern "system" fn(Handle, Handle, u32) -> Status,
     delete_key: extern "system" fn(Handle, Handle, u32) -> Status,
     free_provider: extern "system" fn(Handle) -> Status,
     free_key: extern "system" fn(Handle, Handle) -> Status,
     free_buffer: extern "system" fn(*mut c_void) -> Status,
-    encrypt: uses::Crypt,
-    decrypt: uses::Crypt,
-    is_alg_supported: unsafe extern "system" fn(Handle, Text, u32) -> Status,
+    encrypt: uses::CryptFn,
+    decrypt: uses::CryptFn,
+    is_alg_supported: unsafe extern "system" fn(Handle, WideString, u32) -> Status,
     enum_algorithms:
         unsafe extern "system" fn(Handle, u32, *mut u32, *mut *mut c_void, u32) -> Status,
-    enum_keys: List,
-    import_key: keys::Import,
-    export_key: keys::Export,
-    sign_hash: uses::Sign,
-    verify_signature: uses::Verify,
-    prompt_user: Unsupported,
-    notify_change_key: Unsupported,
+    enum_keys: EnumKeysFn,
+    import_key: keys::ImportKeyFn,
+    export_key: keys::ExportKeyFn,
+    sign_hash: uses::SignHashFn,
+    verify_signature: uses::VerifySignatureFn,
+    prompt_user: UnsupportedFn,
+    notify_change_key: UnsupportedFn,
     secret_agreement: unsafe extern "system" fn(Handle, Handle, Handle, *mut Handle, u32) -> Status,
-    derive_key: secrets::Derive,
+    derive_key: secrets::DeriveKeyFn,
     free_secret: extern "system" fn(Handle, Handle) -> Status,
 }
 
-static TABLE: Table = Table {
+static TABLE: FunctionTable = FunctionTable {
     version: (1, 0),
     open_provider: providers::open,
     open_key: keys::open,
@@ -93,8 +101,8 @@ extern "system" fn unsupported() -> Status {
 /// `name` is null or a text of UTF-16 with a zero at its end, `table` is null or writable.
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "system" fn GetKeyStorageInterface(
-    name: Text,
-    table: *mut *const Table,
+    name: WideString,
+    table: *mut *const FunctionTable,
     flags: u32,
 ) -> Status {
     #[cfg(windows)]

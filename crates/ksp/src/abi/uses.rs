@@ -2,13 +2,13 @@
 
 use std::ffi::c_void;
 
-use super::memory::{Output, PADDINGS, input, padding};
+use super::memory::{OutputBuffer, PADDINGS, input, padding};
 use super::{SILENT, guarded, only};
 use crate::handles::{self, Handle};
 use crate::status::Status;
 
 /// The type of NCryptSignHash: padding, hash, signature.
-pub(super) type Sign = unsafe extern "system" fn(
+pub(super) type SignHashFn = unsafe extern "system" fn(
     Handle,
     Handle,
     *const c_void,
@@ -21,7 +21,7 @@ pub(super) type Sign = unsafe extern "system" fn(
 ) -> Status;
 
 /// The type of NCryptVerifySignature.
-pub(super) type Verify = unsafe extern "system" fn(
+pub(super) type VerifySignatureFn = unsafe extern "system" fn(
     Handle,
     Handle,
     *const c_void,
@@ -33,7 +33,7 @@ pub(super) type Verify = unsafe extern "system" fn(
 ) -> Status;
 
 /// The type of NCryptEncrypt and NCryptDecrypt: input, padding, output.
-pub(super) type Crypt = unsafe extern "system" fn(
+pub(super) type CryptFn = unsafe extern "system" fn(
     Handle,
     Handle,
     *const u8,
@@ -65,7 +65,7 @@ pub(super) unsafe extern "system" fn sign_hash(
         let key = handles::key(provider, key)?;
         only(flags, SILENT | PADDINGS)?;
         // SAFETY: the caller's promise.
-        let output = unsafe { Output::new(signature, size, count) }?;
+        let output = unsafe { OutputBuffer::new(signature, size, count) }?;
         let pair = key.made()?;
         let halves = if pair.algorithm.is_rsa() { 1 } else { 2 };
         // A length query makes no signature, so answer it without the HSM.
@@ -124,7 +124,7 @@ pub(super) unsafe extern "system" fn encrypt(
         let key = handles::key(provider, key)?;
         only(flags, SILENT | PADDINGS)?;
         // SAFETY: the caller's promise.
-        let output = unsafe { Output::new(buffer, size, count) }?;
+        let output = unsafe { OutputBuffer::new(buffer, size, count) }?;
         if !output.announce(key.made()?.public.size())? {
             return Ok(());
         }
@@ -154,7 +154,7 @@ pub(super) unsafe extern "system" fn decrypt(
         let key = handles::key(provider, key)?;
         only(flags, SILENT | PADDINGS)?;
         // SAFETY: the caller's promise.
-        let output = unsafe { Output::new(buffer, size, count) }?;
+        let output = unsafe { OutputBuffer::new(buffer, size, count) }?;
         if buffer.is_null() {
             // Report the maximum. The real length is known only after decryption.
             return output.announce(key.made()?.public.size()).map(drop);

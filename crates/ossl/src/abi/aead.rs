@@ -2,40 +2,40 @@
 
 use std::ffi::{c_int, c_void};
 
-use super::param::{Given, Param, answer};
-use super::{Dispatch, Output, Slot, bytes, guarded};
+use super::param::{InputParams, Param, answer};
+use super::{DispatchEntry, DispatchSlot, OutputBuffer, bytes, guarded};
 use crate::gcm::Gcm;
 
-type New = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
-type Init =
+type NewContextFn = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
+type InitFn =
     unsafe extern "C" fn(*mut c_void, *const u8, usize, *const u8, usize, *const Param) -> c_int;
-type Update =
+type UpdateFn =
     unsafe extern "C" fn(*mut c_void, *mut u8, *mut usize, usize, *const u8, usize) -> c_int;
-type Final = unsafe extern "C" fn(*mut c_void, *mut u8, *mut usize, usize) -> c_int;
-type Free = unsafe extern "C" fn(*mut c_void);
+type FinalFn = unsafe extern "C" fn(*mut c_void, *mut u8, *mut usize, usize) -> c_int;
+type FreeFn = unsafe extern "C" fn(*mut c_void);
 type GetConstants = unsafe extern "C" fn(*mut Param) -> c_int;
 type GetParams = unsafe extern "C" fn(*mut c_void, *mut Param) -> c_int;
 type SetParams = unsafe extern "C" fn(*mut c_void, *const Param) -> c_int;
-type Constants = unsafe extern "C" fn(*mut c_void) -> *const Param;
-type Described = unsafe extern "C" fn(*mut c_void, *mut c_void) -> *const Param;
+type GettableParamsFn = unsafe extern "C" fn(*mut c_void) -> *const Param;
+type ContextParamListFn = unsafe extern "C" fn(*mut c_void, *mut c_void) -> *const Param;
 
 type Context = super::context::Context<Gcm>;
 
-pub(super) static GCM: [Dispatch; 14] = [
-    Slot::<New>::new(1).is(new),
-    Slot::<Init>::new(2).is(encrypt_init),
-    Slot::<Init>::new(3).is(decrypt_init),
-    Slot::<Update>::new(4).is(update),
-    Slot::<Final>::new(5).is(finish),
-    Slot::<Free>::new(7).is(Context::free),
-    Slot::<New>::new(8).is(Context::dup),
-    Slot::<GetConstants>::new(9).is(get_constants),
-    Slot::<GetParams>::new(10).is(get_params),
-    Slot::<SetParams>::new(11).is(set_params),
-    Slot::<Constants>::new(12).is(constants),
-    Slot::<Described>::new(13).is(gettable_params),
-    Slot::<Described>::new(14).is(settable_params),
-    Dispatch::END,
+pub(super) static GCM: [DispatchEntry; 14] = [
+    DispatchSlot::<NewContextFn>::new(1).is(new),
+    DispatchSlot::<InitFn>::new(2).is(encrypt_init),
+    DispatchSlot::<InitFn>::new(3).is(decrypt_init),
+    DispatchSlot::<UpdateFn>::new(4).is(update),
+    DispatchSlot::<FinalFn>::new(5).is(finish),
+    DispatchSlot::<FreeFn>::new(7).is(Context::free),
+    DispatchSlot::<NewContextFn>::new(8).is(Context::dup),
+    DispatchSlot::<GetConstants>::new(9).is(get_constants),
+    DispatchSlot::<GetParams>::new(10).is(get_params),
+    DispatchSlot::<SetParams>::new(11).is(set_params),
+    DispatchSlot::<GettableParamsFn>::new(12).is(constants),
+    DispatchSlot::<ContextParamListFn>::new(13).is(gettable_params),
+    DispatchSlot::<ContextParamListFn>::new(14).is(settable_params),
+    DispatchEntry::END,
 ];
 
 unsafe extern "C" fn new(provider: *mut c_void) -> *mut c_void {
@@ -54,7 +54,7 @@ unsafe extern "C" fn encrypt_init(
     // SAFETY: OpenSSL's contract.
     unsafe {
         let (key, iv) = (bytes(key, key_length), bytes(iv, iv_length));
-        Context::step(context, |it| it.begin(false, key, iv, Given::new(params)))
+        Context::step(context, |it| it.begin(false, key, iv, InputParams::new(params)))
     }
 }
 
@@ -69,7 +69,7 @@ unsafe extern "C" fn decrypt_init(
     // SAFETY: OpenSSL's contract.
     unsafe {
         let (key, iv) = (bytes(key, key_length), bytes(iv, iv_length));
-        Context::step(context, |it| it.begin(true, key, iv, Given::new(params)))
+        Context::step(context, |it| it.begin(true, key, iv, InputParams::new(params)))
     }
 }
 
@@ -86,7 +86,7 @@ unsafe extern "C" fn update(
     unsafe {
         let data = bytes(data, data_length);
         let output_is_there = !output.is_null();
-        let output = Output::new(output, length, size);
+        let output = OutputBuffer::new(output, length, size);
         Context::step(context, |it| {
             if !output_is_there {
                 it.authenticate(data);
@@ -105,7 +105,7 @@ unsafe extern "C" fn finish(
 ) -> c_int {
     // SAFETY: OpenSSL's contract; nothing is written without a buffer but the length.
     unsafe {
-        let output = Output::new(std::ptr::null_mut(), length, 0);
+        let output = OutputBuffer::new(std::ptr::null_mut(), length, 0);
         Context::step(context, |it| {
             it.finish()?;
             output.fill(0, || Ok(Vec::new()))
@@ -125,7 +125,7 @@ unsafe extern "C" fn get_params(context: *mut c_void, params: *mut Param) -> c_i
 
 unsafe extern "C" fn set_params(context: *mut c_void, params: *const Param) -> c_int {
     // SAFETY: OpenSSL's contract.
-    unsafe { Context::step(context, |it| it.set(Given::new(params))) }
+    unsafe { Context::step(context, |it| it.set(InputParams::new(params))) }
 }
 
 unsafe extern "C" fn constants(_: *mut c_void) -> *const Param {

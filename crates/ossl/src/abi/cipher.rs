@@ -2,35 +2,35 @@
 
 use std::ffi::{c_int, c_void};
 
-use super::keymgmt::Held;
-use super::param::{Given, Param};
-use super::{Dispatch, Output, Slot, bytes};
+use super::keymgmt::KeyData;
+use super::param::{InputParams, Param};
+use super::{DispatchEntry, DispatchSlot, OutputBuffer, bytes};
 use crate::decrypt::Cipher;
 
-type New = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
-type Init = unsafe extern "C" fn(*mut c_void, *mut c_void, *const Param) -> c_int;
-type Crypt =
+type NewContextFn = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
+type InitFn = unsafe extern "C" fn(*mut c_void, *mut c_void, *const Param) -> c_int;
+type CryptFn =
     unsafe extern "C" fn(*mut c_void, *mut u8, *mut usize, usize, *const u8, usize) -> c_int;
-type Free = unsafe extern "C" fn(*mut c_void);
+type FreeFn = unsafe extern "C" fn(*mut c_void);
 type GetParams = unsafe extern "C" fn(*mut c_void, *mut Param) -> c_int;
 type SetParams = unsafe extern "C" fn(*mut c_void, *const Param) -> c_int;
-type Described = unsafe extern "C" fn(*mut c_void, *mut c_void) -> *const Param;
+type ContextParamListFn = unsafe extern "C" fn(*mut c_void, *mut c_void) -> *const Param;
 
 type Context = super::context::Context<Cipher>;
 
-pub(super) static RSA: [Dispatch; 12] = [
-    Slot::<New>::new(1).is(new),
-    Slot::<Init>::new(2).is(encrypt_init),
-    Slot::<Crypt>::new(3).is(encrypt),
-    Slot::<Init>::new(4).is(decrypt_init),
-    Slot::<Crypt>::new(5).is(decrypt),
-    Slot::<Free>::new(6).is(Context::free),
-    Slot::<New>::new(7).is(Context::dup),
-    Slot::<GetParams>::new(8).is(get_params),
-    Slot::<Described>::new(9).is(described_params),
-    Slot::<SetParams>::new(10).is(set_params),
-    Slot::<Described>::new(11).is(described_params),
-    Dispatch::END,
+pub(super) static RSA: [DispatchEntry; 12] = [
+    DispatchSlot::<NewContextFn>::new(1).is(new),
+    DispatchSlot::<InitFn>::new(2).is(encrypt_init),
+    DispatchSlot::<CryptFn>::new(3).is(encrypt),
+    DispatchSlot::<InitFn>::new(4).is(decrypt_init),
+    DispatchSlot::<CryptFn>::new(5).is(decrypt),
+    DispatchSlot::<FreeFn>::new(6).is(Context::free),
+    DispatchSlot::<NewContextFn>::new(7).is(Context::dup),
+    DispatchSlot::<GetParams>::new(8).is(get_params),
+    DispatchSlot::<ContextParamListFn>::new(9).is(described_params),
+    DispatchSlot::<SetParams>::new(10).is(set_params),
+    DispatchSlot::<ContextParamListFn>::new(11).is(described_params),
+    DispatchEntry::END,
 ];
 
 unsafe extern "C" fn new(provider: *mut c_void) -> *mut c_void {
@@ -44,7 +44,9 @@ unsafe extern "C" fn encrypt_init(
     params: *const Param,
 ) -> c_int {
     // SAFETY: OpenSSL's contract.
-    unsafe { Context::step(context, |it| it.begin(Held::key(key), false, Given::new(params))) }
+    unsafe {
+        Context::step(context, |it| it.begin(KeyData::key(key), false, InputParams::new(params)))
+    }
 }
 
 unsafe extern "C" fn decrypt_init(
@@ -53,7 +55,9 @@ unsafe extern "C" fn decrypt_init(
     params: *const Param,
 ) -> c_int {
     // SAFETY: OpenSSL's contract.
-    unsafe { Context::step(context, |it| it.begin(Held::key(key), true, Given::new(params))) }
+    unsafe {
+        Context::step(context, |it| it.begin(KeyData::key(key), true, InputParams::new(params)))
+    }
 }
 
 unsafe extern "C" fn encrypt(
@@ -66,7 +70,7 @@ unsafe extern "C" fn encrypt(
 ) -> c_int {
     // SAFETY: OpenSSL's contract.
     unsafe {
-        let output = Output::new(output, length, size);
+        let output = OutputBuffer::new(output, length, size);
         Context::step(context, |it| {
             output.fill(it.bytes_max()?, || it.encrypt(bytes(data, data_length)))
         })
@@ -83,7 +87,7 @@ unsafe extern "C" fn decrypt(
 ) -> c_int {
     // SAFETY: OpenSSL's contract.
     unsafe {
-        let output = Output::new(output, length, size);
+        let output = OutputBuffer::new(output, length, size);
         Context::step(context, |it| {
             output.fill(it.bytes_max()?, || it.decrypt(bytes(data, data_length)))
         })
@@ -97,7 +101,7 @@ unsafe extern "C" fn get_params(context: *mut c_void, params: *mut Param) -> c_i
 
 unsafe extern "C" fn set_params(context: *mut c_void, params: *const Param) -> c_int {
     // SAFETY: OpenSSL's contract.
-    unsafe { Context::step(context, |it| it.set(Given::new(params))) }
+    unsafe { Context::step(context, |it| it.set(InputParams::new(params))) }
 }
 
 unsafe extern "C" fn described_params(_: *mut c_void, _: *mut c_void) -> *const Param {

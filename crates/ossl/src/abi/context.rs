@@ -2,15 +2,15 @@
 
 use std::ffi::{c_int, c_void};
 
-use super::core::Core;
-use super::param::{Param, Value, answer};
+use super::core::CoreFunctions;
+use super::param::{Param, ParamValue, answer};
 use super::{guarded, provider, told};
 use crate::error::Result;
 
 /// The context of an operation.
 #[derive(Clone)]
 pub(super) struct Context<T> {
-    core: Core,
+    core: CoreFunctions,
     state: T,
 }
 
@@ -45,7 +45,7 @@ impl<T: Clone> Context<T> {
     pub(super) unsafe fn answer(
         context: *mut c_void,
         params: *mut Param,
-        tell: impl for<'a> Fn(&'a T, &std::ffi::CStr) -> Option<Value<'a>>,
+        tell: impl for<'a> Fn(&'a T, &std::ffi::CStr) -> Option<ParamValue<'a>>,
     ) -> c_int {
         guarded(0, || {
             // SAFETY: this function's contract.

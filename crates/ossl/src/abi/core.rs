@@ -5,21 +5,21 @@ use std::ffi::{CString, c_char, c_int, c_void};
 use zeroize::Zeroizing;
 
 use super::param::Param;
-use super::{Dispatch, Slot, text};
-use crate::error::{Fault, Result};
+use super::{DispatchEntry, DispatchSlot, text};
+use crate::error::{ProviderError, Result};
 
 type GetParams = unsafe extern "C" fn(*const c_void, *mut Param) -> c_int;
 type NewError = unsafe extern "C" fn(*const c_void);
 type SetDebug = unsafe extern "C" fn(*const c_void, *const c_char, c_int, *const c_char);
 /// The last argument is a va_list. If a list is more than an address, C passes its address.
 type SetError = unsafe extern "C" fn(*const c_void, u32, *const c_char, *mut c_void);
-type Read = unsafe extern "C" fn(*mut c_void, *mut c_void, usize, *mut usize) -> c_int;
+type BioReadFn = unsafe extern "C" fn(*mut c_void, *mut c_void, usize, *mut usize) -> c_int;
 
-const GET_PARAMS: Slot<GetParams> = Slot::new(2);
-const NEW_ERROR: Slot<NewError> = Slot::new(5);
-const SET_ERROR_DEBUG: Slot<SetDebug> = Slot::new(6);
-const VSET_ERROR: Slot<SetError> = Slot::new(7);
-const BIO_READ_EX: Slot<Read> = Slot::new(42);
+const GET_PARAMS: DispatchSlot<GetParams> = DispatchSlot::new(2);
+const NEW_ERROR: DispatchSlot<NewError> = DispatchSlot::new(5);
+const SET_ERROR_DEBUG: DispatchSlot<SetDebug> = DispatchSlot::new(6);
+const VSET_ERROR: DispatchSlot<SetError> = DispatchSlot::new(7);
+const BIO_READ_EX: DispatchSlot<BioReadFn> = DispatchSlot::new(42);
 
 /// A private-key file is read up to this size: far more than any real one has.
 const FILE_BYTES_MAX: usize = 64 * 1024;
@@ -27,20 +27,20 @@ const FILE_BYTES_MAX: usize = 64 * 1024;
 /// OpenSSL's functions, and the handle that the provider passes to them. It lives as long as the provider is loaded, as
 /// do all contexts that hold a copy.
 #[derive(Clone, Copy)]
-pub(super) struct Core {
+pub(super) struct CoreFunctions {
     handle: *const c_void,
     /// The OpenSSL that runs: major and minor.
     pub(super) version: (u32, u32),
     new_error: Option<NewError>,
     set_debug: Option<SetDebug>,
     set_error: Option<SetError>,
-    read: Option<Read>,
+    read: Option<BioReadFn>,
 }
 
-impl Core {
+impl CoreFunctions {
     /// # Safety
     /// Both are as OpenSSL gives them to OSSL_provider_init.
-    pub(super) unsafe fn new(handle: *const c_void, table: *const Dispatch) -> Self {
+    pub(super) unsafe fn new(handle: *const c_void, table: *const DispatchEntry) -> Self {
         // SAFETY: OpenSSL's table has an end, and the functions that core_dispatch.h says.
         unsafe {
             Self {
@@ -55,7 +55,7 @@ impl Core {
     }
 
     /// Puts an error into OpenSSL's queue.
-    pub(super) fn raise(self, fault: &Fault) {
+    pub(super) fn raise(self, fault: &ProviderError) {
         let (Some(new), Some(set_debug), Some(set)) =
             (self.new_error, self.set_debug, self.set_error)
         else {
@@ -105,7 +105,7 @@ impl Core {
 /// The running OpenSSL's major and minor version; zeroes if unknown.
 ///
 /// # Safety
-/// As [`Core::new`].
+/// As [`CoreFunctions::new`].
 unsafe fn version(handle: *const c_void, ask: Option<GetParams>) -> (u32, u32) {
     let mut place: *const c_char = std::ptr::null();
     let mut params = [Param::text_for(c"openssl-version", &raw mut place), Param::END];

@@ -5,18 +5,18 @@
 
 use std::ffi::{c_int, c_void};
 
-use strongroom_pki::Reference;
+use strongroom_pki::KeyReference;
 
 use super::provider::core;
-use super::{Callback, Dispatch, Slot, keymgmt, told};
+use super::{Callback, DispatchEntry, DispatchSlot, keymgmt, told};
 use crate::hsm;
 use crate::key::Key;
 
-type New = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
-type Free = unsafe extern "C" fn(*mut c_void);
-type DoesSelection = unsafe extern "C" fn(*mut c_void, c_int) -> c_int;
+type NewContextFn = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
+type FreeFn = unsafe extern "C" fn(*mut c_void);
+type DoesSelectionFn = unsafe extern "C" fn(*mut c_void, c_int) -> c_int;
 /// The last two, a passphrase's callback and its argument, are of no use here.
-type Decode = unsafe extern "C" fn(
+type DecodeFn = unsafe extern "C" fn(
     *mut c_void,
     *mut c_void,
     c_int,
@@ -26,12 +26,12 @@ type Decode = unsafe extern "C" fn(
     *mut c_void,
 ) -> c_int;
 
-pub(super) static REFERENCE: [Dispatch; 5] = [
-    Slot::<New>::new(1).is(new),
-    Slot::<Free>::new(2).is(free),
-    Slot::<DoesSelection>::new(10).is(does_selection),
-    Slot::<Decode>::new(11).is(decode),
-    Dispatch::END,
+pub(super) static REFERENCE: [DispatchEntry; 5] = [
+    DispatchSlot::<NewContextFn>::new(1).is(new),
+    DispatchSlot::<FreeFn>::new(2).is(free),
+    DispatchSlot::<DoesSelectionFn>::new(10).is(does_selection),
+    DispatchSlot::<DecodeFn>::new(11).is(decode),
+    DispatchEntry::END,
 ];
 
 /// A decoder has no state: its context is the provider's.
@@ -60,7 +60,7 @@ unsafe extern "C" fn decode(
     told(core, || {
         // SAFETY: the source is OpenSSL's.
         let der = unsafe { core.read_all(source)? };
-        let Some(reference) = Reference::from_der(&der) else { return Ok(()) };
+        let Some(reference) = KeyReference::from_der(&der) else { return Ok(()) };
         let key =
             Key::referred(&reference).ok_or("the key file refers to a key of an unknown kind")?;
         hsm::prepare();

@@ -2,49 +2,49 @@
 
 use std::ffi::{c_int, c_void};
 
-use super::keymgmt::Held;
-use super::param::{Given, Param};
-use super::{Dispatch, Output, Slot};
-use crate::agree::Agreement;
+use super::keymgmt::KeyData;
+use super::param::{InputParams, Param};
+use super::{DispatchEntry, DispatchSlot, OutputBuffer};
+use crate::agree::KeyAgreement;
 
-type New = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
-type Init = unsafe extern "C" fn(*mut c_void, *mut c_void, *const Param) -> c_int;
-type Derive = unsafe extern "C" fn(*mut c_void, *mut u8, *mut usize, usize) -> c_int;
+type NewContextFn = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
+type InitFn = unsafe extern "C" fn(*mut c_void, *mut c_void, *const Param) -> c_int;
+type DeriveFn = unsafe extern "C" fn(*mut c_void, *mut u8, *mut usize, usize) -> c_int;
 type SetPeer = unsafe extern "C" fn(*mut c_void, *mut c_void) -> c_int;
-type Free = unsafe extern "C" fn(*mut c_void);
+type FreeFn = unsafe extern "C" fn(*mut c_void);
 type GetParams = unsafe extern "C" fn(*mut c_void, *mut Param) -> c_int;
 type SetParams = unsafe extern "C" fn(*mut c_void, *const Param) -> c_int;
-type Described = unsafe extern "C" fn(*mut c_void, *mut c_void) -> *const Param;
+type ContextParamListFn = unsafe extern "C" fn(*mut c_void, *mut c_void) -> *const Param;
 
-type Context = super::context::Context<Agreement>;
+type Context = super::context::Context<KeyAgreement>;
 
-pub(super) static ECDH: [Dispatch; 11] = [
-    Slot::<New>::new(1).is(new),
-    Slot::<Init>::new(2).is(init),
-    Slot::<Derive>::new(3).is(derive),
-    Slot::<SetPeer>::new(4).is(set_peer),
-    Slot::<Free>::new(5).is(Context::free),
-    Slot::<New>::new(6).is(Context::dup),
-    Slot::<SetParams>::new(7).is(set_params),
-    Slot::<Described>::new(8).is(described_params),
-    Slot::<GetParams>::new(9).is(get_params),
-    Slot::<Described>::new(10).is(described_params),
-    Dispatch::END,
+pub(super) static ECDH: [DispatchEntry; 11] = [
+    DispatchSlot::<NewContextFn>::new(1).is(new),
+    DispatchSlot::<InitFn>::new(2).is(init),
+    DispatchSlot::<DeriveFn>::new(3).is(derive),
+    DispatchSlot::<SetPeer>::new(4).is(set_peer),
+    DispatchSlot::<FreeFn>::new(5).is(Context::free),
+    DispatchSlot::<NewContextFn>::new(6).is(Context::dup),
+    DispatchSlot::<SetParams>::new(7).is(set_params),
+    DispatchSlot::<ContextParamListFn>::new(8).is(described_params),
+    DispatchSlot::<GetParams>::new(9).is(get_params),
+    DispatchSlot::<ContextParamListFn>::new(10).is(described_params),
+    DispatchEntry::END,
 ];
 
 unsafe extern "C" fn new(provider: *mut c_void) -> *mut c_void {
     // SAFETY: the context is the provider's.
-    unsafe { Context::hand_over(provider, Agreement::default()) }
+    unsafe { Context::hand_over(provider, KeyAgreement::default()) }
 }
 
 unsafe extern "C" fn init(context: *mut c_void, key: *mut c_void, params: *const Param) -> c_int {
     // SAFETY: OpenSSL's contract.
-    unsafe { Context::step(context, |it| it.begin(Held::key(key), Given::new(params))) }
+    unsafe { Context::step(context, |it| it.begin(KeyData::key(key), InputParams::new(params))) }
 }
 
 unsafe extern "C" fn set_peer(context: *mut c_void, key: *mut c_void) -> c_int {
     // SAFETY: OpenSSL's contract.
-    unsafe { Context::step(context, |it| it.set_peer(Held::key(key))) }
+    unsafe { Context::step(context, |it| it.set_peer(KeyData::key(key))) }
 }
 
 unsafe extern "C" fn derive(
@@ -55,19 +55,19 @@ unsafe extern "C" fn derive(
 ) -> c_int {
     // SAFETY: OpenSSL's contract.
     unsafe {
-        let output = Output::new(secret, length, size);
+        let output = OutputBuffer::new(secret, length, size);
         Context::step(context, |it| output.fill(it.bytes()?, || it.derive()))
     }
 }
 
 unsafe extern "C" fn get_params(context: *mut c_void, params: *mut Param) -> c_int {
     // SAFETY: OpenSSL's contract.
-    unsafe { Context::answer(context, params, Agreement::parameter) }
+    unsafe { Context::answer(context, params, KeyAgreement::parameter) }
 }
 
 unsafe extern "C" fn set_params(context: *mut c_void, params: *const Param) -> c_int {
     // SAFETY: OpenSSL's contract.
-    unsafe { Context::step(context, |it| it.set(Given::new(params))) }
+    unsafe { Context::step(context, |it| it.set(InputParams::new(params))) }
 }
 
 unsafe extern "C" fn described_params(_: *mut c_void, _: *mut c_void) -> *const Param {

@@ -1,40 +1,40 @@
 //! Keys as OpenSSL manages them (provider-keymgmt(7)).
 //!
-//! OpenSSL holds a [`Held`]. A private part never leaves: another provider that asks for all of a key gets nothing, and
+//! OpenSSL holds a [`KeyData`]. A private part never leaves: another provider that asks for all of a key gets nothing, and
 //! OpenSSL then comes back to this one.
 
 use std::ffi::{c_char, c_int, c_void};
 use std::sync::Arc;
 
-use super::param::{Given, Param, Value, answer, with_values, with_values_and};
-use super::{Callback, Dispatch, Slot, guarded};
-use crate::key::{Family, Key};
+use super::param::{InputParams, Param, ParamValue, answer, with_values, with_values_and};
+use super::{Callback, DispatchEntry, DispatchSlot, guarded};
+use crate::key::{Key, KeyFamily};
 
-type New = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
-type Load = unsafe extern "C" fn(*const c_void, usize) -> *mut c_void;
-type Free = unsafe extern "C" fn(*mut c_void);
+type NewKeyFn = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
+type LoadKeyFn = unsafe extern "C" fn(*const c_void, usize) -> *mut c_void;
+type FreeFn = unsafe extern "C" fn(*mut c_void);
 type GetParams = unsafe extern "C" fn(*mut c_void, *mut Param) -> c_int;
-type Described = unsafe extern "C" fn(*mut c_void) -> *const Param;
+type GettableParamsFn = unsafe extern "C" fn(*mut c_void) -> *const Param;
 type OperationName = unsafe extern "C" fn(c_int) -> *const c_char;
-type Has = unsafe extern "C" fn(*const c_void, c_int) -> c_int;
-type Validate = unsafe extern "C" fn(*const c_void, c_int, c_int) -> c_int;
-type Match = unsafe extern "C" fn(*const c_void, *const c_void, c_int) -> c_int;
-type Import = unsafe extern "C" fn(*mut c_void, c_int, *const Param) -> c_int;
-type Types = unsafe extern "C" fn(c_int) -> *const Param;
-type Export = unsafe extern "C" fn(*mut c_void, c_int, Callback, *mut c_void) -> c_int;
-type Dup = unsafe extern "C" fn(*const c_void, c_int) -> *mut c_void;
+type HasComponentsFn = unsafe extern "C" fn(*const c_void, c_int) -> c_int;
+type ValidateFn = unsafe extern "C" fn(*const c_void, c_int, c_int) -> c_int;
+type MatchKeysFn = unsafe extern "C" fn(*const c_void, *const c_void, c_int) -> c_int;
+type ImportFn = unsafe extern "C" fn(*mut c_void, c_int, *const Param) -> c_int;
+type ImportTypesFn = unsafe extern "C" fn(c_int) -> *const Param;
+type ExportFn = unsafe extern "C" fn(*mut c_void, c_int, Callback, *mut c_void) -> c_int;
+type DuplicateFn = unsafe extern "C" fn(*const c_void, c_int) -> *mut c_void;
 
 /// Flags that select a key's parts (OSSL_KEYMGMT_SELECT_…).
 const PRIVATE: c_int = 1;
 const PUBLIC: c_int = 2;
 
 /// A key that OpenSSL holds; empty before an import.
-pub(super) struct Held {
-    family: Family,
+pub(super) struct KeyData {
+    family: KeyFamily,
     key: Option<Arc<Key>>,
 }
 
-impl Held {
+impl KeyData {
     /// Hands the state to OpenSSL, which holds it until it frees it.
     fn hand_over(key: Key) -> *mut c_void {
         let held = Self { family: key.family(), key: Some(Arc::new(key)) };
@@ -51,52 +51,52 @@ impl Held {
     }
 }
 
-pub(super) static RSA: [Dispatch; 15] = table(new_rsa, operation_of_rsa);
-pub(super) static EC: [Dispatch; 15] = table(new_ec, operation_of_ec);
-pub(super) static ED25519: [Dispatch; 15] = table(new_ed25519, operation_of_ed25519);
+pub(super) static RSA: [DispatchEntry; 15] = table(new_rsa, operation_of_rsa);
+pub(super) static EC: [DispatchEntry; 15] = table(new_ec, operation_of_ec);
+pub(super) static ED25519: [DispatchEntry; 15] = table(new_ed25519, operation_of_ed25519);
 
 /// The table for the reference key type, which never has a key.
-pub(super) static REFERENCE: [Dispatch; 4] = [
-    Slot::<New>::new(1).is(new_reference),
-    Slot::<Free>::new(10).is(free),
-    Slot::<Has>::new(21).is(has),
-    Dispatch::END,
+pub(super) static REFERENCE: [DispatchEntry; 4] = [
+    DispatchSlot::<NewKeyFn>::new(1).is(new_reference),
+    DispatchSlot::<FreeFn>::new(10).is(free),
+    DispatchSlot::<HasComponentsFn>::new(21).is(has),
+    DispatchEntry::END,
 ];
 
-const fn table(new: New, operation: OperationName) -> [Dispatch; 15] {
+const fn table(new: NewKeyFn, operation: OperationName) -> [DispatchEntry; 15] {
     [
-        Slot::<New>::new(1).is(new),
-        Slot::<Load>::new(8).is(load),
-        Slot::<Free>::new(10).is(free),
-        Slot::<GetParams>::new(11).is(get_params),
-        Slot::<Described>::new(12).is(gettable_params),
-        Slot::<OperationName>::new(20).is(operation),
-        Slot::<Has>::new(21).is(has),
-        Slot::<Validate>::new(22).is(validate),
-        Slot::<Match>::new(23).is(matches),
-        Slot::<Import>::new(40).is(import),
-        Slot::<Types>::new(41).is(types),
-        Slot::<Export>::new(42).is(export),
-        Slot::<Types>::new(43).is(types),
-        Slot::<Dup>::new(44).is(dup),
-        Dispatch::END,
+        DispatchSlot::<NewKeyFn>::new(1).is(new),
+        DispatchSlot::<LoadKeyFn>::new(8).is(load),
+        DispatchSlot::<FreeFn>::new(10).is(free),
+        DispatchSlot::<GetParams>::new(11).is(get_params),
+        DispatchSlot::<GettableParamsFn>::new(12).is(gettable_params),
+        DispatchSlot::<OperationName>::new(20).is(operation),
+        DispatchSlot::<HasComponentsFn>::new(21).is(has),
+        DispatchSlot::<ValidateFn>::new(22).is(validate),
+        DispatchSlot::<MatchKeysFn>::new(23).is(matches),
+        DispatchSlot::<ImportFn>::new(40).is(import),
+        DispatchSlot::<ImportTypesFn>::new(41).is(types),
+        DispatchSlot::<ExportFn>::new(42).is(export),
+        DispatchSlot::<ImportTypesFn>::new(43).is(types),
+        DispatchSlot::<DuplicateFn>::new(44).is(dup),
+        DispatchEntry::END,
     ]
 }
 
-fn empty(family: Family) -> *mut c_void {
-    Box::into_raw(Box::new(Held { family, key: None })).cast()
+fn empty(family: KeyFamily) -> *mut c_void {
+    Box::into_raw(Box::new(KeyData { family, key: None })).cast()
 }
 
 unsafe extern "C" fn new_rsa(_context: *mut c_void) -> *mut c_void {
-    empty(Family::Rsa)
+    empty(KeyFamily::Rsa)
 }
 
 unsafe extern "C" fn new_ec(_context: *mut c_void) -> *mut c_void {
-    empty(Family::Ec)
+    empty(KeyFamily::Ec)
 }
 
 unsafe extern "C" fn new_ed25519(_context: *mut c_void) -> *mut c_void {
-    empty(Family::Ed25519)
+    empty(KeyFamily::Ed25519)
 }
 
 unsafe extern "C" fn new_reference(_context: *mut c_void) -> *mut c_void {
@@ -104,24 +104,24 @@ unsafe extern "C" fn new_reference(_context: *mut c_void) -> *mut c_void {
 }
 
 /// The algorithm name of an operation (OSSL_OP_…) for a key family.
-fn operation_name(family: Family, operation: c_int) -> *const c_char {
+fn operation_name(family: KeyFamily, operation: c_int) -> *const c_char {
     match operation {
         12 => family.signature_name().as_ptr(),
-        11 if family == Family::Ec => c"ECDH".as_ptr(),
+        11 if family == KeyFamily::Ec => c"ECDH".as_ptr(),
         _ => family.name().as_ptr(),
     }
 }
 
 unsafe extern "C" fn operation_of_rsa(operation: c_int) -> *const c_char {
-    operation_name(Family::Rsa, operation)
+    operation_name(KeyFamily::Rsa, operation)
 }
 
 unsafe extern "C" fn operation_of_ec(operation: c_int) -> *const c_char {
-    operation_name(Family::Ec, operation)
+    operation_name(KeyFamily::Ec, operation)
 }
 
 unsafe extern "C" fn operation_of_ed25519(operation: c_int) -> *const c_char {
-    operation_name(Family::Ed25519, operation)
+    operation_name(KeyFamily::Ed25519, operation)
 }
 
 /// Passes a key to OpenSSL, whose callback has [`load`] take it over. Returns the callback's result.
@@ -131,8 +131,9 @@ unsafe extern "C" fn operation_of_ed25519(operation: c_int) -> *const c_char {
 pub(super) unsafe fn pass(key: Key, callback: Callback, argument: *mut c_void) -> c_int {
     /// OSSL_OBJECT_PKEY.
     const KEY: i64 = 2;
-    let what = [(c"type", Value::Int(KEY)), (c"data-type", Value::Text(key.family().name()))];
-    let mut place = Held::hand_over(key);
+    let what =
+        [(c"type", ParamValue::Int(KEY)), (c"data-type", ParamValue::Text(key.family().name()))];
+    let mut place = KeyData::hand_over(key);
     let reference = Param::reference(&raw mut place);
     // SAFETY: this function's contract.
     let taken = with_values_and(&what, reference, |params| unsafe { callback(params, argument) });
@@ -153,7 +154,7 @@ unsafe extern "C" fn load(reference: *const c_void, size: usize) -> *mut c_void 
 unsafe extern "C" fn free(held: *mut c_void) {
     if !held.is_null() {
         // SAFETY: it came from Box::into_raw, and OpenSSL frees it once.
-        let held = unsafe { Box::from_raw(held.cast::<Held>()) };
+        let held = unsafe { Box::from_raw(held.cast::<KeyData>()) };
         guarded((), || drop(held));
     }
 }
@@ -161,7 +162,7 @@ unsafe extern "C" fn free(held: *mut c_void) {
 unsafe extern "C" fn get_params(held: *mut c_void, params: *mut Param) -> c_int {
     guarded(0, || {
         // SAFETY: a key of ours.
-        let Some(key) = (unsafe { Held::key(held) }) else { return 0 };
+        let Some(key) = (unsafe { KeyData::key(held) }) else { return 0 };
         // SAFETY: OpenSSL's array.
         unsafe { answer(params, |name| key.parameter(name)) }
     })
@@ -189,7 +190,7 @@ unsafe extern "C" fn gettable_params(_context: *mut c_void) -> *const Param {
 
 unsafe extern "C" fn has(held: *const c_void, selection: c_int) -> c_int {
     // SAFETY: a key of ours.
-    let key = unsafe { Held::key(held) };
+    let key = unsafe { KeyData::key(held) };
     let has = match key {
         Some(key) => selection & PRIVATE == 0 || key.has_private(),
         None => selection & (PRIVATE | PUBLIC) == 0,
@@ -201,14 +202,14 @@ unsafe extern "C" fn has(held: *const c_void, selection: c_int) -> c_int {
 unsafe extern "C" fn validate(held: *const c_void, selection: c_int, _thoroughly: c_int) -> c_int {
     guarded(0, || {
         // SAFETY: a key of ours.
-        let key = unsafe { Held::key(held) };
+        let key = unsafe { KeyData::key(held) };
         key.is_some_and(|key| selection & PRIVATE == 0 || key.private().is_ok()).into()
     })
 }
 
 unsafe extern "C" fn matches(one: *const c_void, other: *const c_void, selection: c_int) -> c_int {
     // SAFETY: keys of ours.
-    let keys = unsafe { Held::key(one).zip(Held::key(other)) };
+    let keys = unsafe { KeyData::key(one).zip(KeyData::key(other)) };
     keys.is_some_and(|(one, other)| one.matches(&other, selection & (PRIVATE | PUBLIC) != 0)).into()
 }
 
@@ -216,9 +217,9 @@ unsafe extern "C" fn matches(one: *const c_void, other: *const c_void, selection
 unsafe extern "C" fn import(held: *mut c_void, _selection: c_int, params: *const Param) -> c_int {
     guarded(0, || {
         // SAFETY: a key of ours, which nobody else uses yet.
-        let Some(held) = (unsafe { held.cast::<Held>().as_mut() }) else { return 0 };
+        let Some(held) = (unsafe { held.cast::<KeyData>().as_mut() }) else { return 0 };
         // SAFETY: OpenSSL's array.
-        let key = Key::import(held.family, unsafe { Given::new(params) });
+        let key = Key::import(held.family, unsafe { InputParams::new(params) });
         held.key = key.map(Arc::new);
         held.key.is_some().into()
     })
@@ -243,7 +244,7 @@ unsafe extern "C" fn export(
 ) -> c_int {
     guarded(0, || {
         // SAFETY: a key of ours.
-        match unsafe { Held::key(held) } {
+        match unsafe { KeyData::key(held) } {
             Some(key) if selection & PRIVATE == 0 || !key.has_private() => {
                 // SAFETY: OpenSSL's own function, with the argument that it supplied.
                 with_values(&key.public_parts(), |params| unsafe { callback(params, argument) })
@@ -256,7 +257,7 @@ unsafe extern "C" fn export(
 unsafe extern "C" fn dup(held: *const c_void, selection: c_int) -> *mut c_void {
     guarded(std::ptr::null_mut(), || {
         // SAFETY: a key of ours.
-        let copy = unsafe { Held::key(held) }.and_then(|key| key.copy(selection & PRIVATE != 0));
-        copy.map_or(std::ptr::null_mut(), Held::hand_over)
+        let copy = unsafe { KeyData::key(held) }.and_then(|key| key.copy(selection & PRIVATE != 0));
+        copy.map_or(std::ptr::null_mut(), KeyData::hand_over)
     })
 }

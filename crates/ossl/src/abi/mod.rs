@@ -23,43 +23,43 @@ use std::ffi::{CStr, c_char, c_int, c_void};
 use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use self::core::Core;
-use crate::error::{Fault, Reason, Result};
+use self::core::CoreFunctions;
+use crate::error::{ErrorReason, ProviderError, Result};
 
 /// OSSL_DISPATCH: one function of a table.
 #[repr(C)]
-pub(super) struct Dispatch {
+pub(super) struct DispatchEntry {
     id: c_int,
     function: *const c_void,
 }
 
 // SAFETY: it is constant, and points to a function.
-unsafe impl Sync for Dispatch {}
+unsafe impl Sync for DispatchEntry {}
 
-impl Dispatch {
+impl DispatchEntry {
     const END: Self = Self { id: 0, function: std::ptr::null() };
 }
 
 /// The number of a function in a table, with the function's type `F`.
-struct Slot<F>(c_int, PhantomData<F>);
+struct DispatchSlot<F>(c_int, PhantomData<F>);
 
-impl<F: Copy> Slot<F> {
+impl<F: Copy> DispatchSlot<F> {
     const fn new(id: c_int) -> Self {
         Self(id, PhantomData)
     }
 
     /// The table's entry for this function.
-    const fn is(self, function: F) -> Dispatch {
+    const fn is(self, function: F) -> DispatchEntry {
         const { assert!(size_of::<F>() == size_of::<*const c_void>()) };
         // SAFETY: `F` is a function pointer, as each slot says, and has a pointer's size.
-        Dispatch { id: self.0, function: unsafe { std::mem::transmute_copy(&function) } }
+        DispatchEntry { id: self.0, function: unsafe { std::mem::transmute_copy(&function) } }
     }
 
     /// Finds the function in an OpenSSL table.
     ///
     /// # Safety
     /// `table` is a table with an end, whose functions have the types of their numbers.
-    unsafe fn find(self, table: *const Dispatch) -> Option<F> {
+    unsafe fn find(self, table: *const DispatchEntry) -> Option<F> {
         let mut at = table;
         loop {
             // SAFETY: an entry of the table at or before its end.
@@ -86,11 +86,11 @@ fn guarded<T>(failed: T, body: impl FnOnce() -> T) -> T {
 }
 
 /// Runs a function and reports its error to OpenSSL's queue. Returns 1 for success, 0 for failure.
-fn told(core: Core, body: impl FnOnce() -> Result<()>) -> c_int {
+fn told(core: CoreFunctions, body: impl FnOnce() -> Result<()>) -> c_int {
     let failure = match catch_unwind(AssertUnwindSafe(body)) {
         Ok(Ok(())) => return 1,
         Ok(Err(fault)) => fault,
-        Err(_) => Fault::new(Reason::Internal, "an internal error: please report it"),
+        Err(_) => ProviderError::new(ErrorReason::Internal, "an internal error: please report it"),
     };
     core.raise(&failure);
     0
@@ -121,13 +121,13 @@ unsafe fn text<'a>(text: *const c_char) -> Option<&'a str> {
 }
 
 /// An OpenSSL output buffer, with a pointer for the output's length.
-struct Output {
+struct OutputBuffer {
     buffer: *mut u8,
     size: usize,
     length: *mut usize,
 }
 
-impl Output {
+impl OutputBuffer {
     /// # Safety
     /// `buffer` is null, or `size` bytes can be written at it during the call, and a length at `length`.
     unsafe fn new(buffer: *mut u8, length: *mut usize, size: usize) -> Self {

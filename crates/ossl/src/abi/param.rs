@@ -1,6 +1,6 @@
 //! OSSL_PARAM (OSSL_PARAM(3)): how values pass between OpenSSL and a provider.
 //!
-//! An array of named values that ends with a null name. [`Given`] reads parameters, [`answer`] fills them in, and
+//! An array of named values that ends with a null name. [`InputParams`] reads parameters, [`answer`] fills them in, and
 //! [`with_values`] builds them.
 
 use std::borrow::Cow;
@@ -79,7 +79,7 @@ impl Param {
 
 /// A value to be given to OpenSSL.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Value<'a> {
+pub(crate) enum ParamValue<'a> {
     /// A number that fits a machine word.
     Int(i64),
     /// A number of any size, big-endian.
@@ -92,12 +92,12 @@ pub(crate) enum Value<'a> {
 
 /// Parameters that OpenSSL gives.
 #[derive(Clone, Copy)]
-pub(crate) struct Given<'a> {
+pub(crate) struct InputParams<'a> {
     first: *const Param,
     call: PhantomData<&'a ()>,
 }
 
-impl<'a> Given<'a> {
+impl<'a> InputParams<'a> {
     pub(crate) fn nothing() -> Self {
         Self { first: std::ptr::null(), call: PhantomData }
     }
@@ -186,9 +186,9 @@ impl Param {
     }
 
     /// Writes a value to OpenSSL's buffer, or only its size if there is none. Returns `false` if it does not fit.
-    fn write(&mut self, value: &Value<'_>) -> bool {
+    fn write(&mut self, value: &ParamValue<'_>) -> bool {
         match (self.data_type, value) {
-            (INTEGER | UNSIGNED, Value::Int(number) | Value::Word(number, _)) => {
+            (INTEGER | UNSIGNED, ParamValue::Int(number) | ParamValue::Word(number, _)) => {
                 let size = if self.data.is_null() { 8 } else { self.data_size };
                 match size {
                     4 => i32::try_from(*number).is_ok_and(|it| self.put(&it.to_ne_bytes(), false)),
@@ -196,7 +196,7 @@ impl Param {
                     _ => false,
                 }
             }
-            (UNSIGNED, Value::Number(number)) => {
+            (UNSIGNED, ParamValue::Number(number)) => {
                 let mut bytes = turned(number);
                 if !self.data.is_null() && bytes.len() < self.data_size {
                     let zero = if cfg!(target_endian = "little") { bytes.len() } else { 0 };
@@ -205,9 +205,11 @@ impl Param {
                 }
                 self.put(&bytes, false)
             }
-            (TEXT, Value::Text(text) | Value::Word(_, text)) => self.put(text.to_bytes(), true),
-            (TEXT, Value::Int(number)) => self.put(number.to_string().as_bytes(), true),
-            (TEXT_POINTER, Value::Text(text)) => {
+            (TEXT, ParamValue::Text(text) | ParamValue::Word(_, text)) => {
+                self.put(text.to_bytes(), true)
+            }
+            (TEXT, ParamValue::Int(number)) => self.put(number.to_string().as_bytes(), true),
+            (TEXT_POINTER, ParamValue::Text(text)) => {
                 self.return_size = text.to_bytes().len();
                 if !self.data.is_null() {
                     // SAFETY: the destination holds a pointer.
@@ -215,7 +217,7 @@ impl Param {
                 }
                 true
             }
-            (OCTETS, Value::Octets(bytes)) => self.put(bytes, false),
+            (OCTETS, ParamValue::Octets(bytes)) => self.put(bytes, false),
             _ => false,
         }
     }
@@ -254,7 +256,7 @@ fn turned(bytes: &[u8]) -> Vec<u8> {
 /// `first` is null, or an array with an end, each value of which has a place of its size or none.
 pub(super) unsafe fn answer<'v>(
     first: *mut Param,
-    tell: impl Fn(&CStr) -> Option<Value<'v>>,
+    tell: impl Fn(&CStr) -> Option<ParamValue<'v>>,
 ) -> c_int {
     let mut at = first;
     loop {
@@ -276,7 +278,7 @@ pub(super) unsafe fn answer<'v>(
 
 /// Runs `body` with these values as an array.
 pub(super) fn with_values<T>(
-    values: &[(&'static CStr, Value<'_>)],
+    values: &[(&'static CStr, ParamValue<'_>)],
     body: impl FnOnce(*const Param) -> T,
 ) -> T {
     with_values_and(values, Param::END, body)
@@ -284,19 +286,19 @@ pub(super) fn with_values<T>(
 
 /// As [`with_values`], with one more parameter at the end.
 pub(super) fn with_values_and<T>(
-    values: &[(&'static CStr, Value<'_>)],
+    values: &[(&'static CStr, ParamValue<'_>)],
     last: Param,
     body: impl FnOnce(*const Param) -> T,
 ) -> T {
     let laid_out: Vec<(c_uint, Cow<'_, [u8]>)> = values
         .iter()
         .map(|(_, value)| match value {
-            Value::Int(number) | Value::Word(number, _) => {
+            ParamValue::Int(number) | ParamValue::Word(number, _) => {
                 (INTEGER, number.to_ne_bytes().to_vec().into())
             }
-            Value::Number(number) => (UNSIGNED, turned(number).into()),
-            Value::Text(text) => (TEXT, text.to_bytes_with_nul().into()),
-            Value::Octets(bytes) => (OCTETS, Cow::Borrowed(&**bytes)),
+            ParamValue::Number(number) => (UNSIGNED, turned(number).into()),
+            ParamValue::Text(text) => (TEXT, text.to_bytes_with_nul().into()),
+            ParamValue::Octets(bytes) => (OCTETS, Cow::Borrowed(&**bytes)),
         })
         .collect();
     let mut array: Vec<Param> = values
@@ -319,20 +321,20 @@ pub(crate) mod tests {
 
     /// Runs `body` as if OpenSSL had given these values.
     pub(crate) fn with_given<T>(
-        values: &[(&'static CStr, Value<'_>)],
-        body: impl FnOnce(Given<'_>) -> T,
+        values: &[(&'static CStr, ParamValue<'_>)],
+        body: impl FnOnce(InputParams<'_>) -> T,
     ) -> T {
         // SAFETY: a live array with an end.
-        with_values(values, |first| body(unsafe { Given::new(first) }))
+        with_values(values, |first| body(unsafe { InputParams::new(first) }))
     }
 
     #[test]
     fn what_goes_out_comes_in_again() {
         let values = [
-            (c"int", Value::Int(-3)),
-            (c"number", Value::Number(vec![1, 2, 3])),
-            (c"text", Value::Text(c"words")),
-            (c"octets", Value::Octets(b"bytes".into())),
+            (c"int", ParamValue::Int(-3)),
+            (c"number", ParamValue::Number(vec![1, 2, 3])),
+            (c"text", ParamValue::Text(c"words")),
+            (c"octets", ParamValue::Octets(b"bytes".into())),
         ];
         with_given(&values, |given| {
             assert_eq!(given.int(c"int"), Some(-3));
@@ -340,14 +342,14 @@ pub(crate) mod tests {
             assert_eq!(given.text(c"text"), Some("words"));
             assert_eq!(given.octets(c"octets"), Some(&b"bytes"[..]));
             assert_eq!((given.int(c"text"), given.text(c"int")), (None, None));
-            assert!(!given.has(c"other") && !Given::nothing().has(c"int"));
+            assert!(!given.has(c"other") && !InputParams::nothing().has(c"int"));
         });
     }
 
     #[test]
     fn answers_fit_their_places_or_are_refused() {
         let mut place = [0xff_u8; 8];
-        let mut ask = |data_type, size: usize, value: Value<'static>| {
+        let mut ask = |data_type, size: usize, value: ParamValue<'static>| {
             place = [0xff; 8];
             let key = c"key".as_ptr();
             let data = if size == 0 { std::ptr::null_mut() } else { place.as_mut_ptr().cast() };
@@ -357,17 +359,17 @@ pub(crate) mod tests {
             let told = unsafe { answer(array.as_mut_ptr(), |_| Some(value.clone())) };
             (told, array[0].return_size, place)
         };
-        let number = || Value::Number(vec![1, 2]);
+        let number = || ParamValue::Number(vec![1, 2]);
         assert_eq!(ask(UNSIGNED, 0, number()).1, 2);
         assert_eq!(ask(UNSIGNED, 1, number()).0, 0);
         let (told, size, place) = ask(UNSIGNED, 4, number());
         assert_eq!((told, size), (1, 4));
         assert_eq!(u32::from_ne_bytes(place[..4].try_into().unwrap()), 0x0102);
-        assert_eq!(ask(INTEGER, 4, Value::Int(7)).2[..4], 7_i32.to_ne_bytes());
-        assert_eq!(ask(INTEGER, 4, Value::Int(1 << 40)).0, 0);
-        assert_eq!(&ask(TEXT, 8, Value::Word(6, c"pss")).2[..4], b"pss\0");
-        assert_eq!(ask(INTEGER, 4, Value::Word(6, c"pss")).2[..4], 6_i32.to_ne_bytes());
-        assert_eq!(&ask(TEXT, 8, Value::Int(32)).2[..3], b"32\0");
-        assert_eq!(ask(OCTETS, 4, Value::Int(1)).0, 0);
+        assert_eq!(ask(INTEGER, 4, ParamValue::Int(7)).2[..4], 7_i32.to_ne_bytes());
+        assert_eq!(ask(INTEGER, 4, ParamValue::Int(1 << 40)).0, 0);
+        assert_eq!(&ask(TEXT, 8, ParamValue::Word(6, c"pss")).2[..4], b"pss\0");
+        assert_eq!(ask(INTEGER, 4, ParamValue::Word(6, c"pss")).2[..4], 6_i32.to_ne_bytes());
+        assert_eq!(&ask(TEXT, 8, ParamValue::Int(32)).2[..3], b"32\0");
+        assert_eq!(ask(OCTETS, 4, ParamValue::Int(1)).0, 0);
     }
 }

@@ -2,26 +2,27 @@
 
 use std::ffi::{CStr, c_char, c_int, c_uint, c_void};
 
-use super::core::Core;
-use super::param::{Param, Value, answer};
+use super::core::CoreFunctions;
+use super::param::{Param, ParamValue, answer};
 use super::{
-    Dispatch, Slot, aead, cipher, decoder, exchange, guarded, keymgmt, random, signature, store,
+    DispatchEntry, DispatchSlot, aead, cipher, decoder, exchange, guarded, keymgmt, random,
+    signature, store,
 };
-use crate::error::Reason;
+use crate::error::ErrorReason;
 use crate::hsm;
 
-type Teardown = unsafe extern "C" fn(*mut c_void);
-type Gettable = unsafe extern "C" fn(*mut c_void) -> *const Param;
+type TeardownFn = unsafe extern "C" fn(*mut c_void);
+type GettableParamsFn = unsafe extern "C" fn(*mut c_void) -> *const Param;
 type GetParams = unsafe extern "C" fn(*mut c_void, *mut Param) -> c_int;
-type Query = unsafe extern "C" fn(*mut c_void, c_int, *mut c_int) -> *const Algorithm;
-type Reasons = unsafe extern "C" fn(*mut c_void) -> *const Item;
+type QueryOperationFn = unsafe extern "C" fn(*mut c_void, c_int, *mut c_int) -> *const Algorithm;
+type ReasonStringsFn = unsafe extern "C" fn(*mut c_void) -> *const ReasonItem;
 
 /// OSSL_ALGORITHM: names, properties and functions of one implementation.
 #[repr(C)]
 pub(super) struct Algorithm {
     names: *const c_char,
     properties: *const c_char,
-    functions: *const Dispatch,
+    functions: *const DispatchEntry,
     description: *const c_char,
 }
 
@@ -36,7 +37,7 @@ impl Algorithm {
         description: std::ptr::null(),
     };
 
-    const fn new(names: &'static CStr, functions: &'static [Dispatch]) -> Self {
+    const fn new(names: &'static CStr, functions: &'static [DispatchEntry]) -> Self {
         Self::with(names, c"provider=cloudhsm", functions)
     }
 
@@ -50,7 +51,7 @@ impl Algorithm {
     const fn with(
         names: &'static CStr,
         properties: &'static CStr,
-        functions: &'static [Dispatch],
+        functions: &'static [DispatchEntry],
     ) -> Self {
         Self {
             names: names.as_ptr(),
@@ -63,13 +64,13 @@ impl Algorithm {
 
 /// OSSL_ITEM: a number with its meaning.
 #[repr(C)]
-struct Item {
+struct ReasonItem {
     id: c_uint,
     words: *const c_char,
 }
 
 // SAFETY: it is constant, and points to constants.
-unsafe impl Sync for Item {}
+unsafe impl Sync for ReasonItem {}
 
 const RSA: &CStr = c"RSA:rsaEncryption:1.2.840.113549.1.1.1";
 const EC: &CStr = c"EC:id-ecPublicKey:1.2.840.10045.2.1";
@@ -115,25 +116,25 @@ static DECODERS: [Algorithm; 5] = [
 static STORES: [Algorithm; 2] = [Algorithm::new(c"pkcs11", &store::PKCS11), Algorithm::END];
 
 /// The texts for programs that print only ERR_reason_error_string.
-static REASONS: [Item; Reason::ALL.len() + 1] = {
-    const END: Item = Item { id: 0, words: std::ptr::null() };
-    let mut items = [END; Reason::ALL.len() + 1];
+static REASONS: [ReasonItem; ErrorReason::ALL.len() + 1] = {
+    const END: ReasonItem = ReasonItem { id: 0, words: std::ptr::null() };
+    let mut items = [END; ErrorReason::ALL.len() + 1];
     let mut at = 0;
-    while at < Reason::ALL.len() {
-        let (reason, words) = Reason::ALL[at];
-        items[at] = Item { id: reason as c_uint, words: words.as_ptr() };
+    while at < ErrorReason::ALL.len() {
+        let (reason, words) = ErrorReason::ALL[at];
+        items[at] = ReasonItem { id: reason as c_uint, words: words.as_ptr() };
         at += 1;
     }
     items
 };
 
-static PROVIDER: [Dispatch; 6] = [
-    Slot::<Teardown>::new(1024).is(teardown),
-    Slot::<Gettable>::new(1025).is(gettable_params),
-    Slot::<GetParams>::new(1026).is(get_params),
-    Slot::<Query>::new(1027).is(query_operation),
-    Slot::<Reasons>::new(1029).is(reason_strings),
-    Dispatch::END,
+static PROVIDER: [DispatchEntry; 6] = [
+    DispatchSlot::<TeardownFn>::new(1024).is(teardown),
+    DispatchSlot::<GettableParamsFn>::new(1025).is(gettable_params),
+    DispatchSlot::<GetParams>::new(1026).is(get_params),
+    DispatchSlot::<QueryOperationFn>::new(1027).is(query_operation),
+    DispatchSlot::<ReasonStringsFn>::new(1029).is(reason_strings),
+    DispatchEntry::END,
 ];
 
 /// The one function that OpenSSL looks for.
@@ -143,14 +144,14 @@ static PROVIDER: [Dispatch; 6] = [
 #[unsafe(no_mangle)]
 pub(super) unsafe extern "C" fn OSSL_provider_init(
     handle: *const c_void,
-    from_core: *const Dispatch,
-    to_core: *mut *const Dispatch,
+    from_core: *const DispatchEntry,
+    to_core: *mut *const DispatchEntry,
     context: *mut *mut c_void,
 ) -> c_int {
     guarded(0, || {
         hsm::start();
         // SAFETY: as OpenSSL gives them.
-        let core = Box::new(unsafe { Core::new(handle, from_core) });
+        let core = Box::new(unsafe { CoreFunctions::new(handle, from_core) });
         // SAFETY: both output pointers are valid.
         unsafe {
             context.write(Box::into_raw(core).cast());
@@ -164,15 +165,15 @@ pub(super) unsafe extern "C" fn OSSL_provider_init(
 ///
 /// # Safety
 /// `context` came from [`OSSL_provider_init`].
-pub(super) unsafe fn core(context: *mut c_void) -> Core {
+pub(super) unsafe fn core(context: *mut c_void) -> CoreFunctions {
     // SAFETY: this function's contract; the context is freed last of all.
-    unsafe { *context.cast::<Core>() }
+    unsafe { *context.cast::<CoreFunctions>() }
 }
 
 unsafe extern "C" fn teardown(context: *mut c_void) {
     guarded((), hsm::end);
     // SAFETY: it came from Box::into_raw in OSSL_provider_init, and nothing uses it any more.
-    drop(unsafe { Box::from_raw(context.cast::<Core>()) });
+    drop(unsafe { Box::from_raw(context.cast::<CoreFunctions>()) });
 }
 
 unsafe extern "C" fn gettable_params(_context: *mut c_void) -> *const Param {
@@ -193,9 +194,9 @@ unsafe extern "C" fn get_params(_context: *mut c_void, params: *mut Param) -> c_
             Err(_) => panic!("a version has no zero in it"),
         };
     let tell = |name: &CStr| match name.to_bytes() {
-        b"name" => Some(Value::Text(c"Strongroom CloudHSM Provider")),
-        b"version" | b"buildinfo" => Some(Value::Text(VERSION)),
-        b"status" => Some(Value::Int(1)),
+        b"name" => Some(ParamValue::Text(c"Strongroom CloudHSM Provider")),
+        b"version" | b"buildinfo" => Some(ParamValue::Text(VERSION)),
+        b"status" => Some(ParamValue::Int(1)),
         _ => None,
     };
     // SAFETY: OpenSSL's array.
@@ -225,6 +226,6 @@ unsafe extern "C" fn query_operation(
     algorithms.as_ptr()
 }
 
-unsafe extern "C" fn reason_strings(_context: *mut c_void) -> *const Item {
+unsafe extern "C" fn reason_strings(_context: *mut c_void) -> *const ReasonItem {
     REASONS.as_ptr()
 }

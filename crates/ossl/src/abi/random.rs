@@ -9,41 +9,42 @@ use strongroom_wire::limits::RANDOM_BYTES_MAX;
 use strongroom_wire::message::{Operation, Random};
 use zeroize::Zeroizing;
 
-use super::param::{Param, Value, answer};
+use super::param::{Param, ParamValue, answer};
 use super::provider::core;
-use super::{Dispatch, Output, Slot, guarded, told};
+use super::{DispatchEntry, DispatchSlot, OutputBuffer, guarded, told};
 use crate::error::unexpected_reply;
 use crate::hsm;
 
-type New = unsafe extern "C" fn(*mut c_void, *mut c_void, *const Dispatch) -> *mut c_void;
-type Free = unsafe extern "C" fn(*mut c_void);
-type Instantiate =
+type NewContextFn =
+    unsafe extern "C" fn(*mut c_void, *mut c_void, *const DispatchEntry) -> *mut c_void;
+type FreeFn = unsafe extern "C" fn(*mut c_void);
+type InstantiateFn =
     unsafe extern "C" fn(*mut c_void, c_uint, c_int, *const c_char, usize, *const Param) -> c_int;
-type Step = unsafe extern "C" fn(*mut c_void) -> c_int;
-type Generate =
+type ContextFn = unsafe extern "C" fn(*mut c_void) -> c_int;
+type GenerateFn =
     unsafe extern "C" fn(*mut c_void, *mut u8, usize, c_uint, c_int, *const u8, usize) -> c_int;
 type GetParams = unsafe extern "C" fn(*mut c_void, *mut Param) -> c_int;
-type Described = unsafe extern "C" fn(*mut c_void, *mut c_void) -> *const Param;
+type ContextParamListFn = unsafe extern "C" fn(*mut c_void, *mut c_void) -> *const Param;
 
-pub(super) static HSM: [Dispatch; 11] = [
-    Slot::<New>::new(1).is(new),
-    Slot::<Free>::new(2).is(nothing),
-    Slot::<Instantiate>::new(3).is(instantiate),
-    Slot::<Step>::new(4).is(done),
-    Slot::<Generate>::new(5).is(generate),
-    Slot::<Step>::new(8).is(done),
-    Slot::<Step>::new(9).is(done),
-    Slot::<Free>::new(10).is(nothing),
-    Slot::<Described>::new(12).is(gettable_params),
-    Slot::<GetParams>::new(15).is(get_params),
-    Dispatch::END,
+pub(super) static HSM: [DispatchEntry; 11] = [
+    DispatchSlot::<NewContextFn>::new(1).is(new),
+    DispatchSlot::<FreeFn>::new(2).is(nothing),
+    DispatchSlot::<InstantiateFn>::new(3).is(instantiate),
+    DispatchSlot::<ContextFn>::new(4).is(done),
+    DispatchSlot::<GenerateFn>::new(5).is(generate),
+    DispatchSlot::<ContextFn>::new(8).is(done),
+    DispatchSlot::<ContextFn>::new(9).is(done),
+    DispatchSlot::<FreeFn>::new(10).is(nothing),
+    DispatchSlot::<ContextParamListFn>::new(12).is(gettable_params),
+    DispatchSlot::<GetParams>::new(15).is(get_params),
+    DispatchEntry::END,
 ];
 
 /// The context is the provider's. Unlike OpenSSL's generators, the HSM needs no parent to seed it.
 unsafe extern "C" fn new(
     provider: *mut c_void,
     _parent: *mut c_void,
-    _calls: *const Dispatch,
+    _calls: *const DispatchEntry,
 ) -> *mut c_void {
     provider
 }
@@ -78,7 +79,8 @@ unsafe extern "C" fn generate(
 ) -> c_int {
     let mut written = 0;
     // SAFETY: the context is the provider's; the buffer has this length.
-    let (core, output) = unsafe { (core(context), Output::new(output, &raw mut written, length)) };
+    let (core, output) =
+        unsafe { (core(context), OutputBuffer::new(output, &raw mut written, length)) };
     told(core, || {
         output.fill(length, || {
             let bytes = u32::try_from(length).map_err(|_| unexpected_reply())?;
@@ -101,9 +103,9 @@ unsafe extern "C" fn gettable_params(_: *mut c_void, _: *mut c_void) -> *const P
 unsafe extern "C" fn get_params(_context: *mut c_void, params: *mut Param) -> c_int {
     let tell = |name: &CStr| match name.to_bytes() {
         // EVP_RAND_STATE_READY.
-        b"state" => Some(Value::Int(1)),
-        b"strength" => Some(Value::Int(256)),
-        b"max_request" => Some(Value::Int(RANDOM_BYTES_MAX as i64)),
+        b"state" => Some(ParamValue::Int(1)),
+        b"strength" => Some(ParamValue::Int(256)),
+        b"max_request" => Some(ParamValue::Int(RANDOM_BYTES_MAX as i64)),
         _ => None,
     };
     // SAFETY: OpenSSL's array.

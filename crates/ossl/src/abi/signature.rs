@@ -2,73 +2,73 @@
 
 use std::ffi::{c_char, c_int, c_void};
 
-use super::keymgmt::Held;
-use super::param::{Given, Param};
+use super::keymgmt::KeyData;
+use super::param::{InputParams, Param};
 use super::provider::core;
-use super::{Dispatch, Output, Slot, bytes, text};
-use crate::error::{Fault, Reason};
-use crate::sign::Signing;
+use super::{DispatchEntry, DispatchSlot, OutputBuffer, bytes, text};
+use crate::error::{ErrorReason, ProviderError};
+use crate::sign::SignatureOperation;
 
-type New = unsafe extern "C" fn(*mut c_void, *const c_char) -> *mut c_void;
-type Init = unsafe extern "C" fn(*mut c_void, *mut c_void, *const Param) -> c_int;
+type NewContextFn = unsafe extern "C" fn(*mut c_void, *const c_char) -> *mut c_void;
+type InitFn = unsafe extern "C" fn(*mut c_void, *mut c_void, *const Param) -> c_int;
 type DigestInit =
     unsafe extern "C" fn(*mut c_void, *const c_char, *mut c_void, *const Param) -> c_int;
-type Sign =
+type SignFn =
     unsafe extern "C" fn(*mut c_void, *mut u8, *mut usize, usize, *const u8, usize) -> c_int;
-type Verify = unsafe extern "C" fn(*mut c_void, *const u8, usize, *const u8, usize) -> c_int;
-type Update = unsafe extern "C" fn(*mut c_void, *const u8, usize) -> c_int;
-type Final = unsafe extern "C" fn(*mut c_void, *mut u8, *mut usize, usize) -> c_int;
-type Free = unsafe extern "C" fn(*mut c_void);
-type Dup = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
+type VerifyFn = unsafe extern "C" fn(*mut c_void, *const u8, usize, *const u8, usize) -> c_int;
+type UpdateFn = unsafe extern "C" fn(*mut c_void, *const u8, usize) -> c_int;
+type FinalFn = unsafe extern "C" fn(*mut c_void, *mut u8, *mut usize, usize) -> c_int;
+type FreeFn = unsafe extern "C" fn(*mut c_void);
+type DuplicateFn = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
 type GetParams = unsafe extern "C" fn(*mut c_void, *mut Param) -> c_int;
 type SetParams = unsafe extern "C" fn(*mut c_void, *const Param) -> c_int;
-type Described = unsafe extern "C" fn(*mut c_void, *mut c_void) -> *const Param;
+type ContextParamListFn = unsafe extern "C" fn(*mut c_void, *mut c_void) -> *const Param;
 
 /// For RSA and ECDSA: data is hashed here, piece by piece.
-pub(super) static HASHING: [Dispatch; 18] = [
-    Slot::<New>::new(1).is(new),
-    Slot::<Init>::new(2).is(sign_init),
-    Slot::<Sign>::new(3).is(sign),
-    Slot::<Init>::new(4).is(verify_init),
-    Slot::<Verify>::new(5).is(verify),
-    Slot::<DigestInit>::new(8).is(digest_sign_init),
-    Slot::<Update>::new(9).is(update),
-    Slot::<Final>::new(10).is(digest_sign_final),
-    Slot::<DigestInit>::new(12).is(digest_verify_init),
-    Slot::<Update>::new(13).is(update),
-    Slot::<Update>::new(14).is(digest_verify_final),
-    Slot::<Free>::new(16).is(Context::free),
-    Slot::<Dup>::new(17).is(Context::dup),
-    Slot::<GetParams>::new(18).is(get_params),
-    Slot::<Described>::new(19).is(gettable_params),
-    Slot::<SetParams>::new(20).is(set_params),
-    Slot::<Described>::new(21).is(settable_params),
-    Dispatch::END,
+pub(super) static HASHING: [DispatchEntry; 18] = [
+    DispatchSlot::<NewContextFn>::new(1).is(new),
+    DispatchSlot::<InitFn>::new(2).is(sign_init),
+    DispatchSlot::<SignFn>::new(3).is(sign),
+    DispatchSlot::<InitFn>::new(4).is(verify_init),
+    DispatchSlot::<VerifyFn>::new(5).is(verify),
+    DispatchSlot::<DigestInit>::new(8).is(digest_sign_init),
+    DispatchSlot::<UpdateFn>::new(9).is(update),
+    DispatchSlot::<FinalFn>::new(10).is(digest_sign_final),
+    DispatchSlot::<DigestInit>::new(12).is(digest_verify_init),
+    DispatchSlot::<UpdateFn>::new(13).is(update),
+    DispatchSlot::<UpdateFn>::new(14).is(digest_verify_final),
+    DispatchSlot::<FreeFn>::new(16).is(Context::free),
+    DispatchSlot::<DuplicateFn>::new(17).is(Context::dup),
+    DispatchSlot::<GetParams>::new(18).is(get_params),
+    DispatchSlot::<ContextParamListFn>::new(19).is(gettable_params),
+    DispatchSlot::<SetParams>::new(20).is(set_params),
+    DispatchSlot::<ContextParamListFn>::new(21).is(settable_params),
+    DispatchEntry::END,
 ];
 
 /// For Ed25519: all data at once.
-pub(super) static WHOLE: [Dispatch; 10] = [
-    Slot::<New>::new(1).is(new),
-    Slot::<DigestInit>::new(8).is(digest_sign_init),
-    Slot::<Sign>::new(11).is(sign),
-    Slot::<DigestInit>::new(12).is(digest_verify_init),
-    Slot::<Verify>::new(15).is(verify),
-    Slot::<Free>::new(16).is(Context::free),
-    Slot::<Dup>::new(17).is(Context::dup),
-    Slot::<GetParams>::new(18).is(get_params),
-    Slot::<Described>::new(19).is(gettable_params),
-    Dispatch::END,
+pub(super) static WHOLE: [DispatchEntry; 10] = [
+    DispatchSlot::<NewContextFn>::new(1).is(new),
+    DispatchSlot::<DigestInit>::new(8).is(digest_sign_init),
+    DispatchSlot::<SignFn>::new(11).is(sign),
+    DispatchSlot::<DigestInit>::new(12).is(digest_verify_init),
+    DispatchSlot::<VerifyFn>::new(15).is(verify),
+    DispatchSlot::<FreeFn>::new(16).is(Context::free),
+    DispatchSlot::<DuplicateFn>::new(17).is(Context::dup),
+    DispatchSlot::<GetParams>::new(18).is(get_params),
+    DispatchSlot::<ContextParamListFn>::new(19).is(gettable_params),
+    DispatchEntry::END,
 ];
 
-type Context = super::context::Context<Signing>;
+type Context = super::context::Context<SignatureOperation>;
 
-fn wrong() -> Fault {
-    Fault::new(Reason::WrongSignature, "the signature is wrong")
+fn wrong() -> ProviderError {
+    ProviderError::new(ErrorReason::WrongSignature, "the signature is wrong")
 }
 
 unsafe extern "C" fn new(provider: *mut c_void, _properties: *const c_char) -> *mut c_void {
     // SAFETY: the context is the provider's.
-    unsafe { Context::hand_over(provider, Signing::new(core(provider).version)) }
+    unsafe { Context::hand_over(provider, SignatureOperation::new(core(provider).version)) }
 }
 
 unsafe extern "C" fn sign_init(
@@ -78,7 +78,9 @@ unsafe extern "C" fn sign_init(
 ) -> c_int {
     // SAFETY: OpenSSL's contract.
     unsafe {
-        Context::step(context, |signing| signing.begin(Held::key(key), false, Given::new(params)))
+        Context::step(context, |signing| {
+            signing.begin(KeyData::key(key), false, InputParams::new(params))
+        })
     }
 }
 
@@ -89,7 +91,9 @@ unsafe extern "C" fn verify_init(
 ) -> c_int {
     // SAFETY: OpenSSL's contract.
     unsafe {
-        Context::step(context, |signing| signing.begin(Held::key(key), true, Given::new(params)))
+        Context::step(context, |signing| {
+            signing.begin(KeyData::key(key), true, InputParams::new(params))
+        })
     }
 }
 
@@ -102,7 +106,7 @@ unsafe extern "C" fn digest_sign_init(
     // SAFETY: OpenSSL's contract.
     unsafe {
         Context::step(context, |signing| {
-            signing.begin_data(Held::key(key), false, text(digest), Given::new(params))
+            signing.begin_data(KeyData::key(key), false, text(digest), InputParams::new(params))
         })
     }
 }
@@ -116,7 +120,7 @@ unsafe extern "C" fn digest_verify_init(
     // SAFETY: OpenSSL's contract.
     unsafe {
         Context::step(context, |signing| {
-            signing.begin_data(Held::key(key), true, text(digest), Given::new(params))
+            signing.begin_data(KeyData::key(key), true, text(digest), InputParams::new(params))
         })
     }
 }
@@ -131,7 +135,7 @@ unsafe extern "C" fn sign(
 ) -> c_int {
     // SAFETY: OpenSSL's contract.
     unsafe {
-        let output = Output::new(signature, length, size);
+        let output = OutputBuffer::new(signature, length, size);
         Context::step(context, |signing| {
             output.fill(signing.signature_bytes_max()?, || signing.sign(bytes(data, data_length)))
         })
@@ -167,7 +171,7 @@ unsafe extern "C" fn digest_sign_final(
 ) -> c_int {
     // SAFETY: OpenSSL's contract.
     unsafe {
-        let output = Output::new(signature, length, size);
+        let output = OutputBuffer::new(signature, length, size);
         Context::step(context, |signing| {
             output.fill(signing.signature_bytes_max()?, || signing.finish())
         })
@@ -190,7 +194,7 @@ unsafe extern "C" fn digest_verify_final(
 
 unsafe extern "C" fn get_params(context: *mut c_void, params: *mut Param) -> c_int {
     // SAFETY: OpenSSL's contract.
-    unsafe { Context::answer(context, params, Signing::parameter) }
+    unsafe { Context::answer(context, params, SignatureOperation::parameter) }
 }
 
 unsafe extern "C" fn gettable_params(_: *mut c_void, _: *mut c_void) -> *const Param {
@@ -208,7 +212,7 @@ unsafe extern "C" fn gettable_params(_: *mut c_void, _: *mut c_void) -> *const P
 
 unsafe extern "C" fn set_params(context: *mut c_void, params: *const Param) -> c_int {
     // SAFETY: OpenSSL's contract.
-    unsafe { Context::step(context, |signing| signing.set(Given::new(params))) }
+    unsafe { Context::step(context, |signing| signing.set(InputParams::new(params))) }
 }
 
 unsafe extern "C" fn settable_params(_: *mut c_void, _: *mut c_void) -> *const Param {

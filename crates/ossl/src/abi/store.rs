@@ -5,39 +5,45 @@ use std::ffi::{c_char, c_int, c_void};
 
 use zeroize::Zeroizing;
 
-use super::core::Core;
-use super::param::{Param, Value, with_values};
-use super::{Callback, Dispatch, Slot, guarded, keymgmt, provider, text, told};
-use crate::error::{Fault, Reason, Result};
+use super::core::CoreFunctions;
+use super::param::{Param, ParamValue, with_values};
+use super::{Callback, DispatchEntry, DispatchSlot, guarded, keymgmt, provider, text, told};
+use crate::error::{ErrorReason, ProviderError, Result};
 use crate::hsm;
 use crate::objects::{self, Object};
 use crate::uri::Uri;
 
-type Open = unsafe extern "C" fn(*mut c_void, *const c_char) -> *mut c_void;
-type Described = unsafe extern "C" fn(*mut c_void) -> *const Param;
+type OpenFn = unsafe extern "C" fn(*mut c_void, *const c_char) -> *mut c_void;
+type SettableParamsFn = unsafe extern "C" fn(*mut c_void) -> *const Param;
 type SetParams = unsafe extern "C" fn(*mut c_void, *const Param) -> c_int;
-type Load =
-    unsafe extern "C" fn(*mut c_void, Callback, *mut c_void, Option<Ask>, *mut c_void) -> c_int;
-type Step = unsafe extern "C" fn(*mut c_void) -> c_int;
+type LoadFn = unsafe extern "C" fn(
+    *mut c_void,
+    Callback,
+    *mut c_void,
+    Option<PassphraseCallback>,
+    *mut c_void,
+) -> c_int;
+type LoaderFn = unsafe extern "C" fn(*mut c_void) -> c_int;
 /// OSSL_PASSPHRASE_CALLBACK: a buffer with its size, a place for the length, parameters, the callback's argument.
-type Ask = unsafe extern "C" fn(*mut c_char, usize, *mut usize, *const Param, *mut c_void) -> c_int;
+type PassphraseCallback =
+    unsafe extern "C" fn(*mut c_char, usize, *mut usize, *const Param, *mut c_void) -> c_int;
 
 /// The longest PIN that is typed, in bytes; the HSM has its own limit.
 const PIN_BYTES_MAX: usize = 1024;
 
-pub(super) static PKCS11: [Dispatch; 7] = [
-    Slot::<Open>::new(1).is(open),
-    Slot::<Described>::new(3).is(settable_params),
-    Slot::<SetParams>::new(4).is(set_params),
-    Slot::<Load>::new(5).is(load),
-    Slot::<Step>::new(6).is(eof),
-    Slot::<Step>::new(7).is(close),
-    Dispatch::END,
+pub(super) static PKCS11: [DispatchEntry; 7] = [
+    DispatchSlot::<OpenFn>::new(1).is(open),
+    DispatchSlot::<SettableParamsFn>::new(3).is(settable_params),
+    DispatchSlot::<SetParams>::new(4).is(set_params),
+    DispatchSlot::<LoadFn>::new(5).is(load),
+    DispatchSlot::<LoaderFn>::new(6).is(eof),
+    DispatchSlot::<LoaderFn>::new(7).is(close),
+    DispatchEntry::END,
 ];
 
 /// A URI that OpenSSL has opened.
-struct Loader {
-    core: Core,
+struct StoreLoader {
+    core: CoreFunctions,
     uri: Uri,
     /// The remaining objects; `None` before the HSM was asked.
     objects: Option<VecDeque<Object>>,
@@ -50,7 +56,7 @@ unsafe extern "C" fn open(context: *mut c_void, uri: *const c_char) -> *mut c_vo
     told(core, || {
         // SAFETY: OpenSSL's string.
         let uri = Uri::parse(unsafe { text(uri) }.ok_or("a URI is in UTF-8")?)?;
-        loader = Box::into_raw(Box::new(Loader { core, uri, objects: None })).cast();
+        loader = Box::into_raw(Box::new(StoreLoader { core, uri, objects: None })).cast();
         Ok(())
     });
     loader
@@ -70,13 +76,13 @@ unsafe extern "C" fn load(
     loader: *mut c_void,
     callback: Callback,
     argument: *mut c_void,
-    ask: Option<Ask>,
+    ask: Option<PassphraseCallback>,
     ask_argument: *mut c_void,
 ) -> c_int {
     // SAFETY: a loader of ours, used by this call alone.
-    let Some(loader) = (unsafe { loader.cast::<Loader>().as_mut() }) else { return 0 };
+    let Some(loader) = (unsafe { loader.cast::<StoreLoader>().as_mut() }) else { return 0 };
     told(loader.core, || {
-        let Loader { uri, objects, .. } = loader;
+        let StoreLoader { uri, objects, .. } = loader;
         let objects = match objects {
             Some(objects) => objects,
             none => {
@@ -92,15 +98,17 @@ unsafe extern "C" fn load(
         let taken = match objects.pop_front() {
             None => {
                 let words = "the HSM has no such object, or it is another user's";
-                return Err(Fault::new(Reason::NoKey, words));
+                return Err(ProviderError::new(ErrorReason::NoKey, words));
             }
             // SAFETY: OpenSSL's own function, with the argument that it supplied.
             Some(Object::Key(key)) => unsafe { keymgmt::pass(key, callback, argument) },
             Some(Object::Certificate(der)) => {
                 /// OSSL_OBJECT_CERT.
                 const CERTIFICATE: i64 = 3;
-                let values =
-                    [(c"type", Value::Int(CERTIFICATE)), (c"data", Value::Octets(der.into()))];
+                let values = [
+                    (c"type", ParamValue::Int(CERTIFICATE)),
+                    (c"data", ParamValue::Octets(der.into())),
+                ];
                 // SAFETY: as above.
                 with_values(&values, |params| unsafe { callback(params, argument) })
             }
@@ -122,10 +130,10 @@ fn log_in(uri: &Uri, ask: impl FnOnce() -> Option<Zeroizing<Vec<u8>>>) -> Result
 ///
 /// # Safety
 /// Both are as OpenSSL gives them.
-unsafe fn typed(ask: Ask, argument: *mut c_void) -> Option<Zeroizing<Vec<u8>>> {
+unsafe fn typed(ask: PassphraseCallback, argument: *mut c_void) -> Option<Zeroizing<Vec<u8>>> {
     let mut pin = Zeroizing::new(vec![0_u8; PIN_BYTES_MAX]);
     let mut length = 0;
-    let what = [(c"info", Value::Text(c"the HSM (user:password)"))];
+    let what = [(c"info", ParamValue::Text(c"the HSM (user:password)"))];
     let answered = with_values(&what, |params| {
         let buffer = pin.as_mut_ptr().cast();
         // SAFETY: this function's contract; the buffer has the size that is given.
@@ -137,14 +145,14 @@ unsafe fn typed(ask: Ask, argument: *mut c_void) -> Option<Zeroizing<Vec<u8>>> {
 
 unsafe extern "C" fn eof(loader: *mut c_void) -> c_int {
     // SAFETY: a loader of ours.
-    let loader = unsafe { loader.cast::<Loader>().as_ref() };
+    let loader = unsafe { loader.cast::<StoreLoader>().as_ref() };
     loader.is_none_or(|loader| loader.objects.as_ref().is_some_and(VecDeque::is_empty)).into()
 }
 
 unsafe extern "C" fn close(loader: *mut c_void) -> c_int {
     if !loader.is_null() {
         // SAFETY: it came from Box::into_raw, and OpenSSL closes it once.
-        let loader = unsafe { Box::from_raw(loader.cast::<Loader>()) };
+        let loader = unsafe { Box::from_raw(loader.cast::<StoreLoader>()) };
         guarded((), || drop(loader));
     }
     1

@@ -6,7 +6,7 @@
 use cryptoki_sys::*;
 
 use super::mechanism::Mechanism;
-use super::raw::{Input, Output};
+use super::raw::{InputBuffer, OutputBuffer};
 use super::with_session;
 use crate::cipher::Direction::{Decrypt, Encrypt};
 use crate::{digest, dual, encrypt, recover, sign, state, verify};
@@ -66,9 +66,9 @@ macro_rules! transform {
         ) -> CK_RV {
             with_session(stringify!($name), session, |$module, $session| {
                 // SAFETY: PKCS#11's contract.
-                let $data = ending!($session, [$($place)+], unsafe { Input::new(data, data_length) });
+                let $data = ending!($session, [$($place)+], unsafe { InputBuffer::new(data, data_length) });
                 // SAFETY: PKCS#11's contract.
-                let given = unsafe { Output::new(output, output_length) };
+                let given = unsafe { OutputBuffer::new(output, output_length) };
                 let $output = &mut ending!($session, [$($place)+], given);
                 $body
             })
@@ -92,7 +92,7 @@ macro_rules! take {
         ) -> CK_RV {
             with_session(stringify!($name), session, |$module, $session| {
                 // SAFETY: PKCS#11's contract.
-                let $data = ending!($session, [$place], unsafe { Input::new(data, data_length) });
+                let $data = ending!($session, [$place], unsafe { InputBuffer::new(data, data_length) });
                 $body
             })
         }
@@ -115,7 +115,7 @@ macro_rules! give {
         ) -> CK_RV {
             with_session(stringify!($name), session, |$module, $session| {
                 // SAFETY: PKCS#11's contract.
-                let given = unsafe { Output::new(output, output_length) };
+                let given = unsafe { OutputBuffer::new(output, output_length) };
                 let $output = &mut ending!($session, [$place], given);
                 $body
             })
@@ -234,9 +234,9 @@ pub(crate) unsafe extern "C" fn C_Verify(
 ) -> CK_RV {
     with_session("C_Verify", session, |module, session| {
         // SAFETY: PKCS#11's contract.
-        let data = ending!(session, [verify], unsafe { Input::new(data, data_length) });
+        let data = ending!(session, [verify], unsafe { InputBuffer::new(data, data_length) });
         // SAFETY: PKCS#11's contract.
-        let given = unsafe { Input::new(signature, signature_length) };
+        let given = unsafe { InputBuffer::new(signature, signature_length) };
         let signature = ending!(session, [verify], given);
         verify::verify(module, session, data, signature)
     })
@@ -258,7 +258,7 @@ pub(crate) unsafe extern "C" fn C_VerifySignatureInit(
         // SAFETY: PKCS#11's contract.
         let mechanism = unsafe { Mechanism::new(mechanism)? };
         // SAFETY: PKCS#11's contract.
-        let signature = unsafe { Input::new(signature, signature_length)? };
+        let signature = unsafe { InputBuffer::new(signature, signature_length)? };
         verify::init_signature(module, session, mechanism, key, signature)
     })
 }
@@ -286,7 +286,7 @@ pub(crate) unsafe extern "C" fn C_GetOperationState(
 ) -> CK_RV {
     with_session("C_GetOperationState", session, |_, session| {
         // SAFETY: PKCS#11's contract.
-        state::get(session, &mut unsafe { Output::new(state, length)? })
+        state::get(session, &mut unsafe { OutputBuffer::new(state, length)? })
     })
 }
 
@@ -304,7 +304,7 @@ pub(crate) unsafe extern "C" fn C_SetOperationState(
 ) -> CK_RV {
     with_session("C_SetOperationState", session, |_, session| {
         // SAFETY: PKCS#11's contract.
-        let given = unsafe { Input::new(state, length)? };
+        let given = unsafe { InputBuffer::new(state, length)? };
         state::set(session, given, [encryption_key, authentication_key])
     })
 }

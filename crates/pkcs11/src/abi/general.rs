@@ -2,7 +2,7 @@
 
 use cryptoki_sys::*;
 
-use super::raw::{Input, Output, Place};
+use super::raw::{InputBuffer, OutPointer, OutputBuffer};
 use super::{guarded, interfaces, with_library, with_session, with_slot};
 use crate::error::Ckr;
 use crate::{general, login, session, slot};
@@ -45,7 +45,7 @@ pub(crate) unsafe extern "C" fn C_Finalize(reserved: CK_VOID_PTR) -> CK_RV {
 pub(crate) unsafe extern "C" fn C_GetInfo(info: CK_INFO_PTR) -> CK_RV {
     with_library("C_GetInfo", |_| {
         // SAFETY: PKCS#11's contract.
-        let mut info = unsafe { Place::new(info)? };
+        let mut info = unsafe { OutPointer::new(info)? };
         info.set(general::info(interfaces::VERSION_2_40));
         Ok(())
     })
@@ -58,7 +58,7 @@ pub(crate) unsafe extern "C" fn C_GetInfo(info: CK_INFO_PTR) -> CK_RV {
 pub(super) unsafe extern "C" fn get_info_3_0(info: CK_INFO_PTR) -> CK_RV {
     with_library("C_GetInfo", |_| {
         // SAFETY: PKCS#11's contract.
-        let mut info = unsafe { Place::new(info)? };
+        let mut info = unsafe { OutPointer::new(info)? };
         info.set(general::info(interfaces::VERSION_3_0));
         Ok(())
     })
@@ -71,7 +71,7 @@ pub(super) unsafe extern "C" fn get_info_3_0(info: CK_INFO_PTR) -> CK_RV {
 pub(super) unsafe extern "C" fn get_info_3_2(info: CK_INFO_PTR) -> CK_RV {
     with_library("C_GetInfo", |_| {
         // SAFETY: PKCS#11's contract.
-        let mut info = unsafe { Place::new(info)? };
+        let mut info = unsafe { OutPointer::new(info)? };
         info.set(general::info(interfaces::VERSION_3_2));
         Ok(())
     })
@@ -89,7 +89,7 @@ pub(crate) unsafe extern "C" fn C_GetSlotList(
 ) -> CK_RV {
     with_library("C_GetSlotList", |library| {
         // SAFETY: PKCS#11's contract.
-        slot::list(library, &mut unsafe { Output::new(list, count)? })
+        slot::list(library, &mut unsafe { OutputBuffer::new(list, count)? })
     })
 }
 
@@ -101,7 +101,7 @@ pub(crate) unsafe extern "C" fn C_GetSlotList(
 pub(crate) unsafe extern "C" fn C_GetSlotInfo(slot: CK_SLOT_ID, info: CK_SLOT_INFO_PTR) -> CK_RV {
     with_slot("C_GetSlotInfo", slot, |_| {
         // SAFETY: PKCS#11's contract.
-        let mut info = unsafe { Place::new(info)? };
+        let mut info = unsafe { OutPointer::new(info)? };
         info.set(slot::info());
         Ok(())
     })
@@ -115,7 +115,7 @@ pub(crate) unsafe extern "C" fn C_GetSlotInfo(slot: CK_SLOT_ID, info: CK_SLOT_IN
 pub(crate) unsafe extern "C" fn C_GetTokenInfo(slot: CK_SLOT_ID, info: CK_TOKEN_INFO_PTR) -> CK_RV {
     with_slot("C_GetTokenInfo", slot, |module| {
         // SAFETY: PKCS#11's contract.
-        let mut info = unsafe { Place::new(info)? };
+        let mut info = unsafe { OutPointer::new(info)? };
         info.set(slot::token_info(module)?);
         Ok(())
     })
@@ -156,7 +156,7 @@ pub(crate) unsafe extern "C" fn C_GetMechanismList(
 ) -> CK_RV {
     with_slot("C_GetMechanismList", slot, |module| {
         // SAFETY: PKCS#11's contract.
-        slot::mechanisms(module, &mut unsafe { Output::new(list, count)? })
+        slot::mechanisms(module, &mut unsafe { OutputBuffer::new(list, count)? })
     })
 }
 
@@ -172,7 +172,7 @@ pub(crate) unsafe extern "C" fn C_GetMechanismInfo(
 ) -> CK_RV {
     with_slot("C_GetMechanismInfo", slot, |module| {
         // SAFETY: PKCS#11's contract.
-        let mut info = unsafe { Place::new(info)? };
+        let mut info = unsafe { OutPointer::new(info)? };
         info.set(slot::mechanism_info(module, kind)?);
         Ok(())
     })
@@ -191,9 +191,9 @@ pub(crate) unsafe extern "C" fn C_InitToken(
 ) -> CK_RV {
     with_slot("C_InitToken", slot, |module| {
         // SAFETY: PKCS#11's contract.
-        let pin = unsafe { Input::required(pin, pin_length)? };
+        let pin = unsafe { InputBuffer::required(pin, pin_length)? };
         // SAFETY: PKCS#11's contract: 32 bytes.
-        let label = unsafe { Place::new(label.cast::<[u8; 32]>())? }.get();
+        let label = unsafe { OutPointer::new(label.cast::<[u8; 32]>())? }.get();
         slot::init_token(module, pin.at_most(PIN_BYTES_MAX, CKR_PIN_LEN_RANGE)?, label)
     })
 }
@@ -210,7 +210,7 @@ pub(crate) unsafe extern "C" fn C_InitPIN(
 ) -> CK_RV {
     with_session("C_InitPIN", session, |module, session| {
         // SAFETY: PKCS#11's contract.
-        let pin = unsafe { Input::required(pin, pin_length)? };
+        let pin = unsafe { InputBuffer::required(pin, pin_length)? };
         slot::init_pin(module, session, pin.at_most(PIN_BYTES_MAX, CKR_PIN_LEN_RANGE)?)
     })
 }
@@ -229,9 +229,9 @@ pub(crate) unsafe extern "C" fn C_SetPIN(
 ) -> CK_RV {
     with_session("C_SetPIN", session, |module, session| {
         // SAFETY: PKCS#11's contract.
-        let old = unsafe { Input::required(old, old_length)? };
+        let old = unsafe { InputBuffer::required(old, old_length)? };
         // SAFETY: PKCS#11's contract.
-        let new = unsafe { Input::required(new, new_length)? };
+        let new = unsafe { InputBuffer::required(new, new_length)? };
         slot::set_pin(
             module,
             session,
@@ -255,7 +255,7 @@ pub(crate) unsafe extern "C" fn C_OpenSession(
 ) -> CK_RV {
     with_slot("C_OpenSession", slot, |module| {
         // SAFETY: PKCS#11's contract.
-        let mut handle = unsafe { Place::new(handle)? };
+        let mut handle = unsafe { OutPointer::new(handle)? };
         handle.set(session::handle(session::open(module, flags)?));
         Ok(())
     })
@@ -290,7 +290,7 @@ pub(crate) unsafe extern "C" fn C_GetSessionInfo(
 ) -> CK_RV {
     with_session("C_GetSessionInfo", session, |module, session| {
         // SAFETY: PKCS#11's contract.
-        let mut info = unsafe { Place::new(info)? };
+        let mut info = unsafe { OutPointer::new(info)? };
         info.set(session::info(module, session));
         Ok(())
     })
@@ -308,7 +308,7 @@ pub(crate) unsafe extern "C" fn C_GetSessionValidationFlags(
 ) -> CK_RV {
     with_session("C_GetSessionValidationFlags", session, |_, _| {
         // SAFETY: PKCS#11's contract.
-        let mut flags = unsafe { Place::new(flags)? };
+        let mut flags = unsafe { OutPointer::new(flags)? };
         if kind != CKS_LAST_VALIDATION_OK {
             return Err(Ckr(CKR_ARGUMENTS_BAD));
         }
@@ -330,7 +330,7 @@ pub(crate) unsafe extern "C" fn C_Login(
 ) -> CK_RV {
     with_session("C_Login", session, |module, session| {
         // SAFETY: PKCS#11's contract.
-        let pin = unsafe { Input::required(pin, pin_length)? };
+        let pin = unsafe { InputBuffer::required(pin, pin_length)? };
         let pin = pin.at_most(PIN_BYTES_MAX, CKR_PIN_INCORRECT)?;
         login::login(module, session, user_type, None, pin)
     })
@@ -351,10 +351,10 @@ pub(crate) unsafe extern "C" fn C_LoginUser(
 ) -> CK_RV {
     with_session("C_LoginUser", session, |module, session| {
         // SAFETY: PKCS#11's contract.
-        let pin = unsafe { Input::required(pin, pin_length)? };
+        let pin = unsafe { InputBuffer::required(pin, pin_length)? };
         let pin = pin.at_most(PIN_BYTES_MAX, CKR_PIN_INCORRECT)?;
         // SAFETY: PKCS#11's contract.
-        let user = unsafe { Input::new(user, user_length)? };
+        let user = unsafe { InputBuffer::new(user, user_length)? };
         let user = user.at_most(PIN_BYTES_MAX, CKR_PIN_INCORRECT)?;
         login::login(module, session, user_type, Some(user), pin)
     })

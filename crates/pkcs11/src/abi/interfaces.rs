@@ -10,7 +10,7 @@ use super::keys::*;
 use super::message_signing::*;
 use super::messages::*;
 use super::objects::*;
-use super::raw::{Output, Place};
+use super::raw::{OutPointer, OutputBuffer};
 use super::unsupported::*;
 use crate::error::Ckr;
 
@@ -147,7 +147,7 @@ const VERSIONS: [CK_VERSION; 3] = [VERSION_3_2, VERSION_3_0, VERSION_2_40];
 pub(crate) unsafe extern "C" fn C_GetFunctionList(list: CK_FUNCTION_LIST_PTR_PTR) -> CK_RV {
     guarded("C_GetFunctionList", || {
         // SAFETY: PKCS#11's contract.
-        let mut list = unsafe { Place::new(list)? };
+        let mut list = unsafe { OutPointer::new(list)? };
         list.set((&raw const FUNCTIONS_2_40).cast_mut());
         Ok(())
     })
@@ -164,7 +164,7 @@ pub(crate) unsafe extern "C" fn C_GetInterfaceList(
 ) -> CK_RV {
     guarded("C_GetInterfaceList", || {
         // SAFETY: PKCS#11's contract.
-        let mut list = unsafe { Output::new(list, count)? };
+        let mut list = unsafe { OutputBuffer::new(list, count)? };
         list.write(&INTERFACES.each_ref().map(|interface| interface.0))?;
         Ok(())
     })
@@ -183,7 +183,7 @@ pub(crate) unsafe extern "C" fn C_GetInterface(
 ) -> CK_RV {
     guarded("C_GetInterface", || {
         // SAFETY: PKCS#11's contract.
-        let mut interface = unsafe { Place::new(interface)? };
+        let mut interface = unsafe { OutPointer::new(interface)? };
         // SAFETY: PKCS#11's contract.
         let version = unsafe { version.as_ref() };
         // SAFETY: PKCS#11's contract: null, or readable up to a zero byte.

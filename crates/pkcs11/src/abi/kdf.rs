@@ -4,7 +4,7 @@
 use cryptoki_sys::*;
 
 use super::mechanism::{Mechanism, Oaep, pointed};
-use super::raw::Input;
+use super::raw::InputBuffer;
 use crate::error::{Ckr, Result};
 
 /// CK_HKDF_PARAMS, with its pointers checked.
@@ -16,19 +16,19 @@ pub(crate) struct Hkdf<'a> {
     /// CKM_SHA…
     pub(crate) hash: CK_MECHANISM_TYPE,
     /// Empty for none.
-    pub(crate) salt: Input<'a>,
+    pub(crate) salt: InputBuffer<'a>,
     /// The context of the expansion.
-    pub(crate) info: Input<'a>,
+    pub(crate) info: InputBuffer<'a>,
 }
 
 /// CK_PKCS5_PBKD2_PARAMS2, with its pointers checked.
 pub(crate) struct Pbkdf2<'a> {
     /// CKP_PKCS5_PBKD2_HMAC_…
     pub(crate) prf: CK_ULONG,
-    pub(crate) salt: Input<'a>,
+    pub(crate) salt: InputBuffer<'a>,
     /// The iteration count.
     pub(crate) iterations: CK_ULONG,
-    pub(crate) password: Input<'a>,
+    pub(crate) password: InputBuffer<'a>,
 }
 
 /// CK_SP800_108_KDF_PARAMS, or CloudHSM's shorter form, with its pointers checked.
@@ -36,17 +36,17 @@ pub(crate) struct CounterKdf<'a> {
     /// CKM_SHA256_HMAC, …
     pub(crate) prf: CK_MECHANISM_TYPE,
     /// In their order.
-    pub(crate) parts: Vec<Part<'a>>,
+    pub(crate) parts: Vec<PrfDataParam<'a>>,
     /// Whether it is CloudHSM's form, which numbers its parts as AWS's header does.
     pub(crate) short: bool,
 }
 
 /// One CK_PRF_DATA_PARAM.
-pub(crate) struct Part<'a> {
+pub(crate) struct PrfDataParam<'a> {
     /// CK_SP800_108_…, by the form's own numbers.
     pub(crate) kind: CK_ULONG,
     /// A structure, or bytes.
-    pub(crate) value: Input<'a>,
+    pub(crate) value: InputBuffer<'a>,
 }
 
 /// CloudHSM's CK_SP800_108_KDF_PARAMS: PKCS#11's as it was before additional keys.
@@ -131,7 +131,7 @@ impl<'a> Mechanism<'a> {
 
     /// The parameter as CK_KEY_DERIVATION_STRING_DATA, or with an IV as CK_AES_CBC_ENCRYPT_DATA_PARAMS: the
     /// IV and the data.
-    pub(crate) fn encrypt_data(&self, iv: bool) -> Result<(Vec<u8>, Input<'a>)> {
+    pub(crate) fn encrypt_data(&self, iv: bool) -> Result<(Vec<u8>, InputBuffer<'a>)> {
         let (iv, start, length) = if iv {
             // SAFETY: a C structure of bytes, an integer and a pointer.
             let raw: CK_AES_CBC_ENCRYPT_DATA_PARAMS = unsafe { self.parameter()?.as_structure()? };
@@ -173,13 +173,13 @@ impl<'a> Mechanism<'a> {
             let part = unsafe { raw.parts.add(number).read_unaligned() };
             // SAFETY: readable for its length by the constructor's contract.
             let value = unsafe { pointed(part.pValue.cast_const().cast(), part.ulValueLen)? };
-            Ok(Part { kind: part.type_, value })
+            Ok(PrfDataParam { kind: part.type_, value })
         });
         Ok(CounterKdf { prf: raw.prf, parts: parts.collect::<Result<_>>()?, short })
     }
 }
 
-impl Part<'_> {
+impl PrfDataParam<'_> {
     /// The value as CK_SP800_108_COUNTER_FORMAT or CloudHSM's, which has the width alone: whether it is
     /// little-endian, and its bits.
     pub(crate) fn counter(&self) -> Result<(bool, CK_ULONG)> {

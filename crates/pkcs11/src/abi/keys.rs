@@ -3,7 +3,7 @@
 use cryptoki_sys::*;
 
 use super::mechanism::Mechanism;
-use super::raw::{Array, Input, Output, Place};
+use super::raw::{InputBuffer, OutPointer, OutputArray, OutputBuffer};
 use super::template::Template;
 use super::{with_library, with_session};
 use crate::error::Ckr;
@@ -27,7 +27,7 @@ pub(crate) unsafe extern "C" fn C_GenerateKey(
         // SAFETY: PKCS#11's contract.
         let template = unsafe { Template::new(template, count)? };
         // SAFETY: PKCS#11's contract.
-        let mut handle = unsafe { Place::new(handle)? };
+        let mut handle = unsafe { OutPointer::new(handle)? };
         handle.set(key::generate(module, session, &mechanism, template)?);
         Ok(())
     })
@@ -56,9 +56,9 @@ pub(crate) unsafe extern "C" fn C_GenerateKeyPair(
         // SAFETY: PKCS#11's contract.
         let private = unsafe { Template::new(private, private_count)? };
         // SAFETY: PKCS#11's contract.
-        let mut public_handle = unsafe { Place::new(public_handle)? };
+        let mut public_handle = unsafe { OutPointer::new(public_handle)? };
         // SAFETY: PKCS#11's contract.
-        let mut private_handle = unsafe { Place::new(private_handle)? };
+        let mut private_handle = unsafe { OutPointer::new(private_handle)? };
         let pair = key::generate_pair(module, session, &mechanism, public, private)?;
         public_handle.set(pair.0);
         private_handle.set(pair.1);
@@ -83,7 +83,7 @@ pub(crate) unsafe extern "C" fn C_WrapKey(
         // SAFETY: PKCS#11's contract.
         let mechanism = unsafe { Mechanism::required(mechanism)? };
         // SAFETY: PKCS#11's contract.
-        let mut output = unsafe { Output::new(wrapped, wrapped_length)? };
+        let mut output = unsafe { OutputBuffer::new(wrapped, wrapped_length)? };
         key::wrap(module, session, &mechanism, wrapping_key, key, &mut output)
     })
 }
@@ -107,11 +107,11 @@ pub(crate) unsafe extern "C" fn C_UnwrapKey(
         // SAFETY: PKCS#11's contract.
         let mechanism = unsafe { Mechanism::required(mechanism)? };
         // SAFETY: PKCS#11's contract.
-        let wrapped = unsafe { Input::new(wrapped, wrapped_length)? };
+        let wrapped = unsafe { InputBuffer::new(wrapped, wrapped_length)? };
         // SAFETY: PKCS#11's contract.
         let template = unsafe { Template::new(template, count)? };
         // SAFETY: PKCS#11's contract.
-        let mut handle = unsafe { Place::new(handle)? };
+        let mut handle = unsafe { OutPointer::new(handle)? };
         handle.set(key::unwrap(module, session, &mechanism, unwrapping_key, wrapped, template)?);
         Ok(())
     })
@@ -136,7 +136,7 @@ pub(crate) unsafe extern "C" fn C_DeriveKey(
         // SAFETY: PKCS#11's contract.
         let template = unsafe { Template::new(template, count)? };
         // SAFETY: PKCS#11's contract.
-        let mut handle = unsafe { Place::new(handle)? };
+        let mut handle = unsafe { OutPointer::new(handle)? };
         handle.set(key::derive(module, session, &mechanism, base_key, template)?);
         Ok(())
     })
@@ -161,9 +161,9 @@ pub(crate) unsafe extern "C" fn C_WrapKeyAuthenticated(
         // SAFETY: PKCS#11's contract.
         let mechanism = unsafe { Mechanism::required(mechanism)? };
         // SAFETY: PKCS#11's contract.
-        let associated = unsafe { Input::new(associated, associated_length)? };
+        let associated = unsafe { InputBuffer::new(associated, associated_length)? };
         // SAFETY: PKCS#11's contract.
-        let output = &mut unsafe { Output::new(wrapped, wrapped_length)? };
+        let output = &mut unsafe { OutputBuffer::new(wrapped, wrapped_length)? };
         authenticated::wrap(module, session, &mechanism, wrapping_key, key, associated, output)
     })
 }
@@ -189,13 +189,13 @@ pub(crate) unsafe extern "C" fn C_UnwrapKeyAuthenticated(
         // SAFETY: PKCS#11's contract.
         let mechanism = unsafe { Mechanism::required(mechanism)? };
         // SAFETY: PKCS#11's contract.
-        let wrapped = unsafe { Input::new(wrapped, wrapped_length)? };
+        let wrapped = unsafe { InputBuffer::new(wrapped, wrapped_length)? };
         // SAFETY: PKCS#11's contract.
         let template = unsafe { Template::new(template, count)? };
         // SAFETY: PKCS#11's contract.
-        let associated = unsafe { Input::new(associated, associated_length)? };
+        let associated = unsafe { InputBuffer::new(associated, associated_length)? };
         // SAFETY: PKCS#11's contract.
-        let mut handle = unsafe { Place::new(handle)? };
+        let mut handle = unsafe { OutPointer::new(handle)? };
         handle.set(authenticated::unwrap(
             module,
             session,
@@ -230,7 +230,7 @@ pub(crate) unsafe extern "C" fn C_EncapsulateKey(
         // SAFETY: PKCS#11's contract.
         let template = unsafe { Template::new(template, count)? };
         // SAFETY: PKCS#11's contract.
-        let mut output = unsafe { Output::new(ciphertext, ciphertext_length)? };
+        let mut output = unsafe { OutputBuffer::new(ciphertext, ciphertext_length)? };
         // A length query makes no key, so the handle's pointer may be null.
         if ciphertext.is_null() {
             return key::encapsulate(
@@ -244,7 +244,7 @@ pub(crate) unsafe extern "C" fn C_EncapsulateKey(
             .map(drop);
         }
         // SAFETY: PKCS#11's contract.
-        let mut handle = unsafe { Place::new(handle)? };
+        let mut handle = unsafe { OutPointer::new(handle)? };
         let made =
             key::encapsulate(module, session, &mechanism, public_key, template, &mut output)?;
         if let Some(made) = made {
@@ -275,9 +275,9 @@ pub(crate) unsafe extern "C" fn C_DecapsulateKey(
         // SAFETY: PKCS#11's contract.
         let template = unsafe { Template::new(template, count)? };
         // SAFETY: PKCS#11's contract.
-        let ciphertext = unsafe { Input::new(ciphertext, ciphertext_length)? };
+        let ciphertext = unsafe { InputBuffer::new(ciphertext, ciphertext_length)? };
         // SAFETY: PKCS#11's contract.
-        let mut handle = unsafe { Place::new(handle)? };
+        let mut handle = unsafe { OutPointer::new(handle)? };
         handle.set(key::decapsulate(
             module,
             session,
@@ -302,7 +302,7 @@ pub(crate) unsafe extern "C" fn C_SeedRandom(
 ) -> CK_RV {
     with_session("C_SeedRandom", session, |_, _| {
         // SAFETY: PKCS#11's contract.
-        unsafe { Input::new(seed, length)? };
+        unsafe { InputBuffer::new(seed, length)? };
         // The HSM seeds its own generator. Drop the seed and succeed, since some programs offer one to every token.
         Ok(())
     })
@@ -320,7 +320,7 @@ pub(crate) unsafe extern "C" fn C_GenerateRandom(
 ) -> CK_RV {
     with_session("C_GenerateRandom", session, |module, session| {
         // SAFETY: PKCS#11's contract.
-        random::generate(module, session, &mut unsafe { Array::new(data, length)? })
+        random::generate(module, session, &mut unsafe { OutputArray::new(data, length)? })
     })
 }
 

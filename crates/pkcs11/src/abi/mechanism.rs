@@ -1,11 +1,11 @@
 //! CK_MECHANISM and the structures that its parameter may be.
 
 use cryptoki_sys::*;
-use strongroom_crypto::mechanism::Kind;
+use strongroom_crypto::mechanism::MechanismKind;
 use strongroom_wire::limits::DATA_BYTES_MAX;
 
 use super::messages::MessageParams;
-use super::raw::{Input, IvPlace};
+use super::raw::{InputBuffer, IvBuffer};
 use crate::error::{Ckr, Result};
 
 /// A mechanism that the caller passes in.
@@ -13,17 +13,17 @@ use crate::error::{Ckr, Result};
 pub(crate) struct Mechanism<'a> {
     kind: CK_MECHANISM_TYPE,
     /// An error only if it is read: programs leave it uninitialised for mechanisms without a parameter.
-    parameter: Result<Input<'a>>,
+    parameter: Result<InputBuffer<'a>>,
 }
 
 /// CK_GCM_PARAMS, with its pointers checked.
 pub(crate) struct Gcm<'a> {
     /// The IV; may be empty.
-    pub(crate) iv: Input<'a>,
+    pub(crate) iv: InputBuffer<'a>,
     /// The caller's buffer, which receives an IV that the HSM generates.
-    pub(crate) iv_place: Option<IvPlace>,
+    pub(crate) iv_place: Option<IvBuffer>,
     /// Additional data; may be empty.
-    pub(crate) aad: Input<'a>,
+    pub(crate) aad: InputBuffer<'a>,
     /// In bits.
     pub(crate) tag_bits: CK_ULONG,
 }
@@ -31,9 +31,9 @@ pub(crate) struct Gcm<'a> {
 /// The parameter of another authenticated cipher, with its pointers checked.
 pub(crate) struct Aead<'a> {
     /// The nonce; may be empty.
-    pub(crate) nonce: Input<'a>,
+    pub(crate) nonce: InputBuffer<'a>,
     /// Additional data; may be empty.
-    pub(crate) aad: Input<'a>,
+    pub(crate) aad: InputBuffer<'a>,
     /// In bytes.
     pub(crate) tag_bytes: CK_ULONG,
     /// The plaintext's length in bytes, if the parameter gives it.
@@ -43,15 +43,15 @@ pub(crate) struct Aead<'a> {
 /// The parameter of a key wrap by an authenticated cipher, with its pointers checked.
 pub(crate) struct AeadWrap<'a> {
     /// The caller's nonce; may be empty.
-    pub(crate) nonce: Input<'a>,
+    pub(crate) nonce: InputBuffer<'a>,
     /// Receives a generated nonce.
-    pub(crate) nonce_place: Option<IvPlace>,
+    pub(crate) nonce_place: Option<IvBuffer>,
     /// The number of leading bits that a generator keeps.
     pub(crate) fixed_bits: CK_ULONG,
     /// CKG_…
     pub(crate) generator: CK_GENERATOR_FUNCTION,
     /// Additional data; may be empty.
-    pub(crate) aad: Input<'a>,
+    pub(crate) aad: InputBuffer<'a>,
     /// In bits.
     pub(crate) tag_bits: CK_ULONG,
 }
@@ -59,9 +59,9 @@ pub(crate) struct AeadWrap<'a> {
 /// CK_CHACHA20_PARAMS, with its pointers checked.
 pub(crate) struct ChaCha20<'a> {
     /// The block counter; may be empty.
-    pub(crate) counter: Input<'a>,
+    pub(crate) counter: InputBuffer<'a>,
     /// The nonce; may be empty.
-    pub(crate) nonce: Input<'a>,
+    pub(crate) nonce: InputBuffer<'a>,
 }
 
 /// CK_RSA_PKCS_OAEP_PARAMS, with its pointer checked.
@@ -71,7 +71,7 @@ pub(crate) struct Oaep<'a> {
     /// CKG_MGF1_…
     pub(crate) mgf: CK_RSA_PKCS_MGF_TYPE,
     /// The label; may be empty.
-    pub(crate) label: Input<'a>,
+    pub(crate) label: InputBuffer<'a>,
 }
 
 /// CK_ECDH1_DERIVE_PARAMS, with its pointers checked.
@@ -79,9 +79,9 @@ pub(crate) struct Ecdh<'a> {
     /// CKD_…
     pub(crate) kdf: CK_EC_KDF_TYPE,
     /// May be empty.
-    pub(crate) shared_data: Input<'a>,
+    pub(crate) shared_data: InputBuffer<'a>,
     /// The other side's public key.
-    pub(crate) public_data: Input<'a>,
+    pub(crate) public_data: InputBuffer<'a>,
 }
 
 /// CK_GCM_PARAMS as headers before PKCS#11 2.40 had it, without `ulIvBits`; NSS and older Java
@@ -111,7 +111,7 @@ impl<'a> Mechanism<'a> {
         let raw = unsafe { pointer.read_unaligned() };
         // SAFETY: this function's contract.
         let parameter =
-            unsafe { Input::new(raw.pParameter.cast_const().cast(), raw.ulParameterLen) };
+            unsafe { InputBuffer::new(raw.pParameter.cast_const().cast(), raw.ulParameterLen) };
         Ok(Some(Self {
             kind: raw.mechanism,
             parameter: parameter.map_err(|_| Ckr(CKR_MECHANISM_PARAM_INVALID)),
@@ -131,7 +131,10 @@ impl<'a> Mechanism<'a> {
     ///
     /// # Safety
     /// As for [`Mechanism::new`], for the memory that the parameter points to.
-    pub(super) unsafe fn with_parameter(kind: CK_MECHANISM_TYPE, parameter: Input<'a>) -> Self {
+    pub(super) unsafe fn with_parameter(
+        kind: CK_MECHANISM_TYPE,
+        parameter: InputBuffer<'a>,
+    ) -> Self {
         Self { kind, parameter: Ok(parameter) }
     }
 
@@ -144,7 +147,7 @@ impl<'a> Mechanism<'a> {
     ///
     /// # Errors
     /// CKR_MECHANISM_PARAM_INVALID if pointer and length are impossible.
-    pub(crate) fn parameter(&self) -> Result<Input<'a>> {
+    pub(crate) fn parameter(&self) -> Result<InputBuffer<'a>> {
         self.parameter
     }
 
@@ -236,7 +239,7 @@ impl<'a> Mechanism<'a> {
     }
 
     /// The parameter as CK_EDDSA_PARAMS: phFlag and context.
-    pub(crate) fn eddsa(&self) -> Result<(bool, Input<'a>)> {
+    pub(crate) fn eddsa(&self) -> Result<(bool, InputBuffer<'a>)> {
         // SAFETY: a C structure of integers and a pointer.
         let raw: CK_EDDSA_PARAMS = unsafe { self.parameter?.as_structure()? };
         // SAFETY: readable for its length by the constructor's contract.
@@ -245,7 +248,7 @@ impl<'a> Mechanism<'a> {
     }
 
     /// The parameter as CK_SIGN_ADDITIONAL_CONTEXT: hedging and context.
-    pub(crate) fn signing_context(&self) -> Result<(CK_HEDGE_TYPE, Input<'a>)> {
+    pub(crate) fn signing_context(&self) -> Result<(CK_HEDGE_TYPE, InputBuffer<'a>)> {
         // SAFETY: a C structure of integers and a pointer.
         let raw: CK_SIGN_ADDITIONAL_CONTEXT = unsafe { self.parameter?.as_structure()? };
         // SAFETY: readable for its length by the constructor's contract.
@@ -255,7 +258,7 @@ impl<'a> Mechanism<'a> {
     /// The parameter as CK_HASH_SIGN_ADDITIONAL_CONTEXT: hedging, context and hash.
     pub(crate) fn hash_signing_context(
         &self,
-    ) -> Result<(CK_HEDGE_TYPE, Input<'a>, CK_MECHANISM_TYPE)> {
+    ) -> Result<(CK_HEDGE_TYPE, InputBuffer<'a>, CK_MECHANISM_TYPE)> {
         // SAFETY: a C structure of integers and a pointer.
         let raw: CK_HASH_SIGN_ADDITIONAL_CONTEXT = unsafe { self.parameter?.as_structure()? };
         // SAFETY: readable for its length by the constructor's contract.
@@ -303,11 +306,11 @@ impl<'a> Mechanism<'a> {
     }
 
     /// The parameter as CK_GCM_MESSAGE_PARAMS or CK_CCM_MESSAGE_PARAMS, if it is one of these.
-    pub(crate) fn message(&self, operation: Kind) -> Result<Option<MessageParams<'a>>> {
+    pub(crate) fn message(&self, operation: MechanismKind) -> Result<Option<MessageParams<'a>>> {
         let parameter = self.parameter?;
         let is_message = match operation {
-            Kind::AesCcm => parameter.len() == size_of::<CK_CCM_MESSAGE_PARAMS>(),
-            Kind::AesGcm if parameter.len() == size_of::<CK_GCM_MESSAGE_PARAMS>() => {
+            MechanismKind::AesCcm => parameter.len() == size_of::<CK_CCM_MESSAGE_PARAMS>(),
+            MechanismKind::AesGcm if parameter.len() == size_of::<CK_GCM_MESSAGE_PARAMS>() => {
                 // CK_GCM_PARAMS has the same size. It has a pointer and a length at the place where this has a small
                 // number and a pointer.
                 // SAFETY: a C structure of integers and pointers.
@@ -395,13 +398,16 @@ pub(super) fn poly1305_nonce(length: CK_ULONG) -> Result<CK_ULONG> {
 /// A nonce, and its buffer for a generated one.
 ///
 /// # Safety
-/// As [`Input::new`]; the same bytes are writable until the operation has ended.
-unsafe fn nonce<'a>(pointer: *mut u8, length: CK_ULONG) -> Result<(Input<'a>, Option<IvPlace>)> {
+/// As [`InputBuffer::new`]; the same bytes are writable until the operation has ended.
+unsafe fn nonce<'a>(
+    pointer: *mut u8,
+    length: CK_ULONG,
+) -> Result<(InputBuffer<'a>, Option<IvBuffer>)> {
     // SAFETY: this function's contract.
     let nonce = unsafe { pointed(pointer.cast_const(), length)? };
     let place = (nonce.len() > 0).then(|| {
         // SAFETY: this function's contract.
-        unsafe { IvPlace::new(pointer, nonce.len()) }
+        unsafe { IvBuffer::new(pointer, nonce.len()) }
     });
     Ok((nonce, place))
 }
@@ -409,10 +415,10 @@ unsafe fn nonce<'a>(pointer: *mut u8, length: CK_ULONG) -> Result<(Input<'a>, Op
 /// Bytes that a parameter points to.
 ///
 /// # Safety
-/// As [`Input::new`].
-pub(super) unsafe fn pointed<'a>(pointer: *const u8, length: CK_ULONG) -> Result<Input<'a>> {
+/// As [`InputBuffer::new`].
+pub(super) unsafe fn pointed<'a>(pointer: *const u8, length: CK_ULONG) -> Result<InputBuffer<'a>> {
     // SAFETY: this function's contract.
-    unsafe { Input::new(pointer, length) }.map_err(|_| Ckr(CKR_MECHANISM_PARAM_INVALID))
+    unsafe { InputBuffer::new(pointer, length) }.map_err(|_| Ckr(CKR_MECHANISM_PARAM_INVALID))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::os::raw::c_void;
 use cryptoki_sys::*;
 
 use super::mechanism::{Mechanism, pointed};
-use super::raw::{Input, Output};
+use super::raw::{InputBuffer, OutputBuffer};
 use super::with_session;
 use crate::error::{Ckr, Result};
 use crate::message_sign;
@@ -85,15 +85,15 @@ fn with_message(
 /// A message's parameter and data.
 ///
 /// # Safety
-/// As [`Input::new`], of each pointer and its length.
+/// As [`InputBuffer::new`], of each pointer and its length.
 unsafe fn message<'a>(
     parameter: (CK_VOID_PTR, CK_ULONG),
     data: (CK_BYTE_PTR, CK_ULONG),
-) -> Result<[Input<'a>; 2]> {
+) -> Result<[InputBuffer<'a>; 2]> {
     // SAFETY: this function's contract.
     unsafe {
         let parameter = pointed(parameter.0.cast_const().cast(), parameter.1)?;
-        Ok([parameter, Input::new(data.0, data.1)?])
+        Ok([parameter, InputBuffer::new(data.0, data.1)?])
     }
 }
 
@@ -116,7 +116,7 @@ pub(crate) unsafe extern "C" fn C_SignMessage(
         let [parameter, data] =
             unsafe { message((parameter, parameter_length), (data, data_length))? };
         // SAFETY: PKCS#11's contract.
-        let mut output = unsafe { Output::new(signature, signature_length)? };
+        let mut output = unsafe { OutputBuffer::new(signature, signature_length)? };
         message_sign::sign(module, session, parameter, data, &mut output)
     })
 }
@@ -143,7 +143,7 @@ pub(crate) unsafe extern "C" fn C_SignMessageNext(
             return message_sign::next_sign(module, session, parameter, data, None);
         }
         // SAFETY: PKCS#11's contract.
-        let mut output = unsafe { Output::new(signature, signature_length)? };
+        let mut output = unsafe { OutputBuffer::new(signature, signature_length)? };
         message_sign::next_sign(module, session, parameter, data, Some(&mut output))
     })
 }
@@ -167,7 +167,7 @@ pub(crate) unsafe extern "C" fn C_VerifyMessage(
         let [parameter, data] =
             unsafe { message((parameter, parameter_length), (data, data_length))? };
         // SAFETY: PKCS#11's contract.
-        let signature = unsafe { Input::new(signature, signature_length)? };
+        let signature = unsafe { InputBuffer::new(signature, signature_length)? };
         message_sign::verify(module, session, parameter, data, signature)
     })
 }
@@ -191,7 +191,7 @@ pub(crate) unsafe extern "C" fn C_VerifyMessageNext(
         let [parameter, data] =
             unsafe { message((parameter, parameter_length), (data, data_length))? };
         // SAFETY: PKCS#11's contract.
-        let given = unsafe { Input::new(signature, signature_length)? };
+        let given = unsafe { InputBuffer::new(signature, signature_length)? };
         let last = (!signature.is_null()).then_some(given);
         message_sign::next_verify(module, session, parameter, data, last)
     })

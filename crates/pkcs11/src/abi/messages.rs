@@ -3,10 +3,10 @@
 use std::os::raw::c_void;
 
 use cryptoki_sys::*;
-use strongroom_crypto::mechanism::Kind;
+use strongroom_crypto::mechanism::MechanismKind;
 
 use super::mechanism::{Mechanism, pointed, poly1305_nonce};
-use super::raw::{Input, IvPlace, Output};
+use super::raw::{InputBuffer, IvBuffer, OutputBuffer};
 use super::with_session;
 use crate::cipher::Direction::{self, Decrypt, Encrypt};
 use crate::error::{Ckr, Result};
@@ -17,17 +17,17 @@ use crate::session::Session;
 /// CK_GCM_MESSAGE_PARAMS and its like, with their pointers checked.
 pub(crate) struct MessageParams<'a> {
     /// The caller's nonce.
-    pub(crate) nonce: Input<'a>,
+    pub(crate) nonce: InputBuffer<'a>,
     /// Receives a generated nonce.
-    pub(crate) nonce_place: Option<IvPlace>,
+    pub(crate) nonce_place: Option<IvBuffer>,
     /// The number of leading bits that a generator keeps.
     pub(crate) fixed_bits: CK_ULONG,
     /// CKG_…
     pub(crate) generator: CK_GENERATOR_FUNCTION,
     /// The caller's tag.
-    pub(crate) tag: Input<'a>,
+    pub(crate) tag: InputBuffer<'a>,
     /// Receives an encryption's tag.
-    pub(crate) tag_place: Option<IvPlace>,
+    pub(crate) tag_place: Option<IvBuffer>,
     /// How long the plaintext is, if the parameter says it.
     pub(crate) data_bytes: Option<CK_ULONG>,
 }
@@ -39,7 +39,7 @@ impl<'a> MessageParams<'a> {
     /// `pointer` is null, or `length` bytes can be read at it, and what the structure there points to can
     /// be read and written during the call.
     pub(crate) unsafe fn new(
-        operation: Kind,
+        operation: MechanismKind,
         pointer: *mut c_void,
         length: CK_ULONG,
     ) -> Result<Self> {
@@ -51,17 +51,17 @@ impl<'a> MessageParams<'a> {
     ///
     /// # Safety
     /// The memory that it points to can be read and written during the call.
-    pub(super) unsafe fn read(operation: Kind, given: Input<'a>) -> Result<Self> {
+    pub(super) unsafe fn read(operation: MechanismKind, given: InputBuffer<'a>) -> Result<Self> {
         // SAFETY: C structures of integers and pointers.
         let (nonce, nonce_bytes, fixed_bits, generator, tag, tag_bytes, data_bytes) = unsafe {
             match operation {
-                Kind::AesGcm => {
+                MechanismKind::AesGcm => {
                     let raw: CK_GCM_MESSAGE_PARAMS = given.as_structure()?;
                     let tag_bytes = whole_bytes(raw.ulTagBits)?;
                     let (fixed, generator) = (raw.ulIvFixedBits, raw.ivGenerator);
                     (raw.pIv, raw.ulIvLen, fixed, generator, raw.pTag, tag_bytes, None)
                 }
-                Kind::AesCcm => {
+                MechanismKind::AesCcm => {
                     let raw: CK_CCM_MESSAGE_PARAMS = given.as_structure()?;
                     let (fixed, generator) = (raw.ulNonceFixedBits, raw.nonceGenerator);
                     let data = Some(raw.ulDataLen);
@@ -78,10 +78,10 @@ impl<'a> MessageParams<'a> {
         let (nonce_input, tag_input) = unsafe {
             (pointed(nonce.cast_const(), nonce_bytes)?, pointed(tag.cast_const(), tag_bytes)?)
         };
-        let place = |pointer: *mut u8, input: &Input<'_>| {
+        let place = |pointer: *mut u8, input: &InputBuffer<'_>| {
             (input.len() > 0).then(|| {
                 // SAFETY: writable during the call by this function's contract.
-                unsafe { IvPlace::new(pointer, input.len()) }
+                unsafe { IvBuffer::new(pointer, input.len()) }
             })
         };
         Ok(Self {
@@ -168,11 +168,11 @@ macro_rules! whole {
                 // SAFETY: PKCS#11's contract.
                 let params = unsafe { MessageParams::new(operation, at.0, at.1)? };
                 // SAFETY: PKCS#11's contract.
-                let aad = unsafe { Input::new(aad, aad_length)? };
+                let aad = unsafe { InputBuffer::new(aad, aad_length)? };
                 // SAFETY: PKCS#11's contract.
-                let data = unsafe { Input::new(data, data_length)? };
+                let data = unsafe { InputBuffer::new(data, data_length)? };
                 // SAFETY: PKCS#11's contract.
-                let output = &mut unsafe { Output::new(output, output_length)? };
+                let output = &mut unsafe { OutputBuffer::new(output, output_length)? };
                 message::whole(module, session, $direction, &params, aad, data, output)
             })
         }
@@ -205,7 +205,7 @@ macro_rules! begin {
                 // SAFETY: PKCS#11's contract.
                 let params = unsafe { MessageParams::new(operation, at.0, at.1)? };
                 // SAFETY: PKCS#11's contract.
-                let aad = unsafe { Input::new(aad, aad_length)? };
+                let aad = unsafe { InputBuffer::new(aad, aad_length)? };
                 message::begin(module, session, $direction, &params, aad)
             })
         }
@@ -241,9 +241,9 @@ macro_rules! next {
                 // SAFETY: PKCS#11's contract.
                 let params = unsafe { MessageParams::new(operation, at.0, at.1)? };
                 // SAFETY: PKCS#11's contract.
-                let data = unsafe { Input::new(data, data_length)? };
+                let data = unsafe { InputBuffer::new(data, data_length)? };
                 // SAFETY: PKCS#11's contract.
-                let output = &mut unsafe { Output::new(output, output_length)? };
+                let output = &mut unsafe { OutputBuffer::new(output, output_length)? };
                 let last = flags & CKF_END_OF_MESSAGE != 0;
                 message::next(module, session, $direction, &params, data, last, output)
             })

@@ -2,8 +2,8 @@
 
 use cryptoki_sys::*;
 
-use super::raw::{Array, Place};
-use super::template::{Template, Wanted};
+use super::raw::{OutPointer, OutputArray};
+use super::template::{OutputTemplate, Template};
 use super::with_session;
 use crate::object;
 
@@ -22,7 +22,7 @@ pub(crate) unsafe extern "C" fn C_CreateObject(
         // SAFETY: PKCS#11's contract.
         let template = unsafe { Template::new(template, count)? };
         // SAFETY: PKCS#11's contract.
-        let mut handle = unsafe { Place::new(handle)? };
+        let mut handle = unsafe { OutPointer::new(handle)? };
         handle.set(object::create(module, session, template)?);
         Ok(())
     })
@@ -44,7 +44,7 @@ pub(crate) unsafe extern "C" fn C_CopyObject(
         // SAFETY: PKCS#11's contract.
         let template = unsafe { Template::new(template, count)? };
         // SAFETY: PKCS#11's contract.
-        let mut handle = unsafe { Place::new(handle)? };
+        let mut handle = unsafe { OutPointer::new(handle)? };
         handle.set(object::copy(module, session, object, template)?);
         Ok(())
     })
@@ -76,7 +76,7 @@ pub(crate) unsafe extern "C" fn C_GetObjectSize(
 ) -> CK_RV {
     with_session("C_GetObjectSize", session, |module, session| {
         // SAFETY: PKCS#11's contract.
-        let mut size = unsafe { Place::new(size)? };
+        let mut size = unsafe { OutPointer::new(size)? };
         size.set(object::size(module, session, object)?);
         Ok(())
     })
@@ -95,7 +95,7 @@ pub(crate) unsafe extern "C" fn C_GetAttributeValue(
 ) -> CK_RV {
     with_session("C_GetAttributeValue", session, |module, session| {
         // SAFETY: PKCS#11's contract.
-        let mut wanted = unsafe { Wanted::new(template, count)? };
+        let mut wanted = unsafe { OutputTemplate::new(template, count)? };
         object::get_attributes(module, session, handle, &mut wanted)
     })
 }
@@ -150,9 +150,9 @@ pub(crate) unsafe extern "C" fn C_FindObjects(
         // As in CloudHSM's module, a null array gets no handles.
         let max = if handles.is_null() { 0 } else { max };
         // SAFETY: PKCS#11's contract.
-        let mut handles = unsafe { Array::new(handles, max)? };
+        let mut handles = unsafe { OutputArray::new(handles, max)? };
         // SAFETY: PKCS#11's contract.
-        let mut count = unsafe { Place::new(count)? };
+        let mut count = unsafe { OutPointer::new(count)? };
         count.set(object::find(module, session, &mut handles)?);
         Ok(())
     })

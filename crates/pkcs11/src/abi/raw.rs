@@ -16,13 +16,13 @@ use crate::module::narrow;
 
 /// Bytes that the caller passes in.
 #[derive(Clone, Copy)]
-pub(crate) struct Input<'a> {
+pub(crate) struct InputBuffer<'a> {
     pointer: *const u8,
     length: usize,
     call: PhantomData<&'a ()>,
 }
 
-impl Input<'_> {
+impl InputBuffer<'_> {
     /// No bytes.
     pub(crate) fn nothing() -> Self {
         Self { pointer: std::ptr::null(), length: 0, call: PhantomData }
@@ -37,10 +37,10 @@ impl Input<'_> {
         Ok(Self { pointer, length, call: PhantomData })
     }
 
-    /// As [`Input::new`], but always refuses null. For PINs, where null would ask for a PIN pad.
+    /// As [`InputBuffer::new`], but always refuses null. For PINs, where null would ask for a PIN pad.
     ///
     /// # Safety
-    /// As for [`Input::new`].
+    /// As for [`InputBuffer::new`].
     pub(crate) unsafe fn required(pointer: *const u8, length: CK_ULONG) -> Result<Self> {
         if pointer.is_null() {
             return Err(Ckr(CKR_ARGUMENTS_BAD));
@@ -105,16 +105,16 @@ pub(super) fn possible(address: usize, count: CK_ULONG, size: usize) -> Result<u
 }
 
 /// A pointer to one of the caller's values.
-pub(crate) struct Place<'a, T> {
+pub(crate) struct OutPointer<'a, T> {
     pointer: *mut T,
     call: PhantomData<&'a mut T>,
 }
 
-impl<T: Copy> Place<'_, T> {
+impl<T: Copy> OutPointer<'_, T> {
     /// Refuses null.
     ///
     /// # Safety
-    /// `pointer` is null, or a `T` can be written (and, for [`Place::get`], read) at it during the
+    /// `pointer` is null, or a `T` can be written (and, for [`OutPointer::get`], read) at it during the
     /// call.
     pub(crate) unsafe fn new(pointer: *mut T) -> Result<Self> {
         if pointer.is_null() {
@@ -135,13 +135,13 @@ impl<T: Copy> Place<'_, T> {
 }
 
 /// The caller's buffer for `T`s, with a place for their number: the convention of PKCS#11 2.40, section 5.2.
-pub(crate) struct Output<'a, T = u8> {
+pub(crate) struct OutputBuffer<'a, T = u8> {
     buffer: *mut T,
-    length: Place<'a, CK_ULONG>,
+    length: OutPointer<'a, CK_ULONG>,
     room: usize,
 }
 
-impl<T: Copy> Output<'_, T> {
+impl<T: Copy> OutputBuffer<'_, T> {
     /// Checks the pointers.
     ///
     /// # Safety
@@ -149,7 +149,7 @@ impl<T: Copy> Output<'_, T> {
     /// null, or that number of `T`s can be written at it during the call.
     pub(crate) unsafe fn new(buffer: *mut T, length: *mut CK_ULONG) -> Result<Self> {
         // SAFETY: this function's contract.
-        let length = unsafe { Place::new(length)? };
+        let length = unsafe { OutPointer::new(length)? };
         let room = if buffer.is_null() {
             0
         } else {
@@ -186,7 +186,7 @@ impl<T: Copy> Output<'_, T> {
         self.announce(if self.is_query() { items.max(input) } else { items })
     }
 
-    /// Writes `items` and their number; if they don't fit, as [`Output::announce`].
+    /// Writes `items` and their number; if they don't fit, as [`OutputBuffer::announce`].
     pub(crate) fn write(&mut self, items: &[T]) -> Result<bool> {
         if !self.announce(items.len())? {
             return Ok(false);
@@ -208,14 +208,14 @@ impl<T: Copy> Output<'_, T> {
 }
 
 /// The caller's fixed array, filled from its beginning (C_FindObjects, C_GenerateRandom).
-pub(crate) struct Array<'a, T> {
+pub(crate) struct OutputArray<'a, T> {
     buffer: *mut T,
     room: usize,
     filled: usize,
     call: PhantomData<&'a mut T>,
 }
 
-impl<T: Copy> Array<'_, T> {
+impl<T: Copy> OutputArray<'_, T> {
     /// Checks the pointer.
     ///
     /// # Safety
@@ -257,12 +257,12 @@ impl<T: Copy> Array<'_, T> {
 /// The caller's IV buffer, kept from an Init call until the IV that the HSM made is written to it
 /// (CloudHSM's CKM_AES_GCM: "the library writes the 12-byte IV into pIv during C_Encrypt").
 #[derive(Clone, Copy)]
-pub(crate) struct IvPlace {
+pub(crate) struct IvBuffer {
     address: usize,
     length: usize,
 }
 
-impl IvPlace {
+impl IvBuffer {
     /// Remembers a buffer.
     ///
     /// # Safety
@@ -304,7 +304,7 @@ mod tests {
     fn iv_of_another_length_is_an_error_and_writes_nothing() {
         let mut buffer = [0; 12];
         // SAFETY: the buffer outlives both calls.
-        let place = unsafe { IvPlace::new(buffer.as_mut_ptr(), buffer.len()) };
+        let place = unsafe { IvBuffer::new(buffer.as_mut_ptr(), buffer.len()) };
         assert!(place.write(&[1; 16]).is_err() && place.write(&[]).is_err());
         assert_eq!(buffer, [0; 12]);
         assert!(place.write(&[1; 12]).is_ok());
@@ -314,11 +314,11 @@ mod tests {
     fn a_null_pointer_with_a_length_is_refused_and_one_without_is_empty() {
         // SAFETY: null pointers are allowed.
         unsafe {
-            assert!(Input::new(std::ptr::null(), 1).is_err());
-            assert!(Input::new(std::ptr::null(), 0).unwrap().bytes().is_empty());
-            assert!(Array::<u8>::new(std::ptr::null_mut(), 1).is_err());
-            assert!(Place::<u8>::new(std::ptr::null_mut()).is_err());
-            assert!(Output::<u8>::new(std::ptr::null_mut(), std::ptr::null_mut()).is_err());
+            assert!(InputBuffer::new(std::ptr::null(), 1).is_err());
+            assert!(InputBuffer::new(std::ptr::null(), 0).unwrap().bytes().is_empty());
+            assert!(OutputArray::<u8>::new(std::ptr::null_mut(), 1).is_err());
+            assert!(OutPointer::<u8>::new(std::ptr::null_mut()).is_err());
+            assert!(OutputBuffer::<u8>::new(std::ptr::null_mut(), std::ptr::null_mut()).is_err());
         }
     }
 
@@ -328,12 +328,12 @@ mod tests {
         for length in [CK_ULONG::MAX, CK_ULONG::MAX / 2 + 1, CK_ULONG::MAX - 4095, 1 << 62, 1 << 48]
         {
             // SAFETY: refused before anything is read.
-            assert!(unsafe { Input::new(&raw const byte, length) }.is_err());
+            assert!(unsafe { InputBuffer::new(&raw const byte, length) }.is_err());
         }
         let mut room: CK_ULONG = CK_ULONG::MAX / 4;
         let mut one: CK_ULONG = 0;
         // SAFETY: refused before anything is written.
-        assert!(unsafe { Output::new(&raw mut one, &raw mut room) }.is_err());
+        assert!(unsafe { OutputBuffer::new(&raw mut one, &raw mut room) }.is_err());
     }
 
     #[test]
@@ -342,19 +342,19 @@ mod tests {
         let mut length: CK_ULONG = 0;
         // SAFETY: both places are live.
         let mut query =
-            unsafe { Output::<u8>::new(std::ptr::null_mut(), &raw mut length) }.unwrap();
+            unsafe { OutputBuffer::<u8>::new(std::ptr::null_mut(), &raw mut length) }.unwrap();
         assert_eq!(query.write(b"abcd"), Ok(false));
         assert_eq!(length, 4);
 
         length = 3;
         // SAFETY: as above.
-        let mut small = unsafe { Output::new(buffer.as_mut_ptr(), &raw mut length) }.unwrap();
+        let mut small = unsafe { OutputBuffer::new(buffer.as_mut_ptr(), &raw mut length) }.unwrap();
         assert_eq!(small.write(b"abcd"), Err(Ckr(CKR_BUFFER_TOO_SMALL)));
         assert_eq!((length, buffer), (4, [0; 4]));
 
         length = 4;
         // SAFETY: as above.
-        let mut right = unsafe { Output::new(buffer.as_mut_ptr(), &raw mut length) }.unwrap();
+        let mut right = unsafe { OutputBuffer::new(buffer.as_mut_ptr(), &raw mut length) }.unwrap();
         assert_eq!(right.write(b"abc"), Ok(true));
         assert_eq!((length, &buffer), (3, b"abc\0"));
     }
@@ -363,7 +363,7 @@ mod tests {
     fn an_array_takes_no_more_than_it_holds() {
         let mut places = [0u32; 3];
         // SAFETY: three places.
-        let mut array = unsafe { Array::new(places.as_mut_ptr(), 3) }.unwrap();
+        let mut array = unsafe { OutputArray::new(places.as_mut_ptr(), 3) }.unwrap();
         assert_eq!(array.push(&[1, 2]), 2);
         assert_eq!(array.push(&[3, 4]), 1);
         assert_eq!(array.left(), 0);

@@ -5,11 +5,11 @@ use std::os::raw::c_int;
 use cryptoki_sys::*;
 
 use super::mechanism::Mechanism;
-use super::raw::{Input, Output, Place, possible};
+use super::raw::{InputBuffer, OutPointer, OutputBuffer, possible};
 use super::{code_of, guarded, with_session};
 use crate::error::Ckr;
 use crate::module::{self, narrow, wide};
-use crate::sign_many::{self, Item, Signer};
+use crate::sign_many::{self, BatchResult, BatchSigner};
 
 /// SR_SIGN_ITEM.
 #[repr(C)]
@@ -39,15 +39,15 @@ pub(crate) unsafe extern "C" fn SR_SignBatch(
         let places = (0..count).map(|index| items.wrapping_add(index));
         // SAFETY: PKCS#11's contract; the item is aligned, and one of the caller's.
         let read = |item: *mut SignItem| unsafe {
-            let data = Input::new((*item).data, (*item).data_length)?;
-            Ok((data, Output::new((*item).signature, &raw mut (*item).signature_length)?))
+            let data = InputBuffer::new((*item).data, (*item).data_length)?;
+            Ok((data, OutputBuffer::new((*item).signature, &raw mut (*item).signature_length)?))
         };
-        let mut checked: Vec<Item<'_>> = places.clone().map(read).collect();
+        let mut checked: Vec<BatchResult<'_>> = places.clone().map(read).collect();
         let whole = module::current().and_then(|library| {
             let (module, session) = library.session(session)?;
             // SAFETY: PKCS#11's contract.
             let mechanism = unsafe { Mechanism::new(mechanism)? };
-            Signer::new(module, &session, mechanism, key)?.batch(&mut checked)
+            BatchSigner::new(module, &session, mechanism, key)?.batch(&mut checked)
         });
         // Even a bad session shows in each item: an untouched result would read as CKR_OK.
         places.zip(checked).fold(whole, |first, (place, item)| {
@@ -73,8 +73,8 @@ pub(crate) unsafe extern "C" fn SR_SignSubmit(
     with_session("SR_SignSubmit", session, |module, session| {
         // SAFETY: PKCS#11's contract.
         let (mechanism, data) =
-            unsafe { (Mechanism::new(mechanism)?, Input::new(data, data_length)?) };
-        Signer::new(module, session, mechanism, key)?.submit(data, wide(tag))
+            unsafe { (Mechanism::new(mechanism)?, InputBuffer::new(data, data_length)?) };
+        BatchSigner::new(module, session, mechanism, key)?.submit(data, wide(tag))
     })
 }
 
@@ -91,7 +91,11 @@ pub(crate) unsafe extern "C" fn SR_SignPoll(
     with_session("SR_SignPoll", session, |_, session| {
         // SAFETY: PKCS#11's contract.
         let (mut tag, mut result, mut output) = unsafe {
-            (Place::new(tag)?, Place::new(result)?, Output::new(signature, signature_length)?)
+            (
+                OutPointer::new(tag)?,
+                OutPointer::new(result)?,
+                OutputBuffer::new(signature, signature_length)?,
+            )
         };
         let (finished, how) = sign_many::poll(session, &mut output)?;
         tag.set(narrow(finished));
@@ -109,7 +113,7 @@ pub(crate) unsafe extern "C" fn SR_GetPollDescriptor(
 ) -> CK_RV {
     with_session("SR_GetPollDescriptor", session, |module, session| {
         // SAFETY: PKCS#11's contract.
-        unsafe { Place::new(descriptor)? }.set(sign_many::descriptor(module, session)?);
+        unsafe { OutPointer::new(descriptor)? }.set(sign_many::descriptor(module, session)?);
         Ok(())
     })
 }

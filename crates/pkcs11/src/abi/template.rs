@@ -11,10 +11,10 @@ use strongroom_wire::limits::{
 };
 use strongroom_wire::message;
 
-use super::raw::{Input, possible};
+use super::raw::{InputBuffer, possible};
 use crate::error::{Ckr, Result};
 use crate::module::{narrow, wide};
-use crate::template::{self, Form};
+use crate::template::{self, ValueType};
 
 /// The nesting limit: CKA_WRAP_TEMPLATE holds attributes, which hold none.
 const DEPTH_MAX: usize = 1;
@@ -68,9 +68,9 @@ impl Template<'_> {
 }
 
 /// One value in the wire's form.
-fn value(attribute: &CK_ATTRIBUTE, form: Form, depth: usize) -> Result<Vec<u8>> {
+fn value(attribute: &CK_ATTRIBUTE, form: ValueType, depth: usize) -> Result<Vec<u8>> {
     let invalid = Ckr(CKR_ATTRIBUTE_VALUE_INVALID);
-    if form == Form::Template {
+    if form == ValueType::Template {
         let size = narrow(size_of::<CK_ATTRIBUTE>() as u64);
         if depth >= DEPTH_MAX || !attribute.ulValueLen.is_multiple_of(size) {
             return Err(invalid);
@@ -84,7 +84,8 @@ fn value(attribute: &CK_ATTRIBUTE, form: Form, depth: usize) -> Result<Vec<u8>> 
         return Ok(nested.to_wire_at(depth + 1)?.encode_to_vec());
     }
     // SAFETY: the value is readable for its length by the template's contract.
-    let input = unsafe { Input::new(attribute.pValue.cast_const().cast(), attribute.ulValueLen) };
+    let input =
+        unsafe { InputBuffer::new(attribute.pValue.cast_const().cast(), attribute.ulValueLen) };
     let input = input.map_err(|_| invalid)?;
     let bytes_max = match attribute.type_ {
         CKA_VALUE => DATA_BYTES_MAX,
@@ -95,13 +96,13 @@ fn value(attribute: &CK_ATTRIBUTE, form: Form, depth: usize) -> Result<Vec<u8>> 
 }
 
 /// A template whose values the caller asks for (C_GetAttributeValue).
-pub(crate) struct Wanted<'a> {
+pub(crate) struct OutputTemplate<'a> {
     pointer: *mut CK_ATTRIBUTE,
     count: usize,
     call: PhantomData<&'a mut ()>,
 }
 
-impl Wanted<'_> {
+impl OutputTemplate<'_> {
     /// Checks pointer and count.
     ///
     /// # Safety
@@ -127,7 +128,7 @@ impl Wanted<'_> {
     pub(crate) fn give(&mut self, index: usize, value: &[u8]) -> Result<()> {
         let attribute = self.attribute(index);
         let form = template::form(template::standard(wide(attribute.type_)));
-        if form == Form::Template {
+        if form == ValueType::Template {
             return self.give_template(index, value);
         }
         self.give_bytes(index, &template::from_wire(form, value))
@@ -173,11 +174,11 @@ impl Wanted<'_> {
         let count = narrow(nested.attributes.len() as u64);
         // SAFETY: the value is an array of attributes, writable for its length by the constructor's
         // contract, and holds `count` of them. Its entries' values are the caller's too.
-        let mut inner = unsafe { Wanted::new(attribute.pValue.cast(), count)? };
+        let mut inner = unsafe { OutputTemplate::new(attribute.pValue.cast(), count)? };
         let mut result = Ok(());
         for (place, entry) in nested.attributes.iter().enumerate() {
             inner.set_kind(place, narrow(entry.kind));
-            if template::form(entry.kind) == Form::Template {
+            if template::form(entry.kind) == ValueType::Template {
                 inner.withhold(place);
             } else if let Err(error) = inner.give(place, &entry.value) {
                 result = Err(error);
@@ -277,9 +278,10 @@ mod tests {
         assert_eq!(read(&odd), Err(Ckr(CKR_ATTRIBUTE_VALUE_INVALID)));
     }
 
-    fn wanted(attributes: &mut [CK_ATTRIBUTE]) -> Wanted<'_> {
+    fn wanted(attributes: &mut [CK_ATTRIBUTE]) -> OutputTemplate<'_> {
         // SAFETY: a live array whose values are null or live.
-        unsafe { Wanted::new(attributes.as_mut_ptr(), attributes.len() as CK_ULONG) }.unwrap()
+        unsafe { OutputTemplate::new(attributes.as_mut_ptr(), attributes.len() as CK_ULONG) }
+            .unwrap()
     }
 
     #[test]

@@ -5,11 +5,11 @@ use strongroom_crypto::SecretBytes;
 use strongroom_vault::State;
 
 use super::SnapshotHeader;
-use super::stream::{Decoder, Item};
-use crate::audit::{InstallRecord, Kind};
+use super::stream::{SnapshotDecoder, SnapshotItem};
+use crate::audit::{InstallRecord, RecordKind};
 use crate::sealing::Table;
-use crate::write::Writer;
-use crate::{Error, Position, Store, database};
+use crate::write::TransactionWriter;
+use crate::{Error, LogPosition, Store, database};
 
 impl Store {
     /// Replaces records, blobs, position and members by a snapshot's, in one transaction, and returns the new state.
@@ -23,12 +23,13 @@ impl Store {
     /// [`Store::commit`].
     pub fn install(
         &mut self,
-        position: Position,
+        position: LogPosition,
         chunks: impl IntoIterator<Item = Result<SecretBytes, Error>>,
     ) -> Result<State, Error> {
         database::widen_cache(&self.connection)?;
         let installed = self.transact(false, |writer| {
-            let mut install = Install { writer, position, state: State::new(), header: None };
+            let mut install =
+                SnapshotInstaller { writer, position, state: State::new(), header: None };
             let digest = install.stream(chunks)?;
             install.finish(digest)
         });
@@ -39,39 +40,39 @@ impl Store {
     }
 }
 
-struct Install<'a, 'b> {
-    writer: &'a mut Writer<'b>,
-    position: Position,
+struct SnapshotInstaller<'a, 'b> {
+    writer: &'a mut TransactionWriter<'b>,
+    position: LogPosition,
     state: State,
     header: Option<SnapshotHeader>,
 }
 
-impl Install<'_, '_> {
+impl SnapshotInstaller<'_, '_> {
     /// Reads all chunks, and returns the digest.
     fn stream(
         &mut self,
         chunks: impl IntoIterator<Item = Result<SecretBytes, Error>>,
     ) -> Result<[u8; 32], Error> {
         self.writer.clear()?;
-        let mut decoder = Decoder::new();
+        let mut decoder = SnapshotDecoder::new();
         let mut digest = None;
         for chunk in chunks {
             decoder.push(chunk?.as_bytes())?;
             while let Some(item) = decoder.next()? {
                 match item {
-                    Item::Header(header) => self.begin(header)?,
-                    Item::Record { key, value } => {
+                    SnapshotItem::Header(header) => self.begin(header)?,
+                    SnapshotItem::Record { key, value } => {
                         self.state
                             .load(key, value)
                             .map_err(|_| Error::Snapshot("the vault does not know a record"))?;
                         let index = self.header()?.index;
                         self.writer.insert_record(key, value, index)?;
                     }
-                    Item::Blob { id, blob } => {
+                    SnapshotItem::Blob { id, blob } => {
                         let index = self.header()?.index;
                         self.writer.insert(Table::Blobs, &id.0, blob, index)?;
                     }
-                    Item::End { digest: found } => digest = Some(found),
+                    SnapshotItem::End { digest: found } => digest = Some(found),
                 }
             }
         }
@@ -90,7 +91,7 @@ impl Install<'_, '_> {
             return Err(Error::Snapshot("it has another position"));
         }
         let head = &self.writer.head;
-        let newer = |applied: Position| applied.index > header.position.index;
+        let newer = |applied: LogPosition| applied.index > header.position.index;
         if head.applied.is_some_and(newer) || head.index > header.index {
             return Err(Error::Snapshot("it is older than what is applied"));
         }
@@ -111,7 +112,7 @@ impl Install<'_, '_> {
         let record =
             InstallRecord { before: head.index.0, index: header.index.0, digest: digest.to_vec() };
         self.writer.membership(&header.membership)?;
-        self.writer.audit(Kind::Install, &record.encode_to_vec())?;
+        self.writer.audit(RecordKind::Install, &record.encode_to_vec())?;
         self.writer.forget_log_up_to(header.position)?;
         self.writer.stands_at(header.position);
         self.writer.head.index = header.index;

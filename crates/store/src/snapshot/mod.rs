@@ -12,18 +12,18 @@ mod restore;
 pub(crate) mod stream;
 
 pub use reader::SnapshotReader;
-pub use restore::{Beginning, read_state};
+pub use restore::{InitialContent, read_state};
 pub use stream::CHUNK_BYTES_MAX;
 
 use strongroom_vault::LogIndex;
 
-use crate::Position;
+use crate::LogPosition;
 
 /// A snapshot's position and counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotHeader {
     /// The last log entry that it covers.
-    pub position: Position,
+    pub position: LogPosition,
     /// The members up to there, in the replication's form.
     pub membership: Vec<u8>,
     /// The vault's last entry.

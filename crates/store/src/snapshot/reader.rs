@@ -6,28 +6,28 @@ use rusqlite::Connection;
 use strongroom_crypto::SecretBytes;
 
 use super::SnapshotHeader;
-use super::stream::Encoder;
+use super::stream::SnapshotEncoder;
 use crate::database::{self, unsigned};
-use crate::head::Head;
+use crate::head::StoreHead;
 use crate::open::head_row;
-use crate::sealing::{Opener, Place, Table};
-use crate::tally::{Share, Tally};
+use crate::sealing::{RowAddress, RowOpener, Table};
+use crate::tally::{MultisetHash, RowHash};
 use crate::{Error, Store, membership};
 
 /// A snapshot that is being read: an iterator over its chunks, in order. It sees the store as it was
 /// when it was made, and may go to another thread. While it lives, SQLite's write-ahead log grows.
 pub struct SnapshotReader {
     connection: Connection,
-    opener: Arc<Opener>,
-    head: Head,
+    opener: Arc<RowOpener>,
+    head: StoreHead,
     header: SnapshotHeader,
-    encoder: Encoder,
-    tally: Tally,
-    stage: Stage,
+    encoder: SnapshotEncoder,
+    tally: MultisetHash,
+    stage: ReadStage,
 }
 
 /// The next part to read.
-enum Stage {
+enum ReadStage {
     /// Records after this key.
     Records(Vec<u8>),
     /// Blobs after this row.
@@ -49,10 +49,10 @@ impl Store {
 }
 
 impl SnapshotReader {
-    fn new(connection: Connection, opener: Arc<Opener>) -> Result<Option<Self>, Error> {
+    fn new(connection: Connection, opener: Arc<RowOpener>) -> Result<Option<Self>, Error> {
         // Lasts until the connection is closed; the first read fixes what it sees.
         connection.execute_batch("BEGIN")?;
-        let head = Head::from_bytes(head_row(&connection, &opener)?.as_bytes())?;
+        let head = StoreHead::from_bytes(head_row(&connection, &opener)?.as_bytes())?;
         let Some(position) = head.applied else { return Ok(None) };
         let membership = membership::read(&connection, &opener, &head)?.unwrap_or_default();
         let header = SnapshotHeader {
@@ -62,8 +62,8 @@ impl SnapshotReader {
             records: head.records.rows,
             blobs: head.blobs.rows,
         };
-        let encoder = Encoder::new(&header)?;
-        let (tally, stage) = (Tally::default(), Stage::Records(Vec::new()));
+        let encoder = SnapshotEncoder::new(&header)?;
+        let (tally, stage) = (MultisetHash::default(), ReadStage::Records(Vec::new()));
         Ok(Some(Self { connection, opener, head, header, encoder, tally, stage }))
     }
 
@@ -76,21 +76,21 @@ impl SnapshotReader {
     fn next_chunk(&mut self) -> Result<Option<SecretBytes>, Error> {
         while !self.encoder.is_full() {
             // An error leaves the stage as `Failed`.
-            self.stage = match std::mem::replace(&mut self.stage, Stage::Failed) {
-                Stage::Records(after) => self.records(after)?,
-                Stage::Blobs(after) => self.blobs(after)?,
-                Stage::Rest => {
-                    self.stage = Stage::Rest;
+            self.stage = match std::mem::replace(&mut self.stage, ReadStage::Failed) {
+                ReadStage::Records(after) => self.records(after)?,
+                ReadStage::Blobs(after) => self.blobs(after)?,
+                ReadStage::Rest => {
+                    self.stage = ReadStage::Rest;
                     break;
                 }
-                Stage::Failed => return Ok(None),
+                ReadStage::Failed => return Ok(None),
             };
         }
         Ok(self.encoder.take())
     }
 
     /// Reads records until a chunk is full, and says how to go on.
-    fn records(&mut self, mut after: Vec<u8>) -> Result<Stage, Error> {
+    fn records(&mut self, mut after: Vec<u8>) -> Result<ReadStage, Error> {
         let mut statement = self.connection.prepare_cached(
             "SELECT key, version, sealed FROM records WHERE key > ?1 ORDER BY key",
         )?;
@@ -98,20 +98,20 @@ impl SnapshotReader {
         while let Some(row) = rows.next()? {
             let (key, version) = (row.get_ref(0)?.as_blob()?, unsigned(row.get(1)?));
             let sealed = row.get_ref(2)?.as_blob()?;
-            let place = Place { table: Table::Records, key, version };
+            let place = RowAddress { table: Table::Records, key, version };
             self.encoder.record(self.opener.open(&place, sealed)?.as_bytes())?;
-            self.tally.add(&Share::of(self.head.tally_key(), &place, sealed));
+            self.tally.add(&RowHash::of(self.head.tally_key(), &place, sealed));
             if self.encoder.is_full() {
                 after.clear();
                 after.extend_from_slice(key);
-                return Ok(Stage::Records(after));
+                return Ok(ReadStage::Records(after));
             }
         }
         same(&mut self.tally, self.head.records, "records")?;
-        Ok(Stage::Blobs(0))
+        Ok(ReadStage::Blobs(0))
     }
 
-    fn blobs(&mut self, after: i64) -> Result<Stage, Error> {
+    fn blobs(&mut self, after: i64) -> Result<ReadStage, Error> {
         let mut statement = self.connection.prepare_cached(
             "SELECT rowid, id, version, sealed FROM blobs WHERE rowid > ?1 ORDER BY rowid",
         )?;
@@ -119,21 +119,21 @@ impl SnapshotReader {
         while let Some(row) = rows.next()? {
             let (key, version) = (row.get_ref(1)?.as_blob()?, unsigned(row.get(2)?));
             let sealed = row.get_ref(3)?.as_blob()?;
-            let place = Place { table: Table::Blobs, key, version };
+            let place = RowAddress { table: Table::Blobs, key, version };
             self.encoder.blob(key, self.opener.open(&place, sealed)?.as_bytes())?;
-            self.tally.add(&Share::of(self.head.tally_key(), &place, sealed));
+            self.tally.add(&RowHash::of(self.head.tally_key(), &place, sealed));
             if self.encoder.is_full() {
-                return Ok(Stage::Blobs(row.get(0)?));
+                return Ok(ReadStage::Blobs(row.get(0)?));
             }
         }
         same(&mut self.tally, self.head.blobs, "blobs")?;
         self.encoder.finish()?;
-        Ok(Stage::Rest)
+        Ok(ReadStage::Rest)
     }
 }
 
 /// Whether all rows of a table came; the next table's are counted from zero.
-fn same(found: &mut Tally, head: Tally, table: &'static str) -> Result<(), Error> {
+fn same(found: &mut MultisetHash, head: MultisetHash, table: &'static str) -> Result<(), Error> {
     if std::mem::take(found) == head {
         return Ok(());
     }

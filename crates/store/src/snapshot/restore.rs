@@ -5,17 +5,17 @@ use strongroom_crypto::SecretBytes;
 use strongroom_vault::{ObjectId, State};
 
 use super::SnapshotHeader;
-use super::stream::{Decoder, Item};
-use crate::audit::{InstallRecord, Kind};
+use super::stream::{SnapshotDecoder, SnapshotItem};
+use crate::audit::{InstallRecord, RecordKind};
 use crate::sealing::Table;
-use crate::{Error, Folder, Position, Store, database};
+use crate::{DataDirectory, Error, LogPosition, Store, database};
 
 /// A restored store's initial content.
-pub struct Beginning {
+pub struct InitialContent {
     /// The state.
     pub state: State,
     /// The log begins behind this entry.
-    pub position: Position,
+    pub position: LogPosition,
     /// The members, in the replication's form.
     pub membership: Vec<u8>,
 }
@@ -30,7 +30,7 @@ impl Store {
     pub fn restore(
         &mut self,
         chunks: impl IntoIterator<Item = Result<SecretBytes, Error>>,
-        begin: impl FnOnce(State) -> Result<Beginning, Error>,
+        begin: impl FnOnce(State) -> Result<InitialContent, Error>,
     ) -> Result<(), Error> {
         database::widen_cache(&self.connection)?;
         let restored = self.transact(false, |writer| {
@@ -43,14 +43,14 @@ impl Store {
             if blobs != state.object_count() {
                 return Err(Error::Snapshot("the numbers of objects and of their records differ"));
             }
-            let Beginning { state, position, membership } = begin(state)?;
+            let InitialContent { state, position, membership } = begin(state)?;
             for (key, value) in state.records() {
                 writer.insert_record(&key, &value, header.index)?;
             }
             let record =
                 InstallRecord { before: 0, index: header.index.0, digest: digest.to_vec() };
             writer.membership(&membership)?;
-            writer.audit(Kind::Install, &record.encode_to_vec())?;
+            writer.audit(RecordKind::Install, &record.encode_to_vec())?;
             writer.forget_log_up_to(position)?;
             writer.stands_at(position);
             writer.head.vote = None;
@@ -65,7 +65,7 @@ impl Store {
 
     /// Whether a folder has a store, open or not.
     #[must_use]
-    pub fn exists(folder: &Folder) -> bool {
+    pub fn exists(folder: &DataDirectory) -> bool {
         folder.path().join(database::FILE).exists()
     }
 }
@@ -92,21 +92,21 @@ fn read(
     state: &mut State,
     mut blob: impl FnMut(&SnapshotHeader, ObjectId, &[u8]) -> Result<(), Error>,
 ) -> Result<(SnapshotHeader, [u8; 32]), Error> {
-    let mut decoder = Decoder::new();
+    let mut decoder = SnapshotDecoder::new();
     let (mut header, mut digest) = (None, None);
     for chunk in chunks {
         decoder.push(chunk?.as_bytes())?;
         while let Some(item) = decoder.next()? {
             match item {
-                Item::Header(found) => header = Some(found),
-                Item::Record { key, value } => state
+                SnapshotItem::Header(found) => header = Some(found),
+                SnapshotItem::Record { key, value } => state
                     .load(key, value)
                     .map_err(|_| Error::Snapshot("the vault does not know a record"))?,
-                Item::Blob { id, blob: body } => {
+                SnapshotItem::Blob { id, blob: body } => {
                     let header = header.as_ref().ok_or(Error::Bug("a row before the header"))?;
                     blob(header, id, body)?;
                 }
-                Item::End { digest: found } => digest = Some(found),
+                SnapshotItem::End { digest: found } => digest = Some(found),
             }
         }
     }

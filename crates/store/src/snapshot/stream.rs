@@ -32,14 +32,14 @@ const HEADER_BYTES_MAX: usize = 256 * 1024;
 const RECORD_KEY_BYTES_MAX: usize = 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum ItemKind {
     Header = 1,
     Record = 2,
     Blob = 3,
     Digest = 4,
 }
 
-impl Kind {
+impl ItemKind {
     fn from_byte(byte: u8) -> Option<Self> {
         [Self::Header, Self::Record, Self::Blob, Self::Digest]
             .into_iter()
@@ -57,13 +57,13 @@ impl Kind {
 }
 
 /// Encodes the stream, chunk by chunk.
-pub(crate) struct Encoder {
+pub(crate) struct SnapshotEncoder {
     /// With room for a chunk and the longest frame, so that no growing leaves a copy behind.
     buffer: Zeroizing<Vec<u8>>,
     hasher: Hasher,
 }
 
-impl Encoder {
+impl SnapshotEncoder {
     pub(crate) fn new(header: &SnapshotHeader) -> Result<Self, Error> {
         let capacity = CHUNK_BYTES_MAX + FRAME_HEADER_BYTES + ID_BYTES + BLOB_BYTES_MAX;
         let buffer = Zeroizing::new(Vec::with_capacity(capacity));
@@ -76,23 +76,23 @@ impl Encoder {
             records: header.records,
             blobs: header.blobs,
         };
-        encoder.frame(Kind::Header, &[&message.encode_to_vec()])?;
+        encoder.frame(ItemKind::Header, &[&message.encode_to_vec()])?;
         Ok(encoder)
     }
 
     /// Adds a record: its plaintext as the store has it.
     pub(crate) fn record(&mut self, plaintext: &[u8]) -> Result<(), Error> {
-        self.frame(Kind::Record, &[plaintext])
+        self.frame(ItemKind::Record, &[plaintext])
     }
 
     pub(crate) fn blob(&mut self, id: &[u8], blob: &[u8]) -> Result<(), Error> {
-        self.frame(Kind::Blob, &[id, blob])
+        self.frame(ItemKind::Blob, &[id, blob])
     }
 
     /// Adds the end.
     pub(crate) fn finish(&mut self) -> Result<(), Error> {
         let hasher = std::mem::replace(&mut self.hasher, Hasher::new(Hash::Sha256));
-        self.frame(Kind::Digest, &[&hasher.finish()])
+        self.frame(ItemKind::Digest, &[&hasher.finish()])
     }
 
     /// Whether a chunk is full.
@@ -111,7 +111,7 @@ impl Encoder {
         Some(chunk)
     }
 
-    fn frame(&mut self, kind: Kind, parts: &[&[u8]]) -> Result<(), Error> {
+    fn frame(&mut self, kind: ItemKind, parts: &[&[u8]]) -> Result<(), Error> {
         let length: usize = parts.iter().map(|part| part.len()).sum();
         if length > kind.bytes_max() {
             return Err(Error::Bug("a row is longer than a snapshot may hold"));
@@ -131,7 +131,7 @@ impl Encoder {
 }
 
 /// A decoded item.
-pub(crate) enum Item<'a> {
+pub(crate) enum SnapshotItem<'a> {
     Header(SnapshotHeader),
     Record { key: &'a [u8], value: &'a [u8] },
     Blob { id: ObjectId, blob: &'a [u8] },
@@ -139,32 +139,32 @@ pub(crate) enum Item<'a> {
 }
 
 /// Decodes an untrusted stream, in chunks of any size.
-pub(crate) struct Decoder {
+pub(crate) struct SnapshotDecoder {
     buffer: Zeroizing<Vec<u8>>,
     /// Bytes of `buffer` that have been given out.
     used: usize,
     hasher: Option<Hasher>,
-    stage: Stage,
+    stage: DecodeStage,
     /// Records and blobs that must still come.
     records: u64,
     blobs: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum DecodeStage {
     Magic,
     Header,
     Rows,
     Ended,
 }
 
-impl Decoder {
+impl SnapshotDecoder {
     pub(crate) fn new() -> Self {
         Self {
             buffer: Zeroizing::default(),
             used: 0,
             hasher: Some(Hasher::new(Hash::Sha256)),
-            stage: Stage::Magic,
+            stage: DecodeStage::Magic,
             records: 0,
             blobs: 0,
         }
@@ -175,7 +175,7 @@ impl Decoder {
         if chunk.len() > CHUNK_BYTES_MAX {
             return Err(Error::Snapshot("a chunk is too long"));
         }
-        if self.stage == Stage::Ended && !chunk.is_empty() {
+        if self.stage == DecodeStage::Ended && !chunk.is_empty() {
             return Err(Error::Snapshot("something follows its end"));
         }
         let rest = self.buffer.len() - self.used;
@@ -188,20 +188,21 @@ impl Decoder {
     }
 
     /// The next item; `None` if another chunk is needed.
-    pub(crate) fn next(&mut self) -> Result<Option<Item<'_>>, Error> {
-        if self.stage == Stage::Magic {
+    pub(crate) fn next(&mut self) -> Result<Option<SnapshotItem<'_>>, Error> {
+        if self.stage == DecodeStage::Magic {
             let Some(magic) = self.buffer.get(..MAGIC.len()) else { return Ok(None) };
             if magic != MAGIC {
                 return Err(Error::Snapshot("its format is not known"));
             }
             self.take(MAGIC.len());
-            self.stage = Stage::Header;
+            self.stage = DecodeStage::Header;
         }
         let Some(header) = self.buffer[self.used..].first_chunk::<FRAME_HEADER_BYTES>() else {
             return Ok(None);
         };
         let [kind, length @ ..] = *header;
-        let kind = Kind::from_byte(kind).ok_or(Error::Snapshot("a frame has an unknown kind"))?;
+        let kind =
+            ItemKind::from_byte(kind).ok_or(Error::Snapshot("a frame has an unknown kind"))?;
         let length = u32::from_be_bytes(length) as usize;
         if length > kind.bytes_max() {
             return Err(Error::Snapshot("a row is too long"));
@@ -210,56 +211,56 @@ impl Decoder {
         if self.buffer.len() < start + length {
             return Ok(None);
         }
-        if self.stage == Stage::Ended {
+        if self.stage == DecodeStage::Ended {
             return Err(Error::Snapshot("something follows its end"));
         }
-        if (self.stage == Stage::Header) != (kind == Kind::Header) {
+        if (self.stage == DecodeStage::Header) != (kind == ItemKind::Header) {
             return Err(Error::Snapshot("its header is not where it belongs"));
         }
-        let digest = (kind == Kind::Digest).then(|| self.hasher.take()).flatten();
+        let digest = (kind == ItemKind::Digest).then(|| self.hasher.take()).flatten();
         self.take(FRAME_HEADER_BYTES + length);
         self.item(kind, start..start + length, digest).map(Some)
     }
 
     fn item(
         &mut self,
-        kind: Kind,
+        kind: ItemKind,
         body: std::ops::Range<usize>,
         digest: Option<Hasher>,
-    ) -> Result<Item<'_>, Error> {
+    ) -> Result<SnapshotItem<'_>, Error> {
         let body = &self.buffer[body];
         let too_many = || Error::Snapshot("it has more rows than it says");
         match kind {
-            Kind::Header => {
+            ItemKind::Header => {
                 let header = header(body).ok_or(Error::Snapshot("its header does not decode"))?;
-                self.stage = Stage::Rows;
+                self.stage = DecodeStage::Rows;
                 (self.records, self.blobs) = (header.records, header.blobs);
-                Ok(Item::Header(header))
+                Ok(SnapshotItem::Header(header))
             }
-            Kind::Record => {
+            ItemKind::Record => {
                 self.records = self.records.checked_sub(1).ok_or_else(too_many)?;
                 let (key, value) =
                     split_record(body).ok_or(Error::Snapshot("a record is malformed"))?;
-                Ok(Item::Record { key, value })
+                Ok(SnapshotItem::Record { key, value })
             }
-            Kind::Blob => {
+            ItemKind::Blob => {
                 self.blobs = self.blobs.checked_sub(1).ok_or_else(too_many)?;
                 let (id, blob) =
                     body.split_first_chunk().ok_or(Error::Snapshot("a blob is malformed"))?;
-                Ok(Item::Blob { id: ObjectId(*id), blob })
+                Ok(SnapshotItem::Blob { id: ObjectId(*id), blob })
             }
-            Kind::Digest => {
+            ItemKind::Digest => {
                 if (self.records, self.blobs) != (0, 0) {
                     return Err(Error::Snapshot("it has fewer rows than it says"));
                 }
-                self.stage = Stage::Ended;
+                self.stage = DecodeStage::Ended;
                 let expected = digest.map(Hasher::finish).unwrap_or_default();
                 let digest = body
                     .try_into()
                     .ok()
                     .filter(|digest: &[u8; DIGEST_BYTES]| digest[..] == expected)
                     .ok_or(Error::Snapshot("its digest is another"))?;
-                Ok(Item::End { digest })
+                Ok(SnapshotItem::End { digest })
             }
         }
     }
@@ -275,7 +276,7 @@ impl Decoder {
 
     /// Whether the stream is complete.
     pub(crate) fn has_ended(&self) -> bool {
-        self.stage == Stage::Ended && self.used == self.buffer.len()
+        self.stage == DecodeStage::Ended && self.used == self.buffer.len()
     }
 }
 

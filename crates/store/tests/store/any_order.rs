@@ -6,16 +6,16 @@ use std::sync::Arc;
 use crate::common::model::{Maker, Model};
 use proptest::prelude::*;
 use strongroom_crypto::SecretBytes;
-use strongroom_store::{Batch, BlobReader, Folder, LogRow, Secrets, Store};
+use strongroom_store::{BlobReader, DataDirectory, LogRow, RootSecrets, Store, WriteBatch};
 use strongroom_vault::State;
 
-fn open(path: &Path, secrets: &Arc<Secrets>) -> (Store, State, BlobReader) {
-    Store::open(Folder::open(path).unwrap(), secrets.clone()).unwrap()
+fn open(path: &Path, secrets: &Arc<RootSecrets>) -> (Store, State, BlobReader) {
+    Store::open(DataDirectory::open(path).unwrap(), secrets.clone()).unwrap()
 }
 
 /// Another HSM, with what `store` has applied and some entries more: its store, and what it holds.
 fn ahead(path: &Path, store: &Store, maker: &mut Maker) -> (Store, Model) {
-    let secrets = Arc::new(Secrets::generate().unwrap());
+    let secrets = Arc::new(RootSecrets::generate().unwrap());
     let (mut other, _, blobs) = open(path, &secrets);
     if let Some(reader) = store.snapshot().unwrap() {
         let position = reader.header().position;
@@ -32,7 +32,7 @@ fn ahead(path: &Path, store: &Store, maker: &mut Maker) -> (Store, Model) {
     let applied_to = Some((row.position(), Some(b"others".to_vec())));
     let mut applied = Vec::new();
     maker.entries(&mut applied);
-    let batch = Batch { append: vec![row], applied, applied_to, ..Batch::default() };
+    let batch = WriteBatch { append: vec![row], applied, applied_to, ..WriteBatch::default() };
     other.commit(&batch).unwrap();
     let model = Model::read(&other, &maker.state, &blobs).unwrap();
     (other, model)
@@ -41,7 +41,7 @@ fn ahead(path: &Path, store: &Store, maker: &mut Maker) -> (Store, Model) {
 fn run(seed: u64, steps: &[u8]) {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("hsm");
-    let secrets = Arc::new(Secrets::generate().unwrap());
+    let secrets = Arc::new(RootSecrets::generate().unwrap());
     let (mut store, _, mut blobs) = open(&path, &secrets);
     let mut maker = Maker::new(seed);
     for (number, step) in steps.iter().enumerate() {

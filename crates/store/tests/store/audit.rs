@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use crate::common::{Hsm, Owner};
 use prost::Message as _;
 use strongroom_store::audit::{
-    ChangeRecord, HeadRecord, Kind, Prune, PrunedRecord, Record, StartRecord,
+    ChangeRecord, HeadRecord, PruneRequest, PrunedRecord, Record, RecordKind, StartRecord,
 };
-use strongroom_store::{Batch, Error};
+use strongroom_store::{Error, WriteBatch};
 use tempfile::TempDir;
 
 fn filled() -> (TempDir, PathBuf, Owner) {
@@ -25,18 +25,18 @@ fn records(hsm: &Hsm) -> Vec<Record> {
 }
 
 fn sign(hsm: &mut Hsm) {
-    hsm.store.commit(&Batch { checkpoint_ms: Some(7), ..Batch::default() }).unwrap();
+    hsm.store.commit(&WriteBatch { checkpoint_ms: Some(7), ..WriteBatch::default() }).unwrap();
 }
 
 fn allow(hsm: &mut Hsm, uses_max: u64) {
-    hsm.store.commit(&Batch { allowance: Some(uses_max), ..Batch::default() }).unwrap();
+    hsm.store.commit(&WriteBatch { allowance: Some(uses_max), ..WriteBatch::default() }).unwrap();
 }
 
 /// The newest start's record.
 fn start(path: &Path) -> StartRecord {
     let hsm = Hsm::open(path);
     let last = records(&hsm).pop().unwrap();
-    assert_eq!(last.kind, Kind::Start);
+    assert_eq!(last.kind, RecordKind::Start);
     hsm.kill();
     StartRecord::decode(last.body.as_slice()).unwrap()
 }
@@ -57,7 +57,7 @@ fn a_checkpoint_signs_the_record_before_it_and_only_what_is_new() {
     assert_eq!(records(&hsm).len(), length, "there was nothing new to sign");
     hsm.create(owner, "two");
     sign(&mut hsm);
-    assert_eq!(records(&hsm).pop().unwrap().kind, Kind::Checkpoint);
+    assert_eq!(records(&hsm).pop().unwrap().kind, RecordKind::Checkpoint);
     hsm.store.verify_audit().unwrap();
 }
 
@@ -68,7 +68,7 @@ fn what_is_agreed_on_about_chains_is_no_news_to_sign() {
     sign(&mut hsm);
     let head = Some(HeadRecord { sequence: 3, ..HeadRecord::default() });
     let about_heads = ChangeRecord { head, ..ChangeRecord::default() };
-    hsm.store.commit(&Batch { events: vec![about_heads], ..Batch::default() }).unwrap();
+    hsm.store.commit(&WriteBatch { events: vec![about_heads], ..WriteBatch::default() }).unwrap();
     let length = records(&hsm).len();
     sign(&mut hsm);
     assert_eq!(records(&hsm).len(), length);
@@ -82,9 +82,10 @@ fn management_records_are_numbered_without_gaps_over_restarts() {
     let event =
         |command: &str| ChangeRecord { command: command.to_owned(), ..ChangeRecord::default() };
     let events = vec![event("login"), event("charge-login"), event("wrap-key")];
-    hsm.store.commit(&Batch { events, ..Batch::default() }).unwrap();
+    hsm.store.commit(&WriteBatch { events, ..WriteBatch::default() }).unwrap();
     let records = records(&hsm);
-    let changes = records.iter().filter(|r| matches!(r.kind, Kind::Change | Kind::Event));
+    let changes =
+        records.iter().filter(|r| matches!(r.kind, RecordKind::Change | RecordKind::Event));
     let changes: Vec<_> =
         changes.map(|record| ChangeRecord::decode(record.body.as_slice()).unwrap()).collect();
     let numbers: Vec<_> = changes.iter().filter_map(|change| change.management).collect();
@@ -120,9 +121,11 @@ fn a_chain_without_its_beginning_says_so_and_checks_from_there() {
     let before = records(&hsm);
     let up_to = before[before.len() - 3].chain();
     let whole = hsm.store.audit_extent();
-    let prune = |up_to| Prune { up_to, time_ms: 9, user_name: "admin".to_owned() };
+    let prune = |up_to| PruneRequest { up_to, time_ms: 9, user_name: "admin".to_owned() };
     let prune = |hsm: &mut Hsm, up_to| {
-        hsm.store.commit(&Batch { prune: Some(prune(up_to)), ..Batch::default() }).unwrap();
+        hsm.store
+            .commit(&WriteBatch { prune: Some(prune(up_to)), ..WriteBatch::default() })
+            .unwrap();
     };
     prune(&mut hsm, up_to);
     let extent = hsm.store.audit_extent();
@@ -132,7 +135,7 @@ fn a_chain_without_its_beginning_says_so_and_checks_from_there() {
     assert_eq!(left[..2], before[before.len() - 2..]);
     let last = left.last().unwrap();
     let pruned = PrunedRecord::decode(last.body.as_slice()).unwrap();
-    assert_eq!((last.kind, pruned.sequence), (Kind::Pruned, up_to.sequence));
+    assert_eq!((last.kind, pruned.sequence), (RecordKind::Pruned, up_to.sequence));
     assert_eq!(pruned.hash, up_to.hash);
     // Pruning again, or beyond the end, does nothing.
     prune(&mut hsm, up_to);
@@ -159,7 +162,7 @@ fn a_reader_gives_records_in_pages() {
     let (_root, path, _) = filled();
     let mut hsm = Hsm::open(&path);
     let uses = vec![vec![1; 100]; 10];
-    hsm.store.commit(&Batch { uses, ..Batch::default() }).unwrap();
+    hsm.store.commit(&WriteBatch { uses, ..WriteBatch::default() }).unwrap();
     let all = records(&hsm);
     let reader = hsm.store.audit_reader();
     let mut read = Vec::new();

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use strongroom_store::{Batch, Error, Salvage};
+use strongroom_store::{Error, SalvagedStore, WriteBatch};
 use strongroom_vault::{Handle, State};
 use tempfile::TempDir;
 
@@ -19,7 +19,7 @@ fn filled(pending: u64) -> (TempDir, PathBuf, State) {
     }
     let next = hsm.store.log_state().next_index();
     let append = (next..next + pending).map(row).collect();
-    hsm.store.commit(&Batch { append, vote: Some(vec![7]), ..Batch::default() }).unwrap();
+    hsm.store.commit(&WriteBatch { append, vote: Some(vec![7]), ..WriteBatch::default() }).unwrap();
     (root, path, hsm.state)
 }
 
@@ -31,7 +31,7 @@ fn change(path: &Path, statements: &str) {
 fn salvage(path: &Path) -> Result<usize, Error> {
     let folder = folder(path);
     let secrets = secrets(&folder);
-    let Some(salvage) = Salvage::examine(folder, secrets)? else { return Ok(0) };
+    let Some(salvage) = SalvagedStore::examine(folder, secrets)? else { return Ok(0) };
     let losses = salvage.losses().len();
     assert!(salvage.finish()?.exists());
     Ok(losses)

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use crate::common::{CANARY, Hsm, Owner, blob_of, new_object, row};
 use strongroom_crypto::SecretBytes;
-use strongroom_store::audit::{InstallRecord, Kind};
+use strongroom_store::audit::{InstallRecord, RecordKind};
 use strongroom_store::{
-    Batch, CHUNK_BYTES_MAX, Error, Folder, KeptSnapshot, LogState, Position, Received,
-    SEALED_CHUNK_BYTES_MAX, Store,
+    CHUNK_BYTES_MAX, DataDirectory, Error, LogPosition, LogState, ReceivedSnapshot,
+    RetainedSnapshot, SEALED_CHUNK_BYTES_MAX, Store, WriteBatch,
 };
 use strongroom_vault::limits::BLOB_BYTES_MAX;
 use strongroom_vault::{Command, LogIndex, State};
@@ -23,7 +23,7 @@ fn source() -> (TempDir, Hsm, Owner) {
     }
     let at = hsm.store.applied().0.unwrap();
     let applied_to = Some((at, Some(b"members".to_vec())));
-    hsm.store.commit(&Batch { applied_to, ..Batch::default() }).unwrap();
+    hsm.store.commit(&WriteBatch { applied_to, ..WriteBatch::default() }).unwrap();
     (root, hsm, owner)
 }
 
@@ -34,13 +34,13 @@ fn target() -> (TempDir, Hsm) {
     (root, hsm)
 }
 
-fn chunks(store: &Store) -> (Position, Vec<Vec<u8>>) {
+fn chunks(store: &Store) -> (LogPosition, Vec<Vec<u8>>) {
     let reader = store.snapshot().unwrap().unwrap();
     let position = reader.header().position;
     (position, reader.map(|chunk| chunk.unwrap().as_bytes().to_vec()).collect())
 }
 
-fn install(store: &mut Store, position: Position, chunks: &[Vec<u8>]) -> Result<State, Error> {
+fn install(store: &mut Store, position: LogPosition, chunks: &[Vec<u8>]) -> Result<State, Error> {
     store.install(position, chunks.iter().map(|chunk| Ok(SecretBytes::copied(chunk))))
 }
 
@@ -89,7 +89,7 @@ fn a_snapshot_replaces_what_was_there() {
     target.state = install(&mut target.store, position, &second).unwrap();
     assert_eq!(target.state.digest(), source.state.digest());
     let record = target.store.audit(1, 1000).unwrap().pop().unwrap();
-    assert_eq!(record.kind, Kind::Install);
+    assert_eq!(record.kind, RecordKind::Install);
     let record: InstallRecord = prost::Message::decode(record.body.as_slice()).unwrap();
     assert_eq!((record.before, record.index), (before, source.state.applied().0));
     assert_eq!(record.digest, second.last().unwrap()[second.last().unwrap().len() - 32..]);
@@ -152,7 +152,7 @@ fn what_is_no_snapshot_leaves_the_store_as_it_was() {
     }
     refuse(position, &[&stream[..], b"x"].concat());
     refuse(position, &[&stream[..], &stream[..]].concat());
-    refuse(Position { index: position.index + 1, ..position }, &stream);
+    refuse(LogPosition { index: position.index + 1, ..position }, &stream);
     // The error of an unreadable file.
     let unreadable = || Error::Io { path: "file".into(), source: std::io::Error::other("broken") };
     let broken = [Ok(SecretBytes::copied(&stream[..100])), Err(unreadable())];
@@ -192,7 +192,10 @@ fn the_log_keeps_what_follows_the_snapshots_entry_where_it_has_that_entry() {
             row
         });
         let append: Vec<_> = append.collect();
-        target.store.commit(&Batch { append: append.clone(), ..Batch::default() }).unwrap();
+        target
+            .store
+            .commit(&WriteBatch { append: append.clone(), ..WriteBatch::default() })
+            .unwrap();
         install(&mut target.store, position, &chunks).unwrap();
         target.kill();
         let target = Hsm::open(&root.path().join("hsm"));
@@ -223,7 +226,7 @@ fn a_row_that_is_missing_is_not_left_out_of_a_snapshot() {
 }
 
 /// A snapshot that has come in, of these chunks.
-fn received(store: &Store, chunks: &[Vec<u8>]) -> Received {
+fn received(store: &Store, chunks: &[Vec<u8>]) -> ReceivedSnapshot {
     let mut incoming = store.inbox().begin().unwrap();
     for chunk in chunks {
         incoming.push(chunk).unwrap();
@@ -265,11 +268,11 @@ fn a_snapshot_on_its_way_in_leaves_no_file_behind() {
     assert_eq!(files(&path), [""; 0]);
 }
 
-fn at(index: u64) -> Position {
-    Position { index, term: 1, leader: 1 }
+fn at(index: u64) -> LogPosition {
+    LogPosition { index, term: 1, leader: 1 }
 }
 
-fn kept_chunks(kept: &KeptSnapshot) -> Vec<Vec<u8>> {
+fn kept_chunks(kept: &RetainedSnapshot) -> Vec<Vec<u8>> {
     kept.chunks().unwrap().map(Result::unwrap).collect()
 }
 
@@ -280,7 +283,7 @@ fn a_witness_keeps_the_newest_snapshot_as_it_came() {
     assert_eq!(witness.store.kept(), None);
     let append = (0..10).map(row).collect();
     let applied_to = Some((at(3), None));
-    witness.store.commit(&Batch { append, applied_to, ..Batch::default() }).unwrap();
+    witness.store.commit(&WriteBatch { append, applied_to, ..WriteBatch::default() }).unwrap();
     let (old, new) = (vec![b"sealed".to_vec()], vec![b"sealed".to_vec(), b"anew".to_vec()]);
     let incoming = received(&witness.store, &old);
     witness.store.keep(at(5), b"members", b"", &incoming).unwrap();
@@ -313,7 +316,7 @@ fn a_witnesss_snapshot_that_was_altered_is_noticed() {
         let (root, mut witness) = target();
         let path = root.path().join("hsm");
         let append = (0..3).map(row).collect();
-        witness.store.commit(&Batch { append, ..Batch::default() }).unwrap();
+        witness.store.commit(&WriteBatch { append, ..WriteBatch::default() }).unwrap();
         let incoming = received(&witness.store, &[b"sealed".to_vec()]);
         witness.store.keep(at(2), b"members", b"", &incoming).unwrap();
         witness.kill();
@@ -343,7 +346,7 @@ fn a_store_that_is_set_aside_makes_room_for_an_empty_one() {
     kill_before_checkpoint(source, &path);
     let mut asides = Vec::new();
     for _ in 0..4 {
-        let folder = Folder::open(&path).unwrap();
+        let folder = DataDirectory::open(&path).unwrap();
         asides.push(Store::set_aside(&folder).unwrap().unwrap());
         assert_eq!(Store::set_aside(&folder).unwrap(), None);
         drop(folder);

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use crate::common::{CANARY, Hsm, Owner, blob_of, entry, new_key, row};
 use rusqlite::Connection;
-use strongroom_store::audit::{ChangeRecord, Kind};
-use strongroom_store::{Applied, Batch, Error, LogState, Position};
-use strongroom_vault::{Actor, Change, Command, Handle, LogIndex, State};
+use strongroom_store::audit::{ChangeRecord, RecordKind};
+use strongroom_store::{AppliedEntry, Error, LogPosition, LogState, WriteBatch};
+use strongroom_vault::{Actor, Command, Handle, LogIndex, State, StateChange};
 use tempfile::TempDir;
 
 /// A folder with a cluster, and three keys in it.
@@ -80,11 +80,11 @@ fn a_clear_leaves_nothing_but_what_follows_it() {
     let (_, changes) = hsm.state.apply(index, create);
     // C_InitToken's changes, with the progress record of the entry.
     let progress = changes.last().unwrap().clone();
-    let changes = [vec![Change::Clear], cluster_records(&hsm.state), vec![progress]].concat();
+    let changes = [vec![StateChange::Clear], cluster_records(&hsm.state), vec![progress]].concat();
     let audit = ChangeRecord::default();
-    let applied = vec![Applied { index, changes, audit }];
+    let applied = vec![AppliedEntry { index, changes, audit }];
     let applied_to = hsm.store.applied().0.map(|position| (position, None));
-    hsm.store.commit(&Batch { applied, applied_to, ..Batch::default() }).unwrap();
+    hsm.store.commit(&WriteBatch { applied, applied_to, ..WriteBatch::default() }).unwrap();
     hsm.kill();
     let hsm = Hsm::open(&path);
     assert_eq!((hsm.state.object_count(), hsm.state.users().count()), (0, 0));
@@ -95,10 +95,10 @@ fn a_clear_leaves_nothing_but_what_follows_it() {
 }
 
 /// The records of the cluster itself, without users and objects.
-fn cluster_records(state: &State) -> Vec<Change> {
+fn cluster_records(state: &State) -> Vec<StateChange> {
     let of_cluster = |key: &[u8]| key == [1] || key == [7];
     let records = state.records().filter(|(key, _)| of_cluster(key));
-    records.map(|(key, value)| Change::Put { key, value }).collect()
+    records.map(|(key, value)| StateChange::Put { key, value }).collect()
 }
 
 #[test]
@@ -264,15 +264,15 @@ fn the_audit_chain_has_every_start_and_change() {
     let mut hsm = Hsm::open(&path);
     hsm.create(owner, "four");
     let uses = vec![b"block one".to_vec(), b"block two".to_vec()];
-    hsm.store.commit(&Batch { uses, ..Batch::default() }).unwrap();
+    hsm.store.commit(&WriteBatch { uses, ..WriteBatch::default() }).unwrap();
     hsm.store.verify_audit().unwrap();
     let records = hsm.store.audit(1, usize::MAX >> 1).unwrap();
     let sequences: Vec<_> = records.iter().map(|record| record.sequence).collect();
     assert_eq!(sequences, (1..=records.len() as u64).collect::<Vec<_>>());
     let of_kind = |kind| records.iter().filter(move |record| record.kind == kind);
-    assert_eq!(of_kind(Kind::Start).count(), 2);
-    assert_eq!(of_kind(Kind::Change).count() as u64, hsm.state.applied().0);
-    let blocks: Vec<_> = of_kind(Kind::Uses).map(|record| record.body.as_slice()).collect();
+    assert_eq!(of_kind(RecordKind::Start).count(), 2);
+    assert_eq!(of_kind(RecordKind::Change).count() as u64, hsm.state.applied().0);
+    let blocks: Vec<_> = of_kind(RecordKind::Uses).map(|record| record.body.as_slice()).collect();
     assert_eq!(blocks, [b"block one", b"block two"]);
 }
 
@@ -282,7 +282,7 @@ fn a_start_says_whether_the_stop_before_was_in_order() {
     let clean = |path: &Path| {
         let hsm = Hsm::open(path);
         let last = hsm.store.audit(1, 1000).unwrap().pop().unwrap();
-        assert_eq!(last.kind, Kind::Start);
+        assert_eq!(last.kind, RecordKind::Start);
         let start: strongroom_store::audit::StartRecord =
             prost::Message::decode(last.body.as_slice()).unwrap();
         hsm.kill();
@@ -297,14 +297,14 @@ fn a_cut_log_is_whole_from_its_new_beginning() {
     let (_root, path, owner) = filled();
     let mut hsm = Hsm::open(&path);
     let last = hsm.store.log_state().last.unwrap();
-    let purged = Position { index: last.index - 2, ..last };
-    hsm.store.commit(&Batch { purge_to: Some(purged), ..Batch::default() }).unwrap();
+    let purged = LogPosition { index: last.index - 2, ..last };
+    hsm.store.commit(&WriteBatch { purge_to: Some(purged), ..WriteBatch::default() }).unwrap();
     hsm.create(owner, "four");
     let digest = hsm.state.digest();
     hsm.kill();
     let hsm = Hsm::open(&path);
     assert_eq!(hsm.state.digest(), digest);
-    let last = Position { index: last.index + 1, ..last };
+    let last = LogPosition { index: last.index + 1, ..last };
     assert_eq!(hsm.store.log_state(), LogState { purged: Some(purged), last: Some(last) });
     let expected: Vec<_> = (last.index - 2..=last.index).map(row).collect();
     assert_eq!(hsm.store.log(0..1000).unwrap(), expected);
@@ -318,9 +318,9 @@ fn a_store_that_failed_takes_nothing_more() {
     // Somebody else holds the database: never so in an HSM, and as final as a full disk.
     let other = database(&path);
     other.execute_batch("BEGIN IMMEDIATE").unwrap();
-    assert!(matches!(hsm.store.commit(&Batch::default()), Err(Error::Database(_))));
+    assert!(matches!(hsm.store.commit(&WriteBatch::default()), Err(Error::Database(_))));
     other.execute_batch("ROLLBACK").unwrap();
-    assert!(matches!(hsm.store.commit(&Batch::default()), Err(Error::Failed)));
+    assert!(matches!(hsm.store.commit(&WriteBatch::default()), Err(Error::Failed)));
     hsm.kill();
     assert_eq!(Hsm::open(&path).state.digest(), before);
 }
@@ -330,9 +330,9 @@ fn an_entry_out_of_order_is_a_bug() {
     let (_root, path, _) = filled();
     let mut hsm = Hsm::open(&path);
     let index = LogIndex(hsm.state.applied().0 + 2);
-    let applied = vec![Applied { index, ..Applied::default() }];
+    let applied = vec![AppliedEntry { index, ..AppliedEntry::default() }];
     let applied_to = hsm.store.applied().0.map(|position| (position, None));
-    let error = hsm.store.commit(&Batch { applied, applied_to, ..Batch::default() });
+    let error = hsm.store.commit(&WriteBatch { applied, applied_to, ..WriteBatch::default() });
     assert!(matches!(error, Err(Error::Bug(_))));
 }
 

@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use strongroom_audit::{Report, Trust};
+use strongroom_audit::{TrustAnchors, VerifyReport};
 use strongroom_client::Client;
 use strongroom_control::Bucket;
 use strongroom_files::hex;
@@ -59,7 +59,7 @@ pub(super) fn run(options: &ExportOptions, place: &str) -> Result<(), Error> {
 struct Archive<'a> {
     place: &'a str,
     bucket: Option<Bucket>,
-    trust: Trust,
+    trust: TrustAnchors,
     options: &'a ExportOptions,
     /// The day on which this process last had the keys listed.
     inventory_day: Option<u64>,
@@ -141,7 +141,7 @@ impl Archive<'_> {
         self.store(&file, &name, &report)?;
         say(format_args!("{}/{name}: verified", self.place.trim_end_matches('/')));
         if self.options.prune {
-            let Report { hsm_id, chain_id, end, .. } = report;
+            let VerifyReport { hsm_id, chain_id, end, .. } = report;
             client.prune_audit(PruneAudit {
                 hsm_id,
                 chain_id,
@@ -152,7 +152,7 @@ impl Archive<'_> {
         Ok(())
     }
 
-    fn store(&self, file: &Path, name: &str, report: &Report) -> Result<(), Error> {
+    fn store(&self, file: &Path, name: &str, report: &VerifyReport) -> Result<(), Error> {
         let path = Path::new(self.place).join(name);
         let Some(bucket) = &self.bucket else {
             let sync_folders = |()| {

@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
-use strongroom_audit::Kind;
+use strongroom_audit::RecordKind;
 use strongroom_client::Client;
 use strongroom_wire::message::{
     AuditStatusReply, AuditUses, Operation, PruneAudit, SetAuditPolicy,
@@ -122,7 +122,7 @@ pub(super) fn export(
     let end = std::mem::replace(&mut status.last, status.first.saturating_sub(1));
     source::each_record(client, &status.hsm_id, status.first, end, |record| {
         let bytes = line(record.to_line())?;
-        if record.kind == Kind::Checkpoint {
+        if record.kind == RecordKind::Checkpoint {
             (signed_bytes, status.last) = (bytes, record.sequence);
         }
         Ok(())

@@ -4,8 +4,8 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
 
-use strongroom_audit::file::{Certificates, Header, LINE_BYTES_MAX, SignedHead};
-use strongroom_audit::{Chain, Checkpoint, Kind, Record};
+use strongroom_audit::file::{CertificatePair, FileHeader, LINE_BYTES_MAX, SignedHead};
+use strongroom_audit::{ChainHead, Checkpoint, Record, RecordKind};
 use strongroom_client::Client;
 use strongroom_wire::message::{AuditCertificates, AuditRecord, AuditStatusReply};
 
@@ -36,7 +36,7 @@ pub(crate) fn each_line(
 }
 
 /// A file's header, not yet verified.
-pub(crate) fn first_line(path: &Path) -> Result<Header, Error> {
+pub(crate) fn first_line(path: &Path) -> Result<FileHeader, Error> {
     let (file, mut line) = (File::open(path).map_err(Error::file(path))?, String::new());
     BufReader::new(file.take(LINE_BYTES_MAX as u64))
         .read_line(&mut line)
@@ -44,7 +44,7 @@ pub(crate) fn first_line(path: &Path) -> Result<Header, Error> {
     if line.is_empty() {
         return Err(Error::file(path)("it is empty"));
     }
-    Header::from_line(line.trim_end()).map_err(Error::file(path))
+    FileHeader::from_line(line.trim_end()).map_err(Error::file(path))
 }
 
 /// Calls `with` for each record of an HSM's log from `from` to `last`.
@@ -82,7 +82,7 @@ pub(crate) fn each_record(
 fn record_of(record: AuditRecord) -> Option<Record> {
     Some(Record {
         sequence: record.sequence,
-        kind: u8::try_from(record.kind).ok().and_then(Kind::from_byte)?,
+        kind: u8::try_from(record.kind).ok().and_then(RecordKind::from_byte)?,
         hash: record.hash.try_into().ok()?,
         body: record.body,
     })
@@ -92,18 +92,18 @@ fn record_of(record: AuditRecord) -> Option<Record> {
 ///
 /// # Errors
 /// If the answer is not understood.
-pub(crate) fn header(status: &AuditStatusReply) -> Result<Header, Error> {
+pub(crate) fn header(status: &AuditStatusReply) -> Result<FileHeader, Error> {
     let hash = status.before_hash.as_slice().try_into();
     let chain_id = status.chain_id.as_slice().try_into();
-    let certificates = |given: &AuditCertificates| Certificates {
+    let certificates = |given: &AuditCertificates| CertificatePair {
         audit: given.audit.clone(),
         cluster: given.cluster.clone(),
     };
-    Ok(Header {
+    Ok(FileHeader {
         hsm_id: status.hsm_id.clone(),
         cluster_id: status.cluster_id.clone(),
         chain_id: chain_id.map_err(|_| not_understood("a chain's name"))?,
-        before: Chain {
+        before: ChainHead {
             sequence: status.first.saturating_sub(1),
             hash: hash.map_err(|_| not_understood("a hash"))?,
         },

@@ -2,8 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use strongroom_audit::file::Header;
-use strongroom_audit::{Fault, Finding, Record, Report, Trust, Verifier, compare, join};
+use strongroom_audit::file::FileHeader;
+use strongroom_audit::{
+    Finding, LogVerifier, Record, TrustAnchors, VerifyError, VerifyReport, compare, join,
+};
 use strongroom_files::escape;
 
 use super::arguments::{TrustOptions, VerifyOptions};
@@ -22,7 +24,7 @@ pub(crate) fn run(options: &VerifyOptions) -> Result<(), Error> {
     for (path, _) in &in_order(&options.files)? {
         let report = part(&trust, path, |_| {})?;
         // After an earlier file of the chain, `compare` names exactly what is missing.
-        if reports.last().is_none_or(|run: &Report| run.chain_id != report.chain_id) {
+        if reports.last().is_none_or(|run: &VerifyReport| run.chain_id != report.chain_id) {
             check_beginning(&report, path)?;
         }
         say(format_args!(
@@ -70,7 +72,7 @@ pub(crate) fn run(options: &VerifyOptions) -> Result<(), Error> {
 
 /// These files and the `.audit` files below these folders, by HSM, chain and first record. A pipe can be read
 /// only once, so it gets no header, and keeps its place among pipes.
-pub(crate) fn in_order(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Option<Header>)>, Error> {
+pub(crate) fn in_order(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Option<FileHeader>)>, Error> {
     let (mut left, mut files) = (paths.to_vec(), Vec::new());
     while let Some(path) = left.pop() {
         if !path.is_dir() {
@@ -103,9 +105,10 @@ pub(crate) fn in_order(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Option<Header>
 }
 
 /// Checks that a file is a log of this cluster, under its customerCA.
-pub(crate) fn verify_export(region: &Region, path: &Path) -> Result<Report, Error> {
+pub(crate) fn verify_export(region: &Region, path: &Path) -> Result<VerifyReport, Error> {
     let ca = region.customer_ca().certificate;
-    let trust = Trust::under(&crate::owner::read_certificate(&ca)?).map_err(Error::file(&ca))?;
+    let trust =
+        TrustAnchors::under(&crate::owner::read_certificate(&ca)?).map_err(Error::file(&ca))?;
     let report = part(&trust, path, |_| {})?;
     check_beginning(&report, path)?;
     if report.cluster_id != region.description()?.cluster_id {
@@ -122,34 +125,34 @@ pub(crate) fn verify_export(region: &Region, path: &Path) -> Result<Report, Erro
 /// # Errors
 /// The first fault, with its position. Discard what `each` has seen.
 pub(crate) fn part(
-    trust: &Trust,
+    trust: &TrustAnchors,
     path: &Path,
     mut each: impl FnMut(&Record),
-) -> Result<Report, Error> {
-    let mut verifier: Option<Verifier> = None;
-    let fault = |fault: Fault| Error::file(path)(fault);
+) -> Result<VerifyReport, Error> {
+    let mut verifier: Option<LogVerifier> = None;
+    let fault = |fault: VerifyError| Error::file(path)(fault);
     source::each_line(path, |line| {
         match &mut verifier {
             Some(verifier) => each(&verifier.line(line).map_err(fault)?),
-            None => verifier = Some(Verifier::new(trust.clone(), line).map_err(fault)?),
+            None => verifier = Some(LogVerifier::new(trust.clone(), line).map_err(fault)?),
         }
         Ok(())
     })?;
     verifier.ok_or_else(|| Error::file(path)("it is empty"))?.finish_part().map_err(fault)
 }
 
-pub(super) fn check_beginning(report: &Report, path: &Path) -> Result<(), Error> {
+pub(super) fn check_beginning(report: &VerifyReport, path: &Path) -> Result<(), Error> {
     if report.has_beginning {
         return Ok(());
     }
     Err(Error::file(path)(format!(
         "{}: this file continues an earlier one",
-        Fault::Missing { position: 1 }
+        VerifyError::Missing { position: 1 }
     )))
 }
 
-pub(crate) fn trust(options: &TrustOptions) -> Result<Trust, Error> {
-    let mut trust = Trust::default();
+pub(crate) fn trust(options: &TrustOptions) -> Result<TrustAnchors, Error> {
+    let mut trust = TrustAnchors::default();
     let region = options.region.region();
     let ca = options.ca.clone().or_else(|| {
         let certificate = region.customer_ca().certificate;
@@ -157,7 +160,7 @@ pub(crate) fn trust(options: &TrustOptions) -> Result<Trust, Error> {
     });
     if let Some(ca) = &ca {
         let der = crate::owner::read_certificate(ca)?;
-        trust = Trust::under(&der).map_err(Error::file(ca))?;
+        trust = TrustAnchors::under(&der).map_err(Error::file(ca))?;
     } else if options.key.is_empty() {
         return Err(Error::Usage("no trust anchor: give --ca customerCA.crt, or --key".to_owned()));
     }

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use strongroom_console::Drill;
+use strongroom_console::DrillResult;
 use strongroom_hsm::{describe_backup, new_hsm_id};
 use strongroom_pki::calendar;
 use strongroom_wire::admin::HsmState;
@@ -28,8 +28,10 @@ const ASK_AGAIN: Duration = Duration::from_millis(20);
 /// If it does not restore, or is not the same afterwards: then the region could not be restored either.
 pub(super) fn run(region: &Region, file: &Path) -> Result<(), Error> {
     let outcome = rehearse(region, file);
-    let drill =
-        Drill { time: calendar::now(), failure: outcome.as_ref().err().map(Error::to_string) };
+    let drill = DrillResult {
+        time: calendar::now(),
+        failure: outcome.as_ref().err().map(Error::to_string),
+    };
     outcome.and(write_json(&region.last_drill(), &drill))
 }
 

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use strongroom_control::{BackupFacts, Backups, Failure, HsmPlace, JoinPolicy, stop_point};
+use strongroom_control::{
+    BackupMetadata, BackupOperations, HsmPlacement, JoinPolicy, ProvisionError, stop_point,
+};
 use strongroom_files::pem;
 use strongroom_hsm::{describe_backup, mode_name};
 use strongroom_seal::write_atomically;
@@ -13,7 +15,7 @@ use crate::fleet::{self, Started};
 use crate::machine::{Machine, Result, failure, later};
 use crate::{clusters, members};
 
-impl Backups for Machine {
+impl BackupOperations for Machine {
     fn back_up(&self, cluster_id: &str, file: &Path) -> Result<()> {
         let region = self.any_folder(cluster_id);
         let (mut hsm, _) = self.one_of(&region)?;
@@ -23,9 +25,9 @@ impl Backups for Machine {
         hsm.back_up(file, fleet).map_err(failure)
     }
 
-    fn describe(&self, file: &Path) -> std::result::Result<BackupFacts, String> {
+    fn describe(&self, file: &Path) -> std::result::Result<BackupMetadata, String> {
         let told = describe_backup(file).map_err(|e| e.to_string())?;
-        Ok(BackupFacts {
+        Ok(BackupMetadata {
             mode: mode_name(told.fips).to_owned(),
             cluster_certificate: pem::encode("CERTIFICATE", &told.cluster_certificate),
             trust_anchor: pem::encode("CERTIFICATE", &told.trust_anchor),
@@ -35,13 +37,13 @@ impl Backups for Machine {
     fn restore_hsm(
         &self,
         cluster_id: &str,
-        place: &HsmPlace,
+        place: &HsmPlacement,
         policy: JoinPolicy,
         file: &Path,
     ) -> Result<()> {
         let region = self.folder(cluster_id);
         let mut description = region.description().map_err(later)?;
-        let told = describe_backup(file).map_err(|e| Failure::Refused(e.to_string()))?;
+        let told = describe_backup(file).map_err(|e| ProvisionError::Refused(e.to_string()))?;
         // HSMs that join check the cluster by it.
         let anchor = pem::encode("CERTIFICATE", &told.trust_anchor);
         let path = region.customer_ca().certificate;
@@ -51,7 +53,7 @@ impl Backups for Machine {
 
         let Some(hsm) = description.hsms.iter().find(|hsm| hsm.hsm_id == place.hsm_id).cloned()
         else {
-            return Err(Failure::Later("it has left meanwhile".to_owned()));
+            return Err(ProvisionError::Later("it has left meanwhile".to_owned()));
         };
         for started in fleet::start(&region, &description, std::slice::from_ref(&hsm), false) {
             if let Started::Now(child) = started.map_err(later)? {
@@ -72,7 +74,7 @@ impl Backups for Machine {
         }
         match status.state() {
             HsmState::Serving => Ok(()),
-            state => Err(Failure::Later(members::word(state).to_owned())),
+            state => Err(ProvisionError::Later(members::word(state).to_owned())),
         }
     }
 }

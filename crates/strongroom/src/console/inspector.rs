@@ -7,7 +7,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use strongroom_console::{
-    Checkup, ClusterFolder, Export, HostReport, Inspector, Probe, Sample, Silence, Verified,
+    AuditExport, ClusterFolder, ClusterInspector, Diagnostics, HostReport, HsmSample, HsmSampler,
+    SampleError, VerifiedRange,
 };
 use strongroom_wire::admin::LoadReply;
 
@@ -21,8 +22,8 @@ use crate::{audit, clusters, doctor, env, health, owner, trouble};
 /// Even with every byte escaped, this fits into an agent's answer.
 const LOG_TAIL_BYTES: u64 = 8 * 1024;
 
-impl Inspector for Machine {
-    fn probe(&self, cluster_id: &str, hsm_id: &str) -> Box<dyn Probe> {
+impl ClusterInspector for Machine {
+    fn probe(&self, cluster_id: &str, hsm_id: &str) -> Box<dyn HsmSampler> {
         Box::new(HsmProbe {
             region: self.any_folder(cluster_id),
             hsm_id: hsm_id.to_owned(),
@@ -31,19 +32,23 @@ impl Inspector for Machine {
         })
     }
 
-    fn check_up(&self, cluster_id: &str, hsm_id: &str) -> Checkup {
+    fn check_up(&self, cluster_id: &str, hsm_id: &str) -> Diagnostics {
         let region = self.any_folder(cluster_id);
         let hsm = match find(&region, hsm_id) {
             Ok(hsm) => hsm,
             Err(e) => {
-                return Checkup { findings: Vec::new(), host: None, report: Err(e.to_string()) };
+                return Diagnostics {
+                    findings: Vec::new(),
+                    host: None,
+                    report: Err(e.to_string()),
+                };
             }
         };
         let report = match &hsm.host {
             Some(host) => errands::report(&region, &hsm, host),
             None => host_report(&region, &hsm),
         };
-        Checkup {
+        Diagnostics {
             findings: doctor::check_hsm(&region, &hsm),
             host: hsm.host,
             report: report.map_err(|e| e.to_string()),
@@ -65,14 +70,14 @@ impl Inspector for Machine {
         }
     }
 
-    fn verify(&self, cluster_id: &str, export: &Path) -> Result<Verified, String> {
+    fn verify(&self, cluster_id: &str, export: &Path) -> Result<VerifiedRange, String> {
         let report =
             audit::verify_export(&self.any_folder(cluster_id), export).map_err(|e| match e {
                 Error::File { file, problem } if file == export => problem,
                 other => other.to_string(),
             })?;
         let remarks = report.findings.iter().map(ToString::to_string).collect();
-        Ok(Verified { last: report.last, time: report.signed_ms / 1000, remarks })
+        Ok(VerifiedRange { last: report.last, time: report.signed_ms / 1000, remarks })
     }
 }
 
@@ -96,18 +101,18 @@ struct HsmProbe {
     fingerprint: [u8; 32],
 }
 
-impl Probe for HsmProbe {
-    fn sample(&mut self) -> Result<Sample, Silence> {
+impl HsmSampler for HsmProbe {
+    fn sample(&mut self) -> Result<HsmSample, SampleError> {
         // Only a new connection shows whether the HSM behind a broken one has stopped.
         self.ask().or_else(|_| self.ask()).map_err(|error| match error {
-            Error::NotRunning(_) => Silence::Stopped,
-            _ => Silence::NoAnswer,
+            Error::NotRunning(_) => SampleError::Stopped,
+            _ => SampleError::NoAnswer,
         })
     }
 }
 
 impl HsmProbe {
-    fn ask(&mut self) -> Result<Sample, Error> {
+    fn ask(&mut self) -> Result<HsmSample, Error> {
         let mut hsm = self.connection.take().map_or_else(|| self.connect(), Ok)?;
         let (status, load) = match hsm.load() {
             // A witness has no load, nor has an HSM that waits to join.
@@ -115,7 +120,7 @@ impl HsmProbe {
             answer => answer?,
         };
         self.connection = Some(hsm);
-        Ok(Sample {
+        Ok(HsmSample {
             trouble: trouble::of(&self.region, &status),
             problems: health::of_hsm(&self.region, &status),
             service_problems: health::of_services(&self.region),
@@ -139,7 +144,7 @@ fn find(region: &Region, hsm_id: &str) -> Result<HsmDescription, Error> {
 }
 
 /// Only plain files count, so that no link leads out of the folder.
-fn export(entry: &fs::DirEntry) -> Option<Export> {
+fn export(entry: &fs::DirEntry) -> Option<AuditExport> {
     let name = entry.file_name().into_string().ok().filter(|name| name.ends_with(".audit"))?;
     let file = entry.metadata().ok().filter(fs::Metadata::is_file)?;
     let version = BuildHasherDefault::<DefaultHasher>::new().hash_one((
@@ -147,7 +152,7 @@ fn export(entry: &fs::DirEntry) -> Option<Export> {
         file.ctime(),
         file.ctime_nsec(),
     ));
-    Some(Export { name, path: entry.path(), bytes: file.len(), version })
+    Some(AuditExport { name, path: entry.path(), bytes: file.len(), version })
 }
 
 /// The last whole lines of a file.

@@ -1,6 +1,6 @@
 //! Each HSM as a client meets it: its certificates, its clock and its version.
 
-use strongroom_client::config::{Cluster, Server};
+use strongroom_client::config::{ClusterConfig, ServerAddress};
 use strongroom_client::{Error, greet, identify};
 use strongroom_pki::{Certificate, calendar};
 use strongroom_wire::message::{ClusterPhase, HelloReply};
@@ -19,8 +19,8 @@ const RENEW: &str = "run `strongroom renew --key customerCA.key` on the region's
 /// Tries each HSM, and returns whether a login makes sense. Programs work as long as one HSM does, so the
 /// failures of the others are warnings then. `one_works` says that an earlier call found one.
 pub(super) fn try_each(
-    cluster: &Cluster,
-    servers: &[Server],
+    cluster: &ClusterConfig,
+    servers: &[ServerAddress],
     one_works: bool,
     report: &mut Report,
 ) -> bool {
@@ -36,7 +36,7 @@ pub(super) fn try_each(
     works
 }
 
-fn try_one(cluster: &Cluster, server: &Server) -> Vec<Finding> {
+fn try_one(cluster: &ClusterConfig, server: &ServerAddress) -> Vec<Finding> {
     let hello = match greet(cluster, server, PROGRAM) {
         Ok(hello) => hello,
         Err(error) => return refusal(error),
@@ -65,7 +65,7 @@ fn try_one(cluster: &Cluster, server: &Server) -> Vec<Finding> {
 }
 
 /// The checks that one connection allows. Unlike [`try_each`], it leaves no broken handshake in the HSM's log.
-pub(super) fn greet_once(cluster: &Cluster, server: &Server) -> Vec<Finding> {
+pub(super) fn greet_once(cluster: &ClusterConfig, server: &ServerAddress) -> Vec<Finding> {
     greet(cluster, server, PROGRAM).map_or_else(refusal, |hello| greeting(&hello))
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use strongroom_client::config::{Config, Server};
+use strongroom_client::config::{Config, ServerAddress};
 use strongroom_client::pin::user_and_password;
 use strongroom_client::{Client, Error};
 use strongroom_wire::message::{
@@ -22,7 +22,11 @@ const CKR_PIN_INCORRECT: u64 = 0xa0;
 const CKR_PIN_LOCKED: u64 = 0xa4;
 
 /// Logs in as `cloudhsm-cli` does and looks for keys. Returns the HSMs that the cluster names to its clients.
-pub(super) fn check(config: &Config, label: Option<&str>, report: &mut Report) -> Vec<Server> {
+pub(super) fn check(
+    config: &Config,
+    label: Option<&str>,
+    report: &mut Report,
+) -> Vec<ServerAddress> {
     let mut config = config.clone();
     config.patience = PATIENCE;
     let opened = Client::open(config, PROGRAM).and_then(|client| {
@@ -50,7 +54,9 @@ pub(super) fn check(config: &Config, label: Option<&str>, report: &mut Report) -
     log_in(&client, &info, label, report);
     let serving = info.members.iter().filter(|member| !member.witness);
     serving
-        .filter_map(|member| Some(Server::new(&member.address, member.port.try_into().ok()?)))
+        .filter_map(|member| {
+            Some(ServerAddress::new(&member.address, member.port.try_into().ok()?))
+        })
         .collect()
 }
 

@@ -19,7 +19,9 @@ mod report;
 use std::net::ToSocketAddrs;
 
 use clap::Args;
-use strongroom_client::config::{Cluster, Config, Environment, Server, Target, has_local_hsm};
+use strongroom_client::config::{
+    ClusterConfig, Config, ConnectTarget, Environment, ServerAddress, has_local_hsm,
+};
 
 use crate::arguments::RegionOptions;
 use crate::error::Error;
@@ -78,15 +80,15 @@ fn look(options: &DoctorOptions, report: &mut Report) {
     }
     let label = options.key.as_deref();
     match &config.target {
-        Target::Cluster(cluster) => {
+        ConnectTarget::Cluster(cluster) => {
             look_at_cluster(&config, cluster, label, report);
             region::check_hsms(options, &config, cluster, report);
         }
-        Target::Local { dir } if has_local_hsm(dir) => {
+        ConnectTarget::Local { dir } if has_local_hsm(dir) => {
             report.add(Finding::good("configuration", format!("a local HSM in {}", dir.display())));
             keys::check(&config, label, report);
         }
-        Target::Local { dir } => {
+        ConnectTarget::Local { dir } => {
             let finding = Finding::failed(
                 "configuration",
                 format!("there is no client.json and no HSM in {}", dir.display()),
@@ -99,7 +101,12 @@ fn look(options: &DoctorOptions, report: &mut Report) {
     }
 }
 
-fn look_at_cluster(config: &Config, cluster: &Cluster, label: Option<&str>, report: &mut Report) {
+fn look_at_cluster(
+    config: &Config,
+    cluster: &ClusterConfig,
+    label: Option<&str>,
+    report: &mut Report,
+) {
     let places = names(cluster, report);
     if places.is_empty() || !hsms::try_each(cluster, &ports::look(&places, report), false, report) {
         return;
@@ -116,12 +123,12 @@ fn look_at_cluster(config: &Config, cluster: &Cluster, label: Option<&str>, repo
 
 /// An HSM's name in the configuration, with an address.
 pub(super) struct Place {
-    pub(super) server: Server,
+    pub(super) server: ServerAddress,
     pub(super) address: std::net::SocketAddr,
 }
 
 /// Each server's address, if it has one.
-fn names(cluster: &Cluster, report: &mut Report) -> Vec<Place> {
+fn names(cluster: &ClusterConfig, report: &mut Report) -> Vec<Place> {
     let mut places = Vec::new();
     let mut failed = Vec::new();
     for server in &cluster.servers {

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::thread;
 use std::time::Duration;
 
-use strongroom_client::config::Server;
+use strongroom_client::config::ServerAddress;
 use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS, PORT_PEERS};
 
 use super::Place;
@@ -32,7 +32,7 @@ enum Answer {
 }
 
 /// Tries ports 2223 to 2225 of each HSM; returns those whose client port is open.
-pub(super) fn look(places: &[Place], report: &mut Report) -> Vec<Server> {
+pub(super) fn look(places: &[Place], report: &mut Report) -> Vec<ServerAddress> {
     let answers: Vec<[(u16, Answer); 3]> = thread::scope(|scope| {
         let ports = |place: &Place| {
             // All are moved by the same offset.

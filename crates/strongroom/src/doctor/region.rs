@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use strongroom_client::config::{Cluster, Config, Target};
+use strongroom_client::config::{ClusterConfig, Config, ConnectTarget};
 use strongroom_hsm::SETUP_WARNINGS;
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::health::{Problem, Severity};
@@ -39,7 +39,7 @@ pub(super) fn check_file(options: &DoctorOptions, report: &mut Report) {
 pub(super) fn check_hsms(
     options: &DoctorOptions,
     config: &Config,
-    cluster: &Cluster,
+    cluster: &ClusterConfig,
     report: &mut Report,
 ) {
     let beside = config.source.as_deref().and_then(Path::parent).map(Region::at);
@@ -82,7 +82,7 @@ pub(crate) fn check_hsm(region: &Region, hsm: &HsmDescription) -> Vec<strongroom
             report.add(Finding::good("ports", format!("it answers on {}", hsm.administration())));
             let config = client_config::read(region)
                 .unwrap_or_else(|_| Config::cluster(region.customer_ca().certificate, Vec::new()));
-            if let Target::Cluster(cluster) = &config.target
+            if let ConnectTarget::Cluster(cluster) = &config.target
                 && !hsm.witness
             {
                 // Only warnings: a security group or mTLS may keep this machine out on purpose.

@@ -1,7 +1,7 @@
 //! The report: a line for each part, with a remedy for each failure.
 
 use serde_json::json;
-use strongroom_console::Tone;
+use strongroom_console::StatusLevel;
 
 use crate::error::Error;
 use crate::steps::say;
@@ -123,9 +123,9 @@ impl Report {
     pub(super) fn for_console(self) -> Vec<strongroom_console::Finding> {
         let shown = |Finding { part, verdict, what, remedy }| {
             let tone = match verdict {
-                Verdict::Good => Tone::Good,
-                Verdict::Warning => Tone::Warning,
-                Verdict::Failed => Tone::Bad,
+                Verdict::Good => StatusLevel::Good,
+                Verdict::Warning => StatusLevel::Warning,
+                Verdict::Failed => StatusLevel::Bad,
             };
             strongroom_console::Finding { part, tone, what, remedy }
         };

@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
-use strongroom_hsm::Log;
+use strongroom_hsm::LogDestination;
 use strongroom_seal::write_atomically;
 
 use super::HostOptions;
@@ -209,7 +209,8 @@ impl Agent {
         let certificate = folder.join("provisioner.crt");
         write_atomically(&certificate, provisioner.as_bytes())?;
         let log = self.region.hsm_log(hsm);
-        let child = fleet::launch(&self.region, &cluster, hsm, &certificate, Log::File(&log))?;
+        let child =
+            fleet::launch(&self.region, &cluster, hsm, &certificate, LogDestination::File(&log))?;
         self.children.lock().unwrap_or_else(PoisonError::into_inner).push(child);
         tracing::info!("{} of {} started", hsm.hsm_id, cluster.cluster_id);
         Ok(false)

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use strongroom_control::Search;
+use strongroom_control::PlacementConstraints;
 
 use super::hosts::{Host, Hosts};
 use super::messages::{Offer, Reply, Request};
@@ -128,7 +128,7 @@ impl HostWatch {
 /// restricts the choice to one host.
 pub(crate) fn place_on(
     hosts: &[Host],
-    search: &Search<'_>,
+    search: &PlacementConstraints<'_>,
     only: Option<Option<&str>>,
 ) -> Option<IpAddr> {
     let count =
@@ -167,7 +167,7 @@ mod tests {
         let at = |last: u8| IpAddr::from([10, 0, 1, last]);
         let addresses: Vec<IpAddr> = (4..=254).map(at).collect();
         let place = |zone, taken: &[IpAddr], siblings: &[IpAddr], only| {
-            let search = Search {
+            let search = PlacementConstraints {
                 cluster_id: "cluster-1",
                 kept: None,
                 zone,

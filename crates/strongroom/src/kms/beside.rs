@@ -13,9 +13,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use strongroom_control::Access;
-use strongroom_hsm::{Log, child_environment, start_detached};
-use strongroom_kms::Owner;
+use strongroom_control::RegionAccess;
+use strongroom_hsm::{LogDestination, child_environment, start_detached};
+use strongroom_kms::AccountOwner;
 use strongroom_wire::health::{Problem, Severity};
 use zeroize::Zeroizing;
 
@@ -87,7 +87,7 @@ pub(crate) fn start(
         let arguments = ["kms".into()]
             .into_iter()
             .chain(options.into_iter().flat_map(|(name, value)| [name.into(), value]));
-        let log = if foreground { Log::Inherited } else { Log::File(&log) };
+        let log = if foreground { LogDestination::Inherited } else { LogDestination::File(&log) };
         start_detached(arguments, None, log, child_environment(false))?;
         Ok::<_, Error>(())
     };
@@ -123,7 +123,7 @@ pub(crate) fn variables(region: &Region) -> Result<Vec<(&'static str, String)>, 
     ])
 }
 
-pub(super) fn log_in(region: &Region) -> Result<Owner, Error> {
+pub(super) fn log_in(region: &Region) -> Result<AccountOwner, Error> {
     let missing = || {
         Error::Usage(format!(
             "this region has no KMS user: `strongroom up{}` makes one",
@@ -131,7 +131,7 @@ pub(super) fn log_in(region: &Region) -> Result<Owner, Error> {
         ))
     };
     let notes: Notes = read_json(&notes_file(region))?.ok_or_else(missing)?;
-    password(region).try_once(|| Ok(Owner::open(client_config::read(region)?, notes.pin())?))
+    password(region).try_once(|| Ok(AccountOwner::open(client_config::read(region)?, notes.pin())?))
 }
 
 /// The problems that the running gateway has reported, or else why it can't start.
@@ -183,7 +183,7 @@ fn set_up(region: &Region, address: IpAddr) -> Result<(), Error> {
     if notes.address.is_none() {
         first_users::add_crypto_user(region, &notes.login)?;
         // Only here does an access key of the region file count: its operator is the owner.
-        let access = Access::read(&control::file(region))?;
+        let access = RegionAccess::read(&control::file(region))?;
         let key = access
             .keys()
             .next()

@@ -11,8 +11,8 @@ use std::path::Path;
 
 use strongroom_client::pkcs11::CKR_PIN_INCORRECT;
 use strongroom_files::{read, text};
-use strongroom_hsm::Starter;
-use strongroom_kms::{Config, EventFiles, Listening, Owner, server_tls};
+use strongroom_hsm::ParentLink;
+use strongroom_kms::{AccountOwner, BoundGateway, Config, EventFiles, server_tls};
 use zeroize::Zeroizing;
 
 use crate::error::Error;
@@ -33,7 +33,7 @@ pub(crate) fn run(options: &KmsOptions) -> Result<(), Error> {
     if let Some(command) = &options.command {
         return commands::run(&log_in(region.as_ref())?, command);
     }
-    let starter = options.gateway.detached.then(Starter::leave_session);
+    let starter = options.gateway.detached.then(ParentLink::leave_session);
     let started = start(&options.gateway, region.as_ref(), is_locked);
     if let Some(starter) = starter {
         starter.announce(started.as_ref().map(drop).map_err(|e| e as &dyn std::fmt::Display));
@@ -48,7 +48,7 @@ fn start(
     options: &GatewayOptions,
     region: Option<&Region>,
     is_memory_locked: bool,
-) -> Result<(Listening, UnixStream), Error> {
+) -> Result<(BoundGateway, UnixStream), Error> {
     let told = foreground::stop_signals()?;
     let mut config = config(options)?;
     config.problems.extend(strongroom_hsm::unlocked_memory("the KMS gateway", is_memory_locked));
@@ -66,7 +66,7 @@ fn start(
     let urls: Vec<String> = urls
         .chain(options.kubernetes.iter().map(|path| format!("unix://{}", path.display())))
         .collect();
-    let gateway = Listening::bind(log_in(region)?, config)?;
+    let gateway = BoundGateway::bind(log_in(region)?, config)?;
     if let Some(region) = region.filter(|_| options.detached) {
         strongroom_hsm::hold_process_lock(&beside::process_lock(region))?;
     }
@@ -117,12 +117,12 @@ fn config(options: &GatewayOptions) -> Result<Config, Error> {
     })
 }
 
-fn log_in(region: Option<&Region>) -> Result<Owner, Error> {
+fn log_in(region: Option<&Region>) -> Result<AccountOwner, Error> {
     match region {
         Some(region) => beside::log_in(region),
         None => {
             let pin = pin()?;
-            Owner::open(strongroom_client::Config::load()?, pin).map_err(|e| match e.ckr() {
+            AccountOwner::open(strongroom_client::Config::load()?, pin).map_err(|e| match e.ckr() {
                 CKR_PIN_INCORRECT => Error::KmsPin(e),
                 _ => e.into(),
             })

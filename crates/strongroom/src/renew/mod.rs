@@ -14,9 +14,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use rcgen::{KeyPair, PublicKeyData as _};
-use strongroom_client::config::{Config, Target};
+use strongroom_client::config::{Config, ConnectTarget};
 use strongroom_files::pem;
-use strongroom_pki::chain::{self, ChainError, ChainFault, Profile};
+use strongroom_pki::chain::{self, ChainError, ChainFault, ChainProfile};
 use strongroom_pki::{Certificate, calendar};
 
 use crate::arguments::RegionOptions;
@@ -93,7 +93,7 @@ fn copies(options: &RenewOptions, clusters: &[(Region, Description)]) -> BTreeSe
     files.extend(clusters.iter().map(|(folder, _)| folder.customer_ca().certificate));
     match Config::load_slots() {
         Ok(configs) => files.extend(configs.into_iter().filter_map(|config| match config.target {
-            Target::Cluster(cluster) => Some(cluster.hsm_ca_file),
+            ConnectTarget::Cluster(cluster) => Some(cluster.hsm_ca_file),
             _ => None,
         })),
         Err(error) => say(format_args!("this machine's clients are skipped: {error}")),
@@ -160,7 +160,7 @@ impl Source {
 
 fn check_issued(certificate: &Certificate, ca: &Certificate) -> Result<(), Error> {
     let name = certificate.common_name().unwrap_or("customerCA");
-    chain::verify(Profile::Renewal, ca, &[certificate], None).map_err(|ChainError { depth, fault }| {
+    chain::verify(ChainProfile::Renewal, ca, &[certificate], None).map_err(|ChainError { depth, fault }| {
         Error::Usage(match fault {
             ChainFault::Issuer | ChainFault::Signature(_) => format!("the certificate of {name} is not signed by customerCA"),
             ChainFault::NotCa => "the certificate of customerCA is not marked as a CA: renew it with `openssl x509 -in \

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 
 use prost::Message as _;
 use serde::{Serialize, Serializer};
-use strongroom_audit::inventory::{Cluster, Key, Page};
+use strongroom_audit::inventory::{ClusterInventory, InventoryPage, KeyEntry};
 use strongroom_audit::records::ChangeRecord;
-use strongroom_audit::uses::{self, Function};
-use strongroom_audit::{Kind, Record, Report, is_management, join};
+use strongroom_audit::uses::{self, KeyOperation};
+use strongroom_audit::{Record, RecordKind, VerifyReport, is_management, join};
 use strongroom_vault::Handle;
 
 use crate::audit::{TrustOptions, verify};
@@ -49,8 +49,8 @@ impl Tally {
 
 pub(super) struct Inventory {
     pub(super) at: Place,
-    pub(super) cluster: Cluster,
-    pub(super) keys: BTreeMap<u64, (Place, Key)>,
+    pub(super) cluster: ClusterInventory,
+    pub(super) keys: BTreeMap<u64, (Place, KeyEntry)>,
 }
 
 #[derive(Default)]
@@ -59,12 +59,12 @@ pub(super) struct Facts {
     pub(super) cluster_id: String,
     pub(super) first_ms: u64,
     /// Unbroken runs of records. [`Place::log`] counts them from 1.
-    pub(super) logs: Vec<Report>,
+    pub(super) logs: Vec<VerifyReport>,
     /// The complete inventory that is nearest to the period's end.
     pub(super) inventory: Option<Inventory>,
     unfinished: BTreeMap<u32, Inventory>,
     /// Each HSM's description of itself that is nearest to the period's end.
-    pub(super) hsms: BTreeMap<String, (Place, Cluster)>,
+    pub(super) hsms: BTreeMap<String, (Place, ClusterInventory)>,
     /// From all inventories, so that destroyed keys and deleted users have names too.
     pub(super) labels: BTreeMap<u64, String>,
     pub(super) user_names: BTreeMap<u32, String>,
@@ -73,7 +73,7 @@ pub(super) struct Facts {
     /// By time and log index, because every HSM records each change. An event has no index, and keeps its place.
     pub(super) changes: BTreeMap<(u64, u64, Option<Place>), (Place, ChangeRecord)>,
     /// By key, user and function. Session keys count as one key, `None`.
-    pub(super) uses: BTreeMap<(Option<u64>, u32, Function), Tally>,
+    pub(super) uses: BTreeMap<(Option<u64>, u32, KeyOperation), Tally>,
     pub(super) mechanisms: BTreeMap<u64, Tally>,
     /// By user name and client address.
     pub(super) failed_logins: BTreeMap<(String, String), Tally>,
@@ -132,7 +132,7 @@ impl Facts {
 
     fn record(&mut self, hsm: &str, at: Place, record: &Record) {
         match record.kind {
-            Kind::Uses => {
+            RecordKind::Uses => {
                 let uses = uses::decode(&record.body).unwrap_or_default();
                 for one in uses.iter().filter(|one| self.period.contains(&one.time_ms)) {
                     let at = Place { time_ms: one.last_ms, ..at };
@@ -143,7 +143,7 @@ impl Facts {
                         one.status != 0,
                     );
                     // A wrap has a second record, for the key that leaves.
-                    if one.function != Function::Export {
+                    if one.function != KeyOperation::Export {
                         self.mechanisms.entry(one.mechanism).or_default().add(
                             at,
                             one.count,
@@ -152,7 +152,7 @@ impl Facts {
                     }
                 }
             }
-            Kind::Change | Kind::Event => {
+            RecordKind::Change | RecordKind::Event => {
                 // The verifier has decoded it already.
                 let Ok(mut change) = ChangeRecord::decode(record.body.as_slice()) else { return };
                 let at = Place { time_ms: change.time_ms, ..at };
@@ -162,7 +162,11 @@ impl Facts {
                     None => self.change(at, change),
                 }
             }
-            Kind::Start | Kind::Install | Kind::Checkpoint | Kind::Allowance | Kind::Pruned => {}
+            RecordKind::Start
+            | RecordKind::Install
+            | RecordKind::Checkpoint
+            | RecordKind::Allowance
+            | RecordKind::Pruned => {}
         }
     }
 
@@ -208,7 +212,7 @@ impl Facts {
         }
     }
 
-    fn page(&mut self, hsm: &str, at: Place, page: Page) {
+    fn page(&mut self, hsm: &str, at: Place, page: InventoryPage) {
         let end = self.period.end;
         let is_nearer =
             |new: Place, old: Place| new.time_ms.abs_diff(end) <= old.time_ms.abs_diff(end);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use strongroom_audit::inventory::{Key, User};
+use strongroom_audit::inventory::{KeyEntry, UserEntry};
 use strongroom_audit::show::time;
 use strongroom_vault::Role;
 
@@ -125,7 +125,7 @@ fn users(facts: &Facts, inventory: &Inventory) -> Section {
         counts.entry(&key.owner).or_default().0 += 1;
         key.shared_with.iter().for_each(|user| counts.entry(user).or_default().1 += 1);
     }
-    let row = |user: &User| {
+    let row = |user: &UserEntry| {
         let (role, may) = match user.role {
             role if role == Role::CryptoUser as u32 => {
                 ("crypto-user", "make keys; use own and shared keys")
@@ -160,7 +160,7 @@ fn users(facts: &Facts, inventory: &Inventory) -> Section {
 }
 
 fn keys(inventory: &Inventory) -> Section {
-    let row = |(at, key): &(Place, Key)| {
+    let row = |(at, key): &(Place, KeyEntry)| {
         let has = |flag: &str| key.flags.iter().any(|own| own == flag);
         let can_leave = match (has("extractable"), has("sensitive"), has("wrap-with-trusted")) {
             _ if key.class == "public" => "public",
@@ -199,7 +199,7 @@ fn keys(inventory: &Inventory) -> Section {
 
 fn ages(facts: &Facts, inventory: &Inventory) -> Section {
     let if_set = |time_ms| (time_ms > 0).then(|| time(time_ms));
-    let row = |(at, key): &(Place, Key)| {
+    let row = |(at, key): &(Place, KeyEntry)| {
         let created = facts.created.get(&key.handle);
         json!({
             "key": reference(key.handle),

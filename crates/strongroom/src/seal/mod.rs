@@ -6,7 +6,7 @@ mod uri;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
-use strongroom_hsm::{Variables, child_environment};
+use strongroom_hsm::{ChildEnvironment, child_environment};
 
 pub(crate) use self::uri::KeyUri;
 use crate::error::Error;
@@ -36,7 +36,7 @@ impl SealArgument {
     }
 
     /// The environment of a process that opens this seal, or starts one that does.
-    pub(crate) fn environment(&self) -> Variables {
+    pub(crate) fn environment(&self) -> ChildEnvironment {
         child_environment(matches!(self, Self::Token(_)))
     }
 

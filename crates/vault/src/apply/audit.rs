@@ -1,7 +1,7 @@
 //! Applies audit heads and the audit policy.
 
-use super::{Changes, bad};
-use crate::codec::{self, Key};
+use super::{EntryChanges, bad};
+use crate::codec::{self, RecordKey};
 use crate::limits::AUDIT_HEADS_MAX;
 use crate::{Action, AuditHead, AuditPolicy, NodeId, Outcome, Principal, Refusal, State};
 
@@ -11,7 +11,7 @@ impl State {
         who: &Principal,
         node: NodeId,
         mut head: AuditHead,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         head.cluster_certificate = self.cluster_certificate().unwrap_or_default().to_vec();
@@ -26,13 +26,13 @@ impl State {
         if before.is_some_and(|before| head.sequence < before.sequence) {
             return Err(bad("the audit log was longer"));
         }
-        changes.put(Key::AuditHead(node), codec::encode_audit_head(&head));
+        changes.put(RecordKey::AuditHead(node), codec::encode_audit_head(&head));
         self.audit.heads.insert(node, head);
         while self.audit.heads.len() > AUDIT_HEADS_MAX {
             let gone = self.audit.heads.keys().find(|node| self.member(**node).is_none());
             let Some(gone) = gone.copied() else { break };
             self.audit.heads.remove(&gone);
-            changes.delete(Key::AuditHead(gone));
+            changes.delete(RecordKey::AuditHead(gone));
         }
         Ok(Outcome::Done)
     }
@@ -41,11 +41,11 @@ impl State {
         &mut self,
         who: &Principal,
         policy: AuditPolicy,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Govern)?;
         self.audit.policy = Some(policy);
-        changes.put(Key::AuditPolicy, codec::encode_audit_policy(policy));
+        changes.put(RecordKey::AuditPolicy, codec::encode_audit_policy(policy));
         Ok(Outcome::Done)
     }
 }
@@ -55,22 +55,22 @@ mod tests {
     use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_ARGUMENTS_BAD, CKR_USER_NOT_LOGGED_IN};
 
     use super::*;
-    use crate::testing::{World, ckr};
+    use crate::testing::{TestVault, ckr};
     use crate::{Actor, Command};
 
-    fn commit(world: &World, node: u64, sequence: u64) -> Command {
+    fn commit(world: &TestVault, node: u64, sequence: u64) -> Command {
         let member = world.state.member(NodeId(node)).cloned().unwrap_or_default();
         let head = AuditHead { hsm_id: member.hsm_id, sequence, ..AuditHead::default() };
         Command::CommitAuditHead { node: NodeId(node), head: Box::new(head) }
     }
 
-    fn sequences(world: &World) -> Vec<(u64, u64)> {
+    fn sequences(world: &TestVault) -> Vec<(u64, u64)> {
         world.state.audit_heads().map(|(node, head)| (node.0, head.sequence)).collect()
     }
 
     #[test]
     fn the_head_of_a_log_only_rises_and_outlives_its_hsm() {
-        let mut world = World::cluster(2);
+        let mut world = TestVault::cluster(2);
         for (node, sequence) in [(1, 5), (2, 7), (2, 9)] {
             let command = commit(&world, node, sequence);
             world.must(Actor::System, command);
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn a_new_chain_of_an_hsm_begins_again() {
-        let mut world = World::cluster(1);
+        let mut world = TestVault::cluster(1);
         let old = commit(&world, 1, 9);
         world.must(Actor::System, old);
         let Command::CommitAuditHead { node, mut head } = commit(&world, 1, 2) else {
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn heads_are_the_hsms_and_the_policy_the_admins() {
-        let mut world = World::cluster(1);
+        let mut world = TestVault::cluster(1);
         let alice = world.crypto_user("alice");
         let admin = world.admin();
         for actor in [alice, admin, Actor::Anonymous] {

@@ -1,15 +1,15 @@
 //! Applies time: stamps, ticks, corrections of the clock, and new waiting periods. [`crate::clock`] has the model.
 
-use super::Changes;
+use super::EntryChanges;
 use crate::clock::{RESTORED_WAIT_MS, TICK_MS_MAX};
-use crate::codec::{self, Key};
+use crate::codec::{self, RecordKey};
 use crate::level::HAS_RUNNING_TIME;
 use crate::user_records::UserRecord;
 use crate::{Action, Handle, Login, Outcome, Principal, Refusal, State};
 
 impl State {
     /// Takes an entry's stamp as the state's time.
-    pub(super) fn follow_stamp(&mut self, stamp_ms: u64, changes: &mut Changes) {
+    pub(super) fn follow_stamp(&mut self, stamp_ms: u64, changes: &mut EntryChanges) {
         if self.has_running_time() && self.is_clock_correction(stamp_ms) {
             self.set_time_back(stamp_ms, changes);
         }
@@ -28,7 +28,7 @@ impl State {
     pub(super) fn confirm_clock(
         &mut self,
         who: &Principal,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         self.require_level(HAS_RUNNING_TIME)?;
@@ -37,7 +37,7 @@ impl State {
     }
 
     /// Derives all deadlines in running time from the present wall time.
-    pub(super) fn trust_wall_time(&mut self, changes: &mut Changes) {
+    pub(super) fn trust_wall_time(&mut self, changes: &mut EntryChanges) {
         self.update_schedules(changes, |state, record| {
             record.ends_running_ms = state.running_deadline_ms(record.content.ends_ms);
             for key in &mut record.keys {
@@ -48,7 +48,7 @@ impl State {
 
     /// Moves a restored state to the wall time `now_ms`. The caller stores all records afterwards.
     pub(crate) fn resume_restored(&mut self, had_running_time: bool, now_ms: u64) {
-        let changes = &mut Changes::default();
+        let changes = &mut EntryChanges::default();
         if !had_running_time {
             // By the backup's own time: the clock of the restoring machine may be wrong.
             self.trust_wall_time(changes);
@@ -59,7 +59,7 @@ impl State {
 
     /// After entries were lost: one of them may have cancelled a deletion or a rotation, so the owner gets the time to
     /// do that again. Imported material keeps its expiry, which a new period would revive.
-    pub(super) fn restart_waiting_periods(&mut self, changes: &mut Changes) {
+    pub(super) fn restart_waiting_periods(&mut self, changes: &mut EntryChanges) {
         let now_ms = self.progress.time_ms;
         let postponed = |at_ms: u64, every_ms: u64| match at_ms {
             1.. if at_ms <= now_ms => now_ms.saturating_add(every_ms.min(RESTORED_WAIT_MS)),
@@ -77,7 +77,7 @@ impl State {
     }
 
     /// Nothing that was stamped by the wrong clock may wait for that time to come again.
-    fn set_time_back(&mut self, now_ms: u64, changes: &mut Changes) {
+    fn set_time_back(&mut self, now_ms: u64, changes: &mut EntryChanges) {
         self.progress.time_ms = now_ms;
         // Every token would be younger than it is, and an expired one valid again.
         for id in self.quorum.tokens.keys().copied().collect::<Vec<_>>() {
@@ -88,7 +88,7 @@ impl State {
             self.put_login(Login { seen_ms: now_ms, ..login }, changes);
         }
         for (client, record) in self.replies.set_time_back(now_ms) {
-            changes.put(Key::Client(client), codec::encode_client(&record));
+            changes.put(RecordKey::Client(client), codec::encode_client(&record));
         }
         self.set_rate_periods_back(now_ms, changes);
         let limited = |at_ms: u64, every_ms: u64| match every_ms {
@@ -102,7 +102,7 @@ impl State {
     }
 
     /// A period that began in the future begins now, with the uses that it has had.
-    fn set_rate_periods_back(&mut self, now_ms: u64, changes: &mut Changes) {
+    fn set_rate_periods_back(&mut self, now_ms: u64, changes: &mut EntryChanges) {
         let ahead = self.rulebook.ledgers().filter(|(_, ledger)| ledger.period_ms > now_ms);
         let ahead: Vec<_> = ahead.map(|(handle, ledger)| (handle, ledger.clone())).collect();
         for (handle, mut ledger) in ahead {
@@ -110,13 +110,17 @@ impl State {
             for lease in ledger.leases.values_mut().filter(|lease| lease.period_ms == began_ms) {
                 lease.period_ms = now_ms;
             }
-            changes.put(Key::Ledger(handle), codec::encode_ledger(&ledger));
+            changes.put(RecordKey::Ledger(handle), codec::encode_ledger(&ledger));
             self.rulebook.put_ledger(handle, ledger);
         }
     }
 
     /// Updates each record that has a schedule. Its version rises only if its owner can see the change.
-    fn update_schedules(&mut self, changes: &mut Changes, update: impl Fn(&Self, &mut UserRecord)) {
+    fn update_schedules(
+        &mut self,
+        changes: &mut EntryChanges,
+        update: impl Fn(&Self, &mut UserRecord),
+    ) {
         let changed = self.user_records.due_by(u64::MAX).filter_map(|old| {
             let mut new = old.clone();
             update(self, &mut new);
@@ -131,7 +135,7 @@ impl State {
     }
 
     /// Gives each key that rotates by itself the time `next(rotate_at_ms, period_ms)`.
-    fn update_rotations(&mut self, changes: &mut Changes, next: impl Fn(u64, u64) -> u64) {
+    fn update_rotations(&mut self, changes: &mut EntryChanges, next: impl Fn(u64, u64) -> u64) {
         let changed = self.rulebook.iter().filter_map(|(handle, rules)| {
             let rotate_at_ms = next(rules.rotate_at_ms, rules.rotate_every_s.saturating_mul(1000));
             (rotate_at_ms != rules.rotate_at_ms)

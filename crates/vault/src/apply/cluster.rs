@@ -4,13 +4,13 @@ use cryptoki_sys::{CKR_PIN_INCORRECT, CKR_PIN_INVALID};
 
 use super::policies::check_policy;
 use super::users::check_verifier;
-use super::{Changes, bad};
+use super::{EntryChanges, bad};
 use crate::codec::{ClusterRecord, TopologyRecord};
 use crate::limits::{CERTIFICATE_BYTES_MAX, CLUSTER_ID_CHARS_MAX, TOKEN_LABEL_BYTES};
-use crate::state::{Objects, Users};
+use crate::state::{ObjectTable, UserTable};
 use crate::{
-    Action, Change, JoinPolicy, Outcome, PasswordVerifier, Personality, Phase, Principal, Refusal,
-    Role, State, User, UserId,
+    Action, JoinPolicy, Outcome, PasswordVerifier, Personality, Phase, Principal, Refusal, Role,
+    State, StateChange, User, UserId,
 };
 
 /// CloudHSM's `admin`; the SO in personality `token`.
@@ -26,7 +26,7 @@ impl State {
         &mut self,
         who: &Principal,
         (masking_domain, cluster_id, personality, join_policy): NewCluster,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::SetUp)?;
         if self.cluster.is_some() {
@@ -61,7 +61,7 @@ impl State {
         who: &Principal,
         cluster_certificate: Vec<u8>,
         trust_anchor: Vec<u8>,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::SetUp)?;
         self.in_personality(Personality::CloudHsm)?;
@@ -85,7 +85,7 @@ impl State {
         &mut self,
         who: &Principal,
         verifier: PasswordVerifier,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Activate)?;
         check_verifier(&verifier)?;
@@ -110,7 +110,7 @@ impl State {
         label: Vec<u8>,
         so_verifier: PasswordVerifier,
         so_epoch: u64,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::InitToken)?;
         check_verifier(&so_verifier)?;
@@ -129,17 +129,17 @@ impl State {
         cluster.token_label = label;
         // Handles and users' numbers count on, and the SO's epoch rises: nothing that was valid
         // before is valid again.
-        self.objects = Objects::default();
-        self.users = Users::default();
+        self.objects = ObjectTable::default();
+        self.users = UserTable::default();
         self.logins.clear();
-        self.quorum = crate::state::Quorum::default();
-        self.accesses = crate::state::Accesses::default();
-        self.rulebook = crate::state::Rulebook::default();
+        self.quorum = crate::state::QuorumState::default();
+        self.accesses = crate::state::PermissionTable::default();
+        self.rulebook = crate::state::RuleTable::default();
         self.user_records = crate::state::UserRecords::default();
         self.mtls = None;
         self.replies.clear();
         self.members.waiting.clear();
-        changes.0.push(Change::Clear);
+        changes.0.push(StateChange::Clear);
         // Members and policies are the cluster's, not the token's.
         for (key, value) in self.member_records().chain(self.audit_records()) {
             changes.put(key, value);
@@ -158,7 +158,7 @@ impl State {
         &mut self,
         who: &Principal,
         verifier: PasswordVerifier,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::InitPin)?;
         check_verifier(&verifier)?;
@@ -188,12 +188,12 @@ mod tests {
     use cryptoki_sys::{CKR_FUNCTION_NOT_SUPPORTED, CKR_USER_NOT_LOGGED_IN};
 
     use super::*;
-    use crate::testing::{World, aes, ckr, create_user, init_token, verifier};
+    use crate::testing::{TestVault, aes, ckr, create_user, init_token, verifier};
     use crate::{Actor, Command, Handle};
 
     #[test]
     fn a_cluster_goes_from_created_to_active_once() {
-        let mut world = World::created(Personality::CloudHsm);
+        let mut world = TestVault::created(Personality::CloudHsm);
         let initialise =
             Command::InitialiseCluster { cluster_certificate: vec![1], trust_anchor: vec![2] };
         let activate = Command::ActivateCluster { verifier: verifier("admin") };
@@ -217,7 +217,7 @@ mod tests {
 
     #[test]
     fn a_cluster_is_created_once_and_by_its_hsm_only() {
-        let mut world = World::new();
+        let mut world = TestVault::new();
         let create = |cluster_id: &str| Command::CreateCluster {
             masking_domain: [1; 16],
             cluster_id: cluster_id.to_owned(),
@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn init_token_destroys_everything_and_gives_no_number_twice() {
-        let (mut world, so, user) = World::token();
+        let (mut world, so, user) = TestVault::token();
         let key = world.object(user, aes(Personality::Token));
         let so_epoch = world.state.user_by_name("so").expect("the SO").epoch;
         let old_user = world.user_of(user);
@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn the_sos_pin_that_init_token_checked_must_still_be_the_sos() {
-        let mut world = World::created(Personality::Token);
+        let mut world = TestVault::created(Personality::Token);
         world.must(Actor::Anonymous, init_token(0));
         // Two programs initialise the token at once: the second one knew no SO.
         assert_eq!(ckr(world.apply(Actor::Anonymous, init_token(0))), CKR_PIN_INCORRECT);
@@ -267,7 +267,7 @@ mod tests {
 
     #[test]
     fn init_pin_is_the_sos_and_unlocks_the_user() {
-        let (mut world, so, user) = World::token();
+        let (mut world, so, user) = TestVault::token();
         let init_pin = || Command::InitPin { verifier: verifier("new") };
         for actor in [user, Actor::Anonymous, Actor::System] {
             assert_eq!(ckr(world.apply(actor, init_pin())), CKR_USER_NOT_LOGGED_IN);
@@ -287,10 +287,10 @@ mod tests {
 
     #[test]
     fn each_personality_refuses_the_others_commands() {
-        let (mut token, so, _) = World::token();
+        let (mut token, so, _) = TestVault::token();
         let created = token.apply(so, create_user("alice", Role::CryptoUser));
         assert_eq!(ckr(created), CKR_FUNCTION_NOT_SUPPORTED);
-        let mut cloudhsm = World::cloudhsm();
+        let mut cloudhsm = TestVault::cloudhsm();
         let admin = cloudhsm.admin();
         let init_pin = Command::InitPin { verifier: verifier("x") };
         for (actor, command) in [(Actor::Anonymous, init_token(0)), (admin, init_pin)] {

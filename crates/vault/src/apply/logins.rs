@@ -5,7 +5,7 @@ use cryptoki_sys::{
     CKR_USER_PIN_NOT_INITIALIZED,
 };
 
-use super::Changes;
+use super::EntryChanges;
 use crate::level::OWNER_UNLOCKS_ADMINS;
 use crate::limits::{LOGINS_MAX, SEEN_LOGINS_MAX};
 use crate::{
@@ -21,7 +21,7 @@ impl State {
         who: &Principal,
         name: &str,
         role: Role,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::LogIn)?;
         let user = self.users.of_role(name, role).filter(|user| user.verifier.is_some());
@@ -53,7 +53,7 @@ impl State {
         user: UserId,
         epoch: u64,
         client_key: [u8; 32],
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::LogIn)?;
         // Each login has its own client key. A retry, perhaps through another HSM, must not leave a second login that
@@ -94,7 +94,7 @@ impl State {
         user: UserId,
         epoch: u64,
         client_key: [u8; 32],
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         if !id.began_apart() {
@@ -115,7 +115,7 @@ impl State {
         &mut self,
         who: &Principal,
         logins: &[LoginId],
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         if logins.len() > SEEN_LOGINS_MAX {
@@ -133,7 +133,7 @@ impl State {
         who: &Principal,
         user: UserId,
         epoch: u64,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::LogIn)?;
         self.refund(user, epoch, changes)?;
@@ -141,7 +141,12 @@ impl State {
     }
 
     /// The password was right: earlier failures are forgotten.
-    fn refund(&mut self, id: UserId, epoch: u64, changes: &mut Changes) -> Result<(), Refusal> {
+    fn refund(
+        &mut self,
+        id: UserId,
+        epoch: u64,
+        changes: &mut EntryChanges,
+    ) -> Result<(), Refusal> {
         let user = self.user(id).filter(|user| user.epoch == epoch && user.verifier.is_some());
         let user = user.cloned().ok_or_else(|| {
             Refusal::new(
@@ -182,7 +187,7 @@ impl State {
         who: &Principal,
         id: UserId,
         epoch: u64,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         let user = self.unlockable_admin(id, epoch)?.clone();
@@ -195,7 +200,7 @@ impl State {
         &mut self,
         who: &Principal,
         logins: Vec<LoginId>,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         for login in logins.iter().filter_map(|id| self.login(*id)) {
             self.authorise(who, &Action::CloseLogin(login.user))?;
@@ -210,17 +215,17 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{World, ckr, verifier};
+    use crate::testing::{TestVault, ckr, verifier};
     use crate::{Actor, Command};
 
-    fn charge(world: &mut World, name: &str) -> Result<Outcome, Refusal> {
+    fn charge(world: &mut TestVault, name: &str) -> Result<Outcome, Refusal> {
         let command = Command::ChargeLogin { name: name.to_owned(), role: Role::CryptoUser };
         world.apply(Actor::Anonymous, command)
     }
 
     #[test]
     fn five_failures_lock_a_user_even_from_the_right_password() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         world.crypto_user("alice");
         for failures in 1..=5 {
             match charge(&mut world, "alice") {
@@ -236,7 +241,7 @@ mod tests {
 
     #[test]
     fn the_fifth_attempt_may_still_be_the_right_one() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         world.crypto_user("alice");
         for _ in 0..4 {
             assert!(charge(&mut world, "alice").is_ok());
@@ -248,7 +253,7 @@ mod tests {
 
     #[test]
     fn a_new_password_unlocks_and_ends_logins() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         for _ in 0..5 {
             assert!(charge(&mut world, "alice").is_ok());
@@ -269,7 +274,7 @@ mod tests {
 
     #[test]
     fn a_password_that_changes_while_it_is_checked_opens_nothing() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         world.crypto_user("alice");
         let Ok(Outcome::LoginCharged { user: Some(user) }) = charge(&mut world, "alice") else {
             panic!("alice is not known");
@@ -293,7 +298,7 @@ mod tests {
 
     #[test]
     fn a_login_that_is_asked_for_again_is_the_same() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let Actor::Login(login) = world.crypto_user("alice") else { unreachable!() };
         let Login { user, epoch, client_key, .. } = *world.state.login(login).expect("open");
         let again = Command::OpenLogin { user, epoch, client_key };
@@ -307,7 +312,7 @@ mod tests {
 
     #[test]
     fn an_unknown_name_is_answered_like_a_known_one() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let before = world.state.users.iter().cloned().collect::<Vec<_>>();
         assert_eq!(charge(&mut world, "nobody"), Ok(Outcome::LoginCharged { user: None }));
         assert!(world.state.users().eq(before.iter()));
@@ -323,7 +328,7 @@ mod tests {
 
     #[test]
     fn nobody_ends_another_users_login() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         let bob = world.crypto_user("bob");
         let (Actor::Login(login), Actor::Login(own)) = (alice, bob) else { unreachable!() };
@@ -341,7 +346,7 @@ mod tests {
 
     #[test]
     fn a_login_that_began_apart_is_adopted_once_and_for_its_epoch_only() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         let user = world.state.user_by_name("alice").expect("alice").clone();
         let id = LoginId(LoginId::APART_BIT | 5);
@@ -364,7 +369,7 @@ mod tests {
 
     #[test]
     fn a_login_is_seen_when_an_hsm_says_so() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         let Actor::Login(login) = alice else { unreachable!() };
         let opened = world.state.login(login).expect("open").seen_ms;
@@ -380,7 +385,7 @@ mod tests {
 
     #[test]
     fn a_token_without_a_users_pin_says_so() {
-        let (mut world, ..) = World::token();
+        let (mut world, ..) = TestVault::token();
         assert!(charge(&mut world, "user").is_ok());
         let so_epoch = world.state.user_by_name("so").expect("the SO").epoch;
         world.must(Actor::Anonymous, crate::testing::init_token(so_epoch));

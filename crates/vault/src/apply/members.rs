@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_FUNCTION_FAILED};
 
-use super::{Changes, bad};
-use crate::codec::{self, Key};
+use super::{EntryChanges, bad};
+use crate::codec::{self, RecordKey};
 use crate::level::{ALLOWS_FOR_LOST_ENTRIES, check_knows};
 use crate::limits::{CERTIFICATE_BYTES_MAX, HSMS_MAX, JOIN_REQUESTS_MAX, WITNESSES_MAX};
 use crate::{
@@ -20,7 +20,7 @@ impl State {
         member: Member,
         endorsement: &Endorsement,
         replaces: Option<NodeId>,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         check_member(&member)?;
@@ -62,7 +62,7 @@ impl State {
         &mut self,
         who: &Principal,
         member: Member,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         check_member(&member)?;
@@ -89,7 +89,7 @@ impl State {
 
     /// The oldest request without an approval goes when there are too many: an HSM that still waits asks again, and
     /// nobody keeps others out by asking often.
-    fn make_room_to_wait(&mut self, changes: &mut Changes) -> Result<(), Refusal> {
+    fn make_room_to_wait(&mut self, changes: &mut EntryChanges) -> Result<(), Refusal> {
         if self.members.waiting.len() < JOIN_REQUESTS_MAX {
             return Ok(());
         }
@@ -107,7 +107,7 @@ impl State {
         &mut self,
         who: &Principal,
         fingerprint: &Fingerprint,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Govern)?;
         let Some(admin) = who.user() else { return Err(Refusal::not_logged_in()) };
@@ -125,7 +125,7 @@ impl State {
         who: &Principal,
         node: NodeId,
         receipt: bool,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         let member = self.present(node)?;
@@ -142,7 +142,7 @@ impl State {
         who: &Principal,
         node: NodeId,
         moved: impl FnOnce(Member) -> Member,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         let member = moved(self.present(node)?.clone());
@@ -161,7 +161,7 @@ impl State {
         who: &Principal,
         fence: u64,
         members: &[NodeId],
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         if fence <= self.fence() {
@@ -191,7 +191,7 @@ impl State {
     pub(super) fn accept_loss(
         &mut self,
         who: &Principal,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         self.require_level(ALLOWS_FOR_LOST_ENTRIES)?;
@@ -200,13 +200,13 @@ impl State {
     }
 
     /// The lost entries may have made keys, and may have cancelled deletions.
-    fn allow_for_lost_entries(&mut self, changes: &mut Changes) {
+    fn allow_for_lost_entries(&mut self, changes: &mut EntryChanges) {
         self.skip_lost_handles();
         self.restart_waiting_periods(changes);
     }
 
     /// The approvals of an admin who is deleted.
-    pub(super) fn withdraw_approvals(&mut self, admin: UserId, changes: &mut Changes) {
+    pub(super) fn withdraw_approvals(&mut self, admin: UserId, changes: &mut EntryChanges) {
         let approved = self.members.waiting.iter();
         let approved = approved.filter(|(_, request)| request.approvals.contains(&admin));
         let approved: Vec<_> = approved.map(|(at, request)| (*at, request.clone())).collect();
@@ -217,9 +217,9 @@ impl State {
     }
 
     /// Drops all join requests.
-    pub(super) fn clear_waiting(&mut self, changes: &mut Changes) {
+    pub(super) fn clear_waiting(&mut self, changes: &mut EntryChanges) {
         for fingerprint in std::mem::take(&mut self.members.waiting).into_keys() {
-            changes.delete(Key::Waiting(fingerprint));
+            changes.delete(RecordKey::Waiting(fingerprint));
         }
     }
 
@@ -302,11 +302,11 @@ impl State {
     }
 
     /// Takes a member away for ever.
-    fn expel(&mut self, node: NodeId, receipt: bool, changes: &mut Changes) {
+    fn expel(&mut self, node: NodeId, receipt: bool, changes: &mut EntryChanges) {
         let Some(member) = self.member(node).cloned() else { return };
         let fingerprint = member.fingerprint();
         self.members.revoked.insert(fingerprint);
-        changes.put(Key::Revoked(fingerprint), codec::encode_revoked());
+        changes.put(RecordKey::Revoked(fingerprint), codec::encode_revoked());
         let _ = self.forget_member(node, changes);
         if let Some(topology) = &mut self.topology
             && !member.witness
@@ -319,20 +319,20 @@ impl State {
     }
 
     /// Removes a member's records, and returns its sealed secrets.
-    fn forget_member(&mut self, node: NodeId, changes: &mut Changes) -> Vec<(u64, Vec<u8>)> {
+    fn forget_member(&mut self, node: NodeId, changes: &mut EntryChanges) -> Vec<(u64, Vec<u8>)> {
         if self.members.present.remove(&node).is_some() {
-            changes.delete(Key::Member(node));
+            changes.delete(RecordKey::Member(node));
         }
         let sealed = self.members.sealed.extract_if(.., |(_, to), _| *to == node);
         let sealed: Vec<_> = sealed.map(|((epoch, _), sealed)| (epoch, sealed)).collect();
         for (epoch, _) in &sealed {
-            changes.delete(Key::Sealed(*epoch, node));
+            changes.delete(RecordKey::Sealed(*epoch, node));
         }
         sealed
     }
 
-    fn put_member(&mut self, member: Member, changes: &mut Changes) {
-        changes.put(Key::Member(member.node), codec::encode_member(&member));
+    fn put_member(&mut self, member: Member, changes: &mut EntryChanges) {
+        changes.put(RecordKey::Member(member.node), codec::encode_member(&member));
         self.members.present.insert(member.node, member);
     }
 
@@ -341,9 +341,9 @@ impl State {
         epoch: u64,
         node: NodeId,
         sealed: Vec<u8>,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) {
-        changes.put(Key::Sealed(epoch, node), codec::encode_sealed(&sealed));
+        changes.put(RecordKey::Sealed(epoch, node), codec::encode_sealed(&sealed));
         self.members.sealed.insert((epoch, node), sealed);
     }
 
@@ -351,20 +351,20 @@ impl State {
         &mut self,
         fingerprint: Fingerprint,
         request: JoinRequest,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) {
-        changes.put(Key::Waiting(fingerprint), codec::encode_join_request(&request));
+        changes.put(RecordKey::Waiting(fingerprint), codec::encode_join_request(&request));
         self.members.waiting.insert(fingerprint, request);
     }
 
-    fn remove_waiting(&mut self, fingerprint: &Fingerprint, changes: &mut Changes) {
+    fn remove_waiting(&mut self, fingerprint: &Fingerprint, changes: &mut EntryChanges) {
         if self.members.waiting.remove(fingerprint).is_some() {
-            changes.delete(Key::Waiting(*fingerprint));
+            changes.delete(RecordKey::Waiting(*fingerprint));
         }
     }
 
     /// Clients learn of it by the number of this entry.
-    fn changed_members(&mut self, changes: &mut Changes) {
+    fn changed_members(&mut self, changes: &mut EntryChanges) {
         if let Some(topology) = &mut self.topology {
             topology.version = self.progress.applied;
         }

@@ -22,11 +22,11 @@ mod users;
 
 use cryptoki_sys::{CKR_ARGUMENTS_BAD, CKR_GENERAL_ERROR};
 
-use crate::codec::{self, Key};
-use crate::state::{Replies, Seen};
+use crate::codec::{self, RecordKey};
+use crate::state::{ReplyCache, RequestStatus};
 use crate::{
-    Change, ClientId, Command, Entry, Handle, LogIndex, Login, LoginId, Object, Outcome, Principal,
-    Refusal, State, User, UserId,
+    ClientId, Command, Entry, Handle, LogIndex, Login, LoginId, Object, Outcome, Principal,
+    Refusal, State, StateChange, User, UserId,
 };
 
 impl State {
@@ -38,13 +38,13 @@ impl State {
         &mut self,
         index: LogIndex,
         entry: Entry,
-    ) -> (Result<Outcome, Refusal>, Vec<Change>) {
+    ) -> (Result<Outcome, Refusal>, Vec<StateChange>) {
         if index <= self.progress.applied {
             let refusal = Refusal::new(CKR_GENERAL_ERROR, "this entry has been applied already");
             return (Err(refusal), Vec::new());
         }
         self.progress.applied = index;
-        let mut changes = Changes::default();
+        let mut changes = EntryChanges::default();
         let (stamp_ms, had_running_time) = (entry.time_ms, self.has_running_time());
         self.follow_stamp(stamp_ms, &mut changes);
         let result = self.apply_once(entry, &mut changes);
@@ -53,19 +53,19 @@ impl State {
             self.follow_stamp(stamp_ms, &mut changes);
             self.trust_wall_time(&mut changes);
         }
-        changes.put(Key::Progress, codec::encode_progress(&self.progress));
+        changes.put(RecordKey::Progress, codec::encode_progress(&self.progress));
         (result, changes.0)
     }
 
     /// Runs the command, unless its request has run before.
-    fn apply_once(&mut self, entry: Entry, changes: &mut Changes) -> Result<Outcome, Refusal> {
+    fn apply_once(&mut self, entry: Entry, changes: &mut EntryChanges) -> Result<Outcome, Refusal> {
         let Entry { client, sequence, lowest_unanswered, actor, command, .. } = entry;
         let remember = sequence != 0 && is_remembered(&command);
         if remember {
             match self.replies.seen(client, sequence) {
-                Seen::Answered(result) => return result.clone(),
-                Seen::Forgotten => return Err(Replies::forgotten()),
-                Seen::Never => self.replies.admit(client, self.progress.time_ms)?,
+                RequestStatus::Answered(result) => return result.clone(),
+                RequestStatus::Forgotten => return Err(ReplyCache::forgotten()),
+                RequestStatus::Never => self.replies.admit(client, self.progress.time_ms)?,
             }
         }
         // A login that has ended takes no place in the memory; its retry is refused again.
@@ -83,7 +83,7 @@ impl State {
         &mut self,
         who: Principal,
         command: Command,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         let (approval, command) = match command {
             Command::Approved { approval, command } => (Some(approval), *command),
@@ -101,7 +101,7 @@ impl State {
         &mut self,
         who: Principal,
         command: Command,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         match command {
             Command::Approved { .. } => Err(bad("one approval for one command")),
@@ -241,68 +241,68 @@ impl State {
         sequence: u64,
         lowest_unanswered: u64,
         result: &Result<Outcome, Refusal>,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) {
         let now = (self.progress.applied, self.progress.time_ms);
         let gone = self.replies.remember(client, sequence, lowest_unanswered, result.clone(), now);
-        changes.put(Key::Reply(client, sequence), codec::encode_result(result));
+        changes.put(RecordKey::Reply(client, sequence), codec::encode_result(result));
         for (client, sequence) in gone.replies {
-            changes.delete(Key::Reply(client, sequence));
+            changes.delete(RecordKey::Reply(client, sequence));
         }
         for client in gone.clients {
-            changes.delete(Key::Client(client));
+            changes.delete(RecordKey::Client(client));
         }
         if let Some(record) = self.replies.record(client) {
-            changes.put(Key::Client(client), codec::encode_client(record));
+            changes.put(RecordKey::Client(client), codec::encode_client(record));
         }
     }
 
-    fn put_cluster(&self, changes: &mut Changes) {
+    fn put_cluster(&self, changes: &mut EntryChanges) {
         if let Some(cluster) = &self.cluster {
-            changes.put(Key::Cluster, codec::encode_cluster(cluster));
+            changes.put(RecordKey::Cluster, codec::encode_cluster(cluster));
         }
     }
 
-    fn put_topology(&self, changes: &mut Changes) {
+    fn put_topology(&self, changes: &mut EntryChanges) {
         if let Some(topology) = &self.topology {
-            changes.put(Key::Topology, codec::encode_topology(topology));
+            changes.put(RecordKey::Topology, codec::encode_topology(topology));
         }
     }
 
-    fn put_user(&mut self, user: User, changes: &mut Changes) {
-        changes.put(Key::User(user.id), codec::encode_user(&user));
+    fn put_user(&mut self, user: User, changes: &mut EntryChanges) {
+        changes.put(RecordKey::User(user.id), codec::encode_user(&user));
         self.users.put(user);
     }
 
-    fn remove_user(&mut self, id: UserId, changes: &mut Changes) {
+    fn remove_user(&mut self, id: UserId, changes: &mut EntryChanges) {
         for record in self.user_records.below(id, "") {
             self.remove_user_record(record, changes);
         }
         self.users.remove(id);
-        changes.delete(Key::User(id));
+        changes.delete(RecordKey::User(id));
     }
 
-    fn put_login(&mut self, login: Login, changes: &mut Changes) {
-        changes.put(Key::Login(login.id), codec::encode_login(&login));
+    fn put_login(&mut self, login: Login, changes: &mut EntryChanges) {
+        changes.put(RecordKey::Login(login.id), codec::encode_login(&login));
         self.logins.insert(login.id, login);
     }
 
-    fn remove_login(&mut self, id: LoginId, changes: &mut Changes) {
+    fn remove_login(&mut self, id: LoginId, changes: &mut EntryChanges) {
         if self.logins.remove(&id).is_some() {
-            changes.delete(Key::Login(id));
+            changes.delete(RecordKey::Login(id));
             self.remove_tokens_of(id, changes);
         }
     }
 
-    fn put_object(&mut self, object: Object, changes: &mut Changes) {
-        changes.put(Key::Object(object.handle), codec::encode_object(&object));
+    fn put_object(&mut self, object: Object, changes: &mut EntryChanges) {
+        changes.put(RecordKey::Object(object.handle), codec::encode_object(&object));
         self.objects.put(object);
     }
 
-    fn remove_object(&mut self, handle: Handle, changes: &mut Changes) {
+    fn remove_object(&mut self, handle: Handle, changes: &mut EntryChanges) {
         if let Some(object) = self.objects.remove(handle) {
-            changes.delete(Key::Object(handle));
-            changes.0.push(Change::DeleteBlob { id: object.id });
+            changes.delete(RecordKey::Object(handle));
+            changes.0.push(StateChange::DeleteBlob { id: object.id });
             self.remove_access(handle, changes);
             self.remove_rules(handle, changes);
             self.remove_ledger(handle, changes);
@@ -313,15 +313,15 @@ impl State {
 
 /// One entry's changes, for the store.
 #[derive(Default)]
-struct Changes(Vec<Change>);
+struct EntryChanges(Vec<StateChange>);
 
-impl Changes {
-    fn put(&mut self, key: Key, value: Vec<u8>) {
-        self.0.push(Change::Put { key: key.to_bytes(), value });
+impl EntryChanges {
+    fn put(&mut self, key: RecordKey, value: Vec<u8>) {
+        self.0.push(StateChange::Put { key: key.to_bytes(), value });
     }
 
-    fn delete(&mut self, key: Key) {
-        self.0.push(Change::Delete { key: key.to_bytes() });
+    fn delete(&mut self, key: RecordKey) {
+        self.0.push(StateChange::Delete { key: key.to_bytes() });
     }
 }
 

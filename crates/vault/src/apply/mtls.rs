@@ -3,8 +3,8 @@
 use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_FUNCTION_FAILED};
 
 use super::cluster::ADMIN;
-use super::{Changes, bad};
-use crate::codec::{self, Key};
+use super::{EntryChanges, bad};
+use crate::codec::{self, RecordKey};
 use crate::limits::{TRUST_ANCHOR_BYTES_MAX, TRUST_ANCHORS_MAX};
 use crate::{Action, Outcome, Personality, Principal, Refusal, State};
 
@@ -13,7 +13,7 @@ impl State {
         &mut self,
         who: &Principal,
         certificate: String,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.in_personality(Personality::CloudHsm)?;
         self.authorise(who, &Action::Govern)?;
@@ -35,7 +35,7 @@ impl State {
             Refusal::new(CKR_FUNCTION_FAILED, "all numbers of trust anchors are used up")
         })?;
         mtls.anchors.insert(reference, certificate);
-        changes.put(Key::Mtls, codec::encode_mtls(&mtls));
+        changes.put(RecordKey::Mtls, codec::encode_mtls(&mtls));
         self.mtls = Some(mtls);
         Ok(Outcome::TrustAnchorRegistered(reference))
     }
@@ -44,7 +44,7 @@ impl State {
         &mut self,
         who: &Principal,
         reference: u32,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Govern)?;
         let mut mtls = self.mtls.clone().unwrap_or_default();
@@ -58,7 +58,7 @@ impl State {
                 "mTLS is enforced under this last trust anchor: set the level to none first",
             ));
         }
-        changes.put(Key::Mtls, codec::encode_mtls(&mtls));
+        changes.put(RecordKey::Mtls, codec::encode_mtls(&mtls));
         self.mtls = Some(mtls);
         Ok(Outcome::Done)
     }
@@ -68,7 +68,7 @@ impl State {
         &mut self,
         who: &Principal,
         enforced: bool,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.in_personality(Personality::CloudHsm)?;
         self.authorise(who, &Action::Govern)?;
@@ -86,7 +86,7 @@ impl State {
             ));
         }
         mtls.enforced = enforced;
-        changes.put(Key::Mtls, codec::encode_mtls(&mtls));
+        changes.put(RecordKey::Mtls, codec::encode_mtls(&mtls));
         self.mtls = Some(mtls);
         Ok(Outcome::Done)
     }

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use cryptoki_sys::{CKR_DEVICE_MEMORY, CKR_FUNCTION_FAILED};
 
-use super::{Changes, bad};
+use super::{EntryChanges, bad};
 use crate::attributes;
 use crate::limits::{BLOB_BYTES_MAX, OBJECTS_PER_ENTRY_MAX};
 use crate::{
-    Action, Change, Flags, Handle, Meta, NewObject, Object, Outcome, Principal, Refusal, State,
-    UserId,
+    Action, AttributeFlags, Handle, NewObject, Object, ObjectMetadata, Outcome, Principal, Refusal,
+    State, StateChange, UserId,
 };
 
 impl State {
@@ -17,7 +17,7 @@ impl State {
         &mut self,
         who: &Principal,
         objects: Vec<NewObject>,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         if objects.is_empty() || objects.len() > OBJECTS_PER_ENTRY_MAX {
             return Err(bad("one change makes 1 to 4 objects"));
@@ -34,7 +34,7 @@ impl State {
         self.progress.next_handle = self.handle_after(objects.len())?;
         let mut handles = Vec::with_capacity(objects.len());
         for (handle, NewObject { id, owner, meta, blob }) in (first.0..).map(Handle).zip(objects) {
-            changes.0.push(Change::PutBlob { id, blob });
+            changes.0.push(StateChange::PutBlob { id, blob });
             self.put_object(Object { handle, id, owner, version: 1, meta }, changes);
             handles.push(handle);
         }
@@ -55,7 +55,7 @@ impl State {
     ) -> Result<(), Refusal> {
         self.authorise(who, &Action::Create { meta: &object.meta })?;
         attributes::check_new(&object.meta, self.personality())?;
-        if !object.meta.flags.contains(Flags::TOKEN) {
+        if !object.meta.flags.contains(AttributeFlags::TOKEN) {
             return Err(bad("a session object is no token object"));
         }
         // An object made without a login has no owner.
@@ -72,7 +72,7 @@ impl State {
         &mut self,
         who: &Principal,
         handle: Handle,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
         self.authorise(who, &Action::Destroy(object))?;
@@ -85,8 +85,8 @@ impl State {
         who: &Principal,
         handle: Handle,
         version: u64,
-        meta: Meta,
-        changes: &mut Changes,
+        meta: ObjectMetadata,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
         self.authorise(who, &Action::ChangeMeta { object, new: &meta })?;
@@ -107,14 +107,14 @@ mod tests {
     use cryptoki_sys::*;
 
     use super::*;
-    use crate::testing::{World, aes, aes_with, ckr, public_key};
+    use crate::testing::{TestVault, aes, aes_with, ckr, public_key};
     use crate::{Actor, Command, ObjectId, Personality};
 
     const CLOUDHSM: Personality = Personality::CloudHsm;
 
     #[test]
     fn handles_count_on_and_are_never_used_again() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         let first = world.object(alice, aes(CLOUDHSM));
         assert_eq!(first, Handle::FIRST);
@@ -125,15 +125,22 @@ mod tests {
 
     #[test]
     fn a_pair_is_made_whole_or_not_at_all() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         let owner = world.user_of(alice);
-        let half =
-            |id: u8, meta: Meta| NewObject { id: ObjectId([id; 16]), owner, meta, blob: vec![1] };
-        let private = Meta { class: CKO_PRIVATE_KEY, ..public_key(Flags::PRIVATE | Flags::SIGN) };
-        let wrong = Meta { class: CKO_VENDOR_DEFINED, ..private.clone() };
+        let half = |id: u8, meta: ObjectMetadata| NewObject {
+            id: ObjectId([id; 16]),
+            owner,
+            meta,
+            blob: vec![1],
+        };
+        let private = ObjectMetadata {
+            class: CKO_PRIVATE_KEY,
+            ..public_key(AttributeFlags::PRIVATE | AttributeFlags::SIGN)
+        };
+        let wrong = ObjectMetadata { class: CKO_VENDOR_DEFINED, ..private.clone() };
         let pair = |private| Command::CreateObjects {
-            objects: vec![half(1, public_key(Flags::VERIFY)), half(2, private)],
+            objects: vec![half(1, public_key(AttributeFlags::VERIFY)), half(2, private)],
         };
         assert!(world.apply(alice, pair(wrong)).is_err());
         assert_eq!(world.state.object_count(), 0);
@@ -145,7 +152,7 @@ mod tests {
 
     #[test]
     fn nobody_makes_objects_for_another_or_of_wrong_metadata() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         let bob = world.crypto_user("bob");
         let mut creation = |actor, meta| world.creation(actor, meta);
@@ -157,15 +164,21 @@ mod tests {
         };
         let refused = [
             creation(bob, good.clone()),
-            creation(alice, with(Flags::TOKEN, false)),
-            creation(alice, with(Flags::PRIVATE, false)),
-            creation(alice, with(Flags::TRUSTED, true)),
-            creation(alice, with(Flags::NEVER_EXTRACTABLE, true)),
-            creation(alice, with(Flags(1 << 31), true)),
-            creation(alice, with(Flags::ALWAYS_AUTHENTICATE, true)),
-            creation(alice, Meta { label: vec![0; 1025], ..good.clone() }),
-            creation(alice, Meta { more: [(CKA_SUBJECT, vec![1])].into(), ..good.clone() }),
-            creation(alice, Meta { more: [(CKA_WRAP_TEMPLATE, vec![1])].into(), ..good.clone() }),
+            creation(alice, with(AttributeFlags::TOKEN, false)),
+            creation(alice, with(AttributeFlags::PRIVATE, false)),
+            creation(alice, with(AttributeFlags::TRUSTED, true)),
+            creation(alice, with(AttributeFlags::NEVER_EXTRACTABLE, true)),
+            creation(alice, with(AttributeFlags(1 << 31), true)),
+            creation(alice, with(AttributeFlags::ALWAYS_AUTHENTICATE, true)),
+            creation(alice, ObjectMetadata { label: vec![0; 1025], ..good.clone() }),
+            creation(
+                alice,
+                ObjectMetadata { more: [(CKA_SUBJECT, vec![1])].into(), ..good.clone() },
+            ),
+            creation(
+                alice,
+                ObjectMetadata { more: [(CKA_WRAP_TEMPLATE, vec![1])].into(), ..good.clone() },
+            ),
             Command::CreateObjects { objects: Vec::new() },
         ];
         for command in refused {
@@ -177,7 +190,7 @@ mod tests {
 
     #[test]
     fn an_object_that_is_not_destroyable_stays() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         let meta = aes_with(CLOUDHSM, &[(CKA_DESTROYABLE, false)]);
         let handle = world.object(alice, meta);
@@ -191,13 +204,13 @@ mod tests {
 
     #[test]
     fn of_two_changes_at_once_one_wins_and_the_other_is_told() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         let handle = world.object(alice, aes(CLOUDHSM));
-        let named = |world: &World, label: &[u8]| Command::SetMeta {
+        let named = |world: &TestVault, label: &[u8]| Command::SetMeta {
             handle,
             version: 1,
-            meta: Meta { label: label.to_vec(), ..world.meta(handle) },
+            meta: ObjectMetadata { label: label.to_vec(), ..world.meta(handle) },
         };
         let (one, two) = (named(&world, b"one"), named(&world, b"two"));
         world.must(alice, one);
@@ -209,18 +222,18 @@ mod tests {
 
     #[test]
     fn what_a_proposer_says_of_new_metadata_is_checked_again() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         let handle = world.object(alice, aes_with(CLOUDHSM, &[(CKA_EXTRACTABLE, false)]));
         let mut meta = world.meta(handle);
-        meta.flags.set(Flags::EXTRACTABLE, true);
+        meta.flags.set(AttributeFlags::EXTRACTABLE, true);
         let set = Command::SetMeta { handle, version: 1, meta };
         assert_eq!(ckr(world.apply(alice, set)), CKR_ATTRIBUTE_READ_ONLY);
     }
 
     #[test]
     fn a_change_proposed_before_logout_does_not_happen_after_it() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         let creation = world.creation(alice, aes(CLOUDHSM));
         let Actor::Login(login) = alice else { unreachable!() };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Changes, bad};
+use super::{EntryChanges, bad};
 use crate::codec::TopologyRecord;
 use crate::level::check_knows;
 use crate::limits::{
@@ -17,7 +17,7 @@ impl State {
         &mut self,
         who: &Principal,
         policy: JoinPolicy,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Govern)?;
         check_policy(policy)?;
@@ -36,7 +36,7 @@ impl State {
         &mut self,
         who: &Principal,
         seconds: u64,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Govern)?;
         self.change_topology(changes, |topology| topology.cut_off_seconds = seconds);
@@ -47,7 +47,7 @@ impl State {
         &mut self,
         who: &Principal,
         networks: BTreeSet<Network>,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Govern)?;
         if networks.len() > SECURITY_GROUP_NETWORKS_MAX {
@@ -61,7 +61,7 @@ impl State {
         &mut self,
         who: &Principal,
         quota: Quota,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         self.change_topology(changes, |topology| topology.quota = quota);
@@ -72,7 +72,7 @@ impl State {
         &mut self,
         who: &Principal,
         level: u32,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         if level < self.level() {
@@ -89,7 +89,7 @@ impl State {
         who: &Principal,
         keys: Vec<Vec<u8>>,
         threshold: u32,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Govern)?;
         let wrong = |key: &Vec<u8>| key.is_empty() || key.len() > RECOVERY_KEY_BYTES_MAX;
@@ -116,7 +116,7 @@ impl State {
         who: &Principal,
         generation: u64,
         certificate: Vec<u8>,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         // The owner's signature is proof enough, so the provisioner may install it too.
         let action = if *who == Principal::System { Action::Maintain } else { Action::Govern };
@@ -140,7 +140,7 @@ impl State {
 
     pub(super) fn change_topology(
         &mut self,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
         change: impl FnOnce(&mut TopologyRecord),
     ) {
         if let Some(topology) = &mut self.topology {
@@ -166,7 +166,7 @@ mod tests {
 
     use super::*;
     use crate::limits::CUT_OFF_SECONDS_DEFAULT;
-    use crate::testing::{World, ckr};
+    use crate::testing::{TestVault, ckr};
     use crate::{Actor, Command, NodeId, Personality};
 
     fn commands() -> [Command; 5] {
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn policies_are_the_admins_alone() {
-        let mut world = World::cluster(1);
+        let mut world = TestVault::cluster(1);
         let alice = world.crypto_user("alice");
         for command in commands() {
             for (actor, code) in [
@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn nobody_decides_before_there_is_an_admin() {
-        let mut world = World::created(Personality::CloudHsm);
+        let mut world = TestVault::created(Personality::CloudHsm);
         for command in commands() {
             let result = world.apply(Actor::Anonymous, command.clone());
             assert_eq!(ckr(result), CKR_ACTION_PROHIBITED, "{command:?}");
@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn a_quorum_is_one_that_the_admins_can_give() {
-        let mut world = World::cluster(1);
+        let mut world = TestVault::cluster(1);
         let admin = world.admin();
         for approvals in [0, 2, 21] {
             let policy = JoinPolicy::Quorum { approvals };
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn a_recovery_needs_a_number_of_different_keys() {
-        let mut world = World::cluster(1);
+        let mut world = TestVault::cluster(1);
         let admin = world.admin();
         let set = |keys: &[u8], threshold| Command::SetRecoveryKeys {
             keys: keys.iter().map(|key| vec![*key]).collect(),
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn the_cut_off_policy_is_an_hour_until_an_admin_says_otherwise() {
-        let mut world = World::cluster(1);
+        let mut world = TestVault::cluster(1);
         assert_eq!(world.state.cut_off_seconds(), CUT_OFF_SECONDS_DEFAULT);
         let admin = world.admin();
         for seconds in [0, 60, u64::MAX] {
@@ -259,12 +259,13 @@ mod tests {
 
     #[test]
     fn a_security_group_lets_in_its_networks_and_the_other_hsms() {
-        let mut world = World::cluster(2);
+        let mut world = TestVault::cluster(2);
         let admin = world.admin();
         let of_member = world.state.members().next().expect("a member").address.clone();
         let outside = "192.0.2.7";
         assert_ne!(of_member, outside);
-        let lets_in = |world: &World, address: &str| world.state.lets_in(address.parse().unwrap());
+        let lets_in =
+            |world: &TestVault, address: &str| world.state.lets_in(address.parse().unwrap());
         assert!(lets_in(&world, outside), "without a group everybody is let in");
         let network = |third| Network::new([10, 0, third, 0].into(), 24).unwrap();
         let set = |networks: std::ops::Range<u8>| Command::SetSecurityGroup {
@@ -284,7 +285,7 @@ mod tests {
 
     #[test]
     fn a_certificate_of_an_older_key_is_of_no_use() {
-        let mut world = World::cluster(2);
+        let mut world = TestVault::cluster(2);
         let gone = Command::RemoveMember { node: NodeId(2), receipt: false };
         world.must(Actor::System, gone);
         let admin = world.admin();

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_FUNCTION_FAILED};
 
 use super::users::check_verifier;
-use super::{Changes, bad};
-use crate::codec::{self, Key};
+use super::{EntryChanges, bad};
+use crate::codec::{self, RecordKey};
 use crate::level::AUDIT_POLICY_HAS_QUORUM;
 use crate::limits::{QUORUM_MAX, QUORUM_TOKENS_MAX};
 use crate::quorum::{
@@ -224,7 +224,7 @@ impl State {
         who: &Principal,
         (service, key): (Service, Handle),
         nonce: [u8; 16],
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.in_personality(Personality::CloudHsm)?;
         let Principal::User { login, user, role } = *who else {
@@ -272,7 +272,7 @@ impl State {
         self.put_quorum(changes);
         let token = Token { id, service, key, user, login, nonce, created_ms: now };
         let data = self.approval_data(&token).ok_or_else(Refusal::login_ended)?;
-        changes.put(Key::Token(id), codec::encode_token(&token));
+        changes.put(RecordKey::Token(id), codec::encode_token(&token));
         self.quorum.tokens.insert(id, token);
         Ok(Outcome::TokenGenerated(data.to_vec()))
     }
@@ -281,7 +281,7 @@ impl State {
         &mut self,
         who: &Principal,
         all: bool,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         let user = who.user().ok_or_else(Refusal::not_logged_in)?;
         if all && who.role() != Some(Role::Admin) {
@@ -294,23 +294,23 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn remove_token(&mut self, id: u32, changes: &mut Changes) {
+    pub(super) fn remove_token(&mut self, id: u32, changes: &mut EntryChanges) {
         if self.quorum.tokens.remove(&id).is_some() {
-            changes.delete(Key::Token(id));
+            changes.delete(RecordKey::Token(id));
         }
     }
 
     /// A login has ended: its tokens have, too.
-    pub(super) fn remove_tokens_of(&mut self, login: LoginId, changes: &mut Changes) {
+    pub(super) fn remove_tokens_of(&mut self, login: LoginId, changes: &mut EntryChanges) {
         let tokens = self.quorum.tokens.values().filter(|token| token.login == login);
         for id in tokens.map(|token| token.id).collect::<Vec<_>>() {
             self.remove_token(id, changes);
         }
     }
 
-    fn put_quorum(&self, changes: &mut Changes) {
+    fn put_quorum(&self, changes: &mut EntryChanges) {
         if let Some(record) = &self.quorum.record {
-            changes.put(Key::Quorum, codec::encode_quorum(record));
+            changes.put(RecordKey::Quorum, codec::encode_quorum(record));
         }
     }
 
@@ -319,7 +319,7 @@ impl State {
         who: &Principal,
         service: Service,
         value: u32,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::ManageUsers)?;
         if !(1..=QUORUM_MAX).contains(&value) {
@@ -347,7 +347,7 @@ impl State {
         &mut self,
         who: &Principal,
         (generated, approved): (Option<u32>, Option<u32>),
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::ManageUsers)?;
         let allowed = 1..=TOKEN_SECONDS_MAX;
@@ -368,7 +368,7 @@ impl State {
         (name, role): (&str, Role),
         verifier: Option<PasswordVerifier>,
         change: SignerChange,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.in_personality(Personality::CloudHsm)?;
         let Principal::User { login, user: asks, .. } = *who else {

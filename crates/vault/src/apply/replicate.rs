@@ -3,13 +3,13 @@
 
 use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_DEVICE_MEMORY, CKR_FUNCTION_FAILED};
 
-use super::{Changes, bad};
+use super::{EntryChanges, bad};
 use crate::attributes;
 use crate::limits::{BLOB_BYTES_MAX, QUORUM_MAX, SHARED_USERS_MAX, SIGNER_KEY_BYTES_MAX};
 use crate::rules::Rules;
 use crate::{
-    Access, Action, Change, Flags, Handle, NewObject, Object, Outcome, PasswordVerifier,
-    Personality, Phase, Principal, Refusal, Role, Signer, State, User, UserId,
+    Action, AttributeFlags, Handle, KeyPermissions, NewObject, Object, Outcome, PasswordVerifier,
+    Personality, Phase, Principal, Refusal, Role, Signer, State, StateChange, User, UserId,
 };
 
 impl State {
@@ -18,9 +18,9 @@ impl State {
         &mut self,
         who: &Principal,
         object: NewObject,
-        access: Access,
+        access: KeyPermissions,
         rules: Rules,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.in_personality(Personality::CloudHsm)?;
         self.in_phase(Phase::Active)?;
@@ -47,10 +47,10 @@ impl State {
         }
         // Each cluster's admins decide which keys are trusted.
         if !admin {
-            meta.flags.set(Flags::TRUSTED, false);
+            meta.flags.set(AttributeFlags::TRUSTED, false);
         }
         attributes::check_new(&meta, self.personality())?;
-        if !meta.flags.contains(Flags::TOKEN) || !crate::rules::is_key(&meta) {
+        if !meta.flags.contains(AttributeFlags::TOKEN) || !crate::rules::is_key(&meta) {
             return Err(bad("token keys are replicated"));
         }
         if rules.over_limit().is_some() || rules.version.is_some() || rules.rotate_every_s != 0 {
@@ -65,7 +65,7 @@ impl State {
         let next =
             next.ok_or_else(|| Refusal::new(CKR_DEVICE_MEMORY, "all handles are used up"))?;
         self.progress.next_handle = next;
-        changes.0.push(Change::PutBlob { id, blob });
+        changes.0.push(StateChange::PutBlob { id, blob });
         self.put_object(Object { handle, id, owner, version: 1, meta }, changes);
         self.put_access(handle, access, changes);
         self.begin_rules(handle, rules, changes);
@@ -79,7 +79,7 @@ impl State {
         (name, role): (&str, Role),
         verifier: PasswordVerifier,
         signer: Option<Signer>,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::ManageUsers)?;
         if signer.as_ref().is_some_and(|signer| signer.public_key.len() > SIGNER_KEY_BYTES_MAX) {

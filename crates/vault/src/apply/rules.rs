@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use cryptoki_sys::{CKO_PUBLIC_KEY, CKR_ACTION_PROHIBITED, CKR_FUNCTION_FAILED};
 
-use super::{Changes, bad};
+use super::{EntryChanges, bad};
 use crate::attributes;
-use crate::codec::{self, Key};
+use crate::codec::{self, RecordKey};
 use crate::limits::{BLOB_BYTES_MAX, LEASES_MAX, VERSIONS_MAX};
-use crate::rules::{Lease, Ledger, Policy, Rules, RulesChange, Version, is_key};
+use crate::rules::{KeyPolicy, KeyVersion, Rules, RulesChange, UseLease, UseLedger, is_key};
 use crate::{
-    Change, Flags, Handle, LogIndex, NewObject, Object, Outcome, Principal, Refusal, State,
+    AttributeFlags, Handle, LogIndex, NewObject, Object, Outcome, Principal, Refusal, State,
+    StateChange,
 };
 
 impl State {
@@ -19,7 +20,7 @@ impl State {
         who: &Principal,
         handle: Handle,
         change: RulesChange,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
         self.owns(who, object)?;
@@ -33,7 +34,8 @@ impl State {
             return Err(bad(what));
         }
         let flags = object.meta.flags;
-        let fixed = flags.contains(Flags::TRUSTED) || !flags.contains(Flags::MODIFIABLE);
+        let fixed =
+            flags.contains(AttributeFlags::TRUSTED) || !flags.contains(AttributeFlags::MODIFIABLE);
         if fixed && new.policy != old.policy {
             return Err(prohibited(
                 "the key's CKA_MODIFIABLE is false or its CKA_TRUSTED true: its policy stays",
@@ -57,7 +59,7 @@ impl State {
         if !is_key(&object.meta) || object.meta.class == CKO_PUBLIC_KEY {
             return Err(bad("secret and private keys are rotated; public keys go with theirs"));
         }
-        if object.meta.flags.contains(Flags::TRUSTED) {
+        if object.meta.flags.contains(AttributeFlags::TRUSTED) {
             return Err(prohibited(
                 "an admin trusts this very key: make a new one, and have it trusted",
             ));
@@ -77,7 +79,7 @@ impl State {
         &mut self,
         who: &Principal,
         keys: Vec<(Handle, NewObject)>,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.check_rotation(who, &keys)?;
         self.has_room_for(keys.iter().map(|(_, key)| &key.meta))?;
@@ -86,7 +88,7 @@ impl State {
         let mut made = Vec::with_capacity(keys.len());
         for (handle, (old, key)) in (first.0..).map(Handle).zip(keys) {
             let NewObject { id, owner, meta, blob } = key;
-            changes.0.push(Change::PutBlob { id, blob });
+            changes.0.push(StateChange::PutBlob { id, blob });
             self.put_object(Object { handle, id, owner, version: 1, meta }, changes);
             if let Some(access) = self.access(old).cloned() {
                 self.put_access(handle, access, changes);
@@ -98,16 +100,17 @@ impl State {
     }
 
     /// Moves the old version's settings and name to the new one.
-    fn succeed(&mut self, old: Handle, new: Handle, changes: &mut Changes) {
+    fn succeed(&mut self, old: Handle, new: Handle, changes: &mut EntryChanges) {
         let mut before = self.rules(old).cloned().unwrap_or_default();
-        let version = before.version.unwrap_or(Version { first: old, number: 1, replaced: false });
+        let version =
+            before.version.unwrap_or(KeyVersion { first: old, number: 1, replaced: false });
         let mut rules = before.clone();
-        rules.version = Some(Version { number: version.number + 1, ..version });
+        rules.version = Some(KeyVersion { number: version.number + 1, ..version });
         // The expiry date does not carry over.
         rules.policy.expires_ms = 0;
         rules.schedule(before.rotate_every_s, self.progress.time_ms);
         before.schedule(0, 0);
-        before.version = Some(Version { replaced: true, ..version });
+        before.version = Some(KeyVersion { replaced: true, ..version });
         self.put_rules(old, before, changes);
         self.begin_rules(new, rules, changes);
     }
@@ -180,7 +183,7 @@ impl State {
         handle: Handle,
         (returned, unused): (LogIndex, u64),
         wanted: u64,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &crate::Action::Maintain)?;
         let policy = self.rules(handle).map(|rules| rules.policy.clone());
@@ -188,7 +191,7 @@ impl State {
             // Not limited any more, or gone: the caller looks again.
             return Ok(Outcome::Leased { uses: 0, until_ms: 0 });
         };
-        if let Some(Lease { uses, period_ms }) = ledger.leases.remove(&returned) {
+        if let Some(UseLease { uses, period_ms }) = ledger.leases.remove(&returned) {
             let unused = unused.min(uses);
             ledger.leased = ledger.leased.saturating_sub(unused);
             if period_ms == ledger.period_ms {
@@ -196,12 +199,12 @@ impl State {
             }
         }
         let leased = self.lease(&policy, &mut ledger, wanted);
-        changes.put(Key::Ledger(handle), codec::encode_ledger(&ledger));
+        changes.put(RecordKey::Ledger(handle), codec::encode_ledger(&ledger));
         self.rulebook.put_ledger(handle, ledger);
         Ok(leased)
     }
 
-    fn lease(&self, policy: &Policy, ledger: &mut Ledger, wanted: u64) -> Outcome {
+    fn lease(&self, policy: &KeyPolicy, ledger: &mut UseLedger, wanted: u64) -> Outcome {
         let now_ms = self.progress.time_ms;
         let left = ledger.left(policy, now_ms);
         // Blocks shrink as uses run out, so that all HSMs get some and a lost block costs little.
@@ -219,7 +222,7 @@ impl State {
             until_ms = ledger.period_end_ms(policy.rate);
         }
         ledger.leased = ledger.leased.saturating_add(uses);
-        let lease = Lease { uses, period_ms: ledger.period_ms };
+        let lease = UseLease { uses, period_ms: ledger.period_ms };
         ledger.leases.insert(self.progress.applied, lease);
         if ledger.leases.len() > LEASES_MAX {
             ledger.leases.pop_first();
@@ -227,17 +230,17 @@ impl State {
         Outcome::Leased { uses, until_ms }
     }
 
-    pub(super) fn put_rules(&mut self, handle: Handle, rules: Rules, changes: &mut Changes) {
+    pub(super) fn put_rules(&mut self, handle: Handle, rules: Rules, changes: &mut EntryChanges) {
         if rules.is_plain() {
             self.remove_rules(handle, changes);
         } else {
-            changes.put(Key::Rules(handle), codec::encode_rules(&rules));
+            changes.put(RecordKey::Rules(handle), codec::encode_rules(&rules));
             self.rulebook.put(handle, rules);
         }
     }
 
     /// The rules of a new key.
-    pub(super) fn begin_rules(&mut self, handle: Handle, rules: Rules, changes: &mut Changes) {
+    pub(super) fn begin_rules(&mut self, handle: Handle, rules: Rules, changes: &mut EntryChanges) {
         let limited = rules.policy.is_limited();
         self.put_rules(handle, rules, changes);
         if limited {
@@ -246,22 +249,22 @@ impl State {
     }
 
     /// Removes a key's rules.
-    pub(super) fn remove_rules(&mut self, handle: Handle, changes: &mut Changes) {
+    pub(super) fn remove_rules(&mut self, handle: Handle, changes: &mut EntryChanges) {
         if self.rulebook.remove(handle) {
-            changes.delete(Key::Rules(handle));
+            changes.delete(RecordKey::Rules(handle));
         }
     }
 
     /// Begins to count the uses of a key.
-    fn open_ledger(&mut self, handle: Handle, changes: &mut Changes) {
-        let ledger = Ledger { since: self.progress.applied, ..Ledger::default() };
-        changes.put(Key::Ledger(handle), codec::encode_ledger(&ledger));
+    fn open_ledger(&mut self, handle: Handle, changes: &mut EntryChanges) {
+        let ledger = UseLedger { since: self.progress.applied, ..UseLedger::default() };
+        changes.put(RecordKey::Ledger(handle), codec::encode_ledger(&ledger));
         self.rulebook.put_ledger(handle, ledger);
     }
 
-    pub(super) fn remove_ledger(&mut self, handle: Handle, changes: &mut Changes) {
+    pub(super) fn remove_ledger(&mut self, handle: Handle, changes: &mut EntryChanges) {
         if self.rulebook.remove_ledger(handle) {
-            changes.delete(Key::Ledger(handle));
+            changes.delete(RecordKey::Ledger(handle));
         }
     }
 }

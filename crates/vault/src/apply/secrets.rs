@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Changes, bad};
-use crate::codec::Key;
+use super::{EntryChanges, bad};
+use crate::codec::RecordKey;
 use crate::limits::{
     BLOB_BYTES_MAX, LOGIN_FAILURES_MAX, REMASK_BYTES_MAX, REMASK_OBJECTS_MAX, ROTATIONS_MAX,
     SEALED_SECRETS_BYTES_MAX, USERS_MAX,
 };
 use crate::{
-    Action, Change, Handle, NodeId, ObjectId, Outcome, Principal, Refusal, State, User, UserId,
+    Action, Handle, NodeId, ObjectId, Outcome, Principal, Refusal, State, StateChange, User, UserId,
 };
 
 impl State {
@@ -19,7 +19,7 @@ impl State {
         who: &Principal,
         epoch: u64,
         sealed: Vec<(NodeId, Vec<u8>)>,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         if self.secrets_epoch().checked_add(1) != Some(epoch) {
@@ -42,7 +42,7 @@ impl State {
         let oldest = epoch.saturating_sub(ROTATIONS_MAX - 1);
         let old = self.members.sealed.extract_if(..(oldest, NodeId(0)), |_, _| true);
         for ((epoch, node), _) in old {
-            changes.delete(Key::Sealed(epoch, node));
+            changes.delete(RecordKey::Sealed(epoch, node));
         }
         self.change_topology(changes, |topology| {
             topology.secrets_epoch = epoch;
@@ -55,7 +55,7 @@ impl State {
         &mut self,
         who: &Principal,
         objects: Vec<(Handle, ObjectId, Vec<u8>)>,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         let bytes: usize = objects.iter().map(|(_, _, blob)| blob.len()).sum();
@@ -68,7 +68,7 @@ impl State {
         for (handle, id, blob) in objects {
             // The handle alone would do; the id makes sure that no blob lands under another object.
             if self.object(handle).is_some_and(|object| object.id == id) {
-                changes.0.push(Change::PutBlob { id, blob });
+                changes.0.push(StateChange::PutBlob { id, blob });
             }
         }
         Ok(Outcome::Done)
@@ -80,7 +80,7 @@ impl State {
         &mut self,
         who: &Principal,
         failures: &[(UserId, u64, u32)],
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         if failures.is_empty() || failures.len() > USERS_MAX {
@@ -104,7 +104,7 @@ mod tests {
 
     use super::*;
     use crate::testing::members::witness;
-    use crate::testing::{World, aes, ckr, verifier};
+    use crate::testing::{TestVault, aes, ckr, verifier};
     use crate::{Actor, Command, Personality, Role};
 
     fn rotate(epoch: u64, nodes: &[u64]) -> Command {
@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn secrets_are_sealed_to_those_who_are_there_and_in_order() {
-        let mut world = World::cluster(3);
+        let mut world = TestVault::cluster(3);
         assert!(world.add(witness(4)).is_ok());
         world.must(Actor::System, Command::RemoveMember { node: NodeId(2), receipt: true });
         assert!(world.state.rotation_due());
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn a_member_finds_its_own_of_all_epochs_that_it_missed() {
-        let mut world = World::cluster(2);
+        let mut world = TestVault::cluster(2);
         for epoch in 2..6 {
             world.must(Actor::System, rotate(epoch, &[1, 2]));
         }
@@ -158,13 +158,13 @@ mod tests {
 
     #[test]
     fn a_blob_is_replaced_only_where_its_object_is_still_there() {
-        let mut world = World::cluster(1);
+        let mut world = TestVault::cluster(1);
         let alice = world.crypto_user("alice");
         let (kept, gone) = (
             world.object(alice, aes(Personality::CloudHsm)),
             world.object(alice, aes(Personality::CloudHsm)),
         );
-        let id = |world: &World, handle| world.state.object(handle).expect("an object").id;
+        let id = |world: &TestVault, handle| world.state.object(handle).expect("an object").id;
         let (kept_id, gone_id) = (id(&world, kept), id(&world, gone));
         world.must(alice, Command::DestroyObject { handle: gone });
         let before = world.state.object(kept).cloned();
@@ -177,8 +177,9 @@ mod tests {
         let remask = Command::Remask { objects };
         assert_eq!(ckr(world.apply(alice, remask.clone())), CKR_ACTION_PROHIBITED);
         let (_, changes) = world.changes(Actor::System, remask);
-        let blobs = changes.into_iter().filter(|change| matches!(change, Change::PutBlob { .. }));
-        assert!(blobs.eq([Change::PutBlob { id: kept_id, blob: vec![9] }]));
+        let blobs =
+            changes.into_iter().filter(|change| matches!(change, StateChange::PutBlob { .. }));
+        assert!(blobs.eq([StateChange::PutBlob { id: kept_id, blob: vec![9] }]));
         assert_eq!(world.state.object(kept).cloned(), before, "no version, no metadata");
         world.check();
         for objects in [
@@ -195,11 +196,11 @@ mod tests {
 
     #[test]
     fn failures_of_a_cut_off_hsm_are_added_and_lock_the_user() {
-        let mut world = World::cluster(2);
+        let mut world = TestVault::cluster(2);
         let alice = world.crypto_user("alice");
         let charge = Command::ChargeLogin { name: "alice".to_owned(), role: Role::CryptoUser };
         world.must(Actor::Anonymous, charge.clone());
-        let user = |world: &World| world.state.user_by_name("alice").expect("alice").clone();
+        let user = |world: &TestVault| world.state.user_by_name("alice").expect("alice").clone();
         let (id, epoch) = (user(&world).id, user(&world).epoch);
         let merge = |count, epoch| Command::MergeFailures { failures: vec![(id, epoch, count)] };
         assert!(world.apply(alice, merge(1, epoch)).is_err());

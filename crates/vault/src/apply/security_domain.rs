@@ -1,7 +1,7 @@
 //! The key holders who can open the cluster's backups.
 
-use super::{Changes, bad};
-use crate::codec::{self, Key};
+use super::{EntryChanges, bad};
+use crate::codec::{self, RecordKey};
 use crate::{Action, Outcome, Personality, Principal, Refusal, SecurityDomain, State};
 
 impl State {
@@ -10,7 +10,7 @@ impl State {
         &mut self,
         who: &Principal,
         domain: Option<SecurityDomain>,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.in_personality(Personality::CloudHsm)?;
         self.authorise(who, &Action::Govern)?;
@@ -19,12 +19,12 @@ impl State {
                 if let Some(what) = domain.invalid() {
                     return Err(bad(what));
                 }
-                changes.put(Key::SecurityDomain, codec::encode_security_domain(domain));
+                changes.put(RecordKey::SecurityDomain, codec::encode_security_domain(domain));
             }
             None if self.security_domain.is_none() => {
                 return Err(bad("the cluster has no security domain"));
             }
-            None => changes.delete(Key::SecurityDomain),
+            None => changes.delete(RecordKey::SecurityDomain),
         }
         self.security_domain = domain;
         Ok(Outcome::Done)
@@ -36,12 +36,12 @@ mod tests {
     use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_ARGUMENTS_BAD, CKR_USER_NOT_LOGGED_IN};
 
     use super::*;
-    use crate::security_domain::Holder;
-    use crate::testing::{World, ckr};
+    use crate::security_domain::ShareHolder;
+    use crate::testing::{TestVault, ckr};
     use crate::{Actor, Command, Role};
 
     fn domain(threshold: u32, holders: &[u8]) -> SecurityDomain {
-        let holder = |&number: &u8| Holder { public_key: vec![number], share: vec![number] };
+        let holder = |&number: &u8| ShareHolder { public_key: vec![number], share: vec![number] };
         let holders = holders.iter().map(holder).collect();
         SecurityDomain { public_key: vec![1; 1216], threshold, holders }
     }
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn an_admin_says_who_can_open_backups() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let admin = world.login("admin", Role::Admin);
         let user = world.crypto_user("alice");
         let given = domain(2, &[1, 2, 3]);
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn a_domain_that_nobody_or_one_alone_could_open_by_mistake_is_refused() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let admin = world.login("admin", Role::Admin);
         let mut long = domain(2, &[1, 2]);
         long.holders[0].share = vec![0; 513];

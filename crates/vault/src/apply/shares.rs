@@ -2,13 +2,13 @@
 
 use cryptoki_sys::{CKO_PRIVATE_KEY, CKO_SECRET_KEY, CKR_ACTION_PROHIBITED};
 
-use super::{Changes, bad};
-use crate::codec::{self, Key};
+use super::{EntryChanges, bad};
+use crate::codec::{self, RecordKey};
 use crate::limits::{QUORUM_MAX, SHARED_USERS_MAX};
 use crate::quorum::Service;
 use crate::{
-    Access, Handle, Meta, NewObject, Outcome, Personality, Principal, Refusal, Role, State, User,
-    UserId,
+    Handle, KeyPermissions, NewObject, ObjectMetadata, Outcome, Personality, Principal, Refusal,
+    Role, State, User, UserId,
 };
 
 impl State {
@@ -16,8 +16,8 @@ impl State {
         &mut self,
         who: &Principal,
         objects: Vec<NewObject>,
-        access: &Access,
-        changes: &mut Changes,
+        access: &KeyPermissions,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.in_personality(Personality::CloudHsm)?;
         self.check_access(who, access)?;
@@ -32,7 +32,7 @@ impl State {
         Ok(outcome)
     }
 
-    fn check_access(&self, who: &Principal, access: &Access) -> Result<(), Refusal> {
+    fn check_access(&self, who: &Principal, access: &KeyPermissions) -> Result<(), Refusal> {
         if access.shared.len() > SHARED_USERS_MAX {
             return Err(bad("a key is shared with at most 1,024 users"));
         }
@@ -55,7 +55,7 @@ impl State {
         handle: Handle,
         (name, role): (&str, Role),
         share: bool,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.in_personality(Personality::CloudHsm)?;
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
@@ -94,18 +94,23 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn put_access(&mut self, handle: Handle, access: Access, changes: &mut Changes) {
+    pub(super) fn put_access(
+        &mut self,
+        handle: Handle,
+        access: KeyPermissions,
+        changes: &mut EntryChanges,
+    ) {
         if access.is_plain() {
             self.remove_access(handle, changes);
         } else {
-            changes.put(Key::Access(handle), codec::encode_access(&access));
+            changes.put(RecordKey::Access(handle), codec::encode_access(&access));
             self.accesses.put(handle, access);
         }
     }
 
-    pub(super) fn remove_access(&mut self, handle: Handle, changes: &mut Changes) {
+    pub(super) fn remove_access(&mut self, handle: Handle, changes: &mut EntryChanges) {
         if self.accesses.remove(handle) {
-            changes.delete(Key::Access(handle));
+            changes.delete(RecordKey::Access(handle));
         }
     }
 
@@ -133,7 +138,7 @@ impl State {
     }
 
     /// Ends a deleted user's shares.
-    pub(super) fn end_shares(&mut self, user: UserId, changes: &mut Changes) {
+    pub(super) fn end_shares(&mut self, user: UserId, changes: &mut EntryChanges) {
         for handle in self.shared_with(user).collect::<Vec<_>>() {
             if let Some(mut access) = self.access(handle).cloned() {
                 access.shared.remove(&user);
@@ -143,7 +148,7 @@ impl State {
     }
 
     /// Removes a deleted key's tokens.
-    pub(super) fn remove_tokens_for(&mut self, handle: Handle, changes: &mut Changes) {
+    pub(super) fn remove_tokens_for(&mut self, handle: Handle, changes: &mut EntryChanges) {
         let of_key = |service: Service| service.is_of_key();
         let tokens = self.quorum.tokens.values();
         let tokens = tokens.filter(|token| of_key(token.service) && token.key == handle);
@@ -154,6 +159,6 @@ impl State {
 }
 
 /// Whether an object is a key that nobody but its owner may use unless it is shared.
-fn has_owner_alone(meta: &Meta) -> bool {
+fn has_owner_alone(meta: &ObjectMetadata) -> bool {
     matches!(meta.class, CKO_SECRET_KEY | CKO_PRIVATE_KEY)
 }

@@ -4,25 +4,25 @@ use std::collections::BTreeSet;
 
 use cryptoki_sys::{CKO_SECRET_KEY, CKR_DEVICE_MEMORY};
 
-use super::{Changes, bad};
-use crate::codec::{self, Key};
+use super::{EntryChanges, bad};
+use crate::codec::{self, RecordKey};
 use crate::level::RECORDS_DISABLE_KEYS;
 use crate::limits::{
     OBJECTS_PER_ENTRY_MAX, ROTATION_MS_MIN, TRANSACTION_RECORDS_MAX, USER_RECORD_KEYS_MAX,
     USER_RECORD_NAME_BYTES_MAX, USER_RECORD_VALUE_BYTES_MAX, USER_RECORDS_BYTES_MAX,
 };
-use crate::user_records::{HeldKey, NewKey, Put, Transaction, UserRecord};
+use crate::user_records::{HeldKey, NewKey, RecordTransaction, RecordWrite, UserRecord};
 use crate::{
-    Action, Change, Flags, Handle, Meta, NewObject, Object, Outcome, Principal, Refusal, State,
-    UserId, attributes,
+    Action, AttributeFlags, Handle, NewObject, Object, ObjectMetadata, Outcome, Principal, Refusal,
+    State, StateChange, UserId, attributes,
 };
 
 impl State {
     pub(super) fn write_records(
         &mut self,
         who: &Principal,
-        transaction: Transaction,
-        changes: &mut Changes,
+        transaction: RecordTransaction,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         let owner = self.records_owner(who)?;
         for (name, version) in &transaction.conditions {
@@ -31,7 +31,7 @@ impl State {
         self.check_records(owner, &transaction)?;
         self.check_new_keys(who, &transaction.puts)?;
         let mut made = Vec::new();
-        for Put { name, mut content, destroy, add } in transaction.puts {
+        for RecordWrite { name, mut content, destroy, add } in transaction.puts {
             // An older HSM does not see this field, and all must reach the same state.
             content.disabled &= self.level() >= RECORDS_DISABLE_KEYS;
             let old = self.user_records.named(owner, &name);
@@ -63,7 +63,7 @@ impl State {
         who: &Principal,
         id: Handle,
         successor: Option<NewObject>,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         let (now, now_ms) = (self.now(), self.time_ms());
@@ -92,17 +92,17 @@ impl State {
     }
 
     /// Deletes a record with its keys and children.
-    pub(super) fn remove_user_record(&mut self, id: Handle, changes: &mut Changes) {
+    pub(super) fn remove_user_record(&mut self, id: Handle, changes: &mut EntryChanges) {
         let Some(mut record) = self.user_records.remove(id) else { return };
-        changes.delete(Key::UserRecord(id));
+        changes.delete(RecordKey::UserRecord(id));
         self.destroy_held(&mut record, |_| true, changes);
         for child in self.user_records.below(record.owner, &record.name) {
             self.remove_user_record(child, changes);
         }
     }
 
-    fn check_records(&self, owner: UserId, transaction: &Transaction) -> Result<(), Refusal> {
-        let Transaction { puts, deletes, conditions: _ } = transaction;
+    fn check_records(&self, owner: UserId, transaction: &RecordTransaction) -> Result<(), Refusal> {
+        let RecordTransaction { puts, deletes, conditions: _ } = transaction;
         let names: BTreeSet<&String> = puts.iter().map(|put| &put.name).chain(deletes).collect();
         if names.len() > TRANSACTION_RECORDS_MAX || names.len() < puts.len() + deletes.len() {
             return Err(bad("a transaction changes at most 16 records, each once"));
@@ -135,13 +135,13 @@ impl State {
         Ok(())
     }
 
-    fn check_new_keys(&self, who: &Principal, puts: &[Put]) -> Result<(), Refusal> {
+    fn check_new_keys(&self, who: &Principal, puts: &[RecordWrite]) -> Result<(), Refusal> {
         let objects = || puts.iter().flat_map(|put| &put.add).map(|key| &key.object);
         let mut ids = BTreeSet::new();
         for object in objects() {
             self.check_new_object(who, object)?;
-            if object.meta.flags.contains(Flags::DESTROYABLE)
-                || object.meta.flags.contains(Flags::MODIFIABLE)
+            if object.meta.flags.contains(AttributeFlags::DESTROYABLE)
+                || object.meta.flags.contains(AttributeFlags::MODIFIABLE)
             {
                 return Err(bad("a record's key must be neither destroyable nor modifiable"));
             }
@@ -157,8 +157,9 @@ impl State {
     fn next_key(&self, record: &UserRecord, object: NewObject) -> Option<NewKey> {
         let last = record.keys.last().filter(|_| record.keys.len() < USER_RECORD_KEYS_MAX)?;
         let old = self.object(last.handle).filter(|old| old.meta.class == CKO_SECRET_KEY)?;
-        let Meta { check_value, generated_by, .. } = object.meta;
-        let alike = Meta { check_value, ..attributes::successor(&old.meta, generated_by) };
+        let ObjectMetadata { check_value, generated_by, .. } = object.meta;
+        let alike =
+            ObjectMetadata { check_value, ..attributes::successor(&old.meta, generated_by) };
         self.has_room_for([&alike].into_iter()).and(self.handle_after(1)).ok()?;
         let number = last.number.checked_add(1)?;
         (object.meta == alike && object.owner == record.owner).then_some(NewKey {
@@ -179,11 +180,11 @@ impl State {
         record: &mut UserRecord,
         key: NewKey,
         scheduled: bool,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Handle {
         let NewKey { number, ends_ms, object: NewObject { id, owner, meta, blob } } = key;
         let handle = self.take_handle();
-        changes.0.push(Change::PutBlob { id, blob });
+        changes.0.push(StateChange::PutBlob { id, blob });
         self.put_object(Object { handle, id, owner, version: 1, meta }, changes);
         let (added_ms, ends_running_ms) = (self.time_ms(), self.running_deadline_ms(ends_ms));
         record.keys.push(HeldKey { number, handle, added_ms, ends_ms, ends_running_ms, scheduled });
@@ -195,20 +196,20 @@ impl State {
         &mut self,
         record: &mut UserRecord,
         ends: impl Fn(&HeldKey) -> bool,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) {
         for key in record.keys.extract_if(.., |key| ends(key)) {
             self.remove_object(key.handle, changes);
         }
     }
 
-    pub(super) fn put_user_record(&mut self, record: UserRecord, changes: &mut Changes) {
-        changes.put(Key::UserRecord(record.id), codec::encode_user_record(&record));
+    pub(super) fn put_user_record(&mut self, record: UserRecord, changes: &mut EntryChanges) {
+        changes.put(RecordKey::UserRecord(record.id), codec::encode_user_record(&record));
         self.user_records.put(record);
     }
 }
 
-fn check_put(put: &Put, old: Option<&UserRecord>) -> Result<(), Refusal> {
+fn check_put(put: &RecordWrite, old: Option<&UserRecord>) -> Result<(), Refusal> {
     if !(1..=USER_RECORD_NAME_BYTES_MAX).contains(&put.name.len()) {
         return Err(bad("a record's name has 1 to 320 bytes"));
     }

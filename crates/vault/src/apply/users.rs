@@ -2,7 +2,7 @@
 
 use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_FUNCTION_FAILED, CKR_PIN_INVALID};
 
-use super::{Changes, bad};
+use super::{EntryChanges, bad};
 use crate::limits::{USER_NAME_CHARS_MAX, VERIFIER_BYTES_MAX};
 use crate::quorum::SignerKey;
 use crate::{
@@ -17,7 +17,7 @@ impl State {
         (name, role): (&str, Role),
         verifier: PasswordVerifier,
         factor: Option<SignerKey>,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::ManageUsers)?;
         check_verifier(&verifier)?;
@@ -53,7 +53,7 @@ impl State {
         who: &Principal,
         name: &str,
         role: Role,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::ManageUsers)?;
         let user = self.named(name, role)?;
@@ -86,7 +86,7 @@ impl State {
         name: &str,
         role: Role,
         verifier: PasswordVerifier,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         if *who == Principal::Anonymous {
             return Err(Refusal::not_logged_in());
@@ -112,7 +112,7 @@ impl State {
         id: UserId,
         verifier: PasswordVerifier,
         keep: Option<LoginId>,
-        changes: &mut Changes,
+        changes: &mut EntryChanges,
     ) {
         self.end_logins(id, keep, changes);
         let Some(user) = self.user(id).cloned() else { return };
@@ -124,7 +124,12 @@ impl State {
     }
 
     /// Ends a user's logins except `keep`, and voids earlier password checks.
-    pub(super) fn end_logins(&mut self, id: UserId, keep: Option<LoginId>, changes: &mut Changes) {
+    pub(super) fn end_logins(
+        &mut self,
+        id: UserId,
+        keep: Option<LoginId>,
+        changes: &mut EntryChanges,
+    ) {
         let Some(user) = self.user(id).cloned() else { return };
         let epoch = user.epoch + 1;
         let logins = self.logins().filter(|login| login.user == id);
@@ -190,7 +195,7 @@ mod tests {
 
     use super::*;
     use crate::limits::USERS_MAX;
-    use crate::testing::{World, aes, ckr, create_user, verifier};
+    use crate::testing::{TestVault, aes, ckr, create_user, verifier};
     use crate::{Actor, Command};
 
     fn delete(name: &str, role: Role) -> Command {
@@ -203,7 +208,7 @@ mod tests {
 
     #[test]
     fn names_are_kept_in_lower_case_and_are_of_one_user() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let admin = world.admin();
         world.must(admin, create_user("Crypto_User1", Role::CryptoUser));
         assert!(world.state.user_by_name("CRYPTO_user1").is_some());
@@ -214,7 +219,7 @@ mod tests {
 
     #[test]
     fn a_name_has_letters_digits_and_underscores_only() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let admin = world.admin();
         let long = "a".repeat(32);
         for name in ["", "a b", "a:b", "ä", "a-b", "a\0", &long] {
@@ -226,7 +231,7 @@ mod tests {
 
     #[test]
     fn numbers_count_from_three_and_are_never_used_again() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let admin = world.admin();
         let made = world.must(admin, create_user("alice", Role::CryptoUser));
         assert_eq!(made, Outcome::UserCreated(UserId(3)));
@@ -238,7 +243,7 @@ mod tests {
 
     #[test]
     fn a_cluster_has_1024_users() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let admin = world.admin();
         for number in world.state.users().count()..USERS_MAX {
             world.must(admin, create_user(&format!("user_{number}"), Role::CryptoUser));
@@ -252,7 +257,7 @@ mod tests {
 
     #[test]
     fn only_an_admin_makes_users_and_of_two_roles_only() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         let admin = world.admin();
         let bob = || create_user("bob", Role::CryptoUser);
@@ -267,7 +272,7 @@ mod tests {
 
     #[test]
     fn the_last_admin_stays() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let first = world.admin();
         assert_eq!(ckr(world.apply(first, delete("admin", Role::Admin))), CKR_ACTION_PROHIBITED);
         world.must(first, create_user("second", Role::Admin));
@@ -277,7 +282,7 @@ mod tests {
 
     #[test]
     fn a_user_with_objects_or_a_login_stays() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         let key = world.object(alice, aes(Personality::CloudHsm));
         let admin = world.admin();
@@ -294,7 +299,7 @@ mod tests {
 
     #[test]
     fn everybody_changes_their_own_password_and_an_admin_every_users() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         let bob = world.crypto_user("bob");
         let admin = world.admin();
@@ -310,7 +315,7 @@ mod tests {
 
     #[test]
     fn a_tokens_user_goes_on_after_a_new_pin_of_their_own() {
-        let (mut world, so, user) = World::token();
+        let (mut world, so, user) = TestVault::token();
         let other = world.login("user", Role::CryptoUser);
         world.must(user, new_password("user", Role::CryptoUser));
         assert!(world.state.principal(user).is_ok());

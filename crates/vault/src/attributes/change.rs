@@ -5,11 +5,11 @@
 
 use cryptoki_sys::*;
 
-use super::table::{self, Changing, Place, Row, Sort};
+use super::table::{self, AttributeSpec, AttributeStorage, Mutability, ObjectKind};
 use super::value::{Attribute, invalid};
-use crate::guard::{Guard, stands};
+use crate::guard::{AttackGuard, stands};
 use crate::limits::TEMPLATE_ATTRIBUTES_MAX;
-use crate::{Flags, Meta, Personality, Principal, Refusal, Role};
+use crate::{AttributeFlags, ObjectMetadata, Personality, Principal, Refusal, Role};
 
 /// The metadata that an object has after C_SetAttributeValue.
 ///
@@ -21,11 +21,11 @@ use crate::{Flags, Meta, Personality, Principal, Refusal, Role};
 /// - CKR_ATTRIBUTE_TYPE_INVALID, CKR_ATTRIBUTE_VALUE_INVALID: no such attribute, no such value.
 /// - CKR_TEMPLATE_INCONSISTENT: an attribute twice with different values.
 pub fn change(
-    meta: &Meta,
+    meta: &ObjectMetadata,
     personality: Personality,
     who: &Principal,
     template: &[Attribute],
-) -> Result<Meta, Refusal> {
+) -> Result<ObjectMetadata, Refusal> {
     if template.len() > TEMPLATE_ATTRIBUTES_MAX {
         return Err(Refusal::new(CKR_TEMPLATE_INCONSISTENT, "more than 128 attributes"));
     }
@@ -37,15 +37,18 @@ pub fn change(
         row.form.check(attribute, row.name)?;
         match row.place {
             // A boolean that such an object does not have is false: saying so changes nothing.
-            Place::Flag(_) if !row.is_of(sort) && attribute.as_boolean() == Some(false) => {}
+            AttributeStorage::Flag(_)
+                if !row.is_of(sort) && attribute.as_boolean() == Some(false) => {}
             _ if !row.is_of(sort) => return Err(unknown()),
-            Place::Flag(flag) => new.flags.set(flag, attribute.as_boolean().unwrap_or(false)),
-            Place::Label => new.label.clone_from(&attribute.value),
-            Place::Id => new.cka_id.clone_from(&attribute.value),
-            Place::More if attribute.value.is_empty() => {
+            AttributeStorage::Flag(flag) => {
+                new.flags.set(flag, attribute.as_boolean().unwrap_or(false))
+            }
+            AttributeStorage::Label => new.label.clone_from(&attribute.value),
+            AttributeStorage::Id => new.cka_id.clone_from(&attribute.value),
+            AttributeStorage::More if attribute.value.is_empty() => {
                 new.more.remove(&row.kind);
             }
-            Place::More => {
+            AttributeStorage::More => {
                 new.more.insert(row.kind, attribute.value.clone());
             }
             _ => return Err(read_only(row)),
@@ -74,8 +77,8 @@ pub(super) fn no_contradiction(template: &[Attribute]) -> Result<(), Refusal> {
 /// # Errors
 /// As [`change`].
 pub(crate) fn check_change(
-    old: &Meta,
-    new: &Meta,
+    old: &ObjectMetadata,
+    new: &ObjectMetadata,
     personality: Personality,
     who: &Principal,
 ) -> Result<(), Refusal> {
@@ -83,7 +86,7 @@ pub(crate) fn check_change(
     if let Some(what) = new.over_limit() {
         return Err(invalid("a changed object", &format!("has too long a {what}")));
     }
-    let fixed = |meta: &Meta| {
+    let fixed = |meta: &ObjectMetadata| {
         (meta.class, meta.key_type, meta.size_bits, meta.check_value, meta.generated_by)
     };
     if fixed(old) != fixed(new) {
@@ -101,15 +104,20 @@ pub(crate) fn check_change(
         if let Some(value) = new.more.get(&row.kind) {
             row.form.check(&Attribute::new(row.kind, value.clone()), row.name)?;
         }
-        let now = matches!(row.place, Place::Flag(flag) if new.flags.contains(flag));
+        let now = matches!(row.place, AttributeStorage::Flag(flag) if new.flags.contains(flag));
         may_change(row, now, old, personality, who)?;
     }
-    if new.more.keys().any(|&kind| table::find(kind).is_none_or(|row| row.place != Place::More)) {
+    if new
+        .more
+        .keys()
+        .any(|&kind| table::find(kind).is_none_or(|row| row.place != AttributeStorage::More))
+    {
         return Err(unknown());
     }
     // An admin may still mark a key as trusted: its owner can't, and need not agree.
-    let trust_only = new.flags.0 ^ old.flags.0 == Flags::TRUSTED.0;
-    if changed && !old.flags.contains(Flags::MODIFIABLE) && !(trust_only && is_admin(who)) {
+    let trust_only = new.flags.0 ^ old.flags.0 == AttributeFlags::TRUSTED.0;
+    if changed && !old.flags.contains(AttributeFlags::MODIFIABLE) && !(trust_only && is_admin(who))
+    {
         return Err(Refusal::new(
             CKR_ACTION_PROHIBITED,
             "the object's CKA_MODIFIABLE is false: it does not change",
@@ -120,39 +128,41 @@ pub(crate) fn check_change(
 
 /// Whether one attribute may change, for a boolean to `now`.
 fn may_change(
-    row: &Row,
+    row: &AttributeSpec,
     now: bool,
-    old: &Meta,
+    old: &ObjectMetadata,
     personality: Personality,
     who: &Principal,
 ) -> Result<(), Refusal> {
     let admin = is_admin(who);
     // In `cloudhsm` an admin marks keys as trusted and does nothing else with them.
-    if admin && personality == Personality::CloudHsm && row.changing != Changing::ByAdmin {
+    if admin && personality == Personality::CloudHsm && row.changing != Mutability::ByAdmin {
         return Err(Refusal::new(
             CKR_ATTRIBUTE_READ_ONLY,
             format!("{} is changed by the key's owner, not by an admin", row.name),
         ));
     }
     let allowed = match row.changing {
-        Changing::Never => false,
-        Changing::Free => true,
-        Changing::UntilTrusted => {
-            admin || !old.flags.contains(Flags::TRUSTED) || !stands(Guard::TrustedSettings)
+        Mutability::Never => false,
+        Mutability::Free => true,
+        Mutability::UntilTrusted => {
+            admin
+                || !old.flags.contains(AttributeFlags::TRUSTED)
+                || !stands(AttackGuard::TrustedSettings)
         }
-        Changing::OnlyOn => now || !stands(Guard::OneWay),
-        Changing::OnlyOff => !now || !stands(Guard::OneWay),
-        Changing::ByAdmin => admin || !stands(Guard::TrustedByAdmin),
+        Mutability::OnlyOn => now || !stands(AttackGuard::OneWay),
+        Mutability::OnlyOff => !now || !stands(AttackGuard::OneWay),
+        Mutability::ByAdmin => admin || !stands(AttackGuard::TrustedByAdmin),
     };
     if allowed { Ok(()) } else { Err(read_only(row)) }
 }
 
-fn differs(row: &Row, old: &Meta, new: &Meta) -> bool {
+fn differs(row: &AttributeSpec, old: &ObjectMetadata, new: &ObjectMetadata) -> bool {
     match row.place {
-        Place::Flag(flag) => old.flags.contains(flag) != new.flags.contains(flag),
-        Place::Label => old.label != new.label,
-        Place::Id => old.cka_id != new.cka_id,
-        Place::More => old.more.get(&row.kind) != new.more.get(&row.kind),
+        AttributeStorage::Flag(flag) => old.flags.contains(flag) != new.flags.contains(flag),
+        AttributeStorage::Label => old.label != new.label,
+        AttributeStorage::Id => old.cka_id != new.cka_id,
+        AttributeStorage::More => old.more.get(&row.kind) != new.more.get(&row.kind),
         _ => false,
     }
 }
@@ -161,22 +171,22 @@ fn is_admin(who: &Principal) -> bool {
     matches!(who, Principal::User { role: Role::Admin, .. })
 }
 
-fn sort_of(meta: &Meta) -> Result<Sort, Refusal> {
-    Sort::of(meta.class, meta.key_type).ok_or_else(unknown)
+fn sort_of(meta: &ObjectMetadata) -> Result<ObjectKind, Refusal> {
+    ObjectKind::of(meta.class, meta.key_type).ok_or_else(unknown)
 }
 
 fn unknown() -> Refusal {
     Refusal::new(CKR_ATTRIBUTE_TYPE_INVALID, "the object has no such attribute")
 }
 
-fn read_only(row: &Row) -> Refusal {
+fn read_only(row: &AttributeSpec) -> Refusal {
     let why = match row.changing {
-        Changing::Never => "does not change",
-        Changing::OnlyOn => "only changes from false to true",
-        Changing::OnlyOff => "only changes from true to false",
-        Changing::ByAdmin => "is changed by an admin",
-        Changing::UntilTrusted => "of a trusted key is changed by an admin",
-        Changing::Free => "cannot change so",
+        Mutability::Never => "does not change",
+        Mutability::OnlyOn => "only changes from false to true",
+        Mutability::OnlyOff => "only changes from true to false",
+        Mutability::ByAdmin => "is changed by an admin",
+        Mutability::UntilTrusted => "of a trusted key is changed by an admin",
+        Mutability::Free => "cannot change so",
     };
     Refusal::new(CKR_ATTRIBUTE_READ_ONLY, format!("{} {why}", row.name))
 }

@@ -4,7 +4,7 @@ use cryptoki_sys::*;
 
 use super::change::{change, no_contradiction};
 use super::value::Attribute;
-use crate::{Flags, Meta, Personality, Principal, Refusal};
+use crate::{AttributeFlags, ObjectMetadata, Personality, Principal, Refusal};
 
 /// The metadata of a copy of an object with some attributes different.
 ///
@@ -18,12 +18,14 @@ use crate::{Flags, Meta, Personality, Principal, Refusal};
 ///   with different values.
 /// - Else as [`change`].
 pub fn copy(
-    meta: &Meta,
+    meta: &ObjectMetadata,
     personality: Personality,
     who: &Principal,
     template: &[Attribute],
-) -> Result<Meta, Refusal> {
-    if !meta.flags.contains(Flags::COPYABLE) || meta.flags.contains(Flags::TRUSTED) {
+) -> Result<ObjectMetadata, Refusal> {
+    if !meta.flags.contains(AttributeFlags::COPYABLE)
+        || meta.flags.contains(AttributeFlags::TRUSTED)
+    {
         return Err(Refusal::new(
             CKR_ACTION_PROHIBITED,
             "the object's CKA_COPYABLE is false or its CKA_TRUSTED true: it is not copied",
@@ -35,7 +37,7 @@ pub fn copy(
     let changes: Vec<_> = changes.into_iter().cloned().collect();
 
     // The copy of an unmodifiable object may differ from it, but is unmodifiable too.
-    let fixed = !meta.flags.contains(Flags::MODIFIABLE);
+    let fixed = !meta.flags.contains(AttributeFlags::MODIFIABLE);
     let modifiable = |a: &Attribute| a.kind == CKA_MODIFIABLE && a.as_boolean() == Some(true);
     if fixed && template.iter().any(modifiable) {
         return Err(Refusal::new(
@@ -44,23 +46,23 @@ pub fn copy(
         ));
     }
     let mut open = meta.clone();
-    open.flags.set(Flags::MODIFIABLE, true);
+    open.flags.set(AttributeFlags::MODIFIABLE, true);
     let mut new = change(&open, personality, who, &changes)?;
     if fixed {
-        new.flags.set(Flags::MODIFIABLE, false);
+        new.flags.set(AttributeFlags::MODIFIABLE, false);
     }
     for attribute in moves {
         let on = attribute.as_boolean().ok_or_else(|| {
             Refusal::new(CKR_ATTRIBUTE_VALUE_INVALID, "the value is neither CK_TRUE nor CK_FALSE")
         })?;
         let private = attribute.kind == CKA_PRIVATE;
-        if private && !on && meta.flags.contains(Flags::PRIVATE) {
+        if private && !on && meta.flags.contains(AttributeFlags::PRIVATE) {
             return Err(Refusal::new(
                 CKR_TEMPLATE_INCONSISTENT,
                 "a copy of a private object is private",
             ));
         }
-        new.flags.set(if private { Flags::PRIVATE } else { Flags::TOKEN }, on);
+        new.flags.set(if private { AttributeFlags::PRIVATE } else { AttributeFlags::TOKEN }, on);
     }
     Ok(new)
 }

@@ -2,14 +2,14 @@
 
 use cryptoki_sys::*;
 
-use super::table::{self, Place, Row, Rule, Sort};
+use super::table::{self, AttributeSpec, AttributeStorage, ObjectKind, TemplateRule};
 use super::value::{Attribute, invalid};
 use crate::limits::{META_VALUE_BYTES_MAX, TEMPLATE_ATTRIBUTES_MAX};
-use crate::{Flags, Meta, Personality, Refusal};
+use crate::{AttributeFlags, ObjectMetadata, Personality, Refusal};
 
 /// How an object is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Origin {
+pub enum CreationMethod {
     /// C_GenerateKey.
     Generate,
     /// The public key of C_GenerateKeyPair.
@@ -24,24 +24,24 @@ pub enum Origin {
     Derive,
 }
 
-impl Origin {
+impl CreationMethod {
     fn is_generated(self) -> bool {
         matches!(self, Self::Generate | Self::GeneratePublic | Self::GeneratePrivate)
     }
 }
 
-/// The plan of a new object. The engine makes or parses the key, and sets [`Meta::size_bits`] and
-/// [`Meta::check_value`].
+/// The plan of a new object. The engine makes or parses the key, and sets [`ObjectMetadata::size_bits`] and
+/// [`ObjectMetadata::check_value`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Draft {
+pub struct ObjectDraft {
     /// Metadata, except for the fields that come from the key.
-    pub meta: Meta,
+    pub meta: ObjectMetadata,
     /// The template's attributes for the key itself, each once, its form checked: CKA_VALUE, CKA_VALUE_LEN,
     /// CKA_MODULUS_BITS, CKA_EC_PARAMS, … Wiped when dropped.
     pub given: Vec<Attribute>,
 }
 
-impl Draft {
+impl ObjectDraft {
     /// The template's value for an attribute of the key itself.
     #[must_use]
     pub fn given(&self, kind: u64) -> Option<&[u8]> {
@@ -49,7 +49,7 @@ impl Draft {
         Some(&attribute.value)
     }
 
-    /// As [`Draft::given`], of a CK_ULONG.
+    /// As [`ObjectDraft::given`], of a CK_ULONG.
     #[must_use]
     pub fn given_number(&self, kind: u64) -> Option<u64> {
         self.given.iter().find(|attribute| attribute.kind == kind)?.as_number()
@@ -69,13 +69,13 @@ impl Draft {
 /// - CKR_TEMPLATE_INCONSISTENT: attributes contradict one another, the object's sort, the mechanism
 ///   or the token's rules.
 pub fn draft(
-    origin: Origin,
+    origin: CreationMethod,
     personality: Personality,
     implied_class: Option<u64>,
     implied_key_type: Option<u64>,
     mechanism: Option<u64>,
     template: &[Attribute],
-) -> Result<Draft, Refusal> {
+) -> Result<ObjectDraft, Refusal> {
     let template = without_repeats(template)?;
     let class = chosen(&template, CKA_CLASS, "CKA_CLASS", implied_class)?
         .ok_or_else(|| incomplete("CKA_CLASS"))?;
@@ -87,7 +87,7 @@ pub fn draft(
     if key_type.is_none() && matches!(class, CKO_SECRET_KEY | CKO_PUBLIC_KEY | CKO_PRIVATE_KEY) {
         return Err(incomplete("CKA_KEY_TYPE"));
     }
-    let sort = Sort::of(class, key_type).ok_or_else(|| {
+    let sort = ObjectKind::of(class, key_type).ok_or_else(|| {
         Refusal::new(
             CKR_TEMPLATE_INCONSISTENT,
             "no object of this CKA_CLASS and CKA_KEY_TYPE can be kept here",
@@ -97,7 +97,10 @@ pub fn draft(
         return Err(inconsistent("an object of this class cannot be made in this way"));
     }
 
-    let mut draft = Draft { meta: Meta { class, key_type, ..Meta::default() }, given: Vec::new() };
+    let mut draft = ObjectDraft {
+        meta: ObjectMetadata { class, key_type, ..ObjectMetadata::default() },
+        given: Vec::new(),
+    };
     for attribute in &template {
         let row = table::find(attribute.kind).ok_or_else(|| {
             Refusal::new(
@@ -108,18 +111,18 @@ pub fn draft(
         row.form.check(attribute, row.name)?;
         let rule = row.rule(personality, origin, sort);
         admit(row, rule, attribute)?;
-        if rule != Rule::Absent {
+        if rule != TemplateRule::Absent {
             draft.put(row, attribute)?;
         }
     }
     for row in table::TABLE {
         let absent = !template.iter().any(|attribute| attribute.kind == row.kind);
         match row.rule(personality, origin, sort) {
-            Rule::Mandatory if absent => return Err(incomplete(row.name)),
-            Rule::Optional(default) | Rule::Only(default) if absent => {
+            TemplateRule::Mandatory if absent => return Err(incomplete(row.name)),
+            TemplateRule::Optional(default) | TemplateRule::Only(default) if absent => {
                 draft.set_flag(row, default);
             }
-            Rule::True => draft.set_flag(row, true),
+            TemplateRule::True => draft.set_flag(row, true),
             _ => {}
         }
     }
@@ -127,18 +130,18 @@ pub fn draft(
     Ok(draft)
 }
 
-impl Draft {
+impl ObjectDraft {
     /// Puts one attribute where it belongs.
-    fn put(&mut self, row: &Row, attribute: &Attribute) -> Result<(), Refusal> {
+    fn put(&mut self, row: &AttributeSpec, attribute: &Attribute) -> Result<(), Refusal> {
         let value = &attribute.value;
         match row.place {
-            Place::Class | Place::Type => {}
-            Place::Flag(flag) => {
+            AttributeStorage::Class | AttributeStorage::Type => {}
+            AttributeStorage::Flag(flag) => {
                 self.meta.flags.set(flag, attribute.as_boolean().unwrap_or(false));
             }
-            Place::Label => self.meta.label.clone_from(value),
-            Place::Id => self.meta.cka_id.clone_from(value),
-            Place::More => {
+            AttributeStorage::Label => self.meta.label.clone_from(value),
+            AttributeStorage::Id => self.meta.cka_id.clone_from(value),
+            AttributeStorage::More => {
                 if value.len() > META_VALUE_BYTES_MAX {
                     return Err(invalid(row.name, "is longer than 4 KiB"));
                 }
@@ -147,16 +150,21 @@ impl Draft {
                 }
             }
             // The HSM sets these.
-            Place::CheckValue | Place::GeneratedBy | Place::Identity => {}
-            Place::Bits | Place::Bytes | Place::Public | Place::Secret => {
+            AttributeStorage::CheckValue
+            | AttributeStorage::GeneratedBy
+            | AttributeStorage::Identity => {}
+            AttributeStorage::Bits
+            | AttributeStorage::Bytes
+            | AttributeStorage::Public
+            | AttributeStorage::Secret => {
                 self.given.push(attribute.clone());
             }
         }
         Ok(())
     }
 
-    fn set_flag(&mut self, row: &Row, on: bool) {
-        if let Place::Flag(flag) = row.place {
+    fn set_flag(&mut self, row: &AttributeSpec, on: bool) {
+        if let AttributeStorage::Flag(flag) = row.place {
             self.meta.flags.set(flag, on);
         }
     }
@@ -164,24 +172,30 @@ impl Draft {
     /// Sets the HSM's own attributes, and checks consistency.
     fn finish(
         &mut self,
-        origin: Origin,
-        sort: Sort,
+        origin: CreationMethod,
+        sort: ObjectKind,
         mechanism: Option<u64>,
     ) -> Result<(), Refusal> {
         let generated = origin.is_generated();
         let flags = &mut self.meta.flags;
-        flags.set(Flags::LOCAL, generated);
+        flags.set(AttributeFlags::LOCAL, generated);
         if sort.is_secret() {
             // PKCS#11 v3.1, section 4.9: CKA_ALWAYS_SENSITIVE is "CK_TRUE if key has always had the CKA_SENSITIVE
             // attribute set to CK_TRUE", CKA_NEVER_EXTRACTABLE likewise. A key that was once elsewhere has not; for a
             // derived one the engine consults its base.
-            flags.set(Flags::ALWAYS_SENSITIVE, generated && flags.contains(Flags::SENSITIVE));
-            flags.set(Flags::NEVER_EXTRACTABLE, generated && !flags.contains(Flags::EXTRACTABLE));
+            flags.set(
+                AttributeFlags::ALWAYS_SENSITIVE,
+                generated && flags.contains(AttributeFlags::SENSITIVE),
+            );
+            flags.set(
+                AttributeFlags::NEVER_EXTRACTABLE,
+                generated && !flags.contains(AttributeFlags::EXTRACTABLE),
+            );
         }
         if generated {
             self.meta.generated_by = mechanism;
         }
-        if sort == Sort::RsaPublic && generated && self.given(CKA_PUBLIC_EXPONENT).is_none() {
+        if sort == ObjectKind::RsaPublic && generated && self.given(CKA_PUBLIC_EXPONENT).is_none() {
             self.given.push(Attribute::new(CKA_PUBLIC_EXPONENT, [1, 0, 1]));
         }
         if let (Some(value), Some(length)) =
@@ -198,42 +212,50 @@ impl Draft {
 }
 
 /// Whether an operation can make objects of this sort.
-fn exists(origin: Origin, sort: Sort) -> bool {
+fn exists(origin: CreationMethod, sort: ObjectKind) -> bool {
     match origin {
-        Origin::Generate | Origin::Derive => {
-            matches!(sort, Sort::Aes | Sort::OneLength | Sort::Generic)
+        CreationMethod::Generate | CreationMethod::Derive => {
+            matches!(sort, ObjectKind::Aes | ObjectKind::OneLength | ObjectKind::Generic)
         }
-        Origin::GeneratePublic => matches!(sort, Sort::EcPublic | Sort::RsaPublic | Sort::PqPublic),
-        Origin::GeneratePrivate => {
-            matches!(sort, Sort::EcPrivate | Sort::RsaPrivate | Sort::PqPrivate | Sort::SlhPrivate)
+        CreationMethod::GeneratePublic => {
+            matches!(sort, ObjectKind::EcPublic | ObjectKind::RsaPublic | ObjectKind::PqPublic)
         }
-        Origin::Create => true,
-        Origin::Unwrap => sort.is_secret(),
+        CreationMethod::GeneratePrivate => {
+            matches!(
+                sort,
+                ObjectKind::EcPrivate
+                    | ObjectKind::RsaPrivate
+                    | ObjectKind::PqPrivate
+                    | ObjectKind::SlhPrivate
+            )
+        }
+        CreationMethod::Create => true,
+        CreationMethod::Unwrap => sort.is_secret(),
     }
 }
 
 /// Whether the template may give this value.
-fn admit(row: &Row, rule: Rule, attribute: &Attribute) -> Result<(), Refusal> {
+fn admit(row: &AttributeSpec, rule: TemplateRule, attribute: &Attribute) -> Result<(), Refusal> {
     match rule {
-        Rule::Mandatory | Rule::Optional(_) | Rule::True => Ok(()),
-        Rule::Only(value) if attribute.as_boolean() == Some(value) => Ok(()),
-        Rule::Only(value) => Err(inconsistent(&format!(
+        TemplateRule::Mandatory | TemplateRule::Optional(_) | TemplateRule::True => Ok(()),
+        TemplateRule::Only(value) if attribute.as_boolean() == Some(value) => Ok(()),
+        TemplateRule::Only(value) => Err(inconsistent(&format!(
             "{} can only be {} for such a key",
             row.name,
             if value { "true" } else { "false" }
         ))),
-        Rule::Absent if attribute.as_boolean() == Some(false) && is_flag(row) => Ok(()),
-        Rule::Absent => {
+        TemplateRule::Absent if attribute.as_boolean() == Some(false) && is_flag(row) => Ok(()),
+        TemplateRule::Absent => {
             Err(inconsistent(&format!("{} does not belong to such an object here", row.name)))
         }
-        Rule::ByHsm => {
+        TemplateRule::ByHsm => {
             Err(Refusal::new(CKR_ATTRIBUTE_READ_ONLY, format!("{} is set by the HSM", row.name)))
         }
     }
 }
 
-fn is_flag(row: &Row) -> bool {
-    matches!(row.place, Place::Flag(_))
+fn is_flag(row: &AttributeSpec) -> bool {
+    matches!(row.place, AttributeStorage::Flag(_))
 }
 
 /// The template with each attribute once.
@@ -289,15 +311,15 @@ fn inconsistent(what: &str) -> Refusal {
 }
 
 /// Checks metadata of a new object that comes with a command, whoever drafted it.
-pub(crate) fn check_new(meta: &Meta, personality: Personality) -> Result<(), Refusal> {
-    let sort = Sort::of(meta.class, meta.key_type)
+pub(crate) fn check_new(meta: &ObjectMetadata, personality: Personality) -> Result<(), Refusal> {
+    let sort = ObjectKind::of(meta.class, meta.key_type)
         .ok_or_else(|| inconsistent("no object of this class and type can be kept here"))?;
     if let Some(what) = meta.over_limit() {
         return Err(invalid("a new object", &format!("has too long a {what}")));
     }
     for row in table::TABLE {
         match row.place {
-            Place::Flag(flag) if meta.flags.contains(flag) && !row.is_of(sort) => {
+            AttributeStorage::Flag(flag) if meta.flags.contains(flag) && !row.is_of(sort) => {
                 return Err(inconsistent(&format!(
                     "{} does not belong to such an object",
                     row.name
@@ -308,17 +330,23 @@ pub(crate) fn check_new(meta: &Meta, personality: Personality) -> Result<(), Ref
     }
     for (&kind, value) in &meta.more {
         let row = table::find(kind)
-            .filter(|row| row.place == Place::More && row.is_of(sort))
+            .filter(|row| row.place == AttributeStorage::More && row.is_of(sort))
             .ok_or_else(|| inconsistent("an attribute does not belong to such an object"))?;
         row.form.check(&Attribute::new(kind, value.clone()), row.name)?;
     }
     let flags = meta.flags;
-    if personality == Personality::CloudHsm && sort.is_secret() && !flags.contains(Flags::PRIVATE) {
+    if personality == Personality::CloudHsm
+        && sort.is_secret()
+        && !flags.contains(AttributeFlags::PRIVATE)
+    {
         return Err(inconsistent("a private or secret key is private"));
     }
     let contradicts = |always, now: bool| flags.contains(always) && !now;
-    if contradicts(Flags::ALWAYS_SENSITIVE, flags.contains(Flags::SENSITIVE))
-        || contradicts(Flags::NEVER_EXTRACTABLE, !flags.contains(Flags::EXTRACTABLE))
+    if contradicts(AttributeFlags::ALWAYS_SENSITIVE, flags.contains(AttributeFlags::SENSITIVE))
+        || contradicts(
+            AttributeFlags::NEVER_EXTRACTABLE,
+            !flags.contains(AttributeFlags::EXTRACTABLE),
+        )
     {
         return Err(inconsistent("a key is said to have always been what it is not"));
     }

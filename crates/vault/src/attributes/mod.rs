@@ -1,7 +1,7 @@
 //! Attributes: the one table of them, and the rules of templates.
 //!
 //! In: templates as applications give them. Out: metadata and checked values, or the refusal that
-//! PKCS#11 asks for. Key material passes through [`Draft::given`] on its way to an engine and stays
+//! PKCS#11 asks for. Key material passes through [`ObjectDraft::given`] on its way to an engine and stays
 //! in no metadata.
 //!
 //! - [`table`]: the attributes, their types, and the rules for setting and changing them.
@@ -27,8 +27,8 @@ mod value;
 pub use change::change;
 pub(crate) use change::check_change;
 pub use copy::copy;
-pub use draft::{Draft, Origin, draft};
-pub use read::{Reading, allows_mechanism, matches, read};
+pub use draft::{CreationMethod, ObjectDraft, draft};
+pub use read::{AttributeValue, allows_mechanism, matches, read};
 pub use successor::successor;
 pub use template::{decode_template, encode_template, inherited, merge};
 pub use value::Attribute;

@@ -4,7 +4,7 @@ use cryptoki_sys::*;
 
 /// A sort of object, as far as attributes differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sort {
+pub enum ObjectKind {
     /// CKO_PRIVATE_KEY, CKK_EC, CKK_EC_EDWARDS or CKK_EC_MONTGOMERY.
     EcPrivate,
     /// CKO_PUBLIC_KEY, CKK_EC, CKK_EC_EDWARDS or CKK_EC_MONTGOMERY.
@@ -33,7 +33,7 @@ pub enum Sort {
     Data,
 }
 
-impl Sort {
+impl ObjectKind {
     /// The sort of a class and a key or certificate type; `None` if they don't go together.
     #[must_use]
     pub fn of(class: u64, key_type: Option<u64>) -> Option<Self> {

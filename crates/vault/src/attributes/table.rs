@@ -17,21 +17,21 @@
 
 use cryptoki_sys::*;
 
-use super::draft::Origin;
-pub use super::sort::Sort;
-pub use super::uses::{Rule, Uses};
-pub use super::value::Form;
-use crate::{Flags, Personality};
+use super::draft::CreationMethod;
+pub use super::sort::ObjectKind;
+pub use super::uses::{AttributeSources, TemplateRule};
+pub use super::value::ValueType;
+use crate::{AttributeFlags, Personality};
 
 /// An attribute's storage place, which decides how it is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum AttributeStorage {
     /// [`crate::Meta::class`].
     Class,
     /// [`crate::Meta::key_type`].
     Type,
     /// A bit of [`crate::Meta::flags`].
-    Flag(Flags),
+    Flag(AttributeFlags),
     /// [`crate::Meta::label`].
     Label,
     /// [`crate::Meta::cka_id`].
@@ -57,7 +57,7 @@ pub enum Place {
 
 /// How an attribute may change after the object's creation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Changing {
+pub enum Mutability {
     /// Not at all.
     Never,
     /// It may change freely.
@@ -75,7 +75,7 @@ pub enum Changing {
 
 /// One attribute.
 #[derive(Clone, Copy, Debug)]
-pub struct Row {
+pub struct AttributeSpec {
     /// CKA_ number.
     pub kind: u64,
     /// PKCS#11's name.
@@ -83,23 +83,23 @@ pub struct Row {
     /// CloudHSM CLI's name; empty if it has none.
     pub cli_name: &'static str,
     /// Its value's type.
-    pub form: Form,
+    pub form: ValueType,
     /// Where it is kept.
-    pub place: Place,
+    pub place: AttributeStorage,
     /// How it changes.
-    pub changing: Changing,
+    pub changing: Mutability,
     /// Its source in personality `cloudhsm`.
-    pub cloudhsm: Uses,
+    pub cloudhsm: AttributeSources,
     /// Its source in personality `token`.
-    pub token: Uses,
+    pub token: AttributeSources,
     /// The sorts that have it, as bits.
     sorts: u16,
 }
 
-impl Row {
+impl AttributeSpec {
     /// Its source.
     #[must_use]
-    pub fn uses(&self, personality: Personality) -> &Uses {
+    pub fn uses(&self, personality: Personality) -> &AttributeSources {
         match personality {
             Personality::CloudHsm => &self.cloudhsm,
             Personality::Token => &self.token,
@@ -108,14 +108,23 @@ impl Row {
 
     /// The template rule for this sort and origin.
     #[must_use]
-    pub fn rule(&self, personality: Personality, origin: Origin, sort: Sort) -> Rule {
+    pub fn rule(
+        &self,
+        personality: Personality,
+        origin: CreationMethod,
+        sort: ObjectKind,
+    ) -> TemplateRule {
         match self.uses(personality).rule(origin, sort) {
-            Rule::Mandatory if self.kind == CKA_VALUE_LEN && sort == Sort::OneLength => {
-                Rule::Optional(false)
+            TemplateRule::Mandatory
+                if self.kind == CKA_VALUE_LEN && sort == ObjectKind::OneLength =>
+            {
+                TemplateRule::Optional(false)
             }
-            _ if self.kind == CKA_SEED && sort == Sort::SlhPrivate => Rule::Absent,
-            Rule::Optional(_) if self.kind == CKA_VALUE && sort == Sort::SlhPrivate => {
-                Rule::Mandatory
+            _ if self.kind == CKA_SEED && sort == ObjectKind::SlhPrivate => TemplateRule::Absent,
+            TemplateRule::Optional(_)
+                if self.kind == CKA_VALUE && sort == ObjectKind::SlhPrivate =>
+            {
+                TemplateRule::Mandatory
             }
             rule => rule,
         }
@@ -123,22 +132,24 @@ impl Row {
 
     /// Whether objects of this sort have it.
     #[must_use]
-    pub fn is_of(&self, sort: Sort) -> bool {
-        self.sorts & sort.bit() != 0 && !(self.kind == CKA_SEED && sort == Sort::SlhPrivate)
+    pub fn is_of(&self, sort: ObjectKind) -> bool {
+        self.sorts & sort.bit() != 0 && !(self.kind == CKA_SEED && sort == ObjectKind::SlhPrivate)
     }
 }
 
 /// The row of an attribute; `None` for one that is not known.
 #[must_use]
-pub fn find(kind: u64) -> Option<&'static Row> {
+pub fn find(kind: u64) -> Option<&'static AttributeSpec> {
     let at = TABLE.binary_search_by_key(&kind, |row| row.kind).ok()?;
     TABLE.get(at)
 }
 
 /// The row of an attribute by CloudHSM CLI's name or PKCS#11's.
 #[must_use]
-pub fn find_by_name(name: &str) -> Option<&'static Row> {
-    let named = |row: &&Row| row.name == name || (!row.cli_name.is_empty() && row.cli_name == name);
+pub fn find_by_name(name: &str) -> Option<&'static AttributeSpec> {
+    let named = |row: &&AttributeSpec| {
+        row.name == name || (!row.cli_name.is_empty() && row.cli_name == name)
+    };
     TABLE.iter().find(named)
 }
 
@@ -148,8 +159,8 @@ const fn uses(
     create: &'static [u8; 10],
     unwrap: &'static [u8; 5],
     derive: &'static [u8; 2],
-) -> Uses {
-    Uses { pair, generate, create, unwrap, derive }
+) -> AttributeSources {
+    AttributeSources { pair, generate, create, unwrap, derive }
 }
 
 macro_rules! table {
@@ -157,18 +168,18 @@ macro_rules! table {
        [$p1:literal $g1:literal $c1:literal $u1:literal $d1:literal]
        $([$p2:literal $g2:literal $c2:literal $u2:literal $d2:literal])?;)+) => {
         /// All attributes, by rising number.
-        pub static TABLE: &[Row] = &[$({
+        pub static TABLE: &[AttributeSpec] = &[$({
             let cloudhsm = uses($p1, $g1, $c1, $u1, $d1);
             // One column serves both personalities if there is no second.
             let token = cloudhsm;
             $(let token = { let _ = token; uses($p2, $g2, $c2, $u2, $d2) };)?
-            Row {
+            AttributeSpec {
                 kind: $kind,
                 name: stringify!($kind),
                 cli_name: $cli,
-                form: Form::$form,
+                form: ValueType::$form,
                 place: $place,
-                changing: Changing::$changing,
+                changing: Mutability::$changing,
                 cloudhsm,
                 token,
                 sorts: cloudhsm.sorts() | token.sorts(),
@@ -177,7 +188,7 @@ macro_rules! table {
     };
 }
 
-use Place::{
+use AttributeStorage::{
     Bits, Bytes, CheckValue, Class, Flag, GeneratedBy, Id, Identity, Label, More, Public, Secret,
     Type,
 };
@@ -188,10 +199,10 @@ use Place::{
 table! {
     CKA_CLASS "class" Number Class, Never,
         [b"yyyyyy" b"yy" b"MMMMMMMMMM" b"MMMMM" b"MM"];
-    CKA_TOKEN "token" Boolean Flag(Flags::TOKEN), Never,
+    CKA_TOKEN "token" Boolean Flag(AttributeFlags::TOKEN), Never,
         [b"yyyyyy" b"yy" b"yyyyyyyyYy" b"yyyyy" b"yy"]
         [b"yyyyyy" b"yy" b"yyyyyyyyyy" b"yyyyy" b"yy"];
-    CKA_PRIVATE "private" Boolean Flag(Flags::PRIVATE), Never,
+    CKA_PRIVATE "private" Boolean Flag(AttributeFlags::PRIVATE), Never,
         // pkcs11-tool gives CK_FALSE for secret keys unless it is told otherwise; they stay private.
         [b"tYtYtY" b"TT" b"tYtYtYTTyY" b"tttTT" b"TT"]
         [b"YyYyYy" b"YY" b"YyYyYyYYyy" b"YYYYY" b"YY"];
@@ -211,7 +222,7 @@ table! {
         [b"------" b"--" b"--------y-" b"-----" b"--"];
     CKA_SERIAL_NUMBER "" Bytes More, Free,
         [b"------" b"--" b"--------y-" b"-----" b"--"];
-    CKA_TRUSTED "trusted" Boolean Flag(Flags::TRUSTED), ByAdmin,
+    CKA_TRUSTED "trusted" Boolean Flag(AttributeFlags::TRUSTED), ByAdmin,
         [b"-y-y-y" b"yy" b"-y-y-yyyy-" b"---yy" b"yy"];
     CKA_CERTIFICATE_CATEGORY "" Number More, Never,
         [b"------" b"--" b"--------y-" b"-----" b"--"];
@@ -233,32 +244,32 @@ table! {
         [b"yyyyyy" b"--" b"yyyyyy--M-" b"yyy--" b"--"];
     CKA_ID "id" Bytes Id, Free,
         [b"yyyyyy" b"yy" b"yyyyyyyyy-" b"yyyyy" b"yy"];
-    CKA_SENSITIVE "sensitive" Boolean Flag(Flags::SENSITIVE), OnlyOn,
+    CKA_SENSITIVE "sensitive" Boolean Flag(AttributeFlags::SENSITIVE), OnlyOn,
         [b"t-t-t-" b"YY" b"Y-Y-Y-YY--" b"YYYYY" b"tt"]
         [b"Y-Y-Y-" b"YY" b"Y-Y-Y-YY--" b"YYYYY" b"YY"];
-    CKA_ENCRYPT "encrypt" Boolean Flag(Flags::ENCRYPT), UntilTrusted,
+    CKA_ENCRYPT "encrypt" Boolean Flag(AttributeFlags::ENCRYPT), UntilTrusted,
         [b"-y-y--" b"yy" b"-y-y--yy--" b"---yy" b"yy"]
         [b"-Y-Y--" b"YY" b"-Y-Y--YY--" b"---YY" b"YY"];
-    CKA_DECRYPT "decrypt" Boolean Flag(Flags::DECRYPT), UntilTrusted,
+    CKA_DECRYPT "decrypt" Boolean Flag(AttributeFlags::DECRYPT), UntilTrusted,
         [b"y-y---" b"yy" b"y-y---yy--" b"yy-yy" b"yy"]
         [b"Y-Y---" b"YY" b"Y-Y---YY--" b"YY-YY" b"YY"];
-    CKA_WRAP "wrap" Boolean Flag(Flags::WRAP), UntilTrusted,
+    CKA_WRAP "wrap" Boolean Flag(AttributeFlags::WRAP), UntilTrusted,
         [b"-y-y--" b"yy" b"-y-y--yy--" b"---yy" b"yy"]
         [b"-Y-Y--" b"YY" b"-Y-Y--YY--" b"---YY" b"YY"];
-    CKA_UNWRAP "unwrap" Boolean Flag(Flags::UNWRAP), UntilTrusted,
+    CKA_UNWRAP "unwrap" Boolean Flag(AttributeFlags::UNWRAP), UntilTrusted,
         [b"y-y---" b"yy" b"y-y---yy--" b"yy-yy" b"yy"]
         [b"Y-Y---" b"YY" b"Y-Y---YY--" b"YY-YY" b"YY"];
-    CKA_SIGN "sign" Boolean Flag(Flags::SIGN), UntilTrusted,
+    CKA_SIGN "sign" Boolean Flag(AttributeFlags::SIGN), UntilTrusted,
         [b"y-y-y-" b"YY" b"y-y-y-yy--" b"yyyyy" b"yy"]
         [b"Y-Y-Y-" b"YY" b"Y-Y-Y-YY--" b"YYYYY" b"YY"];
-    CKA_SIGN_RECOVER "" Boolean Flag(Flags::SIGN_RECOVER), UntilTrusted,
+    CKA_SIGN_RECOVER "" Boolean Flag(AttributeFlags::SIGN_RECOVER), UntilTrusted,
         [b"y-y---" b"--" b"y-y-------" b"yy---" b"--"];
-    CKA_VERIFY "verify" Boolean Flag(Flags::VERIFY), UntilTrusted,
+    CKA_VERIFY "verify" Boolean Flag(AttributeFlags::VERIFY), UntilTrusted,
         [b"-y-y-y" b"YY" b"-y-y-yyy--" b"---yy" b"yy"]
         [b"-Y-Y-Y" b"YY" b"-Y-Y-YYY--" b"---YY" b"YY"];
-    CKA_VERIFY_RECOVER "" Boolean Flag(Flags::VERIFY_RECOVER), UntilTrusted,
+    CKA_VERIFY_RECOVER "" Boolean Flag(AttributeFlags::VERIFY_RECOVER), UntilTrusted,
         [b"-y-y--" b"--" b"-y-y------" b"-----" b"--"];
-    CKA_DERIVE "derive" Boolean Flag(Flags::DERIVE), UntilTrusted,
+    CKA_DERIVE "derive" Boolean Flag(AttributeFlags::DERIVE), UntilTrusted,
         [b"yyyy--" b"yy" b"yyyy--yy--" b"yy-yy" b"yy"];
     CKA_START_DATE "" Date More, Free,
         [b"yyyyyy" b"yy" b"yyyyyyyyy-" b"yyyyy" b"yy"];
@@ -287,38 +298,38 @@ table! {
     CKA_VALUE_LEN "key-length-bytes" Number Bytes, Never,
         [b"------" b"MM" b"------yy--" b"---yy" b"MM"]
         [b"------" b"MM" b"------yy--" b"---yy" b"yy"];
-    CKA_EXTRACTABLE "extractable" Boolean Flag(Flags::EXTRACTABLE), OnlyOff,
+    CKA_EXTRACTABLE "extractable" Boolean Flag(AttributeFlags::EXTRACTABLE), OnlyOff,
         [b"Y-Y-Y-" b"YY" b"Y-Y-Y-YY--" b"YYYYY" b"YY"]
         [b"y-y-y-" b"yy" b"y-y-y-yy--" b"YYYYY" b"yy"];
-    CKA_LOCAL "local" Boolean Flag(Flags::LOCAL), Never,
+    CKA_LOCAL "local" Boolean Flag(AttributeFlags::LOCAL), Never,
         [b"RRRRRR" b"RR" b"RRRRRRRR--" b"RRRRR" b"RR"];
-    CKA_NEVER_EXTRACTABLE "never-extractable" Boolean Flag(Flags::NEVER_EXTRACTABLE), Never,
+    CKA_NEVER_EXTRACTABLE "never-extractable" Boolean Flag(AttributeFlags::NEVER_EXTRACTABLE), Never,
         [b"R-R-R-" b"RR" b"R-R-R-RR--" b"RRRRR" b"RR"];
-    CKA_ALWAYS_SENSITIVE "always-sensitive" Boolean Flag(Flags::ALWAYS_SENSITIVE), Never,
+    CKA_ALWAYS_SENSITIVE "always-sensitive" Boolean Flag(AttributeFlags::ALWAYS_SENSITIVE), Never,
         [b"R-R-R-" b"RR" b"R-R-R-RR--" b"RRRRR" b"RR"];
     CKA_KEY_GEN_MECHANISM "" Number GeneratedBy, Never,
         [b"RRRRRR" b"RR" b"RRRRRRRR--" b"RRRRR" b"RR"];
-    CKA_MODIFIABLE "modifiable" Boolean Flag(Flags::MODIFIABLE), OnlyOff,
+    CKA_MODIFIABLE "modifiable" Boolean Flag(AttributeFlags::MODIFIABLE), OnlyOff,
         [b"YYYYYY" b"YY" b"YYYYYYYYYY" b"YYYYY" b"YY"];
-    CKA_COPYABLE "" Boolean Flag(Flags::COPYABLE), OnlyOff,
+    CKA_COPYABLE "" Boolean Flag(AttributeFlags::COPYABLE), OnlyOff,
         [b"YYYYYY" b"YY" b"YYYYYYYYYY" b"YYYYY" b"YY"];
-    CKA_DESTROYABLE "destroyable" Boolean Flag(Flags::DESTROYABLE), OnlyOff,
+    CKA_DESTROYABLE "destroyable" Boolean Flag(AttributeFlags::DESTROYABLE), OnlyOff,
         [b"YYYYYY" b"YY" b"YYYYYYYYYY" b"YYYYY" b"YY"];
     CKA_EC_PARAMS "curve" Bytes Public, Never,
         [b"-M----" b"--" b"MM--------" b"R----" b"--"];
     CKA_EC_POINT "ec-point" Bytes Public, Never,
         [b"------" b"--" b"RM--------" b"R----" b"--"];
-    CKA_ALWAYS_AUTHENTICATE "" Boolean Flag(Flags::ALWAYS_AUTHENTICATE), Never,
+    CKA_ALWAYS_AUTHENTICATE "" Boolean Flag(AttributeFlags::ALWAYS_AUTHENTICATE), Never,
         [b"f-f-f-" b"--" b"f-f-f-----" b"fff--" b"--"]
         [b"y-y-y-" b"--" b"y-y-y-----" b"yyy--" b"--"];
-    CKA_WRAP_WITH_TRUSTED "wrap-with-trusted" Boolean Flag(Flags::WRAP_WITH_TRUSTED), OnlyOn,
+    CKA_WRAP_WITH_TRUSTED "wrap-with-trusted" Boolean Flag(AttributeFlags::WRAP_WITH_TRUSTED), OnlyOn,
         [b"y-y-y-" b"yy" b"y-y-y-yy--" b"yyyyy" b"yy"];
     CKA_PARAMETER_SET "parameter-set" Number Public, Never,
         [b"----yM" b"--" b"----MM----" b"--R--" b"--"];
-    CKA_ENCAPSULATE "encapsulate" Boolean Flag(Flags::ENCAPSULATE), UntilTrusted,
+    CKA_ENCAPSULATE "encapsulate" Boolean Flag(AttributeFlags::ENCAPSULATE), UntilTrusted,
         [b"-----y" b"--" b"-----y----" b"-----" b"--"]
         [b"-----Y" b"--" b"-----Y----" b"-----" b"--"];
-    CKA_DECAPSULATE "decapsulate" Boolean Flag(Flags::DECAPSULATE), UntilTrusted,
+    CKA_DECAPSULATE "decapsulate" Boolean Flag(AttributeFlags::DECAPSULATE), UntilTrusted,
         [b"----y-" b"--" b"----y-----" b"--y--" b"--"]
         [b"----Y-" b"--" b"----Y-----" b"--Y--" b"--"];
     // Mandatory: a key without it could not be kept.
@@ -360,7 +371,7 @@ mod tests {
                     assert!(b"-MyYtfTR".contains(&letter), "{}: {}", row.name, letter as char);
                     // A default or a fixed value is a boolean's.
                     let boolean = b"YtfT".contains(&letter);
-                    assert!(!boolean || row.form == Form::Boolean, "{}", row.name);
+                    assert!(!boolean || row.form == ValueType::Boolean, "{}", row.name);
                 }
             }
         }
@@ -370,28 +381,34 @@ mod tests {
     fn each_flag_has_one_row_and_none_is_without() {
         let mut seen = 0;
         for row in TABLE {
-            if let Place::Flag(flag) = row.place {
+            if let AttributeStorage::Flag(flag) = row.place {
                 assert_eq!(seen & flag.0, 0, "{}", row.name);
-                assert_eq!(row.form, Form::Boolean, "{}", row.name);
+                assert_eq!(row.form, ValueType::Boolean, "{}", row.name);
                 seen |= flag.0;
             }
         }
-        assert_eq!(seen, Flags::ALL.0);
+        assert_eq!(seen, AttributeFlags::ALL.0);
     }
 
     #[test]
     fn key_material_is_never_optional_to_protect() {
-        for row in TABLE.iter().filter(|row| row.place == Place::Secret) {
-            assert_eq!(row.changing, Changing::Never, "{}", row.name);
-            for sort in [Sort::EcPublic, Sort::RsaPublic] {
+        for row in TABLE.iter().filter(|row| row.place == AttributeStorage::Secret) {
+            assert_eq!(row.changing, Mutability::Never, "{}", row.name);
+            for sort in [ObjectKind::EcPublic, ObjectKind::RsaPublic] {
                 assert!(!row.is_of(sort), "{}", row.name);
             }
-            for origin in [Origin::Generate, Origin::GeneratePrivate, Origin::Unwrap] {
-                for sort in
-                    [Sort::Aes, Sort::Generic, Sort::EcPrivate, Sort::RsaPrivate, Sort::PqPrivate]
-                {
+            for origin in
+                [CreationMethod::Generate, CreationMethod::GeneratePrivate, CreationMethod::Unwrap]
+            {
+                for sort in [
+                    ObjectKind::Aes,
+                    ObjectKind::Generic,
+                    ObjectKind::EcPrivate,
+                    ObjectKind::RsaPrivate,
+                    ObjectKind::PqPrivate,
+                ] {
                     let rule = row.cloudhsm.rule(origin, sort);
-                    assert_eq!(rule, Rule::Absent, "{}", row.name);
+                    assert_eq!(rule, TemplateRule::Absent, "{}", row.name);
                 }
             }
         }

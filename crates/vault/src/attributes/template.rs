@@ -3,12 +3,12 @@
 use cryptoki_sys::*;
 use prost::Message;
 
-use super::draft::Origin;
-use super::table::{self, Form, Place};
+use super::draft::CreationMethod;
+use super::table::{self, AttributeStorage, ValueType};
 use super::value::Attribute;
-use crate::guard::{Guard, stands};
+use crate::guard::{AttackGuard, stands};
 use crate::limits::{META_VALUE_BYTES_MAX, NESTED_TEMPLATE_ATTRIBUTES_MAX};
-use crate::{Flags, Meta, Refusal};
+use crate::{AttributeFlags, ObjectMetadata, Refusal};
 
 /// It has the same tags as the wire's `Template`.
 #[derive(PartialEq, Message)]
@@ -61,7 +61,7 @@ pub fn decode_template(value: &[u8]) -> Result<Vec<Attribute>, Refusal> {
     for AttributeMessage { kind, value } in message.attributes {
         let attribute = Attribute { kind, value };
         let row = table::find(kind)
-            .filter(|row| row.form != Form::Template && row.place != Place::Secret)
+            .filter(|row| row.form != ValueType::Template && row.place != AttributeStorage::Secret)
             .ok_or_else(|| invalid("a template within a template names an unknown attribute"))?;
         row.form.check(&attribute, row.name)?;
         if template.iter().any(|other| other.kind == kind) {
@@ -79,13 +79,15 @@ pub fn decode_template(value: &[u8]) -> Result<Vec<Attribute>, Refusal> {
 /// repeated with other attributes. So both inherit their source's protection: sensitive, and wrapped by trusted keys
 /// only.
 #[must_use]
-pub fn inherited(origin: Origin, from: &Meta) -> Vec<Attribute> {
+pub fn inherited(origin: CreationMethod, from: &ObjectMetadata) -> Vec<Attribute> {
     let guarded = match origin {
-        Origin::Unwrap => from.class == CKO_SECRET_KEY && from.flags.contains(Flags::TRUSTED),
-        Origin::Derive => from.flags.contains(Flags::WRAP_WITH_TRUSTED),
+        CreationMethod::Unwrap => {
+            from.class == CKO_SECRET_KEY && from.flags.contains(AttributeFlags::TRUSTED)
+        }
+        CreationMethod::Derive => from.flags.contains(AttributeFlags::WRAP_WITH_TRUSTED),
         _ => false,
     };
-    if !guarded || !stands(Guard::Inheritance) {
+    if !guarded || !stands(AttackGuard::Inheritance) {
         return Vec::new();
     }
     [CKA_SENSITIVE, CKA_WRAP_WITH_TRUSTED].map(|kind| Attribute::new(kind, [1])).to_vec()

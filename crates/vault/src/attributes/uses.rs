@@ -1,11 +1,11 @@
 //! The table's letters: the template rule of an attribute, by the object's origin.
 
-use super::draft::Origin;
-use super::sort::Sort;
+use super::draft::CreationMethod;
+use super::sort::ObjectKind;
 
 /// The source of an attribute: one letter for each sort of object.
 #[derive(Clone, Copy, Debug)]
-pub struct Uses {
+pub struct AttributeSources {
     /// C_GenerateKeyPair: EC private, EC public, RSA private, RSA public, post-quantum private and
     /// public.
     pub pair: &'static [u8; 6],
@@ -19,33 +19,38 @@ pub struct Uses {
     pub derive: &'static [u8; 2],
 }
 
-const PAIR: [Sort; 6] = [
-    Sort::EcPrivate,
-    Sort::EcPublic,
-    Sort::RsaPrivate,
-    Sort::RsaPublic,
-    Sort::PqPrivate,
-    Sort::PqPublic,
+const PAIR: [ObjectKind; 6] = [
+    ObjectKind::EcPrivate,
+    ObjectKind::EcPublic,
+    ObjectKind::RsaPrivate,
+    ObjectKind::RsaPublic,
+    ObjectKind::PqPrivate,
+    ObjectKind::PqPublic,
 ];
-const SECRET: [Sort; 2] = [Sort::Aes, Sort::Generic];
-const ALL: [Sort; 10] = [
-    Sort::EcPrivate,
-    Sort::EcPublic,
-    Sort::RsaPrivate,
-    Sort::RsaPublic,
-    Sort::PqPrivate,
-    Sort::PqPublic,
-    Sort::Aes,
-    Sort::Generic,
-    Sort::Certificate,
-    Sort::Data,
+const SECRET: [ObjectKind; 2] = [ObjectKind::Aes, ObjectKind::Generic];
+const ALL: [ObjectKind; 10] = [
+    ObjectKind::EcPrivate,
+    ObjectKind::EcPublic,
+    ObjectKind::RsaPrivate,
+    ObjectKind::RsaPublic,
+    ObjectKind::PqPrivate,
+    ObjectKind::PqPublic,
+    ObjectKind::Aes,
+    ObjectKind::Generic,
+    ObjectKind::Certificate,
+    ObjectKind::Data,
 ];
-const UNWRAPPED: [Sort; 5] =
-    [Sort::EcPrivate, Sort::RsaPrivate, Sort::PqPrivate, Sort::Aes, Sort::Generic];
+const UNWRAPPED: [ObjectKind; 5] = [
+    ObjectKind::EcPrivate,
+    ObjectKind::RsaPrivate,
+    ObjectKind::PqPrivate,
+    ObjectKind::Aes,
+    ObjectKind::Generic,
+];
 
 /// A template's rights over an attribute: the letters of the columns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rule {
+pub enum TemplateRule {
     /// `-`
     Absent,
     /// `M`
@@ -60,30 +65,32 @@ pub enum Rule {
     ByHsm,
 }
 
-impl Uses {
+impl AttributeSources {
     /// The rule for one sort of object; `Absent` if such an object can't be made this way.
     #[must_use]
-    pub fn rule(&self, origin: Origin, sort: Sort) -> Rule {
-        let at = |sorts: &[Sort], letters: &[u8]| {
+    pub fn rule(&self, origin: CreationMethod, sort: ObjectKind) -> TemplateRule {
+        let at = |sorts: &[ObjectKind], letters: &[u8]| {
             let place = sorts.iter().position(|&other| other == sort.column());
             place.and_then(|place| letters.get(place)).copied()
         };
         let letter = match origin {
-            Origin::GeneratePublic | Origin::GeneratePrivate => at(&PAIR, self.pair),
-            Origin::Generate => at(&SECRET, self.generate),
-            Origin::Create => at(&ALL, self.create),
-            Origin::Unwrap => at(&UNWRAPPED, self.unwrap),
-            Origin::Derive => at(&SECRET, self.derive),
+            CreationMethod::GeneratePublic | CreationMethod::GeneratePrivate => {
+                at(&PAIR, self.pair)
+            }
+            CreationMethod::Generate => at(&SECRET, self.generate),
+            CreationMethod::Create => at(&ALL, self.create),
+            CreationMethod::Unwrap => at(&UNWRAPPED, self.unwrap),
+            CreationMethod::Derive => at(&SECRET, self.derive),
         };
         match letter {
-            Some(b'M') => Rule::Mandatory,
-            Some(b'y') => Rule::Optional(false),
-            Some(b'Y') => Rule::Optional(true),
-            Some(b't') => Rule::Only(true),
-            Some(b'f') => Rule::Only(false),
-            Some(b'T') => Rule::True,
-            Some(b'R') => Rule::ByHsm,
-            _ => Rule::Absent,
+            Some(b'M') => TemplateRule::Mandatory,
+            Some(b'y') => TemplateRule::Optional(false),
+            Some(b'Y') => TemplateRule::Optional(true),
+            Some(b't') => TemplateRule::Only(true),
+            Some(b'f') => TemplateRule::Only(false),
+            Some(b'T') => TemplateRule::True,
+            Some(b'R') => TemplateRule::ByHsm,
+            _ => TemplateRule::Absent,
         }
     }
 
@@ -97,7 +104,7 @@ impl Uses {
     }
 }
 
-const fn present(sorts: &[Sort], letters: &[u8]) -> u16 {
+const fn present(sorts: &[ObjectKind], letters: &[u8]) -> u16 {
     let mut bits = 0;
     let mut at = 0;
     while at < letters.len() {

@@ -63,7 +63,7 @@ impl std::fmt::Debug for Attribute {
 
 /// The type of an attribute's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
+pub enum ValueType {
     /// CK_BBOOL.
     Boolean,
     /// CK_ULONG.
@@ -78,7 +78,7 @@ pub enum Form {
     Template,
 }
 
-impl Form {
+impl ValueType {
     /// Checks a value's form and length.
     ///
     /// # Errors

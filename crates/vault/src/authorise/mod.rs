@@ -17,7 +17,8 @@ mod tests;
 use cryptoki_sys::*;
 
 use crate::{
-    Actor, Flags, LoginId, Meta, Object, Personality, Phase, Refusal, Role, State, User, UserId,
+    Actor, AttributeFlags, LoginId, Object, ObjectMetadata, Personality, Phase, Refusal, Role,
+    State, User, UserId,
 };
 
 /// An actor, resolved against the state.
@@ -64,7 +65,7 @@ pub enum Action<'a> {
     /// Make an object with this metadata.
     Create {
         /// The new object's metadata.
-        meta: &'a Meta,
+        meta: &'a ObjectMetadata,
     },
     /// Know of an object: find it, read its attributes.
     See(&'a Object),
@@ -73,7 +74,7 @@ pub enum Action<'a> {
         /// The key.
         object: &'a Object,
         /// The required flag.
-        flag: Flags,
+        flag: AttributeFlags,
     },
     /// C_WrapKey.
     Wrap {
@@ -93,7 +94,7 @@ pub enum Action<'a> {
         /// The object as it is.
         object: &'a Object,
         /// The new metadata.
-        new: &'a Meta,
+        new: &'a ObjectMetadata,
     },
     /// Create and delete users (`cloudhsm`).
     ManageUsers,
@@ -164,7 +165,7 @@ impl State {
             }
             Action::Destroy(object) => {
                 self.owns(who, object)?;
-                if object.meta.flags.contains(Flags::DESTROYABLE) {
+                if object.meta.flags.contains(AttributeFlags::DESTROYABLE) {
                     Ok(())
                 } else {
                     Err(prohibited("the object's CKA_DESTROYABLE is false: it stays"))

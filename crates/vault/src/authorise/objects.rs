@@ -3,10 +3,12 @@
 use cryptoki_sys::*;
 
 use super::{Action, Principal, prohibited};
-use crate::attributes::{self, Attribute, Reading};
-use crate::guard::{Guard, stands};
+use crate::attributes::{self, Attribute, AttributeValue};
+use crate::guard::{AttackGuard, stands};
 use crate::rules::{CKA_TAG, CKA_VERSION, is_key};
-use crate::{Flags, Handle, Meta, Object, Personality, Phase, Refusal, Role, State};
+use crate::{
+    AttributeFlags, Handle, Object, ObjectMetadata, Personality, Phase, Refusal, Role, State,
+};
 
 impl State {
     /// Reads one attribute for `who`, who may see the object.
@@ -14,15 +16,17 @@ impl State {
     /// An admin of a CloudHSM sees every key and owns none: the value of one that is neither
     /// sensitive nor unextractable is still its owner's alone.
     #[must_use]
-    pub fn read(&self, who: &Principal, object: &Object, kind: u64) -> Reading {
+    pub fn read(&self, who: &Principal, object: &Object, kind: u64) -> AttributeValue {
         if kind == CKA_VERSION && is_key(&object.meta) {
-            return Reading::Value(u64::from(self.version(object.handle)).to_le_bytes().to_vec());
+            return AttributeValue::Value(
+                u64::from(self.version(object.handle)).to_le_bytes().to_vec(),
+            );
         }
         if kind == CKA_UNIQUE_ID {
-            return Reading::Value(object.handle.unique_id().into_bytes());
+            return AttributeValue::Value(object.handle.unique_id().into_bytes());
         }
         match attributes::read(&object.meta, kind) {
-            Reading::Body if !self.may_read(who, object, kind) => Reading::Sensitive,
+            AttributeValue::Body if !self.may_read(who, object, kind) => AttributeValue::Sensitive,
             reading => reading,
         }
     }
@@ -56,7 +60,7 @@ impl State {
 
     /// Whether `who` may see an object at all.
     pub(crate) fn sees(&self, who: &Principal, object: &Object) -> bool {
-        if !object.meta.flags.contains(Flags::PRIVATE) || !stands(Guard::Ownership) {
+        if !object.meta.flags.contains(AttributeFlags::PRIVATE) || !stands(AttackGuard::Ownership) {
             return true;
         }
         match (self.personality(), who.role()) {
@@ -80,16 +84,16 @@ impl State {
         access.is_some_and(|access| who.user().is_some_and(|user| access.shared.contains(&user)))
     }
 
-    pub(super) fn may_create(&self, who: &Principal, meta: &Meta) -> Result<(), Refusal> {
+    pub(super) fn may_create(&self, who: &Principal, meta: &ObjectMetadata) -> Result<(), Refusal> {
         self.in_phase(Phase::Active)?;
-        let by_admin = who.role() == Some(Role::Admin) || !stands(Guard::TrustedByAdmin);
-        if meta.flags.contains(Flags::TRUSTED) && !by_admin {
+        let by_admin = who.role() == Some(Role::Admin) || !stands(AttackGuard::TrustedByAdmin);
+        if meta.flags.contains(AttributeFlags::TRUSTED) && !by_admin {
             return Err(Refusal::new(
                 CKR_ATTRIBUTE_READ_ONLY,
                 "CKA_TRUSTED is set to true by an admin, after the key is made",
             ));
         }
-        let private = meta.flags.contains(Flags::PRIVATE);
+        let private = meta.flags.contains(AttributeFlags::PRIVATE);
         match (self.personality(), who.role()) {
             (_, Some(Role::CryptoUser)) => Ok(()),
             (Personality::CloudHsm, Some(_)) => {
@@ -107,7 +111,7 @@ impl State {
         &self,
         who: &Principal,
         object: &Object,
-        flag: Flags,
+        flag: AttributeFlags,
     ) -> Result<(), Refusal> {
         if !self.sees(who, object) {
             return Err(self.hidden_key(who));
@@ -122,11 +126,12 @@ impl State {
         }
         // CloudHSM: a user with whom a key is shared may not "delete, export, share, unshare, derive, wrap, or
         // change attributes".
-        let owners_alone = Flags::WRAP | Flags::DERIVE | Flags::DECAPSULATE;
+        let owners_alone =
+            AttributeFlags::WRAP | AttributeFlags::DERIVE | AttributeFlags::DECAPSULATE;
         if owners_alone.contains(flag)
             && self.shares(who, object)
             && Some(object.owner) != who.user()
-            && stands(Guard::Ownership)
+            && stands(AttackGuard::Ownership)
         {
             return Err(Refusal::new(
                 CKR_KEY_FUNCTION_NOT_PERMITTED,
@@ -135,8 +140,8 @@ impl State {
         }
         // Its wraps are safe only if it has no other use: AES in counter mode, as an encryption or a MAC, is the key
         // stream under which CKM_AES_GCM wrapped.
-        let other_use = flag != Flags::WRAP && flag != Flags::UNWRAP;
-        if is_trusted_secret(object) && other_use && stands(Guard::TrustedUse) {
+        let other_use = flag != AttributeFlags::WRAP && flag != AttributeFlags::UNWRAP;
+        if is_trusted_secret(object) && other_use && stands(AttackGuard::TrustedUse) {
             return Err(Refusal::new(
                 CKR_KEY_FUNCTION_NOT_PERMITTED,
                 "the key's CKA_TRUSTED is true: it wraps and unwraps, and does nothing else",
@@ -169,23 +174,24 @@ impl State {
         wrapping: &Object,
         target: &Object,
     ) -> Result<(), Refusal> {
-        self.may_use(who, wrapping, Flags::WRAP)?;
+        self.may_use(who, wrapping, AttributeFlags::WRAP)?;
         if !self.sees(who, target) {
             return Err(self.hidden_key(who));
         }
         // CloudHSM: a user with whom a key is shared may not wrap it.
         self.owns(who, target)?;
         let flags = target.meta.flags;
-        if !flags.contains(Flags::EXTRACTABLE) && stands(Guard::Extractable) {
+        if !flags.contains(AttributeFlags::EXTRACTABLE) && stands(AttackGuard::Extractable) {
             return Err(Refusal::new(
                 CKR_KEY_UNEXTRACTABLE,
                 "the key's CKA_EXTRACTABLE is false: it never leaves the HSM",
             ));
         }
-        let wants_trusted = flags.contains(Flags::WRAP_WITH_TRUSTED) || is_trusted_secret(target);
+        let wants_trusted =
+            flags.contains(AttributeFlags::WRAP_WITH_TRUSTED) || is_trusted_secret(target);
         if wants_trusted
-            && !wrapping.meta.flags.contains(Flags::TRUSTED)
-            && stands(Guard::WrapWithTrusted)
+            && !wrapping.meta.flags.contains(AttributeFlags::TRUSTED)
+            && stands(AttackGuard::WrapWithTrusted)
         {
             return Err(Refusal::new(
                 CKR_KEY_NOT_WRAPPABLE,
@@ -193,7 +199,8 @@ impl State {
                  trusts",
             ));
         }
-        let Reading::Value(template) = attributes::read(&wrapping.meta, CKA_WRAP_TEMPLATE) else {
+        let AttributeValue::Value(template) = attributes::read(&wrapping.meta, CKA_WRAP_TEMPLATE)
+        else {
             return Ok(());
         };
         // PKCS#11 v3.1, section 4.8: keys that do not match CKA_WRAP_TEMPLATE cannot be wrapped; C_WrapKey then fails
@@ -214,7 +221,7 @@ impl State {
         &self,
         who: &Principal,
         object: &Object,
-        new: &Meta,
+        new: &ObjectMetadata,
     ) -> Result<(), Refusal> {
         let admin = who.role() == Some(Role::Admin);
         if admin && self.personality() == Personality::CloudHsm {
@@ -236,7 +243,7 @@ impl State {
         match self.personality() {
             Personality::Token => Ok(()),
             Personality::CloudHsm if who.user() == Some(object.owner) => Ok(()),
-            Personality::CloudHsm if !stands(Guard::Ownership) => Ok(()),
+            Personality::CloudHsm if !stands(AttackGuard::Ownership) => Ok(()),
             Personality::CloudHsm if who.user().is_none() => Err(Refusal::not_logged_in()),
             Personality::CloudHsm => Err(prohibited("only the object's owner may do this")),
         }
@@ -245,5 +252,5 @@ impl State {
 
 /// Whether it is a trusted secret key, on which the safety of its wrapped keys depends.
 fn is_trusted_secret(object: &Object) -> bool {
-    object.meta.class == CKO_SECRET_KEY && object.meta.flags.contains(Flags::TRUSTED)
+    object.meta.class == CKO_SECRET_KEY && object.meta.flags.contains(AttributeFlags::TRUSTED)
 }

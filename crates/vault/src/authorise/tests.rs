@@ -4,39 +4,39 @@ use cryptoki_sys::*;
 
 use super::*;
 use crate::attributes::{Attribute, encode_template};
-use crate::testing::{World, aes, aes_with, ckr, public_key};
+use crate::testing::{TestVault, aes, aes_with, ckr, public_key};
 use crate::{Command, Handle};
 
 const CLOUDHSM: Personality = Personality::CloudHsm;
 const TOKEN: Personality = Personality::Token;
 
-fn ask(world: &World, actor: Actor, action: Action<'_>) -> u64 {
+fn ask(world: &TestVault, actor: Actor, action: Action<'_>) -> u64 {
     let who = world.state.principal(actor).expect("an open login");
     ckr(world.state.authorise(&who, &action))
 }
 
-fn found(world: &World, actor: Actor) -> Vec<Handle> {
+fn found(world: &TestVault, actor: Actor) -> Vec<Handle> {
     let who = world.state.principal(actor).expect("an open login");
     world.state.find(&who, &[], Handle(0)).map(|(object, _)| object.handle).collect()
 }
 
-fn object(world: &World, handle: Handle) -> &Object {
+fn object(world: &TestVault, handle: Handle) -> &Object {
     world.state.object(handle).expect("an object")
 }
 
 #[test]
 fn a_cloudhsm_user_sees_and_uses_their_own_keys_and_all_public_ones() {
-    let mut world = World::cloudhsm();
+    let mut world = TestVault::cloudhsm();
     let alice = world.crypto_user("alice");
     let bob = world.crypto_user("bob");
     let secret = world.object(alice, aes(CLOUDHSM));
-    let public = world.object(alice, public_key(Flags::PRIVATE | Flags::VERIFY));
+    let public = world.object(alice, public_key(AttributeFlags::PRIVATE | AttributeFlags::VERIFY));
     assert_eq!(found(&world, alice), [secret, public]);
     assert_eq!(found(&world, bob), [public]);
     assert!(found(&world, Actor::Anonymous).is_empty());
     let (secret, public) = (object(&world, secret), object(&world, public));
-    let sign = |object| Action::Use { object, flag: Flags::SIGN };
-    let verify = |object| Action::Use { object, flag: Flags::VERIFY };
+    let sign = |object| Action::Use { object, flag: AttributeFlags::SIGN };
+    let verify = |object| Action::Use { object, flag: AttributeFlags::VERIFY };
     assert_eq!(ask(&world, alice, sign(secret)), CKR_OK);
     assert_eq!(ask(&world, bob, sign(secret)), CKR_KEY_HANDLE_INVALID);
     assert_eq!(ask(&world, bob, verify(public)), CKR_OK);
@@ -52,13 +52,13 @@ fn a_cloudhsm_user_sees_and_uses_their_own_keys_and_all_public_ones() {
 
 #[test]
 fn a_cloudhsm_admin_sees_keys_and_uses_none() {
-    let mut world = World::cloudhsm();
+    let mut world = TestVault::cloudhsm();
     let alice = world.crypto_user("alice");
     let key = world.object(alice, aes(CLOUDHSM));
     let admin = world.admin();
     assert_eq!(found(&world, admin), [key]);
     let key = object(&world, key);
-    let used = ask(&world, admin, Action::Use { object: key, flag: Flags::SIGN });
+    let used = ask(&world, admin, Action::Use { object: key, flag: AttributeFlags::SIGN });
     assert_eq!(used, CKR_KEY_FUNCTION_NOT_PERMITTED);
     assert_eq!(ask(&world, admin, Action::Destroy(key)), CKR_ACTION_PROHIBITED);
     let meta = aes(CLOUDHSM);
@@ -71,33 +71,33 @@ fn a_cloudhsm_admin_sees_keys_and_uses_none() {
 
 #[test]
 fn only_an_admin_makes_a_key_trusted() {
-    let mut world = World::cloudhsm();
+    let mut world = TestVault::cloudhsm();
     let alice = world.crypto_user("alice");
     let handle = world.object(alice, aes_with(CLOUDHSM, &[(CKA_WRAP, true)]));
     let admin = world.admin();
     let mut trusted = world.meta(handle);
-    trusted.flags.set(Flags::TRUSTED, true);
+    trusted.flags.set(AttributeFlags::TRUSTED, true);
     assert_eq!(ask(&world, alice, Action::Create { meta: &trusted }), CKR_ATTRIBUTE_READ_ONLY);
     let set = Command::SetMeta { handle, version: 1, meta: trusted.clone() };
     assert_eq!(ckr(world.apply(alice, set.clone())), CKR_ATTRIBUTE_READ_ONLY);
     world.must(admin, set);
     // Its owner cannot make it decrypt what it wraps.
     let mut decrypting = trusted;
-    decrypting.flags.set(Flags::DECRYPT, true);
+    decrypting.flags.set(AttributeFlags::DECRYPT, true);
     let set = Command::SetMeta { handle, version: 2, meta: decrypting };
     assert_eq!(ckr(world.apply(alice, set)), CKR_ATTRIBUTE_READ_ONLY);
 }
 
 #[test]
 fn a_tokens_so_and_strangers_reach_public_objects_only() {
-    let (mut world, so, user) = World::token();
+    let (mut world, so, user) = TestVault::token();
     let secret = world.object(user, aes(TOKEN));
-    let public = world.object(Actor::Anonymous, public_key(Flags::VERIFY));
+    let public = world.object(Actor::Anonymous, public_key(AttributeFlags::VERIFY));
     assert_eq!(found(&world, user), [secret, public]);
     for actor in [so, Actor::Anonymous] {
         assert_eq!(found(&world, actor), [public]);
         let (secret, public) = (object(&world, secret), object(&world, public));
-        let used = ask(&world, actor, Action::Use { object: secret, flag: Flags::SIGN });
+        let used = ask(&world, actor, Action::Use { object: secret, flag: AttributeFlags::SIGN });
         assert_eq!(used, CKR_USER_NOT_LOGGED_IN);
         assert_eq!(ask(&world, actor, Action::Destroy(secret)), CKR_OBJECT_HANDLE_INVALID);
         assert_eq!(ask(&world, actor, Action::Destroy(public)), CKR_OK);
@@ -112,15 +112,15 @@ fn a_tokens_so_and_strangers_reach_public_objects_only() {
 
 #[test]
 fn nothing_is_made_on_a_token_before_it_is_initialised() {
-    let world = World::created(TOKEN);
-    let meta = public_key(Flags::VERIFY);
+    let world = TestVault::created(TOKEN);
+    let meta = public_key(AttributeFlags::VERIFY);
     let created = ask(&world, Actor::Anonymous, Action::Create { meta: &meta });
     assert_eq!(created, CKR_USER_PIN_NOT_INITIALIZED);
 }
 
 #[test]
 fn a_key_leaves_only_wrapped_by_a_key_that_may() {
-    let mut world = World::cloudhsm();
+    let mut world = TestVault::cloudhsm();
     let alice = world.crypto_user("alice");
     let bob = world.crypto_user("bob");
     let mut key = |flags: &[(u64, bool)]| {
@@ -132,7 +132,7 @@ fn a_key_leaves_only_wrapped_by_a_key_that_may() {
     let careful = key(&[(CKA_WRAP_WITH_TRUSTED, true)]);
     let wrapping = key(&[(CKA_WRAP, true)]);
     let mut trusted = wrapping.clone();
-    trusted.meta.flags.set(Flags::TRUSTED, true);
+    trusted.meta.flags.set(AttributeFlags::TRUSTED, true);
     let wrap = |wrapping, target| ask(&world, alice, Action::Wrap { wrapping, target });
     assert_eq!(wrap(&wrapping, &plain), CKR_OK);
     assert_eq!(wrap(&plain, &plain), CKR_KEY_FUNCTION_NOT_PERMITTED);
@@ -145,7 +145,7 @@ fn a_key_leaves_only_wrapped_by_a_key_that_may() {
 
 #[test]
 fn a_wrap_template_keeps_other_keys_in() {
-    let mut world = World::cloudhsm();
+    let mut world = TestVault::cloudhsm();
     let alice = world.crypto_user("alice");
     let handle = world.object(alice, aes_with(CLOUDHSM, &[(CKA_WRAP, true)]));
     let plain = object(&world, handle).clone();

@@ -67,11 +67,11 @@ pub(super) fn add_member_from(message: messages::AddMember) -> Result<Command, E
     Ok(Command::AddMember { member, endorsement, replaces })
 }
 
-pub(super) fn approve_to(fingerprint: &Fingerprint) -> messages::Bytes {
-    messages::Bytes { bytes: fingerprint.to_vec() }
+pub(super) fn approve_to(fingerprint: &Fingerprint) -> messages::BytesMessage {
+    messages::BytesMessage { bytes: fingerprint.to_vec() }
 }
 
-pub(super) fn approve_from(message: &messages::Bytes) -> Result<Command, Error> {
+pub(super) fn approve_from(message: &messages::BytesMessage) -> Result<Command, Error> {
     Ok(Command::ApproveJoin { fingerprint: fingerprint_from(&message.bytes)? })
 }
 
@@ -127,8 +127,8 @@ pub(super) fn recovery_keys_from(message: messages::RecoveryKeys) -> Command {
 
 pub(super) fn rotate_to(epoch: u64, sealed: &[(NodeId, Vec<u8>)]) -> messages::RotateSecrets {
     let sealed = sealed.iter();
-    let sealed =
-        sealed.map(|(node, sealed)| messages::Sealed { node: node.0, sealed: sealed.clone() });
+    let sealed = sealed
+        .map(|(node, sealed)| messages::SealedSecrets { node: node.0, sealed: sealed.clone() });
     messages::RotateSecrets { epoch, sealed: sealed.collect() }
 }
 
@@ -138,16 +138,16 @@ pub(super) fn rotate_from(message: messages::RotateSecrets) -> Command {
     Command::RotateSecrets { epoch: message.epoch, sealed }
 }
 
-pub(super) fn remask_to(objects: &[(Handle, ObjectId, Vec<u8>)]) -> messages::Remask {
-    let objects = objects.iter().map(|(handle, id, blob)| messages::Remasked {
+pub(super) fn remask_to(objects: &[(Handle, ObjectId, Vec<u8>)]) -> messages::RemaskCommand {
+    let objects = objects.iter().map(|(handle, id, blob)| messages::RemaskedObject {
         handle: handle.0,
         id: id.0.to_vec(),
         blob: blob.clone(),
     });
-    messages::Remask { objects: objects.collect() }
+    messages::RemaskCommand { objects: objects.collect() }
 }
 
-pub(super) fn remask_from(message: messages::Remask) -> Result<Command, Error> {
+pub(super) fn remask_from(message: messages::RemaskCommand) -> Result<Command, Error> {
     let objects = message.objects.into_iter().map(|object| {
         let id = ObjectId::from_slice(&object.id).ok_or(Error::Invalid("object id"))?;
         Ok((Handle(object.handle), id, object.blob))
@@ -166,8 +166,11 @@ pub(super) fn install_from(message: messages::InstallClusterCertificate) -> Comm
 
 pub(super) fn merge_to(failures: &[(UserId, u64, u32)]) -> messages::MergeFailures {
     let failures = failures.iter();
-    let failures =
-        failures.map(|&(user, epoch, count)| messages::Failures { user: user.0, epoch, count });
+    let failures = failures.map(|&(user, epoch, count)| messages::LoginFailures {
+        user: user.0,
+        epoch,
+        count,
+    });
     messages::MergeFailures { failures: failures.collect() }
 }
 
@@ -177,11 +180,11 @@ pub(super) fn merge_from(message: messages::MergeFailures) -> Command {
     Command::MergeFailures { failures }
 }
 
-pub(super) fn recovered_to(fence: u64, members: &[NodeId]) -> messages::Recovered {
-    messages::Recovered { fence, members: members.iter().map(|node| node.0).collect() }
+pub(super) fn recovered_to(fence: u64, members: &[NodeId]) -> messages::RecoveryCommand {
+    messages::RecoveryCommand { fence, members: members.iter().map(|node| node.0).collect() }
 }
 
-pub(super) fn recovered_from(message: messages::Recovered) -> Command {
+pub(super) fn recovered_from(message: messages::RecoveryCommand) -> Command {
     let members = message.members.into_iter().map(NodeId).collect();
     Command::Recovered { fence: message.fence, members }
 }
@@ -330,19 +333,19 @@ pub(super) fn join_request_from(value: &[u8]) -> Result<JoinRequest, Error> {
 }
 
 pub(crate) fn encode_revoked() -> Vec<u8> {
-    seal_format(&messages::Nothing {})
+    seal_format(&messages::EmptyRecord {})
 }
 
 pub(super) fn revoked_from(value: &[u8]) -> Result<(), Error> {
-    open_format(value, RECORD_BYTES_MAX).map(|messages::Nothing {}| ())
+    open_format(value, RECORD_BYTES_MAX).map(|messages::EmptyRecord {}| ())
 }
 
 pub(crate) fn encode_sealed(sealed: &[u8]) -> Vec<u8> {
-    seal_format(&messages::Bytes { bytes: sealed.to_vec() })
+    seal_format(&messages::BytesMessage { bytes: sealed.to_vec() })
 }
 
 pub(super) fn sealed_from(value: &[u8]) -> Result<Vec<u8>, Error> {
-    let message: messages::Bytes = open_format(value, RECORD_BYTES_MAX)?;
+    let message: messages::BytesMessage = open_format(value, RECORD_BYTES_MAX)?;
     if message.bytes.len() > SEALED_SECRETS_BYTES_MAX {
         return Err(Error::Invalid("sealed secrets"));
     }

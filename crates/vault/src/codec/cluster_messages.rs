@@ -52,7 +52,7 @@ pub(super) struct AddMember {
 }
 
 #[derive(PartialEq, Message)]
-pub(super) struct Bytes {
+pub(super) struct BytesMessage {
     #[prost(bytes = "vec", tag = "1")]
     pub(super) bytes: Vec<u8>,
 }
@@ -95,11 +95,11 @@ pub(super) struct RotateSecrets {
     #[prost(uint64, tag = "1")]
     pub(super) epoch: u64,
     #[prost(message, repeated, tag = "2")]
-    pub(super) sealed: Vec<Sealed>,
+    pub(super) sealed: Vec<SealedSecrets>,
 }
 
 #[derive(PartialEq, Message)]
-pub(super) struct Sealed {
+pub(super) struct SealedSecrets {
     #[prost(uint64, tag = "1")]
     pub(super) node: u64,
     #[prost(bytes = "vec", tag = "2")]
@@ -107,13 +107,13 @@ pub(super) struct Sealed {
 }
 
 #[derive(PartialEq, Message)]
-pub(super) struct Remask {
+pub(super) struct RemaskCommand {
     #[prost(message, repeated, tag = "1")]
-    pub(super) objects: Vec<Remasked>,
+    pub(super) objects: Vec<RemaskedObject>,
 }
 
 #[derive(PartialEq, Message)]
-pub(super) struct Remasked {
+pub(super) struct RemaskedObject {
     #[prost(uint64, tag = "1")]
     pub(super) handle: u64,
     #[prost(bytes = "vec", tag = "2")]
@@ -133,11 +133,11 @@ pub(super) struct InstallClusterCertificate {
 #[derive(PartialEq, Message)]
 pub(super) struct MergeFailures {
     #[prost(message, repeated, tag = "1")]
-    pub(super) failures: Vec<Failures>,
+    pub(super) failures: Vec<LoginFailures>,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(super) struct Failures {
+pub(super) struct LoginFailures {
     #[prost(uint32, tag = "1")]
     pub(super) user: u32,
     #[prost(uint64, tag = "2")]
@@ -147,7 +147,7 @@ pub(super) struct Failures {
 }
 
 #[derive(PartialEq, Message)]
-pub(super) struct Recovered {
+pub(super) struct RecoveryCommand {
     #[prost(uint64, tag = "1")]
     pub(super) fence: u64,
     #[prost(uint64, repeated, tag = "2")]
@@ -176,7 +176,7 @@ pub(super) struct Topology {
     #[prost(uint64, tag = "9")]
     pub(super) fence: u64,
     #[prost(message, optional, tag = "10")]
-    pub(super) security_group: Option<super::rules::Networks>,
+    pub(super) security_group: Option<super::rules::NetworksMessage>,
     #[prost(message, optional, tag = "11")]
     pub(super) quota: Option<Quota>,
     #[prost(uint32, tag = "12")]
@@ -209,4 +209,4 @@ pub(super) struct JoinRequest {
 
 /// Record: one whose key is all its content.
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(super) struct Nothing {}
+pub(super) struct EmptyRecord {}

@@ -103,20 +103,20 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
             id: login.0,
             ..messages::Login::default()
         }),
-        Command::SeeLogins { logins } => To::SeeLogins(messages::Numbers {
+        Command::SeeLogins { logins } => To::SeeLogins(messages::NumberList {
             numbers: logins.iter().map(|login| login.0).collect(),
         }),
         Command::RefundLogin { user, epoch } => {
             To::RefundLogin(messages::UserEpoch { user: user.0, epoch: *epoch })
         }
-        Command::CloseLogins { logins } => To::CloseLogins(messages::Numbers {
+        Command::CloseLogins { logins } => To::CloseLogins(messages::NumberList {
             numbers: logins.iter().map(|login| login.0).collect(),
         }),
         Command::CreateObjects { objects } => To::CreateObjects(messages::CreateObjects {
             objects: objects.iter().map(new_object_to).collect(),
         }),
         Command::DestroyObject { handle } => {
-            To::DestroyObject(messages::Number { number: handle.0 })
+            To::DestroyObject(messages::NumberMessage { number: handle.0 })
         }
         Command::SetMeta { handle, version, meta } => To::SetMeta(messages::SetMeta {
             handle: handle.0,
@@ -137,7 +137,7 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
         }
         Command::SetJoinPolicy { policy } => To::SetJoinPolicy(cluster::policy_to(*policy)),
         Command::SetCutOffPolicy { seconds } => {
-            To::SetCutOffPolicy(messages::Number { number: *seconds })
+            To::SetCutOffPolicy(messages::NumberMessage { number: *seconds })
         }
         Command::SetSecurityGroup { networks } => {
             To::SetSecurityGroup(rules::networks_to(networks))
@@ -190,7 +190,7 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
             To::ShareObject(quorum::share_to(*handle, name, *role, *share))
         }
         Command::RegisterTrustAnchor { certificate } => {
-            To::RegisterTrustAnchor(quorum::Text { text: certificate.clone() })
+            To::RegisterTrustAnchor(quorum::TextMessage { text: certificate.clone() })
         }
         Command::DeregisterTrustAnchor { reference } => To::DeregisterTrustAnchor(*reference),
         Command::SetMtlsEnforcement { enforced } => To::SetMtlsEnforcement(*enforced),
@@ -213,8 +213,8 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
             To::RunSchedule(user_records::schedule_to(*record, successor.as_ref()))
         }
         Command::Tick { running_ms } => To::Tick(*running_ms),
-        Command::ConfirmClock => To::ConfirmClock(messages::Done {}),
-        Command::AcceptLoss => To::AcceptLoss(messages::Done {}),
+        Command::ConfirmClock => To::ConfirmClock(messages::EmptyReply {}),
+        Command::AcceptLoss => To::AcceptLoss(messages::EmptyReply {}),
         Command::UnlockAdmin { user, epoch } => {
             To::UnlockAdmin(messages::UserEpoch { user: user.0, epoch: *epoch })
         }

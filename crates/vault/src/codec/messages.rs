@@ -55,11 +55,11 @@ pub(super) enum Command {
     #[prost(message, tag = "26")]
     RefundLogin(UserEpoch),
     #[prost(message, tag = "27")]
-    CloseLogins(Numbers),
+    CloseLogins(NumberList),
     #[prost(message, tag = "28")]
     CreateObjects(CreateObjects),
     #[prost(message, tag = "29")]
-    DestroyObject(Number),
+    DestroyObject(NumberMessage),
     #[prost(message, tag = "30")]
     SetMeta(SetMeta),
     #[prost(message, tag = "31")]
@@ -67,7 +67,7 @@ pub(super) enum Command {
     #[prost(message, tag = "32")]
     RequestJoin(cluster::Member),
     #[prost(message, tag = "33")]
-    ApproveJoin(cluster::Bytes),
+    ApproveJoin(cluster::BytesMessage),
     #[prost(message, tag = "34")]
     RemoveMember(cluster::RemoveMember),
     #[prost(message, tag = "35")]
@@ -75,25 +75,25 @@ pub(super) enum Command {
     #[prost(message, tag = "36")]
     SetJoinPolicy(cluster::JoinPolicy),
     #[prost(message, tag = "37")]
-    SetCutOffPolicy(Number),
+    SetCutOffPolicy(NumberMessage),
     #[prost(message, tag = "38")]
     SetRecoveryKeys(cluster::RecoveryKeys),
     #[prost(message, tag = "39")]
     RotateSecrets(cluster::RotateSecrets),
     #[prost(message, tag = "40")]
-    Remask(cluster::Remask),
+    Remask(cluster::RemaskCommand),
     #[prost(message, tag = "41")]
     InstallClusterCertificate(cluster::InstallClusterCertificate),
     #[prost(message, tag = "42")]
     MergeFailures(cluster::MergeFailures),
     #[prost(message, tag = "43")]
-    Recovered(cluster::Recovered),
+    Recovered(cluster::RecoveryCommand),
     #[prost(message, tag = "44")]
     AdoptLogin(Login),
     #[prost(message, tag = "45")]
-    SeeLogins(Numbers),
+    SeeLogins(NumberList),
     #[prost(message, tag = "46")]
-    SetSecurityGroup(super::rules::Networks),
+    SetSecurityGroup(super::rules::NetworksMessage),
     #[prost(message, tag = "47")]
     SetQuota(cluster::Quota),
     #[prost(uint32, tag = "48")]
@@ -103,7 +103,7 @@ pub(super) enum Command {
     #[prost(message, tag = "81")]
     SetAuditPolicy(super::audit::PolicyMessage),
     #[prost(message, tag = "50")]
-    Approved(quorum::Approved),
+    Approved(quorum::ApprovedCommand),
     #[prost(message, tag = "51")]
     UseKey(quorum::ServiceNumber),
     #[prost(message, tag = "52")]
@@ -121,7 +121,7 @@ pub(super) enum Command {
     #[prost(message, tag = "61")]
     ShareObject(quorum::ShareObject),
     #[prost(message, tag = "62")]
-    RegisterTrustAnchor(quorum::Text),
+    RegisterTrustAnchor(quorum::TextMessage),
     #[prost(uint32, tag = "63")]
     DeregisterTrustAnchor(u32),
     #[prost(bool, tag = "64")]
@@ -145,9 +145,9 @@ pub(super) enum Command {
     #[prost(uint64, tag = "200")]
     Tick(u64),
     #[prost(message, tag = "201")]
-    ConfirmClock(Done),
+    ConfirmClock(EmptyReply),
     #[prost(message, tag = "202")]
-    AcceptLoss(Done),
+    AcceptLoss(EmptyReply),
     #[prost(message, tag = "203")]
     UnlockAdmin(UserEpoch),
 }
@@ -212,7 +212,7 @@ pub(super) struct NamedUser {
     pub(super) verifier: Option<Verifier>,
     /// Only in `CreateUser`.
     #[prost(message, optional, tag = "4")]
-    pub(super) factor: Option<quorum::Key>,
+    pub(super) factor: Option<quorum::SignerKeyMessage>,
 }
 
 #[derive(PartialEq, Message)]
@@ -241,13 +241,13 @@ pub(super) struct Login {
 }
 
 #[derive(PartialEq, Message)]
-pub(super) struct Number {
+pub(super) struct NumberMessage {
     #[prost(uint64, tag = "1")]
     pub(super) number: u64,
 }
 
 #[derive(PartialEq, Message)]
-pub(super) struct Numbers {
+pub(super) struct NumberList {
     #[prost(uint64, repeated, tag = "1")]
     pub(super) numbers: Vec<u64>,
 }
@@ -265,7 +265,7 @@ pub(super) struct NewObject {
     #[prost(uint32, tag = "2")]
     pub(super) owner: u32,
     #[prost(message, optional, tag = "3")]
-    pub(super) meta: Option<Meta>,
+    pub(super) meta: Option<MetadataMessage>,
     #[prost(bytes = "vec", tag = "4")]
     pub(super) blob: Vec<u8>,
 }
@@ -277,11 +277,11 @@ pub(super) struct SetMeta {
     #[prost(uint64, tag = "2")]
     pub(super) version: u64,
     #[prost(message, optional, tag = "3")]
-    pub(super) meta: Option<Meta>,
+    pub(super) meta: Option<MetadataMessage>,
 }
 
 #[derive(PartialEq, Message)]
-pub(super) struct Meta {
+pub(super) struct MetadataMessage {
     #[prost(uint64, tag = "1")]
     pub(super) class: u64,
     #[prost(uint64, optional, tag = "2")]
@@ -299,11 +299,11 @@ pub(super) struct Meta {
     #[prost(uint64, optional, tag = "8")]
     pub(super) generated_by: Option<u64>,
     #[prost(message, repeated, tag = "9")]
-    pub(super) more: Vec<More>,
+    pub(super) more: Vec<ExtraAttribute>,
 }
 
 #[derive(PartialEq, Message)]
-pub(super) struct More {
+pub(super) struct ExtraAttribute {
     #[prost(uint64, tag = "1")]
     pub(super) kind: u64,
     #[prost(bytes = "vec", tag = "2")]
@@ -313,18 +313,18 @@ pub(super) struct More {
 /// An entry's result.
 #[derive(PartialEq, Message)]
 pub(super) struct Reply {
-    #[prost(oneof = "Answer", tags = "1, 2, 3, 4, 5, 6, 7, 50, 51, 110")]
-    pub(super) answer: Option<Answer>,
+    #[prost(oneof = "ReplyKind", tags = "1, 2, 3, 4, 5, 6, 7, 50, 51, 110")]
+    pub(super) answer: Option<ReplyKind>,
 }
 
 #[derive(PartialEq, Oneof)]
-pub(super) enum Answer {
+pub(super) enum ReplyKind {
     #[prost(message, tag = "1")]
-    Refused(Refused),
+    Refused(RefusalMessage),
     #[prost(message, tag = "2")]
-    Done(Done),
+    Done(EmptyReply),
     #[prost(message, tag = "3")]
-    Created(Numbers),
+    Created(NumberList),
     #[prost(message, tag = "4")]
     LoginCharged(LoginCharged),
     #[prost(uint64, tag = "5")]
@@ -338,14 +338,14 @@ pub(super) enum Answer {
     #[prost(uint32, tag = "51")]
     TrustAnchorRegistered(u32),
     #[prost(message, tag = "110")]
-    Leased(super::rules::Leased),
+    Leased(super::rules::LeasedUses),
 }
 
 #[derive(PartialEq, Message)]
-pub(super) struct Done {}
+pub(super) struct EmptyReply {}
 
 #[derive(PartialEq, Message)]
-pub(super) struct Refused {
+pub(super) struct RefusalMessage {
     #[prost(uint64, tag = "1")]
     pub(super) ckr: u64,
     #[prost(string, tag = "2")]
@@ -377,7 +377,7 @@ pub(super) struct User {
 }
 
 #[derive(PartialEq, Message)]
-pub(super) struct Progress {
+pub(super) struct ProgressMessage {
     #[prost(uint64, tag = "1")]
     pub(super) applied: u64,
     #[prost(uint64, tag = "2")]
@@ -419,7 +419,7 @@ pub(super) struct Object {
     #[prost(uint64, tag = "3")]
     pub(super) version: u64,
     #[prost(message, optional, tag = "4")]
-    pub(super) meta: Option<Meta>,
+    pub(super) meta: Option<MetadataMessage>,
 }
 
 #[derive(PartialEq, Message)]

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use super::{Error, messages, open_format, seal_format};
 use crate::limits::RECORD_BYTES_MAX;
-use crate::{Flags, Meta};
+use crate::{AttributeFlags, ObjectMetadata};
 
 /// Metadata as deterministic bytes. An engine binds them into a session object's blob.
 #[must_use]
-pub fn encode_meta(meta: &Meta) -> Vec<u8> {
+pub fn encode_meta(meta: &ObjectMetadata) -> Vec<u8> {
     seal_format(&to_message(meta))
 }
 
@@ -16,12 +16,12 @@ pub fn encode_meta(meta: &Meta) -> Vec<u8> {
 ///
 /// # Errors
 /// If [`encode_meta`] could not have written the bytes.
-pub fn decode_meta(bytes: &[u8]) -> Result<Meta, Error> {
+pub fn decode_meta(bytes: &[u8]) -> Result<ObjectMetadata, Error> {
     from_checked_message(open_format(bytes, RECORD_BYTES_MAX)?)
 }
 
-pub(super) fn to_message(meta: &Meta) -> messages::Meta {
-    messages::Meta {
+pub(super) fn to_message(meta: &ObjectMetadata) -> messages::MetadataMessage {
+    messages::MetadataMessage {
         class: meta.class,
         key_type: meta.key_type,
         flags: meta.flags.0,
@@ -33,13 +33,13 @@ pub(super) fn to_message(meta: &Meta) -> messages::Meta {
         more: meta
             .more
             .iter()
-            .map(|(&kind, value)| messages::More { kind, value: value.clone() })
+            .map(|(&kind, value)| messages::ExtraAttribute { kind, value: value.clone() })
             .collect(),
     }
 }
 
 /// Decodes any [`Meta`]. `apply` checks the limits, because it can refuse.
-pub(super) fn from_message(message: messages::Meta) -> Result<Meta, Error> {
+pub(super) fn from_message(message: messages::MetadataMessage) -> Result<ObjectMetadata, Error> {
     let check_value = match message.check_value {
         None => None,
         Some(value) => Some(value.try_into().map_err(|_| Error::Invalid("check value"))?),
@@ -52,10 +52,10 @@ pub(super) fn from_message(message: messages::Meta) -> Result<Meta, Error> {
         }
         more.insert(attribute.kind, attribute.value);
     }
-    Ok(Meta {
+    Ok(ObjectMetadata {
         class: message.class,
         key_type: message.key_type,
-        flags: Flags(message.flags),
+        flags: AttributeFlags(message.flags),
         label: message.label,
         cka_id: message.cka_id,
         size_bits: message.size_bits,
@@ -66,7 +66,9 @@ pub(super) fn from_message(message: messages::Meta) -> Result<Meta, Error> {
 }
 
 /// Decodes metadata that `apply` or `draft` has accepted.
-pub(super) fn from_checked_message(message: messages::Meta) -> Result<Meta, Error> {
+pub(super) fn from_checked_message(
+    message: messages::MetadataMessage,
+) -> Result<ObjectMetadata, Error> {
     let meta = from_message(message)?;
     match meta.over_limit() {
         None => Ok(meta),

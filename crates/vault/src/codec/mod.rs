@@ -64,7 +64,7 @@ pub(crate) use cluster::{
 };
 pub(crate) use quorum::{encode_access, encode_mtls, encode_quorum, encode_token};
 pub(crate) use records::{
-    ClientRecord, ClusterRecord, Key, ProgressRecord, Record, decode_record, encode_client,
+    ClientRecord, ClusterRecord, ProgressRecord, Record, RecordKey, decode_record, encode_client,
     encode_cluster, encode_login, encode_object, encode_progress, encode_user,
 };
 pub(crate) use rules::encode_ledger;

@@ -10,11 +10,11 @@ use crate::quorum::{
     Approval, QuorumValues, Service, SignerChange, SignerKey, Token, TokenTimeouts,
 };
 use crate::state::{MtlsRecord, QuorumRecord};
-use crate::{Access, Command, Handle, LoginId, Role, Signer, UserId};
+use crate::{Command, Handle, KeyPermissions, LoginId, Role, Signer, UserId};
 
 /// A command under an approval. The command is an entry's, so that it has one encoding.
 #[derive(PartialEq, Message)]
-pub(super) struct Approved {
+pub(super) struct ApprovedCommand {
     #[prost(bytes = "vec", tag = "1")]
     pub(super) approval_data: Vec<u8>,
     #[prost(message, repeated, tag = "2")]
@@ -70,7 +70,7 @@ pub(super) struct ChangeSigner {
 
 /// A key that signs, and the proof of its private half.
 #[derive(PartialEq, Message)]
-pub(super) struct Key {
+pub(super) struct SignerKeyMessage {
     #[prost(bytes = "vec", tag = "1")]
     pub(super) public_key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
@@ -118,7 +118,7 @@ pub(super) struct SignerMessage {
 }
 
 #[derive(PartialEq, Message)]
-pub(super) struct Text {
+pub(super) struct TextMessage {
     #[prost(string, tag = "1")]
     pub(super) text: String,
 }
@@ -164,20 +164,20 @@ struct MtlsMessage {
     enforced: bool,
 }
 
-pub(super) fn approved_to(approval: &Approval, command: &Command) -> Approved {
+pub(super) fn approved_to(approval: &Approval, command: &Command) -> ApprovedCommand {
     let signatures = approval.signatures.iter();
     let signatures =
         signatures.map(|(name, bytes)| NamedBytes { name: name.clone(), bytes: bytes.clone() });
     let command = Some(entry::command_to(command));
-    Approved {
+    ApprovedCommand {
         approval_data: approval.approval_data.clone(),
         signatures: signatures.collect(),
         command: Some(Box::new(messages::Entry { command, ..messages::Entry::default() })),
     }
 }
 
-pub(super) fn approved_from(message: Approved) -> Result<Command, Error> {
-    let Approved { approval_data, signatures, command } = message;
+pub(super) fn approved_from(message: ApprovedCommand) -> Result<Command, Error> {
+    let ApprovedCommand { approval_data, signatures, command } = message;
     let command = command.ok_or(Error::Malformed)?.command.ok_or(Error::UnknownCommand)?;
     let signatures = signatures.into_iter().map(|signed| (signed.name, signed.bytes)).collect();
     Ok(Command::Approved {
@@ -218,13 +218,13 @@ pub(super) fn set_value_from(message: &ServiceNumber) -> Result<Command, Error> 
     })
 }
 
-pub(super) fn key_to(key: &SignerKey) -> Key {
+pub(super) fn key_to(key: &SignerKey) -> SignerKeyMessage {
     let SignerKey { public_key, approval_data, signature } = key.clone();
-    Key { public_key, approval_data, signature }
+    SignerKeyMessage { public_key, approval_data, signature }
 }
 
-pub(super) fn key_from(message: Key) -> SignerKey {
-    let Key { public_key, approval_data, signature } = message;
+pub(super) fn key_from(message: SignerKeyMessage) -> SignerKey {
+    let SignerKeyMessage { public_key, approval_data, signature } = message;
     SignerKey { public_key, approval_data, signature }
 }
 
@@ -277,7 +277,7 @@ pub(super) fn share_from(message: ShareObject) -> Result<Command, Error> {
     })
 }
 
-pub(super) fn access_to(access: &Access) -> AccessMessage {
+pub(super) fn access_to(access: &KeyPermissions) -> AccessMessage {
     AccessMessage {
         shared: access.shared.iter().map(|user| user.0).collect(),
         manage_quorum: access.manage_quorum,
@@ -285,8 +285,8 @@ pub(super) fn access_to(access: &Access) -> AccessMessage {
     }
 }
 
-pub(super) fn access_from(message: AccessMessage) -> Access {
-    Access {
+pub(super) fn access_from(message: AccessMessage) -> KeyPermissions {
+    KeyPermissions {
         shared: message.shared.into_iter().map(UserId).collect(),
         manage_quorum: message.manage_quorum,
         use_quorum: message.use_quorum,
@@ -303,11 +303,11 @@ pub(super) fn signer_from(message: SignerMessage) -> Signer {
     Signer { public_key, mfa, quorum }
 }
 
-pub(crate) fn encode_access(access: &Access) -> Vec<u8> {
+pub(crate) fn encode_access(access: &KeyPermissions) -> Vec<u8> {
     seal_format(&access_to(access))
 }
 
-pub(super) fn access_record_from(value: &[u8]) -> Result<Access, Error> {
+pub(super) fn access_record_from(value: &[u8]) -> Result<KeyPermissions, Error> {
     open_format(value, RECORD_BYTES_MAX).map(access_from)
 }
 

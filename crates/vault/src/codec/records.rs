@@ -13,18 +13,18 @@ use crate::limits::{
     TOKEN_LABEL_BYTES,
 };
 use crate::quorum::Token;
-use crate::rules::{Ledger, Rules};
+use crate::rules::{Rules, UseLedger};
 use crate::state::{MtlsRecord, QuorumRecord};
 use crate::user_records::UserRecord;
 use crate::{
-    Access, AuditHead, AuditPolicy, Change, ClientId, Fingerprint, Handle, JoinRequest, LogIndex,
+    AuditHead, AuditPolicy, ClientId, Fingerprint, Handle, JoinRequest, KeyPermissions, LogIndex,
     Login, LoginId, Member, NodeId, Object, ObjectId, Outcome, Personality, Phase, Refusal,
-    SecurityDomain, User, UserId,
+    SecurityDomain, StateChange, User, UserId,
 };
 
 /// A record's key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Key {
+pub(crate) enum RecordKey {
     Progress,
     Cluster,
     User(UserId),
@@ -49,7 +49,7 @@ pub(crate) enum Key {
     UserRecord(Handle),
 }
 
-impl Key {
+impl RecordKey {
     /// Whether this record survives a restore unchanged.
     pub(crate) fn is_lasting(key: &[u8]) -> bool {
         parse_key(key).is_ok_and(|key| match key {
@@ -117,9 +117,9 @@ impl Key {
 
 /// The object that a change destroys, if it destroys one.
 #[must_use]
-pub fn destroyed_object(change: &Change) -> Option<Handle> {
-    let Change::Delete { key } = change else { return None };
-    let Ok(Key::Object(handle)) = parse_key(key) else { return None };
+pub fn destroyed_object(change: &StateChange) -> Option<Handle> {
+    let StateChange::Delete { key } = change else { return None };
+    let Ok(RecordKey::Object(handle)) = parse_key(key) else { return None };
     Some(handle)
 }
 
@@ -131,39 +131,39 @@ fn with_id(table: u8, id: &[u8]) -> Vec<u8> {
 }
 
 /// A key from the store.
-fn parse_key(key: &[u8]) -> Result<Key, Error> {
+fn parse_key(key: &[u8]) -> Result<RecordKey, Error> {
     let invalid = Error::Invalid("record key");
     let (&table, id) = key.split_first().ok_or(invalid)?;
     let eight = |id: &[u8]| id.try_into().map(u64::from_be_bytes).map_err(|_| invalid);
     Ok(match table {
-        0 if id.is_empty() => Key::Progress,
-        1 if id.is_empty() => Key::Cluster,
-        2 => Key::User(UserId(id.try_into().map(u32::from_be_bytes).map_err(|_| invalid)?)),
-        3 => Key::Login(LoginId(eight(id)?)),
-        4 => Key::Object(Handle(eight(id)?)),
-        5 => Key::Client(ClientId::from_slice(id).ok_or(invalid)?),
+        0 if id.is_empty() => RecordKey::Progress,
+        1 if id.is_empty() => RecordKey::Cluster,
+        2 => RecordKey::User(UserId(id.try_into().map(u32::from_be_bytes).map_err(|_| invalid)?)),
+        3 => RecordKey::Login(LoginId(eight(id)?)),
+        4 => RecordKey::Object(Handle(eight(id)?)),
+        5 => RecordKey::Client(ClientId::from_slice(id).ok_or(invalid)?),
         6 => {
             let (client, sequence) = id.split_at_checked(16).ok_or(invalid)?;
-            Key::Reply(ClientId::from_slice(client).ok_or(invalid)?, eight(sequence)?)
+            RecordKey::Reply(ClientId::from_slice(client).ok_or(invalid)?, eight(sequence)?)
         }
-        7 if id.is_empty() => Key::Topology,
-        8 => Key::Member(NodeId(eight(id)?)),
-        9 => Key::Revoked(id.try_into().map_err(|_| invalid)?),
-        10 => Key::Waiting(id.try_into().map_err(|_| invalid)?),
+        7 if id.is_empty() => RecordKey::Topology,
+        8 => RecordKey::Member(NodeId(eight(id)?)),
+        9 => RecordKey::Revoked(id.try_into().map_err(|_| invalid)?),
+        10 => RecordKey::Waiting(id.try_into().map_err(|_| invalid)?),
         11 => {
             let (epoch, node) = id.split_at_checked(8).ok_or(invalid)?;
-            Key::Sealed(eight(epoch)?, NodeId(eight(node)?))
+            RecordKey::Sealed(eight(epoch)?, NodeId(eight(node)?))
         }
-        40 => Key::AuditHead(NodeId(eight(id)?)),
-        41 if id.is_empty() => Key::AuditPolicy,
-        20 if id.is_empty() => Key::Quorum,
-        21 => Key::Token(id.try_into().map(u32::from_be_bytes).map_err(|_| invalid)?),
-        22 if id.is_empty() => Key::Mtls,
-        23 => Key::Access(Handle(eight(id)?)),
-        110 => Key::Rules(Handle(eight(id)?)),
-        111 => Key::Ledger(Handle(eight(id)?)),
-        130 if id.is_empty() => Key::SecurityDomain,
-        140 => Key::UserRecord(Handle(eight(id)?)),
+        40 => RecordKey::AuditHead(NodeId(eight(id)?)),
+        41 if id.is_empty() => RecordKey::AuditPolicy,
+        20 if id.is_empty() => RecordKey::Quorum,
+        21 => RecordKey::Token(id.try_into().map(u32::from_be_bytes).map_err(|_| invalid)?),
+        22 if id.is_empty() => RecordKey::Mtls,
+        23 => RecordKey::Access(Handle(eight(id)?)),
+        110 => RecordKey::Rules(Handle(eight(id)?)),
+        111 => RecordKey::Ledger(Handle(eight(id)?)),
+        130 if id.is_empty() => RecordKey::SecurityDomain,
+        140 => RecordKey::UserRecord(Handle(eight(id)?)),
         _ => return Err(invalid),
     })
 }
@@ -187,9 +187,9 @@ pub(crate) enum Record {
     Quorum(QuorumRecord),
     Token(Token),
     Mtls(MtlsRecord),
-    Access(Handle, Access),
+    Access(Handle, KeyPermissions),
     Rules(Handle, Box<Rules>),
-    Ledger(Handle, Ledger),
+    Ledger(Handle, UseLedger),
     SecurityDomain(Box<SecurityDomain>),
     OfUser(Box<UserRecord>),
 }
@@ -231,7 +231,7 @@ pub(crate) struct ClientRecord {
 }
 
 pub(crate) fn encode_progress(progress: &ProgressRecord) -> Vec<u8> {
-    seal_format(&messages::Progress {
+    seal_format(&messages::ProgressMessage {
         applied: progress.applied.0,
         time_ms: progress.time_ms,
         running_ms: progress.running_ms,
@@ -288,8 +288,8 @@ pub(crate) fn encode_client(client: &ClientRecord) -> Vec<u8> {
 /// A record from the store.
 pub(crate) fn decode_record(key: &[u8], value: &[u8]) -> Result<Record, Error> {
     Ok(match parse_key(key)? {
-        Key::Progress => {
-            let message: messages::Progress = open_format(value, RECORD_BYTES_MAX)?;
+        RecordKey::Progress => {
+            let message: messages::ProgressMessage = open_format(value, RECORD_BYTES_MAX)?;
             Record::Progress(ProgressRecord {
                 applied: LogIndex(message.applied),
                 time_ms: message.time_ms,
@@ -299,15 +299,15 @@ pub(crate) fn decode_record(key: &[u8], value: &[u8]) -> Result<Record, Error> {
                 next_node: NodeId(message.next_node),
             })
         }
-        Key::Cluster => Record::Cluster(Box::new(cluster_from(value)?)),
-        Key::User(id) => {
+        RecordKey::Cluster => Record::Cluster(Box::new(cluster_from(value)?)),
+        RecordKey::User(id) => {
             let user = user_from(open_format(value, RECORD_BYTES_MAX)?)?;
             if user.id != id {
                 return Err(Error::Inconsistent("user id"));
             }
             Record::User(user)
         }
-        Key::Login(id) => {
+        RecordKey::Login(id) => {
             let message: messages::Login = open_format(value, RECORD_BYTES_MAX)?;
             Record::Login(Login {
                 id,
@@ -317,7 +317,7 @@ pub(crate) fn decode_record(key: &[u8], value: &[u8]) -> Result<Record, Error> {
                 seen_ms: message.seen_ms,
             })
         }
-        Key::Object(handle) => {
+        RecordKey::Object(handle) => {
             let message: messages::Object = open_format(value, RECORD_BYTES_MAX)?;
             Record::Object(Box::new(Object {
                 handle,
@@ -327,26 +327,28 @@ pub(crate) fn decode_record(key: &[u8], value: &[u8]) -> Result<Record, Error> {
                 meta: meta::from_checked_message(message.meta.ok_or(Error::Malformed)?)?,
             }))
         }
-        Key::Client(client) => Record::Client(client, client_from(value)?),
-        Key::Reply(client, sequence) => Record::Reply(client, sequence, decode_result(value)?),
-        Key::Topology => Record::Topology(topology_from(value)?),
-        Key::Member(node) => Record::Member(member_record_from(node, value)?),
-        Key::Revoked(fingerprint) => {
+        RecordKey::Client(client) => Record::Client(client, client_from(value)?),
+        RecordKey::Reply(client, sequence) => {
+            Record::Reply(client, sequence, decode_result(value)?)
+        }
+        RecordKey::Topology => Record::Topology(topology_from(value)?),
+        RecordKey::Member(node) => Record::Member(member_record_from(node, value)?),
+        RecordKey::Revoked(fingerprint) => {
             revoked_from(value)?;
             Record::Revoked(fingerprint)
         }
-        Key::Waiting(fingerprint) => Record::Waiting(fingerprint, join_request_from(value)?),
-        Key::Sealed(epoch, node) => Record::Sealed(epoch, node, sealed_from(value)?),
-        Key::AuditHead(node) => Record::AuditHead(node, Box::new(audit_head_from(value)?)),
-        Key::AuditPolicy => Record::AuditPolicy(audit_policy_from(value)?),
-        Key::Quorum => Record::Quorum(quorum::quorum_from(value)?),
-        Key::Token(id) => Record::Token(quorum::token_from(id, value)?),
-        Key::Mtls => Record::Mtls(quorum::mtls_from(value)?),
-        Key::Access(handle) => Record::Access(handle, quorum::access_record_from(value)?),
-        Key::Rules(handle) => Record::Rules(handle, Box::new(rules::decode_rules(value)?)),
-        Key::Ledger(handle) => Record::Ledger(handle, rules::ledger_from(value)?),
-        Key::SecurityDomain => Record::SecurityDomain(Box::new(security_domain_from(value)?)),
-        Key::UserRecord(id) => Record::OfUser(Box::new(user_record_from(id, value)?)),
+        RecordKey::Waiting(fingerprint) => Record::Waiting(fingerprint, join_request_from(value)?),
+        RecordKey::Sealed(epoch, node) => Record::Sealed(epoch, node, sealed_from(value)?),
+        RecordKey::AuditHead(node) => Record::AuditHead(node, Box::new(audit_head_from(value)?)),
+        RecordKey::AuditPolicy => Record::AuditPolicy(audit_policy_from(value)?),
+        RecordKey::Quorum => Record::Quorum(quorum::quorum_from(value)?),
+        RecordKey::Token(id) => Record::Token(quorum::token_from(id, value)?),
+        RecordKey::Mtls => Record::Mtls(quorum::mtls_from(value)?),
+        RecordKey::Access(handle) => Record::Access(handle, quorum::access_record_from(value)?),
+        RecordKey::Rules(handle) => Record::Rules(handle, Box::new(rules::decode_rules(value)?)),
+        RecordKey::Ledger(handle) => Record::Ledger(handle, rules::ledger_from(value)?),
+        RecordKey::SecurityDomain => Record::SecurityDomain(Box::new(security_domain_from(value)?)),
+        RecordKey::UserRecord(id) => Record::OfUser(Box::new(user_record_from(id, value)?)),
     })
 }
 

@@ -7,7 +7,9 @@ use prost::Message;
 
 use super::{Error, messages, open_format, quorum, seal_format};
 use crate::limits::{LEASES_MAX, RECORD_BYTES_MAX};
-use crate::rules::{Lease, Ledger, Network, Policy, Rate, Rules, RulesChange, Version};
+use crate::rules::{
+    KeyPolicy, KeyVersion, Network, RateLimit, Rules, RulesChange, UseLease, UseLedger,
+};
 use crate::{Command, Handle, LogIndex};
 
 #[derive(PartialEq, Message)]
@@ -15,7 +17,7 @@ pub(super) struct SetRules {
     #[prost(uint64, tag = "1")]
     handle: u64,
     #[prost(message, optional, tag = "2")]
-    mechanisms: Option<messages::Numbers>,
+    mechanisms: Option<messages::NumberList>,
     #[prost(uint64, optional, tag = "3")]
     not_before_ms: Option<u64>,
     #[prost(uint64, optional, tag = "4")]
@@ -23,7 +25,7 @@ pub(super) struct SetRules {
     #[prost(uint64, optional, tag = "5")]
     expires_ms: Option<u64>,
     #[prost(message, optional, tag = "6")]
-    networks: Option<Networks>,
+    networks: Option<NetworksMessage>,
     #[prost(uint64, optional, tag = "7")]
     uses_max: Option<u64>,
     #[prost(message, optional, tag = "8")]
@@ -38,7 +40,7 @@ pub(super) struct SetRules {
 
 /// Each is an address's bytes, then one byte of prefix length.
 #[derive(PartialEq, Message)]
-pub(super) struct Networks {
+pub(super) struct NetworksMessage {
     #[prost(bytes = "vec", repeated, tag = "1")]
     networks: Vec<Vec<u8>>,
 }
@@ -54,11 +56,11 @@ struct RateMessage {
 #[derive(PartialEq, Message)]
 pub(super) struct RotateKeys {
     #[prost(message, repeated, tag = "1")]
-    keys: Vec<Replaced>,
+    keys: Vec<ReplacedKey>,
 }
 
 #[derive(PartialEq, Message)]
-struct Replaced {
+struct ReplacedKey {
     #[prost(uint64, tag = "1")]
     handle: u64,
     #[prost(message, optional, tag = "2")]
@@ -97,7 +99,7 @@ pub(super) struct InsertUser {
 
 /// Part of a reply.
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(super) struct Leased {
+pub(super) struct LeasedUses {
     #[prost(uint64, tag = "1")]
     pub(super) uses: u64,
     #[prost(uint64, tag = "2")]
@@ -115,7 +117,7 @@ struct RulesMessage {
     #[prost(uint64, tag = "4")]
     expires_ms: u64,
     #[prost(message, optional, tag = "5")]
-    networks: Option<Networks>,
+    networks: Option<NetworksMessage>,
     #[prost(uint64, tag = "6")]
     uses_max: u64,
     #[prost(message, optional, tag = "7")]
@@ -164,7 +166,7 @@ struct LeaseMessage {
     period_ms: u64,
 }
 
-pub(super) fn networks_to(networks: &BTreeSet<Network>) -> Networks {
+pub(super) fn networks_to(networks: &BTreeSet<Network>) -> NetworksMessage {
     let bytes = |network: &Network| {
         let (address, prefix) = network.parts();
         let mut bytes = match address {
@@ -174,10 +176,10 @@ pub(super) fn networks_to(networks: &BTreeSet<Network>) -> Networks {
         bytes.push(prefix);
         bytes
     };
-    Networks { networks: networks.iter().map(bytes).collect() }
+    NetworksMessage { networks: networks.iter().map(bytes).collect() }
 }
 
-pub(super) fn networks_from(message: Networks) -> Result<BTreeSet<Network>, Error> {
+pub(super) fn networks_from(message: NetworksMessage) -> Result<BTreeSet<Network>, Error> {
     let network = |bytes: Vec<u8>| {
         let (&prefix, address) = bytes.split_last()?;
         let address = <[u8; 4]>::try_from(address)
@@ -190,12 +192,12 @@ pub(super) fn networks_from(message: Networks) -> Result<BTreeSet<Network>, Erro
     networks.ok_or(Error::Invalid("network"))
 }
 
-fn rate_to(rate: Rate) -> RateMessage {
+fn rate_to(rate: RateLimit) -> RateMessage {
     RateMessage { uses: rate.uses, seconds: rate.seconds }
 }
 
-fn rate_from(message: RateMessage) -> Rate {
-    Rate { uses: message.uses, seconds: message.seconds }
+fn rate_from(message: RateMessage) -> RateLimit {
+    RateLimit { uses: message.uses, seconds: message.seconds }
 }
 
 pub(super) fn set_to(handle: Handle, change: &RulesChange) -> SetRules {
@@ -204,7 +206,7 @@ pub(super) fn set_to(handle: Handle, change: &RulesChange) -> SetRules {
         handle: handle.0,
         mechanisms: mechanisms
             .as_ref()
-            .map(|list| messages::Numbers { numbers: list.iter().copied().collect() }),
+            .map(|list| messages::NumberList { numbers: list.iter().copied().collect() }),
         not_before_ms: change.not_before_ms,
         not_after_ms: change.not_after_ms,
         expires_ms: change.expires_ms,
@@ -234,7 +236,7 @@ pub(super) fn set_from(message: SetRules) -> Result<Command, Error> {
 }
 
 pub(super) fn rotate_to(keys: &[(Handle, crate::NewObject)]) -> RotateKeys {
-    let replaced = |(handle, by): &(Handle, crate::NewObject)| Replaced {
+    let replaced = |(handle, by): &(Handle, crate::NewObject)| ReplacedKey {
         handle: handle.0,
         by: Some(super::entry::new_object_to(by)),
     };
@@ -242,7 +244,7 @@ pub(super) fn rotate_to(keys: &[(Handle, crate::NewObject)]) -> RotateKeys {
 }
 
 pub(super) fn rotate_from(message: RotateKeys) -> Result<Command, Error> {
-    let replaced = |key: Replaced| {
+    let replaced = |key: ReplacedKey| {
         let by = super::entry::new_object_from(key.by.ok_or(Error::Malformed)?)?;
         Ok((Handle(key.handle), by))
     };
@@ -269,7 +271,7 @@ pub(super) fn lease_from(message: LeaseUses) -> Command {
 
 pub(super) fn insert_to(
     object: &crate::NewObject,
-    access: &crate::Access,
+    access: &crate::KeyPermissions,
     rules: &Rules,
 ) -> InsertObject {
     InsertObject {
@@ -307,9 +309,9 @@ pub fn decode_rules(bytes: &[u8]) -> Result<Rules, Error> {
 }
 
 fn rules_to(rules: &Rules) -> RulesMessage {
-    let Policy { mechanisms, not_before_ms, not_after_ms, expires_ms, networks, uses_max, rate } =
+    let KeyPolicy { mechanisms, not_before_ms, not_after_ms, expires_ms, networks, uses_max, rate } =
         &rules.policy;
-    let version = rules.version.map(|Version { first, number, replaced }| VersionMessage {
+    let version = rules.version.map(|KeyVersion { first, number, replaced }| VersionMessage {
         first: first.0,
         number,
         replaced,
@@ -331,7 +333,7 @@ fn rules_to(rules: &Rules) -> RulesMessage {
 
 /// Decodes any rules. `apply` checks the limits, because it can refuse.
 fn rules_from_message(message: RulesMessage) -> Result<Rules, Error> {
-    let policy = Policy {
+    let policy = KeyPolicy {
         mechanisms: message.mechanisms.into_iter().collect(),
         not_before_ms: message.not_before_ms,
         not_after_ms: message.not_after_ms,
@@ -340,7 +342,7 @@ fn rules_from_message(message: RulesMessage) -> Result<Rules, Error> {
         uses_max: message.uses_max,
         rate: message.rate.map(rate_from).unwrap_or_default(),
     };
-    let version = message.version.map(|version| Version {
+    let version = message.version.map(|version| KeyVersion {
         first: Handle(version.first),
         number: version.number,
         replaced: version.replaced,
@@ -349,8 +351,8 @@ fn rules_from_message(message: RulesMessage) -> Result<Rules, Error> {
     Ok(Rules { policy, tags: message.tags, version, rotate_every_s, rotate_at_ms })
 }
 
-pub(crate) fn encode_ledger(ledger: &Ledger) -> Vec<u8> {
-    let lease = |(index, lease): (&LogIndex, &Lease)| LeaseMessage {
+pub(crate) fn encode_ledger(ledger: &UseLedger) -> Vec<u8> {
+    let lease = |(index, lease): (&LogIndex, &UseLease)| LeaseMessage {
         index: index.0,
         uses: lease.uses,
         period_ms: lease.period_ms,
@@ -364,15 +366,15 @@ pub(crate) fn encode_ledger(ledger: &Ledger) -> Vec<u8> {
     })
 }
 
-pub(super) fn ledger_from(value: &[u8]) -> Result<Ledger, Error> {
+pub(super) fn ledger_from(value: &[u8]) -> Result<UseLedger, Error> {
     let message: LedgerMessage = open_format(value, RECORD_BYTES_MAX)?;
     if message.leases.len() > LEASES_MAX {
         return Err(Error::Invalid("leases"));
     }
     let lease = |lease: LeaseMessage| {
-        (LogIndex(lease.index), Lease { uses: lease.uses, period_ms: lease.period_ms })
+        (LogIndex(lease.index), UseLease { uses: lease.uses, period_ms: lease.period_ms })
     };
-    Ok(Ledger {
+    Ok(UseLedger {
         since: LogIndex(message.since),
         leased: message.leased,
         period_ms: message.period_ms,

@@ -4,7 +4,7 @@ use prost::Message;
 
 use super::{Error, open_format, seal_format};
 use crate::limits::RECORD_BYTES_MAX;
-use crate::{Command, Holder, SecurityDomain};
+use crate::{Command, SecurityDomain, ShareHolder};
 
 #[derive(PartialEq, Message)]
 pub(super) struct DomainMessage {
@@ -45,7 +45,7 @@ fn domain_to(domain: &SecurityDomain) -> DomainMessage {
 
 fn domain_from(message: DomainMessage) -> SecurityDomain {
     let DomainMessage { public_key, threshold, holders } = message;
-    let holder = |HolderMessage { public_key, share }| Holder { public_key, share };
+    let holder = |HolderMessage { public_key, share }| ShareHolder { public_key, share };
     SecurityDomain { public_key, threshold, holders: holders.into_iter().map(holder).collect() }
 }
 

@@ -4,7 +4,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::testing::World;
+use crate::testing::TestVault;
 use crate::testing::generate::{entry, meta};
 use crate::{Actor, ClientId, Command, Entry, Outcome, Refusal, State, UserId};
 
@@ -51,7 +51,7 @@ proptest! {
         let at = at.index(bytes.len());
         bytes[at] = byte;
         if let Ok(entry) = decode_entry(&bytes) {
-            let _ = World::cloudhsm().apply_entry(entry);
+            let _ = TestVault::cloudhsm().apply_entry(entry);
         }
     }
 
@@ -67,7 +67,7 @@ proptest! {
 
 #[test]
 fn results_come_back_as_they_were() {
-    let user = World::cloudhsm().state.user(UserId(1)).cloned();
+    let user = TestVault::cloudhsm().state.user(UserId(1)).cloned();
     assert!(user.is_some());
     for result in [
         Ok(Outcome::Done),
@@ -116,7 +116,7 @@ fn other_formats_and_too_long_bytes_are_not_parsed() {
 
 #[test]
 fn records_that_contradict_one_another_are_found() {
-    let mut world = World::cloudhsm();
+    let mut world = TestVault::cloudhsm();
     world.crypto_user("alice");
     world.check();
     // Each record but the logins' and the replies' is missed when it is gone.
@@ -134,7 +134,7 @@ fn records_that_contradict_one_another_are_found() {
 
 #[test]
 fn members_that_no_cluster_has_are_found() {
-    let mut world = World::cluster(2);
+    let mut world = TestVault::cluster(2);
     world.must(Actor::System, Command::RemoveMember { node: crate::NodeId(2), receipt: true });
     let load = |other: Option<(Vec<u8>, Vec<u8>)>, missing: &[u8]| {
         let mut state = State::new();
@@ -149,14 +149,14 @@ fn members_that_no_cluster_has_are_found() {
     assert_eq!(load(None, &[]), Ok(()));
     assert!(load(None, &[7]).is_err(), "no topology");
     let fingerprint = world.state.members().next().expect("a member").fingerprint();
-    let revoked = (Key::Revoked(fingerprint).to_bytes(), encode_revoked());
+    let revoked = (RecordKey::Revoked(fingerprint).to_bytes(), encode_revoked());
     assert!(load(Some(revoked), &[]).is_err(), "a member that is revoked");
-    let sealed = Key::Sealed(1, crate::NodeId(2)).to_bytes();
+    let sealed = RecordKey::Sealed(1, crate::NodeId(2)).to_bytes();
     assert!(load(Some((sealed, encode_sealed(&[1]))), &[]).is_err(), "sealed to nobody");
-    let sealed = Key::Sealed(2, crate::NodeId(1)).to_bytes();
+    let sealed = RecordKey::Sealed(2, crate::NodeId(1)).to_bytes();
     assert!(load(Some((sealed, encode_sealed(&[1]))), &[]).is_err(), "an epoch to come");
     let member = crate::Member { node: crate::NodeId(3), ..crate::testing::members::member(3) };
-    let member = (Key::Member(crate::NodeId(3)).to_bytes(), encode_member(&member));
+    let member = (RecordKey::Member(crate::NodeId(3)).to_bytes(), encode_member(&member));
     assert!(load(Some(member), &[]).is_err(), "a number to come");
 }
 
@@ -172,7 +172,10 @@ fn the_next_numbers_are_none_that_a_cluster_begins_with() {
         ProgressRecord { next_handle: crate::Handle(crate::Handle::SESSION_BIT), ..right },
     ];
     for progress in wrong {
-        assert_eq!(state.load(&Key::Progress.to_bytes(), &encode_progress(&progress)), Ok(()));
+        assert_eq!(
+            state.load(&RecordKey::Progress.to_bytes(), &encode_progress(&progress)),
+            Ok(())
+        );
         assert!(state.finish_load().is_err(), "{progress:?}");
     }
 }

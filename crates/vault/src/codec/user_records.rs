@@ -7,7 +7,9 @@ use super::{Error, messages, open_format, seal_format};
 use crate::limits::{
     RECORD_BYTES_MAX, USER_RECORD_KEYS_MAX, USER_RECORD_NAME_BYTES_MAX, USER_RECORD_VALUE_BYTES_MAX,
 };
-use crate::user_records::{Content, HeldKey, NewKey, Put, Transaction, UserRecord};
+use crate::user_records::{
+    HeldKey, NewKey, RecordTransaction, RecordWrite, UserRecord, UserRecordContent,
+};
 use crate::{Command, Handle, LogIndex, NewObject, UserId};
 
 // A held key takes at most 54 bytes, and a snapshot must carry the largest record.
@@ -109,13 +111,15 @@ struct HeldKeyMessage {
     ends_running_ms: u64,
 }
 
-pub(super) fn write_to(Transaction { conditions, puts, deletes }: &Transaction) -> WriteRecords {
+pub(super) fn write_to(
+    RecordTransaction { conditions, puts, deletes }: &RecordTransaction,
+) -> WriteRecords {
     let key = |&NewKey { number, ends_ms, ref object }| NewKeyMessage {
         number,
         ends_ms,
         object: Some(new_object_to(object)),
     };
-    let puts = puts.iter().map(|Put { name, content, destroy, add }| PutMessage {
+    let puts = puts.iter().map(|RecordWrite { name, content, destroy, add }| PutMessage {
         name: name.clone(),
         content: Some(content_to(content)),
         destroy: destroy.clone(),
@@ -143,11 +147,11 @@ pub(super) fn write_from(
     };
     let put = |PutMessage { name, content, destroy, add }| {
         let add = add.into_iter().map(key).collect::<Result<_, Error>>()?;
-        Ok(Put { name, content: content_from(content)?, destroy, add })
+        Ok(RecordWrite { name, content: content_from(content)?, destroy, add })
     };
     let puts = puts.into_iter().map(put).collect::<Result<_, Error>>()?;
     let conditions = conditions.into_iter().map(|it| (it.name, LogIndex(it.version))).collect();
-    Ok(Command::WriteRecords { transaction: Transaction { conditions, puts, deletes } })
+    Ok(Command::WriteRecords { transaction: RecordTransaction { conditions, puts, deletes } })
 }
 
 pub(super) fn schedule_to(record: Handle, successor: Option<&NewObject>) -> RunSchedule {
@@ -201,14 +205,14 @@ pub(super) fn user_record_from(id: Handle, bytes: &[u8]) -> Result<UserRecord, E
     })
 }
 
-fn content_to(content: &Content) -> ContentMessage {
-    let Content { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled } =
+fn content_to(content: &UserRecordContent) -> ContentMessage {
+    let UserRecordContent { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled } =
         content.clone();
     ContentMessage { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled }
 }
 
-fn content_from(message: Option<ContentMessage>) -> Result<Content, Error> {
+fn content_from(message: Option<ContentMessage>) -> Result<UserRecordContent, Error> {
     let ContentMessage { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled } =
         message.ok_or(Error::Invalid("content"))?;
-    Ok(Content { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled })
+    Ok(UserRecordContent { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled })
 }

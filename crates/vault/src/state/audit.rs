@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::State;
-use crate::codec::{self, Key};
+use crate::codec::{self, RecordKey};
 use crate::{AuditHead, AuditPolicy, NodeId};
 
 /// The chains' heads, and the policy.
 #[derive(Default)]
-pub(crate) struct Audit {
+pub(crate) struct AuditState {
     /// By node, including former members.
     pub(crate) heads: BTreeMap<NodeId, AuditHead>,
     /// `None` until an admin has set it.
@@ -28,12 +28,13 @@ impl State {
     }
 
     /// The records of it, in the order of their tables.
-    pub(crate) fn audit_records(&self) -> impl Iterator<Item = (Key, Vec<u8>)> {
+    pub(crate) fn audit_records(&self) -> impl Iterator<Item = (RecordKey, Vec<u8>)> {
         let heads = self.audit.heads.iter();
         let heads =
-            heads.map(|(&node, head)| (Key::AuditHead(node), codec::encode_audit_head(head)));
+            heads.map(|(&node, head)| (RecordKey::AuditHead(node), codec::encode_audit_head(head)));
         let policy = self.audit.policy.iter();
-        let policy = policy.map(|&policy| (Key::AuditPolicy, codec::encode_audit_policy(policy)));
+        let policy =
+            policy.map(|&policy| (RecordKey::AuditPolicy, codec::encode_audit_policy(policy)));
         heads.chain(policy)
     }
 }

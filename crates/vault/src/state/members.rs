@@ -11,7 +11,7 @@ use crate::{Fingerprint, JoinPolicy, JoinRequest, LogIndex, Member, NodeId, Role
 
 /// Members, and what is kept of their keys.
 #[derive(Default)]
-pub(crate) struct Members {
+pub(crate) struct MemberTable {
     /// By Raft's number.
     pub(crate) present: BTreeMap<NodeId, Member>,
     /// Device keys of members that were removed: none of them joins again.
@@ -22,7 +22,7 @@ pub(crate) struct Members {
     pub(crate) sealed: BTreeMap<(u64, NodeId), Vec<u8>>,
 }
 
-impl Members {
+impl MemberTable {
     /// Members that hold secrets.
     pub(crate) fn hsms(&self) -> impl Iterator<Item = &Member> {
         self.present.values().filter(|member| !member.witness)

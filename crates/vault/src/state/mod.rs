@@ -1,6 +1,6 @@
 //! The state itself, and reading it.
 //!
-//! Everything here is metadata in memory; [`crate::Change`]s keep the store's records equal to it,
+//! Everything here is metadata in memory; [`crate::StateChange`]s keep the store's records equal to it,
 //! and [`State::load`] builds it again from them.
 
 mod audit;
@@ -14,14 +14,14 @@ mod runs;
 mod user_records;
 mod users;
 
-pub(crate) use audit::Audit;
-pub(crate) use members::Members;
-pub(crate) use objects::{Look, Objects};
-pub(crate) use quorum::{Accesses, MtlsRecord, Quorum, QuorumRecord};
-pub(crate) use replies::{Replies, Seen};
-pub(crate) use rules::Rulebook;
+pub(crate) use audit::AuditState;
+pub(crate) use members::MemberTable;
+pub(crate) use objects::{ObjectTable, SearchStep};
+pub(crate) use quorum::{MtlsRecord, PermissionTable, QuorumRecord, QuorumState};
+pub(crate) use replies::{ReplyCache, RequestStatus};
+pub(crate) use rules::RuleTable;
 pub(crate) use user_records::UserRecords;
-pub(crate) use users::Users;
+pub(crate) use users::UserTable;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -63,15 +63,15 @@ pub struct State {
     pub(crate) cluster: Option<ClusterRecord>,
     /// `None` as long as `cluster` is.
     pub(crate) topology: Option<TopologyRecord>,
-    pub(crate) members: Members,
-    pub(crate) users: Users,
+    pub(crate) members: MemberTable,
+    pub(crate) users: UserTable,
     pub(crate) logins: BTreeMap<LoginId, Login>,
-    pub(crate) objects: Objects,
-    pub(crate) replies: Replies,
-    pub(crate) audit: Audit,
-    pub(crate) quorum: Quorum,
-    pub(crate) accesses: Accesses,
-    pub(crate) rulebook: Rulebook,
+    pub(crate) objects: ObjectTable,
+    pub(crate) replies: ReplyCache,
+    pub(crate) audit: AuditState,
+    pub(crate) quorum: QuorumState,
+    pub(crate) accesses: PermissionTable,
+    pub(crate) rulebook: RuleTable,
     pub(crate) user_records: UserRecords,
     /// `None` until a trust anchor was registered.
     pub(crate) mtls: Option<MtlsRecord>,
@@ -98,15 +98,15 @@ impl State {
             },
             cluster: None,
             topology: None,
-            members: Members::default(),
-            users: Users::default(),
+            members: MemberTable::default(),
+            users: UserTable::default(),
             logins: BTreeMap::new(),
-            objects: Objects::default(),
-            replies: Replies::default(),
-            audit: Audit::default(),
-            quorum: Quorum::default(),
-            accesses: Accesses::default(),
-            rulebook: Rulebook::default(),
+            objects: ObjectTable::default(),
+            replies: ReplyCache::default(),
+            audit: AuditState::default(),
+            quorum: QuorumState::default(),
+            accesses: PermissionTable::default(),
+            rulebook: RuleTable::default(),
             user_records: UserRecords::default(),
             mtls: None,
             security_domain: None,
@@ -296,17 +296,17 @@ impl State {
     #[must_use]
     pub fn remembered(&self, client: ClientId, sequence: u64) -> Option<Result<Outcome, Refusal>> {
         match self.replies.seen(client, sequence) {
-            Seen::Never => None,
-            Seen::Answered(result) => Some(result.clone()),
-            Seen::Forgotten => Some(Err(Replies::forgotten())),
+            RequestStatus::Never => None,
+            RequestStatus::Answered(result) => Some(result.clone()),
+            RequestStatus::Forgotten => Some(Err(ReplyCache::forgotten())),
         }
     }
 }
 
-fn object_of(look: Look<'_>) -> Option<&Object> {
+fn object_of(look: SearchStep<'_>) -> Option<&Object> {
     match look {
-        Look::Object(object) => Some(object),
-        Look::Passed(_) => None,
+        SearchStep::Object(object) => Some(object),
+        SearchStep::Passed(_) => None,
     }
 }
 
@@ -336,22 +336,23 @@ mod tests {
     use cryptoki_sys::*;
 
     use super::*;
-    use crate::testing::{World, aes};
-    use crate::{Actor, Meta};
+    use crate::testing::{TestVault, aes};
+    use crate::{Actor, ObjectMetadata};
 
-    fn filled() -> (World, Actor, Vec<Handle>) {
-        let mut world = World::cloudhsm();
+    fn filled() -> (TestVault, Actor, Vec<Handle>) {
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         let handles = (0..20_u8).map(|number| {
             let label = format!("key{}", number % 5).into_bytes();
-            let meta = Meta { label, cka_id: vec![number % 4], ..aes(Personality::CloudHsm) };
+            let meta =
+                ObjectMetadata { label, cka_id: vec![number % 4], ..aes(Personality::CloudHsm) };
             world.object(alice, meta)
         });
         let handles = handles.collect();
         (world, alice, handles)
     }
 
-    fn find(world: &World, actor: Actor, template: &[Attribute], after: Handle) -> Vec<Handle> {
+    fn find(world: &TestVault, actor: Actor, template: &[Attribute], after: Handle) -> Vec<Handle> {
         let who = world.state.principal(actor).expect("an open login");
         world.state.find(&who, template, after).map(|(object, _)| object.handle).collect()
     }
@@ -412,7 +413,7 @@ mod tests {
     #[test]
     fn an_object_is_found_by_its_new_label_only() {
         let (mut world, alice, handles) = filled();
-        let meta = Meta { label: b"renamed".to_vec(), ..world.meta(handles[0]) };
+        let meta = ObjectMetadata { label: b"renamed".to_vec(), ..world.meta(handles[0]) };
         world.must(alice, crate::Command::SetMeta { handle: handles[0], version: 1, meta });
         let new = [Attribute::new(CKA_LABEL, *b"renamed")];
         let old = [Attribute::new(CKA_LABEL, *b"key0")];
@@ -424,9 +425,9 @@ mod tests {
 
     #[test]
     fn what_only_the_body_knows_is_left_to_the_caller() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
-        let mut public = crate::testing::public_key(crate::Flags::VERIFY);
+        let mut public = crate::testing::public_key(crate::AttributeFlags::VERIFY);
         public.key_type = Some(CKK_RSA);
         world.object(alice, public);
         let who = world.state.principal(alice).expect("an open login");

@@ -11,17 +11,17 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use cryptoki_sys::{CKA_CLASS, CKA_ID, CKA_KEY_TYPE, CKA_LABEL, CKA_UNIQUE_ID};
 
 use crate::attributes::{self, Attribute};
-use crate::{Handle, Meta, Object, UserId};
+use crate::{Handle, Object, ObjectMetadata, UserId};
 
 /// The indexed attributes.
 const INDEXED: [u64; 4] = [CKA_CLASS, CKA_KEY_TYPE, CKA_LABEL, CKA_ID];
 
 /// Objects by handle, their index, and how many each user owns.
 #[derive(Default)]
-pub(crate) struct Objects {
+pub(crate) struct ObjectTable {
     /// Boxed, since the nodes of a tree that only grows at its end stay half empty.
     by_handle: BTreeMap<Handle, Box<Object>>,
-    index: Index,
+    index: AttributeIndex,
     owned: BTreeMap<UserId, usize>,
     /// How many there are of each class.
     classes: BTreeMap<u64, usize>,
@@ -36,18 +36,18 @@ pub(crate) struct Objects {
 /// Under one hash the handles rise, so that a search goes on from a handle without a sort, and several
 /// attributes are searched by at once. The hash never leaves the process, and a collision costs a
 /// comparison.
-type Index = BTreeSet<(u64, Handle)>;
+type AttributeIndex = BTreeSet<(u64, Handle)>;
 
 /// A search's next step.
 #[derive(Clone, Copy)]
-pub(crate) enum Look<'a> {
+pub(crate) enum SearchStep<'a> {
     /// An object that matches by the index.
     Object(&'a Object),
     /// No object up to this handle matches.
     Passed(Handle),
 }
 
-impl Look<'_> {
+impl SearchStep<'_> {
     /// The search's position.
     pub(crate) fn handle(&self) -> Handle {
         match self {
@@ -57,7 +57,7 @@ impl Look<'_> {
     }
 }
 
-impl Objects {
+impl ObjectTable {
     pub(crate) fn len(&self) -> usize {
         self.by_handle.len()
     }
@@ -89,7 +89,7 @@ impl Objects {
         self.by_handle.insert(object.handle, Box::new(object));
     }
 
-    /// Takes an object of a store, in any order. It is in its place after [`Objects::loaded`].
+    /// Takes an object of a store, in any order. It is in its place after [`ObjectTable::loaded`].
     pub(crate) fn load(&mut self, object: Box<Object>) {
         self.loading.push(object);
     }
@@ -126,7 +126,7 @@ impl Objects {
 
     /// The candidates above `after` for a template, by rising handle: the one that CKA_UNIQUE_ID names, the objects
     /// that have all of its indexed attributes, or all objects if it has neither.
-    pub(crate) fn looks<'a>(&'a self, template: &[Attribute], after: Handle) -> Looks<'a> {
+    pub(crate) fn looks<'a>(&'a self, template: &[Attribute], after: Handle) -> SearchSteps<'a> {
         let identity = template.iter().find(|attribute| attribute.kind == CKA_UNIQUE_ID);
         if let Some(identity) = identity {
             let only = Handle::from_unique_id(&identity.value).filter(|handle| *handle > after);
@@ -134,16 +134,16 @@ impl Objects {
                 Some(only) => self.by_handle.range(only..=only),
                 None => self.by_handle.range(after..after),
             };
-            return Looks { objects: self, all, lists: Vec::new() };
+            return SearchSteps { objects: self, all, lists: Vec::new() };
         }
         let indexed = template
             .iter()
             .filter(|attribute| INDEXED.contains(&attribute.kind) && !attribute.value.is_empty());
         let lists = indexed.map(|attribute| {
-            List::above(&self.index, key(attribute.kind, &attribute.value), after)
+            PostingList::above(&self.index, key(attribute.kind, &attribute.value), after)
         });
         let all = self.by_handle.range((Excluded(after), Unbounded));
-        Looks { objects: self, all, lists: lists.collect() }
+        SearchSteps { objects: self, all, lists: lists.collect() }
     }
 }
 
@@ -158,7 +158,7 @@ fn one_less<K: Ord>(counts: &mut BTreeMap<K, usize>, of: K) {
 }
 
 /// The keys of an object in the index.
-fn keys(meta: &Meta) -> impl Iterator<Item = u64> {
+fn keys(meta: &ObjectMetadata) -> impl Iterator<Item = u64> {
     INDEXED.iter().filter_map(|&kind| attributes::known(meta, kind, |value| key(kind, value)))
 }
 
@@ -169,14 +169,14 @@ fn key(kind: u64, value: &[u8]) -> u64 {
 }
 
 /// One list of the index, from some handle on.
-struct List<'a> {
-    index: &'a Index,
+struct PostingList<'a> {
+    index: &'a AttributeIndex,
     key: u64,
     rest: Peekable<btree_set::Range<'a, (u64, Handle)>>,
 }
 
-impl<'a> List<'a> {
-    fn above(index: &'a Index, key: u64, after: Handle) -> Self {
+impl<'a> PostingList<'a> {
+    fn above(index: &'a AttributeIndex, key: u64, after: Handle) -> Self {
         // Every handle is below the maximum, so the range is never inverted, which the tree would refuse.
         let after = after.min(Handle(u64::MAX - 1));
         let range = (Excluded((key, after)), Included((key, Handle(u64::MAX))));
@@ -197,13 +197,13 @@ impl<'a> List<'a> {
 }
 
 /// A search's steps. Each costs the same, whatever it finds.
-pub(crate) struct Looks<'a> {
-    objects: &'a Objects,
+pub(crate) struct SearchSteps<'a> {
+    objects: &'a ObjectTable,
     all: btree_map::Range<'a, Handle, Box<Object>>,
-    lists: Vec<List<'a>>,
+    lists: Vec<PostingList<'a>>,
 }
 
-impl<'a> Looks<'a> {
+impl<'a> SearchSteps<'a> {
     /// The object of a handle that the lists agree on.
     fn object(&mut self, handle: Handle) -> Option<&'a Object> {
         // As in a list.
@@ -217,12 +217,12 @@ impl<'a> Looks<'a> {
     }
 }
 
-impl<'a> Iterator for Looks<'a> {
-    type Item = Look<'a>;
+impl<'a> Iterator for SearchSteps<'a> {
+    type Item = SearchStep<'a>;
 
-    fn next(&mut self) -> Option<Look<'a>> {
+    fn next(&mut self) -> Option<SearchStep<'a>> {
         let Some((first, others)) = self.lists.split_first_mut() else {
-            return self.all.next().map(|(_, object)| Look::Object(object));
+            return self.all.next().map(|(_, object)| SearchStep::Object(object));
         };
         let lowest = first.rest.peek()?.1;
         for list in others {
@@ -230,11 +230,11 @@ impl<'a> Iterator for Looks<'a> {
             if found > lowest {
                 // Nothing between the two is in both.
                 first.from(found)?;
-                return Some(Look::Passed(Handle(found.0 - 1)));
+                return Some(SearchStep::Passed(Handle(found.0 - 1)));
             }
         }
         first.rest.next();
-        self.object(lowest).map(Look::Object)
+        self.object(lowest).map(SearchStep::Object)
     }
 }
 
@@ -246,13 +246,13 @@ mod tests {
     use crate::ObjectId;
     use crate::testing::generate;
 
-    fn object(handle: u64, meta: Meta) -> Object {
+    fn object(handle: u64, meta: ObjectMetadata) -> Object {
         let id = ObjectId([0; 16]);
         Object { handle: Handle(handle), id, owner: UserId(3), version: 1, meta }
     }
 
     /// All that a template wants, by looking at every object.
-    fn scanned(objects: &Objects, template: &[Attribute], after: Handle) -> Vec<Handle> {
+    fn scanned(objects: &ObjectTable, template: &[Attribute], after: Handle) -> Vec<Handle> {
         let matches = |object: &&Object| {
             template.iter().all(|wanted| attributes::matches(&object.meta, wanted) != Some(false))
         };
@@ -260,11 +260,11 @@ mod tests {
         above.filter(matches).map(|object| object.handle).collect()
     }
 
-    fn searched(objects: &Objects, template: &[Attribute], after: Handle) -> Vec<Handle> {
+    fn searched(objects: &ObjectTable, template: &[Attribute], after: Handle) -> Vec<Handle> {
         let looks = objects.looks(template, after);
         let found = looks.filter_map(|look| match look {
-            Look::Object(object) => Some(object),
-            Look::Passed(_) => None,
+            SearchStep::Object(object) => Some(object),
+            SearchStep::Passed(_) => None,
         });
         let matches = |object: &&Object| {
             template.iter().all(|wanted| attributes::matches(&object.meta, wanted) != Some(false))
@@ -300,14 +300,14 @@ mod tests {
             template in template(),
             after in prop_oneof![4 => 0..22_u64, 1 => Just(u64::MAX)],
         ) {
-            let mut objects = Objects::default();
+            let mut objects = ObjectTable::default();
             for (handle, meta) in changes {
                 match meta {
                     Some(meta) => objects.put(object(handle, meta)),
                     None => drop(objects.remove(Handle(handle))),
                 }
             }
-            let mut loaded = Objects::default();
+            let mut loaded = ObjectTable::default();
             for object in objects.iter().collect::<Vec<_>>().into_iter().rev() {
                 loaded.load(Box::new(object.clone()));
             }
@@ -322,14 +322,20 @@ mod tests {
         }
     }
 
-    fn labelled(label: &[u8], id: &[u8]) -> Meta {
+    fn labelled(label: &[u8], id: &[u8]) -> ObjectMetadata {
         let (class, key_type) = (cryptoki_sys::CKO_SECRET_KEY, Some(cryptoki_sys::CKK_AES));
-        Meta { class, key_type, label: label.to_vec(), cka_id: id.to_vec(), ..Meta::default() }
+        ObjectMetadata {
+            class,
+            key_type,
+            label: label.to_vec(),
+            cka_id: id.to_vec(),
+            ..ObjectMetadata::default()
+        }
     }
 
     #[test]
     fn a_search_looks_at_what_all_its_attributes_have_in_common() {
-        let mut objects = Objects::default();
+        let mut objects = ObjectTable::default();
         for handle in 1..=10_000 {
             let rare = handle % 1_000 == 0;
             let label: &[u8] = if rare { b"rare" } else { b"common" };
@@ -350,7 +356,7 @@ mod tests {
 
     #[test]
     fn lists_that_have_nothing_in_common_are_passed_in_bounded_looks() {
-        let mut objects = Objects::default();
+        let mut objects = ObjectTable::default();
         for handle in 1..=1_000 {
             let (label, id): (&[u8], &[u8]) =
                 if handle % 2 == 0 { (b"even", b"x") } else { (b"odd", b"y") };
@@ -359,7 +365,7 @@ mod tests {
         let template = [Attribute::new(CKA_LABEL, *b"even"), Attribute::new(CKA_ID, *b"y")];
         let mut last = Handle(0);
         for look in objects.looks(&template, Handle(0)) {
-            assert!(matches!(look, Look::Passed(_)));
+            assert!(matches!(look, SearchStep::Passed(_)));
             assert!(look.handle() > last, "a search that comes no further never ends");
             last = look.handle();
         }

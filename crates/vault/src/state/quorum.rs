@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::State;
 use crate::quorum::{self, QuorumValues, Service, Token, TokenTimeouts};
-use crate::rules::{Policy, Rules};
-use crate::{Access, Handle, UserId};
+use crate::rules::{KeyPolicy, Rules};
+use crate::{Handle, KeyPermissions, UserId};
 
 /// Quorum values, token lifetimes, and the number of the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,24 +39,24 @@ impl Default for MtlsRecord {
 
 /// Quorum tokens and values; `None` until something was set.
 #[derive(Default)]
-pub(crate) struct Quorum {
+pub(crate) struct QuorumState {
     pub(crate) record: Option<QuorumRecord>,
     pub(crate) tokens: BTreeMap<u32, Token>,
 }
 
 /// Access to the keys that are not their owner's alone.
 #[derive(Default)]
-pub(crate) struct Accesses {
-    by_handle: BTreeMap<Handle, Access>,
+pub(crate) struct PermissionTable {
+    by_handle: BTreeMap<Handle, KeyPermissions>,
     shared_with: BTreeMap<UserId, BTreeSet<Handle>>,
 }
 
-impl Accesses {
-    pub(crate) fn get(&self, handle: Handle) -> Option<&Access> {
+impl PermissionTable {
+    pub(crate) fn get(&self, handle: Handle) -> Option<&KeyPermissions> {
         self.by_handle.get(&handle)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Handle, &Access)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Handle, &KeyPermissions)> {
         self.by_handle.iter().map(|(&handle, access)| (handle, access))
     }
 
@@ -65,7 +65,7 @@ impl Accesses {
         self.shared_with.get(&user).into_iter().flatten().copied()
     }
 
-    pub(crate) fn put(&mut self, handle: Handle, access: Access) {
+    pub(crate) fn put(&mut self, handle: Handle, access: KeyPermissions) {
         self.remove(handle);
         for user in &access.shared {
             self.shared_with.entry(*user).or_default().insert(handle);
@@ -128,7 +128,7 @@ impl State {
 
     /// Whether this key has a quorum or a policy.
     pub(crate) fn is_guarded(&self, key: Handle) -> bool {
-        let is_limited = |rules: &Rules| rules.policy != Policy::default();
+        let is_limited = |rules: &Rules| rules.policy != KeyPolicy::default();
         [Service::KeyUsage, Service::KeyManagement].iter().any(|by| self.needs_quorum(*by, key))
             || self.rules(key).is_some_and(is_limited)
     }
@@ -148,7 +148,7 @@ impl State {
 
     /// The users who share a key, and its quorum values; `None` for a key that is its owner's alone.
     #[must_use]
-    pub fn access(&self, handle: Handle) -> Option<&Access> {
+    pub fn access(&self, handle: Handle) -> Option<&KeyPermissions> {
         self.accesses.get(handle)
     }
 

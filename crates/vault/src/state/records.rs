@@ -4,7 +4,7 @@ use aws_lc_rs::digest;
 
 use super::State;
 use crate::Handle;
-use crate::codec::{self, Key, Record};
+use crate::codec::{self, Record, RecordKey};
 
 impl State {
     /// Puts one of the store's records. All are put, in any order, and then
@@ -118,30 +118,32 @@ impl State {
 
     /// All records, as a store holds them after writing every change.
     pub fn records(&self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
-        let progress = (Key::Progress, codec::encode_progress(&self.progress));
+        let progress = (RecordKey::Progress, codec::encode_progress(&self.progress));
         let cluster = self.cluster.iter();
-        let cluster = cluster.map(|cluster| (Key::Cluster, codec::encode_cluster(cluster)));
-        let users = self.users.iter().map(|user| (Key::User(user.id), codec::encode_user(user)));
+        let cluster = cluster.map(|cluster| (RecordKey::Cluster, codec::encode_cluster(cluster)));
+        let users =
+            self.users.iter().map(|user| (RecordKey::User(user.id), codec::encode_user(user)));
         let logins = self.logins.values();
-        let logins = logins.map(|login| (Key::Login(login.id), codec::encode_login(login)));
+        let logins = logins.map(|login| (RecordKey::Login(login.id), codec::encode_login(login)));
         let objects = self.objects.iter();
         let objects =
-            objects.map(|object| (Key::Object(object.handle), codec::encode_object(object)));
+            objects.map(|object| (RecordKey::Object(object.handle), codec::encode_object(object)));
         let clients = self.replies.iter();
         let clients =
-            clients.map(|(id, record, _)| (Key::Client(id), codec::encode_client(record)));
+            clients.map(|(id, record, _)| (RecordKey::Client(id), codec::encode_client(record)));
         let replies = self.replies.iter().flat_map(|(id, _, replies)| {
             let replies = replies.iter();
-            replies.map(move |(&at, reply)| (Key::Reply(id, at), codec::encode_result(reply)))
+            replies.map(move |(&at, reply)| (RecordKey::Reply(id, at), codec::encode_result(reply)))
         });
         let topology = self.topology.iter();
-        let topology = topology.map(|topology| (Key::Topology, codec::encode_topology(topology)));
+        let topology =
+            topology.map(|topology| (RecordKey::Topology, codec::encode_topology(topology)));
         let domain = self.security_domain.iter();
         let domain =
-            domain.map(|domain| (Key::SecurityDomain, codec::encode_security_domain(domain)));
+            domain.map(|domain| (RecordKey::SecurityDomain, codec::encode_security_domain(domain)));
         let of_users = self.user_records.iter();
-        let of_users =
-            of_users.map(|record| (Key::UserRecord(record.id), codec::encode_user_record(record)));
+        let of_users = of_users
+            .map(|record| (RecordKey::UserRecord(record.id), codec::encode_user_record(record)));
         std::iter::once(progress)
             .chain(cluster)
             .chain(users)
@@ -160,45 +162,46 @@ impl State {
     }
 
     /// The records of members, in the order of their tables.
-    pub(crate) fn member_records(&self) -> impl Iterator<Item = (Key, Vec<u8>)> {
+    pub(crate) fn member_records(&self) -> impl Iterator<Item = (RecordKey, Vec<u8>)> {
         let members = &self.members;
         let present = members.present.values();
         let present =
-            present.map(|member| (Key::Member(member.node), codec::encode_member(member)));
+            present.map(|member| (RecordKey::Member(member.node), codec::encode_member(member)));
         let revoked = members.revoked.iter();
         let revoked =
-            revoked.map(|&fingerprint| (Key::Revoked(fingerprint), codec::encode_revoked()));
+            revoked.map(|&fingerprint| (RecordKey::Revoked(fingerprint), codec::encode_revoked()));
         let waiting = members.waiting.iter();
         let waiting = waiting.map(|(&fingerprint, request)| {
-            (Key::Waiting(fingerprint), codec::encode_join_request(request))
+            (RecordKey::Waiting(fingerprint), codec::encode_join_request(request))
         });
         let sealed = members.sealed.iter();
         let sealed = sealed.map(|(&(epoch, node), sealed)| {
-            (Key::Sealed(epoch, node), codec::encode_sealed(sealed))
+            (RecordKey::Sealed(epoch, node), codec::encode_sealed(sealed))
         });
         present.chain(revoked).chain(waiting).chain(sealed)
     }
 
     /// The records of quorum, trust anchors and shared keys, in the order of their tables.
-    fn quorum_records(&self) -> impl Iterator<Item = (Key, Vec<u8>)> {
+    fn quorum_records(&self) -> impl Iterator<Item = (RecordKey, Vec<u8>)> {
         let quorum = self.quorum.record.iter();
-        let quorum = quorum.map(|record| (Key::Quorum, codec::encode_quorum(record)));
+        let quorum = quorum.map(|record| (RecordKey::Quorum, codec::encode_quorum(record)));
         let tokens = self.quorum.tokens.values();
-        let tokens = tokens.map(|token| (Key::Token(token.id), codec::encode_token(token)));
-        let mtls = self.mtls.iter().map(|record| (Key::Mtls, codec::encode_mtls(record)));
+        let tokens = tokens.map(|token| (RecordKey::Token(token.id), codec::encode_token(token)));
+        let mtls = self.mtls.iter().map(|record| (RecordKey::Mtls, codec::encode_mtls(record)));
         let accesses = self.accesses.iter();
-        let accesses =
-            accesses.map(|(handle, access)| (Key::Access(handle), codec::encode_access(access)));
+        let accesses = accesses
+            .map(|(handle, access)| (RecordKey::Access(handle), codec::encode_access(access)));
         quorum.chain(tokens).chain(mtls).chain(accesses)
     }
 
     /// The records of key rules, in the order of their tables.
-    fn rules_records(&self) -> impl Iterator<Item = (Key, Vec<u8>)> {
+    fn rules_records(&self) -> impl Iterator<Item = (RecordKey, Vec<u8>)> {
         let rules = self.rulebook.iter();
-        let rules = rules.map(|(handle, rules)| (Key::Rules(handle), codec::encode_rules(rules)));
+        let rules =
+            rules.map(|(handle, rules)| (RecordKey::Rules(handle), codec::encode_rules(rules)));
         let ledgers = self.rulebook.ledgers();
-        let ledgers =
-            ledgers.map(|(handle, ledger)| (Key::Ledger(handle), codec::encode_ledger(ledger)));
+        let ledgers = ledgers
+            .map(|(handle, ledger)| (RecordKey::Ledger(handle), codec::encode_ledger(ledger)));
         rules.chain(ledgers)
     }
 

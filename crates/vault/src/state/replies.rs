@@ -23,7 +23,7 @@ type Reply = Result<Outcome, Refusal>;
 
 /// A request's status.
 #[derive(Debug)]
-pub(crate) enum Seen<'a> {
+pub(crate) enum RequestStatus<'a> {
     /// It has not run.
     Never,
     /// It ran, with this reply.
@@ -34,7 +34,7 @@ pub(crate) enum Seen<'a> {
 
 /// The records that remembering a reply has evicted.
 #[derive(Default)]
-pub(crate) struct Forgotten {
+pub(crate) struct EvictedRecords {
     /// Replies that are gone.
     pub(crate) replies: Vec<(ClientId, u64)>,
     /// Clients that are gone.
@@ -43,29 +43,29 @@ pub(crate) struct Forgotten {
 
 /// One client.
 #[derive(Default)]
-struct Client {
+struct ClientReplies {
     record: ClientRecord,
     replies: BTreeMap<u64, Reply>,
 }
 
 /// All clients.
 #[derive(Default)]
-pub(crate) struct Replies {
-    clients: BTreeMap<ClientId, Client>,
+pub(crate) struct ReplyCache {
+    clients: BTreeMap<ClientId, ClientReplies>,
     /// Clients by their last change.
     by_use: BTreeSet<(LogIndex, ClientId)>,
 }
 
-impl Replies {
-    pub(crate) fn seen(&self, client: ClientId, sequence: u64) -> Seen<'_> {
-        let Some(client) = self.clients.get(&client) else { return Seen::Never };
+impl ReplyCache {
+    pub(crate) fn seen(&self, client: ClientId, sequence: u64) -> RequestStatus<'_> {
+        let Some(client) = self.clients.get(&client) else { return RequestStatus::Never };
         if let Some(reply) = client.replies.get(&sequence) {
-            return Seen::Answered(reply);
+            return RequestStatus::Answered(reply);
         }
         if sequence < client.record.floor || runs::contains(&client.record.forgotten, sequence) {
-            Seen::Forgotten
+            RequestStatus::Forgotten
         } else {
-            Seen::Never
+            RequestStatus::Never
         }
     }
 
@@ -95,7 +95,7 @@ impl Replies {
         }
     }
 
-    /// Remembers a reply that was not there. The caller has asked [`Replies::admit`].
+    /// Remembers a reply that was not there. The caller has asked [`ReplyCache::admit`].
     pub(crate) fn remember(
         &mut self,
         id: ClientId,
@@ -103,8 +103,8 @@ impl Replies {
         lowest_unanswered: u64,
         reply: Reply,
         (index, time_ms): (LogIndex, u64),
-    ) -> Forgotten {
-        let mut gone = Forgotten::default();
+    ) -> EvictedRecords {
+        let mut gone = EvictedRecords::default();
         if !self.clients.contains_key(&id)
             && self.clients.len() >= REMEMBERED_CLIENTS_MAX
             && let Some((oldest, _)) = self.oldest()
@@ -193,7 +193,7 @@ impl Replies {
     }
 }
 
-impl Client {
+impl ClientReplies {
     /// Raises the floor to what the client has seen answered, and keeps within the limits. Gives
     /// the sequences whose replies are gone.
     fn forget(&mut self, answered_below: u64) -> Vec<u64> {
@@ -247,7 +247,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::testing::{World, aes, ckr, create_user};
+    use crate::testing::{TestVault, aes, ckr, create_user};
     use crate::{Actor, Command, Personality, Role};
 
     const ONE: ClientId = ClientId([1; 16]);
@@ -255,7 +255,7 @@ mod tests {
 
     #[test]
     fn a_retry_gets_the_first_reply_and_makes_nothing() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         let creation = world.creation(alice, aes(Personality::CloudHsm));
         let first = world.apply_as(ONE, 7, 7, alice, creation.clone());
@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn a_refusal_is_remembered_too() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let admin = world.admin();
         world.must(admin, create_user("alice", Role::CryptoUser));
         let again = create_user("alice", Role::CryptoUser);
@@ -286,7 +286,7 @@ mod tests {
 
     #[test]
     fn what_the_client_has_seen_answered_is_refused_and_not_run() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         for sequence in [1, 2] {
             let creation = world.creation(alice, aes(Personality::CloudHsm));
@@ -302,7 +302,7 @@ mod tests {
 
     #[test]
     fn a_slow_request_still_runs_after_many_fast_ones() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let alice = world.crypto_user("alice");
         // Sequence 5 is a long key generation on another thread; 10 to 509 overtake it.
         for sequence in 10..510 {
@@ -323,9 +323,9 @@ mod tests {
 
     #[test]
     fn a_client_is_forgotten_for_another_only_after_a_while() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let admin = world.admin();
-        let ask = |world: &mut World, number: u32| {
+        let ask = |world: &mut TestVault, number: u32| {
             let mut id = [0; 16];
             id[..4].copy_from_slice(&number.to_be_bytes());
             let command = create_user("admin", Role::CryptoUser);
@@ -346,7 +346,7 @@ mod tests {
 
     #[test]
     fn logins_take_no_place_in_the_memory() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let charge = Command::ChargeLogin { name: "admin".to_owned(), role: Role::Admin };
         assert!(world.apply_as(ONE, 1, 1, Actor::Anonymous, charge).is_ok());
         assert!(world.state.remembered(ONE, 1).is_none());
@@ -355,7 +355,7 @@ mod tests {
 
     #[test]
     fn a_stranger_who_is_refused_takes_no_place_either() {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let activate = Command::ActivateCluster { verifier: crate::testing::verifier("mine") };
         let creation = world.creation(Actor::Anonymous, aes(Personality::CloudHsm));
         for command in [activate, creation] {
@@ -366,7 +366,7 @@ mod tests {
 
     #[test]
     fn init_token_is_remembered_though_it_forgets_everything() {
-        let (mut world, ..) = World::token();
+        let (mut world, ..) = TestVault::token();
         let epoch = world.state.user_by_name("so").expect("the SO").epoch;
         let command = crate::testing::init_token(epoch);
         let first = world.apply_as(ONE, 9, 9, Actor::Anonymous, command.clone());
@@ -379,11 +379,11 @@ mod tests {
         /// A sequence that ran never counts as new, for any order of numbers and acknowledgements.
         #[test]
         fn a_sequence_runs_once(requests in vec((1..2000_u64, 1..2000_u64), 0..600)) {
-            let mut replies = Replies::default();
+            let mut replies = ReplyCache::default();
             let mut ran = BTreeSet::new();
             for (at, (sequence, lowest)) in requests.into_iter().enumerate() {
                 let now = (LogIndex(at as u64 + 1), 0);
-                if matches!(replies.seen(ONE, sequence), Seen::Never) {
+                if matches!(replies.seen(ONE, sequence), RequestStatus::Never) {
                     prop_assert!(ran.insert(sequence), "{sequence} would run again");
                     replies.remember(ONE, sequence, lowest, Ok(Outcome::Done), now);
                 }

@@ -3,26 +3,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::State;
-use crate::rules::{Ledger, Rules, Version};
+use crate::rules::{KeyVersion, Rules, UseLedger};
 use crate::{Handle, Object};
 
 /// The rules of all keys that have any, and the ledgers of those that are limited.
 #[derive(Default)]
-pub(crate) struct Rulebook {
+pub(crate) struct RuleTable {
     by_handle: BTreeMap<Handle, Rules>,
-    ledgers: BTreeMap<Handle, Ledger>,
+    ledgers: BTreeMap<Handle, UseLedger>,
     /// By the first version's handle, and the version's number.
     versions: BTreeMap<(Handle, u32), Handle>,
     replaced: BTreeSet<Handle>,
     due: BTreeSet<(u64, Handle)>,
 }
 
-impl Rulebook {
+impl RuleTable {
     pub(crate) fn get(&self, handle: Handle) -> Option<&Rules> {
         self.by_handle.get(&handle)
     }
 
-    pub(crate) fn ledger(&self, handle: Handle) -> Option<&Ledger> {
+    pub(crate) fn ledger(&self, handle: Handle) -> Option<&UseLedger> {
         self.ledgers.get(&handle)
     }
 
@@ -30,7 +30,7 @@ impl Rulebook {
         self.by_handle.iter().map(|(&handle, rules)| (handle, rules))
     }
 
-    pub(crate) fn ledgers(&self) -> impl Iterator<Item = (Handle, &Ledger)> {
+    pub(crate) fn ledgers(&self) -> impl Iterator<Item = (Handle, &UseLedger)> {
         self.ledgers.iter().map(|(&handle, ledger)| (handle, ledger))
     }
 
@@ -40,7 +40,7 @@ impl Rulebook {
 
     pub(crate) fn put(&mut self, handle: Handle, rules: Rules) {
         self.remove(handle);
-        if let Some(Version { first, number, replaced }) = rules.version {
+        if let Some(KeyVersion { first, number, replaced }) = rules.version {
             self.versions.insert((first, number), handle);
             if replaced {
                 self.replaced.insert(handle);
@@ -54,7 +54,7 @@ impl Rulebook {
 
     pub(crate) fn remove(&mut self, handle: Handle) -> bool {
         let Some(rules) = self.by_handle.remove(&handle) else { return false };
-        if let Some(Version { first, number, .. }) = rules.version {
+        if let Some(KeyVersion { first, number, .. }) = rules.version {
             self.versions.remove(&(first, number));
             self.replaced.remove(&handle);
         }
@@ -62,7 +62,7 @@ impl Rulebook {
         true
     }
 
-    pub(crate) fn put_ledger(&mut self, handle: Handle, ledger: Ledger) {
+    pub(crate) fn put_ledger(&mut self, handle: Handle, ledger: UseLedger) {
         self.ledgers.insert(handle, ledger);
     }
 
@@ -87,7 +87,7 @@ impl State {
 
     /// The uses of a key whose policy limits them.
     #[must_use]
-    pub fn ledger(&self, handle: Handle) -> Option<&Ledger> {
+    pub fn ledger(&self, handle: Handle) -> Option<&UseLedger> {
         self.rulebook.ledger(handle)
     }
 
@@ -100,7 +100,7 @@ impl State {
     /// The other versions of a key, newest first.
     pub fn other_versions(&self, handle: Handle) -> impl Iterator<Item = Handle> {
         let version = self.rules(handle).and_then(|rules| rules.version);
-        let of_key = version.map(|Version { first, .. }| {
+        let of_key = version.map(|KeyVersion { first, .. }| {
             self.rulebook.versions.range((first, 0)..=(first, u32::MAX)).rev()
         });
         of_key.into_iter().flatten().map(|(_, &other)| other).filter(move |other| *other != handle)

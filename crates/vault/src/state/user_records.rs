@@ -10,13 +10,13 @@ use crate::level::HAS_USER_RECORDS;
 use crate::user_records::{CKR_RECORD_CHANGED, UserRecord};
 use crate::{Action, Handle, LogIndex, Principal, Refusal, State, UserId};
 
-type Names = BTreeMap<String, Handle>;
+type NameIndex = BTreeMap<String, Handle>;
 
 #[derive(Default)]
 pub(crate) struct UserRecords {
     by_id: BTreeMap<Handle, UserRecord>,
-    by_owner: BTreeMap<UserId, Names>,
-    by_parent: BTreeMap<(UserId, String), Names>,
+    by_owner: BTreeMap<UserId, NameIndex>,
+    by_parent: BTreeMap<(UserId, String), NameIndex>,
     by_due_ms: BTreeSet<(u64, Handle)>,
     by_running_deadline_ms: BTreeSet<(u64, Handle)>,
     disabled_keys: BTreeSet<Handle>,
@@ -38,7 +38,7 @@ impl UserRecords {
 
     /// The ids of a record's children, or with an empty name of all the owner's records.
     pub(crate) fn below(&self, owner: UserId, parent: &str) -> Vec<Handle> {
-        self.names(owner, parent).into_iter().flat_map(Names::values).copied().collect()
+        self.names(owner, parent).into_iter().flat_map(NameIndex::values).copied().collect()
     }
 
     /// The records that have something scheduled up to this wall time, earliest first.
@@ -102,7 +102,7 @@ impl UserRecords {
             && self.named(record.owner, &record.content.parent).is_none()
     }
 
-    fn names(&self, owner: UserId, parent: &str) -> Option<&Names> {
+    fn names(&self, owner: UserId, parent: &str) -> Option<&NameIndex> {
         match parent {
             "" => self.by_owner.get(&owner),
             _ => self.by_parent.get(&(owner, parent.to_owned())),
@@ -110,7 +110,7 @@ impl UserRecords {
     }
 }
 
-fn unlist<K: Ord>(index: &mut BTreeMap<K, Names>, key: &K, name: &str) {
+fn unlist<K: Ord>(index: &mut BTreeMap<K, NameIndex>, key: &K, name: &str) {
     let Some(names) = index.get_mut(key) else { return };
     names.remove(name);
     if names.is_empty() {

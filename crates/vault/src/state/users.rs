@@ -6,12 +6,12 @@ use crate::{Role, User, UserId};
 
 /// Users by number, and their numbers by name.
 #[derive(Default)]
-pub(crate) struct Users {
+pub(crate) struct UserTable {
     by_id: BTreeMap<UserId, User>,
     ids: BTreeMap<String, UserId>,
 }
 
-impl Users {
+impl UserTable {
     pub(crate) fn len(&self) -> usize {
         self.by_id.len()
     }

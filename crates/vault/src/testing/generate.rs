@@ -7,11 +7,11 @@ use proptest::prelude::*;
 use super::members::{member, witness};
 use super::verifier;
 use crate::quorum::{Approval, Service, SignerChange, SignerKey};
-use crate::rules::{Network, Rate, Rules, RulesChange};
+use crate::rules::{Network, RateLimit, Rules, RulesChange};
 use crate::{
-    Access, Actor, AuditHead, AuditPolicy, ClientId, Command, Endorsement, Entry, Flags, Handle,
-    Holder, JoinPolicy, LogIndex, LoginId, Member, Meta, NewObject, NodeId, ObjectId, Personality,
-    Quota, Role, SecurityDomain, Signer, UserId,
+    Actor, AttributeFlags, AuditHead, AuditPolicy, ClientId, Command, Endorsement, Entry, Handle,
+    JoinPolicy, KeyPermissions, LogIndex, LoginId, Member, NewObject, NodeId, ObjectId,
+    ObjectMetadata, Personality, Quota, Role, SecurityDomain, ShareHolder, Signer, UserId,
 };
 
 /// Any entry, most of them sensible.
@@ -69,7 +69,7 @@ fn new_object() -> impl Strategy<Value = NewObject> {
 }
 
 /// Metadata, of a sort that exists in most cases.
-pub(crate) fn meta() -> impl Strategy<Value = Meta> {
+pub(crate) fn meta() -> impl Strategy<Value = ObjectMetadata> {
     let sort = prop_oneof![
         8 => prop::sample::select(vec![
             (3, Some(3)),
@@ -84,10 +84,10 @@ pub(crate) fn meta() -> impl Strategy<Value = Meta> {
         1 => (any::<u64>(), option::of(any::<u64>())),
     ];
     let flags = prop_oneof![
-        4 => (0..=Flags::ALL.0).prop_map(Flags),
-        4 => Just(Flags::TOKEN | Flags::PRIVATE | Flags::MODIFIABLE | Flags::DESTROYABLE),
-        2 => Just(Flags::TOKEN | Flags::MODIFIABLE | Flags::DESTROYABLE),
-        1 => any::<u32>().prop_map(Flags),
+        4 => (0..=AttributeFlags::ALL.0).prop_map(AttributeFlags),
+        4 => Just(AttributeFlags::TOKEN | AttributeFlags::PRIVATE | AttributeFlags::MODIFIABLE | AttributeFlags::DESTROYABLE),
+        2 => Just(AttributeFlags::TOKEN | AttributeFlags::MODIFIABLE | AttributeFlags::DESTROYABLE),
+        1 => any::<u32>().prop_map(AttributeFlags),
     ];
     let bytes = || vec(any::<u8>(), 0..3);
     let kind = prop_oneof![
@@ -97,7 +97,7 @@ pub(crate) fn meta() -> impl Strategy<Value = Meta> {
     let more = btree_map(kind, bytes(), 0..2);
     let made = (0..8192_u32, option::of(any::<[u8; 3]>()), option::of(any::<u64>()));
     (sort, flags, bytes(), bytes(), made, more).prop_map(
-        |((class, key_type), flags, label, cka_id, made, more)| Meta {
+        |((class, key_type), flags, label, cka_id, made, more)| ObjectMetadata {
             class,
             key_type,
             flags,
@@ -246,7 +246,7 @@ fn cluster_command() -> impl Strategy<Value = Command> {
 fn rules() -> impl Strategy<Value = Command> {
     let network = (any::<[u8; 4]>(), 0..=32_u8)
         .prop_map(|(address, prefix)| Network::new(address.into(), prefix).expect("a prefix"));
-    let rate = (0..3_u64, 0..3_u64).prop_map(|(uses, seconds)| Rate { uses, seconds });
+    let rate = (0..3_u64, 0..3_u64).prop_map(|(uses, seconds)| RateLimit { uses, seconds });
     let text = || "[a-c=]{0,2}";
     let policy = (
         option::of(btree_set(0..4_u64, 0..3)),
@@ -286,7 +286,7 @@ fn rules() -> impl Strategy<Value = Command> {
                 if tagged {
                     rules.tags.insert("a".to_owned(), "b".to_owned());
                 }
-                let access = Access { shared, ..Access::default() };
+                let access = KeyPermissions { shared, ..KeyPermissions::default() };
                 Command::InsertObject { object, access, rules: Box::new(rules) }
             }
         ),
@@ -322,7 +322,7 @@ fn people() -> impl Strategy<Value = Command> {
         (signer_key(), any::<bool>()).prop_map(|(key, mfa)| SignerChange::Register { key, mfa });
     let change = prop_oneof![signer, any::<bool>().prop_map(|mfa| SignerChange::Drop { mfa })];
     let access = (btree_set((0..6_u32).prop_map(UserId), 0..3), 0..4_u32, 0..4_u32).prop_map(
-        |(shared, manage_quorum, use_quorum)| Access { shared, manage_quorum, use_quorum },
+        |(shared, manage_quorum, use_quorum)| KeyPermissions { shared, manage_quorum, use_quorum },
     );
     let plain = prop_oneof![
         (handle(), service()).prop_map(|(handle, service)| Command::UseKey { handle, service }),
@@ -354,7 +354,7 @@ fn people() -> impl Strategy<Value = Command> {
                 threshold,
                 holders: holders
                     .into_iter()
-                    .map(|(public_key, share)| Holder { public_key, share })
+                    .map(|(public_key, share)| ShareHolder { public_key, share })
                     .collect(),
             });
             Command::SetSecurityDomain { domain }

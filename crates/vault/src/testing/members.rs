@@ -1,6 +1,6 @@
 //! Members for tests.
 
-use super::World;
+use super::TestVault;
 use crate::{Actor, Command, Endorsement, Member, NodeId, Outcome, Personality, Refusal, Role};
 
 /// A member that is valid and unlike the others.
@@ -24,7 +24,7 @@ pub(crate) fn witness(number: u8) -> Member {
     Member { witness: true, sealing_key: Vec::new(), ..member(number) }
 }
 
-impl World {
+impl TestVault {
     /// An active cluster of this many HSMs, numbered from 1, under policy `Automatic`.
     pub(crate) fn cluster(hsms: u8) -> Self {
         let mut world = Self::cloudhsm();

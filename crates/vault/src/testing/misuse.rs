@@ -1,10 +1,10 @@
 //! The misuse matrix: each way to get something done without the people who must agree to it, and the
 //! refusal of each. A refused approval leaves its token as it was.
 
-use super::people::{People, key, sign, signed};
+use super::people::{TestUsers, key, sign, signed};
 use super::{create_user, verifier};
 use crate::quorum::{Approval, Service, SignerChange};
-use crate::{Command, Flags, Handle, Meta, Outcome, Refusal, Role};
+use crate::{AttributeFlags, Command, Handle, ObjectMetadata, Outcome, Refusal, Role};
 
 type Result = std::result::Result<Outcome, Refusal>;
 
@@ -49,8 +49,8 @@ fn share(handle: Handle, name: &str, share: bool) -> Command {
     Command::ShareObject { handle, name, role, share }
 }
 
-fn renamed(people: &People, handle: Handle) -> Command {
-    let meta = Meta { label: b"renamed".to_vec(), ..people.world.meta(handle) };
+fn renamed(people: &TestUsers, handle: Handle) -> Command {
+    let meta = ObjectMetadata { label: b"renamed".to_vec(), ..people.world.meta(handle) };
     Command::SetMeta { handle, version: 1, meta }
 }
 
@@ -60,7 +60,7 @@ fn use_key(handle: Handle) -> Command {
 
 /// `who` has a token approved by `approvers`, and runs a command under it.
 fn under(
-    people: &mut People,
+    people: &mut TestUsers,
     who: &str,
     about: (Service, Handle),
     approvers: &[&str],
@@ -71,13 +71,13 @@ fn under(
 }
 
 /// An approval of `user` by two admins, altered, for the creation of Zoe.
-fn altered(people: &mut People, alter: impl FnOnce(&mut Approval)) -> Result {
+fn altered(people: &mut TestUsers, alter: impl FnOnce(&mut Approval)) -> Result {
     let mut approval = people.approval("admin", USER, &["admin", "ada"]);
     alter(&mut approval);
     people.approved("admin", approval, zoe())
 }
 
-type Case = (&'static str, &'static str, fn(&mut People) -> Result);
+type Case = (&'static str, &'static str, fn(&mut TestUsers) -> Result);
 
 /// Each case: its name, the start of its refusal, and the attempt.
 const CASES: &[Case] = &[
@@ -276,7 +276,7 @@ const CASES: &[Case] = &[
     }),
     // Malformed and foreign tokens.
     ("a token of another cluster", ADMIN_WORDS, |p| {
-        let mut other = People::new();
+        let mut other = TestUsers::new();
         other.nonce = 100;
         let elsewhere = other.token("admin", Service::User, Handle(0));
         let approval = signed(elsewhere, &["admin", "ada"]);
@@ -343,7 +343,7 @@ const CASES: &[Case] = &[
 fn every_misuse_of_the_matrix_is_refused_and_changes_nothing() {
     assert!(CASES.len() >= 40, "{} cases", CASES.len());
     for (name, words, misuse) in CASES {
-        let mut people = People::new();
+        let mut people = TestUsers::new();
         let users = people.world.state.users().count();
         match misuse(&mut people) {
             Err(refusal) => assert!(refusal.message.starts_with(words), "{name}: {refusal}"),
@@ -360,7 +360,7 @@ fn every_misuse_of_the_matrix_is_refused_and_changes_nothing() {
 
 #[test]
 fn what_is_refused_uses_no_token_up() {
-    let mut people = People::new();
+    let mut people = TestUsers::new();
     let approval = people.approval("admin", USER, &["admin", "ada"]);
     let one = Approval { signatures: approval.signatures[..1].to_vec(), ..approval.clone() };
     people.approved("admin", one, zoe()).expect_err("one is too few");
@@ -374,7 +374,7 @@ fn what_is_refused_uses_no_token_up() {
 
 #[test]
 fn of_two_that_race_on_one_token_one_wins() {
-    let mut people = People::new();
+    let mut people = TestUsers::new();
     let approval = people.approval("alice", (Service::KeyUsage, people.shared), &["bob", "carol"]);
     // Both were proposed while the token was there; the log has an order.
     let use_it = Command::Approved { approval, command: Box::new(use_key(people.shared)) };
@@ -384,7 +384,7 @@ fn of_two_that_race_on_one_token_one_wins() {
 
 #[test]
 fn what_the_matrix_refuses_is_allowed_with_the_right_approval() {
-    let mut people = People::new();
+    let mut people = TestUsers::new();
     let two = ["admin", "ada"];
     under(&mut people, "admin", USER, &two, zoe()).expect("a user");
     under(&mut people, "admin", USER, &two, password("mallory", Role::CryptoUser)).expect("hers");
@@ -406,7 +406,7 @@ fn what_the_matrix_refuses_is_allowed_with_the_right_approval() {
     under(&mut people, "alice", manage, &["alice", "bob"], rename).expect("renamed");
     // An admin needs no approval to mark a key as trusted.
     let mut meta = people.world.meta(shared);
-    meta.flags.set(Flags::TRUSTED, true);
+    meta.flags.set(AttributeFlags::TRUSTED, true);
     people.apply("admin", Command::SetMeta { handle: shared, version: 2, meta }).expect("trusted");
     people.world.check();
 }

@@ -15,14 +15,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cryptoki_sys::*;
 
-use crate::attributes::{Attribute, Origin, draft};
+use crate::attributes::{Attribute, CreationMethod, draft};
 use crate::{
-    Actor, Change, ClientId, Command, Entry, Flags, Handle, LogIndex, Meta, NewObject, ObjectId,
-    Outcome, PasswordVerifier, Personality, Refusal, Role, State, User, UserId, codec,
+    Actor, AttributeFlags, ClientId, Command, Entry, Handle, LogIndex, NewObject, ObjectId,
+    ObjectMetadata, Outcome, PasswordVerifier, Personality, Refusal, Role, State, StateChange,
+    User, UserId, codec,
 };
 
 /// A state and the records that a store would hold beside it.
-pub(crate) struct World {
+pub(crate) struct TestVault {
     pub(crate) state: State,
     pub(crate) records: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(crate) blobs: BTreeSet<ObjectId>,
@@ -31,7 +32,7 @@ pub(crate) struct World {
     objects: u128,
 }
 
-impl World {
+impl TestVault {
     /// Nothing has happened yet.
     pub(crate) fn new() -> Self {
         Self {
@@ -119,14 +120,14 @@ impl World {
         &mut self,
         actor: Actor,
         command: Command,
-    ) -> (Result<Outcome, Refusal>, Vec<Change>) {
+    ) -> (Result<Outcome, Refusal>, Vec<StateChange>) {
         let (time_ms, client) = (self.time_ms, ClientId::default());
         let (sequence, lowest_unanswered) = (0, 0);
         let entry = Entry { time_ms, client, sequence, lowest_unanswered, actor, command };
         self.apply_and_store(entry)
     }
 
-    fn apply_and_store(&mut self, entry: Entry) -> (Result<Outcome, Refusal>, Vec<Change>) {
+    fn apply_and_store(&mut self, entry: Entry) -> (Result<Outcome, Refusal>, Vec<StateChange>) {
         let entry =
             codec::decode_entry(&codec::encode_entry(&entry)).expect("an entry's own bytes");
         self.index += 1;
@@ -137,15 +138,15 @@ impl World {
         (result, changes)
     }
 
-    fn store(&mut self, change: Change) {
+    fn store(&mut self, change: StateChange) {
         match change {
-            Change::Put { key, value } => drop(self.records.insert(key, value)),
-            Change::Delete { key } => {
+            StateChange::Put { key, value } => drop(self.records.insert(key, value)),
+            StateChange::Delete { key } => {
                 assert!(self.records.remove(&key).is_some(), "deletes what is not there: {key:?}");
             }
-            Change::PutBlob { id, .. } => drop(self.blobs.insert(id)),
-            Change::DeleteBlob { id } => assert!(self.blobs.remove(&id), "no blob {id:?}"),
-            Change::Clear => {
+            StateChange::PutBlob { id, .. } => drop(self.blobs.insert(id)),
+            StateChange::DeleteBlob { id } => assert!(self.blobs.remove(&id), "no blob {id:?}"),
+            StateChange::Clear => {
                 self.records.clear();
                 self.blobs.clear();
             }
@@ -206,7 +207,7 @@ impl World {
     }
 
     /// A command that makes one object of this metadata.
-    pub(crate) fn creation(&mut self, actor: Actor, meta: Meta) -> Command {
+    pub(crate) fn creation(&mut self, actor: Actor, meta: ObjectMetadata) -> Command {
         self.objects += 1;
         let id = ObjectId(self.objects.to_be_bytes());
         let owner = self.user_of(actor);
@@ -214,7 +215,7 @@ impl World {
     }
 
     /// A new object.
-    pub(crate) fn object(&mut self, actor: Actor, meta: Meta) -> Handle {
+    pub(crate) fn object(&mut self, actor: Actor, meta: ObjectMetadata) -> Handle {
         let creation = self.creation(actor, meta);
         match self.must(actor, creation) {
             Outcome::Created(handles) => handles[0],
@@ -223,7 +224,7 @@ impl World {
     }
 
     /// The metadata of an object that is there.
-    pub(crate) fn meta(&self, handle: Handle) -> Meta {
+    pub(crate) fn meta(&self, handle: Handle) -> ObjectMetadata {
         self.state.object(handle).expect("an object").meta.clone()
     }
 }
@@ -246,26 +247,32 @@ pub(crate) fn init_token(so_epoch: u64) -> Command {
 }
 
 /// An AES token key with the personality's defaults.
-pub(crate) fn aes(personality: Personality) -> Meta {
+pub(crate) fn aes(personality: Personality) -> ObjectMetadata {
     aes_with(personality, &[])
 }
 
 /// The same, with more attributes.
-pub(crate) fn aes_with(personality: Personality, more: &[(u64, bool)]) -> Meta {
+pub(crate) fn aes_with(personality: Personality, more: &[(u64, bool)]) -> ObjectMetadata {
     let mut template =
         vec![Attribute::boolean(CKA_TOKEN, true), Attribute::number(CKA_VALUE_LEN, 32)];
     template.extend(more.iter().map(|&(kind, on)| Attribute::boolean(kind, on)));
     let mechanism = Some(CKM_AES_KEY_GEN);
     let (class, key_type) = (Some(CKO_SECRET_KEY), Some(CKK_AES));
-    draft(Origin::Generate, personality, class, key_type, mechanism, &template)
+    draft(CreationMethod::Generate, personality, class, key_type, mechanism, &template)
         .expect("a template for an AES key")
         .meta
 }
 
 /// A public key with these flags beside CKA_TOKEN.
-pub(crate) fn public_key(flags: Flags) -> Meta {
-    let flags = flags | Flags::TOKEN | Flags::DESTROYABLE | Flags::MODIFIABLE;
-    Meta { class: CKO_PUBLIC_KEY, key_type: Some(CKK_EC), flags, ..Meta::default() }
+pub(crate) fn public_key(flags: AttributeFlags) -> ObjectMetadata {
+    let flags =
+        flags | AttributeFlags::TOKEN | AttributeFlags::DESTROYABLE | AttributeFlags::MODIFIABLE;
+    ObjectMetadata {
+        class: CKO_PUBLIC_KEY,
+        key_type: Some(CKK_EC),
+        flags,
+        ..ObjectMetadata::default()
+    }
 }
 
 /// The code of a refusal; CKR_OK if there is none.

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::{World, aes, create_user, verifier};
+use super::{TestVault, aes, create_user, verifier};
 use crate::limits::LOGIN_FAILURES_MAX;
-use crate::{Actor, Command, Flags, Handle, LoginId, Outcome, Personality, Role};
+use crate::{Actor, AttributeFlags, Command, Handle, LoginId, Outcome, Personality, Role};
 
 /// One step. Small numbers select the user, the open login and the object.
 #[derive(Clone, Debug)]
@@ -87,7 +87,7 @@ impl Model {
     }
 }
 
-fn run(world: &mut World, model: &mut Model, step: Step) {
+fn run(world: &mut TestVault, model: &mut Model, step: Step) {
     let actor = |model: &Model, by| {
         model.actor(by).map_or(Actor::Anonymous, |(login, _)| Actor::Login(login))
     };
@@ -156,21 +156,23 @@ fn run(world: &mut World, model: &mut Model, step: Step) {
         }
         Step::Trust { by, object } => {
             let Some((handle, _)) = model.object(object) else { return };
-            let trusted = world.meta(handle).flags.contains(Flags::TRUSTED);
+            let trusted = world.meta(handle).flags.contains(AttributeFlags::TRUSTED);
             let admin = model.role(by) == Some(Role::Admin);
             // Setting the current value is no change, so the owner may do it.
             let allowed = admin || (trusted && model.owns(by, object));
-            set(world, model, (by, object), allowed, |meta| meta.flags.set(Flags::TRUSTED, true));
+            set(world, model, (by, object), allowed, |meta| {
+                meta.flags.set(AttributeFlags::TRUSTED, true)
+            });
         }
     }
 }
 
 fn set(
-    world: &mut World,
+    world: &mut TestVault,
     model: &Model,
     (by, object): (usize, usize),
     allowed: bool,
-    edit: impl Fn(&mut crate::Meta),
+    edit: impl Fn(&mut crate::ObjectMetadata),
 ) {
     let Some((handle, _)) = model.object(object) else { return };
     let version = world.state.object(handle).expect("in the model").version;
@@ -183,7 +185,7 @@ fn set(
     assert_eq!(world.meta(handle), if allowed { meta } else { old });
 }
 
-fn log_in(world: &mut World, model: &mut Model, name: &'static str, right: bool) {
+fn log_in(world: &mut TestVault, model: &mut Model, name: &'static str, right: bool) {
     let role = model.users.get(name).map_or(Role::CryptoUser, |user| user.role);
     let charge = Command::ChargeLogin { name: name.to_owned(), role };
     let result = world.apply(Actor::Anonymous, charge);
@@ -213,7 +215,7 @@ proptest! {
 
     #[test]
     fn the_vault_does_what_the_model_does(steps in vec(step(), 0..150)) {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         let mut model = Model::default();
         model.users.insert("admin", ModelUser { role: Role::Admin, failures: 0 });
         for step in steps {

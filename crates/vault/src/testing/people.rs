@@ -8,10 +8,11 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::KeySize;
 use aws_lc_rs::signature::{KeyPair as _, RSA_PKCS1_SHA256, RsaKeyPair};
 
-use super::{World, aes, create_user};
+use super::{TestVault, aes, create_user};
 use crate::quorum::{Approval, Service, SignerChange, SignerKey};
 use crate::{
-    Access, Actor, Command, Handle, NewObject, ObjectId, Outcome, Personality, Refusal, Role,
+    Actor, Command, Handle, KeyPermissions, NewObject, ObjectId, Outcome, Personality, Refusal,
+    Role,
 };
 
 /// The RSA key of a number; making one is slow.
@@ -35,8 +36,8 @@ pub(crate) fn sign(key: &RsaKeyPair, data: &[u8]) -> Vec<u8> {
 /// Admins `admin`, `ada`, `adam`, `ann`; crypto users `alice`, who owns the key `shared` (with `bob`
 /// and `carol`) and the key `own`, and `mallory`. All have registered a key but `ann` and `mallory`.
 /// All quorum values are 2.
-pub(crate) struct People {
-    pub(crate) world: World,
+pub(crate) struct TestUsers {
+    pub(crate) world: TestVault,
     pub(crate) logins: BTreeMap<&'static str, Actor>,
     pub(crate) shared: Handle,
     pub(crate) own: Handle,
@@ -46,9 +47,9 @@ pub(crate) struct People {
 const ADMINS: [&str; 4] = ["admin", "ada", "adam", "ann"];
 const CRYPTO_USERS: [&str; 4] = ["alice", "bob", "carol", "mallory"];
 
-impl People {
+impl TestUsers {
     pub(crate) fn new() -> Self {
-        let mut world = World::cloudhsm();
+        let mut world = TestVault::cloudhsm();
         world.time_ms = 1_000_000;
         let admin = world.admin();
         let mut logins = BTreeMap::from([("admin", admin)]);
@@ -160,7 +161,7 @@ impl People {
             meta: aes(Personality::CloudHsm),
             blob: vec![1],
         };
-        let access = Access { shared, manage_quorum, use_quorum };
+        let access = KeyPermissions { shared, manage_quorum, use_quorum };
         let create = Command::CreateShared { objects: vec![object], access };
         match self.apply("alice", create)? {
             Outcome::Created(handles) => Ok(handles[0]),
@@ -173,7 +174,7 @@ impl People {
 pub(crate) fn signed(approval_data: Vec<u8>, approvers: &[&str]) -> Approval {
     let signatures = approvers
         .iter()
-        .map(|name| ((*name).to_owned(), sign(key(People::number(name)), &approval_data)));
+        .map(|name| ((*name).to_owned(), sign(key(TestUsers::number(name)), &approval_data)));
     let signatures = signatures.collect();
     Approval { approval_data, signatures }
 }

@@ -2,8 +2,8 @@
 
 use cryptoki_sys::{CKR_ARGUMENTS_BAD, CKR_SIGNATURE_INVALID};
 
-use super::people::{People, key, sign, spki};
-use super::{World, ckr, create_user, verifier};
+use super::people::{TestUsers, key, sign, spki};
+use super::{TestVault, ckr, create_user, verifier};
 use crate::limits::QUORUM_TOKENS_MAX;
 use crate::quorum::{Service, SignerChange, SignerKey, TOKEN_MS_MAX, TokenTimeouts};
 use crate::{Command, Handle, Outcome, Role};
@@ -14,7 +14,7 @@ fn value(service: Service, value: u32) -> Command {
 
 #[test]
 fn a_value_is_from_one_to_the_number_of_admins() {
-    let mut world = World::cloudhsm();
+    let mut world = TestVault::cloudhsm();
     let admin = world.admin();
     assert_eq!(world.state.quorum_values(), crate::quorum::QuorumValues::default());
     for (service, number) in [
@@ -34,7 +34,7 @@ fn a_value_is_from_one_to_the_number_of_admins() {
 
 #[test]
 fn admins_whom_a_quorum_needs_stay() {
-    let mut people = People::new();
+    let mut people = TestUsers::new();
     let mut delete = |name: &str| {
         let approval = people.approval("admin", (Service::User, Handle(0)), &["admin", "ada"]);
         let (name, role) = (name.to_owned(), Role::Admin);
@@ -50,8 +50,8 @@ fn admins_whom_a_quorum_needs_stay() {
 
 #[test]
 fn a_token_holds_for_ten_minutes_and_its_login() {
-    let mut people = People::new();
-    let tokens = |people: &People| people.world.state.quorum_tokens().count();
+    let mut people = TestUsers::new();
+    let tokens = |people: &TestUsers| people.world.state.quorum_tokens().count();
     people.token("admin", Service::User, Handle(0));
     people.token("admin", Service::Quorum, Handle(0));
     people.token("admin", Service::User, Handle(0));
@@ -75,7 +75,7 @@ fn a_token_holds_for_ten_minutes_and_its_login() {
 
 #[test]
 fn there_are_1024_tokens_and_expired_ones_make_room() {
-    let mut people = People::new();
+    let mut people = TestUsers::new();
     let generate = |key| Command::GenerateToken { service: Service::KeyUsage, key, nonce: [1; 16] };
     let key = people.shared;
     for _ in 0..QUORUM_TOKENS_MAX {
@@ -90,7 +90,7 @@ fn there_are_1024_tokens_and_expired_ones_make_room() {
 
 #[test]
 fn tokens_hold_for_as_long_as_the_admins_say() {
-    let mut people = People::new();
+    let mut people = TestUsers::new();
     let mut set = |generated, approved| {
         let approval = people.approval("admin", (Service::Quorum, Handle(0)), &["admin", "ada"]);
         people.approved("admin", approval, Command::SetTokenTimeouts { generated, approved })
@@ -111,7 +111,7 @@ fn tokens_hold_for_as_long_as_the_admins_say() {
 
 #[test]
 fn a_key_is_registered_by_who_has_its_private_half() {
-    let mut people = People::new();
+    let mut people = TestUsers::new();
     let mut register = |who: &str, name: &str, key: SignerKey, mfa| {
         let (name, role) = (name.to_owned(), Role::CryptoUser);
         let change = SignerChange::Register { key, mfa };
@@ -147,7 +147,7 @@ fn a_key_is_registered_by_who_has_its_private_half() {
 
 #[test]
 fn a_new_user_has_its_second_factor_or_is_not_made() {
-    let mut people = People::new();
+    let mut people = TestUsers::new();
     let approval_data = people.token("admin", Service::Registration, Handle(0));
     let create = |by: usize| {
         let signature = sign(key(by), &approval_data);
@@ -167,8 +167,9 @@ fn a_new_user_has_its_second_factor_or_is_not_made() {
 
 #[test]
 fn with_mfa_one_key_serves_both_and_goes_with_it() {
-    let mut people = People::new();
-    let user = |people: &People| people.world.state.user_by_name("mallory").expect("there").clone();
+    let mut people = TestUsers::new();
+    let user =
+        |people: &TestUsers| people.world.state.user_by_name("mallory").expect("there").clone();
     let other = people.world.login("mallory", Role::CryptoUser);
     people.change_signer("mallory", "mallory", 3, true).expect("MFA");
     assert!(user(&people).has_mfa() && user(&people).approver().is_some());
@@ -203,7 +204,7 @@ fn with_mfa_one_key_serves_both_and_goes_with_it() {
 
 #[test]
 fn only_the_first_admin_enforces_mtls_and_nobody_locks_all_out() {
-    let mut world = World::cloudhsm();
+    let mut world = TestVault::cloudhsm();
     let admin = world.admin();
     world.must(admin, create_user("ada", Role::Admin));
     let ada = world.login("ada", Role::Admin);
@@ -233,7 +234,7 @@ fn only_the_first_admin_enforces_mtls_and_nobody_locks_all_out() {
 fn the_audit_policy_needs_the_clusters_quorum_from_level_one_on() {
     use crate::AuditPolicy::{Counted, Each};
     let set = |policy| Command::SetAuditPolicy { policy };
-    let mut people = People::new();
+    let mut people = TestUsers::new();
     people.apply("admin", set(Counted)).expect("as version 0.1.0 applies it");
     people.world.must(crate::Actor::System, Command::RaiseLevel { level: 1 });
     assert_eq!(people.apply("admin", set(Each)), Err(Service::Cluster.lacking()));

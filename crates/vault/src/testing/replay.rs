@@ -6,7 +6,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::generate::entry;
-use super::{World, verifier};
+use super::{TestVault, verifier};
 use crate::{Actor, Command, Entry, LoginId, Personality, Role, UserId};
 
 /// Random entries, mostly by actors that are logged in, after a set-up that makes them matter.
@@ -15,11 +15,11 @@ fn log() -> impl Strategy<Value = (Personality, Vec<Entry>)> {
     (personality, vec(entry(), 0..120))
 }
 
-fn world(personality: Personality) -> World {
+fn world(personality: Personality) -> TestVault {
     match personality {
-        Personality::Token => World::token().0,
+        Personality::Token => TestVault::token().0,
         Personality::CloudHsm => {
-            let mut world = World::cloudhsm();
+            let mut world = TestVault::cloudhsm();
             world.crypto_user("alice");
             world.admin();
             world
@@ -28,7 +28,7 @@ fn world(personality: Personality) -> World {
 }
 
 /// The same entry by a login that is open, if it names one.
-fn aimed(world: &World, mut entry: Entry) -> Entry {
+fn aimed(world: &TestVault, mut entry: Entry) -> Entry {
     if of_the_cluster(&entry.command) && !entry.time_ms.is_multiple_of(8) {
         entry.actor = Actor::System;
     }
@@ -92,7 +92,7 @@ proptest! {
 
     #[test]
     fn an_entry_that_is_not_of_a_set_up_cluster_changes_little(entries in vec(entry(), 1..60)) {
-        let mut world = World::new();
+        let mut world = TestVault::new();
         for entry in entries {
             let _ = world.apply_entry(entry);
         }
@@ -169,7 +169,7 @@ proptest! {
 
 #[test]
 fn an_entry_is_not_applied_twice() {
-    let mut world = World::cloudhsm();
+    let mut world = TestVault::cloudhsm();
     let entry = Entry {
         time_ms: 5,
         client: crate::ClientId::default(),

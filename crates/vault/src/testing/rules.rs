@@ -2,10 +2,12 @@
 
 use cryptoki_sys::*;
 
-use super::{World, aes, aes_with, ckr, public_key};
+use super::{TestVault, aes, aes_with, ckr, public_key};
 use crate::attributes::{Attribute, successor};
-use crate::rules::{CKA_TAG, CKA_VERSION, Rate, RulesChange};
-use crate::{Actor, Command, Flags, Handle, LogIndex, NewObject, ObjectId, Outcome, Personality};
+use crate::rules::{CKA_TAG, CKA_VERSION, RateLimit, RulesChange};
+use crate::{
+    Actor, AttributeFlags, Command, Handle, LogIndex, NewObject, ObjectId, Outcome, Personality,
+};
 
 const CLOUDHSM: Personality = Personality::CloudHsm;
 
@@ -18,7 +20,7 @@ fn tagged(name: &str, value: &str) -> RulesChange {
 }
 
 /// The next version of a key, whose check value tells it from others.
-fn next(world: &World, handle: Handle, mark: u8) -> (Handle, NewObject) {
+fn next(world: &TestVault, handle: Handle, mark: u8) -> (Handle, NewObject) {
     let object = world.state.object(handle).expect("there");
     let mut meta = successor(&object.meta, Some(CKM_AES_KEY_GEN));
     meta.check_value = Some([mark; 3]);
@@ -26,7 +28,7 @@ fn next(world: &World, handle: Handle, mark: u8) -> (Handle, NewObject) {
     (handle, NewObject { id, owner: object.owner, meta, blob: vec![mark] })
 }
 
-fn rotate(world: &mut World, actor: Actor, handle: Handle, mark: u8) -> Handle {
+fn rotate(world: &mut TestVault, actor: Actor, handle: Handle, mark: u8) -> Handle {
     let keys = vec![next(world, handle, mark)];
     match world.must(actor, Command::RotateKeys { keys }) {
         Outcome::Created(made) => made[0],
@@ -34,14 +36,14 @@ fn rotate(world: &mut World, actor: Actor, handle: Handle, mark: u8) -> Handle {
     }
 }
 
-fn found(world: &World, actor: Actor, template: &[Attribute]) -> Vec<Handle> {
+fn found(world: &TestVault, actor: Actor, template: &[Attribute]) -> Vec<Handle> {
     let who = world.state.principal(actor).expect("an open login");
     world.state.find(&who, template, Handle(0)).map(|(object, _)| object.handle).collect()
 }
 
 #[test]
 fn a_keys_rules_are_its_owners_to_set() {
-    let mut world = World::cloudhsm();
+    let mut world = TestVault::cloudhsm();
     let (alice, bob) = (world.crypto_user("alice"), world.crypto_user("bob"));
     let handle = world.object(alice, aes(CLOUDHSM));
     let share = Command::ShareObject {
@@ -70,7 +72,7 @@ fn a_keys_rules_are_its_owners_to_set() {
 
 #[test]
 fn the_policy_of_a_key_that_does_not_change_stays() {
-    let mut world = World::cloudhsm();
+    let mut world = TestVault::cloudhsm();
     let alice = world.crypto_user("alice");
     let handle = world.object(alice, aes_with(CLOUDHSM, &[(CKA_MODIFIABLE, false)]));
     let limit = RulesChange { uses_max: Some(1), ..RulesChange::default() };
@@ -81,7 +83,7 @@ fn the_policy_of_a_key_that_does_not_change_stays() {
 
 #[test]
 fn what_is_outside_its_limits_is_refused() {
-    let mut world = World::cloudhsm();
+    let mut world = TestVault::cloudhsm();
     let alice = world.crypto_user("alice");
     let handle = world.object(alice, aes(CLOUDHSM));
     let many = (0..51).map(|number| (number.to_string(), String::new())).collect();
@@ -91,7 +93,7 @@ fn what_is_outside_its_limits_is_refused() {
         tagged(&"n".repeat(129), ""),
         tagged("n", &"v".repeat(257)),
         RulesChange { tags: many, ..RulesChange::default() },
-        RulesChange { rate: Some(Rate { uses: 1, seconds: 0 }), ..RulesChange::default() },
+        RulesChange { rate: Some(RateLimit { uses: 1, seconds: 0 }), ..RulesChange::default() },
         RulesChange { rotate_every_s: Some(u64::MAX), ..RulesChange::default() },
         RulesChange { mechanisms: Some((0..65).collect()), ..RulesChange::default() },
     ];
@@ -103,7 +105,7 @@ fn what_is_outside_its_limits_is_refused() {
 
 #[test]
 fn a_name_finds_the_newest_version_and_a_number_any() {
-    let mut world = World::cloudhsm();
+    let mut world = TestVault::cloudhsm();
     let alice = world.crypto_user("alice");
     let first = world.object(alice, aes(CLOUDHSM));
     let second = rotate(&mut world, alice, first, 2);
@@ -132,14 +134,14 @@ fn a_name_finds_the_newest_version_and_a_number_any() {
 
 #[test]
 fn a_new_version_is_what_the_old_one_was_and_nothing_else() {
-    let mut world = World::cloudhsm();
+    let mut world = TestVault::cloudhsm();
     let (alice, bob) = (world.crypto_user("alice"), world.crypto_user("bob"));
     let handle = world.object(alice, aes(CLOUDHSM));
     let limits = RulesChange { uses_max: Some(5), expires_ms: Some(77), ..tagged("env", "test") };
     world.must(alice, set(handle, limits));
     let (_, good) = next(&world, handle, 2);
     let mut exported = good.clone();
-    exported.meta.flags.0 ^= Flags::DECRYPT.0;
+    exported.meta.flags.0 ^= AttributeFlags::DECRYPT.0;
     let mut renamed = good.clone();
     renamed.meta.label = b"other".to_vec();
     let stolen = NewObject { owner: world.user_of(bob), ..good.clone() };
@@ -159,16 +161,20 @@ fn a_new_version_is_what_the_old_one_was_and_nothing_else() {
 
 #[test]
 fn a_pair_is_rotated_as_one_and_a_public_key_never_alone() {
-    let mut world = World::cloudhsm();
+    let mut world = TestVault::cloudhsm();
     let alice = world.crypto_user("alice");
     let private = aes(CLOUDHSM);
-    let private = crate::Meta { class: CKO_PRIVATE_KEY, key_type: Some(CKK_EC), ..private };
+    let private =
+        crate::ObjectMetadata { class: CKO_PRIVATE_KEY, key_type: Some(CKK_EC), ..private };
     let mut private = private;
-    private.flags = Flags::TOKEN | Flags::PRIVATE | Flags::MODIFIABLE | Flags::DESTROYABLE;
+    private.flags = AttributeFlags::TOKEN
+        | AttributeFlags::PRIVATE
+        | AttributeFlags::MODIFIABLE
+        | AttributeFlags::DESTROYABLE;
     private.check_value = Some([1; 3]);
-    let mut public = public_key(Flags::VERIFY);
+    let mut public = public_key(AttributeFlags::VERIFY);
     (public.key_type, public.check_value) = (Some(CKK_EC), Some([1; 3]));
-    let stranger = crate::Meta { check_value: Some([8; 3]), ..public.clone() };
+    let stranger = crate::ObjectMetadata { check_value: Some([8; 3]), ..public.clone() };
     let handles = [public, private, stranger].map(|meta| world.object(alice, meta));
     let [public, private, stranger] = handles;
     let alone = vec![next(&world, public, 2)];
@@ -184,7 +190,7 @@ fn a_pair_is_rotated_as_one_and_a_public_key_never_alone() {
 
 #[test]
 fn what_is_due_is_rotated_once_by_the_system() {
-    let mut world = World::cloudhsm();
+    let mut world = TestVault::cloudhsm();
     let alice = world.crypto_user("alice");
     let handle = world.object(alice, aes(CLOUDHSM));
     let daily = RulesChange { rotate_every_s: Some(86_400), ..RulesChange::default() };
@@ -204,7 +210,7 @@ fn what_is_due_is_rotated_once_by_the_system() {
     world.check();
 }
 
-fn lease(world: &mut World, handle: Handle, returned: (u64, u64), wanted: u64) -> (u64, u64) {
+fn lease(world: &mut TestVault, handle: Handle, returned: (u64, u64), wanted: u64) -> (u64, u64) {
     let returned = (LogIndex(returned.0), returned.1);
     match world.must(Actor::System, Command::LeaseUses { handle, returned, wanted }) {
         Outcome::Leased { uses, .. } => (uses, world.state.applied().0),
@@ -214,7 +220,7 @@ fn lease(world: &mut World, handle: Handle, returned: (u64, u64), wanted: u64) -
 
 #[test]
 fn leases_are_never_more_than_the_limit_and_what_is_given_back_counts_once() {
-    let mut world = World::cluster(3);
+    let mut world = TestVault::cluster(3);
     let alice = world.crypto_user("alice");
     let handle = world.object(alice, aes(CLOUDHSM));
     let limit = RulesChange { uses_max: Some(120), ..RulesChange::default() };
@@ -244,10 +250,10 @@ fn leases_are_never_more_than_the_limit_and_what_is_given_back_counts_once() {
 
 #[test]
 fn a_rate_begins_anew_with_each_period() {
-    let mut world = World::cluster(1);
+    let mut world = TestVault::cluster(1);
     let alice = world.crypto_user("alice");
     let handle = world.object(alice, aes(CLOUDHSM));
-    let rate = Some(Rate { uses: 2, seconds: 60 });
+    let rate = Some(RateLimit { uses: 2, seconds: 60 });
     world.must(alice, set(handle, RulesChange { rate, ..RulesChange::default() }));
     world.time_ms += 100_000;
     for _ in 0..2 {

@@ -1,13 +1,13 @@
 //! A state that has lost one record, for each of its records.
 
-use super::people::People;
-use super::{World, aes};
-use crate::codec::Key;
+use super::people::TestUsers;
+use super::{TestVault, aes};
+use crate::codec::RecordKey;
 use crate::quorum::Service;
-use crate::rules::{Ledger, RulesChange};
-use crate::{ClientId, Command, Handle, Personality, Role, State, Unsalvageable};
+use crate::rules::{RulesChange, UseLedger};
+use crate::{ClientId, Command, Handle, Personality, Role, SalvageError, State};
 
-fn without(world: &World, damaged: &[u8]) -> Result<State, Unsalvageable> {
+fn without(world: &TestVault, damaged: &[u8]) -> Result<State, SalvageError> {
     let mut state = State::new();
     for (key, value) in world.state.records().filter(|(key, _)| key != damaged) {
         state.load(&key, &value).expect("the state's own record");
@@ -19,7 +19,7 @@ fn without(world: &World, damaged: &[u8]) -> Result<State, Unsalvageable> {
 
 #[test]
 fn salvage_keeps_a_key_or_user_with_all_its_restrictions_or_not_at_all() {
-    let mut people = People::new();
+    let mut people = TestUsers::new();
     people.token("admin", Service::User, Handle(0));
     let bob = people.actor("bob");
     let mut world = people.world;
@@ -28,24 +28,33 @@ fn salvage_keeps_a_key_or_user_with_all_its_restrictions_or_not_at_all() {
     world
         .apply_as(ClientId([1; 16]), 9, 7, bob, Command::SetRules { handle, change })
         .expect("set");
-    world.state.rulebook.put_ledger(handle, Ledger { leased: 5, ..Ledger::default() });
+    world.state.rulebook.put_ledger(handle, UseLedger { leased: 5, ..UseLedger::default() });
     let whole = &world.state;
 
     for (damaged, _) in whole.records() {
-        let is_one_of = |keys: &[Key]| keys.iter().any(|key| key.to_bytes() == damaged);
+        let is_one_of = |keys: &[RecordKey]| keys.iter().any(|key| key.to_bytes() == damaged);
         let salvaged = without(&world, &damaged);
-        assert_eq!(salvaged.is_err(), is_one_of(&[Key::Cluster, Key::Topology]), "{damaged:?}");
+        assert_eq!(
+            salvaged.is_err(),
+            is_one_of(&[RecordKey::Cluster, RecordKey::Topology]),
+            "{damaged:?}"
+        );
         let Ok(state) = salvaged else { continue };
         assert!(state.progress.next_handle >= whole.progress.next_handle);
         for user in whole.users() {
-            let lost = is_one_of(&[Key::User(user.id)])
-                || (user.role == Role::Admin && is_one_of(&[Key::Quorum]));
+            let lost = is_one_of(&[RecordKey::User(user.id)])
+                || (user.role == Role::Admin && is_one_of(&[RecordKey::Quorum]));
             assert_eq!(state.user(user.id), (!lost).then_some(user), "{damaged:?}");
         }
         for object in whole.objects.iter() {
             let key = object.handle;
-            let own = [Key::Object(key), Key::Access(key), Key::Rules(key), Key::Ledger(key)];
-            let lost = is_one_of(&own) || is_one_of(&[Key::User(object.owner)]);
+            let own = [
+                RecordKey::Object(key),
+                RecordKey::Access(key),
+                RecordKey::Rules(key),
+                RecordKey::Ledger(key),
+            ];
+            let lost = is_one_of(&own) || is_one_of(&[RecordKey::User(object.owner)]);
             assert_eq!(state.object(key), (!lost).then_some(object), "{damaged:?}");
             let limits = |state: &State| {
                 let quorum = state.access(key).map(|it| (it.use_quorum, it.manage_quorum));

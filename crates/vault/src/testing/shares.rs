@@ -2,22 +2,22 @@
 
 use cryptoki_sys::*;
 
-use super::people::People;
-use super::{World, aes, ckr, public_key};
-use crate::{Action, Actor, Command, Flags, Handle, Personality, Role};
+use super::people::TestUsers;
+use super::{TestVault, aes, ckr, public_key};
+use crate::{Action, Actor, AttributeFlags, Command, Handle, Personality, Role};
 
 fn share(handle: Handle, name: &str, share: bool) -> Command {
     let (name, role) = (name.to_owned(), Role::CryptoUser);
     Command::ShareObject { handle, name, role, share }
 }
 
-fn found(world: &World, actor: Actor) -> Vec<Handle> {
+fn found(world: &TestVault, actor: Actor) -> Vec<Handle> {
     let who = world.state.principal(actor).expect("an open login");
     world.state.find(&who, &[], Handle(0)).map(|(object, _)| object.handle).collect()
 }
 
-fn world() -> (World, Actor, Actor, Handle) {
-    let mut world = World::cloudhsm();
+fn world() -> (TestVault, Actor, Actor, Handle) {
+    let mut world = TestVault::cloudhsm();
     let alice = world.crypto_user("alice");
     let bob = world.crypto_user("bob");
     let handle = world.object(alice, aes(Personality::CloudHsm));
@@ -32,7 +32,13 @@ fn who_shares_a_key_uses_it_and_does_nothing_else_with_it() {
     world.must(alice, share(handle, "bob", true));
     assert_eq!(found(&world, bob), [handle, wrapped]);
     let mut meta = world.meta(handle);
-    meta.flags.set(Flags::DERIVE | Flags::WRAP | Flags::UNWRAP | Flags::ENCRYPT, true);
+    meta.flags.set(
+        AttributeFlags::DERIVE
+            | AttributeFlags::WRAP
+            | AttributeFlags::UNWRAP
+            | AttributeFlags::ENCRYPT,
+        true,
+    );
     world.must(alice, Command::SetMeta { handle, version: 1, meta: meta.clone() });
     let ask = |actor, action: Action<'_>| {
         let who = world.state.principal(actor).expect("an open login");
@@ -40,10 +46,15 @@ fn who_shares_a_key_uses_it_and_does_nothing_else_with_it() {
     };
     let object = world.state.object(handle).expect("there");
     let own = world.state.object(wrapped).expect("there");
-    for flag in [Flags::SIGN, Flags::VERIFY, Flags::ENCRYPT, Flags::UNWRAP] {
+    for flag in [
+        AttributeFlags::SIGN,
+        AttributeFlags::VERIFY,
+        AttributeFlags::ENCRYPT,
+        AttributeFlags::UNWRAP,
+    ] {
         assert_eq!(ask(bob, Action::Use { object, flag }), CKR_OK);
     }
-    for flag in [Flags::WRAP, Flags::DERIVE] {
+    for flag in [AttributeFlags::WRAP, AttributeFlags::DERIVE] {
         assert_eq!(ask(bob, Action::Use { object, flag }), CKR_KEY_FUNCTION_NOT_PERMITTED);
         assert_eq!(ask(alice, Action::Use { object, flag }), CKR_OK);
     }
@@ -79,9 +90,9 @@ fn a_key_is_shared_once_with_another_crypto_user() {
     world.must(alice, share(handle, "BOB", true));
     world.apply(alice, share(handle, "bob", true)).expect_err("shared already");
     world.apply(alice, share(handle, "alice", false)).expect_err("not shared");
-    let public = world.object(alice, public_key(Flags::VERIFY));
+    let public = world.object(alice, public_key(AttributeFlags::VERIFY));
     world.apply(alice, share(public, "bob", true)).expect_err("everybody's");
-    let public = world.object(alice, public_key(Flags::PRIVATE | Flags::VERIFY));
+    let public = world.object(alice, public_key(AttributeFlags::PRIVATE | AttributeFlags::VERIFY));
     world.apply(alice, share(public, "bob", true)).expect_err("everybody's, too");
     assert_eq!(ckr(world.apply(bob, share(Handle(1), "alice", true))), CKR_OBJECT_HANDLE_INVALID);
     let admin = world.admin();
@@ -111,7 +122,7 @@ fn sharing_ends_with_the_user_and_with_the_key() {
 
 #[test]
 fn quorum_values_are_of_those_who_can_approve() {
-    let mut people = People::new();
+    let mut people = TestUsers::new();
     for (shared, manage, uses) in
         [(&["bob"][..], 3, 0), (&["bob"], 0, 3), (&[], 2, 0), (&["bob", "carol"], 9, 0)]
     {

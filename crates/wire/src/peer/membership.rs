@@ -2,26 +2,26 @@
 
 use prost::Message;
 
-use super::{Ballot, PeerMember, Place};
+use super::{LogId, PeerMember, Vote};
 
 /// A leader that steps down asks the receiver to stand for election.
 #[derive(Clone, PartialEq, Message)]
-pub struct Stand {
+pub struct TimeoutNow {
     /// The leader's vote, which the receiver must know.
     #[prost(message, optional, tag = "1")]
-    pub vote: Option<Ballot>,
+    pub vote: Option<Vote>,
     /// The leader's last entry, which the receiver must have.
     #[prost(message, optional, tag = "2")]
-    pub last: Option<Place>,
+    pub last: Option<LogId>,
 }
 
-/// Answer to [`Stand`].
+/// Answer to [`TimeoutNow`].
 #[derive(Clone, PartialEq, Message)]
-pub struct Standing {}
+pub struct TimeoutNowResponse {}
 
 /// The receiver has been through a newer recovery than the sender.
 #[derive(Clone, PartialEq, Message)]
-pub struct Fenced {
+pub struct FencedResponse {
     /// Its fence.
     #[prost(uint64, tag = "1")]
     pub fence: u64,
@@ -61,14 +61,14 @@ pub struct LeaveReply {
 
 /// Asks a survivor for its log position.
 #[derive(Clone, PartialEq, Message)]
-pub struct Survey {}
+pub struct LogPositionRequest {}
 
-/// Answer to [`Survey`].
+/// Answer to [`LogPositionRequest`].
 #[derive(Clone, PartialEq, Message)]
-pub struct SurveyReply {
+pub struct LogPositionReply {
     /// Its last Raft entry.
     #[prost(message, optional, tag = "1")]
-    pub last: Option<Place>,
+    pub last: Option<LogId>,
     /// The last of the vault's entries that it has applied.
     #[prost(uint64, tag = "2")]
     pub applied: u64,
@@ -104,4 +104,4 @@ pub struct RejoinReply {
 
 /// The sender's device key is a removed member's.
 #[derive(Clone, PartialEq, Message)]
-pub struct Removed {}
+pub struct RemovedResponse {}

@@ -24,7 +24,7 @@ pub use snapshot::*;
 #[derive(Clone, PartialEq, Message)]
 pub struct PeerRequest {
     /// The sender's fence: how often the cluster was recovered. A lower one than the receiver's is
-    /// answered with [`Fenced`].
+    /// answered with [`FencedResponse`].
     #[prost(uint64, tag = "1")]
     pub fence: u64,
     /// The sender's node number; 0 if it has none yet.
@@ -46,7 +46,7 @@ pub struct PeerRequest {
 pub enum PeerOperation {
     /// Entries of the log, or a heartbeat: from the leader.
     #[prost(message, tag = "10")]
-    Append(Append),
+    Append(AppendEntries),
     /// Asks for a vote.
     #[prost(message, tag = "11")]
     Vote(RequestVote),
@@ -55,10 +55,10 @@ pub enum PeerOperation {
     PreVote(PreVote),
     /// Asks what the receiver remembers of the sender.
     #[prost(message, tag = "13")]
-    Seen(Seen),
+    Seen(StartupProbe),
     /// Forwards proposals to the leader.
     #[prost(message, tag = "14")]
-    Forward(Forward),
+    Forward(ForwardProposals),
     /// Asks the leader for the confirmed commit index.
     #[prost(message, tag = "15")]
     ReadIndex(ReadIndex),
@@ -73,7 +73,7 @@ pub enum PeerOperation {
     SnapshotEnd(SnapshotEnd),
     /// A leader that steps down asks the receiver to stand for election.
     #[prost(message, tag = "19")]
-    Stand(Stand),
+    Stand(TimeoutNow),
     /// Asks to join, or for the state of that request.
     #[prost(message, tag = "20")]
     Welcome(Welcome),
@@ -82,7 +82,7 @@ pub enum PeerOperation {
     Leave(Leave),
     /// Asks for the receiver's log position. A survivor sends it before a recovery.
     #[prost(message, tag = "22")]
-    Survey(Survey),
+    Survey(LogPositionRequest),
     /// The sender has lost its state, and asks for a new node number.
     #[prost(message, tag = "23")]
     Rejoin(Rejoin),
@@ -111,7 +111,7 @@ pub enum PeerResult {
     /// The receiver refused.
     #[prost(message, tag = "9")]
     Refused(PeerRefusal),
-    /// Answer to [`Append`].
+    /// Answer to [`AppendEntries`].
     #[prost(message, tag = "10")]
     Append(AppendReply),
     /// Answer to [`RequestVote`].
@@ -120,10 +120,10 @@ pub enum PeerResult {
     /// Answer to [`PreVote`].
     #[prost(message, tag = "12")]
     PreVote(PreVoteReply),
-    /// Answer to [`Seen`].
+    /// Answer to [`StartupProbe`].
     #[prost(message, tag = "13")]
-    Seen(SeenReply),
-    /// Answer to [`Forward`].
+    Seen(StartupProbeReply),
+    /// Answer to [`ForwardProposals`].
     #[prost(message, tag = "14")]
     Forward(ForwardReply),
     /// Answer to [`ReadIndex`].
@@ -131,31 +131,31 @@ pub enum PeerResult {
     ReadIndex(ReadIndexReply),
     /// Answer to [`SnapshotBegin`] and [`SnapshotChunk`]: go on.
     #[prost(message, tag = "16")]
-    Received(Received),
+    Received(SnapshotAck),
     /// Answer to [`SnapshotEnd`].
     #[prost(message, tag = "17")]
-    Installed(Installed),
-    /// Answer to [`Stand`].
+    Installed(SnapshotInstalled),
+    /// Answer to [`TimeoutNow`].
     #[prost(message, tag = "18")]
-    Standing(Standing),
+    Standing(TimeoutNowResponse),
     /// The sender's fence is too low: a recovery gave it up.
     #[prost(message, tag = "19")]
-    Fenced(Fenced),
+    Fenced(FencedResponse),
     /// Answer to [`Welcome`].
     #[prost(message, tag = "20")]
     Welcome(WelcomeReply),
     /// Answer to [`Leave`].
     #[prost(message, tag = "21")]
     Leave(LeaveReply),
-    /// Answer to [`Survey`].
+    /// Answer to [`LogPositionRequest`].
     #[prost(message, tag = "22")]
-    Survey(SurveyReply),
+    Survey(LogPositionReply),
     /// Answer to [`Rejoin`].
     #[prost(message, tag = "23")]
     Rejoin(RejoinReply),
     /// The answer to any request from a removed member.
     #[prost(message, tag = "24")]
-    Removed(Removed),
+    Removed(RemovedResponse),
 }
 
 /// Why a request was not done.
@@ -171,7 +171,7 @@ pub struct PeerRefusal {
 
 /// A Raft log id.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Place {
+pub struct LogId {
     /// The term of the leader that made the entry.
     #[prost(uint64, tag = "1")]
     pub term: u64,
@@ -185,7 +185,7 @@ pub struct Place {
 
 /// A Raft vote.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Ballot {
+pub struct Vote {
     /// Term.
     #[prost(uint64, tag = "1")]
     pub term: u64,
@@ -203,7 +203,7 @@ pub struct Ballot {
 pub struct LogEntry {
     /// Its place.
     #[prost(message, optional, tag = "1")]
-    pub place: Option<Place>,
+    pub place: Option<LogId>,
     /// As in the log: `docs/spec/log.md`, section "The replicated log".
     #[prost(bytes = "vec", tag = "2")]
     pub payload: Vec<u8>,
@@ -220,35 +220,35 @@ impl std::fmt::Debug for LogEntry {
 
 /// Entries of the log; without any, a heartbeat.
 #[derive(Clone, PartialEq, Message)]
-pub struct Append {
+pub struct AppendEntries {
     /// The leader's vote.
     #[prost(message, optional, tag = "1")]
-    pub vote: Option<Ballot>,
+    pub vote: Option<Vote>,
     /// The entry before the first of these.
     #[prost(message, optional, tag = "2")]
-    pub previous: Option<Place>,
+    pub previous: Option<LogId>,
     /// In order, without a gap.
     #[prost(message, repeated, tag = "3")]
     pub entries: Vec<LogEntry>,
     /// The last entry that the leader knows to be committed.
     #[prost(message, optional, tag = "4")]
-    pub committed: Option<Place>,
+    pub committed: Option<LogId>,
     /// The last entry that the leader's own disk has. It counts in the majority as an acknowledgement
     /// does, so the others remember it as one.
     #[prost(message, optional, tag = "5")]
-    pub kept: Option<Place>,
+    pub kept: Option<LogId>,
     /// How long ago the leader was last in touch with a majority, in milliseconds. A node that hears no other leader
     /// has been cut off for as long as this one has.
     #[prost(uint64, tag = "6")]
     pub silence_ms: u64,
 }
 
-/// Answer to [`Append`].
+/// Answer to [`AppendEntries`].
 #[derive(Clone, PartialEq, Message)]
 pub struct AppendReply {
     /// If set, the receiver knows a newer vote, and has taken nothing.
     #[prost(message, optional, tag = "1")]
-    pub higher: Option<Ballot>,
+    pub higher: Option<Vote>,
     /// The receiver has another entry, or none, at `previous`.
     #[prost(bool, tag = "2")]
     pub conflict: bool,
@@ -259,10 +259,10 @@ pub struct AppendReply {
 pub struct RequestVote {
     /// The candidate and term.
     #[prost(message, optional, tag = "1")]
-    pub vote: Option<Ballot>,
+    pub vote: Option<Vote>,
     /// The candidate's last entry.
     #[prost(message, optional, tag = "2")]
-    pub last: Option<Place>,
+    pub last: Option<LogId>,
 }
 
 /// Answer to [`RequestVote`].
@@ -270,13 +270,13 @@ pub struct RequestVote {
 pub struct VoteReply {
     /// The receiver's vote after this.
     #[prost(message, optional, tag = "1")]
-    pub vote: Option<Ballot>,
+    pub vote: Option<Vote>,
     /// Whether it is for the candidate.
     #[prost(bool, tag = "2")]
     pub granted: bool,
     /// The receiver's last entry.
     #[prost(message, optional, tag = "3")]
-    pub last: Option<Place>,
+    pub last: Option<LogId>,
 }
 
 /// A trial vote, so that a needless election does not use up a term.
@@ -287,7 +287,7 @@ pub struct PreVote {
     pub term: u64,
     /// The candidate's last entry.
     #[prost(message, optional, tag = "2")]
-    pub last: Option<Place>,
+    pub last: Option<LogId>,
 }
 
 /// Answer to [`PreVote`].
@@ -301,21 +301,21 @@ pub struct PreVoteReply {
     pub term: u64,
     /// The receiver's last entry.
     #[prost(message, optional, tag = "3")]
-    pub last: Option<Place>,
+    pub last: Option<LogId>,
 }
 
 /// A node sends this after its start, before it votes, and whenever it hears no leader.
 #[derive(Clone, PartialEq, Message)]
-pub struct Seen {
+pub struct StartupProbe {
     /// The sender's boot number.
     #[prost(uint64, tag = "1")]
     pub boot: u64,
     /// The sender's last entry.
     #[prost(message, optional, tag = "2")]
-    pub last: Option<Place>,
+    pub last: Option<LogId>,
     /// The sender's vote.
     #[prost(message, optional, tag = "3")]
-    pub vote: Option<Ballot>,
+    pub vote: Option<Vote>,
     /// The IP address and port on which the sender listens; empty from 0.1.0.
     #[prost(string, tag = "4")]
     pub address: String,
@@ -329,30 +329,30 @@ pub struct Seen {
 pub struct EntryDigest {
     /// Its place.
     #[prost(message, optional, tag = "1")]
-    pub place: Option<Place>,
+    pub place: Option<LogId>,
     /// SHA-256 of its sealed changes; empty if it carries none.
     #[prost(bytes = "vec", tag = "2")]
     pub sha256: Vec<u8>,
 }
 
-/// Answer to [`Seen`]: what the receiver remembers of the sender.
+/// Answer to [`StartupProbe`]: what the receiver remembers of the sender.
 #[derive(Clone, PartialEq, Message)]
-pub struct SeenReply {
+pub struct StartupProbeReply {
     /// The sender's newest boot number.
     #[prost(uint64, tag = "1")]
     pub boot: u64,
     /// The newest vote that it gave or asked for.
     #[prost(message, optional, tag = "2")]
-    pub vote: Option<Ballot>,
+    pub vote: Option<Vote>,
     /// The last entry that it acknowledged.
     #[prost(message, optional, tag = "3")]
-    pub acknowledged: Option<Place>,
+    pub acknowledged: Option<LogId>,
     /// The receiver's leader; 0: none.
     #[prost(uint64, tag = "4")]
     pub leader: u64,
     /// The log position of the receiver's membership.
     #[prost(message, optional, tag = "5")]
-    pub membership: Option<Place>,
+    pub membership: Option<LogId>,
     /// The members as the receiver knows them.
     #[prost(message, repeated, tag = "6")]
     pub members: Vec<PeerMember>,
@@ -371,7 +371,7 @@ pub struct SeenReply {
     pub compared: Option<EntryDigest>,
     /// From a leader: the last entry of its log.
     #[prost(message, optional, tag = "11")]
-    pub leads_to: Option<Place>,
+    pub leads_to: Option<LogId>,
 }
 
 /// A node of the Raft membership.
@@ -399,7 +399,7 @@ pub struct PeerMember {
 
 /// Proposals of a follower's engine, sealed by it.
 #[derive(Clone, PartialEq, Message)]
-pub struct Forward {
+pub struct ForwardProposals {
     /// In the order in which they should be proposed.
     #[prost(message, repeated, tag = "1")]
     pub proposals: Vec<ForwardedProposal>,
@@ -430,7 +430,7 @@ impl std::fmt::Debug for ForwardedProposal {
     }
 }
 
-/// Answer to [`Forward`]: the leader has queued them. Their results appear in the log.
+/// Answer to [`ForwardProposals`]: the leader has queued them. Their results appear in the log.
 #[derive(Clone, PartialEq, Message)]
 pub struct ForwardReply {}
 
@@ -443,12 +443,12 @@ pub struct ReadIndex {}
 pub struct ReadIndexReply {
     /// This position covers everything acknowledged before the question; `None` if nothing was.
     #[prost(message, optional, tag = "1")]
-    pub place: Option<Place>,
+    pub place: Option<LogId>,
 }
 
 /// Selects a request's connection, so that a snapshot never delays a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Purpose {
+pub enum TrafficClass {
     /// Heartbeats, entries, votes.
     Raft,
     /// Proposals and reads of other members' clients.
@@ -473,20 +473,20 @@ impl PeerRequest {
 
     /// Selects the request's connection.
     #[must_use]
-    pub fn purpose(&self) -> Purpose {
+    pub fn purpose(&self) -> TrafficClass {
         match &self.operation {
             Some(
                 PeerOperation::SnapshotBegin(_)
                 | PeerOperation::SnapshotChunk(_)
                 | PeerOperation::SnapshotEnd(_),
-            ) => Purpose::Snapshot,
-            Some(PeerOperation::Forward(_) | PeerOperation::ReadIndex(_)) => Purpose::Forward,
+            ) => TrafficClass::Snapshot,
+            Some(PeerOperation::Forward(_) | PeerOperation::ReadIndex(_)) => TrafficClass::Forward,
             Some(
                 PeerOperation::Welcome(_)
                 | PeerOperation::Leave(_)
                 | PeerOperation::Survey(_)
                 | PeerOperation::Rejoin(_),
-            ) => Purpose::Membership,
+            ) => TrafficClass::Membership,
             Some(
                 PeerOperation::Append(_)
                 | PeerOperation::Vote(_)
@@ -494,7 +494,7 @@ impl PeerRequest {
                 | PeerOperation::Seen(_)
                 | PeerOperation::Stand(_),
             )
-            | None => Purpose::Raft,
+            | None => TrafficClass::Raft,
         }
     }
 
@@ -554,7 +554,7 @@ impl PeerReply {
                 within(refused.reason.len(), PEER_TEXT_BYTES_MAX)?;
             }
             Some(
-                PeerResult::Seen(SeenReply { members, .. })
+                PeerResult::Seen(StartupProbeReply { members, .. })
                 | PeerResult::Rejoin(RejoinReply { members, .. }),
             ) => {
                 within(members.len(), MEMBERS_MAX)?;
@@ -592,23 +592,25 @@ mod tests {
     #[test]
     fn a_request_is_read_as_it_was_written() {
         let entry =
-            LogEntry { place: Some(Place { term: 4, leader: 2, index: 9 }), payload: vec![7] };
-        let append = Append { entries: vec![entry], ..Append::default() };
+            LogEntry { place: Some(LogId { term: 4, leader: 2, index: 9 }), payload: vec![7] };
+        let append = AppendEntries { entries: vec![entry], ..AppendEntries::default() };
         let sent = request(PeerOperation::Append(append));
         assert_eq!(PeerRequest::parse(&sent.encode_to_vec()).unwrap(), sent);
-        assert_eq!(sent.purpose(), Purpose::Raft);
+        assert_eq!(sent.purpose(), TrafficClass::Raft);
     }
 
     #[test]
     fn what_is_over_a_limit_is_refused() {
         let entries = vec![LogEntry::default(); PEER_ENTRIES_MAX + 1];
-        let long = request(PeerOperation::Append(Append { entries, ..Append::default() }));
+        let long =
+            request(PeerOperation::Append(AppendEntries { entries, ..AppendEntries::default() }));
         assert!(matches!(
             PeerRequest::parse(&long.encode_to_vec()),
             Err(FrameError::TooLong { limit: PEER_ENTRIES_MAX, .. })
         ));
         let members = vec![PeerMember::default(); MEMBERS_MAX + 1];
-        let result = Some(PeerResult::Seen(SeenReply { members, ..SeenReply::default() }));
+        let result =
+            Some(PeerResult::Seen(StartupProbeReply { members, ..StartupProbeReply::default() }));
         let reply = PeerReply { result, ..PeerReply::default() };
         assert!(PeerReply::parse(&reply.encode_to_vec()).is_err());
         assert!(PeerRequest::parse(&[0xff; 20]).is_err());

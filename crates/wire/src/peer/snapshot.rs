@@ -2,20 +2,20 @@
 
 use prost::Message;
 
-use super::{Ballot, Place};
+use super::{LogId, Vote};
 
 /// The head of a snapshot.
 #[derive(Clone, PartialEq, Message)]
 pub struct SnapshotBegin {
     /// The leader's vote.
     #[prost(message, optional, tag = "1")]
-    pub vote: Option<Ballot>,
+    pub vote: Option<Vote>,
     /// The last entry that it contains.
     #[prost(message, optional, tag = "2")]
-    pub last: Option<Place>,
+    pub last: Option<LogId>,
     /// The log position of its membership.
     #[prost(message, optional, tag = "3")]
-    pub membership_place: Option<Place>,
+    pub membership_place: Option<LogId>,
     /// Its membership, as a log entry's payload.
     #[prost(bytes = "vec", tag = "4")]
     pub membership: Vec<u8>,
@@ -94,12 +94,12 @@ pub struct SnapshotEnd {
 
 /// Acknowledges a snapshot's head or chunk.
 #[derive(Clone, PartialEq, Message)]
-pub struct Received {}
+pub struct SnapshotAck {}
 
 /// Answer to [`SnapshotEnd`].
 #[derive(Clone, PartialEq, Message)]
-pub struct Installed {
+pub struct SnapshotInstalled {
     /// The receiver's vote: if it is newer than the leader's, nothing was installed.
     #[prost(message, optional, tag = "1")]
-    pub vote: Option<Ballot>,
+    pub vote: Option<Vote>,
 }

@@ -1,7 +1,7 @@
 //! Mechanisms: unknown, for another function, for another key, with a wrong parameter.
 
 use super::*;
-use strongroom_crypto::mechanism::Form;
+use strongroom_crypto::mechanism::ParameterForm;
 use strongroom_tests::plain;
 
 /// The functions that begin with a mechanism and a key, and the flag of the mechanisms that may.
@@ -73,7 +73,8 @@ fn a_mechanism_that_is_not_there_or_not_for_this_is_named_and_a_handle_of_nothin
 
 /// Whether a mechanism has no parameter: then whatever stands there is ignored.
 fn has_none(kind: CK_MECHANISM_TYPE) -> bool {
-    strongroom_crypto::mechanism::find(kind).is_some_and(|known| known.parameter() == Form::None)
+    strongroom_crypto::mechanism::find(kind)
+        .is_some_and(|known| known.parameter() == ParameterForm::None)
 }
 
 #[test]

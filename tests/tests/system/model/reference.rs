@@ -54,13 +54,13 @@ pub(crate) struct Model {
 }
 
 /// Where a session keeps an operation, and what it makes of data.
-pub(crate) type Place<'a> = (&'a mut Option<Operation>, fn(&[u8]) -> Vec<u8>);
+pub(crate) type OperationSlot<'a> = (&'a mut Option<Operation>, fn(&[u8]) -> Vec<u8>);
 
 /// Selects one of a session's operations.
-pub(crate) type Sort = fn(&mut Session) -> Place<'_>;
+pub(crate) type Sort = fn(&mut Session) -> OperationSlot<'_>;
 
 /// SHA-256.
-pub(crate) fn digest(session: &mut Session) -> Place<'_> {
+pub(crate) fn digest(session: &mut Session) -> OperationSlot<'_> {
     fn sha256(data: &[u8]) -> Vec<u8> {
         aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, data).as_ref().to_vec()
     }
@@ -68,7 +68,7 @@ pub(crate) fn digest(session: &mut Session) -> Place<'_> {
 }
 
 /// HMAC-SHA-256 with [`KEY`].
-pub(crate) fn mac(session: &mut Session) -> Place<'_> {
+pub(crate) fn mac(session: &mut Session) -> OperationSlot<'_> {
     fn hmac(data: &[u8]) -> Vec<u8> {
         let key = aws_lc_rs::hmac::Key::new(aws_lc_rs::hmac::HMAC_SHA256, KEY);
         aws_lc_rs::hmac::sign(&key, data).as_ref().to_vec()

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use common::model::{Maker, Model, Rng};
 use disk::Disk;
-use strongroom_store::{BlobReader, Folder, Secrets, Store};
+use strongroom_store::{BlobReader, DataDirectory, RootSecrets, Store};
 use strongroom_vault::State;
 use vfs::Device;
 
@@ -42,7 +42,7 @@ struct Counts {
 }
 
 /// One disk's life. The error says what an HSM would have lost.
-fn live(seed: u64, secrets: &Arc<Secrets>, counts: &mut Counts) -> Result<(), String> {
+fn live(seed: u64, secrets: &Arc<RootSecrets>, counts: &mut Counts) -> Result<(), String> {
     let root = tempfile::tempdir().unwrap();
     let device = Device::insert(root.path(), Disk::new(seed));
     let outcome = run(seed, root.path(), &device, secrets, counts);
@@ -55,7 +55,7 @@ fn run(
     seed: u64,
     folder: &Path,
     device: &Device,
-    secrets: &Arc<Secrets>,
+    secrets: &Arc<RootSecrets>,
     counts: &mut Counts,
 ) -> Result<(), String> {
     let mut maker = Maker::new(seed);
@@ -97,9 +97,9 @@ fn run(
 
 fn open(
     folder: &Path,
-    secrets: &Arc<Secrets>,
+    secrets: &Arc<RootSecrets>,
 ) -> Result<(Store, State, BlobReader), strongroom_store::Error> {
-    Store::open(Folder::open(folder)?, secrets.clone())
+    Store::open(DataDirectory::open(folder)?, secrets.clone())
 }
 
 /// Compares a store's content with the model.
@@ -125,7 +125,7 @@ fn settle(
 
 #[test]
 fn what_a_commit_acknowledged_outlives_every_power_loss() {
-    let secrets = Arc::new(Secrets::generate().unwrap());
+    let secrets = Arc::new(RootSecrets::generate().unwrap());
     let lives = if strongroom_tests::full() { FULL_LIVES } else { LIVES };
     let mut counts = Counts::default();
     for seed in [JOURNAL_RETURNS].into_iter().chain(0..lives) {
@@ -141,7 +141,7 @@ fn what_a_commit_acknowledged_outlives_every_power_loss() {
 
 #[test]
 fn a_store_that_does_not_sync_is_caught() {
-    let secrets = Arc::new(Secrets::generate().unwrap());
+    let secrets = Arc::new(RootSecrets::generate().unwrap());
     vfs::never_sync(true);
     let caught = (0..20).filter(|seed| live(*seed, &secrets, &mut Counts::default()).is_err());
     let caught = caught.count();

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use strongroom_cluster::disk::StoreDisk;
-use strongroom_cluster::{Call, Error, Node, Options, Peer, Transport, TransportError};
-use strongroom_store::{Folder, Secrets, Store};
+use strongroom_cluster::{CallFuture, Error, Node, NodeOptions, Peer, Transport, TransportError};
+use strongroom_store::{DataDirectory, RootSecrets, Store};
 use strongroom_vault::NodeId;
 use strongroom_wire::peer::PeerRequest;
 use tokio::runtime::Runtime;
@@ -25,9 +25,9 @@ impl Alone {
     /// Opens the folder's store, checks all of it, makes it a cluster if it is not one, and waits until the node leads
     /// itself.
     pub(crate) fn open(
-        folder: Folder,
-        secrets: Arc<Secrets>,
-        options: Options,
+        folder: DataDirectory,
+        secrets: Arc<RootSecrets>,
+        options: NodeOptions,
     ) -> Result<Self, Error> {
         let (store, state, blobs) = Store::open(folder, secrets.clone())?;
         let mut disk = StoreDisk::new(store, blobs);
@@ -66,7 +66,13 @@ impl Drop for Alone {
 struct Nobody;
 
 impl Transport for Nobody {
-    fn call(&self, _to: NodeId, _peer: &Peer, _request: PeerRequest, _timeout: Duration) -> Call {
+    fn call(
+        &self,
+        _to: NodeId,
+        _peer: &Peer,
+        _request: PeerRequest,
+        _timeout: Duration,
+    ) -> CallFuture {
         let nobody = TransportError::Unreachable("this HSM is alone".to_owned());
         Box::pin(std::future::ready(Err(nobody)))
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use strongroom_cluster::Ended;
+use strongroom_cluster::ExitReason;
 use strongroom_vault::{NodeId, ReplicationError, Replicator};
 
 use super::support::{Cluster, peer};
@@ -25,7 +25,8 @@ fn a_disk_that_was_put_back_from_a_copy_is_found_out() {
     cluster.stop(3);
     cluster.put_back(3, &copy);
     cluster.start(3);
-    cluster.eventually("it is found out", |cluster| cluster.ended(3) == Some(Ended::RolledBack));
+    cluster
+        .eventually("it is found out", |cluster| cluster.ended(3) == Some(ExitReason::RolledBack));
     let refused = cluster.node(3).propose(entry(owner.actor(), new_key(owner, "no")));
     assert_eq!(refused, Err(ReplicationError::CutOff));
     // It rejoins under a new number, with nothing.
@@ -69,7 +70,9 @@ fn an_old_disk_votes_for_nobody_though_all_who_saw_more_are_down() {
     assert_eq!(cluster.node(3).status().older_than, None);
     // The one that has it leads with 3, whose disk is as it was.
     cluster.start(1);
-    cluster.eventually("the old one is out", |cluster| cluster.ended(2) == Some(Ended::RolledBack));
+    cluster.eventually("the old one is out", |cluster| {
+        cluster.ended(2) == Some(ExitReason::RolledBack)
+    });
     assert_eq!(cluster.leader(), 1);
     cluster.create(3, owner, "and on");
     assert_eq!(cluster.node(3).state().read().object_count(), 5);
@@ -101,9 +104,9 @@ fn a_node_with_changes_that_the_cluster_lacks_keeps_them_and_says_so() {
     cluster.create(3, owner, "another");
     cluster.start(1);
     cluster.eventually("it is found out", |cluster| {
-        matches!(cluster.ended(1), Some(Ended::Ahead { .. }))
+        matches!(cluster.ended(1), Some(ExitReason::Ahead { .. }))
     });
-    let Some(Ended::Ahead { first, last }) = cluster.node(1).status().ended else { panic!() };
+    let Some(ExitReason::Ahead { first, last }) = cluster.node(1).status().ended else { panic!() };
     assert!(last - first >= 2, "three keys, and perhaps a leader's first entry");
     assert_eq!(cluster.node(1).state().read().object_count(), 4, "its own are there");
     cluster.create(3, owner, "the others go on");
@@ -113,7 +116,7 @@ fn a_node_with_changes_that_the_cluster_lacks_keeps_them_and_says_so() {
     *cluster.hsms[&1].watch.ended.lock().unwrap() = None;
     cluster.start(1);
     cluster.eventually("it is found out again", |cluster| {
-        matches!(cluster.ended(1), Some(Ended::Ahead { .. }))
+        matches!(cluster.ended(1), Some(ExitReason::Ahead { .. }))
     });
     assert_eq!(cluster.node(1).state().read().object_count(), 4);
 }

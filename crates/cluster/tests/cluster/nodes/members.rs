@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use strongroom_cluster::{Custodian, Ended, MemberRole, Node, Options, Timing};
+use strongroom_cluster::{ExitReason, MemberRole, Node, NodeOptions, RaftTiming, SecretRotator};
 use strongroom_vault::{Actor, Command, Endorsement, Member, NodeId, Replicator};
 
 use super::support::{Cluster, PATIENCE, member, peer};
 use crate::common::{Owner, entry};
 
-fn managed() -> Options {
-    let timing = Timing { voter_lost: Duration::from_secs(2), ..Timing::default() };
-    Options { timing, log_entries_kept: 100, ..Options::default() }
+fn managed() -> NodeOptions {
+    let timing = RaftTiming { voter_lost: Duration::from_secs(2), ..RaftTiming::default() };
+    NodeOptions { timing, log_entries_kept: 100, ..NodeOptions::default() }
 }
 
 /// A cluster whose leader looks after its members, as the state says.
@@ -92,7 +92,7 @@ fn secrets_rotate_only_after_a_removed_member_has_lost_its_vote() {
     let remove = Command::RemoveMember { node: NodeId(2), receipt: true };
     cluster.apply(1, &entry(Actor::System, remove));
     let (stays, node) = (&cluster.hsms[&1], cluster.node(1));
-    let custodian = Custodian::new(stays.node.clone().unwrap(), stays.secrets.clone());
+    let custodian = SecretRotator::new(stays.node.clone().unwrap(), stays.secrets.clone());
     assert!(node.state().read().rotation_due() && !custodian.rotate_if_due().unwrap());
     cluster.create(1, owner, "with both votes");
     cluster.runtime.block_on(node.set_voters(&[NodeId(1)])).unwrap();
@@ -185,7 +185,7 @@ fn survivors_of_a_disaster_go_on_and_the_old_majority_is_fenced() {
     cluster.start(2);
     cluster.eventually("both are fenced", |cluster| {
         [1, 2].iter().all(|n| {
-            *cluster.hsms[n].watch.ended.lock().unwrap() == Some(Ended::Fenced { fence: 1 })
+            *cluster.hsms[n].watch.ended.lock().unwrap() == Some(ExitReason::Fenced { fence: 1 })
         })
     });
 }

@@ -5,7 +5,7 @@ mod members;
 mod support;
 
 use strongroom_cluster::MemberRole;
-use strongroom_vault::{ClientId, Contact, Entry, NodeId, ReplicationError, Replicator};
+use strongroom_vault::{ClientId, Entry, MajorityContact, NodeId, ReplicationError, Replicator};
 
 use crate::common::{blob_of, entry, new_key, new_object};
 use support::{Cluster, peer};
@@ -61,7 +61,7 @@ fn a_leader_without_a_majority_knows_it_and_commits_nothing() {
     cluster.same_everywhere();
     cluster.net.isolate(1);
     cluster.eventually("it notices", |cluster| {
-        matches!(cluster.node(1).contact(), Contact::CutOff { .. })
+        matches!(cluster.node(1).contact(), MajorityContact::CutOff { .. })
     });
     let refused = cluster.node(1).propose(entry(owner.actor(), new_key(owner, "lost")));
     assert_eq!(refused, Err(ReplicationError::CutOff));
@@ -70,7 +70,7 @@ fn a_leader_without_a_majority_knows_it_and_commits_nothing() {
     assert_eq!(cluster.node(1).state().read().object_count(), 0);
     cluster.net.heal();
     cluster.eventually("it is in touch again", |cluster| {
-        cluster.node(1).contact() == Contact::Connected
+        cluster.node(1).contact() == MajorityContact::Connected
     });
     cluster.same_everywhere();
     assert_eq!(cluster.node(1).state().read().object_count(), 1);
@@ -88,12 +88,12 @@ fn a_follower_of_a_leader_without_a_majority_knows_that_it_is_cut_off() {
         }
     }
     cluster.eventually("it notices", |cluster| {
-        matches!(cluster.node(follower).contact(), Contact::CutOff { .. })
+        matches!(cluster.node(follower).contact(), MajorityContact::CutOff { .. })
     });
     assert_eq!(cluster.node(follower).status().leader, Some(NodeId(leader)), "it hears one");
     cluster.net.heal();
     cluster.eventually("it is in touch again", |cluster| {
-        cluster.node(follower).contact() == Contact::Connected
+        cluster.node(follower).contact() == MajorityContact::Connected
     });
 }
 
@@ -144,7 +144,7 @@ fn a_node_that_comes_back_disturbs_nobody() {
     for round in 0..3 {
         cluster.net.isolate(flapping);
         cluster.eventually("it is cut off", |cluster| {
-            matches!(cluster.node(flapping).contact(), Contact::CutOff { .. })
+            matches!(cluster.node(flapping).contact(), MajorityContact::CutOff { .. })
         });
         cluster.net.heal();
         cluster.create(flapping, owner, &format!("{round}"));

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use strongroom_cluster::disk::StoreDisk;
 use strongroom_cluster::{
-    Call, Ended, Error, Node, Observer, Options, Peer, Transport, TransportError,
+    CallFuture, Error, ExitReason, Node, NodeObserver, NodeOptions, Peer, Transport, TransportError,
 };
 use strongroom_seal::FileSeal;
-use strongroom_store::{ClusterSecrets, Folder, Rotation, Secrets, Store};
+use strongroom_store::{ClusterSecrets, DataDirectory, RootSecrets, RotationReason, Store};
 use strongroom_vault::{
-    Actor, Command, Committed, Endorsement, Entry, Handle, LogIndex, Member, NodeId, Outcome,
+    Actor, Command, CommittedEntry, Endorsement, Entry, Handle, LogIndex, Member, NodeId, Outcome,
     ReplicationError, Replicator, State,
 };
 use strongroom_wire::peer::PeerRequest;
@@ -67,7 +67,7 @@ struct Link {
 }
 
 impl Transport for Link {
-    fn call(&self, to: NodeId, _: &Peer, request: PeerRequest, _: Duration) -> Call {
+    fn call(&self, to: NodeId, _: &Peer, request: PeerRequest, _: Duration) -> CallFuture {
         let (net, from, to) = (self.net.clone(), self.from, to.0);
         Box::pin(async move {
             let silence = std::future::pending();
@@ -110,13 +110,13 @@ pub(crate) fn peer(number: u64) -> Peer {
 
 /// Notes why a node ended, and takes new secrets, which are not sealed in these tests.
 pub(crate) struct Watch {
-    pub(crate) ended: Mutex<Option<Ended>>,
+    pub(crate) ended: Mutex<Option<ExitReason>>,
     /// New secrets find no room.
     pub(crate) full: Mutex<bool>,
-    secrets: Arc<Secrets>,
+    secrets: Arc<RootSecrets>,
 }
 
-impl Observer for Watch {
+impl NodeObserver for Watch {
     fn secrets_rotated(&self, _: u64, copy: &[u8]) -> Result<(), Error> {
         if *self.full.lock().unwrap() {
             return Err(strongroom_store::Error::Full.into());
@@ -129,7 +129,7 @@ impl Observer for Watch {
 
     fn damaged(&self, _: &str) {}
 
-    fn ended(&self, why: Ended) {
+    fn ended(&self, why: ExitReason) {
         *self.ended.lock().unwrap() = Some(why);
     }
 }
@@ -137,7 +137,7 @@ impl Observer for Watch {
 pub(crate) struct Hsm {
     pub(crate) node: Option<Arc<Node>>,
     pub(crate) path: PathBuf,
-    pub(crate) secrets: Arc<Secrets>,
+    pub(crate) secrets: Arc<RootSecrets>,
     witness: bool,
     pub(crate) watch: Arc<Watch>,
     /// Its clock against the others', in milliseconds.
@@ -152,7 +152,7 @@ pub(crate) struct Cluster {
     pub(crate) remembered: BTreeMap<u64, DiskPosition>,
     root: TempDir,
     secrets: ClusterSecrets,
-    options: fn() -> Options,
+    options: fn() -> NodeOptions,
     sequence: AtomicU64,
     // Last: the nodes' tasks run on it.
     pub(crate) runtime: Runtime,
@@ -160,7 +160,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// One node, which leads itself.
-    pub(crate) fn one(options: fn() -> Options) -> Self {
+    pub(crate) fn one(options: fn() -> NodeOptions) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_time()
@@ -188,7 +188,8 @@ impl Cluster {
 
     /// `count` nodes, all voters; only the test changes the voters.
     pub(crate) fn of(count: u64) -> Self {
-        let mut cluster = Self::one(|| Options { manage_membership: false, ..Options::default() });
+        let mut cluster =
+            Self::one(|| NodeOptions { manage_membership: false, ..NodeOptions::default() });
         for number in 2..=count {
             cluster.prepare(number);
             cluster.start(number);
@@ -213,8 +214,8 @@ impl Cluster {
     /// The same; a witness has no secrets of the cluster's.
     pub(crate) fn prepare_as(&mut self, number: u64, witness: bool) {
         let path = self.root.path().join(format!("hsm-{number}-{}", self.hsms.len()));
-        let folder = Folder::open(&path).unwrap();
-        let secrets = Secrets::generate_alone(format!("hsm-{number}")).unwrap();
+        let folder = DataDirectory::open(&path).unwrap();
+        let secrets = RootSecrets::generate_alone(format!("hsm-{number}")).unwrap();
         let secrets = if witness { secrets } else { secrets.with_cluster(self.secrets.clone()) };
         let seal = FileSeal::open_or_create(&path.with_extension("seal")).unwrap();
         secrets.save(&folder, Arc::new(seal)).unwrap();
@@ -235,7 +236,7 @@ impl Cluster {
     /// The disk of a node that is down.
     pub(crate) fn disk(&self, number: u64) -> (StoreDisk, State) {
         let hsm = &self.hsms[&number];
-        let folder = Folder::open(&hsm.path).unwrap();
+        let folder = DataDirectory::open(&hsm.path).unwrap();
         let (store, state, blobs) = Store::open(folder, hsm.secrets.clone()).unwrap();
         (StoreDisk::new(store, blobs), state)
     }
@@ -244,7 +245,7 @@ impl Cluster {
         let (disk, state) = self.disk(number);
         let hsm = self.hsms.get_mut(&number).unwrap();
         let apart = hsm.clock_apart_ms.clone();
-        let options = Options {
+        let options = NodeOptions {
             node: NodeId(number),
             clock: Arc::new(move || {
                 1_700_000_000_000_u64.saturating_add_signed(apart.load(Ordering::Relaxed))
@@ -263,7 +264,7 @@ impl Cluster {
     }
 
     /// Why a node must give up its membership.
-    pub(crate) fn ended(&self, number: u64) -> Option<Ended> {
+    pub(crate) fn ended(&self, number: u64) -> Option<ExitReason> {
         *self.hsms[&number].watch.ended.lock().unwrap()
     }
 
@@ -325,7 +326,7 @@ impl Cluster {
     }
 
     /// Proposes until it is committed, as a client would.
-    pub(crate) fn propose(&self, number: u64, entry: &Entry) -> Committed {
+    pub(crate) fn propose(&self, number: u64, entry: &Entry) -> CommittedEntry {
         let patience = std::time::Instant::now() + PATIENCE;
         loop {
             match self.node(number).propose(entry.clone()) {
@@ -358,7 +359,7 @@ impl Cluster {
     /// Gives the cluster new secrets, by node `number`.
     pub(crate) fn rotate(&self, number: u64) {
         let next = self.hsms[&number].secrets.cluster().unwrap();
-        let next = next.next(Rotation::Routine).unwrap();
+        let next = next.next(RotationReason::Routine).unwrap();
         let sealed = {
             let state = self.node(number).state().read();
             let holders = state.members().filter(|member| !member.witness);

@@ -2,14 +2,14 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::Input;
-use strongroom_aws::page::Tokens;
+use strongroom_aws::page::PageTokenCodec;
 
-use super::Records;
-use crate::api::{Call, Result};
-use crate::api_error::{ApiError, Code, of_history};
-use crate::history::{Attribute, Event, Lookup};
+use super::MonitoringApi;
+use crate::api::{ApiCall, Result};
+use crate::api_error::{ApiError, ErrorCode, of_history};
+use crate::history::{EventQuery, LookupAttribute, TrailEvent};
 use crate::trail::TRAIL;
 
 const PAGE_MAX: i64 = 50;
@@ -17,7 +17,11 @@ const PAGE_MAX: i64 = 50;
 const YEARS_MS: u64 = 10 * 365 * 86_400_000;
 
 /// LookupEvents.
-pub(super) fn look_up(records: &Records, call: &Call<'_>, input: Input<'_>) -> Result<Document> {
+pub(super) fn look_up(
+    records: &MonitoringApi,
+    call: &ApiCall<'_>,
+    input: Input<'_>,
+) -> Result<Document> {
     let attribute = attribute(input)?;
     let from_ms = input.time("StartTime")?;
     let to_ms = input.time("EndTime")?;
@@ -28,7 +32,7 @@ pub(super) fn look_up(records: &Records, call: &Call<'_>, input: Input<'_>) -> R
         ));
     }
     let count = input.count("MaxResults", PAGE_MAX).map_err(|error| match error.code {
-        Code::InvalidRequest => other("InvalidMaxResultsException", &error.message),
+        ErrorCode::InvalidRequest => other("InvalidMaxResultsException", &error.message),
         _ => error,
     })?;
     let count = count.unwrap_or(PAGE_MAX as usize);
@@ -40,12 +44,12 @@ pub(super) fn look_up(records: &Records, call: &Call<'_>, input: Input<'_>) -> R
             ));
         }
         // Nobody looks for unusual activity here, so there are no such events.
-        return Ok(Members::default().with("Events", Document::List(Vec::new())).done());
+        return Ok(DocumentBuilder::default().with("Events", Document::List(Vec::new())).done());
     }
     let account = call.caller.account.as_str();
     let asked = (account, call.operation, attribute, from_ms, to_ms);
     let question = format!("{asked:?}").into_bytes();
-    let tokens = Tokens { key: records.state.token_key(), question };
+    let tokens = PageTokenCodec { key: records.state.token_key(), question };
     let after = match input.text("NextToken")? {
         None => None,
         Some(token) => Some(tokens.open(token).as_deref().and_then(place).ok_or_else(|| {
@@ -55,7 +59,7 @@ pub(super) fn look_up(records: &Records, call: &Call<'_>, input: Input<'_>) -> R
             )
         })?),
     };
-    let lookup = Lookup {
+    let lookup = EventQuery {
         account,
         // An event's time is a whole second, and both bounds are inclusive.
         from_ms: from_ms.map_or(0, whole_second),
@@ -71,7 +75,10 @@ pub(super) fn look_up(records: &Records, call: &Call<'_>, input: Input<'_>) -> R
     let next = found.last().filter(|_| more);
     let next = next.map(|last| tokens.seal(&format!("{}.{}", last.event.time_ms, last.number)));
     let events = found.iter().map(|found| shape(&found.event)).collect();
-    Ok(Members::default().with("Events", Document::List(events)).text_if("NextToken", next).done())
+    Ok(DocumentBuilder::default()
+        .with("Events", Document::List(events))
+        .text_if("NextToken", next)
+        .done())
 }
 
 fn whole_second(ms: u64) -> u64 {
@@ -79,10 +86,10 @@ fn whole_second(ms: u64) -> u64 {
 }
 
 /// The one attribute that a lookup may have.
-fn attribute(input: Input<'_>) -> Result<Option<(Attribute, &str)>> {
+fn attribute(input: Input<'_>) -> Result<Option<(LookupAttribute, &str)>> {
     let wrong = |message: &str| other("InvalidLookupAttributesException", message);
     let attributes = match input.list("LookupAttributes", 0..=1) {
-        Err(error) if error.code == Code::InvalidRequest => {
+        Err(error) if error.code == ErrorCode::InvalidRequest => {
             return Err(wrong("You can only specify one lookup attribute."));
         }
         attributes => attributes?,
@@ -90,7 +97,7 @@ fn attribute(input: Input<'_>) -> Result<Option<(Attribute, &str)>> {
     let Some(attribute) = attributes.and_then(|list| list.first()) else { return Ok(None) };
     let attribute = Input::of(attribute);
     let (key, value) = (attribute.text("AttributeKey")?, attribute.text("AttributeValue")?);
-    let key = Attribute::ALL.into_iter().find(|(name, _)| Some(*name) == key);
+    let key = LookupAttribute::ALL.into_iter().find(|(name, _)| Some(*name) == key);
     let (_, key) = key.ok_or_else(|| wrong("The lookup attribute's key is not valid."))?;
     let value = value.filter(|value| (1..=2000).contains(&value.chars().count()));
     let value = value.ok_or_else(|| wrong("The lookup attribute needs a value."))?;
@@ -103,14 +110,14 @@ fn place(text: &str) -> Option<(i64, i64)> {
     Some((time.parse().ok()?, number.parse().ok()?))
 }
 
-fn shape(event: &Event) -> Document {
+fn shape(event: &TrailEvent) -> Document {
     let resource = |(kind, name): &(String, String)| {
-        Members::default()
+        DocumentBuilder::default()
             .text("ResourceType", kind.as_str())
             .text("ResourceName", name.as_str())
             .done()
     };
-    Members::default()
+    DocumentBuilder::default()
         .text("EventId", event.id.as_str())
         .text("EventName", event.name.as_str())
         // A text in the model.
@@ -126,8 +133,8 @@ fn shape(event: &Event) -> Document {
 
 /// DescribeTrails: there is exactly one.
 pub(super) fn describe_trails(
-    records: &Records,
-    call: &Call<'_>,
+    records: &MonitoringApi,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let region = &records.file.region;
@@ -135,7 +142,7 @@ pub(super) fn describe_trails(
     let named = input.texts("trailNameList", 0..=100)?.unwrap_or_default();
     let is_meant = named.is_empty() || named.iter().any(|name| *name == TRAIL || *name == arn);
     let (bucket, prefix) = records.delivery.bucket();
-    let trail = Members::default()
+    let trail = DocumentBuilder::default()
         .text("Name", TRAIL)
         .text("S3BucketName", bucket)
         .text_if("S3KeyPrefix", Some(prefix).filter(|prefix| !prefix.is_empty()))
@@ -149,27 +156,27 @@ pub(super) fn describe_trails(
         .with("IsOrganizationTrail", Document::Bool(false))
         .done();
     let trails = is_meant.then_some(trail).into_iter().collect();
-    Ok(Members::default().with("trailList", Document::List(trails)).done())
+    Ok(DocumentBuilder::default().with("trailList", Document::List(trails)).done())
 }
 
 /// ListPublicKeys: the key that verifies the digest files.
 pub(super) fn list_public_keys(
-    records: &Records,
-    call: &Call<'_>,
+    records: &MonitoringApi,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     input.time("StartTime")?;
     input.time("EndTime")?;
     let key = records.delivery.key()?;
-    let key = Members::default()
+    let key = DocumentBuilder::default()
         .text("Value", STANDARD.encode(key.public()))
         .with("ValidityStartTime", Document::Time(0))
         .with("ValidityEndTime", Document::Time(call.now_ms + YEARS_MS))
         .text("Fingerprint", key.fingerprint())
         .done();
-    Ok(Members::default().with("PublicKeyList", Document::List(vec![key])).done())
+    Ok(DocumentBuilder::default().with("PublicKeyList", Document::List(vec![key])).done())
 }
 
 fn other(name: &'static str, message: &str) -> ApiError {
-    ApiError::new(Code::Other(name, 400), message)
+    ApiError::new(ErrorCode::Other(name, 400), message)
 }

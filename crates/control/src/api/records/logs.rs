@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::{Input, missing};
-use strongroom_aws::page::Tokens;
+use strongroom_aws::page::PageTokenCodec;
 
-use super::Records;
-use super::pattern::Pattern;
-use crate::api::{Call, Result, shown};
+use super::MonitoringApi;
+use super::pattern::FilterPattern;
+use crate::api::{ApiCall, Result, shown};
 use crate::api_error::{ApiError, of_history};
 use crate::gather::DAYS;
-use crate::history::{LogRecord, Seek, Stream};
+use crate::history::{LogQuery, LogRecord, LogStream};
 
 /// "Log group `/aws/cloudhsm/<cluster>`".
 const PREFIX: &str = "/aws/cloudhsm/";
@@ -26,8 +26,8 @@ const TOKEN_DIGITS: usize = 56;
 
 /// DescribeLogGroups.
 pub(super) fn describe_groups(
-    records: &Records,
-    call: &Call<'_>,
+    records: &MonitoringApi,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let prefix = input.text("logGroupNamePrefix")?;
@@ -42,9 +42,9 @@ pub(super) fn describe_groups(
     let class = input.text("logGroupClass")?;
     let streams = records
         .history
-        .read(|db| Stream::of_account(db, &call.caller.account))
+        .read(|db| LogStream::of_account(db, &call.caller.account))
         .map_err(of_history)?;
-    let mut groups: BTreeMap<String, Vec<&Stream>> = BTreeMap::new();
+    let mut groups: BTreeMap<String, Vec<&LogStream>> = BTreeMap::new();
     for stream in &streams {
         groups.entry(format!("{PREFIX}{}", stream.cluster_id)).or_default().push(stream);
     }
@@ -60,7 +60,7 @@ pub(super) fn describe_groups(
     let groups = page.items.iter().map(|(name, streams)| {
         let arn = arn(records, call, name);
         let created = streams.iter().map(|stream| stream.created_ms).min().unwrap_or(0);
-        Members::default()
+        DocumentBuilder::default()
             .text("logGroupName", name.as_str())
             .with("creationTime", number(created))
             .with("retentionInDays", number(DAYS))
@@ -72,13 +72,13 @@ pub(super) fn describe_groups(
             .done()
     });
     let groups = Document::List(groups.collect());
-    Ok(Members::default().with("logGroups", groups).text_if("nextToken", page.next).done())
+    Ok(DocumentBuilder::default().with("logGroups", groups).text_if("nextToken", page.next).done())
 }
 
 /// DescribeLogStreams.
 pub(super) fn describe_streams(
-    records: &Records,
-    call: &Call<'_>,
+    records: &MonitoringApi,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let group = group(records, call, input)?;
@@ -92,7 +92,7 @@ pub(super) fn describe_streams(
     let mut streams = group.streams;
     streams.retain(|stream| prefix.is_none_or(|prefix| stream.hsm_id.starts_with(prefix)));
     // Sort keys in the requested order, so that the next page starts after the last one.
-    let mut named: Vec<(String, Stream)> = streams
+    let mut named: Vec<(String, LogStream)> = streams
         .into_iter()
         .map(|stream| {
             let time = stream.times.filter(|_| by_time).map_or(0, |(_, last, _)| last);
@@ -105,7 +105,7 @@ pub(super) fn describe_streams(
     let group_arn = arn(records, call, &group.name);
     let streams = page.items.iter().map(|(_, stream)| {
         let name = stream.hsm_id.as_str();
-        let mut members = Members::default()
+        let mut members = DocumentBuilder::default()
             .text("logStreamName", name)
             .with("creationTime", number(stream.created_ms));
         if let Some((first, last, ingested)) = stream.times {
@@ -120,11 +120,18 @@ pub(super) fn describe_streams(
             .done()
     });
     let streams = Document::List(streams.collect());
-    Ok(Members::default().with("logStreams", streams).text_if("nextToken", page.next).done())
+    Ok(DocumentBuilder::default()
+        .with("logStreams", streams)
+        .text_if("nextToken", page.next)
+        .done())
 }
 
 /// GetLogEvents: a stream from either end. A page's token leads to later records, even if there are none yet.
-pub(super) fn get_events(records: &Records, call: &Call<'_>, input: Input<'_>) -> Result<Document> {
+pub(super) fn get_events(
+    records: &MonitoringApi,
+    call: &ApiCall<'_>,
+    input: Input<'_>,
+) -> Result<Document> {
     let group = group(records, call, input)?;
     let hsm_id = input.must_text("logStreamName")?;
     if !group.streams.iter().any(|stream| stream.hsm_id == hsm_id) {
@@ -151,7 +158,7 @@ pub(super) fn get_events(records: &Records, call: &Call<'_>, input: Input<'_>) -
         _ => (number.saturating_add(1), number),
     };
     let events = found.iter().map(|record| event(record).done()).collect();
-    Ok(Members::default()
+    Ok(DocumentBuilder::default()
         .with("events", Document::List(events))
         .text("nextForwardToken", format!("f/{last:0TOKEN_DIGITS$}"))
         .text("nextBackwardToken", format!("b/{first:0TOKEN_DIGITS$}"))
@@ -171,8 +178,8 @@ fn position(token: &str) -> Option<(bool, i64)> {
 
 /// FilterLogEvents: a group's streams together, by time.
 pub(super) fn filter_events(
-    records: &Records,
-    call: &Call<'_>,
+    records: &MonitoringApi,
+    call: &ApiCall<'_>,
     input: Input<'_>,
 ) -> Result<Document> {
     let group = group(records, call, input)?;
@@ -191,11 +198,11 @@ pub(super) fn filter_events(
         return Err(ApiError::not_found("The specified log stream does not exist."));
     }
     let text = input.text("filterPattern")?.unwrap_or_default();
-    let pattern = Pattern::parse(text)
+    let pattern = FilterPattern::parse(text)
         .map_err(|problem| ApiError::invalid(format!("Invalid filter pattern: {problem}.")))?;
     let seek = seek(&group, input)?;
     // `endTime` is inclusive here, and exclusive in GetLogEvents.
-    let seek = Seek { to_ms: seek.to_ms.saturating_add(1), ..seek };
+    let seek = LogQuery { to_ms: seek.to_ms.saturating_add(1), ..seek };
     let asked = (call.operation, &group.cluster_id, &names, prefix, text, seek.from_ms, seek.to_ms);
     let tokens = tokens(records, call, &format!("{asked:?}"));
     let invalid = || ApiError::invalid("The specified nextToken is invalid.");
@@ -214,7 +221,7 @@ pub(super) fn filter_events(
     };
     let looked_at = records
         .history
-        .read(|db| Seek { count: LOOKED_AT_MAX, ..seek }.of_group(db, after))
+        .read(|db| LogQuery { count: LOOKED_AT_MAX, ..seek }.of_group(db, after))
         .map_err(of_history)?;
     let mut more = looked_at.len() == LOOKED_AT_MAX;
     let (mut events, mut bytes) = (Vec::new(), 0);
@@ -233,7 +240,7 @@ pub(super) fn filter_events(
         after = (record.time_ms as i64, record.number);
     }
     let next = more.then(|| tokens.seal(&format!("{}.{}", after.0, after.1)));
-    Ok(Members::default()
+    Ok(DocumentBuilder::default()
         .with("events", Document::List(events))
         // "Returns an empty list": AWS names none any more.
         .with("searchedLogStreams", Document::List(Vec::new()))
@@ -241,8 +248,8 @@ pub(super) fn filter_events(
         .done())
 }
 
-fn event(record: &LogRecord) -> Members {
-    Members::default()
+fn event(record: &LogRecord) -> DocumentBuilder {
+    DocumentBuilder::default()
         .with("timestamp", number(record.time_ms))
         .text("message", record.message.as_str())
         .with("ingestionTime", number(record.ingested_ms))
@@ -269,14 +276,14 @@ fn fit(found: &mut Vec<LogRecord>, back: bool) {
 }
 
 /// A cluster's group.
-struct Group {
+struct LogGroup {
     name: String,
     cluster_id: String,
-    streams: Vec<Stream>,
+    streams: Vec<LogStream>,
 }
 
 /// The group that an input names. Another account's looks like a missing one.
-fn group(records: &Records, call: &Call<'_>, input: Input<'_>) -> Result<Group> {
+fn group(records: &MonitoringApi, call: &ApiCall<'_>, input: Input<'_>) -> Result<LogGroup> {
     let name = match (input.text("logGroupName")?, input.text("logGroupIdentifier")?) {
         (Some(name), None) => name,
         (None, Some(identifier)) => name_of(identifier),
@@ -290,13 +297,13 @@ fn group(records: &Records, call: &Call<'_>, input: Input<'_>) -> Result<Group> 
     let cluster_id = name.strip_prefix(PREFIX).unwrap_or_default().to_owned();
     let mut streams = records
         .history
-        .read(|db| Stream::of_account(db, &call.caller.account))
+        .read(|db| LogStream::of_account(db, &call.caller.account))
         .map_err(of_history)?;
     streams.retain(|stream| stream.cluster_id == cluster_id);
     if streams.is_empty() {
         return Err(ApiError::not_found("The specified log group does not exist."));
     }
-    Ok(Group { name: shown(name), cluster_id, streams })
+    Ok(LogGroup { name: shown(name), cluster_id, streams })
 }
 
 /// A group's name out of its ARN, or as it is.
@@ -305,13 +312,13 @@ fn name_of(identifier: &str) -> &str {
     name.strip_suffix(":*").unwrap_or(name)
 }
 
-fn arn(records: &Records, call: &Call<'_>, name: &str) -> String {
+fn arn(records: &MonitoringApi, call: &ApiCall<'_>, name: &str) -> String {
     format!("arn:aws:logs:{}:{}:log-group:{name}", records.file.region, call.caller.account)
 }
 
-fn seek<'a>(group: &'a Group, input: Input<'_>) -> Result<Seek<'a>> {
+fn seek<'a>(group: &'a LogGroup, input: Input<'_>) -> Result<LogQuery<'a>> {
     let count = input.count("limit", EVENTS_MAX)?.unwrap_or(EVENTS_MAX as usize);
-    Ok(Seek {
+    Ok(LogQuery {
         cluster_id: &group.cluster_id,
         from_ms: input.natural("startTime")?.unwrap_or(0),
         to_ms: input.natural("endTime")?.unwrap_or(u64::MAX),
@@ -320,19 +327,19 @@ fn seek<'a>(group: &'a Group, input: Input<'_>) -> Result<Seek<'a>> {
 }
 
 /// A page of a list of which each item has a name in the order of the list.
-struct Page<T> {
+struct NamedPage<T> {
     items: Vec<(String, T)>,
     next: Option<String>,
 }
 
 fn page<T>(
-    records: &Records,
-    call: &Call<'_>,
+    records: &MonitoringApi,
+    call: &ApiCall<'_>,
     input: Input<'_>,
     asked: &str,
     mut items: Vec<(String, T)>,
     descending: bool,
-) -> Result<Page<T>> {
+) -> Result<NamedPage<T>> {
     let count = input.count("limit", DESCRIBED_MAX)?.unwrap_or(DESCRIBED_MAX as usize);
     let tokens = tokens(records, call, asked);
     if let Some(token) = input.text("nextToken")? {
@@ -343,12 +350,12 @@ fn page<T>(
     let more = items.len() > count;
     items.truncate(count);
     let next = items.last().filter(|_| more).map(|(name, _)| tokens.seal(name));
-    Ok(Page { items, next })
+    Ok(NamedPage { items, next })
 }
 
-fn tokens<'a>(records: &'a Records, call: &Call<'_>, asked: &str) -> Tokens<'a> {
+fn tokens<'a>(records: &'a MonitoringApi, call: &ApiCall<'_>, asked: &str) -> PageTokenCodec<'a> {
     let question = format!("{} {} {asked}", call.caller.account, call.operation).into_bytes();
-    Tokens { key: records.state.token_key(), question }
+    PageTokenCodec { key: records.state.token_key(), question }
 }
 
 fn number(number: u64) -> Document {

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use strongroom_aws::document::{Document, Members};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::{Input, missing};
-use strongroom_aws::page::Tokens;
+use strongroom_aws::page::PageTokenCodec;
 
-use super::Records;
-use crate::api::{Call, Result, shown};
-use crate::api_error::{ApiError, Code, of_history};
-use crate::history::Metered;
-use crate::metrics::{METRICS, Minute};
+use super::MonitoringApi;
+use crate::api::{ApiCall, Result, shown};
+use crate::api_error::{ApiError, ErrorCode, of_history};
+use crate::history::MeteredHsm;
+use crate::metrics::{METRICS, MinuteStatistics};
 
 const NAMESPACE: &str = "AWS/CloudHSM";
 const MINUTE_MS: u64 = 60_000;
@@ -55,28 +55,32 @@ const UNITS: [&str; 27] = [
 ];
 
 /// A metric's name, and the dimensions that it has.
-type Listed<'a> = (&'a str, Vec<(&'a str, &'a str)>);
+type MetricDescriptor<'a> = (&'a str, Vec<(&'a str, &'a str)>);
 
 /// ListMetrics: each metric by cluster, and by cluster and HSM.
-pub(super) fn list(records: &Records, call: &Call<'_>, input: Input<'_>) -> Result<Document> {
+pub(super) fn list(
+    records: &MonitoringApi,
+    call: &ApiCall<'_>,
+    input: Input<'_>,
+) -> Result<Document> {
     let namespace = input.text("Namespace")?;
     let name = input.text("MetricName")?;
     let wanted = dimensions(input, 10)?;
     let recent = input.one_of("RecentlyActive", &["PT3H"])?;
     let asked = (call.caller.account.as_str(), namespace, name, &wanted, recent);
     let question = format!("{asked:?}").into_bytes();
-    let tokens = Tokens { key: records.state.token_key(), question };
+    let tokens = PageTokenCodec { key: records.state.token_key(), question };
     let after = match input.text("NextToken")? {
         None => None,
         Some(token) => Some(tokens.open(token).ok_or_else(invalid_token)?),
     };
     let metered = records
         .history
-        .read(|db| Metered::of_account(db, &call.caller.account))
+        .read(|db| MeteredHsm::of_account(db, &call.caller.account))
         .map_err(of_history)?;
     let since_ms = call.now_ms.saturating_sub(RECENT_MS);
     // Keyed by the name that a page token uses.
-    let mut found: BTreeMap<String, Listed<'_>> = BTreeMap::new();
+    let mut found: BTreeMap<String, MetricDescriptor<'_>> = BTreeMap::new();
     for hsm in metered.iter().filter(|hsm| recent.is_none() || hsm.last_ms >= since_ms) {
         let cluster = ("ClusterId", hsm.cluster_id.as_str());
         for dimensions in [vec![cluster], vec![cluster, ("HsmId", hsm.hsm_id.as_str())]] {
@@ -105,21 +109,25 @@ pub(super) fn list(records: &Records, call: &Call<'_>, input: Input<'_>) -> Resu
     let next = listed.last().filter(|_| more).map(|(place, _)| tokens.seal(place));
     let metrics = listed.iter().map(|(_, (name, dimensions))| {
         let dimension = |(name, value): &(&str, &str)| {
-            Members::default().text("Name", *name).text("Value", *value).done()
+            DocumentBuilder::default().text("Name", *name).text("Value", *value).done()
         };
-        Members::default()
+        DocumentBuilder::default()
             .text("Namespace", NAMESPACE)
             .text("MetricName", *name)
             .with("Dimensions", Document::List(dimensions.iter().map(dimension).collect()))
             .done()
     });
     let metrics = Document::List(metrics.collect());
-    Ok(Members::default().with("Metrics", metrics).text_if("NextToken", next).done())
+    Ok(DocumentBuilder::default().with("Metrics", metrics).text_if("NextToken", next).done())
 }
 
 /// GetMetricStatistics.
-pub(super) fn statistics(records: &Records, call: &Call<'_>, input: Input<'_>) -> Result<Document> {
-    let source = Source::of(input)?;
+pub(super) fn statistics(
+    records: &MonitoringApi,
+    call: &ApiCall<'_>,
+    input: Input<'_>,
+) -> Result<Document> {
+    let source = MetricSource::of(input)?;
     let named = input.texts("Statistics", 1..=5)?.unwrap_or_default();
     let extended = input.texts("ExtendedStatistics", 1..=10)?.unwrap_or_default();
     if named.is_empty() && extended.is_empty() {
@@ -128,7 +136,7 @@ pub(super) fn statistics(records: &Records, call: &Call<'_>, input: Input<'_>) -
     let names = named.into_iter().chain(extended);
     let wanted = names.map(|name| Ok((name, Statistic::parse(name)?)));
     let wanted = wanted.collect::<Result<Vec<_>>>()?;
-    let span = Span::of(input, input)?;
+    let span = TimeRange::of(input, input)?;
     let points = span.points();
     if points > POINTS_MAX {
         return Err(combination(&format!(
@@ -140,7 +148,7 @@ pub(super) fn statistics(records: &Records, call: &Call<'_>, input: Input<'_>) -
     let unit = source.metric.map_or("None", |metric| METRICS[metric].unit);
     let mut datapoints = Vec::new();
     for (start_ms, minute) in &found {
-        let mut point = Members::default().with("Timestamp", Document::Time(*start_ms));
+        let mut point = DocumentBuilder::default().with("Timestamp", Document::Time(*start_ms));
         let mut percentiles = Vec::new();
         for (name, statistic) in &wanted {
             let Some(value) = source.value(minute, *statistic) else { continue };
@@ -157,14 +165,18 @@ pub(super) fn statistics(records: &Records, call: &Call<'_>, input: Input<'_>) -
         }
         datapoints.push(point.done());
     }
-    Ok(Members::default()
+    Ok(DocumentBuilder::default()
         .text("Label", shown(source.name))
         .with("Datapoints", Document::List(datapoints))
         .done())
 }
 
 /// GetMetricData.
-pub(super) fn data(records: &Records, call: &Call<'_>, input: Input<'_>) -> Result<Document> {
+pub(super) fn data(
+    records: &MonitoringApi,
+    call: &ApiCall<'_>,
+    input: Input<'_>,
+) -> Result<Document> {
     let queries = input.list("MetricDataQueries", 0..=QUERIES_MAX)?;
     let queries = queries.ok_or_else(|| missing("MetricDataQueries"))?;
     let order = input.one_of("ScanBy", &["TimestampDescending", "TimestampAscending"])?;
@@ -187,9 +199,10 @@ pub(super) fn data(records: &Records, call: &Call<'_>, input: Input<'_>) -> Resu
             )));
         };
         let metric = stat.structure("Metric")?.ok_or_else(|| missing("Metric"))?;
-        let source = Source { unit: stat.one_of("Unit", &UNITS)?, ..Source::of(metric)? };
+        let source =
+            MetricSource { unit: stat.one_of("Unit", &UNITS)?, ..MetricSource::of(metric)? };
         let statistic = Statistic::parse(stat.must_text("Stat")?)?;
-        let span = Span::of(input, stat)?;
+        let span = TimeRange::of(input, stat)?;
         points += span.points();
         if points > DATA_POINTS_MAX {
             return Err(ApiError::invalid(format!(
@@ -200,7 +213,7 @@ pub(super) fn data(records: &Records, call: &Call<'_>, input: Input<'_>) -> Resu
             continue;
         }
         let found = source.read(records, call, span)?;
-        let value = |(start_ms, minute): (&u64, &Minute)| {
+        let value = |(start_ms, minute): (&u64, &MinuteStatistics)| {
             Some((Document::Time(*start_ms), Document::Float(source.value(minute, statistic)?)))
         };
         let mut found: Vec<_> = found.iter().filter_map(value).collect();
@@ -209,7 +222,7 @@ pub(super) fn data(records: &Records, call: &Call<'_>, input: Input<'_>) -> Resu
         }
         let (timestamps, values) = found.into_iter().unzip();
         let label = query.text("Label")?.unwrap_or(source.name);
-        let result = Members::default()
+        let result = DocumentBuilder::default()
             .text("Id", id)
             .text("Label", shown(label))
             .with("Timestamps", Document::List(timestamps))
@@ -217,14 +230,14 @@ pub(super) fn data(records: &Records, call: &Call<'_>, input: Input<'_>) -> Resu
             .text("StatusCode", "Complete");
         results.push(result.done());
     }
-    Ok(Members::default()
+    Ok(DocumentBuilder::default()
         .with("MetricDataResults", Document::List(results))
         .with("Messages", Document::List(Vec::new()))
         .done())
 }
 
 /// The requested metric and its HSM or cluster. An unknown one has no values, as at AWS.
-struct Source<'a> {
+struct MetricSource<'a> {
     name: &'a str,
     /// Its place in [`METRICS`].
     metric: Option<usize>,
@@ -233,7 +246,7 @@ struct Source<'a> {
     unit: Option<&'a str>,
 }
 
-impl<'a> Source<'a> {
+impl<'a> MetricSource<'a> {
     fn of(input: Input<'a>) -> Result<Self> {
         let namespace = input.must_text("Namespace")?;
         let name = input.must_text("MetricName")?;
@@ -257,11 +270,11 @@ impl<'a> Source<'a> {
     /// The values of each period, by its start.
     fn read(
         &self,
-        records: &Records,
-        call: &Call<'_>,
-        span: Span,
-    ) -> Result<BTreeMap<u64, Minute>> {
-        let mut found: BTreeMap<u64, Minute> = BTreeMap::new();
+        records: &MonitoringApi,
+        call: &ApiCall<'_>,
+        span: TimeRange,
+    ) -> Result<BTreeMap<u64, MinuteStatistics>> {
+        let mut found: BTreeMap<u64, MinuteStatistics> = BTreeMap::new();
         let (Some(metric), Some(cluster_id)) = (self.metric, self.cluster_id) else {
             return Ok(found);
         };
@@ -271,12 +284,12 @@ impl<'a> Source<'a> {
         records
             .history
             .read(|db| {
-                let metered = Metered::of_account(db, &call.caller.account)?;
+                let metered = MeteredHsm::of_account(db, &call.caller.account)?;
                 if !metered.iter().any(|hsm| hsm.cluster_id == cluster_id) {
                     return Ok(());
                 }
                 let minutes = (span.from_ms / MINUTE_MS, span.to_ms.div_ceil(MINUTE_MS));
-                Minute::each(db, (cluster_id, self.hsm_id), minutes, |minute, now| {
+                MinuteStatistics::each(db, (cluster_id, self.hsm_id), minutes, |minute, now| {
                     let passed = minute * MINUTE_MS - span.from_ms;
                     let start = span.from_ms + passed / span.period_ms * span.period_ms;
                     found.entry(start).or_default().add(now);
@@ -287,7 +300,7 @@ impl<'a> Source<'a> {
         Ok(found)
     }
 
-    fn value(&self, minute: &Minute, statistic: Statistic) -> Option<f64> {
+    fn value(&self, minute: &MinuteStatistics, statistic: Statistic) -> Option<f64> {
         let metric = self.metric?;
         let all = &minute.statistics[metric];
         Some(match statistic {
@@ -341,13 +354,13 @@ impl Statistic {
 
 /// A time range and its period.
 #[derive(Clone, Copy)]
-struct Span {
+struct TimeRange {
     from_ms: u64,
     to_ms: u64,
     period_ms: u64,
 }
 
-impl Span {
+impl TimeRange {
     fn of(times: Input<'_>, period: Input<'_>) -> Result<Self> {
         let from_ms = times.time("StartTime")?.ok_or_else(|| missing("StartTime"))?;
         let to_ms = times.time("EndTime")?.ok_or_else(|| missing("EndTime"))?;
@@ -379,11 +392,14 @@ fn dimensions(input: Input<'_>, max: usize) -> Result<Vec<(&str, Option<&str>)>>
 }
 
 fn combination(message: &str) -> ApiError {
-    ApiError::new(Code::Other("InvalidParameterCombinationException", 400), message)
+    ApiError::new(ErrorCode::Other("InvalidParameterCombinationException", 400), message)
 }
 
 fn invalid_token() -> ApiError {
-    ApiError::new(Code::Other("InvalidNextToken", 400), "The token is not valid for this request.")
+    ApiError::new(
+        ErrorCode::Other("InvalidNextToken", 400),
+        "The token is not valid for this request.",
+    )
 }
 
 /// An error's name in the protocol that CloudWatch spoke first: SDKs ask for it, and programs compare it.

@@ -6,7 +6,7 @@
 
 /// A parsed filter pattern.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Pattern {
+pub(super) struct FilterPattern {
     all: Vec<String>,
     any: Vec<String>,
     none: Vec<String>,
@@ -14,7 +14,7 @@ pub(super) struct Pattern {
     is_json: bool,
 }
 
-impl Pattern {
+impl FilterPattern {
     /// # Errors
     /// The reason why it is malformed.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
@@ -107,14 +107,14 @@ mod tests {
             (r#""0:HSM Return: SUCCESS" admin"#, true),
             ("{ $.user = admin }", false),
         ] {
-            assert_eq!(Pattern::parse(pattern).unwrap().fits(RECORD), fits, "{pattern}");
+            assert_eq!(FilterPattern::parse(pattern).unwrap().fits(RECORD), fits, "{pattern}");
         }
     }
 
     #[test]
     fn what_is_not_understood_is_refused() {
         for pattern in ["[a, b]", "%CN_.*%", r#""no end"#, "a:b", "-", "?", "{"] {
-            assert!(Pattern::parse(pattern).is_err(), "{pattern}");
+            assert!(FilterPattern::parse(pattern).is_err(), "{pattern}");
         }
     }
 }

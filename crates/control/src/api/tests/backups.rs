@@ -82,7 +82,7 @@ fn a_cluster_begins_from_a_backup_with_its_owner_and_is_active_at_once() {
     let described = world.describe(&cluster);
     assert_eq!(text(&described, &["Certificates", "ClusterCertificate"]), "the cluster's");
     // The backup is still needed.
-    assert_eq!(world.fails("DeleteBackup", &named(&backup)), Code::InvalidRequest);
+    assert_eq!(world.fails("DeleteBackup", &named(&backup)), ErrorCode::InvalidRequest);
     let hsm = world.hsm(&cluster);
     let done = world.fake.done.lock().unwrap().clone();
     assert!(done.contains(&format!("add {hsm} with what {old} had")), "{done:?}");
@@ -101,7 +101,7 @@ fn an_hsm_that_waits_for_shares_says_so_and_goes_on_when_they_are_there() {
     let cluster = text(&out, &["Cluster", "ClusterId"]);
     world.work.finish();
     let words = "it takes 2 of 3 key holders";
-    *world.fake.fails.lock().unwrap() = Some(Failure::Refused(words.to_owned()));
+    *world.fake.fails.lock().unwrap() = Some(ProvisionError::Refused(words.to_owned()));
     world.ok(
         "CreateHsm",
         &format!(r#"{{"ClusterId":"{cluster}","AvailabilityZone":"sr-central-1a"}}"#),
@@ -134,14 +134,15 @@ fn an_hsm_that_comes_or_goes_makes_a_backup_and_so_does_who_asks_for_one() {
     assert_eq!(world.ok("CreateBackup", &of), out);
     world.work.finish();
     assert_eq!(world.backups("{}").len(), 4);
-    assert_eq!(World::new().fails("CreateBackup", &of), Code::ResourceNotFound);
+    assert_eq!(World::new().fails("CreateBackup", &of), ErrorCode::ResourceNotFound);
 }
 
 #[test]
 fn a_backup_that_cannot_be_made_holds_nothing_up() {
     let world = world();
     let (cluster, hsm) = world.active();
-    *world.fake.fails.lock().unwrap() = Some(Failure::Refused("nobody could open it".to_owned()));
+    *world.fake.fails.lock().unwrap() =
+        Some(ProvisionError::Refused("nobody could open it".to_owned()));
     world.ok("DeleteHsm", &format!(r#"{{"ClusterId":"{cluster}","HsmId":"{hsm}"}}"#));
     world.work.finish();
     assert!(world.hsms(&cluster).is_empty());
@@ -152,13 +153,13 @@ fn a_backup_that_cannot_be_made_holds_nothing_up() {
 fn a_deleted_backup_can_be_taken_back_for_a_week() {
     let world = world();
     let (_, backup) = world.backed_up();
-    assert_eq!(world.fails("RestoreBackup", &named(&backup)), Code::InvalidRequest);
+    assert_eq!(world.fails("RestoreBackup", &named(&backup)), ErrorCode::InvalidRequest);
     let out = world.ok("DeleteBackup", &named(&backup));
     assert_eq!(text(&out, &["Backup", "BackupState"]), "PENDING_DELETION");
     let when = Document::Time(NOW + DELETION_MS);
     assert_eq!(member(&out, &["Backup", "DeleteTimestamp"]), Some(&when));
-    assert_eq!(world.fails("DeleteBackup", &named(&backup)), Code::InvalidRequest);
-    assert_eq!(world.fails("CreateCluster", &from(&backup, "")), Code::InvalidRequest);
+    assert_eq!(world.fails("DeleteBackup", &named(&backup)), ErrorCode::InvalidRequest);
+    assert_eq!(world.fails("CreateCluster", &from(&backup, "")), ErrorCode::InvalidRequest);
     world.ok("RestoreBackup", &named(&backup));
     assert_eq!(world.state_of_backup(&backup), "READY");
     world.ok("DeleteBackup", &named(&backup));
@@ -168,10 +169,10 @@ fn a_deleted_backup_can_be_taken_back_for_a_week() {
     world.work.keep_backups();
     assert!(file.exists());
     passes(1);
-    assert_eq!(world.fails("RestoreBackup", &named(&backup)), Code::ResourceNotFound);
+    assert_eq!(world.fails("RestoreBackup", &named(&backup)), ErrorCode::ResourceNotFound);
     world.work.keep_backups();
     assert!(!file.exists());
-    assert_eq!(world.fails("RestoreBackup", &named(&backup)), Code::ResourceNotFound);
+    assert_eq!(world.fails("RestoreBackup", &named(&backup)), ErrorCode::ResourceNotFound);
 }
 
 #[test]
@@ -224,7 +225,10 @@ fn a_backup_is_shared_with_whom_its_policy_names() {
         )
     };
     let shared = || list(&other("DescribeBackups", r#"{"Shared":true}"#).unwrap(), "Backups");
-    assert_eq!(other("CreateCluster", &theirs(&arn)).unwrap_err().code, Code::ResourceNotFound);
+    assert_eq!(
+        other("CreateCluster", &theirs(&arn)).unwrap_err().code,
+        ErrorCode::ResourceNotFound
+    );
     assert!(shared().is_empty());
     let policy = r#"{\"Statement\":{\"Effect\":\"Allow\",\"Principal\":{\"AWS\":\"444455556666\"},\"Action\":[\"cloudhsm:CreateCluster\",\"cloudhsm:DescribeBackups\"]}}"#;
     world.ok("PutResourcePolicy", &format!(r#"{{"ResourceArn":"{arn}","Policy":"{policy}"}}"#));
@@ -233,11 +237,14 @@ fn a_backup_is_shared_with_whom_its_policy_names() {
     assert_eq!(shared().len(), 1);
     assert!(list(&other("DescribeBackups", "{}").unwrap(), "Backups").is_empty());
     // Only its owner can name it by id alone.
-    assert_eq!(other("CreateCluster", &theirs(&backup)).unwrap_err().code, Code::ResourceNotFound);
+    assert_eq!(
+        other("CreateCluster", &theirs(&backup)).unwrap_err().code,
+        ErrorCode::ResourceNotFound
+    );
     other("CreateCluster", &theirs(&arn)).unwrap();
     for operation in ["DeleteBackup", "RestoreBackup"] {
         let error = other(operation, &named(&backup)).unwrap_err();
-        assert_eq!(error.code, Code::ResourceNotFound);
+        assert_eq!(error.code, ErrorCode::ResourceNotFound);
     }
     world.ok("DeleteResourcePolicy", &of);
     assert!(shared().is_empty());
@@ -254,7 +261,7 @@ fn a_copy_in_another_region_is_a_backup_of_its_own() {
     east.ok("TagResource", &format!(r#"{{"ResourceId":"{backup}",{}}}"#, tag("site")));
     let copy =
         |region: &str| format!(r#"{{"DestinationRegion":"{region}","BackupId":"{backup}"}}"#);
-    assert_eq!(east.fails("CopyBackupToRegion", &copy("sr-north-1")), Code::InvalidRequest);
+    assert_eq!(east.fails("CopyBackupToRegion", &copy("sr-north-1")), ErrorCode::InvalidRequest);
     let out = east.ok("CopyBackupToRegion", &copy("sr-west-1"));
     assert_eq!(text(&out, &["DestinationBackup", "SourceBackup"]), backup);
     assert!(west.backups("{}").is_empty());

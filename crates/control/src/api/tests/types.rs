@@ -24,10 +24,10 @@ fn the_hsm_type_changes_and_can_be_had_back_for_a_day() {
     let (cluster, _) = world.active();
     let change = |to: &str| format!(r#"{{"ClusterId":"{cluster}","HsmType":"{to}"}}"#);
     // A type of another mode.
-    assert_eq!(world.fails("ModifyCluster", &change("hsm2f.medium")), Code::InvalidRequest);
+    assert_eq!(world.fails("ModifyCluster", &change("hsm2f.medium")), ErrorCode::InvalidRequest);
     let out = world.ok("ModifyCluster", &change("hsm2m.large"));
     assert_eq!(text(&out, &["Cluster", "State"]), "MODIFY_IN_PROGRESS");
-    assert_eq!(world.fails("ModifyCluster", &change("hsm2m.large")), Code::InvalidRequest);
+    assert_eq!(world.fails("ModifyCluster", &change("hsm2m.large")), ErrorCode::InvalidRequest);
     world.work.finish();
     let expires =
         |world: &World| member(&world.describe(&cluster), &["HsmTypeRollbackExpiration"]).cloned();

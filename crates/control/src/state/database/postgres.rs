@@ -15,9 +15,9 @@ use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 
 use super::postgres_session::Session;
-use super::postgres_tls::Tls;
+use super::postgres_tls::TlsConnectorFactory;
 use super::{DatabaseError, Result, Value};
-use crate::region_file::Secret;
+use crate::region_file::SecretAccessKey;
 
 /// After a failed attempt to connect, callers get its error for this long. Otherwise each caller that queued up
 /// behind the attempt would wait for a time-out of its own.
@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 #[serde(deny_unknown_fields)]
 pub(crate) struct PostgresSettings {
     /// The server's URL, such as `postgresql://strongroom:…@db.example:5432/region`.
-    url: Secret,
+    url: SecretAccessKey,
     /// The PEM file of the server's CA. Without it, the server must be on this machine.
     #[serde(default)]
     ca: Option<PathBuf>,
@@ -38,7 +38,7 @@ pub(crate) struct PostgresSettings {
 pub(crate) struct Postgres {
     /// One for each host of the URL.
     servers: Vec<Config>,
-    tls: Tls,
+    tls: TlsConnectorFactory,
     session: Option<Session>,
     failed: Option<(Instant, String)>,
     runtime: Arc<Runtime>,
@@ -59,7 +59,7 @@ impl Postgres {
                 roots.add(root.into()).map_err(|e| failed(&e))?;
             }
         }
-        let tls = Tls(client_config(roots)?.into());
+        let tls = TlsConnectorFactory(client_config(roots)?.into());
         let runtime = Builder::new_current_thread().enable_all().build().map_err(refused)?.into();
         let mut postgres = Self { servers, tls, session: None, failed: None, runtime };
         postgres.session = Some(postgres.connect()?);
@@ -232,10 +232,10 @@ impl Drop for Transaction<'_> {
 }
 
 /// The library's error type for values.
-type Foreign = Box<dyn std::error::Error + Sync + Send>;
+type ConversionError = Box<dyn std::error::Error + Sync + Send>;
 
 impl ToSql for Value {
-    fn to_sql(&self, of: &Type, out: &mut BytesMut) -> Result<IsNull, Foreign> {
+    fn to_sql(&self, of: &Type, out: &mut BytesMut) -> Result<IsNull, ConversionError> {
         match self {
             Self::Null => Ok(IsNull::Yes),
             Self::Integer(number) => number.to_sql(of, out),
@@ -252,7 +252,7 @@ impl ToSql for Value {
 }
 
 impl<'a> FromSql<'a> for Value {
-    fn from_sql(of: &Type, raw: &'a [u8]) -> Result<Self, Foreign> {
+    fn from_sql(of: &Type, raw: &'a [u8]) -> Result<Self, ConversionError> {
         Ok(match *of {
             Type::INT4 => Self::Integer(i32::from_sql(of, raw)?.into()),
             Type::INT8 => Self::Integer(i64::from_sql(of, raw)?),
@@ -261,7 +261,7 @@ impl<'a> FromSql<'a> for Value {
         })
     }
 
-    fn from_sql_null(_: &Type) -> Result<Self, Foreign> {
+    fn from_sql_null(_: &Type) -> Result<Self, ConversionError> {
         Ok(Self::Null)
     }
 

@@ -10,7 +10,7 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, Config, Error, Row};
 
-use super::postgres_tls::Tls;
+use super::postgres_tls::TlsConnectorFactory;
 use super::{DatabaseError, Result, Value};
 
 /// The longest wait for a login or for the answer to a statement.
@@ -40,7 +40,11 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn open(runtime: &Arc<Runtime>, server: &Config, tls: &Tls) -> Result<Self> {
+    pub(super) fn open(
+        runtime: &Arc<Runtime>,
+        server: &Config,
+        tls: &TlsConnectorFactory,
+    ) -> Result<Self> {
         let (client, connection) = limited(runtime, server.connect(tls.clone()))??;
         let connection = RefCell::new(Some(Box::pin(connection) as Connection));
         let session = Self { client, connection, runtime: Arc::clone(runtime) };

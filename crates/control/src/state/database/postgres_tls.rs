@@ -17,41 +17,41 @@ use tokio_rustls::TlsConnector;
 
 /// Makes connections under one configuration.
 #[derive(Clone)]
-pub(super) struct Tls(pub(super) Arc<ClientConfig>);
+pub(super) struct TlsConnectorFactory(pub(super) Arc<ClientConfig>);
 
 /// A connector to one server.
-pub(super) struct Connect {
+pub(super) struct ServerConnector {
     connector: TlsConnector,
     server: String,
 }
 
 /// Connected.
-pub(super) struct Stream(tokio_rustls::client::TlsStream<Socket>);
+pub(super) struct PostgresStream(tokio_rustls::client::TlsStream<Socket>);
 
-impl MakeTlsConnect<Socket> for Tls {
-    type Stream = Stream;
-    type TlsConnect = Connect;
+impl MakeTlsConnect<Socket> for TlsConnectorFactory {
+    type Stream = PostgresStream;
+    type TlsConnect = ServerConnector;
     type Error = Infallible;
 
-    fn make_tls_connect(&mut self, server: &str) -> Result<Connect, Infallible> {
-        Ok(Connect { connector: Arc::clone(&self.0).into(), server: server.to_owned() })
+    fn make_tls_connect(&mut self, server: &str) -> Result<ServerConnector, Infallible> {
+        Ok(ServerConnector { connector: Arc::clone(&self.0).into(), server: server.to_owned() })
     }
 }
 
-impl TlsConnect<Socket> for Connect {
-    type Stream = Stream;
+impl TlsConnect<Socket> for ServerConnector {
+    type Stream = PostgresStream;
     type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<Stream>> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = io::Result<PostgresStream>> + Send>>;
 
     fn connect(self, socket: Socket) -> Self::Future {
         Box::pin(async move {
             let server = ServerName::try_from(self.server).map_err(io::Error::other)?;
-            Ok(Stream(self.connector.connect(server, socket).await?))
+            Ok(PostgresStream(self.connector.connect(server, socket).await?))
         })
     }
 }
 
-impl TlsStream for Stream {
+impl TlsStream for PostgresStream {
     fn channel_binding(&self) -> ChannelBinding {
         let server = self.0.get_ref().1.peer_certificates().and_then(<[_]>::first);
         server
@@ -60,7 +60,7 @@ impl TlsStream for Stream {
     }
 }
 
-impl AsyncRead for Stream {
+impl AsyncRead for PostgresStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -70,7 +70,7 @@ impl AsyncRead for Stream {
     }
 }
 
-impl AsyncWrite for Stream {
+impl AsyncWrite for PostgresStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -12,25 +12,25 @@ const ACCOUNT: &str = "111122223333";
 const NOON: u64 = 1_795_521_600;
 
 struct World {
-    history: Arc<History>,
-    delivery: Delivery,
+    history: Arc<HistoryDatabase>,
+    delivery: TrailDelivery,
     folder: tempfile::TempDir,
 }
 
 impl World {
     fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let history = Arc::new(History::in_memory());
+        let history = Arc::new(HistoryDatabase::in_memory());
         let key_file = folder.path().join("key");
         let region = "sr-central-1";
         let place = (folder.path().join("trail"), None);
-        let delivery = Delivery::new(Arc::clone(&history), region, place, key_file);
+        let delivery = TrailDelivery::new(Arc::clone(&history), region, place, key_file);
         Self { history, delivery, folder }
     }
 
     fn happens(&self, numbers: std::ops::Range<u64>) {
         for number in numbers {
-            let event = Event {
+            let event = TrailEvent {
                 id: number.to_string(),
                 account: ACCOUNT.to_owned(),
                 time_ms: (NOON + number) * 1000,

@@ -125,12 +125,12 @@ fn check(sets: &[SlhDsaSet], forms: usize) {
             let signature = key.sign_again(input, b"context").expect("a signature");
             assert_eq!(Hash::Sha256.digest(&signature), hex(expected), "{set:?}");
             assert_eq!(public.verify(input, b"context", &signature), Ok(()));
-            assert_eq!(public.verify(input, b"contexT", &signature), Err(Failed));
+            assert_eq!(public.verify(input, b"contexT", &signature), Err(BackendError));
             let other = SlhDsaInput::Message(b"messagE");
-            assert_eq!(public.verify(other, b"context", &signature), Err(Failed));
+            assert_eq!(public.verify(other, b"context", &signature), Err(BackendError));
             let mut bent = signature;
             bent[99] ^= 1;
-            assert_eq!(public.verify(input, b"context", &bent), Err(Failed));
+            assert_eq!(public.verify(input, b"context", &bent), Err(BackendError));
         }
     }
 }
@@ -156,19 +156,19 @@ fn keys_are_kept_wrapped_and_told_and_a_wrong_root_is_refused() {
         let der = key.to_pkcs8().expect("PKCS#8");
         let (found, back) = SlhDsaKey::from_spki(&key.to_spki()).expect("its own");
         assert_eq!((found, back.public()), (*set, key.public()));
-        assert_eq!(back.private().err(), Some(Failed), "a public key");
+        assert_eq!(back.private().err(), Some(BackendError), "a public key");
         // Run the slow checks only on the fast sets.
         if set.private_bytes() == 64 && format!("{set:?}").ends_with('f') {
             let (found, back) = SlhDsaKey::from_pkcs8(der.as_bytes()).expect("its own");
             assert_eq!((found, back.public()), (*set, key.public()));
             let mut wrong = private.clone();
             wrong[private.len() - 1] ^= 1;
-            assert_eq!(SlhDsaKey::from_private(*set, &wrong).err(), Some(Failed));
+            assert_eq!(SlhDsaKey::from_private(*set, &wrong).err(), Some(BackendError));
         }
-        assert_eq!(SlhDsaKey::from_private(*set, &private[1..]).err(), Some(Failed));
-        assert_eq!(SlhDsaKey::from_public(*set, &[]).err(), Some(Failed));
+        assert_eq!(SlhDsaKey::from_private(*set, &private[1..]).err(), Some(BackendError));
+        assert_eq!(SlhDsaKey::from_public(*set, &[]).err(), Some(BackendError));
         for bytes in [&der.as_bytes()[1..], &[], &der.as_bytes()[..der.len() - 1]] {
-            assert_eq!(SlhDsaKey::from_pkcs8(bytes).err(), Some(Failed));
+            assert_eq!(SlhDsaKey::from_pkcs8(bytes).err(), Some(BackendError));
         }
     }
 }

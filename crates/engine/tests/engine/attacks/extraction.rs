@@ -27,7 +27,7 @@ fn derive(base: u64, mechanism: Option<Mechanism>, attributes: &[(u64, &[u8])]) 
 #[test]
 fn a_sensitive_key_is_not_read() {
     for (sensitive, extractable) in [(TRUE, TRUE), (TRUE, FALSE), (FALSE, FALSE)] {
-        is_refused_only_by(Guard::Sensitive, CKR_ATTRIBUTE_SENSITIVE, || {
+        is_refused_only_by(AttackGuard::Sensitive, CKR_ATTRIBUTE_SENSITIVE, || {
             let hsm = Hsm::active();
             let mut alice = hsm.alice();
             let protection = [(CKA_SENSITIVE, sensitive), (CKA_EXTRACTABLE, extractable)];
@@ -39,7 +39,7 @@ fn a_sensitive_key_is_not_read() {
 
 #[test]
 fn an_unextractable_key_is_not_wrapped_and_decrypted() {
-    is_refused_only_by(Guard::Extractable, CKR_KEY_UNEXTRACTABLE, || {
+    is_refused_only_by(AttackGuard::Extractable, CKR_KEY_UNEXTRACTABLE, || {
         let hsm = Hsm::active();
         let mut alice = hsm.alice();
         let target = aes_of(&mut alice, &CANARY, &[(CKA_EXTRACTABLE, FALSE)]);
@@ -50,7 +50,7 @@ fn an_unextractable_key_is_not_wrapped_and_decrypted() {
 
 #[test]
 fn a_key_that_wants_a_trusted_one_is_not_wrapped_and_decrypted() {
-    is_refused_only_by(Guard::WrapWithTrusted, CKR_KEY_NOT_WRAPPABLE, || {
+    is_refused_only_by(AttackGuard::WrapWithTrusted, CKR_KEY_NOT_WRAPPABLE, || {
         let hsm = Hsm::active();
         let mut alice = hsm.alice();
         let target = aes_of(&mut alice, &CANARY, &[(CKA_WRAP_WITH_TRUSTED, TRUE)]);
@@ -70,7 +70,7 @@ fn an_extractable_key_is_taken_by_its_owner() {
 
 #[test]
 fn a_trusted_key_does_not_decrypt_what_it_wraps() {
-    is_refused_only_by(Guard::TrustedUse, CKR_KEY_FUNCTION_NOT_PERMITTED, || {
+    is_refused_only_by(AttackGuard::TrustedUse, CKR_KEY_FUNCTION_NOT_PERMITTED, || {
         let hsm = Hsm::active();
         let mut alice = hsm.alice();
         let target = aes_of(&mut alice, &CANARY, &[(CKA_WRAP_WITH_TRUSTED, TRUE)]);
@@ -83,7 +83,7 @@ fn a_trusted_key_does_not_decrypt_what_it_wraps() {
 /// Counter mode decrypts by encrypting: zeros under the counter at which GCM began are its key stream.
 #[test]
 fn a_trusted_key_does_not_encrypt_the_key_stream_of_what_it_wraps() {
-    is_refused_only_by(Guard::TrustedUse, CKR_KEY_FUNCTION_NOT_PERMITTED, || {
+    is_refused_only_by(AttackGuard::TrustedUse, CKR_KEY_FUNCTION_NOT_PERMITTED, || {
         let hsm = Hsm::active();
         let mut alice = hsm.alice();
         let target = aes_of(&mut alice, &CANARY, &[(CKA_WRAP_WITH_TRUSTED, TRUE)]);
@@ -102,8 +102,8 @@ fn a_trusted_key_does_not_encrypt_the_key_stream_of_what_it_wraps() {
 
 #[test]
 fn a_trusted_key_is_not_given_another_use_by_its_owner() {
-    guard::without(Guard::TrustedUse, || {
-        is_refused_only_by(Guard::TrustedSettings, CKR_ATTRIBUTE_READ_ONLY, || {
+    guard::without(AttackGuard::TrustedUse, || {
+        is_refused_only_by(AttackGuard::TrustedSettings, CKR_ATTRIBUTE_READ_ONLY, || {
             let hsm = Hsm::active();
             let mut alice = hsm.alice();
             let target = aes_of(&mut alice, &CANARY, &[(CKA_WRAP_WITH_TRUSTED, TRUE)]);
@@ -118,7 +118,7 @@ fn a_trusted_key_is_not_given_another_use_by_its_owner() {
 /// The trusted key's value reveals everything that it wrapped.
 #[test]
 fn a_trusted_key_leaves_under_a_trusted_one_only() {
-    is_refused_only_by(Guard::WrapWithTrusted, CKR_KEY_NOT_WRAPPABLE, || {
+    is_refused_only_by(AttackGuard::WrapWithTrusted, CKR_KEY_NOT_WRAPPABLE, || {
         let hsm = Hsm::active();
         let mut alice = hsm.alice();
         let target = aes_of(&mut alice, &CANARY, &[(CKA_WRAP, TRUE)]);
@@ -129,7 +129,7 @@ fn a_trusted_key_leaves_under_a_trusted_one_only() {
 
 #[test]
 fn nobody_but_an_admin_makes_a_key_trusted() {
-    is_refused_only_by(Guard::TrustedByAdmin, CKR_ATTRIBUTE_READ_ONLY, || {
+    is_refused_only_by(AttackGuard::TrustedByAdmin, CKR_ATTRIBUTE_READ_ONLY, || {
         let hsm = Hsm::active();
         let mut alice = hsm.alice();
         let target = aes_of(&mut alice, &CANARY, &[(CKA_WRAP_WITH_TRUSTED, TRUE)]);
@@ -144,7 +144,7 @@ fn nobody_but_an_admin_makes_a_key_trusted() {
 /// The Trojan key: bytes of the attacker's, encrypted by a key that also unwraps, come in as a key.
 #[test]
 fn a_trojan_key_does_not_come_in_as_a_trusted_one() {
-    is_refused_only_by(Guard::TrustedByAdmin, CKR_ATTRIBUTE_READ_ONLY, || {
+    is_refused_only_by(AttackGuard::TrustedByAdmin, CKR_ATTRIBUTE_READ_ONLY, || {
         let hsm = Hsm::active();
         let mut alice = hsm.alice();
         let target = aes_of(&mut alice, &CANARY, &[(CKA_WRAP_WITH_TRUSTED, TRUE)]);
@@ -179,14 +179,14 @@ fn reimport(alice: &mut Client, hsm: &Hsm, given: &[(u64, &[u8])]) -> Result<u64
 #[test]
 fn what_left_under_a_trusted_key_comes_back_no_weaker() {
     let open: [(u64, &[u8]); 2] = [(CKA_SENSITIVE, FALSE), (CKA_EXTRACTABLE, TRUE)];
-    is_refused_only_by(Guard::Inheritance, CKR_TEMPLATE_INCONSISTENT, || {
+    is_refused_only_by(AttackGuard::Inheritance, CKR_TEMPLATE_INCONSISTENT, || {
         let hsm = Hsm::active();
         let mut alice = hsm.alice();
         let back = reimport(&mut alice, &hsm, &open)?;
         alice.attribute(back, CKA_VALUE)
     });
     // Nor if the template says nothing, and the way out is another key.
-    is_refused_only_by(Guard::Inheritance, CKR_KEY_NOT_WRAPPABLE, || {
+    is_refused_only_by(AttackGuard::Inheritance, CKR_KEY_NOT_WRAPPABLE, || {
         let hsm = Hsm::active();
         let mut alice = hsm.alice();
         let back = reimport(&mut alice, &hsm, &[])?;
@@ -200,7 +200,7 @@ fn what_left_under_a_trusted_key_comes_back_no_weaker_as_another_type() {
     let generic = number(CKK_GENERIC_SECRET);
     let confused: [(u64, &[u8]); 3] =
         [(CKA_KEY_TYPE, &generic), (CKA_SENSITIVE, FALSE), (CKA_EXTRACTABLE, TRUE)];
-    is_refused_only_by(Guard::Inheritance, CKR_TEMPLATE_INCONSISTENT, || {
+    is_refused_only_by(AttackGuard::Inheritance, CKR_TEMPLATE_INCONSISTENT, || {
         let hsm = Hsm::active();
         let mut alice = hsm.alice();
         let back = reimport(&mut alice, &hsm, &confused)?;
@@ -211,7 +211,7 @@ fn what_left_under_a_trusted_key_comes_back_no_weaker_as_another_type() {
 #[test]
 fn attributes_are_not_turned_back() {
     for (kind, weaker) in [(CKA_SENSITIVE, FALSE), (CKA_EXTRACTABLE, TRUE)] {
-        is_refused_only_by(Guard::OneWay, CKR_ATTRIBUTE_READ_ONLY, || {
+        is_refused_only_by(AttackGuard::OneWay, CKR_ATTRIBUTE_READ_ONLY, || {
             let hsm = Hsm::active();
             let mut alice = hsm.alice();
             let protection: [(u64, &[u8]); 2] = match kind {
@@ -223,7 +223,7 @@ fn attributes_are_not_turned_back() {
             alice.attribute(target, CKA_VALUE)
         });
     }
-    is_refused_only_by(Guard::OneWay, CKR_ATTRIBUTE_READ_ONLY, || {
+    is_refused_only_by(AttackGuard::OneWay, CKR_ATTRIBUTE_READ_ONLY, || {
         let hsm = Hsm::active();
         let mut alice = hsm.alice();
         let target = aes_of(&mut alice, &CANARY, &[(CKA_WRAP_WITH_TRUSTED, TRUE)]);
@@ -235,7 +235,7 @@ fn attributes_are_not_turned_back() {
 #[test]
 fn attributes_are_not_turned_back_by_a_copy() {
     let open: [(u64, &[u8]); 2] = [(CKA_SENSITIVE, FALSE), (CKA_EXTRACTABLE, TRUE)];
-    is_refused_only_by(Guard::OneWay, CKR_ATTRIBUTE_READ_ONLY, || {
+    is_refused_only_by(AttackGuard::OneWay, CKR_ATTRIBUTE_READ_ONLY, || {
         let hsm = Hsm::token();
         let mut user = hsm.user();
         let target = aes_of(&mut user, &CANARY, &[]);
@@ -249,7 +249,7 @@ fn attributes_are_not_turned_back_by_a_copy() {
 fn attributes_are_not_turned_back_by_a_derivation() {
     let (class, kind) = (number(CKO_SECRET_KEY), number(CKK_GENERIC_SECRET));
     let open: [(u64, &[u8]); 2] = [(CKA_SENSITIVE, FALSE), (CKA_EXTRACTABLE, TRUE)];
-    is_refused_only_by(Guard::Inheritance, CKR_TEMPLATE_INCONSISTENT, || {
+    is_refused_only_by(AttackGuard::Inheritance, CKR_TEMPLATE_INCONSISTENT, || {
         let hsm = Hsm::token();
         let mut user = hsm.user();
         let base = user.object(create(&[
@@ -273,7 +273,7 @@ fn attributes_are_not_turned_back_by_a_derivation() {
 fn another_users_handles_are_of_no_use() {
     for stranger in [false, true] {
         let refusal = if stranger { CKR_USER_NOT_LOGGED_IN } else { CKR_KEY_HANDLE_INVALID };
-        is_refused_only_by(Guard::Ownership, refusal, || {
+        is_refused_only_by(AttackGuard::Ownership, refusal, || {
             let hsm = Hsm::active();
             let mut alice = hsm.alice();
             let key = alice.object(aes(&[(CKA_ENCRYPT, TRUE), (CKA_DECRYPT, TRUE)]));

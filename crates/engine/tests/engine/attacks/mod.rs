@@ -11,7 +11,7 @@ mod oracles;
 mod rsa;
 
 use cryptoki_sys::*;
-use strongroom_vault::guard::{self, Guard};
+use strongroom_vault::guard::{self, AttackGuard};
 use strongroom_wire::message::{Mechanism, Operation, Outcome, Parameter};
 
 use crate::support::*;
@@ -22,7 +22,7 @@ const CANARY: [u8; 32] = *b"what the attacker must not learn";
 const KNOWN: [u8; 32] = [0x42; 32];
 
 /// An attack is refused with this code, and without the guard finds the canary.
-fn is_refused_only_by(guard: Guard, refusal: u64, attack: impl Fn() -> Result<Vec<u8>, u64>) {
+fn is_refused_only_by(guard: AttackGuard, refusal: u64, attack: impl Fn() -> Result<Vec<u8>, u64>) {
     assert_eq!(attack(), Err(refusal), "the attack should be refused by {guard:?}");
     let found = guard::without(guard, &attack);
     assert_eq!(found.as_deref(), Ok(&CANARY[..]), "without {guard:?} the attack should succeed");

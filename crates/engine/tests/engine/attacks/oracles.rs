@@ -62,7 +62,7 @@ fn decrypt_block(client: &mut Client, key: u64, block: &[u8]) -> Result<[u8; 16]
 
 #[test]
 fn unwrapping_by_cbc_is_no_padding_oracle() {
-    is_refused_only_by(Guard::Oracles, CKR_KEY_FUNCTION_NOT_PERMITTED, || {
+    is_refused_only_by(AttackGuard::Oracles, CKR_KEY_FUNCTION_NOT_PERMITTED, || {
         let hsm = Hsm::active();
         let mut alice = hsm.alice();
         let key = alice.object(aes(&[(CKA_WRAP, TRUE), (CKA_UNWRAP, TRUE)]));
@@ -118,7 +118,7 @@ fn gcm_and_ccm_wrap_no_two_keys_under_one_iv() {
         Ok(xor(&xor(&stream, &KNOWN), &wrapped))
     };
     for nonce in [|| gcm(&[9; 12], 128), || ccm(&[9; 12], 128)] {
-        is_refused_only_by(Guard::Oracles, CKR_KEY_FUNCTION_NOT_PERMITTED, || attack(nonce));
+        is_refused_only_by(AttackGuard::Oracles, CKR_KEY_FUNCTION_NOT_PERMITTED, || attack(nonce));
     }
 }
 

@@ -12,10 +12,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use cryptoki_sys::{CKK_AES, CKO_SECRET_KEY};
 use strongroom_seal::FileSeal;
 use strongroom_store::audit::ChangeRecord;
-use strongroom_store::{Applied, Batch, BlobReader, Error, Folder, LogRow, Secrets, Store};
+use strongroom_store::{
+    AppliedEntry, BlobReader, DataDirectory, Error, LogRow, RootSecrets, Store, WriteBatch,
+};
 use strongroom_vault::{
-    Actor, ClientId, Command, Entry, Flags, Handle, JoinPolicy, LogIndex, LoginId, Meta, NewObject,
-    ObjectId, Outcome, PasswordVerifier, Personality, Role, State, UserId,
+    Actor, AttributeFlags, ClientId, Command, Entry, Handle, JoinPolicy, LogIndex, LoginId,
+    NewObject, ObjectId, ObjectMetadata, Outcome, PasswordVerifier, Personality, Role, State,
+    UserId,
 };
 
 /// No file in the folder may contain it.
@@ -35,13 +38,13 @@ impl Owner {
 }
 
 /// The folder's secrets; its seal's key lies beside it.
-pub(crate) fn secrets(folder: &Folder) -> Arc<Secrets> {
+pub(crate) fn secrets(folder: &DataDirectory) -> Arc<RootSecrets> {
     let seal = FileSeal::open_or_create(&folder.path().with_extension("seal")).unwrap();
-    Arc::new(Secrets::load_or_generate(folder, Arc::new(seal)).unwrap())
+    Arc::new(RootSecrets::load_or_generate(folder, Arc::new(seal)).unwrap())
 }
 
-pub(crate) fn folder(path: &Path) -> Folder {
-    Folder::open(path).unwrap()
+pub(crate) fn folder(path: &Path) -> DataDirectory {
+    DataDirectory::open(path).unwrap()
 }
 
 /// An entry without an idempotency key.
@@ -100,14 +103,17 @@ pub(crate) fn new_object(owner: Owner, label: &str) -> NewObject {
     let mut id = [0; 16];
     id[..8].copy_from_slice(&count.to_be_bytes());
     id[8..12].copy_from_slice(&std::process::id().to_be_bytes());
-    let flags = Flags::TOKEN | Flags::PRIVATE | Flags::MODIFIABLE | Flags::DESTROYABLE;
-    let meta = Meta {
+    let flags = AttributeFlags::TOKEN
+        | AttributeFlags::PRIVATE
+        | AttributeFlags::MODIFIABLE
+        | AttributeFlags::DESTROYABLE;
+    let meta = ObjectMetadata {
         class: CKO_SECRET_KEY,
         key_type: Some(CKK_AES),
         flags,
         label: label.as_bytes().to_vec(),
         size_bits: 256,
-        ..Meta::default()
+        ..ObjectMetadata::default()
     };
     NewObject { id: ObjectId(id), owner: owner.user, meta, blob: blob_of(label) }
 }
@@ -138,7 +144,7 @@ impl Hsm {
     }
 
     pub(crate) fn try_open(path: &Path) -> Result<Self, Error> {
-        let folder = Folder::open(path)?;
+        let folder = DataDirectory::open(path)?;
         let secrets = secrets(&folder);
         let (store, state, blobs) = Store::open(folder, secrets)?;
         Ok(Self { store, state, blobs })
@@ -147,12 +153,12 @@ impl Hsm {
     /// Applies and commits entries in one batch.
     pub(crate) fn commit(&mut self, entries: Vec<Entry>) -> Vec<Outcome> {
         let mut outcomes = Vec::new();
-        let mut batch = Batch::default();
+        let mut batch = WriteBatch::default();
         for entry in entries {
             let index = LogIndex(self.state.applied().0 + 1);
             let (result, changes) = self.state.apply(index, entry);
             let audit = ChangeRecord { index: index.0, ..ChangeRecord::default() };
-            batch.applied.push(Applied { index, changes, audit });
+            batch.applied.push(AppliedEntry { index, changes, audit });
             outcomes.push(result.unwrap());
         }
         let row = row(self.store.log_state().next_index());

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use strongroom_store::audit::ChangeRecord;
-use strongroom_store::{Applied, Batch, BlobReader, Error, LogRow, LogState, Position, Store};
-use strongroom_vault::{Change, Command, Entry, Handle, LogIndex, ObjectId, Outcome, State};
+use strongroom_store::{
+    AppliedEntry, BlobReader, Error, LogPosition, LogRow, LogState, Store, WriteBatch,
+};
+use strongroom_vault::{Command, Entry, Handle, LogIndex, ObjectId, Outcome, State, StateChange};
 
 use super::{Owner, entry, new_object, set_up};
 
@@ -39,11 +41,11 @@ impl Rng {
 /// Everything that a store holds.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Model {
-    pub(crate) purged: Option<Position>,
+    pub(crate) purged: Option<LogPosition>,
     pub(crate) log: Vec<LogRow>,
     pub(crate) vote: Option<Vec<u8>>,
-    pub(crate) committed: Option<Position>,
-    pub(crate) applied: Option<Position>,
+    pub(crate) committed: Option<LogPosition>,
+    pub(crate) applied: Option<LogPosition>,
     pub(crate) membership: Option<Vec<u8>>,
     pub(crate) index: LogIndex,
     pub(crate) records: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -55,7 +57,7 @@ pub(crate) struct Model {
 impl Model {
     /// Reads a store's content in every possible way.
     pub(crate) fn read(store: &Store, state: &State, blobs: &BlobReader) -> Result<Self, Error> {
-        use strongroom_store::audit::Kind;
+        use strongroom_store::audit::RecordKind;
         let (applied, membership, index) = store.applied();
         let log = store.log(0..u64::MAX)?;
         assert_eq!(store.log_reader().read(&(0..u64::MAX), usize::MAX)?, log);
@@ -63,7 +65,8 @@ impl Model {
         assert_eq!(last, log.last().map(LogRow::position).or(purged));
         store.verify_audit()?;
         let audit = store.audit(1, 1_000_000)?;
-        let audited = audit.iter().filter(|row| matches!(row.kind, Kind::Change | Kind::Uses));
+        let audited =
+            audit.iter().filter(|row| matches!(row.kind, RecordKind::Change | RecordKind::Uses));
         let mut model = Self {
             purged,
             log,
@@ -84,7 +87,7 @@ impl Model {
         Ok(model)
     }
 
-    pub(crate) fn last(&self) -> Option<Position> {
+    pub(crate) fn last(&self) -> Option<LogPosition> {
         self.log.last().map(LogRow::position).or(self.purged)
     }
 
@@ -98,13 +101,13 @@ impl Model {
         self.log.iter().filter(move |row| row.index >= applied)
     }
 
-    fn change(&mut self, change: &Change) {
+    fn change(&mut self, change: &StateChange) {
         match change.clone() {
-            Change::Put { key, value } => drop(self.records.insert(key, value)),
-            Change::Delete { key } => drop(self.records.remove(&key)),
-            Change::PutBlob { id, blob } => drop(self.blobs.insert(id, blob)),
-            Change::DeleteBlob { id } => drop(self.blobs.remove(&id)),
-            Change::Clear => {
+            StateChange::Put { key, value } => drop(self.records.insert(key, value)),
+            StateChange::Delete { key } => drop(self.records.remove(&key)),
+            StateChange::PutBlob { id, blob } => drop(self.blobs.insert(id, blob)),
+            StateChange::DeleteBlob { id } => drop(self.blobs.remove(&id)),
+            StateChange::Clear => {
                 self.records.clear();
                 self.blobs.clear();
             }
@@ -112,7 +115,7 @@ impl Model {
     }
 
     /// Applies a batch.
-    pub(crate) fn commit(&mut self, batch: &Batch) {
+    pub(crate) fn commit(&mut self, batch: &WriteBatch) {
         if let Some(from) = batch.truncate_from {
             self.log.retain(|row| row.index < from);
         }
@@ -211,8 +214,8 @@ impl Maker {
 
     /// Any batch that a replication may write, and what the store must hold after it. The state in memory already
     /// includes the batch, as in an HSM.
-    pub(crate) fn batch(&mut self) -> (Batch, Model) {
-        let mut batch = Batch::default();
+    pub(crate) fn batch(&mut self) -> (WriteBatch, Model) {
+        let mut batch = WriteBatch::default();
         let mut model = self.model.clone();
         let mut term = model.last().map_or(1, |last| last.term);
         if self.rng.one_in(5) && model.unapplied().count() > 0 {
@@ -233,7 +236,7 @@ impl Maker {
         if self.rng.one_in(3) {
             batch.committed = model.last();
         }
-        let to_apply: Vec<Position> = model.unapplied().map(LogRow::position).collect();
+        let to_apply: Vec<LogPosition> = model.unapplied().map(LogRow::position).collect();
         if self.rng.below(3) > 0 && !to_apply.is_empty() {
             let position = to_apply[self.rng.below(to_apply.len() as u64) as usize];
             let membership = self.rng.one_in(4).then(|| {
@@ -259,7 +262,7 @@ impl Maker {
     }
 
     /// Applies one to three entries more.
-    pub(crate) fn entries(&mut self, applied: &mut Vec<Applied>) {
+    pub(crate) fn entries(&mut self, applied: &mut Vec<AppliedEntry>) {
         for _ in 0..1 + self.rng.below(3) {
             self.apply(applied);
         }
@@ -275,7 +278,7 @@ impl Maker {
     }
 
     /// Applies an entry, or those that make a cluster.
-    fn apply(&mut self, applied: &mut Vec<Applied>) {
+    fn apply(&mut self, applied: &mut Vec<AppliedEntry>) {
         let Some(owner) = self.owner else {
             let state = &mut self.state;
             self.owner = Some(set_up(|entry| apply(state, entry, applied).unwrap()));
@@ -302,10 +305,10 @@ impl Maker {
     }
 }
 
-fn apply(state: &mut State, entry: Entry, applied: &mut Vec<Applied>) -> Option<Outcome> {
+fn apply(state: &mut State, entry: Entry, applied: &mut Vec<AppliedEntry>) -> Option<Outcome> {
     let index = LogIndex(state.applied().0 + 1);
     let (result, changes) = state.apply(index, entry);
     let audit = ChangeRecord { index: index.0, ..ChangeRecord::default() };
-    applied.push(Applied { index, changes, audit });
+    applied.push(AppliedEntry { index, changes, audit });
     result.ok()
 }

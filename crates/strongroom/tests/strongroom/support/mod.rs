@@ -199,7 +199,7 @@ pub(crate) fn tls(address: SocketAddr, identity: Option<Identity>) -> Result<Tls
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(strongroom_pki::tls::Verifier::accepting(
+        .with_custom_certificate_verifier(Arc::new(strongroom_pki::tls::TlsVerifier::accepting(
             |_| true,
         )));
     let config = match identity {

@@ -4,20 +4,21 @@ use super::super::user_records::tests::{key, put, write};
 use super::*;
 use crate::limits::REMEMBERED_CLIENTS_MAX;
 use crate::quorum::Service;
-use crate::rules::{Rate, RulesChange};
+use crate::rules::{RateLimit, RulesChange};
 use crate::testing::members::member;
-use crate::testing::{World, aes, ckr, create_user};
-use crate::user_records::{NewKey, Put};
+use crate::testing::{TestVault, aes, ckr, create_user};
+use crate::user_records::{NewKey, RecordWrite};
 use crate::{
-    Actor, ClientId, Command, Flags, JoinPolicy, LogIndex, Member, NodeId, Personality, Role,
+    Actor, AttributeFlags, ClientId, Command, JoinPolicy, LogIndex, Member, NodeId, Personality,
+    Role,
 };
 
 const DAY_MS: u64 = 86_400_000;
 const TODAY_MS: u64 = 20_000 * DAY_MS;
 
 /// A cluster whose HSM knows level 2, with its log at `level`.
-fn world(level: u32) -> (World, Actor) {
-    let mut world = World::cloudhsm();
+fn world(level: u32) -> (TestVault, Actor) {
+    let mut world = TestVault::cloudhsm();
     world.time_ms = TODAY_MS;
     world.add(Member { level, ..member(1) }).unwrap();
     let Member { address, address_v6, port_offset, zone, .. } = member(1);
@@ -31,24 +32,24 @@ fn world(level: u32) -> (World, Actor) {
 }
 
 /// Writes a record that ends in `days`, with a key, and returns its id.
-fn schedule_deletion(world: &mut World, user: Actor, days: u64) -> Handle {
-    let mut doomed = Put { add: vec![key(world, user, 1)], ..put("key", "") };
+fn schedule_deletion(world: &mut TestVault, user: Actor, days: u64) -> Handle {
+    let mut doomed = RecordWrite { add: vec![key(world, user, 1)], ..put("key", "") };
     doomed.content.ends_ms = world.time_ms + days * DAY_MS;
     world.must(user, write(&[], vec![doomed], &[]));
     record(world).id
 }
 
-fn record(world: &World) -> &UserRecord {
+fn record(world: &TestVault) -> &UserRecord {
     world.state.user_records.iter().next().unwrap()
 }
 
-fn run(world: &mut World, record: Handle) -> bool {
+fn run(world: &mut TestVault, record: Handle) -> bool {
     let ran = world.apply(Actor::System, Command::RunSchedule { record, successor: None }).is_ok();
     world.check();
     ran
 }
 
-fn let_pass(world: &mut World, ms: u64) {
+fn let_pass(world: &mut TestVault, ms: u64) {
     for _ in 0..ms / TICK_MS_MAX {
         world.time_ms += TICK_MS_MAX;
         let running_ms = world.state.now().running_ms + TICK_MS_MAX;
@@ -56,7 +57,7 @@ fn let_pass(world: &mut World, ms: u64) {
     }
 }
 
-fn set_clock(world: &mut World, time_ms: u64) {
+fn set_clock(world: &mut TestVault, time_ms: u64) {
     world.time_ms = time_ms;
     world.must(Actor::System, Command::SeeLogins { logins: Vec::new() });
     world.check();
@@ -68,10 +69,11 @@ fn deletion_needs_both_clocks() {
     let id = schedule_deletion(&mut world, alice, 7);
     set_clock(&mut world, TODAY_MS + 40 * DAY_MS);
     assert!(!run(&mut world, id));
-    let held = |world: &World| world.state.held_records(world.state.now()).map(|it| it.1).next();
+    let held =
+        |world: &TestVault| world.state.held_records(world.state.now()).map(|it| it.1).next();
     assert_eq!(held(&world), Some(7 * DAY_MS));
     // A write that keeps the deadline does not confirm the clock.
-    let rewritten = Put { content: record(&world).content.clone(), ..put("key", "") };
+    let rewritten = RecordWrite { content: record(&world).content.clone(), ..put("key", "") };
     world.must(alice, write(&[], vec![rewritten], &[]));
     // Nor does a monotonic clock that has jumped too.
     world.must(Actor::System, Command::Tick { running_ms: 40 * DAY_MS });
@@ -102,7 +104,10 @@ fn confirming_the_clock_releases_what_is_due() {
     let (mut world, alice) = world(2);
     let expiring = NewKey { ends_ms: TODAY_MS + DAY_MS, ..key(&world, alice, 1) };
     let later = NewKey { ends_ms: TODAY_MS + 60 * DAY_MS, ..key(&world, alice, 2) };
-    world.must(alice, write(&[], vec![Put { add: vec![expiring, later], ..put("key", "") }], &[]));
+    world.must(
+        alice,
+        write(&[], vec![RecordWrite { add: vec![expiring, later], ..put("key", "") }], &[]),
+    );
     let id = record(&world).id;
     set_clock(&mut world, TODAY_MS + 30 * DAY_MS);
     assert!(!run(&mut world, id));
@@ -133,14 +138,14 @@ fn raising_the_level_frees_a_cluster_that_is_stuck_in_the_future() {
     let (handle, admin) = (world.object(alice, aes(Personality::CloudHsm)), world.admin());
     let id = schedule_deletion(&mut world, alice, 30);
     set_clock(&mut world, TODAY_MS + 40 * DAY_MS);
-    let rate = Some(Rate { uses: 1, seconds: 60 });
+    let rate = Some(RateLimit { uses: 1, seconds: 60 });
     let change = Box::new(RulesChange { rate, rotate_every_s: Some(3600), ..Default::default() });
     world.must(alice, Command::SetRules { handle, change });
-    let lease = |world: &mut World| {
+    let lease = |world: &mut TestVault| {
         let command = Command::LeaseUses { handle, returned: (LogIndex(0), 0), wanted: 1 };
         matches!(world.must(Actor::System, command), Outcome::Leased { uses: 1, .. })
     };
-    let is_admitted = |world: &mut World, number: usize| {
+    let is_admitted = |world: &mut TestVault, number: usize| {
         let (client, command) = ((number as u128).to_be_bytes(), create_user("", Role::Admin));
         ckr(world.apply_as(ClientId(client), 1, 1, admin, command)) != CKR_FUNCTION_FAILED
     };
@@ -191,17 +196,20 @@ fn disabled_record_blocks_use_and_sharing_from_level_2_on() {
     for level in [1, 2] {
         let (mut world, alice) = world(level);
         world.crypto_user("bob");
-        let mut disabled = Put { add: vec![key(&world, alice, 1)], ..put("key", "") };
+        let mut disabled = RecordWrite { add: vec![key(&world, alice, 1)], ..put("key", "") };
         disabled.content.disabled = true;
         let flags = &mut disabled.add[0].object.meta.flags;
-        *flags = *flags | Flags::ENCRYPT;
+        *flags = *flags | AttributeFlags::ENCRYPT;
         world.must(alice, write(&[], vec![disabled], &[]));
         let handle = record(&world).keys[0].handle;
-        let is_usable = |world: &World| {
+        let is_usable = |world: &TestVault| {
             let (who, object) = (world.state.principal(alice).unwrap(), world.state.object(handle));
             world
                 .state
-                .authorise(&who, &Action::Use { object: object.unwrap(), flag: Flags::ENCRYPT })
+                .authorise(
+                    &who,
+                    &Action::Use { object: object.unwrap(), flag: AttributeFlags::ENCRYPT },
+                )
                 .is_ok()
         };
         let (name, role) = ("bob".to_owned(), Role::CryptoUser);
@@ -217,7 +225,7 @@ fn disabled_record_blocks_use_and_sharing_from_level_2_on() {
 fn owner_unlocks_only_a_locked_admin_and_only_once_for_each_signature() {
     let (mut world, _) = world(2);
     let other = world.another_admin("other");
-    let lock = |world: &mut World, name: &str, role| {
+    let lock = |world: &mut TestVault, name: &str, role| {
         for _ in 0..5 {
             world.must(Actor::Anonymous, Command::ChargeLogin { name: name.to_owned(), role });
         }

@@ -6,7 +6,7 @@ use std::net::Ipv6Addr;
 
 use super::*;
 use crate::testing::members::{member, witness};
-use crate::testing::{World, ckr, create_user};
+use crate::testing::{TestVault, ckr, create_user};
 use crate::{Actor, Command, LogIndex, Personality, Role};
 
 fn add(member: Member, endorsement: Endorsement) -> Command {
@@ -17,7 +17,7 @@ fn remove(node: u64, receipt: bool) -> Command {
     Command::RemoveMember { node: NodeId(node), receipt }
 }
 
-fn quorum(world: &mut World, approvals: u32) -> Vec<Actor> {
+fn quorum(world: &mut TestVault, approvals: u32) -> Vec<Actor> {
     let admins: Vec<_> =
         (0..approvals).map(|number| world.another_admin(&format!("boss{number}"))).collect();
     let policy = JoinPolicy::Quorum { approvals };
@@ -27,7 +27,7 @@ fn quorum(world: &mut World, approvals: u32) -> Vec<Actor> {
 
 #[test]
 fn a_number_is_given_once_though_its_member_goes() {
-    let mut world = World::cluster(3);
+    let mut world = TestVault::cluster(3);
     world.must(Actor::System, remove(3, true));
     assert_eq!(world.add(member(4)), Ok(Outcome::MemberAdded(NodeId(4))));
     assert_eq!(world.nodes(), [1, 2, 4]);
@@ -36,7 +36,7 @@ fn a_number_is_given_once_though_its_member_goes() {
 
 #[test]
 fn a_removed_device_never_joins_again() {
-    let mut world = World::cluster(2);
+    let mut world = TestVault::cluster(2);
     let thief = member(2).fingerprint();
     world.must(Actor::System, remove(2, true));
     assert!(world.state.is_revoked(&thief));
@@ -55,7 +55,7 @@ fn a_removed_device_never_joins_again() {
 
 #[test]
 fn the_last_hsm_stays_though_a_witness_is_there() {
-    let mut world = World::cluster(1);
+    let mut world = TestVault::cluster(1);
     assert!(world.add(witness(2)).is_ok());
     assert_eq!(ckr(world.apply(Actor::System, remove(1, true))), CKR_ACTION_PROHIBITED);
     world.must(Actor::System, remove(2, true));
@@ -66,7 +66,7 @@ fn the_last_hsm_stays_though_a_witness_is_there() {
 
 #[test]
 fn only_the_hsms_change_who_is_a_member() {
-    let mut world = World::cluster(2);
+    let mut world = TestVault::cluster(2);
     let admin = world.admin();
     let alone = vec![NodeId(1)];
     for command in [
@@ -85,7 +85,7 @@ fn only_the_hsms_change_who_is_a_member() {
 
 #[test]
 fn a_key_that_may_be_out_there_is_followed_by_another() {
-    let mut world = World::cluster(4);
+    let mut world = TestVault::cluster(4);
     assert_eq!((world.state.generation(), world.state.certified_generation()), (1, 1));
     world.must(Actor::System, remove(4, true));
     assert!(!world.state.cluster_key_compromised(), "it left a receipt");
@@ -98,7 +98,7 @@ fn a_key_that_may_be_out_there_is_followed_by_another() {
 
 #[test]
 fn a_witness_takes_no_secrets_away() {
-    let mut world = World::cluster(2);
+    let mut world = TestVault::cluster(2);
     assert!(world.add(witness(3)).is_ok());
     assert_eq!(ckr(world.add(witness(4))), CKR_FUNCTION_FAILED);
     world.must(Actor::System, remove(3, false));
@@ -109,7 +109,7 @@ fn a_witness_takes_no_secrets_away() {
 
 #[test]
 fn a_rejoining_hsm_keeps_its_keys_and_gets_another_number() {
-    let mut world = World::cluster(2);
+    let mut world = TestVault::cluster(2);
     let sealed = vec![(NodeId(1), vec![1]), (NodeId(2), vec![2])];
     world.must(Actor::System, Command::RotateSecrets { epoch: 2, sealed });
     let rejoin = |member: Member| Command::AddMember {
@@ -132,7 +132,7 @@ fn a_rejoining_hsm_keeps_its_keys_and_gets_another_number() {
 
 #[test]
 fn a_new_member_has_its_own_name_address_and_key() {
-    let mut world = World::cluster(2);
+    let mut world = TestVault::cluster(2);
     for taken in [
         Member { hsm_id: "hsm-1".to_owned(), ..member(3) },
         Member { address: "127.0.1.1".to_owned(), ..member(3) },
@@ -168,7 +168,7 @@ fn a_new_member_has_its_own_name_address_and_key() {
 
 #[test]
 fn a_cluster_has_28_hsms() {
-    let mut world = World::cluster(28);
+    let mut world = TestVault::cluster(28);
     assert_eq!(ckr(world.add(member(29))), CKR_FUNCTION_FAILED);
     assert!(world.add(witness(30)).is_ok());
     world.must(Actor::System, remove(28, true));
@@ -178,7 +178,7 @@ fn a_cluster_has_28_hsms() {
 
 #[test]
 fn the_owner_endorses_under_policy_owner() {
-    let mut world = World::cluster(1);
+    let mut world = TestVault::cluster(1);
     let admin = world.admin();
     world.must(admin, Command::SetJoinPolicy { policy: JoinPolicy::Owner });
     for endorsement in [
@@ -195,7 +195,7 @@ fn the_owner_endorses_under_policy_owner() {
 
 #[test]
 fn only_the_first_member_of_an_ownerless_cluster_needs_no_word() {
-    let mut world = World::new();
+    let mut world = TestVault::new();
     let create = Command::CreateCluster {
         masking_domain: [1; 16],
         cluster_id: "cluster-1".to_owned(),
@@ -215,7 +215,7 @@ fn only_the_first_member_of_an_ownerless_cluster_needs_no_word() {
 
 #[test]
 fn so_many_different_admins_approve_as_the_policy_asks_for() {
-    let mut world = World::cluster(1);
+    let mut world = TestVault::cluster(1);
     let admins = quorum(&mut world, 2);
     let join = add(member(2), Endorsement::Admins);
     let approve = Command::ApproveJoin { fingerprint: member(2).fingerprint() };
@@ -241,7 +241,7 @@ fn so_many_different_admins_approve_as_the_policy_asks_for() {
 
 #[test]
 fn an_approval_dies_with_its_admin_and_with_the_policy() {
-    let mut world = World::cluster(1);
+    let mut world = TestVault::cluster(1);
     let admins = quorum(&mut world, 2);
     let approve = Command::ApproveJoin { fingerprint: member(2).fingerprint() };
     world.must(Actor::System, Command::RequestJoin { member: member(2) });
@@ -266,7 +266,7 @@ fn an_approval_dies_with_its_admin_and_with_the_policy() {
 
 #[test]
 fn those_who_only_ask_keep_nobody_out_who_is_approved() {
-    let mut world = World::cluster(1);
+    let mut world = TestVault::cluster(1);
     let admins = quorum(&mut world, 1);
     for number in 50..66 {
         world.time_ms += 1;
@@ -288,7 +288,7 @@ fn those_who_only_ask_keep_nobody_out_who_is_approved() {
 
 #[test]
 fn a_recovery_leaves_only_whom_it_names_and_is_behind_no_other() {
-    let mut world = World::cluster(3);
+    let mut world = TestVault::cluster(3);
     assert!(world.add(witness(4)).is_ok());
     let recovered = |fence, members: &[u64]| Command::Recovered {
         fence,
@@ -310,7 +310,7 @@ fn a_recovery_leaves_only_whom_it_names_and_is_behind_no_other() {
 
 #[test]
 fn init_token_leaves_the_members() {
-    let (mut world, _) = World::token_with_members();
+    let (mut world, _) = TestVault::token_with_members();
     world.must(Actor::System, remove(2, true));
     let sealed = vec![(NodeId(1), vec![1])];
     world.must(Actor::System, Command::RotateSecrets { epoch: 2, sealed });
@@ -325,7 +325,7 @@ fn init_token_leaves_the_members() {
 
 #[test]
 fn the_topology_is_as_new_as_the_entry_that_changed_it() {
-    let mut world = World::cluster(2);
+    let mut world = TestVault::cluster(2);
     let version = world.state.topology_version();
     assert_eq!(version, world.state.applied());
     world.admin();

@@ -2,25 +2,29 @@ use cryptoki_sys::*;
 
 use super::*;
 use crate::testing::members::member;
-use crate::testing::{World, aes_with, ckr};
-use crate::user_records::{CKR_RECORD_CHANGED, Content};
+use crate::testing::{TestVault, aes_with, ckr};
+use crate::user_records::{CKR_RECORD_CHANGED, UserRecordContent};
 use crate::{Actor, ClientId, Command, Entry, LogIndex, Member, ObjectId, Personality, Role};
 
 const HOUR_MS: u64 = 3_600_000;
 
-fn world() -> (World, Actor) {
-    let mut world = World::cloudhsm();
+fn world() -> (TestVault, Actor) {
+    let mut world = TestVault::cloudhsm();
     world.add(Member { level: 1, ..member(1) }).unwrap();
     let alice = world.crypto_user("alice");
     (world, alice)
 }
 
-pub(in crate::apply) fn put(name: &str, parent: &str) -> Put {
-    let content = Content { parent: parent.to_owned(), value: vec![7], ..Content::default() };
-    Put { name: name.to_owned(), content, ..Put::default() }
+pub(in crate::apply) fn put(name: &str, parent: &str) -> RecordWrite {
+    let content = UserRecordContent {
+        parent: parent.to_owned(),
+        value: vec![7],
+        ..UserRecordContent::default()
+    };
+    RecordWrite { name: name.to_owned(), content, ..RecordWrite::default() }
 }
 
-pub(in crate::apply) fn key(world: &World, user: Actor, number: u8) -> NewKey {
+pub(in crate::apply) fn key(world: &TestVault, user: Actor, number: u8) -> NewKey {
     let meta =
         aes_with(Personality::CloudHsm, &[(CKA_DESTROYABLE, false), (CKA_MODIFIABLE, false)]);
     let object =
@@ -30,26 +34,26 @@ pub(in crate::apply) fn key(world: &World, user: Actor, number: u8) -> NewKey {
 
 pub(in crate::apply) fn write(
     conditions: &[(&str, LogIndex)],
-    puts: Vec<Put>,
+    puts: Vec<RecordWrite>,
     deletes: &[&str],
 ) -> Command {
     let conditions =
         conditions.iter().map(|(name, version)| ((*name).to_owned(), *version)).collect();
     let deletes = deletes.iter().map(|name| (*name).to_owned()).collect();
-    Command::WriteRecords { transaction: Transaction { conditions, puts, deletes } }
+    Command::WriteRecords { transaction: RecordTransaction { conditions, puts, deletes } }
 }
 
-fn records(world: &World, user: Actor) -> Vec<UserRecord> {
+fn records(world: &TestVault, user: Actor) -> Vec<UserRecord> {
     world.check();
     world.state.user_records(world.user_of(user), "", "").cloned().collect()
 }
 
-fn names(world: &World, user: Actor) -> Vec<String> {
+fn names(world: &TestVault, user: Actor) -> Vec<String> {
     records(world, user).into_iter().map(|record| record.name).collect()
 }
 
 fn run_at(
-    world: &mut World,
+    world: &mut TestVault,
     time_ms: u64,
     record: Handle,
     successor: Option<NewObject>,
@@ -66,7 +70,7 @@ fn of_two_writers_who_saw_one_version_the_second_changes_nothing() {
     let seen = records(&world, alice)[0].version;
     world.must(alice, write(&[("a", seen)], vec![put("a", "")], &[]));
     for version in [seen, LogIndex(0)] {
-        let with_key = Put { add: vec![key(&world, alice, 1)], ..put("b", "") };
+        let with_key = RecordWrite { add: vec![key(&world, alice, 1)], ..put("b", "") };
         assert_eq!(
             ckr(world.apply(alice, write(&[("a", version)], vec![with_key], &["a"]))),
             CKR_RECORD_CHANGED
@@ -92,7 +96,7 @@ fn records_are_their_owners_alone_and_wait_for_level_1() {
     assert_eq!(world.state.user_records.iter().count(), 1);
     world.check();
 
-    let mut old = World::cluster(1);
+    let mut old = TestVault::cluster(1);
     let user = old.crypto_user("alice");
     let refusal = old.apply(user, write(&[], vec![put("a", "")], &[])).unwrap_err();
     assert!(refusal.message.contains("--raise"));
@@ -101,7 +105,7 @@ fn records_are_their_owners_alone_and_wait_for_level_1() {
 #[test]
 fn keys_and_children_end_with_their_record_and_in_no_other_way() {
     let (mut world, alice) = world();
-    let a = Put { add: vec![key(&world, alice, 1)], ..put("a", "") };
+    let a = RecordWrite { add: vec![key(&world, alice, 1)], ..put("a", "") };
     world.must(alice, write(&[], vec![a, put("b", ""), put("moves", "a"), put("stays", "a")], &[]));
     let handle = records(&world, alice)[0].keys[0].handle;
     assert_eq!(ckr(world.apply(alice, Command::DestroyObject { handle })), CKR_ACTION_PROHIBITED);
@@ -115,12 +119,12 @@ fn keys_and_children_end_with_their_record_and_in_no_other_way() {
 #[test]
 fn a_transaction_with_one_bad_part_leaves_nothing() {
     let (mut world, alice) = world();
-    let a = Put { add: vec![key(&world, alice, 1)], ..put("a", "") };
+    let a = RecordWrite { add: vec![key(&world, alice, 1)], ..put("a", "") };
     world.must(alice, write(&[], vec![a.clone(), put("child", "a")], &[]));
     let before = records(&world, alice);
     let mut destroyable = key(&world, alice, 2);
-    destroyable.object.meta.flags.set(Flags::DESTROYABLE, true);
-    let with = |content| Put { content, ..put("c", "") };
+    destroyable.object.meta.flags.set(AttributeFlags::DESTROYABLE, true);
+    let with = |content| RecordWrite { content, ..put("c", "") };
     for bad in [
         a,
         put("", ""),
@@ -128,10 +132,13 @@ fn a_transaction_with_one_bad_part_leaves_nothing() {
         put("c", "c"),
         put("c", "child"),
         put("a", "good"),
-        Put { destroy: vec![2], ..put("a", "") },
-        Put { add: vec![destroyable], ..put("c", "") },
-        with(Content { value: vec![0; USER_RECORD_VALUE_BYTES_MAX + 1], ..Content::default() }),
-        with(Content { rotate_every_ms: 1, ..Content::default() }),
+        RecordWrite { destroy: vec![2], ..put("a", "") },
+        RecordWrite { add: vec![destroyable], ..put("c", "") },
+        with(UserRecordContent {
+            value: vec![0; USER_RECORD_VALUE_BYTES_MAX + 1],
+            ..UserRecordContent::default()
+        }),
+        with(UserRecordContent { rotate_every_ms: 1, ..UserRecordContent::default() }),
     ] {
         assert!(
             world.apply(alice, write(&[], vec![put("good", ""), bad.clone()], &[])).is_err(),
@@ -147,21 +154,25 @@ fn a_schedule_rotates_expires_and_deletes_on_time_and_once() {
     let (mut world, alice) = world();
     let start = world.state.time_ms();
     let at = |hours: u64| start + hours * HOUR_MS;
-    let content = Content {
+    let content = UserRecordContent {
         rotate_at_ms: at(1),
         rotate_every_ms: 99 * HOUR_MS,
         ends_ms: at(4),
-        ..Content::default()
+        ..UserRecordContent::default()
     };
     let first = NewKey { ends_ms: at(3), ..key(&world, alice, 1) };
     world.must(
         alice,
-        write(&[], vec![Put { content, add: vec![first], ..put("a", "") }, put("b", "a")], &[]),
+        write(
+            &[],
+            vec![RecordWrite { content, add: vec![first], ..put("a", "") }, put("b", "a")],
+            &[],
+        ),
     );
     let id = records(&world, alice)[0].id;
     let mut next = key(&world, alice, 2).object;
     next.meta = attributes::successor(&next.meta, Some(CKM_AES_KEY_GEN));
-    let numbers = |world: &World| {
+    let numbers = |world: &TestVault| {
         records(world, alice)[0].keys.iter().map(|key| key.number).collect::<Vec<_>>()
     };
 
@@ -172,7 +183,8 @@ fn a_schedule_rotates_expires_and_deletes_on_time_and_once() {
             .is_none()
     );
     assert!(run_at(&mut world, at(1) - 1, id, Some(next.clone())).is_err());
-    let unlike = NewObject { meta: Meta { size_bits: 8, ..next.meta.clone() }, ..next.clone() };
+    let unlike =
+        NewObject { meta: ObjectMetadata { size_bits: 8, ..next.meta.clone() }, ..next.clone() };
     assert_eq!(run_at(&mut world, at(1), id, Some(unlike)), Ok(Outcome::Done), "it is put off");
     run_at(&mut world, at(2), id, Some(next.clone())).unwrap();
     assert!(run_at(&mut world, at(2), id, Some(next)).is_err());
@@ -187,7 +199,7 @@ fn a_schedule_rotates_expires_and_deletes_on_time_and_once() {
 fn a_damaged_record_costs_only_itself_and_its_children() {
     let (mut world, alice) = world();
     world.must(alice, write(&[], vec![put("a", ""), put("b", ""), put("child", "a")], &[]));
-    let damaged = Key::UserRecord(records(&world, alice)[0].id).to_bytes();
+    let damaged = RecordKey::UserRecord(records(&world, alice)[0].id).to_bytes();
     let mut saved = State::new();
     for (key, value) in world.state.records().filter(|(key, _)| *key != damaged) {
         saved.load(&key, &value).unwrap();

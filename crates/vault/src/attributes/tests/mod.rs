@@ -35,9 +35,16 @@ fn generate(
     personality: Personality,
     key_type: u64,
     template: &[Attribute],
-) -> Result<Draft, Refusal> {
+) -> Result<ObjectDraft, Refusal> {
     let class = Some(CKO_SECRET_KEY);
-    draft(Origin::Generate, personality, class, Some(key_type), Some(CKM_AES_KEY_GEN), template)
+    draft(
+        CreationMethod::Generate,
+        personality,
+        class,
+        Some(key_type),
+        Some(CKM_AES_KEY_GEN),
+        template,
+    )
 }
 
 /// Public and private key.
@@ -46,19 +53,19 @@ fn pair(
     key_type: u64,
     public: &[Attribute],
     private: &[Attribute],
-) -> Result<(Draft, Draft), Refusal> {
+) -> Result<(ObjectDraft, ObjectDraft), Refusal> {
     let half = |origin, class, template| {
         let mechanism = Some(CKM_EC_KEY_PAIR_GEN);
         draft(origin, personality, Some(class), Some(key_type), mechanism, template)
     };
     Ok((
-        half(Origin::GeneratePublic, CKO_PUBLIC_KEY, public)?,
-        half(Origin::GeneratePrivate, CKO_PRIVATE_KEY, private)?,
+        half(CreationMethod::GeneratePublic, CKO_PUBLIC_KEY, public)?,
+        half(CreationMethod::GeneratePrivate, CKO_PRIVATE_KEY, private)?,
     ))
 }
 
-fn create(personality: Personality, template: &[Attribute]) -> Result<Draft, Refusal> {
-    draft(Origin::Create, personality, None, None, None, template)
+fn create(personality: Personality, template: &[Attribute]) -> Result<ObjectDraft, Refusal> {
+    draft(CreationMethod::Create, personality, None, None, None, template)
 }
 
 fn owner() -> Principal {

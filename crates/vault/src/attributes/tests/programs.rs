@@ -4,7 +4,7 @@
 use cryptoki_sys::*;
 
 use super::*;
-use crate::Flags;
+use crate::AttributeFlags;
 
 #[test]
 fn pkcs11_tool_generates_pairs() {
@@ -35,10 +35,16 @@ fn pkcs11_tool_generates_pairs() {
         ];
         let (public, private) =
             pair(personality, CKK_RSA, &rsa_public, &rsa_private).expect("an RSA pair");
-        assert!(!public.meta.flags.contains(Flags::PRIVATE));
+        assert!(!public.meta.flags.contains(AttributeFlags::PRIVATE));
         assert_eq!(public.given_number(CKA_MODULUS_BITS), Some(2048));
-        assert!(private.meta.flags.contains(Flags::SIGN | Flags::DECRYPT | Flags::SENSITIVE));
-        assert!(private.meta.flags.contains(Flags::LOCAL | Flags::ALWAYS_SENSITIVE));
+        assert!(
+            private.meta.flags.contains(
+                AttributeFlags::SIGN | AttributeFlags::DECRYPT | AttributeFlags::SENSITIVE
+            )
+        );
+        assert!(
+            private.meta.flags.contains(AttributeFlags::LOCAL | AttributeFlags::ALWAYS_SENSITIVE)
+        );
         assert_eq!(private.meta.label, b"name");
 
         let ec_public = [
@@ -74,10 +80,12 @@ fn pkcs11_tool_generates_secret_keys_that_stay_private_in_cloudhsm() {
             id.clone(),
         ];
         let draft = generate(personality, key_type, &template).expect("a secret key");
-        let private = draft.meta.flags.contains(Flags::PRIVATE);
+        let private = draft.meta.flags.contains(AttributeFlags::PRIVATE);
         assert_eq!(private, personality == Personality::CloudHsm);
-        assert!(draft.meta.flags.contains(Flags::ENCRYPT | Flags::NEVER_EXTRACTABLE));
-        assert!(!draft.meta.flags.contains(Flags::SENSITIVE));
+        assert!(
+            draft.meta.flags.contains(AttributeFlags::ENCRYPT | AttributeFlags::NEVER_EXTRACTABLE)
+        );
+        assert!(!draft.meta.flags.contains(AttributeFlags::SENSITIVE));
         assert_eq!(draft.given_number(CKA_VALUE_LEN), Some(32));
     }
 }
@@ -142,8 +150,8 @@ fn pkcs11_tool_writes_keys_certificates_and_data() {
         let created = |template: &[Attribute]| create(personality, template).expect("an object");
         let private = created(&with(key(CKO_PRIVATE_KEY, CKK_RSA, true), &rsa));
         assert_eq!(private.given.len(), 8);
-        assert!(!private.meta.flags.contains(Flags::LOCAL));
-        assert!(!private.meta.flags.contains(Flags::ALWAYS_SENSITIVE));
+        assert!(!private.meta.flags.contains(AttributeFlags::LOCAL));
+        assert!(!private.meta.flags.contains(AttributeFlags::ALWAYS_SENSITIVE));
         created(&with(key(CKO_PRIVATE_KEY, CKK_EC, true), &ec));
         created(&with(key(CKO_PUBLIC_KEY, CKK_RSA, false), &rsa[1..3]));
         let point = [bytes(CKA_EC_PARAMS), bytes(CKA_EC_POINT)];
@@ -151,9 +159,9 @@ fn pkcs11_tool_writes_keys_certificates_and_data() {
         created(&with(key(CKO_SECRET_KEY, CKK_AES, false), &secret));
         let certificate = created(&certificate);
         assert_eq!(certificate.meta.key_type, Some(CKC_X_509));
-        assert_eq!(read(&certificate.meta, CKA_SUBJECT), Reading::Value(vec![1, 2, 3]));
-        assert_eq!(read(&certificate.meta, CKA_VALUE), Reading::Body);
-        assert_eq!(read(&created(&data).meta, CKA_VALUE), Reading::Body);
+        assert_eq!(read(&certificate.meta, CKA_SUBJECT), AttributeValue::Value(vec![1, 2, 3]));
+        assert_eq!(read(&certificate.meta, CKA_VALUE), AttributeValue::Body);
+        assert_eq!(read(&created(&data).meta, CKA_VALUE), AttributeValue::Body);
     }
 }
 
@@ -189,11 +197,15 @@ fn the_jdk_generates_with_empty_templates_and_imports() {
     for personality in BOTH {
         let (_, private) =
             pair(personality, CKK_EC, &[bytes(CKA_EC_PARAMS)], &[]).expect("an EC pair");
-        assert!(!private.meta.flags.contains(Flags::TOKEN));
+        assert!(!private.meta.flags.contains(AttributeFlags::TOKEN));
         // keytool then copies the session key into the token.
         let moved = [yes(CKA_TOKEN), Attribute::new(CKA_ID, *b"jec")];
         let copied = copy(&private.meta, personality, &owner(), &moved).expect("a copy");
-        assert!(copied.flags.contains(Flags::TOKEN | Flags::LOCAL | Flags::SENSITIVE));
+        assert!(
+            copied.flags.contains(
+                AttributeFlags::TOKEN | AttributeFlags::LOCAL | AttributeFlags::SENSITIVE
+            )
+        );
         let secret = [
             number(CKA_CLASS, CKO_SECRET_KEY),
             number(CKA_KEY_TYPE, CKK_AES),

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::testing::ckr;
 use crate::testing::generate::meta;
-use crate::{Flags, Meta};
+use crate::{AttributeFlags, ObjectMetadata};
 
 /// Any template, mostly of attributes that there are.
 fn template() -> impl Strategy<Value = Vec<Attribute>> {
@@ -32,21 +32,21 @@ fn personality() -> impl Strategy<Value = Personality> {
 }
 
 /// Whether a protection was undone, which must never happen.
-fn weaker(old: Flags, new: Flags) -> bool {
+fn weaker(old: AttributeFlags, new: AttributeFlags) -> bool {
     let cleared = |flag| old.contains(flag) && !new.contains(flag);
     let set = |flag| !old.contains(flag) && new.contains(flag);
-    cleared(Flags::SENSITIVE)
-        || cleared(Flags::ALWAYS_SENSITIVE)
-        || cleared(Flags::NEVER_EXTRACTABLE)
-        || cleared(Flags::WRAP_WITH_TRUSTED)
-        || cleared(Flags::PRIVATE)
-        || set(Flags::EXTRACTABLE)
-        || set(Flags::ALWAYS_SENSITIVE)
-        || set(Flags::NEVER_EXTRACTABLE)
-        || set(Flags::LOCAL)
-        || set(Flags::DESTROYABLE)
-        || set(Flags::MODIFIABLE)
-        || set(Flags::COPYABLE)
+    cleared(AttributeFlags::SENSITIVE)
+        || cleared(AttributeFlags::ALWAYS_SENSITIVE)
+        || cleared(AttributeFlags::NEVER_EXTRACTABLE)
+        || cleared(AttributeFlags::WRAP_WITH_TRUSTED)
+        || cleared(AttributeFlags::PRIVATE)
+        || set(AttributeFlags::EXTRACTABLE)
+        || set(AttributeFlags::ALWAYS_SENSITIVE)
+        || set(AttributeFlags::NEVER_EXTRACTABLE)
+        || set(AttributeFlags::LOCAL)
+        || set(AttributeFlags::DESTROYABLE)
+        || set(AttributeFlags::MODIFIABLE)
+        || set(AttributeFlags::COPYABLE)
 }
 
 proptest! {
@@ -80,8 +80,8 @@ proptest! {
         personality in personality(),
         who in anybody(),
     ) {
-        let new = Meta { class: old.class, key_type: old.key_type, ..new };
-        let new = Meta {
+        let new = ObjectMetadata { class: old.class, key_type: old.key_type, ..new };
+        let new = ObjectMetadata {
             size_bits: old.size_bits,
             check_value: old.check_value,
             generated_by: old.generated_by,
@@ -89,7 +89,7 @@ proptest! {
         };
         if check_change(&old, &new, personality, &who).is_ok() {
             prop_assert!(!weaker(old.flags, new.flags));
-            if old.flags.contains(Flags::TRUSTED) != new.flags.contains(Flags::TRUSTED) {
+            if old.flags.contains(AttributeFlags::TRUSTED) != new.flags.contains(AttributeFlags::TRUSTED) {
                 prop_assert_eq!(who, admin());
             }
         }
@@ -100,8 +100,8 @@ proptest! {
         template in template(),
         personality in personality(),
         origin in prop::sample::select(vec![
-            Origin::Generate, Origin::GeneratePublic, Origin::GeneratePrivate,
-            Origin::Create, Origin::Unwrap, Origin::Derive,
+            CreationMethod::Generate, CreationMethod::GeneratePublic, CreationMethod::GeneratePrivate,
+            CreationMethod::Create, CreationMethod::Unwrap, CreationMethod::Derive,
         ]),
         class in prop::sample::select(vec![
             CKO_SECRET_KEY, CKO_PUBLIC_KEY, CKO_PRIVATE_KEY, CKO_CERTIFICATE, CKO_DATA,
@@ -115,9 +115,9 @@ proptest! {
             prop_assert_eq!(ckr(check_new(&draft.meta, personality)), CKR_OK);
             let local = matches!(
                 origin,
-                Origin::Generate | Origin::GeneratePublic | Origin::GeneratePrivate
+                CreationMethod::Generate | CreationMethod::GeneratePublic | CreationMethod::GeneratePrivate
             );
-            prop_assert_eq!(draft.meta.flags.contains(Flags::LOCAL), local);
+            prop_assert_eq!(draft.meta.flags.contains(AttributeFlags::LOCAL), local);
             prop_assert_eq!(draft.meta.generated_by.is_some(), local);
             for attribute in &template {
                 let _ = matches(&draft.meta, attribute);
@@ -129,14 +129,14 @@ proptest! {
     fn reading_and_matching_agree(meta in meta(), kind in prop::sample::select(table::TABLE)) {
         let read = read(&meta, kind.kind);
         match read {
-            Reading::Value(value) => {
+            AttributeValue::Value(value) => {
                 let attribute = Attribute::new(kind.kind, value);
                 prop_assert_eq!(matches(&meta, &attribute), Some(true));
             }
-            Reading::Body => {
+            AttributeValue::Body => {
                 prop_assert_eq!(matches(&meta, &Attribute::new(kind.kind, [0])), None);
             }
-            Reading::Sensitive | Reading::Invalid => {
+            AttributeValue::Sensitive | AttributeValue::Invalid => {
                 prop_assert_eq!(matches(&meta, &Attribute::new(kind.kind, [0])), Some(false));
             }
         }

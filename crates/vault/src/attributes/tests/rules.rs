@@ -4,29 +4,40 @@ use cryptoki_sys::*;
 
 use super::*;
 use crate::testing::{aes, aes_with, ckr};
-use crate::{Flags, Meta};
+use crate::{AttributeFlags, ObjectMetadata};
 
 #[test]
 fn the_defaults_are_the_personalities() {
     // CloudHSM's guide: sign and verify true for generated AES keys, other uses false.
     let cloudhsm = aes(Personality::CloudHsm).flags;
-    let uses = Flags::ENCRYPT | Flags::DECRYPT | Flags::WRAP | Flags::UNWRAP | Flags::DERIVE;
-    assert!(cloudhsm.contains(Flags::SIGN | Flags::VERIFY | Flags::SENSITIVE));
-    assert!(cloudhsm.contains(Flags::EXTRACTABLE | Flags::PRIVATE | Flags::DESTROYABLE));
+    let uses = AttributeFlags::ENCRYPT
+        | AttributeFlags::DECRYPT
+        | AttributeFlags::WRAP
+        | AttributeFlags::UNWRAP
+        | AttributeFlags::DERIVE;
+    assert!(
+        cloudhsm
+            .contains(AttributeFlags::SIGN | AttributeFlags::VERIFY | AttributeFlags::SENSITIVE)
+    );
+    assert!(cloudhsm.contains(
+        AttributeFlags::EXTRACTABLE | AttributeFlags::PRIVATE | AttributeFlags::DESTROYABLE
+    ));
     assert_eq!(cloudhsm.0 & uses.0, 0);
     // SoftHSM2: all uses but CKA_DERIVE, and not extractable.
     let token = aes(Personality::Token).flags;
-    assert_eq!(token.0 & uses.0, uses.0 & !Flags::DERIVE.0);
-    assert!(token.contains(Flags::SENSITIVE | Flags::PRIVATE | Flags::NEVER_EXTRACTABLE));
-    assert!(!token.contains(Flags::EXTRACTABLE));
+    assert_eq!(token.0 & uses.0, uses.0 & !AttributeFlags::DERIVE.0);
+    assert!(token.contains(
+        AttributeFlags::SENSITIVE | AttributeFlags::PRIVATE | AttributeFlags::NEVER_EXTRACTABLE
+    ));
+    assert!(!token.contains(AttributeFlags::EXTRACTABLE));
     let public = |personality| {
         let public = [number(CKA_MODULUS_BITS, 2048)];
         let (public, _) = pair(personality, CKK_RSA, &public, &[]).expect("an RSA pair");
         assert_eq!(public.given(CKA_PUBLIC_EXPONENT), Some(&[1, 0, 1][..]));
         public.meta.flags
     };
-    assert!(public(Personality::CloudHsm).contains(Flags::PRIVATE));
-    assert!(!public(Personality::Token).contains(Flags::PRIVATE));
+    assert!(public(Personality::CloudHsm).contains(AttributeFlags::PRIVATE));
+    assert!(!public(Personality::Token).contains(AttributeFlags::PRIVATE));
 }
 
 #[test]
@@ -85,7 +96,7 @@ fn cloudhsms_security_rules_are_copied() {
     let derived = |attribute| {
         let base = [number(CKA_CLASS, CKO_SECRET_KEY), number(CKA_KEY_TYPE, CKK_AES)];
         let template = [&base[..], &[number(CKA_VALUE_LEN, 32), attribute]].concat();
-        ckr(draft(Origin::Derive, cloudhsm, None, None, None, &template))
+        ckr(draft(CreationMethod::Derive, cloudhsm, None, None, None, &template))
     };
     assert_eq!(derived(no(CKA_SENSITIVE)), CKR_TEMPLATE_INCONSISTENT);
     assert_eq!(derived(yes(CKA_SENSITIVE)), CKR_OK);
@@ -99,14 +110,14 @@ fn only_readable_key_material_is_read_or_searched() {
                 personality,
                 &[(CKA_SENSITIVE, sensitive), (CKA_EXTRACTABLE, extractable)],
             );
-            assert_eq!(read(&meta, CKA_VALUE), Reading::Sensitive);
+            assert_eq!(read(&meta, CKA_VALUE), AttributeValue::Sensitive);
             assert_eq!(matches(&meta, &bytes(CKA_VALUE)), Some(false));
         }
         let open = aes_with(personality, &[(CKA_SENSITIVE, false), (CKA_EXTRACTABLE, true)]);
-        assert_eq!(read(&open, CKA_VALUE), Reading::Body);
+        assert_eq!(read(&open, CKA_VALUE), AttributeValue::Body);
         assert_eq!(matches(&open, &bytes(CKA_VALUE)), None);
-        assert_eq!(read(&open, CKA_MODULUS), Reading::Invalid);
-        assert_eq!(read(&open, 0x8000_1234), Reading::Invalid);
+        assert_eq!(read(&open, CKA_MODULUS), AttributeValue::Invalid);
+        assert_eq!(read(&open, 0x8000_1234), AttributeValue::Invalid);
         assert_eq!(matches(&open, &bytes(0x8000_1234)), Some(false));
     }
 }
@@ -116,16 +127,16 @@ fn attributes_read_as_pkcs11_has_them() {
     let mut meta = aes(Personality::CloudHsm);
     meta.size_bits = 256;
     let value = |kind| read(&meta, kind);
-    assert_eq!(value(CKA_CLASS), Reading::Value(CKO_SECRET_KEY.to_le_bytes().to_vec()));
-    assert_eq!(value(CKA_KEY_TYPE), Reading::Value(CKK_AES.to_le_bytes().to_vec()));
-    assert_eq!(value(CKA_VALUE_LEN), Reading::Value(32_u64.to_le_bytes().to_vec()));
-    assert_eq!(value(CKA_TOKEN), Reading::Value(vec![1]));
-    assert_eq!(value(CKA_START_DATE), Reading::Value(Vec::new()));
-    assert_eq!(value(CKA_CERTIFICATE_TYPE), Reading::Invalid);
-    let made_by = Reading::Value(CKM_AES_KEY_GEN.to_le_bytes().to_vec());
+    assert_eq!(value(CKA_CLASS), AttributeValue::Value(CKO_SECRET_KEY.to_le_bytes().to_vec()));
+    assert_eq!(value(CKA_KEY_TYPE), AttributeValue::Value(CKK_AES.to_le_bytes().to_vec()));
+    assert_eq!(value(CKA_VALUE_LEN), AttributeValue::Value(32_u64.to_le_bytes().to_vec()));
+    assert_eq!(value(CKA_TOKEN), AttributeValue::Value(vec![1]));
+    assert_eq!(value(CKA_START_DATE), AttributeValue::Value(Vec::new()));
+    assert_eq!(value(CKA_CERTIFICATE_TYPE), AttributeValue::Invalid);
+    let made_by = AttributeValue::Value(CKM_AES_KEY_GEN.to_le_bytes().to_vec());
     assert_eq!(value(CKA_KEY_GEN_MECHANISM), made_by);
-    let imported = Meta { generated_by: None, ..meta.clone() };
-    let unavailable = Reading::Value(CK_UNAVAILABLE_INFORMATION.to_le_bytes().to_vec());
+    let imported = ObjectMetadata { generated_by: None, ..meta.clone() };
+    let unavailable = AttributeValue::Value(CK_UNAVAILABLE_INFORMATION.to_le_bytes().to_vec());
     assert_eq!(read(&imported, CKA_KEY_GEN_MECHANISM), unavailable);
 }
 
@@ -203,13 +214,13 @@ fn a_copy_is_never_freer_than_the_object() {
         assert_eq!(ckr(both), CKR_TEMPLATE_INCONSISTENT);
         let fixed = aes_with(personality, &[(CKA_MODIFIABLE, false)]);
         let copied = copy(&fixed, personality, &owner(), &[bytes(CKA_LABEL)]).expect("a copy");
-        assert!(!copied.flags.contains(Flags::MODIFIABLE));
+        assert!(!copied.flags.contains(AttributeFlags::MODIFIABLE));
         let modifiable = copy(&fixed, personality, &owner(), &[yes(CKA_MODIFIABLE)]);
         assert_eq!(ckr(modifiable), CKR_ATTRIBUTE_READ_ONLY);
         let single = aes_with(personality, &[(CKA_COPYABLE, false)]);
         assert_eq!(ckr(copy(&single, personality, &owner(), &[])), CKR_ACTION_PROHIBITED);
         let mut trusted = key.clone();
-        trusted.flags.set(Flags::TRUSTED, true);
+        trusted.flags.set(AttributeFlags::TRUSTED, true);
         assert_eq!(ckr(copy(&trusted, personality, &owner(), &[])), CKR_ACTION_PROHIBITED);
     }
 }

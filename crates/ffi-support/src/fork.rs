@@ -31,12 +31,12 @@ pub fn watch() {
 
 /// A value that each process has for itself: a child gets a new one instead of its parent's.
 pub struct PerProcess<T: Sync + 'static> {
-    current: AtomicPtr<Stamped<T>>,
+    current: AtomicPtr<GenerationValue<T>>,
     make: fn() -> T,
     inherited: fn(&T),
 }
 
-struct Stamped<T> {
+struct GenerationValue<T> {
     generation: u64,
     value: T,
 }
@@ -61,7 +61,8 @@ impl<T: Sync + 'static> PerProcess<T> {
             {
                 return &current.value;
             }
-            let fresh = Box::into_raw(Box::new(Stamped { generation, value: (self.make)() }));
+            let fresh =
+                Box::into_raw(Box::new(GenerationValue { generation, value: (self.make)() }));
             match self.current.compare_exchange(pointer, fresh, Ordering::AcqRel, Ordering::Acquire)
             {
                 Ok(_) => {

@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 /// The longest note, in bytes.
 const NOTE_BYTES_MAX: usize = 1024;
-/// The bits of [`Note::state`] that count the note's holders. Its number is above them.
+/// The bits of [`SharedText::state`] that count the note's holders. Its number is above them.
 const HOLDERS: u64 = 0xffff;
 
 /// A flag, lowered, that any of the processes raises for all.
@@ -19,13 +19,13 @@ pub fn flag() -> &'static AtomicBool {
 }
 
 /// A place for one note, which may be secret: it is in no core dump.
-pub fn note() -> &'static Note {
+pub fn note() -> &'static SharedText {
     // SAFETY: zeroes are the number 0, no holder and an empty text.
     unsafe { place() }
 }
 
 /// A short text that one process leaves for the others, and how many of them hold it.
-pub struct Note {
+pub struct SharedText {
     /// The note's number, odd while one is being written, and its holders.
     state: AtomicU64,
     length: AtomicUsize,
@@ -34,12 +34,12 @@ pub struct Note {
 
 /// Identifies the note that a process holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Held(u64);
+pub struct SharedTextId(u64);
 
-impl Note {
+impl SharedText {
     /// Leaves a note in place of the one before, and holds it. `None` if another process is writing, or was killed
     /// while it did.
-    pub fn write(&self, text: &[u8]) -> Option<Held> {
+    pub fn write(&self, text: &[u8]) -> Option<SharedTextId> {
         let before = self.state.load(Ordering::Acquire);
         let number = before & !HOLDERS;
         let writing = number + HOLDERS + 1;
@@ -59,11 +59,11 @@ impl Note {
         self.length.store(text.len(), Ordering::Relaxed);
         let written = writing + HOLDERS + 1;
         self.state.store(written + 1, Ordering::Release);
-        Some(Held(written))
+        Some(SharedTextId(written))
     }
 
     /// The note, which the process holds from now on.
-    pub fn take(&self) -> Option<(Zeroizing<Vec<u8>>, Held)> {
+    pub fn take(&self) -> Option<(Zeroizing<Vec<u8>>, SharedTextId)> {
         let number = self.state.load(Ordering::Acquire) & !HOLDERS;
         let length = self.length.load(Ordering::Relaxed).min(NOTE_BYTES_MAX);
         let bytes = self.bytes[..length].iter();
@@ -71,11 +71,11 @@ impl Note {
         let text = Zeroizing::new(text);
         fence(Ordering::Acquire);
         let held = self.count(number, |holders| (holders < HOLDERS).then_some(holders + 1));
-        (held.is_some() && !text.is_empty()).then_some((text, Held(number)))
+        (held.is_some() && !text.is_empty()).then_some((text, SharedTextId(number)))
     }
 
     /// Releases the note. Returns whether this was the last holder; with `wipe`, the note is then erased.
-    pub fn leave(&self, Held(number): Held, wipe: bool) -> bool {
+    pub fn leave(&self, SharedTextId(number): SharedTextId, wipe: bool) -> bool {
         let last = self.count(number, |holders| holders.checked_sub(1)) == Some(1);
         if last && wipe { self.write(&[]).is_some() } else { last }
     }

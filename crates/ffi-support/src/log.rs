@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{OnceLock, RwLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use strongroom_client::config::{LogLevel, LogRotation, Logging};
+use strongroom_client::config::{LogConfig, LogLevel, LogRotation};
 use strongroom_pki::calendar::basic_time;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
@@ -44,7 +44,7 @@ pub fn start(library: &'static str) {
     VERBOSITY.store(verbosity(level.as_deref()), Ordering::Relaxed);
     if !INSTALLED.swap(true, Ordering::AcqRel) {
         // Fails only if a subscriber is set already, which nobody but us can do here.
-        let _ = tracing::subscriber::set_global_default(Lines);
+        let _ = tracing::subscriber::set_global_default(LineSubscriber);
         // The payload of a panic may hold data: only the place is logged.
         std::panic::set_hook(Box::new(|panic| {
             let place = panic.location().map(ToString::to_string);
@@ -59,7 +59,7 @@ pub fn start(library: &'static str) {
 
 /// Follows the configuration: its file, and its level if the environment names none. Without a file nothing but errors
 /// is written, to stderr: a library does not talk unasked.
-pub fn configure(logging: &Logging) {
+pub fn configure(logging: &LogConfig) {
     *write(FILE.get()) = logging.file.clone().map(|file| (file, logging.rotation));
     let asked = logging.file.is_some() || logging.terminal;
     if std::env::var_os("STRONGROOM_LOG").is_none() {
@@ -99,9 +99,9 @@ fn rank(level: &Level) -> usize {
 }
 
 /// Writes each event as one line.
-struct Lines;
+struct LineSubscriber;
 
-impl Subscriber for Lines {
+impl Subscriber for LineSubscriber {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         metadata.is_event() && rank(metadata.level()) <= VERBOSITY.load(Ordering::Relaxed)
     }
@@ -128,7 +128,7 @@ impl Subscriber for Lines {
     fn event(&self, event: &Event<'_>) {
         let level = event.metadata().level().as_str().to_ascii_lowercase();
         let mut line = format!("{}[{}]: {level}: ", library(), std::process::id());
-        event.record(&mut Fields(&mut line));
+        event.record(&mut FieldWriter(&mut line));
         line.push('\n');
         write_line(&line);
     }
@@ -143,9 +143,9 @@ fn library() -> &'static str {
 }
 
 /// Appends an event's message and fields.
-struct Fields<'a>(&'a mut String);
+struct FieldWriter<'a>(&'a mut String);
 
-impl Visit for Fields<'_> {
+impl Visit for FieldWriter<'_> {
     fn record_debug(&mut self, field: &Field, value: &dyn std::fmt::Debug) {
         // Writing to a String does not fail.
         let _ = if field.name() == "message" {
