@@ -34,7 +34,7 @@ const MAY_BE_UNSAFE: &[&str] = &[
 ];
 
 /// The switch of the guards against the known attacks (`crates/vault/src/guard.rs`), for tests alone.
-const GUARD_SWITCH: (&str, &str) = ("without(", "Guard::");
+const GUARD_SWITCH: (&str, &str) = ("without(", "AttackGuard::");
 
 /// Words that mark a type as holding a secret.
 const SECRET_TYPES: &[&str] = &["SecretBytes", "LockedBytes", "AeadKey"];

@@ -77,7 +77,7 @@ impl HsmTargets {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|key, _| known(*key));
     }
 
-    /// Drops the ping connections without writing, and without waiting for a lock: see [`crate::ClientReplies::forget`].
+    /// Drops the ping connections without writing, and without waiting for a lock: see [`crate::Client::forget`].
     pub(crate) fn forget(&self) {
         let sites = match self.0.try_lock() {
             Ok(sites) => sites,

@@ -94,7 +94,7 @@ impl IncomingSnapshot {
     }
 }
 
-/// A fully received snapshot. [`crate::SessionObjectTable::install`] validates it.
+/// A fully received snapshot. [`crate::Store::install`] validates it.
 pub struct ReceivedSnapshot {
     temporary: TemporaryFile,
 }

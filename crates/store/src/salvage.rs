@@ -53,7 +53,7 @@ impl SalvagedStore {
     /// Checks every row of a folder's store, and changes none. Returns `None` if all are intact.
     ///
     /// # Errors
-    /// [`Error::Unsalvageable`] if nothing is safe to keep; otherwise as [`crate::SessionObjectTable::open`].
+    /// [`Error::Unsalvageable`] if nothing is safe to keep; otherwise as [`crate::Store::open`].
     pub fn examine(
         folder: DataDirectory,
         secrets: Arc<RootSecrets>,

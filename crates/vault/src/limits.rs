@@ -17,7 +17,7 @@ pub const ATTRIBUTE_VALUE_BYTES_MAX: usize = 64 * 1024;
 pub const OBJECT_VALUE_BYTES_MAX: usize = 1024 * 1024;
 /// One attribute's value that is kept as metadata, in memory, in bytes (CKA_SUBJECT, …).
 pub const META_VALUE_BYTES_MAX: usize = 4096;
-/// All values of one object that are kept in [`crate::Meta::more`], in bytes.
+/// All values of one object that are kept in [`crate::ObjectMetadata::more`], in bytes.
 pub const META_MORE_BYTES_MAX: usize = 16 * 1024;
 /// User name, in characters (CloudHSM: 31, letters, digits and `_`).
 pub const USER_NAME_CHARS_MAX: usize = 31;

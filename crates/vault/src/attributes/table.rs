@@ -26,27 +26,27 @@ use crate::{AttributeFlags, Personality};
 /// An attribute's storage place, which decides how it is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AttributeStorage {
-    /// [`crate::Meta::class`].
+    /// [`crate::ObjectMetadata::class`].
     Class,
-    /// [`crate::Meta::key_type`].
+    /// [`crate::ObjectMetadata::key_type`].
     Type,
-    /// A bit of [`crate::Meta::flags`].
+    /// A bit of [`crate::ObjectMetadata::flags`].
     Flag(AttributeFlags),
-    /// [`crate::Meta::label`].
+    /// [`crate::ObjectMetadata::label`].
     Label,
-    /// [`crate::Meta::cka_id`].
+    /// [`crate::ObjectMetadata::cka_id`].
     Id,
-    /// [`crate::Meta::size_bits`], as it is.
+    /// [`crate::ObjectMetadata::size_bits`], as it is.
     Bits,
-    /// [`crate::Meta::size_bits`], in bytes.
+    /// [`crate::ObjectMetadata::size_bits`], in bytes.
     Bytes,
-    /// [`crate::Meta::check_value`].
+    /// [`crate::ObjectMetadata::check_value`].
     CheckValue,
-    /// [`crate::Meta::generated_by`].
+    /// [`crate::ObjectMetadata::generated_by`].
     GeneratedBy,
     /// The object's handle as text.
     Identity,
-    /// [`crate::Meta::more`].
+    /// [`crate::ObjectMetadata::more`].
     More,
     /// In the sealed body, for all who may see the object.
     Public,

@@ -38,7 +38,7 @@ pub(super) fn to_message(meta: &ObjectMetadata) -> messages::MetadataMessage {
     }
 }
 
-/// Decodes any [`Meta`]. `apply` checks the limits, because it can refuse.
+/// Decodes any [`ObjectMetadata`]. `apply` checks the limits, because it can refuse.
 pub(super) fn from_message(message: messages::MetadataMessage) -> Result<ObjectMetadata, Error> {
     let check_value = match message.check_value {
         None => None,

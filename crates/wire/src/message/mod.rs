@@ -2,7 +2,7 @@
 //!
 //! One request, one reply, in order, on a connection. Numbers of PKCS#11 (CKM, CKA, CKO, CKR, …)
 //! travel as they are. Attribute values travel in PKCS#11's own form with a CK_ULONG as eight bytes,
-//! little-endian, and a CK_BBOOL as one byte; a nested template is an encoded [`ValueTemplate`].
+//! little-endian, and a CK_BBOOL as one byte; a nested template is an encoded [`Template`].
 //!
 //! The same definitions are in `proto/strongroom.proto` for other languages.
 
