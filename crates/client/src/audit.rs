@@ -1,14 +1,9 @@
 //! Reads the HSMs' audit logs. Each HSM has its own log, so a request names the HSM. Any other HSM redirects the
 //! client.
 
-use strongroom_wire::message::{
-    AuditRecord, AuditStatus, AuditStatusReply, Operation, Outcome, PruneAudit, ReadAudit, Topology,
-};
+use strongroom_wire::message::{AuditRecord, AuditStatus, AuditStatusReply, PruneAudit, ReadAudit};
 
-use crate::{Client, Error};
-
-/// The session number of requests outside any session.
-const NO_SESSION: u64 = 0;
+use crate::{Call, Client, Error, Session};
 
 impl Client {
     /// The HSMs that have audit logs: those that serve clients. Empty for a local HSM.
@@ -16,12 +11,7 @@ impl Client {
     /// # Errors
     /// If no HSM answers.
     pub fn audited_hsms(&self) -> Result<Vec<String>, Error> {
-        match self.call(NO_SESSION, Operation::Topology(Topology {}))? {
-            Some(Outcome::Topology(topology)) => {
-                Ok(topology.hsms.into_iter().map(|hsm| hsm.hsm_id).collect())
-            }
-            _ => Err(unexpected()),
-        }
+        Ok(self.session(0).topology()?.hsms.into_iter().map(|hsm| hsm.hsm_id).collect())
     }
 
     /// The status of an HSM's log. With `sign`, the HSM first signs the log to its end. An empty `hsm_id` means any
@@ -30,7 +20,8 @@ impl Client {
     /// # Errors
     /// If the HSM refuses or does not answer.
     pub fn audit_status(&self, hsm_id: &str, sign: bool) -> Result<AuditStatusReply, Error> {
-        self.ask_status(AuditStatus { hsm_id: hsm_id.to_owned(), sign, ..AuditStatus::default() })
+        let request = AuditStatus { hsm_id: hsm_id.to_owned(), sign, ..AuditStatus::default() };
+        self.prefer(hsm_id).audit_status(request)
     }
 
     /// Has an HSM record an inventory in its log. False if the HSM is too old for that, or its log is full.
@@ -44,15 +35,7 @@ impl Client {
             inventory: true,
             inventory_keys: with_keys,
         };
-        Ok(self.ask_status(request)?.inventory)
-    }
-
-    fn ask_status(&self, request: AuditStatus) -> Result<AuditStatusReply, Error> {
-        self.turn_to(&request.hsm_id);
-        match self.call(NO_SESSION, Operation::AuditStatus(request))? {
-            Some(Outcome::AuditStatus(status)) => Ok(status),
-            _ => Err(unexpected()),
-        }
+        Ok(self.prefer(hsm_id).audit_status(request)?.inventory)
     }
 
     /// Records from `from` on, as many as one reply holds; none if the log ends before.
@@ -61,11 +44,7 @@ impl Client {
     /// As [`Client::audit_status`].
     pub fn audit_records(&self, hsm_id: &str, from: u64) -> Result<Vec<AuditRecord>, Error> {
         let request = ReadAudit { hsm_id: hsm_id.to_owned(), from };
-        self.turn_to(hsm_id);
-        match self.call(NO_SESSION, Operation::ReadAudit(request))? {
-            Some(Outcome::AuditPage(page)) => Ok(page.records),
-            _ => Err(unexpected()),
-        }
+        Ok(self.prefer(hsm_id).read_audit(request)?.records)
     }
 
     /// Prunes an HSM's log up to a checkpoint whose hash the caller knows.
@@ -73,20 +52,16 @@ impl Client {
     /// # Errors
     /// As [`Client::audit_status`].
     pub fn prune_audit(&self, request: PruneAudit) -> Result<(), Error> {
-        self.turn_to(&request.hsm_id);
-        self.call(NO_SESSION, Operation::PruneAudit(request)).map(drop)
+        self.prefer(&request.hsm_id).prune_audit(request)
     }
 
     /// Sends this thread's next request to one HSM first. In a large cluster, redirections would use up the retries.
-    fn turn_to(&self, hsm_id: &str) {
+    fn prefer(&self, hsm_id: &str) -> Session<'_> {
         let key = self.0.fleet().named(hsm_id);
         // If there is no connection, the request finds that out and reports it.
         if let Some(Ok(lease)) = key.map(|key| self.0.lease(key)) {
             lease.put_back();
         }
+        self.session(0)
     }
-}
-
-fn unexpected() -> Error {
-    Error::Protocol("it answers another question".to_owned())
 }

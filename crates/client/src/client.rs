@@ -14,13 +14,14 @@ use std::{
 };
 
 use strongroom_wire::message::{
-    self, ClusterPhase, HelloReply, Logout, Operation, Outcome, Personality, Role,
+    self, ClusterPhase, HelloReply, LoginReply, Logout, Operation, Outcome, Personality, Request,
+    Role,
 };
 
 use zeroize::Zeroizing;
 
 use crate::{
-    Config, Error,
+    Call, Config, Error,
     config::personality_name,
     endpoint::{ConnectTimeout, Endpoint},
     fleet::{LoadBalancer, Timestamp},
@@ -78,6 +79,14 @@ pub struct CallOptions {
     pub conditions: Vec<message::RecordVersion>,
 }
 
+impl CallOptions {
+    pub(crate) fn into_request(self, session: u64, operation: Operation) -> Request {
+        let Self { approvals, access, conditions } = self;
+        let operation = Some(operation);
+        Request { session, operation, approvals, access, conditions, ..Request::default() }
+    }
+}
+
 /// An application's handle to a cluster: connections, login and sequence numbers. Clones share them; all methods may be
 /// called from any thread.
 ///
@@ -111,6 +120,8 @@ pub(crate) struct ClientState {
     info: Mutex<Option<HsmIdentity>>,
     /// One login or logout at a time.
     login_turn: Mutex<()>,
+    /// One [`Client::ensure_login`] at a time. Taken before the lock above.
+    pub(crate) relogin_lock: Mutex<()>,
 }
 
 impl Client {
@@ -153,6 +164,7 @@ impl Client {
             pool: ConnectionPool::new(),
             info: Mutex::new(None),
             login_turn: Mutex::new(()),
+            relogin_lock: Mutex::new(()),
             config,
         };
         let patience = inner.config.patience.min(FIRST_PATIENCE);
@@ -191,12 +203,13 @@ impl Client {
     }
 
     /// Runs an operation in a session (0 for none). Returns `None` if it succeeds without a result.
+    /// [`Client::session`] has a typed method for each operation.
     ///
     /// # Errors
     /// [`Error::Hsm`] if the HSM refuses; [`Error::Connection`] if the connection fails for longer than the configured
     /// patience.
     pub fn call(&self, session: u64, operation: Operation) -> Result<Option<Outcome>, Error> {
-        self.0.request(session, operation, CallOptions::default())
+        self.call_with(session, operation, CallOptions::default())
     }
 
     /// As [`Client::call`], with approvals or key access.
@@ -207,9 +220,9 @@ impl Client {
         &self,
         session: u64,
         operation: Operation,
-        beside: CallOptions,
+        options: CallOptions,
     ) -> Result<Option<Outcome>, Error> {
-        self.0.request(session, operation, beside)
+        self.0.request(&mut options.into_request(session, operation))
     }
 
     /// Proves a password and puts all connections under the login.
@@ -233,18 +246,13 @@ impl Client {
         sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
     ) -> Result<(), E> {
         self.prove(user, role, password, |key| {
-            let challenge = Operation::MfaChallenge(message::MfaChallenge {
+            let challenge = message::MfaChallenge {
                 user: user.to_owned(),
                 client_public_key: key.public_key(),
-            });
-            match self.0.request(0, challenge, CallOptions::default())? {
-                Some(Outcome::QuorumToken(token)) => {
-                    let signature = sign(&token.approval_data)?;
-                    let approval_data = token.approval_data;
-                    Ok(Some(message::MfaProof { approval_data, signature }))
-                }
-                _ => Err(Error::Protocol("no challenge".into()).into()),
-            }
+            };
+            let approval_data = self.session(0).mfa_challenge(challenge)?.approval_data;
+            let signature = sign(&approval_data)?;
+            Ok(Some(message::MfaProof { approval_data, signature }))
         })
     }
 
@@ -284,15 +292,12 @@ impl Client {
                 mfa: factor.clone(),
                 only_in_touch,
             };
-            inner.request(0, Operation::Login(login), CallOptions::default())
+            self.session(0).call_as::<LoginReply>(Operation::Login(login))
         };
         // A login from a cut-off HSM works only on that HSM, so accept one only as a last resort.
-        let outcome = match prove(true) {
-            Err(Error::Hsm { status: CKR_DEVICE_ERROR, .. }) => prove(false),
-            outcome => outcome,
-        };
-        let Some(Outcome::Login(reply)) = outcome? else {
-            return Err(Error::Protocol("a login without a ticket".into()).into());
+        let reply = match prove(true) {
+            Err(Error::Hsm { status: CKR_DEVICE_ERROR, .. }) => prove(false)?,
+            reply => reply?,
         };
         Ok(inner.go_on_with(Login::new(role, reply.ticket, key))?)
     }
@@ -333,12 +338,11 @@ impl Client {
         };
         let key = ProofKey::generate()?;
         let ask = Operation::ChildTicket(parent.endorse(&inner.client_id, &key));
-        match inner.request(0, ask, CallOptions::default()) {
-            Ok(Some(Outcome::Login(reply))) => {
+        match self.session(0).call_as::<LoginReply>(ask) {
+            Ok(reply) => {
                 tracing::debug!("this process has a ticket of its own");
                 inner.go_on_with(Login::new(reply.role(), reply.ticket, key))
             }
-            Ok(_) => Err(Error::Protocol("no ticket for a child".into())),
             Err(Error::Hsm { status: CKR_ARGUMENTS_BAD, .. }) => Ok(()),
             Err(error) => Err(error),
         }
@@ -354,7 +358,7 @@ impl Client {
         let (generation, Some(_)) = inner.logins.current() else {
             return Err(Error::caller(CKR_USER_NOT_LOGGED_IN, "nobody is logged in"));
         };
-        let result = inner.request(0, Operation::Logout(Logout {}), CallOptions::default());
+        let result = self.call(0, Operation::Logout(Logout {}));
         inner.logins.end(generation);
         inner.objects.clear();
         match result {

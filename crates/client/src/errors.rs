@@ -35,7 +35,7 @@ pub enum Error {
     #[error("no connection to the HSM: {0}")]
     Connection(String),
     /// The HSM answered with something that this version does not understand.
-    #[error("the HSM's answer is not understood: {0}")]
+    #[error("protocol error: {0}")]
     Protocol(String),
     /// The local HSM could not be started.
     #[error("the local HSM does not start: {0}")]
@@ -59,6 +59,17 @@ impl Error {
 
     pub(crate) fn caller(status: u64, message: impl Into<String>) -> Self {
         Self::Caller { status, message: message.into() }
+    }
+}
+
+/// The reply to the named operation has the wrong type: a bug on one side.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the HSM sent an unexpected reply to {0}; check that client and HSM versions match")]
+pub struct UnexpectedReply(pub &'static str);
+
+impl From<UnexpectedReply> for Error {
+    fn from(error: UnexpectedReply) -> Self {
+        Self::Protocol(error.to_string())
     }
 }
 

@@ -52,6 +52,7 @@ mod login;
 pub mod named_keys;
 mod numbers;
 mod objects;
+mod operations;
 pub mod pin;
 mod pins;
 #[cfg(unix)]
@@ -60,6 +61,7 @@ pub mod pkcs11;
 mod pool;
 mod requests;
 pub mod seen;
+mod session;
 mod site;
 mod socket;
 mod stream;
@@ -72,8 +74,10 @@ mod waiting;
 
 pub use client::{CallOptions, Client, ClientOptions, HsmIdentity};
 pub use config::Config;
-pub use errors::Error;
+pub use errors::{Error, UnexpectedReply};
 pub use greet::greet;
+pub use operations::{Call, FromOutcome, NewKey, Search, WrappedKey};
 #[cfg(unix)]
 pub use pipeline::{Pipeline, PipelineReply};
+pub use session::{Session, StoredPin};
 pub use stream::identify;

@@ -15,7 +15,7 @@ use strongroom_wire::message::{
 
 use crate::{
     Error,
-    client::{CallOptions, ClientState},
+    client::ClientState,
     connection::{Connection, Deadline, PingResult, RequestFailure, check_retry, check_status},
     connection::{broken, not_the_callers, unsent},
     endpoint::ConnectTimeout,
@@ -37,27 +37,14 @@ use crate::{
 const LAST_PATIENCE: Duration = Duration::from_millis(500);
 
 impl ClientState {
-    /// Carries out one operation.
-    pub(crate) fn request(
-        &self,
-        session: u64,
-        operation: Operation,
-        beside: CallOptions,
-    ) -> Result<Option<Outcome>, Error> {
-        let closes_session = matches!(operation, Operation::CloseSession(_));
-        let sequence = self.numbers.begin(operation.is_change());
-        let mut request = Request {
-            sequence: sequence.number(),
-            session,
-            operation: Some(operation),
-            approvals: beside.approvals,
-            access: beside.access,
-            conditions: beside.conditions,
-            ..Request::default()
-        };
-        let reply = self.persist_with(&mut request).inspect_err(|_| {
-            if closes_session {
-                self.objects.closed(session, None);
+    /// Runs a request under a new sequence.
+    pub(crate) fn request(&self, request: &mut Request) -> Result<Option<Outcome>, Error> {
+        let is_change = request.operation.as_ref().is_some_and(Operation::is_change);
+        let sequence = self.numbers.begin(is_change);
+        request.sequence = sequence.number();
+        let reply = self.persist_with(request).inspect_err(|_| {
+            if let Some(Operation::CloseSession(_)) = request.operation {
+                self.objects.closed(request.session, None);
             }
         });
         outcome(reply?)

@@ -9,12 +9,12 @@ use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrapPadded as _};
 use aws_lc_rs::rand;
 use cryptoki_sys::{CK_FALSE, CK_TRUE};
 use strongroom_wire::message::{
-    Attribute, CreateObject, DestroyObject, Mechanism, Operation, Outcome, Template, WrapKey,
+    Attribute, CreateObject, DestroyObject, Mechanism, Template, WrapKey,
 };
 use strongroom_wire::wipe::Wiped;
 
 use crate::pkcs11::*;
-use crate::{Client, Error};
+use crate::{Call, Client, Error};
 
 const AES_KEY_BYTES: usize = 32;
 
@@ -35,29 +35,23 @@ impl Client {
             flag(CKA_WRAP, CK_TRUE),
             Attribute { kind: CKA_VALUE, value: known.to_vec() },
         ];
-        let create = CreateObject { template: Some(Template { attributes }) };
-        let Some(Outcome::Object(made)) = self.call(session, Operation::CreateObject(create))?
-        else {
-            return Err(unexpected());
-        };
+        let session = self.session(session);
+        let wrapping_handle =
+            session.create_object(CreateObject { template: Some(Template { attributes }) })?;
         let wrap = WrapKey {
-            wrapping_handle: made.handle,
+            wrapping_handle,
             mechanism: Some(Mechanism { kind: CKM_AES_KEY_WRAP_KWP, parameter: None }),
             handle,
         };
-        let answer = self.call(session, Operation::WrapKey(wrap));
-        self.call(session, Operation::DestroyObject(DestroyObject { handle: made.handle }))?;
-        let Some(Outcome::Data(wrapped)) = answer? else { return Err(unexpected()) };
+        let wrapped = session.wrap_key(wrap);
+        session.destroy_object(DestroyObject { handle: wrapping_handle })?;
+        let wrapped = wrapped?;
         let mut value = Wiped::from(vec![0; wrapped.data.len()]);
         let kek = AesKek::new(&AES_256, &known).map_err(failed)?;
         let length = kek.unwrap_with_padding(&wrapped.data, &mut value).map_err(failed)?.len();
         value.truncate(length);
         Ok(value)
     }
-}
-
-fn unexpected() -> Error {
-    Error::Protocol("it does not fit the request".into())
 }
 
 fn failed(_: Unspecified) -> Error {

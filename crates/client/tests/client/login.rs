@@ -4,7 +4,7 @@ use cryptoki_sys::{
     CKR_PIN_INCORRECT, CKR_USER_ALREADY_LOGGED_IN, CKR_USER_ANOTHER_ALREADY_LOGGED_IN,
     CKR_USER_NOT_LOGGED_IN,
 };
-use strongroom_client::{Client, Config};
+use strongroom_client::{Client, Config, StoredPin};
 use strongroom_wire::message::{DestroyObject, Operation, Random, Role};
 
 use crate::{
@@ -154,4 +154,48 @@ fn a_lost_change_under_a_login_is_sent_again_under_it() {
     assert_eq!(requests.len(), 2);
     assert!(requests.iter().all(|request| request.logged_in));
     assert_eq!(requests[0].sequence, requests[1].sequence);
+}
+
+#[test]
+fn relogin_repeats_the_operation_under_a_new_login() {
+    let folder = Folder::new();
+    let hsm = FakeHsm::local(folder.path(), needs_login);
+    let client = Client::open(Config::local(folder.path()), "test").unwrap();
+    let pin = StoredPin::new(b"1234");
+    let call = || client.session(0).call_with_relogin(random(), || pin.login(&client)).unwrap();
+    call();
+    call();
+    assert_eq!(hsm.passwords().len(), 1);
+    hsm.end_logins();
+    hsm.cut();
+    std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(call))));
+    assert_eq!(hsm.passwords().len(), 2, "one thread logs in for all");
+}
+
+#[test]
+fn no_relogin_if_the_login_only_lacks_a_right() {
+    let folder = Folder::new();
+    let hsm = FakeHsm::local(folder.path(), |_, operation| match operation {
+        Operation::Random(_) => refuse(CKR_USER_NOT_LOGGED_IN),
+        _ => answer(None),
+    });
+    let client = Client::open(Config::local(folder.path()), "test").unwrap();
+    let pin = StoredPin::new(b"1234");
+    pin.login(&client).unwrap();
+    let error = client.session(0).call_with_relogin(random(), || pin.login(&client)).unwrap_err();
+    assert_eq!(error.ckr(), CKR_USER_NOT_LOGGED_IN);
+    assert_eq!(hsm.requests().iter().filter(|request| request.name == "Random").count(), 1);
+}
+
+#[test]
+fn a_rejected_stored_pin_is_not_sent_again() {
+    let folder = Folder::new();
+    let hsm = FakeHsm::local(folder.path(), |_, _| refuse(CKR_PIN_INCORRECT));
+    let client = Client::open(Config::local(folder.path()), "test").unwrap();
+    let pin = StoredPin::new(b"wrong");
+    for _ in 0..3 {
+        let error = client.ensure_login(|| pin.login(&client)).unwrap_err();
+        assert_eq!(error.ckr(), CKR_PIN_INCORRECT);
+    }
+    assert_eq!(hsm.requests().iter().filter(|request| request.name == "Login").count(), 1);
 }
