@@ -9,9 +9,10 @@
 use std::sync::Arc;
 
 use cryptoki_sys::*;
+use strongroom_client::{Call, UnexpectedReply};
 use strongroom_crypto::mechanism::{ChainingState, Chunking, Mechanism as Entry, ParameterForm};
 use strongroom_wire::limits::DATA_BYTES_MAX;
-use strongroom_wire::message::{self, Decrypt, Encrypt, Operation, Parameter};
+use strongroom_wire::message::{self, Decrypt, Encrypt, Parameter};
 use strongroom_wire::wipe::Wiped;
 
 use crate::abi::mechanism::Mechanism;
@@ -284,7 +285,7 @@ impl CipherOperation {
         let input = Wiped::from(ChainingState::tail(&data).to_vec());
         let result = self.shot(target, kind, parameter, data)?;
         if result.len() != length {
-            return Err(crate::error::unexpected_reply());
+            return Err(UnexpectedReply("Encrypt or Decrypt").into());
         }
         chain.follow(&input, &result, self.direction == Direction::Encrypt);
         output.extend_from_slice(&result);
@@ -303,8 +304,8 @@ impl CipherOperation {
         let mechanism = Some(message::Mechanism { kind, parameter });
         let answer = match self.direction {
             Direction::Encrypt => module
-                .hsm
-                .encrypt(session, Encrypt { handle: self.key, mechanism, data })
+                .on(session)
+                .encrypt(Encrypt { handle: self.key, mechanism, data })
                 .and_then(|reply| {
                     // The HSM sends an IV only if it has made one.
                     if let Some(place) =
@@ -312,13 +313,13 @@ impl CipherOperation {
                     {
                         place.write(&reply.iv)?;
                     }
-                    Ok(reply.data)
+                    Ok(Wiped::from(reply.data))
                 }),
-            Direction::Decrypt => module
-                .hsm
-                .data(session, Operation::Decrypt(Decrypt { handle: self.key, mechanism, data })),
+            Direction::Decrypt => {
+                module.on(session).decrypt(Decrypt { handle: self.key, mechanism, data })
+            }
         };
-        key_info::used(module, self.key, answer).map(Wiped::from)
+        key_info::used(module, self.key, answer)
     }
 
     fn length_error(&self) -> Ckr {

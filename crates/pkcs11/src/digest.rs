@@ -2,6 +2,7 @@
 //! value needs a request.
 
 use cryptoki_sys::*;
+use strongroom_client::Call;
 use strongroom_crypto::mechanism::MechanismKind;
 use strongroom_crypto::{Hash, Hasher, SecretBytes};
 
@@ -98,7 +99,7 @@ pub(crate) fn key(module: &Module, session: &Session, key: CK_OBJECT_HANDLE) -> 
         return Err(Ckr(CKR_OPERATION_NOT_INITIALIZED));
     }
     let kinds = [CKA_CLASS, CKA_VALUE].map(wide).to_vec();
-    let answer = module.hsm.attributes(session.handle, wide(key), kinds).map_err(key_handle)?;
+    let answer = module.on(session.handle).get_attributes(wide(key), kinds).map_err(key_handle)?;
     let secret_key = wide(CKO_SECRET_KEY).to_le_bytes();
     match answer.as_slice() {
         [class, value] if class.value == secret_key && value.status == wide(CKR_OK) => {

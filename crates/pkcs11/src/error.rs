@@ -3,7 +3,7 @@
 //! The code that meets an error logs its message.
 
 use cryptoki_sys::*;
-use strongroom_client::Error;
+use strongroom_client::{Error, UnexpectedReply};
 
 /// A CKR_ value other than CKR_OK.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,8 +39,9 @@ fn is_the_hsms(ckr: CK_RV) -> bool {
     matches!(ckr, CKR_DEVICE_ERROR | CKR_DEVICE_MEMORY | CKR_FUNCTION_FAILED | CKR_GENERAL_ERROR)
 }
 
-/// The reply has the wrong type: a bug on one side.
-pub(crate) fn unexpected_reply() -> Ckr {
-    tracing::error!("the HSM's reply does not fit the request");
-    Ckr(CKR_DEVICE_ERROR)
+impl From<UnexpectedReply> for Ckr {
+    fn from(error: UnexpectedReply) -> Self {
+        tracing::error!("{error}");
+        Self(CKR_DEVICE_ERROR)
+    }
 }

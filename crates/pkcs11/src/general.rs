@@ -38,7 +38,8 @@ fn connect_all() -> std::result::Result<Library, strongroom_client::Error> {
         log::configure(&config.logging);
     }
     let slots = (0..).zip(configs);
-    let modules = slots.map(|(slot, config)| Ok(Module::new(slot, Box::new(connect(config)?))));
+    let modules =
+        slots.map(|(slot, config)| connect(config).map(|hsm| Module::new(slot, Box::new(hsm))));
     Ok(Library::new(modules.collect::<std::result::Result<_, _>>()?))
 }
 

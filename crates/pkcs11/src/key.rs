@@ -1,25 +1,25 @@
 //! Key management (PKCS#11 2.40, section 5.13).
 
 use cryptoki_sys::*;
+use strongroom_client::{Call, WrappedKey};
 use strongroom_crypto::Scheme;
 use strongroom_crypto::mechanism::Mechanism as Entry;
 use strongroom_wire::limits::DATA_BYTES_MAX;
 use strongroom_wire::message::{
-    self, DecapsulateKey, DeriveKey, EncapsulateKey, GenerateKey, GenerateKeyPair, Operation,
-    UnwrapKey, WrapKey,
+    self, DecapsulateKey, DeriveKey, EncapsulateKey, GenerateKey, GenerateKeyPair, UnwrapKey,
+    WrapKey,
 };
 
 use crate::abi::mechanism::Mechanism;
 use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::abi::template::Template;
 use crate::authenticated;
-use crate::error::{Ckr, Result, unexpected_reply};
+use crate::error::{Ckr, Result};
 use crate::key_info;
 use crate::mechanism::{self, ParsedMechanism};
 use crate::module::{Module, narrow, wide};
 use crate::object::admit;
 use crate::session::Session;
-use strongroom_wire::message::Outcome;
 
 /// A mechanism that the HSM offers for `usage` (one CKF_ flag).
 fn offered(module: &Module, given: &Mechanism<'_>, usage: CK_FLAGS) -> Result<ParsedMechanism> {
@@ -42,7 +42,7 @@ pub(crate) fn generate(
     let parsed = parsed.map_err(|error| of_another_vendor(given, &template, error))?;
     admit(session, &template)?;
     let request = GenerateKey { mechanism: Some(parsed.wire), template: Some(template) };
-    module.hsm.object(session.handle, Operation::GenerateKey(request)).map(narrow)
+    module.on(session.handle).generate_key(request).map(narrow)
 }
 
 /// The error for an unknown mechanism. Programs such as crypto11 try a vendor's HMAC key generator first, and fall
@@ -73,8 +73,8 @@ pub(crate) fn generate_pair(
         public_template: Some(public),
         private_template: Some(private),
     };
-    let pair = module.hsm.pair(session.handle, Operation::GenerateKeyPair(request))?;
-    Ok((narrow(pair.0), narrow(pair.1)))
+    let pair = module.on(session.handle).generate_key_pair(request)?;
+    Ok((narrow(pair.public_handle), narrow(pair.private_handle)))
 }
 
 /// The key that wraps or unwraps, with the errors that these functions have for it.
@@ -138,17 +138,13 @@ pub(crate) fn wrap_by(
     wrapping_key(module, session, wrapping_key_handle, parsed.entry, CKF_WRAP)?;
     let (iv_place, tag_place, tag_bytes) = (parsed.iv_place, parsed.tag_place, parsed.tag_bytes());
     let iv_is_made = parsed.iv_is_made;
-    let request = Operation::WrapKey(WrapKey {
+    let request = WrapKey {
         wrapping_handle: wide(wrapping_key_handle),
         mechanism: Some(parsed.wire),
         handle: wide(key),
-    });
-    let answer = module.hsm.call(session.handle, request).map_err(crate::hsm::key_handle)?;
-    let (mut wrapped, iv) = match answer {
-        Some(Outcome::Data(mut reply)) => (std::mem::take(&mut reply.data), Vec::new()),
-        Some(Outcome::Encrypted(reply)) => (reply.data, reply.iv),
-        _ => return Err(unexpected_reply()),
     };
+    let WrappedKey { data: mut wrapped, iv } =
+        module.on(session.handle).wrap_key(request).map_err(crate::hsm::key_handle)?;
     let tag = tag_place.map(|place| {
         let front = wrapped.len().saturating_sub(tag_bytes);
         (place, wrapped.split_off(front))
@@ -211,7 +207,7 @@ pub(crate) fn unwrap_by(
         wrapped,
         template: Some(template),
     };
-    module.hsm.object(session.handle, Operation::UnwrapKey(request)).map(narrow)
+    module.on(session.handle).unwrap_key(request).map(narrow)
 }
 
 /// C_DeriveKey.
@@ -231,7 +227,7 @@ pub(crate) fn derive(
         mechanism: Some(parsed.wire),
         template: Some(template),
     };
-    let answer = module.hsm.object(session.handle, Operation::DeriveKey(request));
+    let answer = module.on(session.handle).derive_key(request);
     key_info::used(module, wide(base_key), answer).map(narrow)
 }
 
@@ -257,14 +253,10 @@ pub(crate) fn encapsulate(
         mechanism: Some(parsed.wire),
         template: Some(template),
     };
-    let answer = module.hsm.call(session.handle, Operation::EncapsulateKey(request));
-    match key_info::used(module, wide(public_key), answer)? {
-        Some(Outcome::Encapsulated(reply)) => {
-            ciphertext.write(&reply.ciphertext)?;
-            Ok(Some(narrow(reply.handle)))
-        }
-        _ => Err(unexpected_reply()),
-    }
+    let answer = module.on(session.handle).encapsulate_key(request);
+    let reply = key_info::used(module, wide(public_key), answer)?;
+    ciphertext.write(&reply.ciphertext)?;
+    Ok(Some(narrow(reply.handle)))
 }
 
 /// C_DecapsulateKey.
@@ -287,6 +279,6 @@ pub(crate) fn decapsulate(
         ciphertext,
         template: Some(template),
     };
-    let answer = module.hsm.object(session.handle, Operation::DecapsulateKey(request));
+    let answer = module.on(session.handle).decapsulate_key(request);
     key_info::used(module, wide(private_key), answer).map(narrow)
 }

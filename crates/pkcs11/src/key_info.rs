@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, RwLock};
 
 use cryptoki_sys::*;
+use strongroom_client::Call;
 use strongroom_crypto::mechanism::{Mechanism, MechanismKind};
 use strongroom_crypto::{Curve, Scheme};
 use strongroom_wire::message::AttributeReply;
@@ -186,7 +187,7 @@ pub(crate) fn usable(
         return Ok(known);
     }
     let attributes =
-        module.hsm.attributes(session, handle, KeyInfo::kinds()).map_err(key_handle)?;
+        module.on(session).get_attributes(handle, KeyInfo::kinds()).map_err(key_handle)?;
     let fresh = Arc::new(KeyInfo::from_attributes(&attributes)?);
     module.keys.insert(handle, Arc::clone(&fresh));
     fresh.check(mechanism, usage)?;

@@ -8,18 +8,17 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use cryptoki_sys::*;
+use strongroom_client::{Call, UnexpectedReply};
 use strongroom_crypto::mechanism::{Mechanism as Entry, MechanismKind};
 use strongroom_wire::limits::DATA_BYTES_MAX;
-use strongroom_wire::message::{
-    self, Decrypt, Encrypt, GcmParameter, Operation, Parameter, Random,
-};
+use strongroom_wire::message::{self, Decrypt, Encrypt, GcmParameter, Parameter, Random};
 use strongroom_wire::wipe::Wiped;
 
 use crate::abi::mechanism::Mechanism;
 use crate::abi::messages::MessageParams;
 use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::cipher::Direction;
-use crate::error::{Ckr, Result, unexpected_reply};
+use crate::error::{Ckr, Result};
 use crate::key_info::{self, KeyInfo};
 use crate::module::{Module, wide};
 use crate::operation::{self, ActiveOperations};
@@ -246,10 +245,10 @@ impl MessageCipherOperation {
                 return Err(INVALID);
             }
             CKG_GENERATE | CKG_GENERATE_RANDOM if free >= random_bits_min(params.generator) => {
-                let request = Operation::Random(Random { bytes: given.len() as u32 });
-                let random = module.hsm.data(session.handle, request)?;
+                let request = Random { bytes: given.len() as u32 };
+                let random = module.on(session.handle).random(request)?;
                 if random.len() != given.len() {
-                    return Err(unexpected_reply());
+                    return Err(UnexpectedReply("Random").into());
                 }
                 start & !mask | number(&random) & mask
             }
@@ -300,7 +299,7 @@ impl MessageCipherOperation {
         match direction {
             Direction::Encrypt => {
                 let request = Encrypt { handle: self.key, mechanism, data: data.to_vec() };
-                let answer = module.hsm.encrypt(session.handle, request);
+                let answer = module.on(session.handle).encrypt(request);
                 let reply = key_info::used(module, self.key, answer)?;
                 if !reply.iv.is_empty() {
                     // A message's last part has a parameter of its own.
@@ -308,7 +307,7 @@ impl MessageCipherOperation {
                 }
                 let mut sealed = reply.data;
                 if sealed.len() != data.len() + params.tag.len() {
-                    return Err(unexpected_reply());
+                    return Err(UnexpectedReply("Encrypt").into());
                 }
                 let tag = sealed.split_off(data.len());
                 params.tag_place.ok_or(INVALID)?.write(&tag)?;
@@ -316,10 +315,10 @@ impl MessageCipherOperation {
             }
             Direction::Decrypt => {
                 let data = [data, params.tag.bytes()].concat();
-                let request = Operation::Decrypt(Decrypt { handle: self.key, mechanism, data });
-                match module.hsm.data(session.handle, request) {
+                let request = Decrypt { handle: self.key, mechanism, data };
+                match module.on(session.handle).decrypt(request) {
                     Err(Ckr(CKR_ENCRYPTED_DATA_INVALID)) => Err(Ckr(CKR_AEAD_DECRYPT_FAILED)),
-                    answer => key_info::used(module, self.key, answer).map(Wiped::from),
+                    answer => key_info::used(module, self.key, answer),
                 }
             }
         }

@@ -5,13 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, RwLock};
 
 use cryptoki_sys::*;
+use strongroom_client::Call;
 use strongroom_crypto::mechanism;
 use strongroom_wire::message::{MechanismReply, Personality};
 
 use crate::brought::AttributeCache;
 use crate::error::{Ckr, Result};
 use crate::fork::PerProcess;
-use crate::hsm::Hsm;
+use crate::hsm::{Hsm, HsmSession};
 use crate::key_info::KeyCache;
 use crate::lock::{lock, read, write};
 use crate::session::{Session, SessionTable};
@@ -52,6 +53,11 @@ impl Module {
         self.sessions.find(handle)
     }
 
+    /// The HSM's operations in a session (0 for none).
+    pub(crate) fn on(&self, session: u64) -> HsmSession<'_> {
+        HsmSession(&*self.hsm, session)
+    }
+
     /// Forgets an object: it is about to change, or has changed.
     pub(crate) fn forget_object(&self, handle: u64) {
         self.keys.remove(handle);
@@ -79,7 +85,7 @@ impl Module {
         if let Some(list) = self.mechanisms.get() {
             return Ok(list);
         }
-        let mut list = self.hsm.mechanisms()?;
+        let mut list = self.on(0).list_mechanisms()?.mechanisms;
         list.retain(|offered| mechanism::find(offered.kind).is_some());
         Ok(self.mechanisms.get_or_init(|| list))
     }

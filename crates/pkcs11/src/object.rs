@@ -1,10 +1,10 @@
 //! Objects (PKCS#11 2.40, section 5.7).
 
 use cryptoki_sys::*;
-use strongroom_wire::limits::{ATTRIBUTE_TYPES_MAX, FIND_HANDLES_MAX};
+use strongroom_client::{Call, Search};
+use strongroom_wire::limits::ATTRIBUTE_TYPES_MAX;
 use strongroom_wire::message::{
-    self, AttributeReply, CopyObject, CreateObject, DestroyObject, FindObjects, Operation,
-    SetAttributes,
+    self, AttributeReply, CopyObject, CreateObject, DestroyObject, SetAttributes,
 };
 
 use crate::abi::raw::OutputArray;
@@ -36,8 +36,8 @@ pub(crate) fn create(
 ) -> Result<CK_OBJECT_HANDLE> {
     let template = template.to_wire()?;
     admit(session, &template)?;
-    let request = Operation::CreateObject(CreateObject { template: Some(template) });
-    module.hsm.object(session.handle, request).map(narrow)
+    let request = CreateObject { template: Some(template) };
+    module.on(session.handle).create_object(request).map(narrow)
 }
 
 /// C_CopyObject. A template that says nothing of CKA_TOKEN
@@ -57,8 +57,8 @@ pub(crate) fn copy(
         may_change(module, session, handle)?;
         session.made_object();
     }
-    let request = Operation::CopyObject(CopyObject { handle, template: Some(template) });
-    module.hsm.object(session.handle, request).map(narrow)
+    let request = CopyObject { handle, template: Some(template) };
+    module.on(session.handle).copy_object(request).map(narrow)
 }
 
 /// C_GetObjectSize. The masked, replicated size is useless to a program, so the answer is CK_UNAVAILABLE_INFORMATION,
@@ -69,7 +69,7 @@ pub(crate) fn size(
     object: CK_OBJECT_HANDLE,
 ) -> Result<CK_ULONG> {
     if !profile::is(wide(object)) {
-        module.hsm.attributes(session.handle, wide(object), vec![wide(CKA_CLASS)])?;
+        module.on(session.handle).get_attributes(wide(object), vec![wide(CKA_CLASS)])?;
     }
     Ok(CK_UNAVAILABLE_INFORMATION)
 }
@@ -80,8 +80,7 @@ pub(crate) fn destroy(module: &Module, session: &Session, object: CK_OBJECT_HAND
     profile::refuse_change(handle)?;
     may_change(module, session, handle)?;
     module.forget_object(handle);
-    let answer =
-        module.hsm.tell(session.handle, Operation::DestroyObject(DestroyObject { handle }));
+    let answer = module.on(session.handle).destroy_object(DestroyObject { handle });
     module.forget_object(handle);
     answer
 }
@@ -102,7 +101,7 @@ pub(crate) fn set_attributes(
     may_change(module, session, handle)?;
     let request = SetAttributes { handle, template: Some(template) };
     module.forget_object(handle);
-    let answer = module.hsm.tell(session.handle, Operation::SetAttributes(request));
+    let answer = module.on(session.handle).set_attributes(request).map(drop);
     module.forget_object(handle);
     answer
 }
@@ -113,7 +112,7 @@ fn may_change(module: &Module, session: &Session, handle: u64) -> Result<()> {
     if session.read_write {
         return Ok(());
     }
-    let answer = module.hsm.attributes(session.handle, handle, vec![wide(CKA_TOKEN)])?;
+    let answer = module.on(session.handle).get_attributes(handle, vec![wide(CKA_TOKEN)])?;
     let token = answer.iter().any(|reply| reply.value.first().is_some_and(|&on| on != 0));
     if token { session.must_write() } else { Ok(()) }
 }
@@ -156,7 +155,7 @@ fn attributes(
     let asked = module.brought.ask();
     match module.brought.read(handle, &kinds, asked.at()) {
         CacheLookup::All(answers) => return Ok(answers),
-        CacheLookup::None => return module.hsm.attributes(session.handle, handle, kinds),
+        CacheLookup::None => return module.on(session.handle).get_attributes(handle, kinds),
         CacheLookup::Old => {}
     }
     // The program is walking through an older search result, and will read more of this object.
@@ -164,11 +163,12 @@ fn attributes(
     kinds.extend(brought::metadata_kinds());
     if kinds.len() > ATTRIBUTE_TYPES_MAX {
         kinds.truncate(wanted);
-        return module.hsm.attributes(session.handle, handle, kinds);
+        return module.on(session.handle).get_attributes(handle, kinds);
     }
-    let mut answers = module.hsm.attributes(session.handle, handle, kinds).inspect_err(|_| {
-        module.brought.remove(handle);
-    })?;
+    let mut answers =
+        module.on(session.handle).get_attributes(handle, kinds).inspect_err(|_| {
+            module.brought.remove(handle);
+        })?;
     module.brought.keep(asked, [(handle, brought::as_found(&answers))]);
     answers.truncate(wanted);
     Ok(answers)
@@ -203,40 +203,33 @@ impl AttributeFailures {
     }
 }
 
-/// A search under way.
+/// A search in progress.
 pub(crate) struct FindOperation {
-    template: message::Template,
-    /// Found and not yet given, the next one last.
+    /// `None` if the module has answered the search itself.
+    search: Option<Search>,
+    /// Found and not yet returned, the next one last.
     found: Vec<CK_OBJECT_HANDLE>,
-    after: u64,
-    more: bool,
-    /// How many objects' attributes it has brought.
-    brought: usize,
-    /// [`crate::brought::AttributeCache::answered`] at the last page.
-    answered: u64,
+    /// The number of objects whose attributes it has cached.
+    cached: usize,
+    /// The cache's hit count at the last page.
+    hits: u64,
 }
 
 impl FindOperation {
-    fn page(&mut self, module: &Module, session: u64) -> Result<()> {
+    /// Fetches the next page. Returns false if there is none.
+    fn next_page(&mut self, module: &Module, session: u64) -> Result<bool> {
+        let Some(search) = &mut self.search else { return Ok(false) };
         // Stop fetching attributes if the program has found many objects and read none.
-        let answered = module.brought.answered();
-        let reads = answered != self.answered || self.brought < brought::OBJECTS_MAX;
-        self.answered = answered;
+        let hits = module.brought.answered();
+        let reads = hits != self.hits || self.cached < brought::OBJECTS_MAX;
+        self.hits = hits;
+        search.kinds = if reads { brought::kinds() } else { Vec::new() };
         let asked = module.brought.ask();
-        let request = FindObjects {
-            template: Some(self.template.clone()),
-            after: self.after,
-            max: FIND_HANDLES_MAX as u32,
-            kinds: if reads { brought::kinds() } else { Vec::new() },
-        };
-        let page = module.hsm.find(session, request)?;
-        self.brought += page.objects.len();
+        let Some(page) = search.next_page(module.on(session))? else { return Ok(false) };
+        self.cached += page.objects.len();
         module.brought.keep(asked, page.handles.iter().copied().zip(page.objects));
-        // A page that brings nothing can't be followed by another.
-        self.more = page.more && page.handles.last().is_some_and(|&last| last > self.after);
-        self.after = page.handles.last().copied().unwrap_or(self.after);
         self.found = page.handles.into_iter().rev().map(narrow).collect();
-        Ok(())
+        Ok(true)
     }
 }
 
@@ -244,15 +237,14 @@ impl FindOperation {
 pub(crate) fn find_init(module: &Module, session: &Session, template: Template<'_>) -> Result<()> {
     operation::begin(&mut session.operations().search, || {
         let template = template.to_wire()?;
-        let (found, answered) = (Vec::new(), module.brought.answered());
-        let mut search =
-            FindOperation { template, found, after: 0, more: false, brought: 0, answered };
-        if let Some(profiles) = profile::find(&search.template.attributes) {
-            search.found = profiles.into_iter().rev().map(narrow).collect();
-            return Ok(search);
+        let hits = module.brought.answered();
+        let mut find = FindOperation { search: None, found: Vec::new(), cached: 0, hits };
+        match profile::find(&template.attributes) {
+            Some(profiles) => find.found = profiles.into_iter().rev().map(narrow).collect(),
+            None => find.search = Some(Search::new(template)),
         }
-        search.page(module, session.handle)?;
-        Ok(search)
+        find.next_page(module, session.handle)?;
+        Ok(find)
     })
 }
 
@@ -265,12 +257,8 @@ pub(crate) fn find(
     let mut given = 0;
     operation::step(&mut session.operations().search, |search| {
         while out.left() > 0 {
-            if search.found.is_empty() {
-                if !search.more {
-                    break;
-                }
-                search.page(module, session.handle)?;
-                continue;
+            if search.found.is_empty() && !search.next_page(module, session.handle)? {
+                break;
             }
             let count = out.left().min(search.found.len());
             let mut batch = search.found.split_off(search.found.len() - count);

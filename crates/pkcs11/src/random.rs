@@ -1,11 +1,11 @@
 //! Random numbers (PKCS#11 2.40, section 5.14): the HSM's.
 
+use strongroom_client::{Call, UnexpectedReply};
 use strongroom_wire::limits::RANDOM_BYTES_MAX;
-use strongroom_wire::message::{Operation, Random};
-use strongroom_wire::wipe::Wiped;
+use strongroom_wire::message::Random;
 
 use crate::abi::raw::OutputArray;
-use crate::error::{Result, unexpected_reply};
+use crate::error::Result;
 use crate::module::Module;
 use crate::session::Session;
 
@@ -17,11 +17,9 @@ pub(crate) fn generate(
 ) -> Result<()> {
     while out.left() > 0 {
         let length = out.left().min(RANDOM_BYTES_MAX);
-        let bytes = u32::try_from(length).map_err(|_| unexpected_reply())?;
-        let request = Operation::Random(Random { bytes });
-        let random = Wiped::from(module.hsm.data(session.handle, request)?);
+        let random = module.on(session.handle).random(Random { bytes: length as u32 })?;
         if random.len() != length {
-            return Err(unexpected_reply());
+            return Err(UnexpectedReply("Random").into());
         }
         out.push(&random);
     }

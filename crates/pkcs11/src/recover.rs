@@ -3,9 +3,9 @@
 //! Each takes one request and has no multi-part form.
 
 use cryptoki_sys::*;
+use strongroom_client::Call;
 use strongroom_wire::limits::DATA_BYTES_MAX;
-use strongroom_wire::message::{self, Operation, SignRecover, VerifyRecover};
-use strongroom_wire::wipe::Wiped;
+use strongroom_wire::message::{self, SignRecover, VerifyRecover};
 
 use crate::abi::mechanism::Mechanism;
 use crate::abi::raw::{InputBuffer, OutputBuffer};
@@ -77,12 +77,12 @@ pub(crate) fn sign(
             return Ok(StepOutcome::GoesOn);
         }
         operation::pin_given(sign.waits_for_pin)?;
-        let request = Operation::SignRecover(SignRecover {
+        let request = SignRecover {
             handle: sign.key,
             mechanism: Some(sign.mechanism.clone()),
             data: data.at_most(DATA_BYTES_MAX, CKR_DATA_LEN_RANGE)?.to_vec(),
-        });
-        let answer = module.hsm.data(session.handle, request);
+        };
+        let answer = module.on(session.handle).sign_recover(request);
         output.write(&key_info::used(module, sign.key, answer)?)?;
         Ok(StepOutcome::Done)
     })
@@ -103,13 +103,13 @@ pub(crate) fn verify(
             output.announce(verify.modulus_bytes)?;
             return Ok(StepOutcome::GoesOn);
         }
-        let request = Operation::VerifyRecover(VerifyRecover {
+        let request = VerifyRecover {
             handle: verify.key,
             mechanism: Some(verify.mechanism.clone()),
             signature: signature.bytes().to_vec(),
-        });
-        let answer = module.hsm.data(session.handle, request);
-        let data = Wiped::from(key_info::used(module, verify.key, answer)?);
+        };
+        let answer = module.on(session.handle).verify_recover(request);
+        let data = key_info::used(module, verify.key, answer)?;
         output.write(&data)?;
         Ok(StepOutcome::Done)
     })

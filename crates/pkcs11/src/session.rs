@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use cryptoki_sys::*;
+use strongroom_client::Call;
 use strongroom_wire::limits::SESSIONS_MAX;
-use strongroom_wire::message::{CloseSession, Operation, Role};
+use strongroom_wire::message::Role;
 
 use crate::error::{Ckr, Result};
 use crate::lock::{lock, read, write};
@@ -155,8 +156,7 @@ fn end(module: &Module, session: &Session) {
     if session.made_objects.load(Ordering::Relaxed) {
         // The session is closed to the application whether or not the HSM could be told; it drops
         // session objects with their client too.
-        let request = Operation::CloseSession(CloseSession {});
-        if let Err(error) = module.hsm.tell(session.handle, request) {
+        if let Err(error) = module.on(session.handle).close_session() {
             tracing::warn!("the HSM was not told of a closed session: {error:?}");
         }
         module.forget_objects();

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use cryptoki_sys::*;
+use strongroom_client::Call;
 use strongroom_crypto::mechanism::MechanismKind;
 use strongroom_crypto::{Hash, Hasher, MAC_PART_BYTES, Scheme, pss_salt_max};
 use strongroom_wire::limits::DATA_BYTES_MAX;
@@ -196,7 +197,7 @@ impl SignOperation {
             let (now, kept) = all.split_at(DATA_BYTES_MAX - MAC_PART_BYTES);
             let part = self.part(now.to_vec(), false, Vec::new());
             all = Wiped::from(kept.to_vec());
-            let answer = module.hsm.data(session.handle, part);
+            let answer = module.on(session.handle).call_as(part);
             self.state = key_info::used(module, self.key, answer)?;
         }
         all.append(rest);
@@ -356,7 +357,7 @@ pub(crate) fn complete(
     output: &mut OutputBuffer<'_>,
 ) -> Result<StepOutcome> {
     let request = sign.request(payload, None);
-    let answer = module.hsm.data(session.handle, request);
+    let answer = module.on(session.handle).call_as::<Vec<u8>>(request);
     let signature = key_info::used(module, sign.key, answer)?;
     output.write(&signature)?;
     Ok(StepOutcome::Done)

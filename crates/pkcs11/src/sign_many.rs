@@ -3,13 +3,13 @@
 use std::os::fd::{AsFd, AsRawFd, RawFd};
 
 use cryptoki_sys::*;
-use strongroom_client::{Pipeline, PipelineReply};
+use strongroom_client::{FromOutcome, Pipeline, PipelineReply, UnexpectedReply};
 use strongroom_wire::limits::DATA_BYTES_MAX;
 
 use crate::abi::mechanism::Mechanism;
 use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::error::{Ckr, Result};
-use crate::hsm::{data_of, key_handle};
+use crate::hsm::key_handle;
 use crate::lock::lock;
 use crate::module::Module;
 use crate::operation;
@@ -145,5 +145,6 @@ fn attempt(
 }
 
 fn signature_of((tag, outcome): PipelineReply) -> (u64, Result<Vec<u8>>) {
-    (tag, outcome.map_err(|error| key_handle(error.into())).and_then(data_of))
+    let signature = |outcome| Ok(Vec::from_outcome(outcome).ok_or(UnexpectedReply("Sign"))?);
+    (tag, outcome.map_err(|error| key_handle(error.into())).and_then(signature))
 }

@@ -4,13 +4,14 @@
 //! personality: `cloudhsm` tokens are initialised and filled with users by other tools.
 
 use cryptoki_sys::*;
+use strongroom_client::Call;
 use strongroom_client::pin::token_user;
 use strongroom_wire::limits::{
     LOGIN_FAILURES_MAX, PASSWORD_CHARS_MAX, PASSWORD_CHARS_MIN, PIN_BYTES_MAX, PIN_BYTES_MIN,
     SESSIONS_MAX, USER_NAME_CHARS_MAX,
 };
 use strongroom_wire::message::{
-    ChangePassword, InitPin, InitToken, MechanismReply, Operation, Role, TokenInfoReply,
+    ChangePassword, InitPin, InitToken, MechanismReply, Role, TokenInfoReply,
 };
 
 use crate::abi::raw::OutputBuffer;
@@ -58,7 +59,7 @@ pub(crate) fn info() -> CK_SLOT_INFO {
 
 /// C_GetTokenInfo.
 pub(crate) fn token_info(module: &Module) -> Result<CK_TOKEN_INFO> {
-    let token = module.hsm.token_info()?;
+    let token = module.on(0).token_info()?;
     let (sessions, read_write) = module.sessions.count();
     let (pin_min, pin_max) = if module.is_cloudhsm() {
         // user:password; a name has at least one character, and a character up to four bytes.
@@ -91,7 +92,7 @@ pub(crate) fn token_info(module: &Module) -> Result<CK_TOKEN_INFO> {
 
 /// The HSM's own software version; the library's if it does not say.
 fn firmware(module: &Module) -> CK_VERSION {
-    match module.hsm.hsm_info() {
+    match module.on(0).hsm_info() {
         Ok(info) => CK_VERSION {
             major: u8::try_from(info.version_major).unwrap_or(u8::MAX),
             minor: u8::try_from(info.version_minor).unwrap_or(u8::MAX),
@@ -176,10 +177,10 @@ fn with_messages(flags: CK_FLAGS) -> CK_FLAGS {
 pub(crate) fn init_token(module: &Module, so_pin: &[u8], label: [u8; 32]) -> Result<()> {
     module.only_token()?;
     let so_pin = so_pin.to_vec();
-    let request = Operation::InitToken(InitToken { so_pin, label: label.to_vec() });
+    let request = InitToken { so_pin, label: label.to_vec() };
     module.sessions.while_none(|| {
         module.forget_objects();
-        module.hsm.tell(0, request)
+        module.on(0).init_token(request)
     })
 }
 
@@ -189,7 +190,7 @@ pub(crate) fn init_pin(module: &Module, session: &Session, pin: &[u8]) -> Result
     if module.hsm.role() != Some(Role::Admin) {
         return Err(Ckr(CKR_USER_NOT_LOGGED_IN));
     }
-    module.hsm.tell(session.handle, Operation::InitPin(InitPin { pin: pin.to_vec() }))
+    module.on(session.handle).init_pin(InitPin { pin: pin.to_vec() })
 }
 
 /// C_SetPIN: of the user who is logged in, else of the normal user (PKCS#11 2.40, section 5.5).
@@ -200,15 +201,15 @@ pub(crate) fn set_pin(module: &Module, session: &Session, old: &[u8], new: &[u8]
     session.must_write()?;
     let _order = module.sessions.in_order();
     let role = module.hsm.role().unwrap_or(Role::CryptoUser);
-    let request = Operation::ChangePassword(ChangePassword {
+    let request = ChangePassword {
         user: token_user(role).to_owned(),
         role: role.into(),
         password: new.to_vec(),
         old_password: Some(old.to_vec()),
         deregister_mfa: false,
         deregister_quorum: false,
-    });
-    module.hsm.tell(session.handle, request)
+    };
+    module.on(session.handle).change_password(request)
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Verifying signatures and MACs (PKCS#11 2.40, section 5.12).
 
 use cryptoki_sys::*;
+use strongroom_client::Call;
 
 use crate::abi::mechanism::Mechanism;
 use crate::abi::raw::InputBuffer;
@@ -128,7 +129,7 @@ pub(crate) fn complete(
     signature: Vec<u8>,
 ) -> Result<StepOutcome> {
     let request = verify.request(payload, Some(signature));
-    match module.hsm.tell(session.handle, request) {
+    match module.on(session.handle).call_as(request) {
         // The key served; it is the signature that is wrong.
         Err(wrong @ Ckr(CKR_SIGNATURE_INVALID | CKR_SIGNATURE_LEN_RANGE)) => Err(wrong),
         answer => key_info::used(module, verify.key, answer).map(|()| StepOutcome::Done),
