@@ -13,7 +13,7 @@ use strongroom_wire::message::{
 use crate::abi::mechanism::Mechanism;
 use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::abi::template::Template;
-use crate::authenticated;
+use crate::authenticated_wrap;
 use crate::error::{Ckr, Result};
 use crate::key_info;
 use crate::mechanism::{self, ParsedMechanism};
@@ -111,7 +111,7 @@ pub(crate) fn wrap(
 ) -> Result<()> {
     if given.has_wrap_parameter() {
         let nothing = InputBuffer::nothing();
-        return authenticated::wrap(
+        return authenticated_wrap::wrap(
             module,
             session,
             given,
@@ -174,7 +174,7 @@ pub(crate) fn unwrap(
 ) -> Result<CK_OBJECT_HANDLE> {
     if given.has_wrap_parameter() {
         let nothing = InputBuffer::nothing();
-        return authenticated::unwrap(
+        return authenticated_wrap::unwrap(
             module,
             session,
             given,

@@ -4,20 +4,24 @@
 //! Out: requests to the HSM, and CKR_ values. It must never panic into its caller, trust a pointer that it could check,
 //! hold a lock over a fork, run after C_Finalize, start a thread, or write a PIN, a key or data to its log.
 //!
-//! - `abi`: the C functions and everything that touches the caller's memory; nearly all
-//!   `unsafe` code is there.
-//! - One safe module for each chapter of the standard: `general`, `slot`, `session`,
-//!   `login`, `object`, `encrypt` (with `cipher`), `digest`, `sign`, `verify`, `dual`,
-//!   `key`, `random`. `sign_many` has our own functions.
-//! - Shared parts: `module` (the state between C_Initialize and C_Finalize), `hsm` (the HSM as a trait), `operation` (a
-//!   session's active operations), `mechanism` and `template` (from C's form to the wire's), `key_info` and `brought`
-//!   (caches of keys and search results), `error`.
-//! - Around them: `fork`, `lock`, `log`, shared with other libraries that are guests in a process
-//!   (`strongroom-ffi-support`).
+//! | module | what it is about |
+//! |---|---|
+//! | `abi` | The C functions, and all that touches the caller's memory. Nearly all `unsafe` code is here. |
+//! | `module`, `hsm`, `error` | The state between C_Initialize and C_Finalize, the HSM as a trait, and CKR_ values. |
+//! | `general`, `slot`, `session`, `login`, `object`, `profile` | The standard's chapters on management. |
+//! | `operation`, `operation_state` | A session's active operations, and saving a digest's state. |
+//! | `encrypt`, `cipher`, `message_encrypt`, `digest`, `dual`, `random` | Encryption, digests and random numbers. |
+//! | `sign`, `verify`, `recover`, `message_sign` | Signatures and MACs. |
+//! | `sign_batch` | Our own functions for many signatures from one thread. |
+//! | `key`, `authenticated_wrap` | Generating, wrapping and deriving keys. |
+//! | `mechanism`, `kdf`, `template` | Conversions from C's form to the wire's. |
+//! | `key_info`, `attribute_cache` | Caches of keys and of search results. |
+//!
+//! `fork`, `lock` and `log` come from `strongroom-ffi-support`, which the client libraries share.
 
 mod abi;
-mod authenticated;
-mod brought;
+mod attribute_cache;
+mod authenticated_wrap;
 mod cipher;
 mod digest;
 mod dual;
@@ -32,19 +36,19 @@ mod key;
 mod key_info;
 mod login;
 mod mechanism;
-mod message;
+mod message_encrypt;
 mod message_sign;
 mod module;
 mod object;
 mod operation;
+mod operation_state;
 mod profile;
 mod random;
 mod recover;
 mod session;
 mod sign;
-mod sign_many;
+mod sign_batch;
 mod slot;
-mod state;
 mod template;
 mod verify;
 

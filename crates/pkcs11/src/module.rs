@@ -9,7 +9,7 @@ use strongroom_client::Call;
 use strongroom_crypto::mechanism;
 use strongroom_wire::message::{MechanismReply, Personality};
 
-use crate::brought::AttributeCache;
+use crate::attribute_cache::AttributeCache;
 use crate::error::{Ckr, Result};
 use crate::fork::PerProcess;
 use crate::hsm::{Hsm, HsmSession};

@@ -9,7 +9,7 @@ use strongroom_wire::message::{
 
 use crate::abi::raw::OutputArray;
 use crate::abi::template::{OutputTemplate, Template};
-use crate::brought::{self, CacheLookup};
+use crate::attribute_cache::{self, CacheLookup};
 use crate::error::{Ckr, Result};
 use crate::module::{Module, narrow, wide};
 use crate::operation::{self, StepOutcome};
@@ -160,7 +160,7 @@ fn attributes(
     }
     // The program is walking through an older search result, and will read more of this object.
     let wanted = kinds.len();
-    kinds.extend(brought::metadata_kinds());
+    kinds.extend(attribute_cache::metadata_kinds());
     if kinds.len() > ATTRIBUTE_TYPES_MAX {
         kinds.truncate(wanted);
         return module.on(session.handle).get_attributes(handle, kinds);
@@ -169,7 +169,7 @@ fn attributes(
         module.on(session.handle).get_attributes(handle, kinds).inspect_err(|_| {
             module.brought.remove(handle);
         })?;
-    module.brought.keep(asked, [(handle, brought::as_found(&answers))]);
+    module.brought.keep(asked, [(handle, attribute_cache::as_found(&answers))]);
     answers.truncate(wanted);
     Ok(answers)
 }
@@ -221,9 +221,9 @@ impl FindOperation {
         let Some(search) = &mut self.search else { return Ok(false) };
         // Stop fetching attributes if the program has found many objects and read none.
         let hits = module.brought.answered();
-        let reads = hits != self.hits || self.cached < brought::OBJECTS_MAX;
+        let reads = hits != self.hits || self.cached < attribute_cache::OBJECTS_MAX;
         self.hits = hits;
-        search.kinds = if reads { brought::kinds() } else { Vec::new() };
+        search.kinds = if reads { attribute_cache::kinds() } else { Vec::new() };
         let asked = module.brought.ask();
         let Some(page) = search.next_page(module.on(session))? else { return Ok(false) };
         self.cached += page.objects.len();

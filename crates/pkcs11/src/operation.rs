@@ -9,7 +9,7 @@ use cryptoki_sys::*;
 use crate::cipher::CipherOperation;
 use crate::digest::DigestOperation;
 use crate::error::{Ckr, Result};
-use crate::message::MessageCipherOperation;
+use crate::message_encrypt::MessageCipherOperation;
 use crate::message_sign;
 use crate::object::FindOperation;
 use crate::recover::RecoverOperation;

@@ -15,7 +15,7 @@ use crate::error::{Ckr, Result};
 use crate::lock::{lock, read, write};
 use crate::module::{Module, narrow};
 use crate::operation::ActiveOperations;
-use crate::sign_many::SessionPipelines;
+use crate::sign_batch::SessionPipelines;
 
 /// The next session's handle: never used twice in a process, not even after C_Finalize.
 static NEXT_HANDLE: AtomicU64 = AtomicU64::new(1);

@@ -10,8 +10,9 @@ use std::{
 use strongroom_wire::message::Personality;
 use zeroize::Zeroizing;
 
+use super::file_cache;
 use super::{Config, ConnectTarget, SLOTS_MAX, parse};
-use crate::{Error, identity, kept, system};
+use crate::{Error, system, trust::client_certificate};
 
 /// The size limit of a configuration file, far above any real one.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -136,8 +137,8 @@ impl Config {
         let ConnectTarget::Cluster(cluster) = &self.target else { return };
         let _ = read_trusted_bytes(&cluster.hsm_ca_file);
         if let Some(own) = &cluster.client_certificate {
-            let _ = identity::read(&own.certificate_file);
-            let _ = identity::read(&own.key_file);
+            let _ = client_certificate::read(&own.certificate_file);
+            let _ = client_certificate::read(&own.key_file);
         }
     }
 
@@ -212,12 +213,12 @@ fn place(environment: &Environment) -> Result<ConfigLocation, Error> {
 
 /// Whether a file exists. An inaccessible file is an error.
 fn exists(path: &Path) -> Result<bool, Error> {
-    kept::exists(path).map_err(|e| Error::Config(format!("{}: {e}", path.display())))
+    file_cache::exists(path).map_err(|e| Error::Config(format!("{}: {e}", path.display())))
 }
 
 /// Reads a file that decides whom to trust. Refuses one that anyone may write to.
 pub(crate) fn read_trusted_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
-    kept::content(path, read_checked).map_err(|e| e.to_string())
+    file_cache::content(path, read_checked).map_err(|e| e.to_string())
 }
 
 /// The same as text.

@@ -12,7 +12,7 @@ use super::{
     ANSWER_TIMEOUT_DEFAULT, ClientCertificate, ClusterConfig, Config, ConnectTarget, HsmOptions,
     LogConfig, LogLevel, LogRotation, PATIENCE_DEFAULT, RetryMode, SLOTS_MAX, ServerAddress,
 };
-use crate::{Error, fleet::PONG};
+use crate::{Error, load_balancer::PONG};
 
 /// Servers of one cluster (AWS: 28 HSMs), with room for addresses that moved.
 const SERVERS_MAX: usize = 64;

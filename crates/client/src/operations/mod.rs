@@ -14,7 +14,7 @@ use strongroom_wire::{message::*, wipe::Wiped};
 pub use reply::{FromOutcome, NewKey, WrappedKey};
 pub use search::Search;
 
-use crate::errors::UnexpectedReply;
+use crate::error::UnexpectedReply;
 
 /// Declares [`Call`] from a table of `method(Request) -> Reply`.
 macro_rules! operations {

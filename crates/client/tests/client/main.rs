@@ -2,8 +2,8 @@
 
 mod batches;
 mod fake;
-mod fleet;
 mod folder;
+mod load_balancer;
 mod local;
 mod login;
 mod pins;

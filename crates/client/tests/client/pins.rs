@@ -7,7 +7,7 @@ use strongroom_wire::message::Operation;
 
 use crate::{
     fake::{Common, FakeHsm, ReceivedRequest},
-    fleet::{HSM_IDS, random, willing},
+    load_balancer::{HSM_IDS, random, willing},
     pki::Pki,
     tls::server_config,
 };

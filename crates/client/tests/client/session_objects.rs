@@ -17,7 +17,7 @@ use strongroom_wire::{
 
 use crate::{
     fake::{Action, answer, refuse},
-    fleet::Cluster,
+    load_balancer::Cluster,
 };
 
 /// The session objects in three HSMs' memories: handle to (session, version).

@@ -9,7 +9,7 @@ use super::mechanism::Mechanism;
 use super::raw::{InputBuffer, OutputBuffer};
 use super::with_session;
 use crate::cipher::Direction::{Decrypt, Encrypt};
-use crate::{digest, dual, encrypt, recover, sign, state, verify};
+use crate::{digest, dual, encrypt, operation_state, recover, sign, verify};
 
 /// A function that begins an operation with a key. A null mechanism ends the active operation.
 macro_rules! init {
@@ -286,7 +286,7 @@ pub(crate) unsafe extern "C" fn C_GetOperationState(
 ) -> CK_RV {
     with_session("C_GetOperationState", session, |_, session| {
         // SAFETY: PKCS#11's contract.
-        state::get(session, &mut unsafe { OutputBuffer::new(state, length)? })
+        operation_state::get(session, &mut unsafe { OutputBuffer::new(state, length)? })
     })
 }
 
@@ -305,6 +305,6 @@ pub(crate) unsafe extern "C" fn C_SetOperationState(
     with_session("C_SetOperationState", session, |_, session| {
         // SAFETY: PKCS#11's contract.
         let given = unsafe { InputBuffer::new(state, length)? };
-        state::set(session, given, [encryption_key, authentication_key])
+        operation_state::set(session, given, [encryption_key, authentication_key])
     })
 }

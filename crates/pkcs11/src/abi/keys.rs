@@ -7,7 +7,7 @@ use super::raw::{InputBuffer, OutPointer, OutputArray, OutputBuffer};
 use super::template::Template;
 use super::{with_library, with_session};
 use crate::error::Ckr;
-use crate::{authenticated, key, random};
+use crate::{authenticated_wrap, key, random};
 
 /// PKCS#11 2.40, section 5.13.
 ///
@@ -164,7 +164,7 @@ pub(crate) unsafe extern "C" fn C_WrapKeyAuthenticated(
         let associated = unsafe { InputBuffer::new(associated, associated_length)? };
         // SAFETY: PKCS#11's contract.
         let output = &mut unsafe { OutputBuffer::new(wrapped, wrapped_length)? };
-        authenticated::wrap(module, session, &mechanism, wrapping_key, key, associated, output)
+        authenticated_wrap::wrap(module, session, &mechanism, wrapping_key, key, associated, output)
     })
 }
 
@@ -196,7 +196,7 @@ pub(crate) unsafe extern "C" fn C_UnwrapKeyAuthenticated(
         let associated = unsafe { InputBuffer::new(associated, associated_length)? };
         // SAFETY: PKCS#11's contract.
         let mut handle = unsafe { OutPointer::new(handle)? };
-        handle.set(authenticated::unwrap(
+        handle.set(authenticated_wrap::unwrap(
             module,
             session,
             &mechanism,

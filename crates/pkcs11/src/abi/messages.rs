@@ -10,7 +10,7 @@ use super::raw::{InputBuffer, IvBuffer, OutputBuffer};
 use super::with_session;
 use crate::cipher::Direction::{self, Decrypt, Encrypt};
 use crate::error::{Ckr, Result};
-use crate::message;
+use crate::message_encrypt;
 use crate::module::Module;
 use crate::session::Session;
 
@@ -110,7 +110,7 @@ fn with_message(
     with_session(name, session, |module, session| {
         let result = body(module, session);
         if !matches!(result, Ok(()) | Err(Ckr(CKR_BUFFER_TOO_SMALL))) {
-            message::abandon(session, direction);
+            message_encrypt::abandon(session, direction);
         }
         result
     })
@@ -132,7 +132,7 @@ macro_rules! init {
             with_session(stringify!($name), session, |module, session| {
                 // SAFETY: PKCS#11's contract.
                 let given = unsafe { Mechanism::new(mechanism)? };
-                message::init(module, session, $direction, given, key)
+                message_encrypt::init(module, session, $direction, given, key)
             })
         }
     )+};
@@ -163,7 +163,7 @@ macro_rules! whole {
             output_length: CK_ULONG_PTR,
         ) -> CK_RV {
             with_message(stringify!($name), session, $direction, |module, session| {
-                let operation = message::operation(session, $direction)?;
+                let operation = message_encrypt::operation(session, $direction)?;
                 let at = (parameter, parameter_length);
                 // SAFETY: PKCS#11's contract.
                 let params = unsafe { MessageParams::new(operation, at.0, at.1)? };
@@ -173,7 +173,7 @@ macro_rules! whole {
                 let data = unsafe { InputBuffer::new(data, data_length)? };
                 // SAFETY: PKCS#11's contract.
                 let output = &mut unsafe { OutputBuffer::new(output, output_length)? };
-                message::whole(module, session, $direction, &params, aad, data, output)
+                message_encrypt::whole(module, session, $direction, &params, aad, data, output)
             })
         }
     )+};
@@ -200,13 +200,13 @@ macro_rules! begin {
             aad_length: CK_ULONG,
         ) -> CK_RV {
             with_session(stringify!($name), session, |module, session| {
-                let operation = message::operation(session, $direction)?;
+                let operation = message_encrypt::operation(session, $direction)?;
                 let at = (parameter, parameter_length);
                 // SAFETY: PKCS#11's contract.
                 let params = unsafe { MessageParams::new(operation, at.0, at.1)? };
                 // SAFETY: PKCS#11's contract.
                 let aad = unsafe { InputBuffer::new(aad, aad_length)? };
-                message::begin(module, session, $direction, &params, aad)
+                message_encrypt::begin(module, session, $direction, &params, aad)
             })
         }
     )+};
@@ -236,7 +236,7 @@ macro_rules! next {
             flags: CK_FLAGS,
         ) -> CK_RV {
             with_message(stringify!($name), session, $direction, |module, session| {
-                let operation = message::operation(session, $direction)?;
+                let operation = message_encrypt::operation(session, $direction)?;
                 let at = (parameter, parameter_length);
                 // SAFETY: PKCS#11's contract.
                 let params = unsafe { MessageParams::new(operation, at.0, at.1)? };
@@ -245,7 +245,7 @@ macro_rules! next {
                 // SAFETY: PKCS#11's contract.
                 let output = &mut unsafe { OutputBuffer::new(output, output_length)? };
                 let last = flags & CKF_END_OF_MESSAGE != 0;
-                message::next(module, session, $direction, &params, data, last, output)
+                message_encrypt::next(module, session, $direction, &params, data, last, output)
             })
         }
     )+};
@@ -267,7 +267,7 @@ macro_rules! finish {
         pub(crate) unsafe extern "C" fn $name(session: CK_SESSION_HANDLE) -> CK_RV {
             let direction: Direction = $direction;
             with_session(stringify!($name), session, |_, session| {
-                message::finish(session, direction)
+                message_encrypt::finish(session, direction)
             })
         }
     )+};

@@ -20,7 +20,7 @@ mod message_signing;
 pub(crate) mod messages;
 pub(crate) mod objects;
 pub(crate) mod raw;
-mod sign_many;
+mod sign_batch;
 pub(crate) mod template;
 pub(crate) mod unsupported;
 

@@ -14,7 +14,10 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use strongroom_files::{key, pem};
 use zeroize::Zeroizing;
 
-use crate::{Error, config::ClientCertificate, kept};
+use crate::{
+    Error,
+    config::{ClientCertificate, file_cache},
+};
 
 /// The longest chain.
 const CHAIN_MAX: usize = 8;
@@ -48,5 +51,5 @@ pub(crate) fn load(
 
 /// Reads the client's certificate or key file.
 pub(crate) fn read(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
-    kept::content(path, |path| strongroom_files::read(path, |file| Ok(file.to_vec())))
+    file_cache::content(path, |path| strongroom_files::read(path, |file| Ok(file.to_vec())))
 }

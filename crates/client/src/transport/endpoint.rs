@@ -8,14 +8,16 @@ use std::{
 
 use strongroom_wire::{limits::HANDSHAKE_MS_MAX, message::HelloReply};
 
+use super::{
+    connection::{Connection, RequestFailure, unsent},
+    local::LocalHsm,
+    stream::TlsSettings,
+    target::HsmTarget,
+};
 use crate::{
     Config, Error,
     config::{ConnectTarget, ServerAddress},
-    connection::{Connection, RequestFailure, unsent},
-    fleet::LoadBalancer,
-    local::LocalHsm,
-    site::HsmTarget,
-    stream::TlsSettings,
+    load_balancer::LoadBalancer,
     trust::TrustAnchor,
 };
 

@@ -18,10 +18,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{
-    connection::Connection,
-    fleet::{CHOSEN_FIRST_FOR, CHOSEN_FOR, HsmKey, Liveness},
-};
+use super::connection::Connection;
+use crate::load_balancer::{CHOSEN_FIRST_FOR, CHOSEN_FOR, HsmKey, Liveness};
 
 /// Up to this many threads never share a shard.
 const SHARDS: usize = 64;

@@ -20,13 +20,14 @@ use strongroom_wire::{
     CHANNEL_BINDING_LABEL, incoming::ReadBuffer, limits::HANDSHAKE_MS_MAX, wipe::wipe,
 };
 
+use super::{
+    connection::{RequestFailure, SLICE, broken, unsent},
+    socket::{IoDirection, Socket},
+};
 use crate::{
     Error,
     config::{ClientCertificate, ClusterConfig, ServerAddress},
-    connection::{RequestFailure, SLICE, broken, unsent},
-    identity,
-    socket::{IoDirection, Socket},
-    trust::{self, CertificateError, PeerIdentity, TrustAnchor},
+    trust::{self, CertificateError, PeerIdentity, TrustAnchor, client_certificate},
 };
 
 /// Room for two full TLS records, so that a 16 KiB answer with its header is one read.
@@ -66,7 +67,7 @@ impl TlsSettings {
             ..aws_lc_rs::default_provider()
         };
         let provider = Arc::new(provider);
-        let own = client.map(|client| identity::load(client, &provider)).transpose()?;
+        let own = client.map(|client| client_certificate::load(client, &provider)).transpose()?;
         let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .map_err(|e| Error::Config(format!("TLS: {e}")))?

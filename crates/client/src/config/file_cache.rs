@@ -17,7 +17,8 @@ use std::{
 
 use zeroize::Zeroizing;
 
-use crate::{config::ServerAddress, system::ProcessIdentity};
+use super::ServerAddress;
+use crate::system::ProcessIdentity;
 
 /// How often a thread tries the lock. A child never gets it if its parent held it at the fork.
 const LOOKS_MAX: usize = 1_000;

@@ -29,7 +29,9 @@
 
 mod document;
 mod environment;
+pub(crate) mod file_cache;
 mod members;
+pub mod named_keys;
 mod parse;
 mod replace;
 #[cfg(test)]
@@ -48,7 +50,7 @@ pub use environment::Environment;
 pub(crate) use environment::read_trusted_bytes;
 pub use replace::copy_aside;
 
-use crate::{Error, fleet::PONG, trust::TrustAnchor};
+use crate::{Error, load_balancer::PONG, trust::TrustAnchor};
 
 /// The default for how long a request is retried after its connection failed.
 pub const PATIENCE_DEFAULT: Duration = Duration::from_secs(10);

@@ -9,7 +9,7 @@ use super::raw::{InputBuffer, OutPointer, OutputBuffer, possible};
 use super::{code_of, guarded, with_session};
 use crate::error::Ckr;
 use crate::module::{self, narrow, wide};
-use crate::sign_many::{self, BatchResult, BatchSigner};
+use crate::sign_batch::{self, BatchResult, BatchSigner};
 
 /// SR_SIGN_ITEM.
 #[repr(C)]
@@ -97,7 +97,7 @@ pub(crate) unsafe extern "C" fn SR_SignPoll(
                 OutputBuffer::new(signature, signature_length)?,
             )
         };
-        let (finished, how) = sign_many::poll(session, &mut output)?;
+        let (finished, how) = sign_batch::poll(session, &mut output)?;
         tag.set(narrow(finished));
         result.set(code_of(how));
         Ok(())
@@ -113,7 +113,7 @@ pub(crate) unsafe extern "C" fn SR_GetPollDescriptor(
 ) -> CK_RV {
     with_session("SR_GetPollDescriptor", session, |module, session| {
         // SAFETY: PKCS#11's contract.
-        unsafe { OutPointer::new(descriptor)? }.set(sign_many::descriptor(module, session)?);
+        unsafe { OutPointer::new(descriptor)? }.set(sign_batch::descriptor(module, session)?);
         Ok(())
     })
 }

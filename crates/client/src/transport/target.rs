@@ -8,11 +8,10 @@ use std::{
     time::Duration,
 };
 
+use super::{batch::BatchQueues, connection::Connection};
 use crate::{
-    batch::BatchQueues,
-    connection::Connection,
-    fleet::{HsmKey, HsmLoad},
-    objects::SyncProgress,
+    load_balancer::{HsmKey, HsmLoad},
+    state::session_objects::SyncProgress,
 };
 
 /// The client uses a ping connection after this idle time, so that the HSM keeps it open.

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use strongroom_wire::message::Personality;
 
-use crate::{Error, connection::RequestFailure, socket::Socket};
+use super::{connection::RequestFailure, socket::Socket};
+use crate::Error;
 
 /// Has no values.
 pub(crate) enum LocalHsm {}

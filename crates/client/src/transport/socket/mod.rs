@@ -10,7 +10,7 @@ use std::{
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use crate::{config::ServerAddress, kept};
+use crate::config::{ServerAddress, file_cache};
 
 #[cfg(unix)]
 mod unix;
@@ -43,7 +43,7 @@ impl Socket {
     /// Connects over TCP, to the first address that answers before the deadline.
     pub(crate) fn tcp(server: &ServerAddress, deadline: Instant) -> io::Result<Self> {
         let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
-        for address in kept::addresses(server, look_up)? {
+        for address in file_cache::addresses(server, look_up)? {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return Err(io::Error::new(ErrorKind::TimedOut, "no connection in time"));

@@ -23,10 +23,8 @@ use strongroom_wire::{
     message::{Pace, Reply, Request, Retry},
 };
 
-use crate::{
-    connection::{Connection, RequestFailure, WaitPolicy, broken},
-    login::LoginGeneration,
-};
+use super::connection::{Connection, RequestFailure, WaitPolicy, broken};
+use crate::state::login::LoginGeneration;
 
 /// A longer request travels alone: 16 KiB of data and its parameters.
 pub(crate) const REQUEST_BYTES_MAX: usize = 17 * 1024;

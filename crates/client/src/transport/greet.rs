@@ -7,13 +7,15 @@ use std::{
 
 use strongroom_wire::{limits::HANDSHAKE_MS_MAX, message::HelloReply};
 
+use super::{
+    connection::{Connection, RequestFailure},
+    stream::TlsSettings,
+    target::HsmTarget,
+};
 use crate::{
     Error,
     config::{ClusterConfig, ServerAddress},
-    connection::{Connection, RequestFailure},
-    fleet::LoadBalancer,
-    site::HsmTarget,
-    stream::TlsSettings,
+    load_balancer::LoadBalancer,
     trust::TrustAnchor,
 };
 

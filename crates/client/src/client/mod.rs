@@ -4,6 +4,14 @@
 //! other HSMs until the patience runs out. Reads and key uses simply run again. A change keeps its client id and
 //! sequence, so the cluster repeats its first answer.
 
+mod audit;
+mod dispatch;
+mod key_value;
+mod pending;
+#[cfg(unix)]
+mod pipeline;
+mod session;
+
 use std::{
     path::PathBuf,
     sync::{
@@ -20,22 +28,29 @@ use strongroom_wire::message::{
 
 use zeroize::Zeroizing;
 
+#[cfg(unix)]
+pub use self::pipeline::{Pipeline, PipelineReply};
+pub use self::session::{Session, StoredPin};
 use crate::{
     Call, Config, Error,
     config::personality_name,
-    endpoint::{ConnectTimeout, Endpoint},
-    fleet::{LoadBalancer, Timestamp},
-    login::{Login, LoginState, ProofKey},
-    numbers::SequenceAllocator,
-    objects::SessionObjectCache,
+    load_balancer::{LoadBalancer, Timestamp},
     pin,
     pkcs11::{
         CKR_ARGUMENTS_BAD, CKR_DEVICE_ERROR, CKR_USER_ALREADY_LOGGED_IN,
         CKR_USER_ANOTHER_ALREADY_LOGGED_IN, CKR_USER_NOT_LOGGED_IN,
     },
-    pool::ConnectionPool,
-    seen::IndexWatermarks,
-    site::HsmTargets,
+    state::{
+        login::{Login, LoginState, ProofKey},
+        sequences::SequenceAllocator,
+        session_objects::SessionObjectCache,
+        watermarks::IndexWatermarks,
+    },
+    transport::{
+        endpoint::{ConnectTimeout, Endpoint},
+        pool::ConnectionPool,
+        target::HsmTargets,
+    },
 };
 
 /// The first connection times out sooner, so that a starting program fails fast.

@@ -9,6 +9,9 @@
 //!
 //! The TLS handshake then proves that the peer has the leaf's key.
 
+pub(crate) mod client_certificate;
+mod key_pins;
+
 use std::{
     fmt,
     path::{Path, PathBuf},
@@ -20,7 +23,8 @@ use strongroom_files::{hex, pem};
 use strongroom_pki::chain::{self, ChainError, ChainFault, ChainProfile};
 use strongroom_pki::{Certificate, HsmName, ValidityError, calendar, tls::TlsVerifier};
 
-use crate::{Error, config::ClusterConfig, pins::KeyPins};
+use self::key_pins::KeyPins;
+use crate::{Error, config::ClusterConfig};
 
 /// The check that failed, and what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]

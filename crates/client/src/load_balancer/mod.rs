@@ -14,11 +14,11 @@
 //! answer makes it alive.
 
 mod budget;
-mod journey;
 mod load;
+mod retry;
+mod stall;
 #[cfg(test)]
 mod tests;
-mod watch;
 
 use std::{
     collections::BTreeMap,
@@ -31,9 +31,9 @@ use strongroom_wire::{limits::TOPOLOGY_HSMS_MAX, message::TopologyReply};
 
 use self::budget::RetryBudget;
 pub use self::{
-    journey::{AttemptError, GiveUpReason, RetryDecision, RetryState},
     load::{HsmLoad, Liveness},
-    watch::{OVERDUE, PONG, StallAction, StallDetector},
+    retry::{AttemptError, GiveUpReason, RetryDecision, RetryState},
+    stall::{OVERDUE, PONG, StallAction, StallDetector},
 };
 use crate::config::ServerAddress;
 

@@ -21,11 +21,13 @@ use std::{
 
 use strongroom_wire::message::Personality;
 
+use super::{
+    connection::{RequestFailure, unsent},
+    socket::Socket,
+};
 use crate::{
     Error,
     config::{has_local_hsm, personality_name},
-    connection::{RequestFailure, unsent},
-    socket::Socket,
     system::has_more_rights_than_its_caller,
 };
 

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use super::ClientState;
 use crate::{
-    client::ClientState,
-    connection::{RequestFailure, SLICE, WaitPolicy, broken},
-    fleet::{AttemptError, StallAction, StallDetector, Timestamp},
-    site::HsmTarget,
-    socket::{IoDirection, Socket},
+    load_balancer::{AttemptError, StallAction, StallDetector, Timestamp},
+    transport::{
+        connection::{RequestFailure, SLICE, WaitPolicy, broken},
+        socket::{IoDirection, Socket},
+        target::HsmTarget,
+    },
 };
 
 /// The wait for one answer.

@@ -23,17 +23,21 @@ use rustix::{
 };
 use strongroom_wire::message::{Operation, Outcome, Pace, Reply, Request, Retry};
 
+use super::{
+    dispatch::{outcome, random},
+    pending::{BlockingWait, PendingRequest},
+};
 use crate::{
     Client, Error,
-    batch::{BATCH_BYTES_ENOUGH, BATCH_REQUESTS_MAX, REQUEST_BYTES_MAX},
     config::RetryMode,
-    connection::{Connection, RequestFailure, broken, check_retry},
-    fleet::{AttemptError, CHOSEN_FIRST_FOR, HsmKey, Liveness, Timestamp},
+    load_balancer::{AttemptError, CHOSEN_FIRST_FOR, HsmKey, Liveness, Timestamp},
     pkcs11::{CKR_ARGUMENTS_BAD, CKR_KEY_HANDLE_INVALID, CKR_USER_NOT_LOGGED_IN},
-    requests::{outcome, random},
-    seen::RequestIndices,
-    socket::IoDirection,
-    waiting::{BlockingWait, PendingRequest},
+    state::watermarks::RequestIndices,
+    transport::{
+        batch::{BATCH_BYTES_ENOUGH, BATCH_REQUESTS_MAX, REQUEST_BYTES_MAX},
+        connection::{Connection, RequestFailure, broken, check_retry},
+        socket::IoDirection,
+    },
 };
 
 /// The most flights, and so connections, of one pipeline.

@@ -20,21 +20,20 @@ use strongroom_wire::{
     spin::SpinBudget,
 };
 
-use crate::{
-    Error,
+use super::{
     batch::ShortUses,
-    config::ServerAddress,
-    fleet::AttemptError,
-    login::LoginGeneration,
-    pkcs11::CKR_DATA_LEN_RANGE,
-    site::HsmTarget,
     socket::{IoDirection, Socket},
     stream::{Stream, TlsSettings, handshake},
+    target::HsmTarget,
+};
+use crate::{
+    Error, config::ServerAddress, load_balancer::AttemptError, pkcs11::CKR_DATA_LEN_RANGE,
+    state::login::LoginGeneration,
 };
 
 /// A blocked read or write calls [`WaitPolicy`] after this time. It equals the overdue time, so a prompt answer costs no
 /// extra system call.
-pub(crate) const SLICE: Duration = crate::fleet::OVERDUE;
+pub(crate) const SLICE: Duration = crate::load_balancer::OVERDUE;
 /// A connection that was not used for this long may have been closed by the HSM or on the way to it.
 const RESTED: Duration = Duration::from_secs(2);
 /// After a longer pause the HSM sleeps, and the kernel may wake it on the core where the caller would spin.

@@ -13,24 +13,29 @@ use strongroom_wire::message::{
     Topology,
 };
 
+use super::{ClientState, pending::BlockingWait};
 use crate::{
     Error,
-    client::ClientState,
-    connection::{Connection, Deadline, PingResult, RequestFailure, check_retry, check_status},
-    connection::{broken, not_the_callers, unsent},
-    endpoint::ConnectTimeout,
-    fleet::{
+    load_balancer::{
         AttemptError, GiveUpReason, HealthEvent, HsmKey, HsmLoad, Liveness, RetryDecision,
         RetryState,
     },
-    login::{self, Login, LoginGeneration},
-    objects::{DestroyedObject, PendingUpdates, needs_objects},
     pkcs11::{CKR_KEY_HANDLE_INVALID, CKR_OBJECT_HANDLE_INVALID, CKR_USER_NOT_LOGGED_IN},
-    pool::{Checkout, PooledConnection},
-    seen::RequestIndices,
-    site::{HsmTarget, PING_REST},
-    socket::{IoDirection, Socket},
-    waiting::BlockingWait,
+    state::{
+        login::{self, Login, LoginGeneration},
+        session_objects::{DestroyedObject, PendingUpdates, needs_objects},
+        watermarks::RequestIndices,
+    },
+    transport::{
+        connection::{
+            Connection, Deadline, PingResult, RequestFailure, broken, check_retry, check_status,
+            not_the_callers, unsent,
+        },
+        endpoint::ConnectTimeout,
+        pool::{Checkout, PooledConnection},
+        socket::{IoDirection, Socket},
+        target::{HsmTarget, PING_REST},
+    },
 };
 
 /// How long a program that ends waits for an HSM's answer.
