@@ -31,7 +31,7 @@ pub enum Error {
     /// handshake.
     #[error("not trusted: {0}")]
     Trust(String),
-    /// No HSM answered within the client's patience.
+    /// No HSM answered within the client's retry timeout.
     #[error("no connection to the HSM: {0}")]
     Connection(String),
     /// The HSM answered with something that this version does not understand.

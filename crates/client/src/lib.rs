@@ -1,7 +1,7 @@
 //! The blocking client: configuration, trust, connections, login, retry.
 //!
-//! In: a [`Config`] and operations of `strongroom-wire`. Out: typed replies, or an [`Error`] that says who is at fault and
-//! maps to a CKR_ value. The PKCS#11 module, the command line and every other front sit on it.
+//! In: a [`Config`] and operations of `strongroom-wire`. Out: typed replies, or an [`Error`] that says who is at fault
+//! and maps to a CKR_ value. The PKCS#11 module, the command line and every other front sit on it.
 //!
 //! It must never send anything before the HSM's certificate chain has passed every check of
 //! [`trust`], never run a change twice, never keep a password after it was sent, never start a

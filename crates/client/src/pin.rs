@@ -2,7 +2,7 @@
 
 use strongroom_wire::message::{Personality, Role};
 
-use crate::{Client, Error, pkcs11::CKR_PIN_INCORRECT};
+use crate::{Error, pkcs11::CKR_PIN_INCORRECT};
 
 /// The user and the password in a PIN of CloudHSM's form, `user:password`: the first colon separates
 /// them, as user names have none.
@@ -38,24 +38,6 @@ pub(crate) fn check_possible(personality: Personality, password: &[u8]) -> Resul
 #[must_use]
 pub fn token_user(role: Role) -> &'static str {
     if role == Role::Admin { "so" } else { "user" }
-}
-
-impl Client {
-    /// As [`Client::login`] for a crypto user, by a PIN: `user:password` in personality `cloudhsm`, else
-    /// the one user's password.
-    ///
-    /// # Errors
-    /// CKR_PIN_INCORRECT, without an attempt, if the PIN is malformed; else as [`Client::login`].
-    pub fn login_with_pin(&self, pin: &[u8]) -> Result<(), Error> {
-        let role = Role::CryptoUser;
-        let (user, password) = match self.info().personality {
-            Personality::CloudHsm => user_and_password(pin).ok_or_else(|| {
-                Error::caller(CKR_PIN_INCORRECT, "the PIN of this token has the form user:password")
-            })?,
-            _ => (token_user(role), pin),
-        };
-        self.login(user, role, password)
-    }
 }
 
 #[cfg(test)]

@@ -1,8 +1,12 @@
-//! How a library of ours behaves as a guest in another program's process.
+//! Support for a shared library that runs inside another program's process.
 //!
-//! The client libraries share this crate. It resets state in a child process ([`fork`]), logs apart from the host
-//! ([`log`]), ignores lock poisoning ([`lock`]), finds the library's folder ([`library`]), and lets one server's
-//! processes share data ([`shared`]).
+//! The PKCS#11, OpenSSL, JCE and CNG libraries share this crate.
+//!
+//! - [`lock`]: locks that ignore poisoning.
+//! - [`fork`]: state that is reset in a child process.
+//! - [`log`]: the library's log, separate from the host program's.
+//! - [`library`]: the directory of the shared object.
+//! - [`shared`]: memory that a server's processes share.
 //!
 //! It must never start a thread, and never hold a lock over a fork.
 

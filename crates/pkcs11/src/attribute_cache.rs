@@ -23,7 +23,7 @@ use crate::module::wide;
 /// The cache holds between this many objects and twice as many, at under half a kilobyte each. The oldest go first.
 pub(crate) const OBJECTS_MAX: usize = 16_384;
 /// How long cached attributes stay valid.
-const BELIEVED: Duration = Duration::from_millis(FOUND_MS_MAX);
+const TIME_TO_LIVE: Duration = Duration::from_millis(FOUND_MS_MAX);
 
 /// The attributes that programs usually read after a search. For CKA_VALUE, metadata says only that it is unreadable.
 pub(crate) const KINDS: [CK_ATTRIBUTE_TYPE; 39] = [
@@ -82,8 +82,8 @@ pub(crate) fn metadata_kinds() -> impl Iterator<Item = u64> {
 /// The attribute cache.
 #[derive(Default)]
 pub(crate) struct AttributeCache {
-    known: RwLock<CachedObjects>,
-    answered: AtomicU64,
+    cached: RwLock<CachedObjects>,
+    hits: AtomicU64,
 }
 
 #[derive(Default)]
@@ -121,48 +121,48 @@ pub(crate) enum CacheLookup {
     /// A hit for every attribute.
     All(Vec<AttributeReply>),
     /// A miss: a search found the object, but the entry has expired.
-    Old,
+    Expired,
     /// A miss.
     None,
 }
 
 impl AttributeCache {
     /// Call this before a request whose reply you will cache.
-    pub(crate) fn ask(&self) -> RequestTime {
-        RequestTime { at: Instant::now(), changes: read(&self.known).changes }
+    pub(crate) fn begin_request(&self) -> RequestTime {
+        RequestTime { at: Instant::now(), changes: read(&self.cached).changes }
     }
 
     /// Caches the reply to the request that followed `asked`.
-    pub(crate) fn keep(
+    pub(crate) fn insert(
         &self,
         asked: RequestTime,
         objects: impl IntoIterator<Item = (u64, FoundAttributes)>,
     ) {
-        let mut known = write(&self.known);
-        if known.changes != asked.changes {
+        let mut cached = write(&self.cached);
+        if cached.changes != asked.changes {
             return;
         }
         for (handle, attributes) in objects {
-            known.newest += 1;
-            let order = known.newest;
-            known.by_handle.insert(handle, CachedObject { asked: asked.at, order, attributes });
+            cached.newest += 1;
+            let order = cached.newest;
+            cached.by_handle.insert(handle, CachedObject { asked: asked.at, order, attributes });
         }
         // Evict at twice the limit, so that the full scan is rare.
-        if known.by_handle.len() >= 2 * OBJECTS_MAX {
-            let oldest = known.newest - OBJECTS_MAX as u64;
-            known.by_handle.retain(|_, object| object.order > oldest);
+        if cached.by_handle.len() >= 2 * OBJECTS_MAX {
+            let oldest = cached.newest - OBJECTS_MAX as u64;
+            cached.by_handle.retain(|_, object| object.order > oldest);
         }
     }
 
     /// Answers for attributes of an object.
     pub(crate) fn read(&self, handle: u64, kinds: &[u64], now: Instant) -> CacheLookup {
-        let known = read(&self.known);
-        let Some(object) = known.by_handle.get(&handle) else { return CacheLookup::None };
-        if now.saturating_duration_since(object.asked) >= BELIEVED {
-            return CacheLookup::Old;
+        let cached = read(&self.cached);
+        let Some(object) = cached.by_handle.get(&handle) else { return CacheLookup::None };
+        if now.saturating_duration_since(object.asked) >= TIME_TO_LIVE {
+            return CacheLookup::Expired;
         }
         let answer = |&kind: &u64| {
-            let place = KINDS.iter().position(|&brought| wide(brought) == kind)?;
+            let place = KINDS.iter().position(|&listed| wide(listed) == kind)?;
             let (status, value) = match object.attributes.at(place) {
                 Known::Unsaid => return None,
                 Known::Invalid => (CKR_ATTRIBUTE_TYPE_INVALID, Vec::new()),
@@ -173,7 +173,7 @@ impl AttributeCache {
         };
         match kinds.iter().map(answer).collect() {
             Some(answers) => {
-                self.answered.fetch_add(1, Ordering::Relaxed);
+                self.hits.fetch_add(1, Ordering::Relaxed);
                 CacheLookup::All(answers)
             }
             None => CacheLookup::None,
@@ -181,22 +181,22 @@ impl AttributeCache {
     }
 
     /// The number of cache hits. A program that lists objects and reads none needs no attributes.
-    pub(crate) fn answered(&self) -> u64 {
-        self.answered.load(Ordering::Relaxed)
+    pub(crate) fn hits(&self) -> u64 {
+        self.hits.load(Ordering::Relaxed)
     }
 
     /// Forgets an object. Call it before and after a change.
     pub(crate) fn remove(&self, handle: u64) {
-        let mut known = write(&self.known);
-        known.changes += 1;
-        known.by_handle.remove(&handle);
+        let mut cached = write(&self.cached);
+        cached.changes += 1;
+        cached.by_handle.remove(&handle);
     }
 
     /// Forgets all.
     pub(crate) fn clear(&self) {
-        let mut known = write(&self.known);
-        known.changes += 1;
-        known.by_handle = HashMap::new();
+        let mut cached = write(&self.cached);
+        cached.changes += 1;
+        cached.by_handle = HashMap::new();
     }
 }
 
@@ -226,8 +226,8 @@ mod tests {
         as_found(&[label])
     }
 
-    fn label(brought: &AttributeCache, handle: u64, now: Instant) -> CacheLookup {
-        brought.read(handle, &[wide(CKA_LABEL)], now)
+    fn label(cache: &AttributeCache, handle: u64, now: Instant) -> CacheLookup {
+        cache.read(handle, &[wide(CKA_LABEL)], now)
     }
 
     fn is(label: &[u8]) -> CacheLookup {
@@ -237,48 +237,45 @@ mod tests {
 
     #[test]
     fn what_was_brought_answers_until_it_is_as_old_as_an_hsm_may_be() {
-        let brought = AttributeCache::default();
-        let asked = brought.ask();
-        brought.keep(asked, [(7, labelled(b"seven"))]);
-        assert_eq!(label(&brought, 7, asked.at), is(b"seven"));
-        assert_eq!(label(&brought, 8, asked.at), CacheLookup::None);
-        assert_eq!(
-            brought.read(7, &[wide(CKA_LABEL), wide(CKA_VALUE)], asked.at),
-            CacheLookup::None
-        );
-        let last = asked.at + BELIEVED - Duration::from_millis(1);
-        assert_eq!(label(&brought, 7, last), is(b"seven"));
-        assert_eq!(label(&brought, 7, asked.at + BELIEVED), CacheLookup::Old);
+        let cache = AttributeCache::default();
+        let asked = cache.begin_request();
+        cache.insert(asked, [(7, labelled(b"seven"))]);
+        assert_eq!(label(&cache, 7, asked.at), is(b"seven"));
+        assert_eq!(label(&cache, 8, asked.at), CacheLookup::None);
+        assert_eq!(cache.read(7, &[wide(CKA_LABEL), wide(CKA_VALUE)], asked.at), CacheLookup::None);
+        let last = asked.at + TIME_TO_LIVE - Duration::from_millis(1);
+        assert_eq!(label(&cache, 7, last), is(b"seven"));
+        assert_eq!(label(&cache, 7, asked.at + TIME_TO_LIVE), CacheLookup::Expired);
     }
 
     #[test]
     fn a_search_that_was_under_way_at_a_change_does_not_bring_the_old_value_back() {
-        let brought = AttributeCache::default();
-        let asked = brought.ask();
-        brought.remove(7);
-        brought.keep(asked, [(7, labelled(b"old"))]);
-        assert_eq!(label(&brought, 7, asked.at), CacheLookup::None);
-        let asked = brought.ask();
-        brought.keep(asked, [(7, labelled(b"new")), (8, labelled(b"eight"))]);
-        brought.remove(7);
-        assert_eq!(label(&brought, 7, asked.at), CacheLookup::None);
-        assert_eq!(label(&brought, 8, asked.at), is(b"eight"));
-        brought.clear();
-        assert_eq!(label(&brought, 8, asked.at), CacheLookup::None);
+        let cache = AttributeCache::default();
+        let asked = cache.begin_request();
+        cache.remove(7);
+        cache.insert(asked, [(7, labelled(b"old"))]);
+        assert_eq!(label(&cache, 7, asked.at), CacheLookup::None);
+        let asked = cache.begin_request();
+        cache.insert(asked, [(7, labelled(b"new")), (8, labelled(b"eight"))]);
+        cache.remove(7);
+        assert_eq!(label(&cache, 7, asked.at), CacheLookup::None);
+        assert_eq!(label(&cache, 8, asked.at), is(b"eight"));
+        cache.clear();
+        assert_eq!(label(&cache, 8, asked.at), CacheLookup::None);
     }
 
     #[test]
     fn memory_is_bounded_and_the_newest_stay() {
-        let brought = AttributeCache::default();
-        let asked = brought.ask();
+        let cache = AttributeCache::default();
+        let asked = cache.begin_request();
         let all = 3 * OBJECTS_MAX as u64;
         for page in 0..all / 1024 {
             let handles = page * 1024..(page + 1) * 1024;
-            brought.keep(asked, handles.map(|handle| (handle, labelled(b"x"))));
-            assert!(read(&brought.known).by_handle.len() < 2 * OBJECTS_MAX + 1024);
+            cache.insert(asked, handles.map(|handle| (handle, labelled(b"x"))));
+            assert!(read(&cache.cached).by_handle.len() < 2 * OBJECTS_MAX + 1024);
         }
         for handle in all - OBJECTS_MAX as u64..all {
-            assert_eq!(label(&brought, handle, asked.at), is(b"x"));
+            assert_eq!(label(&cache, handle, asked.at), is(b"x"));
         }
     }
 }

@@ -182,7 +182,7 @@ impl FakeHsm {
     }
 
     /// The attributes that a search returns: all but those in the real HSM's sealed body.
-    fn brought(&self, handle: u64, kinds: &[u64]) -> FoundAttributes {
+    fn found_attributes(&self, handle: u64, kinds: &[u64]) -> FoundAttributes {
         let mut found = FoundAttributes::default();
         for &kind in kinds {
             let value = self.keys.get(&handle).map(|key| self.attribute(key, kind));
@@ -299,7 +299,8 @@ impl FakeHsm {
                 // Small pages, whatever was asked for.
                 let more = handles.len() > 3;
                 handles.truncate(3);
-                let objects = handles.iter().map(|&handle| self.brought(handle, &request.kinds));
+                let objects =
+                    handles.iter().map(|&handle| self.found_attributes(handle, &request.kinds));
                 let objects = if request.kinds.is_empty() { Vec::new() } else { objects.collect() };
                 ("find", Some(Outcome::Found(FoundReply { handles, more, objects })))
             }

@@ -27,7 +27,7 @@ pub(crate) struct Module {
     /// The key cache.
     pub(crate) keys: KeyCache,
     /// The cache of search results.
-    pub(crate) brought: AttributeCache,
+    pub(crate) attributes: AttributeCache,
     personality: Personality,
     mechanisms: OnceLock<Vec<MechanismReply>>,
     /// Each mechanism's place in that list.
@@ -42,7 +42,7 @@ impl Module {
             hsm,
             sessions: SessionTable::new(),
             keys: KeyCache::new(),
-            brought: AttributeCache::default(),
+            attributes: AttributeCache::default(),
             mechanisms: OnceLock::new(),
             places: OnceLock::new(),
         }
@@ -61,13 +61,13 @@ impl Module {
     /// Forgets an object: it is about to change, or has changed.
     pub(crate) fn forget_object(&self, handle: u64) {
         self.keys.remove(handle);
-        self.brought.remove(handle);
+        self.attributes.remove(handle);
     }
 
     /// Forgets all objects, because the visible set may have changed.
     pub(crate) fn forget_objects(&self) {
         self.keys.clear();
-        self.brought.clear();
+        self.attributes.clear();
     }
 
     /// Whether the token is for programs written for CloudHSM.

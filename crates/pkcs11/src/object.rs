@@ -152,11 +152,11 @@ fn attributes(
     handle: u64,
     mut kinds: Vec<u64>,
 ) -> Result<Vec<AttributeReply>> {
-    let asked = module.brought.ask();
-    match module.brought.read(handle, &kinds, asked.at()) {
+    let asked = module.attributes.begin_request();
+    match module.attributes.read(handle, &kinds, asked.at()) {
         CacheLookup::All(answers) => return Ok(answers),
         CacheLookup::None => return module.on(session.handle).get_attributes(handle, kinds),
-        CacheLookup::Old => {}
+        CacheLookup::Expired => {}
     }
     // The program is walking through an older search result, and will read more of this object.
     let wanted = kinds.len();
@@ -167,9 +167,9 @@ fn attributes(
     }
     let mut answers =
         module.on(session.handle).get_attributes(handle, kinds).inspect_err(|_| {
-            module.brought.remove(handle);
+            module.attributes.remove(handle);
         })?;
-    module.brought.keep(asked, [(handle, attribute_cache::as_found(&answers))]);
+    module.attributes.insert(asked, [(handle, attribute_cache::as_found(&answers))]);
     answers.truncate(wanted);
     Ok(answers)
 }
@@ -220,14 +220,14 @@ impl FindOperation {
     fn next_page(&mut self, module: &Module, session: u64) -> Result<bool> {
         let Some(search) = &mut self.search else { return Ok(false) };
         // Stop fetching attributes if the program has found many objects and read none.
-        let hits = module.brought.answered();
+        let hits = module.attributes.hits();
         let reads = hits != self.hits || self.cached < attribute_cache::OBJECTS_MAX;
         self.hits = hits;
         search.kinds = if reads { attribute_cache::kinds() } else { Vec::new() };
-        let asked = module.brought.ask();
+        let asked = module.attributes.begin_request();
         let Some(page) = search.next_page(module.on(session))? else { return Ok(false) };
         self.cached += page.objects.len();
-        module.brought.keep(asked, page.handles.iter().copied().zip(page.objects));
+        module.attributes.insert(asked, page.handles.iter().copied().zip(page.objects));
         self.found = page.handles.into_iter().rev().map(narrow).collect();
         Ok(true)
     }
@@ -237,7 +237,7 @@ impl FindOperation {
 pub(crate) fn find_init(module: &Module, session: &Session, template: Template<'_>) -> Result<()> {
     operation::begin(&mut session.operations().search, || {
         let template = template.to_wire()?;
-        let hits = module.brought.answered();
+        let hits = module.attributes.hits();
         let mut find = FindOperation { search: None, found: Vec::new(), cached: 0, hits };
         match profile::find(&template.attributes) {
             Some(profiles) => find.found = profiles.into_iter().rev().map(narrow).collect(),

@@ -1,7 +1,7 @@
 //! Slot and token management (PKCS#11 2.40, section 5.5).
 //!
-//! There are as many slots as are configured, one as a rule, and a slot's token never leaves. Which functions the token has depends on its
-//! personality: `cloudhsm` tokens are initialised and filled with users by other tools.
+//! There are as many slots as are configured, one as a rule, and a slot's token never leaves. Which functions the token
+//! has depends on its personality: `cloudhsm` tokens are initialised and filled with users by other tools.
 
 use cryptoki_sys::*;
 use strongroom_client::Call;

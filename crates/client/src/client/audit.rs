@@ -57,7 +57,7 @@ impl Client {
 
     /// Sends this thread's next request to one HSM first. In a large cluster, redirections would use up the retries.
     fn prefer(&self, hsm_id: &str) -> Session<'_> {
-        let key = self.0.fleet().named(hsm_id);
+        let key = self.0.balancer().named(hsm_id);
         // If there is no connection, the request finds that out and reports it.
         if let Some(Ok(lease)) = key.map(|key| self.0.lease(key)) {
             lease.put_back();

@@ -28,26 +28,26 @@ use crate::{
     },
     transport::{
         connection::{
-            Connection, Deadline, PingResult, RequestFailure, broken, check_retry, check_status,
-            not_the_callers, unsent,
+            Connection, Deadline, PingResult, RequestFailure, as_unsent, broken, check_retry,
+            check_status, unsent,
         },
         endpoint::ConnectTimeout,
         pool::{Checkout, PooledConnection},
         socket::{IoDirection, Socket},
-        target::{HsmTarget, PING_REST},
+        target::{HsmTarget, PING_IDLE_MAX},
     },
 };
 
 /// How long a program that ends waits for an HSM's answer.
-const LAST_PATIENCE: Duration = Duration::from_millis(500);
+const EXIT_LOGOUT_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl ClientState {
     /// Runs a request under a new sequence.
     pub(crate) fn request(&self, request: &mut Request) -> Result<Option<Outcome>, Error> {
         let is_change = request.operation.as_ref().is_some_and(Operation::is_change);
-        let sequence = self.numbers.begin(is_change);
+        let sequence = self.sequences.begin(is_change);
         request.sequence = sequence.number();
-        let reply = self.persist_with(request).inspect_err(|_| {
+        let reply = self.send_with_retries(request).inspect_err(|_| {
             if let Some(Operation::CloseSession(_)) = request.operation {
                 self.objects.closed(request.session, None);
             }
@@ -55,29 +55,29 @@ impl ClientState {
         outcome(reply?)
     }
 
-    /// Sends a request until it has a final reply, or no patience is left.
-    pub(crate) fn persist_with(&self, request: &mut Request) -> Result<Reply, Error> {
-        self.persist(self.config.patience, true, |connection, answers| {
+    /// Sends a request until it has a final reply, or the retry timeout expires.
+    pub(crate) fn send_with_retries(&self, request: &mut Request) -> Result<Reply, Error> {
+        self.with_retries(self.config.patience, true, |connection, answers| {
             self.attempt(connection, request, answers)
         })
     }
 
-    /// Tries until there is an answer, a refusal, or no patience left. With `own`, it tries this thread's connection
-    /// before it asks the fleet.
-    pub(crate) fn persist<T>(
+    /// Tries until there is an answer, a refusal, or the retry timeout expires. With `own`, it tries this thread's
+    /// connection before it asks the load balancer.
+    pub(crate) fn with_retries<T>(
         &self,
-        patience: Duration,
+        timeout: Duration,
         own: bool,
         mut attempt: impl FnMut(&mut Connection, u32) -> Result<T, RequestFailure>,
     ) -> Result<T, Error> {
-        let mut journey = RetryState::new(patience, self.config.options.retry);
-        let mut troubles = AttemptErrors::default();
+        let mut retry_state = RetryState::new(timeout, self.config.options.retry);
+        let mut errors = AttemptErrors::default();
         let mut chosen_anew = false;
         loop {
-            let mine = if own && journey.is_fresh() { self.pool.own() } else { Err(None) };
+            let mine = if own && retry_state.is_fresh() { self.pool.own() } else { Err(None) };
             let (key, result) = match mine {
                 Ok(lease) => self.run(lease, &mut attempt),
-                Err(current) => match self.step(&mut journey, current) {
+                Err(current) => match self.step(&mut retry_state, current) {
                     (RetryDecision::Go(key), chosen) => {
                         chosen_anew = current.is_some();
                         let lease = self.lease(key);
@@ -92,37 +92,38 @@ impl ClientState {
                         thread::sleep(pause);
                         continue;
                     }
-                    (RetryDecision::GiveUp(reason), _) => return Err(troubles.error(reason)),
+                    (RetryDecision::GiveUp(reason), _) => return Err(errors.error(reason)),
                 },
             };
             let failure = match result {
                 Ok(value) => {
-                    if chosen_anew && journey.is_fresh() {
-                        self.look_around(key);
+                    if chosen_anew && retry_state.is_fresh() {
+                        self.maintain(key);
                     }
                     return Ok(value);
                 }
                 Err(failure) => failure,
             };
-            let setback = troubles.note(key, failure)?;
-            let event = journey.setback(&mut self.fleet(), key, self.now(), random(), setback);
-            self.tell(event);
-            if !matches!(setback.0, AttemptError::Elsewhere | AttemptError::Again) {
+            let (kind, sent) = errors.note(key, failure)?;
+            let event =
+                retry_state.setback(&mut self.balancer(), key, self.now(), random(), (kind, sent));
+            self.log_event(event);
+            if !matches!(kind, AttemptError::Elsewhere | AttemptError::Again) {
                 self.pool.close_dead(key);
             }
         }
     }
 
-    /// Asks the fleet for the next step. The request counts towards the chosen HSM's load from now on.
+    /// Asks the load balancer for the next step. The request counts towards the chosen HSM's load from now on.
     fn step(
         &self,
-        journey: &mut RetryState,
+        retry_state: &mut RetryState,
         current: Option<HsmKey>,
     ) -> (RetryDecision, Option<RoutedRequest>) {
-        let mut fleet = self.fleet();
-        let step = journey.next(&mut fleet, self.now(), random(), current);
+        let mut balancer = self.balancer();
+        let step = retry_state.next(&mut balancer, self.now(), random(), current);
         let RetryDecision::Go(key) = step else { return (step, None) };
-        let chosen = fleet.load(key).map(|load| {
+        let chosen = balancer.load(key).map(|load| {
             load.begin();
             RoutedRequest(load)
         });
@@ -134,7 +135,7 @@ impl ClientState {
         mut lease: PooledConnection<'_>,
         attempt: &mut impl FnMut(&mut Connection, u32) -> Result<T, RequestFailure>,
     ) -> (HsmKey, Result<T, RequestFailure>) {
-        let key = lease.site.key;
+        let key = lease.target.key;
         let answers = lease.begin();
         let result =
             self.make_ready(&mut lease, answers).and_then(|()| attempt(&mut lease, answers));
@@ -143,17 +144,17 @@ impl ClientState {
             Err(RequestFailure::Final(error)) => {
                 matches!(error, Error::Caller { .. } | Error::Hsm { .. })
             }
-            Err(RequestFailure::Lost { .. } | RequestFailure::Distrusted(_)) => false,
+            Err(RequestFailure::Lost { .. } | RequestFailure::Untrusted(_)) => false,
         };
         if connection_is_good {
             lease.answered();
-            if result.is_ok() && lease.site.load.standing() != Liveness::Good {
-                self.heard(key);
+            if result.is_ok() && lease.target.load.standing() != Liveness::Good {
+                self.mark_alive(key);
             }
             lease.put_back();
         } else {
             // The HSM itself may have died with the connection.
-            lease.site.objects.doubt();
+            lease.target.objects.invalidate();
         }
         (key, result)
     }
@@ -162,10 +163,11 @@ impl ClientState {
     pub(crate) fn lease(&self, key: HsmKey) -> Result<PooledConnection<'_>, RequestFailure> {
         match self.pool.take(key) {
             Checkout::Idle(lease) => Ok(lease),
-            Checkout::Vacancy(vacancy) => {
-                let alternative = self.fleet().has_alternative(key, self.now());
-                let haste = if alternative { ConnectTimeout::Some } else { ConnectTimeout::None };
-                Ok(vacancy.fill(self.connect(key, haste)?))
+            Checkout::Permit(permit) => {
+                let alternative = self.balancer().has_alternative(key, self.now());
+                let timeout =
+                    if alternative { ConnectTimeout::Short } else { ConnectTimeout::Full };
+                Ok(permit.fill(self.connect(key, timeout)?))
             }
         }
     }
@@ -173,40 +175,40 @@ impl ClientState {
     pub(crate) fn connect(
         &self,
         key: HsmKey,
-        haste: ConnectTimeout,
+        timeout: ConnectTimeout,
     ) -> Result<Connection, RequestFailure> {
         let (address, load) = {
-            let fleet = self.fleet();
-            (fleet.address(key), fleet.load(key))
+            let balancer = self.balancer();
+            (balancer.address(key), balancer.load(key))
         };
         let load = load.ok_or_else(|| unsent("the cluster has this HSM no more"))?;
-        let site = self.sites.find(key, || load);
+        let target = self.targets.find(key, || load);
         let (mut connection, hello) =
-            self.endpoint.connect(site, address.as_ref(), haste, &self.program)?;
-        self.note(&hello).map_err(|error| match error {
-            Error::Trust(_) if self.endpoint.is_cluster() => RequestFailure::Distrusted(error),
+            self.endpoint.connect(target, address.as_ref(), timeout, &self.program)?;
+        self.check_identity(&hello).map_err(|error| match error {
+            Error::Trust(_) if self.endpoint.is_cluster() => RequestFailure::Untrusted(error),
             other => RequestFailure::Final(other),
         })?;
         let (known, load) = {
-            let mut fleet = self.fleet();
-            let known = fleet.greeted(key, &hello.hsm_id, &hello.zone);
-            (known, fleet.load(known))
+            let mut balancer = self.balancer();
+            let known = balancer.greeted(key, &hello.hsm_id, &hello.zone);
+            (known, balancer.load(known))
         };
         if let Some(load) = load.filter(|_| known != key) {
-            connection.site = self.sites.find(known, || load);
+            connection.target = self.targets.find(known, || load);
         }
-        connection.site.batches.set_cores(hello.cores);
-        self.heard(known);
+        connection.target.batches.set_cores(hello.cores);
+        self.mark_alive(known);
         Ok(connection)
     }
 
     /// An HSM gave a sign of life.
-    pub(crate) fn heard(&self, key: HsmKey) {
-        let event = self.fleet().answered(key, self.now());
-        self.tell(event);
+    pub(crate) fn mark_alive(&self, key: HsmKey) {
+        let event = self.balancer().answered(key, self.now());
+        self.log_event(event);
     }
 
-    pub(crate) fn tell(&self, event: Option<HealthEvent>) {
+    pub(crate) fn log_event(&self, event: Option<HealthEvent>) {
         match event {
             None => {}
             Some(HealthEvent::Died(hsm)) => tracing::warn!(%hsm, "the HSM does not answer"),
@@ -216,18 +218,18 @@ impl ClientState {
 
     /// A firewall may have forgotten a connection while its process was frozen, as in AWS Lambda. A ping shows that
     /// sooner than TCP does. Other rested connections are then not worth a ping each.
-    fn check_rested(&self, connection: &mut Connection) -> Result<(), RequestFailure> {
-        if !self.endpoint.is_cluster() || !connection.has_rested() {
+    fn check_idle(&self, connection: &mut Connection) -> Result<(), RequestFailure> {
+        if !self.endpoint.is_cluster() || !connection.is_long_idle() {
             return Ok(());
         }
-        let patience = self.config.ping_timeout + connection.site.batches.quickest_round_trip();
+        let timeout = self.config.ping_timeout + connection.target.batches.quickest_round_trip();
         if let Ok(PingResult::Answered) =
-            connection.ping(self.numbers.begin(false).number(), None, patience)
+            connection.ping(self.sequences.begin(false).number(), None, timeout)
         {
             return Ok(());
         }
-        self.pool.retain(|other| !other.has_rested());
-        Err(not_the_callers(broken("an idle connection does not answer")))
+        self.pool.retain(|other| !other.is_long_idle());
+        Err(as_unsent(broken("an idle connection does not answer")))
     }
 
     /// Makes sure that a connection works, and has the current login.
@@ -236,7 +238,7 @@ impl ClientState {
         connection: &mut Connection,
         answers: u32,
     ) -> Result<(), RequestFailure> {
-        self.check_rested(connection)?;
+        self.check_idle(connection)?;
         if connection.attached == Some(self.logins.generation()) {
             return Ok(());
         }
@@ -272,16 +274,16 @@ impl ClientState {
         answers: u32,
     ) -> Result<Reply, RequestFailure> {
         let needs_objects = request.operation.as_ref().is_some_and(needs_objects);
-        if needs_objects && self.objects.is_behind(&connection.site.objects) {
-            self.bring_objects(connection, answers)?;
+        if needs_objects && self.objects.is_behind(&connection.target.objects) {
+            self.sync_objects(connection, answers)?;
         }
         let mut reply = self.exchange(connection, request, answers)?;
         let missing = [CKR_OBJECT_HANDLE_INVALID, CKR_KEY_HANDLE_INVALID].contains(&reply.status);
         if missing && needs_objects {
             // The HSM may have been restarted behind connections that were idle.
-            connection.site.objects.doubt();
-            if self.objects.is_behind(&connection.site.objects) {
-                self.bring_objects(connection, answers)?;
+            connection.target.objects.invalidate();
+            if self.objects.is_behind(&connection.target.objects) {
+                self.sync_objects(connection, answers)?;
                 reply = self.exchange(connection, request, answers)?;
             }
         }
@@ -301,42 +303,43 @@ impl ClientState {
         request: &mut Request,
         answers: u32,
     ) -> Result<Reply, RequestFailure> {
-        let asked = self.stamp(connection, request);
+        let indices = self.stamp(connection, request);
         let wait = &mut BlockingWait::new(self, answers);
         let reply = if connection.short.has(request) {
-            Arc::clone(&connection.site).batches.exchange(connection, request, wait)?
+            Arc::clone(&connection.target).batches.exchange(connection, request, wait)?
         } else {
             connection.exchange(request, wait)?
         };
         connection.short.learn(request, &reply);
-        self.seen.answered(asked, &reply);
+        self.watermarks.answered(indices, &reply);
         Ok(reply)
     }
 
     /// Fills in the fields that may differ from one attempt to the next.
     pub(crate) fn stamp(&self, connection: &Connection, request: &mut Request) -> RequestIndices {
         request.api_level = connection.api_level;
-        request.lowest_unanswered = self.numbers.lowest_unanswered();
-        let asked = request.operation.as_ref().map(|o| self.seen.ask(o)).unwrap_or_default();
-        (request.seen_index, request.needs_index) = (asked.seen, asked.needs);
-        asked
+        request.lowest_unanswered = self.sequences.lowest_unanswered();
+        let indices =
+            request.operation.as_ref().map(|o| self.watermarks.ask(o)).unwrap_or_default();
+        (request.seen_index, request.needs_index) = (indices.seen, indices.needs);
+        indices
     }
 
     /// Logs out if this thread has a connection under the login, and does not wait for long.
-    pub(crate) fn log_out_by_own_connection(&self, generation: LoginGeneration) {
+    pub(crate) fn log_out_on_own_connection(&self, generation: LoginGeneration) {
         let Ok(mut lease) = self.pool.own() else { return };
         if lease.attached != Some(generation) {
             return;
         }
-        let sequence = self.numbers.begin(true);
+        let sequence = self.sequences.begin(true);
         let mut request = Request {
             api_level: lease.api_level,
             sequence: sequence.number(),
-            lowest_unanswered: self.numbers.lowest_unanswered(),
+            lowest_unanswered: self.sequences.lowest_unanswered(),
             operation: Some(Operation::Logout(Logout {})),
             ..Request::default()
         };
-        let _ = lease.exchange(&mut request, &mut Deadline(Instant::now() + LAST_PATIENCE));
+        let _ = lease.exchange(&mut request, &mut Deadline(Instant::now() + EXIT_LOGOUT_TIMEOUT));
     }
 
     /// Sends an internal request, before or after the application's.
@@ -347,10 +350,10 @@ impl ClientState {
         operation: Operation,
         answers: u32,
     ) -> Result<Reply, RequestFailure> {
-        let sequence = if operation.is_change() { 0 } else { self.numbers.begin(false).number() };
+        let sequence = if operation.is_change() { 0 } else { self.sequences.begin(false).number() };
         let mut request =
             Request { sequence, session, operation: Some(operation), ..Request::default() };
-        self.exchange(connection, &mut request, answers).map_err(not_the_callers)
+        self.exchange(connection, &mut request, answers).map_err(as_unsent)
     }
 
     /// CKR_USER_NOT_LOGGED_IN may also mean that the login lacks a right. Attaching again shows whether the login has
@@ -372,7 +375,7 @@ impl ClientState {
         if version <= self.topology() {
             return Ok(());
         }
-        let _one_at_a_time = match self.learning.try_lock() {
+        let _one_at_a_time = match self.topology_lock.try_lock() {
             Ok(guard) => guard,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
             Err(TryLockError::WouldBlock) => return Ok(()),
@@ -380,10 +383,10 @@ impl ClientState {
         let reply = self.ask(connection, 0, Operation::Topology(Topology {}), answers)?;
         self.set_topology(version);
         let Some(Outcome::Topology(topology)) = &reply.outcome else { return Ok(()) };
-        let mut fleet = self.fleet();
-        let learned = fleet.learn(topology);
-        self.sites.retain(|key| fleet.load(key).is_some());
-        drop(fleet);
+        let mut balancer = self.balancer();
+        let learned = balancer.learn(topology);
+        self.targets.retain(|key| balancer.load(key).is_some());
+        drop(balancer);
         if !learned.added.is_empty() || !learned.removed.is_empty() {
             let (added, removed) = (learned.added.join(", "), learned.removed.join(", "));
             tracing::info!(%added, %removed, "the cluster's HSMs");
@@ -392,13 +395,13 @@ impl ClientState {
     }
 
     /// Sends an HSM the session objects that it lacks.
-    pub(crate) fn bring_objects(
+    pub(crate) fn sync_objects(
         &self,
         connection: &mut Connection,
         answers: u32,
     ) -> Result<(), RequestFailure> {
         let PendingUpdates { gone, mut restore, sent } =
-            self.objects.lack(&connection.site.objects);
+            self.objects.pending_updates(&connection.target.objects);
         if connection.takes_destroyed {
             let handles: Vec<u64> = gone.iter().map(|gone| gone.handle).collect();
             for (at, destroyed) in handles.chunks(SESSION_OBJECTS_MAX).enumerate() {
@@ -427,7 +430,7 @@ impl ClientState {
                 tracing::warn!(why = %reply.message, "the HSM refuses the session objects");
             }
         }
-        self.objects.delivered(&connection.site.objects, &sent);
+        self.objects.delivered(&connection.target.objects, &sent);
         Ok(())
     }
 
@@ -437,7 +440,7 @@ impl ClientState {
         request: &Request,
         reply: &mut Reply,
     ) {
-        let hsm = &connection.site.objects;
+        let hsm = &connection.target.objects;
         self.objects.keep(std::mem::take(&mut reply.session_objects), hsm);
         match &request.operation {
             Some(Operation::CloseSession(_)) => self.objects.closed(request.session, Some(hsm)),
@@ -449,11 +452,11 @@ impl ClientState {
     }
 
     /// Housekeeping after a thread has chosen its HSM: probes a dead HSM, and keeps a ping connection to its own.
-    pub(crate) fn look_around(&self, key: HsmKey) {
+    pub(crate) fn maintain(&self, key: HsmKey) {
         let now = self.now();
         let (probe, alone) = {
-            let mut fleet = self.fleet();
-            (fleet.due_probe(now, random()), fleet.keys().nth(1).is_none())
+            let mut balancer = self.balancer();
+            (balancer.due_probe(now, random()), balancer.keys().nth(1).is_none())
         };
         if let Some(probe) = probe {
             // An application request is waiting, so the ping connection has to wait for the next choice.
@@ -462,66 +465,70 @@ impl ClientState {
         if alone {
             return;
         }
-        let load = self.fleet().load(key);
+        let load = self.balancer().load(key);
         let Some(load) = load else { return };
-        let site = self.sites.find(key, || load);
-        let Some(mut slot) = site.try_ping() else { return };
+        let target = self.targets.find(key, || load);
+        let Some(mut slot) = target.try_ping() else { return };
         let rested = slot.as_ref().map(|connection| connection.last_used.elapsed());
-        if rested.is_none_or(|rested| rested > PING_REST) {
-            self.ping(&site, &mut slot, None);
+        if rested.is_none_or(|rested| rested > PING_IDLE_MAX) {
+            self.ping(&target, &mut slot, None);
         }
     }
 
     fn probe(&self, key: HsmKey) {
-        let Some(vacancy) = self.pool.vacancy() else { return };
-        match self.connect(key, ConnectTimeout::Great) {
-            Ok(connection) => vacancy.fill(connection).put_aside(),
+        let Some(permit) = self.pool.permit() else { return };
+        match self.connect(key, ConnectTimeout::Probe) {
+            Ok(connection) => permit.fill(connection).put_aside(),
             Err(failure) => {
-                let setback = match failure {
-                    RequestFailure::Distrusted(_) | RequestFailure::Final(_) => {
+                let kind = match failure {
+                    RequestFailure::Untrusted(_) | RequestFailure::Final(_) => {
                         AttemptError::Untrusted
                     }
                     RequestFailure::Lost { .. } | RequestFailure::Refused { .. } => {
                         AttemptError::NotConnected
                     }
                 };
-                let event = self.fleet().failed(key, self.now(), random(), setback);
-                self.tell(event);
+                let event = self.balancer().failed(key, self.now(), random(), kind);
+                self.log_event(event);
             }
         }
     }
 
-    /// Asks an HSM whether it is there, and tells the fleet. Ends early if `other` is ready.
+    /// Asks an HSM whether it is there, and tells the load balancer. Ends early if `other` is ready.
     pub(crate) fn ping(
         &self,
-        site: &HsmTarget,
+        target: &HsmTarget,
         slot: &mut Option<Connection>,
         other: Option<(&Socket, IoDirection)>,
     ) {
-        let sequence = self.numbers.begin(false).number();
+        let sequence = self.sequences.begin(false).number();
         if let Some(connection) = slot {
             match connection.ping(sequence, other, self.config.ping_timeout) {
-                Ok(PingResult::Answered) => return self.heard(site.key),
+                Ok(PingResult::Answered) => return self.mark_alive(target.key),
                 Ok(PingResult::OtherReady) => {
                     *slot = None;
-                    return self.heard(site.key);
+                    return self.mark_alive(target.key);
                 }
                 Ok(PingResult::Silence) => {
                     *slot = None;
-                    let event =
-                        self.fleet().failed(site.key, self.now(), random(), AttemptError::Silent);
-                    return self.tell(event);
+                    let event = self.balancer().failed(
+                        target.key,
+                        self.now(),
+                        random(),
+                        AttemptError::Silent,
+                    );
+                    return self.log_event(event);
                 }
                 // The HSM closes idle connections, so try a new one.
                 Err(_) => *slot = None,
             }
         }
-        match self.connect(site.key, ConnectTimeout::Ask(self.config.ping_timeout)) {
+        match self.connect(target.key, ConnectTimeout::Ping(self.config.ping_timeout)) {
             Ok(connection) => *slot = Some(connection),
             Err(_) => {
                 let event =
-                    self.fleet().failed(site.key, self.now(), random(), AttemptError::Silent);
-                self.tell(event);
+                    self.balancer().failed(target.key, self.now(), random(), AttemptError::Silent);
+                self.log_event(event);
             }
         }
     }
@@ -548,12 +555,12 @@ pub(crate) fn outcome(reply: Reply) -> Result<Option<Outcome>, Error> {
 #[derive(Default)]
 struct AttemptErrors {
     refused: Option<(u64, String)>,
-    distrusted: Option<Error>,
+    untrusted: Option<Error>,
     lost: BTreeMap<HsmKey, String>,
 }
 
 impl AttemptErrors {
-    /// Returns the setback, and whether the HSM may have received the request.
+    /// Returns the failure, and whether the HSM may have received the request.
     ///
     /// # Errors
     /// If a retry would not help.
@@ -564,18 +571,18 @@ impl AttemptErrors {
     ) -> Result<(AttemptError, bool), Error> {
         match failure {
             RequestFailure::Final(error) => Err(error),
-            RequestFailure::Lost { setback, sent, reason } => {
+            RequestFailure::Lost { kind, sent, reason } => {
                 tracing::debug!(%reason, "connection to the HSM failed");
                 self.lost.insert(key, reason);
-                Ok((setback, sent))
+                Ok((kind, sent))
             }
-            RequestFailure::Refused { setback, status, message } => {
+            RequestFailure::Refused { kind, status, message } => {
                 self.refused = Some((status, message));
                 // A redirected request has not run.
-                Ok((setback, setback == AttemptError::Again))
+                Ok((kind, kind == AttemptError::Again))
             }
-            RequestFailure::Distrusted(error) => {
-                self.distrusted.get_or_insert(error);
+            RequestFailure::Untrusted(error) => {
+                self.untrusted.get_or_insert(error);
                 Ok((AttemptError::Untrusted, false))
             }
         }
@@ -587,7 +594,7 @@ impl AttemptErrors {
         let refused = |(status, message)| Error::Hsm { status, message };
         match reason {
             GiveUpReason::Refused => self.refused.map_or(unreachable, refused),
-            GiveUpReason::Untrusted => self.distrusted.unwrap_or(unreachable),
+            GiveUpReason::Untrusted => self.untrusted.unwrap_or(unreachable),
             GiveUpReason::NotAgain if lost.is_empty() => self.refused.map_or(unreachable, refused),
             GiveUpReason::NotAgain | GiveUpReason::Unreachable => unreachable,
         }

@@ -1,12 +1,19 @@
 //! [`Client`]: one application's use of one cluster.
 //!
-//! In: operations. Out: outcomes. A request uses the calling thread's own connection. If that fails, `requests` tries
-//! other HSMs until the patience runs out. Reads and key uses simply run again. A change keeps its client id and
+//! In: operations. Out: outcomes. A request uses the calling thread's own connection. If that fails, `dispatch` tries
+//! other HSMs until the retry timeout runs out. Reads and key uses simply run again. A change keeps its client id and
 //! sequence, so the cluster repeats its first answer.
+//!
+//! - `session`: the typed operations of a session.
+//! - `login`: login, logout and re-login.
+//! - `dispatch`, `pending`: sending one request, waiting for it, and failover.
+//! - `pipeline`: many requests of one thread, without waiting for each.
+//! - `audit`, `key_value`: tasks that take several requests.
 
 mod audit;
 mod dispatch;
 mod key_value;
+mod login;
 mod pending;
 #[cfg(unix)]
 mod pipeline;
@@ -22,28 +29,18 @@ use std::{
 };
 
 use strongroom_wire::message::{
-    self, ClusterPhase, HelloReply, LoginReply, Logout, Operation, Outcome, Personality, Request,
-    Role,
+    self, ClusterPhase, HelloReply, Operation, Outcome, Personality, Request,
 };
-
-use zeroize::Zeroizing;
 
 #[cfg(unix)]
 pub use self::pipeline::{Pipeline, PipelineReply};
-pub use self::session::{Session, StoredPin};
+pub use self::{login::StoredPin, session::Session};
 use crate::{
-    Call, Config, Error,
+    Config, Error,
     config::personality_name,
     load_balancer::{LoadBalancer, Timestamp},
-    pin,
-    pkcs11::{
-        CKR_ARGUMENTS_BAD, CKR_DEVICE_ERROR, CKR_USER_ALREADY_LOGGED_IN,
-        CKR_USER_ANOTHER_ALREADY_LOGGED_IN, CKR_USER_NOT_LOGGED_IN,
-    },
     state::{
-        login::{Login, LoginState, ProofKey},
-        sequences::SequenceAllocator,
-        session_objects::SessionObjectCache,
+        login::LoginState, sequences::SequenceAllocator, session_objects::SessionObjectCache,
         watermarks::IndexWatermarks,
     },
     transport::{
@@ -54,7 +51,7 @@ use crate::{
 };
 
 /// The first connection times out sooner, so that a starting program fails fast.
-const FIRST_PATIENCE: Duration = Duration::from_secs(2);
+const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Describes the program that opens a client.
 #[derive(Clone, Debug, Default)]
@@ -116,25 +113,25 @@ pub(crate) struct ClientState {
     pub(crate) program: String,
     pub(crate) endpoint: Endpoint,
     /// Locked only after a failure, and now and then to rebalance.
-    fleet: Mutex<LoadBalancer>,
-    pub(crate) sites: HsmTargets,
-    /// The zero of the fleet's clock.
+    balancer: Mutex<LoadBalancer>,
+    pub(crate) targets: HsmTargets,
+    /// The zero of the load balancer's clock.
     origin: Instant,
     /// The version of the topology that was last asked for.
     topology: AtomicU64,
     /// Lets only one thread fetch the topology.
-    pub(crate) learning: Mutex<()>,
+    pub(crate) topology_lock: Mutex<()>,
     /// Identifies this process. A forked child gets a new one.
     pub(crate) client_id: [u8; 16],
     process: u32,
-    pub(crate) numbers: SequenceAllocator,
-    pub(crate) seen: IndexWatermarks,
+    pub(crate) sequences: SequenceAllocator,
+    pub(crate) watermarks: IndexWatermarks,
     pub(crate) logins: LoginState,
     pub(crate) objects: SessionObjectCache,
     pub(crate) pool: ConnectionPool,
     info: Mutex<Option<HsmIdentity>>,
     /// One login or logout at a time.
-    login_turn: Mutex<()>,
+    login_lock: Mutex<()>,
     /// One [`Client::ensure_login`] at a time. Taken before the lock above.
     pub(crate) relogin_lock: Mutex<()>,
 }
@@ -153,7 +150,7 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Config`], [`Error::Trust`], [`Error::Start`], or [`Error::Connection`] after two seconds (or the
-    /// configured patience, if that is less).
+    /// configured retry timeout, if that is less).
     pub fn open_with(config: Config, options: ClientOptions) -> Result<Self, Error> {
         let mut client_id = [0; 16];
         aws_lc_rs::rand::fill(&mut client_id)
@@ -161,29 +158,29 @@ impl Client {
         if tracing::event_enabled!(tracing::Level::WARN) {
             config.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
         }
-        let (endpoint, fleet) = Endpoint::new(&config, options.library_dir)?;
+        let (endpoint, balancer) = Endpoint::new(&config, options.library_dir)?;
         let inner = ClientState {
             endpoint,
-            fleet: Mutex::new(fleet),
-            sites: HsmTargets::new(),
+            balancer: Mutex::new(balancer),
+            targets: HsmTargets::new(),
             origin: Instant::now(),
             topology: AtomicU64::new(0),
-            learning: Mutex::new(()),
+            topology_lock: Mutex::new(()),
             program: options.program,
             client_id,
             process: std::process::id(),
-            numbers: SequenceAllocator::new(),
-            seen: IndexWatermarks::new(),
+            sequences: SequenceAllocator::new(),
+            watermarks: IndexWatermarks::new(),
             logins: LoginState::new(),
             objects: SessionObjectCache::new(),
             pool: ConnectionPool::new(),
             info: Mutex::new(None),
-            login_turn: Mutex::new(()),
+            login_lock: Mutex::new(()),
             relogin_lock: Mutex::new(()),
             config,
         };
-        let patience = inner.config.patience.min(FIRST_PATIENCE);
-        inner.persist(patience, false, |_, _| Ok(()))?;
+        let timeout = inner.config.patience.min(FIRST_CONNECT_TIMEOUT);
+        inner.with_retries(timeout, false, |_, _| Ok(()))?;
         inner.warn_of_one_hsm();
         Ok(Self(Arc::new(inner)))
     }
@@ -208,9 +205,9 @@ impl Client {
     /// As [`Client::call`].
     pub fn refresh(&self) -> Result<HsmIdentity, Error> {
         let inner = &*self.0;
-        inner.persist(inner.config.patience, true, |connection, _| {
-            if let Some(vacancy) = inner.pool.vacancy() {
-                vacancy.fill(inner.connect(connection.site.key, ConnectTimeout::None)?).put_back();
+        inner.with_retries(inner.config.patience, true, |connection, _| {
+            if let Some(permit) = inner.pool.permit() {
+                permit.fill(inner.connect(connection.target.key, ConnectTimeout::Full)?).put_back();
             }
             Ok(())
         })?;
@@ -222,7 +219,7 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Hsm`] if the HSM refuses; [`Error::Connection`] if the connection fails for longer than the configured
-    /// patience.
+    /// retry timeout.
     pub fn call(&self, session: u64, operation: Operation) -> Result<Option<Outcome>, Error> {
         self.call_with(session, operation, CallOptions::default())
     }
@@ -240,168 +237,9 @@ impl Client {
         self.0.request(&mut options.into_request(session, operation))
     }
 
-    /// Proves a password and puts all connections under the login.
-    ///
-    /// # Errors
-    /// CKR_USER_ALREADY_LOGGED_IN, CKR_USER_ANOTHER_ALREADY_LOGGED_IN, or as [`Client::call`].
-    pub fn login(&self, user: &str, role: Role, password: &[u8]) -> Result<(), Error> {
-        self.prove(user, role, password, |_| Ok(None))
-    }
-
-    /// As [`Client::login`], for a user with a second factor: `sign` gets the bytes that the user's key has to sign
-    /// (RSASSA-PKCS1-v1_5 with SHA-256), and gives the signature.
-    ///
-    /// # Errors
-    /// As [`Client::login`], or those of `sign`.
-    pub fn login_signed<E: From<Error>>(
-        &self,
-        user: &str,
-        role: Role,
-        password: &[u8],
-        sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
-    ) -> Result<(), E> {
-        self.prove(user, role, password, |key| {
-            let challenge = message::MfaChallenge {
-                user: user.to_owned(),
-                client_public_key: key.public_key(),
-            };
-            let approval_data = self.session(0).mfa_challenge(challenge)?.approval_data;
-            let signature = sign(&approval_data)?;
-            Ok(Some(message::MfaProof { approval_data, signature }))
-        })
-    }
-
-    fn prove<E: From<Error>>(
-        &self,
-        user: &str,
-        role: Role,
-        password: &[u8],
-        factor: impl FnOnce(&ProofKey) -> Result<Option<message::MfaProof>, E>,
-    ) -> Result<(), E> {
-        pin::check_possible(self.info().personality, password)?;
-        let inner = &*self.0;
-        let _turn = inner.login_turn();
-        match inner.logins.role() {
-            // PKCS#11 2.40, section 5.6: "CKR_USER_ALREADY_LOGGED_IN", "CKR_USER_ANOTHER_ALREADY_
-            // LOGGED_IN" for another role.
-            Some(present) if present == role => {
-                return Err(Error::caller(CKR_USER_ALREADY_LOGGED_IN, "already logged in").into());
-            }
-            Some(_) => {
-                return Err(Error::caller(
-                    CKR_USER_ANOTHER_ALREADY_LOGGED_IN,
-                    "another user is logged in: log out first",
-                )
-                .into());
-            }
-            None => {}
-        }
-        let key = ProofKey::generate()?;
-        let factor = factor(&key)?;
-        let prove = |only_in_touch| {
-            let login = message::Login {
-                user: user.to_owned(),
-                role: role.into(),
-                password: password.to_vec(),
-                client_public_key: key.public_key(),
-                mfa: factor.clone(),
-                only_in_touch,
-            };
-            self.session(0).call_as::<LoginReply>(Operation::Login(login))
-        };
-        // A login from a cut-off HSM works only on that HSM, so accept one only as a last resort.
-        let reply = match prove(true) {
-            Err(Error::Hsm { status: CKR_DEVICE_ERROR, .. }) => prove(false)?,
-            reply => reply?,
-        };
-        Ok(inner.go_on_with(Login::new(role, reply.ticket, key))?)
-    }
-
-    /// Exports the login for [`Client::resume`] in another process. It is as secret as the password. `None` if logged
-    /// out.
-    #[must_use]
-    pub fn login_to_share(&self) -> Option<Zeroizing<Vec<u8>>> {
-        self.0.logins.current().1.and_then(|login| login.to_bytes())
-    }
-
-    /// Resumes another process's login, without a password. It ends for both if one logs out.
-    ///
-    /// # Errors
-    /// CKR_USER_NOT_LOGGED_IN if the login has ended, else as [`Client::login`].
-    pub fn resume(&self, login: &[u8]) -> Result<(), Error> {
-        let inner = &*self.0;
-        let _turn = inner.login_turn();
-        if inner.logins.role().is_some() {
-            return Err(Error::caller(CKR_USER_ALREADY_LOGGED_IN, "already logged in"));
-        }
-        let login = Login::from_bytes(login).ok_or_else(|| {
-            Error::caller(CKR_USER_NOT_LOGGED_IN, "the shared login is malformed")
-        })?;
-        inner.go_on_with(login)
-    }
-
-    /// After [`Client::resume`]: trades the parent's ticket for one that only this process can use, and that
-    /// can't end the parent's login. A cluster at the level of 0.1.0 gives none, and the parent's ticket stays.
-    ///
-    /// # Errors
-    /// CKR_USER_NOT_LOGGED_IN, or as [`Client::call`].
-    pub fn take_own_ticket(&self) -> Result<(), Error> {
-        let inner = &*self.0;
-        let _turn = inner.login_turn();
-        let (_, Some(parent)) = inner.logins.current() else {
-            return Err(Error::caller(CKR_USER_NOT_LOGGED_IN, "nobody is logged in"));
-        };
-        let key = ProofKey::generate()?;
-        let ask = Operation::ChildTicket(parent.endorse(&inner.client_id, &key));
-        match self.session(0).call_as::<LoginReply>(ask) {
-            Ok(reply) => {
-                tracing::debug!("this process has a ticket of its own");
-                inner.go_on_with(Login::new(reply.role(), reply.ticket, key))
-            }
-            Err(Error::Hsm { status: CKR_ARGUMENTS_BAD, .. }) => Ok(()),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Ends the login at the HSM. The local login ends even if that fails.
-    ///
-    /// # Errors
-    /// CKR_USER_NOT_LOGGED_IN, or as [`Client::call`].
-    pub fn logout(&self) -> Result<(), Error> {
-        let inner = &*self.0;
-        let _turn = inner.login_turn();
-        let (generation, Some(_)) = inner.logins.current() else {
-            return Err(Error::caller(CKR_USER_NOT_LOGGED_IN, "nobody is logged in"));
-        };
-        let result = self.call(0, Operation::Logout(Logout {}));
-        inner.logins.end(generation);
-        inner.objects.clear();
-        match result {
-            // It had ended at the HSM already.
-            Err(Error::Hsm { status: CKR_USER_NOT_LOGGED_IN, .. }) => Ok(()),
-            other => other.map(drop),
-        }
-    }
-
-    /// Logs out in one attempt, if this thread has a connection: an exiting program must not wait for a dead HSM. A
-    /// login that stays open expires after a day.
-    pub fn log_out_at_once(&self) {
-        let inner = &*self.0;
-        if let (generation, Some(_)) = inner.logins.current() {
-            inner.log_out_by_own_connection(generation);
-            inner.logins.end(generation);
-        }
-    }
-
     /// Closes the connections that no request is using, which frees their TLS buffers. The login stays.
     pub fn close_idle_connections(&self) {
         self.0.pool.close_all();
-    }
-
-    /// The role that is logged in, as far as this client knows.
-    #[must_use]
-    pub fn logged_in(&self) -> Option<Role> {
-        self.0.logins.role()
     }
 
     /// In a child after fork: closes the parent's idle connections without writing to them (TLS records of two
@@ -410,26 +248,18 @@ impl Client {
     /// the fork stays open, unused, until the child ends or executes another program.
     pub fn forget(self) {
         self.0.pool.forget();
-        self.0.sites.forget();
+        self.0.targets.forget();
         self.0.logins.forget();
         self.0.objects.forget();
     }
 }
 
 impl ClientState {
-    /// Puts all connections under a login, this thread's at once.
-    fn go_on_with(&self, login: Login) -> Result<(), Error> {
-        self.logins.begin(login);
-        let generation = self.logins.generation();
-        self.persist(self.config.patience, true, |_, _| Ok(()))
-            .inspect_err(|_| self.logins.end(generation))
+    pub(crate) fn balancer(&self) -> MutexGuard<'_, LoadBalancer> {
+        self.balancer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn fleet(&self) -> MutexGuard<'_, LoadBalancer> {
-        self.fleet.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// The time on the fleet's clock.
+    /// The time on the load balancer's clock.
     pub(crate) fn now(&self) -> Timestamp {
         self.origin.elapsed()
     }
@@ -460,7 +290,7 @@ impl ClientState {
     }
 
     /// Checks that a new connection leads to the same place as the earlier ones.
-    pub(crate) fn note(&self, hello: &HelloReply) -> Result<(), Error> {
+    pub(crate) fn check_identity(&self, hello: &HelloReply) -> Result<(), Error> {
         let unknown = |what: &str| Error::Protocol(format!("the HSM is in an unknown {what}"));
         let info = HsmIdentity {
             hsm_id: hello.hsm_id.clone(),
@@ -496,10 +326,6 @@ impl ClientState {
     fn info(&self) -> MutexGuard<'_, Option<HsmIdentity>> {
         self.info.lock().unwrap_or_else(PoisonError::into_inner)
     }
-
-    fn login_turn(&self) -> MutexGuard<'_, ()> {
-        self.login_turn.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for ClientState {
@@ -507,7 +333,7 @@ impl Drop for ClientState {
         // In a forked child the connections belong to the parent: close them without writing.
         if std::process::id() == self.process {
             self.pool.close_all();
-            self.sites.close_all();
+            self.targets.close_all();
         }
     }
 }

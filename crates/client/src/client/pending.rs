@@ -14,42 +14,42 @@ use crate::{
 
 /// The wait for one answer.
 pub(crate) struct PendingRequest {
-    asked: Timestamp,
-    watch: StallDetector,
+    sent_at: Timestamp,
+    detector: StallDetector,
 }
 
 impl PendingRequest {
     /// `answers` is the HSM's answer count when the request began.
-    pub(crate) fn new(asked: Timestamp, answers: u32) -> Self {
-        Self { asked, watch: StallDetector::new(asked, answers) }
+    pub(crate) fn new(sent_at: Timestamp, answers: u32) -> Self {
+        Self { sent_at, detector: StallDetector::new(sent_at, answers) }
     }
 
-    /// Returns the time until the next look. A ping ends early if `awaited` is ready.
+    /// Returns the time until the next check. A ping ends early if `awaited` is ready.
     ///
     /// # Errors
     /// If the request must move to another HSM.
-    pub(crate) fn look(
+    pub(crate) fn check(
         &mut self,
         client: &ClientState,
-        site: &HsmTarget,
+        target: &HsmTarget,
         awaited: (&Socket, IoDirection),
     ) -> Result<Duration, RequestFailure> {
         let now = client.now();
-        let waited = now.saturating_sub(self.asked);
+        let waited = now.saturating_sub(self.sent_at);
         if waited >= client.config.answer_timeout {
             return Err(broken(format!("no answer for {} ms", waited.as_millis())));
         }
-        let look = self.watch.look(&mut client.fleet(), site.key, now);
-        match look {
-            StallAction::Wait(patience) => Ok(patience.min(client.config.answer_timeout - waited)),
+        let action = self.detector.look(&mut client.balancer(), target.key, now);
+        match action {
+            StallAction::Wait(timeout) => Ok(timeout.min(client.config.answer_timeout - waited)),
             StallAction::Leave => {
                 let reason = format!("the HSM is silent for {} ms", waited.as_millis());
-                Err(RequestFailure::Lost { setback: AttemptError::Silent, sent: true, reason })
+                Err(RequestFailure::Lost { kind: AttemptError::Silent, sent: true, reason })
             }
             StallAction::Ping => {
-                // If another thread is pinging, it will tell the fleet.
-                if let Some(mut slot) = site.try_ping() {
-                    client.ping(site, &mut slot, Some(awaited));
+                // If another thread is pinging, it will tell the load balancer.
+                if let Some(mut slot) = target.try_ping() {
+                    client.ping(target, &mut slot, Some(awaited));
                 }
                 Ok(Duration::ZERO)
             }
@@ -61,30 +61,30 @@ impl PendingRequest {
 pub(crate) struct BlockingWait<'a> {
     client: &'a ClientState,
     answers: u32,
-    vigil: Option<PendingRequest>,
+    pending: Option<PendingRequest>,
 }
 
 impl<'a> BlockingWait<'a> {
     /// `answers` is the HSM's answer count when the request began.
     pub(crate) fn new(client: &'a ClientState, answers: u32) -> Self {
-        Self { client, answers, vigil: None }
+        Self { client, answers, pending: None }
     }
 }
 
 impl WaitPolicy for BlockingWait<'_> {
     fn wait(
         &mut self,
-        site: &HsmTarget,
+        target: &HsmTarget,
         socket: &Socket,
         direction: IoDirection,
     ) -> Result<(), RequestFailure> {
         // On the first call, one slice has already passed.
-        let vigil = self.vigil.get_or_insert_with(|| {
+        let pending = self.pending.get_or_insert_with(|| {
             PendingRequest::new(self.client.now().saturating_sub(SLICE), self.answers)
         });
         loop {
-            let patience = vigil.look(self.client, site, (socket, direction))?;
-            if Socket::wait_for(&[(socket, direction)], patience).map_err(broken)?.is_some() {
+            let timeout = pending.check(self.client, target, (socket, direction))?;
+            if Socket::wait_for(&[(socket, direction)], timeout).map_err(broken)?.is_some() {
                 return Ok(());
             }
         }

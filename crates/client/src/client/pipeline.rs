@@ -1,10 +1,10 @@
 //! [`Pipeline`]: many key uses of one thread, on all cores of all HSMs.
 //!
-//! Requests wait in a queue. A *flight* takes some of them to the least busy HSM, on a connection from the pool. Short
-//! requests fly in batches, others alone. An epoll instance watches the flights, and a timer for silent HSMs.
+//! Requests wait in a queue. A batch takes some of them to the least busy HSM, on a connection from the pool. Only
+//! short requests share a batch. An epoll instance watches the batches, and a timer for silent HSMs.
 //!
 //! The pipeline has no retries of its own. After any trouble, one request takes the blocking way of [`Client::call`],
-//! which finds a healthy HSM. The others then fly again under their own sequences.
+//! which finds a healthy HSM. The others are then resent under their own sequences.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -40,17 +40,18 @@ use crate::{
     },
 };
 
-/// The most flights, and so connections, of one pipeline.
-const FLIGHTS_MAX: usize = 128;
+/// The most batches, and so connections, of one pipeline.
+const IN_FLIGHT_MAX: usize = 128;
 /// The timer's period while requests are open.
 const TICK: Timespec = Timespec { tv_sec: 0, tv_nsec: 5_000_000 };
-/// The timer's name in events. Flights count from 1.
+/// The timer's name in events. Batches count from 1.
 const TIMER: u64 = 0;
 
 /// A request's tag, and what [`Client::call`] would have returned.
 pub type PipelineReply = (u64, Result<Option<Outcome>, Error>);
 
-/// Open requests of one session. Dropping it abandons them. Its descriptor is readable when [`Pipeline::poll`] has work.
+/// Open requests of one session. Dropping it abandons them. Its descriptor is readable when [`Pipeline::poll`] has
+/// work.
 ///
 /// Its methods block only to open a connection, and to fail over.
 pub struct Pipeline {
@@ -61,19 +62,19 @@ pub struct Pipeline {
     /// Requests whose answers the caller has not taken.
     open: usize,
     queue: VecDeque<QueuedRequest>,
-    flights: BTreeMap<u64, InFlightBatch>,
+    in_flight: BTreeMap<u64, InFlightBatch>,
     answers: VecDeque<PipelineReply>,
-    last_flight: u64,
-    /// How many flights keep the cluster busy.
+    last_batch: u64,
+    /// How many batches keep the cluster busy.
     width: usize,
     /// When it last looked after dead HSMs and ping connections.
-    looked_around: Timestamp,
+    last_maintenance: Timestamp,
 }
 
 struct QueuedRequest {
     tag: u64,
     request: Request,
-    asked: RequestIndices,
+    indices: RequestIndices,
     /// It is too long for a batch.
     alone: bool,
 }
@@ -81,9 +82,9 @@ struct QueuedRequest {
 struct InFlightBatch {
     connection: Connection,
     entries: VecDeque<QueuedRequest>,
-    /// The HSM's answer count when it left.
+    /// The HSM's answer count when it was sent.
     answers: u32,
-    vigil: PendingRequest,
+    pending: PendingRequest,
 }
 
 impl Client {
@@ -106,11 +107,11 @@ impl Client {
             timer,
             open: 0,
             queue: VecDeque::new(),
-            flights: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             answers: VecDeque::new(),
-            last_flight: TIMER,
+            last_batch: TIMER,
             width: 1,
-            looked_around: self.0.now(),
+            last_maintenance: self.0.now(),
         })
     }
 }
@@ -134,7 +135,7 @@ impl Pipeline {
             self.set_timer(TICK)?;
         }
         self.open += 1;
-        let sequence = self.client.0.numbers.begin(false).number();
+        let sequence = self.client.0.sequences.begin(false).number();
         let request = Request {
             sequence,
             session: self.session,
@@ -145,7 +146,7 @@ impl Pipeline {
         self.queue.push_back(QueuedRequest {
             tag,
             request,
-            asked: RequestIndices::default(),
+            indices: RequestIndices::default(),
             alone,
         });
         Ok(())
@@ -153,11 +154,11 @@ impl Pipeline {
 
     /// Sends queued requests while the cluster has room for them.
     pub fn send(&mut self) {
-        while !self.queue.is_empty() && self.flights.len() < self.width {
+        while !self.queue.is_empty() && self.in_flight.len() < self.width {
             let client = &self.client.0;
-            let key = client.fleet().choose(client.now(), random(), None, &[]);
+            let key = client.balancer().choose(client.now(), random(), None, &[]);
             match key.map(|key| (key, self.prepare(key))) {
-                Some((_, Ok(flight))) => self.launch(flight),
+                Some((_, Ok(batch))) => self.send_batch(batch),
                 Some((key, Err(failure))) => self.fail_over(key, &failure),
                 None => self.call_first(),
             }
@@ -181,30 +182,30 @@ impl Pipeline {
         Ok(Some(answer))
     }
 
-    /// An empty flight, whose connection has the login and the session objects.
+    /// An empty batch, whose connection has the login and the session objects.
     fn prepare(&self, key: HsmKey) -> Result<InFlightBatch, RequestFailure> {
         let client = &*self.client.0;
         let mut connection = client.lease(key)?.detach();
         let answers = connection.begin();
         client.make_ready(&mut connection, answers)?;
-        if client.objects.is_behind(&connection.site.objects) {
-            client.bring_objects(&mut connection, answers)?;
+        if client.objects.is_behind(&connection.target.objects) {
+            client.sync_objects(&mut connection, answers)?;
         }
         Ok(InFlightBatch {
             connection,
             entries: VecDeque::new(),
             answers,
-            vigil: PendingRequest::new(client.now(), answers),
+            pending: PendingRequest::new(client.now(), answers),
         })
     }
 
-    /// Fills a flight with its share of the open requests, and sends it.
-    fn launch(&mut self, mut flight: InFlightBatch) {
+    /// Fills a batch with its share of the open requests, and sends it.
+    fn send_batch(&mut self, mut batch: InFlightBatch) {
         let client = &*self.client.0;
-        let InFlightBatch { connection, entries, answers, .. } = &mut flight;
-        // Two for each lane, so that a core has its next flight when it has answered one.
-        self.width = (2 * connection.site.batches.lanes() * client.fleet().keys().count())
-            .clamp(1, FLIGHTS_MAX);
+        let InFlightBatch { connection, entries, answers, .. } = &mut batch;
+        // Two for each lane, so that a core has its next batch when it has answered one.
+        self.width = (2 * connection.target.batches.lanes() * client.balancer().keys().count())
+            .clamp(1, IN_FLIGHT_MAX);
         let share = self.open.div_ceil(self.width).min(BATCH_REQUESTS_MAX);
         while let Some(mut entry) = self.queue.pop_front() {
             let short = !entry.alone && connection.short.has(&entry.request);
@@ -212,7 +213,7 @@ impl Pipeline {
                 self.queue.push_front(entry);
                 break;
             }
-            entry.asked = client.stamp(connection, &mut entry.request);
+            entry.indices = client.stamp(connection, &mut entry.request);
             entry.request.set_pace(if short { Pace::Batched } else { Pace::Plain });
             match connection.queue(&entry.request) {
                 Ok(()) => entries.push_back(entry),
@@ -223,11 +224,11 @@ impl Pipeline {
                 break;
             }
         }
-        self.last_flight += 1;
-        let sent = watch(&self.epoll, connection.socket(), self.last_flight)
+        self.last_batch += 1;
+        let sent = watch(&self.epoll, connection.socket(), self.last_batch)
             .map_err(broken)
             .and_then(|()| connection.send(&mut BlockingWait::new(client, *answers)));
-        self.settle(self.last_flight, flight, sent);
+        self.keep_or_finish(self.last_batch, batch, sent);
     }
 
     /// Returns whether there may be more events.
@@ -242,18 +243,18 @@ impl Pipeline {
             other => other.map_err(unusable)?,
         };
         let number = events[0].data.u64();
-        match self.flights.remove(&number) {
-            Some(mut flight) => {
-                let read = self.read(&mut flight);
-                self.settle(number, flight, read);
+        match self.in_flight.remove(&number) {
+            Some(mut batch) => {
+                let read = self.read(&mut batch);
+                self.keep_or_finish(number, batch, read);
             }
             None => self.tick(),
         }
         Ok(true)
     }
 
-    fn read(&mut self, flight: &mut InFlightBatch) -> Result<(), RequestFailure> {
-        let InFlightBatch { connection, entries, answers, .. } = flight;
+    fn read(&mut self, batch: &mut InFlightBatch) -> Result<(), RequestFailure> {
+        let InFlightBatch { connection, entries, answers, .. } = batch;
         connection.read()?;
         let mut topology = 0;
         while let Some(entry) = entries.front()
@@ -261,7 +262,7 @@ impl Pipeline {
         {
             check_retry(&reply)?;
             let client = &self.client.0;
-            client.seen.answered(entry.asked, &reply);
+            client.watermarks.answered(entry.indices, &reply);
             client.keep_objects(connection, &entry.request, &mut reply);
             connection.short.learn(&entry.request, &reply);
             topology = reply.topology;
@@ -287,37 +288,42 @@ impl Pipeline {
         }
     }
 
-    /// Looks after the flights whose answers are overdue.
+    /// Looks after the batches whose answers are overdue.
     fn tick(&mut self) {
         // This only clears the timer's event.
         let _ = rustix::io::read(&self.timer, &mut [0; 8]);
-        for number in Vec::from_iter(self.flights.keys().copied()) {
-            let Some(mut flight) = self.flights.remove(&number) else { continue };
-            let InFlightBatch { connection, vigil, .. } = &mut flight;
+        for number in Vec::from_iter(self.in_flight.keys().copied()) {
+            let Some(mut batch) = self.in_flight.remove(&number) else { continue };
+            let InFlightBatch { connection, pending, .. } = &mut batch;
             let mut look = Ok(Duration::ZERO);
             while look.as_ref().is_ok_and(Duration::is_zero) && !connection.socket().is_readable() {
-                look = vigil.look(
+                look = pending.check(
                     &self.client.0,
-                    &connection.site,
+                    &connection.target,
                     (connection.socket(), IoDirection::Read),
                 );
             }
-            self.settle(number, flight, look.map(drop));
+            self.keep_or_finish(number, batch, look.map(drop));
         }
     }
 
-    /// Keeps a flight that is still under way, and ends any other.
-    fn settle(&mut self, number: u64, flight: InFlightBatch, progress: Result<(), RequestFailure>) {
-        if progress.is_ok() && !flight.entries.is_empty() {
-            self.flights.insert(number, flight);
+    /// Keeps a batch that is still under way, and ends any other.
+    fn keep_or_finish(
+        &mut self,
+        number: u64,
+        batch: InFlightBatch,
+        progress: Result<(), RequestFailure>,
+    ) {
+        if progress.is_ok() && !batch.entries.is_empty() {
+            self.in_flight.insert(number, batch);
             return;
         }
-        let InFlightBatch { connection, entries, .. } = flight;
+        let InFlightBatch { connection, entries, .. } = batch;
         // It fails only if the socket was never watched.
         let _ = epoll::delete(&self.epoll, connection.socket());
         let Err(failure) = progress else { return self.put_back(connection) };
-        let key = connection.site.key;
-        connection.site.objects.doubt();
+        let key = connection.target.key;
+        connection.target.objects.invalidate();
         drop(connection);
         for entry in entries.into_iter().rev() {
             match &failure {
@@ -334,47 +340,45 @@ impl Pipeline {
 
     fn put_back(&mut self, mut connection: Connection) {
         let client = &self.client.0;
-        let key = connection.site.key;
+        let key = connection.target.key;
         connection.answered();
         connection.last_used = Instant::now();
-        if connection.site.load.standing() != Liveness::Good {
-            client.heard(key);
+        if connection.target.load.standing() != Liveness::Good {
+            client.mark_alive(key);
         }
-        if let Some(vacancy) = client.pool.vacancy() {
-            vacancy.fill(connection).put_back();
+        if let Some(permit) = client.pool.permit() {
+            permit.fill(connection).put_back();
         }
-        if client.now() > self.looked_around + CHOSEN_FIRST_FOR {
-            client.look_around(key);
-            self.looked_around = client.now();
+        if client.now() > self.last_maintenance + CHOSEN_FIRST_FOR {
+            client.maintain(key);
+            self.last_maintenance = client.now();
         }
     }
 
     fn fail_over(&mut self, key: HsmKey, failure: &RequestFailure) {
         let client = &self.client.0;
-        let setback = match failure {
-            RequestFailure::Lost { setback, .. } | RequestFailure::Refused { setback, .. } => {
-                *setback
-            }
-            RequestFailure::Distrusted(_) => AttemptError::Untrusted,
+        let kind = match failure {
+            RequestFailure::Lost { kind, .. } | RequestFailure::Refused { kind, .. } => *kind,
+            RequestFailure::Untrusted(_) => AttemptError::Untrusted,
             RequestFailure::Final(_) => return self.call_first(),
         };
-        let event = client.fleet().failed(key, client.now(), random(), setback);
-        client.tell(event);
+        let event = client.balancer().failed(key, client.now(), random(), kind);
+        client.log_event(event);
         client.pool.close_dead(key);
         self.call_first();
     }
 
     /// Sends the first queued request the blocking way. If no HSM can serve it, all open requests fail with it: each
-    /// would use up the patience again.
+    /// would use up the retry timeout again.
     fn call_first(&mut self) {
         let Some(mut entry) = self.queue.pop_front() else { return };
-        let reply = self.client.0.persist_with(&mut entry.request);
+        let reply = self.client.0.send_with_retries(&mut entry.request);
         if let Err(error) = &reply
             && !matches!(error, Error::Caller { .. })
         {
-            for flight in std::mem::take(&mut self.flights).into_values() {
-                let _ = epoll::delete(&self.epoll, flight.connection.socket());
-                self.queue.extend(flight.entries);
+            for batch in std::mem::take(&mut self.in_flight).into_values() {
+                let _ = epoll::delete(&self.epoll, batch.connection.socket());
+                self.queue.extend(batch.entries);
             }
             self.answers.extend(self.queue.drain(..).map(|entry| (entry.tag, Err(error.clone()))));
         }

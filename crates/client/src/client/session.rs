@@ -1,15 +1,9 @@
-//! [`Session`]: a client's typed operations, and the re-login after the HSM has ended a login.
-
-use std::sync::{OnceLock, PoisonError};
+//! [`Session`]: a client's typed operations.
 
 use strongroom_wire::message::{Operation, Outcome};
-use zeroize::Zeroizing;
 
-use crate::{
-    CallOptions, Client, Error,
-    operations::Call,
-    pkcs11::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED, CKR_USER_NOT_LOGGED_IN},
-};
+use super::{CallOptions, Client};
+use crate::{Error, operations::Call, pkcs11::CKR_USER_NOT_LOGGED_IN};
 
 /// A client with a session number. Its operations are the methods of [`Call`].
 #[derive(Clone, Copy)]
@@ -24,18 +18,6 @@ impl Client {
     #[must_use]
     pub fn session(&self, number: u64) -> Session<'_> {
         Session { client: self, number, options: None }
-    }
-
-    /// Runs `login` unless the client is logged in. If several threads call this at once, only one logs in.
-    ///
-    /// # Errors
-    /// Those of `login`.
-    pub fn ensure_login<E>(&self, login: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
-        if self.logged_in().is_some() {
-            return Ok(());
-        }
-        let _guard = self.0.relogin_lock.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.logged_in().is_some() { Ok(()) } else { login() }
     }
 }
 
@@ -81,41 +63,5 @@ impl Call for Session<'_> {
 
     fn call(self, operation: Operation) -> Result<Option<Outcome>, Error> {
         self.client.call_with(self.number, operation, self.options())
-    }
-}
-
-/// A PIN that a program keeps for logging in again. Once the HSM has rejected it, it is never sent again: more attempts
-/// would lock the user out. It takes no lock, so it is safe across a fork.
-pub struct StoredPin {
-    pin: Zeroizing<Vec<u8>>,
-    rejection: OnceLock<Error>,
-}
-
-impl StoredPin {
-    /// Stores a copy of a PIN for [`Client::login_with_pin`].
-    #[must_use]
-    pub fn new(pin: &[u8]) -> Self {
-        Self { pin: Zeroizing::new(pin.to_vec()), rejection: OnceLock::new() }
-    }
-
-    /// Logs `client` in.
-    ///
-    /// # Errors
-    /// The earlier rejection if there is one, else as [`Client::login_with_pin`].
-    pub fn login(&self, client: &Client) -> Result<(), Error> {
-        if let Some(rejection) = self.rejection() {
-            return Err(rejection.clone());
-        }
-        client.login_with_pin(&self.pin).inspect_err(|error| {
-            if [CKR_PIN_INCORRECT, CKR_PIN_LOCKED].contains(&error.ckr()) {
-                self.rejection.get_or_init(|| error.clone());
-            }
-        })
-    }
-
-    /// The error with which the PIN was rejected, if it was.
-    #[must_use]
-    pub fn rejection(&self) -> Option<&Error> {
-        self.rejection.get()
     }
 }

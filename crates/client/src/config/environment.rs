@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 use super::file_cache;
 use super::{Config, ConnectTarget, SLOTS_MAX, parse};
-use crate::{Error, system, trust::client_certificate};
+use crate::{Error, system};
 
 /// The size limit of a configuration file, far above any real one.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -45,7 +45,7 @@ impl Environment {
     #[must_use]
     pub fn current() -> Self {
         let system = system::configuration();
-        if system::has_more_rights_than_its_caller() {
+        if system::is_setuid() {
             return Self { system, ..Self::default() };
         }
         let (config_home, data_home) = system::homes();
@@ -108,7 +108,7 @@ impl Config {
     /// As [`Config::load`].
     pub fn load_slots_from(environment: &Environment) -> Result<Vec<Self>, Error> {
         if environment.cluster.is_none()
-            && let ConfigLocation::File(path) = place(environment)?
+            && let ConfigLocation::File(path) = locate(environment)?
             && let Ok(text) = read_trusted(&path)
         {
             let clusters = parse::several_clusters(&text, &path)?;
@@ -137,8 +137,8 @@ impl Config {
         let ConnectTarget::Cluster(cluster) = &self.target else { return };
         let _ = read_trusted_bytes(&cluster.hsm_ca_file);
         if let Some(own) = &cluster.client_certificate {
-            let _ = client_certificate::read(&own.certificate_file);
-            let _ = client_certificate::read(&own.key_file);
+            let _ = read_secret(&own.certificate_file);
+            let _ = read_secret(&own.key_file);
         }
     }
 
@@ -162,9 +162,9 @@ impl Config {
 }
 
 fn find(environment: &Environment) -> Result<Config, Error> {
-    match place(environment)? {
+    match locate(environment)? {
         ConfigLocation::File(path) => Config::read_for(&path, environment.cluster.as_deref()),
-        ConfigLocation::Folder(dir) => Ok(Config::local(dir)),
+        ConfigLocation::Directory(dir) => Ok(Config::local(dir)),
     }
 }
 
@@ -173,10 +173,10 @@ enum ConfigLocation {
     /// In a file.
     File(PathBuf),
     /// There is no file: use the local HSM in this folder.
-    Folder(PathBuf),
+    Directory(PathBuf),
 }
 
-fn place(environment: &Environment) -> Result<ConfigLocation, Error> {
+fn locate(environment: &Environment) -> Result<ConfigLocation, Error> {
     if let Some(path) = &environment.config {
         return Ok(ConfigLocation::File(path.clone()));
     }
@@ -193,7 +193,7 @@ fn place(environment: &Environment) -> Result<ConfigLocation, Error> {
                 region.display()
             )));
         }
-        return Ok(ConfigLocation::Folder(dir.clone()));
+        return Ok(ConfigLocation::Directory(dir.clone()));
     }
     let user = environment.config_home.as_ref().map(|home| home.join("strongroom/client.json"));
     for path in user.iter().chain([&environment.system]) {
@@ -202,7 +202,7 @@ fn place(environment: &Environment) -> Result<ConfigLocation, Error> {
         }
     }
     match &environment.data_home {
-        Some(home) => Ok(ConfigLocation::Folder(home.join("strongroom"))),
+        Some(home) => Ok(ConfigLocation::Directory(home.join("strongroom"))),
         None => Err(Error::Config(
             "there is no configuration, and no folder for a local HSM: set STRONGROOM_CONFIG, \
              STRONGROOM_DIR or HOME"
@@ -224,6 +224,11 @@ pub(crate) fn read_trusted_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, Stri
 /// The same as text.
 pub(super) fn read_trusted(path: &Path) -> Result<Zeroizing<String>, String> {
     strongroom_files::text::decode(&read_trusted_bytes(path)?).map_err(|e| e.to_string())
+}
+
+/// Reads the client's certificate or key file.
+pub(crate) fn read_secret(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
+    file_cache::content(path, |path| strongroom_files::read(path, |file| Ok(file.to_vec())))
 }
 
 fn read_checked(path: &Path) -> io::Result<Vec<u8>> {

@@ -21,7 +21,7 @@ use super::ServerAddress;
 use crate::system::ProcessIdentity;
 
 /// How often a thread tries the lock. A child never gets it if its parent held it at the fork.
-const LOOKS_MAX: usize = 1_000;
+const LOCK_ATTEMPTS_MAX: usize = 1_000;
 
 /// The files' contents; `None` for a missing file.
 static FILES: FileCache<PathBuf, Option<Zeroizing<Vec<u8>>>> = FileCache::new();
@@ -37,22 +37,22 @@ impl<K: Ord, V: Clone> FileCache<K, V> {
     }
 
     fn keep(&self, key: K, value: V) {
-        if let Some(mut kept) = self.lock() {
-            kept.insert(key, (ProcessIdentity::now(), value));
+        if let Some(mut cache) = self.lock() {
+            cache.insert(key, (ProcessIdentity::now(), value));
         }
     }
 
     /// The cached value, if the root folder or user has changed since.
     fn known(&self, key: &K) -> Option<V> {
-        let kept = self.lock()?;
-        let (standpoint, value) = kept.get(key)?;
-        (*standpoint != ProcessIdentity::now()).then(|| value.clone())
+        let cache = self.lock()?;
+        let (identity, value) = cache.get(key)?;
+        (*identity != ProcessIdentity::now()).then(|| value.clone())
     }
 
     fn lock(&self) -> Option<MutexGuard<'_, BTreeMap<K, (ProcessIdentity, V)>>> {
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..LOCK_ATTEMPTS_MAX {
             match self.0.try_lock() {
-                Ok(kept) => return Some(kept),
+                Ok(cache) => return Some(cache),
                 Err(TryLockError::Poisoned(poisoned)) => {
                     return Some(PoisonError::into_inner(poisoned));
                 }
@@ -154,9 +154,9 @@ mod tests {
     use super::*;
 
     /// As if the process had changed its root folder since.
-    fn move_away<K: Ord, V: Clone>(kept: &FileCache<K, V>) {
-        for (standpoint, _) in kept.lock().unwrap().values_mut() {
-            *standpoint = ProcessIdentity::without_root();
+    fn move_away<K: Ord, V: Clone>(cache: &FileCache<K, V>) {
+        for (identity, _) in cache.lock().unwrap().values_mut() {
+            *identity = ProcessIdentity::without_root();
         }
     }
 
@@ -165,28 +165,28 @@ mod tests {
         let server = ServerAddress::new("hsm.example", 2223);
         let address: SocketAddr = "192.0.2.1:2223".parse().unwrap();
         let fails = |_: &ServerAddress| Err(io::Error::other("no resolv.conf"));
-        let kept = FileCache::<String, Vec<SocketAddr>>::new();
-        assert_eq!(kept.of(&server, |_| Ok(vec![address])).unwrap(), [address]);
-        assert!(kept.of(&server, fails).is_err(), "it has its rights");
-        move_away(&kept);
-        assert_eq!(kept.of(&server, fails).unwrap(), [address]);
+        let cache = FileCache::<String, Vec<SocketAddr>>::new();
+        assert_eq!(cache.of(&server, |_| Ok(vec![address])).unwrap(), [address]);
+        assert!(cache.of(&server, fails).is_err(), "it has its rights");
+        move_away(&cache);
+        assert_eq!(cache.of(&server, fails).unwrap(), [address]);
     }
 
     #[test]
     fn a_file_is_known_only_from_elsewhere_and_as_it_was() {
         let (there, absent) = (Path::new("/nonexistent/there"), Path::new("/nonexistent/absent"));
         let gone = |_: &Path| Err(ErrorKind::NotFound.into());
-        let kept = FileCache::<PathBuf, Option<Zeroizing<Vec<u8>>>>::new();
-        kept.content(there, |_| Ok(b"text".to_vec())).unwrap();
-        assert!(!kept.exists(absent).unwrap());
+        let cache = FileCache::<PathBuf, Option<Zeroizing<Vec<u8>>>>::new();
+        cache.content(there, |_| Ok(b"text".to_vec())).unwrap();
+        assert!(!cache.exists(absent).unwrap());
         assert!(
             content(there, gone).is_err(),
             "a process with its rights sees that a file is gone"
         );
-        move_away(&kept);
-        assert_eq!(kept.content(there, gone).unwrap().as_slice(), b"text");
-        assert!(kept.exists(there).unwrap() && !kept.exists(absent).unwrap());
+        move_away(&cache);
+        assert_eq!(cache.content(there, gone).unwrap().as_slice(), b"text");
+        assert!(cache.exists(there).unwrap() && !cache.exists(absent).unwrap());
         let refused = |_: &Path| Err(io::Error::other("anyone may write to this file"));
-        assert!(kept.content(there, refused).is_err(), "an existing file's error is reported");
+        assert!(cache.content(there, refused).is_err(), "an existing file's error is reported");
     }
 }

@@ -19,13 +19,19 @@
 //!   "cluster_key": "hex SHA-256 of the cluster key's SubjectPublicKeyInfo",
 //!   "cluster_id": "cluster-…",
 //!   "zone": "eu-central-1a",
-//!   "patience_ms": 10000,
+//!   "retry_timeout_ms": 10000,
 //!   "answer_timeout_ms": 60000,
 //!   "ping_timeout_ms": 40
 //! }
 //! ```
 //! The file may list several `clusters`, each with its own `cluster_id` and `cluster_key`; the program then picks one.
 //! A local HSM is `{"local": {"dir": "/home/me/.local/share/strongroom", "slots": 1}, "personality": "token"}`.
+//!
+//! - `environment`: finds and reads the file.
+//! - `parse`, `members`: from JSON to a [`Config`], and warnings about unknown members.
+//! - `document`, `replace`: editing the file.
+//! - `file_cache`: keeps files for a server that later drops its privileges.
+//! - [`named_keys`]: files beside the configuration that name keys.
 
 mod document;
 mod environment;
@@ -47,15 +53,17 @@ use strongroom_wire::message::Personality;
 pub(crate) use document::personality_name;
 pub use document::{ClusterFlag, ConfigDocument};
 pub use environment::Environment;
-pub(crate) use environment::read_trusted_bytes;
+pub(crate) use environment::{read_secret, read_trusted_bytes};
 pub use replace::copy_aside;
 
-use crate::{Error, load_balancer::PONG, trust::TrustAnchor};
+use crate::Error;
 
 /// The default for how long a request is retried after its connection failed.
-pub const PATIENCE_DEFAULT: Duration = Duration::from_secs(10);
+pub const RETRY_TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// The default time-out of an answer. An HSM with two cores under load may need many seconds for an RSA-4096 key.
 pub const ANSWER_TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
+/// The default timeout of a ping. With the silence before it and the move to the next HSM, failover stays under 100 ms.
+pub const PING_TIMEOUT_DEFAULT: Duration = Duration::from_millis(40);
 
 /// The most local HSMs that one program may use. Each is a process.
 pub const SLOTS_MAX: usize = 16;
@@ -159,7 +167,7 @@ pub struct HsmOptions {
 pub enum RetryMode {
     /// It fails.
     Off,
-    /// It is sent again until the patience is over; a change is still done only once.
+    /// It is sent again until the retry timeout expires; a change is still done only once.
     #[default]
     Standard,
 }
@@ -242,18 +250,6 @@ impl Config {
         }))
     }
 
-    /// Problems that do not stop a client: ignored members, and a customerCA that has expired.
-    #[must_use]
-    pub fn warnings(&self) -> Vec<String> {
-        let expired = match &self.target {
-            ConnectTarget::Cluster(cluster) => {
-                TrustAnchor::open(cluster).ok().and_then(|anchor| anchor.expired())
-            }
-            ConnectTarget::Local { .. } => None,
-        };
-        self.ignored.iter().cloned().chain(expired).collect()
-    }
-
     fn with_target(target: ConnectTarget) -> Self {
         Self {
             source: None,
@@ -263,9 +259,9 @@ impl Config {
             logging: LogConfig::default(),
             slots: 1,
             zone: String::new(),
-            patience: PATIENCE_DEFAULT,
+            patience: RETRY_TIMEOUT_DEFAULT,
             answer_timeout: ANSWER_TIMEOUT_DEFAULT,
-            ping_timeout: PONG,
+            ping_timeout: PING_TIMEOUT_DEFAULT,
             ignored: Vec::new(),
         }
     }

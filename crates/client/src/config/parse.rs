@@ -10,15 +10,16 @@ use strongroom_wire::{PORT_CLIENTS, message::Personality};
 
 use super::{
     ANSWER_TIMEOUT_DEFAULT, ClientCertificate, ClusterConfig, Config, ConnectTarget, HsmOptions,
-    LogConfig, LogLevel, LogRotation, PATIENCE_DEFAULT, RetryMode, SLOTS_MAX, ServerAddress,
+    LogConfig, LogLevel, LogRotation, PING_TIMEOUT_DEFAULT, RETRY_TIMEOUT_DEFAULT, RetryMode,
+    SLOTS_MAX, ServerAddress,
 };
-use crate::{Error, load_balancer::PONG};
+use crate::Error;
 
 /// Servers of one cluster (AWS: 28 HSMs), with room for addresses that moved.
 const SERVERS_MAX: usize = 64;
 /// The most pins at one time. A key change needs the old one and the new one.
 const CLUSTER_KEYS_MAX: usize = 8;
-/// Patience and answer time, in milliseconds: an hour.
+/// The longest timeout, in milliseconds: an hour.
 const WAIT_MS_MAX: u64 = 3_600_000;
 
 impl Config {
@@ -61,9 +62,9 @@ impl Config {
                 None => String::new(),
                 Some(zone) => zone.string()?.to_owned(),
             },
-            patience: milliseconds(&root, "patience_ms", PATIENCE_DEFAULT)?,
+            patience: milliseconds(&root, "patience_ms", RETRY_TIMEOUT_DEFAULT)?,
             answer_timeout: milliseconds(&root, "answer_timeout_ms", ANSWER_TIMEOUT_DEFAULT)?,
-            ping_timeout: milliseconds(&root, "ping_timeout_ms", PONG)?,
+            ping_timeout: milliseconds(&root, "ping_timeout_ms", PING_TIMEOUT_DEFAULT)?,
             ignored: ignored.into_iter().map(in_file).collect(),
         })
     }

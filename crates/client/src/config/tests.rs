@@ -83,7 +83,7 @@ fn a_file_of_cloudhsm_is_understood() {
         config.logging.file.as_deref(),
         Some(Path::new("/opt/cloudhsm/run/cloudhsm-pkcs11.log"))
     );
-    assert_eq!(config.patience, PATIENCE_DEFAULT);
+    assert_eq!(config.patience, RETRY_TIMEOUT_DEFAULT);
 }
 
 #[test]
@@ -481,8 +481,8 @@ fn of_several_clusters_the_wanted_one_is_used_with_its_own_pins() {
         assert_eq!(found.servers, [ServerAddress::new(host, 2223)]);
         assert_eq!(found.cluster_keys, [[key; 32]]);
     }
-    let said = Config::read(&path).unwrap_err().to_string();
-    assert!(said.contains("cluster-1, cluster-2") && said.contains("--cluster-id"), "{said}");
+    let output = Config::read(&path).unwrap_err().to_string();
+    assert!(output.contains("cluster-1, cluster-2") && output.contains("--cluster-id"), "{output}");
     assert!(Config::read_for(&path, Some("cluster-3")).is_err());
     let environment = Environment {
         config: Some(path.clone()),
@@ -511,6 +511,6 @@ fn of_several_clusters_the_wanted_one_is_used_with_its_own_pins() {
 fn a_second_cluster_wants_to_know_which_the_first_is() {
     let mut document = ConfigDocument::new("/nowhere/client.json");
     document.set_servers(&[ServerAddress::new("10.0.1.10", 2223)]);
-    let said = document.add_cluster("cluster-2").unwrap_err().to_string();
-    assert!(said.contains("configure -a"), "{said}");
+    let output = document.add_cluster("cluster-2").unwrap_err().to_string();
+    assert!(output.contains("configure -a"), "{output}");
 }

@@ -1,5 +1,5 @@
-//! One HSM's load and health, which threads read without the fleet's lock. Plain atomics on a cache line of their own,
-//! so that a request costs two additions.
+//! One HSM's load and health, which threads read without the load balancer's lock. Plain atomics on a cache line of
+//! their own, so that a request costs two additions.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 

@@ -53,7 +53,7 @@ pub const CHOSEN_FIRST_FOR: Duration = Duration::from_millis(250);
 /// Addresses remembered for one HSM: as configured, and as the cluster says.
 const ADDRESSES_MAX: usize = 4;
 
-/// One HSM's number within a fleet; never given to another one.
+/// One HSM's number within a load balancer; never given to another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct HsmKey(u32);
 
@@ -133,7 +133,7 @@ impl LoadBalancer {
     #[must_use]
     pub fn new(servers: &[ServerAddress], zone: &str) -> Self {
         let is_v6 = |server: &ServerAddress| server.hostname.parse::<Ipv6Addr>().is_ok();
-        let mut fleet = Self {
+        let mut balancer = Self {
             over_v6: !servers.is_empty() && servers.iter().all(is_v6),
             hsms: BTreeMap::new(),
             next_key: 0,
@@ -142,20 +142,20 @@ impl LoadBalancer {
             budget: RetryBudget::new(),
         };
         for server in servers {
-            if !fleet.hsms.values().any(|hsm| hsm.addresses.contains(server)) {
+            if !balancer.hsms.values().any(|hsm| hsm.addresses.contains(server)) {
                 let hsm = HsmEntry { configured: true, ..HsmEntry::new(vec![server.clone()]) };
-                fleet.insert(hsm);
+                balancer.insert(hsm);
             }
         }
-        fleet
+        balancer
     }
 
     /// The local HSM alone.
     #[must_use]
     pub fn local() -> Self {
-        let mut fleet = Self::new(&[], "");
-        fleet.insert(HsmEntry { configured: true, ..HsmEntry::new(Vec::new()) });
-        fleet
+        let mut balancer = Self::new(&[], "");
+        balancer.insert(HsmEntry { configured: true, ..HsmEntry::new(Vec::new()) });
+        balancer
     }
 
     fn insert(&mut self, hsm: HsmEntry) -> HsmKey {
@@ -256,8 +256,8 @@ impl LoadBalancer {
         self.hsms.iter().find(|(_, hsm)| fits(hsm)).map(|(key, _)| *key)
     }
 
-    /// Records the identity of the HSM that answered at [`LoadBalancer::address`] of `key`. Returns its key from now on, which
-    /// differs if two addresses lead to one HSM.
+    /// Records the identity of the HSM that answered at [`LoadBalancer::address`] of `key`. Returns its key from now
+    /// on, which differs if two addresses lead to one HSM.
     pub fn greeted(&mut self, key: HsmKey, hsm_id: &str, zone: &str) -> HsmKey {
         let same = self.named(hsm_id);
         let Some(hsm) = self.hsms.get_mut(&key) else { return same.unwrap_or(key) };
@@ -357,15 +357,15 @@ impl LoadBalancer {
         key: HsmKey,
         now: Timestamp,
         random: u64,
-        setback: AttemptError,
+        error: AttemptError,
     ) -> Option<HealthEvent> {
         let hsm = self.hsms.get_mut(&key)?;
-        match setback {
+        match error {
             AttemptError::Again => None,
             AttemptError::Broken | AttemptError::Elsewhere => {
                 if hsm.health == HsmHealth::Alive {
                     // After a broken connection, probe again at once.
-                    let wait = setback == AttemptError::Elsewhere;
+                    let wait = error == AttemptError::Elsewhere;
                     let pause = if wait { PROBE_PAUSE_MIN } else { Duration::ZERO };
                     hsm.health = HsmHealth::Suspect(ProbeSchedule { at: now + pause, pause });
                     hsm.load.set_standing(Liveness::Doubtful);
@@ -374,7 +374,7 @@ impl LoadBalancer {
             }
             AttemptError::NotConnected | AttemptError::Untrusted | AttemptError::Silent => {
                 hsm.pinged = None;
-                if setback != AttemptError::Silent && hsm.addresses.len() > 1 {
+                if error != AttemptError::Silent && hsm.addresses.len() > 1 {
                     hsm.addresses.rotate_left(1);
                 }
                 let last = match hsm.health {

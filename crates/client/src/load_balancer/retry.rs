@@ -2,7 +2,7 @@
 //!
 //! Everything may be sent again: reads and uses of keys give the same result, and a change carries a number by which
 //! the cluster knows that it has been made. So a failed request moves to another HSM at once. After trying all, it
-//! backs off and starts over, until its patience runs out.
+//! backs off and starts over, until its retry timeout runs out.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::config::RetryMode;
 
 /// How long a client asks again while HSMs answer but can't serve. An election takes less. With the half second that an
 /// HSM waits for its majority, a change fails within three seconds.
-const ELECTION_PATIENCE: Duration = Duration::from_millis(2_200);
+const ELECTION_TIMEOUT: Duration = Duration::from_millis(2_200);
 /// The first pause; each later one is twice as long.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// No pause is longer.
@@ -37,8 +37,8 @@ pub enum AttemptError {
 /// A request's next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetryDecision {
-    /// Send it to this HSM. Begin the request on [`LoadBalancer::load`] before you unlock the fleet, so that the next choice
-    /// counts it.
+    /// Send it to this HSM. Begin the request on [`LoadBalancer::load`] before you unlock the load balancer, so that
+    /// the next choice counts it.
     Go(HsmKey),
     /// Wait this long first.
     Pause(Duration),
@@ -62,13 +62,13 @@ pub enum GiveUpReason {
 /// The retry state of one request.
 #[derive(Debug)]
 pub struct RetryState {
-    patience: Duration,
+    timeout: Duration,
     retry: RetryMode,
     /// The HSMs tried in this round.
     pub(super) tried: Vec<HsmKey>,
     refused: bool,
     untrusted: bool,
-    first_setback: Option<Timestamp>,
+    first_failure: Option<Timestamp>,
     /// The time of the first refusal.
     refused_since: Option<Timestamp>,
     pause: Duration,
@@ -78,16 +78,16 @@ pub struct RetryState {
 }
 
 impl RetryState {
-    /// A request that gives up `patience` after its first setback.
+    /// A request that gives up `timeout` after its first failure.
     #[must_use]
-    pub fn new(patience: Duration, retry: RetryMode) -> Self {
+    pub fn new(timeout: Duration, retry: RetryMode) -> Self {
         Self {
-            patience,
+            timeout,
             retry,
             tried: Vec::new(),
             refused: false,
             untrusted: false,
-            first_setback: None,
+            first_failure: None,
             refused_since: None,
             pause: Duration::ZERO,
             free: true,
@@ -98,13 +98,13 @@ impl RetryState {
     /// Whether nothing has gone wrong yet.
     #[must_use]
     pub fn is_fresh(&self) -> bool {
-        self.first_setback.is_none()
+        self.first_failure.is_none()
     }
 
     /// Decides the next step. `current` is the HSM that the caller's thread was on.
     pub fn next(
         &mut self,
-        fleet: &mut LoadBalancer,
+        balancer: &mut LoadBalancer,
         now: Timestamp,
         random: u64,
         current: Option<HsmKey>,
@@ -113,21 +113,21 @@ impl RetryState {
             return RetryDecision::GiveUp(GiveUpReason::NotAgain);
         }
         let mut left = Duration::MAX;
-        if let Some(first) = self.first_setback {
-            let (since, patience) = match self.refused_since {
-                Some(since) => (since, self.patience.min(ELECTION_PATIENCE)),
-                None => (first, self.patience),
+        if let Some(first) = self.first_failure {
+            let (since, timeout) = match self.refused_since {
+                Some(since) => (since, self.timeout.min(ELECTION_TIMEOUT)),
+                None => (first, self.timeout),
             };
-            left = patience.saturating_sub(now.saturating_sub(since));
+            left = timeout.saturating_sub(now.saturating_sub(since));
             if left.is_zero() {
                 return RetryDecision::GiveUp(self.reason());
             }
         }
-        let choice = fleet.choose(now, random, current, &self.tried);
+        let choice = balancer.choose(now, random, current, &self.tried);
         // While some HSMs answer, skip the dead ones until their probe is due.
-        let choice = choice.filter(|key| !(self.refused && fleet.is_dead_for_now(*key, now)));
+        let choice = choice.filter(|key| !(self.refused && balancer.is_dead_for_now(*key, now)));
         match choice {
-            Some(key) if self.free || fleet.pay_for_retry() => {
+            Some(key) if self.free || balancer.pay_for_retry() => {
                 self.free = false;
                 RetryDecision::Go(key)
             }
@@ -148,18 +148,18 @@ impl RetryState {
     }
 
     /// An attempt failed on `key`; `sent` says whether the HSM may have got the request. Tells the
-    /// fleet too.
+    /// load balancer too.
     pub fn setback(
         &mut self,
-        fleet: &mut LoadBalancer,
+        balancer: &mut LoadBalancer,
         key: HsmKey,
         now: Timestamp,
         random: u64,
-        (setback, sent): (AttemptError, bool),
+        (error, sent): (AttemptError, bool),
     ) -> Option<HealthEvent> {
-        self.first_setback.get_or_insert(now);
+        self.first_failure.get_or_insert(now);
         self.tried.push(key);
-        match setback {
+        match error {
             AttemptError::Elsewhere | AttemptError::Again => {
                 self.refused = true;
                 self.refused_since.get_or_insert(now);
@@ -169,8 +169,8 @@ impl RetryState {
         }
         self.stop = sent && self.retry == RetryMode::Off;
         // The first failure of a healthy HSM earns a free retry.
-        self.free = fleet.is_alive(key);
-        fleet.failed(key, now, random, setback)
+        self.free = balancer.is_alive(key);
+        balancer.failed(key, now, random, error)
     }
 
     fn reason(&self) -> GiveUpReason {

@@ -10,8 +10,8 @@ use super::{HsmKey, LoadBalancer, Timestamp};
 
 /// The client pings an HSM that has been silent for this long.
 pub const OVERDUE: Duration = Duration::from_millis(50);
-/// The HSM is dead if a ping takes longer. Both waits and the move to the next HSM together stay under 100 ms.
-pub const PONG: Duration = Duration::from_millis(40);
+/// The HSM is dead if a ping takes longer.
+pub const PONG: Duration = crate::config::PING_TIMEOUT_DEFAULT;
 /// The check interval grows to the request's waiting time divided by this, so that a queue does not flood a busy HSM
 /// with pings.
 const OF_ITS_TIME: u32 = 4;
@@ -46,14 +46,19 @@ impl StallDetector {
     }
 
     /// Decides the next step.
-    pub fn look(&mut self, fleet: &mut LoadBalancer, key: HsmKey, now: Timestamp) -> StallAction {
-        if !fleet.has_alternative(key, now) {
+    pub fn look(
+        &mut self,
+        balancer: &mut LoadBalancer,
+        key: HsmKey,
+        now: Timestamp,
+    ) -> StallAction {
+        if !balancer.has_alternative(key, now) {
             return StallAction::Wait(OVERDUE);
         }
-        if fleet.is_dead(key) {
+        if balancer.is_dead(key) {
             return StallAction::Leave;
         }
-        let Some(hsm) = fleet.hsms.get_mut(&key) else { return StallAction::Leave };
+        let Some(hsm) = balancer.hsms.get_mut(&key) else { return StallAction::Leave };
         let answers = hsm.load.answers();
         if answers != self.answers {
             self.answers = answers;

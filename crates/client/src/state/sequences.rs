@@ -40,7 +40,7 @@ impl UnansweredChanges {
 
 /// A request's sequence; a change counts as answered, or given up, when this is dropped.
 pub(crate) struct SequenceGuard<'a> {
-    numbers: &'a SequenceAllocator,
+    allocator: &'a SequenceAllocator,
     number: u64,
     change: bool,
 }
@@ -61,7 +61,7 @@ impl SequenceAllocator {
     pub(crate) fn begin(&self, change: bool) -> SequenceGuard<'_> {
         if !change {
             let number = self.next.fetch_add(1, Ordering::Relaxed);
-            return SequenceGuard { numbers: self, number, change };
+            return SequenceGuard { allocator: self, number, change };
         }
         let mut changes = self.changes();
         while changes.count() >= REMEMBERED_REPLIES_MAX {
@@ -71,7 +71,7 @@ impl SequenceAllocator {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         changes.open.insert(number);
         self.publish_lowest(&changes);
-        SequenceGuard { numbers: self, number, change }
+        SequenceGuard { allocator: self, number, change }
     }
 
     /// The lowest sequence of a change whose answer has not been seen.
@@ -99,16 +99,16 @@ impl SequenceGuard<'_> {
 impl Drop for SequenceGuard<'_> {
     fn drop(&mut self) {
         if self.change {
-            let mut changes = self.numbers.changes();
+            let mut changes = self.allocator.changes();
             let was_full = changes.count() >= REMEMBERED_REPLIES_MAX;
             changes.open.remove(&self.number);
             changes.held.insert(self.number);
             let lowest = changes.open.first().copied().unwrap_or(u64::MAX);
             changes.held.retain(|number| *number > lowest);
-            self.numbers.publish_lowest(&changes);
+            self.allocator.publish_lowest(&changes);
             // Waking costs a system call even if nobody sleeps.
             if was_full {
-                self.numbers.closed.notify_all();
+                self.allocator.closed.notify_all();
             }
         }
     }
@@ -120,39 +120,39 @@ mod tests {
 
     #[test]
     fn lowest_unanswered_never_passes_an_open_change() {
-        let numbers = SequenceAllocator::new();
-        let first = numbers.begin(true);
-        let second = numbers.begin(true);
-        drop(numbers.begin(false));
+        let allocator = SequenceAllocator::new();
+        let first = allocator.begin(true);
+        let second = allocator.begin(true);
+        drop(allocator.begin(false));
         drop(second);
-        assert_eq!(numbers.lowest_unanswered(), first.number());
+        assert_eq!(allocator.lowest_unanswered(), first.number());
         drop(first);
-        let third = numbers.begin(true);
-        assert_eq!(numbers.lowest_unanswered(), third.number());
+        let third = allocator.begin(true);
+        assert_eq!(allocator.lowest_unanswered(), third.number());
     }
 
     #[test]
     fn reads_do_not_hold_lowest_unanswered_back() {
-        let numbers = SequenceAllocator::new();
-        let read = numbers.begin(false);
-        drop(numbers.begin(true));
-        assert!(numbers.lowest_unanswered() > read.number());
+        let allocator = SequenceAllocator::new();
+        let read = allocator.begin(false);
+        drop(allocator.begin(true));
+        assert!(allocator.lowest_unanswered() > read.number());
     }
 
     #[test]
     fn no_more_changes_are_under_way_than_the_hsm_remembers() {
-        let numbers = SequenceAllocator::new();
-        let mut open: Vec<_> = (0..REMEMBERED_REPLIES_MAX).map(|_| numbers.begin(true)).collect();
+        let allocator = SequenceAllocator::new();
+        let mut open: Vec<_> = (0..REMEMBERED_REPLIES_MAX).map(|_| allocator.begin(true)).collect();
         let (sender, receiver) = std::sync::mpsc::channel();
         std::thread::scope(|scope| {
-            let numbers = &numbers;
+            let allocator = &allocator;
             scope.spawn(move || {
-                let next = numbers.begin(true);
-                sender.send(numbers.changes().count()).unwrap();
+                let next = allocator.begin(true);
+                sender.send(allocator.changes().count()).unwrap();
                 drop(next);
             });
             // Reads don't wait.
-            drop(numbers.begin(false));
+            drop(allocator.begin(false));
             assert!(receiver.try_recv().is_err());
             // The last one's answer is still remembered for the first one's sake.
             open.pop();
@@ -164,14 +164,14 @@ mod tests {
 
     #[test]
     fn sequences_are_unique_over_threads() {
-        let numbers = SequenceAllocator::new();
+        let allocator = SequenceAllocator::new();
         let all = Mutex::new(BTreeSet::new());
         std::thread::scope(|scope| {
             for thread in 0..8 {
-                let (numbers, all) = (&numbers, &all);
+                let (allocator, all) = (&allocator, &all);
                 scope.spawn(move || {
                     for turn in 0..100 {
-                        let sequence = numbers.begin((thread + turn) % 2 == 0);
+                        let sequence = allocator.begin((thread + turn) % 2 == 0);
                         assert!(all.lock().unwrap().insert(sequence.number()));
                     }
                 });

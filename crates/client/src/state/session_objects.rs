@@ -3,9 +3,9 @@
 //! In: objects from replies, and destructions. Out: the updates that another HSM needs. The objects are masked under a
 //! key of the login: the client can't read them, and they are of no use to anybody else.
 //!
-//! Changes are numbered, and [`SyncProgress`] records how far each HSM has come. An HSM gets the later changes before its
-//! next request that needs objects. One that may have lost its memory starts again from 0; restoring an object twice is
-//! harmless.
+//! Changes are numbered, and [`SyncProgress`] records how far each HSM has come. An HSM gets the later changes before
+//! its next request that needs objects. One that may have lost its memory starts again from 0; restoring an object
+//! twice is harmless.
 //!
 //! Threads update an HSM side by side, so a copy can arrive after its object was destroyed. Each object therefore knows
 //! the HSMs that may have it from before it is sent. They all get its destruction, and then refuse late copies.
@@ -35,7 +35,7 @@ const RESTORE_BYTES_MAX: usize = FRAME_BYTES_MAX / 2;
 pub(crate) struct SessionObjectCache {
     /// The number of the last change.
     changes: AtomicU64,
-    kept: Mutex<CacheState>,
+    state: Mutex<CacheState>,
 }
 
 #[derive(Default)]
@@ -90,7 +90,7 @@ impl Default for SyncProgress {
 
 impl SyncProgress {
     /// The HSM may have forgotten everything.
-    pub(crate) fn doubt(&self) {
+    pub(crate) fn invalidate(&self) {
         self.known.store(0, Ordering::Release);
     }
 }
@@ -114,7 +114,7 @@ pub(crate) struct SentUpdates {
 
 impl SessionObjectCache {
     pub(crate) fn new() -> Self {
-        Self { changes: AtomicU64::new(0), kept: Mutex::default() }
+        Self { changes: AtomicU64::new(0), state: Mutex::default() }
     }
 
     /// Whether an HSM lacks something. Two atomic loads.
@@ -127,10 +127,10 @@ impl SessionObjectCache {
         if objects.is_empty() {
             return;
         }
-        let mut kept = self.lock();
+        let mut state = self.lock();
         for object in objects {
             let change = self.next_change();
-            if kept.insert(object, change, hsm.id) {
+            if state.insert(object, change, hsm.id) {
                 self.changed(change, Some(hsm));
             }
         }
@@ -143,16 +143,16 @@ impl SessionObjectCache {
 
     /// Records that a session was closed on `hsm`; `None` if no HSM answered.
     pub(crate) fn closed(&self, session: u64, hsm: Option<&SyncProgress>) {
-        let mut kept = self.lock();
-        let of_session = kept.objects.iter().filter(|(_, object)| object.session == session);
+        let mut state = self.lock();
+        let of_session = state.objects.iter().filter(|(_, object)| object.session == session);
         let handles: Vec<u64> = of_session.map(|(handle, _)| *handle).collect();
-        self.remove_all(&mut kept, &handles, true, hsm);
+        self.remove_all(&mut state, &handles, true, hsm);
     }
 
     /// Removes objects that `hsm` has destroyed, and queues their destruction for the HSMs that may still have them.
     fn remove_all(
         &self,
-        kept: &mut CacheState,
+        state: &mut CacheState,
         handles: &[u64],
         with_session: bool,
         hsm: Option<&SyncProgress>,
@@ -160,14 +160,14 @@ impl SessionObjectCache {
         let (change, here) = (self.next_change(), hsm.map(|hsm| hsm.id));
         let (mut has_removed, mut is_done_here) = (false, true);
         for &handle in handles {
-            let Some(CachedObject { session, holders, copied, .. }) = kept.remove(handle) else {
+            let Some(CachedObject { session, holders, copied, .. }) = state.remove(handle) else {
                 continue;
             };
             has_removed = true;
-            kept.destroyed.insert(handle);
+            state.destroyed.insert(handle);
             // A copy may be on its way even to the HSM that has just destroyed it.
             for holder in holders.into_iter().filter(|holder| copied || Some(*holder) != here) {
-                kept.queue(holder, DestroyedObject { session, handle, with_session, change });
+                state.queue(holder, DestroyedObject { session, handle, with_session, change });
                 is_done_here &= Some(holder) != here;
             }
         }
@@ -183,20 +183,20 @@ impl SessionObjectCache {
 
     /// As [`SessionObjectCache::clear`], if that is possible without waiting.
     pub(crate) fn forget(&self) {
-        match self.kept.try_lock() {
-            Ok(mut kept) => *kept = CacheState::default(),
+        match self.state.try_lock() {
+            Ok(mut state) => *state = CacheState::default(),
             Err(TryLockError::Poisoned(poisoned)) => *poisoned.into_inner() = CacheState::default(),
             Err(TryLockError::WouldBlock) => {}
         }
     }
 
     /// The updates that an HSM needs.
-    pub(crate) fn lack(&self, hsm: &SyncProgress) -> PendingUpdates {
-        let mut kept = self.lock();
+    pub(crate) fn pending_updates(&self, hsm: &SyncProgress) -> PendingUpdates {
+        let mut state = self.lock();
         let known = hsm.known.load(Ordering::Acquire);
-        let gone = kept.gone.get(&hsm.id).into_iter().flat_map(HashMap::values).copied().collect();
+        let gone = state.gone.get(&hsm.id).into_iter().flat_map(HashMap::values).copied().collect();
         let mut later: Vec<(&u64, &mut CachedObject)> =
-            kept.objects.iter_mut().filter(|(_, object)| object.change > known).collect();
+            state.objects.iter_mut().filter(|(_, object)| object.change > known).collect();
         let objects = later.iter().map(|(handle, object)| (**handle, object.session)).collect();
         later.sort_by_key(|(_, object)| object.change);
         let mut restore: Vec<RestoreObjects> = Vec::new();
@@ -224,8 +224,8 @@ impl SessionObjectCache {
 
     /// An HSM has taken its updates.
     pub(crate) fn delivered(&self, hsm: &SyncProgress, sent: &SentUpdates) {
-        let mut kept = self.lock();
-        if let Some(gone) = kept.gone.get_mut(&hsm.id) {
+        let mut state = self.lock();
+        if let Some(gone) = state.gone.get_mut(&hsm.id) {
             gone.retain(|_, gone| gone.change > sent.change);
         }
         hsm.known.fetch_max(sent.change, Ordering::AcqRel);
@@ -233,9 +233,11 @@ impl SessionObjectCache {
         // a while, and an older version not at all. While the memory is full, a missing object may be alive.
         let change = self.next_change();
         for &(handle, session) in &sent.objects {
-            if !kept.full && !kept.objects.contains_key(&handle) && !kept.is_queued(hsm.id, handle)
+            if !state.full
+                && !state.objects.contains_key(&handle)
+                && !state.is_queued(hsm.id, handle)
             {
-                kept.queue(
+                state.queue(
                     hsm.id,
                     DestroyedObject { session, handle, with_session: false, change },
                 );
@@ -259,7 +261,7 @@ impl SessionObjectCache {
     }
 
     fn lock(&self) -> MutexGuard<'_, CacheState> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -354,13 +356,16 @@ mod tests {
         SessionObject { handle, session, version, blob: vec![number as u8; 100] }
     }
 
-    fn restored(lack: &PendingUpdates) -> Vec<(u64, u64)> {
-        let objects = lack.restore.iter().flat_map(|request| &request.objects);
+    fn restored(pending_updates: &PendingUpdates) -> Vec<(u64, u64)> {
+        let objects = pending_updates.restore.iter().flat_map(|request| &request.objects);
         objects.map(|object| (object.handle & !SESSION_HANDLE_BIT, object.version)).collect()
     }
 
-    fn gone(lack: &PendingUpdates) -> Vec<(u64, bool)> {
-        let gone = lack.gone.iter().map(|it| (it.handle & !SESSION_HANDLE_BIT, it.with_session));
+    fn gone(pending_updates: &PendingUpdates) -> Vec<(u64, bool)> {
+        let gone = pending_updates
+            .gone
+            .iter()
+            .map(|it| (it.handle & !SESSION_HANDLE_BIT, it.with_session));
         gone.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
     }
 
@@ -370,15 +375,15 @@ mod tests {
             let (objects, here, there) =
                 (SessionObjectCache::new(), SyncProgress::default(), SyncProgress::default());
             objects.keep(vec![object(1, 1, 1)], &here);
-            let slow = objects.lack(&there);
+            let slow = objects.pending_updates(&there);
             objects.destroyed(SESSION_HANDLE_BIT | 1, if on_the_same_hsm { &there } else { &here });
-            let fast = objects.lack(&there);
+            let fast = objects.pending_updates(&there);
             assert_eq!(gone(&fast), [(1, false)]);
             objects.delivered(&there, &fast.sent);
             assert!(!objects.is_behind(&there));
             objects.delivered(&there, &slow.sent);
             assert!(objects.is_behind(&there));
-            assert_eq!(gone(&objects.lack(&there)), [(1, false)]);
+            assert_eq!(gone(&objects.pending_updates(&there)), [(1, false)]);
         }
     }
 
@@ -389,7 +394,7 @@ mod tests {
         objects.destroyed(SESSION_HANDLE_BIT | 1, &hsm);
         assert!(!objects.is_behind(&hsm));
         objects.keep(vec![object(1, 1, 2)], &hsm);
-        assert_eq!(restored(&objects.lack(&SyncProgress::default())), []);
+        assert_eq!(restored(&objects.pending_updates(&SyncProgress::default())), []);
     }
 
     #[test]
@@ -401,7 +406,7 @@ mod tests {
             objects.keep(vec![object(number + 1, 1, 1)], &busy);
             objects.destroyed(SESSION_HANDLE_BIT | number, &busy);
         }
-        assert_eq!(gone(&objects.lack(&unused)), [(0, false)]);
+        assert_eq!(gone(&objects.pending_updates(&unused)), [(0, false)]);
         assert_eq!(objects.lock().gone.values().map(HashMap::len).sum::<usize>(), 1);
     }
 
@@ -411,12 +416,12 @@ mod tests {
             (SessionObjectCache::new(), SyncProgress::default(), SyncProgress::default());
         objects.keep(vec![object(1, 1, 1), object(2, 1, 1)], &here);
         assert!(!objects.is_behind(&here) && objects.is_behind(&there));
-        let lack = objects.lack(&there);
-        assert_eq!(restored(&lack), [(1, 1), (2, 1)]);
-        objects.delivered(&there, &lack.sent);
+        let pending_updates = objects.pending_updates(&there);
+        assert_eq!(restored(&pending_updates), [(1, 1), (2, 1)]);
+        objects.delivered(&there, &pending_updates.sent);
         assert!(!objects.is_behind(&there));
         objects.keep(vec![object(1, 1, 2)], &there);
-        assert_eq!(restored(&objects.lack(&here)), [(1, 2)]);
+        assert_eq!(restored(&objects.pending_updates(&here)), [(1, 2)]);
     }
 
     #[test]
@@ -424,7 +429,7 @@ mod tests {
         let (objects, hsm) = (SessionObjectCache::new(), SyncProgress::default());
         objects.keep(vec![object(1, 1, 5)], &hsm);
         objects.keep(vec![object(1, 1, 4)], &hsm);
-        assert_eq!(restored(&objects.lack(&SyncProgress::default())), [(1, 5)]);
+        assert_eq!(restored(&objects.pending_updates(&SyncProgress::default())), [(1, 5)]);
     }
 
     #[test]
@@ -432,8 +437,8 @@ mod tests {
         let (objects, hsm) = (SessionObjectCache::new(), SyncProgress::default());
         objects.keep(vec![object(1, 1, 5)], &hsm);
         objects.keep(vec![SessionObject { blob: vec![9; 50], ..object(1, 1, 5) }], &hsm);
-        let lack = objects.lack(&SyncProgress::default());
-        assert_eq!(lack.restore[0].objects[0].blob, [9; 50]);
+        let pending_updates = objects.pending_updates(&SyncProgress::default());
+        assert_eq!(pending_updates.restore[0].objects[0].blob, [9; 50]);
     }
 
     #[test]
@@ -441,14 +446,14 @@ mod tests {
         let objects = SessionObjectCache::new();
         let [here, there, never] = [(); 3].map(|()| SyncProgress::default());
         objects.keep(vec![object(1, 1, 1), object(2, 2, 1), object(3, 2, 1)], &here);
-        objects.delivered(&there, &objects.lack(&there).sent);
+        objects.delivered(&there, &objects.pending_updates(&there).sent);
         objects.destroyed(SESSION_HANDLE_BIT | 1, &here);
         objects.closed(2, Some(&here));
-        let lack = objects.lack(&there);
-        assert_eq!(gone(&lack), [(1, false), (2, true), (3, true)]);
-        assert_eq!(restored(&lack), []);
-        let lack = objects.lack(&never);
-        assert!(lack.gone.is_empty() && lack.restore.is_empty());
+        let pending_updates = objects.pending_updates(&there);
+        assert_eq!(gone(&pending_updates), [(1, false), (2, true), (3, true)]);
+        assert_eq!(restored(&pending_updates), []);
+        let pending_updates = objects.pending_updates(&never);
+        assert!(pending_updates.gone.is_empty() && pending_updates.restore.is_empty());
     }
 
     #[test]
@@ -456,11 +461,11 @@ mod tests {
         let (objects, here, there) =
             (SessionObjectCache::new(), SyncProgress::default(), SyncProgress::default());
         objects.keep(vec![object(1, 1, 1), object(2, 1, 1)], &here);
-        here.doubt();
+        here.invalidate();
         objects.destroyed(SESSION_HANDLE_BIT | 1, &there);
-        let lack = objects.lack(&here);
-        assert_eq!(lack.gone.len(), 1);
-        assert_eq!(restored(&lack), [(2, 1)]);
+        let pending_updates = objects.pending_updates(&here);
+        assert_eq!(pending_updates.gone.len(), 1);
+        assert_eq!(restored(&pending_updates), [(2, 1)]);
     }
 
     #[test]
@@ -468,8 +473,8 @@ mod tests {
         let (objects, hsm) = (SessionObjectCache::new(), SyncProgress::default());
         objects.keep(vec![object(1, 1, 1)], &hsm);
         objects.clear();
-        let lack = objects.lack(&SyncProgress::default());
-        assert!(lack.gone.is_empty() && lack.restore.is_empty());
+        let pending_updates = objects.pending_updates(&SyncProgress::default());
+        assert!(pending_updates.gone.is_empty() && pending_updates.restore.is_empty());
     }
 
     #[test]
@@ -479,10 +484,10 @@ mod tests {
             let blob = vec![1; 500_000];
             objects.keep(vec![SessionObject { blob, ..object(number, 1, 1) }], &hsm);
         }
-        let kept = objects.lock();
-        assert!(kept.bytes <= BYTES_MAX && kept.objects.len() == BYTES_MAX / 500_000);
-        drop(kept);
-        for request in objects.lack(&SyncProgress::default()).restore {
+        let state = objects.lock();
+        assert!(state.bytes <= BYTES_MAX && state.objects.len() == BYTES_MAX / 500_000);
+        drop(state);
+        for request in objects.pending_updates(&SyncProgress::default()).restore {
             assert!(prost::Message::encoded_len(&request) < FRAME_BYTES_MAX);
         }
     }

@@ -22,7 +22,7 @@ pub(crate) fn homes() -> (Option<PathBuf>, Option<PathBuf>) {
 }
 
 /// Whether the process runs with more rights than its caller (set-user-ID).
-pub(crate) fn has_more_rights_than_its_caller() -> bool {
+pub(crate) fn is_setuid() -> bool {
     use rustix::process::{getegid, geteuid, getgid, getuid};
     getuid() != geteuid() || getgid() != getegid()
 }
@@ -70,7 +70,7 @@ impl ProcessIdentity {
         let root = fs::metadata("/").ok().map(|root| (root.dev(), root.ino()));
         Self { root, user: rustix::process::geteuid() }
     }
-    /// A standpoint that no process has.
+    /// An identity that no process has.
     #[cfg(test)]
     pub(crate) fn without_root() -> Self {
         Self { root: None, ..Self::now() }

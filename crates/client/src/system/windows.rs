@@ -16,7 +16,7 @@ pub(crate) fn homes() -> (Option<PathBuf>, Option<PathBuf>) {
 }
 
 /// Windows has no set-user-ID: a privileged process gets its environment from its privileged parent.
-pub(crate) fn has_more_rights_than_its_caller() -> bool {
+pub(crate) fn is_setuid() -> bool {
     false
 }
 

@@ -1,10 +1,10 @@
 //! Sends the short requests of several threads together.
 //!
-//! A round trip costs more than a short use of a key. While an HSM has a *lane* for each calling thread, roughly a core,
-//! each thread sends its own request and takes no lock here. With more threads, requests gather in a batch. Its first
-//! thread is the *carrier*. It waits until the threads of the last batch have woken up, and so had their turn to join. Then
-//! it sends the batch on its own connection, reads all replies, and wakes the others. It never waits for a thread that is
-//! outside this library.
+//! A round trip costs more than a short use of a key. While an HSM has a *lane* for each calling thread, roughly a
+//! core, each thread sends its own request and takes no lock here. With more threads, requests gather in a batch. Its
+//! first thread is the *carrier*. It waits until the threads of the last batch have woken up, and so had their turn to
+//! join. Then it sends the batch on its own connection, reads all replies, and wakes the others. It never waits for a
+//! thread that is outside this library.
 //!
 //! No connection is shared, and no reader needs a successor. If the carrier's connection fails, each thread gets that
 //! failure and retries its own request. The HSM hands back a request that would hold up the others.
@@ -184,7 +184,8 @@ impl BatchQueues {
         group.waking.load(Relaxed) > 0 || group.busy.load(Relaxed) >= self.lanes_of(group)
     }
 
-    /// A full batch leaves with the thread that has filled it. A group with several lanes splits its threads among them.
+    /// A full batch leaves with the thread that has filled it. A group with several lanes splits its threads among
+    /// them.
     fn is_full(&self, group: &CoreQueue, batch: &Batch) -> bool {
         let share = match self.lanes_of(group) {
             1 => usize::MAX,
@@ -271,8 +272,8 @@ impl Drop for CounterGuard<'_> {
     }
 }
 
-/// The mechanisms whose last use on a connection was short, as its HSM said. Version 0.1.0 never says so, and so gets no
-/// batches. A wrong guess costs one round trip.
+/// The mechanisms whose last use on a connection was short, as its HSM said. Version 0.1.0 never says so, and so gets
+/// no batches. A wrong guess costs one round trip.
 #[derive(Default)]
 pub(crate) struct ShortUses(Vec<u64>);
 

@@ -31,11 +31,11 @@ use crate::{
     state::login::LoginGeneration,
 };
 
-/// A blocked read or write calls [`WaitPolicy`] after this time. It equals the overdue time, so a prompt answer costs no
-/// extra system call.
+/// A blocked read or write calls [`WaitPolicy`] after this time. It equals the overdue time, so a prompt answer costs
+/// no extra system call.
 pub(crate) const SLICE: Duration = crate::load_balancer::OVERDUE;
 /// A connection that was not used for this long may have been closed by the HSM or on the way to it.
-const RESTED: Duration = Duration::from_secs(2);
+const LONG_IDLE: Duration = Duration::from_secs(2);
 /// After a longer pause the HSM sleeps, and the kernel may wake it on the core where the caller would spin.
 const SPIN_PAUSE_MAX: Duration = Duration::from_micros(50);
 
@@ -44,21 +44,21 @@ const SPIN_PAUSE_MAX: Duration = Duration::from_micros(50);
 pub(crate) enum RequestFailure {
     /// The connection is unusable; another may work.
     Lost {
-        setback: AttemptError,
+        kind: AttemptError,
         /// Whether the HSM may have got the request.
         sent: bool,
         reason: String,
     },
     /// The HSM can't serve now: [`AttemptError::Elsewhere`] or [`AttemptError::Again`]. The connection is good.
     Refused {
-        setback: AttemptError,
+        kind: AttemptError,
         /// CKR_…
         status: u64,
         /// The HSM's message.
         message: String,
     },
     /// The HSM that answered is not trusted; another may be.
-    Distrusted(Error),
+    Untrusted(Error),
     /// A retry would not help.
     Final(Error),
 }
@@ -72,7 +72,7 @@ impl From<Error> for RequestFailure {
 /// No connection could be made.
 pub(crate) fn unsent(reason: impl ToString) -> RequestFailure {
     RequestFailure::Lost {
-        setback: AttemptError::NotConnected,
+        kind: AttemptError::NotConnected,
         sent: false,
         reason: reason.to_string(),
     }
@@ -80,7 +80,7 @@ pub(crate) fn unsent(reason: impl ToString) -> RequestFailure {
 
 /// The connection broke while a request was under way.
 pub(crate) fn broken(reason: impl ToString) -> RequestFailure {
-    RequestFailure::Lost { setback: AttemptError::Broken, sent: true, reason: reason.to_string() }
+    RequestFailure::Lost { kind: AttemptError::Broken, sent: true, reason: reason.to_string() }
 }
 
 /// Decides what to do when a read or write has made no progress for a [`SLICE`].
@@ -91,7 +91,7 @@ pub(crate) trait WaitPolicy {
     /// The caller must drop the connection.
     fn wait(
         &mut self,
-        site: &HsmTarget,
+        target: &HsmTarget,
         socket: &Socket,
         direction: IoDirection,
     ) -> Result<(), RequestFailure>;
@@ -126,8 +126,8 @@ pub(crate) struct Connection {
     last_sequence: u64,
     pub(crate) short: ShortUses,
     /// The HSM that it leads to.
-    pub(crate) site: Arc<HsmTarget>,
-    /// Whether a request is under way on it, as the site counts them.
+    pub(crate) target: Arc<HsmTarget>,
+    /// Whether a request is under way on it, as the target counts them.
     under_way: bool,
     /// When its thread next checks for a better HSM.
     pub(crate) choose_again: Instant,
@@ -150,7 +150,7 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects to an HSM of a cluster and checks who it is before anything is sent.
     pub(crate) fn tls(
-        site: Arc<HsmTarget>,
+        target: Arc<HsmTarget>,
         server: &ServerAddress,
         tls: &TlsSettings,
         program: &str,
@@ -158,10 +158,10 @@ impl Connection {
     ) -> Result<(Self, HelloReply), RequestFailure> {
         let (stream, identity) = handshake(server, tls, deadlines)?;
         let binding = stream.binding()?;
-        let mut connection = Self::new(site, Stream::Tls(Box::new(stream)), binding);
+        let mut connection = Self::new(target, Stream::Tls(Box::new(stream)), binding);
         let hello = connection.hello(program, deadlines.1)?;
         if hello.cluster_id != identity.cluster_id || hello.hsm_id != identity.hsm_id {
-            return Err(RequestFailure::Distrusted(Error::Trust(format!(
+            return Err(RequestFailure::Untrusted(Error::Trust(format!(
                 "{server}: name: the HSM calls itself {} of {}, its certificate says {} of {}",
                 hello.hsm_id, hello.cluster_id, identity.hsm_id, identity.cluster_id
             ))));
@@ -171,12 +171,12 @@ impl Connection {
 
     /// Connects to the local HSM.
     pub(crate) fn unix(
-        site: Arc<HsmTarget>,
+        target: Arc<HsmTarget>,
         socket: Socket,
         program: &str,
         deadline: Instant,
     ) -> Result<(Self, HelloReply), RequestFailure> {
-        let mut connection = Self::new(site, Stream::unix(socket), [0; 32]);
+        let mut connection = Self::new(target, Stream::unix(socket), [0; 32]);
         let hello = connection.hello(program, deadline)?;
         connection.binding = hello.server_nonce.as_slice().try_into().map_err(|_| {
             Error::Protocol("a local HSM must give 32 random bytes to prove a ticket with".into())
@@ -184,7 +184,7 @@ impl Connection {
         Ok((connection, hello))
     }
 
-    fn new(site: Arc<HsmTarget>, stream: Stream, binding: [u8; 32]) -> Self {
+    fn new(target: Arc<HsmTarget>, stream: Stream, binding: [u8; 32]) -> Self {
         let now = Instant::now();
         Self {
             stream,
@@ -193,7 +193,7 @@ impl Connection {
             spin: SpinBudget::default(),
             last_sequence: 0,
             short: ShortUses::default(),
-            site,
+            target,
             under_way: false,
             choose_again: now,
             request_limit: FRAME_BYTES_BEFORE_ATTACH_MAX,
@@ -209,13 +209,13 @@ impl Connection {
     /// Starts counting an application request. Returns the number of the HSM's answers so far.
     pub(crate) fn begin(&mut self) -> u32 {
         self.under_way = true;
-        self.site.load.begin()
+        self.target.load.begin()
     }
 
     /// Counts the request as answered. Dropping the connection counts it as failed.
     pub(crate) fn answered(&mut self) {
         if std::mem::take(&mut self.under_way) {
-            self.site.load.answered();
+            self.target.load.answered();
         }
     }
 
@@ -232,8 +232,7 @@ impl Connection {
         let left = deadline.saturating_duration_since(Instant::now());
         let slice = left.clamp(Duration::from_millis(1), SLICE);
         self.socket().set_timeout(slice).map_err(unsent)?;
-        let reply =
-            self.exchange(&mut request, &mut Deadline(deadline)).map_err(not_the_callers)?;
+        let reply = self.exchange(&mut request, &mut Deadline(deadline)).map_err(as_unsent)?;
         self.socket().set_timeout(SLICE).map_err(unsent)?;
         check_status(&reply)?;
         let Some(Outcome::Hello(hello)) = reply.outcome else {
@@ -268,7 +267,7 @@ impl Connection {
     ) -> Result<Reply, RequestFailure> {
         let begun = Instant::now();
         // No other thread has begun a request since this one's last, and none waits for this HSM.
-        let alone = request.sequence == self.last_sequence + 1 && self.site.load.under_way() == 1;
+        let alone = request.sequence == self.last_sequence + 1 && self.target.load.under_way() == 1;
         let spins = alone && begun - self.last_used < SPIN_PAUSE_MAX && self.spin.pays(begun);
         self.last_sequence = request.sequence;
         request.set_pace(if spins { Pace::Spinning } else { Pace::Plain });
@@ -282,7 +281,7 @@ impl Connection {
         if spins {
             self.spin.book(begun, self.last_used);
         }
-        self.site.batches.note_round_trip(self.last_used - begun);
+        self.target.batches.note_round_trip(self.last_used - begun);
         Ok(reply)
     }
 
@@ -300,7 +299,7 @@ impl Connection {
 
     /// Writes the queued requests.
     pub(crate) fn send(&mut self, wait: &mut dyn WaitPolicy) -> Result<(), RequestFailure> {
-        let wait = &mut |socket: &Socket| wait.wait(&self.site, socket, IoDirection::Write);
+        let wait = &mut |socket: &Socket| wait.wait(&self.target, socket, IoDirection::Write);
         self.outgoing.flush(|frames| self.stream.write(frames, wait))
     }
 
@@ -315,7 +314,7 @@ impl Connection {
                 return Ok(reply);
             }
             if !self.read()? {
-                wait.wait(&self.site, self.socket(), IoDirection::Read)?;
+                wait.wait(&self.target, self.socket(), IoDirection::Read)?;
             }
         }
     }
@@ -341,14 +340,14 @@ impl Connection {
         }
     }
 
-    /// Asks whether the HSM is there, and waits at most for `patience`, or until `other` is ready.
+    /// Asks whether the HSM is there, and waits at most for `timeout`, or until `other` is ready.
     pub(crate) fn ping(
         &mut self,
         sequence: u64,
         other: Option<(&Socket, IoDirection)>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<PingResult, RequestFailure> {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         let request = Request {
             api_level: self.api_level,
             sequence,
@@ -370,8 +369,8 @@ impl Connection {
         Ok(PingResult::Answered)
     }
 
-    pub(crate) fn has_rested(&self) -> bool {
-        self.last_used.elapsed() > RESTED
+    pub(crate) fn is_long_idle(&self) -> bool {
+        self.last_used.elapsed() > LONG_IDLE
     }
 
     /// Whether an idle connection still looks open. Sends nothing.
@@ -389,7 +388,7 @@ impl Connection {
 impl Drop for Connection {
     fn drop(&mut self) {
         if self.under_way {
-            self.site.load.failed();
+            self.target.load.failed();
         }
     }
 }
@@ -405,13 +404,13 @@ pub(crate) enum PingResult {
 
 /// Turns a reply that invites a retry into a failure.
 pub(crate) fn check_retry(reply: &Reply) -> Result<(), RequestFailure> {
-    let setback = match Retry::try_from(reply.retry) {
+    let kind = match Retry::try_from(reply.retry) {
         _ if reply.status == 0 => return Ok(()),
         Ok(Retry::Elsewhere) => AttemptError::Elsewhere,
         Ok(Retry::Again) => AttemptError::Again,
         Ok(Retry::Never | Retry::Alone) | Err(_) => return Ok(()),
     };
-    Err(RequestFailure::Refused { setback, status: reply.status, message: reply.message.clone() })
+    Err(RequestFailure::Refused { kind, status: reply.status, message: reply.message.clone() })
 }
 
 /// An answer's status as an error.
@@ -424,10 +423,10 @@ pub(crate) fn check_status(reply: &Reply) -> Result<(), RequestFailure> {
 }
 
 /// Marks the failure of an internal request: the caller's request has not been sent.
-pub(crate) fn not_the_callers(failure: RequestFailure) -> RequestFailure {
+pub(crate) fn as_unsent(failure: RequestFailure) -> RequestFailure {
     match failure {
-        RequestFailure::Lost { setback, reason, .. } => {
-            RequestFailure::Lost { setback, sent: false, reason }
+        RequestFailure::Lost { kind, reason, .. } => {
+            RequestFailure::Lost { kind, sent: false, reason }
         }
         other => other,
     }

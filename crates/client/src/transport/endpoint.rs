@@ -25,14 +25,14 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConnectTimeout {
     /// There is nowhere else to go.
-    None,
+    Full,
     /// Another HSM would do.
-    Some,
+    Short,
     /// For a ping, if no ping connection is open. A loaded machine is slow to shake hands, but its kernel accepts
     /// within this time.
-    Ask(Duration),
+    Ping(Duration),
     /// An application's request waits meanwhile, and does not need this HSM.
-    Great,
+    Probe,
 }
 
 impl ConnectTimeout {
@@ -40,10 +40,10 @@ impl ConnectTimeout {
     fn deadlines(self) -> (Instant, Instant) {
         let ms = Duration::from_millis;
         let (connect, all) = match self {
-            Self::None => (ms(3_000), ms(HANDSHAKE_MS_MAX)),
-            Self::Some => (ms(100), ms(500)),
-            Self::Ask(patience) => (patience, patience.max(ms(250))),
-            Self::Great => (ms(30), ms(60)),
+            Self::Full => (ms(3_000), ms(HANDSHAKE_MS_MAX)),
+            Self::Short => (ms(100), ms(500)),
+            Self::Ping(timeout) => (timeout, timeout.max(ms(250))),
+            Self::Probe => (ms(30), ms(60)),
         };
         let now = Instant::now();
         (now + connect, now + all)
@@ -69,9 +69,9 @@ impl Endpoint {
                 if let Some(Ok(file)) = config.source.as_deref().map(std::path::absolute) {
                     anchor = anchor.following(file);
                 }
-                let fleet = LoadBalancer::new(&cluster.servers, &config.zone);
+                let balancer = LoadBalancer::new(&cluster.servers, &config.zone);
                 let own = cluster.client_certificate.as_ref();
-                (Self::Cluster(TlsSettings::new(Arc::new(anchor), own)?), fleet)
+                (Self::Cluster(TlsSettings::new(Arc::new(anchor), own)?), balancer)
             }
             ConnectTarget::Local { dir } => {
                 let local = LocalHsm::new(dir, config.personality, library_dir)?;
@@ -86,23 +86,23 @@ impl Endpoint {
     }
 
     /// One connection to the HSM at `address`. A peer that is not an HSM of the cluster gives
-    /// [`RequestFailure::Distrusted`].
+    /// [`RequestFailure::Untrusted`].
     pub(crate) fn connect(
         &self,
-        site: Arc<HsmTarget>,
+        target: Arc<HsmTarget>,
         address: Option<&ServerAddress>,
-        haste: ConnectTimeout,
+        timeout: ConnectTimeout,
         program: &str,
     ) -> Result<(Connection, HelloReply), RequestFailure> {
-        let deadlines = haste.deadlines();
+        let deadlines = timeout.deadlines();
         match (self, address) {
             (Self::Local(local), _) => {
-                Connection::unix(site, local.connect()?, program, deadlines.1)
+                Connection::unix(target, local.connect()?, program, deadlines.1)
             }
             (Self::Cluster(tls), Some(address)) => {
-                Connection::tls(site, address, tls, program, deadlines).map_err(|failure| {
+                Connection::tls(target, address, tls, program, deadlines).map_err(|failure| {
                     match failure {
-                        RequestFailure::Final(error) => RequestFailure::Distrusted(error),
+                        RequestFailure::Final(error) => RequestFailure::Untrusted(error),
                         other => other,
                     }
                 })

@@ -32,16 +32,16 @@ pub fn greet(
         Arc::new(TrustAnchor::open(cluster)?),
         cluster.client_certificate.as_ref(),
     )?;
-    let fleet = LoadBalancer::new(std::slice::from_ref(server), "");
-    let site = fleet.keys().find_map(|key| Some(HsmTarget::new(key, fleet.load(key)?)));
-    let site = site.ok_or_else(|| Error::Config("it names no HSM".to_owned()))?;
+    let balancer = LoadBalancer::new(std::slice::from_ref(server), "");
+    let target = balancer.keys().find_map(|key| Some(HsmTarget::new(key, balancer.load(key)?)));
+    let target = target.ok_or_else(|| Error::Config("it names no HSM".to_owned()))?;
     let deadline = Instant::now() + Duration::from_millis(HANDSHAKE_MS_MAX);
-    match Connection::tls(Arc::new(site), server, &tls, program, (deadline, deadline)) {
+    match Connection::tls(Arc::new(target), server, &tls, program, (deadline, deadline)) {
         Ok((connection, hello)) => {
             connection.close();
             Ok(hello)
         }
-        Err(RequestFailure::Final(error) | RequestFailure::Distrusted(error)) => Err(error),
+        Err(RequestFailure::Final(error) | RequestFailure::Untrusted(error)) => Err(error),
         Err(RequestFailure::Refused { status, message, .. }) => Err(Error::Hsm { status, message }),
         Err(RequestFailure::Lost { reason, .. }) => Err(Error::Connection(reason)),
     }

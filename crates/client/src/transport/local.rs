@@ -28,7 +28,7 @@ use super::{
 use crate::{
     Error,
     config::{has_local_hsm, personality_name},
-    system::has_more_rights_than_its_caller,
+    system::is_setuid,
 };
 
 /// Bytes of a socket's path (unix(7): sun_path has 108, with the terminator).
@@ -77,7 +77,7 @@ impl LocalHsm {
         if let Some(socket) = self.try_connect()? {
             return Ok(socket);
         }
-        let _turn = self.starting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.starting.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(socket) = self.try_connect()? {
             return Ok(socket);
         }
@@ -145,10 +145,11 @@ impl LocalHsm {
         if status.is_none_or(|status| status.success()) {
             return Ok(None);
         }
-        let mut said = vec![0; REASON_BYTES_MAX];
-        let length = child.stderr.take().map_or(Ok(0), |mut stderr| stderr.read(&mut said));
-        let said = String::from_utf8_lossy(&said[..length.unwrap_or(0)]).trim().replace('\n', " ");
-        Ok(Some(if said.is_empty() { "`strongroom hsm --local` failed".into() } else { said }))
+        let mut output = vec![0; REASON_BYTES_MAX];
+        let length = child.stderr.take().map_or(Ok(0), |mut stderr| stderr.read(&mut output));
+        let output =
+            String::from_utf8_lossy(&output[..length.unwrap_or(0)]).trim().replace('\n', " ");
+        Ok(Some(if output.is_empty() { "`strongroom hsm --local` failed".into() } else { output }))
     }
 }
 
@@ -186,7 +187,7 @@ fn socket_paths(dir: &Path) -> impl Iterator<Item = PathBuf> {
 /// in `$PATH`; in `/usr/local/bin` or `/usr/bin`.
 fn find_binary(library_dir: Option<&Path>) -> Result<PathBuf, Error> {
     // A program with more rights than its caller doesn't run a program that the caller names.
-    let variable = |name| env::var_os(name).filter(|_| !has_more_rights_than_its_caller());
+    let variable = |name| env::var_os(name).filter(|_| !is_setuid());
     if let Some(named) = variable("STRONGROOM_BIN").filter(|named| !named.is_empty()) {
         let named = PathBuf::from(named);
         return if is_program(&named) {

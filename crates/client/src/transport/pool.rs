@@ -53,13 +53,13 @@ pub(crate) enum Checkout<'a> {
     /// A connection that was idle.
     Idle(PooledConnection<'a>),
     /// The right to open one.
-    Vacancy(PoolPermit<'a>),
+    Permit(PoolPermit<'a>),
 }
 
 /// A connection in use. Dropped, it is closed; [`PooledConnection::put_back`] keeps it.
 pub(crate) struct PooledConnection<'a> {
     connection: Connection,
-    vacancy: PoolPermit<'a>,
+    permit: PoolPermit<'a>,
 }
 
 /// A place among the [`CONNECTIONS_MAX`], given back when dropped.
@@ -82,17 +82,17 @@ impl ConnectionPool {
         loop {
             let mut idle = lock(&self.shards[shard]);
             let Some(connection) = idle.last() else { return Err(last) };
-            let gone = connection.site.load.standing() == Liveness::Gone;
+            let gone = connection.target.load.standing() == Liveness::Gone;
             if !gone && connection.last_used > connection.choose_again {
-                return Err(Some(connection.site.key));
+                return Err(Some(connection.target.key));
             }
             let Some(connection) = idle.pop() else { return Err(last) };
             drop(idle);
-            let stale = connection.has_rested();
+            let stale = connection.is_long_idle();
             if !gone && (!stale || connection.is_alive()) {
                 return Ok(self.lease(connection));
             }
-            last.get_or_insert(connection.site.key);
+            last.get_or_insert(connection.target.key);
             drop(self.lease(connection));
         }
     }
@@ -110,7 +110,7 @@ impl ConnectionPool {
         let shard = own_shard();
         loop {
             while let Some(connection) = take_to(key, &mut lock(&self.shards[shard])) {
-                let stale = connection.has_rested();
+                let stale = connection.is_long_idle();
                 if !stale || connection.is_alive() {
                     return Checkout::Idle(self.lease(connection));
                 }
@@ -119,8 +119,8 @@ impl ConnectionPool {
             if let Some(connection) = self.take_from_others(shard, Some(key), LEFT_ALONE) {
                 return Checkout::Idle(self.lease(connection));
             }
-            if let Some(vacancy) = self.vacancy() {
-                return Checkout::Vacancy(vacancy);
+            if let Some(permit) = self.permit() {
+                return Checkout::Permit(permit);
             }
             if let Some(connection) = self.take_from_others(shard, Some(key), Duration::ZERO) {
                 return Checkout::Idle(self.lease(connection));
@@ -128,7 +128,7 @@ impl ConnectionPool {
             // Close a connection to another HSM to make room, or use one to this HSM that has just come back.
             let own = lock(&self.shards[shard]).pop();
             if let Some(idle) = own.or_else(|| self.take_from_others(shard, None, Duration::ZERO)) {
-                if idle.site.key == key && idle.is_alive() {
+                if idle.target.key == key && idle.is_alive() {
                     return Checkout::Idle(self.lease(idle));
                 }
                 self.gone(1);
@@ -140,7 +140,7 @@ impl ConnectionPool {
     }
 
     /// The right to open a connection, if there are not too many.
-    pub(crate) fn vacancy(&self) -> Option<PoolPermit<'_>> {
+    pub(crate) fn permit(&self) -> Option<PoolPermit<'_>> {
         self.open
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, |open| {
                 (open < CONNECTIONS_MAX).then_some(open + 1)
@@ -152,8 +152,8 @@ impl ConnectionPool {
     /// Closes the dead idle connections to one HSM: if one has died, others often have too.
     pub(crate) fn close_dead(&self, key: HsmKey) {
         self.retain(|connection| {
-            connection.site.key != key
-                || (connection.site.load.standing() != Liveness::Gone && connection.is_alive())
+            connection.target.key != key
+                || (connection.target.load.standing() != Liveness::Gone && connection.is_alive())
         });
     }
 
@@ -190,7 +190,7 @@ impl ConnectionPool {
     }
 
     fn lease(&self, connection: Connection) -> PooledConnection<'_> {
-        PooledConnection { connection, vacancy: PoolPermit(self) }
+        PooledConnection { connection, permit: PoolPermit(self) }
     }
 
     /// Takes a connection to `key`, or to any HSM, from another shard.
@@ -205,7 +205,7 @@ impl ConnectionPool {
             let Ok(mut idle) = self.shards[(own + step) % SHARDS].0.try_lock() else { continue };
             // The first has been idle for longest.
             let fits = |connection: &Connection| {
-                key.is_none_or(|key| connection.site.key == key)
+                key.is_none_or(|key| connection.target.key == key)
                     && connection.last_used.elapsed() >= idle_for
             };
             if let Some(place) = idle.iter().position(fits) {
@@ -223,7 +223,7 @@ impl ConnectionPool {
     fn gone(&self, connections: usize) {
         if connections > 0 {
             self.open.fetch_sub(connections, Ordering::AcqRel);
-            self.tell_waiting();
+            self.notify_waiters();
         }
     }
 
@@ -233,7 +233,7 @@ impl ConnectionPool {
         drop(self.returned.wait_timeout(waiting, Duration::from_millis(5)));
     }
 
-    fn tell_waiting(&self) {
+    fn notify_waiters(&self) {
         // Threads wait only if all connections exist, which is rare.
         if self.open.load(Ordering::Acquire) + 1 >= CONNECTIONS_MAX {
             self.returned.notify_one();
@@ -242,9 +242,9 @@ impl ConnectionPool {
 }
 
 impl<'a> PoolPermit<'a> {
-    /// Fills the vacancy with a connection.
+    /// Spends the permit on a new connection.
     pub(crate) fn fill(self, connection: Connection) -> PooledConnection<'a> {
-        let mut lease = PooledConnection { connection, vacancy: self };
+        let mut lease = PooledConnection { connection, permit: self };
         lease.connection.choose_again = Instant::now() + CHOSEN_FIRST_FOR;
         lease
     }
@@ -259,9 +259,9 @@ impl Drop for PoolPermit<'_> {
 impl<'a> PooledConnection<'a> {
     /// The connection; its place stays taken.
     fn into_parts(self) -> (&'a ConnectionPool, Connection) {
-        let Self { connection, vacancy } = self;
-        let pool = vacancy.0;
-        std::mem::forget(vacancy);
+        let Self { connection, permit } = self;
+        let pool = permit.0;
+        std::mem::forget(permit);
         (pool, connection)
     }
 
@@ -283,14 +283,14 @@ impl<'a> PooledConnection<'a> {
     pub(crate) fn put_back(self) {
         let (pool, connection) = self.into_parts();
         lock(&pool.shards[own_shard()]).push(connection);
-        pool.tell_waiting();
+        pool.notify_waiters();
     }
 
     /// Keeps the connection for the next thread that needs its HSM.
     pub(crate) fn put_aside(self) {
         let (pool, connection) = self.into_parts();
         lock(&pool.shards[own_shard()]).insert(0, connection);
-        pool.tell_waiting();
+        pool.notify_waiters();
     }
 }
 
@@ -319,7 +319,7 @@ fn own_shard() -> usize {
 
 /// Takes the most recently used connection to one HSM.
 fn take_to(key: HsmKey, idle: &mut Vec<Connection>) -> Option<Connection> {
-    let place = idle.iter().rposition(|connection| connection.site.key == key)?;
+    let place = idle.iter().rposition(|connection| connection.target.key == key)?;
     Some(idle.remove(place))
 }
 

@@ -97,7 +97,7 @@ pub fn identify(cluster: &ClusterConfig, server: &ServerAddress) -> Result<PeerI
     let deadline = Instant::now() + Duration::from_millis(HANDSHAKE_MS_MAX);
     match handshake(server, &tls, (deadline, deadline)) {
         Ok((_, identity)) => Ok(identity),
-        Err(RequestFailure::Final(error) | RequestFailure::Distrusted(error)) => Err(error),
+        Err(RequestFailure::Final(error) | RequestFailure::Untrusted(error)) => Err(error),
         Err(
             RequestFailure::Lost { reason, .. } | RequestFailure::Refused { message: reason, .. },
         ) => Err(Error::Connection(reason)),
@@ -113,11 +113,11 @@ pub(crate) fn handshake(
     let at = |what: String| format!("{server}: {what}");
     let socket = Socket::tcp(server, connect).map_err(|e| unsent(at(e.to_string())))?;
     TlsStream::handshake(socket, tls, deadline).map_err(|failure| match failure {
-        RequestFailure::Lost { setback, sent, reason } => {
-            RequestFailure::Lost { setback, sent, reason: at(reason) }
+        RequestFailure::Lost { kind, sent, reason } => {
+            RequestFailure::Lost { kind, sent, reason: at(reason) }
         }
-        RequestFailure::Distrusted(Error::Trust(why)) => {
-            RequestFailure::Distrusted(Error::Trust(at(why)))
+        RequestFailure::Untrusted(Error::Trust(why)) => {
+            RequestFailure::Untrusted(Error::Trust(at(why)))
         }
         other => other,
     })
@@ -168,7 +168,7 @@ impl TlsStream {
             }
         }
         let chain = stream.tls.peer_certificates().unwrap_or_default();
-        let identity = trust::identity(&tls.anchor, chain).map_err(RequestFailure::Distrusted)?;
+        let identity = trust::identity(&tls.anchor, chain).map_err(RequestFailure::Untrusted)?;
         Ok((stream, identity))
     }
 
@@ -227,7 +227,7 @@ fn handshake_failure(error: rustls::Error) -> RequestFailure {
         TlsError::AlertReceived(_) => return unsent(error),
         _ => format!("TLS: {error}"),
     };
-    RequestFailure::Distrusted(Error::Trust(why))
+    RequestFailure::Untrusted(Error::Trust(why))
 }
 
 impl Stream {

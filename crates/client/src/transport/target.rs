@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The client uses a ping connection after this idle time, so that the HSM keeps it open.
-pub(crate) const PING_REST: Duration = Duration::from_secs(20);
+pub(crate) const PING_IDLE_MAX: Duration = Duration::from_secs(20);
 
 /// One HSM.
 pub(crate) struct HsmTarget {
@@ -57,34 +57,34 @@ impl HsmTargets {
     }
 
     pub(crate) fn find(&self, key: HsmKey, load: impl FnOnce() -> Arc<HsmLoad>) -> Arc<HsmTarget> {
-        let mut sites = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let site = sites.entry(key).or_insert_with(|| Arc::new(HsmTarget::new(key, load())));
-        Arc::clone(site)
+        let mut targets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let target = targets.entry(key).or_insert_with(|| Arc::new(HsmTarget::new(key, load())));
+        Arc::clone(target)
     }
 
     /// Closes the ping connections cleanly.
     pub(crate) fn close_all(&self) {
-        for site in self.0.lock().unwrap_or_else(PoisonError::into_inner).values() {
-            if let Some(ping) = site.try_ping().and_then(|mut ping| ping.take()) {
+        for target in self.0.lock().unwrap_or_else(PoisonError::into_inner).values() {
+            if let Some(ping) = target.try_ping().and_then(|mut ping| ping.take()) {
                 ping.close();
             }
         }
     }
 
-    /// Forgets HSMs that have left the fleet.
+    /// Forgets HSMs that have left the load balancer.
     pub(crate) fn retain(&self, known: impl Fn(HsmKey) -> bool) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|key, _| known(*key));
     }
 
     /// Drops the ping connections without writing, and without waiting for a lock: see [`crate::Client::forget`].
     pub(crate) fn forget(&self) {
-        let sites = match self.0.try_lock() {
-            Ok(sites) => sites,
+        let targets = match self.0.try_lock() {
+            Ok(targets) => targets,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
             Err(TryLockError::WouldBlock) => return,
         };
-        for site in sites.values() {
-            if let Some(mut ping) = site.try_ping() {
+        for target in targets.values() {
+            if let Some(mut ping) = target.try_ping() {
                 *ping = None;
             }
         }

@@ -3,7 +3,6 @@
 //! In: two files. Out: the chain and signing key for TLS. The certificate may be X.509 v1, as `openssl x509 -req` makes
 //! it, so it is not parsed here: the HSM checks it. No error may quote the private key.
 
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,11 +11,10 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use strongroom_files::{key, pem};
-use zeroize::Zeroizing;
 
 use crate::{
     Error,
-    config::{ClientCertificate, file_cache},
+    config::{ClientCertificate, read_secret},
 };
 
 /// The longest chain.
@@ -36,10 +34,10 @@ pub(crate) fn load(
     };
     let of_certificate = |what: &str| fault("client_cert_hsm_tls_file", certificate_file, what);
     let of_key = |what: &str| fault("client_key_hsm_tls_file", key_file, what);
-    let file = read(certificate_file).map_err(|e| of_certificate(&e.to_string()))?;
+    let file = read_secret(certificate_file).map_err(|e| of_certificate(&e.to_string()))?;
     let chain = pem::certificates(&file, CHAIN_MAX).map_err(|e| of_certificate(&e.to_string()))?;
     let chain = chain.into_iter().map(CertificateDer::from).collect();
-    let file = read(key_file).map_err(|e| of_key(&e.to_string()))?;
+    let file = read_secret(key_file).map_err(|e| of_key(&e.to_string()))?;
     let key = key::private(&file).map_err(|e| of_key(&e.to_string()))?;
     let key = PrivateKeyDer::Pkcs8(key.to_vec().into());
     let key = provider
@@ -47,9 +45,4 @@ pub(crate) fn load(
         .load_private_key(key)
         .map_err(|_| of_key("has a type of key that TLS can't use"))?;
     Ok(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key))))
-}
-
-/// Reads the client's certificate or key file.
-pub(crate) fn read(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
-    file_cache::content(path, |path| strongroom_files::read(path, |file| Ok(file.to_vec())))
 }

@@ -36,8 +36,9 @@ struct PinState {
     keys: Vec<[u8; 32]>,
     /// The newest key that an HSM has shown. A cluster never returns to an older key, but a stolen HSM would show one.
     newest_shown: Option<[u8; 32]>,
-    /// The stamp of the file that `keys` came from. Unknown at first: the configuration may have been read long before.
-    stamp: Option<FileVersion>,
+    /// The version of the file that `keys` came from. Unknown at first: the configuration may have been read long
+    /// before.
+    version: Option<FileVersion>,
     unusable_since: Option<Instant>,
 }
 
@@ -47,7 +48,7 @@ impl KeyPins {
         let state = PinState {
             keys: cluster.cluster_keys.clone(),
             newest_shown: None,
-            stamp: None,
+            version: None,
             unusable_since: None,
         };
         Self { file: None, cluster_id: cluster.cluster_id.clone(), state: Mutex::new(state) }
@@ -62,10 +63,10 @@ impl KeyPins {
     pub(crate) fn read_again(&self) {
         let Some(file) = &self.file else { return };
         let Ok(metadata) = fs::metadata(file) else { return };
-        let stamp = Some(FileVersion::of(&metadata));
+        let version = Some(FileVersion::of(&metadata));
         let mut state = self.state();
         let unusable = state.unusable_since.is_some_and(|at| at.elapsed() < READ_AGAIN_AFTER);
-        if state.stamp == stamp || unusable {
+        if state.version == version || unusable {
             return;
         }
         let config = match Config::read_for(file, self.cluster_id.as_deref()) {
@@ -76,7 +77,7 @@ impl KeyPins {
                 return;
             }
         };
-        state.stamp = stamp;
+        state.version = version;
         state.unusable_since = None;
         let ConnectTarget::Cluster(cluster) = config.target else { return };
         if self.is_mine(&cluster) && !cluster.cluster_keys.is_empty() {

@@ -8,6 +8,9 @@
 //! configured id and pinned key must agree.
 //!
 //! The TLS handshake then proves that the peer has the leaf's key.
+//!
+//! - `key_pins`: the accepted cluster keys, which follow the configuration file.
+//! - `client_certificate`: the client's own certificate, for mTLS.
 
 pub(crate) mod client_certificate;
 mod key_pins;
@@ -24,7 +27,10 @@ use strongroom_pki::chain::{self, ChainError, ChainFault, ChainProfile};
 use strongroom_pki::{Certificate, HsmName, ValidityError, calendar, tls::TlsVerifier};
 
 use self::key_pins::KeyPins;
-use crate::{Error, config::ClusterConfig};
+use crate::{
+    Error,
+    config::{ClusterConfig, Config, ConnectTarget},
+};
 
 /// The check that failed, and what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +71,20 @@ pub struct TrustAnchor {
     file: String,
     pins: KeyPins,
     cluster_id: Option<String>,
+}
+
+impl Config {
+    /// Problems that do not stop a client: ignored members, and a customerCA that has expired.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let expired = match &self.target {
+            ConnectTarget::Cluster(cluster) => {
+                TrustAnchor::open(cluster).ok().and_then(|anchor| anchor.expired())
+            }
+            ConnectTarget::Local { .. } => None,
+        };
+        self.ignored.iter().cloned().chain(expired).collect()
+    }
 }
 
 impl TrustAnchor {
@@ -253,8 +273,8 @@ fn refuse<T>(why: String) -> Result<T, CertificateError> {
 pub(crate) fn verifier(anchor: Arc<TrustAnchor>) -> TlsVerifier {
     TlsVerifier::new(move |leaf, rest, now| {
         let rest: Vec<&[u8]> = rest.iter().map(AsRef::as_ref).collect();
-        let refusal = |distrust: CertificateError| {
-            rustls::CertificateError::Other(OtherError(Arc::new(distrust))).into()
+        let refusal = |error: CertificateError| {
+            rustls::CertificateError::Other(OtherError(Arc::new(error))).into()
         };
         anchor.check(leaf, &rest, now).map(drop).map_err(refusal)
     })
@@ -271,10 +291,9 @@ pub(crate) fn identity(
     let (Some(leaf), Some(cluster)) = (leaf, cluster) else {
         return Err(Error::Trust("the HSM presented no certificate".into()));
     };
-    let distrusted = |CertificateError(why)| Error::Trust(why);
-    let name = hsm_name(&leaf.map_err(distrusted)?).map_err(distrusted)?;
-    let identity =
-        anchor.check_identity(name, &cluster.map_err(distrusted)?).map_err(distrusted)?;
+    let untrusted = |CertificateError(why)| Error::Trust(why);
+    let name = hsm_name(&leaf.map_err(untrusted)?).map_err(untrusted)?;
+    let identity = anchor.check_identity(name, &cluster.map_err(untrusted)?).map_err(untrusted)?;
     // The handshake is over: the HSM has proved its leaf's key, and the cluster has issued it.
     anchor.pins.shown(&identity.cluster_key);
     Ok(identity)

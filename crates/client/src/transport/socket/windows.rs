@@ -15,7 +15,7 @@ use rustix::{
     net::{RecvFlags, SendFlags, recv, send, sockopt},
 };
 
-use super::{Direction, KEEPALIVE_IDLE, KEEPALIVE_INTERVAL, KEEPALIVE_PROBES, Socket};
+use super::{IoDirection, KEEPALIVE_IDLE, KEEPALIVE_INTERVAL, KEEPALIVE_PROBES, Socket};
 
 /// A socket with its time limit.
 pub(super) struct Handle {
@@ -49,9 +49,9 @@ impl Socket {
     }
 
     /// Repeats a call until it is done, or nothing has moved for the time limit.
-    fn persist(
+    fn with_retries(
         &self,
-        direction: Direction,
+        direction: IoDirection,
         mut call: impl FnMut(&Handle) -> Result<usize, Errno>,
     ) -> io::Result<usize> {
         loop {
@@ -71,7 +71,7 @@ impl Socket {
 
 impl Read for Socket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.persist(Direction::Read, |socket| {
+        self.with_retries(IoDirection::Read, |socket| {
             recv(socket, &mut *buffer, RecvFlags::empty()).map(|(_, bytes)| bytes)
         })
     }
@@ -79,7 +79,7 @@ impl Read for Socket {
 
 impl Write for Socket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.persist(Direction::Write, |socket| send(socket, bytes, SendFlags::empty()))
+        self.with_retries(IoDirection::Write, |socket| send(socket, bytes, SendFlags::empty()))
     }
 
     fn flush(&mut self) -> io::Result<()> {

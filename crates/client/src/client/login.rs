@@ -1,0 +1,252 @@
+//! Logging in and out, sharing a login with a child process, and logging in again after the HSM has ended a login.
+
+use std::sync::{MutexGuard, OnceLock, PoisonError};
+
+use strongroom_wire::message::{self, LoginReply, Logout, Operation, Personality, Role};
+use zeroize::Zeroizing;
+
+use super::{Client, ClientState};
+use crate::{
+    Call, Error, pin,
+    pkcs11::*,
+    state::login::{Login, ProofKey},
+};
+
+impl Client {
+    /// Proves a password and puts all connections under the login.
+    ///
+    /// # Errors
+    /// CKR_USER_ALREADY_LOGGED_IN, CKR_USER_ANOTHER_ALREADY_LOGGED_IN, or as [`Client::call`].
+    pub fn login(&self, user: &str, role: Role, password: &[u8]) -> Result<(), Error> {
+        self.prove(user, role, password, |_| Ok(None))
+    }
+
+    /// As [`Client::login`] for a crypto user, by a PIN: `user:password` in personality `cloudhsm`, else
+    /// the one user's password.
+    ///
+    /// # Errors
+    /// CKR_PIN_INCORRECT, without an attempt, if the PIN is malformed; else as [`Client::login`].
+    pub fn login_with_pin(&self, pin: &[u8]) -> Result<(), Error> {
+        let role = Role::CryptoUser;
+        let (user, password) = match self.info().personality {
+            Personality::CloudHsm => pin::user_and_password(pin).ok_or_else(|| {
+                Error::caller(CKR_PIN_INCORRECT, "the PIN of this token has the form user:password")
+            })?,
+            _ => (pin::token_user(role), pin),
+        };
+        self.login(user, role, password)
+    }
+
+    /// As [`Client::login`], for a user with a second factor: `sign` gets the bytes that the user's key has to sign
+    /// (RSASSA-PKCS1-v1_5 with SHA-256), and gives the signature.
+    ///
+    /// # Errors
+    /// As [`Client::login`], or those of `sign`.
+    pub fn login_signed<E: From<Error>>(
+        &self,
+        user: &str,
+        role: Role,
+        password: &[u8],
+        sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
+    ) -> Result<(), E> {
+        self.prove(user, role, password, |key| {
+            let challenge = message::MfaChallenge {
+                user: user.to_owned(),
+                client_public_key: key.public_key(),
+            };
+            let approval_data = self.session(0).mfa_challenge(challenge)?.approval_data;
+            let signature = sign(&approval_data)?;
+            Ok(Some(message::MfaProof { approval_data, signature }))
+        })
+    }
+
+    fn prove<E: From<Error>>(
+        &self,
+        user: &str,
+        role: Role,
+        password: &[u8],
+        factor: impl FnOnce(&ProofKey) -> Result<Option<message::MfaProof>, E>,
+    ) -> Result<(), E> {
+        pin::check_possible(self.info().personality, password)?;
+        let inner = &*self.0;
+        let _guard = inner.login_lock();
+        match inner.logins.role() {
+            // PKCS#11 2.40, section 5.6: "CKR_USER_ALREADY_LOGGED_IN", "CKR_USER_ANOTHER_ALREADY_
+            // LOGGED_IN" for another role.
+            Some(present) if present == role => {
+                return Err(Error::caller(CKR_USER_ALREADY_LOGGED_IN, "already logged in").into());
+            }
+            Some(_) => {
+                return Err(Error::caller(
+                    CKR_USER_ANOTHER_ALREADY_LOGGED_IN,
+                    "another user is logged in: log out first",
+                )
+                .into());
+            }
+            None => {}
+        }
+        let key = ProofKey::generate()?;
+        let factor = factor(&key)?;
+        let prove = |only_in_touch| {
+            let login = message::Login {
+                user: user.to_owned(),
+                role: role.into(),
+                password: password.to_vec(),
+                client_public_key: key.public_key(),
+                mfa: factor.clone(),
+                only_in_touch,
+            };
+            self.session(0).call_as::<LoginReply>(Operation::Login(login))
+        };
+        // A login from a cut-off HSM works only on that HSM, so accept one only as a last resort.
+        let reply = match prove(true) {
+            Err(Error::Hsm { status: CKR_DEVICE_ERROR, .. }) => prove(false)?,
+            reply => reply?,
+        };
+        Ok(inner.adopt_login(Login::new(role, reply.ticket, key))?)
+    }
+
+    /// Exports the login for [`Client::resume`] in another process. It is as secret as the password. `None` if logged
+    /// out.
+    #[must_use]
+    pub fn login_to_share(&self) -> Option<Zeroizing<Vec<u8>>> {
+        self.0.logins.current().1.and_then(|login| login.to_bytes())
+    }
+
+    /// Resumes another process's login, without a password. It ends for both if one logs out.
+    ///
+    /// # Errors
+    /// CKR_USER_NOT_LOGGED_IN if the login has ended, else as [`Client::login`].
+    pub fn resume(&self, login: &[u8]) -> Result<(), Error> {
+        let inner = &*self.0;
+        let _guard = inner.login_lock();
+        if inner.logins.role().is_some() {
+            return Err(Error::caller(CKR_USER_ALREADY_LOGGED_IN, "already logged in"));
+        }
+        let login = Login::from_bytes(login).ok_or_else(|| {
+            Error::caller(CKR_USER_NOT_LOGGED_IN, "the shared login is malformed")
+        })?;
+        inner.adopt_login(login)
+    }
+
+    /// After [`Client::resume`]: trades the parent's ticket for one that only this process can use, and that
+    /// can't end the parent's login. A cluster at the level of 0.1.0 gives none, and the parent's ticket stays.
+    ///
+    /// # Errors
+    /// CKR_USER_NOT_LOGGED_IN, or as [`Client::call`].
+    pub fn take_own_ticket(&self) -> Result<(), Error> {
+        let inner = &*self.0;
+        let _guard = inner.login_lock();
+        let (_, Some(parent)) = inner.logins.current() else {
+            return Err(Error::caller(CKR_USER_NOT_LOGGED_IN, "nobody is logged in"));
+        };
+        let key = ProofKey::generate()?;
+        let ask = Operation::ChildTicket(parent.endorse(&inner.client_id, &key));
+        match self.session(0).call_as::<LoginReply>(ask) {
+            Ok(reply) => {
+                tracing::debug!("this process has a ticket of its own");
+                inner.adopt_login(Login::new(reply.role(), reply.ticket, key))
+            }
+            Err(Error::Hsm { status: CKR_ARGUMENTS_BAD, .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Ends the login at the HSM. The local login ends even if that fails.
+    ///
+    /// # Errors
+    /// CKR_USER_NOT_LOGGED_IN, or as [`Client::call`].
+    pub fn logout(&self) -> Result<(), Error> {
+        let inner = &*self.0;
+        let _guard = inner.login_lock();
+        let (generation, Some(_)) = inner.logins.current() else {
+            return Err(Error::caller(CKR_USER_NOT_LOGGED_IN, "nobody is logged in"));
+        };
+        let result = self.call(0, Operation::Logout(Logout {}));
+        inner.logins.end(generation);
+        inner.objects.clear();
+        match result {
+            // It had ended at the HSM already.
+            Err(Error::Hsm { status: CKR_USER_NOT_LOGGED_IN, .. }) => Ok(()),
+            other => other.map(drop),
+        }
+    }
+
+    /// Logs out in one attempt, if this thread has a connection: an exiting program must not wait for a dead HSM. A
+    /// login that stays open expires after a day.
+    pub fn log_out_at_once(&self) {
+        let inner = &*self.0;
+        if let (generation, Some(_)) = inner.logins.current() {
+            inner.log_out_on_own_connection(generation);
+            inner.logins.end(generation);
+        }
+    }
+
+    /// The role that is logged in, as far as this client knows.
+    #[must_use]
+    pub fn logged_in(&self) -> Option<Role> {
+        self.0.logins.role()
+    }
+
+    /// Runs `login` unless the client is logged in. If several threads call this at once, only one logs in.
+    ///
+    /// # Errors
+    /// Those of `login`.
+    pub fn ensure_login<E>(&self, login: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
+        if self.logged_in().is_some() {
+            return Ok(());
+        }
+        let _guard = self.0.relogin_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.logged_in().is_some() { Ok(()) } else { login() }
+    }
+}
+
+impl ClientState {
+    /// Puts all connections under a login, this thread's at once.
+    fn adopt_login(&self, login: Login) -> Result<(), Error> {
+        self.logins.begin(login);
+        let generation = self.logins.generation();
+        self.with_retries(self.config.patience, true, |_, _| Ok(()))
+            .inspect_err(|_| self.logins.end(generation))
+    }
+
+    fn login_lock(&self) -> MutexGuard<'_, ()> {
+        self.login_lock.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A PIN that a program keeps for logging in again. Once the HSM has rejected it, it is never sent again: more attempts
+/// would lock the user out. It takes no lock, so it is safe across a fork.
+pub struct StoredPin {
+    pin: Zeroizing<Vec<u8>>,
+    rejection: OnceLock<Error>,
+}
+
+impl StoredPin {
+    /// Stores a copy of a PIN for [`Client::login_with_pin`].
+    #[must_use]
+    pub fn new(pin: &[u8]) -> Self {
+        Self { pin: Zeroizing::new(pin.to_vec()), rejection: OnceLock::new() }
+    }
+
+    /// Logs `client` in.
+    ///
+    /// # Errors
+    /// The earlier rejection if there is one, else as [`Client::login_with_pin`].
+    pub fn login(&self, client: &Client) -> Result<(), Error> {
+        if let Some(rejection) = self.rejection() {
+            return Err(rejection.clone());
+        }
+        client.login_with_pin(&self.pin).inspect_err(|error| {
+            if [CKR_PIN_INCORRECT, CKR_PIN_LOCKED].contains(&error.ckr()) {
+                self.rejection.get_or_init(|| error.clone());
+            }
+        })
+    }
+
+    /// The error with which the PIN was rejected, if it was.
+    #[must_use]
+    pub fn rejection(&self) -> Option<&Error> {
+        self.rejection.get()
+    }
+}
