@@ -16,6 +16,7 @@ const KNOWN: &[(&str, &[&str])] = &[
             "cluster_key",
             "cluster_id",
             "certified_id",
+            "retry_timeout_ms",
             "patience_ms",
             "answer_timeout_ms",
             "ping_timeout_ms",

@@ -51,6 +51,8 @@ impl Config {
             ),
         };
         let (target, options) = target(&root, wanted)?;
+        // The older name counts only if `retry_timeout_ms` is absent.
+        let retry_timeout = milliseconds(&root, "patience_ms", RETRY_TIMEOUT_DEFAULT)?;
         Ok(Self {
             source: Some(path.to_owned()),
             target,
@@ -62,7 +64,7 @@ impl Config {
                 None => String::new(),
                 Some(zone) => zone.string()?.to_owned(),
             },
-            patience: milliseconds(&root, "patience_ms", RETRY_TIMEOUT_DEFAULT)?,
+            patience: milliseconds(&root, "retry_timeout_ms", retry_timeout)?,
             answer_timeout: milliseconds(&root, "answer_timeout_ms", ANSWER_TIMEOUT_DEFAULT)?,
             ping_timeout: milliseconds(&root, "ping_timeout_ms", PING_TIMEOUT_DEFAULT)?,
             ignored: ignored.into_iter().map(in_file).collect(),

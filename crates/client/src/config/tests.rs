@@ -117,6 +117,17 @@ fn our_own_keys_are_understood() {
 }
 
 #[test]
+fn retry_timeout_ms_is_accepted_and_overrides_patience_ms() {
+    for members in [r#""retry_timeout_ms": 7"#, r#""retry_timeout_ms": 7, "patience_ms": 9"#] {
+        let config = parse(&format!(r#"{{"local": {{"dir": "/d"}}, {members}}}"#)).unwrap();
+        assert_eq!(config.patience, Duration::from_millis(7));
+        assert!(config.ignored.is_empty());
+    }
+    let why = fault(r#"{"local": {"dir": "/d"}, "retry_timeout_ms": 0}"#);
+    assert!(why.contains("retry_timeout_ms: must be a number"), "{why}");
+}
+
+#[test]
 fn a_fault_names_the_file_and_the_key() {
     let cluster = |servers: &str| {
         format!(r#"{{"clusters": [{{"cluster": {{"hsm_ca_file": "a", "servers": {servers}}}}}]}}"#)
