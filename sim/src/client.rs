@@ -19,10 +19,10 @@ use strongroom_wire::message::{
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::bridge::{block_on, pass};
-use crate::dice::Dice;
 use crate::history::Timestamp;
+use crate::lockstep::{block_on, pass};
 use crate::network::{DeliveryError, MachineId};
+use crate::random::Dice;
 use crate::world::{ClientConnection, HsmResponse, World};
 
 /// A client gives a request up after this long without any HSM that serves it.

@@ -8,10 +8,10 @@ use strongroom_vault::user_records::{RecordTransaction, RecordWrite, UserRecordC
 use strongroom_vault::{Actor, Command, Entry, Handle, Outcome, Replicator as _, State};
 use tokio::time::sleep;
 
-use crate::dice::Dice;
 use crate::hsm::HsmProcess;
+use crate::random::Dice;
 use crate::world::World;
-use crate::{bridge, cluster};
+use crate::{cluster, lockstep};
 
 const DAY_MS: u64 = 86_400_000;
 const JUMP_MS: i64 = 40 * DAY_MS as i64;
@@ -78,7 +78,7 @@ async fn prepare(world: &Arc<World>, waits_ms: [u64; 2]) -> Option<[ScheduledDel
         due_ms: now_ms + wait_ms,
     });
     let deletions =
-        bridge::run("scheduler", move || schedule(&leader, &deletions).map(|()| deletions))
+        lockstep::run("scheduler", move || schedule(&leader, &deletions).map(|()| deletions))
             .await??;
     // From here on, an HSM that lacks a record or the token has lost it.
     cluster::settle(world).await;

@@ -12,10 +12,10 @@ use strongroom_vault::{
 use strongroom_wire::message::{self, Operation, Role};
 use tokio::time::sleep;
 
-use crate::bridge;
 use crate::client::Client;
 use crate::disk::PhysicalDisk;
 use crate::hsm::Hsm;
+use crate::lockstep;
 use crate::network::{FIRST_CLIENT, MachineId};
 use crate::workload::{CUT_OFF_SECONDS, password};
 use crate::world::World;
@@ -56,7 +56,7 @@ pub async fn create(world: &Arc<World>, hsms: u8, witness: bool, users: &[&str])
     sleep(Duration::from_millis(500)).await;
     let node = first.running().expect("it was started").node;
     let member = first.member();
-    bridge::run("genesis", move || {
+    lockstep::run("genesis", move || {
         must(
             &node,
             Command::CreateCluster {
@@ -83,7 +83,7 @@ pub async fn create(world: &Arc<World>, hsms: u8, witness: bool, users: &[&str])
     }
     settle(world).await;
     let (owned, users) = (Arc::clone(world), users.iter().map(|u| (*u).to_owned()).collect());
-    bridge::run("owner", move || first_users(&owned, users)).await;
+    lockstep::run("owner", move || first_users(&owned, users)).await;
 }
 
 fn first_users(world: &Arc<World>, users: Vec<String>) {
@@ -138,7 +138,7 @@ pub async fn join(world: &Arc<World>, hsm: &Arc<Hsm>, replaces: Option<NodeId>) 
         };
         let member = hsm.member();
         let added =
-            bridge::run("join", move || propose(&running.node, add_member(member, replaces)));
+            lockstep::run("join", move || propose(&running.node, add_member(member, replaces)));
         if let Some(Some(Outcome::MemberAdded(node))) = added.await {
             world.trace.note(format_args!("{} joins as node {node}", hsm.machine));
             if !hsm.witness && hsm.secrets.cluster().is_err() {
@@ -163,7 +163,7 @@ pub async fn remove(world: &Arc<World>, gone: &Arc<Hsm>, receipt: bool) -> bool 
             continue;
         };
         let command = Command::RemoveMember { node, receipt };
-        let removed = bridge::run("remove", move || propose(&running.node, command));
+        let removed = lockstep::run("remove", move || propose(&running.node, command));
         if let Some(Some(_)) = removed.await {
             world.trace.note(format_args!("{} is removed", gone.machine));
             return true;

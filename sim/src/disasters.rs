@@ -12,14 +12,13 @@ use strongroom_vault::{Command, MajorityContact, NodeId};
 use strongroom_wire::message::{Operation, Role, SetCutOffPolicy};
 use tokio::time::{Instant, sleep};
 
-use crate::bridge;
 use crate::client::Client;
-use crate::cluster;
-use crate::dice::Dice;
 use crate::hsm::Hsm;
 use crate::network::{FIRST_CLIENT, MachineId};
+use crate::random::Dice;
 use crate::workload::{CUT_OFF_SECONDS, password};
 use crate::world::World;
+use crate::{cluster, lockstep};
 
 /// A witness lets HSMs stand first, and then brings one up to date.
 const BROUGHT_UP_MS_MAX: u64 = 3_000;
@@ -55,7 +54,7 @@ pub(crate) async fn change(hsm: &Hsm, command: &Command, most_ms: u64) -> Option
         }
         if let Some(running) = hsm.running() {
             let command = command.clone();
-            let done = bridge::run("change", move || cluster::propose(&running.node, command));
+            let done = lockstep::run("change", move || cluster::propose(&running.node, command));
             if done.await.flatten().is_some() {
                 return Some(passed_ms);
             }
@@ -131,7 +130,7 @@ pub async fn raise_firewall(world: &Arc<World>, dice: &mut Dice) {
             world.history.problem(format!("behind a firewall: made {made} after {ms} ms"));
         }
     };
-    bridge::run("admin", ask).await;
+    lockstep::run("admin", ask).await;
     world.network.heal();
     sleep(Duration::from_secs(1)).await;
 }

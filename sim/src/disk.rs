@@ -17,7 +17,7 @@ use strongroom_crypto::SecretBytes;
 use strongroom_store::{BootInfo, Error, LogPosition, LogRow, LogState};
 use strongroom_vault::{LogIndex, ObjectId, State, StateChange};
 
-use crate::dice::Dice;
+use crate::random::Dice;
 
 /// Bytes of a snapshot's chunk: small, so that small states have several.
 const CHUNK_BYTES: usize = 2048;

@@ -7,15 +7,12 @@ use strongroom_cluster::ExitReason;
 use strongroom_vault::Command;
 use tokio::time::sleep;
 
-use crate::clocks;
-use crate::cluster;
-use crate::copies;
-use crate::dice::Dice;
-use crate::disasters;
 use crate::disk::DiskHealth;
 use crate::hsm::Hsm;
 use crate::network::{FIRST_CLIENT, MachineId};
+use crate::random::Dice;
 use crate::world::World;
+use crate::{clocks, cluster, disasters, disk_copies};
 
 /// A kind of trouble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -166,12 +163,14 @@ impl FaultInjector {
             | Fault::ClockJump
                 if !self.comes_to_rest().await => {}
             Fault::Snapshot => {
-                copies::put_snapshot_back(&self.world, &mut self.dice).await;
+                disk_copies::put_snapshot_back(&self.world, &mut self.dice).await;
                 self.restart_all().await;
             }
-            Fault::Copy => copies::start_copy(&self.world, &mut self.dice).await,
-            Fault::Repair => copies::repair(&self.world, &mut self.dice).await,
-            Fault::AcceptLoss => copies::go_on_from_older_disks(&self.world, &mut self.dice).await,
+            Fault::Copy => disk_copies::start_copy(&self.world, &mut self.dice).await,
+            Fault::Repair => disk_copies::repair(&self.world, &mut self.dice).await,
+            Fault::AcceptLoss => {
+                disk_copies::go_on_from_older_disks(&self.world, &mut self.dice).await
+            }
             Fault::BrokenDisk => {
                 let Some(hsm) = self.some_hsm() else { return };
                 hsm.platter.set_health(DiskHealth::Broken);

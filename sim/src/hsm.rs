@@ -23,12 +23,11 @@ use strongroom_wire::peer::{PeerReply, PeerRequest};
 use strongroom_wire::position::DiskPosition;
 use tokio::time::sleep;
 
-use crate::bridge;
-use crate::cluster;
 use crate::disk::PhysicalDisk;
 use crate::mutant::Mutant;
 use crate::network::{self, Host, MachineId, SimulatedTransport};
 use crate::world::World;
+use crate::{cluster, lockstep};
 
 /// The time when a run begins, in milliseconds since 1970.
 pub const EPOCH_MS: u64 = 1_700_000_000_000;
@@ -289,7 +288,7 @@ impl Hsm {
                     node: Arc::clone(&node),
                     mutant: world.mutant(),
                 };
-                bridge::run("housekeeping", move || house.keep()).await;
+                lockstep::run("housekeeping", move || house.keep()).await;
                 sleep(Duration::from_secs(1)).await;
             }
         });

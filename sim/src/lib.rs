@@ -6,28 +6,28 @@
 //!
 //! - [`scenario`]: the runs; [`faults`] and [`disasters`]: the failures; [`workload`]: the clients' work.
 //! - [`world`], [`hsm`], [`client`], [`cluster`]: the participants.
-//! - [`bridge`], [`network`], [`disk`], [`dice`], [`trace`]: the virtual parts.
+//! - [`lockstep`], [`network`], [`disk`], [`random`], [`trace`]: the virtual parts.
 //! - [`history`], [`check`]: the checks.
 //! - [`mutant`]: deliberate bugs that the checks must catch.
 //! - [`throughput`]: a separate model of how the load is spread over up to 28 HSMs.
 
 #![forbid(unsafe_code)]
 
-pub mod bridge;
 pub mod check;
 pub mod client;
 pub mod clocks;
 pub mod cluster;
-pub mod copies;
-pub mod dice;
 pub mod disasters;
 pub mod disk;
+pub mod disk_copies;
 pub mod faults;
 pub mod history;
 pub mod hsm;
+pub mod lockstep;
 pub mod logins;
 pub mod mutant;
 pub mod network;
+pub mod random;
 pub mod scenario;
 pub mod throughput;
 pub mod trace;

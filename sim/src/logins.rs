@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use strongroom_wire::message::{self, Operation, Role};
 
-use crate::bridge::pass;
 use crate::check::linear::Call;
 use crate::check::models::KeyOperation;
 use crate::client::{CallResult, Client};
 use crate::history::Timestamp;
+use crate::lockstep::pass;
 use crate::network::MachineId;
 use crate::workload::password;
 use crate::world::World;

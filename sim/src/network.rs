@@ -15,8 +15,8 @@ use strongroom_wire::peer::{PeerOperation, PeerReply, PeerRequest, PeerResult};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::dice::Dice;
 use crate::mutant::Mutant;
+use crate::random::Dice;
 use crate::trace::Trace;
 
 /// A machine's number.

@@ -9,8 +9,6 @@ use strongroom_vault::Replicator;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::bridge;
-use crate::cluster;
 use crate::faults::{Fault, FaultInjector};
 use crate::history::Totals;
 use crate::logins::{LoginHistory, PasswordChanger};
@@ -18,6 +16,7 @@ use crate::mutant::Mutant;
 use crate::network::{FIRST_CLIENT, MachineId, NetworkConditions};
 use crate::workload::{Accounts, KeyPool, KeyUser, PasswordGuesser, UserManager};
 use crate::world::World;
+use crate::{cluster, lockstep};
 
 /// A user whose password changes all the time.
 const UNSETTLED: &str = "una";
@@ -361,7 +360,7 @@ impl Scenario {
             let pool = pool.of(user);
             let program = KeyUser::new(world, machine, user, &pool, None);
             programs.spawn(async move {
-                bridge::run("key user", move || program.work(until_ms)).await;
+                lockstep::run("key user", move || program.work(until_ms)).await;
             });
             machine += 1;
         }
@@ -369,14 +368,14 @@ impl Scenario {
             let book = LoginHistory::default();
             let changer = PasswordChanger::new(world, machine, UNSETTLED, &book);
             programs.spawn(async move {
-                bridge::run("changer", move || changer.work(until_ms)).await;
+                lockstep::run("changer", move || changer.work(until_ms)).await;
             });
             machine += 1;
             for _ in 0..self.unsettled {
                 let (pool, book) = (pool.of(UNSETTLED), Some(book.clone()));
                 let program = KeyUser::new(world, machine, UNSETTLED, &pool, book);
                 programs.spawn(async move {
-                    bridge::run("key user", move || program.work(until_ms)).await;
+                    lockstep::run("key user", move || program.work(until_ms)).await;
                 });
                 machine += 1;
             }
@@ -385,13 +384,13 @@ impl Scenario {
             let accounts = Accounts::default();
             let manager = UserManager::new(world, machine, &accounts);
             programs.spawn(async move {
-                bridge::run("manager", move || manager.work(until_ms)).await;
+                lockstep::run("manager", move || manager.work(until_ms)).await;
             });
             machine += 1;
             for _ in 0..self.guessers {
                 let guesser = PasswordGuesser::new(world, machine, &accounts);
                 programs.spawn(async move {
-                    bridge::run("guesser", move || guesser.work(until_ms)).await;
+                    lockstep::run("guesser", move || guesser.work(until_ms)).await;
                 });
                 machine += 1;
             }
@@ -451,7 +450,7 @@ async fn kill_leaders(world: &Arc<World>, times: u32) -> Vec<u64> {
                 break;
             };
             let command = strongroom_vault::Command::SeeLogins { logins: Vec::new() };
-            let done = bridge::run("change", move || cluster::propose(&running.node, command));
+            let done = lockstep::run("change", move || cluster::propose(&running.node, command));
             if done.await.flatten().is_some() {
                 break;
             }
@@ -483,7 +482,7 @@ async fn final_checks(world: &Arc<World>, pool: &KeyPool) {
         let pool = pool.of(&user);
         let mut reader = KeyUser::new(world, FIRST_CLIENT + 50, &user, &pool, pool.book());
         let until_ms = world.trace.now_ms() + FINAL_MS;
-        bridge::run("reader", move || {
+        lockstep::run("reader", move || {
             if reader.ready(until_ms) {
                 for label in pool.labels() {
                     if let Some(handle) = reader.find(&label) {

@@ -15,7 +15,7 @@ use strongroom_client::fleet::{
     CHOSEN_FIRST_FOR, CHOSEN_FOR, HsmKey, LoadBalancer, RetryDecision, RetryState,
 };
 
-use crate::dice::Dice;
+use crate::random::Dice;
 
 /// Sizes of clusters that are modelled.
 pub const SIZES: [usize; 6] = [1, 2, 3, 6, 12, 28];

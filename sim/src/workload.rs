@@ -7,14 +7,14 @@ use std::time::Duration;
 use cryptoki_sys::*;
 use strongroom_wire::message::{self, Attribute, Mechanism, Operation, Outcome, Role, Template};
 
-use crate::bridge::pass;
 use crate::check::linear::Call;
 use crate::check::models::{KeyOperation, UserOperation};
 use crate::client::{CallResult, Client};
-use crate::dice::Dice;
 use crate::history::{Timestamp, moments};
+use crate::lockstep::pass;
 use crate::logins::LoginHistory;
 use crate::network::MachineId;
+use crate::random::Dice;
 use crate::world::World;
 
 /// The most that a connected HSM lags: a second without a leader's message, plus that message's delay.

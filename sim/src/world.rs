@@ -9,12 +9,12 @@ use strongroom_vault::{MajorityContact, Replicator};
 use strongroom_wire::message::{Reply, Request};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::bridge;
-use crate::dice::Dice;
 use crate::history::History;
 use crate::hsm::{EPOCH_MS, Hsm};
+use crate::lockstep;
 use crate::mutant::Mutant;
 use crate::network::{DeliveryError, MachineId, Network, NetworkConditions};
+use crate::random::Dice;
 use crate::trace::Trace;
 
 /// All parts of one run.
@@ -218,7 +218,7 @@ impl World {
                 let mut connection = engine.connect(channel);
                 loop {
                     let letter;
-                    (letter, letters) = bridge::block_on(async move {
+                    (letter, letters) = lockstep::block_on(async move {
                         let letter = letters.recv().await;
                         (letter, letters)
                     });
@@ -231,7 +231,7 @@ impl World {
                     let _ = answer.send(HsmResponse { reply, cut_off });
                 }
             };
-            bridge::run("connection", serve).await;
+            lockstep::run("connection", serve).await;
         });
         self.network.stream(to, running.life, from).await.ok()?;
         let life = running.life;

@@ -4,7 +4,7 @@
 //! Here each attempt draws a fresh one, and asks for pre-votes before it uses up a term. A node that hears a leader
 //! refuses, so a returning node disturbs nobody.
 //!
-//! A node neither stands nor grants before [`crate::clearance`] has cleared it, or while its disk is full.
+//! A node neither stands nor grants before [`crate::startup_check`] has cleared it, or while its disk is full.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,12 +18,12 @@ use strongroom_wire::peer::{PeerOperation, PeerResult, PreVote, PreVoteReply};
 use tokio::time::Instant;
 
 use crate::Error;
-use crate::clearance::StartupCheck;
 use crate::convert::{from_place, to_place};
 use crate::log::RaftLog;
 use crate::options::ExitReason;
 use crate::raft::{LogId, Metrics, Raft};
 use crate::shared::{NodeShared, is_quorum, known_voters, voters};
+use crate::startup_check::StartupCheck;
 
 /// The timer's resolution.
 const TICK: Duration = Duration::from_millis(10);

@@ -11,19 +11,16 @@
 //! - [`sealing`]: the vault's entries as stored in a log, a snapshot or a witness: ciphertext. Specified in
 //!   `docs/spec/log.md`.
 //!
-//! openraft implements Raft. We add the rest: `log`, `storage`, `machine` and `snapshot` are its disk; `network`,
-//! `handler` and `convert` its network; `elections` its clock; `clearance` checks a disk before it votes; `proposals`
-//! and `proposer` bring entries to the leader; `reads` makes reads current; `manager` says who votes.
+//! openraft implements Raft. We add the rest: `log`, `storage`, `state_machine` and `snapshot` are its disk; `network`,
+//! `handler` and `convert` its network; `elections` its clock; `startup_check` checks a disk before it votes; `proposals`
+//! and `proposer` bring entries to the leader; `reads` makes reads current; `voter_selection` says who votes.
 
 #![forbid(unsafe_code)]
 
-mod beginning;
-mod chance;
-mod clearance;
+mod audit_records;
+mod backup;
 mod contacts;
 mod convert;
-mod custody;
-mod describe;
 pub mod disk;
 mod elections;
 mod error;
@@ -31,8 +28,6 @@ mod error;
 pub mod fuzzing;
 mod handler;
 mod log;
-mod machine;
-mod manager;
 mod network;
 mod node;
 mod options;
@@ -42,14 +37,18 @@ mod peer;
 mod proposals;
 mod proposer;
 mod raft;
+mod random;
 mod reads;
 pub mod sealing;
+mod secret_rotation;
 mod shared;
 mod snapshot;
+mod startup_check;
+mod state_machine;
 mod storage;
 mod transport;
+mod voter_selection;
 
-pub use custody::{SecretRotator, take_rotation};
 pub use error::Error;
 pub use node::{Node, NodeCounters};
 pub use options::{
@@ -57,4 +56,5 @@ pub use options::{
     NodeStatus, RaftTiming, StorageExecutor,
 };
 pub use peer::{DeviceKeyHash, Peer};
+pub use secret_rotation::{SecretRotator, take_rotation};
 pub use transport::{CallFuture, Transport, TransportError};

@@ -19,22 +19,24 @@ use strongroom_wire::peer::{PeerMember, PeerReply, PeerRequest};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
-use crate::chance::SplitMix64;
 use crate::contacts::PeerContacts;
 use crate::disk::Disk;
 use crate::elections::ElectionDriver;
 use crate::handler::PeerHandler;
 use crate::log::RaftLog;
-use crate::machine::StateMachine;
 use crate::network::NetworkFactory;
 use crate::options::{MemberRole, MemberStatus, NodeOptions, NodeStatus};
 use crate::overlay::{OverlayLookup, WriteOverlay};
 use crate::proposals::{PendingResult, ProposalQueue};
 use crate::raft::{self, Membership, Metrics, Raft, StoredMembership};
+use crate::random::SplitMix64;
 use crate::reads::PendingReads;
 use crate::shared::{LogKeys, NodeShared, RecoveryFence, check_level, voters};
+use crate::state_machine::StateMachine;
 use crate::storage::{AuditWork, Storage};
-use crate::{DeviceKeyHash, Error, Peer, Transport, clearance, manager, payload, proposer};
+use crate::{
+    DeviceKeyHash, Error, Peer, Transport, payload, proposer, startup_check, voter_selection,
+};
 
 /// A stop waits this long for pending proposals.
 const STOP_PATIENCE: Duration = Duration::from_millis(500);
@@ -86,7 +88,7 @@ impl Node {
         let node = options.node.0;
         let kept = options.log_entries_kept;
         let config = raft::config(&options.timing, kept, LOG_ENTRIES_CUT_MIN, secrets.is_none())?;
-        let older_than = clearance::older_than(&mut *disk, node, options.remembered)?;
+        let older_than = startup_check::older_than(&mut *disk, node, options.remembered)?;
         let has_unlogged_loss = options.remembered.is_some_and(|noted| noted.loss_accepted).into();
         let fence = Arc::new(RecoveryFence::default());
         let log = RaftLog::open(&*disk, fence.clone())?;
@@ -158,7 +160,7 @@ impl Node {
             tokio::spawn(ElectionDriver::new(shared.clone(), raft.clone(), log.clone()).run()),
         ];
         if options.manage_membership {
-            tasks.push(tokio::spawn(manager::run(shared.clone(), raft.clone(), kept)));
+            tasks.push(tokio::spawn(voter_selection::run(shared.clone(), raft.clone(), kept)));
         }
         let handler = PeerHandler {
             shared: shared.clone(),
@@ -300,7 +302,7 @@ impl Node {
             committed: self.log.committed().map_or(0, |id| id.index),
             applied: metrics.last_applied.map_or(0, |id| id.index),
             fence: self.shared.fence.get(),
-            changing: manager::is_changing(&self.shared, &metrics),
+            changing: voter_selection::is_changing(&self.shared, &metrics),
             disk: self.shared.storage.durable().position(self.shared.node, self.shared.boot.number),
             older_than: self.shared.older_than,
             ended: self.shared.ended.get().copied(),
@@ -316,7 +318,7 @@ impl Node {
     /// # Errors
     /// [`Error::NotNow`] if this node does not lead, or another change of members is under way.
     pub async fn add_learner(&self, node: NodeId, peer: Peer) -> Result<(), Error> {
-        manager::add_learner(&self.raft, node.0, peer).await
+        voter_selection::add_learner(&self.raft, node.0, peer).await
     }
 
     /// Removes another member. Leader only.
@@ -324,7 +326,7 @@ impl Node {
     /// # Errors
     /// As [`Node::add_learner`].
     pub async fn remove(&self, node: NodeId) -> Result<(), Error> {
-        manager::remove(&self.shared, &self.raft, node.0).await
+        voter_selection::remove(&self.shared, &self.raft, node.0).await
     }
 
     /// Makes these members the voters. Leader only.
@@ -332,7 +334,7 @@ impl Node {
     /// # Errors
     /// As [`Node::add_learner`].
     pub async fn set_voters(&self, nodes: &[NodeId]) -> Result<(), Error> {
-        manager::set_voters(&self.raft, nodes.iter().map(|node| node.0).collect()).await
+        voter_selection::set_voters(&self.raft, nodes.iter().map(|node| node.0).collect()).await
     }
 
     /// As leader, lets another voter take over. If this node does not lead, nothing is done.
@@ -340,7 +342,7 @@ impl Node {
     /// # Errors
     /// [`Error::NotNow`] if nobody took over; this node then goes on.
     pub async fn transfer_leadership(&self) -> Result<(), Error> {
-        manager::transfer(&self.shared, &self.raft).await
+        voter_selection::transfer(&self.shared, &self.raft).await
     }
 
     /// As [`Node::transfer_leadership`], from a thread outside of the runtime.

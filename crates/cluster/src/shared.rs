@@ -12,13 +12,13 @@ use strongroom_wire::position::DiskPosition;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::chance::SplitMix64;
 use crate::contacts::PeerContacts;
 use crate::disk::DiskReader;
 use crate::options::{Clock, ExitReason, NodeObserver, RaftTiming};
 use crate::overlay::WriteOverlay;
 use crate::proposals::ProposalQueue;
 use crate::raft::{LogId, Metrics};
+use crate::random::SplitMix64;
 use crate::sealing::EntrySealer;
 use crate::storage::Storage;
 use crate::{Error, Peer, Transport, TransportError};

@@ -9,79 +9,57 @@
 //! It decides who may connect and how the process lives; it must hold no policy about keys or users (the vault and the
 //! engine do), keep no secret longer than a request, and log none.
 //!
-//! Read [`process`] first: it is the life of an HSM from top to bottom.
+//! The modules in reading order. Each uses only those below it.
+//!
+//! | module | what it is about |
+//! |---|---|
+//! | `process` | The life of an HSM: start, periodic work, stop. Start here. |
+//! | `server` | The ports, and what each one does with a request. |
+//! | `backup` | Writing, comparing and restoring backups. |
+//! | `cluster` | Creating, joining, leaving and recovering a cluster. |
+//! | `hsm` | The state that all ports share: device identity, membership, Raft node. |
+//! | `service` | What the engine needs from its process: audit log, keys, certificates. |
+//! | `net` | Sockets, TLS and frames, and the transport between HSMs. |
+//! | `config` | The start options. |
+//! | `data_dir` | The data directory: permissions, seal, membership file, zeroisation. |
+//! | `os` | Sandbox, signals, background start, clock. |
+//! | `error` | Why an HSM does not start, or stops. |
+//! | `certificates` | Issuing and checking X.509 certificates. |
 
 #![forbid(unsafe_code)]
 
-mod administration;
-#[cfg(test)]
-mod agreed;
-mod audit;
 mod backup;
 mod certificates;
-mod client_certificates;
-mod clock;
+mod cluster;
 mod config;
-mod confine;
-mod connection;
-mod connections;
-mod custody;
-mod detach;
-mod device;
-mod engine_host;
-mod environment;
+mod data_dir;
 mod error;
-mod failed_logins;
-mod folder;
 #[doc(hidden)]
 pub mod fuzzing;
-mod genesis;
-mod health;
-mod housekeeping;
 mod hsm;
-mod joining;
-mod link;
-mod listener;
-mod local;
-mod membership;
-mod meter;
-mod notes;
-mod observer;
-mod ownership;
-mod passphrase;
-mod peer_requests;
-mod peers;
-pub mod process;
-mod recovery;
-mod rejoin;
-mod removal;
-mod replica;
-mod reports;
-mod salvage;
-mod site;
-mod status;
-mod stop;
-mod tamper;
-mod tls;
-mod token_seal;
-mod trust;
-mod unlock;
+mod net;
+mod os;
+mod process;
+mod server;
+mod service;
 
 pub use backup::BACKUP_KEY_FILE;
 pub use backup::{BackupDescription, BackupError, DomainDescription, describe_backup};
 pub use certificates::{CertificateError, CertificateRole, check_owner_certificates};
 pub use config::{Config, Endpoint, FirstJoinPolicy, PassphraseSource, SealKind, mode_name};
-pub use detach::{EXIT_SECRET_REFUSED, LogDestination, ParentLink, start_detached};
-pub use environment::{ChildEnvironment, child_environment};
+pub use data_dir::rollback_marker::{RollbackMarker, hold_process_lock};
+pub use data_dir::seal::passphrase::{ask_secret, passphrase_credential};
+pub use data_dir::seal::token::SealToken;
+pub use data_dir::zeroise::{EXIT_ZEROISED, ZEROISED_FILE, is_zeroised_record};
+pub use data_dir::{
+    DEVICE_CERTIFICATE_FILE, LOG_FILE, SOCKET_FILE, SOCKET_POINTER_FILE, new_hsm_id,
+};
 pub use error::Error;
-pub use folder::{DEVICE_CERTIFICATE_FILE, LOG_FILE, SOCKET_FILE, SOCKET_POINTER_FILE, new_hsm_id};
-pub use health::unlocked_memory;
-pub use local::start_local;
-pub use notes::{RollbackMarker, hold_process_lock};
-pub use passphrase::{ask_secret, passphrase_credential};
+pub use net::local_socket::start_local;
+pub use os::detach::{EXIT_SECRET_REFUSED, LogDestination, ParentLink, start_detached};
+pub use os::environment::{ChildEnvironment, child_environment};
 pub use process::run;
-pub use salvage::examine_store;
-pub use status::SETUP_WARNINGS;
+pub use process::salvage::examine_store;
+pub use server::health::unlocked_memory;
+pub use server::status::SETUP_WARNINGS;
 pub use strongroom_store::DiskReserve;
-pub use tamper::{EXIT_ZEROISED, ZEROISED_FILE, is_zeroised_record};
-pub use token_seal::SealToken;

@@ -12,7 +12,9 @@ use crate::audit::{ChainHead, Record, RecordKind};
 use crate::head::StoreHead;
 use crate::sealing::{BootInfo, BootRow, RowAddress, RowOpener, RowSealer};
 use crate::snapshot::stream::{SnapshotDecoder, SnapshotEncoder, SnapshotItem};
-use crate::{CHUNK_BYTES_MAX, Error, LogRow, RootSecrets, SnapshotHeader, incoming, kept};
+use crate::{
+    CHUNK_BYTES_MAX, Error, LogRow, RootSecrets, SnapshotHeader, retained_snapshot, snapshot_inbox,
+};
 
 /// One start's rows.
 pub struct FuzzRows {
@@ -97,7 +99,7 @@ pub fn read_log_row(index: u64, plaintext: &[u8]) -> Option<LogRow> {
 /// The row of a witness's snapshot as this build would write it.
 #[must_use]
 pub fn read_kept_row(plaintext: &[u8]) -> Option<Vec<u8>> {
-    kept::rewritten(plaintext)
+    retained_snapshot::rewritten(plaintext)
 }
 
 /// The chunks of a snapshot's file, and whether it ended at a chunk boundary.
@@ -105,7 +107,7 @@ pub fn read_kept_row(plaintext: &[u8]) -> Option<Vec<u8>> {
 pub fn read_chunks(mut file: &[u8]) -> (Vec<Vec<u8>>, bool) {
     let mut chunks = Vec::new();
     loop {
-        match incoming::read_chunk(&mut file) {
+        match snapshot_inbox::read_chunk(&mut file) {
             Ok(Some(chunk)) => chunks.push(chunk),
             Ok(None) => return (chunks, true),
             Err(_) => return (chunks, false),

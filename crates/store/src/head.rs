@@ -7,8 +7,8 @@ use strongroom_vault::LogIndex;
 use zeroize::Zeroize;
 
 use crate::audit::{ChainHead, Checkpoint};
+use crate::multiset_hash::MultisetHash;
 use crate::sealing::{RowAddress, Table};
-use crate::tally::MultisetHash;
 use crate::{Error, LogPosition, LogState};
 
 const FORMAT: u32 = 2;
@@ -103,7 +103,7 @@ impl StoreHead {
         short
     }
 
-    /// The key of [`crate::tally::RowHash`]s.
+    /// The key of [`crate::multiset_hash::RowHash`]s.
     pub(crate) fn tally_key(&self) -> &[u8; 32] {
         &self.keys.tally
     }

@@ -26,22 +26,22 @@ mod folder;
 #[doc(hidden)]
 pub mod fuzzing;
 mod head;
-mod incoming;
-mod kept;
 mod keys;
 mod log;
 mod membership;
+mod multiset_hash;
 mod open;
 mod quarantine;
 mod readers;
 mod reserve;
+mod retained_snapshot;
 mod salvage;
 pub mod sealing;
 mod secrets;
 mod signer;
 mod snapshot;
+mod snapshot_inbox;
 mod store;
-mod tally;
 #[cfg(test)]
 mod vectors;
 mod write;
@@ -51,17 +51,17 @@ pub use blobs::BlobReader;
 pub use cluster_secrets::{ClusterSecrets, RotationReason};
 pub use error::Error;
 pub use folder::DataDirectory;
-pub use incoming::{
-    FileChunks, IncomingSnapshot, ReceivedSnapshot, SEALED_CHUNK_BYTES_MAX, SnapshotInbox,
-};
-pub use kept::RetainedSnapshot;
 pub use keys::{EpochKey, KeyRing};
 pub use log::{LogPosition, LogReader, LogRow, LogState};
 pub use reserve::DiskReserve;
+pub use retained_snapshot::RetainedSnapshot;
 pub use salvage::SalvagedStore;
 pub use sealing::BootInfo;
 pub use secrets::{RootSecrets, random_id};
 pub use snapshot::{CHUNK_BYTES_MAX, InitialContent, SnapshotHeader, SnapshotReader, read_state};
+pub use snapshot_inbox::{
+    FileChunks, IncomingSnapshot, ReceivedSnapshot, SEALED_CHUNK_BYTES_MAX, SnapshotInbox,
+};
 pub use store::Store;
 
 use readers::ReaderPool;

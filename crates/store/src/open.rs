@@ -12,14 +12,14 @@ use strongroom_vault::{State, codec};
 use crate::audit::{self, StartRecord};
 use crate::database::{self, DatabasePresence, signed, unsigned};
 use crate::head::StoreHead;
+use crate::multiset_hash::{BackgroundHasher, MultisetHash, RowHash};
 use crate::sealing::{BootInfo, BootRow, RowAddress, RowOpener, RowSealer, Table};
 use crate::signer::AuditSigner;
-use crate::tally::{BackgroundHasher, MultisetHash, RowHash};
 use crate::write::TransactionWriter;
 use crate::{
-    BlobReader, DataDirectory, Error, LogRow, ReaderPool, RootSecrets, SnapshotInbox, Store,
+    BlobReader, DataDirectory, Error, LogRow, ReaderPool, RootSecrets, SnapshotInbox, Store, log,
+    membership, quarantine, retained_snapshot, snapshot_inbox,
 };
-use crate::{incoming, kept, log, membership, quarantine};
 
 /// Audit rows that are checked at each start.
 const AUDIT_ROWS_CHECKED: u64 = 10_000;
@@ -45,7 +45,7 @@ impl Store {
             DatabasePresence::Yes => check(&transaction, &opener, &path)?,
         };
         let membership = membership::read(&transaction, &opener, &head)?;
-        let kept = kept::read(&transaction, &opener, &head, folder.path())?;
+        let kept = retained_snapshot::read(&transaction, &opener, &head, folder.path())?;
 
         let row = BootRow::next(opener.last_boot(), &secrets)?;
         opener.insert(row);
@@ -68,8 +68,8 @@ impl Store {
         writer.audit(audit::RecordKind::Start, &prost::Message::encode_to_vec(&start))?;
         writer.finish()?;
         transaction.commit()?;
-        let kept_file = kept.as_ref().map(|_| kept::file_name(head.kept));
-        incoming::clean(folder.path(), kept_file.as_deref())?;
+        let kept_file = kept.as_ref().map(|_| retained_snapshot::file_name(head.kept));
+        snapshot_inbox::clean(folder.path(), kept_file.as_deref())?;
 
         let opener = Arc::new(opener);
         let reader = BlobReader::new(ReaderPool::new(path.clone(), opener.clone()));

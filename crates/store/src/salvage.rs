@@ -17,10 +17,10 @@ use strongroom_vault::{Handle, ObjectId, SalvageLoss, State};
 use crate::audit::{self, StartRecord};
 use crate::database::{self, unsigned};
 use crate::head::StoreHead;
+use crate::multiset_hash::{MultisetHash, RowHash};
 use crate::open::{self, each};
 use crate::sealing::{BootRow, RowAddress, RowOpener, RowSealer, Table};
 use crate::signer::AuditSigner;
-use crate::tally::{MultisetHash, RowHash};
 use crate::write::{TransactionWriter, split_record};
 use crate::{
     DataDirectory, Error, LogRow, LogState, RootSecrets, WriteBatch, log, membership, quarantine,

@@ -8,8 +8,8 @@ use strongroom_vault::LogIndex;
 
 use crate::audit::{ChainHead, RecordKind};
 use crate::fuzzing::Snapshot;
+use crate::multiset_hash::{MultisetHash, RowHash};
 use crate::sealing::{BootInfo, BootRow, RowAddress, RowOpener, RowSealer, Table};
-use crate::tally::{MultisetHash, RowHash};
 use crate::{KeyRing, LogPosition, LogRow, RootSecrets, SnapshotHeader};
 
 fn vectors() -> Value {

@@ -11,11 +11,12 @@ use zeroize::Zeroizing;
 use crate::audit::{AllowanceRecord, ChangeRecord, PruneRequest, PrunedRecord, RecordKind};
 use crate::database::{signed, unsigned};
 use crate::head::StoreHead;
+use crate::multiset_hash::{MultisetHash, RowHash};
 use crate::sealing::{RowAddress, RowOpener, RowSealer, Table};
 use crate::signer::AuditSigner;
-use crate::tally::{MultisetHash, RowHash};
 use crate::{
-    AppliedEntry, Error, LogPosition, LogRow, LogState, WriteBatch, kept, log, membership,
+    AppliedEntry, Error, LogPosition, LogRow, LogState, WriteBatch, log, membership,
+    retained_snapshot,
 };
 
 /// A row's final value in a batch, with the index that wrote it; `None` if deleted.
@@ -233,8 +234,8 @@ impl<'a> TransactionWriter<'a> {
     /// Writes the row of a witness's snapshot.
     pub(crate) fn kept(&mut self, row: &[u8]) -> Result<(), Error> {
         self.head.kept += 1;
-        let sealed = self.sealer.seal(&kept::place(self.head.kept), row)?;
-        self.meta(kept::NAME, sealed)
+        let sealed = self.sealer.seal(&retained_snapshot::place(self.head.kept), row)?;
+        self.meta(retained_snapshot::NAME, sealed)
     }
 
     /// A snapshot has taken the state's place.

@@ -3,9 +3,9 @@
 //! [`Storage`] is the handle by which the node adds work. `queue` schedules the writes, `transaction` puts work
 //! together, and `owner` writes it.
 
-mod owner;
 mod queue;
 mod transaction;
+mod worker;
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,8 +20,8 @@ use strongroom_vault::{ReplicationError, State};
 use strongroom_wire::position::DiskPosition;
 use tokio::sync::oneshot;
 
-use self::owner::DiskWorker;
 use self::transaction::DiskJob;
+use self::worker::DiskWorker;
 use crate::disk::{Disk, SnapshotSource, SpooledSnapshot};
 use crate::options::StorageExecutor;
 use crate::overlay::WriteOverlay;

@@ -5,8 +5,8 @@ use std::path::Path;
 use strongroom_vault::{Handle, Replicator as _, RestoreDifference, Role};
 use strongroom_wire::backup::BackupContents;
 
-use super::form::BackupError;
-use super::restoring::{OpenedBackup, contents};
+use super::format::BackupError;
+use super::restore::{OpenedBackup, contents};
 use crate::hsm::{Hsm, Member};
 
 /// The most differences of one kind to list.

@@ -4,20 +4,20 @@
 //! as a snapshot has it, and the cluster's secrets, under a key of its own; that key is sealed to each recipient:
 //!
 //! - the cluster itself, which compares it with its current state;
-//! - the region's HSMs ([`fleet`]), if the region asks for that;
+//! - the region's HSMs ([`backup_key`]), if the region asks for that;
 //! - the cluster's security domain: a threshold of key holders ([`shares`]).
 //!
 //! Specified in `docs/spec/backup.md`. A restore checks all of a backup before it changes anything.
 
+mod backup_key;
 mod comparison;
-mod fleet;
-mod form;
-mod keys;
-mod making;
-mod restoring;
+mod format;
+mod recipients;
+mod restore;
 mod shares;
 #[cfg(test)]
 mod tests;
+mod writer;
 
 use std::fs::File;
 use std::io::{BufReader, Write as _};
@@ -29,11 +29,11 @@ use strongroom_crypto::SecretBytes;
 use strongroom_crypto::sealing::SealingKeyPair;
 use strongroom_wire::backup::{BackupContents, BackupPart, GiveBackupPart};
 
-pub use form::{BackupDescription, BackupError, DomainDescription};
-pub(crate) use making::BackupWriter;
-pub(crate) use restoring::forget_cut_short;
+pub use format::{BackupDescription, BackupError, DomainDescription};
+pub(crate) use restore::forget_cut_short;
+pub(crate) use writer::BackupWriter;
 
-pub use self::fleet::BACKUP_KEY_FILE;
+pub use self::backup_key::BACKUP_KEY_FILE;
 use crate::Error;
 use crate::hsm::{Hsm, Member, MembershipState};
 use shares::ReceivedShares;
@@ -56,7 +56,7 @@ impl BackupKeys {
     /// # Errors
     /// If it does not open and can't be made.
     pub(crate) fn load(fleet: Option<&Path>) -> Result<Self, Error> {
-        Ok(Self { fleet: fleet.map(fleet::load).transpose()?, shares: Mutex::default() })
+        Ok(Self { fleet: fleet.map(backup_key::load).transpose()?, shares: Mutex::default() })
     }
 
     /// Shares that were given.
@@ -71,7 +71,7 @@ impl BackupKeys {
 /// If this version does not know the file's format.
 pub fn describe_backup(path: &Path) -> Result<BackupDescription, BackupError> {
     let file = File::open(path).map_err(BackupError::Io)?;
-    Ok(form::BackupHeader::read(&mut BufReader::new(file))?.description)
+    Ok(format::BackupHeader::read(&mut BufReader::new(file))?.description)
 }
 
 /// Collects a backup's parts from one connection. Dropping it deletes the file.
@@ -115,7 +115,7 @@ pub(crate) fn take(
         return Ok(None);
     }
     let contents = match (hsm.part(), given.restore) {
-        (MembershipState::Waiting(_), true) => restoring::restore(hsm, &there.path),
+        (MembershipState::Waiting(_), true) => restore::restore(hsm, &there.path),
         (MembershipState::Member(member), false) => comparison::compare(hsm, &member, &there.path),
         (MembershipState::Member(_), true) => {
             Err(BackupError::Part("a member of a cluster already"))
@@ -128,18 +128,20 @@ pub(crate) fn take(
 
 /// For the fuzz target: whether a backup under this key reads to its end.
 pub(crate) fn reads(mut backup: &[u8], key: &SecretBytes) -> bool {
-    let Ok(header) = form::BackupHeader::read(&mut backup) else { return false };
-    let Ok(key) = form::PartKey::new(key, header.hash) else { return false };
-    form::BackupPartReader::new(backup, key).all(|part| part.is_ok())
+    let Ok(header) = format::BackupHeader::read(&mut backup) else { return false };
+    let Ok(key) = format::PartKey::new(key, header.hash) else { return false };
+    format::BackupPartReader::new(backup, key).all(|part| part.is_ok())
 }
 
 /// For the fuzz target: a backup of these parts under this key.
 pub(crate) fn written(parts: &[&[u8]], key: &SecretBytes) -> Vec<u8> {
-    let description = BackupDescription { level: form::LEVEL, ..BackupDescription::default() };
+    let description = BackupDescription { level: format::LEVEL, ..BackupDescription::default() };
     let description = prost::Message::encode_to_vec(&description);
-    let Ok(mut key) = form::PartKey::new(key, form::hash(&description)) else { return Vec::new() };
+    let Ok(mut key) = format::PartKey::new(key, format::hash(&description)) else {
+        return Vec::new();
+    };
     let sealed = parts.iter().enumerate().map(|(at, part)| key.seal(part, at + 1 == parts.len()));
-    [form::BackupHeader::encode(&description, Vec::new()), sealed.collect::<Vec<_>>().concat()]
+    [format::BackupHeader::encode(&description, Vec::new()), sealed.collect::<Vec<_>>().concat()]
         .concat()
 }
 

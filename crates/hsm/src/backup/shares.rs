@@ -9,7 +9,7 @@ use strongroom_engine::DomainShare;
 use strongroom_vault::limits::DOMAIN_HOLDERS_MAX;
 use strongroom_wire::backup::ShareStanding;
 
-use super::form::BackupError;
+use super::format::BackupError;
 
 const KEY_BITS: u32 = 3072;
 const EXPONENT: &[u8] = &[1, 0, 1];

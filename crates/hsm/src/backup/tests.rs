@@ -4,8 +4,8 @@ use serde_json::Value;
 use strongroom_crypto::{SecretBytes, shares};
 use strongroom_store::ClusterSecrets;
 
-use super::form::{BackupError, BackupHeader, BackupPartReader, PartKey};
-use super::keys;
+use super::format::{BackupError, BackupHeader, BackupPartReader, PartKey};
+use super::recipients;
 
 fn vectors() -> Value {
     let text = include_str!("../../../../docs/spec/vectors/backup.json");
@@ -40,7 +40,7 @@ fn a_backup_reads_as_the_specification_has_it() {
     assert_eq!(open(&backup).unwrap(), wanted);
     // The original cluster opens it without help.
     let secrets = ClusterSecrets::from_bytes(&wanted[0]).unwrap();
-    let own = keys::own_copy(&secrets, &header.recipients[0], &header.hash).unwrap();
+    let own = recipients::own_copy(&secrets, &header.recipients[0], &header.hash).unwrap();
     assert!(own.ct_eq(key().as_bytes()));
     // The writer's output reads back.
     let mut seals = PartKey::new(&key(), header.hash).unwrap();

@@ -9,6 +9,7 @@
 //! memory only and is new at each start.
 
 mod check;
+pub(crate) mod client_chain;
 mod issue;
 mod key;
 mod leaf;

@@ -9,9 +9,9 @@ use super::SnapshotHeader;
 use super::stream::SnapshotEncoder;
 use crate::database::{self, unsigned};
 use crate::head::StoreHead;
+use crate::multiset_hash::{MultisetHash, RowHash};
 use crate::open::head_row;
 use crate::sealing::{RowAddress, RowOpener, Table};
-use crate::tally::{MultisetHash, RowHash};
 use crate::{Error, Store, membership};
 
 /// A snapshot that is being read: an iterator over its chunks, in order. It sees the store as it was

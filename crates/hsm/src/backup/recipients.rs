@@ -1,0 +1,129 @@
+//! The recipients of a backup's key, and the keys with which this HSM opens it.
+
+use strongroom_crypto::sealing::{SealingKeyPair, seal_to};
+use strongroom_crypto::symmetric::{AeadKey, NONCE_BYTES, derive};
+use strongroom_crypto::{Hash, SecretBytes};
+use strongroom_store::ClusterSecrets;
+
+use super::format::{BackupError, BackupHeader, BackupRecipient};
+use crate::hsm::Hsm;
+
+/// The region's HSMs; the security domain; the cluster itself.
+const FLEET: u32 = 1;
+const DOMAIN: u32 = 2;
+const CLUSTER: u32 = 3;
+
+/// The HPKE `info` of the backup key.
+const INFO: &[u8] = b"strongroom backup 1";
+const OWN: &[u8] = b"strongroom backup 1 cluster";
+/// A fixed nonce is safe: each backup has its own key.
+const NONCE: [u8; NONCE_BYTES] = [0; NONCE_BYTES];
+
+fn key_id(public_key: &[u8]) -> Vec<u8> {
+    Hash::Sha256.digest(public_key)[..16].to_vec()
+}
+
+/// The backup key for the region's HSMs.
+pub(super) fn for_fleet(
+    fleet: &SealingKeyPair,
+    hash: &[u8; 32],
+    key: &SecretBytes,
+) -> Result<BackupRecipient, BackupError> {
+    sealed_to(FLEET, fleet.public_key(), hash, key)
+}
+
+/// The backup key for a security domain.
+pub(super) fn for_domain(
+    public_key: &[u8],
+    hash: &[u8; 32],
+    key: &SecretBytes,
+) -> Result<BackupRecipient, BackupError> {
+    sealed_to(DOMAIN, public_key, hash, key)
+}
+
+fn sealed_to(
+    kind: u32,
+    public_key: &[u8],
+    hash: &[u8; 32],
+    key: &SecretBytes,
+) -> Result<BackupRecipient, BackupError> {
+    let sealed = seal_to(public_key, INFO, hash, key.as_bytes())?;
+    Ok(BackupRecipient { kind, key_id: key_id(public_key), sealed })
+}
+
+/// The backup key for the cluster itself, as long as it has the masking key of this epoch.
+pub(super) fn for_cluster(
+    secrets: &ClusterSecrets,
+    hash: &[u8; 32],
+    key: &SecretBytes,
+) -> Result<BackupRecipient, BackupError> {
+    let sealed = own_key(secrets, secrets.epoch(), hash)?.seal(NONCE, hash, key.as_bytes());
+    Ok(BackupRecipient { kind: CLUSTER, key_id: secrets.epoch().to_be_bytes().to_vec(), sealed })
+}
+
+/// The key of one backup under the cluster's masking key.
+fn own_key(secrets: &ClusterSecrets, epoch: u64, hash: &[u8; 32]) -> Result<AeadKey, BackupError> {
+    let masking = secrets.masking.at(epoch).ok_or_else(|| {
+        BackupError::NoKey("the cluster has replaced the key that this backup is under".to_owned())
+    })?;
+    let info = [OWN, &secrets.masking_domain, hash].concat();
+    Ok(AeadKey::from_secret(&derive(masking.bytes(), &info))?)
+}
+
+/// Opens the backup key with any key that this HSM has.
+///
+/// # Errors
+/// If no key fits. The message says which are needed.
+pub(super) fn open(hsm: &Hsm, header: &BackupHeader) -> Result<SecretBytes, BackupError> {
+    let own = hsm.secrets.cluster().ok();
+    for recipient in &header.recipients {
+        let opened = match recipient.kind {
+            CLUSTER => own.as_ref().and_then(|secrets| own_copy(secrets, recipient, &header.hash)),
+            FLEET => hsm.backups.fleet.as_ref().and_then(|key| copy(key, recipient, &header.hash)),
+            DOMAIN => {
+                let key = hsm.backups.shares().key(&recipient.key_id);
+                key.and_then(|key| copy(&key, recipient, &header.hash))
+            }
+            _ => None,
+        };
+        if let Some(key) = opened {
+            return Ok(key);
+        }
+    }
+    Err(BackupError::NoKey(lacking(hsm, header)))
+}
+
+fn copy(key: &SealingKeyPair, recipient: &BackupRecipient, hash: &[u8; 32]) -> Option<SecretBytes> {
+    let is_for_it = key_id(key.public_key()) == recipient.key_id;
+    is_for_it.then(|| key.open(INFO, hash, &recipient.sealed).ok()).flatten()
+}
+
+pub(super) fn own_copy(
+    secrets: &ClusterSecrets,
+    recipient: &BackupRecipient,
+    hash: &[u8; 32],
+) -> Option<SecretBytes> {
+    let epoch = u64::from_be_bytes(recipient.key_id.as_slice().try_into().ok()?);
+    own_key(secrets, epoch, hash).ok()?.open(NONCE, hash, &recipient.sealed).ok()
+}
+
+/// Advice for the operator.
+fn lacking(hsm: &Hsm, header: &BackupHeader) -> String {
+    let description = &header.description;
+    let domain = description.domain.as_ref().map(|domain| {
+        let (given, _) = hsm.backups.shares().standing();
+        format!(
+            "it takes {} of {} key holders of its security domain, and this HSM has {given} of their \
+             shares (`strongroom backup share`)",
+            domain.threshold,
+            domain.holders.len()
+        )
+    });
+    let fleet = description.fleet.then(|| {
+        "the HSMs of the region that it was made in can open it, and this HSM does not have their key \
+         (the region file's `backups`, `fleet`)"
+            .to_owned()
+    });
+    let ways: Vec<String> = domain.into_iter().chain(fleet).collect();
+    format!("this backup does not open here: {}", ways.join("; or "))
+}

@@ -1,0 +1,213 @@
+//! Starts a cluster from a backup, with its users, keys and handles, on an HSM that has no cluster.
+//!
+//! The HSM checks the whole backup first. It then writes the state, the membership, and last the cluster's secrets.
+//! After a crash before that, it still waits for a cluster, and you can repeat the restore.
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::io::BufReader;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use strongroom_audit::records::{ActorKind, ChangeRecord};
+use strongroom_cluster::Node;
+use strongroom_crypto::SecretBytes;
+use strongroom_engine::MaskedObjectChecker;
+use strongroom_pki::Certificate;
+use strongroom_store::{
+    ClusterSecrets, DataDirectory, InitialContent, RootSecrets, Store, read_state,
+};
+use strongroom_vault::{Handle, NodeId, ObjectId, State};
+use strongroom_wire::backup::BackupContents;
+
+use super::format::{BackupError, BackupHeader, BackupPartReader, PartKey};
+use super::recipients;
+use crate::Error;
+use crate::config::mode_name;
+use crate::data_dir::membership::Membership;
+use crate::hsm::{Hsm, Member};
+use crate::os::clock;
+use crate::service::client_tls::cluster_key;
+use crate::service::engine_keys::EngineKeys;
+
+/// The first member of a cluster.
+const FIRST: NodeId = NodeId(1);
+/// The time for a lone voter to commit its log.
+const READY_PATIENCE: Duration = Duration::from_secs(10);
+
+/// A backup that this HSM can open, in its file.
+pub(super) struct OpenedBackup<'a> {
+    path: &'a Path,
+    pub(super) header: BackupHeader,
+    key: SecretBytes,
+}
+
+impl<'a> OpenedBackup<'a> {
+    /// # Errors
+    /// If the backup does not suit this HSM, or no key opens it.
+    pub(super) fn new(hsm: &Hsm, path: &'a Path) -> Result<Self, BackupError> {
+        let header =
+            BackupHeader::read(&mut BufReader::new(File::open(path).map_err(BackupError::Io)?))?;
+        let fips = header.description.fips;
+        if let Some(own) = hsm.fips_mode.filter(|own| *own != fips) {
+            let (backup, own) = (mode_name(fips), mode_name(own));
+            return Err(BackupError::OtherMode { backup, own });
+        }
+        let key = recipients::open(hsm, &header)?;
+        Ok(Self { path, header, key })
+    }
+
+    /// Reads the cluster's secrets, then passes the snapshot's chunks to `read`.
+    fn read<T>(
+        &self,
+        read: impl FnOnce(
+            &mut dyn Iterator<Item = Result<SecretBytes, strongroom_store::Error>>,
+        ) -> Result<T, BackupError>,
+    ) -> Result<(ClusterSecrets, T), BackupError> {
+        let mut file = BufReader::new(File::open(self.path).map_err(BackupError::Io)?);
+        let header = BackupHeader::read(&mut file)?;
+        let mut parts = BackupPartReader::new(file, PartKey::new(&self.key, header.hash)?);
+        let first = parts.next().ok_or(BackupError::Damaged("it is empty"))??;
+        let secrets = ClusterSecrets::from_bytes(first.as_bytes())?;
+        // The store's error can't describe a bad part, so keep the cause here.
+        let mut wrong = None;
+        let mut chunks = parts.map(|part| {
+            part.map_err(|e| {
+                wrong = Some(e);
+                strongroom_store::Error::Snapshot("a part is not as it was made")
+            })
+        });
+        let done = read(&mut chunks);
+        drop(chunks);
+        match wrong {
+            Some(wrong) => Err(wrong),
+            None => Ok((secrets, done?)),
+        }
+    }
+
+    /// The state in it.
+    ///
+    /// # Errors
+    /// If it has been altered.
+    pub(super) fn state(&self) -> Result<(ClusterSecrets, State), BackupError> {
+        self.read(|chunks| Ok(read_state(chunks, |_, _| {})?))
+    }
+
+    /// Whether each object opens under the cluster's secrets.
+    fn check_objects(&self, secrets: &ClusterSecrets, state: &State) -> Result<(), BackupError> {
+        let objects = state.objects_after(Handle(0));
+        let handles: HashMap<ObjectId, Handle> = objects.map(|o| (o.id, o.handle)).collect();
+        let keys = RootSecrets::generate_alone(String::new())?.with_cluster(secrets.clone());
+        let opener =
+            MaskedObjectChecker::new(Arc::new(EngineKeys(Arc::new(keys))), state.masking_domain());
+        let mut opened = 0;
+        self.read(|chunks| {
+            let opens = |id: ObjectId, body: &[u8]| {
+                let object = handles.get(&id).and_then(|handle| state.object(*handle));
+                opened += usize::from(object.is_some_and(|object| opener.opens(object, body)));
+            };
+            Ok(read_state(chunks, opens)?)
+        })?;
+        if opened == state.object_count() {
+            Ok(())
+        } else {
+            Err(BackupError::Damaged("not all of its keys open"))
+        }
+    }
+}
+
+/// Begins a cluster from the backup in `path`.
+///
+/// # Errors
+/// After an error the HSM still waits for a cluster.
+pub(super) fn restore(hsm: &Arc<Hsm>, path: &Path) -> Result<BackupContents, BackupError> {
+    let device = hsm.device.as_ref().filter(|device| !device.witness);
+    let device = device.ok_or(BackupError::Part("none that can begin a cluster"))?;
+    let backup = OpenedBackup::new(hsm, path)?;
+    let (secrets, state) = backup.state()?;
+    check_owner(&secrets, &state)?;
+    backup.check_objects(&secrets, &state)?;
+    let contents = contents(&backup.header, &state);
+    let cluster_id = state.cluster_id().to_owned();
+    drop(state);
+
+    // The new cluster gets fresh log and ticket keys.
+    let secrets = secrets.apart()?;
+    let (position, membership) = Node::beginning(FIRST, &hsm.peer());
+    hsm.while_waiting(|folder| {
+        let (mut store, _, _) = Store::open(folder, Arc::clone(&hsm.secrets))?;
+        let begin = |mut state: State| {
+            state.restore_to(device.as_member(), secrets.epoch(), clock::now_ms());
+            Ok(InitialContent { state, position, membership })
+        };
+        let restored = backup.read(|chunks| Ok(store.restore(chunks, begin)?));
+        let closed = store.close();
+        restored?;
+        closed.map_err(BackupError::from)
+    })?;
+    let membership = Membership::first(cluster_id);
+    let kept = membership.save(hsm.path());
+    // From here on the HSM has a cluster.
+    let kept = kept.and_then(|()| Ok(hsm.secrets.adopt(secrets)?));
+    if let Err(e) = kept {
+        hsm.while_waiting(|folder| forget_cut_short(&folder))?;
+        return Err(e.into());
+    }
+    let member = hsm.take_part(membership)?;
+    hsm.backups.shares().forget();
+    restored(&member);
+    Ok(contents)
+}
+
+fn restored(member: &Member) {
+    if !member.node.ready(READY_PATIENCE) {
+        tracing::warn!("its own log was not agreed on in time");
+    }
+    member.node.append_event(ChangeRecord {
+        time_ms: clock::now_ms(),
+        actor: ActorKind::System.into(),
+        command: "restore-backup".to_owned(),
+        ..ChangeRecord::default()
+    });
+    tracing::warn!(cluster = member.membership.cluster_id, "restored from a backup");
+}
+
+/// Sets aside the store of an interrupted restore. An HSM without a cluster has no use for it.
+///
+/// # Errors
+/// If the file system fails.
+pub(crate) fn forget_cut_short(folder: &DataDirectory) -> Result<(), Error> {
+    if let Some(aside) = Store::set_aside(folder)? {
+        tracing::warn!(?aside, "a restore was cut short: its store is set aside");
+    }
+    Ok(())
+}
+
+/// The owner's certificate must be over a key among the secrets: without that key nobody can make a backup that passes
+/// for the cluster's.
+fn check_owner(secrets: &ClusterSecrets, state: &State) -> Result<(), BackupError> {
+    let wrong = || BackupError::Damaged("its secrets are not those of its owner's certificate");
+    let certificate = state.cluster_certificate().and_then(|der| Certificate::from_der(der).ok());
+    let keys = RootSecrets::generate_alone(String::new())?.with_cluster(secrets.clone());
+    let key = cluster_key(&keys, state.certified_generation()).map_err(|_| wrong())?;
+    let matches = certificate.is_some_and(|certificate| certificate.public_key == key.public_key());
+    if matches && secrets.masking_domain == state.masking_domain() { Ok(()) } else { Err(wrong()) }
+}
+
+/// Summarises a backup for the provisioner.
+pub(super) fn contents(header: &BackupHeader, state: &State) -> BackupContents {
+    let pem =
+        |der: Option<&[u8]>| strongroom_files::pem::encode("CERTIFICATE", der.unwrap_or_default());
+    BackupContents {
+        cluster_id: state.cluster_id().to_owned(),
+        made_ms: header.description.made_ms,
+        users: state.users().count() as u64,
+        objects: state.object_count() as u64,
+        digest: state.lasting_digest().to_vec(),
+        cluster_certificate: pem(state.cluster_certificate()),
+        trust_anchor: pem(state.trust_anchor()),
+        differences: Vec::new(),
+        scheduled_deletions: state.scheduled_deletions() as u64,
+    }
+}

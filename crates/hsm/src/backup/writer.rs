@@ -1,0 +1,131 @@
+//! Makes a backup from a running member's disk.
+
+use prost::Message as _;
+use strongroom_audit::records::{ActorKind, ChangeRecord};
+use strongroom_cluster::disk::OutgoingChunks;
+use strongroom_crypto::{SecretBytes, random};
+use strongroom_vault::{Phase, Replicator as _, SecurityDomain, State};
+use strongroom_wire::backup::BackupPart;
+
+use super::format::{
+    BackupDescription, BackupError, BackupHeader, DomainDescription, LEVEL, PartKey, hash,
+};
+use super::{recipients, service};
+use crate::hsm::{Hsm, Member};
+use crate::os::clock;
+
+/// The plain parts that are still to come.
+type PlaintextParts = Box<dyn Iterator<Item = Result<SecretBytes, strongroom_store::Error>> + Send>;
+
+/// A backup that is being made.
+pub(crate) struct BackupWriter {
+    key: PartKey,
+    /// One part read ahead: only the next read shows whether it is the last.
+    next: Option<SecretBytes>,
+    rest: PlaintextParts,
+}
+
+impl BackupWriter {
+    /// Begins one, and gives its first part.
+    ///
+    /// # Errors
+    /// If the cluster is not in use yet or nobody could open the backup.
+    pub(crate) fn begin(
+        hsm: &Hsm,
+        member: &Member,
+        fleet: bool,
+    ) -> Result<(Self, BackupPart), BackupError> {
+        service(member)?;
+        let fleet = match (&hsm.backups.fleet, fleet) {
+            (Some(key), true) => Some(key),
+            (None, true) => {
+                let words = "this HSM was started without the region's backup key (`--fleet`)";
+                return Err(BackupError::NotNow(words.to_owned()));
+            }
+            (_, false) => None,
+        };
+        let source = member.node.read_all().map_err(crate::Error::from)?;
+        let OutgoingChunks::Plain(chunks) = source.chunks else {
+            return Err(BackupError::Part("a witness, which has no keys"));
+        };
+        // Read after the snapshot began, so the secrets include its epoch's keys.
+        let secrets = hsm.secrets.cluster()?.apart()?;
+        let description =
+            describe(&member.node.state().read(), secrets.fips_mode, fleet.is_some())?;
+        let domain = description.domain.as_ref().map(|domain| domain.public_key.clone());
+        if fleet.is_none() && domain.is_none() {
+            return Err(BackupError::NotNow(
+                "nobody could open this backup: the cluster has no security domain (`cluster \
+                 security-domain create`), and the region does not let its HSMs open backups"
+                    .to_owned(),
+            ));
+        }
+        let description = description.encode_to_vec();
+        let hash = hash(&description);
+        let mut backup_key = SecretBytes::zeroed(32);
+        random(backup_key.as_mut_bytes())?;
+        let mut recipients = vec![recipients::for_cluster(&secrets, &hash, &backup_key)?];
+        if let Some(fleet) = fleet {
+            recipients.push(recipients::for_fleet(fleet, &hash, &backup_key)?);
+        }
+        if let Some(domain) = domain {
+            recipients.push(recipients::for_domain(&domain, &hash, &backup_key)?);
+        }
+        member.node.append_event(ChangeRecord {
+            time_ms: clock::now_ms(),
+            actor: ActorKind::System.into(),
+            command: "make-backup".to_owned(),
+            ..ChangeRecord::default()
+        });
+        let key = PartKey::new(&backup_key, hash)?;
+        let making = Self { key, next: Some(secrets.to_bytes()), rest: Box::new(chunks) };
+        let bytes = BackupHeader::encode(&description, recipients);
+        Ok((making, BackupPart { bytes, last: false }))
+    }
+
+    /// The next part.
+    ///
+    /// # Errors
+    /// If a record of this HSM's store fails its check, or the last part was given.
+    pub(crate) fn next(&mut self) -> Result<BackupPart, BackupError> {
+        let plain = self.next.take().ok_or(BackupError::Part("done with this backup"))?;
+        self.next = self.rest.next().transpose()?;
+        let last = self.next.is_none();
+        Ok(BackupPart { bytes: self.key.seal(plain.as_bytes(), last), last })
+    }
+}
+
+fn describe(state: &State, fips: bool, fleet: bool) -> Result<BackupDescription, BackupError> {
+    let (Phase::Active, Some(certificate), Some(anchor)) =
+        (state.phase(), state.cluster_certificate(), state.trust_anchor())
+    else {
+        let words = "the cluster is not active yet: there is nothing to back up";
+        return Err(BackupError::NotNow(words.to_owned()));
+    };
+    let mut salt = vec![0; 16];
+    random(&mut salt)?;
+    Ok(BackupDescription {
+        level: LEVEL,
+        cluster_id: state.cluster_id().to_owned(),
+        made_ms: clock::now_ms(),
+        fips,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        users: state.users().count() as u64,
+        objects: state.object_count() as u64,
+        cluster_certificate: certificate.to_vec(),
+        trust_anchor: anchor.to_vec(),
+        domain: state.security_domain().map(domain),
+        fleet,
+        salt,
+    })
+}
+
+fn domain(domain: &SecurityDomain) -> DomainDescription {
+    let holders = || domain.holders.iter();
+    DomainDescription {
+        public_key: domain.public_key.clone(),
+        threshold: domain.threshold,
+        holders: holders().map(|holder| holder.public_key.clone()).collect(),
+        shares: holders().map(|holder| holder.share.clone()).collect(),
+    }
+}

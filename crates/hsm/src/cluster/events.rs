@@ -1,0 +1,139 @@
+//! Handles the node's events: new secrets, changed members, and the end of its membership.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use strongroom_cluster::{Error, ExitReason, NodeObserver, take_rotation};
+use strongroom_store::RootSecrets;
+use strongroom_vault::State;
+
+use crate::cluster::{recovery, rejoin};
+use crate::data_dir::membership::Membership;
+use crate::hsm::Hsm;
+use crate::process::hand_over;
+
+/// The pause between checks whether the others can do without this HSM.
+const SPARED_PAUSE: Duration = Duration::from_secs(2);
+
+/// The observer of one node.
+pub(crate) struct NodeEventHandler {
+    hsm: Weak<Hsm>,
+    secrets: Arc<RootSecrets>,
+    membership: Mutex<Membership>,
+    /// Set while a thread handles a damaged record.
+    mending: Arc<AtomicBool>,
+}
+
+impl NodeEventHandler {
+    pub(crate) fn new(hsm: &Arc<Hsm>, membership: Membership) -> Self {
+        Self {
+            hsm: Arc::downgrade(hsm),
+            secrets: Arc::clone(&hsm.secrets),
+            membership: Mutex::new(membership),
+            mending: Arc::default(),
+        }
+    }
+
+    fn membership(&self) -> std::sync::MutexGuard<'_, Membership> {
+        self.membership.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl NodeObserver for NodeEventHandler {
+    fn secrets_rotated(&self, epoch: u64, sealed: &[u8]) -> Result<(), Error> {
+        if let Some(hsm) = self.hsm.upgrade() {
+            hsm.reserve().make_room();
+        }
+        take_rotation(&self.secrets, epoch, sealed)
+    }
+
+    fn members_changed(&self, state: &State) {
+        let Some(hsm) = self.hsm.upgrade() else { return };
+        let mut membership = self.membership();
+        let now = membership.with_peers(state);
+        // A state that does not list this member yet is older than the list of its welcome.
+        if now != *membership && state.member(membership.node()).is_some() {
+            match now.save(hsm.path()) {
+                Ok(()) => *membership = now,
+                Err(e) => tracing::warn!("can't save the list of members: {e}"),
+            }
+        }
+    }
+
+    fn ended(&self, why: ExitReason) {
+        let Some(hsm) = self.hsm.upgrade() else { return };
+        let membership = self.membership().clone();
+        // The caller is a task of the node, which is about to be stopped.
+        let spawned = std::thread::Builder::new()
+            .name("ended".to_owned())
+            .spawn(move || ended(&hsm, why, membership));
+        if let Err(e) = spawned {
+            tracing::error!("can't start a thread to rejoin, so this HSM ends: {e}");
+            std::process::abort();
+        }
+    }
+
+    fn damaged(&self, _what: &str) {
+        let Some(hsm) = self.hsm.upgrade() else { return };
+        if self.mending.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let (membership, mending) = (self.membership().clone(), Arc::clone(&self.mending));
+        // The calling thread has a client waiting.
+        let spawned = std::thread::Builder::new().name("damaged".to_owned()).spawn(move || {
+            mend(&hsm, membership);
+            mending.store(false, Ordering::Release);
+        });
+        if let Err(e) = spawned {
+            tracing::error!("can't start a thread to rejoin: {e}");
+            self.mending.store(false, Ordering::Release);
+        }
+    }
+}
+
+/// Stops serving from a damaged store if the others have its data. If they need this HSM, it refuses only the damaged
+/// record.
+fn mend(hsm: &Arc<Hsm>, membership: Membership) {
+    if hsm.member().is_none() {
+        return;
+    }
+    if !rejoin::can_be_spared(hsm) {
+        tracing::error!(
+            "the others cannot do without this HSM, so it refuses only what is damaged"
+        );
+        std::thread::sleep(SPARED_PAUSE);
+        return;
+    }
+    hand_over(hsm);
+    rejoin::begin(hsm, membership, "a record of its store is damaged");
+}
+
+fn ended(hsm: &Arc<Hsm>, why: ExitReason, membership: Membership) {
+    match why {
+        ExitReason::Removed => hsm.was_removed(),
+        // A person has to decide, and the status says what about.
+        ExitReason::Ahead { .. } | ExitReason::Copy => {
+            let Some(member) = hsm.member() else { return };
+            if let Some(service) = &member.service {
+                service.engine.drain();
+            }
+            let words = if why == ExitReason::Copy {
+                rejoin::COPY
+            } else {
+                "it has changes that its cluster lacks, and keeps them"
+            };
+            tracing::error!("this HSM serves nobody: {words}");
+        }
+        ExitReason::RolledBack => {
+            rejoin::begin(hsm, membership, "its disk is older than what the others saw of it");
+        }
+        ExitReason::Fenced { fence } => {
+            if let Err(e) = recovery::fence::record_members(hsm, fence, &membership) {
+                tracing::warn!("this HSM cannot pass the recovery's fence on: {e}");
+            }
+            hsm.fenced_by.store(fence, Ordering::Release);
+            rejoin::begin(hsm, membership, "the cluster was recovered without its majority");
+        }
+    }
+}

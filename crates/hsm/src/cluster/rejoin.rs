@@ -1,0 +1,174 @@
+//! An HSM rejoins under a new number if its disk is damaged, rolled back, or from before a recovery. It sets its store
+//! aside and fetches everything from the members, as a learner. Its device key and secrets stay.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use strongroom_cluster::{DeviceKeyHash, MemberRole, MemberStatus, NodeStatus, Transport as _};
+use strongroom_store::Store;
+use strongroom_vault::{Command, Endorsement, Outcome, Replicator as _};
+use strongroom_wire::peer::{
+    LogPositionReply, LogPositionRequest, PeerOperation, PeerRequest, PeerResult, Rejoin,
+    RejoinReply,
+};
+
+use crate::cluster::joining::peer_member;
+use crate::data_dir::membership::Membership;
+use crate::hsm::{Hsm, Member};
+use crate::server::administration::propose;
+
+/// Why a copy serves nobody.
+pub(crate) const COPY: &str =
+    "it is fenced, because it runs on a copy of the folder of an HSM that still serves. Stop it";
+
+/// The time for a member to commit the new number.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// The time for a member to say whether it is in touch.
+const SURVEY_PATIENCE: Duration = Duration::from_secs(1);
+/// The pause after no member has helped.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Waits for a new number from a member, then restarts with it. Also returns if it is refused.
+pub(crate) fn begin(hsm: &Arc<Hsm>, membership: Membership, why: &'static str) {
+    tracing::error!("this HSM begins again: {why}");
+    let old = hsm.member();
+    hsm.retire(why);
+    if let Some(old) = old {
+        old.node.stop();
+    }
+    loop {
+        match ask(hsm, &membership) {
+            Ok(reply) => {
+                let next = Membership::welcomed(
+                    membership.cluster_id.clone(),
+                    reply.node,
+                    membership.witness,
+                    &reply.members,
+                );
+                let begun = hsm.take_part_again(None, next, |folder| {
+                    let aside = Store::set_aside(folder)?;
+                    tracing::warn!(?aside, "the old store is set aside");
+                    Ok(())
+                });
+                if let Err(e) = begun {
+                    tracing::error!("this HSM cannot begin again, so it stops: {e}");
+                    hsm.stop.request();
+                }
+                return;
+            }
+            Err(RejoinError::Removed) => return hsm.was_removed(),
+            Err(RejoinError::GivenUp) => {
+                return hsm.retire("the cluster was recovered without this HSM");
+            }
+            Err(RejoinError::Copy) => return hsm.retire(COPY),
+            Err(RejoinError::Later(e)) => {
+                tracing::warn!("no member lets this HSM begin again yet: {e}")
+            }
+        }
+        std::thread::sleep(PAUSE);
+    }
+}
+
+/// Whether the others have the keys, and a majority without this HSM.
+pub(crate) fn can_be_spared(hsm: &Hsm) -> bool {
+    let Some(member) = hsm.member() else { return false };
+    let status = member.node.status();
+    let voters = status.members.iter().filter(|other| other.role != MemberRole::Learner);
+    let (mut voting, mut in_touch, mut with_keys) = (0, 0, false);
+    for voter in voters {
+        voting += 1;
+        if voter.node == status.node {
+            continue;
+        }
+        if survey(hsm, &status, voter).is_some_and(|survey| survey.cut_off_ms == 0) {
+            in_touch += 1;
+            with_keys |= !voter.peer.witness;
+        }
+    }
+    with_keys && in_touch * 2 > voting
+}
+
+/// Asks a member at its listed address for its status. One that waits to rejoin does not answer.
+fn survey(hsm: &Hsm, own: &NodeStatus, other: &MemberStatus) -> Option<LogPositionReply> {
+    let operation = Some(PeerOperation::Survey(LogPositionRequest {}));
+    let request = PeerRequest { fence: own.fence, from: own.node.0, to: other.node.0, operation };
+    let call = hsm.transport.as_ref()?.call(other.node, &other.peer, request, SURVEY_PATIENCE);
+    match hsm.runtime.block_on(call).ok()?.result? {
+        PeerResult::Survey(reply) => Some(reply),
+        _ => None,
+    }
+}
+
+enum RejoinError {
+    Removed,
+    GivenUp,
+    Copy,
+    Later(String),
+}
+
+fn ask(hsm: &Hsm, membership: &Membership) -> Result<RejoinReply, RejoinError> {
+    let transport =
+        hsm.transport.as_ref().ok_or_else(|| RejoinError::Later("it has no peers".to_owned()))?;
+    let mut last = "it knows no other member".to_owned();
+    for (node, peer) in membership.peers().filter(|(node, _)| *node != membership.node()) {
+        let request = PeerRequest {
+            // It belongs to no fence now: the member that answers names the current one.
+            fence: 0,
+            from: membership.node().0,
+            to: node.0,
+            operation: Some(PeerOperation::Rejoin(Rejoin {})),
+        };
+        let call = transport.call(node, &peer, request, PATIENCE);
+        match hsm.runtime.block_on(call).map(|reply| reply.result) {
+            Ok(Some(PeerResult::Rejoin(reply))) if reply.node > 0 => return Ok(reply),
+            Ok(Some(PeerResult::Rejoin(reply))) if reply.runs_elsewhere => {
+                return Err(RejoinError::Copy);
+            }
+            Ok(Some(PeerResult::Removed(_))) => return Err(RejoinError::Removed),
+            Ok(Some(PeerResult::Fenced(_))) => return Err(RejoinError::GivenUp),
+            Ok(Some(PeerResult::Refused(refused))) => last = refused.reason,
+            Ok(_) => last = format!("{} gives no answer that makes sense", peer.hsm_id),
+            Err(e) => last = format!("{}: {e}", peer.hsm_id),
+        }
+    }
+    Err(RejoinError::Later(last))
+}
+
+/// Gives the member of this device key a new number, unless it still serves: then a copy asks.
+///
+/// # Errors
+/// The reason, for the caller.
+pub(crate) fn answer(
+    hsm: &Hsm,
+    member: &Member,
+    from: &DeviceKeyHash,
+) -> Result<RejoinReply, String> {
+    let status = member.node.status();
+    let record = {
+        let state = member.node.state().read();
+        // The state still lists the HSMs that were given up. One that rejoined now would be removed a moment later,
+        // and would destroy the secrets of its store.
+        if state.fence() < status.fence {
+            return Err("the recovery is not in the log yet".to_owned());
+        }
+        state.member_by_key(from).cloned().ok_or("no member has this device key")?
+    };
+    let seated = status.members.iter().find(|other| other.node == record.node);
+    if seated.is_some_and(|seated| survey(hsm, &status, seated).is_some()) {
+        tracing::error!("a copy of {} asks for its seat, and is refused", record.hsm_id);
+        return Ok(RejoinReply { runs_elsewhere: true, ..RejoinReply::default() });
+    }
+    let replaces = Some(record.node);
+    let command =
+        Command::AddMember { member: record, endorsement: Endorsement::Provisioner, replaces };
+    let node = match propose(&*member.node, command).map_err(|e| e.to_string())? {
+        Outcome::MemberAdded(node) => node.0,
+        other => return Err(format!("a bug: adding a member gave {other:?}")),
+    };
+    let state = member.node.state().read();
+    Ok(RejoinReply {
+        node,
+        members: state.members().filter_map(peer_member).collect(),
+        runs_elsewhere: false,
+    })
+}

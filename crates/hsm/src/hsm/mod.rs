@@ -1,0 +1,431 @@
+//! A running HSM: the state that its ports share, and its part in a cluster.
+//!
+//! An HSM without a cluster waits for a welcome; with one it is a member, for as long as it runs or until it is
+//! retired. That alone decides what each port may do.
+
+pub(crate) mod device;
+pub(crate) mod device_statement;
+mod replica;
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::time::Instant;
+
+use strongroom_cluster::{DeviceKeyHash, Node, NodeOptions, Peer, SecretRotator, Transport};
+use strongroom_engine::{Engine, HsmIdentity, Options};
+use strongroom_store::{DataDirectory, DiskReserve, RootSecrets};
+use strongroom_vault::Replicator;
+use strongroom_wire::health::Problem;
+use tokio::runtime::Handle;
+
+use crate::cluster::events::NodeEventHandler;
+use crate::cluster::joining::Invitation;
+use crate::data_dir::membership::Membership;
+use crate::data_dir::zeroise::Zeroiser;
+use crate::hsm::device::{Device, peer_of};
+use crate::net::peers::{NoTransport, PeerTransport, PeerVersions};
+use crate::os::stop::StopHandle;
+use crate::service::audit::{AuditLog, KeyUseAudit};
+use crate::service::client_tls::ClientTrust;
+use crate::service::engine_host::EngineHost;
+use crate::service::engine_keys::EngineKeys;
+use crate::service::failed_logins::FailedLoginStore;
+use crate::service::ownership::Ownership;
+use crate::{Error, RollbackMarker, backup};
+
+/// An HSM's components at its start.
+pub(crate) struct Components {
+    pub(crate) folder: DataDirectory,
+    pub(crate) secrets: Arc<RootSecrets>,
+    /// `None` for a local HSM: it has no network.
+    pub(crate) device: Option<Device>,
+    pub(crate) seal: &'static str,
+    pub(crate) stop: StopHandle,
+    pub(crate) started: Instant,
+    pub(crate) runtime: Handle,
+    /// The audit log counts as full from this many bytes on.
+    pub(crate) audit_bytes_max: u64,
+    /// The mode of a cluster that it may begin; `None`: any.
+    pub(crate) fips_mode: Option<bool>,
+    pub(crate) notes: Option<RollbackMarker>,
+    pub(crate) backups: backup::BackupKeys,
+}
+
+/// One HSM.
+pub(crate) struct Hsm {
+    /// Set if the process could not lock its memory.
+    pub(crate) unlocked_memory: OnceLock<Problem>,
+    pub(crate) secrets: Arc<RootSecrets>,
+    pub(crate) device: Option<Device>,
+    pub(crate) seal: &'static str,
+    pub(crate) stop: StopHandle,
+    pub(crate) started: Instant,
+    pub(crate) runtime: Handle,
+    pub(crate) versions: Arc<PeerVersions>,
+    /// The mode of a cluster that it may begin; `None`: any.
+    pub(crate) fips_mode: Option<bool>,
+    /// The keys that open backups.
+    pub(crate) backups: backup::BackupKeys,
+    audit_bytes_max: u64,
+    /// Locked while a position is noted, so that an older one never follows a newer.
+    notes: Mutex<Option<RollbackMarker>>,
+    /// The transport to the other HSMs; `None` for a local one.
+    pub(crate) transport: Option<Arc<PeerTransport>>,
+    path: PathBuf,
+    /// The data folder's lock, until the store has it. Held while the part changes.
+    folder: Mutex<Option<DataDirectory>>,
+    part: RwLock<MembershipState>,
+    /// The receipt that it has given, once it leaves.
+    pub(crate) left: Mutex<Option<Vec<u8>>>,
+    /// The fence of the last recovery that ended its membership in this process; 0 if none did.
+    pub(crate) fenced_by: AtomicU64,
+}
+
+/// An HSM's part in a cluster.
+#[derive(Clone)]
+pub(crate) enum MembershipState {
+    /// It waits for the welcome that its invitation names.
+    Waiting(Option<Arc<Invitation>>),
+    /// It is a member.
+    Member(Arc<Member>),
+    /// It has left for good, for this reason.
+    Retired(&'static str),
+}
+
+/// An HSM as a member of a cluster.
+pub(crate) struct Member {
+    pub(crate) membership: Membership,
+    pub(crate) node: Arc<Node>,
+    /// The client service; `None` on a witness.
+    pub(crate) service: Option<ClientComponents>,
+    /// Names further HSMs whose member list it accepts.
+    pub(crate) invitation: Mutex<Option<Arc<Invitation>>>,
+}
+
+/// The components that serve clients.
+pub(crate) struct ClientComponents {
+    pub(crate) engine: Arc<Engine>,
+    /// `None` for a local HSM: a UNIX socket has no certificates.
+    pub(crate) trust: Option<ClientTrust>,
+    pub(crate) custodian: SecretRotator,
+    pub(crate) ownership: Ownership,
+    pub(crate) audit: Arc<AuditLog>,
+}
+
+impl Member {
+    /// Whether a device key is a member's, as far as it is known here. One that was just let in may
+    /// lead before this HSM knows it: the node then hears of it from others.
+    ///
+    /// A removed member is admitted too, so that it can learn of its removal.
+    fn admits(&self, device: &DeviceKeyHash) -> bool {
+        let invitation = self.invitation.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if invitation.is_some_and(|invitation| invitation.welcomers.contains(device)) {
+            return true;
+        }
+        let state = self.node.state().read();
+        self.node.knows(device)
+            || state.is_revoked(device)
+            || state.member_by_key(device).is_some()
+            // Nothing has come from the others yet.
+            || (state.members().next().is_none()
+                && self.membership.peers().any(|(_, peer)| peer.device_key == *device))
+    }
+}
+
+impl Hsm {
+    /// An HSM that takes no part yet.
+    pub(crate) fn new(parts: Components) -> Arc<Self> {
+        let Components { folder, secrets, device, seal, stop, started, runtime, .. } = parts;
+        let Components { audit_bytes_max, fips_mode, notes, backups, .. } = parts;
+        let versions = Arc::new(PeerVersions::default());
+        let transport = device.as_ref().map(|device| {
+            let identity = device.identity.clone();
+            PeerTransport::new(
+                runtime.clone(),
+                identity,
+                Arc::clone(&versions),
+                device.place.address,
+            )
+        });
+        Arc::new(Self {
+            unlocked_memory: OnceLock::new(),
+            secrets,
+            device,
+            seal,
+            stop,
+            started,
+            runtime,
+            versions,
+            fips_mode,
+            backups,
+            audit_bytes_max,
+            notes: Mutex::new(notes),
+            transport,
+            path: folder.path().to_owned(),
+            folder: Mutex::new(Some(folder)),
+            part: RwLock::new(MembershipState::Waiting(None)),
+            left: Mutex::default(),
+            fenced_by: AtomicU64::new(0),
+        })
+    }
+
+    /// The data folder.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The disk space that it has set aside.
+    pub(crate) fn reserve(&self) -> DiskReserve {
+        DiskReserve::of(&self.path)
+    }
+
+    /// Notes outside the data folder how far the disk has come.
+    pub(crate) fn note_position(&self, node: &Node) {
+        let notes = self.lock_notes();
+        let status = node.status();
+        if let (Some(notes), None) = (&*notes, status.older_than)
+            && !node.disk_is_full()
+            && !node.has_unlogged_loss()
+            && let Err(e) = notes.keep(&status.disk)
+        {
+            tracing::warn!("the disk's position is not noted: {e}");
+        }
+    }
+
+    /// Its current part.
+    pub(crate) fn part(&self) -> MembershipState {
+        self.part.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Its member state; `None` if it is not a member.
+    pub(crate) fn member(&self) -> Option<Arc<Member>> {
+        match self.part() {
+            MembershipState::Member(member) => Some(member),
+            MembershipState::Waiting(_) | MembershipState::Retired(_) => None,
+        }
+    }
+
+    /// Whether the cluster's security group lets an address in.
+    pub(crate) fn lets_in(&self, from: IpAddr) -> bool {
+        self.member().is_none_or(|member| member.node.state().read().lets_in(from))
+    }
+
+    /// The same on the ports of other HSMs and of the provisioner, which are always open to this machine.
+    pub(crate) fn lets_manage(&self, from: IpAddr) -> bool {
+        let own = self.device.as_ref().map(|device| device.place.address);
+        from.is_loopback() || own == Some(from) || self.lets_in(from)
+    }
+
+    /// Sets whose welcome to accept, replacing any earlier invitation. A member uses the welcome to learn the current
+    /// members, since those that it knows may all be gone.
+    ///
+    /// # Errors
+    /// If the HSM is a member of another cluster, or was one.
+    pub(crate) fn invite(&self, invitation: Invitation) -> Result<(), String> {
+        let mut part = self.part.write().unwrap_or_else(PoisonError::into_inner);
+        match &*part {
+            MembershipState::Waiting(_) => {
+                *part = MembershipState::Waiting(Some(Arc::new(invitation)));
+                Ok(())
+            }
+            MembershipState::Member(member)
+                if member.membership.cluster_id == invitation.cluster_id =>
+            {
+                let mut place = member.invitation.lock().unwrap_or_else(PoisonError::into_inner);
+                *place = Some(Arc::new(invitation));
+                Ok(())
+            }
+            MembershipState::Member(member) => {
+                Err(format!("this HSM is a member of {} already", member.membership.cluster_id))
+            }
+            MembershipState::Retired(why) => Err((*why).to_owned()),
+        }
+    }
+
+    /// Starts as a member, from the stored secrets and membership. Call it only once.
+    ///
+    /// # Errors
+    /// If the store or the replication does not open.
+    pub(crate) fn take_part(
+        self: &Arc<Self>,
+        membership: Membership,
+    ) -> Result<Arc<Member>, Error> {
+        let mut folder = self.lock_folder();
+        let Some(taken) = folder.take() else {
+            return self.member().ok_or_else(|| Error::Start("it takes part already".to_owned()));
+        };
+        let member = Arc::new(self.open_member(taken, membership, None)?);
+        *self.part.write().unwrap_or_else(PoisonError::into_inner) =
+            MembershipState::Member(Arc::clone(&member));
+        Ok(member)
+    }
+
+    /// Restarts as a member: saves `membership`, lets `prepare` change the closed folder, and reopens it. With a fence
+    /// it becomes a cluster of its own.
+    ///
+    /// # Errors
+    /// If the folder does not open: the HSM then takes no part.
+    pub(crate) fn take_part_again(
+        self: &Arc<Self>,
+        fence: Option<u64>,
+        membership: Membership,
+        prepare: impl FnOnce(&DataDirectory) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let _one_at_a_time = self.lock_folder();
+        if let Some(old) = self.member() {
+            self.retire("it begins anew");
+            old.node.stop();
+        }
+        let folder = DataDirectory::open(&self.path)?;
+        // Save the new identity first: the next steps make no sense for the old one.
+        membership.save(&self.path)?;
+        prepare(&folder)?;
+        let member = Arc::new(self.open_member(folder, membership, fence)?);
+        *self.part.write().unwrap_or_else(PoisonError::into_inner) =
+            MembershipState::Member(member);
+        Ok(())
+    }
+
+    /// Runs `change` on the unused data folder of a waiting HSM.
+    ///
+    /// # Errors
+    /// If `change` fails, or the HSM already takes part.
+    pub(crate) fn while_waiting<E: From<Error>>(
+        &self,
+        change: impl FnOnce(DataDirectory) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut folder = self.lock_folder();
+        let taken = folder.take();
+        let taken = taken.ok_or_else(|| Error::Start("it takes part already".to_owned()))?;
+        let changed = change(taken);
+        *folder = Some(DataDirectory::open(&self.path).map_err(Error::from)?);
+        changed
+    }
+
+    /// A member has said that this HSM was removed. After it has left by itself there is nothing more to
+    /// destroy on disk; else its secrets go now.
+    pub(crate) fn was_removed(&self) {
+        if self.left.lock().unwrap_or_else(PoisonError::into_inner).is_some() {
+            self.stop.request();
+        } else {
+            self.zeroiser().zeroise("it was removed from its cluster");
+        }
+    }
+
+    /// A handle that destroys its secrets.
+    pub(crate) fn zeroiser(&self) -> Zeroiser {
+        Zeroiser::new(&self.path, Arc::clone(&self.secrets))
+    }
+
+    /// Stops taking part, and refuses all further requests with this reason.
+    pub(crate) fn retire(&self, why: &'static str) {
+        tracing::warn!("retired: {why}");
+        *self.part.write().unwrap_or_else(PoisonError::into_inner) = MembershipState::Retired(why);
+    }
+
+    /// Whether it admits this device key: a member's, or while it has no cluster, an invited welcomer's.
+    pub(crate) fn admits(&self, device: &DeviceKeyHash) -> bool {
+        match self.part() {
+            MembershipState::Waiting(invitation) => {
+                invitation.is_some_and(|invitation| invitation.welcomers.contains(device))
+            }
+            MembershipState::Retired(_) => false,
+            MembershipState::Member(member) => member.admits(device),
+        }
+    }
+
+    fn open_member(
+        self: &Arc<Self>,
+        folder: DataDirectory,
+        membership: Membership,
+        fence: Option<u64>,
+    ) -> Result<Member, Error> {
+        let witness = membership.witness;
+        let me = self.peer();
+        let options = NodeOptions {
+            node: membership.node(),
+            observer: Some(Arc::new(NodeEventHandler::new(self, membership.taking_part()))),
+            // The signers of a recovery have accepted this disk as it is.
+            remembered: self
+                .lock_notes()
+                .as_ref()
+                .and_then(RollbackMarker::position)
+                .filter(|_| fence.is_none()),
+            address: me.address.clone(),
+            welcomed_by: membership.peers().collect(),
+            ..NodeOptions::default()
+        };
+        let transport: Arc<dyn Transport> = match &self.transport {
+            Some(transport) => transport.clone(),
+            None => Arc::new(NoTransport),
+        };
+        let node = replica::open(
+            folder,
+            &self.secrets,
+            &membership,
+            &me,
+            fence,
+            transport,
+            &self.runtime,
+            options,
+        )?;
+        self.note_position(&node);
+        if !membership.took_part() {
+            membership.taking_part().save(&self.path)?;
+        }
+        let service = if witness { None } else { Some(self.service(&node)?) };
+        Ok(Member { membership, node, service, invitation: Mutex::default() })
+    }
+
+    /// This HSM as Raft knows it; a local one has no address.
+    pub(crate) fn peer(&self) -> Peer {
+        let local = || Peer { hsm_id: self.secrets.hsm_id.clone(), ..Peer::default() };
+        self.device.as_ref().and_then(|device| peer_of(&device.as_member())).unwrap_or_else(local)
+    }
+
+    fn service(&self, node: &Arc<Node>) -> Result<ClientComponents, Error> {
+        let replicator = Arc::clone(node) as Arc<dyn Replicator>;
+        let ownership = Ownership::new(Arc::clone(&replicator), Arc::clone(&self.secrets));
+        let audit =
+            AuditLog::new(Arc::clone(node), Arc::clone(&self.secrets), self.audit_bytes_max);
+        let audit = Arc::new(audit?);
+        let host = EngineHost {
+            node: Arc::clone(node),
+            ownership,
+            audit: Arc::clone(&audit),
+            seal: self.seal,
+        };
+        let options = Options {
+            host: Arc::new(host),
+            local_counters: Some(Arc::new(FailedLoginStore::new(&self.path, &self.secrets)?)),
+            ..Options::default()
+        };
+        let engine = Engine::new(
+            Arc::clone(&replicator),
+            Arc::new(EngineKeys(Arc::clone(&self.secrets))),
+            HsmIdentity {
+                hsm_id: self.secrets.hsm_id.clone(),
+                fips_mode: self.secrets.cluster()?.fips_mode,
+            },
+            Arc::new(KeyUseAudit::new(Arc::clone(node), self.stop.clone())),
+            options,
+        );
+        let trust = self
+            .device
+            .as_ref()
+            .map(|device| ClientTrust::new(Arc::clone(&self.secrets), device.place.addresses()));
+        let custodian = SecretRotator::new(Arc::clone(&replicator), Arc::clone(&self.secrets));
+        let ownership = Ownership::new(replicator, Arc::clone(&self.secrets));
+        Ok(ClientComponents { engine, trust, custodian, ownership, audit })
+    }
+
+    fn lock_notes(&self) -> MutexGuard<'_, Option<RollbackMarker>> {
+        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn lock_folder(&self) -> MutexGuard<'_, Option<DataDirectory>> {
+        self.folder.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,150 @@
+//! An HSM's periodic work, once a second.
+
+use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
+
+use strongroom_vault::{Command, LEVEL, MajorityContact, Replicator};
+use strongroom_wire::PORT_PEERS;
+
+use crate::Error;
+use crate::cluster::recovery;
+use crate::hsm::{Hsm, Member};
+use crate::os::clock;
+use crate::server::administration::propose;
+
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// The housekeeping thread. Dropping it stops the thread.
+pub(crate) struct Housekeeping {
+    stop: Option<Sender<()>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Housekeeping {
+    /// Begins.
+    ///
+    /// # Errors
+    /// If no thread can be started.
+    pub(crate) fn start(hsm: Arc<Hsm>) -> Result<Self, Error> {
+        let (stop, stopped) = channel();
+        let thread = Builder::new()
+            .name("housekeeping".to_owned())
+            .spawn(move || {
+                while stopped.recv_timeout(PERIOD) == Err(RecvTimeoutError::Timeout) {
+                    recovery::fence::announce(&hsm);
+                    if let Some(member) = hsm.member() {
+                        keep_house(&hsm, &member);
+                    }
+                }
+                // Flush the last requests' records.
+                if let Some(service) = hsm.member().as_ref().and_then(|m| m.service.as_ref()) {
+                    service.engine.housekeeping();
+                    if let Err(e) = service.audit.sign() {
+                        tracing::warn!("the audit log is not signed to its end: {e}");
+                    }
+                }
+            })
+            .map_err(Error::io("starting a thread"))?;
+        Ok(Self { stop: Some(stop), thread: Some(thread) })
+    }
+}
+
+fn keep_house(hsm: &Hsm, member: &Member) {
+    // A witness's state is empty, so it has nothing to log and only clears the mark.
+    if member.node.has_unlogged_loss()
+        && member.node.contact() == MajorityContact::Connected
+        && let Err(e) = member.node.log_loss()
+    {
+        tracing::warn!("the accepted loss is not in the log yet: {e}");
+    }
+    hsm.note_position(&member.node);
+    if hsm.reserve().disk_is_full() {
+        member.node.found_disk_full();
+    }
+    if let Some(service) = &member.service {
+        service.engine.housekeeping();
+        service.engine.set_log_full(service.audit.is_full());
+        if let Err(e) = service.audit.keep(member.membership.node(), clock::now_ms()) {
+            tracing::warn!("the head of the audit log is not agreed on yet: {e}");
+        }
+        if let Err(e) = service.custodian.rotate_if_due() {
+            tracing::warn!("new secrets are due and were not agreed on: {e}");
+        }
+        if let Err(e) = hsm.secrets.forget_masking_before(service.engine.masked_from()) {
+            tracing::warn!("masking keys that nothing needs are not forgotten yet: {e}");
+        }
+        if let Err(e) = recovery::finish(hsm, member) {
+            tracing::warn!("the recovery is not in the log yet: {e}");
+        }
+    }
+    if member.node.contact() != MajorityContact::Connected {
+        return;
+    }
+    for changed in changed(hsm, member).into_iter().chain(witnesses_moved(hsm, member)) {
+        match propose(&*member.node, changed) {
+            Ok(_) => tracing::info!("the members know how one of them has changed"),
+            Err(e) => {
+                tracing::warn!("a member's change is not committed yet: {e}")
+            }
+        }
+    }
+    // A local HSM has no operator who could run `strongroom upgrade --raise`.
+    let is_stuck = member.node.state().read().is_time_stuck(clock::now_ms());
+    if is_stuck && hsm.transport.is_none() {
+        match propose(&*member.node, Command::RaiseLevel { level: LEVEL }) {
+            Ok(_) => tracing::warn!(
+                "the token's time was ahead. At log level {LEVEL} it follows the clock again"
+            ),
+            Err(e) => tracing::warn!("the token's time is still ahead of the clock: {e}"),
+        }
+    }
+}
+
+/// A witness can't propose, so the leader commits its new address once the provisioner reports it.
+fn witnesses_moved(hsm: &Hsm, member: &Member) -> Vec<Command> {
+    let (Some(transport), true) = (&hsm.transport, member.node.leads()) else { return Vec::new() };
+    let state = member.node.state().read();
+    let moved = state.members().filter(|other| other.witness).filter_map(|witness| {
+        let told = transport.told(&witness.fingerprint())?;
+        let (address, port_offset) = (told.ip().to_string(), told.port().checked_sub(PORT_PEERS)?);
+        let same = witness.address == address && witness.port_offset == port_offset;
+        let (node, zone) = (witness.node, witness.zone.clone());
+        let (address_v6, level) = (witness.address_v6, witness.level);
+        let update = Command::UpdateMember { node, address, address_v6, port_offset, zone, level };
+        (!same).then_some(update)
+    });
+    moved.collect()
+}
+
+/// The command to propose if this HSM's address or software differs from its member record.
+fn changed(hsm: &Hsm, member: &Member) -> Option<Command> {
+    let place = &hsm.device.as_ref()?.place;
+    let node = member.membership.node();
+    let address = place.address.to_string();
+    let state = member.node.state().read();
+    let known = state.member(node)?;
+    let same = known.address == address
+        && known.address_v6 == place.address_v6
+        && known.port_offset == place.port_offset
+        && known.zone == place.zone
+        && known.level == LEVEL;
+    (!same).then(|| Command::UpdateMember {
+        node,
+        address,
+        address_v6: place.address_v6,
+        port_offset: place.port_offset,
+        zone: place.zone.clone(),
+        level: LEVEL,
+    })
+}
+
+impl Drop for Housekeeping {
+    fn drop(&mut self) {
+        self.stop = None;
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
+    }
+}

@@ -1,0 +1,411 @@
+//! The life of an HSM, from the first system call to the last.
+//!
+//! 1. Harden the process, take the data folder, open the seal.
+//! 2. Bind the listeners, then confine the process: before the first thread, so that all of them are confined.
+//! 3. Open the store, start replication and the engine; at the first start, create the cluster. A joining HSM has
+//!    neither yet: it waits for a member's welcome.
+//! 4. Say that it is ready, and accept until it is told to stop.
+//! 5. Let another HSM lead, let requests in progress end, write what is left, close the store.
+//!
+//! A kill at any moment is as safe as a clean stop. Only the next start takes longer.
+
+mod housekeeping;
+pub(crate) mod salvage;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rustix::fs::Mode;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
+use strongroom_crypto::memory;
+use strongroom_files::hex;
+use strongroom_seal::{FileSeal, PassphraseSeal, Seal, TokenSeal};
+use strongroom_store::{ClusterSecrets, DataDirectory, DiskReserve, RootSecrets};
+use strongroom_vault::Replicator;
+use tokio::runtime::{Builder, Runtime};
+
+use crate::cluster::bootstrap::create_cluster;
+use crate::cluster::rejoin;
+use crate::config::mode_name;
+use crate::data_dir::membership::Membership;
+use crate::data_dir::seal::passphrase;
+use crate::data_dir::seal::token::NEEDS_TOKEN;
+use crate::data_dir::zeroise::{TamperInput, refuse_zeroised};
+use crate::data_dir::{self, SEAL_KEY_FILE};
+use crate::hsm::device::{Device, DeviceLocation};
+use crate::hsm::{Components, Hsm, Member};
+use crate::net::local_socket::take_or_join;
+use crate::os::detach::ParentLink;
+use crate::os::sandbox;
+use crate::os::stop::{self, StopRequest};
+use crate::process::housekeeping::Housekeeping;
+use crate::server::health;
+use crate::server::listener::accept_until_stopped;
+use crate::server::startup::{Listeners, StartupResources};
+use crate::{Config, Endpoint, Error, SealKind, backup};
+
+/// Threads for port 2225 and consensus. Clients have their own.
+const WORKERS: usize = 2;
+/// A leader that stops waits this long for another one to lead.
+const HAND_OVER_PATIENCE: Duration = Duration::from_secs(1);
+/// The time to finish other HSMs' last requests.
+const RUNTIME_PATIENCE: Duration = Duration::from_secs(1);
+/// Descriptors for the connections of [`strongroom_wire::limits::CONNECTIONS_MAX`], the store's,
+/// and some.
+const DESCRIPTORS: u64 = 4096;
+
+/// Runs an HSM until it is told to stop.
+///
+/// # Errors
+/// Why it did not start, or could not go on.
+pub fn run(config: &Config) -> Result<(), Error> {
+    let starter = config.detached.then(ParentLink::leave_session);
+    let started = start(config);
+    match (starter, &started) {
+        (Some(starter), Err(e)) if e.is_loss() => starter.announce_loss(e),
+        (Some(starter), Err(e)) => starter.announce(Err(e)),
+        (Some(starter), Ok(_)) => starter.announce(Ok(())),
+        (None, _) => {}
+    }
+    match started? {
+        Some(running) => running.serve(),
+        // Another process was faster, and serves.
+        None => Ok(()),
+    }
+}
+
+/// An HSM that listens.
+struct RunningHsm {
+    doors: Listeners,
+    stop_request: StopRequest,
+    housekeeping: Housekeeping,
+    tamper_input: Option<TamperInput>,
+    hsm: Arc<Hsm>,
+    runtime: Runtime,
+}
+
+impl RunningHsm {
+    fn serve(self) -> Result<(), Error> {
+        let Self { doors, stop_request, housekeeping, tamper_input, hsm, runtime } = self;
+        let Listeners { mut doors, peers } = doors;
+        let result = accept_until_stopped(&mut doors, &stop_request, || hand_over(&hsm));
+        // In this order: no new connection; the last use records; then the store, whose lock lets
+        // the next process in; other HSMs are answered until then.
+        drop(tamper_input);
+        drop(doors);
+        if let Some(member) = hsm.member().filter(|member| !member.node.takes_use_records()) {
+            // Housekeeping may be waiting for room on a full disk.
+            member.node.stop();
+        }
+        drop(housekeeping);
+        if let Some(member) = hsm.member() {
+            member.node.stop();
+            hsm.note_position(&member.node);
+        }
+        drop(peers);
+        runtime.shutdown_timeout(RUNTIME_PATIENCE);
+        tracing::info!("stopped");
+        result
+    }
+}
+
+/// An HSM that stops or leaves sends its clients to the others, and if it leads, it lets another one lead first:
+/// changes go on without an election.
+pub(crate) fn hand_over(hsm: &Hsm) {
+    let Some(member) = hsm.member() else { return };
+    let others = {
+        let state = member.node.state().read();
+        state.members().filter(|member| !member.witness).count() > 1
+    };
+    // A client of the only HSM has nowhere else to go: its connection closes, and it comes again.
+    if let Some(service) = member.service.as_ref().filter(|_| others) {
+        service.engine.drain();
+    }
+    let status = member.node.status();
+    if status.leader != Some(status.node) || status.members.len() < 2 {
+        return;
+    }
+    let handed_over =
+        async { tokio::time::timeout(HAND_OVER_PATIENCE, member.node.transfer_leadership()).await };
+    match hsm.runtime.block_on(handed_over) {
+        Ok(Ok(())) => tracing::info!("another HSM leads"),
+        Ok(Err(e)) => tracing::info!("leadership was not handed over: {e}"),
+        Err(_) => tracing::info!("leadership was not handed over in time"),
+    }
+}
+
+/// Returns `None` if another process already serves this local HSM's folder.
+fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
+    let started = Instant::now();
+    harden()?;
+    // Never serve with a library that fails its self-test. The message names the algorithm.
+    strongroom_crypto::self_test()?;
+    let folder = match config.endpoint {
+        Endpoint::Network { .. } => data_dir::open(&config.folder)?,
+        Endpoint::Local { .. } => match take_or_join(&config.folder)? {
+            Some(folder) => folder,
+            None => return Ok(None),
+        },
+    };
+    let path = folder.path().to_owned();
+    refuse_zeroised(&path)?;
+    if let Some(notes) = &config.notes {
+        crate::hold_process_lock(&notes.process_lock())?;
+    }
+    let reserve = DiskReserve::of(&path);
+    if !reserve.refill() && reserve.disk_is_full() {
+        // Make room for the store's write-ahead log, and for its index.
+        reserve.spend();
+        reserve.spend();
+    }
+    let seal = open_seal(config, &folder)?;
+    let seal_name = seal.name();
+    let secrets = Arc::new(open_secrets(config, &folder, seal)?);
+    let membership = membership(config, &path, &secrets)?;
+    let (stop, stop_request) = stop::install()?;
+    let site = StartupResources::prepare(config, &path)?;
+    let device = device(config, &path, &secrets, membership.as_ref())?;
+    let backups = backup::BackupKeys::load(config.fleet.as_deref())?;
+    if secrets.cluster().is_err() && membership.is_none() {
+        backup::forget_cut_short(&folder)?;
+    }
+    // Its folder, so that a file put in the place of another is seen.
+    let watched = config.tamper_input.as_deref().and_then(Path::parent);
+    let notes = config.notes.as_ref().map(crate::RollbackMarker::folder);
+    let folders: Vec<&Path> =
+        [Some(&*path), site.socket_folder(), notes].into_iter().flatten().collect();
+    std::sync::LazyLock::force(&crate::net::request_loop::CORES);
+    let if_unlocked = health::unlocked_memory(&secrets.hsm_id, false);
+    sandbox::confine(&folders, watched, site.peer_port());
+
+    // From here on there are threads, all of them confined.
+    let runtime = Builder::new_multi_thread()
+        .worker_threads(WORKERS)
+        .thread_name("cluster")
+        .enable_all()
+        .build()
+        .map_err(Error::io("starting the cluster's threads"))?;
+    let hsm = Hsm::new(Components {
+        folder,
+        secrets,
+        device,
+        seal: seal_name,
+        stop,
+        started,
+        runtime: runtime.handle().clone(),
+        audit_bytes_max: config.audit_bytes_max,
+        fips_mode: config.fips_mode,
+        notes: config.notes.clone(),
+        backups,
+    });
+    if let (Some(device), None) = (&hsm.device, &membership) {
+        let fingerprint = device.identity.key();
+        tracing::info!(
+            fingerprint = hex(fingerprint),
+            "waiting for a cluster that lets this HSM in"
+        );
+    }
+    let founds = membership.as_ref().is_some_and(Membership::founds);
+    let member = membership.map(|membership| take_part(&hsm, membership)).transpose()?.flatten();
+    if let (Err(e), Some(problem)) = (memory::lock_all(), if_unlocked) {
+        tracing::info!("memory is not locked, so parts of it may be swapped to disk: {e}");
+        let _ = hsm.unlocked_memory.set(problem);
+    }
+    if let Some(member) = member.filter(|_| founds) {
+        create_cluster(config, &hsm, &member)?;
+    }
+    let doors = site.open(&hsm)?;
+    let housekeeping = Housekeeping::start(Arc::clone(&hsm))?;
+    let zeroiser = hsm.zeroiser();
+    let tamper_input = config
+        .tamper_input
+        .clone()
+        .map(|input| TamperInput::watch(input, move |reason| zeroiser.zeroise(reason)));
+    let tamper_input = tamper_input.transpose()?;
+    tracing::info!(
+        hsm = hsm.secrets.hsm_id,
+        seal = hsm.seal,
+        "serving after {} ms; software, not FIPS-validated",
+        started.elapsed().as_millis()
+    );
+    Ok(Some(RunningHsm { doors, stop_request, housekeeping, tamper_input, hsm, runtime }))
+}
+
+/// Starts as the member that the folder names. If the store is damaged and there are other members, the HSM fetches
+/// their data instead.
+fn take_part(hsm: &Arc<Hsm>, membership: Membership) -> Result<Option<Arc<Member>>, Error> {
+    let has_peers = membership.peers().next().is_some();
+    match hsm.take_part(membership.clone()) {
+        Ok(member) => Ok(Some(member)),
+        Err(Error::Store(e @ strongroom_store::Error::Tampered { .. })) if has_peers => {
+            tracing::error!("{e}: this HSM serves nothing from its store");
+            begin_again(hsm, membership, "a record of its store is damaged")?;
+            Ok(None)
+        }
+        Err(Error::Store(source @ strongroom_store::Error::Tampered { .. })) => {
+            Err(Error::Damaged { folder: hsm.path().to_owned(), source })
+        }
+        Err(e) => Err(e),
+    }
+}
+
+fn begin_again(hsm: &Arc<Hsm>, was: Membership, why: &'static str) -> Result<(), Error> {
+    // Until then nobody is served.
+    hsm.retire(why);
+    let hsm = Arc::clone(hsm);
+    std::thread::Builder::new()
+        .name("rejoin".to_owned())
+        .spawn(move || rejoin::begin(&hsm, was, why))
+        .map_err(Error::io("starting a thread"))?;
+    Ok(())
+}
+
+/// This HSM's membership; `None`: it waits for a welcome.
+fn membership(
+    config: &Config,
+    folder: &Path,
+    secrets: &RootSecrets,
+) -> Result<Option<Membership>, Error> {
+    let kept = Membership::load(folder)?;
+    if secrets.cluster().is_err() {
+        // A witness has no cluster secrets. Any other HSM without them had its welcome interrupted.
+        return Ok(kept.filter(|membership| membership.witness));
+    }
+    if kept.is_some() {
+        return Ok(kept);
+    }
+    let cluster_id = data_dir::id_or_new(config.cluster_id.as_deref(), "cluster-")?;
+    let first = Membership::first(cluster_id);
+    first.save(folder)?;
+    Ok(Some(first))
+}
+
+fn device(
+    config: &Config,
+    folder: &Path,
+    secrets: &RootSecrets,
+    membership: Option<&Membership>,
+) -> Result<Option<Device>, Error> {
+    let Endpoint::Network { address, address_v6, port_offset, .. } = &config.endpoint else {
+        return Ok(None);
+    };
+    let (address, address_v6, port_offset) = (*address, *address_v6, *port_offset);
+    let place = DeviceLocation { address, address_v6, port_offset, zone: config.zone.clone() };
+    let witness = membership.map_or(config.witness, |membership| membership.witness);
+    Ok(Some(Device::load(folder, secrets, place, witness)?))
+}
+
+pub(crate) fn harden() -> Result<(), Error> {
+    umask(Mode::from_raw_mode(0o077));
+    memory::harden_process().map_err(Error::io("hardening the process"))?;
+    let limit = getrlimit(Resource::Nofile);
+    let wanted = limit.maximum.map_or(DESCRIPTORS, |maximum| maximum.min(DESCRIPTORS));
+    if limit.current.is_some_and(|current| current < wanted) {
+        // Below its maximum the limit can always be raised; if not, fewer connections fit.
+        let _ =
+            setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum: limit.maximum });
+    }
+    // A panic's message may hold request data; its place in the code is enough.
+    std::panic::set_hook(Box::new(|panic| match panic.location() {
+        Some(place) => tracing::error!("a bug: panic at {place}"),
+        None => tracing::error!("a bug: panic"),
+    }));
+    Ok(())
+}
+
+fn open_seal(config: &Config, folder: &DataDirectory) -> Result<Arc<dyn Seal>, Error> {
+    Ok(match &config.seal {
+        SealKind::File => {
+            let key = folder.path().join(SEAL_KEY_FILE);
+            if matches!(TokenSeal::wrapped_key(&RootSecrets::file(folder)), Ok(Some(_))) {
+                return Err(Error::folder(folder.path(), NEEDS_TOKEN));
+            }
+            if RootSecrets::exist(folder) && !key.exists() {
+                return Err(Error::SealKeyMissing(key));
+            }
+            Arc::new(FileSeal::open_or_create(&key)?)
+        }
+        SealKind::Passphrase(source) => {
+            let new = !RootSecrets::exist(folder) || folder.path().join(SEAL_KEY_FILE).exists();
+            Arc::new(PassphraseSeal::new(passphrase::read(source, new)?)?)
+        }
+        SealKind::Token(token, _) => {
+            let cluster_id =
+                Membership::load(folder.path())?.map(|membership| membership.cluster_id);
+            Arc::new(token.open(
+                TokenSeal::wrapped_key(&RootSecrets::file(folder))?,
+                &cluster_id.unwrap_or_default(),
+            )?)
+        }
+    })
+}
+
+/// Loads the secrets, and reseals them if a weaker seal has them. The key file goes last, so after a crash the next
+/// start finishes the change.
+fn load_secrets(
+    config: &Config,
+    folder: &DataDirectory,
+    seal: &Arc<dyn Seal>,
+) -> Result<Option<RootSecrets>, Error> {
+    use strongroom_store::Error::Seal as Sealed;
+    let loaded = RootSecrets::load(folder, Arc::clone(seal));
+    if matches!(config.seal, SealKind::File) {
+        return Ok(loaded?);
+    }
+    let key_file = folder.path().join(SEAL_KEY_FILE);
+    let loaded = match loaded {
+        Err(Sealed(strongroom_seal::Error::OtherSeal { ref found, .. })) => {
+            let weaker: Arc<dyn Seal> = match (found.as_str(), &config.seal) {
+                ("file", _) if key_file.exists() => Arc::new(FileSeal::open_or_create(&key_file)?),
+                ("passphrase", SealKind::Token(_, source)) => {
+                    Arc::new(PassphraseSeal::new(passphrase::read(source, false)?)?)
+                }
+                _ => return Ok(loaded?),
+            };
+            let secrets = RootSecrets::load(folder, weaker)?;
+            if let Some(secrets) = &secrets {
+                secrets.save(folder, Arc::clone(seal))?;
+                tracing::warn!(
+                    "the seal is now `{}`; older copies of the folder keep the old one",
+                    seal.name()
+                );
+            }
+            secrets
+        }
+        loaded => loaded?,
+    };
+    strongroom_seal::destroy(&key_file)?;
+    Ok(loaded)
+}
+
+fn open_secrets(
+    config: &Config,
+    folder: &DataDirectory,
+    seal: Arc<dyn Seal>,
+) -> Result<RootSecrets, Error> {
+    let Some(secrets) = load_secrets(config, folder, &seal)? else {
+        let hsm_id = data_dir::id_or_new(config.hsm_id.as_deref(), "hsm-")?;
+        let mut secrets = RootSecrets::generate_alone(hsm_id)?;
+        if !config.join {
+            let mut cluster = ClusterSecrets::generate()?;
+            cluster.fips_mode = config.fips_mode.unwrap_or_default();
+            secrets = secrets.with_cluster(cluster);
+        }
+        secrets.save(folder, seal)?;
+        return Ok(secrets);
+    };
+    if let (Some(asked), Ok(cluster)) = (config.fips_mode, secrets.cluster())
+        && asked != cluster.fips_mode
+    {
+        let (is, asked) = (mode_name(cluster.fips_mode), mode_name(asked));
+        let problem = format!("the cluster of the HSM there is in mode {is} for ever, not {asked}");
+        return Err(Error::folder(folder.path(), problem));
+    }
+    match &config.hsm_id {
+        Some(id) if *id != secrets.hsm_id => {
+            Err(Error::folder(folder.path(), format!("{} lives there, not {id}", secrets.hsm_id)))
+        }
+        _ => Ok(secrets),
+    }
+}

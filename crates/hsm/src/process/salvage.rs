@@ -1,0 +1,66 @@
+//! Opens the data folder of a stopped HSM for `strongroom salvage`. It never makes a secret.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use strongroom_seal::{FileSeal, PassphraseSeal, Seal, TokenSeal};
+use strongroom_store::{RootSecrets, SalvagedStore};
+
+use crate::data_dir::membership::Membership;
+use crate::data_dir::seal::passphrase;
+use crate::data_dir::seal::token::NEEDS_TOKEN;
+use crate::data_dir::zeroise::refuse_zeroised;
+use crate::data_dir::{self, SEAL_KEY_FILE};
+use crate::{Error, PassphraseSource, SealToken, process};
+
+/// Finds what can be saved of a lone HSM's store. Returns `None` if the store is intact.
+///
+/// # Errors
+/// If the HSM runs or has peers, its seal does not open, or nothing is safe to keep.
+pub fn examine_store(
+    path: &Path,
+    source: &PassphraseSource,
+    token: Option<SealToken>,
+) -> Result<Option<SalvagedStore>, Error> {
+    process::harden()?;
+    refuse_zeroised(path)?;
+    let no_store =
+        || Error::folder(path, "it has no store: give --dir the folder of a region, HSM or token");
+    if !SalvagedStore::has_store(path) {
+        return Err(no_store());
+    }
+    let has_peers = || {
+        Error::folder(
+            path,
+            "this HSM has peers, and fetches all their data if its store is damaged: run `strongroom up`",
+        )
+    };
+    if Membership::load(path)?.is_some_and(|membership| membership.peers().next().is_some()) {
+        return Err(has_peers());
+    }
+    let folder = data_dir::open(path).map_err(|error| match error {
+        Error::Running(_) => Error::folder(
+            path,
+            "its HSM is running. Stop a region with `strongroom down`; a local token stops by itself \
+             after its last program has ended",
+        ),
+        other => other,
+    })?;
+    let key_file = folder.path().join(SEAL_KEY_FILE);
+    let seal: Arc<dyn Seal> = if let Some(wrapped) =
+        TokenSeal::wrapped_key(&RootSecrets::file(&folder))?
+    {
+        Arc::new(token.ok_or_else(|| Error::folder(path, NEEDS_TOKEN))?.open(Some(wrapped), "")?)
+    } else if key_file.exists() {
+        Arc::new(FileSeal::open_or_create(&key_file)?)
+    } else {
+        Arc::new(PassphraseSeal::new(passphrase::read(source, false)?)?)
+    };
+    let secrets = RootSecrets::load(&folder, seal)?.ok_or_else(no_store)?;
+    let salvage = SalvagedStore::examine(folder, Arc::new(secrets))?;
+    // The membership file is not sealed. A member with a smaller state would diverge from its peers.
+    if salvage.as_ref().is_some_and(|salvage| salvage.state().members().count() > 1) {
+        return Err(has_peers());
+    }
+    Ok(salvage)
+}

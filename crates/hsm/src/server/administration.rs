@@ -1,0 +1,340 @@
+//! Port 2224: answers the provisioner that started this HSM.
+//!
+//! The connection has proved the provisioner's key; nothing here acts for anybody else.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use strongroom_vault::level::HAS_RUNNING_TIME;
+use strongroom_vault::{Command, Entry, Outcome, Quota, Replicator};
+use strongroom_wire::admin::{
+    AdminOperation, AdminReply, AdminRequest, Initialize, SetQuota, UpdateAddress,
+};
+use strongroom_wire::limits::FRAME_BYTES_MAX;
+use strongroom_wire::{API_LEVEL_MAX, API_LEVEL_MIN, PORT_PEERS};
+
+use crate::Error;
+use crate::backup::{self, BackupReceiver, BackupWriter};
+use crate::certificates::check_owner;
+use crate::cluster::joining::{Invitation, admit};
+use crate::cluster::{recovery, removal};
+use crate::hsm::{Hsm, Member, MembershipState};
+use crate::net::request_loop::RequestHandler;
+use crate::server::status::status;
+use crate::server::{reports, unlock};
+
+/// One connection's service.
+pub(crate) struct AdminService {
+    hsm: Arc<Hsm>,
+    /// The outgoing backup.
+    making: Option<BackupWriter>,
+    /// The incoming backup.
+    taking: Option<BackupReceiver>,
+}
+
+impl AdminService {
+    pub(crate) fn new(hsm: Arc<Hsm>) -> Self {
+        Self { hsm, making: None, taking: None }
+    }
+
+    /// Handles backup operations, which keep state between requests.
+    fn backups(&mut self, operation: &mut Option<AdminOperation>) -> Option<AdminResult> {
+        let done = AdminReply::default();
+        let hsm = &self.hsm;
+        let given = |part| AdminReply { backup: Some(part), ..AdminReply::default() };
+        Some(match operation.take()? {
+            AdminOperation::MakeBackup(asked) => member(hsm).and_then(|member| {
+                let begun =
+                    BackupWriter::begin(hsm, &member, asked.fleet).map_err(|e| e.to_string())?;
+                self.making = Some(begun.0);
+                Ok(given(begun.1))
+            }),
+            AdminOperation::NextBackupPart(_) => {
+                let making = self.making.as_mut().ok_or("no backup was begun on this connection");
+                let next = making
+                    .map_err(str::to_owned)
+                    .and_then(|making| making.next().map_err(|e| e.to_string()));
+                if next.as_ref().is_ok_and(|part| !part.last) {
+                    return Some(next.map(given));
+                }
+                self.making = None;
+                next.map(given)
+            }
+            AdminOperation::GiveBackupPart(part) => backup::take(hsm, &mut self.taking, part)
+                .map(|contents| AdminReply { contents, ..done }),
+            AdminOperation::DomainKey(_) => {
+                let standing = hsm.backups.shares().describe().map_err(|e| e.to_string());
+                standing.map(|shares| AdminReply { shares: Some(shares), ..done })
+            }
+            AdminOperation::GiveShare(share) => {
+                let mut shares = hsm.backups.shares();
+                let taken = shares.take(&share.sealed).and_then(|()| shares.describe());
+                taken
+                    .map(|shares| AdminReply { shares: Some(shares), ..done })
+                    .map_err(|e| e.to_string())
+            }
+            other => {
+                *operation = Some(other);
+                return None;
+            }
+        })
+    }
+}
+
+type AdminResult = Result<AdminReply, String>;
+
+impl RequestHandler for AdminService {
+    type Request = AdminRequest;
+    type Reply = AdminReply;
+
+    fn frame_bytes_max(&self) -> usize {
+        // The caller has proved the provisioner's key, and may bring backups.
+        FRAME_BYTES_MAX
+    }
+
+    fn patience(&self) -> Option<Duration> {
+        // The caller has proved the provisioner's key.
+        None
+    }
+
+    fn handle(&mut self, mut request: AdminRequest) -> AdminReply {
+        let digest =
+            matches!(&request.operation, Some(AdminOperation::Status(asked)) if asked.digest);
+        let answered = check_level(&request).err().map(Err);
+        let answered = answered.or_else(|| self.backups(&mut request.operation));
+        let reply =
+            answered.unwrap_or_else(|| answer(&self.hsm, request)).unwrap_or_else(|error| {
+                tracing::warn!("administration: {error}");
+                AdminReply { error, ..AdminReply::default() }
+            });
+        AdminReply { status: Some(status(&self.hsm, digest)), ..reply }
+    }
+
+    fn malformed(&self) -> AdminReply {
+        AdminReply {
+            error: "the frame holds no message of this port".to_owned(),
+            ..AdminReply::default()
+        }
+    }
+}
+
+fn check_level(request: &AdminRequest) -> Result<(), String> {
+    if (API_LEVEL_MIN..=API_LEVEL_MAX).contains(&request.api_level) {
+        return Ok(());
+    }
+    Err(format!(
+        "this HSM speaks message sets {API_LEVEL_MIN} to {API_LEVEL_MAX}, not {}",
+        request.api_level
+    ))
+}
+
+/// Runs a request. The caller adds the HSM's status to the reply.
+fn answer(hsm: &Arc<Hsm>, request: AdminRequest) -> Result<AdminReply, String> {
+    let done = AdminReply::default();
+    match request.operation {
+        Some(AdminOperation::Status(_)) => Ok(done),
+        Some(AdminOperation::ClusterCsr(_)) => {
+            let member = member(hsm)?;
+            let request = service(&member).and_then(|service| service.ownership.request());
+            Ok(AdminReply { cluster_csr: request.map_err(|e| e.to_string())?.pem, ..done })
+        }
+        Some(AdminOperation::Initialize(given)) => {
+            initialise(&*member(hsm)?, &given).map_err(|e| e.to_string())?;
+            Ok(done)
+        }
+        Some(AdminOperation::Shutdown(_)) => {
+            tracing::info!("the provisioner asks to stop");
+            // The accept loop lets this reply leave before it closes the connection.
+            hsm.stop.request();
+            Ok(done)
+        }
+        Some(AdminOperation::DeviceInfo(_)) => {
+            let device = hsm.device.as_ref().ok_or("a local HSM joins nothing")?;
+            let device = device.statement().map_err(|e| e.to_string())?;
+            Ok(AdminReply { device: Some(device), ..done })
+        }
+        Some(AdminOperation::Join(join)) => {
+            hsm.invite(Invitation::new(&join)?)?;
+            tracing::info!(cluster = join.cluster_id, "waiting for a member's welcome");
+            Ok(done)
+        }
+        Some(AdminOperation::AddHsm(asked)) => {
+            let added = admit(hsm, &*member(hsm)?, &asked)?;
+            Ok(AdminReply { added: Some(added), ..done })
+        }
+        Some(AdminOperation::UpdateAddress(moved)) => {
+            update_address(hsm, &*member(hsm)?, &moved)?;
+            Ok(done)
+        }
+        Some(AdminOperation::SetQuota(SetQuota { keys, asymmetric_keys, users })) => {
+            let quota = Quota { keys, asymmetric_keys, users };
+            let set = propose(&*member(hsm)?.node, Command::SetQuota { quota });
+            set.map(|_| done).map_err(|e| e.to_string())
+        }
+        Some(AdminOperation::TransferLeadership(_)) => {
+            transfer(hsm, &*member(hsm)?)?;
+            Ok(done)
+        }
+        Some(AdminOperation::RaiseLevel(_)) => {
+            raise_level(&*member(hsm)?)?;
+            Ok(done)
+        }
+        Some(AdminOperation::ConfirmClock(_)) => {
+            let node = &*member(hsm)?.node;
+            // Before the log has the command: an older HSM would stop at it.
+            node.state().read().require_level(HAS_RUNNING_TIME).map_err(|e| e.message)?;
+            propose(node, Command::ConfirmClock).map(|_| done).map_err(|e| e.to_string())
+        }
+        Some(AdminOperation::UnlockAdmin(asked)) => {
+            unlock::unlock_admin(&*member(hsm)?, &asked)?;
+            Ok(done)
+        }
+        Some(AdminOperation::RemoveHsm(asked)) => {
+            let removed = removal::remove(hsm, &*member(hsm)?, &asked)?;
+            Ok(AdminReply { removed: Some(removed), ..done })
+        }
+        Some(AdminOperation::Leave(asked)) => {
+            meant(hsm, &asked.hsm_id)?;
+            let removed = removal::leave_by_itself(hsm, &*member(hsm)?)?;
+            Ok(AdminReply { removed: Some(removed), ..done })
+        }
+        Some(AdminOperation::Zeroise(asked)) => {
+            meant(hsm, &asked.hsm_id)?;
+            // There is no reply. The closed connection and the record in the folder confirm it.
+            hsm.zeroiser().zeroise("its provisioner says so")
+        }
+        Some(AdminOperation::RecoveryStatement(asked)) => {
+            let recovery = recovery::prepare(hsm, &*member(hsm)?, &asked)?;
+            Ok(AdminReply { recovery: Some(recovery), ..done })
+        }
+        Some(AdminOperation::Recover(asked)) => {
+            recovery::recover(hsm, member(hsm)?, &asked)?;
+            Ok(done)
+        }
+        Some(AdminOperation::ManagementLog(asked)) => {
+            let log = reports::management_log(&*member(hsm)?, asked.from)?;
+            Ok(AdminReply { management_log: Some(log), ..done })
+        }
+        Some(AdminOperation::Load(_)) => {
+            Ok(AdminReply { load: Some(reports::load(&*member(hsm)?)?), ..done })
+        }
+        Some(
+            AdminOperation::MakeBackup(_)
+            | AdminOperation::NextBackupPart(_)
+            | AdminOperation::GiveBackupPart(_)
+            | AdminOperation::DomainKey(_)
+            | AdminOperation::GiveShare(_),
+        )
+        | None => Err("the request asks for nothing that this HSM knows".to_owned()),
+    }
+}
+
+/// A request that destroys secrets must name this HSM.
+fn meant(hsm: &Hsm, hsm_id: &str) -> Result<(), String> {
+    let own = &hsm.secrets.hsm_id;
+    if hsm_id == own { Ok(()) } else { Err(format!("this HSM is {own}, not {hsm_id}")) }
+}
+
+fn member(hsm: &Hsm) -> Result<Arc<Member>, String> {
+    match hsm.part() {
+        MembershipState::Member(member) => Ok(member),
+        MembershipState::Waiting(_) => Err("this HSM is not a member of a cluster yet".to_owned()),
+        MembershipState::Retired(why) => Err(why.to_owned()),
+    }
+}
+
+/// The member's client service, which the owner's certificates are for.
+fn service(member: &Member) -> Result<&crate::hsm::ClientComponents, Error> {
+    let witness = || Error::Configuration("a witness has no keys".to_owned());
+    member.service.as_ref().ok_or_else(witness)
+}
+
+/// Checks the owner's certificates and commits them, so that every HSM shows them to its clients.
+fn initialise(member: &Member, given: &Initialize) -> Result<(), Error> {
+    let ownership = &service(member)?.ownership;
+    let cluster_id = {
+        let state = member.node.state().read();
+        if state.cluster_key_compromised() {
+            drop(state);
+            // The owner is known: the certificate is for the key that follows a removal.
+            return ownership.install(&given.signed_certificate);
+        }
+        if state.cluster_certificate().is_some() {
+            drop(state);
+            return ownership.extend(&given.signed_certificate);
+        }
+        state.cluster_id().to_owned()
+    };
+    let owner = check_owner(
+        &ownership.newest_key()?.public_key(),
+        &cluster_id,
+        &given.signed_certificate,
+        &given.trust_anchor,
+        SystemTime::now(),
+    )?;
+    propose(
+        &*member.node,
+        Command::InitialiseCluster {
+            cluster_certificate: owner.cluster_certificate,
+            trust_anchor: owner.trust_anchor,
+        },
+    )?;
+    tracing::info!(cluster = cluster_id, "initialised: clients may connect");
+    Ok(())
+}
+
+/// Another member has moved. Call it at its new address at once, so that the cluster can commit the move.
+fn update_address(hsm: &Hsm, member: &Member, moved: &UpdateAddress) -> Result<(), String> {
+    let transport = hsm.transport.as_ref().ok_or("a local HSM has no peers")?;
+    let address = moved.address.parse().map_err(|_| "the address is invalid".to_owned())?;
+    let port = u16::try_from(moved.port_offset).ok().and_then(|n| PORT_PEERS.checked_add(n));
+    let port = port.ok_or("the ports are beyond 65535")?;
+    if hsm.secrets.hsm_id == moved.hsm_id {
+        return Err("an HSM knows its own address from its start".to_owned());
+    }
+    let status = member.node.status();
+    let state = member.node.state().read();
+    let device = state
+        .members()
+        .find(|other| other.hsm_id == moved.hsm_id)
+        .map(strongroom_vault::Member::fingerprint)
+        .or_else(|| {
+            let peers = status.members.iter().map(|other| &other.peer);
+            peers.filter(|peer| peer.hsm_id == moved.hsm_id).map(|peer| peer.device_key).next()
+        })
+        .ok_or_else(|| format!("{} is not a member", moved.hsm_id))?;
+    transport.moved(device, std::net::SocketAddr::new(address, port));
+    Ok(())
+}
+
+fn transfer(hsm: &Hsm, member: &Member) -> Result<(), String> {
+    let status = member.node.status();
+    if status.leader != Some(status.node) {
+        return Err("this HSM does not lead".to_owned());
+    }
+    hsm.runtime.block_on(member.node.transfer_leadership()).map_err(|e| e.to_string())
+}
+
+/// Raises the log's level to the highest that all HSMs know.
+fn raise_level(member: &Member) -> Result<(), String> {
+    let (level, known) = {
+        let state = member.node.state().read();
+        (state.level(), state.level_known())
+    };
+    if known <= level {
+        return Ok(());
+    }
+    propose(&*member.node, Command::RaiseLevel { level: known }).map_err(|e| e.to_string())?;
+    tracing::info!(
+        "the cluster's log is at level {known}: older software can't take part any more"
+    );
+    Ok(())
+}
+
+/// Proposes one of the HSM's own entries.
+///
+/// # Errors
+/// If it was not committed, or refused.
+pub(crate) fn propose(replicator: &dyn Replicator, command: Command) -> Result<Outcome, Error> {
+    Ok(replicator.propose(Entry::of_system(command))?.result?)
+}

@@ -1,0 +1,15 @@
+//! The HSM's ports, and what each one does with a request.
+//!
+//! [`startup`] binds the ports and [`listener`] accepts connections. [`clients`] serves port 2223 and the local socket,
+//! and counts requests in [`metrics`]. [`administration`] serves port 2224, with [`status`], [`health`], [`reports`] and
+//! [`unlock`]. [`peer_requests`] serves port 2225.
+
+pub(crate) mod administration;
+pub(crate) mod health;
+pub(crate) mod listener;
+pub(crate) mod metrics;
+mod peer_requests;
+mod reports;
+pub(crate) mod startup;
+pub(crate) mod status;
+mod unlock;

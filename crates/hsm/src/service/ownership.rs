@@ -1,0 +1,134 @@
+//! The owner's certification of the cluster: the signing request, the check of the certificate, and the warning while
+//! the newest key is unsigned.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use strongroom_pki::Certificate;
+use strongroom_store::RootSecrets;
+use strongroom_vault::{Command, Replicator, State};
+
+use crate::Error;
+use crate::certificates::{CertificateError, LeafContent, P256Key, check_renewal, cluster_request};
+use crate::server::administration::propose;
+use crate::service::client_tls::cluster_key;
+
+/// Handles the owner's certificates.
+pub(crate) struct Ownership {
+    replicator: Arc<dyn Replicator>,
+    secrets: Arc<RootSecrets>,
+}
+
+/// A request for the owner to sign.
+pub(crate) struct ClusterRequest {
+    pub(crate) pem: String,
+    pub(crate) generation: u64,
+}
+
+impl Ownership {
+    pub(crate) fn new(replicator: Arc<dyn Replicator>, secrets: Arc<RootSecrets>) -> Self {
+        Self { replicator, secrets }
+    }
+
+    /// Signs claims under the cluster's certificate.
+    pub(crate) fn attest(
+        &self,
+        claims: strongroom_attestation::KeyClaims,
+    ) -> Result<Vec<u8>, Error> {
+        let state = self.replicator.state().read();
+        let no_owner = || {
+            Error::Configuration(
+                "a local token has no owner's certificate, so it can't attest keys".into(),
+            )
+        };
+        let certificate = state.cluster_certificate().ok_or_else(no_owner)?.to_vec();
+        let (generation, cluster_id) =
+            (state.certified_generation(), state.cluster_id().to_owned());
+        drop(state);
+        let leaf =
+            LeafContent { cluster_id, hsm_id: self.secrets.hsm_id.clone(), addresses: Vec::new() };
+        Ok(leaf.attest(&cluster_key(&self.secrets, generation)?, &certificate, claims)?)
+    }
+
+    /// The newest cluster key.
+    ///
+    /// # Errors
+    /// [`Error::Generation`] if a newer one is due and not made yet, or not known here.
+    pub(crate) fn newest_key(&self) -> Result<P256Key, Error> {
+        cluster_key(&self.secrets, self.replicator.state().read().generation())
+    }
+
+    /// A request for the newest cluster key.
+    ///
+    /// # Errors
+    /// As [`Ownership::newest_key`].
+    pub(crate) fn request(&self) -> Result<ClusterRequest, Error> {
+        let (generation, cluster_id) = {
+            let state = self.replicator.state().read();
+            (state.generation(), state.cluster_id().to_owned())
+        };
+        let key = cluster_key(&self.secrets, generation)?;
+        // The owner compares this with the request that the control plane hands them.
+        let fingerprint = strongroom_audit::key_sha256(&key.public_key());
+        tracing::info!("cluster key fingerprint {}", strongroom_files::hex(&fingerprint));
+        Ok(ClusterRequest { pem: cluster_request(&key, &cluster_id)?, generation })
+    }
+
+    /// Checks the owner's PEM certificate for the newest key. Returns its DER and the key's generation.
+    ///
+    /// # Errors
+    /// The reason for the refusal.
+    pub(crate) fn check_certificate(&self, pem: &str) -> Result<(Vec<u8>, u64), Error> {
+        let (generation, cluster_id, anchor) = {
+            let state = self.replicator.state().read();
+            let anchor = state.trust_anchor().map(<[u8]>::to_vec);
+            (state.generation(), state.cluster_id().to_owned(), anchor)
+        };
+        let anchor = anchor.ok_or(CertificateError::NotInitialised)?;
+        let public_key = cluster_key(&self.secrets, generation)?.public_key();
+        let certificate = check_renewal(&public_key, &cluster_id, pem, &anchor, SystemTime::now())?;
+        Ok((certificate, generation))
+    }
+
+    /// Installs a certificate that expires later than the present one. The provisioner may do this because admins
+    /// can't connect after the expiry; it can't bring an older certificate back.
+    ///
+    /// # Errors
+    /// As [`Ownership::install`], or the certificate expires no later.
+    pub(crate) fn extend(&self, pem: &str) -> Result<(), Error> {
+        let expires = |der: &[u8]| Some(Certificate::from_der(der).ok()?.expires());
+        let given =
+            strongroom_files::pem::certificate(pem.as_bytes()).ok().and_then(|der| expires(&der));
+        let present = self.replicator.state().read().cluster_certificate().and_then(expires);
+        if given <= present {
+            return Err(CertificateError::AlreadyInitialised.into());
+        }
+        self.install(pem)
+    }
+
+    /// Commits the owner's certificate for the newest key: all HSMs show it from then on.
+    ///
+    /// # Errors
+    /// As [`Ownership::check_certificate`], or if it was not committed.
+    pub(crate) fn install(&self, pem: &str) -> Result<(), Error> {
+        let (cluster_certificate, generation) = self.check_certificate(pem)?;
+        propose(
+            &*self.replicator,
+            Command::InstallClusterCertificate { generation, cluster_certificate },
+        )
+        .map(drop)
+    }
+}
+
+/// The action that an operator must take. `status` shows it in red until it is done.
+pub(crate) fn warning(state: &State) -> Option<String> {
+    state.cluster_key_compromised().then(|| {
+        format!(
+            "the cluster's certificate must be renewed: an HSM was removed without a receipt, and may \
+             still have the key of generation {}; sign the request of generation {} with customerCA, \
+             install it, and run `configure -a` on the clients",
+            state.certified_generation(),
+            state.generation()
+        )
+    })
+}

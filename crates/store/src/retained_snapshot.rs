@@ -1,0 +1,229 @@
+//! The snapshot that a witness keeps: a file as its leader sealed it, which the witness can't open.
+//!
+//! A witness has no state to make a snapshot of. As a temporary leader it passes this one on, to an HSM that needs
+//! purged entries. Row `kept` of table `meta` says what the file must be; the head says which version of the row is the
+//! newest.
+
+use std::fs::File;
+use std::io::{BufReader, Read};
+use std::path::{Path, PathBuf};
+
+use prost::Message;
+use rusqlite::{Connection, OptionalExtension};
+use strongroom_crypto::{Hash, Hasher};
+
+use crate::head::{PositionMessage, StoreHead};
+use crate::sealing::{RowAddress, RowOpener, Table};
+use crate::snapshot_inbox::{FileChunks, PREFIX};
+use crate::{Error, LogPosition, ReceivedSnapshot, Store};
+
+/// Its row's name.
+pub(crate) const NAME: &str = "kept";
+const SUFFIX: &str = ".sealed";
+/// Bytes read at a time.
+const READ_BYTES: usize = 64 * 1024;
+
+/// A snapshot that is kept as it came.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RetainedSnapshot {
+    path: PathBuf,
+    position: LogPosition,
+    membership: Vec<u8>,
+    secrets: Vec<u8>,
+}
+
+impl RetainedSnapshot {
+    /// The last log entry that it covers.
+    #[must_use]
+    pub fn position(&self) -> LogPosition {
+        self.position
+    }
+
+    /// The members up to there, in the replication's form.
+    #[must_use]
+    pub fn membership(&self) -> &[u8] {
+        &self.membership
+    }
+
+    /// The secrets that each HSM needs to open it, in the replication's form; a witness can't open that either.
+    #[must_use]
+    pub fn secrets(&self) -> &[u8] {
+        &self.secrets
+    }
+
+    /// Its chunks in order, as they were sealed. Once opened, they stay whole though a newer snapshot
+    /// takes this one's place.
+    ///
+    /// # Errors
+    /// If the file can't be opened.
+    pub fn chunks(&self) -> Result<FileChunks, Error> {
+        FileChunks::open(&self.path)
+    }
+}
+
+impl Store {
+    /// A witness's [`Store::install`]: replaces the kept snapshot, and purges the log that it covers.
+    ///
+    /// # Errors
+    /// [`Error::Snapshot`] if it is older than the applied state, and [`Error::Io`] if the file system fails: the store
+    /// is as it was. Any other error is final, as with [`Store::commit`].
+    pub fn keep(
+        &mut self,
+        position: LogPosition,
+        membership: &[u8],
+        secrets: &[u8],
+        received: &ReceivedSnapshot,
+    ) -> Result<(), Error> {
+        if self.head.applied.is_some_and(|applied| applied.index > position.index) {
+            return Err(Error::Snapshot("it is older than what is applied"));
+        }
+        let version = self.head.kept + 1;
+        let path = self.folder.path().join(file_name(version));
+        let (length, digest) = digest(received.path())?;
+        // The file first, and durably: the row that names it must never be without it.
+        std::fs::rename(received.path(), &path).map_err(Error::io(&path))?;
+        self.folder.sync_file(&path)?;
+        let (membership, secrets) = (membership.to_vec(), secrets.to_vec());
+        let kept = RetainedSnapshot { path, position, membership, secrets };
+        let row = RetainedSnapshotMessage {
+            length,
+            digest,
+            position,
+            membership: kept.membership.clone(),
+            secrets: kept.secrets.clone(),
+        };
+        let row = row.encode();
+        let written = self.transact(false, |writer| {
+            writer.membership(&kept.membership)?;
+            writer.kept(&row)?;
+            writer.forget_log_up_to(position)?;
+            writer.stands_at(position);
+            Ok(())
+        });
+        if matches!(written, Err(Error::Full)) {
+            // For the next attempt.
+            std::fs::rename(&kept.path, received.path()).map_err(Error::io(&kept.path))?;
+        }
+        written?;
+        self.membership = Some(kept.membership.clone());
+        self.kept = Some(kept);
+        if version > 1 {
+            let old = self.folder.path().join(file_name(version - 1));
+            // The next start removes any leftover.
+            let _ = std::fs::remove_file(old);
+        }
+        Ok(())
+    }
+
+    /// The snapshot that is kept; `None` on an HSM, and on a witness that got none yet.
+    #[must_use]
+    pub fn kept(&self) -> Option<&RetainedSnapshot> {
+        self.kept.as_ref()
+    }
+}
+
+/// The row's place.
+pub(crate) fn place(version: u64) -> RowAddress<'static> {
+    RowAddress { table: Table::Meta, key: NAME.as_bytes(), version }
+}
+
+/// The file of a version.
+pub(crate) fn file_name(version: u64) -> String {
+    format!("{PREFIX}{version}{SUFFIX}")
+}
+
+/// Reads the kept snapshot and checks its file.
+pub(crate) fn read(
+    connection: &Connection,
+    opener: &RowOpener,
+    head: &StoreHead,
+    folder: &Path,
+) -> Result<Option<RetainedSnapshot>, Error> {
+    if head.kept == 0 {
+        return Ok(None);
+    }
+    let wrong = |reason| Error::tampered("meta", NAME, reason);
+    let sealed: Vec<u8> = connection
+        .query_row("SELECT sealed FROM meta WHERE name = ?1", [NAME], |row| row.get(0))
+        .optional()?
+        .ok_or_else(|| wrong("it is missing"))?;
+    let row = parse(opener.open(&place(head.kept), &sealed)?.as_bytes())
+        .ok_or_else(|| wrong("it does not decode"))?;
+    let name = file_name(head.kept);
+    let path = folder.join(&name);
+    let other = |reason| Error::tampered("file", &name, reason);
+    if !path.exists() {
+        return Err(other("it is missing"));
+    }
+    if digest(&path)? != (row.length, row.digest) {
+        return Err(other("it differs from the stored snapshot"));
+    }
+    let RetainedSnapshotMessage { position, membership, secrets, .. } = row;
+    Ok(Some(RetainedSnapshot { path, position, membership, secrets }))
+}
+
+/// The row's plaintext taken apart.
+fn parse(bytes: &[u8]) -> Option<RetainedSnapshotMessage> {
+    let RetainedSnapshotRow { length, digest, position, membership, secrets } =
+        RetainedSnapshotRow::decode(bytes).ok()?;
+    Some(RetainedSnapshotMessage {
+        length,
+        digest,
+        position: position?.into(),
+        membership,
+        secrets,
+    })
+}
+
+/// The row as [`parse`] takes it, and as it is written.
+pub(crate) fn rewritten(bytes: &[u8]) -> Option<Vec<u8>> {
+    parse(bytes).map(|row| row.encode())
+}
+
+/// The row's content.
+struct RetainedSnapshotMessage {
+    length: u64,
+    digest: Vec<u8>,
+    position: LogPosition,
+    membership: Vec<u8>,
+    secrets: Vec<u8>,
+}
+
+impl RetainedSnapshotMessage {
+    fn encode(self) -> Vec<u8> {
+        let Self { length, digest, position, membership, secrets } = self;
+        let position = Some(position.into());
+        RetainedSnapshotRow { length, digest, position, membership, secrets }.encode_to_vec()
+    }
+}
+
+/// A file's length and SHA-256.
+fn digest(path: &Path) -> Result<(u64, Vec<u8>), Error> {
+    let mut file = BufReader::new(File::open(path).map_err(Error::io(path))?);
+    let mut hasher = Hasher::new(Hash::Sha256);
+    let mut buffer = vec![0; READ_BYTES];
+    let mut length = 0;
+    loop {
+        let read = file.read(&mut buffer).map_err(Error::io(path))?;
+        if read == 0 {
+            return Ok((length, hasher.finish()));
+        }
+        hasher.update(&buffer[..read]);
+        length += read as u64;
+    }
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct RetainedSnapshotRow {
+    #[prost(uint64, tag = "1")]
+    length: u64,
+    #[prost(bytes = "vec", tag = "2")]
+    digest: Vec<u8>,
+    #[prost(message, optional, tag = "3")]
+    position: Option<PositionMessage>,
+    #[prost(bytes = "vec", tag = "4")]
+    membership: Vec<u8>,
+    /// Empty in an older store.
+    #[prost(bytes = "vec", tag = "5")]
+    secrets: Vec<u8>,
+}
