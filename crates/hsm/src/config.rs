@@ -7,6 +7,8 @@ use std::time::Duration;
 use strongroom_vault::Personality;
 use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS, PORT_PEERS};
 
+use crate::SealKind;
+
 /// Everything that an HSM needs to know to start.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -121,26 +123,6 @@ impl Endpoint {
             Self::Local { .. } => None,
         }
     }
-}
-
-/// How the root secret is kept.
-#[derive(Clone, Debug)]
-pub enum SealKind {
-    /// A file beside the data, mode 0600: anyone who reads the folder can open it. For development.
-    File,
-    /// Under a passphrase that is given at each start.
-    Passphrase(PassphraseSource),
-    /// Under a key in another PKCS#11 token. The passphrase is read only to convert a folder that has one.
-    Token(crate::SealToken, PassphraseSource),
-}
-
-/// A passphrase's source: never an argument or the environment, which others can read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PassphraseSource {
-    /// An open file descriptor of this process; its first line.
-    Descriptor(u32),
-    /// `$CREDENTIALS_DIRECTORY/strongroom-passphrase` if systemd gives it, else a prompt on the terminal.
-    CredentialOrPrompt,
 }
 
 #[cfg(test)]

@@ -49,14 +49,14 @@ pub fn newcomer(statement: &[u8], signature: &[u8]) -> Result<(), String> {
 #[must_use]
 pub fn backup(data: &[u8]) -> bool {
     let Some((key, backup)) = data.split_first_chunk::<32>() else { return false };
-    crate::backup::reads(backup, &strongroom_crypto::SecretBytes::copied(key))
+    crate::backup::is_readable(backup, &strongroom_crypto::SecretBytes::copied(key))
 }
 
 /// Makes an input for [`backup`].
 #[must_use]
 pub fn backup_of(parts: &[&[u8]]) -> Vec<u8> {
     let key = [7; 32];
-    let backup = crate::backup::written(parts, &strongroom_crypto::SecretBytes::copied(&key));
+    let backup = crate::backup::from_parts(parts, &strongroom_crypto::SecretBytes::copied(&key));
     [&key[..], &backup].concat()
 }
 

@@ -46,18 +46,19 @@ mod service;
 pub use backup::BACKUP_KEY_FILE;
 pub use backup::{BackupDescription, BackupError, DomainDescription, describe_backup};
 pub use certificates::{CertificateError, CertificateRole, check_owner_certificates};
-pub use config::{Config, Endpoint, FirstJoinPolicy, PassphraseSource, SealKind, mode_name};
+pub use config::{Config, Endpoint, FirstJoinPolicy, mode_name};
 pub use data_dir::rollback_marker::{RollbackMarker, hold_process_lock};
 pub use data_dir::seal::passphrase::{ask_secret, passphrase_credential};
 pub use data_dir::seal::token::SealToken;
+pub use data_dir::seal::{PassphraseSource, SealKind};
 pub use data_dir::zeroise::{EXIT_ZEROISED, ZEROISED_FILE, is_zeroised_record};
 pub use data_dir::{
     DEVICE_CERTIFICATE_FILE, LOG_FILE, SOCKET_FILE, SOCKET_POINTER_FILE, new_hsm_id,
 };
 pub use error::Error;
-pub use net::local_socket::start_local;
 pub use os::detach::{EXIT_SECRET_REFUSED, LogDestination, ParentLink, start_detached};
 pub use os::environment::{ChildEnvironment, child_environment};
+pub use process::local::start_local;
 pub use process::run;
 pub use process::salvage::examine_store;
 pub use server::health::unlocked_memory;

@@ -5,6 +5,7 @@ use std::path::Path;
 use strongroom_vault::{Handle, Replicator as _, RestoreDifference, Role};
 use strongroom_wire::backup::BackupContents;
 
+use super::BackupKeys;
 use super::format::BackupError;
 use super::restore::{OpenedBackup, contents};
 use crate::hsm::{Hsm, Member};
@@ -18,11 +19,12 @@ const LINES_MAX: usize = 1000;
 /// If the backup is from another cluster or has been altered.
 pub(super) fn compare(
     hsm: &Hsm,
+    keys: &BackupKeys,
     member: &Member,
     path: &Path,
 ) -> Result<BackupContents, BackupError> {
     super::service(member)?;
-    let backup = OpenedBackup::new(hsm, path)?;
+    let backup = OpenedBackup::new(hsm, keys, path)?;
     let (_, old) = backup.state()?;
     let state = member.node.state().read();
     if old.masking_domain() != state.masking_domain() {
@@ -40,15 +42,15 @@ fn lines(difference: &RestoreDifference) -> Vec<String> {
         format!("{} {name}", if *role == Role::CryptoUser { "crypto user" } else { "admin" })
     };
     let key = |(handle, owner): &(Handle, String)| format!("key 0x{:016x} of {owner}", handle.0);
-    tell(&mut lines, "comes back", users_back, user);
-    tell(&mut lines, "has the password of then again", passwords_back, user);
-    tell(&mut lines, "is lost", users_lost, user);
-    tell(&mut lines, "comes back", keys_back, key);
-    tell(&mut lines, "is lost", keys_lost, key);
+    list(&mut lines, "comes back", users_back, user);
+    list(&mut lines, "has the password of then again", passwords_back, user);
+    list(&mut lines, "is lost", users_lost, user);
+    list(&mut lines, "comes back", keys_back, key);
+    list(&mut lines, "is lost", keys_lost, key);
     lines
 }
 
-fn tell<T>(lines: &mut Vec<String>, what: &str, of: &[T], name: impl Fn(&T) -> String) {
+fn list<T>(lines: &mut Vec<String>, what: &str, of: &[T], name: impl Fn(&T) -> String) {
     lines.extend(of.iter().take(LINES_MAX).map(|one| format!("{} {what}", name(one))));
     if let Some(more) = of.len().checked_sub(LINES_MAX + 1) {
         lines.push(format!("and {} more: {what}", more + 1));

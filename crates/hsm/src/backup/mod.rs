@@ -7,6 +7,7 @@
 //! - the region's HSMs ([`backup_key`]), if the region asks for that;
 //! - the cluster's security domain: a threshold of key holders ([`shares`]).
 //!
+//! [`format`] is the file, [`recipients`] its key, [`writer`] creates it, [`restore`] and [`comparison`] read it.
 //! Specified in `docs/spec/backup.md`. A restore checks all of a backup before it changes anything.
 
 mod backup_key;
@@ -45,7 +46,7 @@ const INCOMING: &str = "backup.incoming";
 #[derive(Default)]
 pub(crate) struct BackupKeys {
     /// The region's key.
-    fleet: Option<SealingKeyPair>,
+    region_key: Option<SealingKeyPair>,
     /// Shares of a security domain.
     shares: Mutex<ReceivedShares>,
 }
@@ -55,8 +56,11 @@ impl BackupKeys {
     ///
     /// # Errors
     /// If it does not open and can't be made.
-    pub(crate) fn load(fleet: Option<&Path>) -> Result<Self, Error> {
-        Ok(Self { fleet: fleet.map(backup_key::load).transpose()?, shares: Mutex::default() })
+    pub(crate) fn load(region_key: Option<&Path>) -> Result<Self, Error> {
+        Ok(Self {
+            region_key: region_key.map(backup_key::load).transpose()?,
+            shares: Mutex::default(),
+        })
     }
 
     /// Shares that were given.
@@ -99,24 +103,27 @@ impl Drop for BackupReceiver {
 ///
 /// # Errors
 /// Any error leaves the HSM unchanged.
-pub(crate) fn take(
+pub(crate) fn receive_part(
     hsm: &Arc<Hsm>,
-    taking: &mut Option<BackupReceiver>,
+    keys: &BackupKeys,
+    pending: &mut Option<BackupReceiver>,
     given: GiveBackupPart,
 ) -> Result<Option<BackupContents>, String> {
     let BackupPart { bytes, last } = given.part.ok_or("the request has no part of a backup")?;
-    let mut there = match taking.take() {
-        Some(there) => there,
+    let mut receiver = match pending.take() {
+        Some(receiver) => receiver,
         None => BackupReceiver::begin(hsm)?,
     };
-    there.file.write_all(&bytes).map_err(|e| format!("{}: {e}", there.path.display()))?;
+    receiver.file.write_all(&bytes).map_err(|e| format!("{}: {e}", receiver.path.display()))?;
     if !last {
-        *taking = Some(there);
+        *pending = Some(receiver);
         return Ok(None);
     }
     let contents = match (hsm.part(), given.restore) {
-        (MembershipState::Waiting(_), true) => restore::restore(hsm, &there.path),
-        (MembershipState::Member(member), false) => comparison::compare(hsm, &member, &there.path),
+        (MembershipState::Waiting(_), true) => restore::restore(hsm, keys, &receiver.path),
+        (MembershipState::Member(member), false) => {
+            comparison::compare(hsm, keys, &member, &receiver.path)
+        }
         (MembershipState::Member(_), true) => {
             Err(BackupError::Part("a member of a cluster already"))
         }
@@ -127,14 +134,14 @@ pub(crate) fn take(
 }
 
 /// For the fuzz target: whether a backup under this key reads to its end.
-pub(crate) fn reads(mut backup: &[u8], key: &SecretBytes) -> bool {
+pub(crate) fn is_readable(mut backup: &[u8], key: &SecretBytes) -> bool {
     let Ok(header) = format::BackupHeader::read(&mut backup) else { return false };
     let Ok(key) = format::PartKey::new(key, header.hash) else { return false };
     format::BackupPartReader::new(backup, key).all(|part| part.is_ok())
 }
 
 /// For the fuzz target: a backup of these parts under this key.
-pub(crate) fn written(parts: &[&[u8]], key: &SecretBytes) -> Vec<u8> {
+pub(crate) fn from_parts(parts: &[&[u8]], key: &SecretBytes) -> Vec<u8> {
     let description = BackupDescription { level: format::LEVEL, ..BackupDescription::default() };
     let description = prost::Message::encode_to_vec(&description);
     let Ok(mut key) = format::PartKey::new(key, format::hash(&description)) else {

@@ -5,11 +5,12 @@ use strongroom_crypto::symmetric::{AeadKey, NONCE_BYTES, derive};
 use strongroom_crypto::{Hash, SecretBytes};
 use strongroom_store::ClusterSecrets;
 
+use super::BackupKeys;
 use super::format::{BackupError, BackupHeader, BackupRecipient};
 use crate::hsm::Hsm;
 
 /// The region's HSMs; the security domain; the cluster itself.
-const FLEET: u32 = 1;
+const REGION: u32 = 1;
 const DOMAIN: u32 = 2;
 const CLUSTER: u32 = 3;
 
@@ -24,12 +25,12 @@ fn key_id(public_key: &[u8]) -> Vec<u8> {
 }
 
 /// The backup key for the region's HSMs.
-pub(super) fn for_fleet(
-    fleet: &SealingKeyPair,
+pub(super) fn for_region(
+    region_key: &SealingKeyPair,
     hash: &[u8; 32],
     key: &SecretBytes,
 ) -> Result<BackupRecipient, BackupError> {
-    sealed_to(FLEET, fleet.public_key(), hash, key)
+    sealed_to(REGION, region_key.public_key(), hash, key)
 }
 
 /// The backup key for a security domain.
@@ -74,15 +75,23 @@ fn own_key(secrets: &ClusterSecrets, epoch: u64, hash: &[u8; 32]) -> Result<Aead
 ///
 /// # Errors
 /// If no key fits. The message says which are needed.
-pub(super) fn open(hsm: &Hsm, header: &BackupHeader) -> Result<SecretBytes, BackupError> {
+pub(super) fn open(
+    hsm: &Hsm,
+    keys: &BackupKeys,
+    header: &BackupHeader,
+) -> Result<SecretBytes, BackupError> {
     let own = hsm.secrets.cluster().ok();
     for recipient in &header.recipients {
         let opened = match recipient.kind {
-            CLUSTER => own.as_ref().and_then(|secrets| own_copy(secrets, recipient, &header.hash)),
-            FLEET => hsm.backups.fleet.as_ref().and_then(|key| copy(key, recipient, &header.hash)),
+            CLUSTER => own
+                .as_ref()
+                .and_then(|secrets| open_with_cluster_key(secrets, recipient, &header.hash)),
+            REGION => {
+                keys.region_key.as_ref().and_then(|key| open_with_key(key, recipient, &header.hash))
+            }
             DOMAIN => {
-                let key = hsm.backups.shares().key(&recipient.key_id);
-                key.and_then(|key| copy(&key, recipient, &header.hash))
+                let key = keys.shares().key(&recipient.key_id);
+                key.and_then(|key| open_with_key(&key, recipient, &header.hash))
             }
             _ => None,
         };
@@ -90,15 +99,19 @@ pub(super) fn open(hsm: &Hsm, header: &BackupHeader) -> Result<SecretBytes, Back
             return Ok(key);
         }
     }
-    Err(BackupError::NoKey(lacking(hsm, header)))
+    Err(BackupError::NoKey(missing_key_advice(keys, header)))
 }
 
-fn copy(key: &SealingKeyPair, recipient: &BackupRecipient, hash: &[u8; 32]) -> Option<SecretBytes> {
+fn open_with_key(
+    key: &SealingKeyPair,
+    recipient: &BackupRecipient,
+    hash: &[u8; 32],
+) -> Option<SecretBytes> {
     let is_for_it = key_id(key.public_key()) == recipient.key_id;
     is_for_it.then(|| key.open(INFO, hash, &recipient.sealed).ok()).flatten()
 }
 
-pub(super) fn own_copy(
+pub(super) fn open_with_cluster_key(
     secrets: &ClusterSecrets,
     recipient: &BackupRecipient,
     hash: &[u8; 32],
@@ -108,10 +121,10 @@ pub(super) fn own_copy(
 }
 
 /// Advice for the operator.
-fn lacking(hsm: &Hsm, header: &BackupHeader) -> String {
+fn missing_key_advice(keys: &BackupKeys, header: &BackupHeader) -> String {
     let description = &header.description;
     let domain = description.domain.as_ref().map(|domain| {
-        let (given, _) = hsm.backups.shares().standing();
+        let (given, _) = keys.shares().standing();
         format!(
             "it takes {} of {} key holders of its security domain, and this HSM has {given} of their \
              shares (`strongroom backup share`)",
@@ -119,11 +132,11 @@ fn lacking(hsm: &Hsm, header: &BackupHeader) -> String {
             domain.holders.len()
         )
     });
-    let fleet = description.fleet.then(|| {
+    let region_key = description.fleet.then(|| {
         "the HSMs of the region that it was made in can open it, and this HSM does not have their key \
          (the region file's `backups`, `fleet`)"
             .to_owned()
     });
-    let ways: Vec<String> = domain.into_iter().chain(fleet).collect();
+    let ways: Vec<String> = domain.into_iter().chain(region_key).collect();
     format!("this backup does not open here: {}", ways.join("; or "))
 }

@@ -22,13 +22,13 @@ use strongroom_vault::{Handle, NodeId, ObjectId, State};
 use strongroom_wire::backup::BackupContents;
 
 use super::format::{BackupError, BackupHeader, BackupPartReader, PartKey};
-use super::recipients;
+use super::{BackupKeys, recipients};
 use crate::Error;
 use crate::config::mode_name;
 use crate::data_dir::membership::Membership;
 use crate::hsm::{Hsm, Member};
 use crate::os::clock;
-use crate::service::client_tls::cluster_key;
+use crate::service::cluster_key;
 use crate::service::engine_keys::EngineKeys;
 
 /// The first member of a cluster.
@@ -46,7 +46,7 @@ pub(super) struct OpenedBackup<'a> {
 impl<'a> OpenedBackup<'a> {
     /// # Errors
     /// If the backup does not suit this HSM, or no key opens it.
-    pub(super) fn new(hsm: &Hsm, path: &'a Path) -> Result<Self, BackupError> {
+    pub(super) fn new(hsm: &Hsm, keys: &BackupKeys, path: &'a Path) -> Result<Self, BackupError> {
         let header =
             BackupHeader::read(&mut BufReader::new(File::open(path).map_err(BackupError::Io)?))?;
         let fips = header.description.fips;
@@ -54,7 +54,7 @@ impl<'a> OpenedBackup<'a> {
             let (backup, own) = (mode_name(fips), mode_name(own));
             return Err(BackupError::OtherMode { backup, own });
         }
-        let key = recipients::open(hsm, &header)?;
+        let key = recipients::open(hsm, keys, &header)?;
         Ok(Self { path, header, key })
     }
 
@@ -121,10 +121,14 @@ impl<'a> OpenedBackup<'a> {
 ///
 /// # Errors
 /// After an error the HSM still waits for a cluster.
-pub(super) fn restore(hsm: &Arc<Hsm>, path: &Path) -> Result<BackupContents, BackupError> {
+pub(super) fn restore(
+    hsm: &Arc<Hsm>,
+    keys: &BackupKeys,
+    path: &Path,
+) -> Result<BackupContents, BackupError> {
     let device = hsm.device.as_ref().filter(|device| !device.witness);
     let device = device.ok_or(BackupError::Part("none that can begin a cluster"))?;
-    let backup = OpenedBackup::new(hsm, path)?;
+    let backup = OpenedBackup::new(hsm, keys, path)?;
     let (secrets, state) = backup.state()?;
     check_owner(&secrets, &state)?;
     backup.check_objects(&secrets, &state)?;
@@ -155,7 +159,7 @@ pub(super) fn restore(hsm: &Arc<Hsm>, path: &Path) -> Result<BackupContents, Bac
         return Err(e.into());
     }
     let member = hsm.take_part(membership)?;
-    hsm.backups.shares().forget();
+    keys.shares().forget();
     restored(&member);
     Ok(contents)
 }

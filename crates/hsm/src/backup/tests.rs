@@ -40,7 +40,8 @@ fn a_backup_reads_as_the_specification_has_it() {
     assert_eq!(open(&backup).unwrap(), wanted);
     // The original cluster opens it without help.
     let secrets = ClusterSecrets::from_bytes(&wanted[0]).unwrap();
-    let own = recipients::own_copy(&secrets, &header.recipients[0], &header.hash).unwrap();
+    let own =
+        recipients::open_with_cluster_key(&secrets, &header.recipients[0], &header.hash).unwrap();
     assert!(own.ct_eq(key().as_bytes()));
     // The writer's output reads back.
     let mut seals = PartKey::new(&key(), header.hash).unwrap();

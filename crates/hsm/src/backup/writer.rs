@@ -10,7 +10,7 @@ use strongroom_wire::backup::BackupPart;
 use super::format::{
     BackupDescription, BackupError, BackupHeader, DomainDescription, LEVEL, PartKey, hash,
 };
-use super::{recipients, service};
+use super::{BackupKeys, recipients, service};
 use crate::hsm::{Hsm, Member};
 use crate::os::clock;
 
@@ -32,11 +32,12 @@ impl BackupWriter {
     /// If the cluster is not in use yet or nobody could open the backup.
     pub(crate) fn begin(
         hsm: &Hsm,
+        keys: &BackupKeys,
         member: &Member,
         fleet: bool,
     ) -> Result<(Self, BackupPart), BackupError> {
         service(member)?;
-        let fleet = match (&hsm.backups.fleet, fleet) {
+        let fleet = match (&keys.region_key, fleet) {
             (Some(key), true) => Some(key),
             (None, true) => {
                 let words = "this HSM was started without the region's backup key (`--fleet`)";
@@ -66,7 +67,7 @@ impl BackupWriter {
         random(backup_key.as_mut_bytes())?;
         let mut recipients = vec![recipients::for_cluster(&secrets, &hash, &backup_key)?];
         if let Some(fleet) = fleet {
-            recipients.push(recipients::for_fleet(fleet, &hash, &backup_key)?);
+            recipients.push(recipients::for_region(fleet, &hash, &backup_key)?);
         }
         if let Some(domain) = domain {
             recipients.push(recipients::for_domain(&domain, &hash, &backup_key)?);
@@ -78,9 +79,9 @@ impl BackupWriter {
             ..ChangeRecord::default()
         });
         let key = PartKey::new(&backup_key, hash)?;
-        let making = Self { key, next: Some(secrets.to_bytes()), rest: Box::new(chunks) };
+        let writer = Self { key, next: Some(secrets.to_bytes()), rest: Box::new(chunks) };
         let bytes = BackupHeader::encode(&description, recipients);
-        Ok((making, BackupPart { bytes, last: false }))
+        Ok((writer, BackupPart { bytes, last: false }))
     }
 
     /// The next part.

@@ -8,8 +8,7 @@ use strongroom_vault::{Command, Endorsement, JoinPolicy, Personality, Phase, Rep
 use crate::certificates::own_owner;
 use crate::config::FirstJoinPolicy;
 use crate::hsm::{Hsm, Member};
-use crate::server::administration::propose;
-use crate::service::client_tls::cluster_key;
+use crate::service::{cluster_key, propose};
 use crate::{Config, Endpoint, Error};
 
 /// The time for a lone voter to read and commit its log.

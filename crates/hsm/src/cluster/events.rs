@@ -8,16 +8,15 @@ use strongroom_cluster::{Error, ExitReason, NodeObserver, take_rotation};
 use strongroom_store::RootSecrets;
 use strongroom_vault::State;
 
-use crate::cluster::{recovery, rejoin};
+use crate::cluster::{hand_over, recovery, rejoin};
 use crate::data_dir::membership::Membership;
 use crate::hsm::Hsm;
-use crate::process::hand_over;
 
 /// The pause between checks whether the others can do without this HSM.
 const SPARED_PAUSE: Duration = Duration::from_secs(2);
 
 /// The observer of one node.
-pub(crate) struct NodeEventHandler {
+struct NodeEventHandler {
     hsm: Weak<Hsm>,
     secrets: Arc<RootSecrets>,
     membership: Mutex<Membership>,
@@ -25,16 +24,17 @@ pub(crate) struct NodeEventHandler {
     mending: Arc<AtomicBool>,
 }
 
-impl NodeEventHandler {
-    pub(crate) fn new(hsm: &Arc<Hsm>, membership: Membership) -> Self {
-        Self {
-            hsm: Arc::downgrade(hsm),
-            secrets: Arc::clone(&hsm.secrets),
-            membership: Mutex::new(membership),
-            mending: Arc::default(),
-        }
-    }
+/// Creates the observer of an HSM's node.
+pub(crate) fn new_observer(hsm: &Arc<Hsm>, membership: Membership) -> Arc<dyn NodeObserver> {
+    Arc::new(NodeEventHandler {
+        hsm: Arc::downgrade(hsm),
+        secrets: Arc::clone(&hsm.secrets),
+        membership: Mutex::new(membership),
+        mending: Arc::default(),
+    })
+}
 
+impl NodeEventHandler {
     fn membership(&self) -> std::sync::MutexGuard<'_, Membership> {
         self.membership.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -15,7 +15,7 @@ use strongroom_wire::peer::{
 use crate::cluster::joining::peer_member;
 use crate::data_dir::membership::Membership;
 use crate::hsm::{Hsm, Member};
-use crate::server::administration::propose;
+use crate::service::propose;
 
 /// Why a copy serves nobody.
 pub(crate) const COPY: &str =

@@ -4,16 +4,17 @@
 //! Nothing in it is secret. Anyone who could change it could also delete the folder, and peers are trusted only by
 //! their device keys.
 
+use std::net::SocketAddr;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use strongroom_cluster::Peer;
-use strongroom_vault::{NodeId, State};
+use strongroom_vault::{Member, NodeId, State};
+use strongroom_wire::PORT_PEERS;
 use strongroom_wire::limits::MEMBERS_MAX;
 use strongroom_wire::peer::PeerMember;
 
 use crate::Error;
-use crate::hsm::device::peer_of;
 
 const FILE: &str = "membership.json";
 /// The first member's number. Numbers rise from here and are never reused.
@@ -171,6 +172,18 @@ impl Membership {
             serde_json::to_vec_pretty(self).map_err(|e| Error::folder(folder, e.to_string()))?;
         Ok(strongroom_seal::write_atomically(&folder.join(name), &text)?)
     }
+}
+
+/// A member as Raft knows it; `None` if its address is invalid.
+pub(crate) fn peer_of(member: &Member) -> Option<Peer> {
+    let port = PORT_PEERS.checked_add(member.port_offset)?;
+    Some(Peer {
+        hsm_id: member.hsm_id.clone(),
+        address: SocketAddr::new(member.address.parse().ok()?, port).to_string(),
+        device_key: member.fingerprint(),
+        witness: member.witness,
+        zone: member.zone.clone(),
+    })
 }
 
 #[cfg(test)]

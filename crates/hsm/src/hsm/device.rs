@@ -1,12 +1,11 @@
 //! This HSM as a device: the certificate that ports 2224 and 2225 show, and its signed statement.
 
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr};
 use std::path::Path;
 
 use rustls::sign::CertifiedKey;
 use strongroom_store::RootSecrets;
 use strongroom_vault::{LEVEL, Member, NodeId};
-use strongroom_wire::PORT_PEERS;
 use strongroom_wire::admin::{DeviceStatement, SignedDevice};
 
 use crate::Error;
@@ -119,23 +118,6 @@ impl Device {
             level: LEVEL,
         }
     }
-}
-
-/// A member's address for other HSMs; `None` if its address is invalid.
-pub(crate) fn peer_address(member: &Member) -> Option<SocketAddr> {
-    let port = PORT_PEERS.checked_add(member.port_offset)?;
-    Some(SocketAddr::new(member.address.parse().ok()?, port))
-}
-
-/// A member as Raft knows it; `None` if its address is invalid.
-pub(crate) fn peer_of(member: &Member) -> Option<strongroom_cluster::Peer> {
-    Some(strongroom_cluster::Peer {
-        hsm_id: member.hsm_id.clone(),
-        address: peer_address(member)?.to_string(),
-        device_key: member.fingerprint(),
-        witness: member.witness,
-        zone: member.zone.clone(),
-    })
 }
 
 /// The certificate of an earlier start, if it is over this device's key.

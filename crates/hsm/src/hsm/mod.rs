@@ -1,10 +1,12 @@
-//! A running HSM: the state that its ports share, and its part in a cluster.
+//! A running HSM: the state that its ports share.
 //!
-//! An HSM without a cluster waits for a welcome; with one it is a member, for as long as it runs or until it is
-//! retired. That alone decides what each port may do.
+//! An HSM is waiting for a cluster, a member of one, or retired. That [`MembershipState`] alone decides what each port
+//! may do. [`device`] and [`device_statement`] are its identity, [`invitation`] names the cluster that it waits for,
+//! and [`replica`] opens its Raft node.
 
 pub(crate) mod device;
 pub(crate) mod device_statement;
+pub(crate) mod invitation;
 mod replica;
 
 use std::net::IpAddr;
@@ -13,18 +15,19 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::time::Instant;
 
-use strongroom_cluster::{DeviceKeyHash, Node, NodeOptions, Peer, SecretRotator, Transport};
+use strongroom_cluster::{
+    DeviceKeyHash, Node, NodeObserver, NodeOptions, Peer, SecretRotator, Transport,
+};
 use strongroom_engine::{Engine, HsmIdentity, Options};
 use strongroom_store::{DataDirectory, DiskReserve, RootSecrets};
 use strongroom_vault::Replicator;
 use strongroom_wire::health::Problem;
 use tokio::runtime::Handle;
 
-use crate::cluster::events::NodeEventHandler;
-use crate::cluster::joining::Invitation;
-use crate::data_dir::membership::Membership;
+use crate::data_dir::membership::{Membership, peer_of};
 use crate::data_dir::zeroise::Zeroiser;
-use crate::hsm::device::{Device, peer_of};
+use crate::hsm::device::Device;
+use crate::hsm::invitation::Invitation;
 use crate::net::peers::{NoTransport, PeerTransport, PeerVersions};
 use crate::os::stop::StopHandle;
 use crate::service::audit::{AuditLog, KeyUseAudit};
@@ -33,7 +36,7 @@ use crate::service::engine_host::EngineHost;
 use crate::service::engine_keys::EngineKeys;
 use crate::service::failed_logins::FailedLoginStore;
 use crate::service::ownership::Ownership;
-use crate::{Error, RollbackMarker, backup};
+use crate::{Error, RollbackMarker};
 
 /// An HSM's components at its start.
 pub(crate) struct Components {
@@ -50,8 +53,11 @@ pub(crate) struct Components {
     /// The mode of a cluster that it may begin; `None`: any.
     pub(crate) fips_mode: Option<bool>,
     pub(crate) notes: Option<RollbackMarker>,
-    pub(crate) backups: backup::BackupKeys,
+    pub(crate) new_observer: ObserverFactory,
 }
+
+/// Creates the receiver of a Raft node's events, each time that the HSM starts a node.
+type ObserverFactory = fn(&Arc<Hsm>, Membership) -> Arc<dyn NodeObserver>;
 
 /// One HSM.
 pub(crate) struct Hsm {
@@ -66,8 +72,7 @@ pub(crate) struct Hsm {
     pub(crate) versions: Arc<PeerVersions>,
     /// The mode of a cluster that it may begin; `None`: any.
     pub(crate) fips_mode: Option<bool>,
-    /// The keys that open backups.
-    pub(crate) backups: backup::BackupKeys,
+    new_observer: ObserverFactory,
     audit_bytes_max: u64,
     /// Locked while a position is noted, so that an older one never follows a newer.
     notes: Mutex<Option<RollbackMarker>>,
@@ -138,7 +143,7 @@ impl Hsm {
     /// An HSM that takes no part yet.
     pub(crate) fn new(parts: Components) -> Arc<Self> {
         let Components { folder, secrets, device, seal, stop, started, runtime, .. } = parts;
-        let Components { audit_bytes_max, fips_mode, notes, backups, .. } = parts;
+        let Components { audit_bytes_max, fips_mode, notes, new_observer, .. } = parts;
         let versions = Arc::new(PeerVersions::default());
         let transport = device.as_ref().map(|device| {
             let identity = device.identity.clone();
@@ -159,7 +164,7 @@ impl Hsm {
             runtime,
             versions,
             fips_mode,
-            backups,
+            new_observer,
             audit_bytes_max,
             notes: Mutex::new(notes),
             transport,
@@ -346,7 +351,7 @@ impl Hsm {
         let me = self.peer();
         let options = NodeOptions {
             node: membership.node(),
-            observer: Some(Arc::new(NodeEventHandler::new(self, membership.taking_part()))),
+            observer: Some((self.new_observer)(self, membership.taking_part())),
             // The signers of a recovery have accepted this disk as it is.
             remembered: self
                 .lock_notes()

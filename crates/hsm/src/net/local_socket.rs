@@ -1,7 +1,4 @@
-//! The local HSM of one user: its UNIX socket, and how it is started on demand.
-//!
-//! Many processes may find no HSM and start one at the same moment. One of them gets the folder's lock and serves; the
-//! others wait until its socket listens, and then report success too.
+//! The UNIX socket of a local HSM. Only processes of the same user may connect.
 
 use std::ffi::OsStr;
 use std::fs::{DirBuilder, Permissions};
@@ -10,77 +7,23 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use strongroom_crypto::Hash;
-use strongroom_store::DataDirectory;
 
-use crate::data_dir::{self, LOG_FILE, SOCKET_FILE, SOCKET_POINTER_FILE};
+use crate::Error;
+use crate::data_dir::{SOCKET_FILE, SOCKET_POINTER_FILE};
 use crate::net::link::Socket;
-use crate::os::detach::{LogDestination, start_detached};
-use crate::{Config, Error, PassphraseSource, SealKind};
 
 /// A UNIX socket's path has at most 107 bytes (unix(7)). Clients decide by the same number.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 /// The longest pointer file that is read.
 const POINTER_BYTES_MAX: u64 = 4096;
-/// How long another process that holds the folder may take to listen or to end.
-const RACE_PATIENCE: Duration = Duration::from_secs(10);
-/// The polling interval for a folder that another process holds.
-const RACE_PAUSE: Duration = Duration::from_millis(5);
 
 /// Whether a local HSM listens for the folder now.
-fn listens(folder: &Path) -> bool {
+pub(crate) fn listens(folder: &Path) -> bool {
     let path = folder.join(SOCKET_FILE);
     let path = if fits(&path) { path } else { pointed_to(folder).unwrap_or(path) };
     UnixStream::connect(path).is_ok()
-}
-
-/// Starts a local HSM in a process of its own by running this program again with `arguments`, if none listens yet.
-/// Returns when one does.
-///
-/// # Errors
-/// If no HSM could be started.
-pub fn start_local(
-    config: &Config,
-    arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
-) -> Result<(), Error> {
-    let path = data_dir::check(&config.folder)?;
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(&path)
-        .map_err(|e| Error::folder(&path, e.to_string()))?;
-    if listens(&path) {
-        return Ok(());
-    }
-    // Checked just now; from here on nobody else can put anything into it.
-    std::fs::set_permissions(&path, Permissions::from_mode(0o700))
-        .map_err(|e| Error::folder(&path, e.to_string()))?;
-    let inherited = match config.seal {
-        SealKind::Passphrase(PassphraseSource::Descriptor(descriptor))
-        | SealKind::Token(_, PassphraseSource::Descriptor(descriptor)) => Some(descriptor),
-        _ => None,
-    };
-    let environment = crate::child_environment(matches!(config.seal, SealKind::Token(..)));
-    start_detached(arguments, inherited, LogDestination::File(&path.join(LOG_FILE)), environment)?;
-    Ok(())
-}
-
-/// Takes the folder, or finds that another process serves it by now (`None`).
-///
-/// # Errors
-/// [`Error::Running`] if another process holds the folder for long without listening.
-pub(crate) fn take_or_join(path: &Path) -> Result<Option<DataDirectory>, Error> {
-    let end = Instant::now() + RACE_PATIENCE;
-    loop {
-        match data_dir::open(path) {
-            Ok(folder) => return Ok(Some(folder)),
-            Err(Error::Running(_)) if listens(path) => return Ok(None),
-            Err(Error::Running(_)) if Instant::now() < end => std::thread::sleep(RACE_PAUSE),
-            Err(e) => return Err(e),
-        }
-    }
 }
 
 /// The listening socket of a local HSM, removed when dropped.

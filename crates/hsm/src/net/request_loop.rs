@@ -5,20 +5,16 @@
 use std::convert::Infallible;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use prost::Message;
 use strongroom_wire::frame::{BYTES_KEPT, FrameError, WriteBuffer};
 use strongroom_wire::incoming::ReadBuffer;
-use strongroom_wire::limits::{
-    FRAME_BYTES_BEFORE_ATTACH_MAX, FRAME_BYTES_MAX, IDLE_BEFORE_LOGIN_MS_MAX,
-};
-use strongroom_wire::message::{Operation, Outcome, Pace, Reply, Request, Retry};
+use strongroom_wire::limits::FRAME_BYTES_MAX;
+use strongroom_wire::message::Pace;
 use strongroom_wire::spin::SpinBudget;
 
 use crate::net::link::Link;
-use crate::server::metrics::CounterGuard;
 
 /// Answers the requests on a port.
 pub(crate) trait RequestHandler {
@@ -130,70 +126,6 @@ fn run<S: RequestHandler>(
     }
 }
 
-/// The cores that this process may use. Read it before confinement, which hides a container's quota.
-pub(crate) static CORES: LazyLock<u32> = LazyLock::new(|| {
-    std::thread::available_parallelism()
-        .map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(u32::MAX))
-});
-
-/// Port 2223 and the local socket: the engine.
-pub(crate) struct ClientService {
-    connection: strongroom_engine::Connection,
-    metered: CounterGuard,
-}
-
-impl ClientService {
-    pub(crate) fn new(connection: strongroom_engine::Connection) -> Self {
-        Self { connection, metered: CounterGuard::new() }
-    }
-}
-
-impl RequestHandler for ClientService {
-    type Request = Request;
-    type Reply = Reply;
-
-    fn frame_bytes_max(&self) -> usize {
-        if self.connection.attached() { FRAME_BYTES_MAX } else { FRAME_BYTES_BEFORE_ATTACH_MAX }
-    }
-
-    fn patience(&self) -> Option<Duration> {
-        // Strangers must not hold all places by doing nothing.
-        (!self.connection.may_rest()).then_some(Duration::from_millis(IDLE_BEFORE_LOGIN_MS_MAX))
-    }
-
-    fn handle(&mut self, request: Request) -> Reply {
-        // A ping does not count as work.
-        let is_work = !matches!(request.operation, Some(Operation::Ping(_)));
-        let begun = Instant::now();
-        let mut reply = self.connection.handle(request);
-        if let Some(Outcome::Hello(hello)) = &mut reply.outcome {
-            hello.cores = *CORES;
-        }
-        if is_work && reply.retry() != Retry::Alone {
-            self.metered.count(begun.elapsed(), reply.status != 0);
-        }
-        reply
-    }
-
-    fn pace(request: &Request) -> Pace {
-        request.pace()
-    }
-
-    fn is_over(&self) -> bool {
-        self.connection.is_turned_away()
-    }
-
-    fn malformed(&self) -> Reply {
-        // PKCS#11's CKR_ARGUMENTS_BAD, for a malformed request.
-        const CKR_ARGUMENTS_BAD: u64 = 0x07;
-        Reply {
-            status: CKR_ARGUMENTS_BAD,
-            message: "the frame holds no message of this port".to_owned(),
-            ..Reply::default()
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::io::{Read, Write};
@@ -202,7 +134,7 @@ mod tests {
     use std::time::Duration;
 
     use strongroom_wire::frame;
-    use strongroom_wire::message::Ping;
+    use strongroom_wire::message::{Operation, Ping, Reply, Request};
 
     use super::*;
     use crate::net::link::{Socket, UnixLink};

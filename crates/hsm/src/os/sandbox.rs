@@ -1,4 +1,4 @@
-//! Confines the serving process. It may use only its data folder, open no new TCP port, and connect only to other HSMs'
+//! Hardens and confines the process. It may use only its data folder, open no new TCP port, and connect only to other HSMs'
 //! port 2225.
 //!
 //! Landlock, from kernel 5.13 on, and for the network from 6.7. Best effort: without kernel support the HSM logs that
@@ -10,9 +10,36 @@ use landlock::{
     ABI, Access, AccessFs, AccessNet, CompatLevel, Compatible, NetPort, Ruleset, RulesetAttr,
     RulesetCreatedAttr, RulesetError, RulesetStatus, path_beneath_rules,
 };
+use rustix::fs::Mode;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
+use strongroom_crypto::memory;
+
+use crate::Error;
 
 /// The paths that SQLite, the C library, `status` and `reports` read outside the folder.
 const READABLE: [&str; 4] = ["/dev/urandom", "/dev/null", "/proc/self/statm", "/proc/self/stat"];
+/// Descriptors for the connections of [`strongroom_wire::limits::CONNECTIONS_MAX`], the store's,
+/// and some.
+const DESCRIPTORS: u64 = 4096;
+
+/// Sets the umask and the descriptor limit, forbids core dumps, and keeps panic messages out of the log.
+pub(crate) fn harden() -> Result<(), Error> {
+    umask(Mode::from_raw_mode(0o077));
+    memory::harden_process().map_err(Error::io("hardening the process"))?;
+    let limit = getrlimit(Resource::Nofile);
+    let wanted = limit.maximum.map_or(DESCRIPTORS, |maximum| maximum.min(DESCRIPTORS));
+    if limit.current.is_some_and(|current| current < wanted) {
+        // Below its maximum the limit can always be raised; if not, fewer connections fit.
+        let _ =
+            setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum: limit.maximum });
+    }
+    // A panic's message may hold request data; its place in the code is enough.
+    std::panic::set_hook(Box::new(|panic| match panic.location() {
+        Some(place) => tracing::error!("a bug: panic at {place}"),
+        None => tracing::error!("a bug: panic"),
+    }));
+    Ok(())
+}
 
 /// Confines this thread and its children to `folders`, to reading `watched`, and to connections to
 /// `peer_port`.

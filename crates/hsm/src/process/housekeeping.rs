@@ -12,7 +12,7 @@ use crate::Error;
 use crate::cluster::recovery;
 use crate::hsm::{Hsm, Member};
 use crate::os::clock;
-use crate::server::administration::propose;
+use crate::service::propose;
 
 const PERIOD: Duration = Duration::from_secs(1);
 

@@ -8,52 +8,46 @@
 //! 5. Let another HSM lead, let requests in progress end, write what is left, close the store.
 //!
 //! A kill at any moment is as safe as a clean stop. Only the next start takes longer.
+//!
+//! [`housekeeping`] is the periodic work, [`local`] starts a local HSM on demand, and [`salvage`] opens a stopped one.
 
 mod housekeeping;
+pub(crate) mod local;
 pub(crate) mod salvage;
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rustix::fs::Mode;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
 use strongroom_crypto::memory;
 use strongroom_files::hex;
-use strongroom_seal::{FileSeal, PassphraseSeal, Seal, TokenSeal};
+use strongroom_seal::Seal;
 use strongroom_store::{ClusterSecrets, DataDirectory, DiskReserve, RootSecrets};
-use strongroom_vault::Replicator;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::cluster::bootstrap::create_cluster;
-use crate::cluster::rejoin;
+use crate::cluster::events::new_observer;
+use crate::cluster::{hand_over, rejoin};
 use crate::config::mode_name;
 use crate::data_dir::membership::Membership;
-use crate::data_dir::seal::passphrase;
-use crate::data_dir::seal::token::NEEDS_TOKEN;
+use crate::data_dir::seal::{load_secrets, open_seal};
 use crate::data_dir::zeroise::{TamperInput, refuse_zeroised};
-use crate::data_dir::{self, SEAL_KEY_FILE};
 use crate::hsm::device::{Device, DeviceLocation};
 use crate::hsm::{Components, Hsm, Member};
-use crate::net::local_socket::take_or_join;
 use crate::os::detach::ParentLink;
 use crate::os::sandbox;
 use crate::os::stop::{self, StopRequest};
 use crate::process::housekeeping::Housekeeping;
+use crate::process::local::take_or_join;
 use crate::server::health;
 use crate::server::listener::accept_until_stopped;
 use crate::server::startup::{Listeners, StartupResources};
-use crate::{Config, Endpoint, Error, SealKind, backup};
+use crate::{Config, Endpoint, Error, backup, data_dir};
 
 /// Threads for port 2225 and consensus. Clients have their own.
 const WORKERS: usize = 2;
-/// A leader that stops waits this long for another one to lead.
-const HAND_OVER_PATIENCE: Duration = Duration::from_secs(1);
 /// The time to finish other HSMs' last requests.
 const RUNTIME_PATIENCE: Duration = Duration::from_secs(1);
-/// Descriptors for the connections of [`strongroom_wire::limits::CONNECTIONS_MAX`], the store's,
-/// and some.
-const DESCRIPTORS: u64 = 4096;
 
 /// Runs an HSM until it is told to stop.
 ///
@@ -110,35 +104,10 @@ impl RunningHsm {
     }
 }
 
-/// An HSM that stops or leaves sends its clients to the others, and if it leads, it lets another one lead first:
-/// changes go on without an election.
-pub(crate) fn hand_over(hsm: &Hsm) {
-    let Some(member) = hsm.member() else { return };
-    let others = {
-        let state = member.node.state().read();
-        state.members().filter(|member| !member.witness).count() > 1
-    };
-    // A client of the only HSM has nowhere else to go: its connection closes, and it comes again.
-    if let Some(service) = member.service.as_ref().filter(|_| others) {
-        service.engine.drain();
-    }
-    let status = member.node.status();
-    if status.leader != Some(status.node) || status.members.len() < 2 {
-        return;
-    }
-    let handed_over =
-        async { tokio::time::timeout(HAND_OVER_PATIENCE, member.node.transfer_leadership()).await };
-    match hsm.runtime.block_on(handed_over) {
-        Ok(Ok(())) => tracing::info!("another HSM leads"),
-        Ok(Err(e)) => tracing::info!("leadership was not handed over: {e}"),
-        Err(_) => tracing::info!("leadership was not handed over in time"),
-    }
-}
-
 /// Returns `None` if another process already serves this local HSM's folder.
 fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
     let started = Instant::now();
-    harden()?;
+    sandbox::harden()?;
     // Never serve with a library that fails its self-test. The message names the algorithm.
     strongroom_crypto::self_test()?;
     let folder = match config.endpoint {
@@ -159,14 +128,14 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
         reserve.spend();
         reserve.spend();
     }
-    let seal = open_seal(config, &folder)?;
+    let seal = open_seal(&config.seal, &folder)?;
     let seal_name = seal.name();
     let secrets = Arc::new(open_secrets(config, &folder, seal)?);
     let membership = membership(config, &path, &secrets)?;
     let (stop, stop_request) = stop::install()?;
     let site = StartupResources::prepare(config, &path)?;
     let device = device(config, &path, &secrets, membership.as_ref())?;
-    let backups = backup::BackupKeys::load(config.fleet.as_deref())?;
+    let backup_keys = backup::BackupKeys::load(config.fleet.as_deref())?;
     if secrets.cluster().is_err() && membership.is_none() {
         backup::forget_cut_short(&folder)?;
     }
@@ -175,7 +144,7 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
     let notes = config.notes.as_ref().map(crate::RollbackMarker::folder);
     let folders: Vec<&Path> =
         [Some(&*path), site.socket_folder(), notes].into_iter().flatten().collect();
-    std::sync::LazyLock::force(&crate::net::request_loop::CORES);
+    std::sync::LazyLock::force(&crate::server::clients::CORES);
     let if_unlocked = health::unlocked_memory(&secrets.hsm_id, false);
     sandbox::confine(&folders, watched, site.peer_port());
 
@@ -197,7 +166,7 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
         audit_bytes_max: config.audit_bytes_max,
         fips_mode: config.fips_mode,
         notes: config.notes.clone(),
-        backups,
+        new_observer,
     });
     if let (Some(device), None) = (&hsm.device, &membership) {
         let fingerprint = device.identity.key();
@@ -215,7 +184,7 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
     if let Some(member) = member.filter(|_| founds) {
         create_cluster(config, &hsm, &member)?;
     }
-    let doors = site.open(&hsm)?;
+    let doors = site.open(&hsm, &Arc::new(backup_keys))?;
     let housekeeping = Housekeeping::start(Arc::clone(&hsm))?;
     let zeroiser = hsm.zeroiser();
     let tamper_input = config
@@ -296,95 +265,12 @@ fn device(
     Ok(Some(Device::load(folder, secrets, place, witness)?))
 }
 
-pub(crate) fn harden() -> Result<(), Error> {
-    umask(Mode::from_raw_mode(0o077));
-    memory::harden_process().map_err(Error::io("hardening the process"))?;
-    let limit = getrlimit(Resource::Nofile);
-    let wanted = limit.maximum.map_or(DESCRIPTORS, |maximum| maximum.min(DESCRIPTORS));
-    if limit.current.is_some_and(|current| current < wanted) {
-        // Below its maximum the limit can always be raised; if not, fewer connections fit.
-        let _ =
-            setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum: limit.maximum });
-    }
-    // A panic's message may hold request data; its place in the code is enough.
-    std::panic::set_hook(Box::new(|panic| match panic.location() {
-        Some(place) => tracing::error!("a bug: panic at {place}"),
-        None => tracing::error!("a bug: panic"),
-    }));
-    Ok(())
-}
-
-fn open_seal(config: &Config, folder: &DataDirectory) -> Result<Arc<dyn Seal>, Error> {
-    Ok(match &config.seal {
-        SealKind::File => {
-            let key = folder.path().join(SEAL_KEY_FILE);
-            if matches!(TokenSeal::wrapped_key(&RootSecrets::file(folder)), Ok(Some(_))) {
-                return Err(Error::folder(folder.path(), NEEDS_TOKEN));
-            }
-            if RootSecrets::exist(folder) && !key.exists() {
-                return Err(Error::SealKeyMissing(key));
-            }
-            Arc::new(FileSeal::open_or_create(&key)?)
-        }
-        SealKind::Passphrase(source) => {
-            let new = !RootSecrets::exist(folder) || folder.path().join(SEAL_KEY_FILE).exists();
-            Arc::new(PassphraseSeal::new(passphrase::read(source, new)?)?)
-        }
-        SealKind::Token(token, _) => {
-            let cluster_id =
-                Membership::load(folder.path())?.map(|membership| membership.cluster_id);
-            Arc::new(token.open(
-                TokenSeal::wrapped_key(&RootSecrets::file(folder))?,
-                &cluster_id.unwrap_or_default(),
-            )?)
-        }
-    })
-}
-
-/// Loads the secrets, and reseals them if a weaker seal has them. The key file goes last, so after a crash the next
-/// start finishes the change.
-fn load_secrets(
-    config: &Config,
-    folder: &DataDirectory,
-    seal: &Arc<dyn Seal>,
-) -> Result<Option<RootSecrets>, Error> {
-    use strongroom_store::Error::Seal as Sealed;
-    let loaded = RootSecrets::load(folder, Arc::clone(seal));
-    if matches!(config.seal, SealKind::File) {
-        return Ok(loaded?);
-    }
-    let key_file = folder.path().join(SEAL_KEY_FILE);
-    let loaded = match loaded {
-        Err(Sealed(strongroom_seal::Error::OtherSeal { ref found, .. })) => {
-            let weaker: Arc<dyn Seal> = match (found.as_str(), &config.seal) {
-                ("file", _) if key_file.exists() => Arc::new(FileSeal::open_or_create(&key_file)?),
-                ("passphrase", SealKind::Token(_, source)) => {
-                    Arc::new(PassphraseSeal::new(passphrase::read(source, false)?)?)
-                }
-                _ => return Ok(loaded?),
-            };
-            let secrets = RootSecrets::load(folder, weaker)?;
-            if let Some(secrets) = &secrets {
-                secrets.save(folder, Arc::clone(seal))?;
-                tracing::warn!(
-                    "the seal is now `{}`; older copies of the folder keep the old one",
-                    seal.name()
-                );
-            }
-            secrets
-        }
-        loaded => loaded?,
-    };
-    strongroom_seal::destroy(&key_file)?;
-    Ok(loaded)
-}
-
 fn open_secrets(
     config: &Config,
     folder: &DataDirectory,
     seal: Arc<dyn Seal>,
 ) -> Result<RootSecrets, Error> {
-    let Some(secrets) = load_secrets(config, folder, &seal)? else {
+    let Some(secrets) = load_secrets(&config.seal, folder, &seal)? else {
         let hsm_id = data_dir::id_or_new(config.hsm_id.as_deref(), "hsm-")?;
         let mut secrets = RootSecrets::generate_alone(hsm_id)?;
         if !config.join {

@@ -11,7 +11,8 @@ use crate::data_dir::seal::passphrase;
 use crate::data_dir::seal::token::NEEDS_TOKEN;
 use crate::data_dir::zeroise::refuse_zeroised;
 use crate::data_dir::{self, SEAL_KEY_FILE};
-use crate::{Error, PassphraseSource, SealToken, process};
+use crate::os::sandbox;
+use crate::{Error, PassphraseSource, SealToken};
 
 /// Finds what can be saved of a lone HSM's store. Returns `None` if the store is intact.
 ///
@@ -22,7 +23,7 @@ pub fn examine_store(
     source: &PassphraseSource,
     token: Option<SealToken>,
 ) -> Result<Option<SalvagedStore>, Error> {
-    process::harden()?;
+    sandbox::harden()?;
     refuse_zeroised(path)?;
     let no_store =
         || Error::folder(path, "it has no store: give --dir the folder of a region, HSM or token");

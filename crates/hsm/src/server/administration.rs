@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use strongroom_vault::level::HAS_RUNNING_TIME;
-use strongroom_vault::{Command, Entry, Outcome, Quota, Replicator};
+use strongroom_vault::{Command, Quota, Replicator};
 use strongroom_wire::admin::{
     AdminOperation, AdminReply, AdminRequest, Initialize, SetQuota, UpdateAddress,
 };
@@ -14,60 +14,65 @@ use strongroom_wire::limits::FRAME_BYTES_MAX;
 use strongroom_wire::{API_LEVEL_MAX, API_LEVEL_MIN, PORT_PEERS};
 
 use crate::Error;
-use crate::backup::{self, BackupReceiver, BackupWriter};
+use crate::backup::{self, BackupKeys, BackupReceiver, BackupWriter};
 use crate::certificates::check_owner;
-use crate::cluster::joining::{Invitation, admit};
+use crate::cluster::joining::admit;
 use crate::cluster::{recovery, removal};
+use crate::hsm::invitation::Invitation;
 use crate::hsm::{Hsm, Member, MembershipState};
 use crate::net::request_loop::RequestHandler;
 use crate::server::status::status;
 use crate::server::{reports, unlock};
+use crate::service::propose;
 
 /// One connection's service.
 pub(crate) struct AdminService {
     hsm: Arc<Hsm>,
+    backup_keys: Arc<BackupKeys>,
     /// The outgoing backup.
-    making: Option<BackupWriter>,
+    writer: Option<BackupWriter>,
     /// The incoming backup.
-    taking: Option<BackupReceiver>,
+    receiver: Option<BackupReceiver>,
 }
 
 impl AdminService {
-    pub(crate) fn new(hsm: Arc<Hsm>) -> Self {
-        Self { hsm, making: None, taking: None }
+    pub(crate) fn new(hsm: Arc<Hsm>, backup_keys: Arc<BackupKeys>) -> Self {
+        Self { hsm, backup_keys, writer: None, receiver: None }
     }
 
     /// Handles backup operations, which keep state between requests.
     fn backups(&mut self, operation: &mut Option<AdminOperation>) -> Option<AdminResult> {
         let done = AdminReply::default();
-        let hsm = &self.hsm;
+        let (hsm, keys) = (&self.hsm, &*self.backup_keys);
         let given = |part| AdminReply { backup: Some(part), ..AdminReply::default() };
         Some(match operation.take()? {
-            AdminOperation::MakeBackup(asked) => member(hsm).and_then(|member| {
-                let begun =
-                    BackupWriter::begin(hsm, &member, asked.fleet).map_err(|e| e.to_string())?;
-                self.making = Some(begun.0);
+            AdminOperation::MakeBackup(request) => member(hsm).and_then(|member| {
+                let begun = BackupWriter::begin(hsm, keys, &member, request.fleet)
+                    .map_err(|e| e.to_string())?;
+                self.writer = Some(begun.0);
                 Ok(given(begun.1))
             }),
             AdminOperation::NextBackupPart(_) => {
-                let making = self.making.as_mut().ok_or("no backup was begun on this connection");
-                let next = making
+                let writer = self.writer.as_mut().ok_or("no backup was begun on this connection");
+                let next = writer
                     .map_err(str::to_owned)
-                    .and_then(|making| making.next().map_err(|e| e.to_string()));
+                    .and_then(|writer| writer.next().map_err(|e| e.to_string()));
                 if next.as_ref().is_ok_and(|part| !part.last) {
                     return Some(next.map(given));
                 }
-                self.making = None;
+                self.writer = None;
                 next.map(given)
             }
-            AdminOperation::GiveBackupPart(part) => backup::take(hsm, &mut self.taking, part)
-                .map(|contents| AdminReply { contents, ..done }),
+            AdminOperation::GiveBackupPart(part) => {
+                backup::receive_part(hsm, keys, &mut self.receiver, part)
+                    .map(|contents| AdminReply { contents, ..done })
+            }
             AdminOperation::DomainKey(_) => {
-                let standing = hsm.backups.shares().describe().map_err(|e| e.to_string());
+                let standing = keys.shares().describe().map_err(|e| e.to_string());
                 standing.map(|shares| AdminReply { shares: Some(shares), ..done })
             }
             AdminOperation::GiveShare(share) => {
-                let mut shares = hsm.backups.shares();
+                let mut shares = keys.shares();
                 let taken = shares.take(&share.sealed).and_then(|()| shares.describe());
                 taken
                     .map(|shares| AdminReply { shares: Some(shares), ..done })
@@ -99,7 +104,7 @@ impl RequestHandler for AdminService {
 
     fn handle(&mut self, mut request: AdminRequest) -> AdminReply {
         let digest =
-            matches!(&request.operation, Some(AdminOperation::Status(asked)) if asked.digest);
+            matches!(&request.operation, Some(AdminOperation::Status(request)) if request.digest);
         let answered = check_level(&request).err().map(Err);
         let answered = answered.or_else(|| self.backups(&mut request.operation));
         let reply =
@@ -158,8 +163,8 @@ fn answer(hsm: &Arc<Hsm>, request: AdminRequest) -> Result<AdminReply, String> {
             tracing::info!(cluster = join.cluster_id, "waiting for a member's welcome");
             Ok(done)
         }
-        Some(AdminOperation::AddHsm(asked)) => {
-            let added = admit(hsm, &*member(hsm)?, &asked)?;
+        Some(AdminOperation::AddHsm(request)) => {
+            let added = admit(hsm, &*member(hsm)?, &request)?;
             Ok(AdminReply { added: Some(added), ..done })
         }
         Some(AdminOperation::UpdateAddress(moved)) => {
@@ -172,7 +177,7 @@ fn answer(hsm: &Arc<Hsm>, request: AdminRequest) -> Result<AdminReply, String> {
             set.map(|_| done).map_err(|e| e.to_string())
         }
         Some(AdminOperation::TransferLeadership(_)) => {
-            transfer(hsm, &*member(hsm)?)?;
+            transfer_leadership(hsm, &*member(hsm)?)?;
             Ok(done)
         }
         Some(AdminOperation::RaiseLevel(_)) => {
@@ -185,34 +190,34 @@ fn answer(hsm: &Arc<Hsm>, request: AdminRequest) -> Result<AdminReply, String> {
             node.state().read().require_level(HAS_RUNNING_TIME).map_err(|e| e.message)?;
             propose(node, Command::ConfirmClock).map(|_| done).map_err(|e| e.to_string())
         }
-        Some(AdminOperation::UnlockAdmin(asked)) => {
-            unlock::unlock_admin(&*member(hsm)?, &asked)?;
+        Some(AdminOperation::UnlockAdmin(request)) => {
+            unlock::unlock_admin(&*member(hsm)?, &request)?;
             Ok(done)
         }
-        Some(AdminOperation::RemoveHsm(asked)) => {
-            let removed = removal::remove(hsm, &*member(hsm)?, &asked)?;
+        Some(AdminOperation::RemoveHsm(request)) => {
+            let removed = removal::remove(hsm, &*member(hsm)?, &request)?;
             Ok(AdminReply { removed: Some(removed), ..done })
         }
-        Some(AdminOperation::Leave(asked)) => {
-            meant(hsm, &asked.hsm_id)?;
+        Some(AdminOperation::Leave(request)) => {
+            check_addressee(hsm, &request.hsm_id)?;
             let removed = removal::leave_by_itself(hsm, &*member(hsm)?)?;
             Ok(AdminReply { removed: Some(removed), ..done })
         }
-        Some(AdminOperation::Zeroise(asked)) => {
-            meant(hsm, &asked.hsm_id)?;
+        Some(AdminOperation::Zeroise(request)) => {
+            check_addressee(hsm, &request.hsm_id)?;
             // There is no reply. The closed connection and the record in the folder confirm it.
             hsm.zeroiser().zeroise("its provisioner says so")
         }
-        Some(AdminOperation::RecoveryStatement(asked)) => {
-            let recovery = recovery::prepare(hsm, &*member(hsm)?, &asked)?;
+        Some(AdminOperation::RecoveryStatement(request)) => {
+            let recovery = recovery::prepare(hsm, &*member(hsm)?, &request)?;
             Ok(AdminReply { recovery: Some(recovery), ..done })
         }
-        Some(AdminOperation::Recover(asked)) => {
-            recovery::recover(hsm, member(hsm)?, &asked)?;
+        Some(AdminOperation::Recover(request)) => {
+            recovery::recover(hsm, member(hsm)?, &request)?;
             Ok(done)
         }
-        Some(AdminOperation::ManagementLog(asked)) => {
-            let log = reports::management_log(&*member(hsm)?, asked.from)?;
+        Some(AdminOperation::ManagementLog(request)) => {
+            let log = reports::management_log(&*member(hsm)?, request.from)?;
             Ok(AdminReply { management_log: Some(log), ..done })
         }
         Some(AdminOperation::Load(_)) => {
@@ -230,7 +235,7 @@ fn answer(hsm: &Arc<Hsm>, request: AdminRequest) -> Result<AdminReply, String> {
 }
 
 /// A request that destroys secrets must name this HSM.
-fn meant(hsm: &Hsm, hsm_id: &str) -> Result<(), String> {
+fn check_addressee(hsm: &Hsm, hsm_id: &str) -> Result<(), String> {
     let own = &hsm.secrets.hsm_id;
     if hsm_id == own { Ok(()) } else { Err(format!("this HSM is {own}, not {hsm_id}")) }
 }
@@ -307,7 +312,7 @@ fn update_address(hsm: &Hsm, member: &Member, moved: &UpdateAddress) -> Result<(
     Ok(())
 }
 
-fn transfer(hsm: &Hsm, member: &Member) -> Result<(), String> {
+fn transfer_leadership(hsm: &Hsm, member: &Member) -> Result<(), String> {
     let status = member.node.status();
     if status.leader != Some(status.node) {
         return Err("this HSM does not lead".to_owned());
@@ -329,12 +334,4 @@ fn raise_level(member: &Member) -> Result<(), String> {
         "the cluster's log is at level {known}: older software can't take part any more"
     );
     Ok(())
-}
-
-/// Proposes one of the HSM's own entries.
-///
-/// # Errors
-/// If it was not committed, or refused.
-pub(crate) fn propose(replicator: &dyn Replicator, command: Command) -> Result<Outcome, Error> {
-    Ok(replicator.propose(Entry::of_system(command))?.result?)
 }

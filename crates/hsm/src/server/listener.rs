@@ -15,14 +15,16 @@ use strongroom_wire::incoming::ReadBuffer;
 use strongroom_wire::limits::{CONNECTIONS_MAX, HANDSHAKE_MS_MAX};
 
 use crate::Error;
+use crate::backup::BackupKeys;
 use crate::certificates::client_chain::ClientAnchors;
 use crate::hsm::Hsm;
 use crate::net::link::{Link, Socket, TlsLink, UnixLink};
 use crate::net::local_socket::LocalSocket;
 use crate::net::registry::{ConnectionGuard, ConnectionRegistry};
-use crate::net::request_loop::{ClientService, CloseReason, serve};
+use crate::net::request_loop::{CloseReason, serve};
 use crate::os::stop::StopRequest;
 use crate::server::administration::AdminService;
+use crate::server::clients::ClientService;
 
 /// Stack of a connection's thread. The deepest use is aws-lc's RSA-4096 and P-521 arithmetic, some
 /// 30 KiB; big buffers are on the heap.
@@ -39,7 +41,12 @@ pub(crate) enum Listener {
     /// Port 2223.
     Clients { listener: TcpListener, hsm: Arc<Hsm> },
     /// Port 2224.
-    Administration { listener: TcpListener, hsm: Arc<Hsm>, tls: Arc<rustls::ServerConfig> },
+    Administration {
+        listener: TcpListener,
+        hsm: Arc<Hsm>,
+        tls: Arc<rustls::ServerConfig>,
+        backup_keys: Arc<BackupKeys>,
+    },
     /// The UNIX socket of a local HSM, which ends after `idle` without a connection.
     Local { socket: LocalSocket, hsm: Arc<Hsm>, idle: Duration },
 }
@@ -211,8 +218,12 @@ impl Listener {
     fn session(&self) -> ConnectionContext {
         match self {
             Self::Clients { hsm, .. } => ConnectionContext::Client { hsm: Arc::clone(hsm) },
-            Self::Administration { hsm, tls, .. } => {
-                ConnectionContext::Administrator { hsm: Arc::clone(hsm), tls: Arc::clone(tls) }
+            Self::Administration { hsm, tls, backup_keys, .. } => {
+                ConnectionContext::Administrator {
+                    hsm: Arc::clone(hsm),
+                    tls: Arc::clone(tls),
+                    backup_keys: Arc::clone(backup_keys),
+                }
             }
             Self::Local { hsm, .. } => ConnectionContext::Local { hsm: Arc::clone(hsm) },
         }
@@ -251,7 +262,7 @@ fn retry_accept(error: &io::Error) -> bool {
 /// The state for a connection's thread.
 enum ConnectionContext {
     Client { hsm: Arc<Hsm> },
-    Administrator { hsm: Arc<Hsm>, tls: Arc<rustls::ServerConfig> },
+    Administrator { hsm: Arc<Hsm>, tls: Arc<rustls::ServerConfig>, backup_keys: Arc<BackupKeys> },
     Local { hsm: Arc<Hsm> },
 }
 
@@ -283,9 +294,9 @@ impl ConnectionContext {
                 let mut link = UnixLink::new(socket);
                 Ok(serve_client(&mut link, engine, channel, received, deadline))
             }
-            Self::Administrator { hsm, tls } => {
+            Self::Administrator { hsm, tls, backup_keys } => {
                 let mut link = TlsLink::accept(socket, tls, &mut received, deadline)?;
-                let mut service = AdminService::new(hsm);
+                let mut service = AdminService::new(hsm, backup_keys);
                 Ok(serve(&mut link, &mut service, received, deadline))
             }
         }

@@ -4,10 +4,11 @@
 //! and counts requests in [`metrics`]. [`administration`] serves port 2224, with [`status`], [`health`], [`reports`] and
 //! [`unlock`]. [`peer_requests`] serves port 2225.
 
-pub(crate) mod administration;
+mod administration;
+pub(crate) mod clients;
 pub(crate) mod health;
 pub(crate) mod listener;
-pub(crate) mod metrics;
+mod metrics;
 mod peer_requests;
 mod reports;
 pub(crate) mod startup;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 use strongroom_files::pem::strict_certificates;
 
+use crate::backup::BackupKeys;
 use crate::certificates::{CertificateRole, pem_certificate};
 use crate::hsm::Hsm;
 use crate::net::local_socket::LocalSocket;
@@ -94,7 +95,11 @@ impl StartupResources {
     ///
     /// # Errors
     /// If a certificate cannot be made, or the socket not bound.
-    pub(crate) fn open(self, hsm: &Arc<Hsm>) -> Result<Listeners, Error> {
+    pub(crate) fn open(
+        self,
+        hsm: &Arc<Hsm>,
+        backup_keys: &Arc<BackupKeys>,
+    ) -> Result<Listeners, Error> {
         match (self, &hsm.device) {
             (Self::Network { listeners, provisioner, .. }, Some(device)) => {
                 let provisioner = CertificateDer::from(provisioner);
@@ -106,6 +111,7 @@ impl StartupResources {
                         listener: administration,
                         hsm: Arc::clone(hsm),
                         tls: Arc::clone(&tls),
+                        backup_keys: Arc::clone(backup_keys),
                     });
                     servers.push(PeerServer::start(
                         &hsm.runtime,

@@ -5,7 +5,7 @@ use strongroom_vault::{Command, Replicator as _, Role, State};
 use strongroom_wire::admin::{LockedAdmin, UnlockAdmin};
 
 use crate::hsm::Member;
-use crate::server::administration::propose;
+use crate::service::propose;
 
 /// The admins that failed logins have locked.
 pub(crate) fn locked_admins(state: &State) -> Vec<LockedAdmin> {

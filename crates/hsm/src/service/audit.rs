@@ -16,8 +16,7 @@ use crate::Error;
 use crate::certificates::LeafContent;
 use crate::os::clock;
 use crate::os::stop::StopHandle;
-use crate::server::administration::propose;
-use crate::service::client_tls::cluster_key;
+use crate::service::{cluster_key, propose};
 
 /// How often a grown log's head is signed and committed.
 const PERIOD_MS: u64 = 10_000;

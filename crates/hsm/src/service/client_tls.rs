@@ -10,9 +10,10 @@ use strongroom_store::RootSecrets;
 use strongroom_vault::State;
 
 use crate::Error;
+use crate::certificates::LeafContent;
 use crate::certificates::client_chain::{self, ClientAnchors};
-use crate::certificates::{LeafContent, P256Key};
 use crate::net::tls;
+use crate::service::cluster_key;
 
 /// If the clock is set back further, the leaf comes from the future and is issued again.
 const CLOCK_STEP_MAX: Duration = Duration::from_secs(60);
@@ -83,16 +84,6 @@ impl ClientTrust {
         tracing::info!(generation = state.certified_generation(), "a new leaf certificate");
         Ok(())
     }
-}
-
-/// The cluster's signing key of a generation.
-///
-/// # Errors
-/// If this HSM has none, or not that one.
-pub(crate) fn cluster_key(secrets: &RootSecrets, generation: u64) -> Result<P256Key, Error> {
-    let cluster = secrets.cluster()?;
-    let key = cluster.cluster_key(generation).ok_or(Error::Generation(generation))?;
-    Ok(P256Key::from_pkcs8("use of the cluster key", key)?)
 }
 
 #[cfg(test)]

@@ -11,3 +11,27 @@ pub(crate) mod failed_logins;
 pub(crate) mod ownership;
 #[cfg(test)]
 pub(crate) mod testing;
+
+use strongroom_store::RootSecrets;
+use strongroom_vault::{Command, Entry, Outcome, Replicator};
+
+use crate::Error;
+use crate::certificates::P256Key;
+
+/// Proposes one of the HSM's own entries.
+///
+/// # Errors
+/// If it was not committed, or refused.
+pub(crate) fn propose(replicator: &dyn Replicator, command: Command) -> Result<Outcome, Error> {
+    Ok(replicator.propose(Entry::of_system(command))?.result?)
+}
+
+/// The cluster's signing key of a generation.
+///
+/// # Errors
+/// If this HSM has none, or not that one.
+pub(crate) fn cluster_key(secrets: &RootSecrets, generation: u64) -> Result<P256Key, Error> {
+    let cluster = secrets.cluster()?;
+    let key = cluster.cluster_key(generation).ok_or(Error::Generation(generation))?;
+    Ok(P256Key::from_pkcs8("use of the cluster key", key)?)
+}

@@ -10,8 +10,7 @@ use strongroom_vault::{Command, Replicator, State};
 
 use crate::Error;
 use crate::certificates::{CertificateError, LeafContent, P256Key, check_renewal, cluster_request};
-use crate::server::administration::propose;
-use crate::service::client_tls::cluster_key;
+use crate::service::{cluster_key, propose};
 
 /// Handles the owner's certificates.
 pub(crate) struct Ownership {

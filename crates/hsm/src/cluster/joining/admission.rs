@@ -13,10 +13,10 @@ use strongroom_wire::joining::{WELCOME_INFO, WelcomeAnswer, WelcomeMessage};
 use strongroom_wire::peer::{PeerMember, PeerOperation, PeerRequest, PeerResult, Welcome};
 
 use super::check_endorsement;
-use crate::hsm::device::peer_of;
+use crate::data_dir::membership::peer_of;
 use crate::hsm::device_statement::verified;
 use crate::hsm::{Hsm, Member};
-use crate::server::administration::propose;
+use crate::service::propose;
 
 /// The time for the new HSM to open and store the secrets, and start. It is well below the provisioner's time-out, and
 /// the provisioner can retry.

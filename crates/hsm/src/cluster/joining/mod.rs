@@ -16,4 +16,4 @@ mod welcome;
 
 pub(crate) use admission::{admit, peer_member};
 pub(crate) use endorsement::check_endorsement;
-pub(crate) use welcome::{Invitation, accept_welcome};
+pub(crate) use welcome::accept_welcome;

@@ -1,6 +1,5 @@
-//! The joining HSM's side: the invitation and the welcome.
+//! The joining HSM's side: it checks a member's welcome against its invitation, and becomes a member.
 
-use std::collections::HashSet;
 use std::sync::{Arc, PoisonError};
 use std::time::SystemTime;
 
@@ -9,50 +8,12 @@ use strongroom_cluster::DeviceKeyHash;
 use strongroom_pki::Certificate;
 use strongroom_store::ClusterSecrets;
 use strongroom_vault::Replicator as _;
-use strongroom_wire::admin::Join;
 use strongroom_wire::joining::{WELCOME_INFO, WelcomeMessage};
-use strongroom_wire::limits::MEMBERS_MAX;
 
-use crate::certificates::{CertificateRole, P256Key, check_cluster_certificate, pem_certificate};
-use crate::data_dir::is_cluster_id;
+use crate::certificates::{P256Key, check_cluster_certificate};
 use crate::data_dir::membership::Membership;
+use crate::hsm::invitation::Invitation;
 use crate::hsm::{Hsm, Member, MembershipState};
-
-/// The provisioner's [`Join`] request, checked.
-#[derive(Debug)]
-pub(crate) struct Invitation {
-    pub(crate) cluster_id: String,
-    /// Device keys of the members that may welcome this HSM.
-    pub(crate) welcomers: HashSet<DeviceKeyHash>,
-    /// The owner's customerCA, DER, if it was given.
-    trust_anchor: Option<Vec<u8>>,
-}
-
-impl Invitation {
-    /// # Errors
-    /// If the request is invalid.
-    pub(crate) fn new(join: &Join) -> Result<Self, String> {
-        if !is_cluster_id(&join.cluster_id) {
-            return Err("the cluster's id is malformed".to_owned());
-        }
-        if join.welcomers.is_empty() || join.welcomers.len() > MEMBERS_MAX {
-            return Err(format!("1 to {MEMBERS_MAX} members may be named to welcome an HSM"));
-        }
-        let welcomers = join.welcomers.iter().map(|key| key.as_slice().try_into());
-        let welcomers: Result<_, _> = welcomers.collect();
-        let trust_anchor = match join.trust_anchor.as_str() {
-            "" => None,
-            pem => Some(
-                pem_certificate(CertificateRole::TrustAnchor, pem).map_err(|e| e.to_string())?,
-            ),
-        };
-        Ok(Self {
-            cluster_id: join.cluster_id.clone(),
-            welcomers: welcomers.map_err(|_| "a device key's SHA-256 has 32 bytes".to_owned())?,
-            trust_anchor,
-        })
-    }
-}
 
 /// Accepts a welcome: a new HSM becomes a member, and a member learns the current members. It stores everything first,
 /// so a crash loses nothing. A welcome can be repeated.

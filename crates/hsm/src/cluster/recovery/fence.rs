@@ -12,9 +12,8 @@ use strongroom_vault::{Replicator as _, State};
 use strongroom_wire::peer::{PeerOperation, PeerRequest, PreVote};
 
 use crate::Error;
-use crate::data_dir::membership::Membership;
+use crate::data_dir::membership::{Membership, peer_of};
 use crate::hsm::Hsm;
-use crate::hsm::device::peer_of;
 
 /// Announcements repeat every second, so a slower one is of no use.
 const TIMEOUT: Duration = Duration::from_secs(1);

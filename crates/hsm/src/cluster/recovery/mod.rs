@@ -27,10 +27,10 @@ use strongroom_wire::peer::{
 pub(crate) use self::statement::RecoveryError;
 use self::statement::{RecoveryAuthority, Statement, SurvivorReport};
 use crate::Error;
-use crate::hsm::device::peer_of;
+use crate::data_dir::membership::peer_of;
 use crate::hsm::{Hsm, Member};
 use crate::os::clock;
-use crate::server::administration::propose;
+use crate::service::propose;
 
 /// Holds an approved statement until the log has it.
 const FILE: &str = "recovery.statement";

@@ -24,11 +24,11 @@ use strongroom_wire::peer::{Leave, PeerOperation, PeerRequest, PeerResult};
 use self::receipt::{check_receipt, sign_receipt};
 use crate::Error;
 use crate::certificates::P256Key;
-use crate::hsm::device::peer_of;
+use crate::cluster::hand_over;
+use crate::data_dir::membership::peer_of;
 use crate::hsm::{Hsm, Member};
 use crate::os::clock;
-use crate::process::hand_over;
-use crate::server::administration::propose;
+use crate::service::propose;
 
 /// The time for a leaver to hand over leadership, destroy its secrets and say so.
 const LEAVE_PATIENCE: Duration = Duration::from_secs(10);
