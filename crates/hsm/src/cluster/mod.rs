@@ -13,12 +13,17 @@ pub(crate) mod removal;
 
 use std::time::Duration;
 
-use strongroom_vault::Replicator as _;
+use strongroom_cluster::{NodeStatus, Transport as _};
+use strongroom_vault::{MajorityContact, Member as MemberRecord, Replicator as _};
+use strongroom_wire::peer::{PeerOperation, PeerRequest, PeerResult};
 
-use crate::hsm::Hsm;
+use crate::data_dir::membership::peer_of;
+use crate::hsm::{Hsm, Member};
 
 /// A leader that stops waits this long for another one to lead.
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(1);
+/// The error for a reply of the wrong kind.
+const UNEXPECTED_REPLY: &str = "its answer makes no sense";
 
 /// An HSM that stops or leaves sends its clients to the others, and if it leads, it lets another one lead first:
 /// changes go on without an election.
@@ -42,5 +47,38 @@ pub(crate) fn hand_over(hsm: &Hsm) {
         Ok(Ok(())) => tracing::info!("another HSM leads"),
         Ok(Err(e)) => tracing::info!("leadership was not handed over: {e}"),
         Err(_) => tracing::info!("leadership was not handed over in time"),
+    }
+}
+
+/// Sends a request to another member and waits for its result. A refusal is an error.
+fn call_member(
+    hsm: &Hsm,
+    from: &Member,
+    to: &MemberRecord,
+    operation: PeerOperation,
+    timeout: Duration,
+) -> Result<PeerResult, String> {
+    let transport = hsm.transport.as_ref().ok_or("a local HSM has no peers")?;
+    let peer = peer_of(to).ok_or("its address is invalid")?;
+    let request = PeerRequest {
+        fence: from.node.status().fence,
+        from: from.membership.node().0,
+        to: to.node.0,
+        operation: Some(operation),
+    };
+    let reply = hsm.runtime.block_on(transport.call(to.node, &peer, request, timeout));
+    match reply.map_err(|e| e.to_string())?.result.ok_or(UNEXPECTED_REPLY)? {
+        PeerResult::Refused(refusal) => Err(refusal.reason),
+        result => Ok(result),
+    }
+}
+
+/// How long the node has been without a majority; 0 while it has one.
+pub(crate) fn cut_off_ms(status: &NodeStatus) -> u64 {
+    match status.contact {
+        MajorityContact::Connected => 0,
+        MajorityContact::CutOff { for_ } => {
+            u64::try_from(for_.as_millis()).unwrap_or(u64::MAX).max(1)
+        }
     }
 }

@@ -4,20 +4,20 @@
 use std::net::IpAddr;
 
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
+use der::Decode as _;
 use prost::Message;
 use rcgen::SigningKey as _;
 use strongroom_vault::Member;
 use strongroom_wire::admin::{DEVICE_CONTEXT, DeviceStatement, SignedDevice};
 use strongroom_wire::limits::{CERTIFICATE_BYTES_MAX, PEER_TEXT_BYTES_MAX};
+use x509_cert::spki::{ObjectIdentifier, SubjectPublicKeyInfoRef};
 
 use crate::certificates::{CertificateError, P256Key, public_key_of};
 use crate::data_dir::is_hsm_id;
 
-/// SubjectPublicKeyInfo of a P-256 key, before the point (RFC 5480).
-const P256_INFO: [u8; 26] = [
-    0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a,
-    0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
-];
+/// id-ecPublicKey and secp256r1 (RFC 5480, section 2.1.1).
+const EC_PUBLIC_KEY: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
+const P256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.3.1.7");
 /// A statement has a certificate, a sealing key and some names.
 const STATEMENT_BYTES_MAX: usize = CERTIFICATE_BYTES_MAX + 8 * 1024;
 
@@ -53,8 +53,7 @@ pub(crate) fn verified(signed: &SignedDevice) -> Result<Member, DeviceVerifyErro
         .map_err(|_| DeviceVerifyError("does not decode"))?;
     let device_key = public_key_of(&statement.device_certificate)
         .map_err(|_| DeviceVerifyError("has no device certificate"))?;
-    let point =
-        device_key.strip_prefix(&P256_INFO).ok_or(DeviceVerifyError("is not of a P-256 key"))?;
+    let point = p256_point(&device_key).ok_or(DeviceVerifyError("is not of a P-256 key"))?;
     UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, point)
         .verify(&[DEVICE_CONTEXT, &signed.statement].concat(), &signed.signature)
         .map_err(|_| DeviceVerifyError("is not signed by its device key"))?;
@@ -78,6 +77,13 @@ pub(crate) fn verified(signed: &SignedDevice) -> Result<Member, DeviceVerifyErro
         level: statement.level,
         ..Member::default()
     })
+}
+
+/// The uncompressed point in a SubjectPublicKeyInfo; `None` for any key but P-256.
+fn p256_point(spki: &[u8]) -> Option<&[u8]> {
+    let spki = SubjectPublicKeyInfoRef::from_der(spki).ok()?;
+    spki.algorithm.assert_oids(EC_PUBLIC_KEY, P256).ok()?;
+    spki.subject_public_key.as_bytes().filter(|point| point.len() == 65)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::io::{self, BufRead, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustls::ServerConnection;
@@ -168,7 +168,7 @@ impl TlsLink {
     /// # Errors
     /// If no anchor fits. That happens only if the anchors changed after the handshake.
     pub(crate) fn anchor(&self, anchors: &ClientAnchors) -> io::Result<Option<u32>> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+        let now = strongroom_pki::calendar::now();
         let chain = self.tls.peer_certificates();
         let anchor = chain.map(|chain| anchors.anchor_of(chain, now));
         anchor.transpose().map_err(io::Error::other)

@@ -11,6 +11,7 @@ use strongroom_wire::message::{
 };
 
 use crate::certificates::client_chain::ClientAnchors;
+use crate::cluster::cut_off_ms;
 use crate::hsm::{Hsm, Member, MembershipState};
 use crate::server::{health, unlock};
 use crate::service::engine_host::role;
@@ -80,12 +81,7 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     reply.is_copy = node.ended == Some(ExitReason::Copy);
     reply.transactions = member.node.counters().fsyncs;
     reply.changing = node.changing;
-    reply.cut_off_ms = match node.contact {
-        MajorityContact::Connected => 0,
-        MajorityContact::CutOff { for_ } => {
-            u64::try_from(for_.as_millis()).unwrap_or(u64::MAX).max(1)
-        }
-    };
+    reply.cut_off_ms = cut_off_ms(&node);
     let leads = |other: &&strongroom_cluster::MemberStatus| Some(other.node) == node.leader;
     if let Some(leader) = node.members.iter().find(leads) {
         reply.leader.clone_from(&leader.peer.hsm_id);

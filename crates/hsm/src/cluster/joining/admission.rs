@@ -3,16 +3,16 @@
 use std::time::{Duration, SystemTime};
 
 use prost::Message as _;
-use strongroom_cluster::{Transport as _, TransportError};
 use strongroom_crypto::sealing::seal_to;
 use strongroom_vault::{
     Command, Endorsement, JoinPolicy, Member as MemberRecord, Outcome, Replicator as _,
 };
 use strongroom_wire::admin::{AddHsm, AddHsmReply, Admission};
 use strongroom_wire::joining::{WELCOME_INFO, WelcomeAnswer, WelcomeMessage};
-use strongroom_wire::peer::{PeerMember, PeerOperation, PeerRequest, PeerResult, Welcome};
+use strongroom_wire::peer::{PeerMember, PeerOperation, PeerResult, Welcome};
 
 use super::check_endorsement;
+use crate::cluster::{UNEXPECTED_REPLY, call_member};
 use crate::data_dir::membership::peer_of;
 use crate::hsm::device_statement::verified;
 use crate::hsm::{Hsm, Member};
@@ -104,8 +104,6 @@ fn add(
 
 /// Welcomes the new member, with the cluster's secrets sealed to it.
 fn welcome(hsm: &Hsm, member: &Member, record: &MemberRecord) -> Result<WelcomeAnswer, String> {
-    let transport = hsm.transport.as_ref().ok_or("a local HSM has no port for others")?;
-    let peer = peer_of(record).ok_or("its address is invalid")?;
     let mut message = WelcomeMessage { node: record.node.0, ..WelcomeMessage::default() };
     {
         let state = member.node.state().read();
@@ -121,20 +119,10 @@ fn welcome(hsm: &Hsm, member: &Member, record: &MemberRecord) -> Result<WelcomeA
             seal_to(&record.sealing_key, WELCOME_INFO, &bound, secrets.as_bytes())
                 .map_err(|e| format!("its sealing key: {e}"))?;
     }
-    let request = PeerRequest {
-        fence: member.node.status().fence,
-        from: member.membership.node().0,
-        to: record.node.0,
-        operation: Some(PeerOperation::Welcome(Welcome { request: message.encode_to_vec() })),
-    };
-    let call = transport.call(record.node, &peer, request, WELCOME_PATIENCE);
-    let reply = hsm.runtime.block_on(call).map_err(|e: TransportError| e.to_string())?;
-    match reply.result {
-        Some(PeerResult::Welcome(reply)) => {
-            WelcomeAnswer::parse(&reply.reply).map_err(|e| e.to_string())
-        }
-        Some(PeerResult::Refused(refusal)) => Err(refusal.reason),
-        _ => Err("its answer makes no sense".to_owned()),
+    let operation = PeerOperation::Welcome(Welcome { request: message.encode_to_vec() });
+    match call_member(hsm, member, record, operation, WELCOME_PATIENCE)? {
+        PeerResult::Welcome(reply) => WelcomeAnswer::parse(&reply.reply).map_err(|e| e.to_string()),
+        _ => Err(UNEXPECTED_REPLY.to_owned()),
     }
 }
 

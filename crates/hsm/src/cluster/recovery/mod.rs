@@ -16,18 +16,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use strongroom_cluster::{MemberRole, NodeStatus, Transport as _};
+use strongroom_cluster::{MemberRole, NodeStatus};
 use strongroom_vault::{Command, MajorityContact, Member as MemberRecord, NodeId, Replicator as _};
 use strongroom_wire::admin::{Recover, RecoveryStatement, RecoveryStatementReply};
 use strongroom_wire::limits::RECOVERY_STATEMENT_BYTES_MAX;
 use strongroom_wire::peer::{
-    LogId, LogPositionReply, LogPositionRequest, PeerOperation, PeerRequest, PeerResult,
+    LogId, LogPositionReply, LogPositionRequest, PeerOperation, PeerResult,
 };
 
 pub(crate) use self::statement::RecoveryError;
 use self::statement::{RecoveryAuthority, Statement, SurvivorReport};
 use crate::Error;
-use crate::data_dir::membership::peer_of;
+use crate::cluster::{UNEXPECTED_REPLY, call_member, cut_off_ms};
 use crate::hsm::{Hsm, Member};
 use crate::os::clock;
 use crate::service::propose;
@@ -52,15 +52,6 @@ pub(crate) fn survey(member: &Member) -> LogPositionReply {
         applied_ms: state.time_ms(),
         seen,
         cut_off_ms: cut_off_ms(&status),
-    }
-}
-
-fn cut_off_ms(status: &NodeStatus) -> u64 {
-    match status.contact {
-        MajorityContact::Connected => 0,
-        MajorityContact::CutOff { for_ } => {
-            u64::try_from(for_.as_millis()).unwrap_or(u64::MAX).max(1)
-        }
     }
 }
 
@@ -129,19 +120,10 @@ pub(crate) fn prepare(
 }
 
 fn ask(hsm: &Hsm, member: &Member, survivor: &MemberRecord) -> Result<LogPositionReply, String> {
-    let transport = hsm.transport.as_ref().ok_or("a local HSM has no peers")?;
-    let peer = peer_of(survivor).ok_or("its address is invalid")?;
-    let request = PeerRequest {
-        fence: member.node.status().fence,
-        from: member.membership.node().0,
-        to: survivor.node.0,
-        operation: Some(PeerOperation::Survey(LogPositionRequest {})),
-    };
-    let call = transport.call(survivor.node, &peer, request, SURVEY_PATIENCE);
-    match hsm.runtime.block_on(call).map_err(|e| e.to_string())?.result {
-        Some(PeerResult::Survey(reply)) => Ok(reply),
-        Some(PeerResult::Refused(refused)) => Err(refused.reason),
-        _ => Err("its answer makes no sense".to_owned()),
+    let operation = PeerOperation::Survey(LogPositionRequest {});
+    match call_member(hsm, member, survivor, operation, SURVEY_PATIENCE)? {
+        PeerResult::Survey(reply) => Ok(reply),
+        _ => Err(UNEXPECTED_REPLY.to_owned()),
     }
 }
 

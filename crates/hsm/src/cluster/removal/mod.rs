@@ -15,17 +15,16 @@ use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use prost::Message as _;
-use strongroom_cluster::{MemberRole, Transport as _};
+use strongroom_cluster::MemberRole;
 use strongroom_vault::{Command, MajorityContact, Member as MemberRecord, NodeId, Replicator as _};
 use strongroom_wire::admin::{RemovalReply, RemoveHsm};
 use strongroom_wire::leaving::{LeaveAnswer, LeaveMessage, ReceiptStatement};
-use strongroom_wire::peer::{Leave, PeerOperation, PeerRequest, PeerResult};
+use strongroom_wire::peer::{Leave, PeerOperation, PeerResult};
 
 use self::receipt::{check_receipt, sign_receipt};
 use crate::Error;
 use crate::certificates::P256Key;
-use crate::cluster::hand_over;
-use crate::data_dir::membership::peer_of;
+use crate::cluster::{UNEXPECTED_REPLY, call_member, hand_over};
 use crate::hsm::{Hsm, Member};
 use crate::os::clock;
 use crate::service::propose;
@@ -97,23 +96,14 @@ fn ask_to_leave(
     leaver: &MemberRecord,
     cluster_id: &str,
 ) -> Result<Vec<u8>, String> {
-    let transport = hsm.transport.as_ref().ok_or("a local HSM has no peers")?;
-    let peer = peer_of(leaver).ok_or("its address is invalid")?;
     let message = LeaveMessage { cluster_id: cluster_id.to_owned(), hsm_id: leaver.hsm_id.clone() };
-    let request = PeerRequest {
-        fence: member.node.status().fence,
-        from: member.membership.node().0,
-        to: leaver.node.0,
-        operation: Some(PeerOperation::Leave(Leave { request: message.encode_to_vec() })),
-    };
-    let call = transport.call(leaver.node, &peer, request, LEAVE_PATIENCE);
-    match hsm.runtime.block_on(call).map_err(|e| e.to_string())?.result {
-        Some(PeerResult::Leave(reply)) => {
+    let operation = PeerOperation::Leave(Leave { request: message.encode_to_vec() });
+    match call_member(hsm, member, leaver, operation, LEAVE_PATIENCE)? {
+        PeerResult::Leave(reply) => {
             let answer = LeaveAnswer::parse(&reply.reply).map_err(|e| e.to_string())?;
             if answer.refusal.is_empty() { Ok(answer.receipt) } else { Err(answer.refusal) }
         }
-        Some(PeerResult::Refused(refused)) => Err(refused.reason),
-        _ => Err("its answer makes no sense".to_owned()),
+        _ => Err(UNEXPECTED_REPLY.to_owned()),
     }
 }
 
