@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use crate::history::Timestamp;
 use crate::lockstep::{block_on, pass};
 use crate::network::{DeliveryError, MachineId};
-use crate::random::Dice;
+use crate::random::SeededRng;
 use crate::world::{ClientConnection, HsmResponse, World};
 
 /// A client gives a request up after this long without any HSM that serves it.
@@ -99,7 +99,7 @@ pub struct Client {
     /// The HSM's answer count when the current request was sent.
     answers: u32,
     /// The client's source of randomness.
-    pub dice: Dice,
+    pub rng: SeededRng,
     /// When it requested its last successful change. Its reads are never older.
     pub wrote: Timestamp,
 }
@@ -113,10 +113,10 @@ impl Client {
     pub fn new(world: Arc<World>, machine: MachineId, servers: &[MachineId]) -> Self {
         let servers: Vec<_> =
             servers.iter().map(|hsm| ServerAddress::new(format!("10.0.0.{hsm}"), PORT)).collect();
-        let dice = world.dice(1000 + u64::from(machine));
+        let rng = world.rng(1000 + u64::from(machine));
         let mut id = [0; 16];
         id[0] = machine;
-        id[8..].copy_from_slice(&dice.clone().draw().to_be_bytes());
+        id[8..].copy_from_slice(&rng.clone().draw().to_be_bytes());
         let key = Ed25519KeyPair::generate().expect("the backend makes keys");
         Self {
             fleet: LoadBalancer::new(&servers, ""),
@@ -130,7 +130,7 @@ impl Client {
             sequence: 0,
             seen: IndexWatermarks::new(),
             answers: 0,
-            dice,
+            rng,
             wrote: 0,
         }
     }
@@ -152,7 +152,7 @@ impl Client {
         let mut journey = RetryState::new(PATIENCE, RetryMode::Standard);
         loop {
             self.probe();
-            let (now, random) = (self.now(), self.dice.draw());
+            let (now, random) = (self.now(), self.rng.draw());
             let key = match journey.next(&mut self.fleet, now, random, self.current) {
                 RetryDecision::Go(key) => key,
                 RetryDecision::Pause(time) => {
@@ -202,7 +202,7 @@ impl Client {
                     setback
                 }
             };
-            let (now, random) = (self.now(), self.dice.draw());
+            let (now, random) = (self.now(), self.rng.draw());
             self.world.trace.note(format_args!("c{} {:?}", self.machine, setback.0));
             journey.setback(&mut self.fleet, key, now, random, setback);
             if self.current == Some(key) {
@@ -226,12 +226,12 @@ impl Client {
 
     /// Tries an HSM that was dead, when its time has come.
     fn probe(&mut self) {
-        let random = self.dice.draw();
+        let random = self.rng.draw();
         let Some(key) = self.fleet.due_probe(self.now(), random) else { return };
         if self.ping(key) {
             self.fleet.answered(key, self.now());
         } else {
-            let random = self.dice.draw();
+            let random = self.rng.draw();
             self.fleet.failed(key, self.now(), random, AttemptError::NotConnected);
         }
     }
@@ -363,7 +363,7 @@ impl Client {
                     if pong == Some(true) {
                         self.fleet.answered(key, self.now());
                     } else {
-                        let random = self.dice.draw();
+                        let random = self.rng.draw();
                         self.fleet.failed(key, self.now(), random, AttemptError::Silent);
                     }
                     continue;

@@ -9,7 +9,7 @@ use strongroom_vault::{Actor, Command, Entry, Handle, Outcome, Replicator as _, 
 use tokio::time::sleep;
 
 use crate::hsm::HsmProcess;
-use crate::random::Dice;
+use crate::random::SeededRng;
 use crate::world::World;
 use crate::{cluster, lockstep};
 
@@ -29,19 +29,19 @@ struct ScheduledDeletion {
 }
 
 /// Schedules deletions, makes a quorum token, lets clocks jump, corrects them, and checks the state throughout.
-pub async fn jump(world: &Arc<World>, dice: &mut Dice) {
-    let waits_ms = [dice.between(2_000, 12_000), 30 * DAY_MS];
+pub async fn jump(world: &Arc<World>, rng: &mut SeededRng) {
+    let waits_ms = [rng.between(2_000, 12_000), 30 * DAY_MS];
     let Some(deletions) = prepare(world, waits_ms).await else { return };
     let mut hsms = world.hsms();
-    if dice.chance(400) {
-        hsms.retain(|_| dice.chance(500));
+    if rng.chance(400) {
+        hsms.retain(|_| rng.chance(500));
     }
-    let offset_ms = if dice.chance(700) { JUMP_MS } else { -JUMP_MS };
+    let offset_ms = if rng.chance(700) { JUMP_MS } else { -JUMP_MS };
     world.trace.note(format_args!("{} clocks jump by {offset_ms} ms", hsms.len()));
     world.allow_clock_jumps();
     hsms.iter().for_each(|hsm| hsm.clock.set(offset_ms, 0));
 
-    let (until_ms, mut has_expired) = (world.trace.now_ms() + dice.between(500, 6_000), false);
+    let (until_ms, mut has_expired) = (world.trace.now_ms() + rng.between(500, 6_000), false);
     while world.trace.now_ms() < until_ms {
         sleep(Duration::from_millis(50)).await;
         check_not_early(world, &deletions);

@@ -33,7 +33,7 @@ const OWNER: MachineId = FIRST_CLIENT - 1;
 pub fn machine(world: &World, machine: MachineId, witness: bool) -> Arc<Hsm> {
     let secrets = RootSecrets::generate_alone(format!("hsm-{machine}"));
     let secrets = secrets.expect("the backend makes keys");
-    let platter = PhysicalDisk::new(world.dice(0x100 + u64::from(machine)));
+    let platter = PhysicalDisk::new(world.rng(0x100 + u64::from(machine)));
     let hsm = Hsm::new(machine, witness, platter, secrets);
     world.add(Arc::clone(&hsm));
     hsm

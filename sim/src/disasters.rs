@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use crate::client::Client;
 use crate::hsm::Hsm;
 use crate::network::{FIRST_CLIENT, MachineId};
-use crate::random::Dice;
+use crate::random::SeededRng;
 use crate::workload::{CUT_OFF_SECONDS, password};
 use crate::world::World;
 use crate::{cluster, lockstep};
@@ -31,8 +31,8 @@ const RAISED_MS_MAX: u64 = 10_000;
 /// The attempts to remove a member while the others elect a leader.
 const TRIES: u32 = 10;
 
-pub(crate) async fn pass(dice: &mut Dice, low_ms: u64, high_ms: u64) {
-    sleep(Duration::from_millis(dice.between(low_ms, high_ms))).await;
+pub(crate) async fn pass(rng: &mut SeededRng, low_ms: u64, high_ms: u64) {
+    sleep(Duration::from_millis(rng.between(low_ms, high_ms))).await;
 }
 
 fn machines(hsms: &[Arc<Hsm>]) -> Vec<MachineId> {
@@ -65,10 +65,10 @@ pub(crate) async fn change(hsm: &Hsm, command: &Command, most_ms: u64) -> Option
 
 /// An HSM is stolen, and removed without a receipt: perhaps it hears of that, perhaps not. It runs on,
 /// with its disk and the secrets that it had.
-pub async fn steal(world: &Arc<World>, dice: &mut Dice) {
+pub async fn steal(world: &Arc<World>, rng: &mut SeededRng) {
     let hsms = world.hsms();
-    let Some(stolen) = dice.pick(&hsms).cloned() else { return };
-    if dice.chance(500) {
+    let Some(stolen) = rng.pick(&hsms).cloned() else { return };
+    if rng.chance(500) {
         let others: Vec<_> =
             machines(&hsms).into_iter().filter(|other| *other != stolen.machine).collect();
         world.network.part(&[stolen.machine], &others);
@@ -80,7 +80,7 @@ pub async fn steal(world: &Arc<World>, dice: &mut Dice) {
         }
         sleep(Duration::from_millis(200)).await;
     }
-    pass(dice, 200, 3_000).await;
+    pass(rng, 200, 3_000).await;
     world.network.heal();
 }
 
@@ -111,10 +111,10 @@ pub async fn bring_back_the_gone(world: &Arc<World>) {
 
 /// A firewall cuts the leader off from the other HSMs, or all from all, while a client that reaches them all asks for
 /// a change. It is made within a second, or refused within three: the manual's figures.
-pub async fn raise_firewall(world: &Arc<World>, dice: &mut Dice) {
+pub async fn raise_firewall(world: &Arc<World>, rng: &mut SeededRng) {
     cluster::settle(world).await;
     let (Some(leader), all) = (cluster::leader(world), machines(&world.hsms())) else { return };
-    let (everywhere, world_there) = (dice.chance(500), Arc::clone(world));
+    let (everywhere, world_there) = (rng.chance(500), Arc::clone(world));
     let machine = FIRST_CLIENT + u8::try_from(world.trace.now_ms() / 1_000).unwrap_or(0);
     let ask = move || {
         let world = world_there;
@@ -137,7 +137,7 @@ pub async fn raise_firewall(world: &Arc<World>, dice: &mut Dice) {
 
 /// Of two HSMs and a witness one HSM falls behind; then the leader is lost. Its last committed entries have to come
 /// from the witness.
-pub async fn leave_behind(world: &Arc<World>, dice: &mut Dice) {
+pub async fn leave_behind(world: &Arc<World>, rng: &mut SeededRng) {
     let leader = cluster::leader(world).and_then(|machine| world.hsm(machine));
     let Some(leader) = leader.filter(|leader| !leader.witness) else { return };
     let hsms = world.hsms();
@@ -152,9 +152,9 @@ pub async fn leave_behind(world: &Arc<World>, dice: &mut Dice) {
     }
     let rest = [vec![leader.machine, witness.machine], clients()].concat();
     world.network.part(&[behind.machine], &rest);
-    pass(dice, 200, 3_000).await;
+    pass(rng, 200, 3_000).await;
     leader.crash(world);
-    if dice.chance(500) {
+    if rng.chance(500) {
         witness.crash(world);
         witness.start(world).await;
     }
@@ -167,7 +167,7 @@ pub async fn leave_behind(world: &Arc<World>, dice: &mut Dice) {
             world.history.problem(format!("a witness brings nobody up to date: {how}"));
         }
     }
-    pass(dice, 100, 2_000).await;
+    pass(rng, 100, 2_000).await;
 }
 
 /// A majority seems lost for ever. The recovery's signers let the survivor with the newest log go on. Then the old
@@ -175,14 +175,14 @@ pub async fn leave_behind(world: &Arc<World>, dice: &mut Dice) {
 ///
 /// Entries that the survivors lack are lost, as the signed statement says. Here they have everything: clients are kept
 /// away until the cluster is at rest, so that the history can hold the recovered cluster to every acknowledgement.
-pub async fn lose_majority(world: &Arc<World>, dice: &mut Dice) {
+pub async fn lose_majority(world: &Arc<World>, rng: &mut SeededRng) {
     let mut lost = world.hsms();
     world.network.part(&machines(&lost), &clients());
-    pass(dice, 500, 1_500).await;
+    pass(rng, 500, 1_500).await;
     cluster::settle(world).await;
     let majority = lost.len() / 2 + 1;
     while lost.len() > majority {
-        let at = usize::try_from(dice.below(lost.len() as u64)).unwrap_or(0);
+        let at = usize::try_from(rng.below(lost.len() as u64)).unwrap_or(0);
         lost.remove(at);
     }
     world.trace.note(format_args!("{:?} are lost", machines(&lost)));
@@ -191,13 +191,13 @@ pub async fn lose_majority(world: &Arc<World>, dice: &mut Dice) {
         world.expel(hsm.machine);
     }
     world.network.heal();
-    pass(dice, 1_500, 4_000).await;
+    pass(rng, 1_500, 4_000).await;
     recover(world).await;
-    pass(dice, 200, 2_000).await;
+    pass(rng, 200, 2_000).await;
 
     // The old majority comes back, at first perhaps behind a partition.
     let rest = [machines(&world.hsms()), clients()].concat();
-    if dice.chance(500) {
+    if rng.chance(500) {
         world.network.part(&machines(&lost), &rest);
     } else {
         world.network.part(&machines(&lost), &clients());
@@ -205,7 +205,7 @@ pub async fn lose_majority(world: &Arc<World>, dice: &mut Dice) {
     for hsm in &lost {
         hsm.start(world).await;
     }
-    pass(dice, 300, 2_000).await;
+    pass(rng, 300, 2_000).await;
     world.network.heal();
     world.network.part(&machines(&lost), &clients());
     sleep(FOUND_OUT).await;
@@ -253,17 +253,17 @@ async fn recover(world: &Arc<World>) {
 
 /// The HSMs get newer software, one after the other; some get the older one again. Then the log level is raised. After
 /// that, an HSM refuses to run with the older software.
-pub async fn upgrade(world: &Arc<World>, dice: &mut Dice) {
+pub async fn upgrade(world: &Arc<World>, rng: &mut SeededRng) {
     let hsms = world.hsms();
     let older = hsms.iter().map(|hsm| hsm.software()).max().unwrap_or_default();
     let newer = older + 1;
     let raise = Command::RaiseLevel { level: newer };
     for hsm in &hsms {
         reinstall(world, hsm, newer).await;
-        pass(dice, 50, 1_500).await;
+        pass(rng, 50, 1_500).await;
     }
-    if dice.chance(500)
-        && let Some(hsm) = dice.pick(&hsms)
+    if rng.chance(500)
+        && let Some(hsm) = rng.pick(&hsms)
     {
         reinstall(world, hsm, older).await;
         // A second later it has said so.
@@ -275,7 +275,7 @@ pub async fn upgrade(world: &Arc<World>, dice: &mut Dice) {
         }
         reinstall(world, hsm, newer).await;
     }
-    let Some(hsm) = dice.pick(&hsms) else { return };
+    let Some(hsm) = rng.pick(&hsms) else { return };
     match change(hsm, &raise, RAISED_MS_MAX).await {
         Some(ms) => world.trace.note(format_args!("level {newer} after {ms} ms")),
         None => {
@@ -283,7 +283,7 @@ pub async fn upgrade(world: &Arc<World>, dice: &mut Dice) {
             world.history.problem(format!("nobody agrees on level {newer}: {how}"));
         }
     }
-    let Some(hsm) = dice.pick(&hsms) else { return };
+    let Some(hsm) = rng.pick(&hsms) else { return };
     reinstall(world, hsm, older).await;
     sleep(FOUND_OUT).await;
     if hsm.software() != newer {

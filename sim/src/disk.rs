@@ -17,7 +17,7 @@ use strongroom_crypto::SecretBytes;
 use strongroom_store::{BootInfo, Error, LogPosition, LogRow, LogState};
 use strongroom_vault::{LogIndex, ObjectId, State, StateChange};
 
-use crate::random::Dice;
+use crate::random::SeededRng;
 
 /// Bytes of a snapshot's chunk: small, so that small states have several.
 const CHUNK_BYTES: usize = 2048;
@@ -157,7 +157,7 @@ pub enum DiskHealth {
 pub struct PhysicalDisk(Arc<Mutex<DiskState>>);
 
 struct DiskState {
-    dice: Dice,
+    rng: SeededRng,
     health: DiskHealth,
     /// The image that its processes see.
     seen: DiskImage,
@@ -177,9 +177,9 @@ struct DiskState {
 impl PhysicalDisk {
     /// A new, empty disk.
     #[must_use]
-    pub fn new(dice: Dice) -> Self {
+    pub fn new(rng: SeededRng) -> Self {
         Self(Arc::new(Mutex::new(DiskState {
-            dice,
+            rng,
             health: DiskHealth::Good,
             seen: DiskImage::default(),
             synced: None,
@@ -228,7 +228,7 @@ impl PhysicalDisk {
         let mut inner = self.lock();
         inner.life += 1;
         if let Some(batch) = inner.under_way.take()
-            && inner.dice.chance(500)
+            && inner.rng.chance(500)
         {
             // A batch that is refused would not have been written either.
             let _ = inner.seen.write(&batch);
@@ -283,7 +283,7 @@ impl PhysicalDisk {
         }
         let state = inner.seen.state()?;
         let mut salt = [0; 16];
-        salt[..8].copy_from_slice(&inner.dice.draw().to_be_bytes());
+        salt[..8].copy_from_slice(&inner.rng.draw().to_be_bytes());
         let boot = BootInfo { number: inner.seen.boots, salt };
         let life = inner.life;
         drop(inner);
@@ -295,9 +295,9 @@ impl PhysicalDisk {
     pub fn begin(&self, batch: &WriteBatch) -> Duration {
         let mut inner = self.lock();
         inner.under_way = Some(batch.clone());
-        let base = inner.dice.between(0, 2);
+        let base = inner.rng.between(0, 2);
         let more = match inner.health {
-            DiskHealth::Slow(most) => inner.dice.between(most / 2, most),
+            DiskHealth::Slow(most) => inner.rng.between(most / 2, most),
             _ => 0,
         };
         Duration::from_millis(base + more)
@@ -334,7 +334,7 @@ impl VirtualDisk {
         }
         write(&mut inner.seen)?;
         inner.transactions += 1;
-        if inner.synced.is_some() && inner.dice.below(LIAR_SYNCS) == 0 {
+        if inner.synced.is_some() && inner.rng.below(LIAR_SYNCS) == 0 {
             inner.synced = Some(inner.seen.clone());
         }
         Ok(())
@@ -376,7 +376,7 @@ impl Disk for VirtualDisk {
 
     fn spend_reserve(&mut self) -> bool {
         let mut inner = self.platter.lock();
-        inner.freed = inner.dice.chance(500);
+        inner.freed = inner.rng.chance(500);
         inner.freed
     }
 
@@ -581,7 +581,7 @@ mod tests {
     fn what_was_committed_is_there_after_a_crash_and_what_was_under_way_whole_or_not_at_all() {
         let mut kept = 0;
         for seed in 0..100 {
-            let platter = PhysicalDisk::new(Dice::new(seed));
+            let platter = PhysicalDisk::new(SeededRng::new(seed));
             let (mut disk, _) = platter.open().unwrap();
             disk.commit(&appended(0)).unwrap();
             let _ = platter.begin(&appended(1));
@@ -595,7 +595,7 @@ mod tests {
     #[test]
     fn a_disk_that_lies_loses_what_it_said_was_safe() {
         let lost = (0..100).filter(|seed| {
-            let platter = PhysicalDisk::new(Dice::new(*seed));
+            let platter = PhysicalDisk::new(SeededRng::new(*seed));
             platter.set_health(DiskHealth::Lies);
             let (mut disk, _) = platter.open().unwrap();
             (0..4).for_each(|index| disk.commit(&appended(index)).unwrap());
@@ -607,7 +607,7 @@ mod tests {
 
     #[test]
     fn a_full_disk_takes_nothing_and_loses_nothing() {
-        let platter = PhysicalDisk::new(Dice::new(1));
+        let platter = PhysicalDisk::new(SeededRng::new(1));
         let (mut disk, _) = platter.open().unwrap();
         disk.commit(&appended(0)).unwrap();
         platter.set_health(DiskHealth::Full);

@@ -12,7 +12,7 @@ use crate::disasters::{change, pass};
 use crate::disk::PhysicalDisk;
 use crate::hsm::Hsm;
 use crate::network::MachineId;
-use crate::random::Dice;
+use crate::random::SeededRng;
 use crate::world::World;
 
 /// The machine on which a copy runs.
@@ -26,31 +26,31 @@ const CHANGE_MS_MAX: u64 = 10_000;
 
 /// A snapshot of any HSM is put back. Another HSM misses the same changes, and any others are down when it starts. All
 /// of them restart, so that none remembers what it saw.
-pub async fn put_snapshot_back(world: &Arc<World>, dice: &mut Dice) {
-    let hsms = shuffled(world, dice);
+pub async fn put_snapshot_back(world: &Arc<World>, rng: &mut SeededRng) {
+    let hsms = shuffled(world, rng);
     let [victim, sleeper, ..] = &hsms[..] else { return };
     let snapshot = victim.platter.copy();
-    if dice.chance(800) {
+    if rng.chance(800) {
         sleeper.crash(world);
     }
-    pass(dice, 10, 2_000).await;
+    pass(rng, 10, 2_000).await;
     hsms.iter().for_each(|hsm| hsm.crash(world));
     victim.platter.put_back(snapshot);
     for (place, hsm) in hsms.iter().enumerate() {
-        if dice.chance(if place < 2 { 900 } else { 300 }) {
+        if rng.chance(if place < 2 { 900 } else { 300 }) {
             hsm.start(world).await;
         }
     }
-    pass(dice, 500, 2_500).await;
+    pass(rng, 500, 2_500).await;
 }
 
 /// A copy of an HSM starts on another machine, from which it may not reach the original.
-pub async fn start_copy(world: &Arc<World>, dice: &mut Dice) {
-    let Some(original) = dice.pick(&world.hsms()).cloned() else { return };
-    let platter = PhysicalDisk::new(world.dice(dice.draw()));
+pub async fn start_copy(world: &Arc<World>, rng: &mut SeededRng) {
+    let Some(original) = rng.pick(&world.hsms()).cloned() else { return };
+    let platter = PhysicalDisk::new(world.rng(rng.draw()));
     platter.put_back(original.platter.copy());
-    pass(dice, 0, 500).await;
-    if dice.chance(500) {
+    pass(rng, 0, 500).await;
+    if rng.chance(500) {
         world.network.part(&[SPARE], &[original.machine]);
     }
     let copy = original.copied(SPARE, platter);
@@ -68,14 +68,14 @@ pub async fn start_copy(world: &Arc<World>, dice: &mut Dice) {
 }
 
 /// An HSM's store is damaged: it rejoins with an empty disk, and may crash while it catches up.
-pub async fn repair(world: &Arc<World>, dice: &mut Dice) {
-    let Some(hsm) = dice.pick(&world.hsms()).cloned() else { return };
+pub async fn repair(world: &Arc<World>, rng: &mut SeededRng) {
+    let Some(hsm) = rng.pick(&world.hsms()).cloned() else { return };
     while hsm.status().is_some_and(|status| status.last_log < ENTRIES_MIN) {
         change(&hsm, &Command::SeeLogins { logins: Vec::new() }, CHANGE_MS_MAX).await;
     }
     rejoin(world, &hsm).await;
-    if dice.chance(300) {
-        pass(dice, 200, 600).await;
+    if rng.chance(300) {
+        pass(rng, 200, 600).await;
         hsm.crash(world);
         hsm.start(world).await;
     }
@@ -83,26 +83,26 @@ pub async fn repair(world: &Arc<World>, dice: &mut Dice) {
 
 /// Of three HSMs, two go on from older disks; a person has accepted that, or the notes were put back too. The third
 /// returns with the changes that they lack, and must keep them until a person gives it up.
-pub async fn go_on_from_older_disks(world: &Arc<World>, dice: &mut Dice) {
-    let [newer, victim, sleeper] = &shuffled(world, dice)[..] else { return };
+pub async fn go_on_from_older_disks(world: &Arc<World>, rng: &mut SeededRng) {
+    let [newer, victim, sleeper] = &shuffled(world, rng)[..] else { return };
     let command = Command::SeeLogins { logins: Vec::new() };
     let snapshot = victim.platter.copy();
     sleeper.crash(world);
-    for _ in 0..dice.between(1, 8) {
+    for _ in 0..rng.between(1, 8) {
         change(newer, &command, CHANGE_MS_MAX).await;
     }
     // Wait until its disk has them as committed.
-    pass(dice, 300, 400).await;
+    pass(rng, 300, 400).await;
     let committed = newer.status().map_or(0, |status| status.committed);
     newer.crash(world);
     victim.crash(world);
     victim.platter.put_back(snapshot);
     victim.accept_loss();
-    world.keep_notes(dice.chance(500));
+    world.keep_notes(rng.chance(500));
     world.lose_entries();
     victim.start(world).await;
     sleeper.start(world).await;
-    for _ in 0..dice.between(1, 8) {
+    for _ in 0..rng.between(1, 8) {
         change(sleeper, &command, CHANGE_MS_MAX).await;
     }
     newer.start(world).await;
@@ -124,8 +124,8 @@ async fn rejoin(world: &Arc<World>, hsm: &Arc<Hsm>) {
     }
 }
 
-fn shuffled(world: &World, dice: &mut Dice) -> Vec<Arc<Hsm>> {
+fn shuffled(world: &World, rng: &mut SeededRng) -> Vec<Arc<Hsm>> {
     let mut hsms = world.hsms();
-    hsms.sort_by_cached_key(|_| dice.draw());
+    hsms.sort_by_cached_key(|_| rng.draw());
     hsms
 }

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::disk::DiskHealth;
 use crate::hsm::Hsm;
 use crate::network::{FIRST_CLIENT, MachineId};
-use crate::random::Dice;
+use crate::random::SeededRng;
 use crate::world::World;
 use crate::{clocks, cluster, disasters, disk_copies};
 
@@ -72,7 +72,7 @@ pub enum Fault {
 /// Causes faults until a moment of the run, then mends everything.
 pub struct FaultInjector {
     world: Arc<World>,
-    dice: Dice,
+    rng: SeededRng,
     kinds: Vec<Fault>,
     next_machine: MachineId,
     size: usize,
@@ -87,7 +87,7 @@ impl FaultInjector {
         let hsms = world.hsms();
         Self {
             world: Arc::clone(world),
-            dice: world.dice(7),
+            rng: world.rng(7),
             kinds: kinds.to_vec(),
             next_machine: hsms.last().map_or(1, |hsm| hsm.machine + 1),
             size: hsms.len(),
@@ -99,7 +99,7 @@ impl FaultInjector {
     pub async fn run(mut self, until_ms: u64) {
         while self.world.trace.now_ms() < until_ms {
             self.pass(100, 1500).await;
-            let Some(&fault) = self.dice.pick(&self.kinds) else { break };
+            let Some(&fault) = self.rng.pick(&self.kinds) else { break };
             self.world.trace.note(format_args!("fault {fault:?}"));
             self.cause(fault).await;
             self.attend_ended().await;
@@ -108,12 +108,12 @@ impl FaultInjector {
     }
 
     async fn pass(&mut self, low_ms: u64, high_ms: u64) {
-        sleep(Duration::from_millis(self.dice.between(low_ms, high_ms))).await;
+        sleep(Duration::from_millis(self.rng.between(low_ms, high_ms))).await;
     }
 
     fn some_hsm(&mut self) -> Option<Arc<Hsm>> {
         let hsms = self.world.hsms();
-        self.dice.pick(&hsms).cloned()
+        self.rng.pick(&hsms).cloned()
     }
 
     fn leader(&self) -> Option<Arc<Hsm>> {
@@ -145,12 +145,12 @@ impl FaultInjector {
                 self.pause(hsm).await;
             }
             Fault::Part => self.part().await,
-            Fault::Firewall => disasters::raise_firewall(&self.world, &mut self.dice).await,
+            Fault::Firewall => disasters::raise_firewall(&self.world, &mut self.rng).await,
             Fault::OneWay => self.one_way().await,
             Fault::Flap => self.flap().await,
             Fault::SlowDisk => {
                 let Some(hsm) = self.some_hsm() else { return };
-                hsm.platter.set_health(DiskHealth::Slow(self.dice.between(20, 400)));
+                hsm.platter.set_health(DiskHealth::Slow(self.rng.between(20, 400)));
                 self.pass(200, 3000).await;
                 hsm.platter.mend();
             }
@@ -163,13 +163,13 @@ impl FaultInjector {
             | Fault::ClockJump
                 if !self.comes_to_rest().await => {}
             Fault::Snapshot => {
-                disk_copies::put_snapshot_back(&self.world, &mut self.dice).await;
+                disk_copies::put_snapshot_back(&self.world, &mut self.rng).await;
                 self.restart_all().await;
             }
-            Fault::Copy => disk_copies::start_copy(&self.world, &mut self.dice).await,
-            Fault::Repair => disk_copies::repair(&self.world, &mut self.dice).await,
+            Fault::Copy => disk_copies::start_copy(&self.world, &mut self.rng).await,
+            Fault::Repair => disk_copies::repair(&self.world, &mut self.rng).await,
             Fault::AcceptLoss => {
-                disk_copies::go_on_from_older_disks(&self.world, &mut self.dice).await
+                disk_copies::go_on_from_older_disks(&self.world, &mut self.rng).await
             }
             Fault::BrokenDisk => {
                 let Some(hsm) = self.some_hsm() else { return };
@@ -179,36 +179,36 @@ impl FaultInjector {
                 self.restart_all().await;
             }
             Fault::Clock => {
-                let leader = self.leader().filter(|_| self.dice.chance(500));
+                let leader = self.leader().filter(|_| self.rng.chance(500));
                 let Some(hsm) = leader.or_else(|| self.some_hsm()) else { return };
                 // Of three clocks one may be wrong. It is always the same one: a leader uses the last report, so a
                 // clock that was just corrected may still count as wrong.
                 let machine = *self.wrong_clock.get_or_insert(hsm.machine);
                 let Some(hsm) = self.world.hsm(machine) else { return };
-                let offset = i64::try_from(self.dice.below(40_000)).unwrap_or(0) - 20_000;
-                let drift = i64::try_from(self.dice.below(100_000)).unwrap_or(0) - 50_000;
+                let offset = i64::try_from(self.rng.below(40_000)).unwrap_or(0) - 20_000;
+                let drift = i64::try_from(self.rng.below(100_000)).unwrap_or(0) - 50_000;
                 hsm.clock.set(offset, drift);
             }
-            Fault::ClockJump => clocks::jump(&self.world, &mut self.dice).await,
+            Fault::ClockJump => clocks::jump(&self.world, &mut self.rng).await,
             Fault::OldDisk => self.old_disk().await,
             Fault::Join => self.join().await,
             Fault::Remove => self.remove().await,
             Fault::Steal => {
                 if self.may_lose_one() {
-                    disasters::steal(&self.world, &mut self.dice).await;
+                    disasters::steal(&self.world, &mut self.rng).await;
                 }
             }
             Fault::LeaveBehind => {
-                disasters::leave_behind(&self.world, &mut self.dice).await;
+                disasters::leave_behind(&self.world, &mut self.rng).await;
                 self.restart_all().await;
             }
             Fault::LoseMajority => {
                 if !self.world.was_recovered() && cluster::is_settled(&self.world) {
-                    disasters::lose_majority(&self.world, &mut self.dice).await;
+                    disasters::lose_majority(&self.world, &mut self.rng).await;
                 }
             }
             Fault::Upgrade => {
-                disasters::upgrade(&self.world, &mut self.dice).await;
+                disasters::upgrade(&self.world, &mut self.rng).await;
                 self.restart_all().await;
             }
         }
@@ -230,7 +230,7 @@ impl FaultInjector {
     }
 
     async fn full_disk(&mut self) {
-        let hsms = if self.dice.chance(300) {
+        let hsms = if self.rng.chance(300) {
             self.world.hsms()
         } else {
             self.some_hsm().into_iter().collect()
@@ -272,7 +272,7 @@ impl FaultInjector {
         let mut sides = (Vec::new(), Vec::new());
         let clients = FIRST_CLIENT..FIRST_CLIENT + 20;
         for machine in self.world.hsms().iter().map(|hsm| hsm.machine).chain(clients) {
-            if self.dice.chance(500) { sides.0.push(machine) } else { sides.1.push(machine) }
+            if self.rng.chance(500) { sides.0.push(machine) } else { sides.1.push(machine) }
         }
         self.world.network.part(&sides.0, &sides.1);
         self.pass(100, 4000).await;
@@ -281,7 +281,7 @@ impl FaultInjector {
 
     async fn one_way(&mut self) {
         let Some(deaf) = self.some_hsm() else { return };
-        let dumb = self.dice.chance(500);
+        let dumb = self.rng.chance(500);
         for other in self.world.hsms() {
             if dumb {
                 self.world.network.cut(deaf.machine, other.machine);
@@ -297,7 +297,7 @@ impl FaultInjector {
         let Some(hsm) = self.some_hsm() else { return };
         let others: Vec<_> = self.world.hsms().iter().map(|other| other.machine).collect();
         let others: Vec<_> = others.into_iter().filter(|other| *other != hsm.machine).collect();
-        for _ in 0..self.dice.between(3, 12) {
+        for _ in 0..self.rng.between(3, 12) {
             self.world.network.part(&[hsm.machine], &others);
             self.pass(20, 400).await;
             self.world.network.heal();

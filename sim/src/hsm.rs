@@ -324,7 +324,7 @@ impl Hsm {
             welcomed_by: if broken(Mutant::OldMembers) { Vec::new() } else { welcomed_by },
             clock: Arc::clone(clock),
             level: self.software(),
-            seed: Some(world.dice(u64::from(self.machine) << 32 | starts).draw()),
+            seed: Some(world.rng(u64::from(self.machine) << 32 | starts).draw()),
             fatal: self.fatal(world, life),
             observer: Some(Arc::new(EventObserver {
                 hsm: Arc::clone(self),

@@ -87,7 +87,7 @@ impl PasswordChanger {
                 self.client.log_in("admin", Role::Admin, &password(0));
                 continue;
             }
-            pass(Duration::from_millis(self.client.dice.between(100, 1500)));
+            pass(Duration::from_millis(self.client.rng.between(100, 1500)));
             number += 1;
             self.change(number);
         }

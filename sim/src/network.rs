@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::mutant::Mutant;
-use crate::random::Dice;
+use crate::random::SeededRng;
 use crate::trace::Trace;
 
 /// A machine's number.
@@ -70,7 +70,7 @@ pub struct Network {
 }
 
 struct NetworkState {
-    dice: Dice,
+    rng: SeededRng,
     weather: NetworkConditions,
     /// The blocked links, as (sender, receiver).
     cut: BTreeSet<(MachineId, MachineId)>,
@@ -106,9 +106,9 @@ pub enum DeliveryError {
 impl Network {
     /// A network without machines.
     #[must_use]
-    pub fn new(trace: Trace, dice: Dice, weather: NetworkConditions) -> Self {
+    pub fn new(trace: Trace, rng: SeededRng, weather: NetworkConditions) -> Self {
         let inner = NetworkState {
-            dice,
+            rng,
             weather,
             cut: BTreeSet::new(),
             machines: BTreeMap::new(),
@@ -210,9 +210,9 @@ impl Network {
     fn draw(&self, way: Route) -> (Option<Duration>, bool) {
         let mut inner = self.lock();
         let weather = inner.weather;
-        let mut delay = inner.dice.between(weather.delay_ms.0, weather.delay_ms.1);
-        let (lost, late) = (inner.dice.chance(weather.lost), inner.dice.chance(weather.late));
-        let twice = inner.dice.chance(weather.twice);
+        let mut delay = inner.rng.between(weather.delay_ms.0, weather.delay_ms.1);
+        let (lost, late) = (inner.rng.chance(weather.lost), inner.rng.chance(weather.late));
+        let twice = inner.rng.chance(weather.twice);
         if late {
             delay = (delay + 1) * 10;
         }
@@ -448,7 +448,7 @@ mod tests {
     }
 
     fn network(weather: NetworkConditions) -> (Network, SimulatedTransport, Peer) {
-        let network = Network::new(Trace::new(false), Dice::new(1), weather);
+        let network = Network::new(Trace::new(false), SeededRng::new(1), weather);
         let life = network.start(1, Arc::new(Echo));
         network.start(2, Arc::new(Echo));
         let port = SimulatedTransport::new(network.clone(), 1, life, [1; 32]);

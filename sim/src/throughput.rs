@@ -15,7 +15,7 @@ use strongroom_client::fleet::{
     CHOSEN_FIRST_FOR, CHOSEN_FOR, HsmKey, LoadBalancer, RetryDecision, RetryState,
 };
 
-use crate::random::Dice;
+use crate::random::SeededRng;
 
 /// Sizes of clusters that are modelled.
 pub const SIZES: [usize; 6] = [1, 2, 3, 6, 12, 28];
@@ -72,7 +72,7 @@ struct Thread {
 #[must_use]
 pub fn simulate(hsms: usize, service: Duration, threads: usize) -> ThroughputResult {
     assert!(hsms > 0 && threads > 0 && !service.is_zero(), "nothing to simulate");
-    let mut dice = Dice::new(hsms as u64);
+    let mut rng = SeededRng::new(hsms as u64);
     let mut programs: Vec<Program> = (0..ZONES).map(|zone| program(hsms, zone)).collect();
     let mut all: Vec<Thread> = (0..threads)
         .map(|number| Thread {
@@ -96,7 +96,7 @@ pub fn simulate(hsms: usize, service: Duration, threads: usize) -> ThroughputRes
         if let Some(load) = thread.current.and_then(|key| program.fleet.load(key)) {
             load.answered();
         }
-        let key = thread.choose(&mut program.fleet, now, dice.draw(), number);
+        let key = thread.choose(&mut program.fleet, now, rng.draw(), number);
         if let Some(load) = program.fleet.load(key) {
             load.begin();
         }

@@ -14,7 +14,7 @@ use crate::history::{Timestamp, moments};
 use crate::lockstep::pass;
 use crate::logins::LoginHistory;
 use crate::network::MachineId;
-use crate::random::Dice;
+use crate::random::SeededRng;
 use crate::world::World;
 
 /// The most that a connected HSM lags: a second without a leader's message, plus that message's delay.
@@ -86,12 +86,12 @@ impl KeyPool {
     }
 
     /// Picks a key with a known handle, preferring new ones.
-    fn pick(&self, dice: &mut Dice) -> Option<(String, u64)> {
+    fn pick(&self, rng: &mut SeededRng) -> Option<(String, u64)> {
         let keys = self.lock();
         let known: Vec<_> =
             keys.get(&self.user)?.iter().filter(|(_, shared)| shared.handle != 0).collect();
         let recent = &known[known.len().saturating_sub(8)..];
-        dice.pick(recent).map(|(label, shared)| ((*label).clone(), shared.handle))
+        rng.pick(recent).map(|(label, shared)| ((*label).clone(), shared.handle))
     }
 }
 
@@ -182,12 +182,12 @@ impl KeyUser {
     /// Works until a moment of the run, in milliseconds.
     pub fn work(mut self, until_ms: u64) {
         while self.ready(until_ms) && self.world.trace.now_ms() < until_ms {
-            match self.client.dice.below(10) {
+            match self.client.rng.below(10) {
                 0..3 => self.create(),
                 3..7 => self.use_one(),
                 7 => self.find_one(),
                 8 => self.destroy_one(),
-                _ => pass(Duration::from_millis(self.client.dice.between(1, 300))),
+                _ => pass(Duration::from_millis(self.client.rng.between(1, 300))),
             }
         }
     }
@@ -235,7 +235,7 @@ impl KeyUser {
     }
 
     fn use_one(&mut self) {
-        if let Some((label, handle)) = self.pool.pick(&mut self.client.dice) {
+        if let Some((label, handle)) = self.pool.pick(&mut self.client.rng) {
             self.use_key(&label, handle);
         }
     }
@@ -278,7 +278,7 @@ impl KeyUser {
 
     fn find_one(&mut self) {
         let labels = self.pool.labels();
-        let Some(label) = self.client.dice.pick(&labels).cloned() else { return };
+        let Some(label) = self.client.rng.pick(&labels).cloned() else { return };
         self.find(&label);
     }
 
@@ -305,7 +305,7 @@ impl KeyUser {
     }
 
     fn destroy_one(&mut self) {
-        let Some((label, handle)) = self.pool.pick(&mut self.client.dice) else { return };
+        let Some((label, handle)) = self.pool.pick(&mut self.client.rng) else { return };
         let called =
             self.client.call(&move || Operation::DestroyObject(message::DestroyObject { handle }));
         let (until, operation) = match called.status() {
@@ -415,9 +415,9 @@ impl UserManager {
                 self.client.log_in("admin", Role::Admin, &password(0));
                 continue;
             }
-            pass(Duration::from_millis(self.client.dice.between(10, 800)));
-            let Some(&name) = self.client.dice.pick(&NAMES) else { continue };
-            match self.client.dice.below(4) {
+            pass(Duration::from_millis(self.client.rng.between(10, 800)));
+            let Some(&name) = self.client.rng.pick(&NAMES) else { continue };
+            match self.client.rng.below(4) {
                 0 | 1 => self.give(name, false),
                 2 => self.give(name, true),
                 _ => self.delete(name),
@@ -502,11 +502,11 @@ impl PasswordGuesser {
         let servers = self.world.servers();
         let mut client = Client::new(Arc::clone(&self.world), self.machine, &servers);
         while self.world.trace.now_ms() < until_ms {
-            pass(Duration::from_millis(client.dice.between(1, 250)));
-            let Some(&name) = client.dice.pick(&NAMES) else { continue };
+            pass(Duration::from_millis(client.rng.between(1, 250)));
+            let Some(&name) = client.rng.pick(&NAMES) else { continue };
             let right = self.accounts.lock().get(name).copied().unwrap_or(0);
             // One account gets only wrong guesses.
-            let knows = name != NAMES[0] && client.dice.chance(400);
+            let knows = name != NAMES[0] && client.rng.chance(400);
             let guess = if knows { right } else { right + WRONG };
             let called = client.log_in(name, Role::CryptoUser, &password(guess));
             for attempt in &called.attempts {
@@ -521,7 +521,7 @@ impl PasswordGuesser {
     /// Logs out, and sometimes checks whether the ticket still works.
     fn log_out(&self, client: &mut Client) {
         let called = client.call(&|| Operation::Logout(message::Logout {}));
-        if called.status() == Some(CKR_OK) && !called.cut_off && client.dice.chance(300) {
+        if called.status() == Some(CKR_OK) && !called.cut_off && client.rng.chance(300) {
             pass(Duration::from_millis(BEHIND_MS_MAX));
             client.hang_up();
             let called = client.call(&|| Operation::Logout(message::Logout {}));

@@ -14,7 +14,7 @@ use crate::hsm::{EPOCH_MS, Hsm};
 use crate::lockstep;
 use crate::mutant::Mutant;
 use crate::network::{DeliveryError, MachineId, Network, NetworkConditions};
-use crate::random::Dice;
+use crate::random::SeededRng;
 use crate::trace::Trace;
 
 /// All parts of one run.
@@ -25,7 +25,7 @@ pub struct World {
     pub history: History,
     /// The network.
     pub network: Network,
-    luck: Dice,
+    root_rng: SeededRng,
     mutant: Mutex<Option<Mutant>>,
     hsms: Mutex<BTreeMap<MachineId, Arc<Hsm>>>,
     /// Former members, which may still run.
@@ -63,12 +63,12 @@ impl World {
     /// An empty world.
     #[must_use]
     pub fn new(seed: u64, weather: NetworkConditions, echo: bool) -> Arc<Self> {
-        let (trace, luck) = (Trace::new(echo), Dice::new(seed));
+        let (trace, root_rng) = (Trace::new(echo), SeededRng::new(seed));
         Arc::new(Self {
             history: History::new(trace.clone()),
-            network: Network::new(trace.clone(), luck.fork(1), weather),
+            network: Network::new(trace.clone(), root_rng.fork(1), weather),
             trace,
-            luck,
+            root_rng,
             mutant: Mutex::default(),
             hsms: Mutex::default(),
             gone: Mutex::default(),
@@ -81,8 +81,8 @@ impl World {
 
     /// Randomness for one part of the world.
     #[must_use]
-    pub fn dice(&self, part: u64) -> Dice {
-        self.luck.fork(part)
+    pub fn rng(&self, part: u64) -> SeededRng {
+        self.root_rng.fork(part)
     }
 
     /// The true time, in milliseconds since 1970.

@@ -44,7 +44,7 @@ pub(crate) struct ElectionDriver {
 impl ElectionDriver {
     pub(crate) fn new(shared: Arc<NodeShared>, raft: Raft, log: RaftLog) -> Self {
         let now = Instant::now();
-        let timeout = shared.chance.between(shared.timing.election_min, shared.timing.election_max);
+        let timeout = shared.jitter.between(shared.timing.election_min, shared.timing.election_max);
         Self {
             clearance: StartupCheck::new(shared.clone(), log.clone()),
             shared,
@@ -156,11 +156,11 @@ impl ElectionDriver {
     async fn stand(&mut self, metrics: &Metrics) {
         let timing = &self.shared.timing;
         if self.would_win(metrics).await {
-            self.timeout = self.shared.chance.between(timing.election_min, timing.election_max);
+            self.timeout = self.shared.jitter.between(timing.election_min, timing.election_max);
             let _ = self.raft.trigger().elect().await;
         } else {
             // A pre-vote uses up no term, so the next one may come sooner.
-            self.timeout = self.shared.chance.between(timing.heartbeat, timing.election_min);
+            self.timeout = self.shared.jitter.between(timing.heartbeat, timing.election_min);
         }
         self.quiet_since = Instant::now();
     }

@@ -56,5 +56,6 @@ pub use options::{
     NodeStatus, RaftTiming, StorageExecutor,
 };
 pub use peer::{DeviceKeyHash, Peer};
+pub use random::SplitMix64;
 pub use secret_rotation::{SecretRotator, take_rotation};
 pub use transport::{CallFuture, Transport, TransportError};

@@ -29,7 +29,7 @@ use crate::options::{MemberRole, MemberStatus, NodeOptions, NodeStatus};
 use crate::overlay::{OverlayLookup, WriteOverlay};
 use crate::proposals::{PendingResult, ProposalQueue};
 use crate::raft::{self, Membership, Metrics, Raft, StoredMembership};
-use crate::random::SplitMix64;
+use crate::random::Jitter;
 use crate::reads::PendingReads;
 use crate::shared::{LogKeys, NodeShared, RecoveryFence, check_level, voters};
 use crate::state_machine::StateMachine;
@@ -123,7 +123,7 @@ impl Node {
             proposals,
             contacts: PeerContacts::default(),
             fence,
-            chance: SplitMix64::new(options.seed, node)?,
+            jitter: Jitter::new(options.seed, node)?,
             transport,
             clock: options.clock,
             timing: options.timing,

@@ -18,7 +18,7 @@ use crate::options::{Clock, ExitReason, NodeObserver, RaftTiming};
 use crate::overlay::WriteOverlay;
 use crate::proposals::ProposalQueue;
 use crate::raft::{LogId, Metrics};
-use crate::random::SplitMix64;
+use crate::random::Jitter;
 use crate::sealing::EntrySealer;
 use crate::storage::Storage;
 use crate::{Error, Peer, Transport, TransportError};
@@ -65,7 +65,7 @@ pub(crate) struct NodeShared {
     pub(crate) proposals: Arc<ProposalQueue>,
     pub(crate) contacts: PeerContacts,
     pub(crate) fence: Arc<RecoveryFence>,
-    pub(crate) chance: SplitMix64,
+    pub(crate) jitter: Jitter,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) clock: Clock,
     pub(crate) timing: RaftTiming,

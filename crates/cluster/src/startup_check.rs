@@ -130,7 +130,7 @@ impl StartupCheck {
         let now = Instant::now();
         let due = now >= self.next_question;
         if due {
-            self.next_question = now + self.shared.chance.between(pause / 2, pause);
+            self.next_question = now + self.shared.jitter.between(pause / 2, pause);
         }
         due
     }
