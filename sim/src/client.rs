@@ -26,7 +26,7 @@ use crate::random::SeededRng;
 use crate::world::{ClientConnection, HsmResponse, World};
 
 /// A client gives a request up after this long without any HSM that serves it.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The time limit for connecting.
 const CONNECT: Duration = Duration::from_millis(500);
 /// An HSM's port for clients.
@@ -149,11 +149,11 @@ impl Client {
             reply: None,
             cut_off: false,
         };
-        let mut journey = RetryState::new(PATIENCE, RetryMode::Standard);
+        let mut retry_state = RetryState::new(TIMEOUT, RetryMode::Standard);
         loop {
             self.probe();
             let (now, random) = (self.now(), self.rng.draw());
-            let key = match journey.next(&mut self.fleet, now, random, self.current) {
+            let key = match retry_state.next(&mut self.fleet, now, random, self.current) {
                 RetryDecision::Go(key) => key,
                 RetryDecision::Pause(time) => {
                     pass(time);
@@ -204,7 +204,7 @@ impl Client {
             };
             let (now, random) = (self.now(), self.rng.draw());
             self.world.trace.note(format_args!("c{} {:?}", self.machine, setback.0));
-            journey.setback(&mut self.fleet, key, now, random, setback);
+            retry_state.setback(&mut self.fleet, key, now, random, setback);
             if self.current == Some(key) {
                 self.current = None;
             }

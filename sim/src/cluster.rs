@@ -33,8 +33,8 @@ const OWNER: MachineId = FIRST_CLIENT - 1;
 pub fn machine(world: &World, machine: MachineId, witness: bool) -> Arc<Hsm> {
     let secrets = RootSecrets::generate_alone(format!("hsm-{machine}"));
     let secrets = secrets.expect("the backend makes keys");
-    let platter = PhysicalDisk::new(world.rng(0x100 + u64::from(machine)));
-    let hsm = Hsm::new(machine, witness, platter, secrets);
+    let drive = PhysicalDisk::new(world.rng(0x100 + u64::from(machine)));
+    let hsm = Hsm::new(machine, witness, drive, secrets);
     world.add(Arc::clone(&hsm));
     hsm
 }
@@ -49,7 +49,7 @@ pub async fn create(world: &Arc<World>, hsms: u8, witness: bool, users: &[&str])
     first.secrets.adopt(secrets).expect("it has none yet");
     first.becomes(NodeId(1), Vec::new());
     {
-        let (mut disk, _) = first.platter.open().expect("an empty disk opens");
+        let (mut disk, _) = first.drive.open().expect("an empty disk opens");
         Node::bootstrap(&mut disk, NodeId(1), &first.peer()).expect("a disk takes its first entry");
     }
     first.start(world).await;

@@ -238,7 +238,7 @@ async fn recover(world: &Arc<World>) {
     newest.crash(world);
     let (fence, node) = (status.fence + 1, newest.node_id());
     {
-        let (mut disk, _) = newest.platter.open().expect("what was written is read");
+        let (mut disk, _) = newest.drive.open().expect("what was written is read");
         let alone = BTreeMap::from([(node, newest.peer())]);
         Node::force_membership(&mut disk, node, fence, &alone).expect("the fence is higher");
     }

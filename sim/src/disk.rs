@@ -287,7 +287,7 @@ impl PhysicalDisk {
         let boot = BootInfo { number: inner.seen.boots, salt };
         let life = inner.life;
         drop(inner);
-        Ok((VirtualDisk { platter: self.clone(), life, boot }, state))
+        Ok((VirtualDisk { drive: self.clone(), life, boot }, state))
     }
 
     /// Begins a transaction and returns its duration.
@@ -306,14 +306,14 @@ impl PhysicalDisk {
 
 /// A process's side of a disk.
 pub struct VirtualDisk {
-    platter: PhysicalDisk,
+    drive: PhysicalDisk,
     life: u64,
     boot: BootInfo,
 }
 
 impl VirtualDisk {
     fn inner(&self) -> Result<MutexGuard<'_, DiskState>, Error> {
-        let inner = self.platter.lock();
+        let inner = self.drive.lock();
         if inner.life == self.life { Ok(inner) } else { Err(Error::Closed) }
     }
 
@@ -347,19 +347,19 @@ impl Disk for VirtualDisk {
     }
 
     fn log_state(&self) -> LogState {
-        self.platter.lock().seen.log_state()
+        self.drive.lock().seen.log_state()
     }
 
     fn vote(&self) -> Option<Vec<u8>> {
-        self.platter.lock().seen.vote.clone()
+        self.drive.lock().seen.vote.clone()
     }
 
     fn committed(&self) -> Option<LogPosition> {
-        self.platter.lock().seen.committed
+        self.drive.lock().seen.committed
     }
 
     fn applied(&self) -> AppliedPosition {
-        self.platter.lock().seen.applied.clone()
+        self.drive.lock().seen.applied.clone()
     }
 
     fn commit(&mut self, batch: &WriteBatch) -> Result<(), Error> {
@@ -375,13 +375,13 @@ impl Disk for VirtualDisk {
     }
 
     fn spend_reserve(&mut self) -> bool {
-        let mut inner = self.platter.lock();
+        let mut inner = self.drive.lock();
         inner.freed = inner.rng.chance(500);
         inner.freed
     }
 
     fn refill_reserve(&mut self) -> bool {
-        self.platter.health() != DiskHealth::Full
+        self.drive.health() != DiskHealth::Full
     }
 
     fn snapshot(&mut self) -> Result<Option<SnapshotSource>, Error> {
@@ -463,7 +463,7 @@ impl Disk for VirtualDisk {
     }
 
     fn reader(&self) -> Arc<dyn DiskReader> {
-        Arc::new(Reader { platter: self.platter.clone(), life: self.life })
+        Arc::new(Reader { drive: self.drive.clone(), life: self.life })
     }
 
     fn close(self: Box<Self>) -> Result<(), Error> {
@@ -472,13 +472,13 @@ impl Disk for VirtualDisk {
 }
 
 struct Reader {
-    platter: PhysicalDisk,
+    drive: PhysicalDisk,
     life: u64,
 }
 
 impl Reader {
     fn inner(&self) -> Result<MutexGuard<'_, DiskState>, Error> {
-        let inner = self.platter.lock();
+        let inner = self.drive.lock();
         if inner.life == self.life { Ok(inner) } else { Err(Error::Closed) }
     }
 }
@@ -573,21 +573,21 @@ mod tests {
         WriteBatch { append: vec![row(index)], ..WriteBatch::default() }
     }
 
-    fn length(platter: &PhysicalDisk) -> u64 {
-        platter.open().unwrap().0.log_state().next_index()
+    fn length(drive: &PhysicalDisk) -> u64 {
+        drive.open().unwrap().0.log_state().next_index()
     }
 
     #[test]
     fn what_was_committed_is_there_after_a_crash_and_what_was_under_way_whole_or_not_at_all() {
         let mut kept = 0;
         for seed in 0..100 {
-            let platter = PhysicalDisk::new(SeededRng::new(seed));
-            let (mut disk, _) = platter.open().unwrap();
+            let drive = PhysicalDisk::new(SeededRng::new(seed));
+            let (mut disk, _) = drive.open().unwrap();
             disk.commit(&appended(0)).unwrap();
-            let _ = platter.begin(&appended(1));
-            platter.crash();
+            let _ = drive.begin(&appended(1));
+            drive.crash();
             assert!(disk.commit(&appended(1)).is_err(), "by a process that is gone");
-            kept += length(&platter) - 1;
+            kept += length(&drive) - 1;
         }
         assert!((20..80).contains(&kept), "{kept}");
     }
@@ -595,24 +595,24 @@ mod tests {
     #[test]
     fn a_disk_that_lies_loses_what_it_said_was_safe() {
         let lost = (0..100).filter(|seed| {
-            let platter = PhysicalDisk::new(SeededRng::new(*seed));
-            platter.set_health(DiskHealth::Lies);
-            let (mut disk, _) = platter.open().unwrap();
+            let drive = PhysicalDisk::new(SeededRng::new(*seed));
+            drive.set_health(DiskHealth::Lies);
+            let (mut disk, _) = drive.open().unwrap();
             (0..4).for_each(|index| disk.commit(&appended(index)).unwrap());
-            platter.crash();
-            length(&platter) < 4
+            drive.crash();
+            length(&drive) < 4
         });
         assert!(lost.count() > 50);
     }
 
     #[test]
     fn a_full_disk_takes_nothing_and_loses_nothing() {
-        let platter = PhysicalDisk::new(SeededRng::new(1));
-        let (mut disk, _) = platter.open().unwrap();
+        let drive = PhysicalDisk::new(SeededRng::new(1));
+        let (mut disk, _) = drive.open().unwrap();
         disk.commit(&appended(0)).unwrap();
-        platter.set_health(DiskHealth::Full);
+        drive.set_health(DiskHealth::Full);
         assert!(disk.commit(&appended(1)).is_err());
-        assert_eq!(length(&platter), 1);
+        assert_eq!(length(&drive), 1);
     }
 
     #[test]

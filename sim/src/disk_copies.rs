@@ -29,13 +29,13 @@ const CHANGE_MS_MAX: u64 = 10_000;
 pub async fn put_snapshot_back(world: &Arc<World>, rng: &mut SeededRng) {
     let hsms = shuffled(world, rng);
     let [victim, sleeper, ..] = &hsms[..] else { return };
-    let snapshot = victim.platter.copy();
+    let snapshot = victim.drive.copy();
     if rng.chance(800) {
         sleeper.crash(world);
     }
     pass(rng, 10, 2_000).await;
     hsms.iter().for_each(|hsm| hsm.crash(world));
-    victim.platter.put_back(snapshot);
+    victim.drive.put_back(snapshot);
     for (place, hsm) in hsms.iter().enumerate() {
         if rng.chance(if place < 2 { 900 } else { 300 }) {
             hsm.start(world).await;
@@ -47,13 +47,13 @@ pub async fn put_snapshot_back(world: &Arc<World>, rng: &mut SeededRng) {
 /// A copy of an HSM starts on another machine, from which it may not reach the original.
 pub async fn start_copy(world: &Arc<World>, rng: &mut SeededRng) {
     let Some(original) = rng.pick(&world.hsms()).cloned() else { return };
-    let platter = PhysicalDisk::new(world.rng(rng.draw()));
-    platter.put_back(original.platter.copy());
+    let drive = PhysicalDisk::new(world.rng(rng.draw()));
+    drive.put_back(original.drive.copy());
     pass(rng, 0, 500).await;
     if rng.chance(500) {
         world.network.part(&[SPARE], &[original.machine]);
     }
-    let copy = original.copied(SPARE, platter);
+    let copy = original.copied(SPARE, drive);
     copy.start(world).await;
     sleep(FOUND_OUT).await;
     if copy.ended() != Some(ExitReason::Copy) {
@@ -86,7 +86,7 @@ pub async fn repair(world: &Arc<World>, rng: &mut SeededRng) {
 pub async fn go_on_from_older_disks(world: &Arc<World>, rng: &mut SeededRng) {
     let [newer, victim, sleeper] = &shuffled(world, rng)[..] else { return };
     let command = Command::SeeLogins { logins: Vec::new() };
-    let snapshot = victim.platter.copy();
+    let snapshot = victim.drive.copy();
     sleeper.crash(world);
     for _ in 0..rng.between(1, 8) {
         change(newer, &command, CHANGE_MS_MAX).await;
@@ -96,7 +96,7 @@ pub async fn go_on_from_older_disks(world: &Arc<World>, rng: &mut SeededRng) {
     let committed = newer.status().map_or(0, |status| status.committed);
     newer.crash(world);
     victim.crash(world);
-    victim.platter.put_back(snapshot);
+    victim.drive.put_back(snapshot);
     victim.accept_loss();
     world.keep_notes(rng.chance(500));
     world.lose_entries();
@@ -118,7 +118,7 @@ async fn rejoin(world: &Arc<World>, hsm: &Arc<Hsm>) {
     hsm.crash(world);
     // Wait until the others have a leader.
     sleep(Duration::from_secs(1)).await;
-    hsm.platter.wipe();
+    hsm.drive.wipe();
     if !cluster::join(world, hsm, Some(hsm.node_id())).await {
         world.history.problem(format!("{} is not let in again", hsm.machine));
     }

@@ -150,9 +150,9 @@ impl FaultInjector {
             Fault::Flap => self.flap().await,
             Fault::SlowDisk => {
                 let Some(hsm) = self.some_hsm() else { return };
-                hsm.platter.set_health(DiskHealth::Slow(self.rng.between(20, 400)));
+                hsm.drive.set_health(DiskHealth::Slow(self.rng.between(20, 400)));
                 self.pass(200, 3000).await;
-                hsm.platter.mend();
+                hsm.drive.mend();
             }
             Fault::FullDisk => self.full_disk().await,
             // A second mishap before the first is over may cost the majority, and then a person has to decide.
@@ -173,9 +173,9 @@ impl FaultInjector {
             }
             Fault::BrokenDisk => {
                 let Some(hsm) = self.some_hsm() else { return };
-                hsm.platter.set_health(DiskHealth::Broken);
+                hsm.drive.set_health(DiskHealth::Broken);
                 self.pass(100, 2000).await;
-                hsm.platter.mend();
+                hsm.drive.mend();
                 self.restart_all().await;
             }
             Fault::Clock => {
@@ -236,10 +236,10 @@ impl FaultInjector {
             self.some_hsm().into_iter().collect()
         };
         let hsms: Vec<_> = hsms.into_iter().filter(|hsm| hsm.running().is_some()).collect();
-        hsms.iter().for_each(|hsm| hsm.platter.set_health(DiskHealth::Full));
+        hsms.iter().for_each(|hsm| hsm.drive.set_health(DiskHealth::Full));
         self.pass(100, 2000).await;
         for hsm in hsms {
-            hsm.platter.mend();
+            hsm.drive.mend();
             if hsm.running().is_none() && hsm.ended().is_none() {
                 self.world.history.problem(format!("a full disk has ended {}", hsm.machine));
             }
@@ -308,7 +308,7 @@ impl FaultInjector {
     /// Puts an older copy of a disk back while the others run. They have seen more of that HSM, so it must find out.
     async fn old_disk(&mut self) {
         let Some(hsm) = self.some_hsm() else { return };
-        let (node, image) = (hsm.node_id(), hsm.platter.copy());
+        let (node, image) = (hsm.node_id(), hsm.drive.copy());
         let command = Command::SeeLogins { logins: Vec::new() };
         let has_changed = disasters::change(&hsm, &command, 3000).await.is_some();
         // Time for the leader to hear that it has the change.
@@ -317,7 +317,7 @@ impl FaultInjector {
             return;
         }
         hsm.crash(&self.world);
-        hsm.platter.put_back(image);
+        hsm.drive.put_back(image);
         hsm.start(&self.world).await;
         self.pass(2000, 3000).await;
         if hsm.node_id() == node && hsm.ended() != Some(ExitReason::RolledBack) {
@@ -335,7 +335,7 @@ impl FaultInjector {
             if hsm.running().is_some() {
                 hsm.crash(&self.world);
             }
-            hsm.platter.wipe();
+            hsm.drive.wipe();
             cluster::join(&self.world, &hsm, Some(was)).await;
         }
     }
@@ -372,7 +372,7 @@ impl FaultInjector {
         self.world.network.heal();
         for hsm in self.world.hsms() {
             self.world.network.pause(hsm.machine, false);
-            hsm.platter.mend();
+            hsm.drive.mend();
             hsm.clock.set(0, 0);
         }
         self.restart_all().await;

@@ -78,7 +78,7 @@ pub struct Hsm {
     /// Whether it only votes.
     pub witness: bool,
     /// Its disk.
-    pub platter: PhysicalDisk,
+    pub drive: PhysicalDisk,
     /// Its clock.
     pub clock: MachineClock,
     /// Its own and the cluster's secrets. They are kept outside the store and survive its processes.
@@ -105,18 +105,18 @@ impl Hsm {
     pub fn new(
         machine: MachineId,
         witness: bool,
-        platter: PhysicalDisk,
+        drive: PhysicalDisk,
         secrets: RootSecrets,
     ) -> Arc<Self> {
-        Arc::new(Self::with(machine, witness, platter, Arc::new(secrets)))
+        Arc::new(Self::with(machine, witness, drive, Arc::new(secrets)))
     }
 
-    /// Another machine with this one's identity, and `platter` as a copy of its disk.
+    /// Another machine with this one's identity, and `drive` as a copy of its disk.
     #[must_use]
-    pub fn copied(&self, machine: MachineId, platter: PhysicalDisk) -> Arc<Self> {
+    pub fn copied(&self, machine: MachineId, drive: PhysicalDisk) -> Arc<Self> {
         let copy = Self {
             identity: self.identity,
-            ..Self::with(machine, self.witness, platter, Arc::clone(&self.secrets))
+            ..Self::with(machine, self.witness, drive, Arc::clone(&self.secrets))
         };
         copy.becomes(self.node_id(), Vec::new());
         Arc::new(copy)
@@ -125,14 +125,14 @@ impl Hsm {
     fn with(
         machine: MachineId,
         witness: bool,
-        platter: PhysicalDisk,
+        drive: PhysicalDisk,
         secrets: Arc<RootSecrets>,
     ) -> Self {
         Self {
             machine,
             identity: machine,
             witness,
-            platter,
+            drive,
             clock: MachineClock { offset_ms: AtomicI64::new(0), drift: AtomicI64::new(0) },
             secrets,
             inner: Mutex::default(),
@@ -282,13 +282,13 @@ impl Hsm {
         let (hsm, world) = (Arc::clone(self), Arc::clone(world));
         tokio::spawn(async move {
             while world.network.lives(hsm.machine, life) {
-                let house = Housekeeper {
+                let housekeeper = Housekeeper {
                     hsm: Arc::clone(&hsm),
                     engine: Arc::clone(&engine),
                     node: Arc::clone(&node),
                     mutant: world.mutant(),
                 };
-                lockstep::run("housekeeping", move || house.keep()).await;
+                lockstep::run("housekeeping", move || housekeeper.keep()).await;
                 sleep(Duration::from_secs(1)).await;
             }
         });
@@ -302,7 +302,7 @@ impl Hsm {
         starts: u64,
         clock: &Clock,
     ) -> Result<Arc<Node>, Error> {
-        let (disk, state) = match self.platter.open() {
+        let (disk, state) = match self.drive.open() {
             Ok(opened) => opened,
             Err(error) => panic!("the disk of {} does not open: {error}", self.machine),
         };
@@ -312,8 +312,8 @@ impl Hsm {
             life,
             self.device_key_hash(),
         );
-        let platter = self.platter.clone();
-        let latency: DiskLatency = Arc::new(move |batch| platter.begin(batch));
+        let drive = self.drive.clone();
+        let latency: DiskLatency = Arc::new(move |batch| drive.begin(batch));
         let remembered = self.lock().noted.filter(|_| world.keeps_notes());
         let welcomed_by = self.lock().welcomed_by.clone();
         let broken = |mutant| world.mutant() == Some(mutant);
@@ -376,7 +376,7 @@ impl Hsm {
     pub fn crash(&self, world: &World) {
         let running = self.lock().running.take();
         world.network.end(self.machine);
-        self.platter.crash();
+        self.drive.crash();
         if let Some(running) = running {
             world.trace.note(format_args!("{} crashes", self.machine));
             let status = running.node.status();
@@ -416,9 +416,9 @@ impl Housekeeper {
         self.engine.housekeeping();
         let secrets = &self.hsm.secrets;
         if self.mutant != Some(Mutant::NoRotation) {
-            let custodian = SecretRotator::new(Arc::clone(&self.node) as _, Arc::clone(secrets));
+            let rotator = SecretRotator::new(Arc::clone(&self.node) as _, Arc::clone(secrets));
             // A failed proposal is retried next time.
-            let _ = custodian.rotate_if_due();
+            let _ = rotator.rotate_if_due();
         }
         self.say_what_it_knows();
         if self.node.has_unlogged_loss() && self.node.contact() == MajorityContact::Connected {
@@ -622,7 +622,7 @@ impl NodeObserver for EventObserver {
     fn ended(&self, why: ExitReason) {
         self.world.trace.note(format_args!("{} ended: {why:?}", self.hsm.machine));
         self.hsm.lock().ended = Some(why);
-        if why == ExitReason::RolledBack && !self.hsm.platter.is_old() {
+        if why == ExitReason::RolledBack && !self.hsm.drive.is_old() {
             let machine = self.hsm.machine;
             self.world.history.problem(format!("{machine}'s disk is taken for an old one"));
         }

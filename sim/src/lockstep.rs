@@ -124,8 +124,8 @@ pub fn pass(time: Duration) {
 struct PollingScheduler;
 
 impl Scheduler for PollingScheduler {
-    fn wait(&self, patience: Duration, ready: &dyn Fn() -> bool) -> bool {
-        let deadline = Instant::now() + patience;
+    fn wait(&self, timeout: Duration, ready: &dyn Fn() -> bool) -> bool {
+        let deadline = Instant::now() + timeout;
         while Instant::now() < deadline {
             pass(Duration::from_millis(1));
             if ready() {

@@ -107,7 +107,7 @@ pub fn noticed(
 impl Mutant {
     /// Activates the mutant.
     pub fn plant(self, world: &World) {
-        let all = |health| world.hsms().iter().for_each(|hsm| hsm.platter.set_health(health));
+        let all = |health| world.hsms().iter().for_each(|hsm| hsm.drive.set_health(health));
         match self {
             Self::SkippedFsync => all(DiskHealth::Lies),
             Self::LostVote => all(DiskHealth::ForgetsVotes),
@@ -115,7 +115,7 @@ impl Mutant {
             Self::LyingWitness => {
                 let hsms = world.hsms();
                 let witnesses = hsms.iter().filter(|hsm| hsm.witness);
-                witnesses.for_each(|witness| witness.platter.set_health(DiskHealth::Lies));
+                witnesses.for_each(|witness| witness.drive.set_health(DiskHealth::Lies));
             }
             Self::ForgetfulPeers
             | Self::WildClock

@@ -28,7 +28,7 @@ pub const FIRST_CLIENT: MachineId = 100;
 /// A connection retransmits after this long.
 const RESENT: Duration = Duration::from_millis(200);
 /// A connection over a cut link breaks after this long.
-const STREAM_PATIENCE: Duration = Duration::from_secs(15);
+const STREAM_TIMEOUT: Duration = Duration::from_secs(15);
 /// How often a held message checks whether it may go on.
 const HELD: Duration = Duration::from_millis(5);
 
@@ -71,7 +71,7 @@ pub struct Network {
 
 struct NetworkState {
     rng: SeededRng,
-    weather: NetworkConditions,
+    conditions: NetworkConditions,
     /// The blocked links, as (sender, receiver).
     cut: BTreeSet<(MachineId, MachineId)>,
     machines: BTreeMap<MachineId, MachineState>,
@@ -106,10 +106,10 @@ pub enum DeliveryError {
 impl Network {
     /// A network without machines.
     #[must_use]
-    pub fn new(trace: Trace, rng: SeededRng, weather: NetworkConditions) -> Self {
+    pub fn new(trace: Trace, rng: SeededRng, conditions: NetworkConditions) -> Self {
         let inner = NetworkState {
             rng,
-            weather,
+            conditions,
             cut: BTreeSet::new(),
             machines: BTreeMap::new(),
             mutant: None,
@@ -181,8 +181,8 @@ impl Network {
     }
 
     /// Sets the network's condition.
-    pub fn set_weather(&self, weather: NetworkConditions) {
-        self.lock().weather = weather;
+    pub fn set_conditions(&self, conditions: NetworkConditions) {
+        self.lock().conditions = conditions;
     }
 
     /// Blocks one direction between two machines.
@@ -209,10 +209,10 @@ impl Network {
     /// Draws a message's fate all at once, so that the draws don't depend on events.
     fn draw(&self, way: Route) -> (Option<Duration>, bool) {
         let mut inner = self.lock();
-        let weather = inner.weather;
-        let mut delay = inner.rng.between(weather.delay_ms.0, weather.delay_ms.1);
-        let (lost, late) = (inner.rng.chance(weather.lost), inner.rng.chance(weather.late));
-        let twice = inner.rng.chance(weather.twice);
+        let conditions = inner.conditions;
+        let mut delay = inner.rng.between(conditions.delay_ms.0, conditions.delay_ms.1);
+        let (lost, late) = (inner.rng.chance(conditions.lost), inner.rng.chance(conditions.late));
+        let twice = inner.rng.chance(conditions.twice);
         if late {
             delay = (delay + 1) * 10;
         }
@@ -220,7 +220,7 @@ impl Network {
         ((!gone).then(|| Duration::from_millis(delay)), twice)
     }
 
-    /// Delivers a message as TCP does: it retransmits, and waits up to [`STREAM_PATIENCE`] for a cut link.
+    /// Delivers a message as TCP does: it retransmits, and waits up to [`STREAM_TIMEOUT`] for a cut link.
     ///
     /// # Errors
     /// If the connection is gone.
@@ -233,7 +233,7 @@ impl Network {
         let way = Route { from, from_life, to };
         let (delay, _) = self.draw(way);
         sleep(delay.unwrap_or(RESENT)).await;
-        let given_up = Instant::now() + STREAM_PATIENCE;
+        let given_up = Instant::now() + STREAM_TIMEOUT;
         while self.lock().holds(way) || self.lock().cut.contains(&(from, to)) {
             if Instant::now() >= given_up {
                 return Err(DeliveryError::Silently);
@@ -368,7 +368,13 @@ impl SimulatedTransport {
 }
 
 impl Transport for SimulatedTransport {
-    fn call(&self, _: NodeId, peer: &Peer, request: PeerRequest, patience: Duration) -> CallFuture {
+    fn call(
+        &self,
+        _: NodeId,
+        peer: &Peer,
+        request: PeerRequest,
+        call_timeout: Duration,
+    ) -> CallFuture {
         let Some(to) = machine_at(&peer.address) else {
             let reason = "no such address".to_owned();
             return Box::pin(async { Err(TransportError::Unreachable(reason)) });
@@ -376,7 +382,7 @@ impl Transport for SimulatedTransport {
         let way = Route { from: self.machine, from_life: self.life, to };
         let (network, key) = (self.network.clone(), self.key);
         Box::pin(async move {
-            let deadline = Instant::now() + patience;
+            let deadline = Instant::now() + call_timeout;
             let (answer, answered) = oneshot::channel();
             let (delay, twice) = network.draw(way);
             if let Some(delay) = delay {
@@ -389,7 +395,7 @@ impl Transport for SimulatedTransport {
                     let _ = answer.send(network.exchange(way, key, request, delay).await);
                 });
             }
-            match timeout(patience, answered).await {
+            match timeout(call_timeout, answered).await {
                 Ok(Ok(Ok(reply))) => Ok(reply),
                 Ok(Ok(Err(DeliveryError::Refused))) => {
                     Err(TransportError::Unreachable("nobody listens".to_owned()))
@@ -447,8 +453,8 @@ mod tests {
         builder.enable_time().start_paused(true).build().unwrap().block_on(work)
     }
 
-    fn network(weather: NetworkConditions) -> (Network, SimulatedTransport, Peer) {
-        let network = Network::new(Trace::new(false), SeededRng::new(1), weather);
+    fn network(conditions: NetworkConditions) -> (Network, SimulatedTransport, Peer) {
+        let network = Network::new(Trace::new(false), SeededRng::new(1), conditions);
         let life = network.start(1, Arc::new(Echo));
         network.start(2, Arc::new(Echo));
         let port = SimulatedTransport::new(network.clone(), 1, life, [1; 32]);

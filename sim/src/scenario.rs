@@ -33,7 +33,7 @@ pub struct Scenario {
     witness: bool,
     /// Whether HSMs note their disks' positions outside the disks.
     notes: bool,
-    weather: NetworkConditions,
+    conditions: NetworkConditions,
     faults: &'static [Fault],
     /// Programs that make and use keys.
     key_users: u8,
@@ -53,7 +53,7 @@ const CALM: Scenario = Scenario {
     hsms: 3,
     witness: false,
     notes: true,
-    weather: NetworkConditions::FAIR,
+    conditions: NetworkConditions::FAIR,
     faults: &[],
     key_users: 3,
     guessers: 2,
@@ -75,7 +75,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "network",
         about: "a bad network that falls apart, one-way too; HSMs that flap or stand still",
-        weather: NetworkConditions::FOUL,
+        conditions: NetworkConditions::FOUL,
         faults: &[Fault::Part, Fault::OneWay, Fault::Flap, Fault::Pause, Fault::PauseLeader],
         troubled_ms: 12_000,
         ..CALM
@@ -131,7 +131,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "five",
         about: "five HSMs, everything goes wrong",
         hsms: 5,
-        weather: NetworkConditions::FOUL,
+        conditions: NetworkConditions::FOUL,
         faults: &[
             Fault::Crash,
             Fault::CrashLeader,
@@ -297,9 +297,9 @@ impl Scenario {
         let stalls_ms = match catch_unwind(run) {
             Ok(stalls_ms) => stalls_ms,
             Err(panic) => {
-                let words = panic.downcast_ref::<String>().map(String::as_str);
-                let words = words.or_else(|| panic.downcast_ref::<&str>().copied());
-                world.history.problem(format!("panic: {}", words.unwrap_or("without words")));
+                let message = panic.downcast_ref::<String>().map(String::as_str);
+                let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
+                world.history.problem(format!("panic: {}", message.unwrap_or("without words")));
                 Vec::new()
             }
         };
@@ -325,7 +325,7 @@ impl Scenario {
         if let Some(mutant) = mutant {
             world.plant(mutant);
         }
-        world.network.set_weather(self.weather);
+        world.network.set_conditions(self.conditions);
         tokio::spawn(watch(Arc::clone(&world)));
         if self.leaders_killed > 0 {
             return kill_leaders(&world, self.leaders_killed).await;
@@ -339,7 +339,7 @@ impl Scenario {
                 world.history.problem(format!("a client: {error}"));
             }
         }
-        world.network.set_weather(NetworkConditions::FAIR);
+        world.network.set_conditions(NetworkConditions::FAIR);
         world.trace.note("the troubles are over");
         final_checks(&world, &pool).await;
         Vec::new()
@@ -527,7 +527,7 @@ async fn final_checks(world: &Arc<World>, pool: &KeyPool) {
             }
         }
         digests.entry(memory).or_insert_with(Vec::new).push(hsm.machine);
-        match hsm.platter.copy().state() {
+        match hsm.drive.copy().state() {
             Ok(state) if state.digest() == memory => {}
             Ok(_) => world.history.problem(format!("{}'s disk is not its memory", hsm.machine)),
             Err(error) => world.history.problem(format!("{}'s disk: {error}", hsm.machine)),

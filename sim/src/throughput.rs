@@ -28,7 +28,7 @@ const NETWORK: Duration = Duration::from_micros(50);
 const WARM: Duration = Duration::from_secs(8);
 /// The measured time.
 const COUNTED: Duration = Duration::from_secs(10);
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const PORT: u16 = 2223;
 /// Moments at which a program's threads choose again.
 const STEPS: u32 = 64;
@@ -152,7 +152,7 @@ impl Thread {
             return current;
         }
         let step =
-            RetryState::new(PATIENCE, RetryMode::Standard).next(fleet, now, random, self.current);
+            RetryState::new(TIMEOUT, RetryMode::Standard).next(fleet, now, random, self.current);
         let RetryDecision::Go(key) = step else { panic!("all HSMs are alive") };
         let stays = if self.chosen == 0 {
             CHOSEN_FIRST_FOR

@@ -62,11 +62,11 @@ pub struct ClientConnection {
 impl World {
     /// An empty world.
     #[must_use]
-    pub fn new(seed: u64, weather: NetworkConditions, echo: bool) -> Arc<Self> {
+    pub fn new(seed: u64, conditions: NetworkConditions, echo: bool) -> Arc<Self> {
         let (trace, root_rng) = (Trace::new(echo), SeededRng::new(seed));
         Arc::new(Self {
             history: History::new(trace.clone()),
-            network: Network::new(trace.clone(), root_rng.fork(1), weather),
+            network: Network::new(trace.clone(), root_rng.fork(1), conditions),
             trace,
             root_rng,
             mutant: Mutex::default(),

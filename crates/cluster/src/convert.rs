@@ -7,15 +7,15 @@ use strongroom_wire::peer::{self, AppendEntries, AppendReply, LogEntry, RequestV
 use crate::raft::{Entry, LogId, TypeConfig, Vote};
 use crate::{Error, payload};
 
-pub(crate) fn to_place(id: &LogId) -> peer::LogId {
+pub(crate) fn to_wire_log_id(id: &LogId) -> peer::LogId {
     peer::LogId { term: id.leader_id.term, leader: id.leader_id.node_id, index: id.index }
 }
 
-pub(crate) fn from_place(place: &peer::LogId) -> LogId {
+pub(crate) fn from_wire_log_id(place: &peer::LogId) -> LogId {
     LogId::new(openraft::CommittedLeaderId::new(place.term, place.leader), place.index)
 }
 
-pub(crate) fn to_ballot(vote: &Vote) -> peer::Vote {
+pub(crate) fn to_wire_vote(vote: &Vote) -> peer::Vote {
     peer::Vote {
         term: vote.leader_id.term,
         node: vote.leader_id.node_id,
@@ -23,7 +23,7 @@ pub(crate) fn to_ballot(vote: &Vote) -> peer::Vote {
     }
 }
 
-pub(crate) fn from_ballot(ballot: &peer::Vote) -> Vote {
+pub(crate) fn from_wire_vote(ballot: &peer::Vote) -> Vote {
     if ballot.committed {
         Vote::new_committed(ballot.term, ballot.node)
     } else {
@@ -37,18 +37,18 @@ pub(crate) fn to_append(
     silence_ms: u64,
 ) -> AppendEntries {
     AppendEntries {
-        vote: Some(to_ballot(&request.vote)),
-        previous: request.prev_log_id.as_ref().map(to_place),
+        vote: Some(to_wire_vote(&request.vote)),
+        previous: request.prev_log_id.as_ref().map(to_wire_log_id),
         entries: request
             .entries
             .iter()
             .map(|entry| LogEntry {
-                place: Some(to_place(&entry.log_id)),
+                place: Some(to_wire_log_id(&entry.log_id)),
                 payload: payload::encode(&entry.payload),
             })
             .collect(),
-        committed: request.leader_commit.as_ref().map(to_place),
-        kept: kept.as_ref().map(to_place),
+        committed: request.leader_commit.as_ref().map(to_wire_log_id),
+        kept: kept.as_ref().map(to_wire_log_id),
         silence_ms,
     }
 }
@@ -58,19 +58,19 @@ pub(crate) fn to_append(
 pub(crate) fn from_append(
     append: AppendEntries,
 ) -> Result<AppendEntriesRequest<TypeConfig>, Error> {
-    let vote = append.vote.as_ref().map(from_ballot).ok_or(Error::Peer("no vote"))?;
-    let prev_log_id = append.previous.as_ref().map(from_place);
+    let vote = append.vote.as_ref().map(from_wire_vote).ok_or(Error::Peer("no vote"))?;
+    let prev_log_id = append.previous.as_ref().map(from_wire_log_id);
     let mut next = prev_log_id.as_ref().map_or(Some(0), |id| id.index.checked_add(1));
     let mut entries = Vec::with_capacity(append.entries.len());
     for entry in append.entries {
-        let log_id = entry.place.as_ref().map(from_place).ok_or(Error::Peer("no place"))?;
+        let log_id = entry.place.as_ref().map(from_wire_log_id).ok_or(Error::Peer("no place"))?;
         if Some(log_id.index) != next {
             return Err(Error::Peer("entries out of order"));
         }
         next = log_id.index.checked_add(1);
         entries.push(Entry { log_id, payload: payload::decode(&entry.payload)? });
     }
-    let leader_commit = append.committed.as_ref().map(from_place);
+    let leader_commit = append.committed.as_ref().map(from_wire_log_id);
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
@@ -81,14 +81,14 @@ pub(crate) fn to_append_reply(response: &AppendEntriesResponse<u64>) -> AppendRe
         }
         AppendEntriesResponse::Conflict => AppendReply { higher: None, conflict: true },
         AppendEntriesResponse::HigherVote(vote) => {
-            AppendReply { higher: Some(to_ballot(vote)), conflict: false }
+            AppendReply { higher: Some(to_wire_vote(vote)), conflict: false }
         }
     }
 }
 
 pub(crate) fn from_append_reply(reply: &AppendReply) -> AppendEntriesResponse<u64> {
     match (&reply.higher, reply.conflict) {
-        (Some(vote), _) => AppendEntriesResponse::HigherVote(from_ballot(vote)),
+        (Some(vote), _) => AppendEntriesResponse::HigherVote(from_wire_vote(vote)),
         (None, true) => AppendEntriesResponse::Conflict,
         (None, false) => AppendEntriesResponse::Success,
     }
@@ -96,31 +96,31 @@ pub(crate) fn from_append_reply(reply: &AppendReply) -> AppendEntriesResponse<u6
 
 pub(crate) fn to_request_vote(request: &VoteRequest<u64>) -> RequestVote {
     RequestVote {
-        vote: Some(to_ballot(&request.vote)),
-        last: request.last_log_id.as_ref().map(to_place),
+        vote: Some(to_wire_vote(&request.vote)),
+        last: request.last_log_id.as_ref().map(to_wire_log_id),
     }
 }
 
 /// # Errors
 /// [`Error::Peer`] if the vote is missing.
 pub(crate) fn from_request_vote(request: &RequestVote) -> Result<VoteRequest<u64>, Error> {
-    let vote = request.vote.as_ref().map(from_ballot).ok_or(Error::Peer("no vote"))?;
-    Ok(VoteRequest::new(vote, request.last.as_ref().map(from_place)))
+    let vote = request.vote.as_ref().map(from_wire_vote).ok_or(Error::Peer("no vote"))?;
+    Ok(VoteRequest::new(vote, request.last.as_ref().map(from_wire_log_id)))
 }
 
 pub(crate) fn to_vote_reply(response: &VoteResponse<u64>) -> VoteReply {
     VoteReply {
-        vote: Some(to_ballot(&response.vote)),
+        vote: Some(to_wire_vote(&response.vote)),
         granted: response.vote_granted,
-        last: response.last_log_id.as_ref().map(to_place),
+        last: response.last_log_id.as_ref().map(to_wire_log_id),
     }
 }
 
 /// # Errors
 /// [`Error::Peer`] if the vote is missing.
 pub(crate) fn from_vote_reply(reply: &VoteReply) -> Result<VoteResponse<u64>, Error> {
-    let vote = reply.vote.as_ref().map(from_ballot).ok_or(Error::Peer("no vote"))?;
-    Ok(VoteResponse::new(vote, reply.last.as_ref().map(from_place), reply.granted))
+    let vote = reply.vote.as_ref().map(from_wire_vote).ok_or(Error::Peer("no vote"))?;
+    Ok(VoteResponse::new(vote, reply.last.as_ref().map(from_wire_log_id), reply.granted))
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use strongroom_wire::peer::{PeerOperation, PeerResult, PreVote, PreVoteReply};
 use tokio::time::Instant;
 
 use crate::Error;
-use crate::convert::{from_place, to_place};
+use crate::convert::{from_wire_log_id, to_wire_log_id};
 use crate::log::RaftLog;
 use crate::options::ExitReason;
 use crate::raft::{LogId, Metrics, Raft};
@@ -38,7 +38,7 @@ pub(crate) struct ElectionDriver {
     quiet_since: Instant,
     timeout: Duration,
     next_heartbeat: Instant,
-    clearance: StartupCheck,
+    startup_check: StartupCheck,
 }
 
 impl ElectionDriver {
@@ -46,7 +46,7 @@ impl ElectionDriver {
         let now = Instant::now();
         let timeout = shared.jitter.between(shared.timing.election_min, shared.timing.election_max);
         Self {
-            clearance: StartupCheck::new(shared.clone(), log.clone()),
+            startup_check: StartupCheck::new(shared.clone(), log.clone()),
             shared,
             raft,
             log,
@@ -64,7 +64,7 @@ impl ElectionDriver {
             if let Some(&why) = self.shared.ended.get() {
                 self.shared.cut_off_ms.store(ms(self.started.elapsed()).max(1), Ordering::Release);
                 if why == ExitReason::Copy {
-                    self.clearance.remind_original().await;
+                    self.startup_check.remind_original().await;
                 }
                 continue;
             }
@@ -85,7 +85,7 @@ impl ElectionDriver {
                 self.heartbeat().await;
                 continue;
             }
-            if self.clearance.advance(&metrics).await {
+            if self.startup_check.advance(&metrics).await {
                 self.quiet_since = Instant::now();
             }
             if voters(&metrics).contains(&self.shared.node)
@@ -175,7 +175,7 @@ impl ElectionDriver {
 
     /// Runs a pre-vote.
     async fn would_win(&self, metrics: &Metrics) -> bool {
-        let last = self.log.last().as_ref().map(to_place);
+        let last = self.log.last().as_ref().map(to_wire_log_id);
         let question = PreVote { term: metrics.current_term + 1, last };
         let mut answers = self.shared.ask(known_voters(metrics), &PeerOperation::PreVote(question));
         let mut granted = BTreeSet::from([self.shared.node]);
@@ -211,12 +211,12 @@ pub(crate) fn would_grant(
         && shared.cut_off_ms.load(Ordering::Acquire) == 0
         && !shared.yielding.load(Ordering::Acquire);
     // The candidate heard the leader's last word up to a heartbeat earlier than this node.
-    let patience = timing.election_min.saturating_sub(timing.heartbeat);
-    let hears = shared.contacts.leader_silence().is_some_and(|silence| silence < patience);
+    let silence_max = timing.election_min.saturating_sub(timing.heartbeat);
+    let hears = shared.contacts.leader_silence().is_some_and(|silence| silence < silence_max);
     if leads || hears || !shared.cleared.load(Ordering::Acquire) {
         return false;
     }
-    let theirs = question.last.as_ref().map(from_place);
+    let theirs = question.last.as_ref().map(from_wire_log_id);
     let witness = metrics.membership_config.membership().get_node(&from).is_some_and(|p| p.witness);
     // A witness may lead only to bring an HSM up to date.
     if witness { theirs > last } else { theirs >= last }

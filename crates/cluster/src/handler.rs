@@ -18,8 +18,8 @@ use strongroom_wire::peer::{
 use tokio::sync::Mutex;
 
 use crate::convert::{
-    from_append, from_ballot, from_place, from_request_vote, to_append_reply, to_ballot, to_place,
-    to_vote_reply,
+    from_append, from_request_vote, from_wire_log_id, from_wire_vote, to_append_reply,
+    to_vote_reply, to_wire_log_id, to_wire_vote,
 };
 use crate::log::RaftLog;
 use crate::options::ExitReason;
@@ -186,11 +186,11 @@ impl PeerHandler {
         if request.vote.leader_id.node_id != from {
             return Err(Error::Peer("a vote for another candidate"));
         }
-        self.shared.contacts.voted(from, to_ballot(&request.vote));
+        self.shared.contacts.voted(from, to_wire_vote(&request.vote));
         if !self.shared.cleared.load(Ordering::Acquire) {
             let own = self.raft.metrics().borrow().vote;
-            let last = self.log.last().as_ref().map(to_place);
-            let reply = VoteReply { vote: Some(to_ballot(&own)), granted: false, last };
+            let last = self.log.last().as_ref().map(to_wire_log_id);
+            let reply = VoteReply { vote: Some(to_wire_vote(&own)), granted: false, last };
             return Ok(PeerResult::Vote(reply));
         }
         let response = self.raft.vote(request).await.map_err(Error::raft)?;
@@ -201,7 +201,7 @@ impl PeerHandler {
         let metrics = self.metrics();
         let last = self.log.last();
         let granted = elections::would_grant(&self.shared, &metrics, last, from, question);
-        let last = last.as_ref().map(to_place);
+        let last = last.as_ref().map(to_wire_log_id);
         PeerResult::PreVote(PreVoteReply { granted, term: metrics.current_term, last })
     }
 
@@ -224,13 +224,13 @@ impl PeerHandler {
             runs_elsewhere,
             cut_off: self.shared.cut_off_ms.load(Ordering::Acquire) > 0,
             compared: compared.and_then(|index| self.log.digest(index)),
-            leads_to: leads_to.as_ref().map(to_place),
+            leads_to: leads_to.as_ref().map(to_wire_log_id),
             boot: seen.boot,
             vote: seen.vote,
             acknowledged: seen.acknowledged.map(|(_, place)| place),
             acknowledged_term: seen.acknowledged.map_or(0, |(term, _)| term),
             leader: self.heard_leader(&metrics),
-            membership: metrics.membership_config.log_id().as_ref().map(to_place),
+            membership: metrics.membership_config.log_id().as_ref().map(to_wire_log_id),
             members: membership
                 .nodes()
                 .map(|(node, peer)| payload::to_member(*node, peer))
@@ -278,7 +278,7 @@ impl PeerHandler {
         let Ok((read, _)) = self.raft.get_read_log_id().await else {
             return Ok(refused("not the leader, or no majority"));
         };
-        Ok(PeerResult::ReadIndex(ReadIndexReply { place: read.as_ref().map(to_place) }))
+        Ok(PeerResult::ReadIndex(ReadIndexReply { place: read.as_ref().map(to_wire_log_id) }))
     }
 
     async fn snapshot_begin(&self, from: u64, begin: SnapshotBegin) -> Result<PeerResult, Error> {
@@ -313,7 +313,7 @@ impl PeerHandler {
         }
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         let vote = installed.map_err(Error::fatal)?.vote;
-        Ok(PeerResult::Installed(SnapshotInstalled { vote: Some(to_ballot(&vote)) }))
+        Ok(PeerResult::Installed(SnapshotInstalled { vote: Some(to_wire_vote(&vote)) }))
     }
 
     /// Stores a witness's snapshot, so that its log can be purged.
@@ -328,14 +328,14 @@ impl PeerHandler {
         kept.map_err(|_| Error::Stopped)??;
         self.raft.trigger().snapshot().await.map_err(Error::fatal)?;
         let vote = self.raft.metrics().borrow().vote;
-        Ok(PeerResult::Installed(SnapshotInstalled { vote: Some(to_ballot(&vote)) }))
+        Ok(PeerResult::Installed(SnapshotInstalled { vote: Some(to_wire_vote(&vote)) }))
     }
 
     /// The leader is handing over: stand at once, without a pre-vote.
     async fn stand(&self, stand: &TimeoutNow) -> Result<PeerResult, Error> {
-        let theirs = stand.vote.as_ref().map(from_ballot);
+        let theirs = stand.vote.as_ref().map(from_wire_vote);
         let (own, last) = (self.raft.metrics().borrow().vote, self.log.last());
-        if theirs != Some(own) || last < stand.last.as_ref().map(from_place) {
+        if theirs != Some(own) || last < stand.last.as_ref().map(from_wire_log_id) {
             return Ok(refused("behind"));
         }
         self.raft.trigger().elect().await.map_err(Error::fatal)?;

@@ -12,7 +12,7 @@ use strongroom_wire::limits::BATCH_BYTES_ENOUGH;
 use strongroom_wire::peer::EntryDigest;
 
 use crate::Error;
-use crate::convert::to_place;
+use crate::convert::to_wire_log_id;
 use crate::disk::{Disk, DiskReader};
 use crate::payload;
 use crate::raft::{Entry, LogId, StorageError, TypeConfig, Vote};
@@ -110,7 +110,7 @@ impl RaftLog {
             EntryPayload::Normal(payload) => Hash::Sha256.digest(&payload.0).as_slice().to_vec(),
             EntryPayload::Blank | EntryPayload::Membership(_) => Vec::new(),
         };
-        Some(EntryDigest { place: Some(to_place(&entry.log_id)), sha256 })
+        Some(EntryDigest { place: Some(to_wire_log_id(&entry.log_id)), sha256 })
     }
 
     /// `None` if it is not committed, is purged, or does not read; Raft reports the last when it needs the entry.

@@ -26,9 +26,9 @@ type RpcError = RPCError<u64, Peer, RaftError<u64>>;
 /// between its timer and new entries, which would make the simulation unrepeatable.
 const BACKOFF: Duration = Duration::from_millis(50);
 /// The time-out of an append, allowing for a slow disk. A much longer one would delay heartbeats to a returning peer.
-const APPEND_PATIENCE: Duration = Duration::from_millis(250);
+const APPEND_TIMEOUT: Duration = Duration::from_millis(250);
 /// Extra time for each MiB of entries, allowing for a slow network.
-const APPEND_PATIENCE_PER_MIB: Duration = Duration::from_millis(500);
+const APPEND_TIMEOUT_PER_MIB: Duration = Duration::from_millis(500);
 
 /// Makes connections.
 pub(crate) struct NetworkFactory {
@@ -58,10 +58,10 @@ pub(crate) struct PeerLink {
     on_its_way: Arc<Mutex<()>>,
 }
 
-fn patience(append: &AppendEntries) -> Duration {
+fn append_timeout(append: &AppendEntries) -> Duration {
     let bytes: usize = append.entries.iter().map(|entry| entry.payload.len()).sum();
     let mib = u32::try_from(bytes >> 20).unwrap_or(u32::MAX);
-    APPEND_PATIENCE + APPEND_PATIENCE_PER_MIB.saturating_mul(mib)
+    APPEND_TIMEOUT + APPEND_TIMEOUT_PER_MIB.saturating_mul(mib)
 }
 
 /// Never [`RPCError::Unreachable`]: see [`BACKOFF`].
@@ -80,23 +80,23 @@ async fn append(
     let vote = request.vote;
     let silence_ms = shared.silence_ms.load(Ordering::Acquire);
     let append = convert::to_append(request, shared.storage.kept(), silence_ms);
-    let patience = patience(&append);
-    let result = match shared.call(to, peer, PeerOperation::Append(append), patience).await {
+    let timeout = append_timeout(&append);
+    let result = match shared.call(to, peer, PeerOperation::Append(append), timeout).await {
         Err(error @ TransportError::Unreachable(_)) => {
             tokio::time::sleep(BACKOFF).await;
             return Err(rpc(&error));
         }
         result => result.map_err(|error| rpc(&error))?,
     };
-    let PeerResult::Append(reply) = result else { return Err(other_answer()) };
+    let PeerResult::Append(reply) = result else { return Err(unexpected_reply()) };
     shared.contacts.took_part(to);
     let response = convert::from_append_reply(&reply);
     if response.is_success() {
         if let Some(last) = &last {
             let term = vote.leader_id.term;
-            shared.contacts.acknowledged(to, term, convert::to_place(last));
+            shared.contacts.acknowledged(to, term, convert::to_wire_log_id(last));
         }
-        shared.contacts.voted(to, convert::to_ballot(&vote));
+        shared.contacts.voted(to, convert::to_wire_vote(&vote));
     }
     Ok(response)
 }
@@ -119,7 +119,7 @@ async fn early_ack(
     }
 }
 
-fn other_answer() -> RpcError {
+fn unexpected_reply() -> RpcError {
     RPCError::Network(NetworkError::new(&Error::Peer("another answer than to the question")))
 }
 
@@ -142,7 +142,7 @@ impl RaftNetwork<TypeConfig> for PeerLink {
         });
         match call.await {
             Ok(response) => response,
-            Err(_) => Err(other_answer()),
+            Err(_) => Err(unexpected_reply()),
         }
     }
 
@@ -154,12 +154,12 @@ impl RaftNetwork<TypeConfig> for PeerLink {
         let vote = PeerOperation::Vote(convert::to_request_vote(&request));
         let result = self.shared.call(self.to, &self.peer, vote, option.hard_ttl()).await;
         let PeerResult::Vote(reply) = result.map_err(|error| rpc(&error))? else {
-            return Err(other_answer());
+            return Err(unexpected_reply());
         };
         if let Some(vote) = reply.vote {
             self.shared.contacts.voted(self.to, vote);
         }
-        convert::from_vote_reply(&reply).map_err(|_| other_answer())
+        convert::from_vote_reply(&reply).map_err(|_| unexpected_reply())
     }
 
     async fn full_snapshot(
@@ -185,7 +185,7 @@ impl RaftNetwork<TypeConfig> for PeerLink {
                 let vote = sent
                     .map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
                 if let Some(last) = &last {
-                    let place = convert::to_place(last);
+                    let place = convert::to_wire_log_id(last);
                     self.shared.contacts.acknowledged(self.to, term, place);
                 }
                 Ok(SnapshotResponse::new(vote))

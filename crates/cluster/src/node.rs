@@ -39,7 +39,7 @@ use crate::{
 };
 
 /// A stop waits this long for pending proposals.
-const STOP_PATIENCE: Duration = Duration::from_millis(500);
+const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 const STOP_POLL: Duration = Duration::from_millis(5);
 /// A caller that waits for the majority looks this often whether it is still in touch.
 const WAIT_SLICE_MS: u64 = 50;
@@ -257,12 +257,12 @@ impl Node {
         self.shared.introduce(members.collect());
     }
 
-    /// Waits until a leader is known and everything acknowledged before is applied here, at most for `patience`.
+    /// Waits until a leader is known and everything acknowledged before is applied here, at most for `timeout`.
     /// Returns whether that happened.
     #[must_use]
-    pub fn ready(&self, patience: Duration) -> bool {
+    pub fn ready(&self, timeout: Duration) -> bool {
         let answer = self.reads.add();
-        matches!(answer.wait(patience), Some(Ok(_)))
+        matches!(answer.wait(timeout), Some(Ok(_)))
     }
 
     /// This node's view of the cluster.
@@ -485,7 +485,7 @@ impl Node {
     pub async fn shutdown(&self) {
         self.shared.proposals.refuse_new(ReplicationError::Stopping);
         let started = tokio::time::Instant::now();
-        while !self.shared.proposals.is_empty() && started.elapsed() < STOP_PATIENCE {
+        while !self.shared.proposals.is_empty() && started.elapsed() < STOP_TIMEOUT {
             tokio::time::sleep(STOP_POLL).await;
         }
         self.shared.proposals.close(&ReplicationError::Stopping);
@@ -508,8 +508,8 @@ impl Node {
     }
 
     /// Waits for the majority's answer to a client, but not once the others may have elected another leader.
-    fn wait_in_touch<T>(&self, answer: &PendingResult<T>, patience_ms: u64) -> Option<T> {
-        let slices = (0..patience_ms / WAIT_SLICE_MS).take_while(|_| !self.is_in_doubt());
+    fn wait_in_touch<T>(&self, answer: &PendingResult<T>, timeout_ms: u64) -> Option<T> {
+        let slices = (0..timeout_ms / WAIT_SLICE_MS).take_while(|_| !self.is_in_doubt());
         slices.filter_map(|_| answer.wait(Duration::from_millis(WAIT_SLICE_MS))).next()
     }
 

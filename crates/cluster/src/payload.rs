@@ -167,7 +167,7 @@ pub(crate) fn log_id(position: &LogPosition) -> LogId {
 
 /// Encodes the vote as the store keeps it.
 pub(crate) fn encode_vote(vote: &Vote, fence: u64) -> Vec<u8> {
-    StoredVote { vote: Some(convert::to_ballot(vote)), fence }.encode_to_vec()
+    StoredVote { vote: Some(convert::to_wire_vote(vote)), fence }.encode_to_vec()
 }
 
 /// The reverse of [`encode_vote`].
@@ -177,13 +177,13 @@ pub(crate) fn encode_vote(vote: &Vote, fence: u64) -> Vec<u8> {
 pub(crate) fn decode_vote(bytes: &[u8]) -> Result<(Vote, u64), Error> {
     let stored = StoredVote::decode(bytes).map_err(|_| Error::Entry("the vote is malformed"))?;
     let vote = stored.vote.ok_or(Error::Entry("the vote is missing"))?;
-    Ok((convert::from_ballot(&vote), stored.fence))
+    Ok((convert::from_wire_vote(&vote), stored.fence))
 }
 
 /// Encodes members as the store keeps them.
 pub(crate) fn encode_stored(stored: &StoredMembership) -> Vec<u8> {
     StoredMembers {
-        place: stored.log_id().as_ref().map(convert::to_place),
+        place: stored.log_id().as_ref().map(convert::to_wire_log_id),
         members: Some(members(stored.membership())),
     }
     .encode_to_vec()
@@ -197,7 +197,10 @@ pub(crate) fn decode_stored(bytes: &[u8]) -> Result<StoredMembership, Error> {
     let stored =
         StoredMembers::decode(bytes).map_err(|_| Error::Entry("the members are malformed"))?;
     let members = stored.members.ok_or(Error::Entry("the members are missing"))?;
-    Ok(StoredMembership::new(stored.place.as_ref().map(convert::from_place), membership(members)?))
+    Ok(StoredMembership::new(
+        stored.place.as_ref().map(convert::from_wire_log_id),
+        membership(members)?,
+    ))
 }
 
 /// A peer as a message.

@@ -29,10 +29,10 @@ impl<T> PendingResult<T> {
         self.gate.notify();
     }
 
-    /// Waits, at most for `patience`.
-    pub(crate) fn wait(&self, patience: Duration) -> Option<T> {
+    /// Waits, at most for `timeout`.
+    pub(crate) fn wait(&self, timeout: Duration) -> Option<T> {
         let taken = Mutex::new(None);
-        self.gate.wait(patience, || {
+        self.gate.wait(timeout, || {
             let mut taken = taken.lock().unwrap_or_else(PoisonError::into_inner);
             *taken = self.slot.lock().unwrap_or_else(PoisonError::into_inner).take();
             taken.is_some()

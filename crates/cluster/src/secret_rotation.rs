@@ -221,11 +221,11 @@ mod tests {
     #[test]
     fn after_a_removal_without_a_receipt_all_who_are_left_have_new_keys_and_who_went_has_none() {
         let (cluster, hsms) = cluster(true);
-        let custodian = SecretRotator::new(cluster.clone(), hsms[0].clone());
-        assert!(!custodian.rotate_if_due().unwrap());
+        let rotator = SecretRotator::new(cluster.clone(), hsms[0].clone());
+        assert!(!rotator.rotate_if_due().unwrap());
         propose(&*cluster, Command::RemoveMember { node: NodeId(3), receipt: false }).unwrap();
-        assert!(custodian.rotate_if_due().unwrap());
-        assert!(!custodian.rotate_if_due().unwrap());
+        assert!(rotator.rotate_if_due().unwrap());
+        assert!(!rotator.rotate_if_due().unwrap());
 
         take(&cluster, &hsms[0], 1);
         take(&cluster, &hsms[1], 2);
@@ -271,12 +271,12 @@ mod tests {
         assert!(!SecretRotator::new(follower, hsms[0].clone()).rotate_if_due().unwrap());
 
         let (leader, hsms) = cluster(true);
-        let custodian = SecretRotator::new(leader.clone(), hsms[0].clone());
-        assert!(custodian.rotate().unwrap());
+        let rotator = SecretRotator::new(leader.clone(), hsms[0].clone());
+        assert!(rotator.rotate().unwrap());
         // The entry is applied, and this HSM has not taken its copy yet.
-        assert!(!custodian.rotate().unwrap());
+        assert!(!rotator.rotate().unwrap());
         take(&leader, &hsms[0], 1);
-        assert!(custodian.rotate().unwrap());
+        assert!(rotator.rotate().unwrap());
     }
 
     #[test]

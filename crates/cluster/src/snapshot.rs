@@ -14,7 +14,7 @@ use strongroom_wire::peer::{
 };
 use zeroize::Zeroizing;
 
-use crate::convert::{from_ballot, from_place, to_ballot, to_place};
+use crate::convert::{from_wire_log_id, from_wire_vote, to_wire_log_id, to_wire_vote};
 use crate::disk::{OutgoingChunks, SnapshotSource, SnapshotSpool};
 use crate::raft::{LogId, SnapshotMeta, StoredMembership, TypeConfig, Vote};
 use crate::shared::NodeShared;
@@ -82,9 +82,9 @@ pub(crate) async fn send(
         secrets_epoch: own.secrets_epoch,
         secrets: own.secrets,
         copies: peer.witness.then_some(copies),
-        vote: Some(to_ballot(&vote)),
-        last: snapshot.meta.last_log_id.as_ref().map(to_place),
-        membership_place: stored.log_id().as_ref().map(to_place),
+        vote: Some(to_wire_vote(&vote)),
+        last: snapshot.meta.last_log_id.as_ref().map(to_wire_log_id),
+        membership_place: stored.log_id().as_ref().map(to_wire_log_id),
         membership: payload::encode_membership(stored.membership()),
         id: id.clone(),
     };
@@ -103,7 +103,7 @@ pub(crate) async fn send(
     }
     let end = PeerOperation::SnapshotEnd(SnapshotEnd { id: id.clone(), chunks: number });
     match ask(shared, to, peer, end, INSTALL_ANSWER).await? {
-        PeerResult::Installed(SnapshotInstalled { vote: Some(vote) }) => Ok(from_ballot(&vote)),
+        PeerResult::Installed(SnapshotInstalled { vote: Some(vote) }) => Ok(from_wire_vote(&vote)),
         _ => Err(Error::Peer("another answer than to a snapshot")),
     }
 }
@@ -144,9 +144,9 @@ async fn ask(
     to: u64,
     peer: &Peer,
     operation: PeerOperation,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<PeerResult, Error> {
-    match shared.call(to, peer, operation, patience).await {
+    match shared.call(to, peer, operation, timeout).await {
         Ok(result @ (PeerResult::Received(SnapshotAck {}) | PeerResult::Installed(_))) => {
             Ok(result)
         }
@@ -187,13 +187,13 @@ impl SnapshotReceiver {
     /// # Errors
     /// If something is missing or malformed.
     pub(crate) fn open(begin: SnapshotBegin, spool: SnapshotSpool) -> Result<Self, Error> {
-        let vote = begin.vote.as_ref().map(from_ballot).ok_or(Error::Peer("no vote"))?;
-        let last = begin.last.as_ref().map(from_place).ok_or(Error::Peer("no place"))?;
+        let vote = begin.vote.as_ref().map(from_wire_vote).ok_or(Error::Peer("no vote"))?;
+        let last = begin.last.as_ref().map(from_wire_log_id).ok_or(Error::Peer("no place"))?;
         let openraft::EntryPayload::Membership(membership) = payload::decode(&begin.membership)?
         else {
             return Err(Error::Peer("no members"));
         };
-        let place = begin.membership_place.as_ref().map(from_place);
+        let place = begin.membership_place.as_ref().map(from_wire_log_id);
         Ok(Self {
             id: begin.id,
             vote,

@@ -24,7 +24,7 @@ use strongroom_wire::position::DiskPosition;
 use tokio::time::Instant;
 
 use crate::contacts::newer;
-use crate::convert::{from_place, to_ballot, to_place};
+use crate::convert::{from_wire_log_id, to_wire_log_id, to_wire_vote};
 use crate::disk::{Disk, WriteBatch};
 use crate::log::RaftLog;
 use crate::options::ExitReason;
@@ -36,7 +36,7 @@ use crate::{Error, Peer, payload};
 /// A node that hears nobody asks its peers for news this often. A copy tells its original this often that it runs.
 const NEWS: Duration = Duration::from_secs(2);
 /// The time-out of an answer that decides whether a node ends.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Peers may take this node's previous process for a running one, but not for this long.
 const ELSEWHERE_MAX: Duration = Duration::from_secs(3);
 
@@ -185,8 +185,8 @@ impl StartupCheck {
     fn question(&self, compare: Option<u64>) -> PeerOperation {
         PeerOperation::Seen(StartupProbe {
             boot: self.shared.boot.number,
-            last: self.log.last().as_ref().map(to_place),
-            vote: Some(to_ballot(&self.shared.storage.durable().vote)),
+            last: self.log.last().as_ref().map(to_wire_log_id),
+            vote: Some(to_wire_vote(&self.shared.storage.durable().vote)),
             address: self.shared.address.clone(),
             compare,
         })
@@ -229,7 +229,7 @@ impl StartupCheck {
     async fn answers_as_this_node(&self, listed: &Peer) -> bool {
         let node = self.shared.node;
         let request = self.shared.request(node, self.question(None));
-        let reply = self.shared.transport.call(NodeId(node), listed, request, PATIENCE).await;
+        let reply = self.shared.transport.call(NodeId(node), listed, request, TIMEOUT).await;
         matches!(reply.map(|reply| reply.result), Ok(Some(PeerResult::Seen(seen))) if seen.runs_elsewhere)
     }
 
@@ -243,7 +243,7 @@ impl StartupCheck {
         for (node, peer) in self.peers(metrics) {
             let Some(reply) = replies.get(&node) else { continue };
             // A leader has all that was committed up to its own term.
-            let end = reply.leads_to.as_ref().map(from_place);
+            let end = reply.leads_to.as_ref().map(from_wire_log_id);
             let short = end
                 .filter(|end| end.leader_id >= committed.leader_id && end.index < committed.index);
             let differs = self.differs(reply.compared.as_ref()).or(short.map(|end| end.index + 1));
@@ -270,7 +270,7 @@ impl StartupCheck {
         let mut same = 0;
         while same + 1 < differs {
             let middle = same.midpoint(differs);
-            let answer = self.shared.call(node, peer, self.question(Some(middle)), PATIENCE).await;
+            let answer = self.shared.call(node, peer, self.question(Some(middle)), TIMEOUT).await;
             let Ok(PeerResult::Seen(reply)) = answer else { break };
             match self.differs(reply.compared.as_ref()) {
                 Some(_) => differs = middle,
@@ -290,7 +290,7 @@ impl StartupCheck {
 
     /// A known member knows newer members: they may speak to this node, which is behind.
     fn learn_members(&self, metrics: &Metrics, reply: &StartupProbeReply) {
-        let own = metrics.membership_config.log_id().as_ref().map(to_place);
+        let own = metrics.membership_config.log_id().as_ref().map(to_wire_log_id);
         let newer = match (reply.membership, own) {
             (Some(theirs), Some(own)) => newer(&theirs, &own),
             (Some(_), None) => true,
@@ -315,7 +315,7 @@ struct LocalPosition {
 
 impl LocalPosition {
     fn of(boot: u64, last: Option<LogId>, metrics: &Metrics) -> Self {
-        Self { boot, last: last.as_ref().map(to_place), vote: to_ballot(&metrics.vote) }
+        Self { boot, last: last.as_ref().map(to_wire_log_id), vote: to_wire_vote(&metrics.vote) }
     }
 
     /// Whether others saw more than the disk has: it was put back from an old copy.

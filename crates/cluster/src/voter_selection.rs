@@ -16,7 +16,7 @@ use strongroom_wire::PORT_PEERS;
 use strongroom_wire::peer::{PeerOperation, PeerResult, TimeoutNow};
 use tokio::time::Instant;
 
-use crate::convert::{to_ballot, to_place};
+use crate::convert::{to_wire_log_id, to_wire_vote};
 use crate::raft::{Metrics, Raft};
 use crate::shared::{NodeShared, voters};
 use crate::{Error, Peer, snapshot};
@@ -28,9 +28,9 @@ const LAG_MAX: u64 = 50;
 /// And has answered within this time.
 const ALIVE: Duration = Duration::from_secs(1);
 /// A membership change that takes longer is reconsidered.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(5);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A successor must take over within this time.
-const TRANSFER_PATIENCE: Duration = Duration::from_millis(500);
+const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 /// The interval of checks for that.
 const TRANSFER_LOOK: Duration = Duration::from_millis(5);
 
@@ -63,7 +63,7 @@ pub(crate) async fn run(shared: Arc<NodeShared>, raft: Raft, log_entries_kept: u
         {
             continue;
         }
-        if let Err(error) = look_after(&shared, &raft, &metrics).await {
+        if let Err(error) = reconcile(&shared, &raft, &metrics).await {
             // The next check comes soon.
             tracing::debug!(%error, "members are not as they should be yet");
         }
@@ -111,7 +111,7 @@ impl WitnessSnapshots {
     }
 }
 
-async fn look_after(shared: &NodeShared, raft: &Raft, metrics: &Metrics) -> Result<(), Error> {
+async fn reconcile(shared: &NodeShared, raft: &Raft, metrics: &Metrics) -> Result<(), Error> {
     let membership = metrics.membership_config.membership();
     if membership.get_joint_config().len() > 1 {
         // Finish a change that an earlier leader began.
@@ -330,7 +330,7 @@ async fn change_members(
     retain: bool,
 ) -> Result<(), Error> {
     let change = raft.change_membership(change, retain);
-    match tokio::time::timeout(CHANGE_PATIENCE, change).await {
+    match tokio::time::timeout(CHANGE_TIMEOUT, change).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::Fatal(fatal))) => Err(Error::fatal(fatal)),
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => {
@@ -363,8 +363,10 @@ async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
     let metrics = raft.metrics().borrow().clone();
     let last =
         metrics.replication.as_ref().and_then(|all| all.get(&shared.node)).copied().flatten();
-    let stand =
-        TimeoutNow { vote: Some(to_ballot(&metrics.vote)), last: last.as_ref().map(to_place) };
+    let stand = TimeoutNow {
+        vote: Some(to_wire_vote(&metrics.vote)),
+        last: last.as_ref().map(to_wire_log_id),
+    };
     let stand = PeerOperation::Stand(stand);
     match shared.call(successor, &peer, stand, shared.timing.answer).await {
         Ok(PeerResult::Standing(_)) => {}
@@ -376,7 +378,7 @@ async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
     let leads = || raft.server_metrics().borrow().current_leader == Some(shared.node);
     let asked = Instant::now();
     while leads() {
-        if asked.elapsed() > TRANSFER_PATIENCE {
+        if asked.elapsed() > TRANSFER_TIMEOUT {
             return Err(Error::NotNow("nobody took over".to_owned()));
         }
         tokio::time::sleep(TRANSFER_LOOK).await;

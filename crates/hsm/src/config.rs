@@ -44,7 +44,7 @@ pub struct Config {
     pub tamper_input: Option<PathBuf>,
     /// The audit log's size limit. With a full log the HSM serves nobody until you export and prune it.
     pub audit_bytes_max: u64,
-    /// The notes of its disk's position.
+    /// The rollback marker, which records its disk's position.
     pub notes: Option<crate::RollbackMarker>,
     /// Started by [`crate::start_detached`]: own session, and one line on standard output when
     /// ready.

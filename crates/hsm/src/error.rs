@@ -82,7 +82,7 @@ pub enum Error {
     #[error("TLS: {0}")]
     Tls(#[from] rustls::Error),
     /// A listener could not be opened.
-    #[error("cannot listen on {address}: {source}{}", elsewhere(source))]
+    #[error("cannot listen on {address}: {source}{}", address_in_use_advice(source))]
     Listen {
         /// Its address.
         address: String,
@@ -106,7 +106,7 @@ pub enum Error {
 }
 
 /// Advice for an address that is in use.
-fn elsewhere(source: &io::Error) -> &'static str {
+fn address_in_use_advice(source: &io::Error) -> &'static str {
     match source.kind() {
         io::ErrorKind::AddrInUse => ": choose another address or --port-offset",
         _ => "",

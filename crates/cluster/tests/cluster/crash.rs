@@ -84,14 +84,14 @@ fn writer(path: &Path, owner: Owner, shell: Option<&str>) -> Child {
 
 /// The writer's output.
 #[derive(Default)]
-struct Said {
+struct ChildOutput {
     created: BTreeMap<Handle, String>,
     destroying: BTreeSet<Handle>,
     destroyed: BTreeSet<Handle>,
 }
 
-impl Said {
-    fn hear(&mut self, line: &str) {
+impl ChildOutput {
+    fn parse_line(&mut self, line: &str) {
         let handle = |digits: &str| Handle(digits.parse().unwrap());
         match line.trim_end().split(' ').collect::<Vec<_>>().as_slice() {
             ["created", digits, label] => {
@@ -108,12 +108,12 @@ impl Said {
         }
     }
 
-    fn hear_all(&mut self, output: &mut impl Read) {
+    fn parse_all(&mut self, output: &mut impl Read) {
         let mut rest = String::new();
         output.read_to_string(&mut rest).unwrap();
         rest.split_inclusive('\n')
             .filter(|line| line.ends_with('\n'))
-            .for_each(|line| self.hear(line));
+            .for_each(|line| self.parse_line(line));
     }
 
     /// Every answered change is there, and every object that is there is whole.
@@ -153,20 +153,20 @@ fn what_was_answered_survives_a_kill_at_any_moment() {
     let path = root.path().join("hsm");
     let owner = prepared(&path);
     for round in 0..20 {
-        let mut said = Said::default();
+        let mut reported = ChildOutput::default();
         let mut child = writer(&path, owner, None);
         let mut output = BufReader::new(child.stdout.take().unwrap());
         // A different moment each round, counted in answers and not in time.
         for _ in 0..10 + round * 13 {
             let mut line = String::new();
             output.read_line(&mut line).unwrap();
-            said.hear(&line);
+            reported.parse_line(&line);
         }
         child.kill().unwrap();
         child.wait().unwrap();
-        said.hear_all(&mut output);
-        assert!(!said.created.is_empty());
-        said.check(&path);
+        reported.parse_all(&mut output);
+        assert!(!reported.created.is_empty());
+        reported.check(&path);
     }
 }
 
@@ -179,10 +179,10 @@ fn a_full_disk_ends_the_process_and_loses_nothing() {
     // write fails, as it does on a full disk.
     let limited = r#"trap "" XFSZ; ulimit -f 600; exec "$0" "$@""#;
     let mut child = writer(&path, owner, Some(limited));
-    let mut said = Said::default();
-    said.hear_all(&mut child.stdout.take().unwrap());
+    let mut reported = ChildOutput::default();
+    reported.parse_all(&mut child.stdout.take().unwrap());
     let status = child.wait().unwrap();
     assert_eq!(status.signal(), Some(SIGABRT), "{status}");
-    assert!(said.created.len() > THREADS);
-    said.check(&path);
+    assert!(reported.created.len() > THREADS);
+    reported.check(&path);
 }

@@ -31,7 +31,7 @@ use strongroom_crypto::sealing::SealingKeyPair;
 use strongroom_wire::backup::{BackupContents, BackupPart, GiveBackupPart};
 
 pub use format::{BackupDescription, BackupError, DomainDescription};
-pub(crate) use restore::forget_cut_short;
+pub(crate) use restore::discard_interrupted_restore;
 pub(crate) use writer::BackupWriter;
 
 pub use self::backup_key::BACKUP_KEY_FILE;
@@ -119,7 +119,7 @@ pub(crate) fn receive_part(
         *pending = Some(receiver);
         return Ok(None);
     }
-    let contents = match (hsm.part(), given.restore) {
+    let contents = match (hsm.membership_state(), given.restore) {
         (MembershipState::Waiting(_), true) => restore::restore(hsm, keys, &receiver.path),
         (MembershipState::Member(member), false) => {
             comparison::compare(hsm, keys, &member, &receiver.path)

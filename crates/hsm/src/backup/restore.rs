@@ -34,7 +34,7 @@ use crate::service::engine_keys::EngineKeys;
 /// The first member of a cluster.
 const FIRST: NodeId = NodeId(1);
 /// The time for a lone voter to commit its log.
-const READY_PATIENCE: Duration = Duration::from_secs(10);
+const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A backup that this HSM can open, in its file.
 pub(super) struct OpenedBackup<'a> {
@@ -155,17 +155,17 @@ pub(super) fn restore(
     // From here on the HSM has a cluster.
     let kept = kept.and_then(|()| Ok(hsm.secrets.adopt(secrets)?));
     if let Err(e) = kept {
-        hsm.while_waiting(|folder| forget_cut_short(&folder))?;
+        hsm.while_waiting(|folder| discard_interrupted_restore(&folder))?;
         return Err(e.into());
     }
-    let member = hsm.take_part(membership)?;
+    let member = hsm.start_member(membership)?;
     keys.shares().forget();
     restored(&member);
     Ok(contents)
 }
 
 fn restored(member: &Member) {
-    if !member.node.ready(READY_PATIENCE) {
+    if !member.node.ready(READY_TIMEOUT) {
         tracing::warn!("its own log was not agreed on in time");
     }
     member.node.append_event(ChangeRecord {
@@ -181,7 +181,7 @@ fn restored(member: &Member) {
 ///
 /// # Errors
 /// If the file system fails.
-pub(crate) fn forget_cut_short(folder: &DataDirectory) -> Result<(), Error> {
+pub(crate) fn discard_interrupted_restore(folder: &DataDirectory) -> Result<(), Error> {
     if let Some(aside) = Store::set_aside(folder)? {
         tracing::warn!(?aside, "a restore was cut short: its store is set aside");
     }

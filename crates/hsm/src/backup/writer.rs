@@ -40,8 +40,8 @@ impl BackupWriter {
         let fleet = match (&keys.region_key, fleet) {
             (Some(key), true) => Some(key),
             (None, true) => {
-                let words = "this HSM was started without the region's backup key (`--fleet`)";
-                return Err(BackupError::NotNow(words.to_owned()));
+                let message = "this HSM was started without the region's backup key (`--fleet`)";
+                return Err(BackupError::NotNow(message.to_owned()));
             }
             (_, false) => None,
         };
@@ -100,8 +100,8 @@ fn describe(state: &State, fips: bool, fleet: bool) -> Result<BackupDescription,
     let (Phase::Active, Some(certificate), Some(anchor)) =
         (state.phase(), state.cluster_certificate(), state.trust_anchor())
     else {
-        let words = "the cluster is not active yet: there is nothing to back up";
-        return Err(BackupError::NotNow(words.to_owned()));
+        let message = "the cluster is not active yet: there is nothing to back up";
+        return Err(BackupError::NotNow(message.to_owned()));
     };
     let mut salt = vec![0; 16];
     random(&mut salt)?;

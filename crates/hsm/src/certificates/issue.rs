@@ -18,7 +18,7 @@ const LAST_YEAR: i32 = 2099;
 pub(crate) fn device_certificate(key: &P256Key, hsm_id: &str) -> Result<String, CertificateError> {
     let mut params = named(hsm_id);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    let certificate = params.self_signed(key).map_err(making("device certificate"))?;
+    let certificate = params.self_signed(key).map_err(creation_error("device certificate"))?;
     Ok(certificate.pem())
 }
 
@@ -31,7 +31,7 @@ pub(crate) fn cluster_request(key: &P256Key, cluster_id: &str) -> Result<String,
     named(cluster_id)
         .serialize_request(key)
         .and_then(|request| request.pem())
-        .map_err(making("certificate signing request"))
+        .map_err(creation_error("certificate signing request"))
 }
 
 /// An owner for a local HSM of personality `cloudhsm`: a CA whose key is forgotten at once, so that
@@ -39,7 +39,7 @@ pub(crate) fn cluster_request(key: &P256Key, cluster_id: &str) -> Result<String,
 ///
 /// # Errors
 /// If they cannot be made.
-pub(crate) fn own_owner(
+pub(crate) fn local_owner(
     key: &P256Key,
     cluster_id: &str,
 ) -> Result<OwnerCertificates, CertificateError> {
@@ -48,14 +48,14 @@ pub(crate) fn own_owner(
     let mut ca = named("Strongroom local owner");
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     ca.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    let trust_anchor = ca.self_signed(&ca_key).map_err(making(WHAT))?.der().to_vec();
+    let trust_anchor = ca.self_signed(&ca_key).map_err(creation_error(WHAT))?.der().to_vec();
 
     let mut cluster = named(cluster_id);
     cluster.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     cluster.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     let cluster_certificate = cluster
         .signed_by(key, &Issuer::from_params(&ca, &ca_key))
-        .map_err(making(WHAT))?
+        .map_err(creation_error(WHAT))?
         .der()
         .to_vec();
     Ok(OwnerCertificates { cluster_certificate, trust_anchor })
@@ -71,6 +71,6 @@ fn named(common_name: &str) -> CertificateParams {
     params
 }
 
-fn making(what: &'static str) -> impl FnOnce(rcgen::Error) -> CertificateError {
+fn creation_error(what: &'static str) -> impl FnOnce(rcgen::Error) -> CertificateError {
     move |error| CertificateError::Making { what, problem: error.to_string() }
 }

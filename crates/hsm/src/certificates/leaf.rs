@@ -70,16 +70,17 @@ impl LeafContent {
         cluster_certificate: &[u8],
         now: SystemTime,
     ) -> Result<CertifiedKey, CertificateError> {
-        let key = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING).map_err(making)?;
-        let issuer = Certificate::from_der(cluster_certificate).map_err(making)?;
+        let key =
+            EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING).map_err(creation_error)?;
+        let issuer = Certificate::from_der(cluster_certificate).map_err(creation_error)?;
         let issuer = issuer.tbs_certificate().subject().clone();
-        let tbs_certificate = self.to_be_signed(issuer, &key, now).map_err(making)?;
+        let tbs_certificate = self.to_be_signed(issuer, &key, now).map_err(creation_error)?;
         let chain = vec![
             CertificateDer::from(sign(cluster_key, tbs_certificate)?),
             CertificateDer::from(cluster_certificate.to_vec()),
         ];
-        let pkcs8 = key.to_pkcs8v1().map_err(making)?;
-        certified(chain, pkcs8.as_ref()).map_err(making)
+        let pkcs8 = key.to_pkcs8v1().map_err(creation_error)?;
+        certified(chain, pkcs8.as_ref()).map_err(creation_error)
     }
 
     fn to_be_signed(
@@ -152,7 +153,7 @@ impl LeafContent {
         cluster_certificate: &[u8],
         audit_key: &[u8],
     ) -> Result<Vec<u8>, CertificateError> {
-        let extensions = self.signer_extensions("audit").map_err(making)?;
+        let extensions = self.signer_extensions("audit").map_err(creation_error)?;
         self.issue_lasting(cluster_key, cluster_certificate, audit_key, extensions)
     }
 
@@ -164,18 +165,18 @@ impl LeafContent {
         mut claims: KeyClaims,
     ) -> Result<Vec<u8>, CertificateError> {
         let key = P256Key::generate("attestation key")?;
-        let mut extensions = self.signer_extensions("attestation").map_err(making)?;
+        let mut extensions = self.signer_extensions("attestation").map_err(creation_error)?;
         extensions.push(
             extension("2.5.29.37", true, &ExtendedKeyUsage(vec![ATTESTATION_KEY_USAGE]))
-                .map_err(making)?,
+                .map_err(creation_error)?,
         );
         let certificate =
             self.issue_lasting(cluster_key, cluster_certificate, &key.public_key(), extensions)?;
         claims.public_key(Claim::AK_SPKI, &key.public_key());
-        let claims = claims.to_der().map_err(making)?;
-        let signature = key.sign(&claims).map_err(making)?;
+        let claims = claims.to_der().map_err(creation_error)?;
+        let signature = key.sign(&claims).map_err(creation_error)?;
         strongroom_attestation::assemble(&claims, &signature, &certificate, cluster_certificate)
-            .map_err(making)
+            .map_err(creation_error)
     }
 
     fn issue_lasting(
@@ -185,12 +186,12 @@ impl LeafContent {
         key: &[u8],
         extensions: Extensions,
     ) -> Result<Vec<u8>, CertificateError> {
-        let issuer = Certificate::from_der(cluster_certificate).map_err(making)?;
+        let issuer = Certificate::from_der(cluster_certificate).map_err(creation_error)?;
         let issuer = issuer.tbs_certificate().subject().clone();
-        let key = SubjectPublicKeyInfoOwned::from_der(key).map_err(making)?;
+        let key = SubjectPublicKeyInfoOwned::from_der(key).map_err(creation_error)?;
         let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
         let validity = (at(AUDIT_FROM_SECONDS), at(AUDIT_UNTIL_SECONDS));
-        sign(cluster_key, self.tbs(issuer, key, validity, extensions).map_err(making)?)
+        sign(cluster_key, self.tbs(issuer, key, validity, extensions).map_err(creation_error)?)
     }
 
     fn signer_extensions(&self, purpose: &str) -> Result<Extensions, der::Error> {
@@ -208,14 +209,14 @@ impl LeafContent {
 
 /// The certificate, DER.
 fn sign(cluster_key: &P256Key, tbs_certificate: LeafTbs) -> Result<Vec<u8>, CertificateError> {
-    let signed_part = tbs_certificate.to_der().map_err(making)?;
-    let signature = cluster_key.sign(&signed_part).map_err(making)?;
+    let signed_part = tbs_certificate.to_der().map_err(creation_error)?;
+    let signature = cluster_key.sign(&signed_part).map_err(creation_error)?;
     let certificate = LeafCertificate {
         tbs_certificate,
         signature_algorithm: ecdsa_sha256(),
-        signature: BitString::from_bytes(&signature).map_err(making)?,
+        signature: BitString::from_bytes(&signature).map_err(creation_error)?,
     };
-    certificate.to_der().map_err(making)
+    certificate.to_der().map_err(creation_error)
 }
 
 /// A chain with its private key as rustls takes it.
@@ -272,6 +273,6 @@ fn extension(oid: &str, critical: bool, value: &impl Encode) -> Result<Extension
     })
 }
 
-fn making(error: impl std::fmt::Display) -> CertificateError {
+fn creation_error(error: impl std::fmt::Display) -> CertificateError {
     CertificateError::Making { what: "leaf certificate", problem: error.to_string() }
 }

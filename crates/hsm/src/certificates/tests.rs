@@ -322,7 +322,7 @@ fn an_audit_certificate_is_taken_by_openssl_and_by_verifiers_and_by_no_client() 
 #[test]
 fn a_local_hsms_own_owner_passes_the_owners_check() {
     let key = P256Key::generate("test key").unwrap();
-    let owner = own_owner(&key, CLUSTER).unwrap();
+    let owner = local_owner(&key, CLUSTER).unwrap();
     let pem =
         |der: &[u8]| pem_rfc7468::encode_string("CERTIFICATE", Default::default(), der).unwrap();
     check_owner(

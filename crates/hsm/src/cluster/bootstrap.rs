@@ -5,14 +5,14 @@ use std::time::Duration;
 use strongroom_store::RootSecrets;
 use strongroom_vault::{Command, Endorsement, JoinPolicy, Personality, Phase, Replicator};
 
-use crate::certificates::own_owner;
+use crate::certificates::local_owner;
 use crate::config::FirstJoinPolicy;
 use crate::hsm::{Hsm, Member};
 use crate::service::{cluster_key, propose};
 use crate::{Config, Endpoint, Error};
 
 /// The time for a lone voter to read and commit its log.
-const READY_PATIENCE: Duration = Duration::from_secs(10);
+const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Commits any missing first entries of the cluster, including its first member if that has a network. For an existing
 /// cluster, checks the options instead.
@@ -27,7 +27,7 @@ pub(crate) fn create_cluster(config: &Config, hsm: &Hsm, member: &Member) -> Res
         state.cluster_id().is_empty() || hsm.device.is_none() || no_member
     };
     // The state may lag behind the log. With other members there is nothing to make, and they may not run yet.
-    if incomplete && !member.node.ready(READY_PATIENCE) {
+    if incomplete && !member.node.ready(READY_TIMEOUT) {
         return Err(Error::Start("its own log was not agreed on in time".to_owned()));
     }
     let created = {
@@ -104,7 +104,7 @@ fn own_local_cluster(
     if !local || config.personality != Personality::CloudHsm || phase != Phase::Uninitialized {
         return Ok(());
     }
-    let owner = own_owner(&cluster_key(secrets, 1)?, &cluster_id)?;
+    let owner = local_owner(&cluster_key(secrets, 1)?, &cluster_id)?;
     propose(
         replicator,
         Command::InitialiseCluster {

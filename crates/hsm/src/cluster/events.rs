@@ -13,7 +13,7 @@ use crate::data_dir::membership::Membership;
 use crate::hsm::Hsm;
 
 /// The pause between checks whether the others can do without this HSM.
-const SPARED_PAUSE: Duration = Duration::from_secs(2);
+const REDUNDANCY_CHECK_PAUSE: Duration = Duration::from_secs(2);
 
 /// The observer of one node.
 struct NodeEventHandler {
@@ -21,7 +21,7 @@ struct NodeEventHandler {
     secrets: Arc<RootSecrets>,
     membership: Mutex<Membership>,
     /// Set while a thread handles a damaged record.
-    mending: Arc<AtomicBool>,
+    repairing: Arc<AtomicBool>,
 }
 
 /// Creates the observer of an HSM's node.
@@ -30,7 +30,7 @@ pub(crate) fn new_observer(hsm: &Arc<Hsm>, membership: Membership) -> Arc<dyn No
         hsm: Arc::downgrade(hsm),
         secrets: Arc::clone(&hsm.secrets),
         membership: Mutex::new(membership),
-        mending: Arc::default(),
+        repairing: Arc::default(),
     })
 }
 
@@ -76,33 +76,33 @@ impl NodeObserver for NodeEventHandler {
 
     fn damaged(&self, _what: &str) {
         let Some(hsm) = self.hsm.upgrade() else { return };
-        if self.mending.swap(true, Ordering::AcqRel) {
+        if self.repairing.swap(true, Ordering::AcqRel) {
             return;
         }
-        let (membership, mending) = (self.membership().clone(), Arc::clone(&self.mending));
+        let (membership, repairing) = (self.membership().clone(), Arc::clone(&self.repairing));
         // The calling thread has a client waiting.
         let spawned = std::thread::Builder::new().name("damaged".to_owned()).spawn(move || {
-            mend(&hsm, membership);
-            mending.store(false, Ordering::Release);
+            repair(&hsm, membership);
+            repairing.store(false, Ordering::Release);
         });
         if let Err(e) = spawned {
             tracing::error!("can't start a thread to rejoin: {e}");
-            self.mending.store(false, Ordering::Release);
+            self.repairing.store(false, Ordering::Release);
         }
     }
 }
 
 /// Stops serving from a damaged store if the others have its data. If they need this HSM, it refuses only the damaged
 /// record.
-fn mend(hsm: &Arc<Hsm>, membership: Membership) {
+fn repair(hsm: &Arc<Hsm>, membership: Membership) {
     if hsm.member().is_none() {
         return;
     }
-    if !rejoin::can_be_spared(hsm) {
+    if !rejoin::is_redundant(hsm) {
         tracing::error!(
             "the others cannot do without this HSM, so it refuses only what is damaged"
         );
-        std::thread::sleep(SPARED_PAUSE);
+        std::thread::sleep(REDUNDANCY_CHECK_PAUSE);
         return;
     }
     hand_over(hsm);
@@ -118,12 +118,12 @@ fn ended(hsm: &Arc<Hsm>, why: ExitReason, membership: Membership) {
             if let Some(service) = &member.service {
                 service.engine.drain();
             }
-            let words = if why == ExitReason::Copy {
+            let message = if why == ExitReason::Copy {
                 rejoin::COPY
             } else {
                 "it has changes that its cluster lacks, and keeps them"
             };
-            tracing::error!("this HSM serves nobody: {words}");
+            tracing::error!("this HSM serves nobody: {message}");
         }
         ExitReason::RolledBack => {
             rejoin::begin(hsm, membership, "its disk is older than what the others saw of it");

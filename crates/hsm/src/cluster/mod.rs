@@ -21,7 +21,7 @@ use crate::data_dir::membership::peer_of;
 use crate::hsm::{Hsm, Member};
 
 /// A leader that stops waits this long for another one to lead.
-const HAND_OVER_PATIENCE: Duration = Duration::from_secs(1);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The error for a reply of the wrong kind.
 const UNEXPECTED_REPLY: &str = "its answer makes no sense";
 
@@ -42,7 +42,7 @@ pub(crate) fn hand_over(hsm: &Hsm) {
         return;
     }
     let handed_over =
-        async { tokio::time::timeout(HAND_OVER_PATIENCE, member.node.transfer_leadership()).await };
+        async { tokio::time::timeout(HAND_OVER_TIMEOUT, member.node.transfer_leadership()).await };
     match hsm.runtime.block_on(handed_over) {
         Ok(Ok(())) => tracing::info!("another HSM leads"),
         Ok(Err(e)) => tracing::info!("leadership was not handed over: {e}"),

@@ -22,9 +22,9 @@ pub(crate) const COPY: &str =
     "it is fenced, because it runs on a copy of the folder of an HSM that still serves. Stop it";
 
 /// The time for a member to commit the new number.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for a member to say whether it is in touch.
-const SURVEY_PATIENCE: Duration = Duration::from_secs(1);
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause after no member has helped.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -45,7 +45,7 @@ pub(crate) fn begin(hsm: &Arc<Hsm>, membership: Membership, why: &'static str) {
                     membership.witness,
                     &reply.members,
                 );
-                let begun = hsm.take_part_again(None, next, |folder| {
+                let begun = hsm.restart_member(None, next, |folder| {
                     let aside = Store::set_aside(folder)?;
                     tracing::warn!(?aside, "the old store is set aside");
                     Ok(())
@@ -70,7 +70,7 @@ pub(crate) fn begin(hsm: &Arc<Hsm>, membership: Membership, why: &'static str) {
 }
 
 /// Whether the others have the keys, and a majority without this HSM.
-pub(crate) fn can_be_spared(hsm: &Hsm) -> bool {
+pub(crate) fn is_redundant(hsm: &Hsm) -> bool {
     let Some(member) = hsm.member() else { return false };
     let status = member.node.status();
     let voters = status.members.iter().filter(|other| other.role != MemberRole::Learner);
@@ -92,7 +92,7 @@ pub(crate) fn can_be_spared(hsm: &Hsm) -> bool {
 fn survey(hsm: &Hsm, own: &NodeStatus, other: &MemberStatus) -> Option<LogPositionReply> {
     let operation = Some(PeerOperation::Survey(LogPositionRequest {}));
     let request = PeerRequest { fence: own.fence, from: own.node.0, to: other.node.0, operation };
-    let call = hsm.transport.as_ref()?.call(other.node, &other.peer, request, SURVEY_PATIENCE);
+    let call = hsm.transport.as_ref()?.call(other.node, &other.peer, request, SURVEY_TIMEOUT);
     match hsm.runtime.block_on(call).ok()?.result? {
         PeerResult::Survey(reply) => Some(reply),
         _ => None,
@@ -118,7 +118,7 @@ fn ask(hsm: &Hsm, membership: &Membership) -> Result<RejoinReply, RejoinError> {
             to: node.0,
             operation: Some(PeerOperation::Rejoin(Rejoin {})),
         };
-        let call = transport.call(node, &peer, request, PATIENCE);
+        let call = transport.call(node, &peer, request, TIMEOUT);
         match hsm.runtime.block_on(call).map(|reply| reply.result) {
             Ok(Some(PeerResult::Rejoin(reply))) if reply.node > 0 => return Ok(reply),
             Ok(Some(PeerResult::Rejoin(reply))) if reply.runs_elsewhere => {

@@ -102,7 +102,7 @@ impl Membership {
     }
 
     /// Whether it is the HSM that the cluster began with: it makes the log's first entries.
-    pub(crate) fn founds(&self) -> bool {
+    pub(crate) fn is_founder(&self) -> bool {
         self.node == FIRST
     }
 

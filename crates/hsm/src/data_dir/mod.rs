@@ -2,6 +2,9 @@
 //!
 //! The folder's content is sealed, but anyone who can write a file can swap it. So the HSM refuses a folder that others
 //! could write, and closes one that they could only read.
+//!
+//! [`seal`] protects the secrets, [`membership`] stores the HSM's node number and peers, [`rollback_marker`] detects an
+//! older copy of the directory, and [`zeroise`] destroys the secrets.
 
 pub(crate) mod membership;
 pub(crate) mod rollback_marker;

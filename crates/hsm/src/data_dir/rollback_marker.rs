@@ -1,4 +1,4 @@
-//! An HSM's notes: a folder outside its data folder, which a copy of the data folder does not bring back.
+//! Detects a rolled-back disk. The marker is a directory outside the data directory, so restoring a copy leaves it as is.
 //!
 //! ```text
 //! position   how far its disk has come, a `DiskPosition`; written at the start, each second, and at the stop
@@ -15,18 +15,18 @@ use strongroom_wire::position::DiskPosition;
 
 use crate::Error;
 
-/// An HSM's notes.
+/// An HSM's rollback marker.
 #[derive(Clone, Debug)]
 pub struct RollbackMarker(PathBuf);
 
 impl RollbackMarker {
-    /// The notes in this folder.
+    /// The marker in this directory.
     #[must_use]
     pub fn at(folder: &Path) -> Self {
         Self(std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned()))
     }
 
-    /// Their folder.
+    /// Its directory.
     #[must_use]
     pub fn folder(&self) -> &Path {
         &self.0

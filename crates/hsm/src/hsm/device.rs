@@ -38,7 +38,7 @@ impl DeviceLocation {
 /// This HSM as a device.
 pub(crate) struct Device {
     pub(crate) hsm_id: String,
-    pub(crate) place: DeviceLocation,
+    pub(crate) location: DeviceLocation,
     /// Whether it only votes.
     pub(crate) witness: bool,
     key: P256Key,
@@ -56,13 +56,13 @@ impl Device {
     pub(crate) fn load(
         folder: &Path,
         secrets: &RootSecrets,
-        place: DeviceLocation,
+        location: DeviceLocation,
         witness: bool,
     ) -> Result<Self, Error> {
         let pkcs8 = secrets.device_key.as_bytes();
         let key = P256Key::from_pkcs8("use of the device key", pkcs8)?;
         let path = folder.join(DEVICE_CERTIFICATE_FILE);
-        let certificate = match kept_certificate(&path, &key) {
+        let certificate = match stored_certificate(&path, &key) {
             Some(certificate) => certificate,
             None => {
                 let pem = device_certificate(&key, &secrets.hsm_id)?;
@@ -75,7 +75,7 @@ impl Device {
         let sealing_key =
             if witness { Vec::new() } else { secrets.sealing_key.public_key().to_vec() };
         let hsm_id = secrets.hsm_id.clone();
-        Ok(Self { hsm_id, place, witness, key, certificate, certified, identity, sealing_key })
+        Ok(Self { hsm_id, location, witness, key, certificate, certified, identity, sealing_key })
     }
 
     /// The TLS certificate and key for port 2224.
@@ -90,14 +90,14 @@ impl Device {
     pub(crate) fn statement(&self) -> Result<SignedDevice, Error> {
         let statement = DeviceStatement {
             hsm_id: self.hsm_id.clone(),
-            address: self.place.address.to_string(),
-            port_offset: self.place.port_offset.into(),
-            zone: self.place.zone.clone(),
+            address: self.location.address.to_string(),
+            port_offset: self.location.port_offset.into(),
+            zone: self.location.zone.clone(),
             witness: self.witness,
             device_certificate: self.certificate.clone(),
             sealing_key: self.sealing_key.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            address_v6: self.place.address_v6.map(|v6| v6.to_string()).unwrap_or_default(),
+            address_v6: self.location.address_v6.map(|v6| v6.to_string()).unwrap_or_default(),
             level: LEVEL,
         };
         Ok(sign_statement(&statement, &self.key)?)
@@ -109,10 +109,10 @@ impl Device {
             node: NodeId(0),
             hsm_id: self.hsm_id.clone(),
             witness: self.witness,
-            address: self.place.address.to_string(),
-            address_v6: self.place.address_v6,
-            port_offset: self.place.port_offset,
-            zone: self.place.zone.clone(),
+            address: self.location.address.to_string(),
+            address_v6: self.location.address_v6,
+            port_offset: self.location.port_offset,
+            zone: self.location.zone.clone(),
             device_key: self.key.public_key(),
             sealing_key: self.sealing_key.clone(),
             level: LEVEL,
@@ -121,7 +121,7 @@ impl Device {
 }
 
 /// The certificate of an earlier start, if it is over this device's key.
-fn kept_certificate(path: &Path, key: &P256Key) -> Option<Vec<u8>> {
+fn stored_certificate(path: &Path, key: &P256Key) -> Option<Vec<u8>> {
     let pem = std::fs::read_to_string(path).ok()?;
     let certificate = pem_certificate(CertificateRole::Device, &pem).ok()?;
     public_key_of(&certificate)

@@ -52,7 +52,7 @@ pub(crate) struct Components {
     pub(crate) audit_bytes_max: u64,
     /// The mode of a cluster that it may begin; `None`: any.
     pub(crate) fips_mode: Option<bool>,
-    pub(crate) notes: Option<RollbackMarker>,
+    pub(crate) rollback_marker: Option<RollbackMarker>,
     pub(crate) new_observer: ObserverFactory,
 }
 
@@ -74,21 +74,21 @@ pub(crate) struct Hsm {
     pub(crate) fips_mode: Option<bool>,
     new_observer: ObserverFactory,
     audit_bytes_max: u64,
-    /// Locked while a position is noted, so that an older one never follows a newer.
-    notes: Mutex<Option<RollbackMarker>>,
+    /// Locked while a position is saved, so that an older one never follows a newer.
+    rollback_marker: Mutex<Option<RollbackMarker>>,
     /// The transport to the other HSMs; `None` for a local one.
     pub(crate) transport: Option<Arc<PeerTransport>>,
     path: PathBuf,
-    /// The data folder's lock, until the store has it. Held while the part changes.
+    /// The data folder's lock, until the store has it. Held while the membership state changes.
     folder: Mutex<Option<DataDirectory>>,
-    part: RwLock<MembershipState>,
+    membership_state: RwLock<MembershipState>,
     /// The receipt that it has given, once it leaves.
     pub(crate) left: Mutex<Option<Vec<u8>>>,
     /// The fence of the last recovery that ended its membership in this process; 0 if none did.
     pub(crate) fenced_by: AtomicU64,
 }
 
-/// An HSM's part in a cluster.
+/// Whether an HSM belongs to a cluster.
 #[derive(Clone)]
 pub(crate) enum MembershipState {
     /// It waits for the welcome that its invitation names.
@@ -114,7 +114,7 @@ pub(crate) struct ClientComponents {
     pub(crate) engine: Arc<Engine>,
     /// `None` for a local HSM: a UNIX socket has no certificates.
     pub(crate) trust: Option<ClientTrust>,
-    pub(crate) custodian: SecretRotator,
+    pub(crate) rotator: SecretRotator,
     pub(crate) ownership: Ownership,
     pub(crate) audit: Arc<AuditLog>,
 }
@@ -140,10 +140,11 @@ impl Member {
 }
 
 impl Hsm {
-    /// An HSM that takes no part yet.
-    pub(crate) fn new(parts: Components) -> Arc<Self> {
-        let Components { folder, secrets, device, seal, stop, started, runtime, .. } = parts;
-        let Components { audit_bytes_max, fips_mode, notes, new_observer, .. } = parts;
+    /// An HSM that is not a member yet.
+    pub(crate) fn new(components: Components) -> Arc<Self> {
+        let Components { folder, secrets, device, seal, stop, started, runtime, .. } = components;
+        let Components { audit_bytes_max, fips_mode, rollback_marker, new_observer, .. } =
+            components;
         let versions = Arc::new(PeerVersions::default());
         let transport = device.as_ref().map(|device| {
             let identity = device.identity.clone();
@@ -151,7 +152,7 @@ impl Hsm {
                 runtime.clone(),
                 identity,
                 Arc::clone(&versions),
-                device.place.address,
+                device.location.address,
             )
         });
         Arc::new(Self {
@@ -166,11 +167,11 @@ impl Hsm {
             fips_mode,
             new_observer,
             audit_bytes_max,
-            notes: Mutex::new(notes),
+            rollback_marker: Mutex::new(rollback_marker),
             transport,
             path: folder.path().to_owned(),
             folder: Mutex::new(Some(folder)),
-            part: RwLock::new(MembershipState::Waiting(None)),
+            membership_state: RwLock::new(MembershipState::Waiting(None)),
             left: Mutex::default(),
             fenced_by: AtomicU64::new(0),
         })
@@ -186,27 +187,27 @@ impl Hsm {
         DiskReserve::of(&self.path)
     }
 
-    /// Notes outside the data folder how far the disk has come.
-    pub(crate) fn note_position(&self, node: &Node) {
-        let notes = self.lock_notes();
+    /// Saves the disk's log position in the rollback marker.
+    pub(crate) fn save_position(&self, node: &Node) {
+        let marker = self.lock_rollback_marker();
         let status = node.status();
-        if let (Some(notes), None) = (&*notes, status.older_than)
+        if let (Some(marker), None) = (&*marker, status.older_than)
             && !node.disk_is_full()
             && !node.has_unlogged_loss()
-            && let Err(e) = notes.keep(&status.disk)
+            && let Err(e) = marker.keep(&status.disk)
         {
             tracing::warn!("the disk's position is not noted: {e}");
         }
     }
 
-    /// Its current part.
-    pub(crate) fn part(&self) -> MembershipState {
-        self.part.read().unwrap_or_else(PoisonError::into_inner).clone()
+    /// Its current membership state.
+    pub(crate) fn membership_state(&self) -> MembershipState {
+        self.membership_state.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Its member state; `None` if it is not a member.
     pub(crate) fn member(&self) -> Option<Arc<Member>> {
-        match self.part() {
+        match self.membership_state() {
             MembershipState::Member(member) => Some(member),
             MembershipState::Waiting(_) | MembershipState::Retired(_) => None,
         }
@@ -218,8 +219,8 @@ impl Hsm {
     }
 
     /// The same on the ports of other HSMs and of the provisioner, which are always open to this machine.
-    pub(crate) fn lets_manage(&self, from: IpAddr) -> bool {
-        let own = self.device.as_ref().map(|device| device.place.address);
+    pub(crate) fn allows_management_from(&self, from: IpAddr) -> bool {
+        let own = self.device.as_ref().map(|device| device.location.address);
         from.is_loopback() || own == Some(from) || self.lets_in(from)
     }
 
@@ -229,17 +230,17 @@ impl Hsm {
     /// # Errors
     /// If the HSM is a member of another cluster, or was one.
     pub(crate) fn invite(&self, invitation: Invitation) -> Result<(), String> {
-        let mut part = self.part.write().unwrap_or_else(PoisonError::into_inner);
-        match &*part {
+        let mut state = self.membership_state.write().unwrap_or_else(PoisonError::into_inner);
+        match &*state {
             MembershipState::Waiting(_) => {
-                *part = MembershipState::Waiting(Some(Arc::new(invitation)));
+                *state = MembershipState::Waiting(Some(Arc::new(invitation)));
                 Ok(())
             }
             MembershipState::Member(member)
                 if member.membership.cluster_id == invitation.cluster_id =>
             {
-                let mut place = member.invitation.lock().unwrap_or_else(PoisonError::into_inner);
-                *place = Some(Arc::new(invitation));
+                let mut current = member.invitation.lock().unwrap_or_else(PoisonError::into_inner);
+                *current = Some(Arc::new(invitation));
                 Ok(())
             }
             MembershipState::Member(member) => {
@@ -253,7 +254,7 @@ impl Hsm {
     ///
     /// # Errors
     /// If the store or the replication does not open.
-    pub(crate) fn take_part(
+    pub(crate) fn start_member(
         self: &Arc<Self>,
         membership: Membership,
     ) -> Result<Arc<Member>, Error> {
@@ -262,7 +263,7 @@ impl Hsm {
             return self.member().ok_or_else(|| Error::Start("it takes part already".to_owned()));
         };
         let member = Arc::new(self.open_member(taken, membership, None)?);
-        *self.part.write().unwrap_or_else(PoisonError::into_inner) =
+        *self.membership_state.write().unwrap_or_else(PoisonError::into_inner) =
             MembershipState::Member(Arc::clone(&member));
         Ok(member)
     }
@@ -272,7 +273,7 @@ impl Hsm {
     ///
     /// # Errors
     /// If the folder does not open: the HSM then takes no part.
-    pub(crate) fn take_part_again(
+    pub(crate) fn restart_member(
         self: &Arc<Self>,
         fence: Option<u64>,
         membership: Membership,
@@ -288,7 +289,7 @@ impl Hsm {
         membership.save(&self.path)?;
         prepare(&folder)?;
         let member = Arc::new(self.open_member(folder, membership, fence)?);
-        *self.part.write().unwrap_or_else(PoisonError::into_inner) =
+        *self.membership_state.write().unwrap_or_else(PoisonError::into_inner) =
             MembershipState::Member(member);
         Ok(())
     }
@@ -327,12 +328,13 @@ impl Hsm {
     /// Stops taking part, and refuses all further requests with this reason.
     pub(crate) fn retire(&self, why: &'static str) {
         tracing::warn!("retired: {why}");
-        *self.part.write().unwrap_or_else(PoisonError::into_inner) = MembershipState::Retired(why);
+        *self.membership_state.write().unwrap_or_else(PoisonError::into_inner) =
+            MembershipState::Retired(why);
     }
 
     /// Whether it admits this device key: a member's, or while it has no cluster, an invited welcomer's.
     pub(crate) fn admits(&self, device: &DeviceKeyHash) -> bool {
-        match self.part() {
+        match self.membership_state() {
             MembershipState::Waiting(invitation) => {
                 invitation.is_some_and(|invitation| invitation.welcomers.contains(device))
             }
@@ -354,7 +356,7 @@ impl Hsm {
             observer: Some((self.new_observer)(self, membership.taking_part())),
             // The signers of a recovery have accepted this disk as it is.
             remembered: self
-                .lock_notes()
+                .lock_rollback_marker()
                 .as_ref()
                 .and_then(RollbackMarker::position)
                 .filter(|_| fence.is_none()),
@@ -376,7 +378,7 @@ impl Hsm {
             &self.runtime,
             options,
         )?;
-        self.note_position(&node);
+        self.save_position(&node);
         if !membership.took_part() {
             membership.taking_part().save(&self.path)?;
         }
@@ -420,14 +422,14 @@ impl Hsm {
         let trust = self
             .device
             .as_ref()
-            .map(|device| ClientTrust::new(Arc::clone(&self.secrets), device.place.addresses()));
-        let custodian = SecretRotator::new(Arc::clone(&replicator), Arc::clone(&self.secrets));
+            .map(|device| ClientTrust::new(Arc::clone(&self.secrets), device.location.addresses()));
+        let rotator = SecretRotator::new(Arc::clone(&replicator), Arc::clone(&self.secrets));
         let ownership = Ownership::new(replicator, Arc::clone(&self.secrets));
-        Ok(ClientComponents { engine, trust, custodian, ownership, audit })
+        Ok(ClientComponents { engine, trust, rotator, ownership, audit })
     }
 
-    fn lock_notes(&self) -> MutexGuard<'_, Option<RollbackMarker>> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_rollback_marker(&self) -> MutexGuard<'_, Option<RollbackMarker>> {
+        self.rollback_marker.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lock_folder(&self) -> MutexGuard<'_, Option<DataDirectory>> {

@@ -38,7 +38,7 @@ pub(crate) fn open(
         }));
     }
     let mut disk = StoreDisk::new(store, blobs);
-    if membership.founds() {
+    if membership.is_founder() {
         Node::bootstrap(&mut disk, membership.node(), me)?;
     }
     if let Some(fence) = fence {

@@ -20,7 +20,7 @@ use crate::certificates::client_chain::ClientAnchors;
 /// A TLS 1.3 record with its header and tag: 5 + 2^14 + 256 bytes (RFC 8446, section 5.2).
 const STAGING_BYTES: usize = 16 * 1024 + 512;
 /// A peer that takes no reply for this long is gone.
-const WRITE_PATIENCE: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connected stream of either kind, shared with the registry that stops it.
 pub(crate) enum Socket {
@@ -36,17 +36,17 @@ impl Socket {
                 stream.set_nodelay(true)?;
                 rustix::net::sockopt::set_socket_keepalive(stream, true)?;
                 rustix::net::sockopt::set_tcp_keepidle(stream, Duration::from_secs(60))?;
-                stream.set_write_timeout(Some(WRITE_PATIENCE))
+                stream.set_write_timeout(Some(WRITE_TIMEOUT))
             }
-            Self::Unix(stream) => stream.set_write_timeout(Some(WRITE_PATIENCE)),
+            Self::Unix(stream) => stream.set_write_timeout(Some(WRITE_TIMEOUT)),
         }
     }
 
     /// Sets the read time-out; `None` waits for ever.
-    pub(crate) fn set_read_patience(&self, patience: Option<Duration>) -> io::Result<()> {
+    pub(crate) fn set_read_timeout(&self, timeout: Option<Duration>) -> io::Result<()> {
         match self {
-            Self::Tcp(stream) => stream.set_read_timeout(patience),
-            Self::Unix(stream) => stream.set_read_timeout(patience),
+            Self::Tcp(stream) => stream.set_read_timeout(timeout),
+            Self::Unix(stream) => stream.set_read_timeout(timeout),
         }
     }
 
@@ -188,7 +188,7 @@ impl Link for TlsLink {
     }
 
     fn receive(&mut self, into: &mut ReadBuffer, deadline: Option<Instant>) -> io::Result<bool> {
-        set_patience(&self.socket, deadline, &mut self.timed)?;
+        set_deadline(&self.socket, deadline, &mut self.timed)?;
         let received = (&mut &*self.socket).read(&mut self.staging)?;
         let mut ciphertext = &self.staging[..received];
         let mut open = received > 0;
@@ -250,7 +250,7 @@ impl Link for UnixLink {
     }
 
     fn receive(&mut self, into: &mut ReadBuffer, deadline: Option<Instant>) -> io::Result<bool> {
-        set_patience(&self.socket, deadline, &mut self.timed)?;
+        set_deadline(&self.socket, deadline, &mut self.timed)?;
         let received = (&mut &*self.socket).read(&mut self.staging)?;
         into.extend(&self.staging[..received]);
         // Here the staging held plaintext.
@@ -267,7 +267,7 @@ impl Link for UnixLink {
 
 /// Bounds the next read by the time left until `deadline`. Without one the socket is left alone, so that a round trip
 /// costs no further system call.
-fn set_patience(socket: &Socket, deadline: Option<Instant>, timed: &mut bool) -> io::Result<()> {
+fn set_deadline(socket: &Socket, deadline: Option<Instant>, timed: &mut bool) -> io::Result<()> {
     match deadline {
         Some(deadline) => {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -275,11 +275,11 @@ fn set_patience(socket: &Socket, deadline: Option<Instant>, timed: &mut bool) ->
                 return Err(io::ErrorKind::TimedOut.into());
             }
             *timed = true;
-            socket.set_read_patience(Some(left))
+            socket.set_read_timeout(Some(left))
         }
         None if *timed => {
             *timed = false;
-            socket.set_read_patience(None)
+            socket.set_read_timeout(None)
         }
         None => Ok(()),
     }
@@ -294,7 +294,7 @@ mod tests {
     use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
     use super::*;
-    use crate::certificates::{LeafContent, P256Key, own_owner};
+    use crate::certificates::{LeafContent, P256Key, local_owner};
     use crate::net::tls;
 
     const CLUSTER: &str = "cluster-abcdefghijk";
@@ -302,7 +302,7 @@ mod tests {
     /// A server's configuration, and a client's that trusts its owner as any TLS client would.
     fn configs() -> (Arc<rustls::ServerConfig>, Arc<ClientConfig>) {
         let key = P256Key::generate("test key").unwrap();
-        let owner = own_owner(&key, CLUSTER).unwrap();
+        let owner = local_owner(&key, CLUSTER).unwrap();
         let leaf = LeafContent {
             cluster_id: CLUSTER.to_owned(),
             hsm_id: "hsm-abcdefghijk".to_owned(),

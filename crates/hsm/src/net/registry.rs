@@ -55,8 +55,8 @@ impl ConnectionRegistry {
     }
 
     /// Refuses new connections, lets running requests finish, and closes all. Returns whether that ended within
-    /// `patience`.
-    pub(crate) fn stop(&self, patience: Duration) -> bool {
+    /// `timeout`.
+    pub(crate) fn stop(&self, timeout: Duration) -> bool {
         let mut open = self.lock();
         open.stopping = true;
         for socket in open.sockets.values() {
@@ -64,7 +64,7 @@ impl ConnectionRegistry {
         }
         let (open, _) = self
             .fewer
-            .wait_timeout_while(open, patience, |open| !open.sockets.is_empty())
+            .wait_timeout_while(open, timeout, |open| !open.sockets.is_empty())
             .unwrap_or_else(PoisonError::into_inner);
         open.sockets.is_empty()
     }

@@ -25,7 +25,7 @@ pub(crate) trait RequestHandler {
     fn frame_bytes_max(&self) -> usize;
 
     /// How long the next request may take to come; `None` if it may take for ever.
-    fn patience(&self) -> Option<Duration>;
+    fn idle_timeout(&self) -> Option<Duration>;
 
     fn handle(&mut self, request: Self::Request) -> Self::Reply;
 
@@ -100,7 +100,7 @@ fn run<S: RequestHandler>(
             Err(FrameError::Malformed(_)) => (service.malformed(), Pace::Plain),
             Err(e) => return Err(e.into()),
         };
-        deadline = service.patience().map(|patience| Instant::now() + patience);
+        deadline = service.idle_timeout().map(|timeout| Instant::now() + timeout);
         outgoing.push(&reply, FRAME_BYTES_MAX)?;
         let more_of_batch = pace == Pace::Batched && !received.is_empty();
         let holds = more_of_batch && outgoing.bytes() < BYTES_KEPT && !service.is_over();
@@ -150,7 +150,7 @@ mod tests {
             64
         }
 
-        fn patience(&self) -> Option<Duration> {
+        fn idle_timeout(&self) -> Option<Duration> {
             self.0
         }
 

@@ -76,12 +76,12 @@ pub fn start_detached(
     }
     match line.trim_end() {
         READY => Ok(child),
-        said => {
+        output => {
             let status = child.wait().map_err(Error::io("waiting for the HSM"))?;
-            if let Some(why) = said.strip_prefix(LOST) {
+            if let Some(why) = output.strip_prefix(LOST) {
                 return Err(Error::Lost(why.to_owned()));
             }
-            let why = said.strip_prefix(FAILED).map_or_else(|| status.to_string(), str::to_owned);
+            let why = output.strip_prefix(FAILED).map_or_else(|| status.to_string(), str::to_owned);
             if status.code() == Some(EXIT_SECRET_REFUSED.into()) {
                 return Err(Error::PinRefused(why));
             }
@@ -110,17 +110,17 @@ impl ParentLink {
     /// streams, except the log.
     pub fn announce(self, result: Result<(), &dyn std::fmt::Display>) {
         match result {
-            Ok(()) => self.say(READY),
-            Err(e) => self.say(&format!("{FAILED}{e}")),
+            Ok(()) => self.write_line(READY),
+            Err(e) => self.write_line(&format!("{FAILED}{e}")),
         }
     }
 
     /// As [`ParentLink::announce`], for an HSM whose data is damaged or destroyed.
     pub(crate) fn announce_loss(self, error: &Error) {
-        self.say(&format!("{LOST}{error}"));
+        self.write_line(&format!("{LOST}{error}"));
     }
 
-    fn say(self, line: &str) {
+    fn write_line(self, line: &str) {
         let line = line.replace('\n', " ");
         // The starter may be gone: that is no reason to stop.
         let mut output = std::io::stdout().lock();

@@ -35,7 +35,7 @@ impl Housekeeping {
                 while stopped.recv_timeout(PERIOD) == Err(RecvTimeoutError::Timeout) {
                     recovery::fence::announce(&hsm);
                     if let Some(member) = hsm.member() {
-                        keep_house(&hsm, &member);
+                        run_once(&hsm, &member);
                     }
                 }
                 // Flush the last requests' records.
@@ -51,7 +51,7 @@ impl Housekeeping {
     }
 }
 
-fn keep_house(hsm: &Hsm, member: &Member) {
+fn run_once(hsm: &Hsm, member: &Member) {
     // A witness's state is empty, so it has nothing to log and only clears the mark.
     if member.node.has_unlogged_loss()
         && member.node.contact() == MajorityContact::Connected
@@ -59,17 +59,17 @@ fn keep_house(hsm: &Hsm, member: &Member) {
     {
         tracing::warn!("the accepted loss is not in the log yet: {e}");
     }
-    hsm.note_position(&member.node);
+    hsm.save_position(&member.node);
     if hsm.reserve().disk_is_full() {
         member.node.found_disk_full();
     }
     if let Some(service) = &member.service {
         service.engine.housekeeping();
         service.engine.set_log_full(service.audit.is_full());
-        if let Err(e) = service.audit.keep(member.membership.node(), clock::now_ms()) {
+        if let Err(e) = service.audit.checkpoint_if_due(member.membership.node(), clock::now_ms()) {
             tracing::warn!("the head of the audit log is not agreed on yet: {e}");
         }
-        if let Err(e) = service.custodian.rotate_if_due() {
+        if let Err(e) = service.rotator.rotate_if_due() {
             tracing::warn!("new secrets are due and were not agreed on: {e}");
         }
         if let Err(e) = hsm.secrets.forget_masking_before(service.engine.masked_from()) {
@@ -107,8 +107,9 @@ fn witnesses_moved(hsm: &Hsm, member: &Member) -> Vec<Command> {
     let (Some(transport), true) = (&hsm.transport, member.node.leads()) else { return Vec::new() };
     let state = member.node.state().read();
     let moved = state.members().filter(|other| other.witness).filter_map(|witness| {
-        let told = transport.told(&witness.fingerprint())?;
-        let (address, port_offset) = (told.ip().to_string(), told.port().checked_sub(PORT_PEERS)?);
+        let address_override = transport.address_override(&witness.fingerprint())?;
+        let (address, port_offset) =
+            (address_override.ip().to_string(), address_override.port().checked_sub(PORT_PEERS)?);
         let same = witness.address == address && witness.port_offset == port_offset;
         let (node, zone) = (witness.node, witness.zone.clone());
         let (address_v6, level) = (witness.address_v6, witness.level);
@@ -120,22 +121,22 @@ fn witnesses_moved(hsm: &Hsm, member: &Member) -> Vec<Command> {
 
 /// The command to propose if this HSM's address or software differs from its member record.
 fn changed(hsm: &Hsm, member: &Member) -> Option<Command> {
-    let place = &hsm.device.as_ref()?.place;
+    let location = &hsm.device.as_ref()?.location;
     let node = member.membership.node();
-    let address = place.address.to_string();
+    let address = location.address.to_string();
     let state = member.node.state().read();
     let known = state.member(node)?;
     let same = known.address == address
-        && known.address_v6 == place.address_v6
-        && known.port_offset == place.port_offset
-        && known.zone == place.zone
+        && known.address_v6 == location.address_v6
+        && known.port_offset == location.port_offset
+        && known.zone == location.zone
         && known.level == LEVEL;
     (!same).then(|| Command::UpdateMember {
         node,
         address,
-        address_v6: place.address_v6,
-        port_offset: place.port_offset,
-        zone: place.zone.clone(),
+        address_v6: location.address_v6,
+        port_offset: location.port_offset,
+        zone: location.zone.clone(),
         level: LEVEL,
     })
 }

@@ -17,7 +17,7 @@ use crate::os::detach::{LogDestination, start_detached};
 use crate::{Config, Error, PassphraseSource, SealKind};
 
 /// How long another process that holds the folder may take to listen or to end.
-const RACE_PATIENCE: Duration = Duration::from_secs(10);
+const RACE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The polling interval for a folder that another process holds.
 const RACE_PAUSE: Duration = Duration::from_millis(5);
 
@@ -57,7 +57,7 @@ pub fn start_local(
 /// # Errors
 /// [`Error::Running`] if another process holds the folder for long without listening.
 pub(crate) fn take_or_join(path: &Path) -> Result<Option<DataDirectory>, Error> {
-    let end = Instant::now() + RACE_PATIENCE;
+    let end = Instant::now() + RACE_TIMEOUT;
     loop {
         match data_dir::open(path) {
             Ok(folder) => return Ok(Some(folder)),

@@ -47,19 +47,19 @@ use crate::{Config, Endpoint, Error, backup, data_dir};
 /// Threads for port 2225 and consensus. Clients have their own.
 const WORKERS: usize = 2;
 /// The time to finish other HSMs' last requests.
-const RUNTIME_PATIENCE: Duration = Duration::from_secs(1);
+const RUNTIME_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs an HSM until it is told to stop.
 ///
 /// # Errors
 /// Why it did not start, or could not go on.
 pub fn run(config: &Config) -> Result<(), Error> {
-    let starter = config.detached.then(ParentLink::leave_session);
+    let parent = config.detached.then(ParentLink::leave_session);
     let started = start(config);
-    match (starter, &started) {
-        (Some(starter), Err(e)) if e.is_loss() => starter.announce_loss(e),
-        (Some(starter), Err(e)) => starter.announce(Err(e)),
-        (Some(starter), Ok(_)) => starter.announce(Ok(())),
+    match (parent, &started) {
+        (Some(parent), Err(e)) if e.is_loss() => parent.announce_loss(e),
+        (Some(parent), Err(e)) => parent.announce(Err(e)),
+        (Some(parent), Ok(_)) => parent.announce(Ok(())),
         (None, _) => {}
     }
     match started? {
@@ -71,7 +71,7 @@ pub fn run(config: &Config) -> Result<(), Error> {
 
 /// An HSM that listens.
 struct RunningHsm {
-    doors: Listeners,
+    listeners: Listeners,
     stop_request: StopRequest,
     housekeeping: Housekeeping,
     tamper_input: Option<TamperInput>,
@@ -81,13 +81,13 @@ struct RunningHsm {
 
 impl RunningHsm {
     fn serve(self) -> Result<(), Error> {
-        let Self { doors, stop_request, housekeeping, tamper_input, hsm, runtime } = self;
-        let Listeners { mut doors, peers } = doors;
-        let result = accept_until_stopped(&mut doors, &stop_request, || hand_over(&hsm));
+        let Self { listeners, stop_request, housekeeping, tamper_input, hsm, runtime } = self;
+        let Listeners { mut polled, peers } = listeners;
+        let result = accept_until_stopped(&mut polled, &stop_request, || hand_over(&hsm));
         // In this order: no new connection; the last use records; then the store, whose lock lets
         // the next process in; other HSMs are answered until then.
         drop(tamper_input);
-        drop(doors);
+        drop(polled);
         if let Some(member) = hsm.member().filter(|member| !member.node.takes_use_records()) {
             // Housekeeping may be waiting for room on a full disk.
             member.node.stop();
@@ -95,10 +95,10 @@ impl RunningHsm {
         drop(housekeeping);
         if let Some(member) = hsm.member() {
             member.node.stop();
-            hsm.note_position(&member.node);
+            hsm.save_position(&member.node);
         }
         drop(peers);
-        runtime.shutdown_timeout(RUNTIME_PATIENCE);
+        runtime.shutdown_timeout(RUNTIME_TIMEOUT);
         tracing::info!("stopped");
         result
     }
@@ -119,8 +119,8 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
     };
     let path = folder.path().to_owned();
     refuse_zeroised(&path)?;
-    if let Some(notes) = &config.notes {
-        crate::hold_process_lock(&notes.process_lock())?;
+    if let Some(marker) = &config.notes {
+        crate::hold_process_lock(&marker.process_lock())?;
     }
     let reserve = DiskReserve::of(&path);
     if !reserve.refill() && reserve.disk_is_full() {
@@ -133,20 +133,20 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
     let secrets = Arc::new(open_secrets(config, &folder, seal)?);
     let membership = membership(config, &path, &secrets)?;
     let (stop, stop_request) = stop::install()?;
-    let site = StartupResources::prepare(config, &path)?;
+    let resources = StartupResources::prepare(config, &path)?;
     let device = device(config, &path, &secrets, membership.as_ref())?;
     let backup_keys = backup::BackupKeys::load(config.fleet.as_deref())?;
     if secrets.cluster().is_err() && membership.is_none() {
-        backup::forget_cut_short(&folder)?;
+        backup::discard_interrupted_restore(&folder)?;
     }
     // Its folder, so that a file put in the place of another is seen.
     let watched = config.tamper_input.as_deref().and_then(Path::parent);
-    let notes = config.notes.as_ref().map(crate::RollbackMarker::folder);
+    let marker = config.notes.as_ref().map(crate::RollbackMarker::folder);
     let folders: Vec<&Path> =
-        [Some(&*path), site.socket_folder(), notes].into_iter().flatten().collect();
+        [Some(&*path), resources.socket_folder(), marker].into_iter().flatten().collect();
     std::sync::LazyLock::force(&crate::server::clients::CORES);
     let if_unlocked = health::unlocked_memory(&secrets.hsm_id, false);
-    sandbox::confine(&folders, watched, site.peer_port());
+    sandbox::confine(&folders, watched, resources.peer_port());
 
     // From here on there are threads, all of them confined.
     let runtime = Builder::new_multi_thread()
@@ -165,7 +165,7 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
         runtime: runtime.handle().clone(),
         audit_bytes_max: config.audit_bytes_max,
         fips_mode: config.fips_mode,
-        notes: config.notes.clone(),
+        rollback_marker: config.notes.clone(),
         new_observer,
     });
     if let (Some(device), None) = (&hsm.device, &membership) {
@@ -175,16 +175,16 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
             "waiting for a cluster that lets this HSM in"
         );
     }
-    let founds = membership.as_ref().is_some_and(Membership::founds);
-    let member = membership.map(|membership| take_part(&hsm, membership)).transpose()?.flatten();
+    let is_founder = membership.as_ref().is_some_and(Membership::is_founder);
+    let member = membership.map(|membership| start_member(&hsm, membership)).transpose()?.flatten();
     if let (Err(e), Some(problem)) = (memory::lock_all(), if_unlocked) {
         tracing::info!("memory is not locked, so parts of it may be swapped to disk: {e}");
         let _ = hsm.unlocked_memory.set(problem);
     }
-    if let Some(member) = member.filter(|_| founds) {
+    if let Some(member) = member.filter(|_| is_founder) {
         create_cluster(config, &hsm, &member)?;
     }
-    let doors = site.open(&hsm, &Arc::new(backup_keys))?;
+    let listeners = resources.open(&hsm, &Arc::new(backup_keys))?;
     let housekeeping = Housekeeping::start(Arc::clone(&hsm))?;
     let zeroiser = hsm.zeroiser();
     let tamper_input = config
@@ -198,18 +198,18 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
         "serving after {} ms; software, not FIPS-validated",
         started.elapsed().as_millis()
     );
-    Ok(Some(RunningHsm { doors, stop_request, housekeeping, tamper_input, hsm, runtime }))
+    Ok(Some(RunningHsm { listeners, stop_request, housekeeping, tamper_input, hsm, runtime }))
 }
 
 /// Starts as the member that the folder names. If the store is damaged and there are other members, the HSM fetches
 /// their data instead.
-fn take_part(hsm: &Arc<Hsm>, membership: Membership) -> Result<Option<Arc<Member>>, Error> {
+fn start_member(hsm: &Arc<Hsm>, membership: Membership) -> Result<Option<Arc<Member>>, Error> {
     let has_peers = membership.peers().next().is_some();
-    match hsm.take_part(membership.clone()) {
+    match hsm.start_member(membership.clone()) {
         Ok(member) => Ok(Some(member)),
         Err(Error::Store(e @ strongroom_store::Error::Tampered { .. })) if has_peers => {
             tracing::error!("{e}: this HSM serves nothing from its store");
-            begin_again(hsm, membership, "a record of its store is damaged")?;
+            start_rejoin(hsm, membership, "a record of its store is damaged")?;
             Ok(None)
         }
         Err(Error::Store(source @ strongroom_store::Error::Tampered { .. })) => {
@@ -219,7 +219,7 @@ fn take_part(hsm: &Arc<Hsm>, membership: Membership) -> Result<Option<Arc<Member
     }
 }
 
-fn begin_again(hsm: &Arc<Hsm>, was: Membership, why: &'static str) -> Result<(), Error> {
+fn start_rejoin(hsm: &Arc<Hsm>, was: Membership, why: &'static str) -> Result<(), Error> {
     // Until then nobody is served.
     hsm.retire(why);
     let hsm = Arc::clone(hsm);
@@ -260,9 +260,9 @@ fn device(
         return Ok(None);
     };
     let (address, address_v6, port_offset) = (*address, *address_v6, *port_offset);
-    let place = DeviceLocation { address, address_v6, port_offset, zone: config.zone.clone() };
+    let location = DeviceLocation { address, address_v6, port_offset, zone: config.zone.clone() };
     let witness = membership.map_or(config.witness, |membership| membership.witness);
-    Ok(Some(Device::load(folder, secrets, place, witness)?))
+    Ok(Some(Device::load(folder, secrets, location, witness)?))
 }
 
 fn open_secrets(

@@ -97,7 +97,7 @@ impl RequestHandler for AdminService {
         FRAME_BYTES_MAX
     }
 
-    fn patience(&self) -> Option<Duration> {
+    fn idle_timeout(&self) -> Option<Duration> {
         // The caller has proved the provisioner's key.
         None
     }
@@ -241,7 +241,7 @@ fn check_addressee(hsm: &Hsm, hsm_id: &str) -> Result<(), String> {
 }
 
 fn member(hsm: &Hsm) -> Result<Arc<Member>, String> {
-    match hsm.part() {
+    match hsm.membership_state() {
         MembershipState::Member(member) => Ok(member),
         MembershipState::Waiting(_) => Err("this HSM is not a member of a cluster yet".to_owned()),
         MembershipState::Retired(why) => Err(why.to_owned()),

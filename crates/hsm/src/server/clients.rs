@@ -37,7 +37,7 @@ impl RequestHandler for ClientService {
         if self.connection.attached() { FRAME_BYTES_MAX } else { FRAME_BYTES_BEFORE_ATTACH_MAX }
     }
 
-    fn patience(&self) -> Option<Duration> {
+    fn idle_timeout(&self) -> Option<Duration> {
         // Strangers must not hold all places by doing nothing.
         (!self.connection.may_rest()).then_some(Duration::from_millis(IDLE_BEFORE_LOGIN_MS_MAX))
     }

@@ -34,7 +34,7 @@ const ADMINISTRATORS_MAX: usize = 16;
 /// The pause after accept ran out of descriptors, so that connections can end.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The time that running requests get when the HSM stops.
-const STOP_PATIENCE: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A listening socket and its service.
 pub(crate) enum Listener {
@@ -68,29 +68,29 @@ pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
 /// # Errors
 /// If the system cannot poll.
 pub(crate) fn accept_until_stopped(
-    doors: &mut [Listener],
+    listeners: &mut [Listener],
     stop: &StopRequest,
     ending: impl FnOnce(),
 ) -> Result<(), Error> {
     let clients = ConnectionRegistry::new();
     let administrators = ConnectionRegistry::new();
     loop {
-        let patience = patience(doors, &clients);
-        match wait(doors, stop, patience)? {
+        let timeout = idle_timeout(listeners, &clients);
+        match wait(listeners, stop, timeout)? {
             WakeReason::Stop => break,
             WakeReason::Connection => {}
         }
-        for door in &*doors {
-            while door.accept(&clients, &administrators) {}
+        for listener in &*listeners {
+            while listener.accept(&clients, &administrators) {}
         }
-        if patience.is_some() && !go_on(doors, &clients, &administrators)? {
+        if timeout.is_some() && !keep_running(listeners, &clients, &administrators)? {
             tracing::info!("idle: ending");
             break;
         }
     }
     ending();
-    if !(clients.stop(STOP_PATIENCE) && administrators.stop(STOP_PATIENCE)) {
-        tracing::warn!("some requests had not ended after {} s", STOP_PATIENCE.as_secs());
+    if !(clients.stop(STOP_TIMEOUT) && administrators.stop(STOP_TIMEOUT)) {
+        tracing::warn!("some requests had not ended after {} s", STOP_TIMEOUT.as_secs());
     }
     Ok(())
 }
@@ -101,8 +101,8 @@ enum WakeReason {
 }
 
 /// How long to wait at most; `None` if nothing ends by itself.
-fn patience(doors: &[Listener], clients: &ConnectionRegistry) -> Option<Duration> {
-    doors.iter().find_map(|door| match door {
+fn idle_timeout(listeners: &[Listener], clients: &ConnectionRegistry) -> Option<Duration> {
+    listeners.iter().find_map(|listener| match listener {
         // With an open connection, the idle time-out is at least `idle` away.
         Listener::Local { idle, .. } => {
             Some(clients.idle_for().map_or(*idle, |passed| idle.saturating_sub(passed)))
@@ -112,18 +112,18 @@ fn patience(doors: &[Listener], clients: &ConnectionRegistry) -> Option<Duration
 }
 
 fn wait(
-    doors: &[Listener],
+    listeners: &[Listener],
     stop: &StopRequest,
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
 ) -> Result<WakeReason, Error> {
     let mut polled: Vec<PollFd<'_>> = std::iter::once(stop.as_fd())
-        .chain(doors.iter().map(Listener::descriptor))
+        .chain(listeners.iter().map(Listener::descriptor))
         .map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN))
         .collect();
     // Rounded up, so that a wait ends after the time, not just before it.
-    let timeout =
-        patience.and_then(|patience| Timespec::try_from(patience + Duration::from_millis(1)).ok());
-    match poll(&mut polled, timeout.as_ref()) {
+    let timespec =
+        timeout.and_then(|timeout| Timespec::try_from(timeout + Duration::from_millis(1)).ok());
+    match poll(&mut polled, timespec.as_ref()) {
         Ok(_) | Err(rustix::io::Errno::INTR) => {}
         Err(e) => return Err(Error::io("waiting for connections")(e)),
     }
@@ -133,22 +133,22 @@ fn wait(
 
 /// Whether a local HSM goes on. At the end of idle time it first takes its socket away; a client
 /// that had connected just then is served, and the socket put back.
-fn go_on(
-    doors: &mut [Listener],
+fn keep_running(
+    listeners: &mut [Listener],
     clients: &Arc<ConnectionRegistry>,
     administrators: &Arc<ConnectionRegistry>,
 ) -> Result<bool, Error> {
-    for door in doors {
-        let Listener::Local { socket, idle, .. } = &*door else { continue };
+    for listener in listeners {
+        let Listener::Local { socket, idle, .. } = &*listener else { continue };
         if clients.idle_for().is_none_or(|passed| passed < *idle) {
             continue;
         }
         socket.remove();
-        if !door.accept(clients, administrators) {
+        if !listener.accept(clients, administrators) {
             return Ok(false);
         }
-        while door.accept(clients, administrators) {}
-        if let Listener::Local { socket, .. } = door {
+        while listener.accept(clients, administrators) {}
+        if let Listener::Local { socket, .. } = listener {
             socket.bind_again()?;
         }
     }
@@ -174,7 +174,7 @@ impl Listener {
         let accepted = match self {
             Self::Clients { listener, hsm } => accept_from(listener, |from| hsm.lets_in(from)),
             Self::Administration { listener, hsm, .. } => {
-                accept_from(listener, |from| hsm.lets_manage(from))
+                accept_from(listener, |from| hsm.allows_management_from(from))
             }
             Self::Local { socket, .. } => socket.accept(),
         };
@@ -199,11 +199,11 @@ impl Listener {
             Self::Administration { .. } => "administrator",
             _ => "client",
         };
-        let session = self.session();
+        let context = self.context();
         let spawned =
             Builder::new().name(name.to_owned()).stack_size(STACK_BYTES).spawn(move || {
                 let _guard = guard;
-                match session.run(socket, &peer) {
+                match context.run(socket, &peer) {
                     Ok(CloseReason::Closed) => tracing::debug!(peer, "closed"),
                     Ok(CloseReason::Bug) => tracing::error!(peer, "{}", CloseReason::Bug),
                     Ok(ending) => tracing::info!(peer, "closed: {ending}"),
@@ -215,7 +215,7 @@ impl Listener {
         }
     }
 
-    fn session(&self) -> ConnectionContext {
+    fn context(&self) -> ConnectionContext {
         match self {
             Self::Clients { hsm, .. } => ConnectionContext::Client { hsm: Arc::clone(hsm) },
             Self::Administration { hsm, tls, backup_keys, .. } => {

@@ -23,7 +23,7 @@ pub(crate) struct PeerRequests(pub(crate) Arc<Hsm>);
 
 impl Responder for PeerRequests {
     fn lets_in(&self, from: IpAddr) -> bool {
-        self.0.lets_manage(from)
+        self.0.allows_management_from(from)
     }
 
     fn admits(&self, from: &DeviceKeyHash) -> bool {
@@ -34,9 +34,11 @@ impl Responder for PeerRequests {
         let hsm = Arc::clone(&self.0);
         Box::pin(async move {
             match request.operation {
-                Some(PeerOperation::Welcome(welcome)) => welcomed(hsm, from, welcome).await,
-                _ => match hsm.part() {
-                    MembershipState::Member(member) => asked(hsm, member, from, request).await,
+                Some(PeerOperation::Welcome(welcome)) => answer_welcome(hsm, from, welcome).await,
+                _ => match hsm.membership_state() {
+                    MembershipState::Member(member) => {
+                        answer_as_member(hsm, member, from, request).await
+                    }
                     MembershipState::Waiting(_) => refused("this HSM is not a member"),
                     MembershipState::Retired(why) => refused(why),
                 },
@@ -46,7 +48,7 @@ impl Responder for PeerRequests {
 }
 
 /// Whether this is a consensus message. Removing a voter needs them.
-fn is_of_consensus(operation: Option<&PeerOperation>) -> bool {
+fn is_consensus_message(operation: Option<&PeerOperation>) -> bool {
     matches!(
         operation,
         Some(
@@ -60,7 +62,7 @@ fn is_of_consensus(operation: Option<&PeerOperation>) -> bool {
 }
 
 /// Answers a request as a member.
-async fn asked(
+async fn answer_as_member(
     hsm: Arc<Hsm>,
     member: Arc<Member>,
     from: DeviceKeyHash,
@@ -74,7 +76,7 @@ async fn asked(
             PeerResult::Fenced(FencedResponse { fence })
         } else if !removal::has_vote(&member, NodeId(request.from)) {
             PeerResult::Removed(RemovedResponse {})
-        } else if is_of_consensus(request.operation.as_ref()) {
+        } else if is_consensus_message(request.operation.as_ref()) {
             // Of two HSMs, the removed one may lead, with entries that the other one needs to win the election.
             return member.node.handle(&from, request).await;
         } else {
@@ -85,7 +87,9 @@ async fn asked(
     }
     // These wait for the disk or for the majority.
     let work: Box<dyn FnOnce() -> PeerResult + Send> = match request.operation {
-        Some(PeerOperation::Leave(message)) => Box::new(move || left(&hsm, &member, &message)),
+        Some(PeerOperation::Leave(message)) => {
+            Box::new(move || answer_leave(&hsm, &member, &message))
+        }
         Some(PeerOperation::Survey(_)) => {
             Box::new(move || PeerResult::Survey(recovery::survey(&member)))
         }
@@ -103,7 +107,7 @@ async fn asked(
     }
 }
 
-fn left(hsm: &Arc<Hsm>, member: &Member, leave: &Leave) -> PeerResult {
+fn answer_leave(hsm: &Arc<Hsm>, member: &Member, leave: &Leave) -> PeerResult {
     let message = LeaveMessage::parse(&leave.request).map_err(|e| e.to_string());
     let answer = match message.and_then(|message| removal::leave(hsm, member, &message)) {
         Ok(receipt) => LeaveAnswer { receipt, ..LeaveAnswer::default() },
@@ -115,7 +119,7 @@ fn left(hsm: &Arc<Hsm>, member: &Member, leave: &Leave) -> PeerResult {
     PeerResult::Leave(LeaveReply { reply: answer.encode_to_vec() })
 }
 
-async fn welcomed(hsm: Arc<Hsm>, from: DeviceKeyHash, welcome: Welcome) -> PeerReply {
+async fn answer_welcome(hsm: Arc<Hsm>, from: DeviceKeyHash, welcome: Welcome) -> PeerReply {
     let message = match WelcomeMessage::parse(&welcome.request) {
         Ok(message) => message,
         Err(e) => return refused(&e.to_string()),

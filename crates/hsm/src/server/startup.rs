@@ -37,7 +37,8 @@ pub(crate) enum StartupResources {
 
 /// An HSM's open listeners.
 pub(crate) struct Listeners {
-    pub(crate) doors: Vec<Listener>,
+    /// Those that the accept loop polls.
+    pub(crate) polled: Vec<Listener>,
     /// On each address; none for a local HSM.
     pub(crate) peers: Vec<PeerServer>,
 }
@@ -55,7 +56,7 @@ impl StartupResources {
                 idle: *idle,
             }),
             Endpoint::Network { provisioner, .. } => {
-                let (Some(places), Some(peers)) =
+                let (Some(addresses), Some(peers)) =
                     (config.endpoint.listens(), config.endpoint.peers())
                 else {
                     return Err(Error::Configuration("the ports are beyond 65535".to_owned()));
@@ -67,7 +68,7 @@ impl StartupResources {
                     Ok([bind(clients)?, bind(administration)?, bind(peers)?])
                 };
                 Ok(Self::Network {
-                    listeners: places.into_iter().map(bind_all).collect::<Result<_, Error>>()?,
+                    listeners: addresses.into_iter().map(bind_all).collect::<Result<_, Error>>()?,
                     peer_port: peers.port(),
                     provisioner: pem_certificate(CertificateRole::Provisioner, &pem)?,
                 })
@@ -104,10 +105,10 @@ impl StartupResources {
             (Self::Network { listeners, provisioner, .. }, Some(device)) => {
                 let provisioner = CertificateDer::from(provisioner);
                 let tls = tls::for_administration(device.certified(), &provisioner)?;
-                let (mut doors, mut servers) = (Vec::new(), Vec::new());
+                let (mut polled, mut servers) = (Vec::new(), Vec::new());
                 for [clients, administration, peers] in listeners {
-                    doors.push(Listener::Clients { listener: clients, hsm: Arc::clone(hsm) });
-                    doors.push(Listener::Administration {
+                    polled.push(Listener::Clients { listener: clients, hsm: Arc::clone(hsm) });
+                    polled.push(Listener::Administration {
                         listener: administration,
                         hsm: Arc::clone(hsm),
                         tls: Arc::clone(&tls),
@@ -121,12 +122,12 @@ impl StartupResources {
                         Arc::new(PeerRequests(Arc::clone(hsm))),
                     )?);
                 }
-                Ok(Listeners { doors, peers: servers })
+                Ok(Listeners { polled, peers: servers })
             }
             (Self::Local { folder, socket, idle }, None) => {
                 let socket = LocalSocket::bind(&folder, socket)?;
-                let doors = vec![Listener::Local { socket, hsm: Arc::clone(hsm), idle }];
-                Ok(Listeners { doors, peers: Vec::new() })
+                let polled = vec![Listener::Local { socket, hsm: Arc::clone(hsm), idle }];
+                Ok(Listeners { polled, peers: Vec::new() })
             }
             _ => Err(Error::Start("a bug: a device without a network, or the reverse".to_owned())),
         }

@@ -43,10 +43,10 @@ pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
         ..StatusReply::default()
     };
     if let Some(device) = &hsm.device {
-        reply.zone.clone_from(&device.place.zone);
+        reply.zone.clone_from(&device.location.zone);
         reply.witness = device.witness;
     }
-    match hsm.part() {
+    match hsm.membership_state() {
         MembershipState::Waiting(invitation) => {
             reply.set_state(HsmState::Waiting);
             let what = match invitation {

@@ -32,14 +32,14 @@ pub(crate) struct AuditLog {
     secrets: Arc<RootSecrets>,
     key: Vec<u8>,
     bytes_max: u64,
-    said: Mutex<LastCheckpoint>,
+    last_checkpoint: Mutex<LastCheckpoint>,
 }
 
 #[derive(Default)]
 struct LastCheckpoint {
     at_ms: u64,
     /// The committed head, and whether the log was full then.
-    agreed: Option<(u64, bool)>,
+    committed: Option<(u64, bool)>,
     /// Cached until the cluster's certificate changes.
     certificate: Option<AuditCertificateChain>,
 }
@@ -57,7 +57,7 @@ impl AuditLog {
         let key = SigningKey::from_pkcs8(secrets.audit_key.as_bytes())
             .map_err(|e| Error::Start(e.to_string()))?;
         let key = key.public_key().to_vec();
-        Ok(Self { node, secrets, key, bytes_max, said: Mutex::default() })
+        Ok(Self { node, secrets, key, bytes_max, last_checkpoint: Mutex::default() })
     }
 
     /// Whether the log is full. It still records changes made through other HSMs.
@@ -126,16 +126,16 @@ impl AuditLog {
     ///
     /// # Errors
     /// If it was not agreed on.
-    pub(crate) fn keep(&self, node: NodeId, now_ms: u64) -> Result<(), Error> {
+    pub(crate) fn checkpoint_if_due(&self, node: NodeId, now_ms: u64) -> Result<(), Error> {
         let full = self.is_full();
         {
-            let mut said = self.said();
-            let due = now_ms.abs_diff(said.at_ms) >= PERIOD_MS
-                || said.agreed.is_some_and(|(_, was_full)| was_full != full);
+            let mut last_checkpoint = self.last_checkpoint();
+            let due = now_ms.abs_diff(last_checkpoint.at_ms) >= PERIOD_MS
+                || last_checkpoint.committed.is_some_and(|(_, was_full)| was_full != full);
             if !due {
                 return Ok(());
             }
-            said.at_ms = now_ms;
+            last_checkpoint.at_ms = now_ms;
         }
         let signed = self.sign()?;
         let is_member = self.node.state().read().member(node).is_some();
@@ -153,8 +153,8 @@ impl AuditLog {
     }
 
     fn commit(&self, node: NodeId, checkpoint: &Checkpoint, full: bool) -> Result<(), Error> {
-        let news = Some((checkpoint.sequence, full));
-        if self.said().agreed == news {
+        let newest = Some((checkpoint.sequence, full));
+        if self.last_checkpoint().committed == newest {
             return Ok(());
         }
         let Some(chain) = checkpoint.chain() else { return Ok(()) };
@@ -169,7 +169,7 @@ impl AuditLog {
             full,
         };
         propose(&*self.node, Command::CommitAuditHead { node, head: Box::new(head) })?;
-        self.said().agreed = news;
+        self.last_checkpoint().committed = newest;
         Ok(())
     }
 
@@ -189,7 +189,7 @@ impl AuditLog {
             (certificate, state.certified_generation(), state.cluster_id().to_owned())
         };
         let Some(cluster) = certificate else { return Ok(None) };
-        let known = self.said().certificate.clone().filter(|(_, by)| *by == cluster);
+        let known = self.last_checkpoint().certificate.clone().filter(|(_, by)| *by == cluster);
         if known.is_some() {
             return Ok(known);
         }
@@ -198,12 +198,12 @@ impl AuditLog {
         let key = cluster_key(&self.secrets, generation)?;
         let audit = leaf.issue_for_audit(&key, &cluster, &self.key)?;
         let made = Some((audit, cluster));
-        self.said().certificate.clone_from(&made);
+        self.last_checkpoint().certificate.clone_from(&made);
         Ok(made)
     }
 
-    fn said(&self) -> std::sync::MutexGuard<'_, LastCheckpoint> {
-        self.said.lock().unwrap_or_else(PoisonError::into_inner)
+    fn last_checkpoint(&self) -> std::sync::MutexGuard<'_, LastCheckpoint> {
+        self.last_checkpoint.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -218,7 +218,7 @@ impl KeyUseAudit {
         Self { node, stop }
     }
 
-    fn must(&self, kept: Result<(), ReplicationError>) {
+    fn stop_on_error(&self, kept: Result<(), ReplicationError>) {
         match kept {
             Ok(()) | Err(ReplicationError::Stopping) => {}
             Err(e) => {
@@ -231,7 +231,7 @@ impl KeyUseAudit {
 
 impl UseLog for KeyUseAudit {
     fn append(&self, block: Vec<u8>) {
-        self.must(self.node.append_use_records(block));
+        self.stop_on_error(self.node.append_use_records(block));
     }
 
     fn kept(&self) -> u64 {
@@ -239,7 +239,7 @@ impl UseLog for KeyUseAudit {
     }
 
     fn allow(&self, uses_max: u64) {
-        self.must(self.node.allow_uses(uses_max));
+        self.stop_on_error(self.node.allow_uses(uses_max));
     }
 
     fn disk_is_full(&self) -> bool {

@@ -92,7 +92,7 @@ mod tests {
     use strongroom_vault::{Command, JoinPolicy, Personality, State};
 
     use super::*;
-    use crate::certificates::own_owner;
+    use crate::certificates::local_owner;
     use crate::service::testing::apply;
 
     const CLUSTER: &str = "cluster-abcdefghijk";
@@ -108,7 +108,7 @@ mod tests {
                 join_policy: JoinPolicy::Automatic,
             },
         );
-        let owner = own_owner(&cluster_key(secrets, 1).unwrap(), CLUSTER).unwrap();
+        let owner = local_owner(&cluster_key(secrets, 1).unwrap(), CLUSTER).unwrap();
         apply(
             &mut state,
             Command::InitialiseCluster {

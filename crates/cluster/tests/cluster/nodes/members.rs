@@ -7,7 +7,7 @@ use std::time::Duration;
 use strongroom_cluster::{ExitReason, MemberRole, Node, NodeOptions, RaftTiming, SecretRotator};
 use strongroom_vault::{Actor, Command, Endorsement, Member, NodeId, Replicator};
 
-use super::support::{Cluster, PATIENCE, member, peer};
+use super::support::{Cluster, TIMEOUT, member, peer};
 use crate::common::{Owner, entry};
 
 fn managed() -> NodeOptions {
@@ -24,7 +24,7 @@ fn of(count: u64) -> (Cluster, Owner) {
         assert_eq!(cluster.add_member(cluster.leader(), number), NodeId(number));
         cluster.prepare(number);
         cluster.start(number);
-        assert!(cluster.node(number).ready(PATIENCE));
+        assert!(cluster.node(number).ready(TIMEOUT));
     }
     (cluster, owner)
 }
@@ -92,8 +92,8 @@ fn secrets_rotate_only_after_a_removed_member_has_lost_its_vote() {
     let remove = Command::RemoveMember { node: NodeId(2), receipt: true };
     cluster.apply(1, &entry(Actor::System, remove));
     let (stays, node) = (&cluster.hsms[&1], cluster.node(1));
-    let custodian = SecretRotator::new(stays.node.clone().unwrap(), stays.secrets.clone());
-    assert!(node.state().read().rotation_due() && !custodian.rotate_if_due().unwrap());
+    let rotator = SecretRotator::new(stays.node.clone().unwrap(), stays.secrets.clone());
+    assert!(node.state().read().rotation_due() && !rotator.rotate_if_due().unwrap());
     cluster.create(1, owner, "with both votes");
     cluster.runtime.block_on(node.set_voters(&[NodeId(1)])).unwrap();
     cluster.eventually("they may rotate", |_| !node.counts_on_removed_member());
@@ -121,7 +121,7 @@ fn a_new_member_gets_a_snapshot_where_the_log_is_cut() {
     cluster.add_member(1, 2);
     cluster.prepare(2);
     cluster.start(2);
-    assert!(cluster.node(2).ready(PATIENCE));
+    assert!(cluster.node(2).ready(TIMEOUT));
     cluster.same_everywhere();
     cluster.eventually("both vote", |cluster| voters(cluster).len() == 2);
     let state = cluster.node(2).state().read();
@@ -175,7 +175,7 @@ fn survivors_of_a_disaster_go_on_and_the_old_majority_is_fenced() {
         assert!(Node::force_membership(&mut disk, NodeId(3), 1, &alone).is_err());
     }
     cluster.start(3);
-    assert!(cluster.node(3).ready(PATIENCE));
+    assert!(cluster.node(3).ready(TIMEOUT));
     assert_eq!(cluster.node(3).status().fence, 1);
     let recovered = Command::Recovered { fence: 1, members: vec![NodeId(3)] };
     cluster.apply(3, &entry(Actor::System, recovered));

@@ -24,7 +24,7 @@ use tokio::runtime::Runtime;
 use crate::common::{Owner, created, entry, new_key};
 
 /// Longer than anything here takes; nothing waits for it if all is well.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(5);
 
 /// A network between nodes.
@@ -182,7 +182,7 @@ impl Cluster {
             Node::bootstrap(&mut disk, NodeId(1), &peer(1)).unwrap();
         }
         cluster.start(1);
-        assert!(cluster.node(1).ready(PATIENCE));
+        assert!(cluster.node(1).ready(TIMEOUT));
         cluster
     }
 
@@ -298,10 +298,10 @@ impl Cluster {
 
     /// Waits until a condition holds.
     pub(crate) fn eventually(&self, what: &str, done: impl Fn(&Self) -> bool) {
-        let patience = std::time::Instant::now() + PATIENCE;
+        let deadline = std::time::Instant::now() + TIMEOUT;
         while !done(self) {
             let states: Vec<_> = self.running().map(|(_, node)| node.status()).collect();
-            assert!(std::time::Instant::now() < patience, "{what}: {states:#?}");
+            assert!(std::time::Instant::now() < deadline, "{what}: {states:#?}");
             std::thread::sleep(POLL);
         }
     }
@@ -327,12 +327,12 @@ impl Cluster {
 
     /// Proposes until it is committed, as a client would.
     pub(crate) fn propose(&self, number: u64, entry: &Entry) -> CommittedEntry {
-        let patience = std::time::Instant::now() + PATIENCE;
+        let deadline = std::time::Instant::now() + TIMEOUT;
         loop {
             match self.node(number).propose(entry.clone()) {
                 Ok(committed) => return committed,
                 Err(ReplicationError::NoQuorum | ReplicationError::CutOff) => {
-                    assert!(std::time::Instant::now() < patience, "no majority for too long");
+                    assert!(std::time::Instant::now() < deadline, "no majority for too long");
                     std::thread::sleep(POLL);
                 }
                 Err(error) => panic!("{error}"),

@@ -20,7 +20,7 @@ use crate::service::propose;
 
 /// The time for the new HSM to open and store the secrets, and start. It is well below the provisioner's time-out, and
 /// the provisioner can retry.
-const WELCOME_PATIENCE: Duration = Duration::from_secs(5);
+const WELCOME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Admits an HSM as far as possible. The next request continues from there.
 ///
@@ -54,7 +54,7 @@ pub(crate) fn admit(hsm: &Hsm, member: &Member, asked: &AddHsm) -> Result<AddHsm
 
 /// One port offset for a cluster: the processes are confined to it.
 fn check_ports(hsm: &Hsm, newcomer: &MemberRecord) -> Result<(), String> {
-    let ours = hsm.device.as_ref().map_or(0, |device| device.place.port_offset);
+    let ours = hsm.device.as_ref().map_or(0, |device| device.location.port_offset);
     if newcomer.port_offset == ours {
         Ok(())
     } else {
@@ -120,7 +120,7 @@ fn welcome(hsm: &Hsm, member: &Member, record: &MemberRecord) -> Result<WelcomeA
                 .map_err(|e| format!("its sealing key: {e}"))?;
     }
     let operation = PeerOperation::Welcome(Welcome { request: message.encode_to_vec() });
-    match call_member(hsm, member, record, operation, WELCOME_PATIENCE)? {
+    match call_member(hsm, member, record, operation, WELCOME_TIMEOUT)? {
         PeerResult::Welcome(reply) => WelcomeAnswer::parse(&reply.reply).map_err(|e| e.to_string()),
         _ => Err(UNEXPECTED_REPLY.to_owned()),
     }

@@ -25,7 +25,7 @@ pub(crate) fn accept_welcome(
     from: &DeviceKeyHash,
     message: &WelcomeMessage,
 ) -> Result<(), String> {
-    let invitation = match hsm.part() {
+    let invitation = match hsm.membership_state() {
         MembershipState::Waiting(Some(invitation)) => invitation,
         MembershipState::Waiting(None) => {
             return Err("its provisioner has not invited a welcome".to_owned());
@@ -34,7 +34,7 @@ pub(crate) fn accept_welcome(
             if member.membership.cluster_id == message.cluster_id
                 && member.membership.node().0 == message.node =>
         {
-            return take_news(hsm, &member, from, message);
+            return update_members(hsm, &member, from, message);
         }
         MembershipState::Member(_) => {
             return Err("it is a member already, as another one".to_owned());
@@ -63,13 +63,13 @@ pub(crate) fn accept_welcome(
     if let Some(secrets) = secrets {
         hsm.secrets.adopt(secrets).map_err(|e| e.to_string())?;
     }
-    hsm.take_part(membership).map_err(|e| e.to_string())?;
+    hsm.start_member(membership).map_err(|e| e.to_string())?;
     tracing::info!(cluster = message.cluster_id, node = message.node, "joined");
     Ok(())
 }
 
 /// Accepts the member list if the invitation names the sender. A repeated welcome changes nothing.
-fn take_news(
+fn update_members(
     hsm: &Hsm,
     member: &Member,
     from: &DeviceKeyHash,

@@ -35,9 +35,9 @@ use crate::service::propose;
 /// Holds an approved statement until the log has it.
 const FILE: &str = "recovery.statement";
 /// The time-out of a survivor's answer.
-const SURVEY_PATIENCE: Duration = Duration::from_secs(3);
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time for the recovered HSM to lead and log the recovery.
-const LEAD_PATIENCE: Duration = Duration::from_secs(20);
+const LEAD_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(50);
 
 /// How far this HSM has come.
@@ -121,7 +121,7 @@ pub(crate) fn prepare(
 
 fn ask(hsm: &Hsm, member: &Member, survivor: &MemberRecord) -> Result<LogPositionReply, String> {
     let operation = PeerOperation::Survey(LogPositionRequest {});
-    match call_member(hsm, member, survivor, operation, SURVEY_PATIENCE)? {
+    match call_member(hsm, member, survivor, operation, SURVEY_TIMEOUT)? {
         PeerResult::Survey(reply) => Ok(reply),
         _ => Err(UNEXPECTED_REPLY.to_owned()),
     }
@@ -130,8 +130,8 @@ fn ask(hsm: &Hsm, member: &Member, survivor: &MemberRecord) -> Result<LogPositio
 /// Checks that the survivors have no majority.
 fn check_majority_lost(status: &NodeStatus, survivors: &[NodeId]) -> Result<(), RecoveryError> {
     if status.contact == MajorityContact::Connected {
-        let words = "this HSM has a majority: there is nothing to recover";
-        return Err(RecoveryError::NotNow(words.to_owned()));
+        let message = "this HSM has a majority: there is nothing to recover";
+        return Err(RecoveryError::NotNow(message.to_owned()));
     }
     let voters: Vec<NodeId> = status
         .members
@@ -190,12 +190,12 @@ pub(crate) fn recover(hsm: &Arc<Hsm>, member: Arc<Member>, asked: &Recover) -> R
     strongroom_seal::write_atomically(&path, &asked.statement).map_err(|e| e.to_string())?;
     let membership = member.membership.clone();
     drop(member);
-    hsm.take_part_again(Some(statement.fence), membership, |_| Ok(())).map_err(|e| {
+    hsm.restart_member(Some(statement.fence), membership, |_| Ok(())).map_err(|e| {
         // It can run as neither the old nor the new member.
         hsm.stop.request();
         format!("this HSM stops, and is recovered when it is started again: {e}")
     })?;
-    let deadline = Instant::now() + LEAD_PATIENCE;
+    let deadline = Instant::now() + LEAD_TIMEOUT;
     while Instant::now() < deadline {
         if let Some(member) = hsm.member() {
             if let Err(e) = finish(hsm, &member) {

@@ -250,7 +250,7 @@ mod tests {
     use strongroom_vault::{Command, Endorsement, JoinPolicy, Member, Personality};
 
     use super::*;
-    use crate::certificates::{P256Key, own_owner};
+    use crate::certificates::{P256Key, local_owner};
     use crate::service::testing::apply;
 
     const CLUSTER: &str = "cluster-abcdefghijk";
@@ -377,7 +377,7 @@ mod tests {
     fn without_recovery_keys_only_customer_ca_decides() {
         let mut state = cluster();
         assert_eq!(RecoveryAuthority::of(&state), Err(RecoveryError::NoAuthority));
-        let owner = own_owner(&key(), CLUSTER).unwrap();
+        let owner = local_owner(&key(), CLUSTER).unwrap();
         let anchor = Certificate::from_der(&owner.trust_anchor).unwrap();
         apply(
             &mut state,

@@ -30,7 +30,7 @@ use crate::os::clock;
 use crate::service::propose;
 
 /// The time for a leaver to hand over leadership, destroy its secrets and say so.
-const LEAVE_PATIENCE: Duration = Duration::from_secs(10);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A leaver ends after this long, whether or not it has heard of its removal. On a busy machine that may take long, and
 /// of two HSMs the other one is lost without it.
 const LEAVER_LIFE: Duration = Duration::from_secs(120);
@@ -98,7 +98,7 @@ fn ask_to_leave(
 ) -> Result<Vec<u8>, String> {
     let message = LeaveMessage { cluster_id: cluster_id.to_owned(), hsm_id: leaver.hsm_id.clone() };
     let operation = PeerOperation::Leave(Leave { request: message.encode_to_vec() });
-    match call_member(hsm, member, leaver, operation, LEAVE_PATIENCE)? {
+    match call_member(hsm, member, leaver, operation, LEAVE_TIMEOUT)? {
         PeerResult::Leave(reply) => {
             let answer = LeaveAnswer::parse(&reply.reply).map_err(|e| e.to_string())?;
             if answer.refusal.is_empty() { Ok(answer.receipt) } else { Err(answer.refusal) }

@@ -18,7 +18,7 @@ use strongroom_seal::{TokenSeal, WrappedKey};
 use crate::Error;
 
 /// A machine's HSMs take turns at one token, which may be a slow card.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const ERROR_BYTES_MAX: u64 = 4096;
 pub(crate) const NEEDS_TOKEN: &str = "a token seals it: give --seal with the URI of its key";
 
@@ -56,7 +56,7 @@ impl SealToken {
 
     fn ask(&self, wrapped: Option<WrappedKey>, cluster_id: &str) -> io::Result<TokenSeal> {
         let (mut ours, theirs) = UnixStream::pair()?;
-        ours.set_read_timeout(Some(PATIENCE))?;
+        ours.set_read_timeout(Some(TIMEOUT))?;
         ours.write_all(wrapped.as_slice().as_flattened())?;
         ours.shutdown(Shutdown::Write)?;
         // `strongroom env` points to the cluster that is being sealed.

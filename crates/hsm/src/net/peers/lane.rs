@@ -2,7 +2,7 @@
 //!
 //! Requests leave in the order in which they were put in, without waiting for replies; replies come
 //! in the same order. An HSM that is stopped or cut off fails its own callers only: each of them has
-//! its own patience, and a connection whose replies are overdue is given up, because after a
+//! its own timeout, and a connection whose replies are overdue is given up, because after a
 //! partition TCP would go on waiting long after the network is whole again.
 
 use std::collections::VecDeque;
@@ -29,16 +29,16 @@ use super::PeerVersions;
 use super::frames::{FrameReader, send};
 
 /// The connect time-out. A local network needs milliseconds, and TCP repeats its SYN only after a second.
-const DIAL_PATIENCE: Duration = Duration::from_millis(800);
+const DIAL_TIMEOUT: Duration = Duration::from_millis(800);
 /// The pause after a failed connect. It doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(320);
 /// Replies that are overdue by this much end the connection.
 const OVERDUE: Duration = Duration::from_secs(1);
 /// The interval of checks for that.
-const LOOK: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// An HSM that takes no request for this long is stopped or gone.
-const WRITE_PATIENCE: Duration = Duration::from_secs(1);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Without a request for this long the connection is closed, and the task ends.
 const IDLE: Duration = Duration::from_secs(30);
 
@@ -115,7 +115,7 @@ pub(super) async fn run(destination: Destination, mut queue: mpsc::Receiver<Peer
 impl Destination {
     async fn dial(&self) -> Result<PeerConnection, FrameError> {
         let slow = |_| FrameError::from(std::io::Error::from(std::io::ErrorKind::TimedOut));
-        timeout(DIAL_PATIENCE, self.greet()).await.map_err(slow)?
+        timeout(DIAL_TIMEOUT, self.greet()).await.map_err(slow)?
     }
 
     async fn greet(&self) -> Result<PeerConnection, FrameError> {
@@ -166,8 +166,8 @@ impl Destination {
         reader: &mut FrameReader<ReadHalf<Stream>>,
         waiting: &PendingCalls,
     ) -> FrameError {
-        let mut look = tokio::time::interval(LOOK);
-        look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticks = tokio::time::interval(CHECK_INTERVAL);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 reply = reader.next(self.lane.frame_bytes_max(), PeerReply::parse) => {
@@ -181,7 +181,7 @@ impl Destination {
                     };
                     let _ = answer.send(Ok(reply));
                 }
-                _ = look.tick() => {
+                _ = ticks.tick() => {
                     let oldest = lock(waiting).front().map(|(deadline, _)| *deadline);
                     if oldest.is_some_and(|deadline| deadline + OVERDUE <= Instant::now()) {
                         return std::io::Error::from(std::io::ErrorKind::TimedOut).into();
@@ -216,7 +216,7 @@ async fn write(
             continue;
         }
         lock(waiting).push_back((job.deadline, job.answer));
-        let written = timeout(WRITE_PATIENCE, async {
+        let written = timeout(WRITE_TIMEOUT, async {
             writer.write_all(&job.frame).await?;
             writer.flush().await
         });

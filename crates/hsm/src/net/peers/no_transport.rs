@@ -15,7 +15,7 @@ impl Transport for NoTransport {
         _to: NodeId,
         _peer: &Peer,
         _request: PeerRequest,
-        _patience: Duration,
+        _timeout: Duration,
     ) -> CallFuture {
         Box::pin(async { Err(TransportError::Unreachable("a local HSM has no peers".to_owned())) })
     }

@@ -34,14 +34,14 @@ use super::{DeviceIdentity, PeerVersions};
 use crate::Error;
 
 /// Handshakes and greetings under way.
-const STRANGERS_MAX: usize = 64;
+const HANDSHAKES_MAX: usize = 64;
 /// A handshake with its greeting takes no longer.
-const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A connection is closed after this idle time, which exceeds the caller's. A running request, such as a large
 /// snapshot's installation, keeps it open.
 const IDLE: Duration = Duration::from_secs(60);
 /// A caller that takes no reply for this long is gone.
-const WRITE_PATIENCE: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after accept ran out of descriptors, so that connections can end.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -119,18 +119,18 @@ struct ServerState {
 /// The connections' tasks, by the number of the connection.
 #[derive(Default)]
 struct ConnectionTasks {
-    strangers: VecDeque<(u64, AbortHandle)>,
+    handshakes: VecDeque<(u64, AbortHandle)>,
     admitted: HashMap<(DeviceKeyHash, Lane), (u64, AbortHandle)>,
 }
 
 impl ConnectionTasks {
-    fn came(&mut self, number: u64, task: AbortHandle) {
-        if self.strangers.len() >= STRANGERS_MAX
-            && let Some((_, oldest)) = self.strangers.pop_front()
+    fn insert(&mut self, number: u64, task: AbortHandle) {
+        if self.handshakes.len() >= HANDSHAKES_MAX
+            && let Some((_, oldest)) = self.handshakes.pop_front()
         {
             oldest.abort();
         }
-        self.strangers.push_back((number, task));
+        self.handshakes.push_back((number, task));
     }
 }
 
@@ -142,10 +142,10 @@ impl ServerState {
     /// Makes a stranger the one connection of its HSM for a lane. `false`: it was dropped just now.
     fn admit(&self, number: u64, device: DeviceKeyHash, lane: Lane) -> bool {
         let mut open = self.open();
-        let Some(place) = open.strangers.iter().position(|(other, _)| *other == number) else {
+        let Some(place) = open.handshakes.iter().position(|(other, _)| *other == number) else {
             return false;
         };
-        if let Some(entry) = open.strangers.remove(place)
+        if let Some(entry) = open.handshakes.remove(place)
             && let Some((_, old)) = open.admitted.insert((device, lane), entry)
         {
             old.abort();
@@ -153,9 +153,9 @@ impl ServerState {
         true
     }
 
-    fn went(&self, number: u64) {
+    fn remove_connection(&self, number: u64) {
         let mut open = self.open();
-        open.strangers.retain(|(other, _)| *other != number);
+        open.handshakes.retain(|(other, _)| *other != number);
         open.admitted.retain(|_, (other, _)| *other != number);
     }
 }
@@ -179,7 +179,7 @@ async fn accept(listener: tokio::net::TcpListener, shared: Arc<ServerState>) {
                             tracing::debug!(%peer, "port of HSMs: {e}");
                         }
                     });
-                    open.came(number, task);
+                    open.insert(number, task);
                 }
                 Err(e) => {
                     tracing::warn!("cannot accept another HSM: {e}");
@@ -221,7 +221,7 @@ struct Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.shared.went(self.number);
+        self.shared.remove_connection(self.number);
     }
 }
 
@@ -229,7 +229,7 @@ impl Connection {
     async fn run(self, stream: TcpStream) -> Result<(), CloseReason> {
         stream.set_nodelay(true)?;
         let (mut reader, mut writer, device, lane) =
-            timeout(HANDSHAKE_PATIENCE, self.greet(stream)).await??;
+            timeout(HANDSHAKE_TIMEOUT, self.greet(stream)).await??;
         if !self.shared.admit(self.number, device, lane) {
             return Err(CloseReason::Dropped);
         }
@@ -302,7 +302,7 @@ async fn reply(
 ) -> Result<(), CloseReason> {
     while let Some(answer) = queued.recv().await {
         let reply = answer.await.map_err(|_| CloseReason::Bug)?;
-        timeout(WRITE_PATIENCE, send(writer, &reply, lane.frame_bytes_max())).await??;
+        timeout(WRITE_TIMEOUT, send(writer, &reply, lane.frame_bytes_max())).await??;
         under_way.fetch_sub(1, Ordering::Relaxed);
     }
     Ok(())

@@ -22,7 +22,7 @@ use crate::certificates::{
 };
 
 /// Long enough for a busy machine; no test waits for it unless it fails.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn identity() -> DeviceIdentity {
     use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
@@ -112,7 +112,7 @@ async fn ask(
     peer: &Peer,
     request: PeerRequest,
 ) -> Result<u64, TransportError> {
-    let reply = transport.call(NodeId(2), peer, request, PATIENCE).await?;
+    let reply = transport.call(NodeId(2), peer, request, TIMEOUT).await?;
     Ok(reply.clock_ms)
 }
 
@@ -123,7 +123,7 @@ async fn ask_until_answered(transport: &Arc<PeerTransport>, peer: &Peer, from: u
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, answered).await.unwrap();
+    tokio::time::timeout(TIMEOUT, answered).await.unwrap();
 }
 
 #[tokio::test]

@@ -59,7 +59,7 @@ impl PeerTransport {
     }
 
     /// An HSM's overridden address, if any.
-    pub(crate) fn told(&self, device: &DeviceKeyHash) -> Option<SocketAddr> {
+    pub(crate) fn address_override(&self, device: &DeviceKeyHash) -> Option<SocketAddr> {
         self.lanes().moved.get(device).copied()
     }
 
@@ -109,14 +109,14 @@ impl PeerTransport {
         &self,
         peer: &Peer,
         request: &PeerRequest,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<oneshot::Receiver<super::lane::PeerCallResult>, TransportError> {
         let lane = Lane::of(request);
         let mut bytes = Vec::new();
         frame::encode(request, &mut bytes, lane.frame_bytes_max())
             .map_err(|e| TransportError::Broken(e.to_string()))?;
         let (answer, answered) = oneshot::channel();
-        let job = PeerCall { frame: bytes, deadline: Instant::now() + patience, answer };
+        let job = PeerCall { frame: bytes, deadline: Instant::now() + timeout, answer };
         self.lane(peer, lane)?
             .try_send(job)
             .map_err(|_| TransportError::Broken("too many requests wait".to_owned()))?;
@@ -130,11 +130,11 @@ impl Transport for PeerTransport {
         _to: NodeId,
         peer: &Peer,
         request: PeerRequest,
-        patience: Duration,
+        timeout: Duration,
     ) -> CallFuture {
-        let sent = self.send(peer, &request, patience);
+        let sent = self.send(peer, &request, timeout);
         Box::pin(async move {
-            match tokio::time::timeout(patience, sent?).await {
+            match tokio::time::timeout(timeout, sent?).await {
                 Err(_) => Err(TransportError::TimedOut),
                 Ok(Err(_)) => Err(TransportError::Broken("the connection ended".to_owned())),
                 Ok(Ok(outcome)) => outcome,
