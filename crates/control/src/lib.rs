@@ -11,7 +11,6 @@
 //! - `api`: the operations; in `api::records` those of the history services.
 //! - `state`: rows and journal, in SQLite.
 //! - `backups`: making and storing backups.
-//! - `bucket`: a bucket of S3, for them and for events.
 //! - `work`: the journal's tasks, and the watch over running HSMs.
 //! - `history`: events, logs and metrics, in a separate database.
 //! - `gather`: polls the HSMs, and trims the history.
@@ -24,16 +23,15 @@ mod access;
 mod api;
 mod api_error;
 mod backups;
-mod bucket;
 mod error;
 mod front;
 mod gather;
 mod history;
-mod http;
 mod identity;
 mod ids;
 mod metrics;
 mod observer;
+mod outbound;
 mod placing;
 mod provisioner;
 mod query;
@@ -47,13 +45,12 @@ mod stop_points;
 mod testing;
 mod trail;
 mod work;
-mod xml;
 
 pub use access::RegionAccess;
 pub use backups::{BackupMetadata, BackupOperations};
-pub use bucket::{Bucket, ENV_CALLER, outbound_variables};
 pub use error::Error;
 pub use observer::{HsmObserver, HsmReadings, HsmReport, LatencyBucket, LogPage};
+pub use outbound::outbound_variables;
 pub use provisioner::{
     ClusterHealth, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement, HsmSettings,
     OwnerCertificates, PlacementConstraints, PlacementError, ProvisionError, Provisioner,
@@ -64,3 +61,4 @@ pub use retention::{confirm_clock, held_backups};
 pub use run::{Config, ControlPlane};
 pub use state::DatabaseError;
 pub use stop_points::stop_point;
+pub use strongroom_aws::s3::{Bucket, ENV_CALLER};

@@ -6,9 +6,9 @@ use std::fmt::Write as _;
 use strongroom_aws::document::{DEPTH_MAX, Document};
 use strongroom_aws::encoding::form_value;
 use strongroom_aws::sigv4::seconds;
+use strongroom_aws::xml;
 
 use crate::front::AwsService;
-use crate::xml;
 
 /// A form carries no types. These lists name CloudWatch's members that are not strings.
 const TIMES: [&str; 2] = ["StartTime", "EndTime"];

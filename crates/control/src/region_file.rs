@@ -10,12 +10,12 @@ use std::path::Path;
 use std::str::FromStr;
 
 use serde::Deserialize;
+use strongroom_aws::s3::BucketSettings;
 pub(crate) use strongroom_aws::sigv4::SecretAccessKey;
 pub(crate) use strongroom_aws::throttle::RateLimit;
 use zeroize::Zeroize;
 
 use crate::backups::BackupSettings;
-use crate::bucket::BucketSettings;
 use crate::error::Error;
 use crate::ids;
 use crate::metrics::OtlpSettings;

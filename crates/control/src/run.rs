@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use strongroom_aws::s3::Bucket;
 use strongroom_console::{ClusterInspector, Console, ConsoleListener};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
@@ -13,13 +14,13 @@ use tokio::sync::watch;
 use crate::api::Api;
 use crate::api::records::MonitoringApi;
 use crate::backups::BackupStore;
-use crate::bucket::{Bucket, environment};
 use crate::error::Error;
 use crate::front::{ApiServer, MetricsEndpoint, serve};
 use crate::gather::HsmPoller;
 use crate::history::HistoryDatabase;
 use crate::identity::HardwareIdentity;
 use crate::metrics::{LatestReadings, OtlpExporter};
+use crate::outbound::s3_environment;
 use crate::provisioner::{HsmSettings, Provisioner};
 use crate::region_file::RegionFile;
 use crate::retention::RetentionClock;
@@ -99,8 +100,7 @@ impl ControlPlane {
         let shelf = backups.map(|backups| {
             let folder = backups.folder.clone().unwrap_or_else(|| config.folder.join(BACKUPS));
             let opened = BackupStore::open(&folder);
-            let reaching =
-                opened.and_then(|shelf| shelf.reaching(backups, &environment(Some(&file))));
+            let reaching = opened.and_then(|shelf| shelf.reaching(backups, &s3_environment(&file)));
             reaching.map(Arc::new).map_err(Error::io(folder.display().to_string()))
         });
         let shelf = shelf.transpose()?;
@@ -132,7 +132,7 @@ impl ControlPlane {
         let bucket = file
             .trail_bucket
             .as_ref()
-            .map(|it| Bucket::open(it, &environment(Some(&file))))
+            .map(|it| Bucket::open(it, &s3_environment(&file)))
             .transpose();
         let delivery = Arc::new(TrailDelivery::new(
             Arc::clone(&history),

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use serde::Deserialize;
+use strongroom_aws::s3::BucketSettings;
 
-use crate::bucket::BucketSettings;
 use crate::ids;
 
 const HOURS: u64 = 24;

@@ -17,9 +17,9 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
+use strongroom_aws::s3::{Bucket, Environment};
 
 use super::BackupSettings;
-use crate::bucket::{Bucket, Environment};
 
 /// Each question to a bucket costs its owner money.
 const ARRIVALS_EVERY: Duration = Duration::from_secs(10);

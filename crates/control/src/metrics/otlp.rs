@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
+use strongroom_aws::http_client;
 use tokio::runtime::Handle;
 use ureq::Agent;
 use ureq::http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
@@ -14,7 +15,6 @@ use ureq::http::{Request, Uri};
 
 use super::LatestReadings;
 use super::latest::{BOUNDS, FAMILIES, HsmKey, PollResult};
-use crate::http;
 use crate::region_file::SecretAccessKey;
 
 /// A collector that does not answer misses no more than some readings.
@@ -73,9 +73,9 @@ impl OtlpExporter {
             headers.insert(known, value);
         }
         let url = format!("{}/v1/metrics", settings.endpoint.trim_end_matches('/'));
-        let url =
-            http::url(&url).map_err(|problem| format!("`{}`: {problem}", settings.endpoint))?;
-        let (every_seconds, agent) = (settings.every_seconds, http::agent(PATIENCE));
+        let url = http_client::url(&url)
+            .map_err(|problem| format!("`{}`: {problem}", settings.endpoint))?;
+        let (every_seconds, agent) = (settings.every_seconds, http_client::agent(PATIENCE));
         Ok(Self { every_seconds, agent, url, headers, runtime: runtime.clone(), latest })
     }
 

@@ -4,13 +4,13 @@ use std::io;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use crate::encoding::percent;
+use crate::sigv4::{ALGORITHM, TERMINATOR};
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest as _, Md5};
-use strongroom_aws::encoding::percent;
-use strongroom_aws::sigv4::{ALGORITHM, TERMINATOR};
 use strongroom_files::hex;
 use strongroom_pki::calendar::basic_time;
 use ureq::Agent;
@@ -18,7 +18,7 @@ use ureq::http::{Request, header};
 
 use super::PIECE_BYTES;
 use super::credentials::{CredentialProvider, Credentials};
-use crate::{http, xml};
+use crate::{http_client, xml};
 
 /// The time-out of one request.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -110,7 +110,7 @@ impl S3Endpoint {
                 format!("the endpoint `{endpoint}`: {problem}"),
             )
         };
-        let uri = http::url(endpoint).map_err(wrong)?;
+        let uri = http_client::url(endpoint).map_err(wrong)?;
         let scheme = uri.scheme_str().unwrap_or_default();
         let host = uri.authority().ok_or_else(|| wrong("it names no server"))?.as_str();
         Ok(Self {
@@ -119,7 +119,7 @@ impl S3Endpoint {
             path: format!("{}/{}", uri.path().trim_end_matches('/'), percent(bucket, b"")),
             region,
             provider,
-            agent: http::agent(PATIENCE),
+            agent: http_client::agent(PATIENCE),
         })
     }
 
@@ -263,7 +263,7 @@ impl UnsignedRequest<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::region_file::SecretAccessKey;
+    use crate::sigv4::SecretAccessKey;
 
     /// Amazon S3 API Reference, "Signature Calculations for the Authorization Header", GET Object and
     /// GET Bucket (List Objects).

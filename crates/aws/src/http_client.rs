@@ -10,12 +10,12 @@ use ureq::tls::{RootCerts, TlsConfig};
 const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
 
 /// An HTTP agent that uses the machine's CAs and the environment's proxy. An error status is a normal response.
-pub(crate) fn agent(patience: Duration) -> Agent {
+pub fn agent(patience: Duration) -> Agent {
     configured(patience).build().into()
 }
 
 /// The same without a proxy, for this machine or its network.
-pub(crate) fn local_agent(patience: Duration) -> Agent {
+pub fn local_agent(patience: Duration) -> Agent {
     configured(patience).proxy(None).build().into()
 }
 
@@ -23,7 +23,7 @@ pub(crate) fn local_agent(patience: Duration) -> Agent {
 ///
 /// # Errors
 /// If the URL is unusable.
-pub(crate) fn url(text: &str) -> Result<Uri, &'static str> {
+pub fn url(text: &str) -> Result<Uri, &'static str> {
     let url: Uri = text.parse().map_err(|_| "it is not a URL")?;
     if url.scheme_str().is_some_and(|scheme| ["http", "https"].contains(&scheme)) {
         Ok(url)
@@ -33,7 +33,7 @@ pub(crate) fn url(text: &str) -> Result<Uri, &'static str> {
 }
 
 fn configured(patience: Duration) -> ureq::config::ConfigBuilder<ureq::typestate::AgentScope> {
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let provider = Arc::new(tokio_rustls::rustls::crypto::aws_lc_rs::default_provider());
     let tls = TlsConfig::builder()
         .root_certs(RootCerts::PlatformVerifier)
         .unversioned_rustls_crypto_provider(provider);

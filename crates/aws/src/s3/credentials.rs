@@ -8,13 +8,13 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use crate::sigv4::seconds;
 use serde::Deserialize;
-use strongroom_aws::sigv4::seconds;
 use ureq::Agent;
 use ureq::http::Request;
 
-use crate::http;
-use crate::region_file::SecretAccessKey;
+use crate::http_client;
+use crate::sigv4::SecretAccessKey;
 use crate::xml;
 
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -69,8 +69,8 @@ impl CredentialProvider {
         let source = lasting.is_none().then(|| CredentialSource::find(region, variable));
         // Local endpoints bypass the proxy; AWS's token service may need one.
         let agent = match source {
-            Some(CredentialSource::WebIdentity { .. }) => http::agent(PATIENCE),
-            _ => http::local_agent(PATIENCE),
+            Some(CredentialSource::WebIdentity { .. }) => http_client::agent(PATIENCE),
+            _ => http_client::local_agent(PATIENCE),
         };
         let lasting = lasting.map(|credentials| (Arc::new(credentials), u64::MAX));
         Self { source, kept: Mutex::new(lasting), agent }

@@ -1,7 +1,7 @@
 //! The little XML that S3 and the query protocol need: escaping, and the text of elements that don't nest in themselves.
 
 /// The insides of all elements of this name.
-pub(crate) fn elements<'a>(text: &'a str, name: &str) -> impl Iterator<Item = &'a str> {
+pub fn elements<'a>(text: &'a str, name: &str) -> impl Iterator<Item = &'a str> {
     let (open, close) = (format!("<{name}>"), format!("</{name}>"));
     let mut rest = text;
     std::iter::from_fn(move || {
@@ -13,12 +13,12 @@ pub(crate) fn elements<'a>(text: &'a str, name: &str) -> impl Iterator<Item = &'
 }
 
 /// The text of the first element of this name; none if it is empty.
-pub(crate) fn element(text: &str, name: &str) -> Option<String> {
+pub fn element(text: &str, name: &str) -> Option<String> {
     elements(text, name).next().filter(|inside| !inside.is_empty()).map(plain)
 }
 
 /// Escapes text. Control characters become U+FFFD, because XML can't hold them.
-pub(crate) fn escaped(text: &str) -> String {
+pub fn escaped(text: &str) -> String {
     let text = text.replace(|c: char| c.is_control() && !matches!(c, '\n' | '\t'), "\u{fffd}");
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }

@@ -14,11 +14,10 @@ use std::path::Path;
 
 use serde::Deserialize;
 
-use crate::region_file::SecretAccessKey;
+use crate::sigv4::SecretAccessKey;
 use crate::xml;
 use credentials::{CredentialProvider, Credentials};
-pub use environment::{ENV_CALLER, outbound_variables};
-pub(crate) use environment::{Environment, environment};
+pub use environment::{ENV_CALLER, Environment, environment};
 use request::{S3Endpoint, S3Request};
 
 /// A larger backup goes up and down in pieces of this size: S3 wants 5 MiB at least.
@@ -27,11 +26,11 @@ const PIECE_BYTES: u64 = 8 << 20;
 /// A bucket's location and credentials.
 #[derive(Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct BucketSettings {
-    pub(crate) name: String,
+pub struct BucketSettings {
+    name: String,
     /// The prefix of its objects' names.
     #[serde(default)]
-    pub(crate) prefix: String,
+    prefix: String,
     /// The bucket's region, such as `eu-central-1`.
     #[serde(default)]
     region: Option<String>,
@@ -95,14 +94,14 @@ impl Bucket {
             prefix: prefix.into(),
             ..BucketSettings::default()
         };
-        Self::open(&settings, &environment(None))
+        Self::open(&settings, &environment("", |_| false))
     }
 
     /// Sends no request yet. The settings win over the environment.
     ///
     /// # Errors
     /// The settings are invalid.
-    pub(crate) fn open(settings: &BucketSettings, variable: Environment<'_>) -> io::Result<Self> {
+    pub fn open(settings: &BucketSettings, variable: Environment<'_>) -> io::Result<Self> {
         let region = settings
             .region
             .clone()
@@ -125,12 +124,13 @@ impl Bucket {
         Ok(Self { service, name: settings.name.clone(), prefix })
     }
 
-    pub(crate) fn name(&self) -> &str {
+    /// The bucket's name.
+    pub fn name(&self) -> &str {
         &self.name
     }
 
     /// The prefix of its objects' names; may be empty.
-    pub(crate) fn prefix(&self) -> &str {
+    pub fn prefix(&self) -> &str {
         &self.prefix
     }
 
@@ -174,12 +174,12 @@ impl Bucket {
     }
 
     /// Puts some bytes there.
-    pub(crate) fn write(&self, name: &str, bytes: Vec<u8>) -> io::Result<()> {
+    pub fn write(&self, name: &str, bytes: Vec<u8>) -> io::Result<()> {
         self.service.ask(&S3Request::put(&self.key(name), &[], &bytes)).map(drop)
     }
 
     /// The same, with metadata: names and values.
-    pub(crate) fn write_with(
+    pub fn write_with(
         &self,
         name: &str,
         bytes: Vec<u8>,
@@ -191,7 +191,7 @@ impl Bucket {
     }
 
     /// A small object.
-    pub(crate) fn read(&self, name: &str) -> io::Result<Vec<u8>> {
+    pub fn read(&self, name: &str) -> io::Result<Vec<u8>> {
         Ok(self.service.ask(&S3Request::get(&self.key(name), &[]))?.body)
     }
 
@@ -221,7 +221,7 @@ impl Bucket {
     ///
     /// A bucket with versioning or Object Lock keeps the old version. Its owner chose that to protect backups from
     /// whoever has our credentials, so we only say so.
-    pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
+    pub fn remove(&self, name: &str) -> io::Result<()> {
         let key = self.key(name);
         match self.service.ask(&S3Request::delete(&key, &[])) {
             Ok(answer) if answer.is_delete_marker => tracing::warn!(
