@@ -1,16 +1,29 @@
 //! Text encodings for requests, signatures and names.
 
-/// Encodes each byte as %XX, except letters, digits, `-._~` (RFC 3986) and those in `also`.
+use std::borrow::Cow;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+/// Everything but RFC 3986's unreserved characters.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const RESERVED_IN_PATH: &AsciiSet = &RESERVED.remove(b'/');
+
+/// Encodes one component of a URL.
+pub fn percent_encode(text: &str) -> Cow<'_, str> {
+    utf8_percent_encode(text, RESERVED).into()
+}
+
+/// Encodes a path, and keeps its slashes.
+pub fn percent_encode_path(text: &str) -> Cow<'_, str> {
+    utf8_percent_encode(text, RESERVED_IN_PATH).into()
+}
+
+/// Encodes like [`percent_encode`], but keeps the ASCII characters in `also`.
 pub fn percent(text: &str, also: &[u8]) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) || also.contains(&byte) {
-            encoded.push(char::from(byte));
-        } else {
-            encoded += &format!("%{byte:02X}");
-        }
-    }
-    encoded
+    also.iter().fold(percent_encode(text).into(), |encoded: String, byte| {
+        encoded
+            .replace(percent_encoding::percent_encode_byte(*byte), &char::from(*byte).to_string())
+    })
 }
 
 /// Decodes a name or value of a form.
@@ -18,21 +31,14 @@ pub fn percent(text: &str, also: &[u8]) -> String {
 /// # Errors
 /// An escape is malformed, or the result is not UTF-8.
 pub fn form_value(text: &str) -> Result<String, String> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'+' => b' ',
-            b'%' => {
-                let digit = |byte: Option<u8>| char::from(byte?).to_digit(16);
-                let (high, low) = (digit(rest.next()), digit(rest.next()));
-                let byte = high.zip(low).map(|(high, low)| (high << 4 | low) as u8);
-                byte.ok_or("an escape is not two digits")?
-            }
-            byte => byte,
-        });
+    // The library would let a malformed escape through.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return Err("% must be followed by two hexadecimal digits".to_owned());
     }
-    String::from_utf8(bytes).map_err(|_| "a value is not UTF-8".to_owned())
+    let text = text.replace('+', " ");
+    let decoded = percent_decode_str(&text).decode_utf8();
+    decoded.map(Cow::into_owned).map_err(|_| "a value is not UTF-8".to_owned())
 }
 
 /// A UUID of version 4.
@@ -54,8 +60,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_encoded_once_and_keep_their_folders() {
-        assert_eq!(percent("a b/ü+~", b"/"), "a%20b/%C3%BC%2B~");
-        assert_eq!(percent("a/b", b""), "a%2Fb");
+    fn only_paths_keep_their_slashes() {
+        assert_eq!(percent_encode_path("a b/ü+~"), "a%20b/%C3%BC%2B~");
+        assert_eq!(percent_encode("a/b"), "a%2Fb");
+        assert_eq!(percent("a: b/%20", b" :/"), "a: b/%2520");
+    }
+
+    #[test]
+    fn form_values_are_decoded_strictly() {
+        assert_eq!(form_value("a+b%2b%C3%BC%2520").unwrap(), "a b+ü%20");
+        for bad in ["%", "%f", "%zz", "%%41", "%4ü", "%ff"] {
+            assert!(form_value(bad).is_err(), "{bad}");
+        }
     }
 }

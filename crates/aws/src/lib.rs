@@ -1,11 +1,18 @@
-//! AWS's protocols, as the control plane and the KMS gateway both speak them.
+//! AWS's protocols, as server (the control plane, the KMS gateway) and as client (S3, the control plane's API).
 //!
-//! In: bytes from anyone. Out: the access key that signed them, and a document of bounded size and depth. This crate
-//! knows no operation of any service.
+//! As a server, it turns bytes from anyone into the access key that signed them and a document of bounded size and
+//! depth. It knows no operation of the services that Strongroom offers.
+//!
+//! - Both sides: [`sigv4`] signs and verifies; [`encoding`], [`timestamp`] and [`xml`] are the text formats.
+//! - Server: [`http`] and [`tls`] accept requests, and [`throttle`] limits their rate. [`json`] and [`cbor`] decode a
+//!   [`document`], which [`input`] validates. [`page`] has the page tokens, and [`error`] the common errors.
+//! - Client: [`http_client`] sends requests, [`credentials`] finds their access key, [`profile`] reads the files in
+//!   `~/.aws`, and [`s3`] is the client of a bucket.
 
 #![forbid(unsafe_code)]
 
 pub mod cbor;
+pub mod credentials;
 pub mod document;
 pub mod encoding;
 pub mod error;
@@ -13,9 +20,21 @@ pub mod http;
 pub mod http_client;
 pub mod input;
 pub mod json;
+#[cfg(test)]
+mod mock_server;
 pub mod page;
+pub mod profile;
 pub mod s3;
 pub mod sigv4;
 pub mod throttle;
+pub mod timestamp;
 pub mod tls;
 pub mod xml;
+
+/// Looks up an environment variable.
+pub type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// This process's [`Environment`]. As in AWS's tools, an empty variable counts as unset.
+pub fn env_var(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}

@@ -1,7 +1,7 @@
-//! AWS Signature Version 4: who signed a request, and is it unchanged and recent?
+//! AWS Signature Version 4: the verifier, and the canonical form that it shares with the [`Signer`].
 //!
-//! In: a request and the time. Out: the access key's id, or AWS's own refusal. As at AWS, a request can be sent again
-//! for five minutes: a service that must not act twice remembers the invocation's id.
+//! [`verify`] takes a request and the time, and returns the access key's id or AWS's own error. As at AWS, a request can
+//! be sent again for five minutes: a service that must not act twice remembers the invocation's id.
 
 mod secret;
 mod signer;
@@ -13,21 +13,24 @@ use aws_lc_rs::hmac;
 use strongroom_files::hex;
 use strongroom_pki::calendar::basic_time;
 
-use crate::encoding::percent;
+use crate::encoding::percent_encode_path;
 use crate::error::{ApiError, ErrorCode};
+use crate::timestamp::parse_basic;
 pub use secret::SecretAccessKey;
 pub use signer::{SignedRequest, Signer};
 
 /// How far a request's time may be from ours, before and after.
 const WINDOW_SECONDS: u64 = 300;
 /// The first word of the Authorization header.
-pub const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 /// The last part of a scope.
-pub const TERMINATOR: &str = "aws4_request";
+const TERMINATOR: &str = "aws4_request";
+/// The one service whose requests are signed differently.
+pub(crate) const S3: &str = "s3";
 const SIGNED_HEADERS_MAX: usize = 64;
 const NO_SUCH_KEY: &str = "The security token included in the request is invalid.";
 
-/// A request as it arrived.
+/// A request as it is on the wire.
 pub struct Request<'a> {
     /// `POST`.
     pub method: &'a str,
@@ -92,7 +95,7 @@ pub fn verify<'a>(
         incomplete("Authorization header requires existence of a 'X-Amz-Date' header.")
     })?;
     let time =
-        seconds(date).ok_or_else(|| incomplete("Date must be in ISO-8601 'basic format'."))?;
+        parse_basic(date).ok_or_else(|| incomplete("Date must be in ISO-8601 'basic format'."))?;
     let scope = authorization.scope(region, service, date)?;
     check_signed_headers(request, &authorization.signed_headers)?;
     if request.header("x-amz-security-token").is_some() {
@@ -107,9 +110,8 @@ pub fn verify<'a>(
 
     let secret = secret_of(authorization.access_key)
         .ok_or_else(|| ApiError::new(ErrorCode::UnrecognizedClient, NO_SUCH_KEY))?;
-    let canonical = canonical_request(request, &authorization.signed_headers);
-    let canonical = hex(digest(&SHA256, canonical.as_bytes()).as_ref());
-    let to_sign = [ALGORITHM, date, &scope, &canonical].join("\n");
+    let canonical = canonical_request(request, service, &authorization.signed_headers);
+    let to_sign = string_to_sign(date, &scope, &canonical);
     let key = secret.signing_key(&scope);
     let given = unhex(authorization.signature).ok_or_else(mismatch)?;
     // Compares in constant time.
@@ -245,10 +247,16 @@ fn check_window(date: &str, time: u64, now: u64) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn canonical_request(request: &Request<'_>, signed: &[&str]) -> String {
+fn string_to_sign(date: &str, scope: &str, canonical_request: &str) -> String {
+    let hash = hex(digest(&SHA256, canonical_request.as_bytes()).as_ref());
+    [ALGORITHM, date, scope, &hash].join("\n")
+}
+
+fn canonical_request(request: &Request<'_>, service: &str, signed: &[&str]) -> String {
     let mut text = String::with_capacity(512);
-    // The path is encoded a second time.
-    text.extend([request.method, "\n", &percent(request.path, b"/"), "\n", request.query, "\n"]);
+    // Every service but S3 encodes the path a second time.
+    let path = if service == S3 { request.path.into() } else { percent_encode_path(request.path) };
+    text.extend([request.method, "\n", &path, "\n", request.query, "\n"]);
     for name in signed {
         text.extend([name, ":"]);
         let values = request.headers.iter().filter(|(known, _)| known == name);
@@ -264,38 +272,11 @@ fn canonical_request(request: &Request<'_>, signed: &[&str]) -> String {
 
 /// Appends a header's value without spaces around it, and with one between words.
 fn push_trimmed(text: &mut String, value: &[u8]) {
-    let words = value.split(|byte| b" \t".contains(byte)).filter(|word| !word.is_empty());
-    for (at, word) in words.enumerate() {
+    let parts = value.split(|byte| b" \t".contains(byte)).filter(|part| !part.is_empty());
+    for (at, part) in parts.enumerate() {
         text.extend((at > 0).then_some(' '));
-        text.push_str(&String::from_utf8_lossy(word));
+        text.push_str(&String::from_utf8_lossy(part));
     }
-}
-
-/// Converts a time such as `20261124T150000Z` to seconds since 1970.
-pub fn seconds(date: &str) -> Option<u64> {
-    let bytes = date.as_bytes();
-    if bytes.len() != 16 || bytes[8] != b'T' || bytes[15] != b'Z' {
-        return None;
-    }
-    let number = |from: usize, to: usize| -> Option<u64> {
-        let digits = date.get(from..to)?;
-        digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse().ok())?
-    };
-    let (year, month, day) = (number(0, 4)?, number(4, 6)?, number(6, 8)?);
-    let (hour, minute, second) = (number(9, 11)?, number(11, 13)?, number(13, 15)?);
-    let sound = (1970..=9999).contains(&year)
-        && (1..=12).contains(&month)
-        && (1..=31).contains(&day)
-        && hour < 24
-        && minute < 60
-        && second < 61;
-    if !sound {
-        return None;
-    }
-    // Count from March, so that the leap day ends the year.
-    let (y, m) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let days = 365 * y + y / 4 - y / 100 + y / 400 + (153 * m + 2) / 5 + day - 1;
-    Some((days - 719_468) * 86_400 + hour * 3_600 + minute * 60 + second)
 }
 
 fn incomplete(message: &str) -> ApiError {

@@ -1,6 +1,6 @@
 //! The fields of a query string or a posted form.
 
-use strongroom_aws::encoding::{form_value, percent};
+use strongroom_aws::encoding::{form_value, percent_encode};
 
 /// Names and values, in the order sent.
 pub(crate) struct Form(Vec<(String, String)>);
@@ -34,7 +34,7 @@ impl Form {
         let kept = self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let fields = kept.filter(|(known, _)| *known != name).chain([(name, value)]);
         let fields: Vec<_> = fields
-            .map(|(name, value)| format!("{}={}", percent(name, b""), percent(value, b"")))
+            .map(|(name, value)| format!("{}={}", percent_encode(name), percent_encode(value)))
             .collect();
         format!("?{}", fields.join("&"))
     }

@@ -12,7 +12,7 @@ use hyper::body::{Bytes, Frame, Incoming};
 use hyper::{Response, StatusCode};
 use maud::Markup;
 use serde_json::json;
-use strongroom_aws::encoding::percent;
+use strongroom_aws::encoding::percent_encode;
 use strongroom_aws::http::{self, HttpServer};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
@@ -190,7 +190,7 @@ fn attachment(download: Download) -> Response<ResponseBody> {
         ("content-type", "application/octet-stream"),
         (
             "content-disposition",
-            &format!("attachment; filename=\"{}\"", percent(&download.name, b"")),
+            &format!("attachment; filename=\"{}\"", percent_encode(&download.name)),
         ),
         ("content-length", &download.bytes.to_string()),
     ];

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use strongroom_aws::document::{DEPTH_MAX, Document};
 use strongroom_aws::encoding::form_value;
-use strongroom_aws::sigv4::seconds;
+use strongroom_aws::timestamp::parse_iso8601_ms;
 use strongroom_aws::xml;
 
 use crate::front::AwsService;
@@ -86,7 +86,7 @@ fn put(into: &mut Document, name: &str, value: String, depth: usize) -> Result<(
 fn typed(name: &str, value: String) -> Result<Document, String> {
     let wrong = |what: &str| format!("{name} is not {what}");
     Ok(if TIMES.contains(&name) {
-        Document::Time(time(&value).ok_or_else(|| wrong("a time"))?)
+        Document::Time(parse_iso8601_ms(&value).ok_or_else(|| wrong("a time"))?)
     } else if NUMBERS.contains(&name) {
         Document::Integer(value.parse().map_err(|_| wrong("a number"))?)
     } else if TRUTHS.contains(&name) {
@@ -94,16 +94,6 @@ fn typed(name: &str, value: String) -> Result<Document, String> {
     } else {
         Document::Text(value)
     })
-}
-
-/// `2026-12-18T15:00:00Z`, also with a fraction, or with `+00:00` for the Z.
-fn time(text: &str) -> Option<u64> {
-    let text = text.strip_suffix('Z').or_else(|| text.strip_suffix("+00:00"))?;
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let basic: String = whole.chars().filter(|c| !matches!(c, '-' | ':')).collect();
-    let seconds = seconds(&format!("{basic}Z"))?;
-    let ms = format!("{fraction:0<3}").get(..3)?.parse::<u64>().ok()?;
-    Some(seconds * 1000 + ms)
 }
 
 /// An operation's output.
@@ -221,6 +211,7 @@ mod tests {
             "a.member.1=x&a.b=1",
             "Period=x",
             "StartTime=yesterday",
+            "StartTime=2026-02-31T00:00:00Z",
             &deep,
         ] {
             assert!(decode(form.as_bytes()).is_err(), "{form}");

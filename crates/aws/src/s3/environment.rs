@@ -3,34 +3,32 @@
 //! That command sets AWS's variables for a region's own API. A control plane that starts in such a shell must not take
 //! them for S3's access key, region or token service.
 
+use crate::{Environment, env_var};
+
 /// The variable in which `strongroom env` notes the access key and the region that it set, as `ID@REGION`.
 pub const ENV_CALLER: &str = "STRONGROOM_API_CALLER";
-
-/// Looks a variable up.
-pub type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// This process's environment, without the values for the API of the region with this name and these access keys.
 pub fn environment(
     region: &str,
     is_region_key: impl Fn(&str) -> bool,
 ) -> impl Fn(&str) -> Option<String> {
-    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-    move |name| foreign(name, region, &is_region_key, &variable)
+    move |name| unless_for_own_api(name, region, &is_region_key, &env_var)
 }
 
-fn foreign(
+fn unless_for_own_api(
     name: &str,
     region: &str,
     is_region_key: &dyn Fn(&str) -> bool,
-    variable: Environment<'_>,
+    env: Environment<'_>,
 ) -> Option<String> {
-    let value = variable(name)?;
-    let Some(api) = variable("AWS_ENDPOINT_URL_CLOUDHSM_V2") else { return Some(value) };
-    let caller = variable(ENV_CALLER).unwrap_or_default();
+    let value = env(name)?;
+    let Some(api) = env("AWS_ENDPOINT_URL_CLOUDHSM_V2") else { return Some(value) };
+    let caller = env(ENV_CALLER).unwrap_or_default();
     let (key, region) = caller.split_once('@').unwrap_or(("", region));
     let is_ours = match name {
         "AWS_ACCESS_KEY_ID" | "AWS_SECRET_ACCESS_KEY" => {
-            variable("AWS_ACCESS_KEY_ID").is_some_and(|id| id == key || is_region_key(&id))
+            env("AWS_ACCESS_KEY_ID").is_some_and(|id| id == key || is_region_key(&id))
         }
         "AWS_REGION" | "AWS_DEFAULT_REGION" => value == region,
         _ => value == api,
@@ -61,7 +59,7 @@ mod tests {
                 (ENV_CALLER, "AKIAOFANOTHERREGION@sr-west-1"),
                 (name, value),
             ]);
-            let seen = foreign(name, "sr-central-1", &is_region_key, &|name| {
+            let seen = unless_for_own_api(name, "sr-central-1", &is_region_key, &|name| {
                 set.get(name).map(|it| (*it).to_owned())
             });
             assert_eq!(seen.is_some(), is_seen, "{name}={value}");

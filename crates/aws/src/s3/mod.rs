@@ -1,10 +1,10 @@
-//! A bucket on S3 or a compatible server: for backups, which only HSMs can open, and for the trail.
+//! The client of a bucket on S3 or a compatible server. It stores backups, which only HSMs can open, the trail's files
+//! and archived audit logs.
 //!
-//! - `request`: one request, signed, sent again if that may help.
-//! - `credentials`: the access key, if the settings have none.
-//! - `environment`: the variables that apply to it.
+//! - [`Bucket`]: the operations on objects.
+//! - `request`: sends one signed request, with retries.
+//! - `environment`: the variables that apply to a bucket.
 
-mod credentials;
 mod environment;
 mod request;
 
@@ -14,14 +14,15 @@ use std::path::Path;
 
 use serde::Deserialize;
 
+use crate::credentials::{CredentialProvider, Credentials, Fallback};
+use crate::profile::DEFAULT_REGION;
 use crate::sigv4::SecretAccessKey;
-use crate::xml;
-use credentials::{CredentialProvider, Credentials};
-pub use environment::{ENV_CALLER, Environment, environment};
-use request::{S3Endpoint, S3Request};
+use crate::{Environment, xml};
+pub use environment::{ENV_CALLER, environment};
+use request::{S3Client, S3Request};
 
-/// A larger backup goes up and down in pieces of this size: S3 wants 5 MiB at least.
-const PIECE_BYTES: u64 = 8 << 20;
+/// A larger file is uploaded and downloaded in parts of this size: S3 wants 5 MiB at least.
+const PART_BYTES: u64 = 8 << 20;
 
 /// A bucket's location and credentials.
 #[derive(Clone, Default, Deserialize)]
@@ -74,7 +75,7 @@ impl std::fmt::Debug for BucketSettings {
 
 /// A bucket's client.
 pub struct Bucket {
-    service: S3Endpoint,
+    client: S3Client,
     name: String,
     prefix: String,
 }
@@ -101,27 +102,31 @@ impl Bucket {
     ///
     /// # Errors
     /// The settings are invalid.
-    pub fn open(settings: &BucketSettings, variable: Environment<'_>) -> io::Result<Self> {
+    pub fn open(settings: &BucketSettings, env: Environment<'_>) -> io::Result<Self> {
         let region = settings
             .region
             .clone()
-            .or_else(|| variable("AWS_REGION"))
-            .or_else(|| variable("AWS_DEFAULT_REGION"))
-            .unwrap_or_else(|| "us-east-1".to_owned());
+            .or_else(|| env("AWS_REGION"))
+            .or_else(|| env("AWS_DEFAULT_REGION"))
+            .unwrap_or_else(|| DEFAULT_REGION.to_owned());
         let endpoint = settings
             .endpoint
             .clone()
-            .or_else(|| variable("AWS_ENDPOINT_URL_S3"))
-            .or_else(|| variable("AWS_ENDPOINT_URL"))
+            .or_else(|| env("AWS_ENDPOINT_URL_S3"))
+            .or_else(|| env("AWS_ENDPOINT_URL"))
             .unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
-        let provider = CredentialProvider::find(settings.credentials()?, &region, variable);
+        let provider = CredentialProvider::new(
+            settings.credentials()?,
+            Fallback::Role { region: &region },
+            env,
+        );
         let prefix = settings.prefix.trim_matches('/').to_owned();
         if prefix.split('/').any(|part| [".", ".."].contains(&part)) || prefix.contains("//") {
             let problem = format!("the prefix `{prefix}` has an empty part, `.` or `..`");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, problem));
         }
-        let service = S3Endpoint::new(&endpoint, &settings.name, region, provider)?;
-        Ok(Self { service, name: settings.name.clone(), prefix })
+        let client = S3Client::new(&endpoint, &settings.name, region, provider)?;
+        Ok(Self { client, name: settings.name.clone(), prefix })
     }
 
     /// The bucket's name.
@@ -137,49 +142,49 @@ impl Bucket {
     /// Uploads a file, replacing any object of that name.
     pub fn put(&self, name: &str, file: &Path) -> io::Result<()> {
         let (mut file, key) = (File::open(file)?, self.key(name));
-        if file.metadata()?.len() <= PIECE_BYTES {
-            return self.write(name, next_piece(&mut file)?);
+        if file.metadata()?.len() <= PART_BYTES {
+            return self.write(name, next_part(&mut file)?);
         }
-        let begun = self.service.ask(&S3Request::post(&key, &[("uploads", "")], b""))?;
-        let upload = xml::element(&begun.text(), "UploadId")
+        let created = self.client.send(&S3Request::post(&key, &[("uploads", "")], b""))?;
+        let upload = xml::element(&created.text(), "UploadId")
             .ok_or_else(|| io::Error::other("the bucket returned no UploadId"))?;
-        let sent = self.put_pieces(&key, &upload, &mut file);
+        let sent = self.put_parts(&key, &upload, &mut file);
         if sent.is_err() {
             // An unfinished upload costs its owner money.
-            let _ = self.service.ask(&S3Request::delete(&key, &[("uploadId", &upload)]));
+            let _ = self.client.send(&S3Request::delete(&key, &[("uploadId", &upload)]));
         }
         sent
     }
 
-    fn put_pieces(&self, key: &str, upload: &str, file: &mut File) -> io::Result<()> {
-        let mut parts = String::new();
+    fn put_parts(&self, key: &str, upload: &str, file: &mut File) -> io::Result<()> {
+        let mut list = String::new();
         for number in 1_u32.. {
-            let piece = next_piece(file)?;
-            if piece.is_empty() {
+            let part = next_part(file)?;
+            if part.is_empty() {
                 break;
             }
             let of_upload = [("partNumber", &*number.to_string()), ("uploadId", upload)];
-            let tag = self.service.ask(&S3Request::put(key, &of_upload, &piece))?.tag;
+            let tag = self.client.send(&S3Request::put(key, &of_upload, &part))?.etag;
             let tag = xml::escaped(&tag.unwrap_or_default());
-            parts += &format!("<Part><PartNumber>{number}</PartNumber><ETag>{tag}</ETag></Part>");
+            list += &format!("<Part><PartNumber>{number}</PartNumber><ETag>{tag}</ETag></Part>");
         }
-        let end = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
-        let ended =
-            self.service.ask(&S3Request::post(key, &[("uploadId", upload)], end.as_bytes()))?;
+        let body = format!("<CompleteMultipartUpload>{list}</CompleteMultipartUpload>");
+        let completed =
+            self.client.send(&S3Request::post(key, &[("uploadId", upload)], body.as_bytes()))?;
         // The server may report an error in a successful response.
-        match xml::element(&ended.text(), "Code") {
+        match xml::element(&completed.text(), "Code") {
             Some(code) => Err(io::Error::other(format!("the upload failed to complete: {code}"))),
             None => Ok(()),
         }
     }
 
-    /// Puts some bytes there.
+    /// Uploads a small object.
     pub fn write(&self, name: &str, bytes: Vec<u8>) -> io::Result<()> {
-        self.service.ask(&S3Request::put(&self.key(name), &[], &bytes)).map(drop)
+        self.client.send(&S3Request::put(&self.key(name), &[], &bytes)).map(drop)
     }
 
     /// The same, with metadata: names and values.
-    pub fn write_with(
+    pub fn write_with_metadata(
         &self,
         name: &str,
         bytes: Vec<u8>,
@@ -187,31 +192,31 @@ impl Bucket {
     ) -> io::Result<()> {
         let metadata = metadata.map(|(name, value)| (format!("x-amz-meta-{name}"), value));
         let key = self.key(name);
-        self.service.ask(&S3Request::put(&key, &[], &bytes).with(&metadata)).map(drop)
+        self.client.send(&S3Request::put(&key, &[], &bytes).with_headers(&metadata)).map(drop)
     }
 
-    /// A small object.
+    /// Downloads a small object.
     pub fn read(&self, name: &str) -> io::Result<Vec<u8>> {
-        Ok(self.service.ask(&S3Request::get(&self.key(name), &[]))?.body)
+        Ok(self.client.send(&S3Request::get(&self.key(name), &[]))?.body)
     }
 
-    /// Writes an object into a file, and the file to the disk.
+    /// Downloads an object into a file, and syncs the file.
     pub fn get(&self, name: &str, to: &Path) -> io::Result<()> {
         let key = self.key(name);
         let mut file = File::create(to)?;
-        let size = self.service.ask(&S3Request::head(&key))?.length;
+        let size = self.client.send(&S3Request::head(&key))?.content_length;
         let size = size.ok_or_else(|| io::Error::other(format!("{name} has no length")))?;
         let mut begin = 0;
         while begin < size {
-            let end = size.min(begin + PIECE_BYTES);
+            let end = size.min(begin + PART_BYTES);
             let range = [("range".to_owned(), format!("bytes={begin}-{}", end - 1))];
-            let piece = self.service.ask(&S3Request::get(&key, &[]).with(&range))?.body;
-            if piece.len() as u64 != end - begin {
+            let part = self.client.send(&S3Request::get(&key, &[]).with_headers(&range))?.body;
+            if part.len() as u64 != end - begin {
                 return Err(io::Error::other(format!(
                     "{name}: the bucket returned the wrong range"
                 )));
             }
-            file.write_all(&piece)?;
+            file.write_all(&part)?;
             begin = end;
         }
         file.sync_all()
@@ -223,8 +228,8 @@ impl Bucket {
     /// whoever has our credentials, so we only say so.
     pub fn remove(&self, name: &str) -> io::Result<()> {
         let key = self.key(name);
-        match self.service.ask(&S3Request::delete(&key, &[])) {
-            Ok(answer) if answer.is_delete_marker => tracing::warn!(
+        match self.client.send(&S3Request::delete(&key, &[])) {
+            Ok(response) if response.is_delete_marker => tracing::warn!(
                 "the bucket keeps {key} as a noncurrent version, with the keys in it: expire such versions with a \
                  lifecycle rule"
             ),
@@ -234,20 +239,20 @@ impl Bucket {
         Ok(())
     }
 
-    /// The objects in a folder: their relative names and sizes.
-    pub fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
-        let folder = format!("{}/", self.key(folder));
+    /// The objects in a directory: their relative names and sizes.
+    pub fn list(&self, directory: &str) -> io::Result<Vec<(String, u64)>> {
+        let directory = format!("{}/", self.key(directory));
         let mut found = Vec::new();
         let mut next = None;
         loop {
-            let mut query = vec![("delimiter", "/"), ("list-type", "2"), ("prefix", &*folder)];
+            let mut query = vec![("delimiter", "/"), ("list-type", "2"), ("prefix", &*directory)];
             query.extend(next.as_deref().map(|next| ("continuation-token", next)));
-            let page = self.service.ask(&S3Request::get("", &query))?.text();
+            let page = self.client.send(&S3Request::get("", &query))?.text();
             for object in xml::elements(&page, "Contents") {
                 let (key, size) = (xml::element(object, "Key"), xml::element(object, "Size"));
-                let name = key.and_then(|key| Some(key.strip_prefix(&folder)?.to_owned()));
+                let name = key.and_then(|key| Some(key.strip_prefix(&directory)?.to_owned()));
                 let size = size.and_then(|size| size.parse().ok());
-                // A folder that somebody has made by hand is an object without a name in it.
+                // A directory that somebody has made by hand is an object without a name in it.
                 found.extend(name.filter(|name| !name.is_empty()).zip(size));
             }
             next = xml::element(&page, "NextContinuationToken");
@@ -263,10 +268,10 @@ impl Bucket {
 }
 
 /// The next part to upload; empty at the end of the file.
-fn next_piece(file: &mut File) -> io::Result<Vec<u8>> {
-    let mut piece = Vec::new();
-    file.take(PIECE_BYTES).read_to_end(&mut piece)?;
-    Ok(piece)
+fn next_part(file: &mut File) -> io::Result<Vec<u8>> {
+    let mut part = Vec::new();
+    file.take(PART_BYTES).read_to_end(&mut part)?;
+    Ok(part)
 }
 
 #[cfg(test)]

@@ -1,66 +1,7 @@
-//! The bucket against a server that gives prepared answers; `s3.py` of the whole system's tests has a real one.
-
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpListener;
-use std::sync::{Arc, Mutex};
+//! The bucket against a mock server; `s3.py` of the system tests has a real one.
 
 use super::*;
-
-/// A status and a body.
-pub(super) type Prepared = (u16, String);
-
-/// HTTP on a port of its own, until all prepared answers are given.
-pub(super) struct Server {
-    address: String,
-    asked: Arc<Mutex<Vec<String>>>,
-}
-
-pub(super) fn ok(body: &str) -> Prepared {
-    (200, body.to_owned())
-}
-
-impl Server {
-    pub(super) fn answering(answers: Vec<Prepared>) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let asked = Arc::new(Mutex::new(Vec::new()));
-        let heard = Arc::clone(&asked);
-        std::thread::spawn(move || {
-            for (status, body) in answers {
-                let (mut socket, _) = listener.accept().unwrap();
-                let mut reader = BufReader::new(socket.try_clone().unwrap());
-                let (mut text, mut length) = (String::new(), 0);
-                while !text.ends_with("\r\n\r\n") {
-                    let mut line = String::new();
-                    reader.read_line(&mut line).unwrap();
-                    if let Some(value) = line.to_lowercase().strip_prefix("content-length:") {
-                        length = value.trim().parse().unwrap();
-                    }
-                    text += &line;
-                }
-                let mut sent = vec![0; length];
-                reader.read_exact(&mut sent).unwrap();
-                heard.lock().unwrap().push(text + &String::from_utf8_lossy(&sent));
-                let length = body.len();
-                write!(
-                    socket,
-                    "HTTP/1.1 {status} It\r\netag: \"tag\"\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
-                )
-                .unwrap();
-            }
-        });
-        Self { address, asked }
-    }
-
-    pub(super) fn url(&self) -> String {
-        format!("http://{}", self.address)
-    }
-
-    /// The requests so far.
-    pub(super) fn asked(&self) -> Vec<String> {
-        self.asked.lock().unwrap().clone()
-    }
-}
+use crate::mock_server::{MockServer, ok};
 
 fn settings(endpoint: &str) -> BucketSettings {
     BucketSettings {
@@ -74,7 +15,7 @@ fn settings(endpoint: &str) -> BucketSettings {
     }
 }
 
-fn bucket(server: &Server) -> Bucket {
+fn bucket(server: &MockServer) -> Bucket {
     Bucket::open(&settings(&server.url()), &|_| None).unwrap()
 }
 
@@ -83,60 +24,61 @@ fn a_list_has_all_its_pages_and_a_busy_server_is_asked_again() {
     let page = |key: &str, more: &str| {
         ok(&format!("<R><Contents><Key>of/hsms/new/{key}</Key><Size>7</Size></Contents>{more}</R>"))
     };
-    let server = Server::answering(vec![
+    let server = MockServer::start(vec![
         (503, "<Error><Code>SlowDown</Code></Error>".to_owned()),
         page("a", "<NextContinuationToken>to+b</NextContinuationToken>"),
         page("b", ""),
     ]);
     assert_eq!(bucket(&server).list("new").unwrap(), [("a".to_owned(), 7), ("b".to_owned(), 7)]);
-    let asked = server.asked();
+    let requests = server.requests();
     assert!(
-        asked[1].starts_with("GET /backups?delimiter=%2F&list-type=2&prefix=of%2Fhsms%2Fnew%2F ")
+        requests[1]
+            .starts_with("GET /backups?delimiter=%2F&list-type=2&prefix=of%2Fhsms%2Fnew%2F ")
     );
-    assert!(asked[2].contains("?continuation-token=to%2Bb&delimiter"), "{asked:?}");
+    assert!(requests[2].contains("?continuation-token=to%2Bb&delimiter"), "{requests:?}");
 }
 
 #[test]
-fn a_large_file_goes_up_in_pieces_and_one_that_fails_leaves_none() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("backup");
-    std::fs::write(&file, vec![b'x'; PIECE_BYTES as usize + 1]).unwrap();
+fn a_large_file_goes_up_in_parts_and_one_that_fails_leaves_none() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("backup");
+    std::fs::write(&file, vec![b'x'; PART_BYTES as usize + 1]).unwrap();
     let begun = ok("<R><UploadId>it</UploadId></R>");
 
-    let server = Server::answering(vec![begun.clone(), ok(""), ok(""), ok("<R/>")]);
+    let server = MockServer::start(vec![begun.clone(), ok(""), ok(""), ok("<R/>")]);
     bucket(&server).put("one", &file).unwrap();
-    let asked = server.asked();
+    let requests = server.requests();
     assert!(
-        asked[2].starts_with("PUT /backups/of/hsms/one?partNumber=2&uploadId=it "),
+        requests[2].starts_with("PUT /backups/of/hsms/one?partNumber=2&uploadId=it "),
         "{}",
-        asked[2]
+        requests[2]
     );
     assert!(
-        asked[3].contains("<PartNumber>2</PartNumber><ETag>&quot;tag&quot;</ETag>"),
+        requests[3].contains("<PartNumber>2</PartNumber><ETag>&quot;tag&quot;</ETag>"),
         "{}",
-        asked[3]
+        requests[3]
     );
 
     // printf x | openssl md5 -binary | base64
-    assert!(asked[2].contains("content-md5: ndTkYSaMgDT1yFZOFVxnpg=="), "{}", asked[2]);
+    assert!(requests[2].contains("content-md5: ndTkYSaMgDT1yFZOFVxnpg=="), "{}", requests[2]);
 
     let failed = ok("<Error><Code>InternalError</Code></Error>");
-    let server = Server::answering(vec![begun, ok(""), ok(""), failed, (204, String::new())]);
-    let said = bucket(&server).put("one", &file).unwrap_err().to_string();
-    assert!(said.contains("InternalError"), "{said}");
-    assert!(server.asked()[4].starts_with("DELETE /backups/of/hsms/one?uploadId=it "));
+    let server = MockServer::start(vec![begun, ok(""), ok(""), failed, (204, String::new())]);
+    let message = bucket(&server).put("one", &file).unwrap_err().to_string();
+    assert!(message.contains("InternalError"), "{message}");
+    assert!(server.requests()[4].starts_with("DELETE /backups/of/hsms/one?uploadId=it "));
 }
 
 #[test]
 fn what_is_not_there_is_removed_and_a_refusal_names_its_reason() {
     let missing = (404, "<Error><Code>NoSuchKey</Code></Error>".to_owned());
     let denied = "<Error><Code>AccessDenied</Code><Message>no &amp; no</Message></Error>";
-    let server = Server::answering(vec![missing.clone(), missing, (403, denied.to_owned())]);
+    let server = MockServer::start(vec![missing.clone(), missing, (403, denied.to_owned())]);
     let bucket = bucket(&server);
     bucket.remove("one").unwrap();
     assert_eq!(bucket.read("one").unwrap_err().kind(), io::ErrorKind::NotFound);
-    let said = bucket.read("one").unwrap_err().to_string();
-    assert_eq!(said, "GET of/hsms/one: 403 AccessDenied no & no");
+    let message = bucket.read("one").unwrap_err().to_string();
+    assert_eq!(message, "GET of/hsms/one: 403 AccessDenied no & no");
 }
 
 #[test]
@@ -155,7 +97,7 @@ fn settings_that_make_no_sense_are_refused_at_once() {
 
 #[test]
 fn the_region_files_endpoint_key_and_token_win_over_the_environments() {
-    let other = Server::answering(vec![ok("")]);
+    let other = MockServer::start(vec![ok("")]);
     let variable = |name: &str| match name {
         "AWS_ENDPOINT_URL_S3" | "AWS_ENDPOINT_URL" => Some(other.url()),
         "AWS_ACCESS_KEY_ID" | "AWS_SECRET_ACCESS_KEY" | "AWS_SESSION_TOKEN" => {
@@ -164,14 +106,17 @@ fn the_region_files_endpoint_key_and_token_win_over_the_environments() {
         _ => None,
     };
     for token in [None, Some("of-the-file")] {
-        let server = Server::answering(vec![ok("")]);
+        let server = MockServer::start(vec![ok("")]);
         let settings = BucketSettings {
             session_token: token.map(SecretAccessKey::of),
             ..settings(&server.url())
         };
         Bucket::open(&settings, &variable).unwrap().write("one", Vec::new()).unwrap();
-        let asked = &server.asked()[0];
-        assert!(asked.contains("Credential=AKIA/") && !asked.contains("of-the-shell"), "{asked}");
-        assert_eq!(asked.contains("x-amz-security-token: of-the-file"), token.is_some());
+        let requests = &server.requests()[0];
+        assert!(
+            requests.contains("Credential=AKIA/") && !requests.contains("of-the-shell"),
+            "{requests}"
+        );
+        assert_eq!(requests.contains("x-amz-security-token: of-the-file"), token.is_some());
     }
 }

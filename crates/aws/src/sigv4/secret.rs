@@ -38,7 +38,7 @@ impl SecretAccessKey {
     }
 
     /// The key that signs in a scope: `DAY/REGION/SERVICE/aws4_request`.
-    pub fn signing_key(&self, scope: &str) -> Arc<hmac::Key> {
+    pub(super) fn signing_key(&self, scope: &str) -> Arc<hmac::Key> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(last) = last.as_ref().filter(|last| last.scope == scope) {
             return Arc::clone(&last.key);

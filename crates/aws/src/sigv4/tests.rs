@@ -56,7 +56,7 @@ fn awss_published_example_verifies() {
         ("x-amz-date".to_owned(), b"20150830T123600Z".to_vec()),
     ];
     let request = Request { method: "POST", path: "/", query: "", headers: &headers, body: b"" };
-    let canonical = canonical_request(&request, &["host", "x-amz-date"]);
+    let canonical = canonical_request(&request, "service", &["host", "x-amz-date"]);
     let canonical = hex(digest(&SHA256, canonical.as_bytes()).as_ref());
     let scope = "20150830/us-east-1/service/aws4_request";
     let to_sign = format!("{ALGORITHM}\n20150830T123600Z\n{scope}\n{canonical}");
@@ -66,6 +66,10 @@ fn awss_published_example_verifies() {
         key = hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&key, part.as_bytes()).as_ref());
     }
     assert_eq!(hex(hmac::sign(&key, to_sign.as_bytes()).as_ref()), SIGNATURE);
+
+    let (region, service) = ("us-east-1", "service");
+    let signer = Signer { region, service, ..Signer::usual(1_440_938_160) };
+    assert!(signer.authorization(&request).ends_with(SIGNATURE));
 }
 
 #[test]
@@ -187,19 +191,10 @@ fn a_claimed_hash_of_the_body_must_be_its_hash() {
 }
 
 #[test]
-fn times_survive_their_text() {
-    for time in [0, 951_782_399, 951_782_400, NOW, 4_102_444_799] {
-        assert_eq!(seconds(&basic_time(time)), Some(time));
-    }
-    assert_eq!(basic_time(1_440_938_160), "20150830T123600Z");
-    for bad in [
-        "",
-        "00000100T000000Z",
-        "20150830T123600",
-        "20151330T123600Z",
-        "20150830T253600Z",
-        "2015083éT123600Z",
-    ] {
-        assert_eq!(seconds(bad), None, "{bad}");
-    }
+fn a_request_dated_31_february_is_refused() {
+    // 3 March 2026, which 31 February would overflow into.
+    let now = 1_772_539_200;
+    let mut sent = Signer::usual(now).sign("/", &HEADERS, b"{}");
+    *sent.header("x-amz-date") = b"20260231T120000Z".to_vec();
+    assert_eq!(sent.refused(now), ErrorCode::IncompleteSignature);
 }

@@ -107,7 +107,7 @@ pub(super) struct ClusterOptions {
     /// The region that the request is signed for, instead of the one that AWS's tools would take.
     #[arg(long, value_name = "REGION", requires = "cluster_id")]
     pub(super) region: Option<String>,
-    /// The control plane, instead of AWS_ENDPOINT_URL_CLOUDHSM_V2: an http:// URL.
+    /// The control plane, instead of AWS_ENDPOINT_URL_CLOUDHSM_V2: an http:// or https:// URL.
     #[arg(long, value_name = "URL", requires = "cluster_id")]
     pub(super) endpoint: Option<String>,
 }

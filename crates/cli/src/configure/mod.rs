@@ -9,7 +9,6 @@ mod grammar;
 mod place;
 mod sdk3;
 mod settled;
-mod sigv4;
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -146,8 +145,7 @@ fn place_cluster(
         ([], None) => return Ok(()),
         ([], Some(cluster_id)) => {
             let (region, endpoint) = (options.region.as_deref(), options.endpoint.as_deref());
-            let question = control_plane::ClusterQuery { cluster_id, region, endpoint };
-            let found = control_plane::servers(&question)?;
+            let found = control_plane::find_cluster(cluster_id, region, endpoint)?;
             certified_id = found.certified_id;
             found.servers
         }
@@ -420,10 +418,8 @@ mod tests {
     #[test]
     fn a_cluster_by_its_id_needs_a_control_plane_to_ask() {
         let folder = Folder::new("by-id");
-        let asked = folder.configure(
-            "--cluster-id cluster-1 --endpoint https://control.example --hsm-ca-cert CA",
-            &nobody,
-        );
+        let asked = folder
+            .configure("--cluster-id cluster-1 --endpoint not-a-url --hsm-ca-cert CA", &nobody);
         assert!(asked.is_err());
         assert!(folder.configure("--region eu-central-1", &nobody).is_err(), "of which cluster?");
         assert!(!folder.0.join("client.json").exists());

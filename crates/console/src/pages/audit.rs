@@ -8,7 +8,7 @@ use std::fs::File;
 use hyper::StatusCode;
 use maud::{Markup, html};
 use serde_json::{Value, json};
-use strongroom_aws::encoding::percent;
+use strongroom_aws::encoding::percent_encode;
 
 use super::records::{self, BATCH, EventPage, EventRow};
 use crate::api::Service;
@@ -78,7 +78,7 @@ pub(super) fn file(visit: &RequestContext<'_>, cluster: &Cluster, name: &str) ->
         _ => folder
             .exports
             .iter()
-            .find(|export| percent(&export.name, b"") == name)
+            .find(|export| percent_encode(&export.name) == name)
             .map(|export| &export.path),
     };
     let file = File::open(path.ok_or_else(|| PageError::not_found("file"))?)
@@ -110,7 +110,7 @@ fn exports(visit: &RequestContext<'_>, cluster: &Cluster) -> (Markup, bool) {
     let folder = visit.folder(cluster);
     let verifications: Vec<_> =
         folder.exports.iter().map(|export| visit.verification(cluster, export)).collect();
-    let link = |name: &str| html! { a download href={ (cluster.path()) "/audit/" (percent(name, b"")) } { (name) } };
+    let link = |name: &str| html! { a download href={ (cluster.path()) "/audit/" (percent_encode(name)) } { (name) } };
     let card = html! {
         section #exports .card.stack {
             h2 { "Signed logs of " (cluster.name()) }

@@ -17,7 +17,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use strongroom_aws::s3::{Bucket, Environment};
+use strongroom_aws::Environment;
+use strongroom_aws::s3::Bucket;
 
 use super::BackupSettings;
 

@@ -73,8 +73,7 @@ impl OtlpExporter {
             headers.insert(known, value);
         }
         let url = format!("{}/v1/metrics", settings.endpoint.trim_end_matches('/'));
-        let url = http_client::url(&url)
-            .map_err(|problem| format!("`{}`: {problem}", settings.endpoint))?;
+        let url = http_client::parse_endpoint(&url)?;
         let (every_seconds, agent) = (settings.every_seconds, http_client::agent(PATIENCE));
         Ok(Self { every_seconds, agent, url, headers, runtime: runtime.clone(), latest })
     }

@@ -249,7 +249,7 @@ impl TrailDelivery {
         let signature = String::from_utf8_lossy(&file.body).into_owned();
         let metadata =
             [("signature", signature), ("signature-algorithm", "SHA256withRSA".to_owned())];
-        bucket.write_with(digest, body, metadata)
+        bucket.write_with_metadata(digest, body, metadata)
     }
 
     /// Removes the days before that of `oldest_s`.

@@ -1,0 +1,161 @@
+//! Fetches a role's temporary credentials from STS, the container's agent or the instance metadata service.
+
+use std::io;
+use std::time::Duration;
+
+use serde::Deserialize;
+use ureq::Agent;
+use ureq::http::{Request, Response};
+
+use super::Credentials;
+use crate::sigv4::SecretAccessKey;
+use crate::timestamp::parse_iso8601_ms;
+use crate::{Environment, http_client, xml};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+const INSTANCE_METADATA: &str = "http://169.254.169.254";
+const CONTAINER_AGENT: &str = "http://169.254.170.2";
+const RESPONSE_BYTES_MAX: u64 = 1 << 20;
+
+/// A source of temporary credentials.
+pub(super) enum RoleSource {
+    WebIdentity { endpoint: String, role: String, session: String, token_file: String },
+    Container { url: String, token_file: Option<String> },
+    Instance { endpoint: String },
+    Disabled,
+}
+
+impl RoleSource {
+    pub(super) fn find(region: &str, env: Environment<'_>) -> Self {
+        if let Some((token_file, role)) =
+            env("AWS_WEB_IDENTITY_TOKEN_FILE").zip(env("AWS_ROLE_ARN"))
+        {
+            let endpoint = env("AWS_ENDPOINT_URL_STS")
+                .unwrap_or_else(|| format!("https://sts.{region}.amazonaws.com"));
+            let session = env("AWS_ROLE_SESSION_NAME").unwrap_or_else(|| "strongroom".to_owned());
+            return Self::WebIdentity { endpoint, role, session, token_file };
+        }
+        if let Some(path) = env("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") {
+            return Self::Container { url: format!("{CONTAINER_AGENT}{path}"), token_file: None };
+        }
+        if let Some(url) = env("AWS_CONTAINER_CREDENTIALS_FULL_URI") {
+            let token_file = env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
+            return Self::Container { url, token_file };
+        }
+        if env("AWS_EC2_METADATA_DISABLED").is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+            return Self::Disabled;
+        }
+        let endpoint = env("AWS_EC2_METADATA_SERVICE_ENDPOINT")
+            .or_else(|| env("AWS_METADATA_ENDPOINT"))
+            .unwrap_or_else(|| INSTANCE_METADATA.to_owned());
+        Self::Instance { endpoint: endpoint.trim_end_matches('/').to_owned() }
+    }
+
+    /// Returns credentials and their expiry, in seconds since 1970.
+    pub(super) fn fetch(&self) -> io::Result<(Credentials, u64)> {
+        let response = match self {
+            Self::WebIdentity { endpoint, role, session, token_file } => {
+                let token = read_token(token_file)?;
+                let form = [
+                    ("Action", "AssumeRoleWithWebIdentity"),
+                    ("DurationSeconds", "3600"),
+                    ("RoleArn", role),
+                    ("RoleSessionName", session),
+                    ("Version", "2011-06-15"),
+                    ("WebIdentityToken", token.text()),
+                ];
+                let response = http_client::agent(TIMEOUT).post(endpoint).send_form(form);
+                RoleResponse::from_xml(&read_body(response.map_err(io::Error::other)?)?)?
+            }
+            Self::Container { url, token_file } => {
+                let token = token_file.as_deref().map(read_token).transpose()?;
+                let headers = token.iter().map(|token| ("authorization", token.text()));
+                RoleResponse::from_json(&send_local("GET", url, headers)?)?
+            }
+            Self::Instance { endpoint } => {
+                let ttl = [("x-aws-ec2-metadata-token-ttl-seconds", "600")];
+                let token = send_local("PUT", &format!("{endpoint}/latest/api/token"), ttl)?;
+                let token = [("x-aws-ec2-metadata-token", token.text())];
+                let roles = format!("{endpoint}/latest/meta-data/iam/security-credentials/");
+                let role = send_local("GET", &roles, token)?;
+                let role = role.text().lines().next().unwrap_or_default();
+                RoleResponse::from_json(&send_local("GET", &format!("{roles}{role}"), token)?)?
+            }
+            Self::Disabled => return Err(io::Error::other("AWS_EC2_METADATA_DISABLED is set")),
+        };
+        let RoleResponse { access_key_id: id, secret_access_key: secret, token, expiration } =
+            response;
+        // A time without a zone is in UTC.
+        let expiry_ms = parse_iso8601_ms(&expiration)
+            .or_else(|| parse_iso8601_ms(&format!("{expiration}Z")))
+            .ok_or_else(|| io::Error::other(format!("invalid Expiration `{expiration}`")))?;
+        Ok((Credentials { id, secret, token }, expiry_ms / 1000))
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct RoleResponse {
+    access_key_id: String,
+    secret_access_key: SecretAccessKey,
+    token: Option<SecretAccessKey>,
+    /// `2026-11-24T15:00:00Z`
+    expiration: String,
+}
+
+impl RoleResponse {
+    fn from_json(body: &SecretAccessKey) -> io::Result<Self> {
+        serde_json::from_str(body.text()).map_err(io::Error::other)
+    }
+
+    fn from_xml(body: &SecretAccessKey) -> io::Result<Self> {
+        let element = |name| {
+            xml::element(body.text(), name).ok_or_else(|| {
+                let message = xml::element(body.text(), "Message");
+                io::Error::other(message.unwrap_or_else(|| format!("STS's response has no {name}")))
+            })
+        };
+        Ok(Self {
+            access_key_id: element("AccessKeyId")?,
+            secret_access_key: element("SecretAccessKey")?.into(),
+            token: Some(element("SessionToken")?.into()),
+            expiration: element("Expiration")?,
+        })
+    }
+}
+
+fn read_token(file: &str) -> io::Result<SecretAccessKey> {
+    let text = strongroom_files::read(file.as_ref(), strongroom_files::text::decode)
+        .map_err(|e| io::Error::other(format!("{file}: {e}")))?;
+    Ok(SecretAccessKey::of(text.trim()))
+}
+
+/// Sends a request to an endpoint of this machine, so without the proxy.
+fn send_local<'a>(
+    method: &str,
+    url: &str,
+    headers: impl IntoIterator<Item = (&'a str, &'a str)>,
+) -> io::Result<SecretAccessKey> {
+    let mut request = Request::builder().method(method).uri(url);
+    for (name, value) in headers {
+        request = request.header(name, value);
+    }
+    if method == "PUT" {
+        // Without a length, the empty body goes in chunks, and its end may meet a closed connection.
+        request = request.header("content-length", "0");
+    }
+    let agent = Agent::from(http_client::config(TIMEOUT).proxy(None).build());
+    read_body(agent.run(request.body(()).map_err(io::Error::other)?).map_err(io::Error::other)?)
+}
+
+fn read_body(mut response: Response<ureq::Body>) -> io::Result<SecretAccessKey> {
+    let status = response.status();
+    let text = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_string();
+    let text = SecretAccessKey::from(text.map_err(io::Error::other)?);
+    // STS's errors have a useful message.
+    if status.is_success() || text.text().contains("<Message>") {
+        Ok(text)
+    } else {
+        Err(io::Error::other(format!("the credential endpoint responded with {status}")))
+    }
+}
