@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::grammar::{InteractiveLine, LineCommand};
 use crate::output;
 use crate::terminal::Terminal;
-use crate::words;
+use crate::tokenizer;
 
 const PROMPT_MORE: &str = "> ";
 
@@ -58,18 +58,18 @@ pub(crate) fn run<I: AsFd>(
 fn next_words<I: AsFd>(
     terminal: &mut Terminal<I>,
     prompt: &str,
-) -> Result<Option<words::SplitLine>, Error> {
+) -> Result<Option<tokenizer::SplitLine>, Error> {
     let Some(mut line) = terminal.line(prompt)? else { return Ok(None) };
-    let mut words = words::SplitLine::new();
-    while words::continues(&line) {
+    let mut words = tokenizer::SplitLine::new();
+    while tokenizer::continues(&line) {
         line.pop();
-        words.extend(words::split(&line)?);
+        words.extend(tokenizer::split(&line)?);
         match terminal.answer(PROMPT_MORE)? {
             Some(next) => line = next,
             None => return Ok(Some(words)),
         }
     }
-    words.extend(words::split(&line)?);
+    words.extend(tokenizer::split(&line)?);
     Ok(Some(words))
 }
 

@@ -9,7 +9,7 @@
 //! - `filter`, `key`: which keys, and how one is shown.
 //! - `commands`: what each command does, over the thin `backend`.
 //! - `clusters`: the sessions of one run, one for each cluster.
-//! - `program`, `interactive`, `terminal`, `editor`, `completion`, `words`: the two modes, and where input
+//! - `program`, `interactive`, `terminal`, `editor`, `completion`, `tokenizer`: the two modes, and where input
 //!   comes from.
 //! - `times`: times and periods as people write them.
 //! - `key_file`, `der`: the files of `key generate-file`.
@@ -41,7 +41,7 @@ mod terminal;
 #[cfg(test)]
 mod tests;
 mod times;
-mod words;
+mod tokenizer;
 
 pub use configure::ControlPlane;
 pub use program::{EnvironmentLogin, environment_login};

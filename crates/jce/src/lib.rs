@@ -5,12 +5,12 @@
 //! handles algorithm names, key objects and logins, and the client crate reaches the HSM. It must never panic into the
 //! JVM, keep a pointer of the JVM's beyond a call, start a thread, or put a value into a message.
 //!
-//! - `border`: the native methods.
-//! - `fault`: errors as exceptions.
-//! - `hsms`: the clusters that are open, by number.
+//! - `ffi`: the native methods.
+//! - `error`: errors as exceptions.
+//! - `registry`: the clusters that are open, by number.
 //! - `mechanism`: mechanisms and templates, from Java's numbers and arrays to the wire's.
 
-mod border;
-mod fault;
-mod hsms;
+mod error;
+mod ffi;
 mod mechanism;
+mod registry;

@@ -11,7 +11,7 @@ use strongroom_wire::message::{
     Template,
 };
 
-use crate::fault::NativeError;
+use crate::error::NativeError;
 
 /// A parameter as Java gives it.
 #[derive(Default)]

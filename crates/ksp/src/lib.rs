@@ -9,7 +9,7 @@
 //!   `unsafe` code is there.
 //! - `hsm`: the HSM, reached and logged in to when a program first opens the `provider`.
 //! - `key`: a key from its creation over its completion to its use; `public_key`, its public half;
-//!   `padding`, from CNG's forms to mechanisms; `property`; `list`; `derivation`, from what two keys have
+//!   `padding`, from CNG's forms to mechanisms; `property`; `enumeration`; `derivation`, from what two keys have
 //!   agreed on.
 //! - `algorithm`: the one table of algorithms. `status`: the values that functions return.
 //! - `handles`: which object a handle means.
@@ -22,10 +22,10 @@ mod abi;
 mod algorithm;
 pub mod credentials;
 mod derivation;
+mod enumeration;
 mod handles;
 mod hsm;
 mod key;
-mod list;
 mod padding;
 mod property;
 mod provider;

@@ -14,11 +14,11 @@ use subtle::{Choice, ConditionallySelectable as _, ConstantTimeEq as _};
 use zeroize::Zeroizing;
 
 use crate::abi::param::{InputParams, ParamValue};
+use crate::choices::{named, word};
 use crate::digest;
 use crate::error::Result;
 use crate::hsm;
 use crate::key::{Key, KeyFamily};
-use crate::words::{named, word};
 
 /// How RSA pads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

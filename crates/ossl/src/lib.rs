@@ -13,15 +13,16 @@
 //! - `hsm`: this process's connection; `login`: the login that a program's processes share.
 //! - `key`: a key as OpenSSL holds one.
 //! - `sign` with `algorithm`, the names of signatures in certificates.
-//! - `decrypt`, `agree`, `gcm`: RSA encryption, ECDH, AES-GCM.
-//! - `digest`, `words`: OpenSSL's names of hash functions and of other choices.
+//! - `decrypt`, `ecdh`, `gcm`: RSA encryption, ECDH, AES-GCM.
+//! - `digest`, `choices`: OpenSSL's names of hash functions and of other choices.
 //! - `uri` and `objects`: what a `pkcs11:` URI names.
 
 mod abi;
-mod agree;
 mod algorithm;
+mod choices;
 mod decrypt;
 mod digest;
+mod ecdh;
 mod error;
 mod gcm;
 mod hsm;
@@ -30,4 +31,3 @@ mod login;
 mod objects;
 mod sign;
 mod uri;
-mod words;

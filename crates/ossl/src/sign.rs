@@ -15,11 +15,11 @@ use strongroom_wire::message::{self, Parameter, PssParameter};
 
 use crate::abi::param::{InputParams, ParamValue};
 use crate::algorithm::SignatureScheme;
+use crate::choices::{named, number, word};
 use crate::digest;
 use crate::error::Result;
 use crate::hsm;
 use crate::key::{Key, KeyFamily};
-use crate::words::{named, number, word};
 
 /// How RSA pads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

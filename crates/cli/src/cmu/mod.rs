@@ -6,9 +6,9 @@
 
 mod audit;
 mod certificates;
-mod factor;
 mod info;
 mod keys;
+mod mfa;
 mod quorum;
 mod table;
 mod users;
@@ -27,7 +27,7 @@ use crate::error::Error;
 use crate::legacy::nodes::{self, HsmNode};
 use crate::legacy::{self, InputSource, errors};
 use crate::terminal::Terminal;
-use crate::words;
+use crate::tokenizer;
 
 pub(crate) use table::{COMMANDS, HEAD};
 
@@ -161,7 +161,7 @@ impl CloudHsmMgmtUtil {
                     return Ok(false);
                 }
             };
-            let result = words::split(&line).and_then(|words| {
+            let result = tokenizer::split(&line).and_then(|words| {
                 let words: Vec<&str> = words.iter().map(|word| word.as_str()).collect();
                 self.command(&words)
             });

@@ -6,7 +6,7 @@ use strongroom_wire::message::{
 };
 
 use super::table::COMMANDS;
-use super::{CloudHsmMgmtUtil, Login, factor};
+use super::{CloudHsmMgmtUtil, Login, mfa};
 use crate::error::Error;
 use crate::grammar::Password;
 use crate::legacy::users::yes;
@@ -65,7 +65,7 @@ impl CloudHsmMgmtUtil {
 }
 
 pub(super) fn login(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let (arguments, path) = factor::split(arguments);
+    let (arguments, path) = mfa::split(arguments);
     let user = cmu.named("loginHSM", arguments, false)?;
     if user.role == Role::UnactivatedAdmin {
         return login_unactivated(cmu, &user);
@@ -76,7 +76,7 @@ pub(super) fn login(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()
             let CloudHsmMgmtUtil { session, nodes, asks, out, .. } = cmu;
             let hsm_id = nodes.first().map_or("", |node| &node.hsm_id);
             session.login_signed_as(&user.name, user.role, &user.password, &mut |data| {
-                let signed = factor::sign(&mut **asks, &mut **out, (path, hsm_id), data);
+                let signed = mfa::sign(&mut **asks, &mut **out, (path, hsm_id), data);
                 signed.map(|(signature, _)| signature)
             })
         }
@@ -120,7 +120,7 @@ pub(super) fn logout(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error
 }
 
 pub(super) fn create(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let (arguments, path) = factor::split(arguments);
+    let (arguments, path) = mfa::split(arguments);
     let user = cmu.named("createUser", arguments, true)?;
     if !cmu.agreed()? {
         return Ok(());
@@ -136,7 +136,7 @@ pub(super) fn create(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(
 }
 
 pub(super) fn change_password(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let (arguments, path) = factor::split(arguments);
+    let (arguments, path) = mfa::split(arguments);
     let user = cmu.named("changePswd", arguments, true)?;
     if !cmu.agreed()? {
         return Ok(());

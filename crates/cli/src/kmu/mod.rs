@@ -27,7 +27,7 @@ use crate::legacy::nodes::{self, HsmNode};
 use crate::legacy::table::{find, overview};
 use crate::legacy::{self, InputSource, errors};
 use crate::terminal::Terminal;
-use crate::words;
+use crate::tokenizer;
 
 use options::Options;
 pub(crate) use table::{COMMANDS, HEAD};
@@ -105,7 +105,7 @@ impl KeyMgmtUtil {
         let mut all_good = true;
         while !self.ended {
             let Some(line) = self.asks.next_line(PROMPT)? else { break };
-            let result = words::split(&line).and_then(|words| self.command(&words));
+            let result = tokenizer::split(&line).and_then(|words| self.command(&words));
             all_good &= self.told(result)?;
         }
         self.session.close();

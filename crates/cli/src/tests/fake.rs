@@ -440,7 +440,7 @@ pub(super) fn run_typing(
     line: &str,
     passwords: &[&'static str],
 ) -> Result<Value, Error> {
-    let words = crate::words::split(line)?;
+    let words = crate::tokenizer::split(line)?;
     let parsed = InteractiveLine::try_parse_from(words.iter().map(|word| &**word));
     match parsed.map_err(|error| crate::interactive::misunderstood(&error))?.command {
         LineCommand::Command(command) => session.run(&command, &mut Typed(passwords.to_vec())),

@@ -6,8 +6,8 @@ use std::collections::HashMap;
 use std::ffi::c_void;
 use std::sync::{Arc, LazyLock, Mutex};
 
+use crate::enumeration::KeyEnumeration;
 use crate::hsm::lock;
-use crate::list::KeyEnumeration;
 use crate::status::{Result, Status};
 
 enum Buffer {

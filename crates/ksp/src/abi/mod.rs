@@ -1,17 +1,17 @@
 //! The C border: the table of functions, and the caller's memory.
 //!
 //! - `table`: NCRYPT_KEY_STORAGE_FUNCTION_TABLE, and the one function that the library exports.
-//! - `providers`, `keys`, `uses`, `secrets`: its functions. Each checks its pointers, finds its objects, and calls
+//! - `providers`, `keys`, `operations`, `secrets`: its functions. Each checks its pointers, finds its objects, and calls
 //!   safe code.
 //! - `memory`: reading and writing callers' memory. `buffers`: memory that callers free.
 
 mod buffers;
 mod keys;
 mod memory;
+mod operations;
 mod providers;
 mod secrets;
 mod table;
-mod uses;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

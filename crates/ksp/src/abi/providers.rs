@@ -6,9 +6,9 @@ use super::buffers::{self, PackedStructures};
 use super::memory::{OutputBuffer, WideString, give, input, required};
 use super::{MACHINE_KEY, SILENT, guarded, only};
 use crate::algorithm::{ALGORITHMS, Algorithm};
+use crate::enumeration::KeyEnumeration;
 use crate::handles::{self, Handle};
 use crate::hsm::lock;
-use crate::list::KeyEnumeration;
 use crate::property;
 use crate::provider::Provider;
 use crate::status::Status;
@@ -106,7 +106,7 @@ pub(super) unsafe extern "system" fn is_algorithm_supported(
 /// NCryptEnumAlgorithms: an array of NCryptAlgorithmName.
 ///
 /// # Safety
-/// `count` and `list` are null or writable.
+/// `count` and `enumeration` are null or writable.
 pub(super) unsafe extern "system" fn enum_algorithms(
     provider: Handle,
     operations: u32,

@@ -45,7 +45,7 @@ struct Buffer {
 /// NTE_INVALID_PARAMETER if buffers or their data are missing.
 ///
 /// # Safety
-/// `list` is null or points to one whose buffers are null or readable, and stay as they are while the result is
+/// `enumeration` is null or points to one whose buffers are null or readable, and stay as they are while the result is
 /// used.
 unsafe fn buffers<'a>(list: *const BufferList) -> Result<Vec<(u32, &'a [u8])>> {
     if list.is_null() {

@@ -3,7 +3,7 @@
 use std::ffi::c_void;
 
 use super::memory::{WideString, give, required};
-use super::{guarded, keys, only, providers, secrets, uses};
+use super::{guarded, keys, only, operations, providers, secrets};
 use crate::handles::Handle;
 use crate::status::Status;
 use crate::{NAMES, start_log};
@@ -43,16 +43,16 @@ pub(crate) struct FunctionTable {
     free_provider: extern "system" fn(Handle) -> Status,
     free_key: extern "system" fn(Handle, Handle) -> Status,
     free_buffer: extern "system" fn(*mut c_void) -> Status,
-    encrypt: uses::CryptFn,
-    decrypt: uses::CryptFn,
+    encrypt: operations::CryptFn,
+    decrypt: operations::CryptFn,
     is_alg_supported: unsafe extern "system" fn(Handle, WideString, u32) -> Status,
     enum_algorithms:
         unsafe extern "system" fn(Handle, u32, *mut u32, *mut *mut c_void, u32) -> Status,
     enum_keys: EnumKeysFn,
     import_key: keys::ImportKeyFn,
     export_key: keys::ExportKeyFn,
-    sign_hash: uses::SignHashFn,
-    verify_signature: uses::VerifySignatureFn,
+    sign_hash: operations::SignHashFn,
+    verify_signature: operations::VerifySignatureFn,
     prompt_user: UnsupportedFn,
     notify_change_key: UnsupportedFn,
     secret_agreement: unsafe extern "system" fn(Handle, Handle, Handle, *mut Handle, u32) -> Status,
@@ -74,15 +74,15 @@ static TABLE: FunctionTable = FunctionTable {
     free_provider: providers::free,
     free_key: keys::free,
     free_buffer: providers::free_buffer,
-    encrypt: uses::encrypt,
-    decrypt: uses::decrypt,
+    encrypt: operations::encrypt,
+    decrypt: operations::decrypt,
     is_alg_supported: providers::is_algorithm_supported,
     enum_algorithms: providers::enum_algorithms,
     enum_keys: providers::enum_keys,
     import_key: keys::import,
     export_key: keys::export,
-    sign_hash: uses::sign_hash,
-    verify_signature: uses::verify_signature,
+    sign_hash: operations::sign_hash,
+    verify_signature: operations::verify_signature,
     prompt_user: unsupported,
     notify_change_key: unsupported,
     secret_agreement: secrets::agree,

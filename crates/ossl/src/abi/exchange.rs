@@ -1,11 +1,11 @@
-//! ECDH (provider-keyexch(7)), over [`crate::agree`].
+//! ECDH (provider-keyexch(7)), over [`crate::ecdh`].
 
 use std::ffi::{c_int, c_void};
 
 use super::keymgmt::KeyData;
 use super::param::{InputParams, Param};
 use super::{DispatchEntry, DispatchSlot, OutputBuffer};
-use crate::agree::KeyAgreement;
+use crate::ecdh::KeyAgreement;
 
 type NewContextFn = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
 type InitFn = unsafe extern "C" fn(*mut c_void, *mut c_void, *const Param) -> c_int;

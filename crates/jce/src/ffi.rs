@@ -17,9 +17,9 @@ use strongroom_wire::message::{
 };
 use zeroize::Zeroizing;
 
-use crate::fault::{NativeError, ThrowHsmException};
-use crate::hsms;
+use crate::error::{NativeError, ThrowHsmException};
 use crate::mechanism::{self, JavaParameter};
+use crate::registry;
 
 /// A byte array of byte arrays.
 type ByteArrays<'a> = JObjectArray<'a, JByteArray<'a>>;
@@ -36,7 +36,7 @@ fn enter<'a, T: Default>(
 }
 
 fn ask(hsm: jlong, operation: Operation) -> Result<Option<Outcome>, NativeError> {
-    Ok(hsms::find(hsm)?.call(SESSION, operation)?)
+    Ok(registry::find(hsm)?.call(SESSION, operation)?)
 }
 
 /// Asks for a new object, and gives its handle.
@@ -146,23 +146,23 @@ pub fn open<'a>(
     described: JString<'a>,
     jar_dir: JString<'a>,
 ) -> jlong {
-    enter(env, |env| hsms::open(text(env, &described)?.as_deref(), text(env, &jar_dir)?))
+    enter(env, |env| registry::open(text(env, &described)?.as_deref(), text(env, &jar_dir)?))
 }
 
 #[jni_mangle("strongroom.jce.Native")]
 pub fn looks_at_keys<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong) -> bool {
-    enter(env, |_| Ok(hsms::find(hsm)?.config().options.validate_key_at_init))
+    enter(env, |_| Ok(registry::find(hsm)?.config().options.validate_key_at_init))
 }
 
 #[jni_mangle("strongroom.jce.Native")]
 pub fn takes_keys_out<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong) -> bool {
-    enter(env, |_| Ok(hsms::find(hsm)?.config().options.clear_key_extraction))
+    enter(env, |_| Ok(registry::find(hsm)?.config().options.clear_key_extraction))
 }
 
 #[jni_mangle("strongroom.jce.Native")]
 pub fn close<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong) {
     enter(env, |_| {
-        if let Some(client) = hsms::close(hsm) {
+        if let Some(client) = registry::close(hsm) {
             // If the HSM can't be told, session keys go with their client all the same.
             let _ = client.call(SESSION, Operation::CloseSession(CloseSession {}));
             let _ = client.logout();
@@ -184,7 +184,7 @@ pub fn login<'a>(
         let password = Zeroizing::new(bytes(env, &password)?);
         let user = String::from_utf8(bytes(env, &user)?)
             .map_err(|_| NativeError::argument("a user's name is UTF-8"))?;
-        let client = hsms::find(hsm)?;
+        let client = registry::find(hsm)?;
         let user = match client.info().personality {
             Personality::Token => "user",
             Personality::CloudHsm => &user,
@@ -195,12 +195,12 @@ pub fn login<'a>(
 
 #[jni_mangle("strongroom.jce.Native")]
 pub fn logout<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong) {
-    enter(env, |_| Ok(hsms::find(hsm)?.logout()?));
+    enter(env, |_| Ok(registry::find(hsm)?.logout()?));
 }
 
 #[jni_mangle("strongroom.jce.Native")]
 pub fn is_logged_in<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong) -> bool {
-    enter(env, |_| Ok(hsms::find(hsm)?.logged_in().is_some()))
+    enter(env, |_| Ok(registry::find(hsm)?.logged_in().is_some()))
 }
 
 #[jni_mangle("strongroom.jce.Native")]
@@ -298,7 +298,7 @@ pub fn take_out<'a>(
     handle: jlong,
 ) -> JByteArray<'a> {
     enter(env, |env| {
-        let value = hsms::find(hsm)?.key_value(SESSION, handle.cast_unsigned())?;
+        let value = registry::find(hsm)?.key_value(SESSION, handle.cast_unsigned())?;
         array(env, &value)
     })
 }

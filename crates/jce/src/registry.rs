@@ -10,7 +10,7 @@ use strongroom_client::{Client, ClientOptions, Config};
 use strongroom_ffi_support::lock::{read, write};
 use strongroom_ffi_support::log;
 
-use crate::fault::NativeError;
+use crate::error::NativeError;
 
 /// This program's name in the audit log.
 const PROGRAM: &str = concat!("strongroom-jce ", env!("CARGO_PKG_VERSION"));
