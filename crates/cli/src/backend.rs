@@ -34,7 +34,7 @@ pub(crate) trait Backend {
     fn call_with(
         &mut self,
         operation: Operation,
-        beside: CallOptions,
+        options: CallOptions,
     ) -> Result<Option<Outcome>, Error>;
     /// Proves `password`; later calls act as this user.
     fn login(&mut self, user: &str, role: Role, password: &[u8]) -> Result<(), Error>;
@@ -67,9 +67,9 @@ impl Backend for Client {
     fn call_with(
         &mut self,
         operation: Operation,
-        beside: CallOptions,
+        options: CallOptions,
     ) -> Result<Option<Outcome>, Error> {
-        Ok(Client::call_with(self, SESSION, operation, beside)?)
+        Ok(Client::call_with(self, SESSION, operation, options)?)
     }
 
     fn login(&mut self, user: &str, role: Role, password: &[u8]) -> Result<(), Error> {

@@ -26,12 +26,15 @@ pub(crate) type HistoryFilterFn = fn(&str) -> bool;
 /// An editor of lines.
 pub(crate) struct LineEditor {
     editor: rustyline::Editor<TabCompleter, MemHistory>,
-    is_open: HistoryFilterFn,
+    is_safe_for_history: HistoryFilterFn,
 }
 
 impl LineEditor {
     /// An editor on this process's terminal.
-    pub(crate) fn new(complete: CompleteFn, is_open: HistoryFilterFn) -> Result<Self, Error> {
+    pub(crate) fn new(
+        complete: CompleteFn,
+        is_safe_for_history: HistoryFilterFn,
+    ) -> Result<Self, Error> {
         let config = Config::builder()
             .completion_type(CompletionType::List)
             .max_history_size(HISTORY_LINES_MAX)
@@ -40,7 +43,7 @@ impl LineEditor {
         let history = MemHistory::with_config(&config);
         let mut editor = rustyline::Editor::with_history(config, history).map_err(fault)?;
         editor.set_helper(Some(TabCompleter(complete)));
-        Ok(Self { editor, is_open })
+        Ok(Self { editor, is_safe_for_history })
     }
 
     /// The next line; `None` at the end. Control-C gives up the line that was begun.
@@ -52,7 +55,7 @@ impl LineEditor {
         match self.editor.readline(prompt) {
             Ok(line) => {
                 let line = Zeroizing::new(line);
-                if remember && !line.trim().is_empty() && (self.is_open)(&line) {
+                if remember && !line.trim().is_empty() && (self.is_safe_for_history)(&line) {
                     self.editor.add_history_entry(line.as_str()).map_err(fault)?;
                 }
                 Ok(Some(line))

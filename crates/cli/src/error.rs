@@ -30,7 +30,7 @@ pub(crate) enum Error {
     Connection(String),
     /// The reply has the wrong type: a bug on one side.
     #[error("The HSM's answer to {0} was not understood")]
-    Answer(&'static str),
+    UnexpectedReply(&'static str),
     /// A file that the command reads or writes.
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: std::io::Error },

@@ -137,9 +137,9 @@ mod tests {
 
     use super::*;
 
-    fn parse(words: &[&str]) -> Result<KeyFilter, Error> {
+    fn parse(args: &[&str]) -> Result<KeyFilter, Error> {
         let criteria: Result<Vec<FilterCriterion>, Error> =
-            words.iter().map(|w| w.parse()).collect();
+            args.iter().map(|w| w.parse()).collect();
         KeyFilter::new(&criteria?)
     }
 

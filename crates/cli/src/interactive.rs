@@ -25,11 +25,11 @@ pub(crate) fn run<I: AsFd>(
 ) -> std::io::Result<bool> {
     let mut all_good = true;
     loop {
-        let result = match next_words(terminal, &clusters.prompt()) {
+        let result = match read_args(terminal, &clusters.prompt()) {
             Ok(None) => break,
-            Ok(Some(words)) if words.is_empty() => continue,
-            Ok(Some(words)) => {
-                match InteractiveLine::try_parse_from(words.iter().map(|word| &**word)) {
+            Ok(Some(args)) if args.is_empty() => continue,
+            Ok(Some(args)) => {
+                match InteractiveLine::try_parse_from(args.iter().map(|word| &**word)) {
                     Ok(InteractiveLine { command: LineCommand::Quit, .. }) => break,
                     Ok(InteractiveLine { command: LineCommand::Command(command), cluster }) => {
                         clusters.run(&command, cluster.cluster_id.as_deref(), terminal)
@@ -38,7 +38,7 @@ pub(crate) fn run<I: AsFd>(
                         write!(out, "{}", help.render())?;
                         continue;
                     }
-                    Err(error) => Err(misunderstood(&error)),
+                    Err(error) => Err(usage_error(&error)),
                 }
             }
             Err(error) => Err(error),
@@ -55,26 +55,26 @@ pub(crate) fn run<I: AsFd>(
 }
 
 /// Reads the words of the next line and its continuation lines.
-fn next_words<I: AsFd>(
+fn read_args<I: AsFd>(
     terminal: &mut Terminal<I>,
     prompt: &str,
 ) -> Result<Option<tokenizer::SplitLine>, Error> {
     let Some(mut line) = terminal.line(prompt)? else { return Ok(None) };
-    let mut words = tokenizer::SplitLine::new();
+    let mut args = tokenizer::SplitLine::new();
     while tokenizer::continues(&line) {
         line.pop();
-        words.extend(tokenizer::split(&line)?);
+        args.extend(tokenizer::split(&line)?);
         match terminal.answer(PROMPT_MORE)? {
             Some(next) => line = next,
-            None => return Ok(Some(words)),
+            None => return Ok(Some(args)),
         }
     }
-    words.extend(tokenizer::split(&line)?);
-    Ok(Some(words))
+    args.extend(tokenizer::split(&line)?);
+    Ok(Some(args))
 }
 
 /// Whether a line is safe for the history. Anything like a password option, even misspelt, keeps it out.
-pub(crate) fn is_open(line: &str) -> bool {
+pub(crate) fn is_safe_for_history(line: &str) -> bool {
     !["pas", "pwd"].iter().any(|sign| line.to_lowercase().contains(sign))
 }
 
@@ -91,7 +91,7 @@ pub(crate) fn asks_for_help(error: &clap::Error) -> bool {
 }
 
 /// A parse error as one line.
-pub(crate) fn misunderstood(error: &clap::Error) -> Error {
+pub(crate) fn usage_error(error: &clap::Error) -> Error {
     let text = error.render().to_string();
     let head: Vec<&str> = text.lines().take_while(|line| !line.is_empty()).map(str::trim).collect();
     let head = head.join(" ");
@@ -117,9 +117,9 @@ mod tests {
             "user change-password --username a --role admin",
             "user change-mfa token-sign --change-password secret",
         ] {
-            assert!(!is_open(line), "{line}");
+            assert!(!is_safe_for_history(line), "{line}");
         }
-        assert!(is_open("key wrap aes-gcm --payload-filter attr.label=a --path f"));
-        assert!(is_open("user list"));
+        assert!(is_safe_for_history("key wrap aes-gcm --payload-filter attr.label=a --path f"));
+        assert!(is_safe_for_history("user list"));
     }
 }

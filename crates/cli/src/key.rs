@@ -10,7 +10,7 @@ use crate::backend::Backend;
 use crate::commands::rules;
 use crate::der;
 use crate::error::Error;
-use crate::key_file::PublicPart;
+use crate::key_file::PublicKeyParts;
 
 /// The readable attributes of one key.
 pub(crate) struct KeyAttributes {
@@ -44,7 +44,7 @@ impl KeyAttributes {
                     .collect();
                 Ok(Self { handle, values })
             }
-            _ => Err(Error::Answer("GetAttributes")),
+            _ => Err(Error::UnexpectedReply("GetAttributes")),
         }
     }
 
@@ -81,16 +81,16 @@ impl KeyAttributes {
     }
 
     /// The public half of a key of a pair, if the key gives it.
-    pub(crate) fn public_part(&self) -> Option<PublicPart> {
+    pub(crate) fn public_part(&self) -> Option<PublicKeyParts> {
         if let Some(spki) = self.value(CKA_PUBLIC_KEY_INFO).filter(|spki| !spki.is_empty()) {
-            return PublicPart::from_spki(spki);
+            return PublicKeyParts::from_spki(spki);
         }
         match self.key_type()? {
-            CKK_RSA => Some(PublicPart::Rsa {
+            CKK_RSA => Some(PublicKeyParts::Rsa {
                 modulus: self.value(CKA_MODULUS)?.to_vec(),
                 exponent: self.value(CKA_PUBLIC_EXPONENT)?.to_vec(),
             }),
-            CKK_EC => Some(PublicPart::Ec {
+            CKK_EC => Some(PublicKeyParts::Ec {
                 curve: self.curve()?,
                 point: der::unwrap_point(self.value(CKA_EC_POINT)?)?.to_vec(),
             }),
@@ -180,7 +180,7 @@ impl KeyAttributes {
                 Some(point) => Some(json!(attributes::to_hex(point))),
                 // A private key of PKCS#11 has no CKA_EC_POINT; CloudHSM shows it all the same.
                 None => match self.public_part()? {
-                    PublicPart::Ec { point, .. } => Some(json!(attributes::to_hex(&point))),
+                    PublicKeyParts::Ec { point, .. } => Some(json!(attributes::to_hex(&point))),
                     _ => None,
                 },
             },
@@ -215,7 +215,7 @@ impl KeyAttributes {
                     if public {
                         point.len()
                     } else {
-                        PublicPart::Ec { curve, point }.private_key_bytes()?
+                        PublicKeyParts::Ec { curve, point }.private_key_bytes()?
                     }
                 }
                 (None, None) => self.public_part()?.private_key_bytes()?,

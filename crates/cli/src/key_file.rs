@@ -21,7 +21,7 @@ const OID_EC: &[u8] = &[0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01];
 
 /// The public half of a key pair.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum PublicPart {
+pub(crate) enum PublicKeyParts {
     /// Big-endian modulus and public exponent.
     Rsa { modulus: Vec<u8>, exponent: Vec<u8> },
     /// An uncompressed point.
@@ -30,7 +30,7 @@ pub(crate) enum PublicPart {
     Other(Vec<u8>),
 }
 
-impl PublicPart {
+impl PublicKeyParts {
     /// The public half of a SubjectPublicKeyInfo in DER.
     pub(crate) fn from_spki(spki: &[u8]) -> Option<Self> {
         let key = Key::from_spki(spki).ok()?;
@@ -130,10 +130,10 @@ mod tests {
     #[test]
     fn key_lengths_are_the_ones_that_cloudhsm_shows() {
         // RSA-2048: the published samples have 1216 to 1219.
-        let rsa = PublicPart::Rsa { modulus: vec![0xdf; 256], exponent: vec![1, 0, 1] };
+        let rsa = PublicKeyParts::Rsa { modulus: vec![0xdf; 256], exponent: vec![1, 0, 1] };
         assert_eq!(rsa.private_key_bytes(), Some(1217));
         // P-256 by the same rule that gives P-224's published 122.
-        let ec = PublicPart::Ec { curve: Curve::P256, point: vec![4; 65] };
+        let ec = PublicKeyParts::Ec { curve: Curve::P256, point: vec![4; 65] };
         assert_eq!(ec.private_key_bytes(), Some(138));
     }
 }

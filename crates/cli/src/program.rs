@@ -26,12 +26,12 @@ pub(crate) fn main(argv: Vec<OsString>) -> ExitCode {
         }
         Err(error) => {
             let _ = error.print();
-            return finish(&Err(interactive::misunderstood(&error)));
+            return finish(&Err(interactive::usage_error(&error)));
         }
     };
     let cluster = invocation.cluster.cluster_id.as_deref();
     match invocation.command {
-        TopLevelCommand::Interactive => match talk(cluster) {
+        TopLevelCommand::Interactive => match run_interactive(cluster) {
             Ok(good) => exit(good),
             Err(error) => finish(&Err(error)),
         },
@@ -42,8 +42,9 @@ pub(crate) fn main(argv: Vec<OsString>) -> ExitCode {
 }
 
 /// An interactive session. Returns whether the exit code is 0.
-fn talk(cluster: Option<&str>) -> Result<bool, Error> {
-    let mut terminal = Terminal::with_editor(interactive::completion(), interactive::is_open)?;
+fn run_interactive(cluster: Option<&str>) -> Result<bool, Error> {
+    let mut terminal =
+        Terminal::with_editor(interactive::completion(), interactive::is_safe_for_history)?;
     let mut clusters = ClusterSessions::new(connect(cluster)?, Box::new(|id| connect(Some(id))));
     let person = terminal.is_interactive();
     let run = interactive::run(&mut clusters, &mut terminal, &mut std::io::stdout());

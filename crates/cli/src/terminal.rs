@@ -42,11 +42,11 @@ impl Terminal<io::Stdin> {
     /// Standard input, with an editor of lines if a person sits at a terminal.
     pub(crate) fn with_editor(
         complete: CompleteFn,
-        is_open: HistoryFilterFn,
+        is_safe_for_history: HistoryFilterFn,
     ) -> Result<Self, Error> {
         let mut terminal = Self::stdin();
         if terminal.is_interactive() && isatty(io::stdout()) {
-            terminal.editor = Some(LineEditor::new(complete, is_open)?);
+            terminal.editor = Some(LineEditor::new(complete, is_safe_for_history)?);
         }
         Ok(terminal)
     }

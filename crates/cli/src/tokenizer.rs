@@ -1,11 +1,11 @@
-//! A line of an interactive session, cut into words as a shell does: blanks separate, quotes and
+//! A line of an interactive session, split into tokens as a shell does: blanks separate, quotes and
 //! backslashes keep them. Nothing is expanded.
 
 use zeroize::Zeroizing;
 
 use crate::error::Error;
 
-/// A line's words, wiped on drop, since one may be a password.
+/// A line's tokens, wiped on drop, since one may be a password.
 pub(crate) type SplitLine = Vec<Zeroizing<String>>;
 
 /// Whether the line goes on in the next one: it ends in a backslash that nothing quotes.
@@ -13,53 +13,53 @@ pub(crate) fn continues(line: &str) -> bool {
     line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 
-/// Cuts a line into words. A quote that is not closed is an error.
+/// Splits a line into tokens. A quote that is not closed is an error.
 pub(crate) fn split(line: &str) -> Result<SplitLine, Error> {
-    let mut words = SplitLine::new();
-    let mut word: Option<Zeroizing<String>> = None;
+    let mut tokens = SplitLine::new();
+    let mut token: Option<Zeroizing<String>> = None;
     let mut quote: Option<char> = None;
     let mut characters = line.chars();
-    // A word never outgrows its line: no buffer is left behind unwiped.
+    // A token never outgrows its line: no buffer is left behind unwiped.
     let begin = || Zeroizing::new(String::with_capacity(line.len()));
     while let Some(character) = characters.next() {
         match (quote, character) {
             (Some(open), _) if character == open => quote = None,
             (Some('"') | None, '\\') => {
-                word.get_or_insert_with(begin).extend(characters.next());
+                token.get_or_insert_with(begin).extend(characters.next());
             }
-            (Some(_), _) => word.get_or_insert_with(begin).push(character),
+            (Some(_), _) => token.get_or_insert_with(begin).push(character),
             (None, '"' | '\'') => {
                 quote = Some(character);
-                word.get_or_insert_with(begin);
+                token.get_or_insert_with(begin);
             }
-            (None, _) if character.is_whitespace() => words.extend(word.take()),
-            (None, _) => word.get_or_insert_with(begin).push(character),
+            (None, _) if character.is_whitespace() => tokens.extend(token.take()),
+            (None, _) => token.get_or_insert_with(begin).push(character),
         }
     }
     if quote.is_some() {
         return Err(Error::usage("A quote is not closed"));
     }
-    words.extend(word);
-    Ok(words)
+    tokens.extend(token);
+    Ok(tokens)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn words(line: &str) -> Vec<String> {
-        split(line).ok().unwrap().iter().map(|word| word.to_string()).collect()
+    fn tokens(line: &str) -> Vec<String> {
+        split(line).ok().unwrap().iter().map(|token| token.to_string()).collect()
     }
 
     #[test]
     fn blanks_separate_and_quotes_join() {
-        assert_eq!(words("  key   list\t-v "), ["key", "list", "-v"]);
+        assert_eq!(tokens("  key   list\t-v "), ["key", "list", "-v"]);
         assert_eq!(
-            words(r#"key delete --filter attr.label="ec test" attr.id='0x01'"#),
+            tokens(r#"key delete --filter attr.label="ec test" attr.id='0x01'"#),
             ["key", "delete", "--filter", "attr.label=ec test", "attr.id=0x01"]
         );
-        assert_eq!(words(r#"a\ b "c\"d" 'e\f' """#), ["a b", "c\"d", "e\\f", ""]);
-        assert!(words("").is_empty());
+        assert_eq!(tokens(r#"a\ b "c\"d" 'e\f' """#), ["a b", "c\"d", "e\\f", ""]);
+        assert!(tokens("").is_empty());
         assert!(split("say 'x").is_err());
     }
 
@@ -77,12 +77,12 @@ mod tests {
         }
 
         #[test]
-        fn quoted_words_come_back_as_they_were(words in proptest::collection::vec("[^']*", 0..6)) {
-            let quoted: Vec<String> = words.iter().map(|word| format!("'{word}'")).collect();
+        fn quoted_tokens_round_trip(tokens in proptest::collection::vec("[^']*", 0..6)) {
+            let quoted: Vec<String> = tokens.iter().map(|token| format!("'{token}'")).collect();
             let cut = split(&quoted.join(" ")).map_err(|e| e.to_string());
             proptest::prop_assert_eq!(
-                cut.map(|cut| cut.iter().map(|word| word.to_string()).collect::<Vec<_>>()),
-                Ok(words)
+                cut.map(|cut| cut.iter().map(|token| token.to_string()).collect::<Vec<_>>()),
+                Ok(tokens)
             );
         }
     }

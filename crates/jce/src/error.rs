@@ -63,7 +63,7 @@ impl From<jni::errors::Error> for NativeError {
     }
 }
 
-/// Throws a fault as `strongroom.jce.HsmException`.
+/// Throws an error as `strongroom.jce.HsmException`.
 pub(crate) struct ThrowHsmException;
 
 impl<T: Default> ErrorPolicy<T, NativeError> for ThrowHsmException {
@@ -72,9 +72,9 @@ impl<T: Default> ErrorPolicy<T, NativeError> for ThrowHsmException {
     fn on_error<'frame: 'native, 'native>(
         env: &mut Env<'frame>,
         _: &mut (),
-        fault: NativeError,
+        error: NativeError,
     ) -> jni::errors::Result<T> {
-        throw(env, fault.status(), &fault.message())
+        throw(env, error.status(), &error.message())
     }
 
     /// The panic's payload may hold data, so it is not shown.

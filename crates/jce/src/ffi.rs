@@ -27,7 +27,7 @@ type ByteArrays<'a> = JObjectArray<'a, JByteArray<'a>>;
 /// The session that session keys belong to: they live as long as the provider.
 const SESSION: u64 = 1;
 
-/// Runs a native method's body; a fault or a panic is an exception.
+/// Runs a native method's body; an error or a panic is an exception.
 fn enter<'a, T: Default>(
     mut env: EnvUnowned<'a>,
     body: impl FnOnce(&mut Env<'a>) -> Result<T, NativeError>,

@@ -21,7 +21,7 @@ struct ClientRegistry {
     open: BTreeMap<i64, Client>,
 }
 
-static HSMS: RwLock<ClientRegistry> =
+static REGISTRY: RwLock<ClientRegistry> =
     RwLock::new(ClientRegistry { last: 0, open: BTreeMap::new() });
 
 /// Connects to the cluster that a program describes, in the format of `client.json`, or else to the process's own.
@@ -48,10 +48,10 @@ pub(crate) fn open(described: Option<&str>, jar_dir: Option<String>) -> Result<i
     let options =
         ClientOptions { program: PROGRAM.into(), library_dir: jar_dir.map(PathBuf::from) };
     let client = Client::open_with(config, options)?;
-    let mut hsms = write(&HSMS);
-    hsms.last += 1;
-    let number = hsms.last;
-    hsms.open.insert(number, client);
+    let mut registry = write(&REGISTRY);
+    registry.last += 1;
+    let number = registry.last;
+    registry.open.insert(number, client);
     Ok(number)
 }
 
@@ -60,7 +60,7 @@ pub(crate) fn open(described: Option<&str>, jar_dir: Option<String>) -> Result<i
 /// # Errors
 /// CKR_CRYPTOKI_NOT_INITIALIZED if it was closed.
 pub(crate) fn find(number: i64) -> Result<Client, NativeError> {
-    read(&HSMS).open.get(&number).cloned().ok_or(NativeError::Caller {
+    read(&REGISTRY).open.get(&number).cloned().ok_or(NativeError::Caller {
         status: CKR_CRYPTOKI_NOT_INITIALIZED,
         message: "the provider was closed",
     })
@@ -68,5 +68,5 @@ pub(crate) fn find(number: i64) -> Result<Client, NativeError> {
 
 /// Forgets an open cluster; its connections close once nobody uses them any more.
 pub(crate) fn close(number: i64) -> Option<Client> {
-    write(&HSMS).open.remove(&number)
+    write(&REGISTRY).open.remove(&number)
 }

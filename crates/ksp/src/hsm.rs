@@ -97,7 +97,7 @@ impl Hsm {
                     kinds: Vec::new(),
                 })
             })?;
-            let Some(Outcome::Found(found)) = answer else { return Err(not_understood()) };
+            let Some(Outcome::Found(found)) = answer else { return Err(unexpected_reply()) };
             let more = found.more && !found.handles.is_empty();
             handles.extend(&found.handles);
             if !more {
@@ -114,10 +114,10 @@ impl Hsm {
     ) -> Result<[Vec<u8>; N]> {
         let answer = self
             .call(|| Operation::GetAttributes(GetAttributes { handle, kinds: kinds.to_vec() }))?;
-        let Some(Outcome::Attributes(mut reply)) = answer else { return Err(not_understood()) };
+        let Some(Outcome::Attributes(mut reply)) = answer else { return Err(unexpected_reply()) };
         let value = |attribute: &mut AttributeReply| std::mem::take(&mut attribute.value);
         let values: Vec<Vec<u8>> = reply.attributes.iter_mut().map(value).collect();
-        values.try_into().map_err(|_| not_understood())
+        values.try_into().map_err(|_| unexpected_reply())
     }
 
     /// The value of an extractable key.
@@ -147,7 +147,7 @@ pub(crate) fn boolean(value: bool) -> Vec<u8> {
     vec![u8::from(value)]
 }
 
-pub(crate) fn not_understood() -> Status {
+pub(crate) fn unexpected_reply() -> Status {
     tracing::error!("the HSM's answer is not one to the question");
     Status::INTERNAL_ERROR
 }

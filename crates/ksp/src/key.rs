@@ -13,7 +13,7 @@ use strongroom_wire::message::{
 use strongroom_wire::wipe::Wiped;
 
 use crate::algorithm::Algorithm;
-use crate::hsm::{Hsm, as_template, boolean, lock, not_understood, number};
+use crate::hsm::{Hsm, as_template, boolean, lock, number, unexpected_reply};
 use crate::padding::{self, Padding};
 use crate::property::{ALLOW_AGREEMENT, ALLOW_DECRYPT, ALLOW_SIGNING};
 use crate::public_key::PublicKey;
@@ -34,8 +34,8 @@ enum KeyState {
     /// The state until NCryptFinalizeKey.
     Draft(KeySettings),
     /// While the HSM makes it.
-    Making,
-    Made(Arc<KeyPair>),
+    Generating,
+    Finalised(Arc<KeyPair>),
 }
 
 /// A key's settings before it is made.
@@ -124,7 +124,7 @@ impl Key {
     }
 
     fn of(hsm: Arc<Hsm>, pair: KeyPair) -> Self {
-        Self { hsm, state: Mutex::new(KeyState::Made(Arc::new(pair))) }
+        Self { hsm, state: Mutex::new(KeyState::Finalised(Arc::new(pair))) }
     }
 
     /// The key, once it is made.
@@ -133,8 +133,8 @@ impl Key {
     /// NTE_BAD_KEY_STATE before.
     pub(crate) fn made(&self) -> Result<Arc<KeyPair>> {
         match &*lock(&self.state) {
-            KeyState::Made(pair) => Ok(Arc::clone(pair)),
-            KeyState::Draft(_) | KeyState::Making => Err(Status::BAD_KEY_STATE),
+            KeyState::Finalised(pair) => Ok(Arc::clone(pair)),
+            KeyState::Draft(_) | KeyState::Generating => Err(Status::BAD_KEY_STATE),
         }
     }
 
@@ -145,7 +145,7 @@ impl Key {
     pub(crate) fn draft<T>(&self, then: impl FnOnce(&mut KeySettings) -> Result<T>) -> Result<T> {
         match &mut *lock(&self.state) {
             KeyState::Draft(draft) => then(draft),
-            KeyState::Made(_) | KeyState::Making => Err(Status::BAD_KEY_STATE),
+            KeyState::Finalised(_) | KeyState::Generating => Err(Status::BAD_KEY_STATE),
         }
     }
 
@@ -162,12 +162,12 @@ impl Key {
             let mut state = lock(&self.state);
             let KeyState::Draft(draft) = &*state else { return Err(Status::BAD_KEY_STATE) };
             let draft = draft.clone();
-            *state = KeyState::Making;
+            *state = KeyState::Generating;
             draft
         };
         let made = make(&self.hsm, &draft);
         let (state, result) = match made {
-            Ok(pair) => (KeyState::Made(Arc::new(pair)), Ok(())),
+            Ok(pair) => (KeyState::Finalised(Arc::new(pair)), Ok(())),
             Err(status) => (KeyState::Draft(draft), Err(status)),
         };
         *lock(&self.state) = state;
@@ -242,7 +242,7 @@ impl Key {
         })?;
         match answer {
             Some(Outcome::Encrypted(reply)) => Ok(reply.data),
-            _ => Err(not_understood()),
+            _ => Err(unexpected_reply()),
         }
     }
 
@@ -293,7 +293,7 @@ impl Key {
                 template: Some(as_template(&template)),
             })
         })?;
-        let Some(Outcome::Object(secret)) = answer else { return Err(not_understood()) };
+        let Some(Outcome::Object(secret)) = answer else { return Err(unexpected_reply()) };
         let value = self.hsm.value(secret.handle);
         self.hsm.destroy(secret.handle)?;
         value
@@ -305,7 +305,7 @@ fn data(answer: Option<Outcome>) -> Result<Wiped> {
         Some(Outcome::Data(mut reply) | Outcome::Signature(mut reply)) => {
             Ok(std::mem::take(&mut reply.data).into())
         }
-        _ => Err(not_understood()),
+        _ => Err(unexpected_reply()),
     }
 }
 
@@ -323,7 +323,7 @@ fn make(hsm: &Hsm, draft: &KeySettings) -> Result<KeyPair> {
         return Err(Status::EXISTS);
     }
     let private = generate(hsm, draft)?;
-    let (algorithm, public) = PublicKey::of(hsm, private)?.ok_or_else(not_understood)?;
+    let (algorithm, public) = PublicKey::of(hsm, private)?.ok_or_else(unexpected_reply)?;
     if let Some(name) = &draft.name {
         // If programs make keys of one name at once, the lowest handle wins: later programs see the earlier keys.
         let first = private_keys(hsm, name)?.into_iter().find(|key| !before.contains(key));
@@ -372,7 +372,7 @@ fn generate(hsm: &Hsm, draft: &KeySettings) -> Result<u64> {
     })?;
     match answer {
         Some(Outcome::Pair(reply)) => Ok(reply.private_handle),
-        _ => Err(not_understood()),
+        _ => Err(unexpected_reply()),
     }
 }
 

@@ -6,7 +6,7 @@ use strongroom_client::pkcs11::*;
 use strongroom_wire::message::{CreateObject, Operation, Outcome};
 
 use crate::algorithm::{ALGORITHMS, Algorithm};
-use crate::hsm::{Hsm, as_template, boolean, lock, not_understood, number};
+use crate::hsm::{Hsm, as_template, boolean, lock, number, unexpected_reply};
 use crate::status::{Result, Status};
 
 /// A key pair's public key.
@@ -42,7 +42,8 @@ impl PublicKey {
         ];
         let [key_type, curve, point, modulus, exponent, derives, signs] =
             hsm.attributes(private, kinds)?;
-        let key_type = key_type.try_into().map(u64::from_le_bytes).map_err(|_| not_understood())?;
+        let key_type =
+            key_type.try_into().map(u64::from_le_bytes).map_err(|_| unexpected_reply())?;
         let agrees = !curve.is_empty() && derives == [1] && signs != [1];
         let Some(algorithm) = Algorithm::of(key_type, &curve, agrees) else { return Ok(None) };
         let parts = if algorithm.is_rsa() {
@@ -157,7 +158,7 @@ impl PublicKey {
         let answer = hsm.call(|| {
             Operation::CreateObject(CreateObject { template: Some(as_template(&template)) })
         })?;
-        let Some(Outcome::Object(reply)) = answer else { return Err(not_understood()) };
+        let Some(Outcome::Object(reply)) = answer else { return Err(unexpected_reply()) };
         let made = reply.handle;
         let kept = *lock(&self.object).get_or_insert(made);
         if kept != made {

@@ -1,18 +1,18 @@
-//! Parameters that are one of a few choices, which OpenSSL's callers give by a number or by a word.
+//! Parameters that are one of a few choices, which OpenSSL's callers give by a number or by a name.
 
 use std::ffi::CStr;
 
 use crate::abi::param::{InputParams, ParamValue};
 
-/// The row that a parameter names by its word or by its number.
+/// The row that a parameter names by its name or by its number.
 pub(crate) fn named<T: Copy>(
     rows: &[(T, i64, &CStr)],
     given: InputParams<'_>,
     parameter: &CStr,
 ) -> Option<T> {
-    let (word, number) = (given.text(parameter), number(given, parameter));
-    let row = rows.iter().find(|(_, its_number, its_word)| {
-        Some(*its_number) == number || word.is_some_and(|word| its_word.to_str() == Ok(word))
+    let (name, number) = (given.text(parameter), number(given, parameter));
+    let row = rows.iter().find(|(_, its_number, its_name)| {
+        Some(*its_number) == number || name.is_some_and(|name| its_name.to_str() == Ok(name))
     });
     row.map(|row| row.0)
 }
@@ -23,10 +23,10 @@ pub(crate) fn number(given: InputParams<'_>, parameter: &CStr) -> Option<i64> {
 }
 
 /// A row as OpenSSL asks for it.
-pub(crate) fn word<T: PartialEq>(
+pub(crate) fn to_param<T: PartialEq>(
     rows: &[(T, i64, &'static CStr)],
     wanted: T,
 ) -> Option<ParamValue<'static>> {
-    let (_, number, word) = rows.iter().find(|row| row.0 == wanted)?;
-    Some(ParamValue::Word(*number, word))
+    let (_, number, name) = rows.iter().find(|row| row.0 == wanted)?;
+    Some(ParamValue::Choice(*number, name))
 }

@@ -14,7 +14,7 @@ use subtle::{Choice, ConditionallySelectable as _, ConstantTimeEq as _};
 use zeroize::Zeroizing;
 
 use crate::abi::param::{InputParams, ParamValue};
-use crate::choices::{named, word};
+use crate::choices::{named, to_param};
 use crate::digest;
 use crate::error::Result;
 use crate::hsm;
@@ -114,7 +114,7 @@ impl Cipher {
     /// A parameter's value.
     pub(crate) fn parameter(&self, name: &CStr) -> Option<ParamValue<'_>> {
         Some(match name.to_bytes() {
-            b"pad-mode" => word(&PADDINGS, self.padding)?,
+            b"pad-mode" => to_param(&PADDINGS, self.padding)?,
             b"digest" => ParamValue::Text(digest::name(self.hash)),
             b"mgf1-digest" => ParamValue::Text(digest::name(self.mgf.unwrap_or(self.hash))),
             b"oaep-label" => ParamValue::Octets((&self.label[..]).into()),

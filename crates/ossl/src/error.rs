@@ -62,27 +62,27 @@ impl ErrorReason {
 pub(crate) struct ProviderError {
     pub(crate) reason: ErrorReason,
     /// A message for the program's operator.
-    pub(crate) words: String,
+    pub(crate) message: String,
 }
 
 /// The result of the provider's functions.
 pub(crate) type Result<T> = std::result::Result<T, ProviderError>;
 
 impl ProviderError {
-    pub(crate) fn new(reason: ErrorReason, words: impl Into<String>) -> Self {
-        Self { reason, words: words.into() }
+    pub(crate) fn new(reason: ErrorReason, message: impl Into<String>) -> Self {
+        Self { reason, message: message.into() }
     }
 }
 
 impl From<&str> for ProviderError {
-    fn from(words: &str) -> Self {
-        Self::new(ErrorReason::Call, words)
+    fn from(message: &str) -> Self {
+        Self::new(ErrorReason::Call, message)
     }
 }
 
 impl From<String> for ProviderError {
-    fn from(words: String) -> Self {
-        Self::new(ErrorReason::Call, words)
+    fn from(message: String) -> Self {
+        Self::new(ErrorReason::Call, message)
     }
 }
 
@@ -111,6 +111,6 @@ pub(crate) fn unexpected_reply() -> ProviderError {
 }
 
 /// There is no PIN.
-pub(crate) fn nobody() -> ProviderError {
+pub(crate) fn not_logged_in() -> ProviderError {
     ProviderError::new(ErrorReason::NoPin, "nobody is logged in: set CLOUDHSM_PIN to user:password")
 }

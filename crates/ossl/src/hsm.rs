@@ -19,7 +19,7 @@ use strongroom_wire::message::{
     Outcome, Sign, Template,
 };
 
-use crate::error::{ErrorReason, ProviderError, Result, nobody, unexpected_reply};
+use crate::error::{ErrorReason, ProviderError, Result, not_logged_in, unexpected_reply};
 use crate::login::SharedLogin;
 
 /// How the provider names itself to the HSM, for its audit log.
@@ -28,7 +28,7 @@ const PROGRAM: &str = concat!("strongroom-openssl ", env!("CARGO_PKG_VERSION"));
 /// The process's settings at its start.
 struct Settings {
     config: std::result::Result<Config, Error>,
-    logins: SharedLogin,
+    login: SharedLogin,
 }
 
 static SETTINGS: OnceLock<Settings> = OnceLock::new();
@@ -69,7 +69,7 @@ pub(crate) fn start() {
             log::configure(&config.logging);
             config.read_ahead();
         }
-        Settings { config, logins: SharedLogin::new() }
+        Settings { config, login: SharedLogin::new() }
     });
 }
 
@@ -83,17 +83,17 @@ pub(crate) fn end() {
     // A thread that still signs keeps the program from logging out, and not from ending.
     let Ok(mut held) = connection.turn.try_lock() else { return };
     let Ok(mut client) = connection.client.try_write() else { return };
-    settings.logins.leave(client.take().as_ref(), held.take());
+    settings.login.leave(client.take().as_ref(), held.take());
 }
 
 fn settings() -> Result<&'static Settings> {
-    let words = "the provider was not loaded";
-    SETTINGS.get().ok_or_else(|| ProviderError::new(ErrorReason::Internal, words))
+    let message = "the provider was not loaded";
+    SETTINGS.get().ok_or_else(|| ProviderError::new(ErrorReason::Internal, message))
 }
 
 /// Whether a PIN was given, so that nobody has to be asked.
 pub(crate) fn has_pin() -> bool {
-    SETTINGS.get().is_some_and(|settings| settings.logins.has_pin())
+    SETTINGS.get().is_some_and(|settings| settings.login.has_pin())
 }
 
 /// The name of a key was read. A server still has its rights now, and no children: the login that is made here is
@@ -106,8 +106,8 @@ pub(crate) fn prepare() {
     if read(&connection.client).is_some() {
         return;
     }
-    if let Err(fault) = connected() {
-        tracing::warn!("not logged in yet: {}", fault.words);
+    if let Err(error) = connected() {
+        tracing::warn!("not logged in yet: {}", error.message);
     }
     *write(&connection.client) = None;
 }
@@ -118,14 +118,14 @@ pub(crate) fn call(make: impl Fn() -> Operation) -> Result<Option<Outcome>> {
     match client.call(0, make()) {
         // The login had ended: the password was changed, or an operator ended it.
         Err(Error::Hsm { status: CKR_USER_NOT_LOGGED_IN, .. }) if client.logged_in().is_none() => {
-            log_in(|logins| logins.log_in(&client))?;
+            log_in(|login| login.log_in(&client))?;
             Ok(client.call(0, make())?)
         }
         // An HSM does not reveal a key's existence before a login.
         Err(Error::Hsm { status: CKR_KEY_HANDLE_INVALID | CKR_OBJECT_HANDLE_INVALID, .. })
             if client.logged_in().is_none() =>
         {
-            Err(nobody())
+            Err(not_logged_in())
         }
         answer => Ok(answer?),
     }
@@ -134,25 +134,25 @@ pub(crate) fn call(make: impl Fn() -> Operation) -> Result<Option<Outcome>> {
 /// Logs in with a PIN that somebody typed, if none was given.
 pub(crate) fn log_in_with(pin: &[u8]) -> Result<()> {
     let client = open()?;
-    log_in(|logins| logins.log_in_with(&client, pin))
+    log_in(|login| login.log_in_with(&client, pin))
 }
 
 /// This process's client, logged in if there is a PIN.
 fn connected() -> Result<Client> {
     let client = open()?;
     if client.logged_in().is_none() && has_pin() {
-        log_in(|logins| logins.log_in(&client))?;
+        log_in(|login| login.log_in(&client))?;
     }
     Ok(client)
 }
 
 fn log_in(how: impl FnOnce(&SharedLogin) -> Result<Option<SharedTextId>>) -> Result<()> {
     let mut held = lock(&CONNECTION.get().turn);
-    let logins = &settings()?.logins;
-    if let Some(new) = how(logins)?
+    let login = &settings()?.login;
+    if let Some(new) = how(login)?
         && let Some(old) = held.replace(new)
     {
-        logins.leave(None, Some(old));
+        login.leave(None, Some(old));
     }
     Ok(())
 }

@@ -131,11 +131,11 @@ impl Key {
             };
             let same = PublicKey::from_spki(&info.value).ok().and_then(|key| key.to_spki());
             if same.as_ref() != Some(&self.spki) {
-                let words = format!(
+                let message = format!(
                     "the key {handle:#x} of this HSM is not the one that the key file speaks of: write \
                      the file again with cloudhsm-cli key generate-file"
                 );
-                return Err(ProviderError::new(ErrorReason::NoKey, words));
+                return Err(ProviderError::new(ErrorReason::NoKey, message));
             }
             self.confirmed.store(true, Ordering::Relaxed);
         }

@@ -16,7 +16,7 @@ use strongroom_client::{Client, Error};
 use strongroom_ffi_support::shared::{self, SharedText, SharedTextId};
 use zeroize::Zeroizing;
 
-use crate::error::{ErrorReason, ProviderError, Result, nobody};
+use crate::error::{ErrorReason, ProviderError, Result, not_logged_in};
 
 /// The PIN's variable, and the one that CloudHSM's first clients had.
 const PIN_VARIABLES: [&str; 2] = ["CLOUDHSM_PIN", "n3fips_password"];
@@ -62,7 +62,7 @@ impl SharedLogin {
             return Ok(None);
         }
         let Some(pin) = self.pin.get() else {
-            return Err(nobody());
+            return Err(not_logged_in());
         };
         if let Some((login, held)) = self.shared.take() {
             match client.resume(&login) {
@@ -83,15 +83,16 @@ impl SharedLogin {
             }
         }
         if self.refused.load(Ordering::Relaxed) {
-            let cause = self.refusal.get().map(|words| format!("{words}. ")).unwrap_or_default();
-            let words = cause
+            let cause =
+                self.refusal.get().map(|message| format!("{message}. ")).unwrap_or_default();
+            let message = cause
                 + "CLOUDHSM_PIN was refused, and is not tried again so that the user is not \
                    locked out: restart the program with the right one";
-            return Err(ProviderError::new(ErrorReason::Login, words));
+            return Err(ProviderError::new(ErrorReason::Login, message));
         }
-        prove(client, pin).inspect_err(|fault| {
-            if fault.reason == ErrorReason::Login {
-                self.refusal.get_or_init(|| fault.words.clone());
+        prove(client, pin).inspect_err(|error| {
+            if error.reason == ErrorReason::Login {
+                self.refusal.get_or_init(|| error.message.clone());
                 self.refused.store(true, Ordering::Relaxed);
             }
         })?;
@@ -131,8 +132,8 @@ fn prove(client: &Client, pin: &[u8]) -> Result<()> {
     match client.login_with_pin(pin) {
         Ok(()) | Err(Error::Caller { status: CKR_USER_ALREADY_LOGGED_IN, .. }) => Ok(()),
         Err(error) => {
-            let words = format!("the login failed: {error}");
-            Err(ProviderError::new(ProviderError::from(error).reason, words))
+            let message = format!("the login failed: {error}");
+            Err(ProviderError::new(ProviderError::from(error).reason, message))
         }
     }
 }

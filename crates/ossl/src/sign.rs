@@ -15,7 +15,7 @@ use strongroom_wire::message::{self, Parameter, PssParameter};
 
 use crate::abi::param::{InputParams, ParamValue};
 use crate::algorithm::SignatureScheme;
-use crate::choices::{named, number, word};
+use crate::choices::{named, number, to_param};
 use crate::digest;
 use crate::error::Result;
 use crate::hsm;
@@ -176,10 +176,10 @@ impl SignatureOperation {
             ("digest-size", KeyFamily::Ec) => {
                 ParamValue::Int(self.hash.map_or(0, Hash::len) as i64)
             }
-            ("pad-mode", KeyFamily::Rsa) => word(&PADDINGS, self.padding)?,
+            ("pad-mode", KeyFamily::Rsa) => to_param(&PADDINGS, self.padding)?,
             ("saltlen", KeyFamily::Rsa) => match self.salt {
                 PssSaltLength::Bytes(bytes) => ParamValue::Int(bytes as i64),
-                other => word(&SALTS, other)?,
+                other => to_param(&SALTS, other)?,
             },
             ("mgf1-digest", KeyFamily::Rsa) => {
                 ParamValue::Text(self.mgf.or(self.hash).map_or(c"", digest::name))

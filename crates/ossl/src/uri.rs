@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_uri_is_refused_with_words() {
+    fn malformed_uris_are_refused() {
         for wrong in ["file:/x", "pkcs11:object", "pkcs11:id=%0", "pkcs11:id=%zz", "pkcs11:type=x"]
         {
             assert!(Uri::parse(wrong).is_err(), "{wrong}");

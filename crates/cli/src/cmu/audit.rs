@@ -14,7 +14,9 @@ use crate::key_file;
 use crate::legacy::table;
 
 pub(super) fn get_logs(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let [folder] = *arguments else { return Err(table::find(COMMANDS, "getAuditLogs")?.wrong()) };
+    let [folder] = *arguments else {
+        return Err(table::find(COMMANDS, "getAuditLogs")?.usage_error());
+    };
     let folder = Path::new(folder);
     std::fs::create_dir_all(folder).map_err(Error::file(folder))?;
     for (number, node) in cmu.servers() {
@@ -32,20 +34,20 @@ fn write(session: &mut Session, hsm_id: &str, path: &Path) -> Result<u64, Error>
     let hsm_id = hsm_id.to_owned();
     let status = AuditStatus { hsm_id: hsm_id.clone(), ..AuditStatus::default() };
     let Some(Outcome::AuditStatus(status)) = session.call(Operation::AuditStatus(status))? else {
-        return Err(Error::Answer("AuditStatus"));
+        return Err(Error::UnexpectedReply("AuditStatus"));
     };
     let mut file = BufWriter::new(key_file::create(path, 0o600).map_err(Error::file(path))?);
     let (mut next, mut events) = (status.first, 0);
     while next <= status.last {
         let read = Operation::ReadAudit(ReadAudit { hsm_id: hsm_id.clone(), from: next });
         let Some(Outcome::AuditPage(page)) = session.call(read)? else {
-            return Err(Error::Answer("ReadAudit"));
+            return Err(Error::UnexpectedReply("ReadAudit"));
         };
         let Some(last) = page.records.last() else { break };
         next = last.sequence + 1;
         for record in page.records {
             let kind = u8::try_from(record.kind).ok().and_then(RecordKind::from_byte);
-            let kind = kind.ok_or(Error::Answer("ReadAudit"))?;
+            let kind = kind.ok_or(Error::UnexpectedReply("ReadAudit"))?;
             let (sequence, body) = (record.sequence, record.body);
             if let Some(text) = text::of_record(&Record { sequence, kind, hash: [0; 32], body }) {
                 file.write_all(text.as_bytes()).map_err(Error::file(path))?;

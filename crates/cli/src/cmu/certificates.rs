@@ -10,7 +10,7 @@ use crate::legacy::{certificates, table};
 
 pub(super) fn get(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [file, kind] = *arguments else {
-        return Err(table::find(COMMANDS, "getCert")?.wrong());
+        return Err(table::find(COMMANDS, "getCert")?.usage_error());
     };
     let Some(number) = cmu.only else {
         return Err(Error::usage("getCert is a command of server mode: type server 0 first"));

@@ -53,7 +53,7 @@ pub(super) fn server_info(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Res
 
 pub(super) fn hsm_info(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
     let Some(Outcome::HsmInfo(hsm)) = cmu.session.call(Operation::HsmInfo(HsmInfo {}))? else {
-        return Err(Error::Answer("HsmInfo"));
+        return Err(Error::UnexpectedReply("HsmInfo"));
     };
     for (number, node) in cmu.servers() {
         writeln!(cmu.out, "Getting HSM Info on server {number}({}) ...", node.address)?;

@@ -11,29 +11,29 @@ use crate::legacy::constants::{self, AttributeConstant};
 use crate::legacy::keys::{dump, handle};
 use crate::legacy::table;
 
-fn wrong(command: &str) -> Error {
-    table::find(COMMANDS, command).map_or_else(|error| error, |command| command.wrong())
+fn usage_error(command: &str) -> Error {
+    table::find(COMMANDS, command).map_or_else(|error| error, |command| command.usage_error())
 }
 
 pub(super) fn find_all(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let (id, hash, file) = match *arguments {
         [id, hash] => (id, hash, None),
         [id, hash, file] => (id, hash, Some(file)),
-        _ => return Err(wrong("findAllKeys")),
+        _ => return Err(usage_error("findAllKeys")),
     };
     let with_hash = match hash {
         "0" => false,
         "1" => true,
-        _ => return Err(wrong("findAllKeys")),
+        _ => return Err(usage_error("findAllKeys")),
     };
     let user: u32 = id.parse().map_err(|_| Error::usage(format!("{id} is not a user's number")))?;
     let mut keys = Vec::new();
     let users = cmu.session.users()?;
     for handle in cmu.session.find(&[])? {
-        let owned = cmu.session.owned_by(handle, &users)?;
-        if owned.owner == user {
+        let ownership = cmu.session.ownership_among(handle, &users)?;
+        if ownership.owner == user {
             keys.push((format!("{handle}(o)"), handle));
-        } else if owned.shared.contains(&user) {
+        } else if ownership.shared.contains(&user) {
             keys.push((format!("{handle}(s)"), handle));
         }
     }
@@ -69,17 +69,17 @@ fn digest(cmu: &mut CloudHsmMgmtUtil, keys: &[(String, u64)]) -> Result<String, 
 }
 
 pub(super) fn info(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let [key] = *arguments else { return Err(wrong("getKeyInfo")) };
-    let owned = cmu.session.owned(handle(key)?)?;
+    let [key] = *arguments else { return Err(usage_error("getKeyInfo")) };
+    let ownership = cmu.session.ownership(handle(key)?)?;
     for (number, node) in cmu.servers() {
         writeln!(cmu.out, "Key Info on server {number}({}):\n", node.address)?;
-        writeln!(cmu.out, "{}", owned.text())?;
+        writeln!(cmu.out, "{}", ownership.text())?;
     }
     Ok(())
 }
 
 pub(super) fn get_attribute(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let [key, number] = *arguments else { return Err(wrong("getAttribute")) };
+    let [key, number] = *arguments else { return Err(usage_error("getAttribute")) };
     let (text, ..) = dump(&mut cmu.session, handle(key)?, number)?;
     for (number, node) in cmu.servers() {
         writeln!(cmu.out, "Attribute Value on server {number}({}):\n{text}", node.address)?;
@@ -88,10 +88,10 @@ pub(super) fn get_attribute(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> R
 }
 
 pub(super) fn set_attribute(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let [key, number, value] = *arguments else { return Err(wrong("setAttribute")) };
+    let [key, number, value] = *arguments else { return Err(usage_error("setAttribute")) };
     let (handle, row) = (handle(key)?, AttributeConstant::find(number)?);
     let attributes = vec![attribute(row.cka, row.parse(value)?)];
-    if !cmu.agreed()? {
+    if !cmu.confirm()? {
         return Ok(());
     }
     let template = Some(Template { attributes });
@@ -105,10 +105,10 @@ pub(super) fn list_attributes(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<
 }
 
 pub(super) fn sync(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let [key, _] = *arguments else { return Err(wrong("syncKey")) };
+    let [key, _] = *arguments else { return Err(usage_error("syncKey")) };
     let handle = handle(key)?;
     // An error if there is no such key.
-    cmu.session.owned(handle)?;
+    cmu.session.ownership(handle)?;
     writeln!(cmu.out, "Nothing to synchronise: key {handle} is on all servers of the cluster")?;
     Ok(())
 }

@@ -29,7 +29,7 @@ pub(super) fn split<'a, 'b>(arguments: &'b [&'a str]) -> (&'b [&'a str], Option<
 
 /// Asks the user to sign the data's digest. Returns the signature and the completed file.
 pub(super) fn sign(
-    asks: &mut dyn InputSource,
+    input: &mut dyn InputSource,
     out: &mut dyn Write,
     (path, hsm_id): (&Path, &str),
     data: &[u8],
@@ -46,19 +46,19 @@ pub(super) fn sign(
          file's path. Leave it empty if it is the same file.",
         path.display()
     )?;
-    let answer = asks.answer("Enter filename:", out)?;
+    let answer = input.answer("Enter filename:", out)?;
     let answer = answer.as_deref().map(|answer| answer.trim()).filter(|name| !name.is_empty());
     let path = answer.map_or_else(|| path.to_owned(), PathBuf::from);
-    let wrong = |why: &str| Error::usage(format!("{}: {why}", path.display()));
+    let usage_error = |why: &str| Error::usage(format!("{}: {why}", path.display()));
     let file =
         files::object(&path, &["Version", "PublicKey", "Data"], &["HsmId", "Digest", "Signature"])?;
     let signed = &file["Data"][0];
     if signed["Digest"] != digest {
-        return Err(wrong("it belongs to another digest"));
+        return Err(usage_error("it belongs to another digest"));
     }
     let signature = signed["Signature"].as_str().filter(|text| !text.is_empty());
     let signature = signature.and_then(strongroom_files::pem::base64).map(|bytes| bytes.to_vec());
-    Ok((signature.ok_or_else(|| wrong("it has no signature"))?, file))
+    Ok((signature.ok_or_else(|| usage_error("it has no signature"))?, file))
 }
 
 impl CloudHsmMgmtUtil {
@@ -67,11 +67,11 @@ impl CloudHsmMgmtUtil {
         let service = QuorumService::Registration.into();
         let generate = Operation::GenerateQuorumToken(GenerateQuorumToken { service, handle: 0 });
         let Some(Outcome::QuorumToken(token)) = self.session.call(generate)? else {
-            return Err(Error::Answer("GenerateQuorumToken"));
+            return Err(Error::UnexpectedReply("GenerateQuorumToken"));
         };
         let hsm_id = self.nodes.first().map_or("", |node| &node.hsm_id);
         let (signature, file) =
-            sign(&mut *self.asks, &mut *self.out, (path, hsm_id), &token.approval_data)?;
+            sign(&mut *self.input, &mut *self.out, (path, hsm_id), &token.approval_data)?;
         let pem = file["PublicKey"].as_str().unwrap_or_default();
         let public_key = strongroom_files::key::public(pem.as_bytes())
             .map_err(|why| Error::usage(format!("PublicKey: {why}")))?;

@@ -42,9 +42,9 @@ pub(crate) struct CloudHsmMgmtUtil {
     /// The selected server, in server mode.
     only: Option<usize>,
     login: Login,
-    asks: Box<dyn InputSource>,
+    input: Box<dyn InputSource>,
     out: Box<dyn Write>,
-    ended: bool,
+    quitting: bool,
 }
 
 /// The logged-in user.
@@ -64,7 +64,7 @@ pub(crate) fn main(argv: &[OsString]) -> ExitCode {
         print!("{HEAD}{}", legacy::table::overview(COMMANDS));
         return ExitCode::SUCCESS;
     }
-    match talk(argv.get(1).map(Path::new)) {
+    match run_interactive(argv.get(1).map(Path::new)) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
@@ -75,9 +75,9 @@ pub(crate) fn main(argv: &[OsString]) -> ExitCode {
 }
 
 /// A session. Returns whether the exit code is 0.
-fn talk(path: Option<&Path>) -> Result<bool, Error> {
-    let is_open = |line: &str| legacy::is_open(COMMANDS, line);
-    let terminal = Terminal::with_editor(legacy::completion(COMMANDS), is_open)?;
+fn run_interactive(path: Option<&Path>) -> Result<bool, Error> {
+    let is_safe_for_history = |line: &str| legacy::is_safe_for_history(COMMANDS, line);
+    let terminal = Terminal::with_editor(legacy::completion(COMMANDS), is_safe_for_history)?;
     let person = terminal.is_interactive();
     let config = configuration(path)?;
     let all_good =
@@ -110,7 +110,7 @@ fn configuration(path: Option<&Path>) -> Result<Config, Error> {
 impl CloudHsmMgmtUtil {
     fn connect(
         config: Config,
-        asks: Box<dyn InputSource>,
+        input: Box<dyn InputSource>,
         mut out: Box<dyn Write>,
     ) -> Result<Self, Error> {
         writeln!(
@@ -121,7 +121,7 @@ impl CloudHsmMgmtUtil {
         let client = crate::backend::connect(config.clone(), CLIENT_NAME)?;
         let mut session = Session::new(Box::new(client));
         let nodes = nodes::of(&mut session, &|node| nodes::answers(&config, node))?;
-        Self::new(session, Some(config), nodes, asks, out)
+        Self::new(session, Some(config), nodes, input, out)
     }
 
     /// Starts with the servers that were found.
@@ -129,7 +129,7 @@ impl CloudHsmMgmtUtil {
         session: Session,
         config: Option<Config>,
         nodes: Vec<HsmNode>,
-        asks: Box<dyn InputSource>,
+        input: Box<dyn InputSource>,
         mut out: Box<dyn Write>,
     ) -> Result<Self, Error> {
         for node in &nodes {
@@ -142,18 +142,18 @@ impl CloudHsmMgmtUtil {
             }
         }
         let login = Login::Nobody;
-        Ok(Self { session, config, nodes, only: None, login, asks, out, ended: false })
+        Ok(Self { session, config, nodes, only: None, login, input, out, quitting: false })
     }
 
     /// Runs commands until `quit` or the end of the input. Returns whether all of them succeeded.
     pub(crate) fn run(&mut self) -> std::io::Result<bool> {
         let mut all_good = true;
-        while !self.ended {
+        while !self.quitting {
             let prompt = match self.only {
                 None => "aws-cloudhsm> ".to_owned(),
                 Some(server) => format!("server{server}> "),
             };
-            let line = match self.asks.next_line(&prompt) {
+            let line = match self.input.next_line(&prompt) {
                 Ok(Some(line)) => line,
                 Ok(None) => break,
                 Err(error) => {
@@ -161,12 +161,12 @@ impl CloudHsmMgmtUtil {
                     return Ok(false);
                 }
             };
-            let result = tokenizer::split(&line).and_then(|words| {
-                let words: Vec<&str> = words.iter().map(|word| word.as_str()).collect();
-                self.command(&words)
+            let result = tokenizer::split(&line).and_then(|args| {
+                let args: Vec<&str> = args.iter().map(|word| word.as_str()).collect();
+                self.command(&args)
             });
             if let Err(error) = &result {
-                writeln!(self.out, "{}", errors::words(error))?;
+                writeln!(self.out, "{}", errors::message(error))?;
             }
             all_good &= result.is_ok();
             self.out.flush()?;
@@ -176,8 +176,8 @@ impl CloudHsmMgmtUtil {
         Ok(all_good)
     }
 
-    fn command(&mut self, words: &[&str]) -> Result<(), Error> {
-        let Some((name, arguments)) = words.split_first() else { return Ok(()) };
+    fn command(&mut self, args: &[&str]) -> Result<(), Error> {
+        let Some((name, arguments)) = args.split_first() else { return Ok(()) };
         let command = legacy::table::find(COMMANDS, name)?;
         (command.run)(self, arguments)
     }
@@ -202,7 +202,7 @@ impl CloudHsmMgmtUtil {
     }
 
     /// The caution before a change, and the question. `Ok(false)` if the answer is no.
-    fn agreed(&mut self) -> Result<bool, Error> {
+    fn confirm(&mut self) -> Result<bool, Error> {
         writeln!(
             self.out,
             "*************************CAUTION********************************\n\
@@ -214,7 +214,7 @@ impl CloudHsmMgmtUtil {
         )?;
         loop {
             let question = "Do you want to continue(y/n)?";
-            let Some(answer) = self.asks.answer(question, &mut *self.out)? else {
+            let Some(answer) = self.input.answer(question, &mut *self.out)? else {
                 writeln!(self.out)?;
                 return Ok(false);
             };
@@ -233,11 +233,11 @@ impl CloudHsmMgmtUtil {
         change: impl FnOnce(&mut Session) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let result = change(&mut self.session);
-        self.session.approved();
+        self.session.clear_approvals();
         match result {
             Ok(()) => self.on_each(&format!("{what} success")),
             Err(error) => {
-                writeln!(self.out, "{what} failed: {}", errors::words(&error))?;
+                writeln!(self.out, "{what} failed: {}", errors::message(&error))?;
                 self.on_each(&format!("{what} failed"))?;
                 Err(Error::usage(format!("{what} was done on no node")))
             }
@@ -247,7 +247,7 @@ impl CloudHsmMgmtUtil {
 
 /// `quit`
 fn quit(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
-    cmu.ended = true;
+    cmu.quitting = true;
     Ok(())
 }
 

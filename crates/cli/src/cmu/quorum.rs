@@ -26,8 +26,8 @@ const SERVICES: [(&str, &str, QuorumService); 3] = [
     ("8", "REGISTRATION", QuorumService::Registration),
 ];
 
-fn wrong(command: &str) -> Error {
-    table::find(COMMANDS, command).map_or_else(|error| error, |command| command.wrong())
+fn usage_error(command: &str) -> Error {
+    table::find(COMMANDS, command).map_or_else(|error| error, |command| command.usage_error())
 }
 
 fn service(number: &str) -> Result<(&'static str, QuorumService), Error> {
@@ -42,17 +42,17 @@ fn number(service: QuorumService) -> &'static str {
 }
 
 pub(super) fn share(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let [key, id, share] = *arguments else { return Err(wrong("shareKey")) };
+    let [key, id, share] = *arguments else { return Err(usage_error("shareKey")) };
     let share = match share {
         "1" => true,
         "0" => false,
-        _ => return Err(wrong("shareKey")),
+        _ => return Err(usage_error("shareKey")),
     };
     let key = handle(key)?;
     let users = cmu.session.users()?;
     let user = users.iter().find(|user| user.id.to_string() == id);
     let user = user.ok_or_else(|| Error::usage(format!("There is no user {id}")))?;
-    if !cmu.agreed()? {
+    if !cmu.confirm()? {
         return Ok(());
     }
     let request = ShareKey { handle: key, user: user.user.clone(), role: user.role, share };
@@ -60,17 +60,17 @@ pub(super) fn share(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()
 }
 
 pub(super) fn get_value(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let [number] = *arguments else { return Err(wrong("getMValue")) };
+    let [number] = *arguments else { return Err(usage_error("getMValue")) };
     let (name, service) = service(number)?;
     let Some(Outcome::QuorumValues(values)) =
         cmu.session.call(Operation::QuorumValues(QuorumValues {}))?
     else {
-        return Err(Error::Answer("QuorumValues"));
+        return Err(Error::UnexpectedReply("QuorumValues"));
     };
     let value = match service {
         QuorumService::User => values.user,
         QuorumService::Quorum => values.quorum,
-        _ => return Err(wrong("getMValue")),
+        _ => return Err(usage_error("getMValue")),
     };
     for (server, _) in cmu.servers() {
         writeln!(cmu.out, "MValue of service {number}[{name}] on server {server} : [{value}]")?;
@@ -79,10 +79,10 @@ pub(super) fn get_value(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Resul
 }
 
 pub(super) fn set_value(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let [number, value] = *arguments else { return Err(wrong("setMValue")) };
+    let [number, value] = *arguments else { return Err(usage_error("setMValue")) };
     let (_, service) = service(number)?;
-    let value = value.parse().map_err(|_| wrong("setMValue"))?;
-    if !cmu.agreed()? {
+    let value = value.parse().map_err(|_| usage_error("setMValue"))?;
+    if !cmu.confirm()? {
         return Ok(());
     }
     let nodes = cmu.servers().len();
@@ -92,7 +92,7 @@ pub(super) fn set_value(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Resul
 }
 
 pub(super) fn get_token(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let [number, user, file] = *arguments else { return Err(wrong("getToken")) };
+    let [number, user, file] = *arguments else { return Err(usage_error("getToken")) };
     let (_, service) = service(number)?;
     if !matches!(&cmu.login, Login::User(_, name) if name.eq_ignore_ascii_case(user)) {
         return Err(Error::usage("A token is for the user who is logged in"));
@@ -101,7 +101,7 @@ pub(super) fn get_token(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Resul
     let Some(Outcome::QuorumToken(token)) =
         cmu.session.call(Operation::GenerateQuorumToken(generate))?
     else {
-        return Err(Error::Answer("GenerateQuorumToken"));
+        return Err(Error::UnexpectedReply("GenerateQuorumToken"));
     };
     std::fs::write(file, &token.approval_data).map_err(Error::file(Path::new(file)))?;
     let mine = |token: &&QuorumTokenInfo| {
@@ -121,7 +121,7 @@ pub(super) fn get_token(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Resul
 fn tokens(cmu: &mut CloudHsmMgmtUtil) -> Result<Vec<QuorumTokenInfo>, Error> {
     match cmu.session.call(Operation::ListQuorumTokens(ListQuorumTokens {}))? {
         Some(Outcome::QuorumTokens(reply)) => Ok(reply.tokens),
-        _ => Err(Error::Answer("ListQuorumTokens")),
+        _ => Err(Error::UnexpectedReply("ListQuorumTokens")),
     }
 }
 
@@ -152,7 +152,7 @@ pub(super) fn list_tokens(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), 
 }
 
 pub(super) fn delete_tokens(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
-    if !cmu.agreed()? {
+    if !cmu.confirm()? {
         return Ok(());
     }
     let delete = Operation::DeleteQuorumTokens(DeleteQuorumTokens { all: false });
@@ -160,7 +160,7 @@ pub(super) fn delete_tokens(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<()
 }
 
 pub(super) fn approve(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let [file] = *arguments else { return Err(wrong("approveToken")) };
+    let [file] = *arguments else { return Err(usage_error("approveToken")) };
     let approval = approval(&read(Path::new(file), strongroom_files::text::decode)?)?;
     let count = approval.signatures.len();
     cmu.session.approve_next(approval);
@@ -203,7 +203,7 @@ fn approval(text: &str) -> Result<Approval, Error> {
 
 pub(super) fn register(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [kind, name, token, signature, key] = *arguments else {
-        return Err(wrong("registerQuorumPubKey"));
+        return Err(usage_error("registerQuorumPubKey"));
     };
     users::role(kind)?;
     if !matches!(&cmu.login, Login::User(_, mine) if mine.eq_ignore_ascii_case(name)) {
@@ -214,7 +214,7 @@ pub(super) fn register(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result
         approval_data: small(Path::new(token))?.to_vec(),
         signature: binary(Path::new(signature))?,
     };
-    if !cmu.agreed()? {
+    if !cmu.confirm()? {
         return Ok(());
     }
     let register = Operation::RegisterQuorumKey(RegisterQuorumKey { key: Some(key) });

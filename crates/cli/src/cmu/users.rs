@@ -23,8 +23,8 @@ struct UserArguments {
     password: Password,
 }
 
-fn wrong(command: &str) -> Error {
-    table::find(COMMANDS, command).map_or_else(|error| error, |command| command.wrong())
+fn usage_error(command: &str) -> Error {
+    table::find(COMMANDS, command).map_or_else(|error| error, |command| command.usage_error())
 }
 
 impl CloudHsmMgmtUtil {
@@ -38,7 +38,7 @@ impl CloudHsmMgmtUtil {
         let (kind, name, given) = match *arguments {
             [kind, name] => (kind, name, HIDDEN_PASSWORD),
             [kind, name, password] => (kind, name, password),
-            _ => return Err(wrong(command)),
+            _ => return Err(usage_error(command)),
         };
         let role = users::role(kind)?;
         let password = match given {
@@ -49,9 +49,9 @@ impl CloudHsmMgmtUtil {
     }
 
     fn hidden(&mut self, new: bool) -> Result<Password, Error> {
-        let first = self.asks.password("Enter password: ")?;
+        let first = self.input.password("Enter password: ")?;
         if new {
-            let again = self.asks.password("Enter password again: ")?;
+            let again = self.input.password("Enter password again: ")?;
             if first.as_bytes() != again.as_bytes() {
                 return Err(Error::usage("The passwords differ"));
             }
@@ -73,10 +73,10 @@ pub(super) fn login(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()
     let logged_in = match path {
         None => cmu.session.login_as(&user.name, user.role, &user.password),
         Some(path) => {
-            let CloudHsmMgmtUtil { session, nodes, asks, out, .. } = cmu;
+            let CloudHsmMgmtUtil { session, nodes, input, out, .. } = cmu;
             let hsm_id = nodes.first().map_or("", |node| &node.hsm_id);
             session.login_signed_as(&user.name, user.role, &user.password, &mut |data| {
-                let signed = mfa::sign(&mut **asks, &mut **out, (path, hsm_id), data);
+                let signed = mfa::sign(&mut **input, &mut **out, (path, hsm_id), data);
                 signed.map(|(signature, _)| signature)
             })
         }
@@ -88,7 +88,7 @@ pub(super) fn login(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()
             cmu.on_each("loginHSM success")
         }
         Err(error) => {
-            writeln!(cmu.out, "loginHSM failed: {}", errors::words(&error))?;
+            writeln!(cmu.out, "loginHSM failed: {}", errors::message(&error))?;
             cmu.on_each("loginHSM failed")?;
             Err(Error::usage(format!("{} {} is not logged in", user.kind, user.name)))
         }
@@ -122,7 +122,7 @@ pub(super) fn logout(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error
 pub(super) fn create(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let (arguments, path) = mfa::split(arguments);
     let user = cmu.named("createUser", arguments, true)?;
-    if !cmu.agreed()? {
+    if !cmu.confirm()? {
         return Ok(());
     }
     let shown = user.kind.clone();
@@ -138,7 +138,7 @@ pub(super) fn create(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(
 pub(super) fn change_password(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let (arguments, path) = mfa::split(arguments);
     let user = cmu.named("changePswd", arguments, true)?;
-    if !cmu.agreed()? {
+    if !cmu.confirm()? {
         return Ok(());
     }
     let (name, shown) = (user.name.clone(), user.kind.clone());
@@ -172,10 +172,10 @@ pub(super) fn change_password(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) ->
 }
 
 pub(super) fn delete(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let [kind, name] = *arguments else { return Err(wrong("deleteUser")) };
+    let [kind, name] = *arguments else { return Err(usage_error("deleteUser")) };
     let role = users::role(kind)?;
     let name = name.to_lowercase();
-    if !cmu.agreed()? {
+    if !cmu.confirm()? {
         return Ok(());
     }
     let nodes = cmu.nodes_connected();
@@ -217,7 +217,7 @@ fn row(user: &UserReply) -> String {
 }
 
 pub(super) fn sync(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let [id, _] = *arguments else { return Err(wrong("syncUser")) };
+    let [id, _] = *arguments else { return Err(usage_error("syncUser")) };
     let id: u32 = id.parse().map_err(|_| Error::usage(format!("{id} is not a user's number")))?;
     if !cmu.session.users()?.iter().any(|user| user.id == id) {
         return Err(Error::usage(format!("There is no user {id}")));

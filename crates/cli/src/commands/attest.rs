@@ -14,7 +14,7 @@ pub(super) fn run(session: &mut Session, args: &AttestArgs) -> Result<Value, Err
     let handle = session.find_one(&args.filter)?;
     let request = Operation::AttestKey(AttestKey { handle, nonce: args.nonce.0.clone() });
     let Some(Outcome::Data(evidence)) = session.call(request)? else {
-        return Err(Error::Answer("AttestKey"));
+        return Err(Error::UnexpectedReply("AttestKey"));
     };
     let evidence = pem::encode(PEM_LABEL, &evidence.data);
     let mut data =

@@ -74,7 +74,7 @@ pub(super) fn run(
 fn info(session: &mut Session) -> Result<ClusterInfoReply, Error> {
     match session.call(Operation::ClusterInfo(ClusterInfo {}))? {
         Some(Outcome::ClusterInfo(info)) => Ok(info),
-        _ => Err(Error::Answer("ClusterInfo")),
+        _ => Err(Error::UnexpectedReply("ClusterInfo")),
     }
 }
 
@@ -82,7 +82,7 @@ fn info(session: &mut Session) -> Result<ClusterInfoReply, Error> {
 /// out.
 fn hsm_info(session: &mut Session) -> Result<Value, Error> {
     let Some(Outcome::HsmInfo(hsm)) = session.call(Operation::HsmInfo(HsmInfo {}))? else {
-        return Err(Error::Answer("HsmInfo"));
+        return Err(Error::UnexpectedReply("HsmInfo"));
     };
     let members = info(session)?.members.into_iter().filter(|member| !member.witness);
     let mut ids: Vec<String> = members.map(|member| member.hsm_id).collect();
@@ -196,7 +196,7 @@ fn certificate(session: &mut Session, command: &CertificateCommand) -> Result<Va
         CertificateCommand::Csr { path } => {
             let reply = match session.call(Operation::ClusterCsr(ClusterCsr {}))? {
                 Some(Outcome::ClusterCsr(reply)) => reply,
-                _ => return Err(Error::Answer("ClusterCsr")),
+                _ => return Err(Error::UnexpectedReply("ClusterCsr")),
             };
             std::fs::write(path, reply.csr).map_err(Error::file(path))?;
             Ok(json!({ "path": path, "generation": reply.generation }))

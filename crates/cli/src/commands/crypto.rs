@@ -46,7 +46,7 @@ struct SignatureRequest<'a> {
 pub(super) fn run(session: &mut Session, command: &CryptoCommand) -> Result<Value, Error> {
     match command {
         CryptoCommand::Sign(command) => {
-            let question = match command {
+            let request = match command {
                 SignCommand::Ecdsa(data) => hashing(SignatureScheme::Ecdsa, data),
                 SignCommand::Ed25519(data) => ed25519(data),
                 SignCommand::Ed25519ph(data) => hashing(SignatureScheme::Ed25519ph, data),
@@ -56,10 +56,10 @@ pub(super) fn run(session: &mut Session, command: &CryptoCommand) -> Result<Valu
                     hashing(SignatureScheme::RsaPss(pss), data)
                 }
             };
-            sign(session, question?)
+            sign(session, request?)
         }
         CryptoCommand::Verify(command) => {
-            let (question, signature) = match command {
+            let (request, signature) = match command {
                 VerifyCommand::Ecdsa { data, signature } => {
                     (hashing(SignatureScheme::Ecdsa, data), signature)
                 }
@@ -75,7 +75,7 @@ pub(super) fn run(session: &mut Session, command: &CryptoCommand) -> Result<Valu
                     (hashing(SignatureScheme::RsaPss(pss), data), signature)
                 }
             };
-            verify(session, question?, signature)
+            verify(session, request?, signature)
         }
     }
 }
@@ -105,8 +105,8 @@ fn ml_dsa(args: &MlDsaArgs) -> Result<SignatureRequest<'_>, Error> {
     Ok(SignatureRequest { filter: &args.plain.key_filter, mechanism, data, prehashed: false })
 }
 
-fn sign(session: &mut Session, question: SignatureRequest<'_>) -> Result<Value, Error> {
-    let SignatureRequest { filter, mechanism, data, prehashed } = question;
+fn sign(session: &mut Session, request: SignatureRequest<'_>) -> Result<Value, Error> {
+    let SignatureRequest { filter, mechanism, data, prehashed } = request;
     let handle = session.find_one(filter)?;
     let signature = session.sign(handle, mechanism, data, prehashed)?;
     Ok(json!({
@@ -117,10 +117,10 @@ fn sign(session: &mut Session, question: SignatureRequest<'_>) -> Result<Value, 
 
 fn verify(
     session: &mut Session,
-    question: SignatureRequest<'_>,
+    request: SignatureRequest<'_>,
     signature: &SignatureArgs,
 ) -> Result<Value, Error> {
-    let SignatureRequest { filter, mechanism, data, prehashed } = question;
+    let SignatureRequest { filter, mechanism, data, prehashed } = request;
     let signature =
         files::bytes_or_base64(&signature.signature, &signature.signature_path, "--signature")?;
     let handle = session.find_one(filter)?;
@@ -147,7 +147,7 @@ impl Session {
         let sign = Sign { handle, mechanism: Some(mechanism), data, prehashed };
         match self.call(Operation::Sign(sign))? {
             Some(Outcome::Signature(mut signature)) => Ok(std::mem::take(&mut signature.data)),
-            _ => Err(Error::Answer("Sign")),
+            _ => Err(Error::UnexpectedReply("Sign")),
         }
     }
 }

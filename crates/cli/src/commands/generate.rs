@@ -26,7 +26,7 @@ pub(super) fn symmetric(session: &mut Session, command: &SymmetricCommand) -> Re
     });
     match session.call(operation)? {
         Some(Outcome::Object(made)) => Ok(json!({ "key": session.show(made.handle)? })),
-        _ => Err(Error::Answer("GenerateKey")),
+        _ => Err(Error::UnexpectedReply("GenerateKey")),
     }
 }
 
@@ -65,6 +65,6 @@ pub(super) fn pair(session: &mut Session, command: &PairCommand) -> Result<Value
             "public_key": session.show(made.public_handle)?,
             "private_key": session.show(made.private_handle)?
         })),
-        _ => Err(Error::Answer("GenerateKeyPair")),
+        _ => Err(Error::UnexpectedReply("GenerateKeyPair")),
     }
 }

@@ -68,7 +68,7 @@ impl Session {
         let template = Some(Template { attributes });
         match self.call(Operation::CreateObject(CreateObject { template }))? {
             Some(Outcome::Object(made)) => Ok(made.handle),
-            _ => Err(Error::Answer("CreateObject")),
+            _ => Err(Error::UnexpectedReply("CreateObject")),
         }
     }
 }

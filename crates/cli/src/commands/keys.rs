@@ -19,7 +19,7 @@ use crate::error::Error;
 use crate::filter::{FilterCriterion, KeyFilter};
 use crate::grammar::{KeyCommand, KeyFileEncoding, Role, ShareArgs};
 use crate::key::KeyAttributes;
-use crate::key_file::{self, PublicPart};
+use crate::key_file::{self, PublicKeyParts};
 
 pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value, Error> {
     match command {
@@ -171,7 +171,7 @@ impl Session {
     pub(crate) fn key_info(&mut self, handle: u64) -> Result<KeyInfoReply, Error> {
         match self.call(Operation::KeyInfo(KeyInfo { handle }))? {
             Some(Outcome::KeyInfo(info)) => Ok(info),
-            _ => Err(Error::Answer("KeyInfo")),
+            _ => Err(Error::UnexpectedReply("KeyInfo")),
         }
     }
 
@@ -255,7 +255,7 @@ impl Session {
                 ..FindObjects::default()
             });
             let Some(Outcome::Found(found)) = self.call(operation)? else {
-                return Err(Error::Answer("FindObjects"));
+                return Err(Error::UnexpectedReply("FindObjects"));
             };
             handles.extend_from_slice(&found.handles);
             match found.handles.last() {
@@ -267,7 +267,7 @@ impl Session {
 
     /// The public half of a key of a pair. A private EC key of PKCS#11 does not carry its point:
     /// the public key that was made with it (same curve, same check value) does.
-    fn public_part(&mut self, key: &KeyAttributes) -> Result<PublicPart, Error> {
+    fn public_part(&mut self, key: &KeyAttributes) -> Result<PublicKeyParts, Error> {
         if let Some(public) = key.public_part() {
             return Ok(public);
         }
@@ -283,7 +283,7 @@ impl Session {
         let filter = KeyFilter { search: search.into(), ..KeyFilter::default() };
         let mut handles = Vec::new();
         self.search(&filter, Some(CKO_PUBLIC_KEY), &mut handles)?;
-        let mut found: Option<PublicPart> = None;
+        let mut found: Option<PublicKeyParts> = None;
         for handle in handles {
             let public = KeyAttributes::read(&mut *self.backend, handle)?.public_part();
             match (&found, public) {

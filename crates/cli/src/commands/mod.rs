@@ -47,13 +47,13 @@ pub(crate) struct Session {
     /// The logged-in user.
     name: String,
     /// The approvals and key access for the running command.
-    beside: CallOptions,
+    options: CallOptions,
 }
 
 impl Session {
     /// Nobody is logged in yet.
     pub(crate) fn new(backend: Box<dyn Backend>) -> Self {
-        Self { backend, role: None, name: String::new(), beside: CallOptions::default() }
+        Self { backend, role: None, name: String::new(), options: CallOptions::default() }
     }
 
     /// The cluster's id.
@@ -141,22 +141,22 @@ impl Session {
 
     /// One request, one answer.
     pub(crate) fn call(&mut self, operation: Operation) -> Result<Option<Outcome>, Error> {
-        self.backend.call_with(operation, self.beside.clone())
+        self.backend.call_with(operation, self.options.clone())
     }
 
     /// Sends this approval with the next changes, until [`Session::approved`].
     pub(crate) fn approve_next(&mut self, approval: wire::Approval) {
-        self.beside.approvals = vec![approval];
+        self.options.approvals = vec![approval];
     }
 
     /// The users with whom new keys are shared.
     pub(crate) fn share_next(&mut self, access: Option<wire::KeyAccess>) {
-        self.beside.access = access;
+        self.options.access = access;
     }
 
     /// The approvals are used up.
-    pub(crate) fn approved(&mut self) {
-        self.beside.approvals.clear();
+    pub(crate) fn clear_approvals(&mut self) {
+        self.options.approvals.clear();
     }
 
     /// How far the cluster's set-up has come.
@@ -183,13 +183,13 @@ impl Session {
         }
         let approvals = command.approvals();
         let approvals = approvals.iter().map(|path| tokens::read_approval(path));
-        self.beside = CallOptions {
+        self.options = CallOptions {
             approvals: approvals.collect::<Result<_, _>>()?,
             access: command.access(),
             ..CallOptions::default()
         };
         let result = self.run_command(command, prompt);
-        self.beside = CallOptions::default();
+        self.options = CallOptions::default();
         result
     }
 

@@ -17,7 +17,7 @@ pub(super) fn run(session: &mut Session, command: &MtlsCommand) -> Result<Value,
             let register = Operation::RegisterTrustAnchor(RegisterTrustAnchor { certificate });
             match anchors(session.call(register)?)?.anchors.as_slice() {
                 [anchor] => Ok(json!({ "trust_anchor": shown(anchor) })),
-                _ => Err(Error::Answer("RegisterTrustAnchor")),
+                _ => Err(Error::UnexpectedReply("RegisterTrustAnchor")),
             }
         }
         MtlsCommand::DeregisterTrustAnchor { certificate_reference: reference, .. } => {
@@ -49,7 +49,7 @@ pub(super) fn run(session: &mut Session, command: &MtlsCommand) -> Result<Value,
 fn anchors(outcome: Option<Outcome>) -> Result<TrustAnchorsReply, Error> {
     match outcome {
         Some(Outcome::TrustAnchors(reply)) => Ok(reply),
-        _ => Err(Error::Answer("TrustAnchors")),
+        _ => Err(Error::UnexpectedReply("TrustAnchors")),
     }
 }
 

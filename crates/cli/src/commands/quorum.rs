@@ -53,7 +53,8 @@ pub(super) fn run(session: &mut Session, command: &TokenCommand) -> Result<Value
             Ok(json!("Set Quorum Value successful"))
         }
         TokenCommand::ListTimeouts => {
-            let timeouts = values(session)?.timeouts.ok_or(Error::Answer("QuorumValues"))?;
+            let timeouts =
+                values(session)?.timeouts.ok_or(Error::UnexpectedReply("QuorumValues"))?;
             Ok(json!({ "generated": timeouts.generated, "approved": timeouts.approved }))
         }
         TokenCommand::SetTimeout { timeout: TimeoutArgs { generated, approved }, .. } => {
@@ -67,7 +68,7 @@ pub(super) fn run(session: &mut Session, command: &TokenCommand) -> Result<Value
 fn values(session: &mut Session) -> Result<QuorumValuesReply, Error> {
     match session.call(Operation::QuorumValues(QuorumValues {}))? {
         Some(Outcome::QuorumValues(values)) => Ok(values),
-        _ => Err(Error::Answer("QuorumValues")),
+        _ => Err(Error::UnexpectedReply("QuorumValues")),
     }
 }
 
@@ -75,7 +76,7 @@ fn values(session: &mut Session) -> Result<QuorumValuesReply, Error> {
 fn list(session: &mut Session) -> Result<Value, Error> {
     let reply = match session.call(Operation::ListQuorumTokens(ListQuorumTokens {}))? {
         Some(Outcome::QuorumTokens(reply)) => reply,
-        _ => return Err(Error::Answer("ListQuorumTokens")),
+        _ => return Err(Error::UnexpectedReply("ListQuorumTokens")),
     };
     let mut shown = Vec::new();
     let mut of_keys: BTreeMap<(String, &str, u64), u64> = BTreeMap::new();
@@ -154,7 +155,7 @@ pub(super) fn change_mfa(
 fn check_there(session: &mut Session, name: &str) -> Result<(), Error> {
     let there = match session.call(Operation::ListUsers(ListUsers {}))? {
         Some(Outcome::Users(users)) => users.users.iter().any(|user| user.user == name),
-        _ => return Err(Error::Answer("ListUsers")),
+        _ => return Err(Error::UnexpectedReply("ListUsers")),
     };
     if there { Ok(()) } else { Err(Error::usage("There is no user of this name")) }
 }
@@ -177,7 +178,7 @@ impl Session {
             GenerateQuorumToken { service: service.into(), handle: key.unwrap_or_default() };
         match self.call(Operation::GenerateQuorumToken(generate))? {
             Some(Outcome::QuorumToken(token)) => Ok(token.approval_data),
-            _ => Err(Error::Answer("GenerateQuorumToken")),
+            _ => Err(Error::UnexpectedReply("GenerateQuorumToken")),
         }
     }
 }

@@ -40,12 +40,12 @@ pub(crate) fn run(
     let Some(Outcome::MaskingKeys(keys)) =
         destination.call(Operation::MaskingKeys(MaskingKeys {}))?
     else {
-        return Err(Error::Answer("MaskingKeys"));
+        return Err(Error::UnexpectedReply("MaskingKeys"));
     };
     let MaskingKeysReply { fingerprints, cluster_id } = keys;
     let extract = ExtractMasked { cluster_id, fingerprints, ..what };
     let Some(Outcome::Masked(masked)) = source.call(Operation::ExtractMasked(extract))? else {
-        return Err(Error::Answer("ExtractMasked"));
+        return Err(Error::UnexpectedReply("ExtractMasked"));
     };
     let insert = InsertMasked { masked: masked.masked };
     match destination.call(Operation::InsertMasked(insert))? {
@@ -55,6 +55,6 @@ pub(crate) fn run(
         None => Ok(json!({
             "user": users::find(destination, &name)?, "message": "Successfully replicated user"
         })),
-        _ => Err(Error::Answer("InsertMasked")),
+        _ => Err(Error::UnexpectedReply("InsertMasked")),
     }
 }

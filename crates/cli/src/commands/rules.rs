@@ -69,7 +69,7 @@ pub(super) fn rotate(session: &mut Session, args: &RotateArgs) -> Result<Value, 
             "private_key": session.show(made.private_handle)?,
             "message": message
         })),
-        _ => Err(Error::Answer("RotateKey")),
+        _ => Err(Error::UnexpectedReply("RotateKey")),
     }
 }
 

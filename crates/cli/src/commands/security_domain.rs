@@ -40,7 +40,7 @@ pub(super) fn run(session: &mut Session, command: &SecurityDomainCommand) -> Res
 fn domain(session: &mut Session) -> Result<SecurityDomainReply, Error> {
     match session.call(Operation::SecurityDomain(SecurityDomain {}))? {
         Some(Outcome::SecurityDomain(domain)) => Ok(domain),
-        _ => Err(Error::Answer("SecurityDomain")),
+        _ => Err(Error::UnexpectedReply("SecurityDomain")),
     }
 }
 

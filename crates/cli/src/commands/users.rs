@@ -38,7 +38,7 @@ pub(super) fn find(session: &mut Session, name: &str) -> Result<Value, Error> {
 /// All users. The list shows `quorum` for those who approve.
 fn all(session: &mut Session, quorum: bool) -> Result<Vec<Value>, Error> {
     let Some(Outcome::Users(reply)) = session.call(Operation::ListUsers(ListUsers {}))? else {
-        return Err(Error::Answer("ListUsers"));
+        return Err(Error::UnexpectedReply("ListUsers"));
     };
     let users = reply.users.iter().map(|user| {
         let enabled = || json!([{ "strategy": "token-sign", "status": "enabled" }]);

@@ -112,7 +112,7 @@ impl Session {
             Some(Outcome::Data(mut wrapped)) => {
                 Ok(EncryptedReply { data: std::mem::take(&mut wrapped.data), iv: Vec::new() })
             }
-            _ => Err(Error::Answer("WrapKey")),
+            _ => Err(Error::UnexpectedReply("WrapKey")),
         }
     }
 
@@ -132,7 +132,7 @@ impl Session {
         });
         match self.call(operation)? {
             Some(Outcome::Object(made)) => Ok(made.handle),
-            _ => Err(Error::Answer("UnwrapKey")),
+            _ => Err(Error::UnexpectedReply("UnwrapKey")),
         }
     }
 }

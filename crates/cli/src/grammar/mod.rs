@@ -390,8 +390,8 @@ mod tests {
             "cloudhsm-cli crypto verify ecdsa --hash-function sha256 --key-filter \
              attr.label=ec-public --data-path data.txt --signature-path signature-file",
         ] {
-            let words = line.split_whitespace().collect::<Vec<_>>().join(" ");
-            assert!(parse(&words).is_ok(), "{words}: {}", parse(&words).err().unwrap());
+            let joined = line.split_whitespace().collect::<Vec<_>>().join(" ");
+            assert!(parse(&joined).is_ok(), "{joined}: {}", parse(&joined).err().unwrap());
         }
     }
 
@@ -421,8 +421,8 @@ mod tests {
             "cloudhsm-cli crypto verify ecdsa --key-filter attr.label=x --hash-function sha256 \
              --data YQ==",
         ] {
-            let words = line.split_whitespace().collect::<Vec<_>>().join(" ");
-            assert!(parse(&words).is_err(), "{words}");
+            let joined = line.split_whitespace().collect::<Vec<_>>().join(" ");
+            assert!(parse(&joined).is_err(), "{joined}");
         }
     }
 

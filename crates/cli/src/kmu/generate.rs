@@ -107,7 +107,7 @@ impl KeyMgmtUtil {
         });
         let made = self.step("Cfm3GenerateKeyPair", |session| match session.call(generate)? {
             Some(Outcome::Pair(made)) => Ok(made),
-            _ => Err(Error::Answer("GenerateKeyPair")),
+            _ => Err(Error::UnexpectedReply("GenerateKeyPair")),
         })?;
         writeln!(
             self.out,
@@ -118,8 +118,8 @@ impl KeyMgmtUtil {
     }
 }
 
-pub(super) fn symmetric(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("genSymKey", words)?;
+pub(super) fn symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("genSymKey", args)?;
     let (kind, mechanism) = match options.required("-t")? {
         "16" => (KeyKind::Generic, CKM_GENERIC_SECRET_KEY_GEN),
         "21" => (KeyKind::Aes, CKM_DES3_KEY_GEN),
@@ -138,14 +138,14 @@ pub(super) fn symmetric(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Err
     let handle =
         kmu.step("Cfm3GenerateSymmetricKey", |session| match session.call(generate)? {
             Some(Outcome::Object(made)) => Ok(made.handle),
-            _ => Err(Error::Answer("GenerateKey")),
+            _ => Err(Error::UnexpectedReply("GenerateKey")),
         })?;
     writeln!(kmu.out, "\n\tSymmetric Key Created.  Key Handle: {handle}")?;
     kmu.cluster_status()
 }
 
-pub(super) fn rsa(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("genRSAKeyPair", words)?;
+pub(super) fn rsa(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("genRSAKeyPair", args)?;
     let bits = options.number("-m")?.unwrap_or_default();
     let exponent = options.number("-e")?.unwrap_or_default().to_be_bytes();
     let leading = exponent.iter().take_while(|byte| **byte == 0).count();
@@ -156,8 +156,8 @@ pub(super) fn rsa(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     kmu.pair(CKM_RSA_X9_31_KEY_PAIR_GEN, &options, specific, &[])
 }
 
-pub(super) fn ec(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("genECCKeyPair", words)?;
+pub(super) fn ec(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("genECCKeyPair", args)?;
     let number = options.required("-i")?;
     let curve = CURVES.iter().find(|(known, _)| *known == number);
     let (_, curve) = curve.ok_or_else(|| {

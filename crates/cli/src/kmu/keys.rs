@@ -14,8 +14,8 @@ use crate::filter::FilterCriterion;
 use crate::legacy::constants;
 use crate::legacy::keys::{dump, join};
 
-pub(super) fn find(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("findKey", words)?;
+pub(super) fn find(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("findKey", args)?;
     let mut criteria = Vec::new();
     for (option, name) in [("-c", "class"), ("-t", "key-type")] {
         if let Some(number) = options.number(option)? {
@@ -56,8 +56,8 @@ pub(super) fn find(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
 }
 
 /// `getCaviumPrivKey`
-pub(super) fn write_reference(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("getCaviumPrivKey", words)?;
+pub(super) fn write_reference(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("getCaviumPrivKey", args)?;
     let (handle, path) = (options.handle("-k")?, Path::new(options.required("-out")?));
     let pem = match kmu.session.reference_pem(handle) {
         Err(error @ Error::Hsm { .. }) => return kmu.step("getCaviumPrivKey", |_| Err(error)),
@@ -71,8 +71,8 @@ pub(super) fn write_reference(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(
 }
 
 /// `IsValidKeyHandlefile`
-pub(super) fn check_file(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("IsValidKeyHandlefile", words)?;
+pub(super) fn check_file(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("IsValidKeyHandlefile", args)?;
     let path = Path::new(options.required("-f")?);
     match KeyReference::from_der(&read(path, strongroom_files::key::private)?) {
         Some(KeyReference { handle, .. }) => {
@@ -83,21 +83,21 @@ pub(super) fn check_file(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Er
     Ok(())
 }
 
-pub(super) fn find_single(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let handle = options("findSingleKey", words)?.handle("-k")?;
-    kmu.step("Cfm3FindKey", |session| session.owned(handle))?;
+pub(super) fn find_single(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let handle = options("findSingleKey", args)?.handle("-k")?;
+    kmu.step("Cfm3FindKey", |session| session.ownership(handle))?;
     kmu.cluster_status()
 }
 
-pub(super) fn info(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let handle = options("getKeyInfo", words)?.handle("-k")?;
-    let owned = kmu.step("Cfm3GetKey", |session| session.owned(handle))?;
-    writeln!(kmu.out, "\n{}", owned.text())?;
+pub(super) fn info(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let handle = options("getKeyInfo", args)?.handle("-k")?;
+    let ownership = kmu.step("Cfm3GetKey", |session| session.ownership(handle))?;
+    writeln!(kmu.out, "\n{}", ownership.text())?;
     Ok(())
 }
 
-pub(super) fn get_attribute(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("getAttribute", words)?;
+pub(super) fn get_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("getAttribute", args)?;
     let (handle, number) = (options.handle("-o")?, options.required("-a")?);
     let path = Path::new(options.required("-out")?);
     let read = dump(&mut kmu.session, handle, number);
@@ -122,8 +122,8 @@ pub(super) fn get_attribute(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(),
     Ok(())
 }
 
-pub(super) fn set_attribute(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("setAttribute", words)?;
+pub(super) fn set_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("setAttribute", args)?;
     let handle = options.handle("-o")?;
     if options.required("-a")? != "1" {
         return Err(Error::usage("-a is 1 (OBJ_ATTR_TOKEN): others do not change here"));
@@ -142,8 +142,8 @@ pub(super) fn list_attributes(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), E
     Ok(())
 }
 
-pub(super) fn delete(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let handle = options("deleteKey", words)?.handle("-k")?;
+pub(super) fn delete(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let handle = options("deleteKey", args)?.handle("-k")?;
     let destroy = Operation::DestroyObject(DestroyObject { handle });
     kmu.step("Cfm3DeleteKey", |session| session.call(destroy))?;
     kmu.cluster_status()

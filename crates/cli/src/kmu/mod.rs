@@ -41,18 +41,18 @@ pub(crate) struct KeyMgmtUtil {
     session: Session,
     config: Option<Config>,
     nodes: Vec<HsmNode>,
-    asks: Box<dyn InputSource>,
+    input: Box<dyn InputSource>,
     out: Box<dyn Write>,
-    ended: bool,
+    quitting: bool,
 }
 
 /// Runs the program.
 pub(crate) fn main(argv: &[OsString]) -> ExitCode {
-    let words: Vec<&str> = argv.iter().skip(1).filter_map(|word| word.to_str()).collect();
-    let result = match words.split_first() {
-        None => talk(),
-        Some((&"singlecmd", words)) => {
-            connect(Terminal::stdin()).and_then(|mut kmu| kmu.single(words))
+    let args: Vec<&str> = argv.iter().skip(1).filter_map(|word| word.to_str()).collect();
+    let result = match args.split_first() {
+        None => run_interactive(),
+        Some((&"singlecmd", args)) => {
+            connect(Terminal::stdin()).and_then(|mut kmu| kmu.single(args))
         }
         Some((&("-h" | "--help" | "help"), _)) => {
             print!("{HEAD}{}", overview(COMMANDS));
@@ -71,9 +71,9 @@ pub(crate) fn main(argv: &[OsString]) -> ExitCode {
 }
 
 /// A session at the prompt. Returns whether the exit code is 0.
-fn talk() -> Result<bool, Error> {
-    let is_open = |line: &str| legacy::is_open(COMMANDS, line);
-    let terminal = Terminal::with_editor(legacy::completion(COMMANDS), is_open)?;
+fn run_interactive() -> Result<bool, Error> {
+    let is_safe_for_history = |line: &str| legacy::is_safe_for_history(COMMANDS, line);
+    let terminal = Terminal::with_editor(legacy::completion(COMMANDS), is_safe_for_history)?;
     let person = terminal.is_interactive();
     // A person has seen what failed; a script learns it from the exit code.
     Ok(connect(terminal)?.interactive()? || person)
@@ -84,8 +84,8 @@ fn connect(terminal: Terminal<std::io::Stdin>) -> Result<KeyMgmtUtil, Error> {
     let client = crate::backend::connect(config.clone(), CLIENT_NAME)?;
     let mut session = Session::new(Box::new(client));
     let nodes = nodes::of(&mut session, &|node| nodes::answers(&config, node))?;
-    let (asks, out) = (Box::new(terminal), Box::new(std::io::stdout()));
-    Ok(KeyMgmtUtil::new(session, Some(config), nodes, asks, out))
+    let (input, out) = (Box::new(terminal), Box::new(std::io::stdout()));
+    Ok(KeyMgmtUtil::new(session, Some(config), nodes, input, out))
 }
 
 impl KeyMgmtUtil {
@@ -94,38 +94,38 @@ impl KeyMgmtUtil {
         session: Session,
         config: Option<Config>,
         nodes: Vec<HsmNode>,
-        asks: Box<dyn InputSource>,
+        input: Box<dyn InputSource>,
         out: Box<dyn Write>,
     ) -> Self {
-        Self { session, config, nodes, asks, out, ended: false }
+        Self { session, config, nodes, input, out, quitting: false }
     }
 
     /// Commands until `exit` or the end of the input. Returns whether all of them succeeded.
     pub(crate) fn interactive(&mut self) -> Result<bool, Error> {
         let mut all_good = true;
-        while !self.ended {
-            let Some(line) = self.asks.next_line(PROMPT)? else { break };
-            let result = tokenizer::split(&line).and_then(|words| self.command(&words));
-            all_good &= self.told(result)?;
+        while !self.quitting {
+            let Some(line) = self.input.next_line(PROMPT)? else { break };
+            let result = tokenizer::split(&line).and_then(|args| self.command(&args));
+            all_good &= self.report(result)?;
         }
         self.session.close();
         Ok(all_good)
     }
 
     /// Runs one command, after an optional login.
-    pub(crate) fn single(&mut self, words: &[&str]) -> Result<bool, Error> {
-        let words: Vec<_> = words.iter().map(|word| Zeroizing::new((*word).to_owned())).collect();
+    pub(crate) fn single(&mut self, args: &[&str]) -> Result<bool, Error> {
+        let args: Vec<_> = args.iter().map(|word| Zeroizing::new((*word).to_owned())).collect();
         // The login's options end at the next command's name.
-        let next = match words.split_first() {
+        let next = match args.split_first() {
             Some((first, rest)) if first.eq_ignore_ascii_case("loginHSM") => {
                 let pairs = rest.chunks(2).take_while(|pair| pair[0].starts_with('-')).count();
-                (1 + 2 * pairs).min(words.len())
+                (1 + 2 * pairs).min(args.len())
             }
             _ => 0,
         };
-        for part in [&words[..next], &words[next..]] {
+        for part in [&args[..next], &args[next..]] {
             let result = self.command(part);
-            if !self.told(result)? {
+            if !self.report(result)? {
                 self.session.close();
                 return Ok(false);
             }
@@ -135,7 +135,7 @@ impl KeyMgmtUtil {
     }
 
     /// Prints an error that is not printed yet. Returns whether the command succeeded.
-    fn told(&mut self, result: Result<(), Error>) -> Result<bool, Error> {
+    fn report(&mut self, result: Result<(), Error>) -> Result<bool, Error> {
         let good = result.is_ok();
         match result {
             // The HSM's refusal was printed with the request.
@@ -147,9 +147,9 @@ impl KeyMgmtUtil {
         Ok(good)
     }
 
-    fn command(&mut self, words: &[Zeroizing<String>]) -> Result<(), Error> {
-        let words: Vec<&str> = words.iter().map(|word| word.as_str()).collect();
-        let Some((name, rest)) = words.split_first() else { return Ok(()) };
+    fn command(&mut self, args: &[Zeroizing<String>]) -> Result<(), Error> {
+        let args: Vec<&str> = args.iter().map(|word| word.as_str()).collect();
+        let Some((name, rest)) = args.split_first() else { return Ok(()) };
         let command = find(COMMANDS, name)?;
         // The guide: -h after a command is its help.
         if rest.first() == Some(&"-h") {
@@ -171,8 +171,8 @@ impl KeyMgmtUtil {
         match &result {
             Ok(_) => writeln!(self.out, "\n\t{function} returned: 0x00 : HSM Return: SUCCESS")?,
             Err(error @ Error::Hsm { .. }) => {
-                let (number, words) = errors::code(error);
-                writeln!(self.out, "\n\t{function} returned: 0x{number:02x} : {words}\n")?;
+                let (number, message) = errors::code(error);
+                writeln!(self.out, "\n\t{function} returned: 0x{number:02x} : {message}\n")?;
             }
             Err(_) => {}
         }
@@ -192,21 +192,21 @@ impl KeyMgmtUtil {
 }
 
 /// The options of a command that was typed.
-fn options<'a>(command: &str, words: &[&'a str]) -> Result<Options<'a>, Error> {
+fn options<'a>(command: &str, args: &[&'a str]) -> Result<Options<'a>, Error> {
     let command = find(COMMANDS, command)?;
-    Options::parse(command.usage, words)
-        .map_err(|error| Error::usage(format!("{error}. {}", command.wrong())))
+    Options::parse(command.usage, args)
+        .map_err(|error| Error::usage(format!("{error}. {}", command.usage_error())))
 }
 
 /// `exit`
 fn exit(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
-    kmu.ended = true;
+    kmu.quitting = true;
     Ok(())
 }
 
 /// `help`
-fn help(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let text = match words.first() {
+fn help(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let text = match args.first() {
         Some(name) => find(COMMANDS, name)?.help(),
         None => overview(COMMANDS),
     };

@@ -13,9 +13,9 @@ pub(crate) struct Options<'a> {
 
 impl<'a> Options<'a> {
     /// Reads words by a usage.
-    pub(crate) fn parse(usage: &str, words: &[&'a str]) -> Result<Self, Error> {
+    pub(crate) fn parse(usage: &str, args: &[&'a str]) -> Result<Self, Error> {
         let mut given = Vec::new();
-        let mut rest = words.iter();
+        let mut rest = args.iter();
         while let Some(word) = rest.next() {
             let takes_value = option(usage, word)
                 .ok_or_else(|| Error::usage(format!("{word} is not an option of this command")))?;
@@ -69,10 +69,10 @@ impl<'a> Options<'a> {
 
 /// Whether an option of a usage takes a value; `None` if the usage has no such option.
 fn option(usage: &str, name: &str) -> Option<bool> {
-    let mut words = usage.split_whitespace().peekable();
-    while let Some(word) = words.next() {
+    let mut args = usage.split_whitespace().peekable();
+    while let Some(word) = args.next() {
         if name.starts_with('-') && word.trim_matches(['[', ']']) == name {
-            return Some(words.peek().is_some_and(|next| next.starts_with('<')));
+            return Some(args.peek().is_some_and(|next| next.starts_with('<')));
         }
     }
     None
@@ -89,8 +89,8 @@ mod tests {
 
     const USAGE: &str = "-k <key-handle> -out <file> [-m <mechanism>] [-noheader]";
 
-    fn parse<'a>(words: &[&'a str]) -> Result<Options<'a>, String> {
-        Options::parse(USAGE, words).map_err(|error| error.to_string())
+    fn parse<'a>(args: &[&'a str]) -> Result<Options<'a>, String> {
+        Options::parse(USAGE, args).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn what_the_usage_does_not_say_is_refused() {
-        for words in [
+        for args in [
             &["-k", "1"][..],
             &["-k", "1", "-out"],
             &["-k", "1", "-out", "f", "-k", "2"],
@@ -112,7 +112,7 @@ mod tests {
             &["-k", "1", "-out", "f", "stray"],
             &["-k", "1", "-out", "f", "<file>"],
         ] {
-            assert!(parse(words).is_err(), "{words:?}");
+            assert!(parse(args).is_err(), "{args:?}");
         }
     }
 }

@@ -51,8 +51,8 @@ fn digest(path: &Path, hash: Hash) -> Result<Vec<u8>, Error> {
     }
 }
 
-pub(super) fn sign(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("sign", words)?;
+pub(super) fn sign(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("sign", args)?;
     let (mechanism, hash) = of(options.required("-m")?)?;
     let (key, path) = (options.handle("-k")?, Path::new(options.required("-out")?));
     let digest = digest(Path::new(options.required("-f")?), hash)?;
@@ -62,8 +62,8 @@ pub(super) fn sign(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     kmu.cluster_status()
 }
 
-pub(super) fn verify(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("verify", words)?;
+pub(super) fn verify(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("verify", args)?;
     let (mechanism, hash) = of(options.required("-m")?)?;
     let handle = options.handle("-k")?;
     let data = digest(Path::new(options.required("-f")?), hash)?;

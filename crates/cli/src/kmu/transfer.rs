@@ -31,11 +31,11 @@ const F4: [u8; 3] = [1, 0, 1];
 const PARAMS: Params<'static> =
     Params::RsaAes { aes_bits: 256, hash: Hash::Sha256, mgf: Hash::Sha256, label: &[] };
 
-fn backend(what: &'static str) -> impl FnOnce(strongroom_crypto::Error) -> Error {
+fn crypto_error(what: &'static str) -> impl FnOnce(strongroom_crypto::Error) -> Error {
     move |error| Error::usage(format!("{what}: {error}"))
 }
 
-fn on_host() -> Result<&'static mechanism::Mechanism, Error> {
+fn rsa_aes_wrap() -> Result<&'static mechanism::Mechanism, Error> {
     mechanism::find(CKM_RSA_AES_KEY_WRAP).ok_or_else(|| Error::usage("No RSA AES wrapping here"))
 }
 
@@ -45,10 +45,11 @@ impl Session {
     }
 
     /// A key's bytes, wrapped by the HSM under a public key of this process.
-    fn take_out(&mut self, handle: u64) -> Result<(Key, Vec<u8>), Error> {
-        let one_time = generate_rsa(ONE_TIME_RSA_BITS, &F4).map_err(backend("A one-time key"))?;
+    fn export_wrapped(&mut self, handle: u64) -> Result<(Key, Vec<u8>), Error> {
+        let one_time =
+            generate_rsa(ONE_TIME_RSA_BITS, &F4).map_err(crypto_error("A one-time key"))?;
         let public = one_time.public_key().as_ref().and_then(public_attributes);
-        let (_, mut attributes) = public.ok_or(Error::Answer("a one-time key"))?;
+        let (_, mut attributes) = public.ok_or(Error::UnexpectedReply("a one-time key"))?;
         attributes.push(attribute(CKA_TOKEN, vec![0]));
         attributes.push(attribute(CKA_WRAP, vec![1]));
         let wrapping = self.create(attributes)?;
@@ -60,7 +61,7 @@ impl Session {
 
     /// The public half, and the handle of the private one, of a pair that is in the HSM for one
     /// transfer.
-    fn landing_place(&mut self) -> Result<(Key, u64, u64), Error> {
+    fn generate_import_pair(&mut self) -> Result<(Key, u64, u64), Error> {
         let public = vec![
             attribute(CKA_TOKEN, vec![0]),
             attribute(CKA_MODULUS_BITS, ulong(ONE_TIME_RSA_BITS.into())),
@@ -77,11 +78,11 @@ impl Session {
             private_template: Some(Template { attributes: private }),
         });
         let Some(Outcome::Pair(pair)) = self.call(generate)? else {
-            return Err(Error::Answer("GenerateKeyPair"));
+            return Err(Error::UnexpectedReply("GenerateKeyPair"));
         };
         let key = self.read(pair.public_handle, vec![CKA_PUBLIC_KEY_INFO])?;
-        let spki = key.value(CKA_PUBLIC_KEY_INFO).ok_or(Error::Answer("GetAttributes"))?;
-        let public = Key::from_spki(spki).map_err(backend("The HSM's one-time key"))?;
+        let spki = key.value(CKA_PUBLIC_KEY_INFO).ok_or(Error::UnexpectedReply("GetAttributes"))?;
+        let public = Key::from_spki(spki).map_err(crypto_error("The HSM's one-time key"))?;
         Ok((public, pair.public_handle, pair.private_handle))
     }
 }
@@ -102,9 +103,10 @@ impl KeyMgmtUtil {
     /// Exports a key.
     fn export(&mut self, key: u64, wrapping: u64) -> Result<SecretBytes, Error> {
         self.wraps("Cfm3WrapKey", wrapping, CKA_WRAP)?;
-        let (one_time, wrapped) = self.step("Cfm3WrapKey", |session| session.take_out(key))?;
-        let bytes = strongroom_crypto::unwrap(&one_time, on_host()?, &PARAMS, &wrapped)
-            .map_err(backend("The wrapped key"))?;
+        let (one_time, wrapped) =
+            self.step("Cfm3WrapKey", |session| session.export_wrapped(key))?;
+        let bytes = strongroom_crypto::unwrap(&one_time, rsa_aes_wrap()?, &PARAMS, &wrapped)
+            .map_err(crypto_error("The wrapped key"))?;
         self.step("Cfm3UnWrapHostKey", |_| Ok(()))?;
         Ok(bytes)
     }
@@ -117,11 +119,11 @@ impl KeyMgmtUtil {
         attributes: Vec<Attribute>,
     ) -> Result<u64, Error> {
         self.wraps("Cfm3WrapHostKey", wrapping, CKA_UNWRAP)?;
-        let place = self.session.landing_place();
+        let pair = self.session.generate_import_pair();
         let (public, public_handle, private_handle) =
-            place.or_else(|error| self.step("Cfm3WrapHostKey", |_| Err(error)))?;
-        let wrapped = strongroom_crypto::wrap(&public, on_host()?, &PARAMS, bytes)
-            .map_err(backend("The key"))?;
+            pair.or_else(|error| self.step("Cfm3WrapHostKey", |_| Err(error)))?;
+        let wrapped = strongroom_crypto::wrap(&public, rsa_aes_wrap()?, &PARAMS, bytes)
+            .map_err(crypto_error("The key"))?;
         self.step("Cfm3WrapHostKey", |_| Ok(()))?;
         self.step("Cfm3CreateUnwrapTemplate", |_| Ok(()))?;
         let mechanism = rsa_aes_mechanism(Hash::Sha256, Hash::Sha256)?;
@@ -136,8 +138,8 @@ impl KeyMgmtUtil {
     }
 }
 
-pub(super) fn export_symmetric(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("exSymKey", words)?;
+pub(super) fn export_symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("exSymKey", args)?;
     let path = Path::new(options.required("-out")?);
     let (key, wrapping) = (options.handle("-k")?, options.handle("-w")?);
     if class(kmu, "Cfm3WrapKey", key)? != Some(CKO_SECRET_KEY) {
@@ -149,8 +151,8 @@ pub(super) fn export_symmetric(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<
     Ok(())
 }
 
-pub(super) fn export_private(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("exportPrivateKey", words)?;
+pub(super) fn export_private(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("exportPrivateKey", args)?;
     let path = Path::new(options.required("-out")?);
     let (key, wrapping) = (options.handle("-k")?, options.handle("-w")?);
     if class(kmu, "Cfm3WrapKey", key)? != Some(CKO_PRIVATE_KEY) {
@@ -163,8 +165,8 @@ pub(super) fn export_private(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<()
     Ok(())
 }
 
-pub(super) fn export_public(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("exportPubKey", words)?;
+pub(super) fn export_public(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("exportPubKey", args)?;
     let path = Path::new(options.required("-out")?);
     let handle = options.handle("-k")?;
     let key = kmu.session.read(handle, vec![CKA_PUBLIC_KEY_INFO]);
@@ -178,8 +180,8 @@ pub(super) fn export_public(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(),
     Ok(())
 }
 
-pub(super) fn import_symmetric(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("imSymKey", words)?;
+pub(super) fn import_symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("imSymKey", args)?;
     let (kind, key_type) = match options.required("-t")? {
         "16" => (KeyKind::Generic, CKK_GENERIC_SECRET),
         "21" => (KeyKind::Aes, CKK_DES3),
@@ -195,8 +197,8 @@ pub(super) fn import_symmetric(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<
     kmu.cluster_status()
 }
 
-pub(super) fn import_private(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("importPrivateKey", words)?;
+pub(super) fn import_private(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("importPrivateKey", args)?;
     let path = Path::new(options.required("-f")?);
     let pkcs8 = read(path, key::private)?;
     let key = Key::from_pkcs8(&pkcs8).map_err(|_| {
@@ -215,8 +217,8 @@ pub(super) fn import_private(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<()
     kmu.cluster_status()
 }
 
-pub(super) fn import_public(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("importPubKey", words)?;
+pub(super) fn import_public(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("importPubKey", args)?;
     let path = Path::new(options.required("-f")?);
     let unknown =
         || Error::usage(format!("{} has a public key of an unsupported type", path.display()));
@@ -241,8 +243,8 @@ fn class(kmu: &mut KeyMgmtUtil, function: &str, handle: u64) -> Result<Option<u6
 
 /// AES key wrap works only on keys, so the file's bytes pass through a generic secret of this session, in both
 /// directions.
-pub(super) fn aes_wrap_unwrap(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("aesWrapUnwrap", words)?;
+pub(super) fn aes_wrap_unwrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("aesWrapUnwrap", args)?;
     let wrapping = options.handle("-w")?;
     let path = options.required("-f")?;
     let wraps = match options.required("-m")? {
@@ -270,11 +272,11 @@ pub(super) fn aes_wrap_unwrap(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(
             return Ok(Zeroizing::new(wrapped?.data));
         }
         let handle = session.unwrap(wrapping, mechanism, given.to_vec(), secret())?;
-        let taken = session.take_out(handle);
+        let taken = session.export_wrapped(handle);
         session.destroy(handle)?;
         let (one_time, wrapped) = taken?;
-        let bytes = strongroom_crypto::unwrap(&one_time, on_host()?, &PARAMS, &wrapped)
-            .map_err(backend("The unwrapped bytes"))?;
+        let bytes = strongroom_crypto::unwrap(&one_time, rsa_aes_wrap()?, &PARAMS, &wrapped)
+            .map_err(crypto_error("The unwrapped bytes"))?;
         Ok(Zeroizing::new(bytes.as_bytes().to_vec()))
     })?;
     let default = format!("{path}.{}", if wraps { "wrapped" } else { "unwrapped" });

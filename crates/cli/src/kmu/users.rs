@@ -9,12 +9,12 @@ use crate::error::Error;
 use crate::grammar::Password;
 use crate::legacy::{HIDDEN_PASSWORD, certificates, errors, hsm, users};
 
-pub(super) fn login(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("loginHSM", words)?;
+pub(super) fn login(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("loginHSM", args)?;
     let role = users::role(options.required("-u")?)?;
     let name = options.required("-s")?.to_lowercase();
     let password = match options.value("-p") {
-        None | Some(HIDDEN_PASSWORD) => kmu.asks.password("Enter password: ")?,
+        None | Some(HIDDEN_PASSWORD) => kmu.input.password("Enter password: ")?,
         Some(given) => Password::new(given.as_bytes().to_vec()),
     };
     kmu.step("Cfm3LoginHSM", |session| session.login_as(&name, role, &password))?;
@@ -57,7 +57,7 @@ pub(super) fn list(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
 
 pub(super) fn hsm_info(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
     let Some(Outcome::HsmInfo(info)) = kmu.session.call(Operation::HsmInfo(HsmInfo {}))? else {
-        return Err(Error::Answer("HsmInfo"));
+        return Err(Error::UnexpectedReply("HsmInfo"));
     };
     for node in kmu.nodes.iter().filter(|node| node.connected) {
         write!(kmu.out, "\n{}", hsm::text(&info, &node.hsm_id))?;
@@ -67,8 +67,8 @@ pub(super) fn hsm_info(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
     Ok(())
 }
 
-pub(super) fn certificate(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("getCert", words)?;
+pub(super) fn certificate(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("getCert", args)?;
     let (path, kind) = (Path::new(options.required("-f")?), options.required("-t")?);
     let node = kmu.nodes.iter().find(|node| node.connected);
     let node = node.ok_or_else(|| Error::usage("No server is connected"))?;
@@ -80,8 +80,8 @@ pub(super) fn certificate(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), E
     Ok(())
 }
 
-pub(super) fn error_to_string(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("Error2String", words)?;
+pub(super) fn error_to_string(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("Error2String", args)?;
     let text = options.required("-r")?;
     let number = match text.strip_prefix("0x") {
         Some(digits) => u64::from_str_radix(digits, 16).ok(),
@@ -89,7 +89,7 @@ pub(super) fn error_to_string(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(
     };
     let number = number.ok_or_else(|| Error::usage(format!("{text} is not a number")))?;
     match errors::explain(number) {
-        Some(words) => writeln!(kmu.out, "\n\tError Code {number:x} maps to {words}\n")?,
+        Some(message) => writeln!(kmu.out, "\n\tError Code {number:x} maps to {message}\n")?,
         None => writeln!(
             kmu.out,
             "\n\tError Code {number:x} is PKCS#11's CKR_ value of this number. The command that returns \

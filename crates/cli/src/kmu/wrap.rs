@@ -51,8 +51,8 @@ fn mechanism(options: &Options<'_>) -> Result<Mechanism, Error> {
     })
 }
 
-pub(super) fn wrap(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("wrapKey", words)?;
+pub(super) fn wrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("wrapKey", args)?;
     let (key, wrapping) = (options.handle("-k")?, options.handle("-w")?);
     let (mechanism, path) = (mechanism(&options)?, Path::new(options.required("-out")?));
     let mut file = Vec::new();
@@ -79,8 +79,8 @@ pub(super) fn wrap(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
     Ok(())
 }
 
-pub(super) fn unwrap(kmu: &mut KeyMgmtUtil, words: &[&str]) -> Result<(), Error> {
-    let options = options("unWrapKey", words)?;
+pub(super) fn unwrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+    let options = options("unWrapKey", args)?;
     let wrapping = options.handle("-w")?;
     let mechanism = mechanism(&options)?;
     let path = Path::new(options.required("-f")?);

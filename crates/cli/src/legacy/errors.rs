@@ -1,4 +1,4 @@
-//! The HSM's refusals under the numbers and words of the older tools.
+//! The HSM's refusals under the numbers and messages of the older tools.
 //!
 //! AWS publishes few of them. The others keep PKCS#11's number and the HSM's message.
 
@@ -6,7 +6,7 @@ use cryptoki_sys::*;
 
 use crate::error::Error;
 
-/// Published numbers: (CKR, number, words). A code without a CKR is only explained.
+/// Published numbers: (CKR, number, message). A code without a CKR is only explained.
 static CODES: &[(Option<u64>, u64, &str)] = &[
     (Some(CKR_OK), 0x00, "HSM Return: SUCCESS"),
     (None, 0x9d, "HSM Error: user isn't initialized or user with this name doesn't exist"),
@@ -27,7 +27,7 @@ static CODES: &[(Option<u64>, u64, &str)] = &[
 /// The HSM's message for a missing quorum approval.
 const APPROVAL_MISSING: &str = "Quorum approval is required for this operation";
 
-/// The number and the words for an error.
+/// The number and the message for an error.
 pub(crate) fn code(error: &Error) -> (u64, String) {
     match error {
         Error::Hsm { message, ckr } if message.starts_with(APPROVAL_MISSING) => {
@@ -35,7 +35,7 @@ pub(crate) fn code(error: &Error) -> (u64, String) {
         }
         Error::Hsm { ckr, message } => {
             match CODES.iter().find(|(known, ..)| *known == Some(*ckr)) {
-                Some((_, number, words)) => (*number, (*words).to_owned()),
+                Some((_, number, message)) => (*number, (*message).to_owned()),
                 None => (*ckr, format!("HSM Error: {message}")),
             }
         }
@@ -43,16 +43,16 @@ pub(crate) fn code(error: &Error) -> (u64, String) {
     }
 }
 
-/// The words for a number.
+/// The message for a number.
 pub(crate) fn explain(number: u64) -> Option<&'static str> {
-    CODES.iter().find(|(_, code, _)| *code == number).map(|(.., words)| *words)
+    CODES.iter().find(|(_, code, _)| *code == number).map(|(.., message)| *message)
 }
 
-/// The words alone, as `cloudhsm_mgmt_util` prints them.
-pub(crate) fn words(error: &Error) -> String {
-    let (_, words) = code(error);
-    match words.strip_prefix("HSM Error: ") {
-        Some(words) => words.to_owned(),
-        None => words,
+/// The message alone, as `cloudhsm_mgmt_util` prints them.
+pub(crate) fn message(error: &Error) -> String {
+    let (_, message) = code(error);
+    match message.strip_prefix("HSM Error: ") {
+        Some(message) => message.to_owned(),
+        None => message,
     }
 }

@@ -105,13 +105,13 @@ impl Session {
     }
 
     /// A key's owner and sharers.
-    pub(crate) fn owned(&mut self, handle: u64) -> Result<KeyOwnership, Error> {
+    pub(crate) fn ownership(&mut self, handle: u64) -> Result<KeyOwnership, Error> {
         let users = self.users()?;
-        self.owned_by(handle, &users)
+        self.ownership_among(handle, &users)
     }
 
     /// The same, if the users are known already.
-    pub(crate) fn owned_by(
+    pub(crate) fn ownership_among(
         &mut self,
         handle: u64,
         users: &[UserReply],

@@ -1,4 +1,4 @@
-//! Code that `cloudhsm_mgmt_util` and `key_mgmt_util` share: the HSMs as numbered servers, their words for roles,
+//! Code that `cloudhsm_mgmt_util` and `key_mgmt_util` share: the HSMs as numbered servers, their names for roles,
 //! errors and attributes, tables of commands, and questions to a person.
 //!
 //! AWS's tools send each command to each HSM. Ours send it to the cluster once, which applies it on all HSMs or none.
@@ -55,7 +55,7 @@ impl<I: AsFd> InputSource for Terminal<I> {
 }
 
 /// Whether a line is safe for the history: it must name a command that takes no password.
-pub(crate) fn is_open<T>(table: &[table::Command<T>], line: &str) -> bool {
+pub(crate) fn is_safe_for_history<T>(table: &[table::Command<T>], line: &str) -> bool {
     const WITH_PASSWORD: [&str; 3] = ["changePswd", "createUser", "loginHSM"];
     let word = line.split_whitespace().next().unwrap_or_default();
     table::find(table, word).is_ok_and(|command| !WITH_PASSWORD.contains(&command.name))

@@ -26,7 +26,7 @@ pub(crate) fn of(
 ) -> Result<Vec<HsmNode>, Error> {
     let Some(Outcome::ClusterInfo(info)) = session.call(Operation::ClusterInfo(ClusterInfo {}))?
     else {
-        return Err(Error::Answer("ClusterInfo"));
+        return Err(Error::UnexpectedReply("ClusterInfo"));
     };
     let mut nodes: Vec<HsmNode> = info
         .members

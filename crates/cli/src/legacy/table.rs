@@ -27,7 +27,7 @@ impl<T> Command<T> {
     }
 
     /// A usage error for this command.
-    pub(crate) fn wrong(&self) -> Error {
+    pub(crate) fn usage_error(&self) -> Error {
         Error::usage(format!("Usage: {}", [self.name, self.usage].join(" ").trim_end()))
     }
 }

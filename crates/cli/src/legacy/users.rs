@@ -38,7 +38,7 @@ impl Session {
     pub(crate) fn users(&mut self) -> Result<Vec<UserReply>, Error> {
         match self.call(Operation::ListUsers(ListUsers {}))? {
             Some(Outcome::Users(reply)) => Ok(reply.users),
-            _ => Err(Error::Answer("ListUsers")),
+            _ => Err(Error::UnexpectedReply("ListUsers")),
         }
     }
 }

@@ -36,7 +36,7 @@ pub(super) struct State {
     /// The last request that was to change the cluster.
     pub(super) governed: Option<Operation>,
     /// The extra data of the last change.
-    pub(super) beside: CallOptions,
+    pub(super) options: CallOptions,
     /// The signature of the last login with a second factor.
     pub(super) signed_factor: Option<Vec<u8>>,
     /// The last request about people: quorum, shared keys, trust anchors.
@@ -56,7 +56,7 @@ pub(super) struct State {
 impl Default for State {
     fn default() -> Self {
         Self {
-            beside: CallOptions::default(),
+            options: CallOptions::default(),
             signed_factor: None,
             people: None,
             users: Vec::new(),
@@ -193,7 +193,7 @@ impl State {
             }
             Operation::KeyInfo(_) => Some(Outcome::KeyInfo(KeyInfoReply {
                 owner: "cu1".into(),
-                access: self.beside.access.clone(),
+                access: self.options.access.clone(),
                 rules: self.rules.clone(),
             })),
             Operation::MaskingKeys(_) => {
@@ -381,11 +381,11 @@ impl Backend for Fake {
     fn call_with(
         &mut self,
         operation: Operation,
-        beside: CallOptions,
+        options: CallOptions,
     ) -> Result<Option<Outcome>, Error> {
         let mut state = self.0.borrow_mut();
-        if operation.is_change() || !beside.approvals.is_empty() {
-            state.beside = beside;
+        if operation.is_change() || !options.approvals.is_empty() {
+            state.options = options;
         }
         state.answer(operation)
     }
@@ -440,9 +440,9 @@ pub(super) fn run_typing(
     line: &str,
     passwords: &[&'static str],
 ) -> Result<Value, Error> {
-    let words = crate::tokenizer::split(line)?;
-    let parsed = InteractiveLine::try_parse_from(words.iter().map(|word| &**word));
-    match parsed.map_err(|error| crate::interactive::misunderstood(&error))?.command {
+    let args = crate::tokenizer::split(line)?;
+    let parsed = InteractiveLine::try_parse_from(args.iter().map(|word| &**word));
+    match parsed.map_err(|error| crate::interactive::usage_error(&error))?.command {
         LineCommand::Command(command) => session.run(&command, &mut Typed(passwords.to_vec())),
         LineCommand::Quit => Err(Error::usage("quit")),
     }

@@ -109,14 +109,14 @@ fn a_token_is_written_signed_and_goes_with_the_command() {
     folder.write("token", &file);
     let create = "user create --username alice --role crypto-user --password password";
     good(&mut session, &format!("{create} --approval {token}"));
-    let beside = fake.0.borrow().beside.clone();
-    assert_eq!(beside.approvals[0].approval_data, [7; 80]);
+    let options = fake.0.borrow().options.clone();
+    assert_eq!(options.approvals[0].approval_data, [7; 80]);
     let signed: Vec<_> =
-        beside.approvals[0].signatures.iter().map(|s| (&*s.user, s.signature.clone())).collect();
+        options.approvals[0].signatures.iter().map(|s| (&*s.user, s.signature.clone())).collect();
     assert_eq!(signed, [("admin", vec![1, 2, 3]), ("ada", vec![4, 5, 6])]);
     // It goes with this command, and not with the next one.
     good(&mut session, create);
-    assert!(fake.0.borrow().beside.approvals.is_empty());
+    assert!(fake.0.borrow().options.approvals.is_empty());
     let missing = run_typing(&mut session, &format!("{create} --approval /no/file"), &[]);
     assert!(missing.is_err());
 }
@@ -217,11 +217,11 @@ fn keys_are_shared_and_shown_with_their_users_and_quorum_values() {
         manage_quorum: 2,
         use_quorum: 3,
     };
-    assert_eq!(fake.0.borrow().beside.access, Some(access));
+    assert_eq!(fake.0.borrow().options.access, Some(access));
     for (verb, share) in [("share", true), ("unshare", false)] {
         let line = format!("key {verb} --filter attr.label=a --username CU2 --role crypto-user");
-        let said = json!({ "message": format!("Key {verb}d successfully") });
-        assert_eq!(good(&mut session, &line), said);
+        let output = json!({ "message": format!("Key {verb}d successfully") });
+        assert_eq!(good(&mut session, &line), output);
         match fake.0.borrow().people.as_ref() {
             Some(Operation::ShareKey(asked)) => {
                 assert_eq!((&*asked.user, asked.share), ("cu2", share));

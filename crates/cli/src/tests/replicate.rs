@@ -41,8 +41,8 @@ fn a_key_and_a_user_go_where_somebody_is_logged_in_on_both_sides() {
          user replicate --username example --role admin {BETWEEN}\n"
     ));
     assert_eq!(objects[2]["error_code"], 1);
-    let told = objects[2]["data"].as_str().unwrap();
-    assert!(told.starts_with("Not logged in to cluster-xyz"), "{told}");
+    let message = objects[2]["data"].as_str().unwrap();
+    assert!(message.starts_with("Not logged in to cluster-xyz"), "{message}");
     assert_eq!(objects[4]["data"]["message"], "Successfully replicated key");
     assert_eq!(objects[4]["data"]["key"]["attributes"]["label"], "there");
     assert_eq!(

@@ -64,7 +64,7 @@ fn a_failed_command_does_not_end_the_session_and_is_remembered() {
 
 #[test]
 fn a_misunderstood_command_is_explained_in_one_line() {
-    for (line, words) in [
+    for (line, message) in [
         ("key frob", "unrecognized subcommand 'frob' (see help)"),
         ("key", "The command is not complete: see help"),
         (
@@ -75,7 +75,7 @@ fn a_misunderstood_command_is_explained_in_one_line() {
         ("key list --filter 'attr.label=x", "A quote is not closed"),
     ] {
         let error = run_typing(&mut Fake::new().user(), line, &[]).err().unwrap().to_string();
-        assert!(error.contains(words) && !error.contains('\n'), "{line}: {error}");
+        assert!(error.contains(message) && !error.contains('\n'), "{line}: {error}");
     }
 }
 

@@ -80,10 +80,11 @@ fn node(number: u8, connected: bool) -> HsmNode {
 fn cmu(fake: &Fake, lines: &[&'static str], passwords: &[&'static str]) -> (String, bool) {
     let paper = Paper::default();
     let nodes = vec![node(1, true), node(2, false)];
-    let asks = script(lines, passwords);
-    let mut cmu = CloudHsmMgmtUtil::new(fake.session(), None, nodes, asks, Box::new(paper.clone()))
-        .ok()
-        .unwrap();
+    let input = script(lines, passwords);
+    let mut cmu =
+        CloudHsmMgmtUtil::new(fake.session(), None, nodes, input, Box::new(paper.clone()))
+            .ok()
+            .unwrap();
     let good = cmu.run().unwrap();
     let text = String::from_utf8(paper.0.take()).unwrap();
     (text, good)
@@ -162,10 +163,10 @@ fn a_single_command_of_the_key_tool_runs_after_its_login() {
     let fake = Fake::new();
     let paper = Paper::default();
     let nodes = vec![node(1, true), node(2, false)];
-    let asks = script(&[], &["typed-password"]);
-    let mut kmu = KeyMgmtUtil::new(fake.session(), None, nodes, asks, Box::new(paper.clone()));
-    let words = "loginHSM -u CU -s cu1 genSymKey -t 31 -s 32 -l a -min_srv 1".split(' ');
-    assert!(kmu.single(&words.collect::<Vec<_>>()).ok().unwrap());
+    let input = script(&[], &["typed-password"]);
+    let mut kmu = KeyMgmtUtil::new(fake.session(), None, nodes, input, Box::new(paper.clone()));
+    let args = "loginHSM -u CU -s cu1 genSymKey -t 31 -s 32 -l a -min_srv 1".split(' ');
+    assert!(kmu.single(&args.collect::<Vec<_>>()).ok().unwrap());
     let text = String::from_utf8(paper.0.take()).unwrap();
     assert!(text.contains("\tSymmetric Key Created.  Key Handle: 1\n"), "{text}");
     assert!(text.contains("\tNode id 0 and err state 0x00000000 : HSM Return: SUCCESS\n"));

@@ -1,4 +1,4 @@
-//! The C border: the table of functions, and the caller's memory.
+//! The C interface: the table of functions, and the caller's memory.
 //!
 //! - `table`: NCRYPT_KEY_STORAGE_FUNCTION_TABLE, and the one function that the library exports.
 //! - `providers`, `keys`, `operations`, `secrets`: its functions. Each checks its pointers, finds its objects, and calls

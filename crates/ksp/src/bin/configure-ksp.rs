@@ -25,15 +25,15 @@ fn main() -> ExitCode {
 
 fn run() -> Result<(), String> {
     let (mut servers, mut authority) = (Vec::new(), None);
-    let mut words = std::env::args().skip(1).peekable();
-    while let Some(word) = words.next() {
-        match word.as_str() {
+    let mut args = std::env::args().skip(1).peekable();
+    while let Some(arg) = args.next() {
+        match arg.as_str() {
             "-a" => {
-                while let Some(address) = words.next_if(|word| !word.starts_with('-')) {
+                while let Some(address) = args.next_if(|arg| !arg.starts_with('-')) {
                     servers.push(server(&address)?);
                 }
             }
-            "--hsm-ca-cert" => authority = words.next().map(PathBuf::from),
+            "--hsm-ca-cert" => authority = args.next().map(PathBuf::from),
             _ => return Err(USAGE.to_owned()),
         }
     }

@@ -26,9 +26,9 @@ ksp_config -unregister   remove both names
 ksp_config -enum         print them";
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let words: Vec<&str> = words.iter().map(|word| word.trim_start_matches('-')).collect();
-    let result = match words[..] {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let args: Vec<&str> = args.iter().map(|arg| arg.trim_start_matches('-')).collect();
+    let result = match args[..] {
         ["register"] => NAMES.iter().try_for_each(|name| register(name)),
         ["unregister"] => NAMES.iter().try_for_each(|name| unregister(name)),
         ["enum"] => {

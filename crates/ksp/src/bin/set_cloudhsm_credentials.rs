@@ -33,9 +33,9 @@ fn main() -> ExitCode {
 
 fn run() -> Result<String, String> {
     let (mut user, mut password) = (None, None);
-    let mut words = std::env::args().skip(1);
-    while let Some(word) = words.next() {
-        match (word.as_str(), words.next()) {
+    let mut args = std::env::args().skip(1);
+    while let Some(arg) = args.next() {
+        match (arg.as_str(), args.next()) {
             ("--username", Some(value)) => user = Some(value),
             ("--password", Some(value)) => password = Some(Zeroizing::new(value)),
             _ => return Err(USAGE.to_owned()),

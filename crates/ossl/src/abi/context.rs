@@ -4,7 +4,7 @@ use std::ffi::{c_int, c_void};
 
 use super::core::CoreFunctions;
 use super::param::{Param, ParamValue, answer};
-use super::{guarded, provider, told};
+use super::{guarded, provider, report_errors};
 use crate::error::Result;
 
 /// The context of an operation.
@@ -35,7 +35,7 @@ impl<T: Clone> Context<T> {
     ) -> c_int {
         // SAFETY: this function's contract.
         let Some(context) = (unsafe { context.cast::<Self>().as_mut() }) else { return 0 };
-        told(context.core, || body(&mut context.state))
+        report_errors(context.core, || body(&mut context.state))
     }
 
     /// Answers OpenSSL's parameter queries with `tell`.

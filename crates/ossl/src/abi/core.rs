@@ -55,14 +55,14 @@ impl CoreFunctions {
     }
 
     /// Puts an error into OpenSSL's queue.
-    pub(super) fn raise(self, fault: &ProviderError) {
+    pub(super) fn raise(self, error: &ProviderError) {
         let (Some(new), Some(set_debug), Some(set)) =
             (self.new_error, self.set_debug, self.set_error)
         else {
             return;
         };
         // The message is a format string. Escape every conversion, since there are no arguments.
-        let Ok(format) = CString::new(fault.words.replace('%', "%%").replace('\0', "")) else {
+        let Ok(format) = CString::new(error.message.replace('%', "%%").replace('\0', "")) else {
             return;
         };
         let mut no_arguments = [0_u64; 4];
@@ -73,7 +73,7 @@ impl CoreFunctions {
             set_debug(self.handle, c"cloudhsm".as_ptr(), 0, c"".as_ptr());
             set(
                 self.handle,
-                fault.reason as u32,
+                error.reason as u32,
                 format.as_ptr(),
                 no_arguments.as_mut_ptr().cast(),
             );

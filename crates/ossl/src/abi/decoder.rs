@@ -8,7 +8,7 @@ use std::ffi::{c_int, c_void};
 use strongroom_pki::KeyReference;
 
 use super::provider::core;
-use super::{Callback, DispatchEntry, DispatchSlot, keymgmt, told};
+use super::{Callback, DispatchEntry, DispatchSlot, keymgmt, report_errors};
 use crate::hsm;
 use crate::key::Key;
 
@@ -57,7 +57,7 @@ unsafe extern "C" fn decode(
 ) -> c_int {
     // SAFETY: the context is the provider's.
     let core = unsafe { core(context) };
-    told(core, || {
+    report_errors(core, || {
         // SAFETY: the source is OpenSSL's.
         let der = unsafe { core.read_all(source)? };
         let Some(reference) = KeyReference::from_der(&der) else { return Ok(()) };

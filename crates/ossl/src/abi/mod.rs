@@ -1,4 +1,4 @@
-//! The border to OpenSSL: dispatch tables, and functions that turn its pointers into the types of the safe
+//! The C interface to OpenSSL: dispatch tables, and functions that turn its pointers into the types of the safe
 //! modules (provider(7), and a page for each operation: provider-keymgmt(7), provider-signature(7), …).
 //!
 //! All pointers are taken under OpenSSL's contract: a context is one that our own function returned and has
@@ -86,10 +86,10 @@ fn guarded<T>(failed: T, body: impl FnOnce() -> T) -> T {
 }
 
 /// Runs a function and reports its error to OpenSSL's queue. Returns 1 for success, 0 for failure.
-fn told(core: CoreFunctions, body: impl FnOnce() -> Result<()>) -> c_int {
+fn report_errors(core: CoreFunctions, body: impl FnOnce() -> Result<()>) -> c_int {
     let failure = match catch_unwind(AssertUnwindSafe(body)) {
         Ok(Ok(())) => return 1,
-        Ok(Err(fault)) => fault,
+        Ok(Err(error)) => error,
         Err(_) => ProviderError::new(ErrorReason::Internal, "an internal error: please report it"),
     };
     core.raise(&failure);

@@ -87,7 +87,7 @@ pub(crate) enum ParamValue<'a> {
     Text(&'static CStr),
     Octets(Cow<'a, [u8]>),
     /// One of a few choices, by its number or its name, as it is asked for.
-    Word(i64, &'static CStr),
+    Choice(i64, &'static CStr),
 }
 
 /// Parameters that OpenSSL gives.
@@ -188,7 +188,7 @@ impl Param {
     /// Writes a value to OpenSSL's buffer, or only its size if there is none. Returns `false` if it does not fit.
     fn write(&mut self, value: &ParamValue<'_>) -> bool {
         match (self.data_type, value) {
-            (INTEGER | UNSIGNED, ParamValue::Int(number) | ParamValue::Word(number, _)) => {
+            (INTEGER | UNSIGNED, ParamValue::Int(number) | ParamValue::Choice(number, _)) => {
                 let size = if self.data.is_null() { 8 } else { self.data_size };
                 match size {
                     4 => i32::try_from(*number).is_ok_and(|it| self.put(&it.to_ne_bytes(), false)),
@@ -205,7 +205,7 @@ impl Param {
                 }
                 self.put(&bytes, false)
             }
-            (TEXT, ParamValue::Text(text) | ParamValue::Word(_, text)) => {
+            (TEXT, ParamValue::Text(text) | ParamValue::Choice(_, text)) => {
                 self.put(text.to_bytes(), true)
             }
             (TEXT, ParamValue::Int(number)) => self.put(number.to_string().as_bytes(), true),
@@ -293,7 +293,7 @@ pub(super) fn with_values_and<T>(
     let laid_out: Vec<(c_uint, Cow<'_, [u8]>)> = values
         .iter()
         .map(|(_, value)| match value {
-            ParamValue::Int(number) | ParamValue::Word(number, _) => {
+            ParamValue::Int(number) | ParamValue::Choice(number, _) => {
                 (INTEGER, number.to_ne_bytes().to_vec().into())
             }
             ParamValue::Number(number) => (UNSIGNED, turned(number).into()),
@@ -356,19 +356,19 @@ pub(crate) mod tests {
             let asked = Param { data, data_size: size, ..Param::describe(key, data_type) };
             let mut array = [asked, Param::END];
             // SAFETY: a live array with an end, whose value has a place of at least its size.
-            let told = unsafe { answer(array.as_mut_ptr(), |_| Some(value.clone())) };
-            (told, array[0].return_size, place)
+            let result = unsafe { answer(array.as_mut_ptr(), |_| Some(value.clone())) };
+            (result, array[0].return_size, place)
         };
         let number = || ParamValue::Number(vec![1, 2]);
         assert_eq!(ask(UNSIGNED, 0, number()).1, 2);
         assert_eq!(ask(UNSIGNED, 1, number()).0, 0);
-        let (told, size, place) = ask(UNSIGNED, 4, number());
-        assert_eq!((told, size), (1, 4));
+        let (result, size, place) = ask(UNSIGNED, 4, number());
+        assert_eq!((result, size), (1, 4));
         assert_eq!(u32::from_ne_bytes(place[..4].try_into().unwrap()), 0x0102);
         assert_eq!(ask(INTEGER, 4, ParamValue::Int(7)).2[..4], 7_i32.to_ne_bytes());
         assert_eq!(ask(INTEGER, 4, ParamValue::Int(1 << 40)).0, 0);
-        assert_eq!(&ask(TEXT, 8, ParamValue::Word(6, c"pss")).2[..4], b"pss\0");
-        assert_eq!(ask(INTEGER, 4, ParamValue::Word(6, c"pss")).2[..4], 6_i32.to_ne_bytes());
+        assert_eq!(&ask(TEXT, 8, ParamValue::Choice(6, c"pss")).2[..4], b"pss\0");
+        assert_eq!(ask(INTEGER, 4, ParamValue::Choice(6, c"pss")).2[..4], 6_i32.to_ne_bytes());
         assert_eq!(&ask(TEXT, 8, ParamValue::Int(32)).2[..3], b"32\0");
         assert_eq!(ask(OCTETS, 4, ParamValue::Int(1)).0, 0);
     }

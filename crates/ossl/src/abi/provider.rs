@@ -66,7 +66,7 @@ impl Algorithm {
 #[repr(C)]
 struct ReasonItem {
     id: c_uint,
-    words: *const c_char,
+    message: *const c_char,
 }
 
 // SAFETY: it is constant, and points to constants.
@@ -117,12 +117,12 @@ static STORES: [Algorithm; 2] = [Algorithm::new(c"pkcs11", &store::PKCS11), Algo
 
 /// The texts for programs that print only ERR_reason_error_string.
 static REASONS: [ReasonItem; ErrorReason::ALL.len() + 1] = {
-    const END: ReasonItem = ReasonItem { id: 0, words: std::ptr::null() };
+    const END: ReasonItem = ReasonItem { id: 0, message: std::ptr::null() };
     let mut items = [END; ErrorReason::ALL.len() + 1];
     let mut at = 0;
     while at < ErrorReason::ALL.len() {
-        let (reason, words) = ErrorReason::ALL[at];
-        items[at] = ReasonItem { id: reason as c_uint, words: words.as_ptr() };
+        let (reason, message) = ErrorReason::ALL[at];
+        items[at] = ReasonItem { id: reason as c_uint, message: message.as_ptr() };
         at += 1;
     }
     items

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use super::param::{Param, ParamValue, answer};
 use super::provider::core;
-use super::{DispatchEntry, DispatchSlot, OutputBuffer, guarded, told};
+use super::{DispatchEntry, DispatchSlot, OutputBuffer, guarded, report_errors};
 use crate::error::unexpected_reply;
 use crate::hsm;
 
@@ -81,7 +81,7 @@ unsafe extern "C" fn generate(
     // SAFETY: the context is the provider's; the buffer has this length.
     let (core, output) =
         unsafe { (core(context), OutputBuffer::new(output, &raw mut written, length)) };
-    told(core, || {
+    report_errors(core, || {
         output.fill(length, || {
             let bytes = u32::try_from(length).map_err(|_| unexpected_reply())?;
             let random = hsm::bytes(hsm::call(|| Operation::Random(Random { bytes }))?)?;

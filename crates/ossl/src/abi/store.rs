@@ -7,7 +7,9 @@ use zeroize::Zeroizing;
 
 use super::core::CoreFunctions;
 use super::param::{Param, ParamValue, with_values};
-use super::{Callback, DispatchEntry, DispatchSlot, guarded, keymgmt, provider, text, told};
+use super::{
+    Callback, DispatchEntry, DispatchSlot, guarded, keymgmt, provider, report_errors, text,
+};
 use crate::error::{ErrorReason, ProviderError, Result};
 use crate::hsm;
 use crate::objects::{self, Object};
@@ -53,7 +55,7 @@ unsafe extern "C" fn open(context: *mut c_void, uri: *const c_char) -> *mut c_vo
     // SAFETY: the context is the provider's.
     let core = unsafe { provider::core(context) };
     let mut loader = std::ptr::null_mut();
-    told(core, || {
+    report_errors(core, || {
         // SAFETY: OpenSSL's string.
         let uri = Uri::parse(unsafe { text(uri) }.ok_or("a URI is in UTF-8")?)?;
         loader = Box::into_raw(Box::new(StoreLoader { core, uri, objects: None })).cast();
@@ -81,7 +83,7 @@ unsafe extern "C" fn load(
 ) -> c_int {
     // SAFETY: a loader of ours, used by this call alone.
     let Some(loader) = (unsafe { loader.cast::<StoreLoader>().as_mut() }) else { return 0 };
-    told(loader.core, || {
+    report_errors(loader.core, || {
         let StoreLoader { uri, objects, .. } = loader;
         let objects = match objects {
             Some(objects) => objects,
@@ -97,8 +99,8 @@ unsafe extern "C" fn load(
         };
         let taken = match objects.pop_front() {
             None => {
-                let words = "the HSM has no such object, or it is another user's";
-                return Err(ProviderError::new(ErrorReason::NoKey, words));
+                let message = "the HSM has no such object, or it is another user's";
+                return Err(ProviderError::new(ErrorReason::NoKey, message));
             }
             // SAFETY: OpenSSL's own function, with the argument that it supplied.
             Some(Object::Key(key)) => unsafe { keymgmt::pass(key, callback, argument) },
