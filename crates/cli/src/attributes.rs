@@ -156,7 +156,10 @@ pub(crate) static CURVES: &[(&str, Curve)] = &[
 pub(crate) fn find(name: &str) -> Result<&'static AttributeSpec, Error> {
     ROWS.iter().find(|row| row.name == name).ok_or_else(|| {
         let names: Vec<_> = ROWS.iter().map(|row| row.name).collect();
-        Error::usage(format!("Unknown key attribute '{name}'. Known are: {}", names.join(", ")))
+        Error::usage(format!(
+            "Unknown key attribute '{name}'. Expected one of: {}",
+            names.join(", ")
+        ))
     })
 }
 
@@ -203,7 +206,7 @@ impl AttributeSpec {
             ValueFormat::Curve => curve_params()
                 .find(|(name, _)| *name == text)
                 .map(|(_, params)| params.to_vec())
-                .ok_or_else(|| wrong("a curve")),
+                .ok_or_else(|| wrong("the name of a supported curve")),
             ValueFormat::Computed => text.parse().map(ulong).map_err(|_| wrong("a number")),
         }
     }
@@ -221,11 +224,15 @@ impl std::str::FromStr for AttributeAssignment {
 
     fn from_str(text: &str) -> Result<Self, Error> {
         let (name, value) = text.split_once('=').ok_or_else(|| {
-            Error::usage(format!("'{text}' is not KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE"))
+            Error::usage(format!(
+                "Invalid attribute '{text}': expected KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE"
+            ))
         })?;
         let row = find(name)?;
         if !row.settable {
-            return Err(Error::usage(format!("Attribute {name} cannot be set when a key is made")));
+            return Err(Error::usage(format!(
+                "Attribute {name} cannot be set when a key is created"
+            )));
         }
         Ok(Self { cka: row.cka, value: row.parse(value)? })
     }

@@ -97,9 +97,10 @@ impl From<strongroom_client::Error> for Error {
             strongroom_client::Error::Hsm { status, message } if !message.is_empty() => {
                 Self::Hsm { ckr: status, message }
             }
-            strongroom_client::Error::Hsm { status, .. } => {
-                Self::Hsm { ckr: status, message: format!("The HSM answered 0x{status:08x}") }
-            }
+            strongroom_client::Error::Hsm { status, .. } => Self::Hsm {
+                ckr: status,
+                message: format!("The HSM refused the request with PKCS#11 error 0x{status:08x}"),
+            },
             other => Self::Connection(other.to_string()),
         }
     }

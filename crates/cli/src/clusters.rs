@@ -51,7 +51,9 @@ impl ClusterSessions {
         };
         let (from, to) = (&*between.source_cluster_id, &*between.destination_cluster_id);
         if from == to {
-            return Err(Error::usage("Source and destination are the same cluster"));
+            return Err(Error::usage(format!(
+                "Source and destination are the same cluster, {from}: name two different ones"
+            )));
         }
         // Connect both before borrowing one.
         self.session(Some(from))?;
@@ -67,7 +69,9 @@ impl ClusterSessions {
         }
         match (source, destination) {
             (Some(source), Some(destination)) => replicate::run(command, source, destination),
-            _ => Err(Error::usage("The configuration names another cluster by this id")),
+            _ => Err(Error::usage(format!(
+                "Cannot find both {from} and {to}: check the cluster ids in the client configuration"
+            ))),
         }
     }
 

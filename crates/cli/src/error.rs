@@ -29,7 +29,7 @@ pub(crate) enum Error {
     #[error("{0}")]
     Connection(String),
     /// The reply has the wrong type: a bug on one side.
-    #[error("The HSM's answer to {0} was not understood")]
+    #[error("The HSM sent an unexpected reply to {0}: check that client and HSM versions match")]
     UnexpectedReply(&'static str),
     /// A file that the command reads or writes.
     #[error("{}: {source}", path.display())]

@@ -36,7 +36,9 @@ impl std::str::FromStr for FilterCriterion {
             return match value {
                 "all" => Ok(Self::Version(None)),
                 number => number.parse().map(|number| Self::Version(Some(number))).map_err(|_| {
-                    Error::usage(format!("'{number}' is not a version: a number, or all"))
+                    Error::usage(format!(
+                        "Invalid key version '{number}': expected a number or 'all'"
+                    ))
                 }),
             };
         }
@@ -82,7 +84,9 @@ impl KeyFilter {
             match criterion {
                 FilterCriterion::Reference(handle) => {
                     if filter.reference.replace(*handle).is_some_and(|other| other != *handle) {
-                        return Err(Error::usage("A filter can name one key reference only"));
+                        return Err(Error::usage(
+                            "The filter has more than one key-reference: give only one",
+                        ));
                     }
                     // Match any version.
                     filter.search.push(attributes::attribute(CKA_STRONGROOM_VERSION, Vec::new()));

@@ -71,7 +71,11 @@ pub const PROGRAMS: &[&str] = &[
 pub fn main(argv: Vec<OsString>) -> ExitCode {
     let name = argv.first().and_then(|name| Path::new(name).file_name()).unwrap_or_default();
     let Some(program) = PROGRAMS.iter().find(|program| name == **program) else {
-        eprintln!("{}: not one of {}", name.display(), PROGRAMS.join(", "));
+        eprintln!(
+            "unknown program name {}: expected one of {}",
+            name.display(),
+            PROGRAMS.join(", ")
+        );
         return ExitCode::FAILURE;
     };
     // Passwords pass through: no core dump may keep one. If the system refuses, go on.

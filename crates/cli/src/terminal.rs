@@ -96,7 +96,9 @@ impl<I: AsFd> Terminal<I> {
                 None if line.is_empty() => return Ok(None),
                 None | Some(b'\n') => break,
                 Some(_) if line.len() == max => {
-                    return Err(Error::usage(format!("A line has more than {max} bytes")));
+                    return Err(Error::usage(format!(
+                        "The input line is too long: the limit is {max} bytes"
+                    )));
                 }
                 Some(byte) => push(&mut line, byte),
             }
@@ -145,7 +147,9 @@ impl<I: AsFd> Terminal<I> {
                 }
                 Some(KILL) => line.clear(),
                 Some(_) if line.len() == PASSWORD_BYTES_MAX => {
-                    return Err(Error::usage("The password is too long"));
+                    return Err(Error::usage(format!(
+                        "The password is too long: the limit is {PASSWORD_BYTES_MAX} bytes"
+                    )));
                 }
                 Some(byte) => line.push(byte),
             }
@@ -160,7 +164,8 @@ impl<I: AsFd> PasswordPrompt for Terminal<I> {
             show(&mut io::stderr(), prompt)?;
         }
         let line = self.read_line(LINE_BYTES_MAX)?;
-        let line = line.ok_or_else(|| Error::usage("No answer was given"))?;
+        let line =
+            line.ok_or_else(|| Error::usage("The input ended before the prompt was answered"))?;
         Ok(text(line)?.to_string())
     }
 
@@ -227,7 +232,7 @@ fn interrupted() -> Error {
 fn text(mut line: Zeroizing<Vec<u8>>) -> Result<Zeroizing<String>, Error> {
     String::from_utf8(std::mem::take(&mut *line)).map(Zeroizing::new).map_err(|error| {
         drop(Zeroizing::new(error.into_bytes()));
-        Error::usage("The line is not UTF-8")
+        Error::usage("The input line is not valid UTF-8")
     })
 }
 

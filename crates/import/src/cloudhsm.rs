@@ -38,7 +38,8 @@ pub fn read(folder: &Path, unwrap_with: &str) -> Result<Inventory> {
             }
             if !object.flag(CKA_EXTRACTABLE) {
                 return Err(
-                    "it is not extractable, so it can't leave AWS: make a new key instead".into()
+                    "it is not extractable, so it can't leave AWS: generate a new key instead"
+                        .into(),
                 );
             }
             let path = folder.join(format!("{reference}.wrapped"));
@@ -86,7 +87,7 @@ fn describe(object: &mut Object, attributes: &Value) -> Result<()> {
         let Some(value) = attributes.get(row.cli_name) else { continue };
         let wrong = || {
             format!(
-                "the list has an invalid {:?} for it: save the list again, unedited",
+                "the key list has an invalid {:?} for this key: save the list again, unedited",
                 row.cli_name
             )
         };
@@ -96,7 +97,7 @@ fn describe(object: &mut Object, attributes: &Value) -> Result<()> {
             CKA_KEY_TYPE => object.set_number(
                 row.kind,
                 key_type(text()?)
-                    .ok_or("only RSA, EC, AES, 3DES and generic keys can come from AWS")?,
+                    .ok_or("only RSA, EC, AES, 3DES and generic keys can be imported from AWS")?,
             ),
             CKA_EC_PARAMS => object.set(row.kind, curve(text()?).ok_or(UNSUPPORTED)?),
             CKA_VALUE_LEN => object.set_number(row.kind, value.as_u64().ok_or_else(wrong)?),
@@ -127,7 +128,9 @@ fn note_access(object: &mut Object, info: &Value) {
     }
     let quorums = info["key-quorum-values"].as_object();
     if quorums.is_some_and(|quorums| quorums.values().any(|quorum| quorum.as_u64() > Some(1))) {
-        object.notes.push("it needed a quorum at AWS, and needs none here".into());
+        object
+            .notes
+            .push("it needed a quorum at AWS, which is not imported: here it needs none".into());
     }
 }
 

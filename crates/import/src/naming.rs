@@ -118,7 +118,7 @@ fn name_after_cluster(cluster: &TargetCluster<'_>, object: &mut Object) -> Resul
     let id_of_key = cluster.attribute(key, CKA_ID)?;
     if id_of_key.is_empty() {
         object.refuse(format!(
-            "its key has no id to share: run `cloudhsm-cli key set-attribute --filter key-reference={key:#x} --name id --value 0x{}`",
+            "its private key has no id, which programs need to pair the two: run `cloudhsm-cli key set-attribute --filter key-reference={key:#x} --name id --value 0x{}`",
             hex(&id)
         ));
     }

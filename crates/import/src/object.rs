@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 use crate::Result;
 
 pub(crate) const UNSUPPORTED: &str =
-    "Strongroom does not offer its algorithm or curve: make a new key instead";
+    "Strongroom does not support its algorithm or curve: generate a new key instead";
 
 #[derive(Default)]
 pub(crate) struct Object {

@@ -20,7 +20,7 @@ pub(crate) fn fit(object: &mut Object, cluster: &HsmIdentity) -> Result<Vec<Attr
         _ => Personality::CloudHsm,
     };
     if (personality == Personality::CloudHsm || cluster.fips_mode) && is_weak(object) {
-        return Err("a cluster takes no RSA key below 2048 bits and no two-key 3DES: make a new key instead".into());
+        return Err("the cluster does not accept RSA keys below 2048 bits or two-key 3DES: generate a new key instead".into());
     }
     let subtype = object.number(CKA_KEY_TYPE).or(object.number(CKA_CERTIFICATE_TYPE));
     let sort = object

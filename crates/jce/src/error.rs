@@ -46,7 +46,7 @@ impl NativeError {
         match self {
             Self::Client(error) => error.to_string(),
             Self::Caller { message, .. } => (*message).to_owned(),
-            Self::Java(error) => format!("the Java machine: {error}"),
+            Self::Java(error) => format!("a JNI call failed: {error}"),
         }
     }
 }

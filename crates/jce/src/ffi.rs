@@ -183,7 +183,7 @@ pub fn login<'a>(
     enter(env, |env| {
         let password = Zeroizing::new(bytes(env, &password)?);
         let user = String::from_utf8(bytes(env, &user)?)
-            .map_err(|_| NativeError::argument("a user's name is UTF-8"))?;
+            .map_err(|_| NativeError::argument("the user name is not valid UTF-8"))?;
         let client = registry::find(hsm)?;
         let user = match client.info().personality {
             Personality::Token => "user",
@@ -487,7 +487,9 @@ pub fn part<'a>(
         for piece in given.chunks(DATA_BYTES_MAX) {
             let parameter = JavaParameter { numbers: Vec::new(), bytes: vec![state.iv().to_vec()] };
             let mechanism = Some(mechanism::mechanism(kind, parameter)?);
-            state.count(piece.len()).ok_or(NativeError::argument("the counter would wrap"))?;
+            state.count(piece.len()).ok_or(NativeError::argument(
+                "the CTR counter would overflow: use a new IV or less data",
+            ))?;
             let data = piece.to_vec();
             let operation = if encrypts {
                 Operation::Encrypt(Encrypt { handle, mechanism, data })
@@ -578,8 +580,9 @@ pub fn derive<'a>(
 #[jni_mangle("strongroom.jce.Native")]
 pub fn random<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong, length: jint) -> JByteArray<'a> {
     enter(env, |env| {
-        let bytes =
-            u32::try_from(length).map_err(|_| NativeError::argument("a length is positive"))?;
+        let bytes = u32::try_from(length).map_err(|_| {
+            NativeError::argument("the number of random bytes must not be negative")
+        })?;
         data(env, hsm, Operation::Random(Random { bytes }))
     })
 }

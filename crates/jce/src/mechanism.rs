@@ -24,7 +24,9 @@ pub(crate) struct JavaParameter {
 
 impl JavaParameter {
     fn number(&self, at: usize) -> Result<u64, NativeError> {
-        self.numbers.get(at).copied().ok_or(NativeError::argument("the parameter lacks a number"))
+        self.numbers.get(at).copied().ok_or(NativeError::argument(
+            "the mechanism parameter is incomplete: a number is missing",
+        ))
     }
 
     /// A number that travels in 32 bits; a larger one is as wrong as the largest.
@@ -34,7 +36,9 @@ impl JavaParameter {
 
     fn take(&mut self, at: usize) -> Result<Vec<u8>, NativeError> {
         let bytes = self.bytes.get_mut(at).map(std::mem::take);
-        bytes.ok_or(NativeError::argument("the parameter lacks a byte string"))
+        bytes.ok_or(NativeError::argument(
+            "the mechanism parameter is incomplete: a byte array is missing",
+        ))
     }
 
     /// A hash, its mask function, and a label.
@@ -55,7 +59,7 @@ impl JavaParameter {
 pub(crate) fn mechanism(kind: u64, mut given: JavaParameter) -> Result<Mechanism, NativeError> {
     let unknown = NativeError::Caller {
         status: CKR_MECHANISM_INVALID,
-        message: "the provider does not know this mechanism",
+        message: "the provider does not support this mechanism",
     };
     let Some(entry) = mechanism::find(kind) else { return Err(unknown) };
     let parameter = match entry.parameter() {
@@ -116,7 +120,7 @@ pub(crate) fn mechanism(kind: u64, mut given: JavaParameter) -> Result<Mechanism
 pub(crate) fn chain(kind: u64, iv: Vec<u8>) -> Result<ChainingState, NativeError> {
     mechanism::find(kind)
         .and_then(|entry| ChainingState::new(entry, iv, u128::BITS))
-        .ok_or(NativeError::argument("not an IV of this mechanism"))
+        .ok_or(NativeError::argument("the IV is not valid for this cipher mode: check its length"))
 }
 
 /// A template of CKA_… numbers and their values.
@@ -125,7 +129,9 @@ pub(crate) fn chain(kind: u64, iv: Vec<u8>) -> Result<ChainingState, NativeError
 /// CKR_ARGUMENTS_BAD if the counts differ.
 pub(crate) fn template(kinds: Vec<u64>, values: Vec<Vec<u8>>) -> Result<Template, NativeError> {
     if kinds.len() != values.len() {
-        return Err(NativeError::argument("each attribute has one value"));
+        return Err(NativeError::argument(
+            "the template has different numbers of attributes and values",
+        ));
     }
     let pairs = kinds.into_iter().zip(values);
     Ok(Template { attributes: pairs.map(|(kind, value)| Attribute { kind, value }).collect() })

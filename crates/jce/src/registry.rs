@@ -62,7 +62,7 @@ pub(crate) fn open(described: Option<&str>, jar_dir: Option<String>) -> Result<i
 pub(crate) fn find(number: i64) -> Result<Client, NativeError> {
     read(&REGISTRY).open.get(&number).cloned().ok_or(NativeError::Caller {
         status: CKR_CRYPTOKI_NOT_INITIALIZED,
-        message: "the provider was closed",
+        message: "the provider was closed: create a new CloudHsmProvider",
     })
 }
 

@@ -148,6 +148,6 @@ pub(crate) fn boolean(value: bool) -> Vec<u8> {
 }
 
 pub(crate) fn unexpected_reply() -> Status {
-    tracing::error!("the HSM's answer is not one to the question");
+    tracing::error!("the HSM sent an unexpected reply; check that client and HSM versions match");
     Status::INTERNAL_ERROR
 }

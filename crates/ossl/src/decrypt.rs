@@ -76,23 +76,23 @@ impl Cipher {
         self.key = key.or(self.key.take());
         let key = self.key()?;
         if key.family() != KeyFamily::Rsa {
-            return Err("only RSA keys encrypt".into());
+            return Err("encryption and decryption need an RSA key".into());
         }
         if decrypts && !key.has_private() {
-            return Err("a public key does not decrypt".into());
+            return Err("cannot decrypt with a public key: give the private key".into());
         }
         self.set(given)
     }
 
     fn key(&self) -> Result<&Arc<Key>> {
-        self.key.as_ref().ok_or("there is no key".into())
+        self.key.as_ref().ok_or("no key is set: initialise the operation with a key first".into())
     }
 
     /// Takes parameters.
     pub(crate) fn set(&mut self, given: InputParams<'_>) -> Result<()> {
         if given.has(c"pad-mode") {
             self.padding = named(&PADDINGS, given, c"pad-mode")
-                .ok_or("RSA encryption is padded by pkcs1, oaep or none")?;
+                .ok_or("unsupported RSA encryption padding: expected pkcs1, oaep or none")?;
         }
         if let Some(name) = given.text(c"digest") {
             self.hash = digest::known(name)?;
@@ -182,7 +182,8 @@ impl Cipher {
 
     /// The ciphertext for the key's owner.
     pub(crate) fn encrypt(&self, data: &[u8]) -> Result<Vec<u8>> {
-        let row = mechanism::find(self.kind()).ok_or("this encryption is not supported")?;
+        let row = mechanism::find(self.kind())
+            .ok_or("this RSA padding is not supported for encryption")?;
         let (hash, mgf) = (self.hash, self.mgf.unwrap_or(self.hash));
         let params = match self.padding {
             Padding::Oaep => Params::Oaep { hash, mgf, label: &self.label },

@@ -37,7 +37,7 @@ pub(crate) fn find(wanted: &str) -> Option<Hash> {
 
 /// As [`find`], with a message for an unknown name.
 pub(crate) fn known(name: &str) -> Result<Hash> {
-    find(name).ok_or_else(|| format!("the HSM has no digest {name}").into())
+    find(name).ok_or_else(|| format!("the HSM does not support the digest {name}").into())
 }
 
 #[cfg(test)]

@@ -36,20 +36,20 @@ impl KeyAgreement {
         self.key = key.or(self.key.take());
         let key = self.key()?;
         if key.family() != KeyFamily::Ec || !key.has_private() {
-            return Err("only private keys on elliptic curves agree on a secret".into());
+            return Err("ECDH needs an EC private key".into());
         }
         self.set(given)
     }
 
     fn key(&self) -> Result<&Arc<Key>> {
-        self.key.as_ref().ok_or("there is no key".into())
+        self.key.as_ref().ok_or("no key is set: initialise the operation with a key first".into())
     }
 
     /// Takes the other side's public key.
     pub(crate) fn set_peer(&mut self, peer: Option<Arc<Key>>) -> Result<()> {
-        let peer = peer.ok_or("the other side has no key")?;
+        let peer = peer.ok_or("the ECDH peer key is empty")?;
         if !peer.matches(self.key()?, false) {
-            return Err("the other side's key is on another curve".into());
+            return Err("the ECDH peer key is on a different curve than the private key".into());
         }
         self.peer = Some(peer);
         Ok(())
@@ -61,14 +61,20 @@ impl KeyAgreement {
             self.derives = match kdf {
                 "" => false,
                 "X963KDF" => true,
-                _ => return Err("the HSM derives keys only with X963KDF".into()),
+                _ => {
+                    return Err(format!(
+                        "unsupported kdf-type {kdf}: the HSM supports only X963KDF"
+                    )
+                    .into());
+                }
             };
         }
         if let Some(name) = given.text(c"kdf-digest") {
             self.hash = Some(digest::known(name)?);
         }
         if let Some(bytes) = given.int(c"kdf-outlen") {
-            self.bytes = usize::try_from(bytes).map_err(|_| "no length")?;
+            self.bytes =
+                usize::try_from(bytes).map_err(|_| format!("invalid kdf-outlen {bytes}"))?;
         }
         if let Some(shared) = given.octets(c"kdf-ukm") {
             self.shared = shared.to_vec();
@@ -97,10 +103,13 @@ impl KeyAgreement {
     /// The secret, or the key that is derived from it.
     pub(crate) fn derive(&self) -> Result<Vec<u8>> {
         let handle = self.key()?.private()?;
-        let peer = self.peer.as_ref().ok_or("the other side's key is missing")?;
+        let peer = self
+            .peer
+            .as_ref()
+            .ok_or("the ECDH peer key is not set: call EVP_PKEY_derive_set_peer first")?;
         let parameter = EcdhParameter {
             kdf: if self.derives {
-                kdf(self.hash).ok_or("X963KDF needs a digest of SHA-1 or SHA-2")?
+                kdf(self.hash).ok_or("X963KDF needs kdf-digest set to SHA-1 or a SHA-2 hash")?
             } else {
                 CKD_NULL
             },

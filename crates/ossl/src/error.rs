@@ -25,7 +25,7 @@ impl ErrorReason {
     /// All reasons, with texts that say what happened and where to look. A colon would cut a text short in OpenSSL's
     /// output.
     pub(crate) const ALL: [(Self, &CStr); 10] = [
-        (Self::Call, c"a key in the HSM can't be used in this way"),
+        (Self::Call, c"the HSM provider does not support this operation or parameter"),
         (
             Self::Configuration,
             c"the configuration of the HSM's client can't be used, see STRONGROOM_CONFIG",
@@ -37,7 +37,7 @@ impl ErrorReason {
         (Self::NoKey, c"the HSM has no such key, or it is another user's"),
         (Self::Refused, c"the HSM refuses the request"),
         (Self::WrongSignature, c"the signature is wrong"),
-        (Self::Internal, c"internal error of the HSM's provider"),
+        (Self::Internal, c"internal error in the HSM provider"),
     ];
 
     /// The reason for a CKR_ value.
@@ -107,7 +107,10 @@ impl From<strongroom_crypto::Error> for ProviderError {
 
 /// The reply has the wrong type: a bug on one side.
 pub(crate) fn unexpected_reply() -> ProviderError {
-    ProviderError::new(ErrorReason::Internal, "the HSM's reply does not fit the request")
+    ProviderError::new(
+        ErrorReason::Internal,
+        "the HSM sent an unexpected reply; check that client and HSM versions match",
+    )
 }
 
 /// There is no PIN.

@@ -42,7 +42,10 @@ impl Gcm {
         given: InputParams<'_>,
     ) -> Result<()> {
         if !key.is_empty() {
-            return Err("the HSM's key has no bytes: name it by the parameter cloudhsm-key".into());
+            return Err(
+                "cannot use raw key bytes: select a key in the HSM with the parameter cloudhsm-key"
+                    .into(),
+            );
         }
         *self = Self { key: self.key, decrypts, iv: iv.to_vec(), ..Self::default() };
         self.set(given)
@@ -94,7 +97,9 @@ impl Gcm {
             return Ok(Vec::new());
         }
         if self.done {
-            return Err("the HSM takes a message as a whole: give all of it in one call".into());
+            return Err(
+                "the HSM's AES-GCM cannot stream: pass the whole message in one update call".into(),
+            );
         }
         self.whole(data)
     }
@@ -119,7 +124,7 @@ impl Gcm {
     }
 
     fn key(&self) -> Result<u64> {
-        self.key.ok_or("there is no key: name it by the parameter cloudhsm-key".into())
+        self.key.ok_or("no key is set: select one with the parameter cloudhsm-key".into())
     }
 
     fn encrypt(&mut self, data: &[u8]) -> Result<Vec<u8>> {
@@ -143,9 +148,7 @@ impl Gcm {
     fn decrypt(&self, data: &[u8]) -> Result<Vec<u8>> {
         let handle = self.key()?;
         if self.tag.is_empty() {
-            return Err(
-                "the HSM gives no plaintext before it has seen the tag: set it first".into()
-            );
+            return Err("the GCM tag is not set: set it before you pass the ciphertext".into());
         }
         let make = || {
             let mechanism = self.mechanism(self.tag.len());
@@ -167,7 +170,10 @@ fn named(name: &str) -> Result<u64> {
     }
     let digits = name.strip_prefix("0x").map(|digits| u64::from_str_radix(digits, 16));
     digits.unwrap_or_else(|| name.parse()).map_err(|_| {
-        format!("cloudhsm-key is a pkcs11: URI or a key-reference such as 0x1a, not {name}").into()
+        format!(
+            "invalid cloudhsm-key {name}: expected a pkcs11: URI or a key-reference such as 0x1a"
+        )
+        .into()
     })
 }
 

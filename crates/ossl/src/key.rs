@@ -124,7 +124,8 @@ impl Key {
     /// The private key's handle. The first call checks that the HSM's key matches the public part: a file may have been
     /// written for another cluster.
     pub(crate) fn private(&self) -> Result<u64> {
-        let handle = self.handle.ok_or("this is a public key")?;
+        let handle =
+            self.handle.ok_or("the operation needs a private key, but got a public key")?;
         if !self.confirmed.load(Ordering::Relaxed) {
             let [info] = &hsm::attributes(handle, &[CKA_PUBLIC_KEY_INFO])?[..] else {
                 return Err(unexpected_reply());
@@ -132,8 +133,8 @@ impl Key {
             let same = PublicKey::from_spki(&info.value).ok().and_then(|key| key.to_spki());
             if same.as_ref() != Some(&self.spki) {
                 let message = format!(
-                    "the key {handle:#x} of this HSM is not the one that the key file speaks of: write \
-                     the file again with cloudhsm-cli key generate-file"
+                    "key {handle:#x} in this HSM does not match the key file: write the file \
+                     again with cloudhsm-cli key generate-file"
                 );
                 return Err(ProviderError::new(ErrorReason::NoKey, message));
             }

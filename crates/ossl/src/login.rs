@@ -70,7 +70,9 @@ impl SharedLogin {
                     if self.is_child()
                         && let Err(error) = client.take_own_ticket()
                     {
-                        tracing::warn!("this process got no ticket of its own: {error}");
+                        tracing::warn!(
+                            "cannot get a separate login ticket for this process, so it uses its parent's: {error}"
+                        );
                     }
                     return Ok(Some(held));
                 }

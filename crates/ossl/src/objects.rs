@@ -55,10 +55,10 @@ pub(crate) fn aes_key(uri: &Uri) -> Result<u64> {
             ErrorReason::NoKey,
             "the HSM has no such AES key, or it is another user's",
         )),
-        _ => {
-            Err("several AES keys match the URI: narrow it, or name one by its key-reference"
-                .into())
-        }
+        _ => Err(
+            "several AES keys match the URI: add an id or label, or give a key-reference instead"
+                .into(),
+        ),
     }
 }
 

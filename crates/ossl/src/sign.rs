@@ -96,7 +96,7 @@ impl SignatureOperation {
             self.key = key;
         }
         if !verifies && !self.key()?.has_private() {
-            return Err("a public key does not sign".into());
+            return Err("cannot sign with a public key: give the private key".into());
         }
         self.verifies = verifies;
         self.hasher = None;
@@ -129,7 +129,9 @@ impl SignatureOperation {
     }
 
     fn key(&self) -> Result<&Arc<Key>> {
-        self.key.as_ref().ok_or("there is no key to sign with".into())
+        self.key
+            .as_ref()
+            .ok_or("no signing key is set: initialise the operation with a key first".into())
     }
 
     /// Takes parameters.
@@ -137,28 +139,26 @@ impl SignatureOperation {
         if let Some(name) = given.text(c"digest") {
             let hash = digest::known(name)?;
             if self.hasher.as_ref().is_some_and(|hasher| hasher.hash() != hash) {
-                return Err("the digest is fixed once data has come".into());
+                return Err("cannot change the digest after hashing has started".into());
             }
             self.hash = Some(hash);
         }
         if given.has(c"pad-mode") {
             self.padding = named(&PADDINGS, given, c"pad-mode")
-                .ok_or("RSA signatures are padded by pkcs1, pss or none")?;
+                .ok_or("unsupported RSA signature padding: expected pkcs1, pss or none")?;
         }
         if given.has(c"saltlen") {
             if self.padding != Padding::Pss {
-                return Err("only PSS has a salt: choose the padding first".into());
+                return Err("a salt length needs PSS: set the padding to pss first".into());
             }
             let bytes = || usize::try_from(number(given, c"saltlen")?).ok();
             self.salt = named(&SALTS, given, c"saltlen")
                 .or_else(|| bytes().map(PssSaltLength::Bytes))
-                .ok_or("the salt's length is a number, digest, max or auto")?;
+                .ok_or("invalid PSS salt length: expected a number, digest, max or auto")?;
         }
         if let Some(name) = given.text(c"mgf1-digest") {
             if self.padding != Padding::Pss {
-                return Err(
-                    "only PSS has a mask generation function: choose the padding first".into()
-                );
+                return Err("an MGF1 digest needs PSS: set the padding to pss first".into());
             }
             self.mgf = Some(digest::known(name)?);
         }
@@ -221,14 +221,17 @@ impl SignatureOperation {
 
     /// Takes a piece of the data.
     pub(crate) fn update(&mut self, data: &[u8]) -> Result<()> {
-        self.hasher.as_mut().ok_or("data came before the signature was begun")?.update(data);
+        self.hasher
+            .as_mut()
+            .ok_or("cannot add data: call EVP_DigestSignInit or EVP_DigestVerifyInit first")?
+            .update(data);
         Ok(())
     }
 
     /// The digest of the data that has come.
     fn digest(&self) -> Result<Vec<u8>> {
         // The caller may ask for the signature again.
-        Ok(self.hasher.clone().ok_or("data is still to come")?.finish())
+        Ok(self.hasher.clone().ok_or("cannot finish: the digest was not initialised")?.finish())
     }
 
     /// The signature over the data that has come.
@@ -295,17 +298,22 @@ impl SignatureOperation {
     fn mechanism(&self, key: &Key, data: &[u8]) -> Result<&'static Mechanism> {
         let (kind, plain) = match (key.family(), self.padding) {
             (KeyFamily::Ed25519, _) if data.len() > DATA_BYTES_MAX => {
-                return Err("Ed25519 takes at most 1 MiB of data here: sign its digest".into());
+                return Err(
+                    "the HSM signs at most 1 MiB with Ed25519: sign a digest of the data instead"
+                        .into(),
+                );
             }
             (KeyFamily::Ed25519, _) => (MechanismKind::Eddsa, CKM_EDDSA),
             (KeyFamily::Ec, _) => (MechanismKind::Ecdsa, CKM_ECDSA),
             (KeyFamily::Rsa, Padding::Pkcs1) => (MechanismKind::RsaPkcs, CKM_RSA_PKCS),
             (KeyFamily::Rsa, Padding::None) if self.hash.is_some() => {
-                return Err("RSA without padding takes no digest".into());
+                return Err(
+                    "RSA without padding cannot use a digest: remove it, or set a padding".into()
+                );
             }
             (KeyFamily::Rsa, Padding::None) => (MechanismKind::RsaRaw, CKM_RSA_X_509),
             (KeyFamily::Rsa, Padding::Pss) if self.hash.is_none() => {
-                return Err("PSS needs to know the digest".into());
+                return Err("PSS padding needs a digest: set one, such as sha256".into());
             }
             (KeyFamily::Rsa, Padding::Pss) => (MechanismKind::RsaPss, CKM_RSA_PKCS_PSS),
         };
@@ -313,13 +321,18 @@ impl SignatureOperation {
             return mechanism::find(plain).ok_or(UNKNOWN.into());
         };
         if data.len() != hash.len() {
-            return Err("the digest's length does not match its algorithm".into());
+            return Err(format!(
+                "wrong digest length: expected {} bytes, but got {}",
+                hash.len(),
+                data.len()
+            )
+            .into());
         }
         mechanism::hashing(kind, hash, CKF_SIGN).ok_or(UNKNOWN.into())
     }
 }
 
-const UNKNOWN: &str = "the HSM does not sign in this way";
+const UNKNOWN: &str = "the HSM does not support this combination of key, padding and digest";
 
 /// RFC 8017, 9.1.1: emLen is at least hLen + sLen + 2, of a modulus less one bit.
 fn salt_bytes_max(key: &Key, hash: Hash) -> usize {

@@ -27,7 +27,7 @@ pub(crate) struct Uri {
 impl Uri {
     /// Reads a URI.
     pub(crate) fn parse(text: &str) -> Result<Self> {
-        let rest = text.strip_prefix("pkcs11:").ok_or("this is not a pkcs11: URI")?;
+        let rest = text.strip_prefix("pkcs11:").ok_or("the key URI does not start with pkcs11:")?;
         let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
         let mut uri = Self::default();
         for (name, value) in pairs(path, ';') {
@@ -41,7 +41,10 @@ impl Uri {
                         b"public" => CKO_PUBLIC_KEY,
                         b"cert" => CKO_CERTIFICATE,
                         b"secret-key" => CKO_SECRET_KEY,
-                        _ => return Err("type= is private, public, secret-key or cert".into()),
+                        _ => return Err(
+                            "type= in a pkcs11: URI must be private, public, secret-key or cert"
+                                .into(),
+                        ),
                     };
                     uri.attributes.push(attribute(CKA_CLASS, class.to_le_bytes().to_vec()));
                     continue;
@@ -107,7 +110,7 @@ fn decoded(text: &str) -> Result<Vec<u8>> {
                 let (high, low) = (digit(), digit());
                 high.zip(low)
                     .and_then(|(high, low)| u8::try_from(16 * high + low).ok())
-                    .ok_or("two hexadecimal digits follow % in a pkcs11: URI")?
+                    .ok_or("invalid pkcs11: URI: expected two hexadecimal digits after %")?
             }
             other => other,
         });
@@ -117,17 +120,22 @@ fn decoded(text: &str) -> Result<Vec<u8>> {
 
 /// The PIN in a file: `file:/path`, or a path.
 fn pin_in(source: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
-    let source = std::str::from_utf8(source).map_err(|_| "pin-source is not a path")?;
+    let source = std::str::from_utf8(source).map_err(|_| "pin-source is not a valid UTF-8 path")?;
     let path = source.strip_prefix("file:").unwrap_or(source);
     let path = path.strip_prefix("//").unwrap_or(path);
-    let text = fs::read(path).map_err(|error| format!("pin-source {path}: {error}"))?;
+    let text = fs::read(path).map_err(|error| format!("cannot read pin-source {path}: {error}"))?;
     let file = Zeroizing::new(text);
     // A token's PIN may be any bytes.
     let mut text =
         strongroom_files::text::decode(&file).map_or(file, |text| text.as_bytes().to_vec().into());
     let length = text.trim_ascii_end().len();
     text.truncate(length);
-    if text.len() > PIN_BYTES_MAX { Err("pin-source holds no PIN".into()) } else { Ok(text) }
+    if text.len() > PIN_BYTES_MAX {
+        Err(format!("pin-source {path} is too long for a PIN: the limit is {PIN_BYTES_MAX} bytes")
+            .into())
+    } else {
+        Ok(text)
+    }
 }
 
 #[cfg(test)]

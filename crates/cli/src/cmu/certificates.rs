@@ -13,7 +13,7 @@ pub(super) fn get(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), 
         return Err(table::find(COMMANDS, "getCert")?.usage_error());
     };
     let Some(number) = cmu.only else {
-        return Err(Error::usage("getCert is a command of server mode: type server 0 first"));
+        return Err(Error::usage("getCert works only in server mode: run 'server 0' first"));
     };
     let text = certificates::pem(cmu.config.as_ref(), &cmu.nodes[number], kind)?;
     key_file::write(Path::new(file), &text, 0o644)?;

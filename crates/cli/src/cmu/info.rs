@@ -29,7 +29,7 @@ pub(super) fn enter_server(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Re
 pub(super) fn leave_server(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
     match cmu.only.take() {
         Some(_) => Ok(()),
-        None => Err(Error::usage("Not in server mode: quit ends the program")),
+        None => Err(Error::usage("Not in server mode: use 'quit' to exit the program")),
     }
 }
 

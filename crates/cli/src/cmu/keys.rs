@@ -26,7 +26,9 @@ pub(super) fn find_all(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result
         "1" => true,
         _ => return Err(usage_error("findAllKeys")),
     };
-    let user: u32 = id.parse().map_err(|_| Error::usage(format!("{id} is not a user's number")))?;
+    let user: u32 = id.parse().map_err(|_| {
+        Error::usage(format!("Invalid user id {id}: expected a number from listUsers"))
+    })?;
     let mut keys = Vec::new();
     let users = cmu.session.users()?;
     for handle in cmu.session.find(&[])? {

@@ -41,24 +41,24 @@ pub(super) fn sign(
     writeln!(
         out,
         "Authentication data written to: \"{}\"\n\
-         Sign the SHA256 digest in it with the user's second factor, an RSA private key, and put the\n\
-         signature into the file, in Base64; for a new factor the public key, too. Then enter the\n\
-         file's path. Leave it empty if it is the same file.",
+         Sign the SHA256 digest in it with the user's 2FA key (RSA), and put the Base64 signature\n\
+         into the file. For a new 2FA key, add its public key too. Then enter the signed file's\n\
+         path, or press Enter if it is the same file.",
         path.display()
     )?;
     let answer = input.answer("Enter filename:", out)?;
     let answer = answer.as_deref().map(|answer| answer.trim()).filter(|name| !name.is_empty());
     let path = answer.map_or_else(|| path.to_owned(), PathBuf::from);
-    let usage_error = |why: &str| Error::usage(format!("{}: {why}", path.display()));
+    let invalid = |why: &str| Error::usage(format!("{}: {why}", path.display()));
     let file =
         files::object(&path, &["Version", "PublicKey", "Data"], &["HsmId", "Digest", "Signature"])?;
     let signed = &file["Data"][0];
     if signed["Digest"] != digest {
-        return Err(usage_error("it belongs to another digest"));
+        return Err(invalid("its Digest is not the one just written: sign that one"));
     }
     let signature = signed["Signature"].as_str().filter(|text| !text.is_empty());
     let signature = signature.and_then(strongroom_files::pem::base64).map(|bytes| bytes.to_vec());
-    Ok((signature.ok_or_else(|| usage_error("it has no signature"))?, file))
+    Ok((signature.ok_or_else(|| invalid("its Signature is empty or not Base64"))?, file))
 }
 
 impl CloudHsmMgmtUtil {
@@ -74,7 +74,7 @@ impl CloudHsmMgmtUtil {
             sign(&mut *self.input, &mut *self.out, (path, hsm_id), &token.approval_data)?;
         let pem = file["PublicKey"].as_str().unwrap_or_default();
         let public_key = strongroom_files::key::public(pem.as_bytes())
-            .map_err(|why| Error::usage(format!("PublicKey: {why}")))?;
+            .map_err(|why| Error::usage(format!("Invalid PublicKey in the 2FA file: {why}")))?;
         Ok(SignerKey { public_key, approval_data: token.approval_data, signature })
     }
 }

@@ -97,7 +97,9 @@ fn configuration(path: Option<&Path>) -> Result<Config, Error> {
     };
     let config = Config::load()?;
     let (Some(source), ConnectTarget::Cluster(cluster)) = (&config.source, &config.target) else {
-        return Err(Error::usage("There is no client configuration: run configure -a first"));
+        return Err(Error::usage(
+            "There is no client configuration: run 'configure -a HSM_ADDRESS' first",
+        ));
     };
     let port = cluster.servers.first().map_or(strongroom_wire::PORT_CLIENTS, |server| server.port);
     let names = servers.iter().filter_map(|server| server.get("hostname")?.as_str());
@@ -239,7 +241,7 @@ impl CloudHsmMgmtUtil {
             Err(error) => {
                 writeln!(self.out, "{what} failed: {}", errors::message(&error))?;
                 self.on_each(&format!("{what} failed"))?;
-                Err(Error::usage(format!("{what} was done on no node")))
+                Err(Error::usage(format!("{what} changed nothing on any server")))
             }
         }
     }

@@ -32,9 +32,9 @@ fn usage_error(command: &str) -> Error {
 
 fn service(number: &str) -> Result<(&'static str, QuorumService), Error> {
     let found = SERVICES.iter().find(|(known, ..)| *known == number);
-    found
-        .map(|(_, name, service)| (*name, *service))
-        .ok_or_else(|| Error::usage(format!("{number} is not a service: 3 (users), 4 (quorum)")))
+    found.map(|(_, name, service)| (*name, *service)).ok_or_else(|| {
+        Error::usage(format!("Unknown service {number}: expected 3 (users) or 4 (quorum)"))
+    })
 }
 
 fn number(service: QuorumService) -> &'static str {
@@ -95,7 +95,9 @@ pub(super) fn get_token(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Resul
     let [number, user, file] = *arguments else { return Err(usage_error("getToken")) };
     let (_, service) = service(number)?;
     if !matches!(&cmu.login, Login::User(_, name) if name.eq_ignore_ascii_case(user)) {
-        return Err(Error::usage("A token is for the user who is logged in"));
+        return Err(Error::usage(format!(
+            "Cannot get a token for {user}: log in as that user first"
+        )));
     }
     let generate = GenerateQuorumToken { service: service.into(), handle: 0 };
     let Some(Outcome::QuorumToken(token)) =
@@ -164,7 +166,7 @@ pub(super) fn approve(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<
     let approval = approval(&read(Path::new(file), strongroom_files::text::decode)?)?;
     let count = approval.signatures.len();
     cmu.session.approve_next(approval);
-    writeln!(cmu.out, "{count} approvals go with the next change, which checks them")?;
+    writeln!(cmu.out, "{count} approvals will be sent with your next change, and verified then")?;
     cmu.on_each("approveToken success")
 }
 
@@ -193,10 +195,14 @@ fn approval(text: &str) -> Result<Approval, Error> {
         }
     }
     if approval.approval_data.is_empty() || approval.signatures.is_empty() {
-        return Err(Error::usage("The approval file names no token, or no approval"));
+        return Err(Error::usage(
+            "The approval file needs a 'Multi Token File Path' and at least one 'Approval File'",
+        ));
     }
     if approval.signatures.len() > APPROVAL_SIGNATURES_MAX {
-        return Err(Error::usage("The approval file has too many approvals"));
+        return Err(Error::usage(format!(
+            "The approval file has too many approvals: the limit is {APPROVAL_SIGNATURES_MAX}"
+        )));
     }
     Ok(approval)
 }
@@ -207,7 +213,9 @@ pub(super) fn register(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result
     };
     users::role(kind)?;
     if !matches!(&cmu.login, Login::User(_, mine) if mine.eq_ignore_ascii_case(name)) {
-        return Err(Error::usage("Each user registers a key of their own"));
+        return Err(Error::usage(format!(
+            "Cannot register a key for {name}: log in as that user first"
+        )));
     }
     let key = SignerKey {
         public_key: public_key(Path::new(key))?,

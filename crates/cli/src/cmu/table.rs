@@ -7,8 +7,8 @@ use crate::legacy::table::Command;
 pub(crate) const HEAD: &str = "\
 cloudhsm_mgmt_util [CONFIGURATION]
 
-Manages the users of a cluster. CONFIGURATION is a client configuration, or a file of CloudHSM's form
-that names servers; without it, the configuration is the one that all clients find.
+Manages the users of a cluster. CONFIGURATION is a client configuration, or a CloudHSM
+cloudhsm_mgmt_util.cfg that lists servers. By default the usual client configuration is used.
 ";
 
 macro_rules! named {
@@ -22,7 +22,7 @@ const NAMED: &str = named!();
 
 const USER: &str = concat!(
     named!(),
-    "\n    password    the password, or -hpswd to type it without showing it\n    file        receives the digest that you sign with the second factor, an RSA key"
+    "\n    password    the password, or -hpswd to type it without showing it\n    file        where to write the digest that you sign with your 2FA key (RSA)"
 );
 
 const HANDLE: &str = "    key-handle  the key, by its handle: decimal, or hexadecimal with 0x";
@@ -45,7 +45,7 @@ const SERVICE: &str = "    service     3 users (USER_MGMT), 4 quorum (MISC_CO)";
 commands! {
     "approveToken" "<approval-file>"
         "Attaches other officers' signatures to your next change. For officers."
-        "    approval-file  lines of NAME = VALUE; as the guide has them: Multi Token File Path, Number of \
+        "    approval-file  lines of NAME = VALUE; as in AWS's guide: Multi Token File Path, Number of \
          Approvals,\n                   and for each approver Approver Type, Approver Name, Approval File",
         quorum::approve;
     "changePswd" "<user-type> <user-name> <password|-hpswd> [-2fa <file>]"
@@ -65,19 +65,19 @@ commands! {
         "", info::leave_server;
     "findAllKeys" "<user-id> <hash 0/1> [file]"
         "Lists the keys that a user owns (o) or shares (s), by handle. For officers."
-        "    user-id     the user's number: see listUsers\n    hash        1 for a hash of the keys' metadata, the same on all servers\n    file        also receives the list",
+        "    user-id     the user's number: see listUsers\n    hash        1 for a hash of the keys' metadata, the same on all servers\n    file        also write the list to this file",
         keys::find_all;
     "getAttribute" "<key-handle> <attribute>"
         "Shows an attribute of a key."
         ATTRIBUTE, keys::get_attribute;
-    "getAuditLogs" "<folder>"
+    "getAuditLogs" "<directory>"
         "Writes each HSM's log of logins, users and keys into a file, as CloudWatch shows it. For \
          officers."
-        "    folder      for a file hsm-….log of each server", audit::get_logs;
+        "    directory   where to write one file, hsm-….log, per server", audit::get_logs;
     "getCert" "<file> <type>"
         "Writes a certificate of the HSM into a file. In server mode."
-        "    type        4 customerCA, 8 the cluster's certificate, signed by customerCA (1, 2 and 16 \
-         are a manufacturer's, which a software HSM does not have)",
+        "    type        4 customerCA, 8 the cluster's certificate, signed by customerCA (a software HSM \
+         has no manufacturer certificates: 1, 2 and 16)",
         certificates::get;
     "getHSMInfo" ""
         "Describes the HSMs."
@@ -113,16 +113,16 @@ commands! {
         "Logs out."
         "", users::logout;
     "quit" ""
-        "Ends the program."
+        "Exits the program."
         "", quit;
     "registerQuorumPubKey" "<user-type> <user-name> <token> <signature> <public-key>"
         "Registers your key for approvals. The token comes from getToken 8, and is signed by the key."
         NAMED, quorum::register;
     "server" "<number>"
-        "Enters server mode: answers are printed for this server alone. Changes still apply to the whole cluster."
+        "Enters server mode: results are printed only for this server. Changes still apply to the whole cluster."
         "", info::enter_server;
     "setAttribute" "<key-handle> <attribute> <value>"
-        "Changes an attribute of a key; 134 (trusted) as an officer, others as the key's owner."
+        "Changes an attribute of a key. Officers set 134 (trusted); the key's owner sets the others."
         ATTRIBUTE, keys::set_attribute;
     "setMValue" "<service> <number>"
         "Sets how many officers must approve. For officers."

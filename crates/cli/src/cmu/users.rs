@@ -106,7 +106,7 @@ fn login_unactivated(cmu: &mut CloudHsmMgmtUtil, user: &UserArguments) -> Result
     writeln!(cmu.out, "loginHSM failed: RET_USER_LOGIN_FAILURE")?;
     cmu.on_each("loginHSM failed")?;
     Err(Error::usage(match fresh {
-        true => "Before activation the officer is admin, with the password password",
+        true => "The cluster is not activated yet: log in with 'loginHSM PRECO admin password'",
         false => "The cluster is active: log in as CO",
     }))
 }
@@ -218,7 +218,9 @@ fn row(user: &UserReply) -> String {
 
 pub(super) fn sync(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [id, _] = *arguments else { return Err(usage_error("syncUser")) };
-    let id: u32 = id.parse().map_err(|_| Error::usage(format!("{id} is not a user's number")))?;
+    let id: u32 = id.parse().map_err(|_| {
+        Error::usage(format!("Invalid user id {id}: expected a number from listUsers"))
+    })?;
     if !cmu.session.users()?.iter().any(|user| user.id == id) {
         return Err(Error::usage(format!("There is no user {id}")));
     }

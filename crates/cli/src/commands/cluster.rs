@@ -125,7 +125,7 @@ fn set_policy(session: &mut Session, args: &JoinPolicyArgs) -> Result<Value, Err
     let approvals = match args.policy {
         JoinPolicy::Quorum => args.approvals.unwrap_or_default(),
         _ if args.approvals.is_some() => {
-            return Err(Error::usage("--approvals goes with --policy quorum"));
+            return Err(Error::usage("--approvals requires --policy quorum"));
         }
         _ => 0,
     };

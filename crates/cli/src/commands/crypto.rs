@@ -157,7 +157,7 @@ impl SignatureScheme<'_> {
     fn mechanism(self, hash: Hash) -> Result<Mechanism, Error> {
         let operation = match self {
             Self::Ed25519ph if hash != Hash::Sha512 => {
-                return Err(Error::usage("The hash function of ed25519ph is sha512"));
+                return Err(Error::usage("ed25519ph requires --hash-function sha512"));
             }
             Self::Ed25519ph => {
                 let prehash = EddsaParameter { prehash: true, context: Vec::new() };
@@ -169,14 +169,22 @@ impl SignatureScheme<'_> {
             Self::RsaPss(_) => MechanismKind::RsaPss,
         };
         let named = strongroom_crypto::mechanism::hashing(operation, hash, CKF_SIGN);
-        let kind = named.ok_or_else(|| Error::usage("No such hash function here"))?.number;
+        let kind = named
+            .ok_or_else(|| {
+                Error::usage("This signature scheme does not support the given --hash-function")
+            })?
+            .number;
         let parameter = match self {
             Self::RsaPss(pss) if pss.mgf != hash => {
-                return Err(Error::usage("The hash of --mgf must be the one of --hash-function"));
+                return Err(Error::usage("--mgf must use the same hash as --hash-function"));
             }
             Self::RsaPss(pss) => Some(Parameter::Pss(PssParameter {
                 hash: hash.mechanism(),
-                mgf: hash.mgf().ok_or_else(|| Error::usage("No such mask function here"))?,
+                mgf: hash.mgf().ok_or_else(|| {
+                    Error::usage(
+                        "MGF1 does not support this hash function: choose SHA-1 or a SHA-2 hash",
+                    )
+                })?,
                 salt_length: pss.salt_length,
             })),
             _ => None,
@@ -204,7 +212,7 @@ impl SignatureScheme<'_> {
         };
         if digest.len() != hash.len() {
             return Err(Error::usage(format!(
-                "The digest has {} bytes, one of this hash function has {}",
+                "The digest has {} bytes, but this hash function produces {}",
                 digest.len(),
                 hash.len()
             )));
@@ -242,7 +250,7 @@ fn whole(input: &DataInput) -> Result<Vec<u8>, Error> {
     let mut data = Vec::new();
     given.take(DATA_BYTES_MAX as u64 + 1).read_to_end(&mut data).map_err(Error::file(path))?;
     if data.len() > DATA_BYTES_MAX {
-        return Err(Error::usage(format!("{} has more than 1 MiB", path.display())));
+        return Err(Error::usage(format!("{} is too big: the limit is 1 MiB", path.display())));
     }
     Ok(data)
 }

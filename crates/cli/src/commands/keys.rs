@@ -38,7 +38,7 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value, 
             all,
         } => name_keys(session, path, filter, *all),
         KeyCommand::GenerateFile { all: true, .. } => {
-            Err(Error::usage("--all goes with ksp-key-reference"))
+            Err(Error::usage("--all requires --encoding ksp-key-reference"))
         }
         KeyCommand::GenerateFile { encoding, path, filter, .. } => {
             let handle = session.find_one(filter)?;
@@ -66,12 +66,16 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value, 
         KeyCommand::Untag(args) => rules::untag(session, args),
         KeyCommand::Rotate(args) => rules::rotate(session, args),
         KeyCommand::SetRotation(args) => rules::set_rotation(session, args),
-        KeyCommand::Replicate { .. } => Err(Error::usage("Replication is between two clusters")),
+        KeyCommand::Replicate { .. } => {
+            Err(Error::usage("replicate requires --source-cluster-id and --destination-cluster-id"))
+        }
         KeyCommand::GenerateSymmetric(_)
         | KeyCommand::GenerateAsymmetricPair(_)
         | KeyCommand::Import(_)
         | KeyCommand::Wrap(_)
-        | KeyCommand::Unwrap(_) => Err(Error::usage("Not a command on keys that exist")),
+        | KeyCommand::Unwrap(_) => {
+            Err(Error::usage("Internal error: unexpected key command. Please report it"))
+        }
     }
 }
 
@@ -144,11 +148,14 @@ fn name_keys(
             KeyAttributes::read_some(&mut *session.backend, handle, vec![CKA_CLASS, CKA_LABEL])?;
         let label = String::from_utf8_lossy(key.value(CKA_LABEL).unwrap_or_default()).into_owned();
         if key.class() != Some(CKO_PRIVATE_KEY) || label.is_empty() {
-            return Err(Error::usage("ksp-key-reference is for private keys with a label"));
+            return Err(Error::usage(format!(
+                "Key {} is not a private key with a label, which ksp-key-reference requires",
+                key.reference()
+            )));
         }
         if named.insert(label.clone(), handle).is_some() {
             return Err(Error::usage(format!(
-                "Several keys are called {label}: choose one with --filter"
+                "Several keys have the label {label}: choose one with --filter"
             )));
         }
     }
@@ -193,13 +200,15 @@ impl Session {
     pub(crate) fn reference_pem(&mut self, handle: u64) -> Result<String, Error> {
         let key = KeyAttributes::read(&mut *self.backend, handle)?;
         if key.class() != Some(CKO_PRIVATE_KEY) {
-            return Err(Error::usage("reference-pem is for private keys"));
+            return Err(Error::usage(format!(
+                "Key {} is not a private key, which reference-pem requires",
+                key.reference()
+            )));
         }
-        let reference = self.public_part(&key)?.reference(handle).ok_or_else(|| {
-            Error::usage(
-                "reference-pem is for RSA, EC and Ed25519 keys: keys of this type have none",
-            )
-        })?;
+        let reference = self
+            .public_part(&key)?
+            .reference(handle)
+            .ok_or_else(|| Error::usage("reference-pem supports only RSA, EC and Ed25519 keys"))?;
         Ok(pem::encode("PRIVATE KEY", &reference))
     }
 
@@ -271,8 +280,12 @@ impl Session {
         if let Some(public) = key.public_part() {
             return Ok(public);
         }
-        let none =
-            || Error::usage(format!("Key {} has no public half that can be read", key.reference()));
+        let none = || {
+            Error::usage(format!(
+                "Cannot read a public key for key {}: select the public key of a key pair",
+                key.reference()
+            ))
+        };
         let (Some(params), Some(check_value)) =
             (key.value(CKA_EC_PARAMS), key.value(CKA_CHECK_VALUE))
         else {

@@ -231,9 +231,9 @@ impl Session {
                 users::change_password(self, credentials, &password, deregister)
             }
             Command::User(UserCommand::Delete { user, .. }) => users::delete(self, user),
-            Command::User(UserCommand::Replicate { .. }) => {
-                Err(Error::usage("Replication is between two clusters"))
-            }
+            Command::User(UserCommand::Replicate { .. }) => Err(Error::usage(
+                "replicate requires --source-cluster-id and --destination-cluster-id",
+            )),
             Command::User(UserCommand::ChangeMfa(ChangeMfaCommand::TokenSign(args))) => {
                 quorum::change_mfa(self, args, prompt)
             }
@@ -267,7 +267,9 @@ fn role_of(role: wire::Role) -> Result<Role, Error> {
     match role {
         wire::Role::CryptoUser => Ok(Role::CryptoUser),
         wire::Role::Admin => Ok(Role::Admin),
-        _ => Err(Error::usage("You can't log in with this role")),
+        _ => Err(Error::usage(
+            "Cannot log in with this role: log in as an admin (CO) or a crypto user (CU)",
+        )),
     }
 }
 

@@ -23,11 +23,15 @@ pub(super) fn run(session: &mut Session, command: &TokenCommand) -> Result<Value
             let key = match (of_key, filter.is_empty()) {
                 (true, false) => Some(session.find_one(filter)?),
                 (true, true) => {
-                    return Err(Error::usage("A token of a key service needs --filter"));
+                    return Err(Error::usage(
+                        "--service key-usage and key-management require --filter to select the key",
+                    ));
                 }
                 (false, true) => None,
                 (false, false) => {
-                    return Err(Error::usage("--filter goes with a key service"));
+                    return Err(Error::usage(
+                        "--filter requires --service key-usage or key-management",
+                    ));
                 }
             };
             let data = session.token(service, key)?;
@@ -157,7 +161,7 @@ fn check_there(session: &mut Session, name: &str) -> Result<(), Error> {
         Some(Outcome::Users(users)) => users.users.iter().any(|user| user.user == name),
         _ => return Err(Error::UnexpectedReply("ListUsers")),
     };
-    if there { Ok(()) } else { Err(Error::usage("There is no user of this name")) }
+    if there { Ok(()) } else { Err(Error::usage(format!("There is no user {name}"))) }
 }
 
 /// Asks for a path. An empty answer means `default`.

@@ -34,7 +34,11 @@ pub(crate) fn run(
             role: user.role.wire().into(),
             ..ExtractMasked::default()
         },
-        _ => return Err(Error::usage("Not a command between two clusters")),
+        _ => {
+            return Err(Error::usage(
+                "Internal error: expected a replicate command. Please report it",
+            ));
+        }
     };
     let name = what.user.clone();
     let Some(Outcome::MaskingKeys(keys)) =

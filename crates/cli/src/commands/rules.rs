@@ -89,7 +89,7 @@ fn mechanism_of(name: &str) -> Result<u64, Error> {
     let by_number =
         || name.strip_prefix("0x").and_then(|digits| u64::from_str_radix(digits, 16).ok());
     by_name.map(|row| row.number).or_else(by_number).ok_or_else(|| {
-        Error::usage(format!("'{name}' is not a mechanism of the HSM, as CKM_AES_GCM"))
+        Error::usage(format!("'{name}' is not a mechanism: expected a name such as CKM_AES_GCM"))
     })
 }
 

@@ -112,7 +112,10 @@ pub(super) fn read_factor(path: &Path, approval_data: &[u8]) -> Result<Vec<u8>, 
     let file = read(path)?;
     let token = only_token(path, &file)?;
     if token["unsigned"].as_str() != Some(&token_of(approval_data)) {
-        return Err(wrong(path, "it belongs to another token"));
+        return Err(wrong(
+            path,
+            "it contains a different token from the one just written: sign that one",
+        ));
     }
     bytes(path, token, "signed")
 }

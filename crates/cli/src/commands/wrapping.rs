@@ -172,6 +172,8 @@ pub(crate) fn rsa_aes_mechanism(hash: Hash, mgf: Hash) -> Result<Mechanism, Erro
 }
 
 fn oaep_parameter(hash: Hash, mgf: Hash) -> Result<OaepParameter, Error> {
-    let mgf = mgf.mgf().ok_or_else(|| Error::usage("No such mask function here"))?;
+    let mgf = mgf.mgf().ok_or_else(|| {
+        Error::usage("MGF1 does not support this hash function: choose SHA-1 or a SHA-2 hash")
+    })?;
     Ok(OaepParameter { hash: hash.mechanism(), mgf, label: Vec::new() })
 }

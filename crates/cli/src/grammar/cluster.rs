@@ -26,7 +26,7 @@ pub(crate) enum ClusterCommand {
     /// How the audit log records key uses.
     #[command(subcommand)]
     AuditPolicy(AuditPolicyCommand),
-    /// How long an HSM that is cut off from the majority goes on using keys.
+    /// How long an HSM that is cut off from the majority keeps using keys.
     #[command(subcommand)]
     CutOffPolicy(CutOffPolicyCommand),
     /// The networks that may reach the HSMs.
@@ -38,10 +38,10 @@ pub(crate) enum ClusterCommand {
     /// The key holders who together can open the cluster's backups.
     #[command(subcommand)]
     SecurityDomain(SecurityDomainCommand),
-    /// The owner's certificate of the cluster's newest key.
+    /// Certify the cluster's newest key with customerCA.
     #[command(subcommand)]
     Certificate(CertificateCommand),
-    /// Certificates of clients.
+    /// Client certificates (mutual TLS).
     #[command(subcommand)]
     Mtls(MtlsCommand),
 }
@@ -93,14 +93,14 @@ impl ClusterCommand {
 pub(crate) enum JoinPolicyCommand {
     /// Show the policy.
     Show,
-    /// Set the policy. HSMs that wait have to ask again.
+    /// Set the policy. Waiting HSMs must request to join again.
     Set(JoinPolicyArgs),
 }
 
 /// A join policy.
 #[derive(Args)]
 pub(crate) struct JoinPolicyArgs {
-    /// The party that admits new HSMs.
+    /// Who admits new HSMs.
     #[arg(long)]
     pub(crate) policy: JoinPolicy,
     /// With `quorum`: how many admins must approve.
@@ -115,12 +115,12 @@ pub(crate) struct JoinPolicyArgs {
     pub(crate) approval: ApprovalArg,
 }
 
-/// The party that admits new HSMs.
+/// Who admits new HSMs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum JoinPolicy {
-    /// The operator alone, who could then read keys.
+    /// The operator, without approval. An operator could use this to read keys.
     Automatic,
-    /// The owner, by a certificate of the HSM under customerCA.
+    /// The owner, by signing a certificate for the new HSM with customerCA.
     Owner,
     /// A quorum of admins, who approve the HSM's fingerprint.
     Quorum,
@@ -129,7 +129,7 @@ pub(crate) enum JoinPolicy {
 /// `cluster join …`
 #[derive(Subcommand)]
 pub(crate) enum JoinCommand {
-    /// List the HSMs that wait.
+    /// List the HSMs that wait for approval.
     List,
     /// Approve an HSM. Compare the fingerprint with the one that it logs at its start.
     Approve {
@@ -185,11 +185,11 @@ pub(crate) enum SecurityGroupCommand {
 /// `cluster recovery-keys …`
 #[derive(Subcommand)]
 pub(crate) enum RecoveryKeysCommand {
-    /// Show the keys, by the SHA-256 of each.
+    /// Show the SHA-256 fingerprint of each key.
     Show,
-    /// Set the keys. Without any, customerCA's key signs.
+    /// Set the keys. If you set none, customerCA's key authorises a recovery.
     Set {
-        /// PEM files of public keys: P-256, P-384, or RSA from 2048 bits.
+        /// PEM files of public keys: P-256, P-384, or RSA with at least 2048 bits.
         #[arg(long, value_name = "FILE", num_args = 1..)]
         public_key: Vec<PathBuf>,
         /// How many of them must sign [default: all]
@@ -211,7 +211,7 @@ pub(crate) enum MtlsCommand {
         #[command(flatten)]
         approval: ApprovalArg,
     },
-    /// Deregister a trust anchor. This ends the connections of its clients.
+    /// Deregister a trust anchor. This disconnects its clients.
     DeregisterTrustAnchor {
         /// The trust anchor's reference, such as 0x01 or 1.
         #[arg(long, value_name = "REFERENCE", value_parser = reference)]
@@ -247,7 +247,7 @@ fn reference(text: &str) -> Result<u32, String> {
         Some(digits) => u32::from_str_radix(digits, 16),
         None => text.parse(),
     }
-    .map_err(|_| "not a reference, as 0x01 or 1".to_owned())
+    .map_err(|_| "expected a certificate reference, such as 0x01 or 1".to_owned())
 }
 
 /// `cluster certificate …`
@@ -271,14 +271,16 @@ fn fingerprint(text: &str) -> Result<[u8; 32], String> {
     let text = text.strip_prefix("0x").unwrap_or(text).replace(':', "");
     attributes::from_hex(&format!("0x{text}"))
         .and_then(|bytes| bytes.try_into().ok())
-        .ok_or_else(|| "not 64 hexadecimal digits".to_owned())
+        .ok_or_else(|| "expected 64 hexadecimal digits".to_owned())
 }
 
 fn seconds(text: &str) -> Result<u64, String> {
     match text {
         "none" => Ok(0),
         "forever" => Ok(u64::MAX),
-        number => number.parse().map_err(|_| "not a number, `none` or `forever`".to_owned()),
+        number => number
+            .parse()
+            .map_err(|_| "expected a number of seconds, `none` or `forever`".to_owned()),
     }
 }
 

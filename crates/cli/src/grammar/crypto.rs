@@ -102,7 +102,7 @@ pub(crate) struct DataArgs {
     pub(crate) hash_function: Hash,
     #[command(flatten)]
     pub(crate) input: DataInput,
-    /// raw: the data is hashed. digest: it is hashed already (for rsa-pkcs a DER DigestInfo).
+    /// raw: hash the data first. digest: the data is already a digest (for rsa-pkcs a DER DigestInfo).
     #[arg(long, default_value = "raw")]
     pub(crate) data_type: DataType,
     #[command(flatten)]
@@ -126,10 +126,10 @@ pub(crate) struct PlainArgs {
 pub(crate) struct MlDsaArgs {
     #[command(flatten)]
     pub(crate) plain: PlainArgs,
-    /// The hash function, which is ML-DSA's own.
+    /// The hash function. ML-DSA always uses SHAKE256.
     #[arg(long, value_parser = ["shake256"])]
     pub(crate) hash_function: String,
-    /// raw: the data itself. external-mu: the 64 bytes of its mu.
+    /// raw: the data itself. external-mu: its precomputed 64-byte mu value.
     #[arg(long, default_value = "raw")]
     pub(crate) data_type: MlDsaData,
 }
@@ -175,7 +175,7 @@ pub(crate) struct SignatureArgs {
 /// Parameters of RSASSA-PSS.
 #[derive(Args)]
 pub(crate) struct PssArgs {
-    /// The mask generation function; its hash is the hash function's.
+    /// The mask generation function. It must use the same hash as --hash-function.
     #[arg(long, value_parser = mgf_parser())]
     pub(crate) mgf: Hash,
     /// Length of the salt in bytes.

@@ -21,7 +21,7 @@ pub(crate) enum KeyCommand {
         /// version=N or version=all. All filters must match. Without a version you get only the newest.
         #[arg(long, num_args = 0..)]
         filter: Vec<FilterCriterion>,
-        /// The most keys to print. If there are more, the output has a next_token.
+        /// The maximum number of keys to print. If there are more, the output has a next_token.
         #[arg(long, default_value_t = 10)]
         max_items: usize,
         /// The next_token of the previous output.
@@ -68,11 +68,11 @@ pub(crate) enum KeyCommand {
     Tag(TagArgs),
     /// Remove tags from one key.
     Untag(UntagArgs),
-    /// Make a new version of one key, or of a pair by its private key.
+    /// Create a new version of one key. For a key pair, select the private key.
     Rotate(RotateArgs),
     /// Set how often a key rotates automatically.
     SetRotation(RotationArgs),
-    /// Get signed evidence about one private key.
+    /// Get a signed attestation for one private key.
     Attest(AttestArgs),
     /// Replicate a key from a source to a destination cluster.
     Replicate {
@@ -92,12 +92,12 @@ pub(crate) enum KeyCommand {
     /// Import a key that is encrypted under a key in the HSM.
     #[command(subcommand)]
     Unwrap(UnwrapCommand),
-    /// Write a file for one key: its public half, or a reference to it. Never private material.
+    /// Write a file for one key: its public key, or a reference to it. It never contains the private key.
     GenerateFile {
         /// The file's format.
         #[arg(long)]
         encoding: KeyFileEncoding,
-        /// Where to write it; for ksp-key-reference a folder.
+        /// Where to write it; for ksp-key-reference, a directory.
         #[arg(long)]
         path: PathBuf,
         /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.

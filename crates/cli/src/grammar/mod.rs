@@ -74,7 +74,7 @@ pub(crate) struct InteractiveLine {
 /// The commands of an interactive line.
 #[derive(Subcommand)]
 pub(crate) enum LineCommand {
-    /// End the session.
+    /// Exit the session.
     #[command(visible_alias = "exit")]
     Quit,
     #[command(flatten)]
@@ -101,19 +101,19 @@ pub(crate) enum Command {
     },
     /// Log out of the cluster.
     Logout,
-    /// The cluster as a whole.
+    /// Manage the cluster.
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Users.
+    /// Manage users.
     #[command(subcommand)]
     User(UserCommand),
-    /// Approvals by several people.
+    /// Manage quorum approvals.
     #[command(subcommand)]
     Quorum(QuorumCommand),
-    /// Keys.
+    /// Manage keys.
     #[command(subcommand)]
     Key(KeyCommand),
-    /// Signatures.
+    /// Sign and verify.
     #[command(subcommand)]
     Crypto(CryptoCommand),
 }

@@ -12,7 +12,7 @@ use crate::filter::FilterCriterion;
 /// `quorum …`
 #[derive(Subcommand)]
 pub(crate) enum QuorumCommand {
-    /// Approvals by signatures over a token.
+    /// Approve operations by signing a token.
     #[command(subcommand)]
     TokenSign(TokenCommand),
 }
@@ -72,7 +72,7 @@ pub(crate) struct TimeoutArgs {
     /// The time from a token's creation to its approval.
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     pub(crate) generated: Option<u32>,
-    /// The time from approval to use. It is always met, because approvals arrive with the operation.
+    /// The time from approval to use. It has no effect, because approvals arrive with the operation.
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     pub(crate) approved: Option<u32>,
 }
@@ -158,7 +158,7 @@ pub(crate) enum TokenScope {
 /// `user change-quorum …`
 #[derive(Subcommand)]
 pub(crate) enum ChangeQuorumCommand {
-    /// Approvals by signatures over a token.
+    /// Approve operations by signing a token.
     #[command(subcommand)]
     TokenSign(RegisterCommand),
 }
@@ -198,7 +198,7 @@ pub(crate) struct ChangeMfaArgs {
     /// A new password.
     #[arg(long, value_name = "PASSWORD", value_parser = |text: &str| Ok::<_, String>(Password::new(text.as_bytes().to_vec())))]
     pub(crate) change_password: Option<Password>,
-    /// Use the key for approvals too. This is always so.
+    /// Use the key for quorum approvals too. This happens even without the option.
     #[arg(long)]
     pub(crate) change_quorum: bool,
     #[command(flatten)]

@@ -17,22 +17,22 @@ pub(crate) struct PolicyArgs {
     /// The allowed mechanisms, by PKCS#11's names (CKM_AES_GCM), or `any`.
     #[arg(long, num_args = 1.., value_name = "MECHANISM", group = "policy")]
     pub(crate) mechanisms: Vec<String>,
-    /// No use before this time, in UTC: 2027-01-31, 2027-01-31T12:00:00Z, or `none`.
+    /// Refuse all use before this time, in UTC: 2027-01-31, 2027-01-31T12:00:00Z, or `none`.
     #[arg(long, value_name = "TIME", value_parser = times::time, group = "policy")]
     pub(crate) not_before: Option<u64>,
-    /// No use from this time on.
+    /// Refuse all use from this time on.
     #[arg(long, value_name = "TIME", value_parser = times::time, group = "policy")]
     pub(crate) not_after: Option<u64>,
-    /// From this time on the key decrypts, verifies and unwraps, and protects nothing new.
+    /// From this time on the key can only decrypt, verify and unwrap.
     #[arg(long, value_name = "TIME", value_parser = times::time, group = "policy")]
     pub(crate) expires: Option<u64>,
     /// The networks (10.0.0.0/8) or addresses that may use the key, or `any`.
     #[arg(long, num_args = 1.., value_name = "NETWORK", group = "policy")]
     pub(crate) client_networks: Vec<String>,
-    /// How many uses it has from now on, or `none` for no limit.
+    /// How many more times the key may be used, or `none` for no limit.
     #[arg(long, value_name = "N", value_parser = uses, group = "policy")]
     pub(crate) max_uses: Option<u64>,
-    /// How many uses it has in each period, as 1000/1h, or `none` for no limit.
+    /// How often the key may be used per period, such as 1000/1h, or `none` for no limit.
     #[arg(long, value_name = "N/PERIOD", value_parser = rate, group = "policy")]
     pub(crate) max_rate: Option<(u64, u64)>,
     #[command(flatten)]
@@ -48,7 +48,7 @@ pub(crate) struct AttestArgs {
     /// The verifier's nonce: 8 to 64 bytes, in hexadecimal.
     #[arg(long)]
     pub(crate) nonce: HexBytes,
-    /// File for the evidence; then the output does not have it.
+    /// Write the evidence to this file instead of the output.
     #[arg(long)]
     pub(crate) path: Option<std::path::PathBuf>,
 }
@@ -109,7 +109,7 @@ fn uses(text: &str) -> Result<u64, String> {
             .parse()
             .ok()
             .filter(|number| *number > 0)
-            .ok_or_else(|| "expected a number from 1, or `none`".to_owned()),
+            .ok_or_else(|| "expected a positive number or `none`".to_owned()),
     }
 }
 

@@ -20,9 +20,9 @@ pub(crate) enum SecurityDomainCommand {
         #[command(flatten)]
         approval: ApprovalArg,
     },
-    /// Show the key holders, by the SHA-256 of each one's key.
+    /// Show the SHA-256 fingerprint of each key holder's key.
     Show {
-        /// Write each holder's share into this folder, sealed to the holder. Backups have them, too.
+        /// Write each holder's share into this directory, encrypted for that holder. Backups contain them too.
         #[arg(long, value_name = "DIR")]
         shares: Option<PathBuf>,
     },

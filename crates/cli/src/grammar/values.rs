@@ -29,7 +29,7 @@ impl Password {
 /// A role that a user can log in under.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Role {
-    /// A crypto user makes keys and uses them.
+    /// A crypto user creates and uses keys.
     #[value(alias = "crypto_user")]
     CryptoUser,
     /// An admin manages users.
@@ -49,13 +49,13 @@ impl Role {
 /// The output format of `key generate-file`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum KeyFileEncoding {
-    /// A private key file that names the key in the HSM instead of holding it.
+    /// A private key file that only refers to the key in the HSM.
     ReferencePem,
-    /// The same: programs find the key by either.
+    /// The same as reference-pem.
     CloudhsmReferencePem,
     /// The public key (SubjectPublicKeyInfo).
     Pem,
-    /// A file, named as the private key's label, that gives the key this name for Windows' programs.
+    /// A file named after the private key's label. Windows programs then find the key by that name.
     KspKeyReference,
 }
 
@@ -73,7 +73,7 @@ pub(crate) enum DataType {
 pub(crate) enum MlDsaData {
     /// Data.
     Raw,
-    /// The 64 bytes of its mu (FIPS 204, algorithm 7, line 6).
+    /// The message's precomputed 64-byte mu value (FIPS 204, algorithm 7, line 6).
     ExternalMu,
 }
 
@@ -114,7 +114,7 @@ impl std::str::FromStr for HexBytes {
         from_hex(&format!("0x{digits}"))
             .filter(|_| whole)
             .map(Self)
-            .ok_or_else(|| "not hexadecimal".to_owned())
+            .ok_or_else(|| "expected pairs of hexadecimal digits".to_owned())
     }
 }
 

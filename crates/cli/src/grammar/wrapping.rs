@@ -34,7 +34,7 @@ pub(crate) enum WrapCommand {
         #[command(flatten)]
         gcm: GcmArgs,
     },
-    /// Wrap with a one-time AES key, and that with RSA-OAEP.
+    /// Wrap with a one-time AES key, which is wrapped with RSA-OAEP.
     RsaAes {
         #[command(flatten)]
         wrap: WrapArgs,
@@ -61,7 +61,7 @@ pub(crate) enum UnwrapCommand {
         unwrap: UnwrapArgs,
         #[command(flatten)]
         gcm: GcmArgs,
-        /// The IV that wrapping gave, in hexadecimal.
+        /// The IV that `key wrap` printed, in hexadecimal.
         #[arg(long)]
         iv: HexBytes,
     },
@@ -78,7 +78,7 @@ pub(crate) enum UnwrapCommand {
         #[command(flatten)]
         gcm: GcmArgs,
     },
-    /// Unwrap with a one-time AES key, and that with RSA-OAEP.
+    /// Unwrap with a one-time AES key, which is wrapped with RSA-OAEP.
     RsaAes {
         #[command(flatten)]
         unwrap: UnwrapArgs,
@@ -105,7 +105,7 @@ pub(crate) struct WrapArgs {
     /// The key that wraps: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
     #[arg(long, num_args = 1.., required = true)]
     pub(crate) wrapping_filter: Vec<FilterCriterion>,
-    /// File for the wrapped key's bytes; then the output does not have them.
+    /// Write the wrapped key to this file instead of the output.
     #[arg(long)]
     pub(crate) path: Option<PathBuf>,
     /// File with a signed quorum token for the key that wraps, if it needs approval.

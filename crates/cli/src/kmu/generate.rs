@@ -78,9 +78,9 @@ impl KeyMgmtUtil {
     fn enough_servers(&self, options: &Options<'_>) -> Result<(), Error> {
         let there = self.nodes.iter().filter(|node| node.connected).count();
         match options.number("-min_srv")? {
-            Some(wanted) if wanted > there as u64 => {
-                Err(Error::usage(format!("-min_srv {wanted}: there are {there} servers")))
-            }
+            Some(wanted) if wanted > there as u64 => Err(Error::usage(format!(
+                "Cannot satisfy -min_srv {wanted}: there are {there} servers connected"
+            ))),
             _ => Ok(()),
         }
     }
@@ -124,7 +124,11 @@ pub(super) fn symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Erro
         "16" => (KeyKind::Generic, CKM_GENERIC_SECRET_KEY_GEN),
         "21" => (KeyKind::Aes, CKM_DES3_KEY_GEN),
         "31" => (KeyKind::Aes, CKM_AES_KEY_GEN),
-        other => return Err(Error::usage(format!("-t {other}: 16, 21 or 31"))),
+        other => {
+            return Err(Error::usage(format!(
+                "Invalid -t {other}: expected 16 (generic secret), 21 (3DES) or 31 (AES)"
+            )));
+        }
     };
     let size = options.number("-s")?.unwrap_or_default();
     kmu.enough_servers(&options)?;
@@ -161,7 +165,7 @@ pub(super) fn ec(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     let number = options.required("-i")?;
     let curve = CURVES.iter().find(|(known, _)| *known == number);
     let (_, curve) = curve.ok_or_else(|| {
-        Error::usage(format!("-i {number}: 2, 13, 14, 15 or 16 are the curves here"))
+        Error::usage(format!("Unsupported curve -i {number}: expected 2, 13, 14, 15 or 16"))
     })?;
     let specific = vec![attribute(CKA_EC_PARAMS, curve.params().to_vec())];
     // Keys on curves neither encipher nor wrap.

@@ -34,7 +34,7 @@ pub(super) fn find(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
             let token = vec![u8::from(on == "0")];
             criteria.push(FilterCriterion::Attribute(attributes::find("token")?, token));
         }
-        Some(_) => return Err(Error::usage("-sess is 0 or 1")),
+        Some(other) => return Err(Error::usage(format!("Invalid -sess {other}: expected 0 or 1"))),
     }
     if let Some(path) = options.value("-m") {
         let modulus = files::modulus(Path::new(path))?;
@@ -126,7 +126,7 @@ pub(super) fn set_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), 
     let options = options("setAttribute", args)?;
     let handle = options.handle("-o")?;
     if options.required("-a")? != "1" {
-        return Err(Error::usage("-a is 1 (OBJ_ATTR_TOKEN): others do not change here"));
+        return Err(Error::usage("setAttribute supports only -a 1 (OBJ_ATTR_TOKEN)"));
     }
     let template = Some(Template { attributes: vec![attribute(CKA_TOKEN, vec![1])] });
     let change = Operation::SetAttributes(SetAttributes { handle, template });

@@ -26,7 +26,7 @@ impl<'a> Options<'a> {
                 false => "",
             };
             if given.iter().any(|(name, _)| name == word) {
-                return Err(Error::usage(format!("{word} stands twice")));
+                return Err(Error::usage(format!("{word} is given twice")));
             }
             given.push((*word, value));
         }

@@ -19,7 +19,8 @@ const HASHES_OF_ECDSA: [Hash; 5] =
 
 /// The mechanism of a number of `-m`, and its hash.
 fn of(number: &str) -> Result<(Mechanism, Hash), Error> {
-    let unknown = || Error::usage(format!("-m {number}: 0 to 9, or 15 to 19"));
+    let unknown =
+        || Error::usage(format!("Unknown mechanism -m {number}: expected 0 to 9 or 15 to 19"));
     let at: usize = number.parse().map_err(|_| unknown())?;
     let (kind, hash) = match at {
         0..=4 => (MechanismKind::RsaPkcs, HASHES[at]),

@@ -8,16 +8,16 @@ pub(crate) const HEAD: &str = "\
 key_mgmt_util
 key_mgmt_util singlecmd [loginHSM -u <user-type> -s <user-name> -p <password>] COMMAND …
 
-Makes, finds, wraps and uses keys: at a prompt, or one command. The configuration is the one that all
-clients find.
+Creates, finds, wraps and uses keys, interactively or as a single command. It uses the usual client
+configuration.
 ";
 
 const NEW_KEY: &str = "\
     -l        label
     -id       identifier
     -nex      the key never leaves the HSM, not even wrapped
-    -sess     the key is deleted when the program ends
-    -u        numbers of users who may use the key, too: 4,5
+    -sess     the key is deleted when the program exits
+    -u        ids of other users who may use the key, such as 4,5
     -m_value  how many of its users must approve each use: 0 to 8
     -min_srv  fail if the cluster has fewer servers; every server gets the key
     -timeout  no effect: the key is stored when the command returns";
@@ -25,8 +25,8 @@ const NEW_KEY: &str = "\
 const MECHANISM: &str = "\
     -m        4 AES key wrap with PKCS#5 padding, 5 AES key wrap without padding, 6 AES key wrap with
               zero padding, 7 RSA AES, 8 RSA OAEP, 11 AES-GCM with the IV in front, 12 RSA PKCS #1 v1.5
-    -t        hash function of 7 and 8: 2 SHA-1, 3 SHA-256, 4 SHA-384, 5 SHA-512, 6 SHA-224 (without: 3)
-    -noheader without the class and the type of the key in front of the file";
+    -t        hash function of 7 and 8: 2 SHA-1, 3 SHA-256, 4 SHA-384, 5 SHA-512, 6 SHA-224 (default: 3)
+    -noheader the file has no header with the key's class and type";
 
 const SIGNING: &str = "\
     -m        RSA PKCS #1 v1.5: 0 SHA-1, 1 SHA-256, 2 SHA-384, 3 SHA-512, 4 SHA-224
@@ -35,8 +35,8 @@ const SIGNING: &str = "\
     An ECDSA signature is r and s, concatenated.";
 
 const HOST: &str = "\
-    -w        a key that may wrap (out) or unwrap (in), as AWS's guide requires. The key itself travels
-              under a one-time key.";
+    -w        a key with the wrap (export) or unwrap (import) attribute, as in AWS's tool. It is only
+              checked: the transfer uses a temporary key.";
 
 macro_rules! commands {
     ($($name:literal $usage:literal $about:literal $details:expr, $run:path;)+) => {
@@ -55,10 +55,10 @@ commands! {
         "Deletes a key, on all servers."
         "", keys::delete;
     "Error2String" "-r <code>"
-        "Explains a number that a command returned."
+        "Explains an error code."
         "", users::error_to_string;
     "exit" ""
-        "Ends the program."
+        "Exits the program."
         "", exit;
     "exportPrivateKey" "-k <key-handle> -w <wrapping-key-handle> -out <file>"
         "Writes a private key into a file, in the clear (PKCS#8 PEM)."
@@ -73,29 +73,29 @@ commands! {
                [-m <modulus-file>] [-kcv <check-value>]"
         "Finds keys."
         "    -c        2 public, 3 private, 4 secret\n    -t        0 RSA, 3 EC, 16 generic secret, 21 \
-         triple-DES, 31 AES\n    -u        numbers of users who all share the key: 4,5\n    -m        the \
+         triple-DES, 31 AES\n    -u        ids of users who all share the key, such as 4,5\n    -m        the \
          file has an RSA key's modulus, as getAttribute -a 288 or openssl rsa -modulus writes it", keys::find;
     "findSingleKey" "-k <key-handle>"
-        "Says whether a key is on all servers."
+        "Checks whether a key is on all servers."
         "", keys::find_single;
     "genECCKeyPair" "-i <curve> -l <label> [-id <id>] [-nex] [-sess] [-u <users>] [-m_value \
                       <number>] [-min_srv <number>] [-timeout <seconds>]"
-        "Makes a key pair on an elliptic curve."
+        "Generates an elliptic curve key pair."
         "    -i        2 prime256v1, 13 secp224r1, 14 secp384r1, 15 secp521r1, 16 secp256k1\n    -l, \
          -id, -nex, -sess, -u, -m_value, -min_srv, -timeout as for genSymKey", generate::ec;
     "genRSAKeyPair" "-m <modulus-bits> -e <public-exponent> -l <label> [-id <id>] [-nex] [-sess] \
                      [-u <users>] [-m_value <number>] [-min_srv <number>] [-timeout <seconds>]"
-        "Makes an RSA key pair."
+        "Generates an RSA key pair."
         NEW_KEY, generate::rsa;
     "genSymKey" "-t <type> -s <bytes> -l <label> [-id <id>] [-nex] [-sess] [-u <users>] [-m_value \
                  <number>] [-min_srv <number>] [-timeout <seconds>]"
-        "Makes a symmetric key: type 16 generic secret, 21 triple-DES, 31 AES."
+        "Generates a symmetric key: type 16 generic secret, 21 triple-DES, 31 AES."
         NEW_KEY, generate::symmetric;
     "getAttribute" "-o <key-handle> -a <attribute> -out <file>"
         "Writes an attribute of a key into a file; 512 is all of them."
         "", keys::get_attribute;
     "getCaviumPrivKey" "-k <key-handle> -out <file>"
-        "Writes a file that names a private key instead of holding it, for TLS servers (PEM)."
+        "Writes a PEM file that refers to a private key in the HSM, for TLS servers."
         "", keys::write_reference;
     "getCert" "-f <file> -t <type>"
         "Writes a certificate of the cluster into a file."
@@ -119,7 +119,7 @@ commands! {
         "Imports a symmetric key from a file with its raw bytes."
         HOST, transfer::import_symmetric;
     "IsValidKeyHandlefile" "-f <file>"
-        "Says whether a private key's file names a key of the HSM, or holds one."
+        "Checks whether a key file refers to a key in the HSM or contains a real private key."
         "", keys::check_file;
     "listAttributes" ""
         "Lists the numbers of the attributes."
@@ -128,13 +128,13 @@ commands! {
         "Lists all users."
         "", users::list;
     "loginHSM" "-u <user-type> -s <user-name> [-p <password>]"
-        "Logs in, as a CU. Without -p, or with -p -hpswd, the password is typed and not shown."
+        "Logs in, as a CU. Without -p, or with -p -hpswd, it prompts for the password."
         "", users::login;
     "logoutHSM" ""
         "Logs out."
         "", users::logout;
     "setAttribute" "-o <key-handle> -a <attribute>"
-        "Makes a session key a persistent one: attribute 1 (OBJ_ATTR_TOKEN) becomes true."
+        "Makes a session key persistent: attribute 1 (OBJ_ATTR_TOKEN) becomes true."
         "", keys::set_attribute;
     "sign" "-f <file> -k <key-handle> -m <mechanism> -out <file>"
         "Signs a file with a private key."

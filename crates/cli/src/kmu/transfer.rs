@@ -36,7 +36,8 @@ fn crypto_error(what: &'static str) -> impl FnOnce(strongroom_crypto::Error) -> 
 }
 
 fn rsa_aes_wrap() -> Result<&'static mechanism::Mechanism, Error> {
-    mechanism::find(CKM_RSA_AES_KEY_WRAP).ok_or_else(|| Error::usage("No RSA AES wrapping here"))
+    mechanism::find(CKM_RSA_AES_KEY_WRAP)
+        .ok_or_else(|| Error::usage("This build lacks RSA AES key wrap"))
 }
 
 impl Session {
@@ -46,8 +47,8 @@ impl Session {
 
     /// A key's bytes, wrapped by the HSM under a public key of this process.
     fn export_wrapped(&mut self, handle: u64) -> Result<(Key, Vec<u8>), Error> {
-        let one_time =
-            generate_rsa(ONE_TIME_RSA_BITS, &F4).map_err(crypto_error("A one-time key"))?;
+        let one_time = generate_rsa(ONE_TIME_RSA_BITS, &F4)
+            .map_err(crypto_error("Cannot generate a temporary RSA key"))?;
         let public = one_time.public_key().as_ref().and_then(public_attributes);
         let (_, mut attributes) = public.ok_or(Error::UnexpectedReply("a one-time key"))?;
         attributes.push(attribute(CKA_TOKEN, vec![0]));
@@ -82,7 +83,8 @@ impl Session {
         };
         let key = self.read(pair.public_handle, vec![CKA_PUBLIC_KEY_INFO])?;
         let spki = key.value(CKA_PUBLIC_KEY_INFO).ok_or(Error::UnexpectedReply("GetAttributes"))?;
-        let public = Key::from_spki(spki).map_err(crypto_error("The HSM's one-time key"))?;
+        let public = Key::from_spki(spki)
+            .map_err(crypto_error("Cannot parse the HSM's temporary RSA key"))?;
         Ok((public, pair.public_handle, pair.private_handle))
     }
 }
@@ -96,7 +98,10 @@ impl KeyMgmtUtil {
         };
         match key.value(flag) {
             Some([1]) => Ok(()),
-            _ => Err(Error::usage(format!("-w {handle} is not a key that may do this"))),
+            _ => Err(Error::usage(format!(
+                "Key {handle} (-w) lacks the {} attribute",
+                if flag == CKA_WRAP { "wrap" } else { "unwrap" }
+            ))),
         }
     }
 
@@ -106,7 +111,7 @@ impl KeyMgmtUtil {
         let (one_time, wrapped) =
             self.step("Cfm3WrapKey", |session| session.export_wrapped(key))?;
         let bytes = strongroom_crypto::unwrap(&one_time, rsa_aes_wrap()?, &PARAMS, &wrapped)
-            .map_err(crypto_error("The wrapped key"))?;
+            .map_err(crypto_error("Cannot unwrap the exported key"))?;
         self.step("Cfm3UnWrapHostKey", |_| Ok(()))?;
         Ok(bytes)
     }
@@ -123,7 +128,7 @@ impl KeyMgmtUtil {
         let (public, public_handle, private_handle) =
             pair.or_else(|error| self.step("Cfm3WrapHostKey", |_| Err(error)))?;
         let wrapped = strongroom_crypto::wrap(&public, rsa_aes_wrap()?, &PARAMS, bytes)
-            .map_err(crypto_error("The key"))?;
+            .map_err(crypto_error("Cannot wrap the key for import"))?;
         self.step("Cfm3WrapHostKey", |_| Ok(()))?;
         self.step("Cfm3CreateUnwrapTemplate", |_| Ok(()))?;
         let mechanism = rsa_aes_mechanism(Hash::Sha256, Hash::Sha256)?;
@@ -172,7 +177,9 @@ pub(super) fn export_public(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), 
     let key = kmu.session.read(handle, vec![CKA_PUBLIC_KEY_INFO]);
     let key = key.or_else(|error| kmu.step("Cfm3ExportPubKey", |_| Err(error)))?;
     let spki = key.value(CKA_PUBLIC_KEY_INFO).filter(|spki| !spki.is_empty());
-    let spki = spki.ok_or_else(|| Error::usage(format!("Key {handle} has no public half")))?;
+    let spki = spki.ok_or_else(|| {
+        Error::usage(format!("Key {handle} has no public key: give the handle of a key pair"))
+    })?;
     files::write(path, pem::encode("PUBLIC KEY", spki).as_bytes(), 0o644)?;
     writeln!(kmu.out, "\nPEM formatted public key is written to {}", path.display())?;
     kmu.step("Cfm3ExportPubKey", |_| Ok(()))?;
@@ -186,7 +193,11 @@ pub(super) fn import_symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(
         "16" => (KeyKind::Generic, CKK_GENERIC_SECRET),
         "21" => (KeyKind::Aes, CKK_DES3),
         "31" => (KeyKind::Aes, CKK_AES),
-        other => return Err(Error::usage(format!("-t {other}: 16, 21 or 31"))),
+        other => {
+            return Err(Error::usage(format!(
+                "Invalid -t {other}: expected 16 (generic secret), 21 (3DES) or 31 (AES)"
+            )));
+        }
     };
     let bytes = small(Path::new(options.required("-f")?))?;
     let mut attributes = generate::new_key(kind, &options)?;
@@ -250,7 +261,11 @@ pub(super) fn aes_wrap_unwrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()
     let wraps = match options.required("-m")? {
         "1" => true,
         "0" => false,
-        other => return Err(Error::usage(format!("-m {other}: 1 wraps, 0 unwraps"))),
+        other => {
+            return Err(Error::usage(format!(
+                "Invalid -m {other}: expected 1 (wrap) or 0 (unwrap)"
+            )));
+        }
     };
     let given = if wraps { small(Path::new(path))? } else { read(Path::new(path), pem::binary)? };
     let secret = || {
@@ -276,7 +291,7 @@ pub(super) fn aes_wrap_unwrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()
         session.destroy(handle)?;
         let (one_time, wrapped) = taken?;
         let bytes = strongroom_crypto::unwrap(&one_time, rsa_aes_wrap()?, &PARAMS, &wrapped)
-            .map_err(crypto_error("The unwrapped bytes"))?;
+            .map_err(crypto_error("Cannot decrypt the data that the HSM returned"))?;
         Ok(Zeroizing::new(bytes.as_bytes().to_vec()))
     })?;
     let default = format!("{path}.{}", if wraps { "wrapped" } else { "unwrapped" });

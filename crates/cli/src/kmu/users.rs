@@ -92,8 +92,8 @@ pub(super) fn error_to_string(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()
         Some(message) => writeln!(kmu.out, "\n\tError Code {number:x} maps to {message}\n")?,
         None => writeln!(
             kmu.out,
-            "\n\tError Code {number:x} is PKCS#11's CKR_ value of this number. The command that returns \
-             it explains it\n"
+            "\n\tError Code {number:x} is a PKCS#11 return value (CKR_). See the message of \
+             the command that returned it\n"
         )?,
     }
     Ok(())

@@ -30,7 +30,9 @@ fn mechanism(options: &Options<'_>) -> Result<Mechanism, Error> {
         "4" => Hash::Sha384,
         "5" => Hash::Sha512,
         "6" => Hash::Sha224,
-        other => return Err(Error::usage(format!("-t {other}: 2 to 6"))),
+        other => {
+            return Err(Error::usage(format!("Unknown hash function -t {other}: expected 2 to 6")));
+        }
     };
     Ok(match options.value("-m").unwrap_or("4") {
         "4" => plain(CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD),
@@ -38,7 +40,11 @@ fn mechanism(options: &Options<'_>) -> Result<Mechanism, Error> {
         "6" => plain(CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD),
         "7" => rsa_aes_mechanism(hash, hash)?,
         "8" => {
-            let mgf = hash.mgf().ok_or_else(|| Error::usage("No such mask function here"))?;
+            let mgf = hash.mgf().ok_or_else(|| {
+                Error::usage(
+                    "MGF1 does not support this hash function: choose SHA-1 or a SHA-2 hash",
+                )
+            })?;
             let oaep = OaepParameter { hash: hash.mechanism(), mgf, label: Vec::new() };
             Mechanism { kind: CKM_RSA_PKCS_OAEP, parameter: Some(Parameter::Oaep(oaep)) }
         }
@@ -47,7 +53,11 @@ fn mechanism(options: &Options<'_>) -> Result<Mechanism, Error> {
             Mechanism { kind: CKM_CLOUDHSM_AES_GCM, parameter: Some(Parameter::Gcm(gcm)) }
         }
         "12" => plain(CKM_RSA_PKCS),
-        other => return Err(Error::usage(format!("-m {other}: 4, 5, 6, 7, 8, 11 or 12"))),
+        other => {
+            return Err(Error::usage(format!(
+                "Unknown mechanism -m {other}: expected 4 to 8, 11 or 12"
+            )));
+        }
     })
 }
 

@@ -10,7 +10,7 @@ use crate::error::Error;
 /// A certificate as PEM.
 pub(crate) fn pem(config: Option<&Config>, node: &HsmNode, kind: &str) -> Result<String, Error> {
     let Some(ConnectTarget::Cluster(cluster)) = config.map(|config| &config.target) else {
-        return Err(Error::usage("A local HSM has no certificates"));
+        return Err(Error::usage("A local HSM has no certificates: configure a cluster first"));
     };
     match kind {
         "4" => files::certificates(&cluster.hsm_ca_file),
@@ -21,6 +21,8 @@ pub(crate) fn pem(config: Option<&Config>, node: &HsmNode, kind: &str) -> Result
             Ok(strongroom_files::pem::encode("CERTIFICATE", &identity.cluster_certificate))
         }
         "1" | "2" | "16" => Err(Error::usage("A software HSM has no manufacturer's certificate")),
-        _ => Err(Error::usage(format!("{kind} is not a certificate type: 4 or 8"))),
+        _ => Err(Error::usage(format!(
+            "Unknown certificate type {kind}: expected 4 (customerCA) or 8 (cluster)"
+        ))),
     }
 }

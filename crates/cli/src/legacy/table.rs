@@ -46,7 +46,7 @@ pub(crate) fn find<'a, T>(table: &'a [Command<T>], word: &str) -> Result<&'a Com
         [] => Err(Error::usage(format!("{word}: no such command. Type help"))),
         many => {
             let names: Vec<&str> = many.iter().map(|command| command.name).collect();
-            Err(Error::usage(format!("{word} is the beginning of {}", names.join(", "))))
+            Err(Error::usage(format!("{word} is ambiguous: it matches {}", names.join(", "))))
         }
     }
 }

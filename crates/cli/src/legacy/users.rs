@@ -29,7 +29,9 @@ pub(crate) fn role(name: &str) -> Result<Role, Error> {
         "PCO" | "CO" => Ok(Role::Admin),
         "CU" => Ok(Role::CryptoUser),
         "AU" => Ok(Role::ApplianceUser),
-        _ => Err(Error::usage(format!("{name} is not a user type: CO, PCO, PRECO, CU, AU"))),
+        _ => Err(Error::usage(format!(
+            "{name} is not a user type: expected CO, PCO, PRECO, CU or AU"
+        ))),
     }
 }
 

@@ -7,10 +7,9 @@ use super::ber::{BIT_STRING, BerElement, SEQUENCE};
 use crate::has_extension;
 
 const ARCHIVE: &str = "it is an archive, which may hold keys: unpack it, and import its files";
-const NSS: &str =
-    "it is an NSS key database: export each key with `pk12util -o KEY.p12 -n NICKNAME -d FOLDER`";
+const NSS: &str = "it is an NSS key database: export each key with `pk12util -o KEY.p12 -n NICKNAME -d DIRECTORY`";
 const OPENPGP: &str =
-    "it has an OpenPGP key: make a new key in the cluster, and certify it with this one";
+    "it has an OpenPGP key: generate a new key in the cluster, and certify it with this one";
 
 /// Files by their first bytes, with the way to import each.
 const BINARY_FORMS: [(&[u8], &str); 12] = [
@@ -24,7 +23,7 @@ const BINARY_FORMS: [(&[u8], &str); 12] = [
     ),
     (
         b"SQLite format 3\0",
-        "it is a database, which may hold keys. For NSS, export each key with `pk12util -o KEY.p12 -n NICKNAME -d FOLDER`",
+        "it is a database, which may hold keys. For NSS, export each key with `pk12util -o KEY.p12 -n NICKNAME -d DIRECTORY`",
     ),
     (b"\x00\x06\x15\x61", NSS),
     (
@@ -84,7 +83,7 @@ pub(super) fn suspicion(path: &Path, file: &[u8]) -> Option<&'static str> {
     };
     let Some(text) = text.as_ref().filter(is_text) else {
         return Some(
-            "its form is unknown, and it may hold a key: convert that to PEM or PKCS#12, or move the file away",
+            "its format is unknown, and it may hold a key: convert it to PEM or PKCS#12, or move the file away",
         );
     };
     let has = |marker: &str| match marker {
@@ -96,7 +95,7 @@ pub(super) fn suspicion(path: &Path, file: &[u8]) -> Option<&'static str> {
         return Some(reason);
     }
     is_bare_value(path, text)
-        .then_some("it is a bare value, which may be a key: wrap it and use `cloudhsm-cli key unwrap`, or move the file away")
+        .then_some("it is a bare value in hex or Base64, which may be a key: wrap it and use `cloudhsm-cli key unwrap`, or move the file away")
 }
 
 /// Whether a PEM block with this label is known to hold no secret.

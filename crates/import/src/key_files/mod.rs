@@ -55,7 +55,9 @@ pub fn read(paths: &[PathBuf], options: &Options, passwords: &mut Passwords) -> 
     let keys = objects.iter().filter(|object| object.wrapped.is_some()).count();
     let all_opened = objects.iter().all(|object| object.refusal.is_none());
     if (options.label.is_some() || options.id.is_some()) && (keys > 1 || keys == 0 && all_opened) {
-        return Err(format!("--label and --id name one key, and the files have {keys}").into());
+        return Err(
+            format!("--label and --id need exactly one key, but the files have {keys}").into()
+        );
     }
     Ok(reader.inventory)
 }
@@ -222,7 +224,7 @@ impl<'a> KeyFileReader<'a> {
     /// Adds both halves: many programs look for the public key object.
     fn private_key(&mut self, pkcs8: &[u8], name: Option<&str>) -> Result<()> {
         let unusable =
-            "the key is damaged, or Strongroom does not offer its algorithm, curve or size";
+            "the key is damaged, or Strongroom does not support its algorithm, curve or size";
         let key = Key::from_pkcs8(pkcs8).map_err(|_| unusable)?;
         let public = key.public_key().ok_or(unusable)?;
         if !self.seen.insert((default_id(&public), name.map(str::to_owned))) {

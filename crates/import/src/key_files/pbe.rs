@@ -149,5 +149,5 @@ fn iterations(count: BerElement<'_>) -> Result<NonZeroU32> {
 }
 
 pub(super) fn unsupported(identifier: &str) -> Error {
-    format!("it uses the algorithm {identifier}, which the importer lacks: export it again with OpenSSL 3's defaults").into()
+    format!("it uses the algorithm {identifier}, which the importer does not support: export it again with OpenSSL 3's defaults").into()
 }

@@ -68,9 +68,10 @@ impl KeyFileReader<'_> {
             }
             CERTIFICATE_BAG => self.certificate(&value.child(1)?.octets()?, name),
             SECRET_BAG => self.java_secret_key(&value.child(1)?.octets()?, name),
-            other => {
-                Err(format!("it is a bag of type {other}, neither key nor certificate").into())
-            }
+            other => Err(format!(
+                "it has a PKCS#12 bag of type {other}, which is neither a key nor a certificate"
+            )
+            .into()),
         }
     }
 

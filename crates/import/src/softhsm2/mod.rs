@@ -75,7 +75,7 @@ fn token_folders(store: &Path) -> Result<Vec<PathBuf>> {
     folders.retain(|folder| is_token(folder));
     if folders.is_empty() {
         return Err(Error::at(store)(
-            "it has no SoftHSM2 token: give the folder that softhsm2.conf names as directories.tokendir",
+            "it has no SoftHSM2 token: give the directory that softhsm2.conf names as directories.tokendir",
         ));
     }
     Ok(folders)

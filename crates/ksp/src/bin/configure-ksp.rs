@@ -9,7 +9,7 @@ use strongroom_client::{Error, identify};
 const USAGE: &str = "\
 configure-ksp -a ADDRESS[:PORT]... --hsm-ca-cert FILE
 
-ADDRESS: HSMs to begin with; one that answers names the others. FILE: customerCA.crt, which is copied.";
+ADDRESS: one or more HSMs; the client discovers the others. FILE: customerCA.crt, which is copied.";
 
 const PORT: u16 = 2223;
 
@@ -80,7 +80,9 @@ fn restrict(folder: &Path) -> std::io::Result<()> {
 fn server(address: &str) -> Result<Server, String> {
     match address.rsplit_once(':') {
         Some((host, port)) if !host.contains(':') => {
-            let port = port.parse().map_err(|_| format!("{address}: no port"))?;
+            let port = port
+                .parse()
+                .map_err(|_| format!("invalid port in {address}: expected a number up to 65535"))?;
             Ok(Server::new(host, port))
         }
         _ => Ok(Server::new(address, PORT)),

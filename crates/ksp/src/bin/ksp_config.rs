@@ -20,7 +20,7 @@ const LIBRARY: &str = "strongroom_ksp.dll";
 const FUNCTION: &str = "KEY_STORAGE";
 
 const USAGE: &str = "\
-ksp_config -register     register strongroom_ksp.dll, which must be in the system's folder, as
+ksp_config -register     register strongroom_ksp.dll, which must be in the system directory, as
                          \"CloudHSM Key Storage Provider\" and \"Cavium Key Storage Provider\"
 ksp_config -unregister   remove both names
 ksp_config -enum         print them";
@@ -111,5 +111,5 @@ fn succeeded(call: &str, name: &str, status: i32) -> Result<(), String> {
     if status >= 0 {
         return Ok(());
     }
-    Err(format!("{call} of {name}: 0x{status:08x} (this needs an administrator)"))
+    Err(format!("{call} failed for {name} with 0x{status:08x}: run this as an administrator"))
 }

@@ -15,13 +15,13 @@ use zeroize::Zeroizing;
 const USAGE: &str = "\
 set_cloudhsm_credentials --username USER [--password PASSWORD]
 
-Without --password it is asked for, or read from standard input. On a command line other programs of this
-account can see it.";
+Without --password it prompts for the password, or reads it from standard input. That is safer: other
+programs of this account can see a command line.";
 
 fn main() -> ExitCode {
     match run() {
         Ok(user) => {
-            println!("stored for this account, as {NAME}: {user}");
+            println!("stored the credentials of {user} for this account, as {NAME}");
             ExitCode::SUCCESS
         }
         Err(why) => {

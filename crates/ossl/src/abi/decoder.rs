@@ -61,8 +61,8 @@ unsafe extern "C" fn decode(
         // SAFETY: the source is OpenSSL's.
         let der = unsafe { core.read_all(source)? };
         let Some(reference) = KeyReference::from_der(&der) else { return Ok(()) };
-        let key =
-            Key::referred(&reference).ok_or("the key file refers to a key of an unknown kind")?;
+        let key = Key::referred(&reference)
+            .ok_or("the key file refers to an unsupported key type: expected RSA, EC or Ed25519")?;
         hsm::prepare();
         // SAFETY: OpenSSL's own function, with the argument that it supplied. OpenSSL decides what to do with the key.
         unsafe { keymgmt::pass(key, callback, argument) };

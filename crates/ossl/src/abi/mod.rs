@@ -90,7 +90,10 @@ fn report_errors(core: CoreFunctions, body: impl FnOnce() -> Result<()>) -> c_in
     let failure = match catch_unwind(AssertUnwindSafe(body)) {
         Ok(Ok(())) => return 1,
         Ok(Err(error)) => error,
-        Err(_) => ProviderError::new(ErrorReason::Internal, "an internal error: please report it"),
+        Err(_) => ProviderError::new(
+            ErrorReason::Internal,
+            "internal error in the HSM provider: please report it",
+        ),
     };
     core.raise(&failure);
     0
@@ -141,7 +144,12 @@ impl OutputBuffer {
         } else {
             let answer = zeroize::Zeroizing::new(make()?);
             if answer.len() > self.size {
-                return Err("the buffer is too small for the answer".into());
+                return Err(format!(
+                    "the output buffer is too small: {} bytes are needed, but it has {}",
+                    answer.len(),
+                    self.size
+                )
+                .into());
             }
             // SAFETY: the buffer has this size by the constructor's contract, and is not ours.
             unsafe { std::ptr::copy_nonoverlapping(answer.as_ptr(), self.buffer, answer.len()) };

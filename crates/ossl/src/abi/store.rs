@@ -57,7 +57,7 @@ unsafe extern "C" fn open(context: *mut c_void, uri: *const c_char) -> *mut c_vo
     let mut loader = std::ptr::null_mut();
     report_errors(core, || {
         // SAFETY: OpenSSL's string.
-        let uri = Uri::parse(unsafe { text(uri) }.ok_or("a URI is in UTF-8")?)?;
+        let uri = Uri::parse(unsafe { text(uri) }.ok_or("the key URI is not valid UTF-8")?)?;
         loader = Box::into_raw(Box::new(StoreLoader { core, uri, objects: None })).cast();
         Ok(())
     });

@@ -66,7 +66,7 @@ final class BlockCipher extends HsmCipher {
     void begin(AlgorithmParameterSpec params) throws InvalidAlgorithmParameterException {
         if (!kind.hasIv) {
             if (params != null) {
-                throw new InvalidAlgorithmParameterException("ECB has no IV");
+                throw new InvalidAlgorithmParameterException("ECB mode takes no IV: pass no parameters");
             }
             iv = new byte[0];
         } else if (params instanceof IvParameterSpec given && given.getIV().length == kind.block) {
@@ -74,7 +74,7 @@ final class BlockCipher extends HsmCipher {
         } else if (params == null && encrypts()) {
             iv = hsm.random(kind.block);
         } else {
-            throw new InvalidAlgorithmParameterException("give an IvParameterSpec of " + kind.block + " bytes");
+            throw new InvalidAlgorithmParameterException("expected an IvParameterSpec of " + kind.block + " bytes");
         }
         restart();
     }
@@ -147,7 +147,7 @@ final class BlockCipher extends HsmCipher {
             Arrays.fill(blocks, data.length, blocks.length, (byte) padding);
         }
         if (blocks.length % kind.block != 0) {
-            throw new IllegalBlockSizeException("the data has no whole blocks of " + kind.block + " bytes");
+            throw new IllegalBlockSizeException("the input length is not a multiple of " + kind.block + " bytes");
         }
         byte[] result = process(blocks, chain.clone());
         return padded && !encrypts() ? unpadded(result) : result;
@@ -160,7 +160,7 @@ final class BlockCipher extends HsmCipher {
             wrong = data[at] != padding;
         }
         if (wrong) {
-            throw new BadPaddingException("the data is not padded as PKCS#5: another key, or altered");
+            throw new BadPaddingException("invalid PKCS#5 padding: the key is wrong or the data was altered");
         }
         return Arrays.copyOf(data, data.length - padding);
     }

@@ -21,7 +21,7 @@ final class Curves {
         try {
             return parameters(curve).getEncoded();
         } catch (GeneralSecurityException | IOException e) {
-            throw new IllegalArgumentException("not a named curve", e);
+            throw new IllegalArgumentException("the EC parameters are not those of a named curve", e);
         }
     }
 
@@ -36,14 +36,14 @@ final class Curves {
             return curve;
         }
         if (!(params instanceof byte[] encoded)) {
-            throw new IllegalArgumentException("set EC_PARAMS, the key's curve");
+            throw new IllegalArgumentException("the curve is missing: set the attribute EC_PARAMS");
         }
         try {
             AlgorithmParameters parameters = AlgorithmParameters.getInstance("EC");
             parameters.init(encoded);
             return parameters.getParameterSpec(ECParameterSpec.class);
         } catch (GeneralSecurityException | IOException e) {
-            throw new IllegalArgumentException("not a curve that Java knows", e);
+            throw new IllegalArgumentException("this JVM does not support the curve in EC_PARAMS", e);
         }
     }
 

@@ -62,7 +62,7 @@ final class Der {
             Reader number = pair.enter(INTEGER);
             BigInteger value = number.number();
             if (value.signum() < 0 || value.bitLength() > 8 * half) {
-                throw new SignatureException("a number of the signature is out of range");
+                throw new SignatureException("invalid ECDSA signature: r or s is out of range");
             }
             place(value, plain, at * half, half);
         }
@@ -125,7 +125,7 @@ final class Der {
         }
 
         private static SignatureException malformed() {
-            return new SignatureException("not the encoding of an ECDSA signature");
+            return new SignatureException("invalid DER encoding of an ECDSA signature");
         }
     }
 }

@@ -55,15 +55,15 @@ final class EcdhKeyAgreement extends KeyAgreementSpi {
             engineInit(key, random);
         } else {
             throw new InvalidAlgorithmParameterException(hash == null
-                    ? "give a KeyAttributesMap or nothing"
-                    : "give an EcdhWithX963KdfParamSpec or a KeyAttributesMap");
+                    ? "expected a KeyAttributesMap or no parameters"
+                    : "expected an EcdhWithX963KdfParamSpec or a KeyAttributesMap");
         }
     }
 
     private void begin(Key key, byte[] sharedInfo, KeyAttributesMap derivedKey) throws InvalidKeyException {
         HsmKey ours = Keys.require(hsm, key, Ck.CKA_DERIVE);
         if (!(ours instanceof HsmPrivateKey.Ec)) {
-            throw new InvalidKeyException("not a private key of an elliptic curve");
+            throw new InvalidKeyException("ECDH needs an EC private key");
         }
         this.key = ours;
         this.sharedInfo = sharedInfo;
@@ -74,17 +74,17 @@ final class EcdhKeyAgreement extends KeyAgreementSpi {
     @Override
     protected Key engineDoPhase(Key key, boolean last) throws InvalidKeyException {
         if (this.key == null) {
-            throw new IllegalStateException("init comes first");
+            throw new IllegalStateException("the KeyAgreement is not initialized: call init first");
         }
         if (!last || !(key instanceof ECPublicKey given)) {
-            throw new InvalidKeyException("there is one phase, with the other side's public key");
+            throw new InvalidKeyException("call doPhase once, with the peer's ECPublicKey and lastPhase true");
         }
         // A point may lie on both curves.
         ECParameterSpec curve = Curves.of(this.key.facts().value(Ck.CKA_EC_PARAMS));
         if (!curve.getCurve().equals(given.getParams().getCurve())) {
-            throw new InvalidKeyException("the two sides' keys are on different curves");
+            throw new InvalidKeyException("the peer's key is on a different curve than the private key");
         } else if (!Curves.holds(curve.getCurve(), given.getW())) {
-            throw new InvalidKeyException("the other side's public key is not a point on the curve");
+            throw new InvalidKeyException("the peer's public key is not a point on the curve");
         }
         peer = given;
         return null;
@@ -92,7 +92,7 @@ final class EcdhKeyAgreement extends KeyAgreementSpi {
 
     private Mechanism how() {
         if (peer == null) {
-            throw new IllegalStateException("doPhase comes first");
+            throw new IllegalStateException("the peer's key is missing: call doPhase first");
         }
         byte[] point = Curves.encode(peer.getW(), peer.getParams());
         long kdf = hash == null ? Ck.CKD_NULL : hash.x963;
@@ -134,7 +134,7 @@ final class EcdhKeyAgreement extends KeyAgreementSpi {
         Mechanism how = how();
         if (hash != null) {
             throw new UnsupportedOperationException("the secret stays in the HSM: call generateSecret(\"AES\"), or "
-                    + "take the algorithm ECDH");
+                    + "use the algorithm ECDH");
         }
         Template secret = new Template()
                 .add(Ck.CKA_CLASS, ObjectClassType.SECRET_KEY.number())
@@ -148,7 +148,7 @@ final class EcdhKeyAgreement extends KeyAgreementSpi {
     protected int engineGenerateSecret(byte[] output, int at) throws ShortBufferException {
         how();
         if (hash == null && output.length - at < secretLength()) {
-            throw new ShortBufferException("the secret has " + secretLength() + " bytes");
+            throw new ShortBufferException("the output buffer must have at least " + secretLength() + " bytes");
         }
         byte[] secret = engineGenerateSecret();
         System.arraycopy(secret, 0, output, at, secret.length);

@@ -47,7 +47,7 @@ final class GcmCipher extends HsmCipher {
         boolean known = params == null || params instanceof GCMParameterSpec;
         if (!known || !encrypts() && (iv == null || iv.length == 0)) {
             throw new InvalidAlgorithmParameterException(
-                    "give a GCMParameterSpec with the IV that getIV returned after the encryption");
+                    "expected a GCMParameterSpec with the IV that getIV returned after the encryption");
         }
     }
 

@@ -106,7 +106,7 @@ public final class Hsm {
             logIn(credentials);
         } catch (HsmException e) {
             throw new AuthenticationException(
-                    "HSM_USER and HSM_PASSWORD: " + e.getMessage(),
+                    "cannot log in with HSM_USER and HSM_PASSWORD: " + e.getMessage(),
                     AuthenticationExceptionCause.INVALID_CREDENTIALS, e);
         }
     }

@@ -96,7 +96,7 @@ abstract class HsmCipher extends CipherSpi {
         };
         HsmKey ours = Keys.require(hsm, key, usage);
         if (!takes(ours.facts())) {
-            throw new InvalidKeyException("not a key for this cipher: " + ours.getAlgorithm());
+            throw new InvalidKeyException("wrong key type for this cipher: " + ours.getAlgorithm());
         }
         this.mode = mode;
         this.key = ours;
@@ -151,7 +151,7 @@ abstract class HsmCipher extends CipherSpi {
 
     private static void mustHold(int room, int length) throws ShortBufferException {
         if (room < length) {
-            throw new ShortBufferException("there is room for " + room + " bytes, and " + length + " are needed");
+            throw new ShortBufferException("the output buffer has " + room + " bytes, but needs " + length);
         }
     }
 
@@ -224,7 +224,7 @@ abstract class HsmCipher extends CipherSpi {
     @Override
     protected final byte[] engineWrap(Key target) throws InvalidKeyException {
         if (!(target instanceof HsmKey ours) || ours.hsm() != hsm) {
-            throw new InvalidKeyException("the HSM wraps keys that are in it: bring this one in first");
+            throw new InvalidKeyException("cannot wrap a key that is not in this HSM: import it first");
         }
         try {
             return wrapped(hsm.wrap(key, mustWrap(), ours));
@@ -238,7 +238,7 @@ abstract class HsmCipher extends CipherSpi {
         ObjectClassType objectClass = switch (type) {
             case Cipher.SECRET_KEY -> ObjectClassType.SECRET_KEY;
             case Cipher.PRIVATE_KEY -> ObjectClassType.PRIVATE_KEY;
-            default -> throw new InvalidKeyException("public keys are not wrapped");
+            default -> throw new InvalidKeyException("cannot unwrap a public key: use SECRET_KEY or PRIVATE_KEY");
         };
         long keyType = Import.type(algorithm, objectClass);
         Template template = new Template().add(Ck.CKA_CLASS, objectClass.number()).add(Ck.CKA_KEY_TYPE, keyType);
@@ -258,12 +258,12 @@ abstract class HsmCipher extends CipherSpi {
     /** Mode and padding are in the name that the provider knows. */
     @Override
     protected final void engineSetMode(String mode) throws NoSuchAlgorithmException {
-        throw new NoSuchAlgorithmException("name the whole transformation, as AES/GCM/NoPadding");
+        throw new NoSuchAlgorithmException("specify the full transformation, such as AES/GCM/NoPadding");
     }
 
     /** Mode and padding are in the name that the provider knows. */
     @Override
     protected final void engineSetPadding(String padding) throws NoSuchPaddingException {
-        throw new NoSuchPaddingException("name the whole transformation, as AES/GCM/NoPadding");
+        throw new NoSuchPaddingException("specify the full transformation, such as AES/GCM/NoPadding");
     }
 }

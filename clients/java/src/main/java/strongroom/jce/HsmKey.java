@@ -50,7 +50,7 @@ public abstract class HsmKey implements Key, Destroyable {
             facts = KeyFacts.read(hsm, handle());
             if (!facts.permits(usage)) {
                 throw new InvalidKeyException("the key may not " + KeyFacts.verb(usage)
-                        + ": set that attribute when it is made, or with cloudhsm-cli key set-attribute");
+                        + ": set that attribute when you create it, or with cloudhsm-cli key set-attribute");
             }
         }
     }
@@ -120,6 +120,6 @@ public abstract class HsmKey implements Key, Destroyable {
     }
 
     private void writeObject(ObjectOutputStream out) throws NotSerializableException {
-        throw new NotSerializableException("a key in the HSM: look for it by its label instead");
+        throw new NotSerializableException("cannot serialize a key in the HSM: look it up by its label instead");
     }
 }

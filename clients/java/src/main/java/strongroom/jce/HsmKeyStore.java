@@ -107,7 +107,7 @@ public final class HsmKeyStore extends KeyStoreSpi {
                 throw e;
             }
         } else if (!(spec instanceof KeyAttributesMap said)) {
-            throw new InvalidKeySpecException("give a KeyAttributesMap or a KeyReferenceSpec");
+            throw new InvalidKeySpecException("expected a KeyAttributesMap or a KeyReferenceSpec");
         } else {
             List<Key> found = getKeys(said);
             if (found.size() > 1) {
@@ -214,11 +214,11 @@ public final class HsmKeyStore extends KeyStoreSpi {
     public void engineSetKeyEntry(String alias, Key key, char[] password, Certificate[] chain)
             throws KeyStoreException {
         if (key instanceof PrivateKey && (chain == null || chain.length == 0)) {
-            throw new KeyStoreException("a private key comes with its certificate");
+            throw new KeyStoreException("cannot store a private key without its certificate chain");
         }
         List<HsmKey> there = find(alias, false);
         if (!there.isEmpty() && !there.contains(key)) {
-            throw new KeyStoreException("there is another key with the label " + alias);
+            throw new KeyStoreException("another key already has the label " + alias);
         }
         try {
             if (key instanceof HsmKey ours) {
@@ -239,7 +239,7 @@ public final class HsmKeyStore extends KeyStoreSpi {
 
     @Override
     public void engineSetKeyEntry(String alias, byte[] key, Certificate[] chain) throws KeyStoreException {
-        throw new KeyStoreException("give the key as an object");
+        throw new KeyStoreException("cannot store an encoded key: pass a Key object");
     }
 
     @Override

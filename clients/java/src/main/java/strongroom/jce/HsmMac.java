@@ -26,11 +26,11 @@ final class HsmMac extends MacSpi {
     protected void engineInit(Key key, AlgorithmParameterSpec params)
             throws InvalidKeyException, InvalidAlgorithmParameterException {
         if (params != null) {
-            throw new InvalidAlgorithmParameterException("the algorithm has no parameters");
+            throw new InvalidAlgorithmParameterException("this algorithm takes no parameters");
         }
         HsmKey ours = Keys.require(hsm, key, Ck.CKA_SIGN);
         if (!(ours instanceof HsmSecretKey)) {
-            throw new InvalidKeyException("not a secret key");
+            throw new InvalidKeyException("a MAC needs a secret key");
         }
         this.key = ours;
         engineReset();

@@ -38,7 +38,7 @@ public class HsmPrivateKey extends HsmKey implements PrivateKey {
     }
 
     private static UnsupportedOperationException stays() {
-        return new UnsupportedOperationException("the key does not leave the HSM: use the provider CloudHSM");
+        return new UnsupportedOperationException("the private key cannot leave the HSM: use the CloudHSM provider");
     }
 
     /** An RSA key. */

@@ -63,7 +63,7 @@ public class HsmPublicKey extends HsmKey implements PublicKey {
             KeyFactory factory = KeyFactory.getInstance(algorithm, Jdk.provider("KeyFactory", algorithm));
             return factory.generatePublic(new X509EncodedKeySpec(encoded));
         } catch (GeneralSecurityException e) {
-            throw new ProviderException("the HSM's public key is not understood", e);
+            throw new ProviderException("cannot parse the public key that the HSM returned", e);
         }
     }
 

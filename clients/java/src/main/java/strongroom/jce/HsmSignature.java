@@ -70,7 +70,7 @@ final class HsmSignature extends SignatureSpi {
 
     private void begin(HsmKey key) throws InvalidKeyException {
         if (!family.takes(key.facts())) {
-            throw new InvalidKeyException("not a key for this algorithm: " + key.getAlgorithm());
+            throw new InvalidKeyException("wrong key type for this signature algorithm: " + key.getAlgorithm());
         }
         this.key = key;
         reset();
@@ -171,18 +171,18 @@ final class HsmSignature extends SignatureSpi {
     protected void engineSetParameter(AlgorithmParameterSpec params) throws InvalidAlgorithmParameterException {
         if (family != Family.RSA_PSS) {
             if (params != null) {
-                throw new InvalidAlgorithmParameterException("the algorithm has no parameters");
+                throw new InvalidAlgorithmParameterException("this algorithm takes no parameters");
             }
             return;
         }
         if (!(params instanceof PSSParameterSpec given)) {
-            throw new InvalidAlgorithmParameterException("RSASSA-PSS has a PSSParameterSpec");
+            throw new InvalidAlgorithmParameterException("RSASSA-PSS needs a PSSParameterSpec");
         }
         Hash hash = Hash.of(given.getDigestAlgorithm());
         boolean known = hash != null && given.getMGFParameters() instanceof MGF1ParameterSpec mask
                 && Hash.of(mask.getDigestAlgorithm()) != null;
         if (!known || fixedHash != null && hash != fixedHash || given.getTrailerField() != 1) {
-            throw new InvalidAlgorithmParameterException("not offered: " + given);
+            throw new InvalidAlgorithmParameterException("unsupported PSS parameters: " + given);
         }
         pss = given;
         if (key != null) {
@@ -208,13 +208,13 @@ final class HsmSignature extends SignatureSpi {
     @Override
     @Deprecated
     protected void engineSetParameter(String name, Object value) {
-        throw new InvalidParameterException("give an AlgorithmParameterSpec");
+        throw new InvalidParameterException("named parameters are not supported: pass an AlgorithmParameterSpec");
     }
 
     /** Old and without meaning here. */
     @Override
     @Deprecated
     protected Object engineGetParameter(String name) {
-        throw new InvalidParameterException("ask for AlgorithmParameters");
+        throw new InvalidParameterException("named parameters are not supported: call getParameters");
     }
 }

@@ -62,7 +62,7 @@ final class Import {
             template.add(Ck.CKA_EC_PARAMS, KeyFacts.ED25519);
             template.add(Ck.CKA_EC_POINT, Der.value(Der.OCTET_STRING, point));
         } else {
-            throw new InvalidKeyException("the HSM takes public keys of RSA, elliptic curves and Ed25519, not "
+            throw new InvalidKeyException("the HSM imports only RSA, EC and Ed25519 public keys, not "
                     + key.getAlgorithm());
         }
         return (HsmPublicKey) create(hsm, ObjectClassType.PUBLIC_KEY, type, template);
@@ -91,8 +91,8 @@ final class Import {
             template.add(Ck.CKA_EC_PARAMS, KeyFacts.ED25519);
             template.add(Ck.CKA_VALUE, seed(key));
         } else {
-            throw new InvalidKeyException("the HSM takes private keys of RSA, elliptic curves and Ed25519 that "
-                    + "tell their values");
+            throw new InvalidKeyException("the HSM imports only RSA, EC and Ed25519 private keys that "
+                    + "expose their key material");
         }
         return (HsmPrivateKey) create(hsm, ObjectClassType.PRIVATE_KEY, type, template);
     }
@@ -102,7 +102,7 @@ final class Import {
             throws InvalidKeyException {
         byte[] value = key.getEncoded();
         if (value == null) {
-            throw new InvalidKeyException("the key does not tell its value");
+            throw new InvalidKeyException("cannot import the key: its getEncoded returns null");
         }
         template.add(Ck.CKA_VALUE, value);
         return (HsmSecretKey) create(hsm, ObjectClassType.SECRET_KEY, type, template);
@@ -115,7 +115,7 @@ final class Import {
         } else if (key instanceof SecretKey secretKey) {
             return secretKey(hsm, secretKey, type(key.getAlgorithm(), ObjectClassType.SECRET_KEY), template);
         }
-        throw new InvalidKeyException("neither a private nor a secret key");
+        throw new InvalidKeyException("expected a PrivateKey or a SecretKey");
     }
 
     /** CKK_… of Java's name for a key's algorithm. */
@@ -132,7 +132,7 @@ final class Import {
             case "EC" -> Ck.CKK_EC;
             case "EdDSA", "Ed25519" -> Ck.CKK_EC_EDWARDS;
             case "ML-DSA" -> Ck.CKK_ML_DSA;
-            default -> throw new InvalidKeyException("not offered: " + algorithm);
+            default -> throw new InvalidKeyException("unsupported key algorithm: " + algorithm);
         };
     }
 
@@ -157,7 +157,7 @@ final class Import {
             PrivateKey plain = factory.generatePrivate(new PKCS8EncodedKeySpec(key.getEncoded()));
             return ((EdECPrivateKey) plain).getBytes().orElseThrow();
         } catch (GeneralSecurityException | RuntimeException e) {
-            throw new InvalidKeyException("not the encoding of an Ed25519 key", e);
+            throw new InvalidKeyException("invalid PKCS#8 encoding of an Ed25519 key", e);
         }
     }
 }

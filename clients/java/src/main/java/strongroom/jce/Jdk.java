@@ -22,6 +22,6 @@ final class Jdk {
                 return provider;
             }
         }
-        throw new ProviderException("this Java machine has no " + type + " for " + algorithm);
+        throw new ProviderException("this JVM has no " + type + " for " + algorithm);
     }
 }

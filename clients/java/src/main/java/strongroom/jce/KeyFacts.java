@@ -35,7 +35,7 @@ record KeyFacts(long objectClass, long type, byte[][] values) {
                 return values[at];
             }
         }
-        throw new IllegalArgumentException("not one of the facts");
+        throw new IllegalArgumentException("internal error: this key attribute was not read from the HSM");
     }
 
     /** Whether an attribute is true: a usage mostly. */

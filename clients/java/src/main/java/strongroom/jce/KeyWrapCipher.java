@@ -25,13 +25,13 @@ final class KeyWrapCipher extends HsmCipher {
     @Override
     void begin(AlgorithmParameterSpec params) throws InvalidAlgorithmParameterException {
         if (params != null) {
-            throw new InvalidAlgorithmParameterException("key wrap has no parameters");
+            throw new InvalidAlgorithmParameterException("AES key wrap takes no parameters");
         }
     }
 
     @Override
     byte[] whole(byte[] data) {
-        throw new IllegalStateException("key wrap works on keys: begin with WRAP_MODE or UNWRAP_MODE");
+        throw new IllegalStateException("AES key wrap cannot process data: call init with WRAP_MODE or UNWRAP_MODE");
     }
 
     @Override

@@ -38,11 +38,11 @@ final class Keys {
         } else if (key instanceof PublicKey foreign && !(key instanceof HsmPrivateKey)) {
             ours = Import.publicKey(hsm, foreign);
         } else if (key instanceof HsmKey) {
-            throw new InvalidKeyException("the key is another cluster's: use its provider");
+            throw new InvalidKeyException("the key belongs to another cluster: use that cluster's provider");
         } else if (key == null) {
-            throw new InvalidKeyException("there is no key");
+            throw new InvalidKeyException("the key is null");
         } else {
-            throw new InvalidKeyException("the key is not in the HSM: bring it in with a KeyFactory or "
+            throw new InvalidKeyException("the key is not in the HSM: import it with a KeyFactory or "
                     + "SecretKeyFactory of this provider");
         }
         ours.mustPermit(usage);

@@ -30,7 +30,7 @@ final class PairFactory extends KeyFactorySpi {
         try {
             return KeyFactory.getInstance(algorithm, Jdk.provider("KeyFactory", algorithm));
         } catch (NoSuchAlgorithmException | RuntimeException e) {
-            throw new InvalidKeySpecException("keys of " + algorithm + " are not brought in", e);
+            throw new InvalidKeySpecException("cannot import " + algorithm + " keys: this JVM lacks them", e);
         }
     }
 
@@ -65,7 +65,7 @@ final class PairFactory extends KeyFactorySpi {
     @Override
     protected <T extends KeySpec> T engineGetKeySpec(Key key, Class<T> spec) throws InvalidKeySpecException {
         if (!(key instanceof PublicKey)) {
-            throw new InvalidKeySpecException("the key does not leave the HSM");
+            throw new InvalidKeySpecException("cannot return a KeySpec: the key stays in the HSM");
         }
         X509EncodedKeySpec encoded = new X509EncodedKeySpec(key.getEncoded());
         if (spec.isInstance(encoded)) {
@@ -84,6 +84,6 @@ final class PairFactory extends KeyFactorySpi {
         } else if (key instanceof PrivateKey privateKey) {
             return imported(Import.privateKey(hsm, privateKey, new Template()));
         }
-        throw new InvalidKeyException("neither a public nor a private key");
+        throw new InvalidKeyException("expected a PublicKey or a PrivateKey");
     }
 }

@@ -45,11 +45,12 @@ final class PairGenerator extends KeyPairGeneratorSpi {
         } else if (type == Ck.CKK_EC && size != 255) {
             String curve = switch (size) {
                 case 224, 256, 384, 521 -> "secp" + size + "r1";
-                default -> throw new InvalidParameterException("there is no curve of " + size + " bits");
+                default -> throw new InvalidParameterException("unsupported EC key size " + size
+                        + ": expected 224, 256, 384 or 521");
             };
             begin(Ck.CKA_EC_PARAMS, Curves.named(curve));
         } else if (type != Ck.CKK_EC_EDWARDS || size != 255) {
-            throw new InvalidParameterException("not a length of such keys: " + size);
+            throw new InvalidParameterException("invalid key size for this algorithm: " + size);
         }
     }
 
@@ -69,7 +70,7 @@ final class PairGenerator extends KeyPairGeneratorSpi {
             begin(Ck.CKA_PARAMETER_SET, parameterSet(named.getName()));
         } else if (!(params instanceof NamedParameterSpec named && type == Ck.CKK_EC_EDWARDS
                 && named.getName().equalsIgnoreCase("Ed25519"))) {
-            throw new InvalidAlgorithmParameterException("give a KeyPairAttributesMap, not " + params);
+            throw new InvalidAlgorithmParameterException("expected a KeyPairAttributesMap, but got " + params);
         }
     }
 
@@ -87,7 +88,7 @@ final class PairGenerator extends KeyPairGeneratorSpi {
                 return Template.number(set.ordinal() + 1L);
             }
         }
-        throw new InvalidAlgorithmParameterException("not a parameter set of ML-DSA: " + name);
+        throw new InvalidAlgorithmParameterException("unknown ML-DSA parameter set: " + name);
     }
 
     @Override

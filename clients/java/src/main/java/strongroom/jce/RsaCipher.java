@@ -40,7 +40,7 @@ final class RsaCipher extends HsmCipher {
     void begin(AlgorithmParameterSpec params) throws InvalidAlgorithmParameterException {
         if (fixedHash == null) {
             if (params != null) {
-                throw new InvalidAlgorithmParameterException("the padding has no parameters");
+                throw new InvalidAlgorithmParameterException("this RSA padding takes no parameters");
             }
         } else if (params == null) {
             oaep = new OAEPParameterSpec(fixedHash.algorithm, "MGF1", new MGF1ParameterSpec(fixedHash.algorithm),
@@ -50,7 +50,7 @@ final class RsaCipher extends HsmCipher {
                 && Hash.of(mask.getDigestAlgorithm()) != null) {
             oaep = given;
         } else {
-            throw new InvalidAlgorithmParameterException("not offered: " + params);
+            throw new InvalidAlgorithmParameterException("unsupported OAEP parameters: " + params);
         }
     }
 

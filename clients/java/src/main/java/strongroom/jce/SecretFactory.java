@@ -39,7 +39,7 @@ final class SecretFactory extends SecretKeyFactorySpi {
             throw new InvalidKeySpecException(e.getMessage(), e);
         }
         throw new InvalidKeySpecException(
-                "give a KeyAttributesMap with the VALUE, a SecretKeySpec or an AesCmacKdfParameterSpec");
+                "expected a KeyAttributesMap with a VALUE, a SecretKeySpec or an AesCmacKdfParameterSpec");
     }
 
     private SecretKey derive(AesCmacKdfParameterSpec derivation) throws InvalidKeyException {
@@ -57,7 +57,7 @@ final class SecretFactory extends SecretKeyFactorySpi {
 
     @Override
     protected KeySpec engineGetKeySpec(SecretKey key, Class<?> spec) throws InvalidKeySpecException {
-        throw new InvalidKeySpecException("the key does not leave the HSM");
+        throw new InvalidKeySpecException("cannot return a KeySpec: the key stays in the HSM");
     }
 
     @Override

@@ -31,7 +31,7 @@ final class SecretKeyGenerator extends KeyGeneratorSpi {
     @Override
     protected void engineInit(int bits, SecureRandom random) {
         if (bits < 8 || bits % 8 != 0) {
-            throw new InvalidParameterException("a key has whole bytes");
+            throw new InvalidParameterException("invalid key size " + bits + ": expected a positive multiple of 8");
         }
         this.bits = bits;
         said = new KeyAttributesMap();
@@ -41,7 +41,7 @@ final class SecretKeyGenerator extends KeyGeneratorSpi {
     protected void engineInit(AlgorithmParameterSpec params, SecureRandom random)
             throws InvalidAlgorithmParameterException {
         if (!(params instanceof KeyAttributesMap given)) {
-            throw new InvalidAlgorithmParameterException("give a KeyAttributesMap");
+            throw new InvalidAlgorithmParameterException("expected a KeyAttributesMap");
         }
         said = new KeyAttributesMap();
         said.putAll(given);

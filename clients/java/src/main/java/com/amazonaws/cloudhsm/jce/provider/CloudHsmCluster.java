@@ -19,7 +19,7 @@ public final class CloudHsmCluster {
         servers = List.copyOf(builder.servers);
         options = Map.copyOf(builder.options);
         if (servers.isEmpty()) {
-            throw new IllegalArgumentException("name an HSM of the cluster: withServer");
+            throw new IllegalArgumentException("the cluster has no HSM: add one with withServer");
         }
     }
 

@@ -82,7 +82,7 @@ public final class CloudHsmProvider extends AuthProvider implements AutoCloseabl
     public void login(Subject subject, CallbackHandler given) throws LoginException {
         CallbackHandler asked = given == null ? handler : given;
         if (asked == null) {
-            throw new LoginException("give a CallbackHandler that knows user and password");
+            throw new LoginException("login needs a CallbackHandler that supplies user and password");
         }
         PasswordCallback pin = new PasswordCallback("user:password of the HSM: ", false);
         AuthenticationStrategyCallback strategy = new AuthenticationStrategyCallback();
@@ -109,7 +109,7 @@ public final class CloudHsmProvider extends AuthProvider implements AutoCloseabl
     }
 
     private static LoginException failed(Exception e) {
-        LoginException told = new LoginException("the CallbackHandler tells no user and password");
+        LoginException told = new LoginException("the CallbackHandler did not supply user and password");
         told.initCause(e);
         return told;
     }
@@ -121,7 +121,7 @@ public final class CloudHsmProvider extends AuthProvider implements AutoCloseabl
             return credentials;
         }
         if (strategy == null) {
-            throw new LoginException("the CallbackHandler tells no user and password");
+            throw new LoginException("the CallbackHandler did not supply user and password");
         }
         Credentials credentials = Credentials.of(strategy.getUsername(), strategy.getPassword());
         Arrays.fill(strategy.getPassword(), '\0');

@@ -22,11 +22,11 @@ public class KeyAttributesMap implements KeySpec, AlgorithmParameterSpec {
      */
     public Object put(KeyAttribute attribute, Object value) throws AddAttributeException {
         if (attribute == null || value == null) {
-            throw new AddAttributeException("an attribute and its value are not null");
+            throw new AddAttributeException("neither the attribute nor its value may be null");
         }
         if (!attribute.takes(value)) {
             throw new AddAttributeException(
-                    attribute + " is a " + attribute.type().getSimpleName() + ", not a "
+                    attribute + " must be a " + attribute.type().getSimpleName() + ", not a "
                             + value.getClass().getSimpleName());
         }
         return values.put(attribute, value);
