@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-use strongroom_client::config::{Document, Environment, Server, Target};
+use strongroom_client::config::{ConfigDocument, ConnectTarget, Environment, ServerAddress};
 use strongroom_client::{Error, identify};
 
 const USAGE: &str = "\
@@ -45,7 +45,7 @@ fn run() -> Result<(), String> {
     let at = |path: &Path, e: std::io::Error| format!("{}: {e}", path.display());
     std::fs::create_dir_all(folder).map_err(|e| at(folder, e))?;
     restrict(folder).map_err(|e| at(folder, e))?;
-    let before = Document::open(&file).map_err(|e| e.to_string())?;
+    let before = ConfigDocument::open(&file).map_err(|e| e.to_string())?;
     let mut document = pinned(before.clone(), &servers, &authority).map_err(|e| e.to_string())?;
     // Services can read a copy here, whoever owns the given file.
     let own = folder.join("customerCA.crt");
@@ -77,26 +77,30 @@ fn restrict(folder: &Path) -> std::io::Result<()> {
     Err(std::io::Error::other(String::from_utf8_lossy(&output.stdout).into_owned()))
 }
 
-fn server(address: &str) -> Result<Server, String> {
+fn server(address: &str) -> Result<ServerAddress, String> {
     match address.rsplit_once(':') {
         Some((host, port)) if !host.contains(':') => {
             let port = port
                 .parse()
                 .map_err(|_| format!("invalid port in {address}: expected a number up to 65535"))?;
-            Ok(Server::new(host, port))
+            Ok(ServerAddress::new(host, port))
         }
-        _ => Ok(Server::new(address, PORT)),
+        _ => Ok(ServerAddress::new(address, PORT)),
     }
 }
 
 /// Asks each HSM who it is, and pins the cluster that all of them must belong to.
-fn pinned(mut document: Document, servers: &[Server], authority: &Path) -> Result<Document, Error> {
+fn pinned(
+    mut document: ConfigDocument,
+    servers: &[ServerAddress],
+    authority: &Path,
+) -> Result<ConfigDocument, Error> {
     document.set_hsm_ca_file(authority);
     document.set_servers(servers);
     document.set_cluster_keys(&[]);
     document.set_cluster_id(None);
     for server in servers {
-        let Target::Cluster(cluster) = document.config()?.target else { continue };
+        let ConnectTarget::Cluster(cluster) = document.config()?.target else { continue };
         // All further HSMs must be in the first one's cluster.
         let identity = identify(&cluster, server)?;
         println!("HSM:         {} at {server}", identity.hsm_id);
