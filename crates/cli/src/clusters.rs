@@ -51,9 +51,7 @@ impl ClusterSessions {
         };
         let (from, to) = (&*between.source_cluster_id, &*between.destination_cluster_id);
         if from == to {
-            return Err(Error::usage(format!(
-                "Source and destination are the same cluster, {from}: name two different ones"
-            )));
+            return Err(Error::usage("Source and destination are the same cluster"));
         }
         // Connect both before borrowing one.
         self.session(Some(from))?;
