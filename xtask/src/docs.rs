@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The page that lists all others.
+const INDEX: &str = "docs/README.md";
+
 const MONTHS: &str =
     "January February March April May June July August September October November December";
 
@@ -37,6 +40,12 @@ pub(crate) fn check(
     }
     let lost = pages.keys().filter(|name| name.starts_with("docs/") && !reached.contains(*name));
     findings.extend(lost.map(|name| format!("{name}: no links lead here from README.md")));
+    if let Some(index) = pages.get(INDEX) {
+        let listed: BTreeSet<String> = links(INDEX, index).map(|(target, _)| target).collect();
+        let others = pages.keys().filter(|name| name.starts_with("docs/") && *name != INDEX);
+        let unlisted = others.filter(|name| !listed.contains(*name));
+        findings.extend(unlisted.map(|name| format!("{name}: is not listed in {INDEX}")));
+    }
     findings
 }
 
@@ -110,6 +119,17 @@ mod tests {
             ("docs/a.md".into(), page.into()),
         ]);
         check(&pages, |path| pages.contains_key(path)).concat()
+    }
+
+    #[test]
+    fn a_page_must_be_listed_in_the_index() {
+        let check_index = |index: &str| {
+            let readme = "[all](docs/README.md), [a](docs/a.md)";
+            let pages = [("README.md", readme), (INDEX, index), ("docs/a.md", "")];
+            check(&pages.map(|(name, text)| (name.into(), text.into())).into(), |_| true).concat()
+        };
+        assert_eq!(check_index("[a](a.md)"), "");
+        assert_eq!(check_index(""), "docs/a.md: is not listed in docs/README.md");
     }
 
     #[test]

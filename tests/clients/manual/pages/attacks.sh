@@ -1,2 +1,0 @@
-@ cargo xtask
-run_cargo
