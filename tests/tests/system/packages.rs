@@ -64,6 +64,40 @@ fn what_is_unpacked_runs_a_region_wherever_it_lies() {
         for file in ["lib/strongroom/cloudhsm.so", "share/java/strongroom-jce.jar"] {
             assert!(tree.join(file).exists(), "{name} lacks {file}");
         }
+        assert_man_pages(&tree);
+        assert_completions(&tree);
+    }
+}
+
+fn assert_man_pages(tree: &Path) {
+    for (page, word) in
+        [("strongroom", "audit"), ("strongroom-up", "hsms"), ("strongroom-audit-export", "archive")]
+    {
+        let path = tree.join(format!("share/man/man1/{page}.1.gz"));
+        let text = program("gzip").arg("-dc").arg(&path).text();
+        assert!(text.contains(".TH ") && text.contains(word), "{page}: {text}");
+        // RFC 1952, 2.3.1: a time here would make each build differ.
+        assert_eq!(std::fs::read(&path).expect("a page")[4..8], [0; 4], "{page}");
+    }
+}
+
+fn assert_completions(tree: &Path) {
+    // Calls the registered function as bash does when you press Tab.
+    let press_tab = r#"
+        . "$0"
+        [[ $(complete -p strongroom) =~ -F\ ([^ ]+) ]] || exit 1
+        COMP_WORDS=(strongroom aud) COMP_CWORD=1 COMP_LINE='strongroom aud' COMP_POINT=14
+        "${BASH_REMATCH[1]}" strongroom aud strongroom
+        echo "${COMPREPLY[*]}"
+    "#;
+    let script = tree.join("share/bash-completion/completions/strongroom");
+    assert_eq!(program("bash").args(["-c", press_tab]).arg(script).text(), "audit\n");
+    for (file, registration) in [
+        ("share/zsh/vendor-completions/_strongroom", "#compdef strongroom"),
+        ("share/fish/vendor_completions.d/strongroom.fish", "complete -c strongroom"),
+    ] {
+        let script = std::fs::read_to_string(tree.join(file)).expect(file);
+        assert!(script.contains(registration) && script.contains("audit"), "{file}");
     }
 }
 

@@ -6,7 +6,6 @@
 mod image;
 pub(crate) mod lambda;
 mod licences;
-mod manual;
 pub(crate) mod reproduce;
 mod sbom;
 
@@ -40,6 +39,13 @@ const TAKEN: &[(&str, &str)] = &[
     ("CHANGELOG.md", DOCUMENTS),
     ("docs", DOCUMENTS),
     ("proto", DOCUMENTS),
+];
+
+/// Each shell, and the directory and name under which it looks for our completion script.
+const COMPLETIONS: [(&str, &str, &str); 3] = [
+    ("bash", "share/bash-completion/completions", "strongroom"),
+    ("zsh", "share/zsh/vendor-completions", "_strongroom"),
+    ("fish", "share/fish/vendor_completions.d", "strongroom.fish"),
 ];
 
 /// The crates of the Debian package and the archive, for `cargo tree`.
@@ -147,11 +153,23 @@ fn lay_out(tree: &Path, copyright: &str) -> Result {
     }
     write(&tree.join(DOCUMENTS).join("copyright"), copyright)?;
     write(&tree.join(DOCUMENTS).join(sbom::FILE), &sbom::text(PACKAGES)?)?;
-    let pages = make(&tree.join("share/man/man1"))?;
-    write(&pages.join("strongroom.1"), &manual::page(&release().join("strongroom"))?)?;
-    run(Command::new("gzip").arg("-9n").arg(pages.join("strongroom.1")))?;
+    add_man_pages_and_completions(tree)?;
     // Don't depend on the umask.
     run(Command::new("chmod").args(["-R", "u=rwX,go=rX"]).arg(tree))
+}
+
+/// Has the program write its man pages and its completion scripts.
+fn add_man_pages_and_completions(tree: &Path) -> Result {
+    let strongroom = || Command::new(release().join("strongroom"));
+    let pages = make(&tree.join("share/man/man1"))?;
+    run(strongroom().arg("man-pages").arg(&pages))?;
+    // Without -n, gzip stores each file's time.
+    run(Command::new("gzip").arg("-9nr").arg(&pages))?;
+    for (shell, directory, file) in COMPLETIONS {
+        let script = said(strongroom().args(["completions", shell]))? + "\n";
+        write(&make(&tree.join(directory))?.join(file), &script)?;
+    }
+    Ok(())
 }
 
 /// The Debian package, by Debian's own tool.
